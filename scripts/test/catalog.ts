@@ -73,6 +73,7 @@ export const ALONE: readonly string[] = [
   'integration/nemesis',
   'integration/overload',
   'integration/sites',
+  'integration/supervisor',
 ];
 
 export interface Area {
@@ -294,7 +295,7 @@ export const AREAS: readonly Area[] = [
     tests: [
       ...under(
         'integration',
-        'bin cold-start completion dev drain grow machines private-files sentinel start status',
+        'bin cold-start completion dev drain grow machines private-files sentinel start status supervisor',
       ),
       'compat/failover',
       'released/*-release',

@@ -89,16 +89,25 @@ function startCommand(): Command {
     '--accept-storage-loss',
     'start even though storage lost acknowledged data (use once, after reading the error message)',
   );
+  command.option(
+    '--new-cluster',
+    'create a cluster despite join, after every member has lost its data (use once, on one node)',
+  );
   addSettings(command, nodeSettings);
-  return command.action(async (options: { config?: string; acceptStorageLoss?: boolean }) => {
-    // Imported lazily, so that other commands do not load the node's code.
-    const { runStart } = await import('./process/start.ts');
-    await runStart({
-      sources: { file: options.config, flags: flagsOf(command, nodeSettings), environment: process.env },
-      problems: unknownArguments(command),
-      acceptStorageLoss: options.acceptStorageLoss === true,
-    });
-  });
+  return command.action(
+    async (options: { config?: string; acceptStorageLoss?: boolean; newCluster?: boolean }) => {
+      // Imported lazily, so that other commands do not load the node's code.
+      const { runStart } = await import('./process/start.ts');
+      await runStart({
+        sources: { file: options.config, flags: flagsOf(command, nodeSettings), environment: process.env },
+        problems: unknownArguments(command),
+        confirmed: {
+          acceptStorageLoss: options.acceptStorageLoss === true,
+          newCluster: options.newCluster === true,
+        },
+      });
+    },
+  );
 }
 
 /** Not for operators: `dure start` runs it for each of several processes. The argument names the member in `ps`. */

@@ -2,7 +2,7 @@
 
 import type { Question } from '../../http/machine.ts';
 import type { NodeConfig } from '../config/config.ts';
-import type { NodeReport } from '../process/node-child.ts';
+import type { Confirmations, NodeReport } from '../process/node-child.ts';
 
 /** A question from one process to another, or its answer. The supervisor only forwards it. */
 export interface Call {
@@ -37,7 +37,7 @@ export interface ToSupervisor extends NodeReport {
 
 export interface ToProcess {
   /** The first message. A restarted process thus runs the same configuration, whatever has happened to the file. */
-  readonly start?: { readonly config: NodeConfig; readonly acceptStorageLoss: boolean };
+  readonly start?: { readonly config: NodeConfig; readonly confirmed: Confirmations };
   /** The number of the client's socket that the message carries. */
   readonly connection?: number;
   /** Follows that message with the same number, and arrives even if the socket does not (`shared-port.ts`). */

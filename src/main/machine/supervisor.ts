@@ -24,6 +24,7 @@ import { EXIT } from '../exit-codes.ts';
 import { readIdentity, readMembersFile } from '../process/identity-file.ts';
 import {
   CLI_SCRIPT,
+  type Confirmations,
   describeExit,
   MORE_PROCESSES_REASON,
   type MoreProcesses,
@@ -64,7 +65,7 @@ interface Member {
 
 export class MachineSupervisor {
   readonly #config: NodeConfig;
-  readonly #acceptStorageLoss: boolean;
+  readonly #confirmed: Confirmations;
   readonly #log: Log;
   readonly #first: Member;
   readonly #members: readonly Member[];
@@ -80,7 +81,7 @@ export class MachineSupervisor {
   #more: MoreProcesses | undefined = undefined;
 
   /** @param processes see `processesToRun` */
-  constructor(config: NodeConfig, processes: readonly number[], acceptStorageLoss: boolean, log: Log) {
+  constructor(config: NodeConfig, processes: readonly number[], confirmed: Confirmations, log: Log) {
     const memberOf = (process: number): Member => ({
       config: processConfigOf(config, process),
       child: undefined,
@@ -90,7 +91,7 @@ export class MachineSupervisor {
       restartMs: restartMsMin,
     });
     this.#config = config;
-    this.#acceptStorageLoss = acceptStorageLoss;
+    this.#confirmed = confirmed;
     this.#log = log;
     this.#first = memberOf(1);
     this.#members = [this.#first, ...processes.filter((process) => process > 1).map(memberOf)];
@@ -154,7 +155,11 @@ export class MachineSupervisor {
     });
     child.on('error', ({ message }) => this.#log.write('error', 'process-failed', { reason: message }));
     child.on('message', (message: ToSupervisor) => this.#onMessage(member, child, message));
-    const start = { config, acceptStorageLoss: this.#acceptStorageLoss && !member.wasReady };
+    const confirmed = {
+      acceptStorageLoss: this.#confirmed.acceptStorageLoss && !member.wasReady,
+      newCluster: this.#confirmed.newCluster && !member.wasReady && member === this.#first,
+    };
+    const start = { config, confirmed };
     if (member === this.#first) send(child, { start });
     else void this.#secured.promise.then(() => send(child, { start }));
   }

@@ -11,7 +11,7 @@
  * missing.
  */
 
-import { readFileSync } from 'node:fs';
+import { readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { writeDurably } from '../../adapters/storage/durable-file.ts';
 import { formatAddress } from '../../base/address.ts';
@@ -238,6 +238,10 @@ export function writeMembersFile({ dataDir }: NodeConfig, { epoch, read, members
   const path = join(dataDir, 'members.json');
   const text = textFor(file);
   if (text !== textOf(path)) writeDurably(path, text);
+}
+
+export function deleteMembersFile({ dataDir }: NodeConfig): void {
+  rmSync(join(dataDir, 'members.json'), { force: true });
 }
 
 /** Reads `members.json`. Returns undefined if it is missing or invalid. */

@@ -56,6 +56,13 @@ export interface JoinTimes {
   readonly pauseMsMax?: number;
 }
 
+export const JOIN_TIMES: Required<JoinTimes> = { noResponseMsMax, pauseMsMax };
+
+/** See `bootstrap-again.ts`. */
+export const NEW_CLUSTER_ADVICE: string =
+  'If every member has lost its data and none runs, start one node once with --new-cluster: ' +
+  'it creates an empty cluster, which the others join';
+
 /**
  * The peer connections that a node supports: TLS only, TLS and plain text, or (undefined) plain text only.
  */
@@ -89,8 +96,8 @@ export interface TopologyQueryResult {
   readonly latest: Topology | undefined;
   /** The number of addresses at which a member of the cluster responded. */
   readonly answers: number;
-  /** The number of addresses with an inconclusive result, such as a timeout. */
-  readonly silent: number;
+  /** The addresses with an inconclusive result, such as a timeout. */
+  readonly silent: readonly string[];
 }
 
 /**
@@ -104,14 +111,15 @@ export async function queryTopology(
   waitMs: number = requestTimeoutMs,
 ): Promise<TopologyQueryResult> {
   let latest: Topology | undefined;
-  let [answers, silent] = [0, 0];
+  let answers = 0;
+  const silent: string[] = [];
   const query = async (address: string): Promise<void> => {
     try {
       const reported = await topologyOf(config, address, waitMs);
       answers++;
       if (reported.epoch > (latest?.epoch ?? known)) latest = reported;
     } catch (error) {
-      if ((error as NodeJS.ErrnoException).code !== 'ECONNREFUSED') silent++;
+      if ((error as NodeJS.ErrnoException).code !== 'ECONNREFUSED') silent.push(address);
     }
   };
   await Promise.all(others(config, addresses).map(query));
@@ -141,10 +149,15 @@ export async function recoverTopology(
     if (latest !== undefined && latest.epoch >= epochMin) return latest;
     // A cluster that was bootstrapped again stays in epoch 1 until all its bootstrap nodes have started.
     const isBootstrappedAgain = answers > 0 && latest === undefined && config.members.length > 1;
-    if (canBootstrap && (answers + silent === 0 || isBootstrappedAgain)) return undefined;
+    if (canBootstrap && (answers + silent.length === 0 || isBootstrappedAgain)) return undefined;
     if (performance.now() > endAt)
       throw new StartError(EXIT.failed, topologyLostMessage(config, addresses, epochMin));
-    if (isFirst) log.write('warn', 'topology-lost', { epoch: epochMin, meaning: lostMeaning });
+    if (isFirst)
+      log.write('warn', 'topology-lost', {
+        epoch: epochMin,
+        meaning: lostMeaning,
+        action: NEW_CLUSTER_ADVICE,
+      });
     await delay(times.pauseMsMax ?? pauseMsMax);
   }
 }
@@ -152,16 +165,11 @@ export async function recoverTopology(
 const lostMeaning =
   'this node has lost its database, including the topology: it is waiting for a member to supply it';
 
-function topologyLostMessage(
-  { nodeId, dataDir }: NodeConfig,
-  addresses: readonly string[],
-  epochMin: number,
-): string {
+function topologyLostMessage({ nodeId }: NodeConfig, addresses: readonly string[], epochMin: number): string {
   return [
     `node ${nodeId} was in a cluster whose topology had reached epoch ${epochMin}, and has lost its database. No other`,
     `member supplied the current topology (asked: ${addresses.join(', ') || 'no known members'}).`,
-    'Start the other nodes. If all of them are lost as well and the cluster is to be created again, delete',
-    `${dataDir}/members.json.`,
+    `Start the other nodes. ${NEW_CLUSTER_ADVICE}.`,
   ].join('\n');
 }
 
@@ -212,14 +220,14 @@ export async function joinCluster(config: JoinConfig, log: Log, times: JoinOptio
     // Ignore elapsed times when comparing messages.
     const summary = message.replaceAll(/started \S+ ago/g, '');
     if (summary !== lastSummary || now > logAt) {
-      const action = wrongCluster === undefined ? {} : { action: wrongClusterAdvice(config, wrongCluster) };
-      const elapsedMs = Math.round(now - beganAt);
-      // Members that are down or busy recover by themselves, but a wrong cluster name needs an operator.
-      log.write(wrongCluster === undefined ? 'info' : 'warn', 'joining', {
-        problems: message,
-        elapsedMs,
-        ...action,
-      });
+      const isUnanswered = answeredAt === beganAt && !isFurther;
+      const action = wrongCluster
+        ? wrongClusterAdvice(config, wrongCluster)
+        : isUnanswered && NEW_CLUSTER_ADVICE;
+      const fields = { problems: message, elapsedMs: Math.round(now - beganAt) };
+      // Members that are busy recover by themselves, but a wrong cluster name or a lost cluster needs an operator.
+      if (action === false) log.write('info', 'joining', fields);
+      else log.write('warn', 'joining', { ...fields, action });
       lastSummary = summary;
       logAt = now + logIntervalMs;
     }
@@ -353,7 +361,7 @@ function joinFailedMessage(
     `node ${config.nodeId} could not join:`,
     ...problems.map((problem) => `  ${problem}`),
     wrongCluster === undefined
-      ? 'join must list HTTP addresses of running members. Start this node again when they are up.'
+      ? `join must list HTTP addresses of running members. Start this node again when they are up.\n${NEW_CLUSTER_ADVICE}.`
       : `Fix the configuration and start it again: ${wrongClusterAdvice(config, wrongCluster)}.`,
   ].join('\n');
 }

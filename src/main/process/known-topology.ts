@@ -5,7 +5,7 @@
  * | Stored topology | `join` | The node starts with |
  * |---|---|---|
  * | present | any | the stored one, or a later one from another member |
- * | none | set | the topology in which the cluster accepts it |
+ * | none | set | the topology in which the cluster accepts it, unless it bootstraps again (`bootstrap-again.ts`) |
  * | none | not set | the bootstrap topology, or a later one from another member |
  *
  * A node that lost its database after a membership change (as `members.json` shows) does not fall back to the
@@ -26,6 +26,7 @@ import type { Topology } from '../../topology/topology.ts';
 import type { NodeConfig } from '../config/config.ts';
 import { EXIT } from '../exit-codes.ts';
 import { VERSION } from '../version.ts';
+import { isBootstrapNode, knownAddresses, mustBootstrapAgain } from './bootstrap-again.ts';
 import {
   bootstrapMismatches,
   copiedIdentity,
@@ -81,11 +82,16 @@ export async function findTopology({
   if (hasDirectory) restoreIdentity(config, storage, stored, log);
   if (stored !== undefined && !stored.has(config.nodeId)) throw notMember(config, stored);
   let known: Topology | undefined;
+  const saved = hasDirectory ? readMembersFile(config) : undefined;
   if (stored === undefined && config.join.length > 0) {
-    known = await joinCluster(config, log, { ...times, tlsMode });
+    const mayBootstrap = saved !== undefined && isBootstrapNode(config, saved);
+    if (!mayBootstrap || !(await mustBootstrapAgain(config, saved, log, times))) {
+      // The member that has prevented a bootstrap need not be in `join`.
+      const join = mayBootstrap ? knownAddresses(config, saved) : config.join;
+      known = await joinCluster({ ...config, join }, log, { ...times, tlsMode });
+    }
     if (hasDirectory) ensureIdentity(config, known);
   } else {
-    const saved = hasDirectory ? readMembersFile(config) : undefined;
     // Skip the check if the topology was lost with a quarantined database: the rows are gone too.
     if (stored === undefined && hasDirectory && (saved?.epoch ?? 0) <= 1) checkBootstrap(config);
     if (hasDirectory) ensureIdentity(config, stored);

@@ -8,6 +8,12 @@ export const CLI_SCRIPT: string = fileURLToPath(import.meta.url).replace(
   'cli$1',
 );
 
+/** What the operator confirms with a flag of `dure start`. It applies to one start, not to the restart of a process. */
+export interface Confirmations {
+  readonly acceptStorageLoss: boolean;
+  readonly newCluster: boolean;
+}
+
 /** The IPC messages in which a node reports its state to its parent. */
 export interface NodeReport {
   readonly ready?: true;

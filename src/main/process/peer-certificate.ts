@@ -40,7 +40,7 @@ import { machineOf } from '../../ring/machines.ts';
 import { decodeTopology } from '../../topology/codec.ts';
 import type { NodeConfig } from '../config/config.ts';
 import { EXIT } from '../exit-codes.ts';
-import type { PeerTlsMode, VerifyTopology } from './joining.ts';
+import { NEW_CLUSTER_ADVICE, type PeerTlsMode, type VerifyTopology } from './joining.ts';
 import { StartError } from './start-error.ts';
 
 export interface PeerCertificateDependencies {
@@ -230,7 +230,7 @@ async function ensureCertificate({ config, files, log }: PeerCertificateDependen
 }
 
 function adviceOf(nodeId: string): string {
-  return `Start it with --join and a new token, from "dure node token ${nodeId}" on a running member.`;
+  return `Start it with --join and a new token, from "dure node token ${nodeId}" on a running member. ${NEW_CLUSTER_ADVICE}.`;
 }
 
 function writeCertificates(files: PeerFilePaths, { certificate, authority }: SignAnswer): void {

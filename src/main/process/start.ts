@@ -10,25 +10,26 @@ import type { ConfigProblem, Sources } from '../config/sources.ts';
 import { EXIT } from '../exit-codes.ts';
 import { MachineSupervisor, processesToRun } from '../machine/supervisor.ts';
 import { SupervisorLink } from '../machine/supervisor-link.ts';
-import type { MoreProcesses } from './node-child.ts';
+import type { Confirmations, MoreProcesses } from './node-child.ts';
 import { StartError } from './start-error.ts';
 
 export interface StartOptions {
   readonly sources: Sources;
   /** Problems already found on the command line. */
   readonly problems: readonly ConfigProblem[];
-  readonly acceptStorageLoss: boolean;
+  readonly confirmed: Confirmations;
 }
 
 /** Sets `process.exitCode` if the start fails. Otherwise the process exits when the node stops. */
 export async function runStart(options: StartOptions): Promise<void> {
   let more = await runMachine(options, []);
-  while (more !== undefined) more = await runMachine(options, more.processes);
+  const again = { ...options, confirmed: { ...options.confirmed, newCluster: false } };
+  while (more !== undefined) more = await runMachine(again, more.processes);
 }
 
 /** @param listed processes to run besides those of `processesToRun` */
 async function runMachine(
-  { sources, acceptStorageLoss, ...options }: StartOptions,
+  { sources, confirmed, ...options }: StartOptions,
   listed: readonly number[],
 ): Promise<MoreProcesses | undefined> {
   const processesOf = (config: NodeConfig): number[] => [...new Set([...processesToRun(config), ...listed])];
@@ -45,13 +46,13 @@ async function runMachine(
   const processes = processesOf(config);
   return reportingFailure(log, async () => {
     if (processes.length > 1) {
-      const end = await new MachineSupervisor(config, processes, acceptStorageLoss, log).run();
+      const end = await new MachineSupervisor(config, processes, confirmed, log).run();
       log.flush();
       return typeof end === 'number' ? process.exit(end) : end;
     }
     // Imported only here, since a supervisor does not need it.
     const { runNode } = await import('./run-node.ts');
-    return runNode(config, { log, acceptStorageLoss });
+    return runNode(config, { log, ...confirmed });
   });
 }
 
@@ -63,9 +64,9 @@ export async function runProcess(): Promise<void> {
   }
   const supervisor = new SupervisorLink();
   const { runNode } = await import('./run-node.ts');
-  const { config, acceptStorageLoss } = await supervisor.started;
+  const { config, confirmed } = await supervisor.started;
   const log = await openLog(config, true);
-  await reportingFailure(log, () => runNode(config, { log, acceptStorageLoss, supervisor }));
+  await reportingFailure(log, () => runNode(config, { log, ...confirmed, supervisor }));
 }
 
 async function reportingFailure<T>(log: DeduplicatingLog, start: () => Promise<T>): Promise<T | undefined> {

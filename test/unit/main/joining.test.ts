@@ -226,7 +226,7 @@ describe('a restarting node', () => {
         assert.deepEqual(await queryTopology(config, addresses, 1, timeoutMs), {
           latest: undefined,
           answers: 1,
-          silent: 0,
+          silent: [],
         });
         node.admit(config.self);
         assert.equal((await queryTopology(config, addresses, 1, timeoutMs)).latest!.epoch, 2);
@@ -237,7 +237,7 @@ describe('a restarting node', () => {
           1,
           timeoutMs,
         );
-        assert.deepEqual(otherCluster, { latest: undefined, answers: 0, silent: 1 });
+        assert.deepEqual(otherCluster, { latest: undefined, answers: 0, silent: [`127.0.0.1:${port}`] });
         assert.equal((await queryTopology(config, [], 1, timeoutMs)).latest, undefined);
         const self = joiningConfig({ ports: { http: port } });
         const itself = await queryTopology(self, [`127.0.0.1:${port}`], 1, timeoutMs);

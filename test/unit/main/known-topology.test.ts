@@ -7,13 +7,15 @@ import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
 import { loadConfig, type NodeConfig } from '../../../src/main/config/config.ts';
 import { EXIT } from '../../../src/main/exit-codes.ts';
+import { recordBootstrap, withNewCluster } from '../../../src/main/process/bootstrap-again.ts';
 import { departureOf, watchTopology } from '../../../src/main/process/departure.ts';
-import { readMembersFile } from '../../../src/main/process/identity-file.ts';
+import { firstTableOf } from '../../../src/main/process/first-table.ts';
+import { readMembersFile, writeMembersFile } from '../../../src/main/process/identity-file.ts';
 import { checkIdentity, findTopology, replicasBeforeOpen } from '../../../src/main/process/known-topology.ts';
 import { StartError } from '../../../src/main/process/start-error.ts';
 import { identityKey } from '../../../src/node/identity/identity.ts';
 import { encodeTopologyRecord, topologyKey } from '../../../src/node/topology/topology-storage.ts';
-import type { Log } from '../../../src/ports/log.ts';
+import { LOG_SILENT, type Log } from '../../../src/ports/log.ts';
 import type { Storage } from '../../../src/ports/storage.ts';
 import { place } from '../../../src/ring/placement.ts';
 import { META_PREFIX } from '../../../src/rows/key.ts';
@@ -278,7 +280,7 @@ describe('a starting node', () => {
         await find(config, storageWith(grown), lines);
         assert.match(lines.join(), /names no other member of the cluster: set join/);
         const message = await refused(find(config, storageWith()), EXIT.failed);
-        assert.match(message, /lost its database[\s\S]*delete\n.*members\.json/);
+        assert.match(message, /lost its database[\s\S]*--new-cluster/);
         const file = join(config.dataDir, 'members.json');
         const membersFile = JSON.parse(readFileSync(file, 'utf8'));
         writeFileSync(
@@ -413,5 +415,75 @@ describe('a running node', () => {
     assert.equal(departureOf(epochOf(5, [2], 'leave', 'n1'), 'n1')!.kind, 'left');
     assert.equal(departureOf(epochOf(5, [2], 'remove', 'n1'), 'n1')!.kind, 'removed');
     assert.equal(departureOf(epochOf(5, [2], 'leave', 'n3'), 'n1')!.kind, 'removed');
+  });
+});
+
+describe('a node with join and no stored topology', () => {
+  const join = [`127.0.0.1:${unusedBase + 2002}`];
+  const storage = { engine: 'memory' };
+  const grown = epochOf(7, [1, 2, 3, 4]);
+
+  /** Returns the configuration of a bootstrap node whose cluster has reached `topology`. */
+  function bootstrapped(values: Record<string, unknown>, topology = grown): NodeConfig {
+    const config = configOf({ join, ...values });
+    recordBootstrap(config, undefined, firstTableOf(config, false), LOG_SILENT);
+    writeMembersFile(config, topology);
+    return config;
+  }
+
+  /** Asserts that the node does not start, and that its first log line and its error name the way out. */
+  async function needsConfirmation(config: NodeConfig): Promise<void> {
+    const lines: string[] = [];
+    assert.match(await refused(find(config, storageWith(), lines), EXIT.failed), /--new-cluster/);
+    assert.match(lines[0]!, /--new-cluster/);
+  }
+
+  it('bootstraps its memory cluster again, and says so, if no member runs', async () => {
+    for (const members of [[1, 2, 3], [1]]) {
+      const lines: string[] = [];
+      const config = bootstrapped({ storage, members: members.map((i) => memberOf(i)) });
+      assert.equal(await find(config, storageWith(), lines), undefined);
+      assert.match(lines.join(), /cluster-created/);
+    }
+  });
+
+  it('starts with its disk if the membership has never changed', async () => {
+    const config = bootstrapped({});
+    writeFileSync(`${config.dataDir}/members.json`, JSON.stringify({ ...readMembersFile(config), epoch: 1 }));
+    assert.equal(await find(config, storageWith()), undefined);
+    await needsConfirmation({ ...config, partitions: 128 });
+  });
+
+  it('needs a confirmation if it had joined, its cluster has disks, or a bootstrap node has left', async () => {
+    const joined = bootstrapped({ storage, members: [memberOf(1)] });
+    const admitting = epochOf(5, [2, 3]);
+    recordBootstrap(joined, admitting, admitting.read, LOG_SILENT);
+    const configs = [
+      joined,
+      configOf({ join }),
+      bootstrapped({}),
+      bootstrapped({ storage }, epochOf(7, [1, 2])),
+    ];
+    await Promise.all(configs.map(needsConfirmation));
+    for (const config of configs)
+      assert.equal(await find(await withNewCluster(config, LOG_SILENT), storageWith()), undefined);
+  });
+
+  it('creates no cluster while a member that only members.json names runs, or may', async () => {
+    const node = new FakeNode();
+    node.topology = grown;
+    await withHttpApi(
+      async ({ port }) => {
+        const config = bootstrapped({ storage });
+        const file = readMembersFile(config)!;
+        const members = [...file.members, { id: 'n5', http: `127.0.0.1:${port}` }];
+        writeFileSync(`${config.dataDir}/members.json`, JSON.stringify({ ...file, members }));
+        await needsConfirmation({ ...config, clusterName: 'other' });
+        assert.equal(await withNewCluster(config, LOG_SILENT), config);
+        assert.equal((await find(config, storageWith()))!.epoch, 7);
+      },
+      {},
+      node,
+    );
   });
 });
