@@ -583,6 +583,7 @@ export class Cluster {
 
   #log(machine: Machine, level: LogLevel, event: string, fields: LogFields | undefined): void {
     if (event === 'topology-learned') machine.epochLearned = Number(fields!.epoch);
+    if (event === 'command-failed') this.faults.push(`${machine.id} threw in a command: ${fields!.error}`);
     if (event === 'storage-loss-found') machine.lostDataAt = this.#schedule.now;
     if (event === 'policy-switched' && fields!.missed !== '') this.hasPolicySwitchMissedMember = true;
     if (event === 'deadline-extended') this.extensions.push(this.#schedule.now);

@@ -9,12 +9,12 @@ import { unreachable } from '../src/base/assert.ts';
 import { byteString, bytesOf } from '../src/base/bytes.ts';
 import { Dispatcher } from '../src/commands/dispatcher.ts';
 import { operationsOf, scriptsContext } from '../src/commands/operations.ts';
+import { SCRIPT_TRANSACTION } from '../src/commands/scripting/codec.ts';
 import type { ScriptsContext } from '../src/commands/scripting/scripts-context.ts';
 import type { ServerContext } from '../src/commands/server/server-context.ts';
 import { REDIS_VERSION } from '../src/commands/server/versions.ts';
 import { Session } from '../src/commands/session/session.ts';
 import type { NodeApi } from '../src/node/api/api.ts';
-import { LOG_SILENT } from '../src/ports/log.ts';
 import { SCRIPT_LIMITS_DEFAULT } from '../src/ports/scripts.ts';
 import {
   DoubleReply,
@@ -25,6 +25,7 @@ import {
   SetReply,
   SimpleString,
 } from '../src/resp/value.ts';
+import { RERUN_LOG, withRerunCheck } from './reruns.ts';
 
 /** A command: its name and arguments. */
 export type CommandLine = readonly string[];
@@ -39,7 +40,7 @@ const notSimulated = 'simulated clients never block, and do not ask about the pr
  * member in every replay.
  */
 export const SCRIPTS: ScriptsContext = scriptsContext(
-  new LuaScripts({ ...SCRIPT_LIMITS_DEFAULT, timeMs: 3_600_000 }, REDIS_VERSION, LOG_SILENT),
+  new LuaScripts({ ...SCRIPT_LIMITS_DEFAULT, timeMs: 3_600_000 }, REDIS_VERSION, RERUN_LOG),
   { u32: () => 1 },
 );
 
@@ -58,8 +59,13 @@ export const SERVER_CONTEXT: ServerContext = {
   poll: () => unreachable(notSimulated),
 };
 
+const operations = operationsOf(SCRIPTS);
+
 /** `NodeOptions.updates` of simulated nodes: the product's update and transaction functions. */
-export const OPERATIONS: ReturnType<typeof operationsOf> = operationsOf(SCRIPTS);
+export const OPERATIONS: ReturnType<typeof operationsOf> = new Map(operations).set(
+  SCRIPT_TRANSACTION,
+  withRerunCheck(operations.get(SCRIPT_TRANSACTION)!),
+);
 
 /** What executes the commands of one process. */
 export interface CommandLayer {

@@ -14,6 +14,7 @@ import { WIDE_SLOT } from '../src/ring/slots.ts';
 import type { Cluster, Machine } from './cluster.ts';
 import { isLinearizablePlan, type Plan } from './plan.ts';
 import { finalTimeoutMsOf } from './plan-types.ts';
+import { LOG_TIME } from './reruns.ts';
 import { type CommandLine, type Reply, sendPipeline } from './resp.ts';
 import type { Micros, Schedule } from './schedule.ts';
 import type { Trace } from './trace.ts';
@@ -40,7 +41,8 @@ export function accountKeyOf(account: number): string {
 export const PAIR_KEYS: readonly string[] = [`${tags[0]}pair`, `${tags[1]}pair`];
 
 /** Runs the commands in its arguments, each preceded by its length, and returns their replies. */
-const script = `local replies, at = {}, 1
+const script = `${LOG_TIME}
+local replies, at = {}, 1
 while at <= #ARGV do
   replies[#replies + 1] = redis.call(unpack(ARGV, at + 1, at + ARGV[at]))
   at = at + ARGV[at] + 1

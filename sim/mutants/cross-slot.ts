@@ -122,6 +122,20 @@ export const CROSS_SLOT_MUTANTS: readonly Mutant[] = [
     'true',
   ),
   mutant(
+    'rerun-sees-later-time',
+    'a script that has waited for a loan or a row sees another time',
+    'src/commands/transactions/fixed-inputs.ts',
+    'this.time ??= wall;',
+    'this.time = wall;',
+  ),
+  mutant(
+    'handler-throws',
+    'a handler has a bug, which costs only its request',
+    'src/commands/execution/updates.ts',
+    "if (current === undefined) emit(call, 'new');",
+    "throw new TypeError('a bug');",
+  ),
+  mutant(
     'slots-read-one-by-one',
     'MGET reads the keys of several slots separately',
     'src/commands/multi-key.ts',

@@ -42,7 +42,11 @@ export type ErrorCode =
   /** The key is at its limit of siblings, or its version vector at its limit of actors. */
   | 'siblings-full'
   /** The request has an invalid argument. */
-  | 'invalid';
+  | 'invalid'
+  /** A bug made this request fail. Repeating it would most likely fail again. */
+  | 'internal';
+
+export const INTERNAL_ERROR_MESSAGE = 'the command failed with an internal error';
 
 /** An error with a code, an outcome and a user-facing message. */
 export class CodedError extends Error {

@@ -3,7 +3,7 @@
  * which yields after each bounded step. Its driver decides whether to continue at once or in a later iteration.
  */
 
-import { assert } from './assert.ts';
+import { assertInCommand } from './assert.ts';
 import { MergeSort, RUN_ITEMS } from './merge-sort.ts';
 
 /** Yielded by work that cannot continue until `resume` is called. */
@@ -43,7 +43,7 @@ export function runToEnd<T>(work: Stepwise<T>): T {
   for (;;) {
     const step = work.next();
     if (step.done === true) return step.value;
-    assert(step.value === undefined, 'work that cannot pause does not wait');
+    assertInCommand(step.value === undefined, 'work that cannot pause does not wait');
   }
 }
 

@@ -7,7 +7,7 @@
  * later, and only a read of the key can tell. docs/reference/commands.md includes this mapping.
  */
 
-import { CodedError, type ErrorCode } from '../base/errors.ts';
+import { CodedError, type ErrorCode, INTERNAL_ERROR_MESSAGE } from '../base/errors.ts';
 import { ErrorReply } from '../resp/value.ts';
 
 /** Thrown by argument parsers and caught by the dispatcher: the command ends with this reply. */
@@ -127,6 +127,7 @@ export const ERROR_DESCRIPTIONS: Readonly<Record<ErrorCode, ErrorDescription>> =
     advice: '',
   },
   invalid: { code: 'ERR', meaning: 'the request is invalid', advice: '' },
+  internal: { code: 'ERR', meaning: 'a bug made the command fail', advice: 'see the log of the node' },
 };
 
 /** Matches messages (of storage and limits) that already state that the request had no effect. */
@@ -153,6 +154,13 @@ export function replyOfThrown(error: unknown): ErrorReply {
   if (error instanceof CommandError) return error.reply;
   if (error instanceof CodedError) return replyOfError(error);
   throw error;
+}
+
+/** Returns the reply to a command whose handler has a bug, at the node that received it. */
+export function internalErrorReply(mayHaveWritten: boolean): ErrorReply {
+  return replyOfError(
+    new CodedError('internal', mayHaveWritten ? 'unknown' : 'fail', INTERNAL_ERROR_MESSAGE),
+  );
 }
 
 /** Returns the result of `run`, or the reply of the `CommandError` that it throws. */

@@ -7,7 +7,7 @@
  * directly.
  */
 
-import { assert, unreachable } from '../base/assert.ts';
+import { assertInCommand, CommandAssertionError } from '../base/assert.ts';
 import type { ByteWriter } from '../base/bytes.ts';
 import { utf8Bytes } from '../base/bytes.ts';
 import { fitsInteger64, formatDouble, writeDigits } from './number.ts';
@@ -156,7 +156,7 @@ function encodeObject(
       for (const chunk of value.chunks) writer.raw(chunk);
       return;
     default:
-      unreachable(value);
+      throw new CommandAssertionError(`a reply of the type ${typeof (value satisfies never)}`);
   }
 }
 
@@ -216,7 +216,10 @@ function writeInteger(writer: ByteWriter, value: number): void {
     writer.length = at + 2;
     return;
   }
-  assert(Number.isSafeInteger(value), 'an integer reply is a safe integer; use bigint or DoubleReply');
+  assertInCommand(
+    Number.isSafeInteger(value),
+    'an integer reply is a safe integer; use bigint or DoubleReply',
+  );
   writer.rawText(`:${value}\r\n`);
 }
 
@@ -289,7 +292,7 @@ function writeVerbatim(writer: ByteWriter, value: VerbatimReply, protocol: Proto
     writeBulk(writer, value.bytes);
     return;
   }
-  assert(value.format.length === 3, 'the format of a verbatim reply has three letters');
+  assertInCommand(value.format.length === 3, 'the format of a verbatim reply has three letters');
   writeHeader(writer, EQUALS, value.bytes.length + 4);
   writer.rawText(`${value.format}:`);
   writer.raw(value.bytes);

@@ -10,7 +10,7 @@
  * rolled back.
  */
 
-import { unreachable } from '../base/assert.ts';
+import { CommandAssertionError } from '../base/assert.ts';
 import { type ByteString, bytesOf } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import { mapFor, type TextMap } from '../base/sharded-map.ts';
@@ -94,7 +94,9 @@ export interface WriterMark {
 export type Prune = (rowKey: RowKey, set: RowVersions) => RowVersions;
 
 const unpruned: Prune = (_, set) => set;
-const noMark = (): never => unreachable('a read-only collection has no writer marks' as never);
+const noMark = (): never => {
+  throw new CommandAssertionError('a read-only collection has no writer marks');
+};
 const noSeries: readonly ByteString[] = [];
 
 /** An entry of the undo log: a value was set or deleted. It has no closure, because a command may log millions. */

@@ -556,6 +556,7 @@ const codes: readonly ErrorCode[] = [
   'straggler',
   'siblings',
   'siblings-full',
+  'internal',
 ];
 
 function codeAt(index: number): ErrorCode {

@@ -131,12 +131,12 @@ export class TestCluster {
     await this.dev.end('SIGTERM');
   }
 
-  /** Stops all nodes and removes the data. Throws if a node has crashed, which the other nodes would otherwise hide. */
+  /** Stops all nodes and removes the data. Throws if a node has crashed or met a bug in a command, which the other nodes would otherwise hide. */
   async close(): Promise<void> {
     try {
       await this.stop();
       for (const { stdout, stderr } of this.#started) {
-        const crash = /^.*\bcrashed\b[\s\S]{0,2000}/m.exec(stdout + stderr);
+        const crash = /^.*\b(crashed|command-failed)\b[\s\S]{0,2000}/m.exec(stdout + stderr);
         if (crash !== null) throw new Error(`a node has crashed: ${crash[0]}`);
       }
     } finally {

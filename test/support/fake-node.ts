@@ -184,6 +184,11 @@ export class FakeNode implements NodeApi {
     return this.now;
   }
 
+  /** A bug in a command fails the test. */
+  reportCommandFailure(_command: string, thrown: unknown): void {
+    throw thrown;
+  }
+
   monotonic(): number {
     return this.now - 1_600_000_000_000;
   }

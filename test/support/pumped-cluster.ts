@@ -10,6 +10,7 @@
  */
 
 import assert from 'node:assert/strict';
+import { AssertionError } from '../../src/base/assert.ts';
 import type { ByteString } from '../../src/base/bytes.ts';
 import { bytesOf } from '../../src/base/bytes.ts';
 import { Prng } from '../../src/base/prng.ts';
@@ -93,6 +94,8 @@ export interface PumpedOptions {
   readonly storageAutomatic?: boolean;
   /** Replaces the node's class, as `mutant-nodes.ts` does. */
   readonly nodeClass?: typeof Node;
+  /** Otherwise an unexpected exception in a command fails the test. */
+  readonly hasFaultyCommands?: boolean;
   /** `always` by default. */
   readonly durability?: Durability;
   readonly sizeLimit?: SizeLimit;
@@ -208,7 +211,13 @@ export class PumpedCluster extends PumpedNetwork {
         random: { u32: () => this.#prng.u32() },
         transport,
         storage: machine.storage,
-        log: { write: (_level, event) => void machine.events.push(event) },
+        log: {
+          write: (_level, event, fields) => {
+            machine.events.push(event);
+            if (event === 'command-failed' && this.#options.hasFaultyCommands !== true)
+              throw new AssertionError(`a command threw ${fields?.error}`);
+          },
+        },
         eventLoop: {
           wake: () => {
             machine.awake = true;

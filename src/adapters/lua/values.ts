@@ -4,7 +4,7 @@
  * (https://redis.io/docs/latest/develop/interact/programmability/lua-api/#data-type-conversion).
  */
 
-import { assert } from '../../base/assert.ts';
+import { assertInCommand } from '../../base/assert.ts';
 import { type ByteString, byteString, bytesOf, utf8Bytes, utf8Text } from '../../base/bytes.ts';
 import { fitsInteger64, formatDouble } from '../../resp/number.ts';
 import {
@@ -126,7 +126,7 @@ export class LuaValues {
         this.#pushNull(L);
         return;
       default:
-        assert(false, 'a command in a script returns a single, unpacked reply');
+        assertInCommand(false, 'a command in a script returns a single, unpacked reply');
     }
   }
 

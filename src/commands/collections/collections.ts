@@ -92,11 +92,15 @@ export function readingValues(
       return;
     }
     data.readValues(key, requestOptions, (error, values) => {
-      if (values === undefined) call.fail(error!);
-      else if (values.isClosed) executeBatch([call]);
-      else {
-        countLookup(call, key, values.kind);
-        call.reply(values.kind === 0 || values.kind === kind ? run(call, values) : ERROR_WRONG_TYPE);
+      try {
+        if (values === undefined) call.fail(error!);
+        else if (values.isClosed) executeBatch([call]);
+        else {
+          countLookup(call, key, values.kind);
+          call.reply(values.kind === 0 || values.kind === kind ? run(call, values) : ERROR_WRONG_TYPE);
+        }
+      } catch (thrown) {
+        call.recover(thrown);
       }
     });
   };
@@ -213,8 +217,12 @@ function withCollections(
   if (keys.length === 1) {
     const found: CollectionDone = (error, one) => {
       if (call.replied) return;
-      if (one === undefined) call.fail(error!);
-      else then([one]);
+      try {
+        if (one === undefined) call.fail(error!);
+        else then([one]);
+      } catch (thrown) {
+        call.recover(thrown);
+      }
     };
     data.readCollection(call.key, requestOptions, found, mayBeClosed);
     return;

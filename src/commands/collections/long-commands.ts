@@ -3,7 +3,6 @@
  * docs/internals/requests.md.
  */
 
-import { CodedError } from '../../base/errors.ts';
 import { forEachInSteps, isSteps, STEP_ITEMS, type Steps, type Stepwise } from '../../base/steps.ts';
 import { LARGE_BYTES } from '../../node/api/large-values.ts';
 import {
@@ -18,7 +17,7 @@ import { CommandError } from '../error-replies.ts';
 import { replyBytes } from '../monitoring/call-size.ts';
 import type { Call } from '../table/command.ts';
 
-/** Passes the result of `work` to `then`. Replies itself if the work or `then` throws an error for the client. */
+/** Passes the result of `work` to `then`. Replies itself if the work or `then` throws. */
 export function afterSteps<T>(call: Call, work: Stepwise<T>, then: (result: T) => void): void {
   if (isSteps(work)) call.data.runSteps(finished(call, work, then));
   else then(work);
@@ -28,11 +27,8 @@ function* finished<T>(call: Call, steps: Steps<T>, then: (result: T) => void): S
   try {
     then(yield* steps);
   } catch (error) {
-    if (call.replied) throw error;
-    if (error instanceof CommandError) call.reply(error.reply);
-    // Inside a transaction, its runner decides whether the error ends more than this command.
-    else if (error instanceof CodedError && !call.isInTransaction) call.fail(error);
-    else throw error;
+    if (error instanceof CommandError && !call.replied) call.reply(error.reply);
+    else call.recover(error);
   }
 }
 

@@ -3,7 +3,7 @@
  * batches (DURE.TRANSACT), and the policy of a connection.
  */
 
-import { assert } from '../../base/assert.ts';
+import { assertInCommand } from '../../base/assert.ts';
 import { decodeBase64Url, encodeBase64Url } from '../../base/base64.ts';
 import { BYTES_EMPTY, type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
@@ -208,7 +208,7 @@ function consistency(call: Call): void {
 
 /** Unreachable: the dispatcher strips the prefixes DURE.WITH and DURE.ONCE. */
 function prefix(): void {
-  assert(false, 'a prefix is executed by the dispatcher');
+  assertInCommand(false, 'a prefix is executed by the dispatcher');
 }
 
 export const DURE_HANDLERS: HandlerTable = {

@@ -22,6 +22,15 @@ export const ERROR_WRONG_TYPE: ErrorReply = errorReply(
 const smallOnlyOptions = variantWith({ isSmallOnly: true });
 const untouchedOptions = variantWith({ isUntouched: true });
 
+/** Continues a handler with the result of a request. It equals `Call.guarded`, without a closure. */
+function proceed<T>(call: Call, then: (result: T) => void, result: T): void {
+  try {
+    if (!call.isAborted) then(result);
+  } catch (thrown) {
+    call.recover(thrown);
+  }
+}
+
 /**
  * Reads the first key and passes its live row, or undefined, to `then`. Replies itself on an error. Large rows
  * of a pipeline are read one at a time (`pipeline-order.ts`).
@@ -47,7 +56,7 @@ export function readRow(
     }
     if (row === undefined) statistics.keyspaceMisses++;
     else statistics.keyspaceHits++;
-    then(row);
+    proceed(call, then, row);
   });
   if (!mayDefer && call.mode === 'read') call.sent();
 }
@@ -79,10 +88,10 @@ export function readContent(
     if (error !== undefined) call.fail(error);
     else if (row === undefined) {
       context.statistics.keyspaceMisses++;
-      then(undefined);
+      proceed(call, then, undefined);
     } else if (rowKind(row) === KIND_STRING) {
       context.statistics.keyspaceHits++;
-      then(rowValue(row));
+      proceed(call, then, rowValue(row));
     } else {
       const found: CollectionDone = (failure, collection) => {
         if (failure !== undefined) call.fail(failure);
@@ -91,7 +100,7 @@ export function readContent(
         else if (!collection!.isCollection) readContent(call, then, key, onLarge, requestOptions);
         else {
           context.statistics.keyspaceHits++;
-          then(collection);
+          proceed(call, then, collection);
         }
       };
       call.readsAgain(true);
@@ -145,7 +154,7 @@ export function updateKey(
 ): void {
   call.data.update(key, operation, args, options, (error, reply, progress) => {
     if (progress !== undefined) call.session.recordWrite(progress);
-    done(error, reply);
+    call.guarded(done)(error, reply);
   });
 }
 
@@ -163,7 +172,7 @@ export function writeKeyIf(
 ): void {
   writeIf(call.data, key, body, condition, options, (error, isApplied, progress) => {
     if (progress !== undefined) call.session.recordWrite(progress);
-    done(error, isApplied);
+    call.guarded(done)(error, isApplied);
   });
 }
 
@@ -254,7 +263,7 @@ export function gather<T>(
     // A read has applied nothing, however many of its parts succeeded.
     if (errors.length > 0)
       call.reply(errorOfParts(errors, call.mode === 'read' ? errors.length : ended, keys.length));
-    else if (ended === keys.length) then(results);
+    else if (ended === keys.length) proceed(call, then, results);
   };
   begin();
   return begun === keys.length;

@@ -56,7 +56,7 @@ export function readSnapshot(call: Call, byKey: Handler): void {
     sendTransaction([call], (error, replies) => {
       const [reply] = replies;
       const isRefused = error !== undefined && !(error instanceof MajorityDownError) && !isTooLarge(error);
-      if (isRefused && !areInOneSlot(keys)) call.fail(error);
+      if (isRefused && (error.code === 'internal' || !areInOneSlot(keys))) call.fail(error);
       else if (error !== undefined) readValidated(call, byKey, error);
       else {
         countLookups(call, reply!);

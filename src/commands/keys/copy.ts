@@ -55,11 +55,16 @@ function copyTo(call: Call, body: RowBody, onlyIfNone: boolean, then: (copied: b
     writeKeyIf(call, destination, { kind, value, expireAt }, 'absent', set, silent(call));
     return;
   }
-  call.data.write(destination, { kind, value, expireAt }, silent(call), (error, progress) => {
-    if (progress !== undefined) call.session.recordWrite(progress);
-    if (error !== undefined) call.fail(error);
-    else then(true);
-  });
+  call.data.write(
+    destination,
+    { kind, value, expireAt },
+    silent(call),
+    call.guarded((error, progress) => {
+      if (progress !== undefined) call.session.recordWrite(progress);
+      if (error !== undefined) call.fail(error);
+      else then(true);
+    }),
+  );
 }
 
 /**
@@ -68,19 +73,23 @@ function copyTo(call: Call, body: RowBody, onlyIfNone: boolean, then: (copied: b
  */
 function copyCollection(call: Call, onlyIfNone: boolean, then: (copied: boolean) => void): void {
   const destination = call.keys[1]!;
-  call.data.readCollection(call.key, call.requestOptions, (error, collection) => {
-    if (error !== undefined) {
-      call.fail(error);
-      return;
-    }
-    const filled = (failure: CodedError | undefined, reply: UpdateReply): void => {
-      if (failure !== undefined) call.fail(failure);
-      else then(reply !== null);
-    };
-    afterSteps(call, fillArguments(destination, collection!, onlyIfNone), (args) =>
-      updateKey(call, destination, FILL_TRANSACTION, args, filled, silent(call)),
-    );
-  });
+  call.data.readCollection(
+    call.key,
+    call.requestOptions,
+    call.guarded((error, collection) => {
+      if (error !== undefined) {
+        call.fail(error);
+        return;
+      }
+      const filled = (failure: CodedError | undefined, reply: UpdateReply): void => {
+        if (failure !== undefined) call.fail(failure);
+        else then(reply !== null);
+      };
+      afterSteps(call, fillArguments(destination, collection!, onlyIfNone), (args) =>
+        updateKey(call, destination, FILL_TRANSACTION, args, filled, silent(call)),
+      );
+    }),
+  );
 }
 
 function deleteCopied(call: Call, context: Uint8Array, reply: RespValue): void {
@@ -104,25 +113,29 @@ function partialRenameError(error: CodedError): ErrorReply {
 /** @param none the reply if the source does not exist */
 function rename(call: Call, onlyIfNone: boolean, none: RespValue = ERROR_NO_KEY): void {
   const { statistics } = call.context;
-  call.data.readVersions(call.key, call.requestOptions, (error, read) => {
-    if (read === undefined) {
-      call.fail(error!);
-      return;
-    }
-    const { versions, context } = read;
-    const [body] = versions;
-    if (body === undefined) statistics.keyspaceMisses++;
-    else statistics.keyspaceHits++;
-    if (body === undefined) call.reply(none);
-    else if (call.keys[0] === call.keys[1]) call.reply(onlyIfNone ? 0 : OK);
-    else if (versions.length > 1) call.fail(siblingsError(versions.length));
-    else {
-      copyTo(call, body, onlyIfNone, (copied) => {
-        if (copied) deleteCopied(call, context, onlyIfNone ? 1 : OK);
-        else call.reply(0);
-      });
-    }
-  });
+  call.data.readVersions(
+    call.key,
+    call.requestOptions,
+    call.guarded((error, read) => {
+      if (read === undefined) {
+        call.fail(error!);
+        return;
+      }
+      const { versions, context } = read;
+      const [body] = versions;
+      if (body === undefined) statistics.keyspaceMisses++;
+      else statistics.keyspaceHits++;
+      if (body === undefined) call.reply(none);
+      else if (call.keys[0] === call.keys[1]) call.reply(onlyIfNone ? 0 : OK);
+      else if (versions.length > 1) call.fail(siblingsError(versions.length));
+      else {
+        copyTo(call, body, onlyIfNone, (copied) => {
+          if (copied) deleteCopied(call, context, onlyIfNone ? 1 : OK);
+          else call.reply(0);
+        });
+      }
+    }),
+  );
 }
 
 /** The error for renaming siblings, which would copy one of them and delete all. */

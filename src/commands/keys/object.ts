@@ -27,7 +27,12 @@ function replyWithAccess(call: Call, render: (access: KeyAccess) => RespValue): 
   const onRow = (row: Row | undefined): void => {
     if (row === undefined) call.reply(null);
     else if (call.isInTransaction) call.reply(errorInTransaction);
-    else call.node.readAccess(call.key, row, (access) => call.reply(render(access)));
+    else
+      call.node.readAccess(
+        call.key,
+        row,
+        call.guarded((access) => call.reply(render(access))),
+      );
   };
   readRow(call, onRow, untouched(call));
 }

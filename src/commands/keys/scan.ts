@@ -89,7 +89,7 @@ function scan(call: Call): void {
     }
     call.reply([String(page!.cursor), keys]);
   };
-  call.node.scan(cursor, count, call.requestOptions, answer, call.session.database);
+  call.node.scan(cursor, count, call.requestOptions, call.guarded(answer), call.session.database);
 }
 
 /**
@@ -119,7 +119,7 @@ function scanPages(
     looping = true;
     while (!waiting) {
       waiting = true;
-      call.node.scan(next, 1000, call.requestOptions, onPage, call.session.database);
+      call.node.scan(next, 1000, call.requestOptions, call.guarded(onPage), call.session.database);
     }
     looping = false;
   };

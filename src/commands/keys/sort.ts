@@ -254,7 +254,7 @@ function sort(call: Call): void {
       sortByKey(call, options);
     else runAsTransaction();
   };
-  data.readCollection(key, requestOptions, counted, patterns.length === 0);
+  data.readCollection(key, requestOptions, call.guarded(counted), patterns.length === 0);
 }
 
 /**
@@ -262,7 +262,7 @@ function sort(call: Call): void {
  * and other keys (`src/commands/execution/key-groups.ts`), or that its reply is too large.
  */
 function mayFallBack(call: Call, { store }: Options, error: CodedError): boolean {
-  if (error.outcome === 'unknown' && store !== undefined) return false;
+  if (error.code === 'internal' || (error.outcome === 'unknown' && store !== undefined)) return false;
   return error.code === 'invalid' || !needsAtomicity(call, call.key, error);
 }
 
@@ -291,7 +291,7 @@ function sortByKey(call: Call, options: Options): void {
   const isSelfContained =
     patternsOf(options).length === 0 &&
     (call.isInTransaction || areInOneSlot(call.keys) || maySpanSlots(call));
-  call.data.readCollection(call.key, call.requestOptions, onCollection, isSelfContained);
+  call.data.readCollection(call.key, call.requestOptions, call.guarded(onCollection), isSelfContained);
 }
 
 function replyOrStore(call: Call, { store }: Options, values: readonly Value[]): void {

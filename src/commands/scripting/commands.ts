@@ -14,7 +14,7 @@ import type { Script } from '../../ports/scripts.ts';
 import { ErrorReply, OK } from '../../resp/value.ts';
 import { isWord, refuse } from '../arguments.ts';
 import { afterSteps } from '../collections/long-commands.ts';
-import { ERROR_TOO_FEW_KEYS, errorReply, replyOfThrown } from '../error-replies.ts';
+import { ERROR_TOO_FEW_KEYS, errorReply } from '../error-replies.ts';
 import { areInOneSlot, maySpanSlots, withSpan } from '../execution/key-groups.ts';
 import { gather } from '../execution/node-requests.ts';
 import { publishAll } from '../execution/outbox.ts';
@@ -211,14 +211,13 @@ function evaluateSha(mayWrite: boolean): (call: Call) => void {
     // In a transaction, the node that received EXEC has already inlined every source it could find.
     if (sha === undefined || call.context.outbox !== undefined) refuse(errorNoScript);
     checkKeys(call);
-    call.node.scripts.find(sha, (script) => {
-      try {
+    call.node.scripts.find(
+      sha,
+      call.guarded((script) => {
         if (script === undefined) refuse(errorNoScript);
         run(call, script, mayWrite);
-      } catch (error) {
-        call.reply(replyOfThrown(error));
-      }
-    });
+      }),
+    );
   };
 }
 

@@ -3,6 +3,7 @@
  * error messages.
  */
 
+import { isFatal } from '../../base/assert.ts';
 import { type ByteString, byteString } from '../../base/bytes.ts';
 import { isSteps, type Steps, type Stepwise } from '../../base/steps.ts';
 import { KeyNotLoaded, WouldBlock } from '../../node/api/api.ts';
@@ -144,6 +145,8 @@ class CommandHost implements ScriptHost<RespValue> {
   }
 
   #onThrown(error: unknown): null {
+    // The interpreter would report a handler's `RangeError` as the script's lack of memory, which only a stack overflow is.
+    if (error instanceof RangeError && !error.message.includes('call stack')) throw new Error(error.stack);
     if (!(error instanceof KeyNotLoaded)) throw error;
     this.unknown = error;
     return null;
@@ -200,6 +203,7 @@ export function runScript(
   try {
     return host.resultOf(engine.run(script, keys, args, seed, host, name));
   } catch (error) {
+    if (isFatal(error)) throw error;
     if (error instanceof ListingNeeded && host.unknown === undefined) return error.load;
     throw host.unknown ?? (error instanceof ScriptTimeout && long !== undefined ? new WouldBlock() : error);
   }
@@ -209,6 +213,7 @@ function* finishLong(host: CommandHost, steps: Steps<RespValue>): Steps<ScriptRe
   try {
     return host.resultOf(yield* steps);
   } catch (error) {
+    if (isFatal(error)) throw error;
     if (error instanceof ListingNeeded && host.unknown === undefined) return yield* error.load;
     throw host.unknown ?? error;
   }

@@ -20,7 +20,7 @@ import type { UserRegistry } from '../acl/user-registry.ts';
 import type { BlockedClients } from '../blocking/blocked-clients.ts';
 import { runsInOwnSite } from '../cluster/own-site.ts';
 import type { SentinelMasters } from '../cluster/sentinel-masters.ts';
-import { replyOfError, replyOfThrown } from '../error-replies.ts';
+import { CommandError, internalErrorReply, replyOfError, replyOfThrown } from '../error-replies.ts';
 import type { OutboxMessage } from '../execution/outbox.ts';
 import type { Statistics } from '../monitoring/statistics.ts';
 import type { ScriptsContext } from '../scripting/scripts-context.ts';
@@ -278,6 +278,10 @@ export class Call implements Footprint {
   /** The client disabled the reply with CLIENT REPLY. */
   muted = false;
   replied = false;
+  /** A bug has ended the call, so the callbacks that remain are ignored. */
+  isAborted = false;
+  /** The handler has had the means to make a request. */
+  #hasUsedNode = false;
   stage: Stage = 'waiting';
   group: number = GROUP_NONE;
   #overlaps: boolean | undefined;
@@ -308,6 +312,7 @@ export class Call implements Footprint {
   }
 
   get context(): CommandContext {
+    this.#hasUsedNode = true;
     return this.#runner.context;
   }
 
@@ -398,11 +403,12 @@ export class Call implements Footprint {
    * the node.
    */
   get isInTransaction(): boolean {
-    return this.context.outbox !== undefined;
+    return this.#runner.context.outbox !== undefined;
   }
 
   /** The key space of this call: the cluster's, or a transaction's view. */
   get data(): KeysApi {
+    this.#hasUsedNode = true;
     return this.#runner.data;
   }
 
@@ -446,18 +452,52 @@ export class Call implements Footprint {
 
   /** Runs a handler, and replies with the error that it throws before its reply. */
   runHandler(handler: Handler): void {
+    this.#hasUsedNode = false;
     try {
       handler(this);
-    } catch (error) {
-      if (this.replied) throw error;
-      this.reply(replyOfThrown(error));
+    } catch (thrown) {
+      if (this.isInTransaction && !this.replied) this.reply(replyOfThrown(thrown));
+      else this.recover(thrown);
     }
+  }
+
+  /** Returns a callback whose exceptions end this call, and do not reach the node that invokes it. */
+  guarded<Args extends unknown[]>(callback: (...args: Args) => void): (...args: Args) => void {
+    return (...args) => {
+      try {
+        if (!this.isAborted) callback(...args);
+      } catch (thrown) {
+        this.recover(thrown);
+      }
+    };
+  }
+
+  /** Ends the call after its handler, or a callback of that, has thrown. A transaction is rolled back as a whole instead. */
+  recover(thrown: unknown): void {
+    if (this.isInTransaction) throw thrown;
+    if (!this.replied && (thrown instanceof CommandError || thrown instanceof CodedError)) {
+      this.reply(replyOfThrown(thrown));
+      return;
+    }
+    const { outer, context } = this.#runner;
+    // After its reply, the exception comes from the outer call's continuation.
+    if (outer !== undefined && this.replied) outer.recover(thrown);
+    else {
+      context.node.reportCommandFailure(this.command.fullName, thrown);
+      // The reply may be half encoded, or the connection's next command may never start.
+      if (this.replied) this.session.link.close('at-once');
+      else this.#finish(internalErrorReply(this.#hasUsedNode && !this.command.flags.has('readonly')));
+    }
+    this.isAborted = true;
+  }
+
+  #finish(reply: RespValue | undefined): void {
+    if (!this.isAborted) this.#runner.finish(this, reply);
   }
 
   /** Sends the reply. Must be called exactly once. */
   reply(value: RespValue): void {
-    if (!(value instanceof EncodedReply) || this.#runner.longReplies === 'unchanged')
-      this.#runner.finish(this, value);
+    if (!(value instanceof EncodedReply) || this.#runner.longReplies === 'unchanged') this.#finish(value);
     else this.data.runSteps(this.#replyConverted(value));
   }
 
@@ -473,17 +513,17 @@ export class Call implements Footprint {
       const outcome = this.command.flags.has('readonly') ? 'none' : 'unknown';
       reply = replyOfError(new CodedError(error.code, outcome, error.message));
     }
-    this.#runner.finish(this, reply);
+    this.#finish(reply);
   }
 
   /** Completes without a reply (CLIENT REPLY OFF and SKIP). */
   silent(): void {
-    this.#runner.finish(this, undefined);
+    this.#finish(undefined);
   }
 
   /** Replies with an error that the node reported. */
   fail(error: CodedError): void {
-    this.#runner.finish(this, replyOfError(error));
+    this.#finish(replyOfError(error));
   }
 }
 

@@ -20,7 +20,7 @@ import { databaseOf } from '../../ring/databases.ts';
 import { slotOf, WIDE_KEY, WIDE_SLOT } from '../../ring/slots.ts';
 import { permissionErrorInTransaction } from '../acl/authorization.ts';
 import { refuse } from '../arguments.ts';
-import { CommandError, crossSlotError, errorReply, replyOfError } from '../error-replies.ts';
+import { crossSlotError, errorReply, replyOfError } from '../error-replies.ts';
 import {
   areInOneSlot,
   isTooLarge,
@@ -319,12 +319,7 @@ class Execution {
     };
     const runner: CallRunner = { context, data, finish, longReplies: 'unchanged', run: () => {} };
     const call = new Call(runner, session, command, args, keys, requestOptions, () => {});
-    try {
-      command.handler!(call);
-    } catch (error) {
-      if (call.replied || !(error instanceof CommandError)) throw error;
-      call.reply(error.reply);
-    }
+    call.runHandler(command.handler!);
   }
 }
 
@@ -433,7 +428,8 @@ export function executeBatch(calls: readonly Call[], then: () => void = () => {}
   sendTransaction(
     calls,
     (error, replies) => {
-      if (error?.code === 'invalid' && error.outcome !== 'unknown' && calls.length > 1) {
+      const isOfOneCall = error?.code === 'invalid' || error?.code === 'internal';
+      if (isOfOneCall && error.outcome !== 'unknown' && calls.length > 1) {
         executeSequentially(calls, then);
         return;
       }
@@ -446,7 +442,7 @@ export function executeBatch(calls: readonly Call[], then: () => void = () => {}
 
 /**
  * Executes the calls one at a time after their batch was rejected. Nothing was written, and one invalid call
- * or combination should not fail the others.
+ * or combination, or a bug in one command, should not fail the others.
  */
 function executeSequentially([call, ...others]: readonly Call[], then: () => void): void {
   if (call === undefined) then();

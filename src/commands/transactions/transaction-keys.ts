@@ -3,7 +3,7 @@
  * request completes synchronously, or in steps that the transaction takes over (`takeSteps`).
  */
 
-import { assert } from '../../base/assert.ts';
+import { assertInCommand } from '../../base/assert.ts';
 import { type ByteString, bytesOf } from '../../base/bytes.ts';
 import { CodedError, type ErrorCode } from '../../base/errors.ts';
 import { Prng } from '../../base/prng.ts';
@@ -225,7 +225,7 @@ export class TransactionKeys implements KeysApi, ValuesView {
     done: UpdateDone,
   ): void {
     const transaction = this.#transactions.get(operation);
-    assert(transaction !== undefined, 'the nested transaction is registered');
+    assertInCommand(transaction !== undefined, 'the nested transaction is registered');
     const reply = this.#try(() => transaction.run(this.#view, args, key));
     if (reply instanceof CodedError) done(reply, null, undefined);
     else if (isSteps(reply)) this.runSteps(this.#finishUpdate(reply, done));

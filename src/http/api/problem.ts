@@ -26,8 +26,7 @@ export type HttpCode =
   | 'answer-too-large'
   | 'unsupported-media-type'
   | 'request-timeout'
-  | 'headers-too-large'
-  | 'internal';
+  | 'headers-too-large';
 
 export type ProblemCode = ErrorCode | HttpCode;
 

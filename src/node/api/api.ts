@@ -509,6 +509,8 @@ export interface NodeApi extends KeysApi {
   readonly tracking: TrackingApi;
   /** Set by the simulation. Called when the parts of a command or transaction run separately, because it failed as a whole. */
   onSplit?: (keys: readonly ByteString[], policy: Policy, isReadOnly: boolean) => void;
+  /** Raises the alarm for an unexpected exception in a command. @throws that exception if the node must stop */
+  reportCommandFailure(command: string, thrown: unknown): void;
   monotonic(): number;
   /** Returns the policy that applies to a key unless a request overrides it. */
   policyOf(key: ByteString): Policy;

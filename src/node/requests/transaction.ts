@@ -1,8 +1,12 @@
-/** An operation that is ready to run on a view: its keys, their policies, and its code. */
+/**
+ * An operation that is ready to run on a view: its keys, their policies, and its code. Every path runs the code of commands
+ * through it, so this is where their unexpected exceptions become errors.
+ */
 
 import type { ByteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
-import type { Stepwise } from '../../base/steps.ts';
+import type { Steps, Stepwise } from '../../base/steps.ts';
+import { isSteps } from '../../base/steps.ts';
 import type { Policy } from '../../policy/policy.ts';
 import { isLinearizablePolicy, isLoggedPolicy, isSamePolicy } from '../../policy/policy.ts';
 import { policyText } from '../../policy/policy-text.ts';
@@ -10,6 +14,7 @@ import { databaseOf } from '../../ring/databases.ts';
 import { isIdempotencyRecordKey } from '../../ring/idempotency-record-keys.ts';
 import { slotOf } from '../../ring/slots.ts';
 import type { PreparedTransaction, TransactionFunction, UpdateReply } from '../api/api.ts';
+import { failureOf } from '../context/command-failure.ts';
 import type { NodeContext } from '../context/context.ts';
 import type { Operation } from '../interfaces/groups.ts';
 import type { KeyPolicies, TransactionView } from './batches/transaction-view.ts';
@@ -58,8 +63,14 @@ export class Transaction implements KeyPolicies {
     known?: TransactionFunction,
   ) {
     const { kind, key, args, policy } = operation;
-    const prepared = known?.prepare?.(args, key);
-    const declared = prepared?.keys ?? known?.keysOf(args, key) ?? [key];
+    let prepared: PreparedTransaction | undefined;
+    let declared: readonly ByteString[];
+    try {
+      prepared = known?.prepare?.(args, key);
+      declared = prepared?.keys ?? known?.keysOf(args, key) ?? [key];
+    } catch (thrown) {
+      throw failureOf(context, operation.operation, thrown);
+    }
     this.context = context;
     this.keys = declared.length === 0 || declared.includes(key) ? declared : [key, ...declared];
     this.isBlind = kind === 'write' || prepared?.isBlind === true;
@@ -89,13 +100,31 @@ export class Transaction implements KeyPolicies {
     return this.#operation.spansSlots || this.context.crossSlot === 'atomic';
   }
 
+  /** @throws CodedError, `KeyNotLoaded` or `WouldBlock`, after which the view must be rolled back. So do its steps. */
   run(view: TransactionView): Stepwise<UpdateReply> {
-    const { key, args, body } = this.#operation;
-    if (this.#prepared !== undefined) return this.#prepared.run(view);
-    if (this.#known !== undefined) return this.#known.run(view, args, key);
+    const { key, body } = this.#operation;
+    if (this.#known !== undefined) return this.#runUpdate(this.#known, view);
     if (body === undefined) return view.rowOf(key) ?? null;
     view.put(key, body, true);
     return null;
+  }
+
+  #runUpdate(known: TransactionFunction, view: TransactionView): Stepwise<UpdateReply> {
+    const { key, args, operation } = this.#operation;
+    try {
+      const work = this.#prepared === undefined ? known.run(view, args, key) : this.#prepared.run(view);
+      return isSteps(work) ? this.#runSteps(work) : work;
+    } catch (thrown) {
+      throw failureOf(this.context, operation, thrown);
+    }
+  }
+
+  *#runSteps(steps: Steps<UpdateReply>): Steps<UpdateReply> {
+    try {
+      return yield* steps;
+    } catch (thrown) {
+      throw failureOf(this.context, this.#operation.operation, thrown);
+    }
   }
 
   /** @throws ReturnedRequest if it runs without a leader by choice, while a leader may change its keys */

@@ -211,6 +211,7 @@ describe('errors', () => {
     siblings: true,
     'siblings-full': true,
     invalid: true,
+    internal: true,
   };
   const codes = Object.keys(known) as ErrorCode[];
 

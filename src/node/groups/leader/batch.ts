@@ -16,6 +16,7 @@ import { isHeadKey, rowKeyOf, rowKeySlot } from '../../../rows/key.ts';
 import { rowTime } from '../../../rows/row.ts';
 import type { ListingRequests, UpdateReply } from '../../api/api.ts';
 import { KeyNotLoaded, WouldBlock } from '../../api/api.ts';
+import { internalErrorOf } from '../../context/command-failure.ts';
 import type { NodeContext } from '../../context/context.ts';
 import { timestampNow } from '../../context/context.ts';
 import type { BatchKeys } from '../../requests/batches/transaction-view.ts';
@@ -463,14 +464,14 @@ export class Batch implements BatchKeys, RunningBatch {
     const owner = this.#owner;
     const hasWaited = owner.running.has(this);
     if (rows === undefined) {
-      if (!(thrown instanceof CodedError)) throw thrown;
+      const error = thrown instanceof CodedError ? thrown : internalErrorOf(this.lane, 'commit', thrown);
       // Only the job that causes the error fails. A part that is unreadable here is fetched in the next run.
       if (this.jobs.length > 1 || this.states.some(({ written }) => written?.collection?.isLost)) {
         for (const job of this.jobs) job.mode = 'alone';
         this.#restart();
         return;
       }
-      this.jobs[0]!.fail(errorOfFetch(thrown));
+      this.jobs[0]!.fail(errorOfFetch(error));
     } else if (hasWaited && (!owner.mayExecute || this.#isOvertaken(rows))) {
       this.#restart();
       return;

@@ -11,6 +11,7 @@ import { Collection } from '../../../rows/collection.ts';
 import { BODY_TOMBSTONE, rowTimestamp } from '../../../rows/row.ts';
 import type { WriteProgress } from '../../api/api.ts';
 import type { ChangedRows } from '../../conflicts/sibling-composer.ts';
+import { internalErrorOf } from '../../context/command-failure.ts';
 import { type NodeContext, nextTimestamp } from '../../context/context.ts';
 import type { PartReader } from '../../interfaces/collections.ts';
 import { isAuthoritative } from '../no-replica.ts';
@@ -161,8 +162,9 @@ export class QuorumPath {
     try {
       return this.#compose(state);
     } catch (thrown) {
-      if (!(thrown instanceof CodedError)) throw thrown;
-      failures.set(state.key, new CodedError(thrown.code, 'fail', thrown.message));
+      const { code, message } =
+        thrown instanceof CodedError ? thrown : internalErrorOf(this.#context, 'commit', thrown);
+      failures.set(state.key, new CodedError(code, 'fail', message));
       return undefined;
     }
   }

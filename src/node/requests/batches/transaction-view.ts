@@ -6,6 +6,7 @@
  * failed transaction leaves nothing behind. Collections are changed in place, and rolled back on failure.
  */
 
+import { AssertionError } from '../../../base/assert.ts';
 import type { ByteString } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import { appended } from '../../../base/short-list.ts';
@@ -103,6 +104,13 @@ function marksOf(context: NodeContext): () => WriterMark {
     const { time, logical } = identity.hlc.next(reading);
     return { time, logical, actor: identity.actor };
   };
+}
+
+/** An unexpected exception of the log or the store must stop the node, although it passes through a command. */
+function failureOfBatch(thrown: unknown): Error {
+  if (thrown instanceof CodedError || thrown instanceof AssertionError) return thrown;
+  const cause = (thrown instanceof Error && thrown.stack) || String(thrown);
+  return new AssertionError(`a batch could not load a key: ${cause}`);
 }
 
 /** The result of writing a key. */
@@ -340,13 +348,31 @@ export class TransactionView implements KeysView {
     if (state?.lastView !== this) this.#policies.policyOf(key);
     if (state?.isReading === true) throw new KeyNotLoaded();
     const isUnread = state?.isBlind === true && !isWrite && this.#writtenOf(state) === undefined;
-    if (state === undefined || isUnread) state = this.#keys.read(key, this.#policies.policyOf(key));
+    if (state === undefined || isUnread) state = this.#read(key);
     if (state === undefined) throw new KeyNotLoaded();
     if (state.lastView !== this) this.touched = appended(this.touched, state);
     state.lastView = this;
     this.#latest = state;
     if (state.error !== undefined) throw state.error;
     return state;
+  }
+
+  #read(key: ByteString): KeyState | undefined {
+    try {
+      return this.#keys.read(key, this.#policies.policyOf(key));
+    } catch (thrown) {
+      throw failureOfBatch(thrown);
+    }
+  }
+
+  /** Has the batch load a large collection, for the next run. */
+  #open(state: KeyState): never {
+    try {
+      this.#keys.open(state);
+    } catch (thrown) {
+      throw failureOfBatch(thrown);
+    }
+    throw new KeyNotLoaded();
   }
 
   /** Like `#state`, for every method that reveals a key's value. @throws CodedError if that is unknown */
@@ -380,8 +406,7 @@ export class TransactionView implements KeysView {
     const state = this.#state(key);
     // A load that is in progress would change the collection between the steps of a command.
     if (!collection.isClosed && !state.isLoading) return collection;
-    this.#keys.open(state);
-    throw new KeyNotLoaded();
+    return this.#open(state);
   }
 
   /** Opens a collection. For a large one, only the head row may be loaded. */
@@ -399,10 +424,7 @@ export class TransactionView implements KeysView {
     collection.maySplit = collections.maySplit(state.rowKey, this.#policies.isLogged);
     // Assigned through a local: V8 would allocate a directly assigned closure in the old generation, where it
     // would retain the whole batch.
-    const onLost = (): never => {
-      this.#keys.open(state);
-      throw new KeyNotLoaded();
-    };
+    const onLost = (): never => this.#open(state);
     collection.onLost = onLost;
     collection.mark = marksOf(this.#context);
     collection.site = this.#sharingSite;
