@@ -26,11 +26,12 @@ import { hasLoggedWrites } from './plan.ts';
 import { lastRequestMsOf, type Plan, raceWindowMsOf, startMsOf } from './plan-types.ts';
 import type { CommandLine } from './resp.ts';
 
-/** The limits of the nodes, scaled down so that one large value uses up the first, and two exceed the others. */
+/** The limits of the nodes, scaled down so that one large value uses up the first, two exceed the next two, and one takes three fragments. */
 export const LARGE_LIMITS: Partial<NodeLimits> = {
   groupReceiptBytesMax: LARGE_BYTES,
   receiptBytesMax: 2 * LARGE_BYTES,
   largeBytesInFlightMax: 2 * LARGE_BYTES,
+  receiptFragmentBytes: LARGE_BYTES / 2,
 };
 
 const key = 'large';

@@ -96,7 +96,8 @@ export interface RequestBatch extends Answered {
  * Indexed by their number on the wire and on disk. Append only.
  *
  * - `read`, `wrote`: the value is the reply. `failed`: it is an error. `returned`: it is a reason.
- * - `unkept`: the request has run, and its reply is not known: 0.4.0 logs none above 1 MiB. See also `stored-receipts.ts`.
+ * - `unkept`: the request has run, and its reply is not known: 0.4.0 logs none above 1 MiB. See also
+ *   `leader/receipt-codec.ts` and `replica/stored-receipts.ts`.
  * - `refused`: this attempt has not run and never will. The value is an error, or null if it should just be repeated.
  * - `script-unknown`: likewise, and it must be repeated with the sources of its scripts.
  * - `extended`: the request has so many more milliseconds.

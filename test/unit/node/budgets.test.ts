@@ -110,7 +110,7 @@ describe('a pop of a large element', () => {
 });
 
 describe('the receipts of an origin', () => {
-  const value = 'v'.repeat(10_000);
+  const value = Array.from({ length: 2000 }, (_, at) => `${at}`.padEnd(5)).join('');
 
   it('stay within its share while it receives nothing, and delay no other origin', async () => {
     const run = async (mutant?: string): Promise<void> => {
@@ -147,9 +147,9 @@ describe('the receipts of an origin', () => {
     cluster.finish();
   });
 
-  /** Commits a request of n4, which is not a replica, and holds back its reply until the replicas have checkpointed it. */
+  /** Commits a request of n4, which is not a replica, and holds back its reply until the replicas have checkpointed its three fragments. */
   function checkpointed(options: PumpedOptions = {}) {
-    const cluster = new PumpedCluster({ nodes: 4, ...options });
+    const cluster = new PumpedCluster({ nodes: 4, limits: { receiptFragmentBytes: 4000 }, ...options });
     const key = cluster.keyOf('n1', 'n2', 'n3');
     const replicas = ['n3', 'n2', 'n1'];
     const recordsAt = (id: string): string[] =>
@@ -160,7 +160,7 @@ describe('the receipts of an origin', () => {
     for (const id of replicas) cluster.hold(id, 'n4');
     cluster.pump();
     cluster.mustWrite('n1', key, 'next');
-    advanceUntil(cluster, () => replicas.every((id) => recordsAt(id).length === 1));
+    advanceUntil(cluster, () => replicas.every((id) => recordsAt(id).length === 3));
     assert.equal(take.isDone, false);
     return { cluster, key, replicas, take, recordsAt };
   }
@@ -181,7 +181,7 @@ describe('the receipts of an origin', () => {
         cluster.mustWrite('n1', key, 'next');
         cluster.advance(2500, 250);
       }
-      assert.ok(bytesMax < value.length, `a record of ${bytesMax} bytes was written`);
+      assert.ok(bytesMax < 1000, `a record of ${bytesMax} bytes was written`);
       assert.deepEqual(recordsAt('n3'), []);
     };
     await run();
@@ -189,12 +189,12 @@ describe('the receipts of an origin', () => {
   });
 
   for (const hasRecords of [true, false]) {
-    it(`answer a retry after a restart of all replicas, ${hasRecords ? 'with the reply' : 'as unknown without their records'}`, () => {
+    it(`answer a retry after a restart of all replicas, ${hasRecords ? 'with the reply' : 'as unknown if a record is missing'}`, () => {
       const { cluster, key, replicas, take, recordsAt } = checkpointed();
       for (const id of replicas) cluster.kill(id);
       cluster.releaseAll();
       for (const id of replicas) {
-        if (!hasRecords) cluster.machine(id).storage.entries.delete(recordsAt(id)[0]!);
+        if (!hasRecords) cluster.machine(id).storage.entries.delete(recordsAt(id)[1]!);
         cluster.restart(id);
       }
       if (hasRecords) assert.equal(replyOf(cluster, take), value);

@@ -1,21 +1,17 @@
 /** A leader's next entry, and the group state and the rows as they will be once that is committed. */
 
 import { assert } from '../../../base/assert.ts';
-import { ByteWriter } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
-import { Slab } from '../../../base/slab.ts';
 import type { HlcReading } from '../../../causality/hlc.ts';
 import { isHeadKey, rowKeySlot } from '../../../rows/key.ts';
 import type { Row } from '../../../rows/row.ts';
 import { compareRowTimestamps } from '../../../rows/row.ts';
 import type { UpdateReply } from '../../api/api.ts';
-import { LARGE_BYTES } from '../../api/large-values.ts';
 import { clockSetBackMs } from '../../context/context.ts';
 import { bytesOfReply } from '../../requests/forward-codec.ts';
 import { returnedFor } from '../../requests/returned-request.ts';
 import type { Environment } from '../environment.ts';
 import type { Group } from '../layout.ts';
-import { writeResult } from '../messages.ts';
 import type { Change, EntryContent, LoggedRow, Receipts } from '../replica/entry.ts';
 import { bytesOfRows, CONTENT_NONE, encodeContent, GroupEntry, timeOfRow } from '../replica/entry.ts';
 import type { GroupReplica } from '../replica/group-replica.ts';
@@ -23,14 +19,12 @@ import { GroupState } from '../replica/group-state.ts';
 import type { Job, OriginSession } from './job.ts';
 import { Overlay } from './overlay.ts';
 import { ReceiptBudget } from './receipt-budget.ts';
+import { receiptFragmentsOf, takeReceipts } from './receipt-codec.ts';
 
 /** The largest reply that is logged: twice the largest value that `limits.pairBytesMax` can allow. */
 export const RECEIPT_BYTES_MAX: number = 32 * 1024 * 1024;
 /** The parts of collections beyond so many bytes go ahead in entries of that size, which no node blocks on for long. */
 const fragmentBytesDefault = 512 * 1024;
-
-const resultWriter = new ByteWriter(16 * 1024);
-const slab = new Slab();
 
 export class Draft {
   readonly environment: Environment;
@@ -46,6 +40,7 @@ export class Draft {
   #rows: LoggedRow[] = [];
   #changes: Change[] = [];
   #sessions: Set<OriginSession> = new Set();
+  readonly #receiptFragments: Receipts[] = [];
   #loggedTime: HlcReading;
 
   constructor(environment: Environment, replica: GroupReplica) {
@@ -103,8 +98,17 @@ export class Draft {
 
   addResult(job: Job): void {
     const { session } = job;
-    this.receipts.add(session, job.number, bytesOfReply(job.value));
-    if (session.unlogged.push(job) === 1) this.#sessions.add(session);
+    const bytes = bytesOfReply(job.value);
+    const { receiptFragmentBytes = fragmentBytesDefault } = this.environment.context.limits;
+    this.receipts.add(session, job.number, bytes);
+    if (session.unlogged.length === 0) this.#sessions.add(session);
+    if (bytes <= 2 * receiptFragmentBytes || this.replica.isSole) {
+      session.unlogged.push(job);
+      return;
+    }
+    this.#receiptFragments.push(...receiptFragmentsOf(session.origin, job, receiptFragmentBytes));
+    // The origin was silent until now. That change would take effect after the fragments, and drop them.
+    this.#changes = this.#changes.filter((each) => each.type !== 'forget' || each.origin !== session.origin);
   }
 
   /** Logs which results an origin has received, so that the replicas drop their receipts although it writes no more. */
@@ -179,6 +183,8 @@ export class Draft {
       const fragments = this.replica.isSole ? [this.#rows] : this.#fragmentsOf(this.#rows);
       const rows = fragments.pop()!;
       for (const fragment of fragments) this.#append({ ...CONTENT_NONE, time, rows: fragment }, true);
+      for (const each of this.#receiptFragments.splice(0))
+        this.#append({ ...CONTENT_NONE, time, receipts: [each] }, true);
       let changes: Change[] = [];
       for (const change of this.#changes) {
         changes.push(change);
@@ -211,20 +217,4 @@ export class Draft {
       ),
     );
   }
-}
-
-function takeReceipts(session: OriginSession): Receipts {
-  const { origin, floor, open, unlogged } = session;
-  let lowest = unlogged[0]?.number ?? 0;
-  let highest = lowest;
-  resultWriter.clear();
-  for (const result of unlogged) {
-    lowest = Math.min(lowest, result.number);
-    highest = Math.max(highest, result.number);
-    writeResult(resultWriter, result);
-  }
-  session.unlogged = [];
-  // The shared writer must not keep the memory of a large reply.
-  const results = resultWriter.length > LARGE_BYTES ? resultWriter.take() : slab.copy(resultWriter.view());
-  return { origin, lowest, highest, floor, open, results };
 }

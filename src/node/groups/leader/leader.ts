@@ -4,7 +4,6 @@
  */
 
 import { assert } from '../../../base/assert.ts';
-import { ByteReader } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import { YOUNG_COPY_EVERY_MS, youngCopy } from '../../../base/young-map.ts';
 import { readsThroughLog } from '../../../policy/policy.ts';
@@ -16,7 +15,7 @@ import { ERROR_LARGE_ROW } from '../../requests/reads.ts';
 import { RETURN_REASONS, returnedFor } from '../../requests/returned-request.ts';
 import type { Environment } from '../environment.ts';
 import type { Attempt, RequestBatch, Result, ResultStatus } from '../messages.ts';
-import { readResult, valueOfError } from '../messages.ts';
+import { valueOfError } from '../messages.ts';
 import type { GroupReplica } from '../replica/group-replica.ts';
 import { CANNOT_STORE, FITNESS_MASK } from '../replica/group-replica.ts';
 import type { ControlledLeader } from './control.ts';
@@ -26,6 +25,7 @@ import type { ExecutorListener } from './executor.ts';
 import { Executor } from './executor.ts';
 import { Job, OriginSession } from './job.ts';
 import type { Overlay } from './overlay.ts';
+import { resultsOf } from './receipt-codec.ts';
 import { Transfers } from './transfers.ts';
 
 /** The receipts of an origin are dropped after it has been silent for so many milliseconds. */
@@ -76,12 +76,9 @@ export class Leader implements ExecutorListener, ControlledLeader {
     for (const [origin, receipts] of replica.state.receipts) {
       const session = this.#sessionOf(origin);
       const { inherited } = session;
-      for (const { results } of receipts) {
-        for (const reader = new ByteReader(results); reader.remaining > 0; ) {
-          const result = readResult(reader);
-          inherited.set(result.number, result);
-          this.draft.receipts.add(session, result.number, bytesOfReply(result.value));
-        }
+      for (const result of resultsOf(receipts)) {
+        inherited.set(result.number, result);
+        this.draft.receipts.add(session, result.number, bytesOfReply(result.value));
       }
     }
   }

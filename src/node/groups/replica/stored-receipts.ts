@@ -40,8 +40,9 @@ export class StoredReceipts {
   load(found: readonly Receipts[], read: (key: ByteString) => Uint8Array | null | undefined): Receipts[] {
     const records: Map<ByteString, ReceiptRecord> = new Map();
     this.#stored = this.#writing = records;
-    return found.map((reference) => {
-      const key = this.#keyOf(reference);
+    const keys = this.#keysOf(found);
+    return found.map((reference, at) => {
+      const key = keys[at]!;
       const results = read(key);
       if (!results) return reference;
       records.set(key, { results, reference });
@@ -57,10 +58,11 @@ export class StoredReceipts {
   /** Adds the new records and the deletions to a batch. Returns what its checkpoint holds in place of `receipts`. */
   write(writes: StorageWrite[], receipts: readonly Receipts[]): Receipts[] {
     const records: Map<ByteString, ReceiptRecord> = new Map();
-    const references = receipts.map((each) => {
+    const keys = this.#keysOf(receipts);
+    const references = receipts.map((each, at) => {
       const { results } = each;
       if (results.length <= inlineBytesMax) return { ...each, ...answeredNone };
-      const key = this.#keyOf(each);
+      const key = keys[at]!;
       let record = this.#stored.get(key);
       if (record?.results !== results) {
         record = { results, reference: referenceTo(each) };
@@ -72,6 +74,16 @@ export class StoredReceipts {
     for (const key of this.#stored.keys()) if (!records.has(key)) writes.push({ key, value: undefined });
     this.#writing = records;
     return references;
+  }
+
+  /** The fragments of a large result follow each other and are dropped together, so their position tells them apart. */
+  #keysOf(receipts: readonly Receipts[]): ByteString[] {
+    let position = 0;
+    return receipts.map((each, at) => {
+      const previous = receipts[at - 1];
+      position = previous?.origin === each.origin && previous.lowest === each.lowest ? position + 1 : 0;
+      return `${this.#keyOf(each)}${position}`;
+    });
   }
 
   /** Reports that the batch is stored. */
