@@ -129,6 +129,8 @@ export class SimNetwork {
   framesReordered = 0;
   /** If true, `queueFramesMax` is ignored. */
   ignoresQueueLimit = false;
+  /** When that limit last rejected a frame. */
+  overflowedAt: Micros = Number.NEGATIVE_INFINITY;
   #healed = false;
   readonly #schedule: Schedule;
   readonly #prng: Prng;
@@ -369,6 +371,7 @@ export class SimNetwork {
     const isFull =
       !this.ignoresQueueLimit && connection.queue.length - connection.head >= this.#profile.queueFramesMax;
     if (isFull) connection.lostFrameAt = this.#schedule.now;
+    if (isFull) this.overflowedAt = this.#schedule.now;
     if (!connection.up || !connection.wanted || isFull) return false;
     if (connection.isHalfOpen || connection.toIncarnation !== this.#incarnations[to]) return true;
     let sent = this.#copy(frame);

@@ -79,6 +79,8 @@ export class WriteCost {
   #poll(): void {
     const { now } = this.#schedule;
     const retainedUs = this.#retainedUs;
+    // A full send queue is a fault too, and it can outlast those of the plan.
+    const calmSince = Math.max(this.calmSince, this.#cluster.network.overflowedAt);
     for (const { id, node } of this.#cluster.machines) {
       for (const { replica } of node === undefined ? [] : groupsOf(node).members.values()) {
         const { base, last } = replica.log.entries;
@@ -87,7 +89,7 @@ export class WriteCost {
         indexes.push({ at: now, index: last.index });
         this.#entries = Math.max(this.#entries, last.index);
         const old = indexes.findLast(({ at }) => at <= now - retainedUs);
-        const first = indexes.find(({ at }) => at >= this.calmSince && at <= now - retainedUs);
+        const first = indexes.find(({ at }) => at >= calmSince && at <= now - retainedUs);
         if (
           old === undefined ||
           first === undefined ||
