@@ -1,7 +1,7 @@
 /**
  * The policy of a prefix changes while clients increment its counters. No increment may count twice. None may be lost either,
  * if each of the policies alone would have kept them all: a logged one unless a write of that counter fell back, and a
- * leaderless one without faults.
+ * leaderless one without faults. With sites, the change must also have reached every member.
  */
 
 import { Prng } from '../src/base/prng.ts';
@@ -76,11 +76,6 @@ export class PolicyChanges {
     const plan = this.#plan;
     const names = this.#policies.map((policy) => policyText(policy, plan.n)).join(' to ');
     const isLogged = this.#policies.every((policy) => isLoggedPolicy(policy, plan.n));
-    const path = !isLogged
-      ? 'with a leaderless policy'
-      : plan.sites === undefined
-        ? 'within one log'
-        : 'between sites';
     return keys.flatMap((key): Finding[] => {
       const outcomes = this.#increments.filter((one) => one.key === key).map(({ call }) => call.outcome);
       const acknowledged = outcomes.filter((outcome) => outcome === 'ok').length;
@@ -100,7 +95,7 @@ export class PolicyChanges {
       return [
         {
           oracle: 'policy',
-          text: `a change ${path} (${names}) left ${key} at ${sum} after ${acknowledged} acknowledged increments`,
+          text: `a change from ${names} left ${key} at ${sum} after ${acknowledged} acknowledged increments`,
         },
       ];
     });
@@ -113,6 +108,8 @@ export class PolicyChanges {
     );
     if (plan.ops.some(({ kind }) => kind === 'flush')) return false;
     if (!isLogged) return isFaultFree(plan) && plan.churn === undefined;
+    // A member that is marked down may still write in its site's log.
+    if (plan.sites !== undefined && this.#client.cluster.hasPolicySwitchMissedMember) return false;
     return losesNode !== true && !hasDataLoss(plan) && !hasLargeClockJumps(plan);
   }
 }

@@ -17,8 +17,8 @@ export const POLICY_MUTANTS: readonly Mutant[] = [
     'switch-without-apply',
     'the new path begins before the replicas have applied the log',
     policySwitch,
-    'yield () => isSettled;',
-    '',
+    'yield () => outcome !== undefined;',
+    'return;',
   ),
   mutant(
     'switch-without-replication',

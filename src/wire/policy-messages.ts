@@ -40,7 +40,7 @@ export const POLICY_SWITCH_VERSION = 9;
  *
  * - `answered`: those that its clients began under earlier rules have their replies.
  * - `replicated`: those that it has acknowledged or relayed wait for no replica.
- * - `repaired`: also, anti-entropy has brought its live peers the rows that they are known to have missed.
+ * - `repaired`: also, anti-entropy has brought its live peers the rows that they may have missed.
  */
 const switchQuestions = ['answered', 'replicated', 'repaired'] as const;
 

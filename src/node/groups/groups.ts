@@ -526,7 +526,7 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
     this.#barriers.add(this.#replicas, slotFirst, slotEnd, proceed);
   }
 
-  settleAll(done: () => void): void {
+  settleAll(done: (isSettled: boolean) => void): void {
     settleGroups(this, done);
   }
 

@@ -91,9 +91,9 @@ export interface GroupsApi {
   afterApplied(proceed: () => void, slotFirst?: number, slotEnd?: number): void;
   /**
    * Calls `done` once the live replicas of all groups, except slow ones, have stored the rows of all entries so far. It
-   * passes over a group that has no majority to commit with.
+   * passes over a group that has no majority to commit with, and reports false if a request has failed.
    */
-  settleAll(done: () => void): void;
+  settleAll(done: (isSettled: boolean) => void): void;
   /** Makes this node's replicas incomplete, because writes around the log may have missed them. The node stays ready. */
   markUnverified(): void;
   hasUnappliedWrite(rowKey: RowKey): boolean;

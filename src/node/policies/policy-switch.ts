@@ -15,6 +15,7 @@
 import type { ByteReader } from '../../base/bytes.ts';
 import { MovingKeys } from '../../policy/moving-keys.ts';
 import type { PolicyTable } from '../../policy/policy.ts';
+import type { Random } from '../../ports/random.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { SwitchQuestion, WireRule } from '../../wire/policy-messages.ts';
 import {
@@ -30,8 +31,9 @@ import type { Link } from '../peers/links.ts';
 import type { Policies } from '../requests/policies.ts';
 import type { RequestGate } from './request-gate.ts';
 
-/** An unanswered question is repeated so often, in milliseconds. Its frame may have been lost, or its receiver restarted. */
-const repeatMs = 250;
+/** A step is first repeated after so many milliseconds. A frame may have been lost, or its receiver may have restarted. */
+const backoffMs = 150;
+const backoffMsMax = 2000;
 /** A switch that lasts so many milliseconds logs what it waits for. */
 const warnAfterMs = 5000;
 
@@ -48,12 +50,13 @@ export interface SwitchRules {
 
 /** What a switch needs of the rest of the node. */
 export interface SwitchHost {
+  readonly random: Random;
   /** Schedules the end of the event-loop iteration. */
   wake(): void;
   /** Sends the relays of this iteration, so that they are among the requests in flight. */
   sendRelays(): void;
-  /** Returns the timestamp time of the oldest row that this node knows a peer to lack; Infinity for none. */
-  oldestMissedBy(peer: NodeId): number;
+  /** Returns true if a peer may have missed a row of this timestamp time or earlier, which anti-entropy will deliver. */
+  mayLack(peer: NodeId, time: number): boolean;
 }
 
 /** A question that this node will answer once `isTrue` holds. */
@@ -190,12 +193,24 @@ export class PolicySwitch {
   }
 
   *#settleLogs(): SwitchSteps {
-    let isSettled = false;
-    this.#context.groups.settleAll(() => {
-      isSettled = true;
-      this.#host.wake();
-    });
-    yield () => isSettled;
+    const { groups, now } = this.#context;
+    for (let attempt = 0; ; attempt++) {
+      let outcome: 'settled' | 'failed' | undefined;
+      groups.settleAll((isSettled) => {
+        outcome = isSettled ? 'settled' : 'failed';
+        this.#host.wake();
+      });
+      yield () => outcome !== undefined;
+      if (outcome === 'settled') return;
+      const retryAt = now() + this.#backoffMs(attempt);
+      yield () => now() >= retryAt;
+    }
+  }
+
+  /** All nodes switch at once, and retries at a fixed rate would keep a full link overloaded. */
+  #backoffMs(attempt: number): number {
+    const ms = Math.min(backoffMsMax, (backoffMs + this.#context.interSiteRoundTripMs) * 2 ** attempt);
+    return ms * (1 + this.#host.random.u32() / 2 ** 32);
   }
 
   *#askAll(question: SwitchQuestion): SwitchSteps {
@@ -203,19 +218,20 @@ export class PolicySwitch {
     const id = ++this.#questionId;
     const unanswered = new Set([self, ...[...links.all()].map(({ member }) => member.id)]);
     const isTrueHere = this.#conditionOf(question);
-    const askedAt: Map<NodeId, number> = new Map();
+    const asked: Map<NodeId, { readonly attempts: number; readonly repeatAt: number }> = new Map();
     this.#unanswered = unanswered;
     const ask = (member: NodeId): void => {
       const link = links.get(member);
+      const { attempts, repeatAt } = asked.get(member) ?? { attempts: 0, repeatAt: now() };
       if (link === undefined) unanswered.delete(member);
       else if (links.isDown(member) || (link.live && link.version < POLICY_SWITCH_VERSION)) {
         unanswered.delete(member);
         this.#missed.add(member);
-      } else if (link.live && now() >= (askedAt.get(member) ?? Number.NEGATIVE_INFINITY) + repeatMs) {
+      } else if (link.live && now() >= repeatAt) {
         const writer = links.writer(link);
         if (writer === undefined) return;
         writePolicySwitch(writer, id, question, this.#rulesFor(question));
-        askedAt.set(member, now());
+        asked.set(member, { attempts: attempts + 1, repeatAt: now() + this.#backoffMs(attempts) });
       }
     };
     yield () => {
@@ -263,7 +279,7 @@ export class PolicySwitch {
     if (question === 'replicated') return isReplicated;
     const time = timestampNow(this.#context);
     const isRepaired = ({ live, member: { id } }: Link): boolean =>
-      !live || links.isSlow(id) || this.#host.oldestMissedBy(id) > time;
+      !live || links.isSlow(id) || !this.#host.mayLack(id, time);
     return () => isReplicated() && [...links.all()].every(isRepaired);
   }
 }

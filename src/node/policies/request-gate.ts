@@ -26,7 +26,7 @@ interface HeldRequest {
   /** Its connection has relied on a log to order it. */
   readonly wasOrdered: boolean;
   readonly start: (onAnswered: () => void) => void;
-  readonly fail: (code: 'unavailable' | 'overloaded') => void;
+  readonly fail: (code: 'deadline-exceeded' | 'overloaded' | 'unavailable') => void;
 }
 
 export class RequestGate {
@@ -158,12 +158,12 @@ export class RequestGate {
     this.#connections.clear();
     for (const { options } of this.#held)
       if (options.order !== undefined) this.#connections.add(options.order);
-    for (const { fail } of expired) fail('unavailable');
+    for (const { fail } of expired) fail('deadline-exceeded');
   }
 }
 
 const heldMessage =
-  'a change of policy is waiting for the earlier requests of all nodes; nothing was done; try again; the log event policy-switch-waiting names the nodes';
+  'a change of policy is waiting for other nodes, which the log event policy-switch-waiting names; nothing was done';
 
 function startInTurn([first, ...rest]: readonly HeldRequest[]): void {
   first?.start(() => startInTurn(rest));

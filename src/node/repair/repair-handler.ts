@@ -97,6 +97,8 @@ export class RepairHandler implements FamilyHandler {
   readonly #scanTimeoutMs: number;
   /** Sessions start only once the node has started. */
   open = false;
+  /** Monotonic milliseconds. */
+  #memberLostAt: number = Number.NEGATIVE_INFINITY;
 
   constructor(options: RepairHandlerOptions) {
     const { context, storage, forest, random } = options;
@@ -199,6 +201,7 @@ export class RepairHandler implements FamilyHandler {
 
   /** A member that is lost may have acknowledged rows that it had not relayed yet. */
   #compareWithOtherSites(now: number): void {
+    this.#memberLostAt = now;
     for (const [peer, { state }] of this.#peers)
       if (this.#isInOtherSite(peer)) state.compareAllSoon(now + state.recheckMs);
   }
@@ -520,13 +523,18 @@ export class RepairHandler implements FamilyHandler {
    * Returns the age of the oldest row that a member lacked and has not received, in milliseconds; 0 for none.
    */
   lagMs(peer: NodeId): number {
-    const oldest = this.oldestLackingTime(peer);
+    const oldest = this.#peers.get(peer)?.state.oldestLackingTime() ?? Number.POSITIVE_INFINITY;
     const { wall, identity } = this.#context;
     return oldest === Number.POSITIVE_INFINITY ? 0 : Math.max(0, wall() - identity.offset.wallOf(oldest));
   }
 
-  /** See `PeerRepairState.oldestLackingTime`. */
-  oldestLackingTime(peer: NodeId): number {
-    return this.#peers.get(peer)?.state.oldestLackingTime() ?? Number.POSITIVE_INFINITY;
+  /** Returns true if a peer is known to lack a row of this timestamp time or earlier, or may lack one that a lost member had not relayed. */
+  mayLack(peer: NodeId, time: number): boolean {
+    const state = this.#peers.get(peer)?.state;
+    if (state === undefined) return false;
+    const isUncompared = (partition: number): boolean => state.completedAt(partition) < this.#memberLostAt;
+    return (
+      state.oldestLackingTime() <= time || (this.#isInOtherSite(peer) && state.initiated.some(isUncompared))
+    );
   }
 }

@@ -19,7 +19,7 @@ import {
   holdAll,
   outcomeOf,
 } from '../../support/pumped-faults.ts';
-import { elect, leaderOf } from '../../support/pumped-logs.ts';
+import { elect, leaderOf, siteLeaderOf } from '../../support/pumped-logs.ts';
 import { OPERATIONS } from '../../support/scripts.ts';
 
 const SITES: PumpedOptions = { nodes: 7, sites: 'eu eu eu us us us w'.split(' '), witness: 'w' };
@@ -170,6 +170,21 @@ describe('the new path waits', () => {
     assert.equal(cluster.ask('n1', 'INCR m', 9000), ':2|');
   });
 
+  it('for the rows that a leader had not relayed when it died', () => {
+    const cluster = new Changing('PA/EC HOME=us', SITES);
+    elect(cluster, 'n1', 'm');
+    assert.equal(cluster.ask('n4', 'INCR m'), ':1|');
+    const leader = siteLeaderOf(cluster, ['n4', 'n5', 'n6'], 'm');
+    for (const to of ['n1', 'n2', 'n3', 'n7']) cluster.hold(leader, to);
+    assert.equal(cluster.ask(leader, 'INCR m'), ':2|');
+    cluster.kill(leader);
+    cluster.restart(leader);
+    cluster.releaseAll();
+    cluster.change('n1', 'PC/EC');
+    cluster.pump();
+    assert.equal(cluster.ask('n1', 'INCR m', 9000), ':3|');
+  });
+
   itHolds('at a node that restarts during its switch', 'switch-lost-in-restart', (options) => {
     const cluster = new Changing('PA/EC', options);
     cluster.hold('n1', 'n2');
@@ -302,7 +317,7 @@ describe('a switch', () => {
     const write = cluster.write('n1', 'm', 'late', { timeoutMs: 50 });
     cluster.advance(60, 5);
     assert.equal(write.error?.outcome, 'fail');
-    assert.match(write.error.message, /change of policy .* nothing was done/);
+    assert.match(write.error.message, /change of policy .*nothing was done/);
     cluster.releaseAll();
     assert.equal(cluster.ask('n1', 'GET m'), '$-1|');
     cluster.finish();

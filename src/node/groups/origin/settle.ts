@@ -1,28 +1,18 @@
 /** Waits until the replicas of all groups have stored the rows of the entries so far. */
 
+import type { CodedError } from '../../../base/errors.ts';
 import type { Environment } from '../environment.ts';
 import type { Group } from '../layout.ts';
 
 /** See `GroupsApi.settleAll`. */
-export function settleGroups(environment: Environment, done: () => void): void {
-  const { inFlight } = environment.context;
-  let left = environment.layout.groups.size + 1;
-  const settled = (): void => {
-    if (--left === 0) done();
-  };
-  const settle = (id: number): void => {
-    const group = environment.layout.groups.get(id);
-    if (group === undefined || inFlight.closed || !mayCommit(environment, group)) {
-      settled();
-      return;
-    }
+export function settleGroups(environment: Environment, done: (isSettled: boolean) => void): void {
+  const groups = [...environment.layout.groups.values()].filter((group) => mayCommit(environment, group));
+  const errors: (CodedError | undefined)[] = [];
+  if (groups.length === 0) done(true);
+  for (const group of groups)
     environment.control(group, { type: 'settle', count: 1, awaitsPromptMembers: true }, (error) => {
-      if (error === undefined) settled();
-      else settle(id);
+      if (errors.push(error) === groups.length) done(errors.every((each) => each === undefined));
     });
-  };
-  for (const id of environment.layout.groups.keys()) settle(id);
-  settled();
 }
 
 function mayCommit(environment: Environment, group: Group): boolean {
