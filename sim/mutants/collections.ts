@@ -156,6 +156,28 @@ export const COLLECTION_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
+    name: 'index-not-handed-over',
+    description: 'a membership change moves requests to a node that has not indexed their collection',
+    patches: [
+      {
+        file: 'src/node/collections/open-collections.ts',
+        original: 'return this.#handover.isDone();',
+        mutated: 'return true;',
+      },
+    ],
+  },
+  {
+    name: 'epoch-drops-indexes',
+    description: 'every epoch discards the indexes of all large collections',
+    patches: [
+      {
+        file: 'src/node/collections/open-collections.ts',
+        original: 'for (const { rowKey } of moved) this.#cache.delete(rowKey);',
+        mutated: 'this.#cache.clear();',
+      },
+    ],
+  },
+  {
     name: 'expiry-deletes-renewal',
     description: 'the node that reports an expiry deletes the key, by its own clock and with a new timestamp',
     patches: [

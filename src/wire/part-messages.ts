@@ -1,7 +1,7 @@
 /**
  * Messages about the part rows of large collections (`src/rows/parts.ts`). LIST asks a replica which parts it
  * holds, and is answered by LIST_REPLY or REFUSED. CACHED announces that the sender coordinates a collection and
- * has it cached.
+ * has it cached. PREPARE asks a future coordinator to index one, and is answered by PREPARED.
  */
 
 import type { ByteReader, ByteString, ByteWriter } from '../base/bytes.ts';
@@ -15,8 +15,17 @@ export const LIST_REPLY = 141;
 /** The head row's key. It has no id and no reply. */
 export const CACHED = 142;
 
-export function writeCached(writer: ByteWriter, head: ByteString): void {
-  writeFamilyHeader(writer, CACHED, 0);
+/** The head row's key, without an id. Both exist from `PREPARE_VERSION` on. */
+export const PREPARE = 143;
+export const PREPARED = 144;
+export const PREPARE_VERSION = 9;
+
+export function writeHeadKey(
+  writer: ByteWriter,
+  type: typeof CACHED | typeof PREPARE | typeof PREPARED,
+  head: ByteString,
+): void {
+  writeFamilyHeader(writer, type, 0);
   writer.text(head);
 }
 

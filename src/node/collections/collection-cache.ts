@@ -79,6 +79,10 @@ export class CollectionCache {
     return this.#slow.all.values();
   }
 
+  get all(): readonly CachedCollection[] {
+    return [...this.#quick.all.values(), ...this.slow];
+  }
+
   /** True if there is room for another standby copy. */
   get hasRoom(): boolean {
     return this.#slow.bytes < this.#bytesMax / 3;
@@ -178,6 +182,17 @@ export class CachedCollection {
 
   get heapBytes(): number {
     return this.collection.indexBytes + (this.isRemote ? this.collection.bytes : 0);
+  }
+
+  /**
+   * Sets the pending rows of the next user. After a membership change, that may be the leader of another group on the same
+   * node. The index may then hold writes that the former group has not committed and never will, so those parts are read again.
+   */
+  setPending(pending: PendingRows | undefined): void {
+    if (pending === this.pending) return;
+    for (const key of this.pending?.pendingParts(this.rowKey) ?? [])
+      this.changed.add(key.slice(this.rowKey.length));
+    this.pending = pending;
   }
 
   /** Notes a new local row of a part. The index already has those that this node wrote. */

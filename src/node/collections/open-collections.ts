@@ -13,7 +13,7 @@ import type { ByteReader, ByteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { Storage } from '../../ports/storage.ts';
 import { Collection } from '../../rows/collection.ts';
-import { isRowKey, type RowKey, rowKeyElement, rowKeySlot } from '../../rows/key.ts';
+import { isHeadKey, isRowKey, type RowKey, rowKeyElement, rowKeySlot } from '../../rows/key.ts';
 import { mergeRows } from '../../rows/merge.ts';
 import { seriesOf } from '../../rows/part.ts';
 import { isAliveInPart, type PartLimits } from '../../rows/parts.ts';
@@ -26,7 +26,15 @@ import {
   type Timestamp,
 } from '../../rows/row.ts';
 import { FAMILY_PARTS, writeRefused } from '../../wire/messages.ts';
-import { CACHED, LIST, LIST_REPLY, readListed, writeListed } from '../../wire/part-messages.ts';
+import {
+  CACHED,
+  LIST,
+  LIST_REPLY,
+  PREPARE,
+  PREPARED,
+  readListed,
+  writeListed,
+} from '../../wire/part-messages.ts';
 import type { NodeContext } from '../context/context.ts';
 import {
   type Collections,
@@ -39,10 +47,11 @@ import {
 import type { Link } from '../peers/links.ts';
 import { CachedCollection, CollectionCache } from './collection-cache.ts';
 import { IndexBudget } from './index-budget.ts';
-import type { InternalRedirect } from './internal-redirect.ts';
+import { IndexHandover } from './index-handover.ts';
+import { InternalRedirect } from './internal-redirect.ts';
 import { PartFetch } from './part-fetch.ts';
 import { NO_ROW, PartScan } from './part-scan.ts';
-import { StandbyCollections } from './standby-collections.ts';
+import { IDLE_MS, StandbyCollections } from './standby-collections.ts';
 
 /** The number of parts read per event-loop iteration: about a thousand values. */
 const partsPerIterationDefault = 8;
@@ -68,10 +77,12 @@ export class OpenCollections implements Collections {
   readonly #cache: CollectionCache;
   readonly #budget: IndexBudget;
   readonly #standbys: StandbyCollections;
+  readonly #handover: IndexHandover;
   readonly #users: Map<number, SlotUser> = new Map();
   /** The latest wall time at which cached values may have been expired, in milliseconds. */
   #wallMax = 0;
   onSeriesAbandoned: Collections['onSeriesAbandoned'];
+  isBeingCopied: Collections['isBeingCopied'];
 
   /**
    * @param wake schedules a callback at the end of the event-loop iteration
@@ -89,8 +100,10 @@ export class OpenCollections implements Collections {
     this.#cache = new CollectionCache(limits);
     this.#budget = other === undefined ? new IndexBudget(limits?.indexBytesMax) : other.#budget;
     this.onSeriesAbandoned = other?.onSeriesAbandoned;
+    this.isBeingCopied = other?.isBeingCopied;
     this.#scanner = new PartScan(() => context().replica, storage, wake);
     this.#standbys = new StandbyCollections(context, this, this.#cache);
+    this.#handover = new IndexHandover(context, this.#cache, this.#standbys);
   }
 
   maySplit(rowKey: RowKey, isLeader: boolean): boolean {
@@ -147,7 +160,7 @@ export class OpenCollections implements Collections {
     if (this.#acquire(head) !== undefined) return undefined;
     this.#checkClock();
     const cached = this.#cache.get(head.rowKey);
-    if (cached === undefined || cached.waiting !== undefined || isFarBehind(cached)) return undefined;
+    if (cached === undefined || cached.waiting !== undefined || this.#isFarBehind(cached)) return undefined;
     if (!this.#tryFollow(cached, head, pending)) return undefined;
     if (cached.timestamp === undefined || cached.damaged.size > 0) return undefined;
     this.#hold(cached);
@@ -197,7 +210,7 @@ export class OpenCollections implements Collections {
     }
     this.#checkClock();
     let cached = this.#cache.get(head.rowKey);
-    if (cached !== undefined && cached.waiting === undefined && isFarBehind(cached))
+    if (cached !== undefined && cached.waiting === undefined && this.#isFarBehind(cached))
       this.#followChanged(cached, head, pending);
     if (cached === undefined || (cached.waiting === undefined && !this.#tryFollow(cached, head, pending)))
       cached = this.load(head, pending);
@@ -216,13 +229,19 @@ export class OpenCollections implements Collections {
     cached.isStandby = false;
   }
 
+  /** Returns true if other coordinators have changed more parts than one iteration should apply. */
+  #isFarBehind({ changed, isStandby, isRemote, usedAt }: CachedCollection): boolean {
+    if (changed.size <= changedMax) return false;
+    return isStandby || (!isRemote && this.#context().now() - usedAt > IDLE_MS);
+  }
+
   /** Applies a backlog of changed parts, a few per iteration. */
   #followChanged(cached: CachedCollection, { versions }: Head, pending: PendingRows | undefined): void {
     const { rowKey, collection, changed } = cached;
     const { replica, now, wall } = this.#context();
     const isAlive = isAliveInPart(versions, wall(), replica.flushes.of(rowKey));
     collection.rollBack(0);
-    cached.pending = pending;
+    cached.setPending(pending);
     cached.waiting = [];
     const step = (): void => {
       cached.advancedAt = now();
@@ -265,7 +284,7 @@ export class OpenCollections implements Collections {
     if (cached.isRemote && cached.pending !== pending) return false;
     // A restarted batch may have left uncommitted changes.
     collection.rollBack(0);
-    cached.pending = pending;
+    cached.setPending(pending);
     const flushedUpTo = replica.flushes.of(rowKey);
     const now = wall();
     // The whole collection has expired. Values that a fast clock timestamped after the expiry survive,
@@ -430,9 +449,14 @@ export class OpenCollections implements Collections {
     return this.#standbys.isCatchingUp();
   }
 
+  isHandedOver(): boolean {
+    return this.#handover.isDone();
+  }
+
   tick(now: number): void {
     this.#checkClock();
     this.#standbys.tick(now);
+    this.#handover.tick(now);
   }
 
   livenessChanged(): void {
@@ -445,7 +469,9 @@ export class OpenCollections implements Collections {
 
   message(link: Link, type: number, id: number, reader: ByteReader): void {
     const { inFlight } = this.#context();
-    if (type === CACHED) this.#standbys.message(link, reader);
+    if (type === CACHED) this.#standbys.announced(link, readHeadKey(reader));
+    else if (type === PREPARE) this.#handover.prepare(link, readHeadKey(reader));
+    else if (type === PREPARED) this.#handover.prepared(link, readHeadKey(reader));
     else if (type === LIST) this.#list(link, id, reader.u8() === 1, reader.text());
     else if (type === LIST_REPLY) {
       const parts = readListed(reader);
@@ -485,11 +511,34 @@ export class OpenCollections implements Collections {
     );
   }
 
-  /** A slot's rows may have moved to other nodes. */
+  /**
+   * Keeps the indexes of the partitions that this node still stores. They stay current whichever node coordinates: every
+   * change of a local part reaches `partChanged`, and `follow` checks them against the head row before each use.
+   *
+   * The rows of a partition that has left are deleted without notice, so its indexes go. So do the fetched copies of a
+   * partition that has come, since they ignore local rows.
+   */
   topologyChanged(): void {
-    this.#cache.clear();
+    const { plans } = this.#context();
     this.#standbys.topologyChanged();
+    this.#handover.topologyChanged();
+    const moved = this.#cache.all.filter(
+      ({ rowKey, isRemote }) => plans.of(rowKeySlot(rowKey)).selfIsTarget === isRemote,
+    );
+    for (const { rowKey } of moved) this.#cache.delete(rowKey);
+    // Their deadlines would no longer be extended.
+    for (const waiter of moved.flatMap(({ waiting }) => waiting?.splice(0) ?? []))
+      this.#scanner.later(() =>
+        waiter(new InternalRedirect('a large collection has moved while it was loading')),
+      );
   }
+}
+
+/** @throws CodedError `protocol` */
+function readHeadKey(reader: ByteReader): RowKey {
+  const rowKey = reader.text();
+  if (isRowKey(rowKey) && isHeadKey(rowKey)) return rowKey;
+  throw new CodedError('protocol', 'none', 'a message about a collection with an invalid key');
 }
 
 function failureOf(work: () => unknown): CodedError | undefined {
@@ -500,8 +549,4 @@ function failureOf(work: () => unknown): CodedError | undefined {
     if (!(error instanceof CodedError)) throw error;
     return error;
   }
-}
-
-function isFarBehind({ isStandby, changed }: CachedCollection): boolean {
-  return isStandby && changed.size > changedMax;
 }

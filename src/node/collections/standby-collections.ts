@@ -10,14 +10,13 @@
  * (`isCatchingUp`), and redirects any leaderless update that reaches it while one of the slot's collections is loading (`redirectFor`).
  */
 
-import type { ByteReader } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { NodeId } from '../../ports/transport.ts';
-import { isHeadKey, isRowKey, type RowKey, rowKeySlot } from '../../rows/key.ts';
+import { type RowKey, rowKeySlot } from '../../rows/key.ts';
 import { isAliveInPart } from '../../rows/parts.ts';
 import { versionsOfRow } from '../../rows/siblings.ts';
 import { markLane } from '../../wire/messages.ts';
-import { writeCached } from '../../wire/part-messages.ts';
+import { CACHED, writeHeadKey } from '../../wire/part-messages.ts';
 import type { NodeContext } from '../context/context.ts';
 import { type Head, newestOf, type PendingRows } from '../interfaces/collections.ts';
 import type { Link } from '../peers/links.ts';
@@ -33,7 +32,7 @@ const announcementValidMs = 2500;
  * A collection that a peer announces becomes a standby copy after this long without local use, in
  * milliseconds.
  */
-const idleMs = 5000;
+export const IDLE_MS = 5000;
 /** The most changed parts that are reread per tick. */
 const partsPerTick = 8;
 
@@ -76,9 +75,14 @@ export class StandbyCollections {
     }
     if (now - this.#announcedAt < announceEveryMs) return;
     this.#announcedAt = now;
-    for (const cached of this.#cache.slow)
-      if (!cached.isStandby && now - cached.usedAt < announceForMs)
-        this.#announce(cached, this.#standbysOf(cached));
+    for (const cached of this.active(now)) this.#announce(cached, this.#standbysOf(cached));
+  }
+
+  /** Returns the collections that are slow to load, and that this node has used lately. */
+  active(now: number): readonly CachedCollection[] {
+    return [...this.#cache.slow].filter(
+      ({ isStandby, usedAt }) => !isStandby && now - usedAt < announceForMs,
+    );
   }
 
   /** Announces on the next tick, since the coordinator or its successor may have changed. */
@@ -101,29 +105,32 @@ export class StandbyCollections {
     if (waiting !== undefined) return;
     for (const id of peers) {
       const writer = this.#context().links.writerTo(id);
-      if (writer !== undefined) writeCached(markLane(writer, this.#context()), rowKey);
+      if (writer !== undefined) writeHeadKey(markLane(writer, this.#context()), CACHED, rowKey);
     }
   }
 
   /** Handles CACHED: a peer announces a collection that it has cached. */
-  message(link: Link, reader: ByteReader): void {
-    const rowKey = reader.text();
-    if (!isRowKey(rowKey) || !isHeadKey(rowKey))
-      throw new CodedError('protocol', 'none', 'a CACHED with an invalid key');
+  announced(link: Link, rowKey: RowKey): void {
     const { plans, now } = this.#context();
-    const mayCache = this.#cache.hasRoom && plans.of(rowKeySlot(rowKey)).selfIsReplica;
+    const { selfIsReplica, replicas } = plans.of(rowKeySlot(rowKey));
+    const mayCache = this.#cache.hasRoom && selfIsReplica;
     if (!mayCache && this.#cache.get(rowKey) === undefined) return;
     this.#announced.set(rowKey, now());
-    const cached = this.#cache.get(rowKey) ?? this.#startLoading(rowKey);
-    if (cached === undefined) return;
-    const { waiting } = cached;
-    if (waiting === undefined) {
-      if (now() - cached.usedAt > idleMs) cached.isStandby = true;
-      return;
-    }
+    const cached = this.standBy(rowKey);
     const peer = link.member.id;
+    // A former replica announces what it has used last, but no update could be redirected to it.
+    if (cached?.waiting === undefined || !replicas.includes(peer)) return;
     this.#loading.set(cached, peer);
-    for (const waiter of waiting.splice(0)) waiter(new InternalRedirect(loadingMessage));
+    for (const waiter of cached.waiting.splice(0)) waiter(new InternalRedirect(loadingMessage));
+  }
+
+  /** Starts to load a collection, or makes its index a standby copy if this node no longer uses it. */
+  standBy(rowKey: RowKey): CachedCollection | undefined {
+    const cached = this.#cache.get(rowKey);
+    if (cached === undefined) return this.#startLoading(rowKey);
+    if (cached.waiting === undefined && this.#context().now() - cached.usedAt > IDLE_MS)
+      cached.isStandby = true;
+    return cached;
   }
 
   #startLoading(rowKey: RowKey): CachedCollection | undefined {

@@ -522,6 +522,11 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
     );
   }
 
+  reportedLeaderOf(replicas: readonly NodeId[]): NodeId | undefined {
+    const group = this.layout.groupOf(replicas);
+    return group && this.directory.leaderOf(group);
+  }
+
   afterApplied(proceed: () => void, slotFirst = 0, slotEnd: number = SLOT_COUNT): void {
     this.#barriers.add(this.#replicas, slotFirst, slotEnd, proceed);
   }

@@ -98,6 +98,10 @@ export class GroupLayout {
     }
   }
 
+  groupOf(replicas: readonly NodeId[]): Group | undefined {
+    return this.#byName.get(nameOf(replicas));
+  }
+
   /** Returns the group that executes a plan's requests; undefined for a site that has been removed. */
   ownerOf(plan: Plan): Group | undefined {
     let group = this.#owners.get(plan);

@@ -124,6 +124,12 @@ export class LeaderDirectory {
     return routes;
   }
 
+  leaderOf(group: Group): NodeId | undefined {
+    const [first] = this.#routeOf(group);
+    if (first === undefined || !this.#environment.context.links.isLive(first)) return undefined;
+    return (this.#roles.get(first)?.get(group.id) ?? incomplete) === incomplete ? undefined : first;
+  }
+
   /** A deposed leader may not know it yet, so the highest ballot wins. Members of equal rank stay in order of preference. */
   #routeOf({ id, candidates }: Group): readonly NodeId[] {
     const { links } = this.#environment.context;

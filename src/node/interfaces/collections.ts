@@ -45,6 +45,8 @@ export interface PartReader {
 export interface Collections extends FamilyHandler {
   /** Called when a write abandons a series of parts, with the key of the head row. */
   onSeriesAbandoned: ((head: RowKey, series: ByteString) => void) | undefined;
+  /** Returns true while a membership change still copies the slot's rows to this node. */
+  isBeingCopied: ((slot: number) => boolean) | undefined;
   /** Returns true if a collection may be split into parts, which requires this node to be a replica or a leader. */
   maySplit(rowKey: RowKey, isLeader: boolean): boolean;
   /** Returns true if this node has the collection's index, complete or not. */
@@ -78,6 +80,8 @@ export interface Collections extends FamilyHandler {
   redirectFor(slot: number): CodedError | undefined;
   /** Returns true if this node lacks parts of a large collection that a peer has in use, or has not indexed them yet. */
   isCatchingUp(): boolean;
+  /** Returns false until the next epoch's coordinators have indexed the large collections that this node uses. */
+  isHandedOver(): boolean;
   /** Evicts a collection whose write may have failed. */
   evict(rowKey: RowKey): void;
 }

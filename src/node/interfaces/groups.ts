@@ -87,6 +87,8 @@ export interface GroupsApi {
   isLent(isSiteLane: boolean, slot: number): boolean;
   /** Returns the live replicas that lead the slot's group or would do so next, in that order. */
   leadersOf(isSiteLane: boolean, slot: number): readonly NodeId[];
+  /** Returns the live member that has reported to lead the group of a replica set, if any. */
+  reportedLeaderOf(replicas: readonly NodeId[]): NodeId | undefined;
   /** Calls `proceed` once the entries that this node has received are in its storage, or that has taken too long. */
   afterApplied(proceed: () => void, slotFirst?: number, slotEnd?: number): void;
   /**

@@ -25,6 +25,8 @@ export interface RebalanceDependencies {
   readonly repair: OrphanReceivers & { readonly open: boolean };
   /** Tracks the partitions that may hold orphaned rows. */
   readonly orphans: OrphanMarks;
+  /** Returns `Collections.isHandedOver` of all lanes. */
+  readonly areIndexesHandedOver: () => boolean;
 }
 
 export class RebalanceHandler implements NodeListener {
@@ -42,6 +44,8 @@ export class RebalanceHandler implements NodeListener {
     this.#context = context;
     this.#deps = deps;
     this.#orphans = new OrphanedRows(context, storage, deps.orphans, deps.repair);
+    context.collections.isBeingCopied = (slot) =>
+      deps.rebuild.moves.has(context.topology.read.partitionOfSlot(slot));
   }
 
   topologyChanged(): void {
@@ -56,7 +60,10 @@ export class RebalanceHandler implements NodeListener {
     const { topology, self, hints, links, identity } = this.#context;
     if (!topology.has(self) || topology.phase === 'steady') return true;
     if (topology.phase === 'copy')
-      return this.#deps.rebuild.moves.size === 0 || isReturningFromSwitch(topology);
+      return (
+        isReturningFromSwitch(topology) ||
+        (this.#deps.rebuild.moves.size === 0 && this.#deps.areIndexesHandedOver())
+      );
     // A joining node must finish its disk check before it acknowledges anything. Otherwise a member that
     // restarts could answer later with a record of this very run, which would look like a disk loss.
     if (topology.phase === 'enrol')

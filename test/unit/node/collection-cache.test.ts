@@ -27,6 +27,16 @@ it('a step takes fewer changed parts if they are slow to index, but at least one
   assert.deepEqual([0, 2, 50].map(taken), ['abcdefgh', 'abc', 'a']);
 });
 
+it('another leader reads the parts again that the former one has left pending', () => {
+  const cached = cachedCollection('board', 1, 1);
+  const former = { pendingParts: () => ['board/a'], pendingRow: () => undefined };
+  cached.setPending(former);
+  cached.setPending(former);
+  assert.deepEqual([...cached.changed], []);
+  cached.setPending({ pendingParts: () => [], pendingRow: () => undefined });
+  assert.deepEqual([...cached.changed], ['/a']);
+});
+
 describe('the collection cache', () => {
   it('keeps the 4,000 most recently used hashes of 10 KB beside a large leaderboard', () => {
     const cache = new CollectionCache();

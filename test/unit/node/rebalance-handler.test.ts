@@ -109,6 +109,7 @@ class RebalancingNode {
         get: (id: string) => ({ id }),
         view: ({ id }: { id: string }) => ({ epoch: this.epochs.get(id) ?? 0 }),
       },
+      collections: {},
       limits: NODE_LIMITS_DEFAULT,
       now: () => this.nowMs,
     } as unknown as NodeContext;
@@ -127,6 +128,7 @@ class RebalancingNode {
       rebuild: this.rebuild,
       repair,
       orphans: new OrphanMarks(partitionCount),
+      areIndexesHandedOver: () => true,
     });
   }
 
