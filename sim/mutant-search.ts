@@ -7,6 +7,7 @@
  */
 
 import { readFileSync, writeFileSync } from 'node:fs';
+import { hasExpiryRestart } from './expiry-restart.ts';
 import { hasLargeClockJumps } from './faults.ts';
 import { UNDECIDED } from './linearizability/checker.ts';
 import { loadMutant, mutantNamed } from './mutants/load.ts';
@@ -45,6 +46,7 @@ const ordinarySearches: readonly Omit<MutantSearch, 'seedsMax'>[] = [
     oracle: 'P1',
     mayDetect: ({ notifications }) => notifications !== undefined,
   },
+  { mutant: 'expiry-dropped-by-timer', oracle: 'events', mayDetect: hasExpiryRestart },
   { mutant: 'expiry-rewrites-value', oracle: 'P4', mayDetect: hasRenewals },
   { mutant: 'clock-never-recovers', oracle: 'bounds', mayDetect: hasLargeClockJumps },
   {

@@ -7,8 +7,8 @@
  * 4. Every key is read at R from every node, then at R=N, and all keys are listed.
  * 5. All processes are killed, and every key is read again.
  * 6. The oracles check the history and the disks.
- * 7. In some plans, a few nodes then fail for good while requests go on (`partial-outage.ts`), counters fill the cache, or
- *    all machines lose power (`blackout.ts`).
+ * 7. In some plans, a node then restarts while keys expire (`expiry-restart.ts`), a few nodes fail for good while requests
+ *    go on (`partial-outage.ts`), counters fill the cache, or all machines lose power (`blackout.ts`).
  */
 
 import { ABBREVIATIONS } from '../src/adapters/abbreviations.ts';
@@ -30,6 +30,7 @@ import { Cluster, type ClusterConfig, type NodeFactory } from './cluster.ts';
 import { collectionKey, collectionRead } from './collection-plan.ts';
 import { Coverage, type KeyCounts } from './coverage.ts';
 import { CACHE_PREFIX, Eviction } from './eviction.ts';
+import { checkExpiryRestart, hasExpiryRestart } from './expiry-restart.ts';
 import { FallbackMonitor } from './fallbacks.ts';
 import { hasLargeClockJumps, type PlanFault } from './faults.ts';
 import { GrayNemesis } from './gray-nemesis.ts';
@@ -42,6 +43,7 @@ import {
   inspectTopologies,
   type KeyState,
 } from './inspection.ts';
+import { withIndexCheck } from './kept-indexes.ts';
 import { knownFaultOf } from './known-faults.ts';
 import { LARGE_LIMITS, LargeValues } from './large-values.ts';
 import { PAUSE_MS_MAX } from './liveness-plan.ts';
@@ -256,6 +258,7 @@ class Run {
   #keys: number;
   readonly #collections: ReadonlySet<number>;
   readonly #limitViolations: string[] = [];
+  readonly #indexFindings: Finding[] = [];
   readonly #extension: RunExtension | undefined;
 
   constructor(plan: Plan, options: RunOptions) {
@@ -278,7 +281,8 @@ class Run {
       tickUs: plan.tickMs * 1000,
       iterationUs: plan.iterationUs,
     };
-    this.#cluster = new Cluster(this.#schedule, this.#trace, config, options.nodes ?? NODE_FACTORY);
+    const nodes = withIndexCheck(options.nodes ?? NODE_FACTORY, this.#indexFindings);
+    this.#cluster = new Cluster(this.#schedule, this.#trace, config, nodes);
     for (const machine of this.#cluster.machines) {
       machine.disk.onEntry = (key, value) => {
         this.#diskMonitor.entry(this.#schedule.now, key, value);
@@ -447,7 +451,7 @@ class Run {
       leftovers: [...leftovers, ...this.#leftovers(), ...this.#limitViolations],
     };
     const findings = [...ORACLES.flatMap((oracle) => oracle(record)), ...backupFindings, ...evictionFindings];
-    findings.push(...stressFindings, ...this.#lastPhase());
+    findings.push(...stressFindings, ...this.#indexFindings, ...this.#lastPhase());
     findings.push(...checkFallbacks({ fallbacks: fallbacks.slice(record.fallbacks.length) }));
     return {
       plan,
@@ -476,6 +480,7 @@ class Run {
     const { faults } = this.#cluster;
     const faultsBefore = faults.length;
     const findings = [...(this.#renewals?.check() ?? []), ...(this.#smallKeys?.check() ?? [])];
+    if (hasExpiryRestart(this.#plan)) findings.push(...checkExpiryRestart(this.#client, this.#plan));
     if (this.#plan.hasPartialOutage)
       findings.push(...checkPartialOutage(this.#client, this.#plan, this.#coverage));
     else if (this.#smallKeys !== undefined) findings.push(...this.#eviction!.checkCounters(this.#client));

@@ -365,6 +365,17 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
     bias: { ...COLLECTIONS, collections: { families: ['set'], ops: 60, operations: ['add'] } },
   },
   {
+    mutant: 'epoch-drops-indexes',
+    oracle: 'indexes',
+    bias: {
+      ...DEFAULT_POLICY,
+      ops: 10,
+      faultFree: true,
+      churn: true,
+      collections: { families: ['set'], ops: 40, operations: ['add'], parts: smallParts(3, 60) },
+    },
+  },
+  {
     mutant: 'part-missed-by-load',
     bias: {
       ...{ ...STRICT, keys: 1, ops: 10, faults: [0, 0] },

@@ -48,6 +48,7 @@ export const SLOW_IN_PROCESS: readonly string[] = [
   ...under('unit/node', 'eviction large-collections large-records leader-death long-names merge-rules'),
   ...under('unit/node', 'rebalancing repair-under-load siblings-limits site-counters sites sole-member'),
   ...under('unit/node', 'catching-up topology-failures tracking joint-quorums vector-pruning'),
+  ...under('unit/node', 'expiry-backlog index-handover'),
   ...under('unit', 'main/pod-start membership/detection membership/membership resp/fuzz'),
   'unit/sim/linearizability-search',
   'unit/transfer/restore-full-store',
@@ -128,7 +129,7 @@ export const AREAS: readonly Area[] = [
     ],
     tests: [
       ...under('integration', 'collection-memory differential-churn jobs long-commands streams'),
-      ...under('unit/node', 'large-collections long-names'),
+      ...under('unit/node', 'index-handover large-collections long-names'),
       ...under('property', 'large-collections lists'),
       'compat/queues',
     ],
@@ -157,7 +158,7 @@ export const AREAS: readonly Area[] = [
       ...under('integration', 'events client-messages client-side-caching'),
       'compat/pubsub',
       'sim/caches',
-      'unit/node/tracking',
+      ...under('unit/node', 'expiry-backlog tracking'),
     ],
   },
   {
@@ -197,7 +198,7 @@ export const AREAS: readonly Area[] = [
     paths: under('src', 'paxos ring topology node/topology node/rebalancing'),
     tests: [
       ...under('integration', 'churn grow grow-from-one-node zones cluster-clients'),
-      ...under('unit/node', 'rebalancing topology-failures joint-quorums'),
+      ...under('unit/node', 'rebalancing topology-failures joint-quorums index-handover'),
       'property/ring',
       ...under('released', 'halfway rebalance'),
       ...under('sim', 'scale scenarios'),

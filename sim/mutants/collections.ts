@@ -187,10 +187,15 @@ export const COLLECTION_MUTANTS: readonly Mutant[] = [
         mutated: 'return false;',
       },
       {
+        file: 'src/node/events/expiry-backlog.ts',
+        original: '!this.#peers.isAnyAwaited(now) && !isClockSkewed',
+        mutated: 'true',
+      },
+      {
         file: 'src/node/events/key-events.ts',
-        original: "const notify = (key: ByteString): void => this.publish(key, 'expired');",
+        original: "const notify: NotifyExpiry = (key, done) => this.#send(key, 'expired', done);",
         mutated:
-          "const notify = (key) => {\n        const body = { kind: KIND_TOMBSTONE, value: new Uint8Array(0), expireAt: 0 };\n        requestsOf(key, {}).writes.write(key, body, {}, false, () => this.publish(key, 'expired'));\n      };",
+          "const notify = (key, done) => {\n        const body = { kind: KIND_TOMBSTONE, value: new Uint8Array(0), expireAt: 0 };\n        requestsOf(key, {}).writes.write(key, body, {}, false, () => this.#send(key, 'expired', done));\n      };",
       },
     ],
   },

@@ -43,9 +43,32 @@ export const PUBSUB_MUTANTS: readonly Mutant[] = [
     description: 'every replica publishes the expiry of a key',
     patches: [
       {
-        file: 'src/node/events/expiry-watcher.ts',
-        original: '.primary !== context.self',
-        mutated: '.primary === undefined',
+        file: 'src/node/events/expiry-backlog.ts',
+        original: 'return this.#liveAhead(key).length + (key.isShared ? 0.5 : 0);',
+        mutated: 'return 0;',
+      },
+    ],
+  },
+  {
+    name: 'expiry-dropped-by-timer',
+    description: 'a replica that has waited for the first one assumes that the event was published',
+    patches: [
+      {
+        file: 'src/node/events/expiry-backlog.ts',
+        original: 'if (now - key.waitingSince >= waitMs) this.#enqueue(key);',
+        mutated:
+          'if (waitMs === 0) this.#enqueue(key);\n        else if (now - key.waitingSince >= waitMs) this.cancel(key.rowKey);',
+      },
+    ],
+  },
+  {
+    name: 'expiry-backlog-not-shared',
+    description: 'a replica that returns is not sent the expired keys whose events are outstanding',
+    patches: [
+      {
+        file: 'src/node/events/expiry-backlog.ts',
+        original: 'if (this.#keys.size > 0) this.#peers.share(peer, this.#keys.values());',
+        mutated: '',
       },
     ],
   },

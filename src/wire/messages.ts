@@ -175,6 +175,7 @@ export const FAMILY_SNAPSHOTS = 16;
 export const FAMILY_EVICTION = 20;
 export const FAMILY_SITES = 21;
 export const FAMILY_UPGRADE = 22;
+export const FAMILY_EXPIRY = 23;
 
 /** Begins a family message; `type` is ten times the family plus 0 to 9. The caller appends the body. */
 export function writeFamilyHeader(writer: ByteWriter, type: number, id: number): void {

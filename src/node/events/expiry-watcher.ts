@@ -1,67 +1,44 @@
 /**
- * Publishes `expired` keyspace events shortly after keys expire, while these events are enabled.
- *
- * Expiry writes nothing: readers treat the value as absent, and the row is dropped later. So the first live
- * replica reads the key under its policy, and notifies if the newest row is still the expired one. It does
- * not delete the key, because that could overwrite a renewal that the read missed, and would make one clock's
- * verdict permanent.
- *
- * The other replicas track the key for a few seconds and take over if the first one fails. They cannot know
- * whether it had notified, so a failover may repeat an event.
+ * Finds the keys that expire, while `expired` events are enabled, and passes them to `expiry-backlog.ts` when they do.
  *
  * Expiring keys are found by one scan of local storage, and from then on by watching changes. If there are
  * too many, only those that expire first are tracked, and a later scan finds the next ones.
  */
 
-import { type ByteString, equalBytes } from '../../base/bytes.ts';
-import { CodedError } from '../../base/errors.ts';
 import type { Storage } from '../../ports/storage.ts';
 import { isIdempotencyRecordKey } from '../../ring/idempotency-record-keys.ts';
 import { SLOT_COUNT } from '../../ring/slots.ts';
-import { encodeContext } from '../../rows/causal-context.ts';
-import { isHeadKey, type RowKey, rowKeySlot, rowKeyUserKey, slotStart } from '../../rows/key.ts';
+import { isHeadKey, type RowKey, slotStart } from '../../rows/key.ts';
 import { isTombstone, type Row, rowExpireAt } from '../../rows/row.ts';
-import { versionsOfRow } from '../../rows/siblings.ts';
 import type { NodeContext } from '../context/context.ts';
 import type { Reads } from '../requests/reads.ts';
-import { backgroundConcurrency } from '../scheduling/in-flight-requests.ts';
+import { type BacklogContext, ExpiryBacklog, localRowOf, type NotifyExpiry } from './expiry-backlog.ts';
 
 /** Interval between checks for due keys. */
 const checkIntervalMs = 100;
-/** Delay before rechecking a key that another node should report, or that could not be read. */
-const retryMs = 1000;
-/** A key that cannot be read is dropped this long after its expiry. */
-const giveUpMs = 30_000;
-/**
- * The other replicas track a key for this multiple of `limits.silenceMaxMs`, the time after which a silent
- * node no longer counts as live.
- */
-const takeoverSilences = 3;
+/** A row that arrives this multiple of `limits.silenceMaxMs` after its expiry is left to the replicas that had it. */
+const lateSilences = 3;
+/** The backlog takes this many times as many keys as are tracked. */
+const backlogShare = 4;
 /** Rows per page of the scan. */
 const pageRows = 512;
 /** The scan uses at most one part in this many of the node's time. */
 const scanShare = 10;
 /** The next scan starts this long before the first untracked key can expire. */
 const scanAheadMs = 60_000;
-/** Maximum concurrent reads. */
-const readsInFlightMax = 256;
 
 /** The subset of `NodeContext` that the watcher uses. */
-export interface ExpiryContext extends Pick<NodeContext, 'self' | 'now' | 'wall'> {
-  readonly limits: Pick<NodeContext['limits'], 'silenceMaxMs' | 'requestsMax'>;
-  readonly links: Pick<NodeContext['links'], 'isClockSkewed'>;
-  readonly replica: Pick<NodeContext['replica'], 'current'>;
-  readonly plans: { of(slot: number): { readonly primary: string | undefined } };
+export interface ExpiryContext extends BacklogContext {
+  readonly links: BacklogContext['links'] & Pick<NodeContext['links'], 'isClockSkewed'>;
 }
 
 export class ExpiryWatcher {
+  readonly backlog: ExpiryBacklog;
   readonly #context: ExpiryContext;
   readonly #storage: Pick<Storage, 'range'>;
-  readonly #reads: Pick<Reads, 'readVersions'>;
-  readonly #notify: (key: ByteString) => void;
   /** Keys that expired before this time are not reported. */
   #since: number;
-  /** When each tracked key is due. */
+  /** When each tracked key expires. */
   readonly #times: Map<RowKey, number> = new Map();
   /** A lower bound on those times. */
   #soonest = Number.POSITIVE_INFINITY;
@@ -74,12 +51,9 @@ export class ExpiryWatcher {
   #scanFrom: RowKey | undefined = slotStart(0);
   /** The scan tracks only keys that expire at or after this time; an earlier scan found the others. */
   #scanSince = 0;
-  /** Keys that became due during the scan, which must not track them again. */
-  readonly #dueInScan: Set<RowKey> = new Set();
   #isReading = false;
   #scanAt = 0;
-  #due: RowKey[] = [];
-  #readsInFlight = 0;
+  #forgetAt = 0;
   #checkAt = 0;
 
   /**
@@ -90,15 +64,14 @@ export class ExpiryWatcher {
     context: ExpiryContext,
     storage: Pick<Storage, 'range'>,
     reads: Pick<Reads, 'readVersions'>,
-    notify: (key: ByteString) => void,
+    notify: NotifyExpiry,
     keysMax = 100_000,
   ) {
     this.#keysMax = keysMax;
     this.#trimAt = keysMax;
     this.#context = context;
     this.#storage = storage;
-    this.#reads = reads;
-    this.#notify = notify;
+    this.backlog = new ExpiryBacklog(context, reads, notify, backlogShare * keysMax);
     this.#since = context.wall();
   }
 
@@ -109,20 +82,27 @@ export class ExpiryWatcher {
 
   tick(now: number): void {
     if (now >= this.#scanAt) this.#scan(now);
-    if (now < this.#checkAt) return;
+    const isClockSkewed = this.#isClockSkewed();
+    if (now >= this.#checkAt) this.#check(now, isClockSkewed);
+    this.backlog.tick(now, isClockSkewed);
+  }
+
+  #check(now: number, isClockSkewed: boolean): void {
     this.#checkAt = now + checkIntervalMs;
-    const [wall, isClockSkewed] = [this.#context.wall(), this.#isClockSkewed()];
+    const wall = this.#context.wall();
+    const lateMs = lateSilences * this.#context.limits.silenceMaxMs;
     // The clock may have been ahead at startup.
     this.#since = Math.min(this.#since, wall);
-    // Anti-entropy and rebalancing also deliver rows that expired long ago, which another replica has
-    // reported.
-    const since = isClockSkewed ? 0 : wall - this.#takeoverMs;
-    for (const rowKey of this.#changed) this.#track(rowKey, this.#localRow(rowKey), since);
+    // Anti-entropy and rebalancing also deliver rows that expired long ago.
+    const since = isClockSkewed ? 0 : wall - lateMs;
+    for (const rowKey of this.#changed) this.#track(rowKey, localRowOf(this.#context, rowKey), since);
     this.#changed.clear();
     if (isClockSkewed) return;
-    this.#findDue();
-    const readsMax = backgroundConcurrency(readsInFlightMax, this.#context.limits.requestsMax);
-    while (this.#due.length > 0 && this.#readsInFlight < readsMax) this.#expire(this.#due.pop()!);
+    this.#findDue(wall);
+    // A scan may still find keys that have been reported, and a full backlog leaves some among the tracked ones.
+    if (now < this.#forgetAt || this.#scanFrom !== undefined || this.#soonest <= wall) return;
+    this.#forgetAt = now + 2 * lateMs;
+    this.backlog.forgetReported();
   }
 
   #isClockSkewed(): boolean {
@@ -130,26 +110,16 @@ export class ExpiryWatcher {
     return links.isClockSkewed(now(), wall());
   }
 
-  get #takeoverMs(): number {
-    return takeoverSilences * this.#context.limits.silenceMaxMs;
-  }
-
-  #localRow(rowKey: RowKey): Row | undefined {
-    try {
-      return this.#context.replica.current(rowKey);
-    } catch (error) {
-      if (!(error instanceof CodedError)) throw error;
-      return undefined;
-    }
-  }
-
   /** Tracks the row's expiry, if it has one at or after `since`. */
   #track(rowKey: RowKey, row: Row | undefined, since = 0): void {
     if (isIdempotencyRecordKey(rowKey, 2)) return;
-    // A delete of the expired value does not cancel its event, nor the retry of a read that has found that delete.
-    const [kept, dueAt] = [row === undefined ? 0 : rowExpireAt(row), this.#times.get(rowKey) ?? 0];
+    const kept = row === undefined ? 0 : rowExpireAt(row);
+    const owedAt = this.backlog.expiryOf(rowKey);
+    const dueAt = this.#times.get(rowKey) ?? owedAt ?? 0;
+    // A delete of the expired value does not cancel its event, nor does the removal of its row.
     if (kept !== 0 && (isTombstone(row!) ? kept <= dueAt : kept === dueAt)) return;
-    const expireAt = row === undefined || isTombstone(row) ? 0 : rowExpireAt(row);
+    if (row !== undefined && owedAt !== undefined) this.backlog.cancel(rowKey);
+    const expireAt = row === undefined || isTombstone(row) ? 0 : kept;
     if (expireAt <= this.#since || expireAt >= this.#until) this.#times.delete(rowKey);
     else if (expireAt >= since) this.#remember(rowKey, expireAt);
   }
@@ -188,53 +158,25 @@ export class ExpiryWatcher {
       for (const { key, value } of entries) {
         // A row that changes during the scan is handled by `rowChanged`.
         if (!isHeadKey(key) || rowExpireAt(value) === 0 || this.#times.has(key)) continue;
-        const isReported = this.#dueInScan.has(key) && rowExpireAt(value) <= this.#context.wall();
-        if (!isReported) this.#track(key, value, this.#scanSince);
+        if (this.backlog.expiryOf(key) === undefined) this.#track(key, value, this.#scanSince);
       }
       this.#scanFrom = entries.length < pageRows ? undefined : `${entries.at(-1)!.key}\x00`;
-      if (this.#scanFrom === undefined) this.#dueInScan.clear();
     });
   }
 
-  #findDue(): void {
-    const wall = this.#context.wall();
+  #findDue(wall: number): void {
     if (wall < this.#soonest) return;
     this.#soonest = Number.POSITIVE_INFINITY;
     for (const [rowKey, time] of this.#times) {
-      if (time > wall) this.#soonest = Math.min(this.#soonest, time);
-      else {
-        this.#times.delete(rowKey);
-        this.#due.push(rowKey);
-        if (this.#scanFrom !== undefined && this.#dueInScan.size < this.#keysMax) this.#dueInScan.add(rowKey);
+      if (time > wall || this.backlog.isFull) {
+        this.#soonest = Math.min(this.#soonest, time);
+        continue;
       }
+      this.#times.delete(rowKey);
+      const row = localRowOf(this.#context, rowKey);
+      const expireAt = row === undefined ? 0 : rowExpireAt(row);
+      if (expireAt > wall) this.#track(rowKey, row);
+      else if (expireAt !== 0) this.backlog.add({ rowKey, expireAt });
     }
-  }
-
-  /** Reports a due key if this node is its first live replica. */
-  #expire(rowKey: RowKey): void {
-    const context = this.#context;
-    const row = this.#localRow(rowKey);
-    if (row === undefined || rowExpireAt(row) === 0) return;
-    const [wall, expireAt] = [context.wall(), rowExpireAt(row)];
-    if (expireAt > wall) {
-      this.#track(rowKey, row);
-      return;
-    }
-    const retryWithin = (ms: number): void => {
-      if (wall < expireAt + ms) this.#remember(rowKey, wall + retryMs);
-    };
-    if (context.plans.of(rowKeySlot(rowKey)).primary !== context.self) {
-      retryWithin(this.#takeoverMs);
-      return;
-    }
-    const key = rowKeyUserKey(rowKey);
-    const expired = encodeContext(rowKey, versionsOfRow(row));
-    this.#readsInFlight++;
-    this.#reads.readVersions(key, {}, (_error, newest) => {
-      this.#readsInFlight--;
-      if (newest?.versions.length === 0 && equalBytes(newest.context, expired)) this.#notify(key);
-      // The read failed, or found a newer row, which read repair will deliver.
-      else retryWithin(giveUpMs);
-    });
   }
 }

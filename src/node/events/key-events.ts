@@ -6,14 +6,17 @@
  * here, and a transaction returns its own with its reply. Only `new` events (class `n`) make a write read the
  * key first, at its leader or coordinator.
  *
- * Expiry is not caused by a request; see `expiry-watcher.ts`.
+ * Expiry is not caused by a request; see `expiry-watcher.ts` and `expiry-backlog.ts`.
  */
 
-import { type ByteString, bytesOf, utf8Text } from '../../base/bytes.ts';
+import { type ByteReader, type ByteString, bytesOf, utf8Text } from '../../base/bytes.ts';
+import type { CodedError } from '../../base/errors.ts';
 import type { Storage } from '../../ports/storage.ts';
 import { databaseOf, keyInDatabase } from '../../ring/databases.ts';
-import type { RowKey } from '../../rows/key.ts';
+import { isHeadKey, isRowKey, type RowKey } from '../../rows/key.ts';
 import { KIND_TOMBSTONE, type RowBody } from '../../rows/row.ts';
+import { readExpiryMessage } from '../../wire/expiry-messages.ts';
+import { FAMILY_EXPIRY } from '../../wire/messages.ts';
 import type { KeysApi, ReadDone, RequestOptions, WriteDone } from '../api/api.ts';
 import {
   EVENTS_BY_KEY,
@@ -28,9 +31,12 @@ import {
 import type { NodeOptions } from '../api/options.ts';
 import { type PubSubApi, TOPIC_CHANNEL } from '../api/pubsub.ts';
 import type { NodeContext } from '../context/context.ts';
+import type { FamilyHandler } from '../peers/handler.ts';
+import type { Link } from '../peers/links.ts';
 import type { Policies } from '../requests/policies.ts';
 import type { Requests } from '../requests/requests.ts';
 import { isSiblingsPolicy } from '../requests/visible-value.ts';
+import type { NotifyExpiry } from './expiry-backlog.ts';
 import { ExpiryWatcher } from './expiry-watcher.ts';
 
 export interface KeyEventsDependencies {
@@ -43,7 +49,8 @@ export interface KeyEventsDependencies {
   readonly options: Pick<NodeOptions, 'writeAsUpdate' | 'events'>;
 }
 
-export class KeyEvents {
+export class KeyEvents implements FamilyHandler {
+  readonly family: number = FAMILY_EXPIRY;
   readonly #deps: KeyEventsDependencies;
   /** The enabled event classes; 0 if notifications are off. */
   classes = 0;
@@ -65,7 +72,7 @@ export class KeyEvents {
       const reads: Pick<Requests['reads'], 'readVersions'> = {
         readVersions: (key, options, done) => requestsOf(key, options).reads.readVersions(key, options, done),
       };
-      const notify = (key: ByteString): void => this.publish(key, 'expired');
+      const notify: NotifyExpiry = (key, done) => this.#send(key, 'expired', done);
       this.#expiry = new ExpiryWatcher(context, storage, reads, notify);
     }
   }
@@ -79,18 +86,48 @@ export class KeyEvents {
     this.#expiry?.tick(now);
   }
 
+  message(link: Link, type: number, _id: number, reader: ByteReader): void {
+    const message = readExpiryMessage(type, reader, (rowKey) => isRowKey(rowKey) && isHeadKey(rowKey));
+    this.#expiry?.backlog.receive(link.member.id, message);
+  }
+
+  livenessChanged(link: Link): void {
+    this.#expiry?.backlog.connectionChanged();
+    if (link.live) this.#expiry?.backlog.shareWith(link.member.id);
+  }
+
+  framesLost(): void {
+    this.#expiry?.backlog.connectionChanged();
+  }
+
+  peerRestarted(link: Link): void {
+    this.#expiry?.backlog.shareWith(link.member.id);
+  }
+
+  topologyChanged(): void {
+    for (const { member } of this.#deps.context.links.all()) this.#expiry?.backlog.shareWith(member.id);
+  }
+
   /** See `KeysApi.notifyKeyspaceEvent`. */
   publish(key: ByteString, event: string): void {
-    const { classes } = this;
-    if ((classes & eventClassOf(event)) === 0) return;
+    if ((this.classes & eventClassOf(event)) !== 0) this.#send(key, event, () => {});
+  }
+
+  /** Publishes an event on the enabled channels. */
+  #send(key: ByteString, event: string, done: (error: CodedError | undefined) => void): void {
     const { pubsub } = this.#deps;
-    const [database, own] = [databaseOf(key), keyInDatabase(key)];
-    if ((classes & EVENTS_BY_KEY) !== 0) {
-      pubsub.publish(TOPIC_CHANNEL, `__keyspace@${database}__:${own}`, bytesOf(event), () => {});
-    }
-    if ((classes & EVENTS_BY_NAME) !== 0) {
-      pubsub.publish(TOPIC_CHANNEL, `__keyevent@${database}__:${event}`, bytesOf(own), () => {});
-    }
+    const database = databaseOf(key);
+    const own = keyInDatabase(key);
+    const isByKey = (this.classes & EVENTS_BY_KEY) !== 0;
+    const isByName = (this.classes & EVENTS_BY_NAME) !== 0;
+    let left = Number(isByKey) + Number(isByName);
+    let failure: CodedError | undefined;
+    const published = (error: CodedError | undefined): void => {
+      failure ??= error;
+      if (--left === 0) done(failure);
+    };
+    if (isByKey) pubsub.publish(TOPIC_CHANNEL, `__keyspace@${database}__:${own}`, bytesOf(event), published);
+    if (isByName) pubsub.publish(TOPIC_CHANNEL, `__keyevent@${database}__:${event}`, bytesOf(own), published);
   }
 
   /** True if `keymiss` events are enabled. */

@@ -122,9 +122,16 @@ function watcherOf(
     now: () => now,
     wall: () => now,
     limits: { silenceMaxMs: 1000, requestsMax: 20_000 },
-    links: { isClockSkewed: () => false },
+    links: {
+      isClockSkewed: () => false,
+      all: () => [].values(),
+      get: () => undefined,
+      isLive: () => true,
+      isDown: () => false,
+      oneWayWriter: () => undefined,
+    },
     replica: { current: (rowKey: string) => rows.get(rowKey) },
-    plans: { of: () => ({ primary: 'n1' }) },
+    plans: { of: () => ({ replicas: ['n1'], targets: ['n1'] }) },
   };
   const storage: Pick<Storage, 'range'> = {
     range({ from, to, limit }, done) {
@@ -144,7 +151,10 @@ function watcherOf(
     context,
     storage,
     { readVersions },
-    (key) => reported.push([key, now - start]),
+    (key, done) => {
+      reported.push([key, now - start]);
+      done(undefined);
+    },
     keysMax,
   );
   return {
