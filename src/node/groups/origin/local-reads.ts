@@ -26,7 +26,7 @@ export function readLocally(
   const { lane, operation, transaction, options } = request;
   const { context, large } = lane;
   const rowKey = rowKeyOf(operation.key);
-  let reply: UpdateReply | undefined;
+  let reply: UpdateReply | CodedError | undefined;
   if (request.previous !== undefined) {
     table.reroute(request);
     return;
@@ -45,6 +45,7 @@ export function readLocally(
   if (reply instanceof Uint8Array && reply.length > LARGE_BYTES) large.recordLargeRow();
   request.mayReadLocally = false;
   if (reply === undefined) table.reroute(request);
+  else if (reply instanceof CodedError) table.finish(request, reply);
   else table.finish(request, undefined, reply);
 }
 

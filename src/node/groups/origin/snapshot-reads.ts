@@ -56,8 +56,14 @@ class SnapshotKeys implements BatchKeys {
   open(): void {}
 }
 
-/** Returns the reply, or undefined if a leader must run the transaction: it needs other rows, takes long, or fails. */
-export function runOnSnapshot(transaction: Transaction, rowOf: RowSource): UpdateReply | undefined {
+/**
+ * Returns the reply, or undefined if a leader must run the transaction: it needs other rows, takes long, or fails. Returns the
+ * error of a bug in its handler, which the leader would only meet again.
+ */
+export function runOnSnapshot(
+  transaction: Transaction,
+  rowOf: RowSource,
+): UpdateReply | CodedError | undefined {
   const lane = transaction.context;
   const view = new TransactionView(lane, new SnapshotKeys(lane, rowOf), transaction);
   try {
@@ -71,6 +77,7 @@ export function runOnSnapshot(transaction: Transaction, rowOf: RowSource): Updat
     assert(!view.hasWritten, 'a read-only transaction writes nothing');
     return work;
   } catch (error) {
+    if (error instanceof CodedError && error.code === 'internal') return error;
     if (error instanceof CodedError || error instanceof KeyNotLoaded || error instanceof WouldBlock)
       return undefined;
     throw error;
@@ -118,12 +125,13 @@ export function readAcrossGroups(
         rows.set(rowKey, row);
         if (--left > 0) return;
         if (failure !== undefined) done(failure.code === 'pair-too-large' ? undefined : failure, undefined);
-        else if (isSame)
-          done(
-            undefined,
-            runOnSnapshot(transaction, (one) => (rows.has(one) ? (rows.get(one) ?? undefined) : 'unknown')),
+        else if (isSame) {
+          const result = runOnSnapshot(transaction, (one) =>
+            rows.has(one) ? (rows.get(one) ?? undefined) : 'unknown',
           );
-        else if (count < collectsMax) collect(rows, count + 1);
+          if (result instanceof CodedError) done(result, undefined);
+          else done(undefined, result);
+        } else if (count < collectsMax) collect(rows, count + 1);
         else done(undefined, undefined);
       });
     }
