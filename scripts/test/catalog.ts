@@ -48,7 +48,7 @@ export const SLOW_IN_PROCESS: readonly string[] = [
   ...under('unit/node', 'eviction large-collections large-records leader-death long-names merge-rules'),
   ...under('unit/node', 'rebalancing repair-under-load siblings-limits site-counters sites sole-member'),
   ...under('unit/node', 'catching-up topology-failures tracking joint-quorums vector-pruning'),
-  ...under('unit/node', 'expiry-backlog index-handover'),
+  ...under('unit/node', 'expiry-backlog index-handover policy-switch'),
   ...under('unit', 'main/pod-start membership/detection membership/membership resp/fuzz'),
   'unit/sim/linearizability-search',
   'unit/transfer/restore-full-store',
@@ -102,7 +102,7 @@ export const AREAS: readonly Area[] = [
       ),
       ...under('sim', 'scenarios simulation overload'),
       ...under('released', 'data journal logs upgrade-five'),
-      ...under('unit/node', 'catching-up large-records leader-death sole-member'),
+      ...under('unit/node', 'catching-up large-records policy-switch leader-death sole-member'),
       'unit/commands/multi-key*',
       'compat/workers',
       ...under('property', 'replicated-log wire'),
@@ -163,7 +163,7 @@ export const AREAS: readonly Area[] = [
   },
   {
     paths: under('src', 'node/policies commands/dure'),
-    tests: under('integration', 'policy presets examples'),
+    tests: [...under('integration', 'policy presets examples'), 'unit/node/policy-switch'],
   },
   // Storage and repair
   {
