@@ -21,7 +21,6 @@ export const USAGE = `npm run sim -- [options]
   --sites                     sites in every plan
   --eviction                  a cache beside protected keys in every plan
                               (the other five combine with each other and with the options above)
-  --no-known-faults           fail on the faults of sim/known-faults.ts too
   --seed 17 --mutant NAME        run a mutant (sim/mutants/) on a plan of its search
   --mutants [--mutant NAME]         search for every mutant, or for one, and record the seed that catches it
   --seeds 500 --ci            a sweep, and some of its seeds again in a second process
@@ -46,7 +45,6 @@ export interface Flags {
   readonly transfers: boolean;
   readonly eviction: boolean;
   readonly sites: boolean;
-  readonly 'no-known-faults': boolean;
   readonly shrink: boolean;
   readonly mutant?: string;
   readonly mutants: boolean;
@@ -78,7 +76,6 @@ export function readFlags(argv: readonly string[]): Flags {
         eviction: { type: 'boolean', default: false },
         sites: { type: 'boolean', default: false },
         trace: { type: 'boolean', default: false },
-        'no-known-faults': { type: 'boolean', default: false },
         shrink: { type: 'boolean', default: false },
         mutant: { type: 'string' },
         mutants: { type: 'boolean', default: false },

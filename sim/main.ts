@@ -89,13 +89,11 @@ function planOf(seed: number): Plan {
 const planFlags = [
   ...(flags.mutant === undefined ? [] : ['--mutant', flags.mutant]),
   ...forced.map((name) => `--${name}`),
-  ...(['liveness', 'no-known-faults'] as const).filter((name) => flags[name]).map((name) => `--${name}`),
+  ...(flags.liveness ? ['--liveness'] : []),
 ];
 
 /** Runs a plan on the original code, or on the mutant given by `--mutant`. */
-const runCode = flags.mutant === undefined ? runPlan : await mutantRunner(flags.mutant);
-const run: typeof runPlan = (plan, options) =>
-  runCode(plan, { ...options, failsOnKnownFaults: flags['no-known-faults'] });
+const run = flags.mutant === undefined ? runPlan : await mutantRunner(flags.mutant);
 
 /** Runs one plan, with tracing or shrinking if requested. */
 function runSingle(plan: Plan, how: string): number {
@@ -112,7 +110,6 @@ function runSingle(plan: Plan, how: string): number {
   }
   const result = run(plan, flags.trace ? { sink: print } : {});
   print(describe(result));
-  for (const { name, text } of result.known) print(`known fault ${name}: ${text}`);
   if (flags['check-determinism'] && flags.seed !== undefined) {
     const again = hashesOfChild(Number(flags.seed), 1)[0];
     print(again === result.hash ? 'a second process gave the same hash' : `a second process gave ${again}`);
@@ -178,8 +175,8 @@ async function sweep(from: number, count: number, workers: number): Promise<Swee
 }
 
 function outcomeOf(seed: number): SeedOutcome {
-  const { hash, events, findings, known, coverage } = run(planOf(seed));
-  return { seed, hash, events, findings, known: [...new Set(known.map(({ name }) => name))], coverage };
+  const { hash, events, findings, coverage } = run(planOf(seed));
+  return { seed, hash, events, findings, coverage };
 }
 
 /**

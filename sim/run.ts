@@ -44,7 +44,6 @@ import {
   type KeyState,
 } from './inspection.ts';
 import { withIndexCheck } from './kept-indexes.ts';
-import { knownFaultOf } from './known-faults.ts';
 import { LARGE_LIMITS, LargeValues } from './large-values.ts';
 import { PAUSE_MS_MAX } from './liveness-plan.ts';
 import { LongCommands } from './long-commands.ts';
@@ -93,15 +92,11 @@ export interface RunOptions {
   readonly extension?: RunExtension;
   /** Creates the nodes; `NODE_FACTORY` by default. */
   readonly nodes?: NodeFactory;
-  /** If true, the faults of `known-faults.ts` are findings like any other. */
-  readonly failsOnKnownFaults?: boolean;
 }
 
 export interface RunResult {
   readonly plan: Plan;
   readonly findings: readonly Finding[];
-  /** The other findings, each with the name of the known fault that explains it. */
-  readonly known: readonly (Finding & { readonly name: string })[];
   /** The keys that each oracle checked and skipped. */
   readonly coverage: KeyCounts;
   readonly hash: string;
@@ -210,17 +205,7 @@ function policiesOf(plan: Plan): PolicyTable {
 
 /** Executes a plan and runs the oracles. */
 export function runPlan(plan: Plan, options: RunOptions = {}): RunResult {
-  const result = new Run(plan, options).execute();
-  const nameOf = (finding: Finding) =>
-    options.failsOnKnownFaults ? undefined : knownFaultOf(plan, finding)?.name;
-  return {
-    ...result,
-    findings: result.findings.filter((finding) => nameOf(finding) === undefined),
-    known: result.findings.flatMap((finding) => {
-      const name = nameOf(finding);
-      return name === undefined ? [] : { ...finding, name };
-    }),
-  };
+  return new Run(plan, options).execute();
 }
 
 /**
@@ -317,7 +302,7 @@ class Run {
     );
   }
 
-  execute(): Omit<RunResult, 'known'> {
+  execute(): RunResult {
     const plan = this.#plan;
     const reachability = new Reachability(this.#schedule, this.#cluster);
     reachability.watch();

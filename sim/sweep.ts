@@ -8,7 +8,6 @@
 import { spawn } from 'node:child_process';
 import { createInterface } from 'node:readline';
 import { type KeyCounts, SweepCoverage } from './coverage.ts';
-import { KNOWN_FAULTS } from './known-faults.ts';
 import type { Finding } from './oracles/oracle.ts';
 
 /** The result of one seed. */
@@ -17,8 +16,6 @@ export interface SeedOutcome {
   readonly hash: string;
   readonly events: number;
   readonly findings: readonly Finding[];
-  /** The names of the known faults that it met. */
-  readonly known: readonly string[];
   readonly coverage: KeyCounts;
 }
 
@@ -27,8 +24,6 @@ export class SweepStats {
   failed = 0;
   events = 0;
   readonly hashOf: Map<number, string> = new Map();
-  /** The seeds that met each known fault. */
-  readonly #knownSeeds: Map<string, number[]> = new Map();
   readonly #coverage = new SweepCoverage();
   readonly #report: (outcome: SeedOutcome, how: string) => void;
   readonly #startedAt = performance.now();
@@ -43,8 +38,6 @@ export class SweepStats {
     this.events += outcome.events;
     this.#coverage.add(outcome.coverage);
     this.hashOf.set(outcome.seed, outcome.hash);
-    for (const name of outcome.known)
-      this.#knownSeeds.set(name, [...(this.#knownSeeds.get(name) ?? []), outcome.seed]);
     if (outcome.findings.length > 0) {
       this.failed++;
       this.#report(outcome, `--seed ${outcome.seed}`);
@@ -68,13 +61,6 @@ export class SweepStats {
 
   /** Prints the summary. Seeds that were not run count as failures. */
   end(wanted: number): void {
-    for (const { name, description } of KNOWN_FAULTS) {
-      const seeds = this.#knownSeeds.get(name)?.sort((a, b) => a - b);
-      if (seeds !== undefined)
-        process.stdout.write(
-          `known fault ${name} in ${seeds.length} seeds, first ${seeds[0]}: ${description}\n`,
-        );
-    }
     if (this.done < wanted) {
       process.stdout.write(`FAILED: ${wanted - this.done} seeds were not run: a worker died\n`);
       this.failed += wanted - this.done;

@@ -1,10 +1,9 @@
-/** Liveness plans, their oracle on written histories, and the list of known faults. */
+/** Liveness plans, and their oracle on written histories. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { livenessBias } from '../../../sim/features.ts';
 import type { Onset } from '../../../sim/gray-nemesis.ts';
-import { KNOWN_FAULTS, knownFaultOf } from '../../../sim/known-faults.ts';
 import { checkLiveness } from '../../../sim/oracles/liveness.ts';
 import type { RunRecord } from '../../../sim/oracles/oracle.ts';
 import { drawPlan } from '../../../sim/plan.ts';
@@ -121,22 +120,5 @@ describe('P15', () => {
       textOf(() => 500, changesOf('a b c', 'a b c')),
       /changed its leader 2 times/,
     );
-  });
-});
-
-describe('a known fault', () => {
-  it('applies to some ordinary plans, and to few', () => {
-    for (const { name, appliesTo } of KNOWN_FAULTS) {
-      const count = plans.filter(appliesTo).length;
-      assert.ok(count > 0 && count < plans.length / 10, `${name} applies to ${count} plans`);
-    }
-  });
-
-  it('excuses only its own finding, in a plan with its feature', () => {
-    const plan = { ...plans[0]!, policyChanges: 1 };
-    const findingOf = (path: string) => ({ oracle: 'policy', text: `a change ${path} (…) left a at 1` });
-    assert.equal(knownFaultOf(plan, findingOf('with a leaderless policy'))?.name, 'policy-change');
-    assert.equal(knownFaultOf(plan, findingOf('within one log')), undefined);
-    assert.equal(knownFaultOf(plans[1]!, findingOf('with a leaderless policy')), undefined);
   });
 });
