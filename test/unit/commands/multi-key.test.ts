@@ -117,7 +117,7 @@ describe('multi-key commands in one slot', () => {
     // each key independently.
     assert.deepEqual(
       missing.map(({ name }) => name),
-      ['siblings', 'steps', 'watch'],
+      ['siblings', 'overfill', 'steps', 'watch'],
     );
   });
 
