@@ -14,26 +14,29 @@ export interface ClusterShape {
   readonly hasSites: boolean;
 }
 
+function excludesLog({ leaderless, conflicts }: Policy): boolean {
+  return leaderless === true || conflicts === 'siblings';
+}
+
 function isSamePath(a: Policy, b: Policy, { n, hasSites }: ClusterShape): boolean {
   if (isLoggedPolicy(a, n) !== isLoggedPolicy(b, n)) return false;
+  // A request that overrides the quorums inherits these, and they decide its path.
+  if (excludesLog(a) !== excludesLog(b)) return false;
   return !hasSites || (a.home === b.home && isLinearizablePolicy(a, n) === isLinearizablePolicy(b, n));
 }
 
 /** Immutable. */
 export class MovingKeys {
-  static readonly NONE: MovingKeys = new MovingKeys(new Map([['', false]]), false);
-  static readonly ALL: MovingKeys = new MovingKeys(new Map([['', true]]), true);
-  /** True if some of the keys were leaderless, and are logged now. */
-  readonly entersLog: boolean;
+  static readonly NONE: MovingKeys = new MovingKeys(new Map([['', false]]));
+  static readonly ALL: MovingKeys = new MovingKeys(new Map([['', true]]));
   /** The longest matching prefix decides. The empty prefix is always present. */
   readonly #isMoving: ReadonlyMap<ByteString, boolean>;
   /** The lengths of those prefixes, longest first. */
   readonly #lengths: readonly number[];
 
-  private constructor(isMoving: ReadonlyMap<ByteString, boolean>, entersLog: boolean) {
+  private constructor(isMoving: ReadonlyMap<ByteString, boolean>) {
     this.#isMoving = isMoving;
     this.#lengths = [...new Set([...isMoving.keys()].map(({ length }) => length))].sort((a, b) => b - a);
-    this.entersLog = entersLog;
   }
 
   has(key: ByteString): boolean {
@@ -54,18 +57,13 @@ export class MovingKeys {
       prefixes.filter((prefix) => !isSamePath(before.policyOf(prefix), after.policyOf(prefix), shape)),
     );
     if (moved.size === 0) return this;
-    const entersLog = (prefix: ByteString): boolean =>
-      !isLoggedPolicy(before.policyOf(prefix), shape.n) && isLoggedPolicy(after.policyOf(prefix), shape.n);
-    return new MovingKeys(
-      new Map(prefixes.map((prefix) => [prefix, moved.has(prefix) || this.has(prefix)])),
-      this.entersLog || [...moved].some(entersLog),
-    );
+    return new MovingKeys(new Map(prefixes.map((prefix) => [prefix, moved.has(prefix) || this.has(prefix)])));
   }
 
-  /** Returns true if a table makes some of the keys linearizable. */
-  includesLinearizable(table: PolicyTable, n: number): boolean {
+  /** Returns true if a table gives some of the keys a logged policy. */
+  includesLogged(table: PolicyTable, n: number): boolean {
     return this.#prefixesWith(table).some(
-      (prefix) => this.has(prefix) && isLinearizablePolicy(table.policyOf(prefix), n),
+      (prefix) => this.has(prefix) && isLoggedPolicy(table.policyOf(prefix), n),
     );
   }
 

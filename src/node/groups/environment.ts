@@ -27,7 +27,7 @@ export type Control =
       readonly index?: number;
       readonly count: number;
       readonly epoch?: number;
-      /** It also waits for all live members that can store, and are not slow. */
+      /** It also waits for all live members that can store and are not slow, but for no owner that cannot commit. */
       readonly awaitsPromptMembers?: boolean;
     }
   | { readonly type: 'lend'; readonly units: readonly number[]; readonly to: number; readonly epoch: number }
@@ -129,4 +129,13 @@ export function usualDelayMsOf(
   id: NodeId,
 ): number {
   return Math.min(limits.silenceMaxMs, links.slow.delayMsWithout(id, group.candidates, group.quorum, now()));
+}
+
+/** Returns true if a majority of a group is live, and none of those has reported an inability. */
+export function mayCommit(environment: Environment, group: Group): boolean {
+  const { links } = environment.context;
+  const able = group.candidates.filter(
+    (member) => links.isLive(member) && environment.inabilityOf(member, group) === undefined,
+  );
+  return able.length >= group.quorum;
 }

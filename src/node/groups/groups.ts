@@ -535,6 +535,12 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
     settleGroups(this, done);
   }
 
+  hasFullDisk(member: NodeId): boolean {
+    return [...this.layout.groups.values()].some(
+      (group) => this.inabilityOf(member, group) === 'storage-full',
+    );
+  }
+
   hasUnappliedWrite(rowKey: RowKey): boolean {
     const partition = this.context.topology.read.partitionOfSlot(rowKeySlot(rowKey));
     for (const each of unappliedRowsOf(this.#replicas, partition)) if (each.rowKey === rowKey) return true;

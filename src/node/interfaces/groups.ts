@@ -98,6 +98,8 @@ export interface GroupsApi {
   settleAll(done: (isSettled: boolean) => void): void;
   /** Makes this node's replicas incomplete, because writes around the log may have missed them. The node stays ready. */
   markUnverified(): void;
+  /** Returns true if a member has reported that one of its replicas cannot store. */
+  hasFullDisk(member: NodeId): boolean;
   hasUnappliedWrite(rowKey: RowKey): boolean;
   /** Returns the timestamp time of the oldest row of a partition that this node has logged but not applied. */
   oldestUnappliedTime(partition: number): number;

@@ -109,13 +109,25 @@ export class PolicySwitch {
 
   /** Call it as soon as other policies are in force. A switch in progress starts again if they move any key. */
   policiesChanged(before: PolicyTable): void {
-    const { n, topology, groups } = this.#context;
-    const moving = this.#gate.moving.with(before, this.#policies.table, { n, hasSites: topology.hasSites });
-    if (moving === this.#gate.moving) return;
-    // A leader reads only its own rows, and a leaderless write may have missed it. So from before the first logged request
-    // of any node, it reads a majority, until it has compared its rows with the other replicas.
-    if (moving.entersLog) groups.markUnverified();
-    this.#begin(moving);
+    const { n, topology } = this.#context;
+    const { moving, table } = this.#policies;
+    const all = moving.with(before, table, { n, hasSites: topology.hasSites });
+    if (all === moving) return;
+    this.#begin(all);
+    this.#distrustOwnRows();
+  }
+
+  get #entersLog(): boolean {
+    return this.#policies.moving.includesLogged(this.#policies.table, this.#context.n);
+  }
+
+  /**
+   * A leader reads only its own rows, and a write of the old path may have missed it: its coordinator crashed, or the
+   * leader was slow or had a full disk, and the switch passed over it. So it reads a majority instead, until it has
+   * compared its rows with the other replicas. That begins before any node can have finished its switch.
+   */
+  #distrustOwnRows(): void {
+    if (this.#entersLog) this.#context.groups.markUnverified();
   }
 
   /** Repeats a switch that an earlier process did not finish. Which keys it moved is not recorded. */
@@ -172,18 +184,17 @@ export class PolicySwitch {
     if (context.topology.members.length > context.n) yield* this.#settleLogs();
     if (!context.topology.hasSites) yield* this.#askAll('replicated');
     else {
-      // Under other policies, a site may lag behind another.
-      const isStrict = this.#gate.moving.includesLinearizable(this.#policies.table, context.n);
+      const question = this.#entersLog ? 'repaired' : 'replicated';
       // A relay takes two steps: to one replica of another site, and from there to the others.
-      yield* this.#askAll(isStrict ? 'repaired' : 'replicated');
-      yield* this.#askAll(isStrict ? 'repaired' : 'replicated');
+      yield* this.#askAll(question);
+      yield* this.#askAll(question);
     }
   }
 
   #end(): void {
-    const { groups, log, now } = this.#context;
-    // The comparison must cover the last leaderless writes too.
-    if (this.#gate.moving.entersLog) groups.markUnverified();
+    const { log, now } = this.#context;
+    // The comparison must cover the last writes of the old path too.
+    this.#distrustOwnRows();
     this.#switch = undefined;
     log.write('info', 'policy-switched', {
       pauseMs: Math.round(now() - this.#beganAt),
@@ -273,13 +284,13 @@ export class PolicySwitch {
   /** Returns the condition under which this node answers a question that arrives now. */
   #conditionOf(question: SwitchQuestion): Condition {
     if (question === 'answered') return () => this.#gate.isDrained;
-    const { inFlight, links } = this.#context;
+    const { inFlight, links, groups } = this.#context;
     this.#host.sendRelays();
     const isReplicated = inFlight.whenAnsweredHaveEnded();
     if (question === 'replicated') return isReplicated;
     const time = timestampNow(this.#context);
     const isRepaired = ({ live, member: { id } }: Link): boolean =>
-      !live || links.isSlow(id) || !this.#host.mayLack(id, time);
+      !live || links.isSlow(id) || groups.hasFullDisk(id) || !this.#host.mayLack(id, time);
     return () => isReplicated() && [...links.all()].every(isRepaired);
   }
 }

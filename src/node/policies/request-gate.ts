@@ -4,7 +4,7 @@
  */
 
 import type { ByteString } from '../../base/bytes.ts';
-import { CodedError } from '../../base/errors.ts';
+import { CodedError, type ErrorCode } from '../../base/errors.ts';
 import { MovingKeys } from '../../policy/moving-keys.ts';
 import { readsThroughLog } from '../../policy/policy.ts';
 import type { RequestOptions } from '../api/api.ts';
@@ -18,6 +18,19 @@ type Done<Result extends unknown[]> = (error: CodedError | undefined, ...result:
 /** A request without a timeout of its own is held for so many default timeouts. The failure detector takes more than one. */
 const timeoutsMax = 3;
 
+type Reason = readonly [code: ErrorCode, text: string];
+
+/** Why a held request fails. */
+const reasons = {
+  timeout: [
+    'deadline-exceeded',
+    'a change of policy waits for the nodes that the log event policy-switch-waiting names',
+  ],
+  tooMany: ['overloaded', 'too many requests wait for a change of policy'],
+  changedAgain: ['deadline-exceeded', 'the policy of the key changed twice while the request waited'],
+  stopping: ['unavailable', 'this node is stopping'],
+} as const satisfies Record<string, Reason>;
+
 interface HeldRequest {
   readonly key: ByteString;
   readonly options: RequestOptions;
@@ -25,12 +38,11 @@ interface HeldRequest {
   readonly deadline: number;
   /** Its connection has relied on a log to order it. */
   readonly wasOrdered: boolean;
-  readonly start: (onAnswered: () => void) => void;
-  readonly fail: (code: 'deadline-exceeded' | 'overloaded' | 'unavailable') => void;
+  readonly start: () => void;
+  readonly fail: (reason: Reason) => void;
 }
 
 export class RequestGate {
-  moving: MovingKeys = MovingKeys.NONE;
   readonly #context: Pick<NodeContext, 'now' | 'limits' | 'inFlight' | 'n'>;
   readonly #policies: Policies;
   /** In the order of arrival. */
@@ -47,7 +59,7 @@ export class RequestGate {
   }
 
   get isOpen(): boolean {
-    return this.moving === MovingKeys.NONE;
+    return this.#policies.moving === MovingKeys.NONE;
   }
 
   /** True if all writes that began before the last `close` are answered. */
@@ -56,7 +68,7 @@ export class RequestGate {
   }
 
   close(moving: MovingKeys): void {
-    this.moving = moving;
+    this.#policies.moving = moving;
     this.#earlierWrites = [...this.#earlierWrites.filter(({ count }) => count > 0), this.#writes];
     this.#writes = { count: 0 };
   }
@@ -73,7 +85,10 @@ export class RequestGate {
 
   /** Returns true if a request must go to `hold`. */
   holds(key: ByteString, { order }: RequestOptions): boolean {
-    return !this.isOpen && (this.moving.has(key) || (order !== undefined && this.#connections.has(order)));
+    return (
+      !this.isOpen &&
+      (this.#policies.moving.has(key) || (order !== undefined && this.#connections.has(order)))
+    );
   }
 
   holdsAny(keys: readonly ByteString[], options: RequestOptions): boolean {
@@ -100,18 +115,17 @@ export class RequestGate {
       options,
       deadline,
       wasOrdered: this.#isOrdered(key, options),
-      start: (onAnswered) => {
-        const left = timeoutMs === undefined ? {} : { timeoutMs: Math.max(0, deadline - now()) };
-        run({ ...options, ...left }, (...result) => {
-          done(...result);
-          onAnswered();
-        });
-      },
-      fail: (code) => done(new CodedError(code, verb === 'read' ? 'none' : 'fail', heldMessage), ...none),
+      start: () =>
+        run(
+          timeoutMs === undefined ? options : { ...options, timeoutMs: Math.max(0, deadline - now()) },
+          done,
+        ),
+      fail: ([code, text]) =>
+        done(new CodedError(code, verb === 'read' ? 'none' : 'fail', `${text}; nothing was done`), ...none),
     };
     // The other half of the limit stays free for the keys that do not move.
     if (2 * this.#held.length >= limits.requestsMax) {
-      request.fail('overloaded');
+      request.fail(reasons.tooMany);
       return;
     }
     inFlight.sharedCount++;
@@ -124,27 +138,26 @@ export class RequestGate {
   }
 
   /**
-   * Starts the held requests in order. A second change may have made the key of one leaderless while it waited. Its
-   * connection has then pipelined requests that no log orders any more, so those run one at a time.
+   * Starts the held requests in order. A second change may have made the key of one leaderless while it waited. If its
+   * connection has pipelined others beside it, no log would order them as the connection assumed, so it fails.
    */
   open(): void {
-    const unordered: Map<ConnectionOrder, HeldRequest[]> = new Map();
-    for (const request of this.#takeAll()) {
-      const { key, options, wasOrdered } = request;
-      const { order } = options;
-      if (order === undefined || !wasOrdered || this.#isOrdered(key, options)) request.start(() => {});
-      else unordered.set(order, [...(unordered.get(order) ?? []), request]);
+    const held = this.#takeAll();
+    const byConnection = Map.groupBy(held, ({ options }) => options.order);
+    for (const { key, options, wasOrdered, start, fail } of held) {
+      const isPipelined = options.order !== undefined && byConnection.get(options.order)?.length !== 1;
+      if (isPipelined && wasOrdered && !this.#isOrdered(key, options)) fail(reasons.changedAgain);
+      else start();
     }
-    for (const requests of unordered.values()) startInTurn(requests);
   }
 
   /** Fails the held requests, because the node stops. */
   stop(): void {
-    for (const { fail } of this.#takeAll()) fail('unavailable');
+    for (const { fail } of this.#takeAll()) fail(reasons.stopping);
   }
 
   #takeAll(): readonly HeldRequest[] {
-    this.moving = MovingKeys.NONE;
+    this.#policies.moving = MovingKeys.NONE;
     this.#connections.clear();
     this.#context.inFlight.sharedCount -= this.#held.length;
     return this.#held.splice(0);
@@ -158,13 +171,6 @@ export class RequestGate {
     this.#connections.clear();
     for (const { options } of this.#held)
       if (options.order !== undefined) this.#connections.add(options.order);
-    for (const { fail } of expired) fail('deadline-exceeded');
+    for (const { fail } of expired) fail(reasons.timeout);
   }
-}
-
-const heldMessage =
-  'a change of policy is waiting for other nodes, which the log event policy-switch-waiting names; nothing was done';
-
-function startInTurn([first, ...rest]: readonly HeldRequest[]): void {
-  first?.start(() => startInTurn(rest));
 }

@@ -7,6 +7,7 @@
 
 import type { ByteString } from '../../base/bytes.ts';
 import { murmur3 } from '../../base/murmur3.ts';
+import { MovingKeys } from '../../policy/moving-keys.ts';
 import type { Policy, PolicyRule } from '../../policy/policy.ts';
 import { hasStrictQuorumOverlap, PolicyTable } from '../../policy/policy.ts';
 import { METADATA_ENTRY_PREFIX, PolicyDocument } from '../../policy/policy-document.ts';
@@ -30,6 +31,8 @@ export class Policies {
   flushWLeast = 1;
   /** True if some prefix is under NOEVICT. */
   hasProtectedPrefix = false;
+  /** The keys whose old path may still be in use; see `src/node/policies/policy-switch.ts`. */
+  moving: MovingKeys = MovingKeys.NONE;
   /** The rules with EVICT or NOEVICT. */
   #evictionTable: PolicyTable;
   /** Caches merged policies, by override and then by the key's own policy. */

@@ -7,6 +7,7 @@ import type { ByteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { Steps, Stepwise } from '../../base/steps.ts';
 import { isSteps } from '../../base/steps.ts';
+import { MovingKeys } from '../../policy/moving-keys.ts';
 import type { Policy } from '../../policy/policy.ts';
 import { isLinearizablePolicy, isLoggedPolicy, isSamePolicy } from '../../policy/policy.ts';
 import { policyText } from '../../policy/policy-text.ts';
@@ -143,6 +144,7 @@ export class Transaction implements KeyPolicies {
   policyOf(key: ByteString): Policy {
     const operation = this.#operation;
     if (key === operation.key) return operation.policy;
+    if (this.#policies.moving !== MovingKeys.NONE) this.#checkMoving(key);
     if (this.#isUniform && databaseOf(key) === 0) return operation.policy;
     let policy = this.#policiesOfKeys?.get(key);
     if (policy === undefined) {
@@ -153,6 +155,15 @@ export class Transaction implements KeyPolicies {
       this.#policiesOfKeys.set(key, policy);
     }
     return policy;
+  }
+
+  /** An origin holds a request by its declared keys, so it may have let this one pass during a change of policy. */
+  #checkMoving(key: ByteString): void {
+    const { moving } = this.#policies;
+    if (!moving.has(key) || this.keys.some((declared) => moving.has(declared))) return;
+    const message =
+      'the policy of a key that the command does not declare is being changed; nothing was written';
+    throw new CodedError('deadline-exceeded', 'fail', message);
   }
 
   #checkSlot(key: ByteString): void {

@@ -6,7 +6,7 @@ import { CodedError } from '../../../src/base/errors.ts';
 import { Prng } from '../../../src/base/prng.ts';
 import { ConnectionOrder } from '../../../src/node/api/connection-order.ts';
 import { policyFromText } from '../../../src/policy/policy-text.ts';
-import { slotOf } from '../../../src/ring/slots.ts';
+import { slotOf, WIDE_SLOT } from '../../../src/ring/slots.ts';
 import type { Answer } from '../../support/fake-server.ts';
 import { nodesWithMutant } from '../../support/mutant-nodes.ts';
 import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
@@ -14,6 +14,7 @@ import { PumpedClient, shown } from '../../support/pumped-commands.ts';
 import {
   advanceUntil,
   cutBetween,
+  deliverOne,
   directionsOf,
   freeze,
   holdAll,
@@ -24,6 +25,7 @@ import { OPERATIONS } from '../../support/scripts.ts';
 
 const SITES: PumpedOptions = { nodes: 7, sites: 'eu eu eu us us us w'.split(' '), witness: 'w' };
 const LEADERLESS = 'PA/EC LEADERLESS';
+const errorFull = new CodedError('storage-full', 'fail', 'full; nothing was written');
 
 /** Keys that begin with `m` have the policy that changes, and the others the default. */
 class Changing extends PumpedCluster {
@@ -55,7 +57,12 @@ class Changing extends PumpedCluster {
  * All nodes increment four keys while the policy changes, and each link has a delay of its own.
  * @returns the number of increments that failed or are lost
  */
-function lostInRace(policies: readonly string[], seed: number, options: PumpedOptions): number {
+function lostInRace(
+  policies: readonly string[],
+  seed: number,
+  options: PumpedOptions,
+  command = 'INCR',
+): number {
   const [first, ...later] = policies;
   const cluster = new Changing(first!, options);
   const prng = new Prng(seed);
@@ -70,8 +77,8 @@ function lostInRace(policies: readonly string[], seed: number, options: PumpedOp
   for (let ms = 0; ms < 50 || answers.some(({ pending }) => pending); ms++) {
     assert.ok(ms < 1000, 'the pause is short');
     if (ms === 30) for (const policy of later) cluster.change(prng.pick(cluster.ids), policy);
-    if (ms < 50) answers.push(cluster.begin(prng.pick(cluster.ids), `INCR ${prng.pick(keys)}`));
-    if (ms < 50) answers.push(cluster.begin(prng.pick(cluster.ids), `INCR ${prng.pick(keys)}`));
+    if (ms < 50) answers.push(cluster.begin(prng.pick(cluster.ids), `${command} ${prng.pick(keys)}`));
+    if (ms < 50) answers.push(cluster.begin(prng.pick(cluster.ids), `${command} ${prng.pick(keys)}`));
     cluster.advance(1, 1);
     for (const { pipe, delayMs, due } of links)
       while (due.length < cluster.waiting(...pipe).length) due.push(ms + delayMs);
@@ -108,6 +115,10 @@ describe('no concurrent increment is lost', () => {
       for (const seed of [1, 2]) assert.equal(lostInRace(policies, seed, options), 0, `seed ${seed}`);
     });
   }
+
+  it('if it overrides the quorums, and inherits LEADERLESS', () => {
+    assert.equal(lostInRace(['PA/EL', 'PA/EL LEADERLESS'], 1, {}, 'DURE.WITH PA/EC DO INCR'), 0);
+  });
 });
 
 describe('the new path waits', () => {
@@ -142,21 +153,27 @@ describe('the new path waits', () => {
 
   itHolds('for the relays of another site', 'switch-without-replication', (options) => {
     const cluster = new Changing('PA/EC HOME=us', { ...SITES, ...options });
-    const [receiver, , leader] = cluster.table.preferenceList(slotOf('m'));
-    elect(cluster, leader!, 'm');
+    const us = ['n4', 'n5', 'n6'];
+    const [receiver] = cluster.table.preferenceList(slotOf('m'));
     assert.equal(cluster.ask('n4', 'INCR m'), ':1|');
+    const leader = siteLeaderOf(cluster, us, 'm');
+    const origin = us.find((id) => id !== leader)!;
     cluster.advance(100, 5);
-    cluster.hold(receiver!, leader!);
-    assert.equal(cluster.ask('n4', 'INCR m'), ':2|');
-    cluster.change('n4', 'PC/EC');
+    cluster.hold(leader, receiver!);
+    assert.equal(cluster.ask(origin, 'INCR m'), ':2|');
+    cluster.change(origin, 'PA/EL HOME=eu');
     cluster.pump();
-    const late = cluster.begin('n4', 'INCR m');
+    const late = cluster.begin(origin, 'INCR m');
     cluster.advance(30, 5);
     cluster.releaseAll();
     assert.equal(cluster.replyOf(late), ':3|');
   });
 
   itHolds('until a site has the rows that it missed', 'switch-without-repair', (options) => {
+    for (const policy of ['PC/EC', 'PA/EC HOME=eu']) afterCutBetweenSites(policy, options);
+  });
+
+  function afterCutBetweenSites(policy: string, options: PumpedOptions): void {
     const cluster = new Changing('PA/EC HOME=us', { ...SITES, ...options });
     cluster.disableDetours();
     elect(cluster, 'n1', 'm');
@@ -165,10 +182,10 @@ describe('the new path waits', () => {
     cluster.healAll();
     cluster.advance(50, 10);
     assert.equal(cluster.stored('n1', 'm'), undefined);
-    cluster.change('n1', 'PC/EC');
+    cluster.change('n1', policy);
     cluster.pump();
     assert.equal(cluster.ask('n1', 'INCR m', 9000), ':2|');
-  });
+  }
 
   it('for the rows that a leader had not relayed when it died', () => {
     const cluster = new Changing('PA/EC HOME=us', SITES);
@@ -248,7 +265,7 @@ describe('a switch', () => {
     for (const write of writes) assert.equal(outcomeOf(cluster, write), 'ok');
   });
 
-  it('keeps the order of a pipeline whose key changes its path again', () => {
+  it('fails a pipeline whose key leaves the log while it waits', () => {
     const cluster = new Changing('PA/EL');
     cluster.hold('n3', 'n1');
     cluster.change('n1', 'PA/EC');
@@ -258,10 +275,57 @@ describe('a switch', () => {
     cluster.change('n1', LEADERLESS);
     cluster.pump();
     cluster.releaseAll();
-    assert.deepEqual(
-      answers.map((answer) => cluster.replyOf(answer)),
-      [':1|', '+OK|', ':6|', '$1|6|'],
-    );
+    for (const answer of answers) assert.match(cluster.replyOf(answer), /^-TRYAGAIN .* changed twice/);
+    assert.equal(cluster.ask('n1', 'GET m'), '$-1|');
+  });
+
+  it('fails a script that accesses a moving key without declaring one', () => {
+    const cluster = new Changing('PA/EC');
+    elect(cluster, 'n1', 'm');
+    cluster.hold('n3', 'n1');
+    cluster.change('n1', 'PA/EL');
+    cluster.pump();
+    const script = ['EVAL', "return redis.call('INCR', 'm{a}')", '1', 'a'];
+    const client = new PumpedClient(cluster, 'n1');
+    assert.match(client.askAndWait(script), /^-TRYAGAIN .* does not declare/);
+    cluster.releaseAll();
+    assert.equal(cluster.ask('n1', 'GET m{a}'), '$-1|');
+    assert.equal(client.askAndWait(script), ':1|');
+  });
+
+  for (const policy of ['PC/EC', 'PA/EC HOME=eu']) {
+    it(`to ${policy} keeps a write that a full disk in another site refused`, () => {
+      const cluster = new Changing('PA/EC HOME=us', SITES);
+      const [first] = cluster.table
+        .preferenceList(slotOf('m'))
+        .filter((id) => id <= 'n3')
+        .slice(1);
+      cluster.machine(first!).storage.writeError = errorFull;
+      assert.equal(cluster.ask('n4', 'INCR m'), ':1|');
+      cluster.advance(12_000, 200);
+      cluster.change('n4', policy);
+      cluster.pump();
+      assert.equal(cluster.ask('n4', 'INCR m', 9000), ':2|');
+    });
+  }
+
+  it('ends although borrowed rows cannot be delivered to their owner', () => {
+    const cluster = new Changing('PC/EC', { nodes: 5, crossSlot: 'atomic' });
+    const mset = `MSET ${Array.from({ length: 30 }, (_, at) => `other${at} v`).join(' ')}`;
+    const wide = cluster.table.preferenceList(WIDE_SLOT);
+    const key = Array.from({ length: 100 }, (_, at) => `m${at}`).find(
+      (each) => cluster.table.partitionOfSlot(slotOf(each)) === 0,
+    )!;
+    assert.equal(cluster.ask('n1', mset), '+OK|');
+    const leader = leaderOf(cluster, key)!;
+    const answer = cluster.begin(leader, mset);
+    for (let left = 1000; answer.pending && left > 0; left--) deliverOne(cluster);
+    for (const id of cluster.ids) if (!wide.includes(id)) cluster.kill(id);
+    cluster.advance(6000, 100);
+    assert.ok(cluster.node(leader).groups.oldestUndeliveredTime < Number.POSITIVE_INFINITY);
+    cluster.change(leader, 'PA/EL');
+    cluster.pump();
+    assert.equal(cluster.ask(leader, `SET ${key} 1`), '+OK|');
   });
 
   it('holds a transaction by any of its keys', () => {
@@ -300,7 +364,7 @@ describe('a switch', () => {
       elect(cluster, 'n1', 'm');
       const { storage } = cluster.machine('n3');
       if (fault === 'hangs') storage.automatic = false;
-      else storage.writeError = new CodedError('storage-full', 'fail', 'full; nothing was written');
+      else storage.writeError = errorFull;
       assert.equal(cluster.ask('n1', 'INCR other'), ':1|');
       cluster.change('n1', 'PA/EC SIBLINGS');
       cluster.pump();

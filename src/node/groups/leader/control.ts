@@ -13,7 +13,7 @@ import type { UpdateReply } from '../../api/api.ts';
 import { type NodeContext, nextTimestamp, observeTime, observeTimestamp } from '../../context/context.ts';
 import { compareMarks } from '../../identity/identity.ts';
 import type { Control } from '../environment.ts';
-import { liveCountOf } from '../environment.ts';
+import { liveCountOf, mayCommit } from '../environment.ts';
 import { unitOf } from '../layout.ts';
 import type { Delivery } from '../replica/entry.ts';
 import { parseObject, readRows, timeOfMark, timeOfRow } from '../replica/entry.ts';
@@ -156,10 +156,12 @@ function* settle(draft: Draft, request: Extract<Control, { type: 'settle' }>): C
   const isPrompt = (id: NodeId): boolean =>
     links.isLive(id) && !links.isSlow(id) && environment.inabilityOf(id, group) === undefined;
   const end = yield* stable(draft, Math.min(index, draft.index));
-  yield* delivered(draft, end);
-  yield () => log.appliedBy(Math.min(count, liveCountOf(environment.context, replica.group))) >= end;
-  if (awaitsPromptMembers)
+  if (awaitsPromptMembers) {
+    for (const owner of environment.layout.groups.values())
+      if (mayCommit(environment, owner)) yield* delivered(draft, end, owner.id);
     yield () => log.appliedBy(Math.max(1, group.candidates.filter(isPrompt).length)) >= end;
+  } else yield* delivered(draft, end);
+  yield () => log.appliedBy(Math.min(count, liveCountOf(environment.context, replica.group))) >= end;
   return log.holdersOf(end);
 }
 

@@ -2,7 +2,7 @@
 
 import type { CodedError } from '../../../base/errors.ts';
 import type { Environment } from '../environment.ts';
-import type { Group } from '../layout.ts';
+import { mayCommit } from '../environment.ts';
 
 /** See `GroupsApi.settleAll`. */
 export function settleGroups(environment: Environment, done: (isSettled: boolean) => void): void {
@@ -13,12 +13,4 @@ export function settleGroups(environment: Environment, done: (isSettled: boolean
     environment.control(group, { type: 'settle', count: 1, awaitsPromptMembers: true }, (error) => {
       if (errors.push(error) === groups.length) done(errors.every((each) => each === undefined));
     });
-}
-
-function mayCommit(environment: Environment, group: Group): boolean {
-  const { links } = environment.context;
-  const able = group.candidates.filter(
-    (member) => links.isLive(member) && environment.inabilityOf(member, group) === undefined,
-  );
-  return able.length >= group.quorum;
 }
