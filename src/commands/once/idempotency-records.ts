@@ -13,6 +13,7 @@ import { isLinearizablePolicy, isLoggedPolicy, type Policy } from '../../policy/
 import { ErrorReply } from '../../resp/value.ts';
 import { idempotencyRecordKeyOf } from '../../ring/idempotency-record-keys.ts';
 import type { Table } from '../../ring/table.ts';
+import { COLLECTION_BYTES_MAX } from '../../rows/collection.ts';
 import { KIND_STRING } from '../../rows/row.ts';
 
 export interface IdempotencyRecord {
@@ -32,8 +33,11 @@ const marginMs = 60_000;
 /** The lifetime of an untimed record. */
 const untimedRetentionMs: number = 24 * 3_600_000;
 
-/** A larger reply is not recorded. */
-const replyBytesMax = 1024 * 1024;
+/**
+ * A larger reply is not recorded, and nor is one above `limits.pairBytesMax`. This holds the largest element of a collection,
+ * and leaves the command more than half of what a transaction may write.
+ */
+const replyBytesMax = COLLECTION_BYTES_MAX + 64 * 1024;
 /** A row's value is the time (f64), followed by the reply if that was recorded. */
 const timeBytes = 8;
 

@@ -301,6 +301,17 @@ describe('DURE.ONCE', () => {
     assert.equal(client.ask('GET n'), '$1|1|');
   });
 
+  it('answers the retry of a pop at another node with an element of several megabytes', () => {
+    const { ask, second, third } = setUp();
+    const large = 'x'.repeat(3_000_000);
+    const time = second.node.wall() * 1000;
+    ask(second, ['RPUSH', '{t}l', large, 'b']);
+    const reply = ask(second, once('FIRST', 'LPOP {t}l', 'a', time));
+    assert.match(reply, /^\$3000000\|x/);
+    assert.ok(ask(third, once('RETRY', 'LPOP {t}l', 'a', time)) === reply, 'the element is lost');
+    assert.equal(ask(third, 'LLEN {t}l'), ':1|');
+  });
+
   it('does not repeat a command whose reply was too large to record', () => {
     const { node, client, ask } = serve();
     const large = 'x'.repeat(Math.min(node.pairBytesMax, 2 ** 20 + 20) - 20);
