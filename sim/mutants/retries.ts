@@ -36,6 +36,13 @@ export const RETRY_MUTANTS: readonly Mutant[] = [
     '[]',
   ),
   mutant(
+    'receipts-of-waiting-jobs-unbounded',
+    'a job that has waited for its rows keeps its reply, although the budget was used up meanwhile',
+    'src/node/groups/leader/draft.ts',
+    '!this.receipts.hasRoomFor(job, bytes)',
+    'false',
+  ),
+  mutant(
     'read-queues-behind-its-write',
     'a returned read waits for the budget that a later write of its connection holds',
     'src/node/groups/origin/flow-control.ts',

@@ -135,17 +135,43 @@ describe('the receipts of an origin', () => {
     await assert.rejects(run('receipts-unbounded'), /the share is exceeded/);
   });
 
-  it('are dropped if they are large, and it goes on only reading', () => {
-    const cluster = begin();
-    cluster.mustWrite('n1', 'key', large);
-    replyOf(cluster, cluster.update('n2', 'key', 'take'));
-    cluster.advance(20);
-    assert.ok(receiptBytesAt(cluster, 'n3') > large.length);
-    cluster.mustRead('n2', 'key');
-    cluster.advance(20);
-    assert.ok(receiptBytesAt(cluster, 'n3') < 100);
-    cluster.finish();
+  it('stay within its share if its requests wait for their collections, and then finish together', async () => {
+    const run = async (mutant?: string): Promise<void> => {
+      const parts = { headBytes: 150, partBytes: 200, standbyBytes: 1e6 };
+      const limits = { parts, groupReceiptBytesMax: 3 * value.length };
+      const cluster = begin({ ...(await nodesWithMutant(mutant)), updates: OPERATIONS, limits });
+      const keys = Array.from({ length: 12 }, (_, at) => `key${at}`);
+      for (const key of keys) new PumpedClient(cluster, 'n2').askAndWait(['RPUSH', key, value, 'next']);
+      elect(cluster, 'n3', 'key');
+      cluster.mustWrite('n2', 'key', 'v');
+      cluster.hold('n3', 'n2');
+      const clients = keys.map(() => new PumpedClient(cluster, 'n2'));
+      const pops = keys.flatMap((key, at) => [0, 1].map(() => clients[at]!.send(['LPOP', key])));
+      cluster.advance(50, 5);
+      const bytes = receiptBytesAt(cluster, 'n1');
+      assert.ok(bytes > value.length && bytes < 5 * value.length, `the receipts have ${bytes} bytes`);
+      cluster.releaseAll();
+      awaitAll(cluster, pops);
+      assert.deepEqual(
+        pops.map(({ reply }) => Buffer.from(reply as Uint8Array).toString()),
+        keys.flatMap(() => [value, 'next']),
+      );
+      cluster.finish();
+    };
+    await run();
+    await assert.rejects(run('receipts-of-waiting-jobs-unbounded'), /the receipts have/);
   });
+
+  for (const origin of ['n1', 'n2']) {
+    it(`are dropped at once if they are large, although ${origin} makes no further request`, () => {
+      const cluster = begin();
+      cluster.mustWrite('n1', 'key', large);
+      assert.equal(replyOf(cluster, cluster.update(origin, 'key', 'take')), large);
+      cluster.advance(50, 5);
+      for (const id of cluster.ids) assert.ok(receiptBytesAt(cluster, id) < 100, `${id} keeps the receipt`);
+      cluster.finish();
+    });
+  }
 
   /** Commits a request of n4, which is not a replica, and holds back its reply until the replicas have checkpointed its three fragments. */
   function checkpointed(options: PumpedOptions = {}) {
@@ -186,6 +212,33 @@ describe('the receipts of an origin', () => {
     };
     await run();
     await assert.rejects(run('receipts-stored-repeatedly'), /bytes was written/);
+  });
+
+  it('reach a lagging follower in its checkpoint, and it answers the retry as the next leader', () => {
+    const cluster = new PumpedCluster({ nodes: 4, limits: { receiptFragmentBytes: 4000, logBytesMax: 1 } });
+    const key = cluster.keyOf('n1', 'n2', 'n3');
+    elect(cluster, 'n1', key);
+    cluster.mustWrite('n4', key, value);
+    cluster.kill('n3');
+    const take = cluster.update('n4', key, 'take', [], { timeoutMs: 10_000 });
+    for (const id of ['n1', 'n2']) cluster.hold(id, 'n4');
+    cluster.pump();
+    const { entries } = replicaOf(cluster, 'n1', key).log;
+    const { index } = entries.last;
+    advanceUntil(cluster, () => {
+      cluster.mustWrite('n1', key, 'next');
+      return entries.base.index > index;
+    });
+    cluster.restart('n3');
+    cluster.hold('n3', 'n4');
+    const follower = replicaOf(cluster, 'n3', key);
+    advanceUntil(cluster, () => follower.log.commit > index && follower.isComplete);
+    elect(cluster, 'n3', key);
+    cluster.kill('n1');
+    assert.equal(take.isDone, false);
+    cluster.releaseAll();
+    assert.equal(replyOf(cluster, take), value);
+    assert.equal(cluster.mustRead('n2', key), 'next');
   });
 
   for (const hasRecords of [true, false]) {

@@ -84,12 +84,14 @@ export class Draft {
 
   /**
    * Call it while the job can still be rolled back. A read needs a receipt only behind an unanswered write of its connection,
-   * so it is returned, and runs again after that.
+   * so it is returned, and runs again after that. A job that may have waited is also returned if the budget was used up meanwhile.
    * @throws CodedError if the job needs a receipt, and none can hold its reply
    */
-  checkReply({ attempt, operation }: Job, reply: UpdateReply): void {
+  checkReply(job: Job, reply: UpdateReply): void {
+    const { attempt, operation, mode } = job;
     const { receiptBytesMax = RECEIPT_BYTES_MAX } = this.environment.context.limits;
     const bytes = attempt.hasReceipt ? bytesOfReply(reply) : 0;
+    if (mode !== 'immediate' && !this.receipts.hasRoomFor(job, bytes)) throw returnedFor('out-of-order');
     if (bytes <= receiptBytesMax) return;
     if (operation.isReadOnly) throw returnedFor('out-of-order');
     const message = `the reply would be ${bytes} bytes, and the limit for a command that may write is ${receiptBytesMax}; nothing was written; request less data at a time`;

@@ -6,6 +6,8 @@
  *
  * A request is refused only for the receipts of earlier ones. An origin acknowledges its results in order, apart from a
  * limited number of exceptions, so the receipts of later requests may stay until this one has run.
+ *
+ * Any number of jobs may wait for their rows at once, and have no receipts meanwhile. `Draft.checkReply` therefore asks again.
  */
 
 import type { Job, OriginSession } from './job.ts';
@@ -14,10 +16,16 @@ import type { Job, OriginSession } from './job.ts';
 const countedBytesMin = 256;
 const groupBytesMaxDefault = 64 * 1024 * 1024;
 
+/** The counted receipts of one origin. */
+interface Held {
+  readonly bytesByNumber: Map<number, number>;
+  bytes: number;
+}
+
 export class ReceiptBudget {
   readonly #bytesMax: number;
-  /** For each origin that has any, the bytes of its counted receipts by request number. */
-  readonly #origins: Map<OriginSession, Map<number, number>> = new Map();
+  /** The origins that hold any. */
+  readonly #origins: Map<OriginSession, Held> = new Map();
 
   constructor(bytesMax: number = groupBytesMaxDefault) {
     this.#bytesMax = bytesMax;
@@ -25,21 +33,24 @@ export class ReceiptBudget {
 
   add(session: OriginSession, number: number, bytes: number): void {
     if (bytes < countedBytesMin) return;
-    const receipts = this.#origins.get(session) ?? new Map();
-    this.#origins.set(session, receipts.set(number, bytes));
+    const held: Held = this.#origins.get(session) ?? { bytesByNumber: new Map(), bytes: 0 };
+    held.bytes += bytes - (held.bytesByNumber.get(number) ?? 0);
+    held.bytesByNumber.set(number, bytes);
+    this.#origins.set(session, held);
   }
 
   /** Frees the receipts that an origin has acknowledged. Returns their bytes. */
   release(session: OriginSession): number {
-    const receipts = this.#origins.get(session);
-    if (receipts === undefined) return 0;
+    const held = this.#origins.get(session);
+    if (held === undefined) return 0;
     let freedBytes = 0;
-    for (const [number, bytes] of receipts) {
+    for (const [number, bytes] of held.bytesByNumber) {
       if (!session.isAnswered(number)) continue;
-      receipts.delete(number);
+      held.bytesByNumber.delete(number);
       freedBytes += bytes;
     }
-    if (receipts.size === 0) this.#origins.delete(session);
+    held.bytes -= freedBytes;
+    if (held.bytesByNumber.size === 0) this.#origins.delete(session);
     return freedBytes;
   }
 
@@ -47,12 +58,17 @@ export class ReceiptBudget {
     this.#origins.delete(session);
   }
 
+  /** Returns true if a job that has run may keep a reply of so many bytes. */
+  hasRoomFor({ session, number }: Job, bytes: number): boolean {
+    return bytes < countedBytesMin || number <= (this.#numberThatFills(session) ?? number);
+  }
+
   /** Returns the jobs that must not run now. A SET has no reply to keep. */
   excessOf(jobs: readonly Job[]): readonly Job[] {
     if (this.#origins.size === 0 || jobs.length === 0) return [];
     const limits: Map<OriginSession, number> = new Map();
-    for (const [session, receipts] of this.#origins) {
-      const number = numberThatFills(receipts, this.#bytesMax / this.#origins.size);
+    for (const session of this.#origins.keys()) {
+      const number = this.#numberThatFills(session);
       if (number !== undefined) limits.set(session, number);
     }
     if (limits.size === 0) return [];
@@ -64,17 +80,17 @@ export class ReceiptBudget {
         number > (limits.get(session) ?? number),
     );
   }
-}
 
-/** Returns the lowest request number up to which the receipts use up a share, if they do. */
-function numberThatFills(receipts: ReadonlyMap<number, number>, shareBytes: number): number | undefined {
-  let bytes = 0;
-  for (const each of receipts.values()) bytes += each;
-  if (bytes < shareBytes) return undefined;
-  bytes = 0;
-  for (const [number, each] of [...receipts].sort(([a], [b]) => a - b)) {
-    bytes += each;
-    if (bytes >= shareBytes) return number;
+  /** Returns the lowest request number up to which an origin's receipts use up its share, if they do. */
+  #numberThatFills(session: OriginSession): number | undefined {
+    const held = this.#origins.get(session);
+    const shareBytes = this.#bytesMax / this.#origins.size;
+    if (held === undefined || held.bytes < shareBytes) return undefined;
+    let bytes = 0;
+    for (const [number, each] of [...held.bytesByNumber].sort(([a], [b]) => a - b)) {
+      bytes += each;
+      if (bytes >= shareBytes) return number;
+    }
+    return undefined;
   }
-  return undefined;
 }

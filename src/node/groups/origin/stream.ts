@@ -3,12 +3,15 @@
  * unanswered ones again, in order, when the leader changes or a frame is lost.
  */
 
+import { assert } from '../../../base/assert.ts';
 import { Fifo } from '../../../base/fifo.ts';
 import { YOUNG_COPY_EVERY_MS, youngCopy } from '../../../base/young-map.ts';
 import type { Ballot } from '../../../log/messages.ts';
 import type { NodeId } from '../../../ports/transport.ts';
+import { LARGE_BYTES } from '../../api/large-values.ts';
 import { clockSkewError, observeTime } from '../../context/context.ts';
 import { compareMarks } from '../../identity/identity.ts';
+import { bytesOfReply } from '../../requests/forward-codec.ts';
 import type { Environment, Scheduled } from '../environment.ts';
 import type { Group } from '../layout.ts';
 import { unitOf } from '../layout.ts';
@@ -52,6 +55,8 @@ export class Stream implements Scheduled {
   /** The ballot that the sent requests went to. */
   #sentTo: Ballot = 0;
   #includesSources = false;
+  /** The bytes of the logged replies since the last `#acknowledge`. */
+  #receiptBytes = 0;
   #resumeAt = 0;
   #waitingSince = 0;
   #renewAt = 0;
@@ -97,6 +102,7 @@ export class Stream implements Scheduled {
   run(): void {
     if (this.isIdle) {
       this.#unsent = [];
+      if (this.#receiptBytes > LARGE_BYTES) this.#acknowledge();
       return;
     }
     const { search } = this;
@@ -107,6 +113,25 @@ export class Stream implements Scheduled {
     this.#unsent = [];
     for (let at = 0; at < unsent.length; ) at = this.#sendBatch(unsent, at, now);
     this.#includesSources = false;
+  }
+
+  /** Reports that all results have arrived. No further request may come to do that, and every replica holds their receipts. */
+  #acknowledge(): void {
+    assert(this.requests.size === 0, 'all requests are answered');
+    const { leader, ballot, group } = this.search;
+    if (leader === undefined) return;
+    this.#receiptBytes = 0;
+    this.#environment.sendRequests(leader, group, {
+      origin: this.origin,
+      ballot,
+      readsUpTo: 0,
+      readUnits: [],
+      isConfirmation: false,
+      floor: this.#number + 1,
+      open: [],
+      includesSources: false,
+      attempts: [],
+    });
   }
 
   /** Returns the position of the first request that did not fit. */
@@ -165,7 +190,8 @@ export class Stream implements Scheduled {
     search.answered(from, answer);
     if (answer.origin === this.origin) this.#receiveResults(answer);
     this.#followLeader();
-    if (search.leader === undefined && !this.isIdle) this.#environment.schedule(this);
+    const hasWork = this.isIdle ? this.#receiptBytes > LARGE_BYTES : search.leader === undefined;
+    if (hasWork) this.#environment.schedule(this);
   }
 
   #receiveResults({ results, commit, time, ballot }: Answer): void {
@@ -184,6 +210,7 @@ export class Stream implements Scheduled {
         // A group that takes over a partition must write later timestamps than the one before it.
         result = { ...result, status: 'failed', value: valueOfError(clockSkewError(context, 'done')) };
       }
+      if (request.mode === 'logged') this.#receiptBytes += bytesOfReply(result.value);
       this.#listener.onResult(request, result, progress);
       isAnyRepeated ||= request.phase === 'unsent';
     }
