@@ -103,11 +103,9 @@ export class SimDisk {
     return this.#storage;
   }
 
-  get #options(): Pick<
-    EngineOptions,
-    'random' | 'compression' | 'logBytes' | 'largeBytes' | 'space' | 'blockCacheBytes' | 'rowCacheBytes'
-  > {
+  get #options(): Omit<EngineOptions, 'disk' | 'log' | 'later'> {
     return {
+      hasLostPower: this.loss === lossOfPower,
       random: this.#prng,
       compression: RUN_LENGTHS,
       logBytes: this.#profile.logBytes,

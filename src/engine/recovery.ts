@@ -4,6 +4,9 @@
  * Unflushed WAL files are replayed in order. A torn tail after the last complete commit was never
  * acknowledged as durable, and is discarded. A gap between commits, or a WAL that ends before the last commit
  * known to be durable, is a loss.
+ *
+ * A power loss may keep any subset of the unsynced sectors. After one, a gap above the durable watermark therefore ends
+ * the WAL like a torn tail. The commits behind it depend on the missing ones, and could hold half of a transaction.
  */
 
 import { byteString } from '../base/bytes.ts';
@@ -148,13 +151,17 @@ export interface WalReplay {
   readonly end: WalEnd;
 }
 
-/** Replays the unflushed WAL files, which should continue from `end`. */
+/**
+ * Replays the unflushed WAL files, which should continue from `end`.
+ * @param tailAfter a gap after this commit, or after a later one, ends the WAL
+ */
 function replayWalFiles(
   disk: Disk,
   store: number,
   keys: PackedKey,
   numbers: readonly number[],
   end: WalEnd,
+  tailAfter: number,
   losses: string[],
 ): WalReplay {
   const files = numbers.map((log) => {
@@ -163,21 +170,29 @@ function replayWalFiles(
   });
   const logs: UnflushedWal[] = [];
   let last = end;
+  let hasEnded = false;
   for (const [i, { log, file, head: header }] of files.entries()) {
-    if (
-      header !== undefined &&
-      (header.previous.log !== last.log || header.previous.commit !== last.commit)
-    ) {
-      losses.push(`WAL file ${log} does not follow commit ${last.commit}`);
+    const follows =
+      header === undefined || (header.previous.log === last.log && header.previous.commit === last.commit);
+    hasEnded ||= !follows && last.commit >= tailAfter;
+    if (hasEnded) {
+      file.close();
+      continue;
     }
+    if (!follows) losses.push(`WAL file ${log} does not follow commit ${last.commit}`);
     const next = files[i + 1]?.head?.previous;
     const bytes = next?.log === log ? next.bytes : undefined;
-    const read = replayWalFile(file, store, new Memtable(log, keys), bytes ?? file.size);
     const first = header?.commit ?? last.commit + 1;
+    const read = replayWalFile(file, store, new Memtable(log, keys), {
+      limit: bytes ?? file.size,
+      first,
+      tailAfter,
+    });
     const isShort = bytes !== undefined && read.end.bytes < bytes;
-    if (read.isMissing || isShort || (read.first ?? first) !== first) {
-      losses.push(`commits in WAL file ${log} are damaged`);
-    }
+    hasEnded = read.hasEnded || (isShort && Math.max(last.commit, read.end.commit) >= tailAfter);
+    if (read.isMissing || (isShort && !hasEnded)) losses.push(`commits in WAL file ${log} are damaged`);
+    // The next start may no longer know of the power loss.
+    if (read.hasEnded) file.truncate(read.end.bytes);
     if (read.end.commit === 0) {
       file.close();
       continue;
@@ -188,22 +203,31 @@ function replayWalFiles(
   return { logs, end: last };
 }
 
-/** @param limit the known end of the WAL, or else the file size */
+interface ReplayBounds {
+  /** The known end of the WAL file, or else its size. */
+  readonly limit: number;
+  /** The commit with which the file should begin. */
+  readonly first: number;
+  readonly tailAfter: number;
+}
+
 function replayWalFile(
   file: DiskFile,
   store: number,
   memtable: Memtable,
-  limit: number,
-): { memtable: Memtable; end: WalEnd; first: number | undefined; isMissing: boolean } {
+  { limit, first, tailAfter }: ReplayBounds,
+): { memtable: Memtable; end: WalEnd; isMissing: boolean; hasEnded: boolean } {
   const { log } = memtable;
   const scanner = new FrameScanner(file, saltOf(store, log), WAL_FIRST_COMMIT_OFFSET, limit);
   let end: WalEnd = { log, bytes: WAL_FIRST_COMMIT_OFFSET, commit: 0 };
-  let first: number | undefined;
   let isMissing = false;
   for (let frame = scanner.next(); frame !== undefined; frame = scanner.next()) {
     if (frame.kind !== FRAME_KIND.commit) continue;
-    first ??= frame.number;
-    if (end.commit !== 0 && frame.number !== end.commit + 1) isMissing = true;
+    const expected = end.commit === 0 ? first : end.commit + 1;
+    if (frame.number !== expected) {
+      if (expected > tailAfter) return { memtable, end, isMissing, hasEnded: true };
+      isMissing = true;
+    }
     end = { log, bytes: frame.end, commit: frame.number };
     const bytes = frame.payload.slice();
     const memory = { bytes, base: frame.at + FRAME_HEADER_BYTES };
@@ -211,7 +235,7 @@ function replayWalFile(
       memtable.put(byteString(bytes, keyAt, at), memory, at, length);
     });
   }
-  return { memtable, end, first, isMissing };
+  return { memtable, end, isMissing, hasEnded: false };
 }
 
 export interface OpenedStore extends WalReplay {
@@ -229,11 +253,16 @@ export interface OpenedStore extends WalReplay {
   readonly isLossNew: boolean;
 }
 
-/** Opens an existing store or creates a new one. @throws CodedError */
+/**
+ * Opens an existing store or creates a new one.
+ * @param hasLostPower see `EngineOptions`
+ * @throws CodedError
+ */
 export function openStore(
   disk: Disk,
   random: Random,
   options: Pick<TreeOptions, 'compression' | 'cacheBytes' | 'onLoss'>,
+  hasLostPower = false,
 ): OpenedStore {
   const found = new StoreFiles(disk, random);
   const { manifests, durable, store } = found;
@@ -244,19 +273,18 @@ export function openStore(
   const tree = new LsmTree({ ...options, disk, store, manifests, fileNumberLeast }, manifests.found, losses);
   const flushed = { log: tree.state.lastFlushedWal, bytes: 0, commit: tree.state.lastFlushedCommit };
   const keys = new PackedKey(random.u32(), random.u32());
-  const read = replayWalFiles(disk, store, keys, found.logs, flushed, losses);
-  const { commit } = read.end;
   const durableCommit = durable.found?.commit ?? 0;
+  const isWatermarkLost = durable.found === undefined && manifests.found !== undefined;
+  const tailAfter = hasLostPower && !isWatermarkLost ? durableCommit : Number.POSITIVE_INFINITY;
+  const read = replayWalFiles(disk, store, keys, found.logs, flushed, tailAfter, losses);
+  const { commit } = read.end;
   const isKnown = tree.lostCommits[0] === commit + 1 && tree.lostCommits[1] >= durableCommit;
   if (durableCommit > commit && !isKnown) {
     tree.lostCommits = [commit + 1, durableCommit];
     losses.push(`commits ${commit + 1} to ${durableCommit} were durable but are missing`);
   }
-  if (durable.found === undefined) {
-    if (manifests.found !== undefined)
-      losses.push('the file that records the last durable commit is missing or damaged');
-    durable.initialize(store, 0);
-  }
+  if (isWatermarkLost) losses.push('the file that records the last durable commit is missing or damaged');
+  if (durable.found === undefined) durable.initialize(store, 0);
   for (const description of losses) tree.addLoss(description);
   return {
     ...read,

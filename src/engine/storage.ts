@@ -69,6 +69,8 @@ export interface EngineOptions {
   readonly soon?: (run: () => void) => void;
   /** Monotonic milliseconds, for `syncOverdueMs`. If omitted, no fsync is ever overdue. */
   readonly now?: () => number;
+  /** The machine went down while commits may have been unsynced. The caller reports that as a possible loss. */
+  readonly hasLostPower?: boolean;
   /** See `JobRunner`. */
   readonly clock?: () => number;
   /** The size of a WAL file (default 32 MiB). Up to five may be in memory. Other file sizes derive from it. */
@@ -184,11 +186,12 @@ export class EngineStorage implements Storage, Prefetcher {
       () => this.#wake(),
       options.clock,
     );
-    const found = openStore(disk, options.random, {
+    const treeOptions = {
       compression: options.compression,
       cacheBytes: blockCacheBytes,
       onLoss: () => this.#lossFound(),
-    });
+    };
+    const found = openStore(disk, options.random, treeOptions, options.hasLostPower);
     this.#keys = found.keys;
     this.#rowCache = new RowCache(rowCacheBytes, found.keys);
     this.#tree = found.tree;

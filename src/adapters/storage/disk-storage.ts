@@ -45,15 +45,17 @@ export class DiskStorage extends EngineStorage {
     const directory = storeDirectory(dataDir);
     makePrivateDirectory(directory);
     syncPath(directory);
+    const bootMarker = new BootMarker(dataDir);
     super({
       ...options,
+      hasLostPower: bootMarker.loss !== undefined || readLoss(dataDir)?.isCertain === false,
       ...engineDependencies(directory),
       worker: new ThreadWorker({ directory, log: options.log }),
       soon: (run) => void setTimeout(run, 1),
       now: () => performance.now(),
     });
     this.#dataDir = dataDir;
-    this.#bootMarker = new BootMarker(dataDir);
+    this.#bootMarker = bootMarker;
     const { loss } = this.#bootMarker;
     // Persist the loss first, because the boot marker is about to be overwritten.
     if (loss !== undefined && readLoss(dataDir) === undefined)

@@ -121,6 +121,44 @@ describe('disk of a simulated machine', () => {
     assert.deepEqual([...world.reported], ['a', 'b']);
   });
 
+  for (const logBytes of [4096, 1024 * 1024]) {
+    it(`keeps no commit after one that a power loss took, with WAL files of ${logBytes} bytes`, () => {
+      const keys = Array.from({ length: 12 }, (_, at) => `k${at.toString(16)}`);
+      for (let seed = 1; seed <= 30; seed++) {
+        const world = new World(seed, { hasBootId: true, logBytes });
+        world.write('a');
+        world.disk.volume.hung = 'syncs';
+        for (const key of keys) world.write(key, 'v'.repeat(700), 'interval');
+        world.disk.volume.losePower(0.9);
+        world.disk.losePower();
+        world.disk.volume.recover();
+        assert.equal(world.open().isLossCertain, false, `seed ${seed}`);
+        const kept = world.held;
+        assert.deepEqual(kept, ['a', ...keys].slice(0, Math.max(1, kept.length)), `seed ${seed}`);
+        // The discarded commits do not return, before or after the next write.
+        world.advance(500);
+        world.storage.lossRecorded();
+        assert.equal(world.open().loss, undefined);
+        world.write('z');
+        assert.equal(world.open().loss, undefined);
+        assert.deepEqual(world.held, [...kept, 'z']);
+      }
+    });
+  }
+
+  it('reports damage to synced commits after a power loss, and keeps the later ones', () => {
+    const world = new World(1, { hasBootId: true, logBytes: 1024 * 1024 });
+    for (const key of ['a', 'b', 'c']) world.write(key, 'v'.repeat(700));
+    world.write('d', 'd', 'interval');
+    world.storage.tick();
+    world.advance(500);
+    world.disk.losePower();
+    const wal = [...world.disk.volume.files().keys()].find((name) => name.startsWith('log'))!;
+    world.disk.volume.flip(wal, 8 * 1100);
+    assert.equal(world.open().isLossCertain, true);
+    assert.deepEqual(world.held, ['a', 'c', 'd']);
+  });
+
   it('may lose unsynced writes in a power loss, and reports the loss if the machine has a boot id', () => {
     for (const hasBootId of [false, true]) {
       let lost = 0;
