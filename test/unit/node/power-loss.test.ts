@@ -3,9 +3,13 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { Node } from '../../../src/node/node.ts';
+import { WIDE_SLOT } from '../../../src/ring/slots.ts';
+import { rowKeyOf } from '../../../src/rows/key.ts';
+import type { ManualStorage } from '../../support/manual-storage.ts';
 import { nodesWithMutant } from '../../support/mutant-nodes.ts';
-import { PumpedCluster } from '../../support/pumped-cluster.ts';
+import { PumpedCluster, textOf } from '../../support/pumped-cluster.ts';
 import { PumpedClient } from '../../support/pumped-commands.ts';
+import { advanceUntil } from '../../support/pumped-faults.ts';
 import { OPERATIONS } from '../../support/scripts.ts';
 
 /** The processes of one machine. Each is the only member of its group. */
@@ -13,23 +17,38 @@ const ids = ['a', 'a~2'];
 /** The loan, the transaction and its delivery each wait for one fsync. */
 const syncsMax = 3;
 
+function losingOnlyTails(base: typeof Node): typeof Node {
+  return class extends base {
+    constructor(...[options, ports]: ConstructorParameters<typeof Node>) {
+      super(options, { ...ports, storage: Object.assign(ports.storage, { isLossCertain: false }) });
+    }
+  };
+}
+
+/** Restarts all nodes with the entries that their disks have synced. */
+function losePower(cluster: PumpedCluster, synced: ReadonlyMap<string, ManualStorage['entries']>): void {
+  for (const [id, kept] of synced) {
+    cluster.kill(id);
+    const { entries } = cluster.machine(id).storage;
+    entries.clear();
+    for (const entry of kept) entries.set(...entry);
+  }
+  for (const id of synced.keys()) cluster.restart(id, 'power loss');
+  cluster.syncIntervalMs = 100;
+}
+
 /**
  * Appends to a key of each process in one transaction. The disks sync in the given order, and then lose power.
  * @returns both values, after a further append to each
  */
 function afterPowerLoss(syncs: readonly string[], base: typeof Node = Node): string[] {
-  class NodeAfterPowerLoss extends base {
-    constructor(...[options, ports]: ConstructorParameters<typeof Node>) {
-      super(options, { ...ports, storage: Object.assign(ports.storage, { isLossCertain: false }) });
-    }
-  }
   const cluster = new PumpedCluster({
     ids,
     partitionCount: 8,
     updates: OPERATIONS,
     crossSlot: 'atomic',
     durability: 'interval',
-    nodeClass: NodeAfterPowerLoss,
+    nodeClass: losingOnlyTails(base),
   });
   const keys = ids.map((id) => cluster.keyOf(id));
   const client = new PumpedClient(cluster, 'a');
@@ -44,14 +63,7 @@ function afterPowerLoss(syncs: readonly string[], base: typeof Node = Node): str
     storage.sync();
     cluster.advance(30);
   }
-  for (const id of ids) {
-    cluster.kill(id);
-    const { entries } = cluster.machine(id).storage;
-    entries.clear();
-    for (const entry of synced.get(id)!) entries.set(...entry);
-  }
-  for (const id of ids) cluster.restart(id, 'power loss');
-  cluster.syncIntervalMs = 100;
+  losePower(cluster, synced);
   const reader = new PumpedClient(cluster, 'a~2');
   for (const key of keys.toReversed()) assert.match(reader.askAndWait(`APPEND ${key} +later`), /^:/);
   cluster.advance(500, 20);
@@ -82,4 +94,51 @@ describe('a power loss of one machine with two processes', () => {
       assert.ok([...ordersOfSyncs(syncsMax)].some(isTorn));
     });
   }
+});
+
+it('keeps all of a transaction in continued entries, whose first fsync began before the last was stored', () => {
+  const cluster = new PumpedCluster({
+    nodes: 5,
+    partitionCount: 8,
+    updates: OPERATIONS,
+    crossSlot: 'atomic',
+    durability: 'interval',
+    nodeClass: losingOnlyTails(Node),
+  });
+  const wide = cluster.table.preferenceList(WIDE_SLOT);
+  const own = cluster.keyOf(...wide);
+  // The fsync of its leader does not cover the wide group's log.
+  const borrowed = cluster.keyOf(cluster.ids.find((id) => !wide.includes(id))!);
+  const client = new PumpedClient(cluster, wide[0]!);
+  client.askAndWait(`MSET ${own} old ${borrowed} old`);
+  client.askAndWait(`SETRANGE {${own}}large 250000 v`);
+  cluster.advance(1000, 20);
+  cluster.syncIntervalMs = Number.POSITIVE_INFINITY;
+  const synced = new Map(cluster.ids.map((id) => [id, new Map(cluster.machine(id).storage.entries)]));
+  for (const { id, storage } of cluster.machines.values())
+    storage.afterSync = (done) => {
+      const covered = new Map(storage.entries);
+      storage.syncWaiters.push(() => {
+        synced.set(id, covered);
+        done();
+      });
+    };
+  const leaderDisk = cluster.machine(wide[0]!).storage;
+  leaderDisk.automatic = false;
+  client.send('MULTI');
+  // The receipt of these replies fills several write batches.
+  for (let count = 0; count < 12; count++) client.send(`GET {${own}}large`);
+  client.send(`MSET ${own} new ${borrowed} new`);
+  client.send('EXEC');
+  const isDelivered = (): boolean =>
+    [...synced.values()].some((entries) => textOf(entries.get(rowKeyOf(borrowed))) === 'new');
+  advanceUntil(cluster, () => {
+    if (leaderDisk.pending.length > 0) leaderDisk.complete();
+    for (const { storage } of cluster.machines.values()) storage.sync();
+    return isDelivered();
+  });
+  losePower(cluster, synced);
+  cluster.advance(500, 20);
+  const reader = new PumpedClient(cluster, wide[0]!);
+  assert.equal(reader.askAndWait(`MGET ${own} ${borrowed}`), '*2|$3|new|$3|new|');
 });

@@ -19,13 +19,17 @@ export class LogSync {
     this.#wake = wake;
   }
 
-  /** Returns true if an entry is synced. Otherwise it starts an fsync once the entry is stored, and wakes the leader afterwards. */
+  /** Returns true if an entry and its continuations are synced. Otherwise it starts an fsync once they are stored, and wakes the leader afterwards. */
   covers(index: number): boolean {
     const { environment, replica } = this.#draft;
     const { storage, context } = environment;
     if (storage.afterSync === undefined || context.replica.waitsForDisk) return true;
-    const { stored } = replica.log.entries;
-    if (index > this.#index && index <= stored && !this.#isSyncing) {
+    if (index <= this.#index || this.#isSyncing) return index <= this.#index;
+    const { entries } = replica.log;
+    // Continued entries are void without the last of their series.
+    let stored = entries.stored;
+    while (stored >= index && entries.find(stored)?.isContinued === true) stored--;
+    if (index <= stored) {
       this.#isSyncing = true;
       storage.afterSync((error) => {
         // The engine has failed for good, so the leadership moves.
