@@ -175,9 +175,14 @@ function send(call: Call, key: ByteString, script: ScriptRun): void {
   const options = script.isReadOnly ? readOnlyOptions(requestOptions) : requestOptions;
   data.update(key, SCRIPT_TRANSACTION, encoded, withSpan(options, [call]), (error, reply, progress) => {
     if (progress !== undefined) session.recordWrite(progress);
-    if (error !== undefined) call.fail(error);
-    else if (reply instanceof Uint8Array) publishAndReply(call, decodeScriptResult(reply));
-    else call.fail(new CodedError('protocol', 'unknown', 'the node that ran the script returned no result'));
+    try {
+      if (error !== undefined) call.fail(error);
+      else if (reply instanceof Uint8Array) publishAndReply(call, decodeScriptResult(reply));
+      else
+        call.fail(new CodedError('protocol', 'unknown', 'the node that ran the script returned no result'));
+    } catch (thrown) {
+      call.abort(thrown);
+    }
   });
   call.sent();
 }

@@ -474,11 +474,14 @@ export class Call implements Footprint {
 
   /** Ends the call after its handler, or a callback of that, has thrown. A transaction is rolled back as a whole instead. */
   recover(thrown: unknown): void {
+    const isExpected = thrown instanceof CommandError || thrown instanceof CodedError;
+    if (isExpected && !this.replied && !this.isInTransaction) this.reply(replyOfThrown(thrown));
+    else this.abort(thrown, this.#hasUsedNode);
+  }
+
+  /** Like `recover`, where any exception is a bug, as in handling the result of a write. */
+  abort(thrown: unknown, hasUsedNode = true): void {
     if (this.isInTransaction) throw thrown;
-    if (!this.replied && (thrown instanceof CommandError || thrown instanceof CodedError)) {
-      this.reply(replyOfThrown(thrown));
-      return;
-    }
     const { outer, context } = this.#runner;
     // After its reply, the exception comes from the outer call's continuation.
     if (outer !== undefined && this.replied) outer.recover(thrown);
@@ -486,7 +489,7 @@ export class Call implements Footprint {
       context.node.reportCommandFailure(this.command.fullName, thrown);
       // The reply may be half encoded, or the connection's next command may never start.
       if (this.replied) this.session.link.close('at-once');
-      else this.#finish(internalErrorReply(this.#hasUsedNode && !this.command.flags.has('readonly')));
+      else this.#finish(internalErrorReply(hasUsedNode && !this.command.flags.has('readonly')));
     }
     this.isAborted = true;
   }

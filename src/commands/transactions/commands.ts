@@ -298,10 +298,14 @@ class Execution {
         done(error, true);
         return;
       }
-      const replies = reply === null ? [] : decodeReplies(reply);
-      for (const [index, at] of part.entries()) this.#replies[at] = replies[index] ?? null;
-      const published = replies.slice(part.length).map(decodeOutboxMessage);
-      publishAll(this.#call.node, published, () => done(undefined, reply !== null));
+      try {
+        const replies = reply === null ? [] : decodeReplies(reply);
+        for (const [index, at] of part.entries()) this.#replies[at] = replies[index] ?? null;
+        const published = replies.slice(part.length).map(decodeOutboxMessage);
+        publishAll(this.#call.node, published, () => done(undefined, reply !== null));
+      } catch (thrown) {
+        this.#call.abort(thrown);
+      }
     });
   }
 
@@ -359,17 +363,18 @@ export function sendTransaction(
     first.readsAgain(true);
     data.update(routingKeyOf(first, calls), EXEC_TRANSACTION, args, options, (error, reply, progress) => {
       if (progress !== undefined) session.recordWrite(progress);
-      if (error !== undefined) {
-        done(
-          error,
-          calls.map((call, at) => replyOfError(isRead(call, at) ? readErrorOf(error) : error)),
-        );
-        return;
+      try {
+        const replies =
+          error === undefined
+            ? decodeReplies(reply)
+            : calls.map((call, at) => replyOfError(isRead(call, at) ? readErrorOf(error) : error));
+        if (replies.length > calls.length)
+          publishAll(first.node, replies.slice(calls.length).map(decodeOutboxMessage), () => {});
+        done(error, replies);
+      } catch (thrown) {
+        const unanswered = calls.filter(({ replied }) => !replied);
+        for (const call of unanswered.length > 0 ? unanswered : [first]) call.abort(thrown);
       }
-      const replies = decodeReplies(reply);
-      if (replies.length > calls.length)
-        publishAll(first.node, replies.slice(calls.length).map(decodeOutboxMessage), () => {});
-      done(undefined, replies);
     });
     first.sent(stage);
   };
@@ -414,8 +419,12 @@ export function executeUpdate(call: Call): void {
   const args = encodePlainCommand(session.database, session.protocol, call.args);
   data.update(keys[0]!, EXEC_TRANSACTION, args, call.requestOptions, (error, reply, progress) => {
     if (progress !== undefined) session.recordWrite(progress);
-    if (error !== undefined) call.fail(error);
-    else call.reply(decodeReplies(reply)[0]!);
+    try {
+      if (error !== undefined) call.fail(error);
+      else call.reply(decodeReplies(reply)[0]!);
+    } catch (thrown) {
+      call.abort(thrown);
+    }
   });
   call.sent();
 }

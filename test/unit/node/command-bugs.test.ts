@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, it, type TestContext } from 'node:test';
 import { AssertionError } from '../../../src/base/assert.ts';
+import { bytesOf } from '../../../src/base/bytes.ts';
 import { Dispatcher } from '../../../src/commands/dispatcher.ts';
 import type { Command } from '../../../src/commands/table/command.ts';
 import { TransactionKeys } from '../../../src/commands/transactions/transaction-keys.ts';
@@ -177,6 +178,30 @@ describe('a bug in a command at its origin', () => {
     cluster.finish();
     assert.equal(client.askAndWait('GET 7'), '$1|7|');
   });
+
+  for (const commands of [
+    ['RPUSH k v'],
+    ['RPUSH k v', 'RPUSH k v', 'RPUSH k v'],
+    ['MSET {k}1 v {k}2 v'],
+    ['MULTI', 'RPUSH k v', 'EXEC'],
+    ['EVAL return(redis.call("RPUSH",KEYS[1],"v")) 1 k'],
+  ]) {
+    it(`answers ${commands.join(', ')} if the leader's reply cannot be decoded`, (test) => {
+      const { cluster, client } = begin();
+      const node = cluster.node('n2');
+      const update = node.update.bind(node);
+      const mocked = test.mock.method(node, 'update', ((key, operation, args, options, done) =>
+        update(key, operation, args, options, (error, _, progress) =>
+          done(error, bytesOf('?'), progress),
+        )) as typeof update);
+      const answers = commands.map((command) => client.send(command));
+      cluster.finish();
+      for (const answer of commands[0] === 'MULTI' ? answers.slice(-1) : answers)
+        assert.match(shown(answer), /^-UNKNOWN /);
+      mocked.mock.restore();
+      assert.equal(client.askAndWait('RPUSH other v'), ':1|');
+    });
+  }
 
   it('fails a blocking command, and lets the next client of its key go on', () => {
     const { cluster } = begin();
