@@ -178,6 +178,8 @@ export class SimVolume {
   slowFactor = 1;
   /** Latency added to every operation. Writes then complete asynchronously. */
   addedDelayUs: Micros = 0;
+  /** Latency added to the operations that the page cache does not serve. */
+  syncDelayUs: Micros = 0;
   /** The operations that do not complete until `recover`: all, or all except writes and reads, which the page cache serves. */
   hung: 'none' | 'syncs' | 'all' = 'none';
   /** The operations that wait for a hung disk. */
@@ -205,6 +207,7 @@ export class SimVolume {
   recover(): void {
     this.hung = 'none';
     this.addedDelayUs = 0;
+    this.syncDelayUs = 0;
     for (const resume of this.held.splice(0)) resume();
   }
 
@@ -437,13 +440,13 @@ class SimVolumeDisk implements Disk {
    * @param isCached the page cache can serve it
    */
   later(run: () => CodedError | undefined, done: DiskDone, isCached = false): void {
-    const { schedule, prng, profile, slowFactor, addedDelayUs, hung, held } = this.volume;
+    const { schedule, prng, profile, slowFactor, addedDelayUs, syncDelayUs, hung, held } = this.volume;
     if (hung === 'all' || (hung === 'syncs' && !isCached)) {
       held.push(() => this.later(run, done, isCached));
       return;
     }
     const delay: Micros = profile.delayMinUs - profile.delayMeanUs * Math.log(1 - prng.unit());
-    schedule.after(delay * slowFactor + addedDelayUs, () => {
+    schedule.after(delay * slowFactor + addedDelayUs + (isCached ? 0 : syncDelayUs), () => {
       let error: CodedError | undefined;
       this.step(() => {
         error = run();

@@ -169,6 +169,9 @@ export class GrayNemesis {
       case 'sync-hung':
         disk.volume.hung = 'syncs';
         break;
+      case 'sync-slow':
+        disk.volume.syncDelayUs = fault.amount * 1000;
+        break;
       case 'disk-slow':
         disk.volume.addedDelayUs = fault.amount * 1000;
         break;

@@ -51,6 +51,7 @@ const memberKinds: readonly GrayFaultKind[] = [
 /** The amounts of each kind, for one member and for all nodes alike. See `GrayFault.amount`. */
 const amounts: Readonly<Partial<Record<GrayFaultKind, { one: number[]; all: number[] }>>> = {
   'disk-slow': { one: [20, 300, 1000, 3000], all: [20, 60, 150] },
+  'sync-slow': { one: [300, 600, 900], all: [] },
   starved: { one: [40, 300, 450, 900, 2500], all: [40, 100, 200] },
   'slow-cpu': { one: [500, 15_000, 40_000], all: [500, 1500, 3000] },
   lossy: { one: [2, 30, 60], all: [] },
@@ -189,6 +190,7 @@ export function addedMsOf({ kind, amount, direction }: GrayFault): number {
   const directions = direction === 'both' ? 2 : 1;
   switch (kind) {
     case 'disk-slow':
+    case 'sync-slow':
     case 'starved':
       return amount;
     case 'slow-cpu':

@@ -183,6 +183,7 @@ export type LivenessMode = 'member' | 'uniform' | 'restarts';
 
 /**
  * - `disk-hung`: no operation of the disk completes. `sync-hung`: writes still reach the page cache.
+ * - `sync-slow`: only fsyncs are slow.
  * - `starved`: the process runs only in short slices.
  * - `cut` closes connections and refuses new ones. `black-hole` delivers nothing, and closes nothing.
  * - `lossy` loses packets, which TCP sends again.
@@ -190,7 +191,7 @@ export type LivenessMode = 'member' | 'uniform' | 'restarts';
  * - `restart` stops and starts it, once the previous one is ready (`rolling-restart.ts`).
  */
 export type GrayFaultKind =
-  | ('disk-hung' | 'sync-hung' | 'disk-slow')
+  | ('disk-hung' | 'sync-hung' | 'disk-slow' | 'sync-slow')
   | ('starved' | 'slow-cpu' | 'dead' | 'restart')
   | ('cut' | 'black-hole' | 'lossy' | 'delay');
 
@@ -206,7 +207,7 @@ export interface GrayFault {
   readonly direction: 'both' | 'in' | 'out';
   /**
    * The magnitude, by kind:
-   * - `disk-slow`, `delay`: milliseconds added to each operation or frame
+   * - `disk-slow`, `sync-slow`, `delay`: milliseconds added to each operation or frame
    * - `starved`: milliseconds between two slices
    * - `restart`, `dead`: milliseconds for which the node is down; a dead one stays so if this is 0
    * - `slow-cpu`: microseconds per input

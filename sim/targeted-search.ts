@@ -478,6 +478,15 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
   { mutant: 'eviction-reported-by-all', bias: EVICTION, mayDetect: isFaultFree },
   { mutant: 'evicted-without-tombstone', bias: EVICTION_WHILE_ISOLATED },
   { mutant: 'slow-leader-kept', oracle: 'P15', bias: livenessOf({ kinds: ['starved'], target: 'leader' }) },
+  {
+    mutant: 'awaited-sync-ignored',
+    oracle: 'P15',
+    bias: {
+      ...livenessOf({ nodes: 5, kinds: ['sync-slow'], target: 'leader' }),
+      durability: 'interval',
+      transfers: true,
+    },
+  },
   { mutant: 'slow-by-threshold', oracle: 'P15', bias: livenessOf({ mode: 'uniform', kinds: ['delay'] }) },
   { mutant: 'detour-never-taken', oracle: 'P15', bias: livenessOf({ kinds: ['cut'], links: 'one' }) },
   {

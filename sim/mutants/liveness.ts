@@ -13,6 +13,13 @@ export const LIVENESS_MUTANTS: readonly Mutant[] = [
     'true ||',
   ),
   mutant(
+    'awaited-sync-ignored',
+    'a leader stays although loans and deliveries wait for its slow fsyncs',
+    'src/engine/storage.ts',
+    'this.#isSyncAwaited = true;',
+    '',
+  ),
+  mutant(
     'slow-by-threshold',
     'a member is slow above a fixed delay, however slow the others are',
     slowMembers,

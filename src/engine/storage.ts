@@ -102,6 +102,8 @@ const spaceProbeKey: ByteString = '\xff\x00space';
 const memtablesMax = 4;
 /** An fsync in the background delays no request, so it is overdue only after so many milliseconds. */
 const syncMsMax = 1000;
+/** One that a caller of `afterSync` waits for is overdue much sooner. */
+const awaitedSyncMsMax = 20;
 /** The job cost that the main thread spends per iteration. */
 const jobCostPerIteration = 200;
 
@@ -153,6 +155,11 @@ export class EngineStorage implements Storage, Prefetcher {
   /** Rows written since the last tick. */
   #rowsOfTick = 0;
   #isIdle = false;
+  /**
+   * Set by `afterSync`, until fsyncs are fast. A slow disk loses its leaderships, and with them those callers. If it then looked
+   * healthy, they would return.
+   */
+  #isSyncAwaited = false;
   #gets = 0;
   #getsFromFiles = 0;
   #stalls = 0;
@@ -256,7 +263,8 @@ export class EngineStorage implements Storage, Prefetcher {
   }
 
   get syncOverdueMs(): number {
-    return Math.max(0, this.#wal.syncingMs - syncMsMax);
+    const wal = this.#wal;
+    return Math.max(0, this.#isSyncAwaited ? wal.syncMs - awaitedSyncMsMax : wal.syncingMs - syncMsMax);
   }
 
   get hasSlowReads(): boolean {
@@ -319,6 +327,7 @@ export class EngineStorage implements Storage, Prefetcher {
   }
 
   afterSync(done: Done): void {
+    this.#isSyncAwaited = true;
     if (this.#failure !== undefined) done(this.#failure);
     else this.#wal.durable(this.#wal.end.commit)(done);
   }
@@ -374,6 +383,7 @@ export class EngineStorage implements Storage, Prefetcher {
 
   /** Call about once a second. Fsyncs the WAL and, if the disk was full, probes for space. */
   tick(): void {
+    this.#isSyncAwaited &&= this.#wal.syncingMs > 0 || this.#wal.syncMs > awaitedSyncMsMax;
     if (this.#failure !== undefined || this.#isClosing) return;
     this.#wal.tick();
     this.#freeBytes = this.#disk.freeBytes();

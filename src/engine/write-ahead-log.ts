@@ -110,6 +110,8 @@ export class WriteAheadLog {
   #isCompleting = false;
   #isSyncing = false;
   #syncBeganAt = 0;
+  /** One slow fsync does not make a slow disk. */
+  readonly #recentSyncsMs: number[] = [0, 0];
   #isDirectorySynced = false;
   #isWatermarkSynced = false;
   /** The number of queued batches that need an fsync. */
@@ -147,6 +149,11 @@ export class WriteAheadLog {
   /** For how many milliseconds the fsync in flight has lasted; 0 if there is none. */
   get syncingMs(): number {
     return this.#isSyncing && this.#failure === undefined ? this.#options.now() - this.#syncBeganAt : 0;
+  }
+
+  /** The time that an fsync takes now: that of the fastest recent one, unless the one in flight has lasted longer. */
+  get syncMs(): number {
+    return Math.max(this.syncingMs, Math.min(...this.#recentSyncsMs));
   }
 
   /** True if some batches are not written yet. */
@@ -212,6 +219,7 @@ export class WriteAheadLog {
     const end: DiskDone = (error) => {
       if (error !== undefined && this.#failure === undefined) this.#options.onFail(error);
       if (--left > 0 || this.#failure !== undefined) return;
+      this.#recentSyncsMs[this.syncs % this.#recentSyncsMs.length] = this.syncingMs;
       this.#isSyncing = false;
       this.syncs++;
       this.#synced(commit);

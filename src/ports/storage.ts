@@ -175,8 +175,8 @@ export interface Storage {
   /** Returns the last time that `touch` noted, or 0. */
   touchedAt?(key: ByteString): number;
   /**
-   * For how many milliseconds the fsync in flight has been overdue; 0 if it is not. On a device that hangs, batches of
-   * durability `interval` still complete, and only this shows it. Omitted by engines that write no files.
+   * By how many milliseconds fsyncs are overdue, which is sooner if `afterSync` waits for them. On a slow or hung device, batches
+   * of durability `interval` still complete, and only this shows it. Omitted by engines that write no files.
    */
   readonly syncOverdueMs?: number;
   /** Omitted by engines that read no files. */
