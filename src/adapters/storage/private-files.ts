@@ -22,7 +22,7 @@ export function makePrivateDirectory(path: string): void {
 const ownNames = new RegExp(
   `^(${[
     'store(-before-.+|-of-commit-\\d+)?|damaged-.+|rows|durable-sequence|trial',
-    '(identity|members|bootstrap|cluster)\\.json|loss|machine|left|peers|lock(\\.db|\\.\\d+)?',
+    '(identity|members|bootstrap|cluster)\\.json|new-cluster|loss|machine|left|peers|lock(\\.db|\\.\\d+)?',
     'n\\d{1,3}|process-\\d+(-removed-\\d+)?',
   ].join('|')})(\\.new)?$`,
 );

@@ -5,11 +5,14 @@
  * | The directory | No member answers, and | Why there is no second cluster |
  * |---|---|---|
  * | is a bootstrap node's, still in epoch 1 | | The configuration yields the same cluster again. |
- * | is a bootstrap node's, with the memory engine | every known address refuses connections | No process runs, so the data is gone. |
+ * | is a bootstrap node's, with the memory engine | every member's HTTP port refuses connections | No process runs, so the data is gone. |
  * | any other | the operator passes `--new-cluster` | The operator asserts it. |
  *
  * A configuration does not show whether its node is a bootstrap node: one that joined may list only itself, or the nodes of its
  * site. So a node that starts in epoch 1 records the table's hash in `bootstrap.json`, and later bootstraps only that table.
+ *
+ * A flag that was left in a unit file asserts nothing about today's cluster. So the file `new-cluster` records that the last
+ * start had the flag. The next one then ignores it, if the cluster has grown meanwhile.
  */
 
 import { existsSync, readFileSync, rmSync } from 'node:fs';
@@ -89,7 +92,9 @@ export async function mustBootstrapAgain(
   log: Log,
   times: JoinTimes,
 ): Promise<boolean> {
-  if (saved.epoch > 1 && config.storage.engine !== 'memory') return false;
+  // Nothing shows whether a member without an HTTP port still runs.
+  const canAskAll = saved.members.every(({ id, http }) => http !== '' || id === config.nodeId);
+  if (saved.epoch > 1 && !(config.storage.engine === 'memory' && canAskAll)) return false;
   const { noResponseMsMax, pauseMsMax } = { ...JOIN_TIMES, ...times };
   const endAt = performance.now() + noResponseMsMax;
   for (let isFirst = true; ; isFirst = false) {
@@ -112,20 +117,36 @@ export async function mustBootstrapAgain(
   }
 }
 
+function flagPathOf({ dataDir }: NodeConfig): string {
+  return join(dataDir, 'new-cluster');
+}
+
 /**
  * Applies `--new-cluster`: forgets the former members, and returns the configuration without `join`. Changes nothing if a
- * member answers. A stored topology takes precedence in any case.
+ * member answers, or the flag was left in place. A stored topology takes precedence in any case.
  */
 export async function withNewCluster(config: NodeConfig, log: Log): Promise<NodeConfig> {
-  const { answers } = await queryTopology(config, knownAddresses(config, readMembersFile(config)), 1);
-  if (answers > 0) {
-    log.write('warn', 'config-warning', { warning: '--new-cluster is ignored, because a member answers' });
+  const warn = (warning: string): void => log.write('warn', 'config-warning', { warning });
+  const saved = readMembersFile(config);
+  if (existsSync(flagPathOf(config)) && (saved?.epoch ?? 1) > 1) {
+    warn(
+      '--new-cluster is ignored, because the last start had it too; remove it. If this cluster is lost as well, ' +
+        'start the node once without the flag, and then with it',
+    );
     return config;
   }
-  log.write('warn', 'config-warning', {
-    warning:
-      '--new-cluster: this node creates a cluster unless its database has one; omit the flag from now on',
-  });
-  deleteMembersFile(config);
+  const { answers } = await queryTopology(config, knownAddresses(config, saved), 1);
+  if (answers === 0) deleteMembersFile(config);
+  writeDurably(flagPathOf(config), '');
+  if (answers > 0) {
+    warn('--new-cluster is ignored, because a member answers; remove it');
+    return config;
+  }
+  warn('--new-cluster: this node creates a cluster unless its database has one; omit the flag from now on');
   return { ...config, join: [], joinToken: undefined };
+}
+
+/** Records a start without `--new-cluster`, after which the flag counts again. */
+export function forgetNewCluster(config: NodeConfig): void {
+  rmSync(flagPathOf(config), { force: true });
 }

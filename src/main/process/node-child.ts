@@ -8,9 +8,11 @@ export const CLI_SCRIPT: string = fileURLToPath(import.meta.url).replace(
   'cli$1',
 );
 
-/** What the operator confirms with a flag of `dure start`. It applies to one start, not to the restart of a process. */
+/** What the operator confirms with a flag of `dure start`. */
 export interface Confirmations {
+  /** It applies to one start, not to the restart of a process. */
   readonly acceptStorageLoss: boolean;
+  /** It is passed on to each restart, which must know that the flag is still in place (`bootstrap-again.ts`). */
   readonly newCluster: boolean;
 }
 

@@ -23,8 +23,7 @@ export interface StartOptions {
 /** Sets `process.exitCode` if the start fails. Otherwise the process exits when the node stops. */
 export async function runStart(options: StartOptions): Promise<void> {
   let more = await runMachine(options, []);
-  const again = { ...options, confirmed: { ...options.confirmed, newCluster: false } };
-  while (more !== undefined) more = await runMachine(again, more.processes);
+  while (more !== undefined) more = await runMachine(options, more.processes);
 }
 
 /** @param listed processes to run besides those of `processesToRun` */

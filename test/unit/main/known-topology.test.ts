@@ -7,7 +7,11 @@ import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
 import { loadConfig, type NodeConfig } from '../../../src/main/config/config.ts';
 import { EXIT } from '../../../src/main/exit-codes.ts';
-import { recordBootstrap, withNewCluster } from '../../../src/main/process/bootstrap-again.ts';
+import {
+  forgetNewCluster,
+  recordBootstrap,
+  withNewCluster,
+} from '../../../src/main/process/bootstrap-again.ts';
 import { departureOf, watchTopology } from '../../../src/main/process/departure.ts';
 import { firstTableOf } from '../../../src/main/process/first-table.ts';
 import { readMembersFile, writeMembersFile } from '../../../src/main/process/identity-file.ts';
@@ -485,5 +489,25 @@ describe('a node with join and no stored topology', () => {
       {},
       node,
     );
+  });
+
+  it('needs a confirmation if a member has no HTTP port, since that one may still run', async () => {
+    const config = bootstrapped({ storage, members: [memberOf(1)] });
+    const file = readMembersFile(config)!;
+    const members = [...file.members, { id: 'n5', http: '' }];
+    writeFileSync(`${config.dataDir}/members.json`, JSON.stringify({ ...file, members }));
+    await needsConfirmation(config);
+  });
+
+  it('ignores a --new-cluster that was left in place, once its cluster has grown', async () => {
+    const config = configOf({ join, members: [memberOf(1)] });
+    // A start that fails, or ends before another node has joined, can be repeated.
+    for (let start = 0; start < 2; start++)
+      assert.equal(await find(await withNewCluster(config, LOG_SILENT), storageWith()), undefined);
+    writeMembersFile(config, grown);
+    for (let start = 0; start < 2; start++) await needsConfirmation(await withNewCluster(config, LOG_SILENT));
+    assert.equal(readMembersFile(config)!.epoch, 7);
+    forgetNewCluster(config);
+    assert.equal(await find(await withNewCluster(config, LOG_SILENT), storageWith()), undefined);
   });
 });
