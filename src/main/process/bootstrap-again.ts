@@ -31,6 +31,9 @@ import { deleteMembersFile, type MembersFile, readMembersFile } from './identity
 import { JOIN_TIMES, type JoinConfig, type JoinTimes, NEW_CLUSTER_ADVICE, queryTopology } from './joining.ts';
 import { StartError } from './start-error.ts';
 
+/** How long `--new-cluster` waits for an address that neither answers nor refuses. A member may only be busy. */
+const newClusterWaitMs = 15_000;
+
 function pathOf({ dataDir }: NodeConfig): string {
   return join(dataDir, 'bootstrap.json');
 }
@@ -135,7 +138,7 @@ export async function withNewCluster(config: NodeConfig, log: Log): Promise<Node
     );
     return config;
   }
-  const { answers } = await queryTopology(config, knownAddresses(config, saved), 1);
+  const { answers } = await queryTopology(config, knownAddresses(config, saved), 1, newClusterWaitMs);
   if (answers === 0) deleteMembersFile(config);
   writeDurably(flagPathOf(config), '');
   if (answers > 0) {

@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { type AddressInfo, connect, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
@@ -497,6 +498,20 @@ describe('a node with join and no stored topology', () => {
     const members = [...file.members, { id: 'n5', http: '' }];
     writeFileSync(`${config.dataDir}/members.json`, JSON.stringify({ ...file, members }));
     await needsConfirmation(config);
+  });
+
+  it('ignores --new-cluster if a busy member answers late', async (test) => {
+    await withHttpApi(async ({ port }) => {
+      const slow = createServer(async (socket) => {
+        socket.on('error', () => {});
+        await delay(1600);
+        socket.pipe(connect(port, '127.0.0.1').on('error', () => socket.destroy())).pipe(socket);
+      });
+      test.after(() => slow.close());
+      await new Promise<void>((done) => slow.listen(0, '127.0.0.1', done));
+      const config = configOf({ join: [`127.0.0.1:${(slow.address() as AddressInfo).port}`] });
+      assert.ok((await withNewCluster(config, LOG_SILENT)) === config, 'the flag is ignored');
+    });
   });
 
   it('ignores a --new-cluster that was left in place, once its cluster has grown', async () => {
