@@ -327,18 +327,24 @@ describe('DURE.LOAD', () => {
   const stepOf = (kind: number, name: string, value: string): Uint8Array =>
     encodeStep({ ...header, kind, elements: [{ name, value: bytesOf(value) }] });
 
-  it('needs a permission of its own, and obeys key patterns', () => {
-    const world = new PumpedLoad(oneNode);
-    world.ask('ACL', 'SETUSER', 'writer', 'on', 'nopass', '~*', '+@write', '+@read');
-    world.ask('ACL', 'SETUSER', 'loader', 'on', 'nopass', '~a*', '+dure.load');
-    const load = (key: string): string =>
-      String(world.ask('DURE.LOAD', 'STEPS', world.wall + 1000, key, stepOf(1, '', 'v')));
-    world.ask('AUTH', 'writer', 'x');
-    assert.match(load('a'), /^NOPERM/);
-    world.ask('AUTH', 'loader', 'x');
-    assert.match(load('b'), /^NOPERM/);
-    assert.equal(load('a'), `${world.wall},0`);
-  });
+  for (const [name, ...allowance] of [['STEPS'], ['OVERFILL', '1000']] as const) {
+    const commandOf = ({ wall }: PumpedLoad, ...keys: string[]) => [
+      ...['DURE.LOAD', name, String(wall + 1000), ...allowance],
+      ...keys.flatMap((key) => [key, stepOf(1, '', 'v')]),
+    ];
+
+    it(`${name} needs a permission of its own, and obeys key patterns`, () => {
+      const world = new PumpedLoad(oneNode);
+      world.ask('ACL', 'SETUSER', 'writer', 'on', 'nopass', '~*', '+@write', '+@read');
+      world.ask('ACL', 'SETUSER', 'loader', 'on', 'nopass', '~a*', '+dure.load');
+      const load = (key: string): string => String(world.ask(...commandOf(world, key)));
+      world.ask('AUTH', 'writer', 'x');
+      assert.match(load('a'), /^NOPERM/);
+      world.ask('AUTH', 'loader', 'x');
+      assert.match(load('b'), /^NOPERM/);
+      assert.equal(load('a'), `${world.wall},0`);
+    });
+  }
 
   it('rejects steps that would store what commands cannot read', () => {
     const world = new PumpedLoad(oneNode);
