@@ -344,6 +344,16 @@ describe('DURE.LOAD', () => {
       assert.match(load('b'), /^NOPERM/);
       assert.equal(load('a'), `${world.wall},0`);
     });
+
+    it(`${name} does not wait for the commands ahead of it in a pipeline`, (test) => {
+      const world = new PumpedLoad({ policy: 'PA/EC' });
+      world.ask('SET', 'warm', 'v');
+      const update = test.mock.method(world.cluster.node('n1'), 'update');
+      const { client } = world.server('n1');
+      const answers = ['a', 'b', 'c'].map((key) => client.send(commandOf(world, `${key}1`, `${key}2`)));
+      assert.equal(update.mock.callCount(), 6);
+      for (const answer of answers) assert.match(String(world.wait(answer)), /^\d+,0,0$/);
+    });
   }
 
   it('rejects steps that would store what commands cannot read', () => {
