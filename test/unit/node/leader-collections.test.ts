@@ -3,11 +3,13 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { CodedError } from '../../../src/base/errors.ts';
+import { stepsOf } from '../../../src/base/steps.ts';
+import type { TransactionFunction } from '../../../src/node/api/api.ts';
 import { isHeadKey, rowKeyOf } from '../../../src/rows/key.ts';
 import { versionsOfRow } from '../../../src/rows/siblings.ts';
 import { updatesWithEdit } from '../../support/edit-hash.ts';
 import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
-import { deliverAll, holdAll, replyOf } from '../../support/pumped-faults.ts';
+import { advanceUntil, deliverAll, holdAll, replyOf } from '../../support/pumped-faults.ts';
 import { elect } from '../../support/pumped-logs.ts';
 
 function begin(options: PumpedOptions = {}) {
@@ -118,26 +120,75 @@ it('restarts of the leader do not lengthen a vector', () => {
   assert.deepEqual([setAt('n1').siblings.length, setAt('n1').vector.length], [4, 1]);
 });
 
-describe("a batch without a leader, while the leader's batch on the same large collection validates its reads", () => {
-  for (const step of [undefined, '+other']) {
-    it(`waits, and does not undo its changes, if it ${step === undefined ? 'reads' : 'writes'}`, () => {
-      const limits = { parts: { headBytes: 150, partBytes: 200, standbyBytes: 1000 } };
-      const { cluster, key, send, change } = begin({ limits });
-      change(...Array.from({ length: 20 }, (_, i) => `+f${i}`));
-      cluster.kill('n3');
-      cluster.advance(3000, 50);
-      change('+g');
+describe('a batch without a leader, on a large collection that the leader on the same node is changing', () => {
+  /** The edit `slow` pauses after its changes, until `resume` is called. */
+  function beginLarge() {
+    const waiting: (() => void)[] = [];
+    let isOpen = false;
+    const edit = updatesWithEdit.get('edit') as TransactionFunction;
+    const slow: TransactionFunction = {
+      keysOf: edit.keysOf,
+      *run(...args) {
+        const reply = yield* stepsOf(edit.run(...args));
+        if (!isOpen) yield (proceed) => void waiting.push(proceed);
+        return reply;
+      },
+    };
+    const limits = { parts: { headBytes: 150, partBytes: 200, standbyBytes: 1000 } };
+    const fixture = begin({ limits, updates: new Map([...updatesWithEdit, ['slow', slow]]) });
+    const { cluster, key, change } = fixture;
+    change(...Array.from({ length: 20 }, (_, i) => `+f${i}`));
+    cluster.kill('n3');
+    cluster.advance(3000, 50);
+    change('+g');
+    cluster.advance(20);
+    const policy = { r: 1, w: 1, strict: false };
+    const sendWeak = (steps: readonly string[]) =>
+      cluster.update('n1', key, 'edit', [key, ...steps], { policy });
+    const resume = (): void => {
+      isOpen = true;
+      for (const proceed of waiting.splice(0)) proceed();
+    };
+    return { ...fixture, sendWeak, resume, isPaused: () => waiting.length > 0 };
+  }
+
+  for (const steps of [[], ['+other']]) {
+    const does = steps.length === 0 ? 'reads' : 'writes';
+    const both = steps.length === 0 ? /^22 added/ : /^23 added.* other$/;
+
+    it(`waits for the leader's running batch, and does not undo its changes, if it ${does}`, () => {
+      const { cluster, key, change, sendWeak, resume, isPaused } = beginLarge();
+      const call = cluster.update('n1', key, 'slow', [key, '+added']);
+      advanceUntil(cluster, isPaused);
+      const other = sendWeak(steps);
+      cluster.advance(20, 5);
+      assert.deepEqual([call.isDone, other.isDone], [false, false]);
+      resume();
+      assert.match(replyOf(cluster, call) as string, /^22 added/);
+      replyOf(cluster, other);
+      assert.match(change() as string, both);
+    });
+
+    it(`neither sees nor undoes a change that is logged but not committed, if it ${does}`, () => {
+      const { cluster, key, send, change, sendWeak } = beginLarge();
       holdAll(cluster);
       const call = send('+added');
       cluster.pump();
-      const policy = { r: 1, w: 1, strict: false };
-      const other = cluster.update('n1', key, 'edit', step === undefined ? [key] : [key, step], { policy });
+      assert.match(
+        replyOf(cluster, sendWeak(steps)) as string,
+        steps.length === 0 ? /^21 f0/ : /^22 f0.* other$/,
+      );
+      const next = send();
       cluster.advance(20, 5);
-      assert.deepEqual([call.isDone, other.isDone], [false, false]);
+      assert.equal(call.isDone, false);
       cluster.releaseAll();
-      replyOf(cluster, call);
-      assert.match(replyOf(cluster, other) as string, /^2[23] added/);
-      assert.match(change() as string, step === undefined ? /^22 added/ : /^23 added.* other$/);
+      assert.match(replyOf(cluster, call) as string, /^22 added/);
+      assert.match(replyOf(cluster, next) as string, /^2[23] added/);
+      assert.match(change() as string, both);
+      cluster.advance(100);
+      const policy = { r: 1, w: 1, strict: false };
+      for (const id of ['n1', 'n2'])
+        assert.match(replyOf(cluster, cluster.update(id, key, 'edit', [key], { policy })) as string, both);
     });
   }
 });
