@@ -85,7 +85,7 @@ export interface PubSubApi {
   unsubscribe(kind: InterestKind, names: Iterable<ByteString>, subscriber: Subscriber): void;
   /**
    * Publishes to a channel. `receivers` counts the subscriptions that received the message, on all nodes that
-   * replied.
+   * replied. `isInDoubt` is true if the message may have been lost on its way to a node that it was waiting for.
    * @param kind `TOPIC_CHANNEL` or `TOPIC_SHARD`
    * @param payload read during the call only
    */
@@ -93,7 +93,7 @@ export interface PubSubApi {
     kind: TopicKind,
     channel: ByteString,
     payload: Uint8Array,
-    done: (error: CodedError | undefined, receivers: number) => void,
+    done: (error: CodedError | undefined, receivers: number, isInDoubt?: boolean) => void,
   ): void;
   /** Counts the subscribers of exactly this name, on all nodes that reply. */
   count(kind: TopicKind, name: ByteString, done: (subscribers: number) => void): void;

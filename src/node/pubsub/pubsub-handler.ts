@@ -81,7 +81,9 @@ interface CountRequest {
   readonly bytes: number;
   readonly sentAt: number;
   receivers: number;
-  readonly done: (receivers: number) => void;
+  /** True if a peer was given up that may not have received the request. */
+  isInDoubt: boolean;
+  readonly done: (receivers: number, isInDoubt: boolean) => void;
 }
 
 /** A SUBSCRIBE that waits for the peers' acknowledgements. */
@@ -174,7 +176,7 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
     kind: TopicKind,
     channel: ByteString,
     payload: Uint8Array,
-    done: (error: CodedError | undefined, receivers: number) => void,
+    done: (error: CodedError | undefined, receivers: number, isInDoubt?: boolean) => void,
   ): void {
     const bytes = channel.length + payload.length;
     if (bytes > MESSAGE_BYTES_MAX) {
@@ -204,8 +206,9 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
     };
     let here = -1;
     let elsewhere = -1;
+    let isInDoubt = false;
     const answer = (): void => {
-      if (here >= 0 && elsewhere >= 0) done(undefined, here + elsewhere);
+      if (here >= 0 && elsewhere >= 0) done(undefined, here + elsewhere, isInDoubt);
     };
     const isAccepted = this.#queue.submit(kind, channel, payload, (receivers) => {
       here = receivers;
@@ -216,8 +219,9 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
       return;
     }
     this.#published++;
-    const onCounted = (receivers: number): void => {
+    const onCounted = (receivers: number, mayBeLost: boolean): void => {
       elsewhere = receivers;
+      isInDoubt = mayBeLost;
       answer();
     };
     this.#ask(peers, bytes, ask, onCounted, (link) => this.#context.links.isNear(link));
@@ -292,7 +296,7 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
     peers: ReadonlySet<PeerInterest>,
     bytes: number,
     write: (writer: ByteWriter, id: number) => void,
-    done: (sum: number) => void,
+    done: CountRequest['done'],
     isAwaited: (link: Link) => boolean = () => true,
   ): void {
     this.#requestId = (this.#requestId + 1) >>> 0;
@@ -306,11 +310,18 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
       if (link.live && isAwaited(link)) waiting.add(link);
     }
     if (waiting.size === 0) {
-      done(0);
+      done(0, false);
       return;
     }
     this.#inFlightBytes += bytes;
-    this.#requests.set(id, { waiting, bytes, sentAt: this.#context.now(), receivers: 0, done });
+    this.#requests.set(id, {
+      waiting,
+      bytes,
+      sentAt: this.#context.now(),
+      receivers: 0,
+      isInDoubt: false,
+      done,
+    });
   }
 
   #answered(id: number, request: CountRequest, link: Link, receivers: number): void {
@@ -319,10 +330,18 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
     if (request.waiting.size === 0) this.#finish(id, request);
   }
 
+  /** Stops waiting for a peer whose frames may be lost. */
+  #giveUp(link: Link): void {
+    for (const [id, request] of this.#requests) {
+      request.isInDoubt ||= request.waiting.has(link);
+      this.#answered(id, request, link, 0);
+    }
+  }
+
   #finish(id: number, request: CountRequest): void {
     this.#requests.delete(id);
     this.#inFlightBytes -= request.bytes;
-    request.done(request.receivers);
+    request.done(request.receivers, request.isInDoubt);
   }
 
   // Announcing local interest.
@@ -437,7 +456,7 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
     const peer = this.#interest.of(link);
     if (peer !== undefined) this.#interest.markUnknown(peer);
     // A message is delivered at most once, so it is not sent again.
-    for (const [id, request] of this.#requests) this.#answered(id, request, link, 0);
+    this.#giveUp(link);
   }
 
   livenessChanged(link: Link): void {
@@ -448,7 +467,7 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
       peer.confirmed = -1;
       this.#announceAll(peer);
     } else {
-      for (const [id, request] of this.#requests) this.#answered(id, request, link, 0);
+      this.#giveUp(link);
       this.#completeSubscribes();
     }
   }
@@ -474,6 +493,7 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
         // A peer that has announced its interest has at least one receiver.
         for (const link of request.waiting) if (this.#interest.isKnown(link)) request.receivers++;
       } else if (waitedMs < limits.requestTimeoutMs) continue;
+      else request.isInDoubt = true;
       this.#finish(id, request);
     }
   }
