@@ -185,8 +185,8 @@ export class CachedCollection {
   }
 
   /**
-   * Sets the pending rows of the next user. After a membership change, that may be the leader of another group on the same
-   * node. The index may then hold writes that the former group has not committed and never will, so those parts are read again.
+   * Sets the pending rows of the next user. That may be a batch without a leader, or after a membership change the leader of
+   * another group. The index may hold writes that the former user has not committed, so those parts are read again.
    */
   setPending(pending: PendingRows | undefined): void {
     if (pending === this.pending) return;

@@ -5,7 +5,8 @@
  * settles the epoch only then. A successor first copies the partition, and then loads a standby copy (`standby-collections.ts`).
  *
  * This only avoids a pause, so nothing here may block the change. A successor tries once, and replies also if it has no
- * room or the load fails. One that is down, has a stalled disk or runs an earlier release is not awaited.
+ * room or the load fails. One that is down, has a stalled disk or runs an earlier release is not awaited. Nor is a collection
+ * that comes into use during the phase, since there may always be another.
  */
 
 import type { NodeId } from '../../ports/transport.ts';
@@ -28,6 +29,8 @@ export class IndexHandover {
   readonly #prepared: Map<RowKey, Set<NodeId>> = new Map();
   /** The collections that this node has been asked for in this epoch. */
   readonly #attempted: Set<RowKey> = new Set();
+  /** The collections that were in use when this epoch began. */
+  #awaited: ReadonlySet<RowKey> = new Set();
   #askAt = 0;
 
   constructor(context: () => NodeContext, cache: CollectionCache, standbys: StandbyCollections) {
@@ -60,7 +63,9 @@ export class IndexHandover {
   isDone(): boolean {
     const context = this.#context();
     const isPassed = ({ member: { id } }: Link): boolean => hasStalledDisk(context, id);
-    return this.#active().every((cached) => this.#awaitedFor(cached).every(isPassed));
+    return this.#active().every(
+      (cached) => !this.#awaited.has(cached.rowKey) || this.#awaitedFor(cached).every(isPassed),
+    );
   }
 
   tick(now: number): void {
@@ -98,6 +103,7 @@ export class IndexHandover {
   topologyChanged(): void {
     this.#prepared.clear();
     this.#attempted.clear();
+    this.#awaited = new Set(this.#active().map(({ rowKey }) => rowKey));
     this.#askAt = 0;
   }
 }

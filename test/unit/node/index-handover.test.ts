@@ -9,8 +9,10 @@ import type { Policy } from '../../../src/policy/policy.ts';
 import { slotOf } from '../../../src/ring/slots.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { KIND_HASH } from '../../../src/rows/names.ts';
+import type { Topology } from '../../../src/topology/topology.ts';
 import { nodesWithMutant } from '../../support/mutant-nodes.ts';
 import { type PumpedOptions, pumpedMember } from '../../support/pumped-cluster.ts';
+import { replyOf } from '../../support/pumped-faults.ts';
 import { TopologyCluster } from '../../support/topology-cluster.ts';
 
 const parts = { headBytes: 150, partBytes: 200, standbyBytes: 1000 };
@@ -116,11 +118,16 @@ class Hashes {
     );
   }
 
+  begin(request: TopologyRequest): Topology {
+    const topology = this.cluster.mustBegin('n2', request);
+    if ('member' in request) this.#watch(this.cluster.add(request.member.id, topology).id);
+    return topology;
+  }
+
   /** Runs a change under requests, and returns the longest wait for a reply. */
   change(request: TopologyRequest): number {
     const { cluster } = this;
-    const topology = cluster.mustBegin('n2', request);
-    if ('member' in request) this.#watch(cluster.add(request.member.id, topology).id);
+    const topology = this.begin(request);
     const isSteady = (): boolean =>
       cluster.ids.every(
         (id) =>
@@ -185,6 +192,26 @@ describe('a membership change', () => {
     });
     hashes.loadMs = 2000;
     assert.ok(hashes.change(changes.join!.request) >= 1000);
+  });
+
+  it('ends although new large collections appear faster than they are loaded', () => {
+    const hashes = new Hashes({ policy: policies.logged! });
+    const { cluster } = hashes;
+    hashes.loadMs = 2000;
+    hashes.begin(changes.join!.request);
+    const fields = Array.from({ length: 75 }, (_, at) => `field ${at}`);
+    for (let round = 0; cluster.node('n2').topology.phase !== 'steady'; round++) {
+      assert.ok(round < 20, 'the change ends');
+      // The tag puts it into a partition that moves.
+      const tag = [...hashes.sizes.keys()].find((key) =>
+        cluster.node('n2').topology.next.preferenceList(slotOf(key)).slice(0, 2).includes('n9'),
+      );
+      const key = `{${tag}}${round}`;
+      replyOf(cluster, cluster.update('n2', key, 'fill', [key, ...fields]));
+      replyOf(cluster, cluster.update('n2', key, 'fill', [key, 'another']));
+      hashes.sizes.set(key, fields.length + 1);
+      hashes.advance(500);
+    }
   });
 
   it('ends although the next coordinators cannot load the collections', () => {
