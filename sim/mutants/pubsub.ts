@@ -73,6 +73,17 @@ export const PUBSUB_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
+    name: 'expiry-in-doubt-confirmed',
+    description: 'an expired event that may have been lost on its way counts as published',
+    patches: [
+      {
+        file: 'src/node/events/key-events.ts',
+        original: 'hasArrived &&= error === undefined && !isInDoubt;',
+        mutated: 'hasArrived &&= error === undefined;',
+      },
+    ],
+  },
+  {
     name: 'failed-write-notifies',
     description: 'a failed write still publishes a keyspace notification',
     patches: [

@@ -36,6 +36,8 @@ const reviewIntervalMs = 500;
 const takeoverSilences = 2;
 /** A key is dropped once so many reads have found another row than the local one. */
 const mismatchesMax = 60;
+/** The pause after a key's failed report doubles up to this many milliseconds. */
+const pauseMaxMs = 30_000;
 /** The most keys that are being read or published at a time. */
 const reportingMax = 256;
 
@@ -44,8 +46,8 @@ export interface BacklogContext extends ExpiryPeersContext, Pick<NodeContext, 'w
   readonly replica: Pick<NodeContext['replica'], 'current'>;
 }
 
-/** Publishes a key's event. `done` follows when the subscribers' nodes have it, or are lost. */
-export type NotifyExpiry = (key: ByteString, done: (error: CodedError | undefined) => void) => void;
+/** Publishes a key's event. `hasArrived` is false if the node of a subscriber may have missed it. */
+export type NotifyExpiry = (key: ByteString, done: (hasArrived: boolean) => void) => void;
 
 interface DueKey extends Expiry {
   state: 'waiting' | 'queued' | 'reporting';
@@ -54,6 +56,9 @@ interface DueKey extends Expiry {
   /** Since when no peer has been busy with keys as old, in monotonic milliseconds. */
   waitingSince: number;
   hasFailed: boolean;
+  /** The pause after its next failure, and when the current one ends, in monotonic milliseconds. */
+  pauseMs: number;
+  pausedUntil: number;
   mismatches: number;
 }
 
@@ -80,8 +85,8 @@ export class ExpiryBacklog {
   #reported: Map<RowKey, number> = new Map();
   #reportedBefore: Map<RowKey, number> = new Map();
   #reporting = 0;
-  /** Counts the changes of connections, each of which may have lost the events in flight. */
-  #disruptions = 0;
+  /** True if a peer has returned since the last review, so that failed reads may now succeed. */
+  #hasPeerReturned = false;
   #sendAt = 0;
   #reviewAt = 0;
 
@@ -118,6 +123,8 @@ export class ExpiryBacklog {
       isShared,
       waitingSince: this.#context.now(),
       hasFailed: false,
+      pauseMs: 0,
+      pausedUntil: 0,
       mismatches: 0,
     };
     this.#keys.set(rowKey, key);
@@ -147,8 +154,9 @@ export class ExpiryBacklog {
     this.#sendAt = 0;
   }
 
-  connectionChanged(): void {
-    this.#disruptions++;
+  peerReturned(peer: NodeId): void {
+    this.#hasPeerReturned = true;
+    this.shareWith(peer);
   }
 
   /** @param isClockSkewed true if this node cannot tell what has expired */
@@ -175,6 +183,11 @@ export class ExpiryBacklog {
     const earliestOfPeers = this.#peers.earliestWork(now);
     let earliest = Number.POSITIVE_INFINITY;
     for (const key of this.#keys.values()) {
+      if (this.#hasPeerReturned) {
+        key.pauseMs = 0;
+        key.pausedUntil = 0;
+      }
+      if (now < key.pausedUntil) continue;
       if (key.state === 'queued' && earliestOfPeers <= key.expireAt && this.#isBusyAhead(key))
         key.state = 'waiting';
       if (key.state === 'waiting') {
@@ -189,6 +202,7 @@ export class ExpiryBacklog {
       }
       if (key.state !== 'waiting' && !key.hasFailed) earliest = Math.min(earliest, key.expireAt);
     }
+    this.#hasPeerReturned = false;
     return earliest;
   }
 
@@ -245,10 +259,12 @@ export class ExpiryBacklog {
 
   /** The peers are told only after the event has arrived. A crash in between would otherwise lose it. */
   #publish(key: DueKey): void {
-    const disruptions = this.#disruptions;
-    this.#notify(rowKeyUserKey(key.rowKey), (error) =>
-      this.#endReport(key, error === undefined && disruptions === this.#disruptions ? 'published' : 'failed'),
-    );
+    // A member may have become unreachable during the read.
+    if (this.#peers.isAnyAwaited(this.#context.now())) this.#endReport(key, 'failed');
+    else
+      this.#notify(rowKeyUserKey(key.rowKey), (hasArrived) =>
+        this.#endReport(key, hasArrived ? 'published' : 'failed'),
+      );
   }
 
   #endReport(key: DueKey, outcome: 'published' | 'failed' | 'mismatch'): void {
@@ -261,6 +277,10 @@ export class ExpiryBacklog {
     key.state = 'waiting';
     key.hasFailed = true;
     if (outcome === 'mismatch') key.mismatches++;
+    else {
+      key.pausedUntil = this.#context.now() + key.pauseMs;
+      key.pauseMs = Math.min(2 * key.pauseMs + reviewIntervalMs, pauseMaxMs);
+    }
     if (key.mismatches >= mismatchesMax && this.#keys.get(key.rowKey) === key) this.#keys.delete(key.rowKey);
   }
 

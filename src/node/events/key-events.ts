@@ -92,16 +92,11 @@ export class KeyEvents implements FamilyHandler {
   }
 
   livenessChanged(link: Link): void {
-    this.#expiry?.backlog.connectionChanged();
-    if (link.live) this.#expiry?.backlog.shareWith(link.member.id);
-  }
-
-  framesLost(): void {
-    this.#expiry?.backlog.connectionChanged();
+    if (link.live) this.#expiry?.backlog.peerReturned(link.member.id);
   }
 
   peerRestarted(link: Link): void {
-    this.#expiry?.backlog.shareWith(link.member.id);
+    this.#expiry?.backlog.peerReturned(link.member.id);
   }
 
   topologyChanged(): void {
@@ -114,17 +109,17 @@ export class KeyEvents implements FamilyHandler {
   }
 
   /** Publishes an event on the enabled channels. */
-  #send(key: ByteString, event: string, done: (error: CodedError | undefined) => void): void {
+  #send(key: ByteString, event: string, done: (hasArrived: boolean) => void): void {
     const { pubsub } = this.#deps;
     const database = databaseOf(key);
     const own = keyInDatabase(key);
     const isByKey = (this.classes & EVENTS_BY_KEY) !== 0;
     const isByName = (this.classes & EVENTS_BY_NAME) !== 0;
     let left = Number(isByKey) + Number(isByName);
-    let failure: CodedError | undefined;
-    const published = (error: CodedError | undefined): void => {
-      failure ??= error;
-      if (--left === 0) done(failure);
+    let hasArrived = true;
+    const published = (error: CodedError | undefined, _receivers: number, isInDoubt = false): void => {
+      hasArrived &&= error === undefined && !isInDoubt;
+      if (--left === 0) done(hasArrived);
     };
     if (isByKey) pubsub.publish(TOPIC_CHANNEL, `__keyspace@${database}__:${own}`, bytesOf(event), published);
     if (isByName) pubsub.publish(TOPIC_CHANNEL, `__keyevent@${database}__:${event}`, bytesOf(own), published);

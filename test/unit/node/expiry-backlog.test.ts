@@ -1,13 +1,15 @@
 /** No `expired` event is lost when nodes restart, flap, join or leave while many keys are due. */
 
 import assert from 'node:assert/strict';
-import { describe, test } from 'node:test';
+import { describe, mock, test } from 'node:test';
 import { byteString, bytesOf } from '../../../src/base/bytes.ts';
 import { EVENTS_METADATA_KEY } from '../../../src/node/api/events.ts';
 import { type Message, TOPIC_CHANNEL } from '../../../src/node/api/pubsub.ts';
+import { Reads } from '../../../src/node/requests/reads.ts';
 import { slotOf } from '../../../src/ring/slots.ts';
 import { nodesWithMutant } from '../../support/mutant-nodes.ts';
 import { type PumpedOptions, pumpedMember, textBody } from '../../support/pumped-cluster.ts';
+import { advanceUntil } from '../../support/pumped-faults.ts';
 import { TopologyCluster } from '../../support/topology-cluster.ts';
 
 const keyCount = 120;
@@ -135,6 +137,62 @@ describe('a backlog of expired events', () => {
     run.advance(600);
     run.cluster.healAll();
     run.assertNoneLost();
+  });
+
+  for (const [fault, mutant] of [
+    ['a broken connection', undefined],
+    ['a lost frame', undefined],
+    ['a lost frame', 'expiry-in-doubt-confirmed'],
+  ] as const) {
+    const outcome = mutant === undefined ? 'survives' : `mutant ${mutant}: loses an event in`;
+    test(`${outcome} ${fault} on the way to the node of the subscriber`, async () => {
+      const run = new Expiring({ nodes: 4, replicas: 2, ...(await nodesWithMutant(mutant)) }, 'n4');
+      const { cluster } = run;
+      cluster.disableDetours();
+      run.advance(2000);
+      cluster.hold('n1', 'n4');
+      const { published } = cluster.node('n1').pubsub.stats;
+      advanceUntil(cluster, () => cluster.node('n1').pubsub.stats.published > published);
+      if (fault === 'a lost frame') cluster.dropWithGap('n1', 'n4');
+      else cluster.cut('n1', 'n4');
+      cluster.releaseAll();
+      run.advance(200);
+      cluster.healAll();
+      if (mutant === undefined) run.assertNoneLost();
+      else assert.ok(run.finish().lost > 0);
+    });
+  }
+
+  test('waits for a connection to the node of the subscriber that breaks while a key is being read', () => {
+    const run = new Expiring(
+      { nodes: 4, replicas: 2, policy: { r: 2, w: 2, strict: false, leaderless: true } },
+      'n4',
+    );
+    const { cluster } = run;
+    cluster.disableDetours();
+    run.advance(2000);
+    for (const id of ['n2', 'n3', 'n4']) cluster.hold(id, 'n1');
+    run.advance(stepMs);
+    cluster.cut('n1', 'n4');
+    cluster.releaseAll();
+    run.advance(600);
+    cluster.healAll();
+    run.assertNoneLost();
+  });
+
+  test('is read less and less often while that fails, and is reported soon after the dead replica returns', () => {
+    const run = new Expiring({ policy: { r: 3, w: 3, strict: true }, limits: {} });
+    const { cluster } = run;
+    cluster.kill('n2');
+    run.advance(20_000);
+    const readVersions = mock.method(Reads.prototype, 'readVersions');
+    run.advance(10_000);
+    const count = readVersions.mock.callCount();
+    readVersions.mock.restore();
+    assert.ok(count <= 2 * keyCount, `${count} reads of ${keyCount} keys in 10 s`);
+    assert.equal(run.missing, keyCount);
+    cluster.restart('n2');
+    advanceUntil(cluster, () => run.missing === 0);
   });
 
   for (const replicas of [1, 3]) {

@@ -153,7 +153,7 @@ function watcherOf(
     { readVersions },
     (key, done) => {
       reported.push([key, now - start]);
-      done(undefined);
+      done(true);
     },
     keysMax,
   );
