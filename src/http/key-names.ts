@@ -12,7 +12,7 @@ function hidden(prefix: string): string {
 }
 
 export function withoutKeyNames(status: NodeStatus): NodeStatus {
-  const { unsafeUpdates, siblings, reasons } = status;
+  const { unsafeUpdates, siblings, reasons, withoutMajority } = status;
   return {
     ...status,
     // A prefix contains no spaces (`prefixOf`).
@@ -22,6 +22,13 @@ export function withoutKeyNames(status: NodeStatus): NodeStatus {
     })),
     ...(unsafeUpdates && {
       unsafeUpdates: unsafeUpdates.map((each) => ({ ...each, prefix: hidden(each.prefix) })),
+    }),
+    ...(withoutMajority && {
+      withoutMajority: {
+        ...withoutMajority,
+        prefixes: [{ prefix: HIDDEN_PREFIX, updates: withoutMajority.updates }],
+        hasMorePrefixes: false,
+      },
     }),
     ...(siblings && {
       siblings: {
@@ -35,7 +42,8 @@ export function withoutKeyNames(status: NodeStatus): NodeStatus {
 }
 
 /** Returns true if the status has redacted key names, which an administrator would see. */
-export function hasHiddenKeyNames({ unsafeUpdates = [], siblings }: NodeStatus): boolean {
+export function hasHiddenKeyNames({ unsafeUpdates = [], siblings, withoutMajority }: NodeStatus): boolean {
+  const ofUpdates = [...unsafeUpdates, ...(withoutMajority?.prefixes ?? [])].map(({ prefix }) => prefix);
   const ofSiblings = [siblings?.refusedPrefix, siblings?.valuesMostPrefix, siblings?.actorsMostPrefix];
-  return [...unsafeUpdates.map(({ prefix }) => prefix), ...ofSiblings].includes(HIDDEN_PREFIX);
+  return [...ofUpdates, ...ofSiblings].includes(HIDDEN_PREFIX);
 }

@@ -479,7 +479,17 @@ export class Metrics {
     const read = (): ReturnType<StatusMetric['samples']> => samples(this.#status);
     const registers = [this.registry];
     if (kind === 'counter') {
-      this.#counter(name, help, () => read()[0]?.[1] ?? 0);
+      new Counter({
+        name,
+        help,
+        labelNames: [...labels],
+        registers,
+        collect() {
+          // An unlabelled counter is then 0, even without a sample.
+          this.reset();
+          for (const [of, value] of read()) this.inc(of, value);
+        },
+      });
       return;
     }
     new Gauge({

@@ -4,7 +4,7 @@
  * zeros.
  */
 
-import type { SiteStatus } from '../node/api/status.ts';
+import type { FollowerStatus, GroupStatus, SiteStatus } from '../node/api/status.ts';
 import { type MemberStatus, type NodeStatus, REFUSAL_CODES, type UpdateFamily } from '../node/api/status.ts';
 
 type Labels = Readonly<Record<string, string>>;
@@ -122,11 +122,93 @@ const repairReplicas: StatusMetric = {
       : (['equal', 'differing', 'unknown'] as const).map((state): Sample => [{ state }, repair[state]]),
 };
 
+function groupsLed({ groups, node }: NodeStatus): readonly GroupStatus[] | undefined {
+  return groups?.filter(({ leader }) => leader === node);
+}
+
+/** Defines a gauge with one sample per follower: the highest value in the groups that this node leads. */
+function followerGauge(
+  name: string,
+  help: string,
+  read: (follower: FollowerStatus) => number | null,
+): StatusMetric {
+  const samples = ({ groups = [] }: NodeStatus): readonly Sample[] => {
+    const highest = new Map<string, number>();
+    for (const follower of groups.flatMap(({ followers = [] }) => followers)) {
+      const value = read(follower);
+      if (value !== null) highest.set(follower.id, Math.max(value, highest.get(follower.id) ?? 0));
+    }
+    return [...highest].map(([peer, value]): Sample => [{ peer }, value]);
+  };
+  return { name, help, kind: 'gauge', labels: ['peer'], samples };
+}
+
+/** A node usually leads one or two groups, but with the partition table of an early release it may lead hundreds. */
+const groupSeriesMax = 16;
+
+const groupLeader: StatusMetric = {
+  name: 'dure_group_leader',
+  help: `1 for each group that this node leads, up to ${groupSeriesMax}; the label lists its members`,
+  kind: 'gauge',
+  labels: ['group'],
+  samples: (status) =>
+    (groupsLed(status) ?? [])
+      .slice(0, groupSeriesMax)
+      .map(({ members }): Sample => [{ group: members.join() }, 1]),
+};
+
+const leaderChanges: StatusMetric = {
+  name: 'dure_leader_changes_total',
+  help: 'Elections that this node has won, by the reason why the previous leader no longer led',
+  kind: 'counter',
+  labels: ['reason'],
+  samples: ({ leaderChanges: counts }) =>
+    Object.entries(counts ?? {}).map(([reason, count]): Sample => [{ reason }, count]),
+};
+
+const logMetrics: readonly StatusMetric[] = [
+  gauge('dure_groups', 'Groups (replica sets) that this node is a member of', (s) => s.groups?.length),
+  gauge('dure_groups_led', 'Groups that this node leads', (s) => groupsLed(s)?.length),
+  gauge(
+    'dure_groups_without_leader',
+    'Groups of this node that have no leader, which is normal while they are idle',
+    (s) => s.groups?.filter(({ leader }) => leader === '').length,
+  ),
+  groupLeader,
+  leaderChanges,
+  gauge(
+    'dure_leader_change_timestamp_seconds',
+    'Time of the latest change of leader in the groups of this node; 0 if none is known',
+    (s) => s.groups && Math.max(0, ...s.groups.map(({ lastChange }) => lastChange?.at ?? 0)) / 1000,
+  ),
+  followerGauge(
+    'dure_follower_lag_seconds',
+    'Age of the oldest log entry that the member lacks, in the groups that this node leads',
+    ({ lagMs }) => lagMs / 1000,
+  ),
+  followerGauge(
+    'dure_follower_lag_entries',
+    'Most committed entries that the member lacks in one of the groups that this node leads',
+    ({ lagEntries }) => lagEntries,
+  ),
+  gauge(
+    'dure_without_majority_updates',
+    'Updates run without a majority; kept across restarts, until there has been none for 24 hours',
+    (s) => s.withoutMajority?.updates ?? 0,
+  ),
+  gauge(
+    'dure_without_majority_timestamp_seconds',
+    'Time of the last update run without a majority; 0 if there was none for 24 hours',
+    (s) => (s.withoutMajority?.lastAt ?? 0) / 1000,
+  ),
+];
+
 export const STATUS_METRICS: readonly StatusMetric[] = [
   gauge('dure_verdict', 'Health as seen by this node: 0 well, 1 degraded, 2 critical', (s) =>
     verdicts.indexOf(s.verdict),
   ),
   refusing,
+  ...logMetrics,
   gauge(
     'dure_partitions_on_stand_ins',
     'Partitions that reach a quorum only with fallback nodes',

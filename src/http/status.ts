@@ -6,6 +6,7 @@
  */
 
 import { EVICTION_POLICIES } from '../node/api/eviction.ts';
+import { LEADER_CHANGE_REASONS } from '../node/api/leader-changes.ts';
 import type { NodeStatus } from '../node/api/status.ts';
 import { SITE_ROLES } from '../ring/sites.ts';
 import { BOOLEAN, enumSchema, INTEGER, listSchema, NUMBER, objectSchema, STRING } from './schema.ts';
@@ -194,6 +195,32 @@ export const STATUS_SCHEMA: object = objectSchema(
     }),
     wideShare: NUMBER,
     groupsCatchingUp: INTEGER,
+    groups: listSchema(
+      objectSchema(
+        { members: listSchema(STRING), partitions: INTEGER, leader: STRING, ballot: NUMBER },
+        {
+          lastChange: objectSchema({
+            at: INTEGER,
+            ageMs: NUMBER,
+            leader: STRING,
+            previous: STRING,
+            reason: enumSchema(...LEADER_CHANGE_REASONS),
+          }),
+          followers: listSchema(
+            objectSchema({ id: STRING, lagMs: NUMBER, lagEntries: { type: 'integer', nullable: true } }),
+          ),
+        },
+      ),
+    ),
+    leaderChanges: objectSchema(Object.fromEntries(LEADER_CHANGE_REASONS.map((reason) => [reason, INTEGER]))),
+    withoutMajority: objectSchema({
+      updates: INTEGER,
+      firstAt: INTEGER,
+      lastAt: INTEGER,
+      ageMs: NUMBER,
+      prefixes: listSchema(objectSchema({ prefix: STRING, updates: INTEGER })),
+      hasMorePrefixes: BOOLEAN,
+    }),
     unsafeUpdates: listSchema(
       objectSchema({ family: enumSchema('lock', 'counter', 'watch'), count: INTEGER, prefix: STRING }),
     ),

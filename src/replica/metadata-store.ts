@@ -90,6 +90,18 @@ export class MetadataStore {
     return undefined;
   }
 
+  /**
+   * Adds a record to the next write batch, but starts none. `value` is called when that batch is submitted, and `get` returns
+   * the record only once it is stored.
+   */
+  putWithNextBatch(key: ByteString, value: () => Uint8Array, waiter: StoredWaiter): void {
+    const writeBatch = this.#holder.writeBatch();
+    writeBatch.journals.push((writes) => {
+      writes.push({ key, value: value() });
+      writeBatch.waiters.push(waiter);
+    });
+  }
+
   /** Returns the open write batch and schedules its submission, or returns the reason why it takes no writes. */
   openBatch(): WriteBatch | CodedError {
     const holder = this.#holder;

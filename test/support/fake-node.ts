@@ -344,6 +344,10 @@ export class FakeNode implements NodeApi {
   }
 
   /** The first replica of each partition leads. A new object each time, because tests change `dead` at will. */
+  leaderOf(replicas: readonly string[]): string | undefined {
+    return replicas[0];
+  }
+
   routesOf(table: Table): Routes {
     return Array.from({ length: table.partitionCount }, (_, at) => table.preferenceListOfPartition(at));
   }

@@ -2,7 +2,7 @@
 
 import type { ClusterReport, NodeReport } from '../../src/http/client/status-fetch.ts';
 import type { StatusResponse } from '../../src/http/status.ts';
-import type { HintTargetStatus, MemberStatus } from '../../src/node/api/status.ts';
+import type { HintTargetStatus, LogsStatus, MemberStatus } from '../../src/node/api/status.ts';
 import { isSettled, reasonsOf, verdictOf } from '../../src/node/api/verdict.ts';
 
 const minuteMs = 60_000;
@@ -14,10 +14,9 @@ export type Draft<T> = T extends readonly (infer Item)[]
     ? { -readonly [Name in keyof T]: Draft<T[Name]> }
     : T;
 
-export type AnswerDraft = Draft<
-  Required<Omit<StatusResponse, 'change' | 'backup' | 'sites'>> &
-    Pick<StatusResponse, 'change' | 'backup' | 'sites'>
->;
+type Optional = 'change' | 'backup' | 'sites' | keyof LogsStatus;
+
+export type AnswerDraft = Draft<Required<Omit<StatusResponse, Optional>> & Pick<StatusResponse, Optional>>;
 
 /** Initially all nodes respond and are healthy. */
 export class Statuses {

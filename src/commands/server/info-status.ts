@@ -1,10 +1,10 @@
 /**
- * The INFO sections on cluster health: replication, membership, hints, repair, horizon and siblings. All are
- * views of the node status (`src/node/api/status.ts`) in a script-friendly format. Field names are stable.
+ * The INFO sections on cluster health: replication, groups, membership, hints, repair, horizon and siblings.
+ * All are views of the node status (`src/node/api/status.ts`) in a script-friendly format. Field names are stable.
  */
 
 import type { MemberView } from '../../node/api/api.ts';
-import type { MemberStatus, NodeStatus } from '../../node/api/status.ts';
+import type { GroupStatus, MemberStatus, NodeStatus } from '../../node/api/status.ts';
 import type { Session } from '../session/session.ts';
 import type { CommandContext } from '../table/command.ts';
 
@@ -29,6 +29,8 @@ export function replicationFields(
     ['dure_partitions_without_quorum', status.partitions.withoutQuorum],
     ['dure_partitions_on_stand_ins', status.partitions.onStandIns],
     ['dure_partitions_strays', status.partitions.strays],
+    ...leaderFields(status),
+    ...withoutMajorityFields(status),
     ...changeFields(status),
     ...unsafeFields(status),
     ['dure_lag_ms_max', Math.round(Math.max(0, ...others.map(({ lagMs }) => lagMs)))],
@@ -50,6 +52,55 @@ function roleFields(master: MemberView | undefined): readonly Field[] {
     ['master_port', master.respPort],
     ['master_link_status', 'up'],
   ];
+}
+
+/** Summarizes the groups, because connecting clients ask for this section. `INFO groups` lists them. */
+function leaderFields({ node, groups, leaderChanges }: NodeStatus): readonly Field[] {
+  if (groups === undefined || leaderChanges === undefined) return [];
+  const [latest] = groups.flatMap(({ lastChange }) => lastChange ?? []).sort((a, b) => b.at - a.at);
+  const fields: Field[] = [
+    ['dure_groups', groups.length],
+    ['dure_groups_led', groups.filter(({ leader }) => leader === node).length],
+    ['dure_groups_without_leader', groups.filter(({ leader }) => leader === '').length],
+    ['dure_elections_won', Object.values(leaderChanges).reduce((a, b) => a + b, 0)],
+  ];
+  if (latest !== undefined)
+    fields.push(['dure_last_leader_change', [`leader=${latest.leader}`, ...changeParts(latest)].join(',')]);
+  return fields;
+}
+
+function changeParts({ ageMs, previous, reason }: NonNullable<GroupStatus['lastChange']>): readonly string[] {
+  return [`changed_ms_ago=${Math.round(ageMs)}`, `previous=${previous}`, `reason=${reason}`];
+}
+
+function withoutMajorityFields({ withoutMajority }: NodeStatus): readonly Field[] {
+  if (withoutMajority === undefined) return [];
+  const { updates, firstAt, lastAt } = withoutMajority;
+  return [['dure_without_majority', `updates=${updates},first_at_ms=${firstAt},last_at_ms=${lastAt}`]];
+}
+
+/** One line for each group of this node, and one for each follower of those that it leads. */
+export function groupsFields({ groups = [] }: NodeStatus): readonly Field[] {
+  return groups.flatMap(
+    ({ members, partitions, leader, ballot, lastChange, followers = [] }, index): Field[] => [
+      [
+        `group${index}`,
+        [
+          `members=${members.join(' ')}`,
+          `partitions=${partitions}`,
+          `leader=${leader}`,
+          `ballot=${ballot}`,
+          ...(lastChange === undefined ? [] : changeParts(lastChange)),
+        ].join(','),
+      ],
+      ...followers.map(
+        ({ id, lagMs, lagEntries }, at): Field => [
+          `group${index}_follower${at}`,
+          `id=${id},lag_ms=${lagMs},lag_entries=${lagEntries ?? ''}`,
+        ],
+      ),
+    ],
+  );
 }
 
 /** These fields are present only during a membership change. */

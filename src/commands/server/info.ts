@@ -17,6 +17,7 @@ import type { Call, CommandContext, HandlerTable } from '../table/command.ts';
 import { type Keyspace, keyspaceFields } from './info-keyspace.ts';
 import {
   type Field,
+  groupsFields,
   hintsFields,
   horizonFields,
   membershipFields,
@@ -284,6 +285,7 @@ const sections: ReadonlyMap<string, Section> = new Map<string, Section>([
   ['latencystats', { title: 'Latencystats', make: latencystats, isDefault: false }],
   ['errorstats', { title: 'Errorstats', make: errorstats, isDefault: true }],
   ['cluster', { title: 'Cluster', make: cluster, isDefault: true }],
+  ['groups', { title: 'Groups', make: (_, { status }) => groupsFields(status), isDefault: false }],
   ['membership', { title: 'Membership', make: (_, { status }) => membershipFields(status), isDefault: true }],
   ['hints', { title: 'Hints', make: (_, { status }) => hintsFields(status), isDefault: true }],
   ['repair', { title: 'Repair', make: (_, { status }) => repairFields(status), isDefault: true }],

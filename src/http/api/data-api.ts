@@ -84,7 +84,7 @@ export function addDataApi(app: FastifyInstance, deps: DataApiDependencies): voi
   app.register(
     async (scope) => {
       addHooks(scope, deps);
-      addTopologyRoutes(scope, deps.authenticator);
+      addTopologyRoutes(scope, deps.authenticator, deps.node);
       addDrainRoute(scope, deps.authenticator, deps.drain);
       addJoinTokenRoute(scope, deps.authenticator, deps.peers);
       if (deps.activity !== undefined) addActivityRoute(scope, deps.node, deps.authenticator, deps.activity);

@@ -53,6 +53,8 @@ export interface ListsJson {
   readonly ids: readonly string[];
   readonly read: readonly (readonly number[])[];
   readonly other?: readonly (readonly number[])[];
+  /** The leader of each list of `read`; -1 if it has none. Omitted by release 0.4.0 and earlier. */
+  readonly leaders?: readonly number[];
 }
 
 /** The response to `GET /v1/topology` and to every topology change. */
@@ -156,15 +158,20 @@ function zonesJson(table: Table): ZoneJson[] {
   return [...zones.values()].sort((a, b) => (a.zone < b.zone ? -1 : 1));
 }
 
-/** Returns the preference lists of all partitions in both tables. */
-export function listsJson({ read, other }: Topology): ListsJson {
+/** Returns the preference lists of all partitions in both tables, and their leaders. */
+export function listsJson(node: Pick<NodeApi, 'topology' | 'leaderOf'>): ListsJson {
+  const { read, other } = node.topology;
   const ids = [...new Set([read, ...(other === undefined ? [] : [other])].flatMap(idsOf))].sort();
   const indexOf = new Map(ids.map((id, index) => [id, index]));
   const listsOf = (table: Table): number[][] =>
     Array.from({ length: table.partitionCount }, (_, partition) =>
       table.preferenceListOfPartition(partition).map((id) => indexOf.get(id)!),
     );
-  return { ids, read: listsOf(read), ...(other === undefined ? {} : { other: listsOf(other) }) };
+  const leaders = Array.from(
+    { length: read.partitionCount },
+    (_, partition) => indexOf.get(node.leaderOf(read.preferenceListOfPartition(partition)) ?? '') ?? -1,
+  );
+  return { ids, read: listsOf(read), ...(other === undefined ? {} : { other: listsOf(other) }), leaders };
 }
 
 function idsOf(table: Table): string[] {

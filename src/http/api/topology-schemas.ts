@@ -84,7 +84,9 @@ export const EMPTY_BODY: z.ZodType<object> = z.strictObject({});
 
 const count = z.int().min(0);
 const shares = {
-  primaries: count.meta({ description: 'Partitions it is the primary of.' }),
+  primaries: count.meta({
+    description: 'Partitions whose preference list begins with it. It need not lead them.',
+  }),
   replicas: count.meta({ description: 'Partitions it holds a replica of.' }),
 };
 
@@ -158,6 +160,10 @@ const lists = z.object({
     .array(listOfIndices)
     .meta({ description: 'The preference list of each partition, as indices into ids.' }),
   other: z.array(listOfIndices).optional(),
+  leaders: z.array(z.int().min(-1)).optional().meta({
+    description:
+      'The leader of each list of read, as an index into ids; -1 if it has none, as an idle group may.',
+  }),
 });
 
 export interface TopologySchemas {

@@ -7,7 +7,7 @@
  */
 
 import type { FastifyInstance, FastifyRequest } from 'fastify';
-import type { TopologyRequest } from '../../node/api/api.ts';
+import type { NodeApi, TopologyRequest } from '../../node/api/api.ts';
 import { machineOf } from '../../ring/machines.ts';
 import { encodeTopology } from '../../topology/codec.ts';
 import type { Authenticator } from './authentication.ts';
@@ -77,13 +77,17 @@ const changes: readonly (readonly [
   ['post', '/topology/force', (request) => ({ kind: 'force', ...parseBody(FORCE, request) })],
 ];
 
-export function addTopologyRoutes(app: FastifyInstance, authenticator: Authenticator): void {
+export function addTopologyRoutes(
+  app: FastifyInstance,
+  authenticator: Authenticator,
+  leaders: Pick<NodeApi, 'topology' | 'leaderOf'>,
+): void {
   app.get('/topology', PUBLIC_ROUTE, (request, reply) => {
     const { lists, encoded } = validate(TOPOLOGY_QUERY, request.query, 'query');
     const node = authenticator.nodeFor(request);
     return reply.header('cache-control', 'no-store').send({
       ...topologyResponse(node),
-      ...(lists ? { lists: listsJson(node.topology) } : {}),
+      ...(lists ? { lists: listsJson(leaders) } : {}),
       ...(encoded ? { encoded: base64Of(encodeTopology(node.topology)) } : {}),
     });
   });

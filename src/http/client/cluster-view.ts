@@ -8,6 +8,7 @@
 import { plural } from '../../base/format.ts';
 import type {
   BackupStatus,
+  GroupStatus,
   MemberStatus,
   ReasonCode,
   StatusReason,
@@ -17,6 +18,7 @@ import type {
 import { machineOf } from '../../ring/machines.ts';
 import { HIDDEN_PREFIX } from '../key-names.ts';
 import type { StatusResponse } from '../status.ts';
+import { groupsOf, type WithoutMajorityView, withoutMajorityOf } from './log-view.ts';
 import { differencesOf } from './policy-differences.ts';
 import { type SiteView, siteViewsOf } from './site-view.ts';
 import type { ClusterReport, NodeReport } from './status-fetch.ts';
@@ -80,6 +82,10 @@ export interface ClusterView {
   readonly advice: string;
   /** The latest backup that any node knows of. */
   readonly backup: BackupStatus | null;
+  /** The groups of the responding nodes. Nodes of release 0.4.0 report none. */
+  readonly groups: readonly GroupStatus[];
+  /** Does not affect the verdict. */
+  readonly withoutMajority: WithoutMajorityView | null;
   readonly nodes: readonly NodeView[];
 }
 
@@ -117,6 +123,8 @@ export function clusterView({ nodes }: ClusterReport): ClusterView {
     reasons: sorted.map((reason) => withDownDetails(reason, views)),
     advice: adviceOf(answers),
     backup: answers.flatMap(({ backup }) => backup ?? []).sort((a, b) => b.time - a.time)[0] ?? null,
+    groups: groupsOf(answers),
+    withoutMajority: withoutMajorityOf(answers),
     nodes: views,
   };
 }

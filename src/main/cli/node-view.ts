@@ -178,8 +178,8 @@ function ownerCount({ members }: TopologyResponse): number {
   return machineCountOf(members.filter(({ replicas }) => replicas > 0));
 }
 
-const titles = ['NODE', 'STATE', 'ZONE', 'WEIGHT', 'PRIMARIES', 'REPLICAS', 'ADDRESS', ''] as const;
-const rightAligned: ReadonlySet<string> = new Set(['WEIGHT', 'PRIMARIES', 'REPLICAS']);
+const titles = ['NODE', 'STATE', 'ZONE', 'WEIGHT', 'FIRST FOR', 'REPLICAS', 'ADDRESS', ''] as const;
+const rightAligned: ReadonlySet<string> = new Set(['WEIGHT', 'FIRST FOR', 'REPLICAS']);
 
 /** Formats the members as a table. */
 export function membersTable(answer: TopologyResponse): string {

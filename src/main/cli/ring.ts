@@ -1,8 +1,9 @@
 /**
  * `dure ring [key]`: draws the ring and shows where a key is stored.
  *
- * Each cell is a partition, in slot order, and its letter and colour identify its primary. The strip wraps
- * around: the last cell is followed by the first. Below it, a bar shows each member's share.
+ * Each cell is a partition, in slot order, and its letter and colour identify the first node of its
+ * preference list, which need not be its leader. The strip wraps around: the last cell is followed by the
+ * first. Below it, each member has a bar for its share, and the number of partitions that it leads.
  */
 
 import { utf8ByteString } from '../../base/bytes.ts';
@@ -34,6 +35,8 @@ export interface KeyLocation {
   readonly slot: number;
   readonly partition: number;
   readonly owners: readonly string[];
+  /** The owner that leads their log; null if none does. Undefined if the node is too old to report it. */
+  readonly leader: string | null | undefined;
   /** The replica set after the change in progress, if it differs. */
   readonly ownersNext: readonly string[] | undefined;
 }
@@ -41,6 +44,7 @@ export interface KeyLocation {
 const requestTimeoutMs = 3000;
 const cellsMax = 128;
 const barCells = 24;
+const electionNote = 'the next request elects one, if a majority of the replicas is up';
 const letters = 'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789';
 /** ANSI 256-colour codes that are distinguishable on dark and light backgrounds. */
 const colors: readonly number[] = [39, 208, 41, 205, 220, 141, 45, 203, 113, 174, 75, 214];
@@ -90,7 +94,9 @@ export function locateKey(
   const owners = idsOf(lists.read[partition] ?? []);
   const other = lists.other === undefined ? undefined : idsOf(lists.other[partition] ?? []);
   const isSame = other === undefined || phase !== 'copy' || owners.join() === other.join();
-  return { key, hashed: hashTagOf(key), slot, partition, owners, ownersNext: isSame ? undefined : other };
+  const leader = lists.leaders && (lists.ids[lists.leaders[partition] ?? -1] ?? null);
+  const ownersNext = isSame ? undefined : other;
+  return { key, hashed: hashTagOf(key), slot, partition, owners, leader, ownersNext };
 }
 
 /** Returns the text between the first `{` and the next `}`, or the whole key if there is no such text. */
@@ -110,7 +116,8 @@ export function renderRing(
   const marks = new Map(lists.ids.map((id, index) => [id, letters[index % letters.length]!]));
   const paint = (text: string, id: string): string =>
     color ? `\x1b[38;5;${colors[lists.ids.indexOf(id) % colors.length]}m${text}\x1b[0m` : text;
-  const lines = [headerOf(answer), '', ...stripOf(answer, lists, location, marks, paint, width), ''];
+  const lines = [headerOf(answer), '', ...stripOf(answer, lists, location, marks, paint, width)];
+  lines.push('Each cell is a partition, marked with the first node of its preference list.', '');
   const zoneWidth = Math.max(4, ...answer.members.map(({ zone }) => zone.length));
   const idWidth = Math.max(4, ...answer.members.map(({ id }) => id.length));
   const replicasMax = Math.max(
@@ -118,8 +125,14 @@ export function renderRing(
     ...answer.members.map(({ replicas, next }) => Math.max(replicas, next?.replicas ?? 0)),
   );
   for (const member of answer.members) {
-    lines.push(memberLine(member, marks.get(member.id) ?? ' ', replicasMax, idWidth, zoneWidth, paint));
+    const led = lists.leaders?.filter((index) => lists.ids[index] === member.id).length;
+    const mark = marks.get(member.id) ?? ' ';
+    lines.push(memberLine(member, led, mark, replicasMax, idWidth, zoneWidth, paint));
   }
+  const unled = lists.leaders?.filter((index) => index < 0).length ?? 0;
+  if (unled > 0) lines.push(`No leader for ${plural(unled, 'partition')}: ${electionNote}.`);
+  if (answer.sites !== undefined && lists.leaders !== undefined)
+    lines.push('These are the leaders of linearizable keys. "dure status" shows those of each site.');
   if (location !== undefined) lines.push('', ...locationLines(location, answer, marks, paint));
   return `${lines.map((line) => line.trimEnd()).join('\n')}\n`;
 }
@@ -172,6 +185,7 @@ function stripOf(
 
 function memberLine(
   { id, state, zone, weight, primaries, replicas, next, live }: TopologyMemberJson,
+  led: number | undefined,
   mark: string,
   replicasMax: number,
   idWidth: number,
@@ -183,7 +197,8 @@ function memberLine(
   const then = next === undefined || next.replicas === replicas ? '' : ` → ${next.replicas}`;
   const describe = [
     `${replicas}${then} ${replicas === 1 ? 'replica' : 'replicas'}`,
-    `${primaries} primary`,
+    `first for ${primaries}`,
+    ...(led === undefined ? [] : [`leads ${led}`]),
     ...(weight === 1 ? [] : [`weight ${weight}`]),
     ...(state === 'owning' ? [] : [state]),
     ...(live === false ? ['unreachable'] : []),
@@ -192,7 +207,7 @@ function memberLine(
 }
 
 function locationLines(
-  { key, hashed, slot, partition, owners, ownersNext }: KeyLocation,
+  { key, hashed, slot, partition, owners, leader, ownersNext }: KeyLocation,
   { members }: TopologyResponse,
   marks: ReadonlyMap<string, string>,
   paint: Paint,
@@ -202,9 +217,13 @@ function locationLines(
     const member = members.find((each) => each.id === id);
     const where =
       member === undefined ? 'gone' : `zone ${member.zone}${member.live === false ? ', unreachable' : ''}`;
-    return `  ${location + 1}. ${paint(marks.get(id) ?? ' ', id)} ${id} (${where})${location === 0 ? ': primary' : ''}`;
+    return `  ${location + 1}. ${paint(marks.get(id) ?? ' ', id)} ${id} (${where})`;
   };
-  const lines = [`${key} is in slot ${slot}${tag}, partition ${partition}, on`, ...owners.map(describe)];
+  const lines = [
+    `${key} is in slot ${slot}${tag}, partition ${partition}, on`,
+    ...owners.map((id, at) => describe(id, at) + (id === leader ? ': leader' : '')),
+  ];
+  if (leader === null) lines.push('None of them leads now.');
   if (ownersNext !== undefined)
     lines.push('and after the change in progress on', ...ownersNext.map(describe));
   return lines;

@@ -1,5 +1,5 @@
 /**
- * Renders the output of `dure status`: one row per node, the verdict, and each problem with its remedy.
+ * Renders the output of `dure status`: one row per node, the groups, the verdict, and each problem with its remedy.
  *
  * On a narrow terminal the least important columns are dropped, and the last line lists them. Colour shows
  * severity, but the text always carries the same information.
@@ -17,6 +17,7 @@ import type { StatusResponse } from '../../http/status.ts';
 import type { FileStats } from '../../ports/storage.ts';
 import { machineCountOf, machineOf } from '../../ring/machines.ts';
 import type { MemberState } from '../../topology/member-state.ts';
+import { groupLines, withoutMajorityTexts } from './log-render.ts';
 import { formatReplicas } from './node-view.ts';
 import { alignedLines } from './output.ts';
 import { namesOf } from './policy-view.ts';
@@ -94,6 +95,16 @@ const clusterColumns: readonly Column[] = [
   { title: 'STORAGE', right: false, priority: 50, cell: storageCell },
 ];
 
+/** Creates the column of the number of groups that each machine leads. */
+function leadsColumn({ groups }: ClusterView): Column {
+  const cell = (row: Row): Cell => {
+    const { length } = groups.filter(({ leader }) => row.some(({ id }) => id === leader));
+    const isReported = row.some(({ answer }) => answer?.groups !== undefined);
+    return length > 0 || isReported ? { text: formatCount(length), tone: 'plain' } : none;
+  };
+  return { title: 'LEADS', right: true, priority: 45, cell };
+}
+
 const clusterLegend =
   'hints held: hints this node stores for unavailable members. hints pending: hints other nodes ' +
   'store for this node. lag: age of the oldest write it is known to be missing. horizon: age of the ' +
@@ -138,11 +149,7 @@ export function renderCluster(view: ClusterView, options: RenderOptions): string
   const hasProcesses = machines.length < view.nodes.length;
   const [rows, columns, legend] = options.storage
     ? [machines.flat().map((node) => [node]), storageColumns, storageLegend]
-    : [
-        machines,
-        clusterColumns.filter((column) => hasProcesses || column !== processesColumn),
-        clusterLegend,
-      ];
+    : [machines, clusterColumnsOf(view, hasProcesses), clusterLegend];
   const visible = columnsFor(rows, columns, options.width);
   const paint = options.color ? painted : unpainted;
   const textWidth = Math.max(textWidthMin, Math.min(textWidthMax, options.width));
@@ -153,12 +160,21 @@ export function renderCluster(view: ClusterView, options: RenderOptions): string
   }
   lines.push('', ...tableLines(rows, visible, paint), '');
   if (view.sites !== undefined) lines.push(...siteLines(view.sites), '');
-  lines.push(...wrapped(verdictLine(view), textWidth).map((line) => paint(line, verdictTones[view.verdict])));
+  if (!options.storage && view.groups.length > 0) {
+    const { table, notes } = groupLines(view.groups, options.width);
+    lines.push(...table, ...notes.flatMap((note) => wrapped(note, textWidth)), '');
+  }
+  const tone = view.verdict === 'well' && view.withoutMajority !== null ? 'warn' : verdictTones[view.verdict];
+  lines.push(...wrapped(verdictLine(view), textWidth).map((line) => paint(line, tone)));
   for (const reason of view.reasons.slice(0, reasonsMax)) {
     lines.push('', ...reasonLines(reason, textWidth, paint));
   }
   if (view.reasons.length > reasonsMax) {
     lines.push('', `and ${view.reasons.length - reasonsMax} more: dure status --json lists them all`);
+  }
+  if (view.withoutMajority !== null) {
+    const texts = withoutMajorityTexts(view.withoutMajority);
+    lines.push('', ...reasonLines({ ...texts, severity: 'degraded', subject: '' }, textWidth, paint));
   }
   if (view.advice !== '') lines.push('', ...wrapped(view.advice, textWidth));
   lines.push('', ...wrapped(legend, textWidth).map((line) => paint(line, 'dim')));
@@ -170,6 +186,14 @@ export function renderCluster(view: ClusterView, options: RenderOptions): string
     lines.push(...wrapped(notice, textWidth).map((line) => paint(line, 'dim')));
   }
   return `${lines.map((line) => line.trimEnd()).join('\n')}\n`;
+}
+
+function clusterColumnsOf(view: ClusterView, hasProcesses: boolean): readonly Column[] {
+  return clusterColumns.flatMap((column) => {
+    if (column === processesColumn && !hasProcesses) return [];
+    // The table of one group already names its leader.
+    return column.title === 'LAG' && view.groups.length > 1 ? [leadsColumn(view), column] : column;
+  });
 }
 
 type Paint = (text: string, tone: Tone) => string;
@@ -382,11 +406,17 @@ const verdictTones: Readonly<Record<ClusterView['verdict'], Tone>> = {
   critical: 'bad',
 };
 
-function verdictLine({ verdict, settled }: ClusterView): string {
+function verdictLine({ verdict, settled, withoutMajority }: ClusterView): string {
+  if (verdict === 'well' && withoutMajority !== null)
+    return 'Healthy now, but updates ran without a majority.';
   return settled && verdict === 'well' ? 'All is well, and nothing is outstanding.' : verdictTexts[verdict];
 }
 
-function reasonLines(reason: SharedReason, width: number, paint: Paint): string[] {
+function reasonLines(
+  reason: Omit<SharedReason, 'code'> & { readonly code?: string },
+  width: number,
+  paint: Paint,
+): string[] {
   const { code, severity, subject, what, meaning, action, saidBy } = reason;
   const tone: Tone = severity === 'critical' ? 'bad' : 'warn';
   const mark = severity === 'critical' ? '!!' : '!';

@@ -565,6 +565,8 @@ export interface NodeApi extends KeysApi {
   writeNow(key: ByteString, body: RowBody, options: RequestOptions): WriteProgress | undefined;
   /** Returns a number that is equal for the keys of one group; -1 if some requests for the key bypass its log. */
   groupOf(key: ByteString, options: RequestOptions): number;
+  /** Returns the reachable member that has reported to lead the group of a replica set. An idle group may have none. */
+  leaderOf(replicas: readonly NodeId[]): NodeId | undefined;
   /** Returns the same object until a leader, liveness or the topology changes. */
   routesOf(table: Table): Routes;
   /** Sets the function that is called when the last result of `routesOf` may have become outdated. */

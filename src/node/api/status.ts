@@ -14,6 +14,7 @@ import type { Site } from '../../ring/sites.ts';
 import type { MemberState } from '../../topology/member-state.ts';
 import type { ChangeKind } from '../../topology/topology.ts';
 import type { FullReason, SizeLimit } from './eviction.ts';
+import type { LeaderChange, LeaderChangeReason } from './leader-changes.ts';
 
 /**
  * - `well`: no problem needs attention.
@@ -424,8 +425,60 @@ export interface ChangeStatus {
   readonly bytesPerSecond: number;
 }
 
+/** A follower as its leader sees it. */
+export interface FollowerStatus {
+  readonly id: NodeId;
+  /** The age of the oldest entry that it lacks and a majority has applied, in milliseconds; 0 for none. */
+  readonly lagMs: number;
+  /** The committed entries that it has not acknowledged; null until it has acknowledged one to this leader. */
+  readonly lagEntries: number | null;
+}
+
+/** A replica set and the state of its log. */
+export interface GroupStatus {
+  /** Sorted. They identify the group. */
+  readonly members: readonly NodeId[];
+  readonly partitions: number;
+  /** Empty if no reachable member leads. That is no fault: an idle group elects a leader at its next request. */
+  readonly leader: NodeId;
+  /** The leader's ballot; 0 without one. */
+  readonly ballot: number;
+  /** Omitted if it is not known, as under a leader of release 0.4.0. */
+  readonly lastChange?: LeaderChange & { readonly ageMs: number };
+  /** Only the leader reports them. */
+  readonly followers?: readonly FollowerStatus[];
+}
+
+export const PREFIXES_REMEMBERED_MAX = 8;
+
+/**
+ * The updates that clients sent to this node, and that left their log because its majority was down. They are remembered
+ * across restarts, until there has been none for a day. They do not affect the verdict, which describes the present.
+ */
+export interface WithoutMajorityStatus {
+  readonly updates: number;
+  /** Unix milliseconds. */
+  readonly firstAt: number;
+  readonly lastAt: number;
+  /** Milliseconds since `lastAt`. */
+  readonly ageMs: number;
+  /** The first `PREFIXES_REMEMBERED_MAX` prefixes of their keys, the most frequent first. */
+  readonly prefixes: readonly { readonly prefix: string; readonly updates: number }[];
+  readonly hasMorePrefixes: boolean;
+}
+
+/** The sections that describe the replicated logs. Nodes of release 0.4.0 and earlier omit them. */
+export interface LogsStatus {
+  /** The groups that this node is a member of. */
+  readonly groups?: readonly GroupStatus[];
+  /** The elections that this node has won since startup. */
+  readonly leaderChanges?: Readonly<Record<LeaderChangeReason, number>>;
+  /** Omitted if none are remembered. */
+  readonly withoutMajority?: WithoutMajorityStatus;
+}
+
 /** A snapshot of a node and its view of the cluster. */
-export interface NodeStatus {
+export interface NodeStatus extends LogsStatus {
   readonly node: NodeId;
   readonly cluster: string;
   /** The topology epoch. */

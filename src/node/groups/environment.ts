@@ -10,8 +10,10 @@ import type { UpdateDone } from '../api/api.ts';
 import type { NodeContext } from '../context/context.ts';
 import type { Operation } from '../interfaces/groups.ts';
 import type { Requests } from '../requests/requests.ts';
+import type { Elections } from './elections.ts';
 import type { Group, GroupLayout } from './layout.ts';
 import type { Answer, RequestBatch } from './messages.ts';
+import type { FallbackRecord } from './origin/fallback-record.ts';
 
 /**
  * What an owner reports of a lent unit: the epoch of the loan, its requests since the last report, and a number that changes
@@ -78,6 +80,8 @@ export interface Environment {
   readonly storage: Storage;
   readonly random: Random;
   readonly layout: GroupLayout;
+  readonly elections: Elections;
+  readonly fallbacks: FallbackRecord;
   /** See `Groups.isSuspended`. */
   readonly isSuspended: boolean;
   /** The number of groups that this node leads. */

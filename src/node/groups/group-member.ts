@@ -3,6 +3,7 @@
 import type { Ballot, Member } from '../../log/messages.ts';
 import { ownerOf } from '../../log/messages.ts';
 import type { NodeId } from '../../ports/transport.ts';
+import type { LeaderChange, LeaderChangeReason } from '../api/leader-changes.ts';
 import type { Environment, Scheduled } from './environment.ts';
 import { liveCountOf } from './environment.ts';
 import type { Group } from './layout.ts';
@@ -20,9 +21,19 @@ const balanceEveryMs = 2000;
 /** A slow member takes over only from an unfit leader, and only if no other member can. */
 const slowFitness = (FITNESS.unfit + FITNESS.incomplete) / 2;
 
+/** A transfer of leadership in progress. */
+interface Transfer {
+  readonly to: Member;
+  readonly reason: LeaderChangeReason;
+  until: number;
+  isSent: boolean;
+}
+
 export class GroupMember implements ReplicaListener, Scheduled {
   readonly replica: GroupReplica;
   leader: Leader | undefined = undefined;
+  /** The last election that this process has won. */
+  lastWon: LeaderChange | undefined = undefined;
   isScheduled = false;
   /** Since when the log has had unstable entries, and none has become stable. */
   stalledSince: number = Number.POSITIVE_INFINITY;
@@ -30,7 +41,7 @@ export class GroupMember implements ReplicaListener, Scheduled {
   readonly #environment: Environment;
   /** The origins that wait for the result of an election, each with the ballot that it has given up. */
   readonly #askers: Map<NodeId, Ballot> = new Map();
-  #transfer: { readonly to: Member; until: number; isSent: boolean } | undefined = undefined;
+  #transfer: Transfer | undefined = undefined;
   #transferAt = 0;
   #balanceAt = 0;
   #isRetired = false;
@@ -83,11 +94,20 @@ export class GroupMember implements ReplicaListener, Scheduled {
 
   deposed(): void {
     const { leader } = this;
+    this.#noteStepDown();
     this.leader = this.#transfer = undefined;
     if (leader === undefined) return;
     this.#environment.leaderships--;
     leader.end();
     for (const node of this.replica.group.candidates) this.#notify(node, this.replica.log.promised);
+  }
+
+  /** A leader that meets a higher ballot knows the cause only if it has just handed over. */
+  #noteStepDown(): void {
+    const { log, self, succession } = this.replica;
+    if (!log.isVoter) succession.note(self, 'incomplete');
+    else if (ownerOf(log.promised) === self) succession.note(self, 'no-majority');
+    else if (this.#transfer?.isSent !== true) succession.forget(self);
   }
 
   evicted(entry: GroupEntry): void {
@@ -122,10 +142,11 @@ export class GroupMember implements ReplicaListener, Scheduled {
     this.leader = new Leader(this.#environment, this.replica, () => this.schedule());
     this.#environment.leaderships++;
     this.#balanceAt = now + balanceEveryMs;
-    this.#environment.context.log.write('debug', 'leader-elected', {
-      group: group.members.join(),
-      ballot: log.promised,
-    });
+    const { context, elections } = this.#environment;
+    const { member, reason } = this.replica.succession.takePredecessor();
+    const previous = member === undefined ? '' : group.members[member]!;
+    this.lastWon = { at: Math.floor(context.wall()), leader: context.self, previous, reason };
+    elections.won(group, this.lastWon, now);
     for (const node of new Set([...group.candidates, ...this.#askers.keys()]))
       this.#notify(node, log.promised);
     this.#askers.clear();
@@ -139,7 +160,8 @@ export class GroupMember implements ReplicaListener, Scheduled {
     if (this.#transfer === undefined) {
       const to = now < this.#transferAt ? undefined : this.#successor(now);
       if (to === undefined) return;
-      this.#transfer = { to, until: now + transferRetries * replica.retryMs, isSent: false };
+      const until = now + transferRetries * replica.retryMs;
+      this.#transfer = { to, reason: this.#transferReason, until, isSent: false };
     }
     const transfer = this.#transfer;
     const isReady =
@@ -149,12 +171,21 @@ export class GroupMember implements ReplicaListener, Scheduled {
     if (!transfer.isSent && (isReady || (replica.health & FITNESS_MASK) === FITNESS.unfit)) {
       transfer.isSent = true;
       transfer.until = now + transferRetries * replica.retryMs;
+      replica.succession.note(replica.self, transfer.reason);
       log.transferTo(transfer.to);
     } else {
       this.#transfer = undefined;
       this.#transferAt = now + 4 * transferRetries * replica.retryMs;
       this.schedule();
     }
+  }
+
+  /** Why `#successor` has just returned a member. */
+  get #transferReason(): LeaderChangeReason {
+    const { unfitness, health } = this.replica;
+    if (unfitness !== undefined) return unfitness;
+    if ((health & FITNESS_MASK) === FITNESS.incomplete) return 'incomplete';
+    return this.#isOutsidePreferredSite ? 'site' : 'balance';
   }
 
   get hasSuccessor(): boolean {
@@ -196,10 +227,13 @@ export class GroupMember implements ReplicaListener, Scheduled {
     } = this.#environment;
     const [preferred = self] = this.replica.group.candidates;
     if (preferred === self || topology.phase !== 'steady') return false;
-    return (
-      leaderships > Math.max(1, layout.shares.get(self) ?? 0) ||
-      topology.siteOf(preferred) !== topology.siteOf(self)
-    );
+    return leaderships > Math.max(1, layout.shares.get(self) ?? 0) || this.#isOutsidePreferredSite;
+  }
+
+  get #isOutsidePreferredSite(): boolean {
+    const { self, topology } = this.#environment.context;
+    const [preferred = self] = this.replica.group.candidates;
+    return topology.siteOf(preferred) !== topology.siteOf(self);
   }
 
   /** True if the group should have a leader although no client may be waiting. */

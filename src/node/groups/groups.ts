@@ -18,13 +18,16 @@ import type { Timestamp } from '../../rows/row.ts';
 import { FAMILY_GROUPS } from '../../wire/messages.ts';
 import type { FlushDone, RequestOptions, UpdateDone } from '../api/api.ts';
 import type { ReadOptions } from '../api/large-values.ts';
+import type { LogsStatus } from '../api/status.ts';
 import type { NodeContext } from '../context/context.ts';
 import type { GroupsApi, LogTail, Operation } from '../interfaces/groups.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/link.ts';
 import { isHomeElsewhere } from '../requests/routing.ts';
+import { Elections } from './elections.ts';
 import type { Control, ControlOptions, Environment, Inability, Scheduled } from './environment.ts';
 import { GroupMember } from './group-member.ts';
+import { groupStatusOf } from './group-status.ts';
 import { receiveFragment, sendLargeResults } from './large-results.ts';
 import type { Group } from './layout.ts';
 import { GroupLayout, unitOf } from './layout.ts';
@@ -45,6 +48,7 @@ import {
   writeAnswer,
   writeRequestBatch,
 } from './messages.ts';
+import { FallbackRecord } from './origin/fallback-record.ts';
 import { flushGroups } from './origin/flush.ts';
 import { Router } from './origin/router.ts';
 import { settleGroups } from './origin/settle.ts';
@@ -75,6 +79,8 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
   readonly compare: Environment['compare'];
   readonly members: Map<number, GroupMember> = new Map();
   readonly directory: LeaderDirectory = new LeaderDirectory(this);
+  readonly elections: Elections;
+  readonly fallbacks: FallbackRecord;
   layout: GroupLayout;
   /** While it is set, this node neither votes nor takes entries. */
   isSuspended = false;
@@ -102,6 +108,8 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
     this.lane = lane;
     this.compare = compare;
     this.#wake = wake;
+    this.elections = new Elections(context.log);
+    this.fallbacks = new FallbackRecord(context);
     this.layout = new GroupLayout(context.topology);
     this.#router = new Router(this, ({ id }) => this.members.get(id)?.replica);
     this.#warmUp = new WarmUp(context);
@@ -122,6 +130,7 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
   load(): void {
     this.#isLoaded = true;
     this.#addMembers(false);
+    this.fallbacks.load();
     if (this.#replicas.some(({ wasDamaged }) => wasDamaged)) this.context.replica.isMetadataIntact = false;
   }
 
@@ -263,6 +272,7 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
   stop(): void {
     for (const { leader } of this.members.values()) leader?.stop();
     this.#router.stop();
+    this.fallbacks.save();
   }
 
   get leadershipsToTransfer(): number {
@@ -312,7 +322,7 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
       if (part instanceof GroupMember && this.members.get(part.replica.group.id) === part)
         this.#active.add(part);
     }
-    if (this.leaderships !== this.directory.leaderships) this.directory.update(this.members.values());
+    if (this.leaderships !== this.directory.leaderships) this.directory.update(this.members);
     this.#barriers.check();
     this.#runOrigin();
     this.#isEndingIteration = false;
@@ -332,7 +342,9 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
       return;
     }
     this.#slowTickAt = now + slowTickMs;
-    this.directory.update(this.members.values());
+    this.elections.tick(now);
+    this.fallbacks.tick(now);
+    this.directory.update(this.members);
     for (const member of this.members.values()) {
       member.tick(now);
       if (member.leader !== undefined) continue;
@@ -571,6 +583,16 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
 
   lagMs(peer: NodeId): number {
     return Math.max(0, ...this.#replicas.map((each) => each.lagMsOf(each.group.members.indexOf(peer))));
+  }
+
+  status(): LogsStatus {
+    const wall = this.context.wall();
+    const withoutMajority = this.fallbacks.status();
+    return {
+      groups: [...this.members.values()].map((member) => groupStatusOf(member, this.directory, wall)),
+      leaderChanges: { ...this.elections.counts },
+      ...(withoutMajority === undefined ? {} : { withoutMajority }),
+    };
   }
 
   get catchingUpCount(): number {

@@ -8,6 +8,7 @@ import type { RowKey } from '../../rows/key.ts';
 import type { Row, RowBody, Timestamp } from '../../rows/row.ts';
 import type { FlushDone, RequestOptions, UpdateDone } from '../api/api.ts';
 import type { ReadOptions } from '../api/large-values.ts';
+import type { LogsStatus } from '../api/status.ts';
 
 /** A request, as its origin sends it to a leader. */
 export interface Operation {
@@ -122,6 +123,7 @@ export interface GroupsApi {
   readonly leadershipsToTransfer: number;
   /** Returns the age of the oldest entry that a peer lacks in the groups that this node leads, in milliseconds. */
   lagMs(peer: NodeId): number;
+  status(): LogsStatus;
   /** See `NodeApi.groupsCatchingUp`. */
   readonly catchingUpCount: number;
   /** See `NodeApi.awaitedPeers`. */

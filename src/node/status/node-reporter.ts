@@ -169,6 +169,7 @@ export class NodeReporter {
       siblings: siblings.status(context),
       unsafeUpdates: unsafeUpdates.status((key) => policies.policyOf(key), context.n),
       policies: policies.status(),
+      logs: context.groups.status(),
       wideShare: this.#wideShare,
       sites: sitesStatus(context, { ...this.#sources, differenceAgeMs: lagMs }),
     });

@@ -16,6 +16,7 @@ import type {
   ChangeStatus,
   HintsStatus,
   HorizonView,
+  LogsStatus,
   MemberStatus,
   NodeStatus,
   PoliciesStatus,
@@ -55,6 +56,7 @@ export interface StatusSources extends VerdictContext {
   readonly horizonAlarmMs: number;
   readonly siblings?: SiblingsStatus;
   readonly unsafeUpdates?: readonly UnsafeUpdatesStatus[];
+  readonly logs?: LogsStatus;
   readonly wideShare?: number;
   readonly sites?: readonly SiteStatus[];
   readonly policies?: PoliciesStatus;
@@ -96,6 +98,7 @@ export function nodeStatus(sources: StatusSources): NodeStatus {
     ...(unsafeUpdates.length === 0 ? {} : { unsafeUpdates }),
     ...(wideShare === 0 ? {} : { wideShare }),
     ...(groupsCatchingUp === 0 ? {} : { groupsCatchingUp }),
+    ...sources.logs,
   };
   const reasons = reasonsOf(findings, sources);
   // A table that still names a departed member needs another topology change, which the nodes start by

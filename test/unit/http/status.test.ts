@@ -8,6 +8,7 @@ import { HttpServer } from '../../../src/http/http-server.ts';
 import type { RespServerView } from '../../../src/http/metrics.ts';
 import { STATUS_SCHEMA, type StatusResponse } from '../../../src/http/status.ts';
 import type { NodeStatus } from '../../../src/node/api/status.ts';
+import { Elections } from '../../../src/node/groups/elections.ts';
 import { LOG_SILENT } from '../../../src/ports/log.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 import { Statuses } from '../../support/statuses.ts';
@@ -197,6 +198,50 @@ function namesIn(value: unknown): unknown {
       .map((name) => [name, namesIn(object[name])]),
   );
 }
+
+test('the groups and the remembered updates are served, with a bounded number of series', async () => {
+  const groups = Array.from({ length: 300 }, (_, at) => ({
+    members: ['n1', 'n2', `x${at}`],
+    partitions: 3,
+    leader: at < 200 ? 'n1' : '',
+    ballot: 2 ** 52 + 64,
+    lastChange: { at: 5000 + at, ageMs: 1, leader: 'n1', previous: 'n2', reason: 'down' as const },
+    ...(at < 200
+      ? { followers: [{ id: 'n2', lagMs: 10 * at, lagEntries: at === 0 ? null : 300 - at }] }
+      : {}),
+  }));
+  const logs = {
+    groups,
+    leaderChanges: { ...new Elections(LOG_SILENT).counts, down: 200 },
+    withoutMajority: {
+      updates: 7,
+      firstAt: 1000,
+      lastAt: 2500,
+      ageMs: 10,
+      prefixes: [{ prefix: 'stock:', updates: 7 }],
+      hasMorePrefixes: false,
+    },
+  };
+  const { status, page } = await responsesOf({ ...statusOf(), ...logs });
+  assert.deepEqual(status, { ...status, ...logs });
+  const lines = page.split('\n');
+  for (const line of [
+    'dure_groups 300',
+    'dure_groups_led 200',
+    'dure_groups_without_leader 100',
+    'dure_group_leader{group="n1,n2,x0"} 1',
+    'dure_leader_changes_total{reason="down"} 200',
+    'dure_leader_changes_total{reason="slow"} 0',
+    'dure_leader_change_timestamp_seconds 5.299',
+    'dure_follower_lag_seconds{peer="n2"} 1.99',
+    'dure_follower_lag_entries{peer="n2"} 299',
+    'dure_without_majority_updates 7',
+    'dure_without_majority_timestamp_seconds 2.5',
+    'dure_unsafe_locks_total 0',
+  ])
+    assert.ok(lines.includes(line), line);
+  assert.equal(lines.filter((line) => line.startsWith('dure_group_leader{')).length, 16);
+});
 
 test('the example in docs/reference/metrics.md has exactly the names of the schema', () => {
   const text = readFileSync(new URL('../../../docs/reference/metrics.md', import.meta.url), 'utf8');

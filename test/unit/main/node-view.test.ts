@@ -5,7 +5,12 @@
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { listsJson, type TopologyResponse, topologyResponse } from '../../../src/http/api/topology-json.ts';
+import {
+  type ListsJson,
+  listsJson,
+  type TopologyResponse,
+  topologyResponse,
+} from '../../../src/http/api/topology-json.ts';
 import { type RebalanceProgress, rebalanceProgressOf } from '../../../src/http/client/topology-fetch.ts';
 import {
   changeLine,
@@ -156,7 +161,7 @@ describe('dure ring', () => {
   test('draws every partition, and marks the location of a key', () => {
     const node = new FakeNode(3);
     const response = topologyResponse(node);
-    const lists = listsJson(node.topology);
+    const lists = listsJson(node);
     const location = locateKey(response, lists, '{user:17}:cart');
     assert.equal(location.slot, 4440);
     assert.equal(location.hashed, 'user:17');
@@ -172,10 +177,25 @@ describe('dure ring', () => {
     assert.ok(lines.every((line) => line.length <= 100));
   });
 
+  test('marks only the replica that leads, and none if there is no leader or the node does not say', () => {
+    const node = new FakeNode(3);
+    const response = topologyResponse(node);
+    const render = (lists: ListsJson): string =>
+      renderRing(response, lists, locateKey(response, lists, 'k'), { width: 100, color: false });
+    node.leaderOf = () => 'n2';
+    const led = render(listsJson(node));
+    assert.deepEqual(led.match(/n\d(?= .*: leader)|(?<=leads )\d+/g), ['0', '1024', '0', 'n2']);
+    assert.doesNotMatch(led, /primary|No leader/);
+    node.leaderOf = () => undefined;
+    const { leaders, ...released } = listsJson(node);
+    assert.match(render(listsJson(node)), /No leader for 1,024 partitions.*None of them leads now/s);
+    assert.doesNotMatch(render(released), /lead/);
+  });
+
   test('shows both replica sets while a partition moves', () => {
     const node = growing();
     const response = topologyResponse(node);
-    const lists = listsJson(node.topology);
+    const lists = listsJson(node);
     const locations = Array.from({ length: 200 }, (_, i) => locateKey(response, lists, `key:${i}`));
     const moving = locations.find(({ ownersNext }) => ownersNext?.includes('n4'));
     assert.ok(moving !== undefined);
@@ -186,7 +206,7 @@ describe('dure ring', () => {
   test('prints the same text with and without colours', () => {
     const node = new FakeNode(3);
     const render = (color: boolean): string =>
-      renderRing(topologyResponse(node), listsJson(node.topology), undefined, { width: 100, color });
+      renderRing(topologyResponse(node), listsJson(node), undefined, { width: 100, color });
     const sequence = new RegExp(`${String.fromCharCode(27)}\\[[0-9;]*m`, 'g');
     assert.notEqual(render(true), render(false));
     assert.equal(render(true).replace(sequence, ''), render(false));

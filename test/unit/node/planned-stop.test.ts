@@ -40,8 +40,7 @@ describe('a leader that drains', () => {
     const { cluster, groups } = begin(5);
     cluster.node('n1').drain();
     advanceUntil(cluster, () => groups.leaderships === 0, 100);
-    const elections = (): number =>
-      cluster.machine('n1').events.filter((event) => event === 'leader-elected').length;
+    const elections = (): number => Object.values(groups.elections.counts).reduce((a, b) => a + b);
     const before = elections();
     cluster.advance(6000, 50);
     assert.equal(elections(), before);

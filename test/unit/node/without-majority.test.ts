@@ -3,8 +3,11 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { CodedError } from '../../../src/base/errors.ts';
+import { hasHiddenKeyNames, withoutKeyNames } from '../../../src/http/key-names.ts';
 import { ConnectionOrder } from '../../../src/node/api/connection-order.ts';
 import { NODE_LIMITS_DEFAULT } from '../../../src/node/api/options.ts';
+import { FALLBACK_KEPT_MS, FALLBACK_RECORD_KEY } from '../../../src/node/groups/origin/fallback-record.ts';
+import { databasePrefix } from '../../../src/ring/databases.ts';
 import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
 import { advanceUntil, freeze, outcomeOf, replyOf } from '../../support/pumped-faults.ts';
 import { elect } from '../../support/pumped-logs.ts';
@@ -225,5 +228,97 @@ describe('a read without a majority', () => {
     assert.deepEqual([read.isDone, cluster.node('n2').stats().requestsInFlight], [false, 1]);
     assert.equal(outcomeOf(cluster, read), 'ok');
     cluster.finish();
+  });
+});
+
+describe('the record of updates without a majority', () => {
+  /** n4 has run two increments of `stock:…` and one of `lock:…` without a majority. */
+  function afterFallback() {
+    const { cluster, key } = begin();
+    const remembered = () => cluster.node('n4').status().withoutMajority;
+    const increment = (prefix: string) => replyOf(cluster, cluster.update('n4', `${prefix}{${key}}`, 'incr'));
+    killFollowers(cluster);
+    cluster.advance(7000, 50);
+    cluster.mustWrite('n4', `plain:{${key}}`, 'v');
+    assert.equal(remembered(), undefined);
+    const firstAt = cluster.node('n4').wall();
+    increment('lock:');
+    cluster.advance(1000, 50);
+    increment('stock:');
+    increment('stock:');
+    const prefixes = [
+      { prefix: 'stock:', updates: 2 },
+      { prefix: 'lock:', updates: 1 },
+    ];
+    const expected = {
+      updates: 3,
+      firstAt,
+      lastAt: firstAt + 1000,
+      ageMs: 0,
+      prefixes,
+      hasMorePrefixes: false,
+    };
+    assert.deepEqual(remembered(), expected);
+    const restart = (): void => {
+      cluster.kill('n4');
+      cluster.restart('n4');
+    };
+    return { cluster, remembered, increment, expected, restart };
+  }
+
+  it('outlasts the outage and a crash, leaves the verdict alone, and ends a day after the last update', () => {
+    const { cluster, remembered, expected, restart } = afterFallback();
+    cluster.advance(300, 50);
+    restart();
+    cluster.restart('n1');
+    cluster.restart('n3');
+    advanceUntil(cluster, () => cluster.node('n4').status().verdict === 'well');
+    assert.deepEqual({ ...remembered(), ageMs: 0 }, expected);
+    assert.equal(cluster.node('n2').status().withoutMajority, undefined);
+    cluster.advanceClocks(FALLBACK_KEPT_MS - remembered()!.ageMs - 1);
+    assert.equal(remembered()?.updates, 3);
+    cluster.advanceClocks(1);
+    assert.equal(remembered(), undefined);
+  });
+
+  it('is stored by a node that writes nothing else, also after a failed write, and when it stops', () => {
+    const cluster = new PumpedCluster({ nodes: 1 });
+    const { storage } = cluster.machine('n1');
+    cluster.advance(3000, 50);
+    storage.writeError = new CodedError('storage-full', 'fail', 'full');
+    cluster.node('n1').groups.fallbacks.add(['a:1']);
+    cluster.advance(600, 50);
+    storage.writeError = undefined;
+    cluster.advance(300, 50);
+    assert.ok(storage.entries.has(FALLBACK_RECORD_KEY));
+    cluster.node('n1').groups.fallbacks.add([`${databasePrefix(3)}a:2`, 'a:3']);
+    cluster.node('n1').stop();
+    cluster.pump();
+    cluster.kill('n1');
+    cluster.restart('n1');
+    assert.deepEqual(cluster.node('n1').status().withoutMajority?.prefixes, [{ prefix: 'a:', updates: 2 }]);
+  });
+
+  it('keeps eight prefixes, which need a login', () => {
+    const { cluster, remembered, increment, restart } = afterFallback();
+    for (let at = 0; at < 20; at++) increment(`${at}`.padEnd(60, 'x'));
+    for (let at = 0; at < 20; at++) increment(`p${at}:`);
+    cluster.advance(300, 50);
+    const { prefixes, hasMorePrefixes, updates } = remembered()!;
+    assert.deepEqual([prefixes.length, hasMorePrefixes, updates], [8, true, 43]);
+    assert.ok(prefixes.some(({ prefix }) => prefix.endsWith('…')));
+    restart();
+    assert.deepEqual(remembered()?.prefixes, prefixes);
+    const hidden = withoutKeyNames(cluster.node('n4').status());
+    assert.deepEqual(hidden.withoutMajority?.prefixes, [{ prefix: '<hidden>', updates: 43 }]);
+    assert.ok(hasHiddenKeyNames(hidden));
+  });
+
+  it('is dropped if it is damaged', () => {
+    const { cluster, remembered, restart } = afterFallback();
+    cluster.advance(300, 50);
+    cluster.machine('n4').storage.entries.get(FALLBACK_RECORD_KEY)![0]! ^= 1;
+    restart();
+    assert.deepEqual([cluster.machine('n4').started?.error, remembered()], [undefined, undefined]);
   });
 });

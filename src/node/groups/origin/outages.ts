@@ -158,6 +158,8 @@ export class Outages {
       return;
     }
     lane.context.counters[request.isUpdate ? 'updatesWithoutMajority' : 'requestsWithoutMajority']++;
+    if (request.isUpdate)
+      this.#environment.fallbacks.add([operation.key, ...(request.transaction?.keys ?? [])]);
     this.#environment.onFallback?.(lane, operation);
     if (otherSite === undefined) this.runWithoutLeader(request, 'fallback');
     else {

@@ -33,6 +33,7 @@ import { LeaderTrust } from './leader-trust.ts';
 import type { Checkpoint, LogHeader, StoredLog } from './log-store.ts';
 import { decodeCheckpoint, encodeCheckpoint, LogStore } from './log-store.ts';
 import { Retention } from './retention.ts';
+import { Succession } from './succession.ts';
 
 /** How well a replica could lead: the low bits of its health. */
 export const FITNESS = { unfit: 0, incomplete: 1, cold: 2, ready: 3 } as const;
@@ -70,6 +71,7 @@ export class GroupReplica implements LogHost<GroupEntry>, StoredWaiter {
   /** True if the stored log was unreadable. */
   readonly wasDamaged: boolean;
   readonly lag: Lag;
+  readonly succession: Succession;
   readonly #environment: Environment;
   readonly #context: NodeContext;
   readonly #listener: ReplicaListener;
@@ -110,6 +112,7 @@ export class GroupReplica implements LogHost<GroupEntry>, StoredWaiter {
     this.#trust = new LeaderTrust(context);
     this.group = group;
     this.self = group.members.indexOf(context.self);
+    this.succession = new Succession(this.self);
     const found = isNew ? undefined : this.#store.load();
     const stored = found === 'damaged' ? undefined : found;
     this.wasDamaged = found === 'damaged';
@@ -247,13 +250,17 @@ export class GroupReplica implements LogHost<GroupEntry>, StoredWaiter {
     return this.failure === undefined;
   }
 
+  /** Why this replica should not lead at all, if so. */
+  get unfitness(): 'storage' | 'clock' | 'drained' | undefined {
+    const { links } = this.#context;
+    if (this.failure !== undefined) return 'storage';
+    if (links.clockSkewed || (this.group.isStretched && links.isClockOutvoted)) return 'clock';
+    return this.#environment.lane(false).admission.open ? undefined : 'drained';
+  }
+
   get health(): number {
-    const context = this.#context;
-    const { links } = context;
     const refusals = (this.failure === undefined ? 0 : CANNOT_STORE) | (this.#rejectsTime ? REJECTS_TIME : 0);
-    const hasBadClock = links.clockSkewed || (this.group.isStretched && links.isClockOutvoted);
-    if (this.failure !== undefined || hasBadClock || !this.#environment.lane(false).admission.open)
-      return refusals;
+    if (this.unfitness !== undefined) return refusals;
     if (this.#lacksEntries) return refusals | FITNESS.incomplete;
     return refusals | (this.#environment.isWarm ? FITNESS.ready : FITNESS.cold);
   }
@@ -273,7 +280,9 @@ export class GroupReplica implements LogHost<GroupEntry>, StoredWaiter {
   }
 
   trusts(leader: Member): boolean {
-    return this.isLive(leader) && this.#trust.trusts(this.group.members[leader]!, this.group);
+    const doubt = this.isLive(leader) ? this.#trust.doubtOf(this.group.members[leader]!, this.group) : 'down';
+    if (doubt !== undefined) this.succession.note(leader, doubt);
+    return doubt === undefined;
   }
 
   send(to: Member, message: Message<GroupEntry>, mayWait: boolean): void {
@@ -286,7 +295,10 @@ export class GroupReplica implements LogHost<GroupEntry>, StoredWaiter {
       : isReply
         ? links.oneWayWriter(link)
         : links.writer(link);
-    sendMessage(writer, LOG, this.group.id, (body) => writeMessage(body, message));
+    sendMessage(writer, LOG, this.group.id, (body) => {
+      writeMessage(body, message);
+      this.succession.writeCause(body, message);
+    });
   }
 
   receive(link: Link, reader: ByteReader): void {
@@ -299,9 +311,12 @@ export class GroupReplica implements LogHost<GroupEntry>, StoredWaiter {
       if (message.checkpoint !== undefined) return;
       message = { ...message, entries: [] };
     }
+    this.succession.readCause(reader, message, from);
     log.step(from, message);
-    if (message.type === 'append' && message.ballot === log.promised && log.isVoter)
+    if (message.type === 'append' && message.ballot === log.promised && log.isVoter) {
       this.lag.heard(this.#context.now(), log.commit >= message.commit);
+      this.succession.leaderHeard();
+    }
     if (
       message.type === 'appended' &&
       log.role === 'leader' &&
@@ -325,6 +340,7 @@ export class GroupReplica implements LogHost<GroupEntry>, StoredWaiter {
   }
 
   emptyEntry(position: Position): GroupEntry {
+    this.succession.won(this.log.entries.last.ballot, (member) => this.isLive(member));
     this.#listener.schedule();
     return new GroupEntry(position, false, encodeContent(CONTENT_NONE), CONTENT_NONE);
   }

@@ -26,16 +26,19 @@ export class LeaderTrust {
     this.#context = context;
   }
 
-  /** Also starts measuring the group's members, so that the next answer rests on current delays. */
-  trusts(leader: NodeId, group: Group): boolean {
+  /**
+   * Returns why a live leader should be replaced, or undefined if it is trusted. It also starts measuring the group's members,
+   * so that the next answer rests on current delays.
+   */
+  doubtOf(leader: NodeId, group: Group): 'silent' | 'slow' | undefined {
     const context = this.#context;
     const now = context.now();
     for (const id of group.candidates) context.links.watch(id, now);
-    if (!this.#isResponsive(leader, group, now)) return false;
+    if (!this.#isResponsive(leader, group, now)) return 'silent';
     const isSlow = context.links.slow.isProvenSlowAmong(leader, group.candidates, group.quorum, now);
-    if (!isSlow || this.#isSlowByLeading(leader, group, now)) return true;
+    if (!isSlow || this.#isSlowByLeading(leader, group, now)) return undefined;
     this.#slowLeader = { id: leader, at: now };
-    return false;
+    return 'slow';
   }
 
   /** Silence alone is no evidence, because the members of an idle group send each other nothing. */
