@@ -364,7 +364,7 @@ function removeMembers(topology: Topology, ids: readonly string[], origin: Chang
   if (empty > 0) {
     throw invalidRequest(
       `${plural(empty, 'partition')} would lose ${empty === 1 ? 'its' : 'their'} last replica with ` +
-        `${lost.join(', ')}: remove fewer at a time, or use force if they are permanently lost`,
+        `${lost.join(', ')}: remove fewer at a time, or use --force if they are permanently lost`,
     );
   }
   const epoch = epochAfter(topology);

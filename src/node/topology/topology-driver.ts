@@ -16,6 +16,7 @@ import { VALUE_BYTES_MAX } from '../../paxos/acceptor.ts';
 import type { Ballot } from '../../paxos/ballot.ts';
 import type { Random } from '../../ports/random.ts';
 import type { NodeId } from '../../ports/transport.ts';
+import { machineOf } from '../../ring/machines.ts';
 import {
   advanceEpoch,
   applyRequest,
@@ -153,7 +154,9 @@ export class TopologyDriver {
 
   tick(now: number): void {
     this.#driveProposal(now);
-    for (const queued of [...this.#queue]) if (now >= queued.deadline) this.#expire(queued);
+    for (const queued of [...this.#queue]) {
+      if (now >= queued.deadline || this.#isRemovalWithoutMajority(queued, now)) this.#expire(queued);
+    }
     if (this.#proposal !== undefined || this.#actions.hasPendingEpoch()) return;
     const [first] = this.#queue;
     if (first !== undefined) this.#process(first, now);
@@ -338,19 +341,55 @@ export class TopologyDriver {
     if (at >= 0) this.#queue.splice(at, 1);
   }
 
+  /**
+   * Returns true for a request that declares a member dead, while too few others can vote. Its operator needs the advice
+   * to force it. Any other request waits until its deadline, because the voters may only be restarting.
+   */
+  #isRemovalWithoutMajority({ request, confirmUntil }: QueuedChange, now: number): boolean {
+    if (request.kind !== 'remove' && request.kind !== 'replace') return false;
+    // The pending epoch may be this request's own.
+    if (this.#actions.hasPendingEpoch()) return false;
+    const { topology, links, self } = this.#context;
+    const { voters } = topology;
+    const able = voters.filter(({ id }) => {
+      if (id === self) return !this.#actions.mustRenew();
+      return links.isLive(id) || (now < confirmUntil && !links.isDown(id));
+    });
+    return 2 * able.length <= voters.length;
+  }
+
   #expire(queued: QueuedChange): void {
+    const isProposed = this.#proposedFor === queued;
+    if (queued.request.kind === 'force')
+      this.#fail(queued, 'deadline-exceeded', 'storage did not persist the forced epoch in time');
+    else this.#fail(queued, 'quorum-unreachable', this.#describeMissingVotes(queued));
+    if (isProposed) this.#endProposal();
+  }
+
+  /** Says why a change got no majority, and when `--force` is the remedy. */
+  #describeMissingVotes({ waitsFor }: QueuedChange): string {
     const { topology, links } = this.#context;
-    const proposal = this.#proposedFor === queued ? this.#proposal : undefined;
-    let awaited = proposal?.awaited ?? queued.waitsFor;
-    // A proposal awaits no reply between two attempts.
-    if (awaited.length === 0) awaited = topology.voters.map(({ id }) => id).filter((id) => !links.isLive(id));
-    const silent = awaited.length === 0 ? '' : `, and no answer came from ${awaited.join(', ')}`;
-    const { length } = topology.voters;
-    const majority = Math.floor(length / 2) + 1;
-    const message = `a change needs the votes of ${majority} of ${length} members${silent}`;
-    if (queued.request.kind !== 'force') this.#fail(queued, 'quorum-unreachable', message);
-    else this.#fail(queued, 'deadline-exceeded', 'storage did not persist the forced epoch in time');
-    if (proposal !== undefined) this.#endProposal();
+    const voters = topology.voters.map(({ id }) => id);
+    const majority = Math.floor(voters.length / 2) + 1;
+    const missing = voters.filter((id) => !links.isLive(id) || waitsFor.includes(id));
+    const unreachable = voters.filter((id) => !links.isLive(id));
+    const silent = missing.length === 0 ? '' : `, and no answer came from ${missing.join(', ')}`;
+    const hasLiveMajority = voters.length - unreachable.length >= majority;
+    const abstention = hasLiveMajority ? ' (a member that has lost its disk does not vote)' : '';
+    const what = `a change needs the votes of ${majority} of ${voters.length} members${silent}${abstention}`;
+    if (unreachable.length === 0) {
+      return (
+        `${what}: try again; only if half of the members have lost their disks, let them rebuild, stop one of ` +
+        'them, and run "dure node remove ID --force"'
+      );
+    }
+    // A machine that still runs a process is not lost.
+    const running = topology.members.filter(({ id }) => links.isLive(id)).map(({ id }) => machineOf(id));
+    const lost = unreachable.map((id) => (running.includes(machineOf(id)) ? id : machineOf(id)));
+    return (
+      `${what}: restart or reconnect the missing members; only if they are permanently lost, run ` +
+      `"dure node remove ${lost.join(' ')} --force"`
+    );
   }
 
   // Automatic epochs.

@@ -2,10 +2,11 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import type { TopologyRequest } from '../../../src/node/api/api.ts';
 import { topologyKey, votesKey } from '../../../src/node/topology/topology-storage.ts';
 import { TOPOLOGY_PROMISE } from '../../../src/wire/topology-messages.ts';
 import { nodesWithMutant } from '../../support/mutant-nodes.ts';
-import type { PumpedOptions } from '../../support/pumped-cluster.ts';
+import { type PumpedOptions, pumpedMember } from '../../support/pumped-cluster.ts';
 import { TopologyCluster } from '../../support/topology-cluster.ts';
 
 const heavier = { kind: 'weight', id: 'n2', weight: 3 } as const;
@@ -175,6 +176,90 @@ describe('a majority that is permanently lost', () => {
     assert.deepEqual([steady.epoch, steady.members.map(({ id }) => id)], [1003, ['n1']]);
     assert.equal(cluster.mustRead('n1', 'key'), 'value');
     cluster.mustWrite('n1', 'key', 'other');
+    cluster.finish();
+  });
+
+  it('makes a removal fail within seconds, and at once if it is marked down, with the command that works', () => {
+    const cluster = new TopologyCluster();
+    cluster.remove('n2');
+    cluster.remove('n3');
+    const refusalOf = (request: TopologyRequest, ms: number): void => {
+      const { error } = cluster.answered(cluster.ask('n1', request), ms);
+      assert.deepEqual([error?.code, error?.outcome], ['quorum-unreachable', 'fail']);
+      assert.match(error!.message, /only if they are permanently lost, run "dure node remove n2 n3 --force"/);
+    };
+    refusalOf({ kind: 'remove', ids: ['n2', 'n3'] }, 3100);
+    cluster.advance(5000, 20);
+    refusalOf({ kind: 'remove', ids: ['n2', 'n3'] }, 100);
+    refusalOf({ kind: 'remove', ids: ['n2'] }, 100);
+    refusalOf({ kind: 'replace', id: 'n2', member: pumpedMember('n4') }, 100);
+    refusalOf(heavier, 12_000);
+    assert.equal(cluster.node('n1').topology.epoch, 1);
+    cluster.finish();
+  });
+
+  it('is not assumed while a voter is briefly unreachable', () => {
+    const cluster = new TopologyCluster();
+    cluster.allowGaps();
+    cluster.remove('n3');
+    cluster.advance(8000, 20);
+    cluster.isolate('n2');
+    const call = cluster.ask('n1', { kind: 'remove', ids: ['n3'] });
+    cluster.advance(1500, 20);
+    cluster.healAll();
+    assert.equal(cluster.answered(call).error, undefined);
+    cluster.untilSteady();
+    cluster.finish();
+  });
+});
+
+describe('two lost disks of three', () => {
+  function restartEmpty(cluster: TopologyCluster, ids: readonly string[]): void {
+    cluster.allowGaps();
+    cluster.mustWrite('n1', 'key', 'value');
+    cluster.advance(1000, 20);
+    for (const id of ids) cluster.kill(id);
+    for (const id of ids) {
+      cluster.machine(id).storage.entries.clear();
+      cluster.restart(id);
+    }
+    cluster.advance(8000, 20);
+  }
+
+  it('are rebuilt from the third, and one forced removal makes membership changes possible again', () => {
+    const cluster = new TopologyCluster({ partitionCount: 16 });
+    restartEmpty(cluster, ['n2', 'n3']);
+    for (const id of ['n2', 'n3']) assert.ok(cluster.machine(id).events.includes('rebuild-completed'), id);
+    assert.equal(cluster.mustRead('n2', 'key'), 'value');
+    const { error } = cluster.answered(cluster.ask('n1', heavier));
+    assert.match(
+      error!.message,
+      /if half of the members have lost their disks.*"dure node remove ID --force"/,
+    );
+    cluster.remove('n3');
+    cluster.mustBegin('n1', { kind: 'force', gone: ['n3'] });
+    cluster.untilSteady();
+    cluster.mustBegin('n1', heavier);
+    assert.equal(cluster.untilSteady().member('n2')?.weight, 3);
+    assert.equal(cluster.mustRead('n2', 'key'), 'value');
+    cluster.finish();
+  });
+
+  it('need force to remove one while the other, with a new disk, does not vote', () => {
+    const cluster = new TopologyCluster({ partitionCount: 16 });
+    cluster.remove('n3');
+    restartEmpty(cluster, ['n2']);
+    // Only the node itself knows that it abstains.
+    for (const [id, ms] of [
+      ['n2', 100],
+      ['n1', 12_000],
+    ] as const) {
+      const { error } = cluster.answered(cluster.ask(id, { kind: 'remove', ids: ['n3'] }), ms);
+      assert.match(error!.message, /lost its disk does not vote.*"dure node remove n3 --force"/);
+    }
+    cluster.mustBegin('n1', { kind: 'force', gone: ['n3'] });
+    cluster.untilSteady();
+    assert.equal(cluster.mustRead('n2', 'key'), 'value');
     cluster.finish();
   });
 });
