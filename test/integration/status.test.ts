@@ -106,7 +106,7 @@ describe('dure status', () => {
     );
   });
 
-  it('recommends PC/EC for locks and counters until they have it', async () => {
+  it('recommends PC/EC for locks, and for counters without a leader, until they have it', async () => {
     const client = new Redis({ host: '127.0.0.1', port: cluster.respPort(1) });
     const advice = /^Locks and unique numbers need policy PC\/EC/m;
     try {
@@ -114,8 +114,10 @@ describe('dure status', () => {
       await client.call('DURE.POLICY', 'SET', 'safe:', 'PC/EC');
       await client.set('safe:lock', 'x', 'NX');
       await client.multi().set('plain:2', 'x').exec();
+      await client.incr('plain:3');
       assert.doesNotMatch((await status()).stdout, advice, 'these commands need no other policy');
       await client.set('lock:1', 'x', 'PX', 60_000, 'NX');
+      await client.call('DURE.POLICY', 'SET', 'id:', 'PA/EC', 'LEADERLESS');
       await client.incr('id:1');
       await client.watch('cart:1');
       await client.multi().set('cart:1', 'x').exec();
@@ -124,7 +126,7 @@ describe('dure status', () => {
       assert.match(stdout.replaceAll('\n', ' '), /INCR \(id:\), SET NX \(lock:\), WATCH \(cart:\)/);
       assert.match(await client.info('replication'), /dure_unsafe_lock:count=1,prefix=lock:/);
       const metrics = await fetch(`http://127.0.0.1:${cluster.node(1).httpPort}/metrics`);
-      assert.match(await metrics.text(), /^dure_unsafe_counters_total 1$/m);
+      assert.match(await metrics.text(), /^dure_unsafe_counters_total 2$/m);
       for (const prefix of ['lock:', 'id:', 'cart:'])
         await client.call('DURE.POLICY', 'SET', prefix, 'PC/EC');
       assert.doesNotMatch((await status()).stdout, advice);

@@ -1,14 +1,14 @@
 /**
- * Counts locks, counters and WATCH transactions on keys whose policy does not make them safe: during a
- * network partition, or with W=1 any failover, two clients may both succeed.
- * The status shows each count with the prefix of the latest key, so
- * that an operator learns which keys need a linearizable policy.
+ * Counts locks, counters and WATCH transactions on keys that are not linearizable. Two clients may both succeed there: under
+ * a logged policy only in a network partition, and under a leaderless one in any failover.
  *
- * Linearizable keys, plain reads and blind writes are not counted.
+ * The status shows each count with the prefix of the latest key whose policy the operator should review, and `dure status`
+ * turns that into advice. A counter under a logged policy, such as the default, is counted but gets no advice: that is the
+ * recommended policy for counters.
  */
 
 import type { ByteString } from '../../base/bytes.ts';
-import { isLinearizablePolicy, type Policy } from '../../policy/policy.ts';
+import { isLinearizablePolicy, isLoggedPolicy, type Policy } from '../../policy/policy.ts';
 import { rowKeyOf } from '../../rows/key.ts';
 import type { NodeOptions } from '../api/options.ts';
 import type { UnsafeUpdatesStatus, UpdateFamily } from '../api/status.ts';
@@ -17,6 +17,10 @@ import { prefixOf } from './sibling-monitor.ts';
 /** Returns true if updates under `policy` are linearizable with `n` replicas. */
 function isSafe(policy: Policy, n: number): boolean {
   return n < 2 || isLinearizablePolicy(policy, n);
+}
+
+function needsAdvice(family: UpdateFamily, policy: Policy, n: number): boolean {
+  return !isSafe(policy, n) && !(family === 'counter' && isLoggedPolicy(policy, n));
 }
 
 export class UnsafeUpdates {
@@ -39,13 +43,13 @@ export class UnsafeUpdates {
     if (known === undefined) this.#latest.set(family, { count: 1, key });
     else {
       known.count++;
-      known.key = key;
+      if (needsAdvice(family, policy, n)) known.key = key;
     }
   }
 
   status(policyOf: (key: ByteString) => Policy, n: number): readonly UnsafeUpdatesStatus[] {
     return [...this.#latest].map(([family, { count, key }]) => {
-      const prefix = isSafe(policyOf(key), n) ? '' : prefixOf(rowKeyOf(key));
+      const prefix = needsAdvice(family, policyOf(key), n) ? prefixOf(rowKeyOf(key)) : '';
       return { family, count, prefix };
     });
   }

@@ -70,7 +70,7 @@ test('a node with a password names keys only after a login: open routes, the pag
   };
   try {
     for (const node of nodes) assert.ok(await node.linked(120_000));
-    await redis.incr('private:logins');
+    await redis.set('private:lock', 'x', 'NX');
     await redis.call('DURE.POLICY', 'SET', 'private-rule:', 'PC/EC');
     const open = ['/status', '/app/look', '/metrics', '/members', '/v1/topology', '/openapi.json'];
     for (const path of [...open, '/health/live', '/health/ready']) {
