@@ -133,7 +133,10 @@ export class Nodes {
     await until(async () => (await this.status(name)).reasons[0]?.what === what, what, startedMaxMs);
     await this.processes
       .get(name)!
-      .waitForOutput(/the upgrade waits for .*"event":"upgrade-waiting"/, startedMaxMs);
+      .waitForOutput(
+        /the upgrade waits for .*stop all nodes of the old release.*"event":"upgrade-waiting"/,
+        startedMaxMs,
+      );
     assert.equal((await fetch(this.url(name, '/health/ready'))).status, 503);
   }
 

@@ -192,7 +192,7 @@ export function upgradeReason(waitsFor: readonly NodeId[]): StatusReason {
     isWaiting ? `the upgrade waits for ${waitsFor.join(', ')}` : 'the upgrade is converting the data',
     'upgraded nodes serve no requests until all members have converted their data; no data is lost',
     isWaiting
-      ? 'start every member with this release, or use "dure node remove" for one that is permanently lost'
+      ? 'stop all nodes of the old release, then start each with this release; use "dure node remove" for one that is permanently lost'
       : 'nothing; if this lasts, search the logs of all nodes for upgrade-stalled',
   ]);
 }
