@@ -1,5 +1,5 @@
 /**
- * `npm run docs`: regenerates the generated pages, tables, transcripts and the screenshot. Each generator runs in a process of
+ * `npm run docs`: regenerates the generated pages, tables, transcripts and images. Each generator runs in a process of
  * its own. Tests check that all but the screenshot are up to date.
  */
 
@@ -19,6 +19,7 @@ const generators: Readonly<Record<string, { summary: string; runs: readonly (rea
     summary: 'the transcripts of docs/concepts/consistency.md, from examples/consistency/',
     runs: EXPERIMENTS.map((name) => ['consistency.ts', name]),
   },
+  diagrams: { summary: 'the diagrams of docs/concepts/design.md', runs: [['diagrams.ts']] },
   screenshot: { summary: "the README's status page; needs Chromium", runs: [['screenshot.ts']] },
 };
 

@@ -316,6 +316,10 @@ export const AREAS: readonly Area[] = [
   { paths: ['src/node/upgrade', 'test/released', 'test/fixtures/released'], tests: ['released/*'] },
   // Tests that follow a page of the manual
   { paths: ['docs/concepts/consistency.md'], tests: under('integration', 'examples presets') },
+  {
+    paths: ['docs/concepts/design.md', ...under('src', 'main/cli commands/server')],
+    tests: ['integration/design'],
+  },
   { paths: ['docs/coding/connecting.md'], tests: ['compat/failover'] },
   { paths: ['docs/coding/typescript-client.md'], tests: ['integration/client-guide'] },
   { paths: ['docs/coding/embedding.md'], tests: ['integration/embedding-guide'] },

@@ -7,28 +7,23 @@ import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { dirname, join } from 'node:path';
+import { join } from 'node:path';
 import { test } from 'node:test';
 import { TestCluster } from '../support/cluster.ts';
+import { runCommand, stepsOf } from '../support/console-blocks.ts';
 import { textOf } from '../support/guide.ts';
 import { freePortBase } from '../support/ports.ts';
-import { DURE, run, TestProcess } from '../support/process.ts';
+import { TestProcess } from '../support/process.ts';
 import { skipWithout } from '../support/tools.ts';
 
 const skip = skipWithout('redis-cli') || (spawnSync('curl', ['--version']).error && 'curl is not installed');
 
 /** Runs each `$ command` of a block in a shell, and checks that it prints the lines that follow it. */
 async function checkSession(block: string, cwd: string): Promise<void> {
-  const env = { PATH: `${dirname(process.execPath)}:${process.env.PATH}`, no_proxy: '127.0.0.1' };
-  for (const step of block.split(/^\$ /m).slice(1)) {
-    const [command, ...expected] = step.trim().split('\n') as [string, ...string[]];
-    // With --no-raw, redis-cli formats replies as it does in a terminal.
-    const line = command
-      .replace('npx dure', DURE.map((word) => `'${word}'`).join(' '))
-      .replace('redis-cli', 'redis-cli --no-raw');
-    const { code, stdout, stderr } = await run(['sh', '-c', line], { cwd, env });
+  for (const { command, output } of stepsOf(block)) {
+    const { code, stdout, stderr } = await runCommand(command, cwd);
     assert.equal(code, 0, `${command}\n${stdout}\n${stderr}`);
-    if (expected.length > 0) assert.deepEqual(stdout.trim().split('\n'), expected, command);
+    if (output.length > 0) assert.deepEqual(stdout.trim().split('\n'), output, command);
   }
 }
 

@@ -17,6 +17,16 @@ export function textOf(name: string): string {
   return readFileSync(new URL(name, root), 'utf8');
 }
 
+/** The anchors of a document's headings, as GitHub derives them. */
+export function anchorsOf(text: string): string[] {
+  return [...text.replace(/^```[\s\S]*?^```/gm, '').matchAll(/^#+ (.*)$/gm)].map(([, heading]) =>
+    heading!
+      .toLowerCase()
+      .replace(/[^\p{L}\p{N} _-]/gu, '')
+      .replaceAll(' ', '-'),
+  );
+}
+
 /** Concatenates the TypeScript blocks of a document. Fails if there are fewer than `blocksMin`. */
 export function programOf(document: string, blocksMin: number): string {
   const blocks = [...document.matchAll(/^```ts\n(.*?)^```$/gms)].map(([, code]) => code!);

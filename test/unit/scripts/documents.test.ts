@@ -5,6 +5,7 @@ import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { describe, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
+import { anchorsOf } from '../../support/guide.ts';
 
 const root = fileURLToPath(new URL('../../../', import.meta.url));
 const skipped = /^(?:node_modules|dist|\.git|\.dure|tmp)$/;
@@ -36,16 +37,6 @@ function missingTargets(document: string, text: string): string[] {
       return !files.some((file) => `/${file}`.endsWith(end));
     }),
   ];
-}
-
-/** The anchors of a document's headings, as GitHub derives them. */
-function anchorsOf(text: string): string[] {
-  return [...text.replace(/^```[\s\S]*?^```/gm, '').matchAll(/^#+ (.*)$/gm)].map(([, heading]) =>
-    heading!
-      .toLowerCase()
-      .replace(/[^\p{L}\p{N} _-]/gu, '')
-      .replaceAll(' ', '-'),
-  );
 }
 
 /** The references in `text` to a missing document or heading. Their paths are relative to `directory`. */
