@@ -102,6 +102,11 @@ export class SSTable {
     return this.#blocks.offsets.length;
   }
 
+  /** Returns false if the Bloom filter rules out the key with this hash. */
+  mayContain(hash: number): boolean {
+    return mayContain(this.#filter, hash);
+  }
+
   /** Looks up a key. @param scratch see `block` */
   find(key: ByteString, hash: number, scratch?: ScratchBlock): SSTableRow | undefined {
     if (!mayContain(this.#filter, hash)) return undefined;

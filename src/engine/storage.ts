@@ -17,12 +17,15 @@ import type { Log } from '../ports/log.ts';
 import type { Random } from '../ports/random.ts';
 import type {
   Durability,
+  LookupStep,
   Prefetcher,
   RangeQuery,
   ReadExtent,
   RowCount,
   Storage,
   StorageEntry,
+  StorageInspector,
+  StorageLayout,
   StorageSnapshot,
   StorageStats,
   StorageWrite,
@@ -37,6 +40,7 @@ import {
   type SpaceTargets,
   spaceTargets,
 } from './compaction-policy.ts';
+import { fileName } from './file-output.ts';
 import type { IsCounted } from './flush.ts';
 import { type Job, JobRunner } from './job.ts';
 import type { LsmTree } from './lsm-tree.ts';
@@ -49,6 +53,7 @@ import { countMemtableRows, countRows } from './row-count.ts';
 import { SCRATCH_BYTES_MAX } from './scratch-block.ts';
 import { EngineSnapshot } from './snapshot.ts';
 import { TaskDispatcher } from './task-dispatcher.ts';
+import { traceLookup } from './trace.ts';
 import type { Compression } from './value-log-file.ts';
 import { WAL_ROW_HEADER_BYTES, type WalEnd } from './wal-format.ts';
 import { LocalWorker } from './worker.ts';
@@ -107,11 +112,12 @@ const awaitedSyncMsMax = 20;
 /** The job cost that the main thread spends per iteration. */
 const jobCostPerIteration = 200;
 
-export class EngineStorage implements Storage, Prefetcher {
+export class EngineStorage implements Storage, Prefetcher, StorageInspector {
   /** The engine's name in INFO and in the configuration. */
   readonly engine = 'disk';
   readonly durable = true;
   readonly prefetcher: Prefetcher = this;
+  readonly inspector: StorageInspector = this;
   onReopened: (() => void) | undefined = undefined;
   readonly #disk: Disk;
   readonly #space: SpacePolicy;
@@ -465,6 +471,28 @@ export class EngineStorage implements Storage, Prefetcher {
     this.#tree.close();
     for (const { file } of this.#unflushed) file.close();
     this.#dispatcher.whenStopped(() => this.#onClosed(error));
+  }
+
+  // ---- inspection ----
+
+  layout(): StorageLayout {
+    const { log, bytes, commit } = this.#wal.end;
+    return {
+      wal: { file: fileName('log', log), bytes, commit },
+      memtableRows: this.#memtables().reduce((sum, { size }) => sum + size, 0),
+      sstables: this.#tree.state.runs.reduce((sum, { tables }) => sum + tables.length, 0),
+    };
+  }
+
+  trace(key: ByteString): readonly LookupStep[] {
+    if (this.#failure !== undefined) throw this.#failure;
+    return this.#checkedRead(() => traceLookup(this.#memtables(), this.#tree, key));
+  }
+
+  flushMemtable(done: Done): void {
+    this.#wal.isRotationRequested = true;
+    // Only a commit starts a WAL file. This one deletes a key that never has a value.
+    this.write([{ key: spaceProbeKey, value: undefined }], 'interval', done);
   }
 
   // ---- writes ----

@@ -82,6 +82,8 @@ const commitBytesMax = 256 * 1024;
 export class WriteAheadLog {
   /** While true, batches stay queued. */
   isPaused = true;
+  /** If true, the next commit starts a new file although the current one is not full. */
+  isRotationRequested = false;
   /** The size of a commit that was rejected for lack of space; reset once one as large succeeds. */
   bytesRejected = 0;
   /** Bytes of queued batches. */
@@ -340,10 +342,12 @@ export class WriteAheadLog {
   #rotateIfFull(): void {
     const { disk, store, fileNumber, logBytes } = this.#options;
     const isWritten = this.#end.log === this.#number;
-    if (this.#file !== undefined && (!isWritten || this.#fill < logBytes)) return;
+    const hasRoom = this.#fill < logBytes && !this.isRotationRequested;
+    if (this.#file !== undefined && (!isWritten || hasRoom)) return;
     const number = fileNumber();
     this.#file = disk.create(fileName('log', number));
     this.#isDirectorySynced = false;
+    this.isRotationRequested = false;
     this.#fill = 0;
     this.#number = number;
     this.#salt = saltOf(store, number);

@@ -22,6 +22,7 @@
 import type { Socket } from 'node:net';
 import Fastify, { type FastifyInstance } from 'fastify';
 import type { Log } from '../ports/log.ts';
+import type { Storage } from '../ports/storage.ts';
 import { memberState } from '../topology/member-state.ts';
 import type { ActivitySources } from './api/activity.ts';
 import { Authenticator } from './api/authentication.ts';
@@ -48,6 +49,7 @@ import { KEEP_ALIVE_MS_DEFAULT } from './limits.ts';
 import { Machine, type Siblings } from './machine.ts';
 import { Metrics, type MetricsSources } from './metrics.ts';
 import { addFaultInjectionRoutes, type FaultInjector } from './page/fault-injection.ts';
+import { addInspectionRoute } from './page/inspection.ts';
 import { addPageRoutes, siteHeaders } from './page/page.ts';
 import { checkPlainText } from './plain-text.ts';
 import { addRepairRoute } from './repair.ts';
@@ -93,6 +95,8 @@ export interface HttpSources extends MetricsSources {
   readonly overview?: (authorization: string | undefined) => Promise<object>;
   /** Injects faults into nodes. If omitted, the fault injection routes are not served. */
   readonly faultInjector?: FaultInjector | undefined;
+  /** For the guided tours. It is accessed only while fault injection is available. */
+  readonly storage?: Storage;
   /** Omitted if the machine has one process. */
   readonly siblings?: Siblings | undefined;
   /** Source of Redis client activity. */
@@ -316,8 +320,10 @@ export class HttpServer {
       peers: this.#sources.peers,
       activity: this.#sources.activity,
     });
-    const { faultInjector } = this.#sources;
-    if (faultInjector !== undefined) addFaultInjectionRoutes(this.#app, node, authenticator, faultInjector);
+    const { faultInjector, storage } = this.#sources;
+    if (faultInjector === undefined) return;
+    addFaultInjectionRoutes(this.#app, node, authenticator, faultInjector);
+    if (storage !== undefined) addInspectionRoute(this.#app, storage, authenticator, faultInjector);
   }
 
   #readiness(mustBeRebuilt: boolean): Readiness {

@@ -133,6 +133,36 @@ export interface Prefetcher {
   prefetch(key: ByteString, extent: ReadExtent, done: () => void): void;
 }
 
+/** One place that a lookup visited. */
+export interface LookupStep {
+  readonly place: 'memtable' | 'sstable';
+  /** The SSTable, or the memtable's WAL file. */
+  readonly file: string;
+  /** `filtered`: the SSTable's Bloom filter ruled the key out. A deletion marker counts as `found`. */
+  readonly result: 'found' | 'absent' | 'filtered';
+  readonly fileReads: number;
+}
+
+export interface StorageLayout {
+  /** The current WAL file, and the number of its last commit. */
+  readonly wal: { readonly file: string; readonly bytes: number; readonly commit: number };
+  /** The number of rows in all memtables. */
+  readonly memtableRows: number;
+  readonly sstables: number;
+}
+
+/** Shows the inside of an LSM tree, for the guided tours. */
+export interface StorageInspector {
+  layout(): StorageLayout;
+  /**
+   * Looks a key up, bypassing the row cache, and returns the places visited, in order.
+   * @throws CodedError as `Storage.get`
+   */
+  trace(key: ByteString): readonly LookupStep[];
+  /** Starts a new memtable, as if the current one were full. Its flush continues after `done`. */
+  flushMemtable(done: (error?: CodedError) => void): void;
+}
+
 export interface Storage {
   /** Name of the engine, for INFO: `memory`, `disk`, … */
   readonly engine: string;
@@ -181,6 +211,8 @@ export interface Storage {
   readonly syncOverdueMs?: number;
   /** Omitted by engines that read no files. */
   readonly prefetcher?: Prefetcher;
+  /** Omitted by engines that are not LSM trees. */
+  readonly inspector?: StorageInspector;
   /**
    * Returns the length of the value without reading it, or 0 if there is none. Omitted by engines that cannot.
    * @throws CodedError as `get`

@@ -365,6 +365,13 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
     this.#audit(`node|${fault}`, id);
   }
 
+  /** @throws Problem `forbidden` if the user may not inject faults, or not read these keys */
+  authorizeInspection(action: string, keys: readonly ByteString[]): void {
+    this.#authorize(...commandOfMembers);
+    for (const key of keys) this.#authorize('dure.get', key)?.(undefined);
+    this.#audit(`storage|${action}`, '');
+  }
+
   /** @throws Problem `forbidden` if the user may not start a repair */
   authorizeRepair(): void {
     this.#authorize(...commandOfMembers);

@@ -1,7 +1,7 @@
 /**
  * Fault injection routes for the status page. `POST /app/nodes` kills, freezes, isolates, slows down, revives
  * or adds a node. `POST /app/nodes/{id}/batch` and `…/transactions` proxy a request to the same `/v1` route
- * on that node.
+ * on that node, and `GET /app/nodes/{id}/status` returns its `/status`.
  *
  * They work only under `dure dev` (`src/main/dev/fault-injection.ts`). Other nodes return 404, and the page
  * hides the controls.
@@ -38,7 +38,7 @@ export interface FaultInjector {
   /**
    * Sends a request directly to a node, as a client on its side of a network partition would.
    * @param path includes the query
-   * @param body sent as JSON
+   * @param body sent as JSON in a POST; if undefined, the request is a GET
    */
   proxy(
     member: Pick<MemberView, 'host' | 'httpPort'>,
@@ -93,9 +93,17 @@ export function addFaultInjectionRoutes(
     const { status, text } = await injector.proxy(
       member,
       `/v1/${route}${search}`,
-      request.body,
+      request.body ?? {},
       authorization,
     );
     return reply.code(status).type('application/json').send(text);
+  });
+  // The cluster overview is cached and merged, whereas the tours follow each node's own view as it changes.
+  app.get<{ Params: { id: string } }>('/app/nodes/:id/status', async (request, reply) => {
+    const member = node.members().find((each) => each.id === request.params.id);
+    if (!injector.isAvailable || member === undefined) throw noRouteProblem(new Map(), request);
+    await authenticator.authenticate(request);
+    const { status, text } = await injector.proxy(member, '/status', undefined, undefined);
+    return reply.code(status).header('cache-control', 'no-store').type('application/json').send(text);
   });
 }

@@ -57,7 +57,8 @@ export function parentFaultInjector(tls: CallTls): FaultInjector {
     inject: (id, action) => void process.send?.({ fault: { id, action } }),
     async proxy({ host, httpPort }, path, body, authorization) {
       const headers = authorization === undefined ? {} : { authorization };
-      const call = { method: 'POST', body, headers, login: { tls }, timeoutMs: callTimeoutMs } as const;
+      const method = body === undefined ? 'GET' : 'POST';
+      const call = { method, body, headers, login: { tls }, timeoutMs: callTimeoutMs } as const;
       try {
         const answer = await httpCall(formatAddress(host, httpPort), path, call);
         return { status: answer.status, text: await readBodyText(answer) };
