@@ -1,11 +1,15 @@
 /**
- * Drives the `dure dev` cluster for the guided tours: sends requests to individual nodes, and isolates, kills
- * and revives them. Injecting a fault completes only when the other nodes have detected it, so each step
- * starts from a known state.
+ * Drives the `dure dev` cluster for one run of a guided tour: sends requests to individual nodes, and isolates, kills,
+ * revives and adds them. Injecting a fault completes only when the other nodes have detected it, so each step
+ * starts from a known state. `close` undoes what the tour has changed.
  */
 
 import type { TopologyResponse } from '../src/http/api/topology-json.ts';
 import type { ClusterOverview } from '../src/http/page/cluster-overview.ts';
+import type { InspectionRequest } from '../src/http/page/inspection.ts';
+import type { StatusResponse } from '../src/http/status.ts';
+import { type ChangeRequest, send } from './change-preview.ts';
+import { ApiError, checkResponse } from './key-api.ts';
 import { fetchFromNode } from './polling.ts';
 import { locateKey } from './ring.ts';
 
@@ -41,7 +45,16 @@ const longTimeout = '10s';
 const responseTimeoutMs = 20_000;
 /** Upper bound on waiting. Detecting a network partition or starting a node can be slow on a busy machine. */
 const waitTimeoutMs = 120_000;
-const pauseMs = 300;
+const pauseMs = 100;
+/** The errors of a membership change that may succeed later, for example when the previous change has ended. */
+const transientCodes: ReadonlySet<string> = new Set([
+  'unavailable',
+  'quorum-unreachable',
+  'deadline-exceeded',
+]);
+
+/** Thrown if the cluster does not reach the state that a tour waits for. */
+export class TourTimeout extends Error {}
 
 export class TourCluster {
   readonly #inject: InjectFault;
@@ -53,6 +66,14 @@ export class TourCluster {
    * tour's keys, then the rest.
    */
   nodeIds: readonly string[] = [];
+  /** The replicas of the tour's keys. */
+  replicaIds: readonly string[] = [];
+  readonly #addedIds: string[] = [];
+  /** Settles when the node that was added last has joined. */
+  #joining: Promise<unknown> = Promise.resolve();
+  readonly #keysWritten: Set<string> = new Set();
+  /** Set by `close`. A step that is still running then injects no further fault. */
+  #isClosed = false;
   /** The fault currently injected into each node. */
   readonly #faults: Map<string, Fault> = new Map();
   /** The ETag of the last read, used as the causal context of a `SEEN` write. */
@@ -64,27 +85,58 @@ export class TourCluster {
 
   /** Picks a hash tag for which this node is a replica, and orders the nodes accordingly. */
   async open(): Promise<void> {
-    const [overview, response] = [await this.overview(), await fetchFromNode('v1/topology?lists=true')];
-    const topology = (await response.json()) as TopologyResponse;
+    const topology = await this.topology();
     let owners: readonly string[] = [];
-    while (!owners.includes(overview.node)) {
+    while (!owners.includes(topology.node)) {
       this.#tag = `{${Math.random().toString(36).slice(2, 6)}}`;
       ({ owners, partition: this.partition } = locateKey(this.#tag, topology));
     }
-    this.nodeIds = [...new Set([overview.node, ...owners, ...topology.lists!.ids])];
+    this.replicaIds = owners;
+    this.nodeIds = [...new Set([topology.node, ...owners, ...topology.lists!.ids])];
   }
 
   async overview(): Promise<ClusterOverview> {
     return (await (await fetchFromNode('app/look')).json()) as ClusterOverview;
   }
 
+  async topology(): Promise<TopologyResponse> {
+    const response = await checkResponse(await fetchFromNode('v1/topology?lists=true'));
+    return (await response.json()) as TopologyResponse;
+  }
+
+  /** Returns a node's own, current status, or undefined if it does not answer. */
+  async status(id: string): Promise<StatusResponse | undefined> {
+    const response = await fetchFromNode(`app/nodes/${id}/status`).catch(() => undefined);
+    if (response?.status === 401) await checkResponse(response);
+    return response?.ok === true ? ((await response.json()) as StatusResponse) : undefined;
+  }
+
+  /** Sends a request to the storage of the node that served the page. @throws ApiError */
+  async inspect<Result>(body: InspectionRequest): Promise<Result> {
+    return (await (await send({ path: 'app/storage', method: 'POST', body })).json()) as Result;
+  }
+
+  /** Returns the key that a name in a command stands for. */
+  keyOf(name: string): string {
+    return name + this.#tag;
+  }
+
+  /** Injects or clears a fault, without waiting for its effect. */
+  async apply(fault: Fault, id: string): Promise<void> {
+    this.#throwIfClosed();
+    if (fault === 'revive' || fault === 'mend') this.#faults.delete(id);
+    else this.#faults.set(id, fault);
+    await this.#inject(id, fault);
+  }
+
   /** Injects or clears a fault on the given nodes, and waits until all nodes have detected the change. */
   async inject(fault: Fault, ids: readonly string[]): Promise<void> {
-    for (const id of ids) {
-      await this.#inject(id, fault);
-      if (fault === 'revive' || fault === 'mend') this.#faults.delete(id);
-      else this.#faults.set(id, fault);
-    }
+    for (const id of ids) await this.apply(fault, id);
+    await this.settle();
+  }
+
+  /** Waits until all nodes have detected the current faults. */
+  async settle(): Promise<void> {
     const isDisconnected = (id: string): boolean => (this.#faults.get(id) ?? 'slow') !== 'slow';
     await this.wait(({ nodes }) =>
       nodes.every(({ id, own, others }) => {
@@ -96,29 +148,95 @@ export class TourCluster {
     );
   }
 
-  /** Clears all faults, in case the user abandons a tour. */
+  /** Clears all faults, decommissions the nodes that the tour has added, and deletes its keys. */
   async close(): Promise<void> {
-    for (const [id, fault] of this.#faults) await this.#inject(id, fault === 'kill' ? 'revive' : 'mend');
+    if (this.#isClosed) return;
+    this.#isClosed = true;
+    const faults = [...this.#faults];
     this.#faults.clear();
+    for (const [id, fault] of faults) await this.#inject(id, fault === 'kill' ? 'revive' : 'mend');
+    if (faults.length > 0) await this.settle();
+    await this.removeAddedNodes();
+    const operations = [...this.#keysWritten].map((key) => ({ op: 'delete', key }));
+    if (operations.length > 0) await send({ path: 'v1/batch', method: 'POST', body: { operations } });
+  }
+
+  #throwIfClosed(): void {
+    if (this.#isClosed) throw new Error('the tour has ended');
   }
 
   /** Adds nodes until the cluster has `count`. */
   async grow(count: number): Promise<void> {
-    const { nodes } = await this.overview();
-    for (let left = count - nodes.length; left > 0; left--) await this.#inject('', 'add');
-    const hasGrown = ({ nodes: now }: ClusterOverview): boolean =>
-      now.length >= count && now.every(({ own }) => own?.fault === '' && own.change === undefined);
-    await this.wait(hasGrown);
+    for (let size = this.nodeIds.length; size < count; size++) await this.addNode();
     await this.open();
   }
 
-  /** Polls the cluster overview until the condition holds or the wait times out. */
-  async wait(isExpected: (overview: ClusterOverview) => boolean): Promise<ClusterOverview> {
-    for (const end = Date.now() + waitTimeoutMs; ; ) {
-      const overview = await this.overview().catch(() => undefined);
-      if (overview !== undefined && (isExpected(overview) || Date.now() > end)) return overview;
-      await pause();
+  /** Starts a node, and returns its id when it has joined. */
+  async addNode(): Promise<string> {
+    const before = (await this.topology()).members.map(({ id }) => id);
+    this.#throwIfClosed();
+    const joined = this.#inject('', 'add').then(async () => {
+      const { members } = await this.#whenSteady((topology) => topology.members.length > before.length);
+      const { id } = members.find((member) => !before.includes(member.id))!;
+      this.#addedIds.push(id);
+      return id;
+    });
+    this.#joining = joined.catch(() => {});
+    return joined;
+  }
+
+  /** Changes the weight of a node that the tour has added, and waits until the data has moved. */
+  async setWeight(id: string, weight: number): Promise<void> {
+    await this.#change({ path: `v1/nodes/${id}/weight`, method: 'PUT', body: { weight } });
+    await this.#whenSteady(({ members }) => members.some((each) => each.id === id && each.weight === weight));
+  }
+
+  async removeAddedNodes(): Promise<void> {
+    await this.#joining;
+    for (const id of this.#addedIds.splice(0)) {
+      await this.#change({ path: `v1/nodes/${id}/leave`, method: 'POST' });
+      await this.#whenSteady(({ members }) => members.every((each) => each.id !== id));
     }
+  }
+
+  /** Requests a membership change as soon as no other is in progress. Such requests are idempotent. */
+  async #change(request: ChangeRequest): Promise<void> {
+    await this.#whenSteady(() => true);
+    await this.until(() =>
+      send(request).catch((error: unknown) => {
+        if (error instanceof ApiError && !transientCodes.has(error.code)) throw error;
+        return undefined;
+      }),
+    );
+  }
+
+  /** Waits for a topology that meets the condition, with no change in progress, on which all members serve. */
+  #whenSteady(isExpected: (topology: TopologyResponse) => boolean): Promise<TopologyResponse> {
+    return this.until(async () => {
+      const topology = await this.topology();
+      if (topology.phase !== 'steady' || !isExpected(topology)) return undefined;
+      const statuses = await Promise.all(topology.members.map(({ id }) => this.status(id)));
+      return statuses.every((each) => each?.fault === '' && each.epoch === topology.epoch)
+        ? topology
+        : undefined;
+    });
+  }
+
+  /** Polls the cluster overview until the condition holds. @throws TourTimeout */
+  wait(isExpected: (overview: ClusterOverview) => boolean): Promise<ClusterOverview> {
+    return this.until(async () => {
+      const overview = await this.overview().catch(() => undefined);
+      return overview?.nodes !== undefined && isExpected(overview) ? overview : undefined;
+    });
+  }
+
+  /** Calls `attempt` until it returns a result. @throws TourTimeout */
+  async until<Result>(attempt: () => Promise<Result | undefined>): Promise<Result> {
+    for (const end = Date.now() + waitTimeoutMs; Date.now() <= end; await pause()) {
+      const result = await attempt();
+      if (result !== undefined) return result;
+    }
+    throw new TourTimeout();
   }
 
   /**
@@ -131,12 +249,13 @@ export class TourCluster {
    */
   async run(id: string, policy: string, command: string, expected = ''): Promise<string> {
     for (const end = Date.now() + waitTimeoutMs; ; ) {
+      this.#throwIfClosed();
       const timeout = expected === '' ? '' : `&timeout=${longTimeout}`;
       const answer = await this.#send(id, policy, command, timeout).catch(() => undefined);
       const isExpected = expected === '' || expected === answer?.result || expected === answer?.text;
       if (answer !== undefined && (isExpected || Date.now() > end)) {
         const [verb, key, ...rest] = command.split(' ');
-        return `${id}> ${[verb, key + this.#tag, ...rest].join(' ')} (${policy}) → ${answer.text}`;
+        return `${id}> ${[verb, this.keyOf(key!), ...rest].join(' ')} (${policy}) → ${answer.text}`;
       }
       await pause();
     }
@@ -144,7 +263,8 @@ export class TourCluster {
 
   async #send(id: string, policy: string, command: string, timeout: string): Promise<CommandOutcome> {
     const [verb, name, text, option] = command.split(' ');
-    const key = name + this.#tag;
+    const key = this.keyOf(name!);
+    if (verb !== 'GET') this.#keysWritten.add(key);
     const conditions = { NX: { ifNoneMatch: '*' }, SEEN: { ifMatch: this.#lastEtag } }[option ?? ''];
     const operation = {
       SET: { op: 'put', key, text, ttl: '1h', ...conditions },

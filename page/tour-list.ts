@@ -1,55 +1,26 @@
 /**
- * The guided tours: the experiments of docs/concepts/consistency.md, and the recovery of a node that was
- * unavailable. They are declarative, except for a few steps that measure latency or wait for a specific
- * event.
+ * The guided tours, in the order of docs/concepts/design.md. Those defined here are the experiments of
+ * docs/concepts/consistency.md, and the recovery of a node that was unavailable. They are declarative, except for a few
+ * steps that measure latency or wait for a specific event.
  */
 
 import { formatDuration } from '../src/base/format.ts';
 import type { ClusterOverview } from '../src/http/page/cluster-overview.ts';
-import type { Fault, TourCluster } from './tour-cluster.ts';
+import type { TourCluster } from './tour-cluster.ts';
+import { ELECTION_TOUR } from './tour-election.ts';
+import { GOSSIP_TOUR } from './tour-gossip.ts';
+import { HASHING_TOUR } from './tour-hashing.ts';
+import { type Action, at, inject, note, type Output, type Tour } from './tour-steps.ts';
+import { STORAGE_TOUR } from './tour-storage.ts';
+import { VECTOR_CLOCKS_TOUR } from './tour-vector-clocks.ts';
 
-/** One action of a step. @returns the output to display; empty for none */
-type Action = (cluster: TourCluster) => Promise<string>;
-
-export interface Step {
-  /**
-   * The description. `{0}` is replaced with the node that served the page, and `{1}` and higher with the
-   * others.
-   */
-  readonly description: readonly [en: string, ko: string];
-  readonly actions: readonly Action[];
-}
-
-export interface Tour {
-  readonly name: readonly [en: string, ko: string];
-  readonly steps: readonly Step[];
-}
-
-/**
- * Returns an action that runs a command on the node with this index. See `TourCluster.run` for the other
- * parameters.
- */
-function at(node: number, policy: string, command: string, expected: string): Action {
-  return (cluster) => cluster.run(cluster.nodeIds[node]!, policy, command, expected);
-}
-
-/**
- * Returns an action that applies `fault` to the nodes with indices from `first` up to, but excluding, `end`.
- */
-function inject(fault: Fault, first: number, end: number = first + 1): Action {
-  return async (cluster) => {
-    await cluster.inject(fault, cluster.nodeIds.slice(first, end));
-    return '';
-  };
-}
-
+const consistencyPage = 'docs/concepts/consistency.md';
 const isolate = (first: number, end?: number): Action => inject('cut', first, end);
 const heal = (first: number, end?: number): Action => inject('mend', first, end);
 /** Waits for all three replicas. Used to set up the state before a fault. */
 const allReplicas = 'R=1 W=3 SLOPPY LEADERLESS';
 /** Plain quorums. Under the default policy, the log would deliver what a replica has missed. */
 const leaderless = 'PA/EC LEADERLESS';
-const siblings = 'PA/EC SIBLINGS';
 /**
  * For each policy: the outcome of a write on the isolated node, and the value after the network partition
  * heals.
@@ -86,7 +57,7 @@ const timePresets: Action = async (cluster) => {
       `${policy}: SET ${await median(policy, 'SET time now')}, GET ${await median(policy, 'GET time')}`,
     );
   }
-  return lines.join('\n');
+  return lines;
 };
 
 /** The delay is injected asynchronously, so send writes until one is slow. */
@@ -95,7 +66,7 @@ const slowDown: Action = async (cluster) => {
   for (let left = triesMax; left > 0; left--) {
     if ((await timed(cluster, 'PA/EC', 'SET time now')) >= roundTripMs) break;
   }
-  return '';
+  return [];
 };
 
 /** The value of the write whose outcome was unknown, as `TourCluster.run` prints it. */
@@ -121,26 +92,122 @@ const writeDuringIsolation: Action = async (cluster) => {
     line = await cluster.run(id, leaderless, `SET name bob${attempt}`);
   }
   await detected;
-  return line;
+  return [line];
 };
 
 /** Waits until anti-entropy has found the keys that a node is missing. */
 const awaitAntiEntropy: Action = async (cluster) => {
-  const found = ({ nodes }: ClusterOverview): readonly string[] =>
+  const found = ({ nodes }: ClusterOverview): readonly Output[] =>
     nodes.flatMap(({ id, own }) =>
       (own?.descents ?? [])
         .filter(({ partition }) => partition === cluster.partition)
-        .map(
-          ({ peer, rowsDiffering }) =>
+        .map(({ peer, rowsDiffering }) =>
+          note(
             `${id} ↔ ${peer}, partition ${cluster.partition}: ${rowsDiffering} keys differed`,
+            `${id} ↔ ${peer}, 파티션 ${cluster.partition}: 키 ${rowsDiffering}개가 달랐습니다`,
+          ),
         ),
     );
-  return found(await cluster.wait((overview) => found(overview).length > 0)).join('\n');
+  return found(await cluster.wait((overview) => found(overview).length > 0));
 };
 
 export const TOURS: readonly Tour[] = [
   {
-    name: ['N, R, W: how many replicas take part', 'N, R, W: 복제본 몇 개에 물을까'],
+    id: 'cap',
+    name: ['CAP theorem: availability or consistency', 'CAP 정리: 가용성이냐, 일관성이냐'],
+    manual: consistencyPage,
+    steps: [
+      {
+        description: [
+          'Write a value, isolate {1}, and change the value on the majority side.',
+          '값을 쓰고 {1} 연결을 끊은 뒤, 반대쪽에서 값을 바꿉니다.',
+        ],
+        actions: [
+          at(0, allReplicas, 'SET seat free', 'ok'),
+          isolate(1),
+          at(0, 'PC/EC', 'SET seat ann', 'ok'),
+        ],
+      },
+      {
+        description: [
+          'Try a linearizable read and a write on {1}. It rejects both, because it cannot reach a majority.',
+          '{1}에 최신 값을 묻고, 써 봅니다. 나머지가 무엇을 하는지 알 수 없으므로 둘 다 거부합니다.',
+        ],
+        actions: [at(1, 'PC/EC', 'GET seat', 'refused'), at(1, 'PC/EC', 'SET seat bob', 'refused')],
+      },
+      {
+        description: [
+          'Read from a single replica instead. It answers immediately, with a stale value.',
+          '아무 복제본이나 달라고 합니다. 바로 답하지만 옛 값입니다.',
+        ],
+        actions: [at(1, 'PA/EL', 'GET seat', 'ok')],
+      },
+      {
+        description: [
+          'Restore the links, and repeat the linearizable read.',
+          '연결을 복구하고 최신 값을 다시 묻습니다.',
+        ],
+        actions: [heal(1), at(1, 'PC/EC', 'GET seat', '"ann"')],
+      },
+    ],
+  },
+  {
+    id: 'pacelc',
+    name: ['PACELC: what consistency costs in latency', 'PACELC: 일관성과 지연'],
+    manual: consistencyPage,
+    steps: [
+      {
+        description: [
+          'Slow {0} down: a request to another node now takes it 200 ms. Then measure the latency of each policy there.',
+          '{0}을(를) 느리게 합니다. 이제 다른 노드에 묻는 데 200 ms가 걸립니다. 정책마다 시간을 잽니다.',
+        ],
+        actions: [slowDown, timePresets],
+      },
+      {
+        description: [
+          'Even without a failure there is a trade-off: wait for another node (EC), or not (EL). Restore the links.',
+          '고장이 없어도 선택이 있습니다. 다른 노드를 기다리거나(EC), 기다리지 않거나(EL). 연결을 복구합니다.',
+        ],
+        actions: [heal(0), timePresets],
+      },
+    ],
+  },
+  {
+    id: 'policies',
+    name: ['CP and AP: all policies in a network partition', 'CP와 AP: 모든 정책 비교'],
+    manual: consistencyPage,
+    steps: [
+      {
+        description: [
+          'Isolate {1}, and write on both sides under each policy.',
+          '{1} 연결을 끊고, 정책마다 양쪽에서 씁니다.',
+        ],
+        actions: [
+          isolate(1),
+          ...partitionOutcomes.flatMap(([policy, outcome], index) => [
+            at(0, policy, `SET key${index} ann`, 'ok'),
+            at(1, policy, `SET key${index} bob`, outcome),
+          ]),
+        ],
+      },
+      {
+        description: [
+          'Restore the links. A write acknowledged on only one side is now on every replica. Where both ' +
+            'sides acknowledged, the later write wins, or both remain as siblings.',
+          '연결을 복구합니다. 한쪽에서만 받은 쓰기는 모든 곳에 있습니다. 양쪽에서 받은 쓰기는 나중 것이 남거나, 동시 값으로 둘 다 남습니다.',
+        ],
+        actions: [
+          heal(1),
+          ...partitionOutcomes.map(([policy, , value], index) => at(1, policy, `GET key${index}`, value)),
+        ],
+      },
+    ],
+  },
+  HASHING_TOUR,
+  {
+    id: 'quorum',
+    name: ['Quorum consensus: N, R, W', '정족수 합의: N, R, W'],
+    manual: consistencyPage,
     steps: [
       {
         description: [
@@ -184,106 +251,41 @@ export const TOURS: readonly Tour[] = [
     ],
   },
   {
-    name: ['Network partition: availability or consistency', '끊긴 네트워크: 응답할까, 거부할까'],
+    id: 'unknown',
+    name: ['Unknown: the third outcome of a write', '알 수 없음: 쓰기의 세 번째 결과'],
+    manual: consistencyPage,
     steps: [
       {
         description: [
-          'Write a value, isolate {1}, and change the value on the majority side.',
-          '값을 쓰고 {1} 연결을 끊은 뒤, 반대쪽에서 값을 바꿉니다.',
+          'Isolate {1}, and write there before it detects the network partition. It sends the value and gets no acknowledgement, so it reports that the outcome is unknown.',
+          '{1} 연결을 끊고, 알아채기 전에 씁니다. 값을 보냈지만 아무도 답하지 않습니다. 쓰기가 되었는지 알 수 없으므로 그렇게 말합니다.',
+        ],
+        actions: [at(0, allReplicas, 'SET name ann', 'ok'), writeDuringIsolation],
+      },
+      {
+        description: [
+          'Now it has detected the network partition, and rejects the write immediately: nothing was written.',
+          '이제 알아챘으므로 바로 거부합니다. 아무것도 쓰지 않은 것이 확실합니다.',
+        ],
+        actions: [at(1, leaderless, 'SET name eve', 'refused')],
+      },
+      {
+        description: [
+          'Restore the links, and read the key to learn the outcome. The write took effect: {1} had stored it, and now replicates it.',
+          '연결을 복구하고 키를 읽어 확인합니다. 쓰기가 이루어졌습니다. {1}이(가) 갖고 있다가 전했습니다.',
         ],
         actions: [
-          at(0, allReplicas, 'SET seat free', 'ok'),
-          isolate(1),
-          at(0, 'PC/EC', 'SET seat ann', 'ok'),
+          heal(1),
+          async (cluster) => [await cluster.run(cluster.nodeIds[0]!, leaderless, 'GET name', uncertainValue)],
         ],
-      },
-      {
-        description: [
-          'Try a linearizable read and a write on {1}. It rejects both, because it cannot reach a majority.',
-          '{1}에 최신 값을 묻고, 써 봅니다. 나머지가 무엇을 하는지 알 수 없으므로 둘 다 거부합니다.',
-        ],
-        actions: [at(1, 'PC/EC', 'GET seat', 'refused'), at(1, 'PC/EC', 'SET seat bob', 'refused')],
-      },
-      {
-        description: [
-          'Read from a single replica instead. It answers immediately, with a stale value.',
-          '아무 복제본이나 달라고 합니다. 바로 답하지만 옛 값입니다.',
-        ],
-        actions: [at(1, 'PA/EL', 'GET seat', 'ok')],
-      },
-      {
-        description: [
-          'Restore the links, and repeat the linearizable read.',
-          '연결을 복구하고 최신 값을 다시 묻습니다.',
-        ],
-        actions: [heal(1), at(1, 'PC/EC', 'GET seat', '"ann"')],
       },
     ],
   },
+  ELECTION_TOUR,
   {
-    name: ['Siblings: concurrent writes', '동시 값: 서로 모르고 쓴 두 값'],
-    steps: [
-      {
-        description: [
-          'Two clients write the same cart, and neither has read what the other wrote.',
-          '두 클라이언트가 서로의 값을 읽지 않고 같은 장바구니에 씁니다.',
-        ],
-        actions: [at(0, siblings, 'SET cart eggs', 'ok'), at(1, siblings, 'SET cart tea', 'ok')],
-      },
-      {
-        description: ['Both values are kept: nothing is lost.', '두 값이 모두 남습니다. 잃은 것이 없습니다.'],
-        actions: [at(2, siblings, 'GET cart', 'ok')],
-      },
-      {
-        description: [
-          'A client that has read both replaces them with one value, passing the context of its read (SEEN).',
-          '둘 다 읽은 쪽이 무엇을 읽었는지(SEEN) 밝히고 하나로 바꿉니다.',
-        ],
-        actions: [at(2, siblings, 'SET cart eggs+tea SEEN', 'ok'), at(0, siblings, 'GET cart', '"eggs+tea"')],
-      },
-    ],
-  },
-  {
-    name: ['Sloppy quorums: a stale read', '느슨한 정족수: 옛 값 읽기'],
-    steps: [
-      {
-        description: [
-          'A fallback node must be a node that is not a replica of the key. If there are only three nodes, a fourth joins first; that takes a moment.',
-          '대신 맡아 줄 노드는 복제본이 없는 노드입니다. 노드가 셋뿐이면 먼저 넷째가 참가하며, 시간이 조금 걸립니다.',
-        ],
-        actions: [
-          async (cluster) => {
-            await cluster.grow(4);
-            return '';
-          },
-          at(0, allReplicas, 'SET name first', 'ok'),
-        ],
-      },
-      {
-        description: [
-          'Isolate {0} and {1} separately, and write on {2}. {3} is not a replica but acts as a fallback node, so two nodes acknowledge (W=2).',
-          '{0}, {1} 연결을 각각 끊고 {2}에 씁니다. 복제본이 없는 {3}이(가) 대신 맡아, 둘이 저장했다고 답합니다(W=2).',
-        ],
-        actions: [isolate(0, 2), at(2, 'PA/EC', 'SET name second', 'ok')],
-      },
-      {
-        description: [
-          'Now the others are isolated, and {0} and {1} reconnect. Two replicas agree (R=2) on the old value: R+W>N does not prevent stale reads with a sloppy quorum.',
-          '이번에는 나머지를 끊고 {0}, {1}을(를) 다시 잇습니다. 복제본 둘이 같은 답을 하지만(R=2) 옛 값입니다. 다른 노드가 대신 맡으면 R+W>N도 소용없습니다.',
-        ],
-        actions: [isolate(2, Number.POSITIVE_INFINITY), heal(0, 2), at(0, 'PA/EC', 'GET name', 'ok')],
-      },
-      {
-        description: [
-          'Restore all links. Hinted handoff delivers the write: it was delayed, not lost.',
-          '모든 연결을 복구합니다. 맡아 둔 값이 전해집니다. 늦었을 뿐 잃지 않았습니다.',
-        ],
-        actions: [heal(2, Number.POSITIVE_INFINITY), at(0, 'PA/EC', 'GET name', '"second"')],
-      },
-    ],
-  },
-  {
-    name: ['Last write wins, and what it loses', '마지막 쓰기 우선: 무엇을 잃나'],
+    id: 'last-write-wins',
+    name: ['Eventual consistency: last write wins', '최종 일관성: 마지막 쓰기 우선'],
+    manual: consistencyPage,
     steps: [
       {
         description: [
@@ -315,27 +317,11 @@ export const TOURS: readonly Tour[] = [
       },
     ],
   },
+  VECTOR_CLOCKS_TOUR,
   {
-    name: ['Latency: what consistency costs', '지연: 일관성의 값'],
-    steps: [
-      {
-        description: [
-          'Slow {0} down: a request to another node now takes it 200 ms. Then measure the latency of each policy there.',
-          '{0}을(를) 느리게 합니다. 이제 다른 노드에 묻는 데 200 ms가 걸립니다. 정책마다 시간을 잽니다.',
-        ],
-        actions: [slowDown, timePresets],
-      },
-      {
-        description: [
-          'Even without a failure there is a trade-off: wait for another node (EC), or not (EL). Restore the links.',
-          '고장이 없어도 선택이 있습니다. 다른 노드를 기다리거나(EC), 기다리지 않거나(EL). 연결을 복구합니다.',
-        ],
-        actions: [heal(0), timePresets],
-      },
-    ],
-  },
-  {
-    name: ['Deletes: why they leave a tombstone', '삭제: 왜 흔적을 남기나'],
+    id: 'tombstones',
+    name: ['Tombstones: why a delete is a write', '툼스톤: 삭제도 쓰기다'],
+    manual: consistencyPage,
     steps: [
       {
         description: [
@@ -358,66 +344,55 @@ export const TOURS: readonly Tour[] = [
       },
     ],
   },
+  GOSSIP_TOUR,
   {
-    name: ['Unknown: the third outcome of a write', '알 수 없음: 세 번째 대답'],
+    id: 'sloppy-quorum',
+    name: ['Sloppy quorum: a stale read', '느슨한 정족수: 옛 값 읽기'],
+    manual: consistencyPage,
     steps: [
       {
         description: [
-          'Isolate {1}, and write there before it detects the network partition. It sends the value and gets no acknowledgement, so it reports that the outcome is unknown.',
-          '{1} 연결을 끊고, 알아채기 전에 씁니다. 값을 보냈지만 아무도 답하지 않습니다. 쓰기가 되었는지 알 수 없으므로 그렇게 말합니다.',
-        ],
-        actions: [at(0, allReplicas, 'SET name ann', 'ok'), writeDuringIsolation],
-      },
-      {
-        description: [
-          'Now it has detected the network partition, and rejects the write immediately: nothing was written.',
-          '이제 알아챘으므로 바로 거부합니다. 아무것도 쓰지 않은 것이 확실합니다.',
-        ],
-        actions: [at(1, leaderless, 'SET name eve', 'refused')],
-      },
-      {
-        description: [
-          'Restore the links, and read the key to learn the outcome. The write took effect: {1} had stored it, and now replicates it.',
-          '연결을 복구하고 키를 읽어 확인합니다. 쓰기가 이루어졌습니다. {1}이(가) 갖고 있다가 전했습니다.',
+          'A fallback node must be a node that is not a replica of the key. If there are only three nodes, a fourth joins for this tour; that takes a moment.',
+          '대신 맡아 줄 노드는 복제본이 없는 노드입니다. 노드가 셋뿐이면 이 실험 동안 넷째가 참가하며, 시간이 조금 걸립니다.',
         ],
         actions: [
-          heal(1),
-          (cluster) => cluster.run(cluster.nodeIds[0]!, leaderless, 'GET name', uncertainValue),
+          async (cluster) => {
+            await cluster.grow(4);
+            return [];
+          },
+          at(0, allReplicas, 'SET name first', 'ok'),
         ],
+      },
+      {
+        description: [
+          'Isolate {0} and {1} separately, and write on {2}. {3} is not a replica but acts as a fallback node, so two nodes acknowledge (W=2).',
+          '{0}, {1} 연결을 각각 끊고 {2}에 씁니다. 복제본이 없는 {3}이(가) 대신 맡아, 둘이 저장했다고 답합니다(W=2).',
+        ],
+        actions: [isolate(0, 2), at(2, 'PA/EC', 'SET name second', 'ok')],
+      },
+      {
+        description: [
+          'Now the others are isolated, and {0} and {1} reconnect. Two replicas agree (R=2) on the old value: R+W>N does not prevent stale reads with a sloppy quorum.',
+          '이번에는 나머지를 끊고 {0}, {1}을(를) 다시 잇습니다. 복제본 둘이 같은 답을 하지만(R=2) 옛 값입니다. 다른 노드가 대신 맡으면 R+W>N도 소용없습니다.',
+        ],
+        actions: [isolate(2, Number.POSITIVE_INFINITY), heal(0, 2), at(0, 'PA/EC', 'GET name', 'ok')],
+      },
+      {
+        description: [
+          'Restore all links. Hinted handoff delivers the write: it was delayed, not lost.',
+          '모든 연결을 복구합니다. 맡아 둔 값이 전해집니다. 늦었을 뿐 잃지 않았습니다.',
+        ],
+        actions: [heal(2, Number.POSITIVE_INFINITY), at(0, 'PA/EC', 'GET name', '"second"')],
       },
     ],
   },
   {
-    name: ['All policies in a network partition', '모든 정책 비교'],
-    steps: [
-      {
-        description: [
-          'Isolate {1}, and write on both sides under each policy.',
-          '{1} 연결을 끊고, 정책마다 양쪽에서 씁니다.',
-        ],
-        actions: [
-          isolate(1),
-          ...partitionOutcomes.flatMap(([policy, outcome], index) => [
-            at(0, policy, `SET key${index} ann`, 'ok'),
-            at(1, policy, `SET key${index} bob`, outcome),
-          ]),
-        ],
-      },
-      {
-        description: [
-          'Restore the links. A write acknowledged on only one side is now on every replica. Where both ' +
-            'sides acknowledged, the later write wins, or both remain as siblings.',
-          '연결을 복구합니다. 한쪽에서만 받은 쓰기는 모든 곳에 있습니다. 양쪽에서 받은 쓰기는 나중 것이 남거나, 동시 값으로 둘 다 남습니다.',
-        ],
-        actions: [
-          heal(1),
-          ...partitionOutcomes.map(([policy, , value], index) => at(1, policy, `GET key${index}`, value)),
-        ],
-      },
+    id: 'hinted-handoff',
+    name: [
+      'Hinted handoff: writes that a dead node misses',
+      '단서 후 임시 위탁(힌트): 죽은 노드가 놓친 쓰기',
     ],
-  },
-  {
-    name: ['Hinted handoff: writes that a dead node misses', '힌트: 죽은 노드가 놓친 것'],
+    manual: 'docs/internals/hinted-handoff.md',
     steps: [
       {
         description: [
@@ -436,7 +411,9 @@ export const TOURS: readonly Tour[] = [
     ],
   },
   {
+    id: 'read-repair',
     name: ['Read repair: a read updates a stale replica', '읽기 복구: 읽으면서 옛 복제본 고치기'],
+    manual: consistencyPage,
     steps: [
       {
         description: [
@@ -466,7 +443,9 @@ export const TOURS: readonly Tour[] = [
     ],
   },
   {
-    name: ['Merkle trees: repair without hints', '해시 트리: 빠진 것을 아무도 모를 때'],
+    id: 'merkle-trees',
+    name: ['Anti-entropy and Merkle trees', '안티 엔트로피와 머클 트리'],
+    manual: 'docs/internals/anti-entropy.md',
     steps: [
       {
         description: [
@@ -491,4 +470,5 @@ export const TOURS: readonly Tour[] = [
       },
     ],
   },
+  STORAGE_TOUR,
 ];

@@ -1,67 +1,125 @@
 /**
  * The guided tours of the status page, in a real browser, on the nodes of `dure dev`. Each step must show the expected
- * result.
+ * result, and each tour must leave the cluster as it found it.
  */
 
 import assert from 'node:assert/strict';
+import { existsSync } from 'node:fs';
 import { after, before, describe, test } from 'node:test';
-import type { Browser, Page } from 'playwright-core';
+import type { Browser, Locator, Page } from 'playwright-core';
+import type { TopologyResponse } from '../../src/http/api/topology-json.ts';
 import { BROWSER_MS, openBrowser, openPage, skipWithoutBrowser } from '../support/browser.ts';
 import { TestCluster } from '../support/cluster.ts';
+import { until } from '../support/wait.ts';
 
 const refused = /→ TRYAGAIN only \d of 3 replicas/;
-/** The start of each tour's name, and parts of the output of each step. The fourth tour adds a node, which remains. */
-const tours: readonly (readonly [name: RegExp, results: readonly (readonly RegExp[])[]])[] = [
-  [/^N, R, W/, [[/two .*→ OK/], [/→ "one"/], [/→ "two"/, refused], [refused, /three .*→ OK/]]],
-  [/^Network partition/, [[/ann .*→ OK/], [/GET/, refused, /bob/, refused], [/→ "free"/], [/→ "ann"/]]],
-  [/^Siblings/, [[/eggs .*→ OK/, /tea .*→ OK/], [/→ "tea" and "eggs"/], [/→ OK/, /→ "eggs\+tea"/]]],
-  [/^Sloppy quorums/, [[/first .*→ OK/], [/second .*→ OK/], [/→ "first"/], [/→ "second"/]]],
+/** Each tour's id, and parts of the output of each step. The cells of a table's row are separated by one space. */
+const tours: readonly (readonly [id: string, results: readonly (readonly RegExp[])[]])[] = [
+  ['quorum', [[/two .*→ OK/], [/→ "one"/], [/→ "two"/, refused], [refused, /three .*→ OK/]]],
+  ['cap', [[/ann .*→ OK/], [/GET/, refused, /bob/, refused], [/→ "free"/], [/→ "ann"/]]],
   [
-    /^Last write wins/,
+    'vector-clocks',
+    [
+      [/→ OK/, /"milk" \[n1, \d+\]$/],
+      [/→ "milk"/, /counter\]\n"bread" \[n1, \d+\]$/],
+      [
+        /counter\]\n"bread\+eggs" \[n1, (\d+)\] \[(n[23]), \d+\]\n"bread\+tea" \[n1, \1\] \[(?!\2)n[23], \d+\]$/,
+      ],
+      [
+        /→ "bread\+tea" and "bread\+eggs"/,
+        /counter\]\n"bread\+eggs\+tea" \[n1, \d+\] \[n2, \d+\] \[n3, \d+\]$/,
+      ],
+    ],
+  ],
+  [
+    'write-and-read-path',
+    [
+      [/→ OK/, /Before log-\d+/, /After log-\d+/],
+      [/memtable of log-\d+ found 0\n/, /→ "dynamo"/],
+      [/Before (log-\d+),.*\nAfter (?!\1,)log-/],
+      [/memtable of log-\d+ not there 0\nSSTable keys-\d+ found [01]\n/, /→ "dynamo"/],
+      [/SSTable keys-\d+ skipped: the Bloom filter rules it out 0/, /→ \(nil\)/, /spared [1-9]\d\d+ of/],
+    ],
+  ],
+  [
+    'consistent-hashing',
+    [
+      [/key0 13252 \d+ n\d n2\n/, /n3 1 3\d % 100 %$/],
+      [
+        /n\d has joined/,
+        /key1 9189 \d+ .* n1 → n2\n/,
+        /Consistent hashing [23]\d % 2\d %\nhash mod 3 → 4 75 % 25 %\n/,
+        /for 5 nodes copies 2\d % of the replicas; modulo would copy 40 %\.$/,
+      ],
+      [/n4 1 → 0\.5 .* 75 % → [45]\d %/],
+      [/n1 1 .* → 100 %/, /n4 0\.5 → 0 .* → 0 %/],
+    ],
+  ],
+  [
+    'election',
+    [
+      [/→ OK/, /n[23] leader \d+/],
+      [/→ OK/, /no answer/, /(n\d) has replaced (?!\1)n[23]\./],
+      [/SET page.* 20 .*→ OK/, /no answer .*(has not answered|entries missing)/],
+      [/(n[23]) up to date\n\1> GET page.*→ "20"[\s\S]*\1 follower \d+/],
+    ],
+  ],
+  [
+    'gossip',
+    [
+      [/n3 (\w+ #\d+, \S+ ){2}alive #\d+$/],
+      [/n1 .*down #/, /no answer/, /(n\d) suspect\n[\s\S]*\1 down/],
+      [/n3 (\w+ #\d+, \S+ ){2}alive #\d+\n/, /n1 down/, /n1 alive/],
+    ],
+  ],
+  ['sloppy-quorum', [[/first .*→ OK/], [/second .*→ OK/], [/→ "first"/], [/→ "second"/]]],
+  [
+    'last-write-wins',
     [
       [/ann .*→ OK/, /bob .*→ OK/, /→ 1/, /→ 1/, /ann NX .*→ OK/, /bob NX .*→ OK/],
       [/name.*→ "bob"/, /visits.*→ "1"/, /lock.*→ "bob"/],
     ],
   ],
   // A round trip takes at least 200 ms.
-  [/^Latency/, [[/PA\/EL: SET/, /PC\/EC: SET ([2-9]\d\dms|\d+\.\ds), GET/], [/PC\/EC: SET/]]],
+  ['pacelc', [[/PA\/EL: SET/, /PC\/EC: SET ([2-9]\d\dms|\d+\.\ds), GET/], [/PC\/EC: SET/]]],
   [
-    /^Deletes/,
+    'tombstones',
     [
       [/DEL .*→ OK/, /→ "old"/],
       [/→ \(nil\)/, /→ \(nil\)/],
     ],
   ],
-  [/^Unknown/, [[/→ UNKNOWN/], [refused, /nothing was written/], [/→ "bob\d+"/]]],
+  ['unknown', [[/→ UNKNOWN/], [refused, /nothing was written/], [/→ "bob\d+"/]]],
   [
-    /^All policies/,
+    'policies',
     [
       [/bob \(PA\/EL\) → OK/, refused, refused, refused, /bob \(PA\/EL SIBLINGS\) → OK/],
       [/→ "bob"/, /→ "ann"/, /→ "ann"/, /→ "ann"/, /→ "bob" and "ann"/],
     ],
   ],
-  [/^Hinted handoff/, [[/→ OK/], [/→ "bread"/]]],
+  ['hinted-handoff', [[/→ OK/], [/→ "bread"/]]],
   [
-    /^Read repair/,
+    'read-repair',
     [
       [/new .*→ OK/, /→ "old"/],
       [/→ "new"/, /PA\/EL\) → "new"/],
     ],
   ],
-  [/^Merkle trees/, [[/item4.*→ OK/], [/↔ .*[1-4] keys differed/], [/→ "new"/]]],
+  ['merkle-trees', [[/item4.*→ OK/], [/↔ .*[1-4] keys differed/], [/→ "new"/]]],
 ];
 
 describe('guided tours', { skip: skipWithoutBrowser }, () => {
   let cluster: TestCluster;
   let browser: Browser;
+  let url: string;
   let page: Page;
   let errors: string[];
 
   before(async () => {
     cluster = await TestCluster.start();
     browser = await openBrowser();
-    const url = `http://127.0.0.1:${cluster.node(0).httpPort}/#trial`;
-    ({ page, errors } = await openPage(browser, url));
+    url = `http://127.0.0.1:${cluster.node(0).httpPort}/`;
+    ({ page, errors } = await openPage(browser, `${url}#trial`));
     // Each step waits until the nodes have detected its fault.
     page.setDefaultTimeout(3 * BROWSER_MS);
   });
@@ -70,17 +128,66 @@ describe('guided tours', { skip: skipWithoutBrowser }, () => {
     await cluster?.close();
   });
 
-  for (const [name, results] of tours) {
-    test(`the tour "${String(name).replaceAll(/[/^]/g, '')}" shows the expected result at each step`, async () => {
-      const region = page.getByRole('region', { name: 'Guided tours' });
-      await region.getByRole('button', { name }).click();
-      for (const [index, parts] of results.entries()) {
-        await region.getByRole('button', { name: 'Run this step' }).click();
-        const shown = region.locator('.tour li').nth(index).locator('pre');
-        const text = new RegExp(parts.map(({ source }) => source).join(String.raw`[\s\S]*`));
-        await shown.getByText(text).waitFor();
+  const region = (): Locator => page.getByRole('region', { name: 'Guided tours' });
+  const api = async <Body>(path: string): Promise<Body> => (await (await fetch(url + path)).json()) as Body;
+
+  /** Runs the next step, and returns its output. */
+  async function runStep(index: number): Promise<string> {
+    await region().getByRole('button', { name: 'Run this step' }).click();
+    const steps = region().locator('.tour > li');
+    await steps
+      .nth(index + 1)
+      .or(region().getByText('Explanation:'))
+      .waitFor();
+    const [text = ''] = await steps.nth(index).locator('.output').allInnerTexts();
+    return text
+      .replaceAll(/[\t ]+/g, ' ')
+      .replaceAll(/ ?\n\s*/g, '\n')
+      .trim();
+  }
+
+  async function runSteps(count: number): Promise<string[]> {
+    const outputs: string[] = [];
+    while (outputs.length < count) outputs.push(await runStep(outputs.length));
+    return outputs;
+  }
+
+  async function open(id: string): Promise<void> {
+    await page.goto(`${url}#trial/${id}`);
+    await region().locator(`button[value="${id}"][aria-pressed="true"]:enabled`).waitFor();
+  }
+
+  async function isRestored(): Promise<boolean> {
+    const { members } = await api<TopologyResponse>('v1/topology');
+    const { keys } = await api<{ keys: readonly unknown[] }>('v1/keys');
+    return members.length === 3 && members.every(({ live }) => live) && keys.length === 0;
+  }
+
+  test('every tour is tested', async () => {
+    await region().waitFor();
+    const buttons = await region().locator('button[value]').all();
+    const ids = await Promise.all(buttons.map((button) => button.getAttribute('value')));
+    assert.deepEqual(ids.sort(), tours.map(([id]) => id).sort());
+  });
+
+  for (const [id, results] of tours) {
+    test(`the link to the tour "${id}" opens it, and each step shows the expected result`, async () => {
+      await open(id);
+      let outputs = await runSteps(results.length);
+      // A suspicion lasts 2.5 s, so the browser of a very busy machine may not see it.
+      for (let left = 3; id === 'gossip' && !outputs[1]!.includes('suspect') && left > 0; left--) {
+        await region().getByRole('button', { pressed: true }).click();
+        outputs = await runSteps(results.length);
       }
-      await region.getByText('Explanation:').waitFor();
+      for (const [index, parts] of results.entries()) {
+        assert.match(
+          outputs[index]!,
+          new RegExp(parts.map(({ source }) => source).join(String.raw`[\s\S]*`)),
+        );
+      }
+      const manual = (await region().getByText('Explanation:').textContent()) ?? '';
+      assert.ok(existsSync(new URL(`../../${manual.split(' ').at(-1)}`, import.meta.url)), manual);
+      await until(isRestored, 'three live members and no keys');
     });
   }
 
@@ -92,6 +199,14 @@ describe('guided tours', { skip: skipWithoutBrowser }, () => {
       .first()
       .waitFor();
     assert.ok((await trees.locator('rect.differs').count()) >= 5, 'each level has a differing hash');
+  });
+
+  test('leaving the view restores the cluster', async () => {
+    await open('cap');
+    await runStep(0);
+    assert.equal(await isRestored(), false);
+    await page.goto(`${url}#ring`);
+    await until(isRestored, 'three live members and no keys');
     assert.deepEqual(errors, []);
   });
 });
