@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
+import type { ListsJson } from '../../src/http/api/topology-json.ts';
 import { DURE, run } from '../support/process.ts';
 import { installReleased, THIRD_RELEASE } from './package.ts';
 import { temporaryNodes } from './stored.ts';
@@ -13,8 +14,12 @@ const keys = Array.from({ length: 60 }, (_, at) => `key:${at}`);
 describe('four nodes of 0.3.0 with two replicas', () => {
   const names = ['n1', 'n2', 'n3', 'n4'];
   const { directory, nodes } = temporaryNodes({ nodes: names, settings: { replicas: 2 } });
-  const listsOf = async (name: string): Promise<unknown> =>
-    ((await (await fetch(nodes.url(name, '/v1/topology?lists=true'))).json()) as { lists: unknown }).lists;
+  /** Returns the placement, without the leaders, which change by themselves. */
+  async function listsOf(name: string): Promise<unknown> {
+    const response = await fetch(nodes.url(name, '/v1/topology?lists=true'));
+    const { leaders, ...placement } = ((await response.json()) as { lists: ListsJson }).lists;
+    return placement;
+  }
 
   async function assertKeys(): Promise<void> {
     await nodes.settled();

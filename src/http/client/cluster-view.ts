@@ -143,8 +143,8 @@ function adviceOf(answers: readonly StatusResponse[]): string {
   const uses = [...found].map(([family, prefix]) => `${commandOfFamily[family]} (${prefix})`);
   return (
     `Locks and unique numbers need policy PC/EC (npx dure policy set ${argument} PC/EC); the keys of ` +
-    `${uses.sort().join(', ')} have a different policy, under which two clients may both succeed ` +
-    'during a failure.'
+    `${uses.sort().join(', ')} have a different policy, and two clients may both succeed: under the ` +
+    'default in a network partition, under a leaderless policy in any failover.'
   );
 }
 

@@ -311,7 +311,7 @@ export interface UnsafeUpdatesStatus {
   readonly family: UpdateFamily;
   /** Since startup. */
   readonly count: number;
-  /** Prefix of the latest such key; empty if its policy has since become strict. */
+  /** Prefix of the latest such key; empty if its policy has since become strict, or for a counter under a logged policy. */
   readonly prefix: string;
 }
 
