@@ -172,6 +172,21 @@ describe('dure status', () => {
     assert.equal((await status()).code, 0, 'without --check the exit code is 0');
   });
 
+  it('names a live leader and the lag of the dead follower, as do dure ring and INFO', async () => {
+    const client = new Redis({ host: '127.0.0.1', port: cluster.respPort(0) });
+    try {
+      await client.set('logged', 'again');
+      assert.match(await client.info('groups'), /^group0:members=n1 n2 n3,.*leader=n[12],.*reason=/m);
+      assert.match(await client.info(), /^dure_groups:1\r$/m);
+    } finally {
+      client.disconnect();
+    }
+    assert.match((await status()).stdout, /^n1,n2,n3 +n[12] +n[12] .*, n3 [1-9].* ago: \S+/m);
+    const ring = await run([...DURE, 'ring', 'logged', '--data-dir', cluster.directory]);
+    assert.match(ring.stdout, /n[12] \(zone default\): leader$/m);
+    assert.match(ring.stdout, /n3 \(zone default, unreachable\)$/m);
+  });
+
   it('shows no hints or lag once the restarted node has caught up', async () => {
     await cluster.restart(2);
     await untilReported([0, 1, 2], ({ settled }) => settled, 'nothing is outstanding');
