@@ -51,11 +51,20 @@ groups:
         labels: { severity: page }
         annotations:
           summary: Hints that {{ $labels.instance }} stores for other nodes fail their checksum
+      # A crashed node counts at once. One that was stopped cleanly ("left") counts when no peer has seen it alive for
+      # five minutes: nodes are scraped at different times, so in a rolling restart two often appear stopped together.
       - alert: DureTwoNodesDown
-        expr: count by (cluster, namespace, job) (max by (cluster, namespace, job, peer) (dure_peer_status{status="down",peer!~".+~.+"}) == 1) >= 2
+        expr: >-
+          count by (cluster, namespace, job) (
+            max by (cluster, namespace, job, peer) (dure_peer_status{status="down",peer!~".+~.+"}) == 1
+            or (
+              max by (cluster, namespace, job, peer) (dure_peer_status{status="left",peer!~".+~.+"}) == 1
+              unless max by (cluster, namespace, job, peer) (max_over_time(dure_peer_status{status="alive"}[5m])) == 1
+            )
+          ) >= 2
         labels: { severity: page }
         annotations:
-          summary: "{{ $value }} nodes are down: one more failure may lose quorum"
+          summary: "{{ $value }} nodes are down or stopped: one more failure may lose quorum"
       - alert: DureSiteUnreachable
         expr: min by (cluster, namespace, job, site) (dure_site_members_reachable) == 0
         for: 1m
@@ -91,12 +100,13 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.instance }} is running but not accepting requests: GET /health/ready says why"
+      # "left" means stopped cleanly. A decommissioned or removed node is no member, and has no series.
       - alert: DureNodeDown
-        expr: max by (cluster, namespace, job, peer) (dure_peer_status{status="down"}) == 1
+        expr: max by (cluster, namespace, job, peer) (dure_peer_status{status=~"down|left"}) == 1
         for: 15m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.peer }} is down: its keys have one replica fewer, and hints are accumulating"
+          summary: "{{ $labels.peer }} is down or stopped, so its keys have one replica fewer: start it, or run dure node remove"
       - alert: DureSiteLag
         expr: >-
           max by (cluster, namespace, job, site) (dure_site_lag_seconds) > 60
@@ -183,6 +193,22 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.peer }} is much slower than the other members: check its disk, CPU and network"
+      # One failure changes the leader of every group that a node led, so the changes are divided by the most groups that
+      # a node has led. Restarts and upgrades do not count, since they have other reasons.
+      - alert: DureFrequentElections
+        expr: >-
+          sum by (cluster, namespace, job) (increase(dure_leader_changes_total{reason=~"down|silent|slow|no-majority|storage|clock"}[30m]))
+          / clamp_min(max by (cluster, namespace, job) (sum by (cluster, namespace, job, instance) (max_over_time(dure_groups_led[30m]))), 1)
+          >= 5
+        labels: { severity: ticket }
+        annotations:
+          summary: "Leaders failed five times or more in 30 minutes, and requests waited each time: dure status says which, and why"
+      # A node remembers these updates for 24 hours, also across restarts.
+      - alert: DureUpdatesWithoutMajority
+        expr: sum by (cluster, namespace, job) (dure_without_majority_updates) > 0
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $value }} updates ran without a majority, so an increment may be lost or a lock granted twice: dure status names their prefixes"
       - alert: DureDetour
         expr: dure_peer_detour == 1
         for: 5m

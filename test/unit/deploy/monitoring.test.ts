@@ -164,6 +164,46 @@ function cluster(labels: Labels, scenarios: readonly Scenario[], down: readonly 
   });
 }
 
+/** A member's status as one peer sees it, at some minute. `none`: there is no sample. */
+type PeerStatus = 'alive' | 'down' | 'left' | 'none';
+
+/** The series of the nodes n1, n2, …, given each peer's status by minute. A node that is not alive is not scraped. */
+function members(
+  labels: Labels,
+  count: number,
+  statusOf: (peer: number, minute: number, observer: number) => PeerStatus,
+): Series[] {
+  const numbers = Array.from({ length: count }, (_, i) => i + 1);
+  return numbers.flatMap((observer) => {
+    const target = { ...labels, instance: `n${observer}` };
+    const samples = (valueAt: (minute: number) => number | undefined): string =>
+      Array.from({ length: 31 }, (_, minute) =>
+        statusOf(observer, minute, observer) === 'alive' ? (valueAt(minute) ?? 'stale') : 'stale',
+      ).join(' ');
+    const ofPeer = (peer: number): Series[] =>
+      ['alive', 'down', 'left'].map((status) => {
+        const values = samples((minute) => {
+          const seen = statusOf(peer, minute, observer);
+          return seen === 'none' ? undefined : Number(seen === status);
+        });
+        return series('dure_peer_status', { ...target, peer: `n${peer}`, status }, values);
+      });
+    return [
+      series(
+        'dure_verdict',
+        target,
+        samples(() => 0),
+      ),
+      ...numbers.filter((peer) => peer !== observer).flatMap(ofPeer),
+    ];
+  });
+}
+
+/** Asserts that no alert has fired at any minute up to 30. */
+function assertNeverFired(input: readonly Series[]): void {
+  assertQueries(input, [['max_over_time(ALERTS{alertstate="firing"}[31m])', []]]);
+}
+
 describe('monitoring, evaluated by promtool', { skip: skipWithout('promtool') }, () => {
   const shop = { cluster: 'eu', namespace: 'data', job: 'shop' };
   /** Each differs from `shop` in one label. Their nodes have the same names. */
@@ -280,6 +320,85 @@ describe('monitoring, evaluated by promtool', { skip: skipWithout('promtool') },
       { alertname: 'DureTwoNodesDown', ...shop },
       ...['n2', 'n3'].map((peer) => ({ alertname: 'DureNodeDown', ...shop, peer })),
     ]);
+  });
+
+  test('a node that was stopped cleanly and stays away is down', () => {
+    const nodeDown = (peer: string): Labels => ({ alertname: 'DureNodeDown', ...shop, peer });
+    const twoDown = { alertname: 'DureTwoNodesDown', ...shop };
+    /** n5 is stopped at minute 10, and n4 stops or crashes later. */
+    const losing = (status: PeerStatus, since: number): Series[] =>
+      members(shop, 5, (peer, minute) => {
+        if (peer === 5 && minute >= 10) return 'left';
+        return peer === 4 && minute >= since ? status : 'alive';
+      });
+    assertFiring([...losing('left', 28), ...neighbours], [nodeDown('n5')]);
+    assertFiring([...losing('left', 24), ...neighbours], [nodeDown('n5'), twoDown]);
+    assertFiring(losing('down', 30), [nodeDown('n5'), twoDown]);
+    assertFiring(losing('left', 10), [nodeDown('n4'), nodeDown('n5'), twoDown]);
+  });
+
+  test('a rolling restart raises no alert, although two nodes at a time appear stopped', () => {
+    // Each node is away for three minutes, and the scrapes of every other node are a minute older.
+    const restarting = members(shop, 8, (peer, minute, observer) => {
+      const seenAt = observer === peer ? minute : minute - (observer % 2);
+      return Math.floor(seenAt / 3) === peer ? 'left' : 'alive';
+    });
+    assertNeverFired(restarting);
+  });
+
+  test('decommissioned nodes raise no alert', () => {
+    // n4 and n5 announce their shutdown, and then are no longer members.
+    const shrinking = members(shop, 5, (peer, minute) => {
+      if (peer <= 3 || minute < 5) return 'alive';
+      return minute === 5 ? 'left' : 'none';
+    });
+    assertNeverFired(shrinking);
+  });
+
+  test('a member that stays slow raises an alert, and a slow moment does not', () => {
+    const slow = (instance: string, peer: string, values: string): Series =>
+      series('dure_peer_slow', { ...shop, instance, peer }, values);
+    assertFiring(
+      [
+        ...cluster(shop, healthy),
+        slow('n1', 'n2', '0x27 1x2'),
+        slow('n1', 'n3', '0x19 1x10'),
+        slow('n2', 'n3', '0x19 1x10'),
+      ],
+      [{ alertname: 'DureMemberSlow', ...shop, peer: 'n3' }],
+    );
+  });
+
+  test('leaders that fail again and again raise an alert, and one failure of many groups does not', () => {
+    /** Two nodes that each lead `groups` groups, and count these elections. */
+    const elections = (labels: Labels, groups: number, reason: string, ...counts: string[]): Series[] =>
+      counts.flatMap((values, i) => {
+        const target = { ...labels, instance: `n${i + 1}` };
+        return [
+          series('dure_groups_led', target, `${groups}x30`),
+          series('dure_leader_changes_total', { ...target, reason }, values),
+        ];
+      });
+    const [us, test, mail] = [others[0]!, others[1]!, others[2]!];
+    assertFiring(
+      [
+        ...cluster(shop, healthy),
+        ...elections(shop, 1, 'silent', '0x9 1x4 2x4 3x10', '0x11 1x4 2x13'),
+        ...elections(us, 20, 'down', '0x9 10x20', '0x9 10x20'),
+        ...elections(test, 0, 'down', '0x9 2x20', '0x9 2x20'),
+        ...elections(mail, 1, 'drained', '0+1x30', '0+1x30'),
+      ],
+      [{ alertname: 'DureFrequentElections', ...shop }],
+    );
+  });
+
+  test('updates without a majority raise an alert for as long as a node remembers them', () => {
+    const remembered = (labels: Labels, values: string): Series =>
+      series('dure_without_majority_updates', { ...labels, instance: 'n1' }, values);
+    assertFiring(
+      [...neighbours, remembered(shop, '0x4 3x4 stale _ 3x18'), remembered(others[0]!, '3x19 0x10')],
+      [{ alertname: 'DureUpdatesWithoutMajority', ...shop }],
+    );
   });
 
   test('every reason for which a node refuses requests raises exactly one alert', () => {
