@@ -1,7 +1,7 @@
 /**
  * The fault injection view, available only under `dure dev`. It kills, freezes, isolates, slows down and
- * revives nodes while the page generates load. It shows how many replicas writes still reach, and how many
- * hints are pending.
+ * revives nodes while the page generates load. It shows how many replicas writes still reach, who leads,
+ * and how far the followers lag.
  */
 
 import { html } from 'htm/preact';
@@ -10,6 +10,7 @@ import { useEffect, useState } from 'preact/hooks';
 import { formatDuration } from '../src/base/format.ts';
 import type { SiteView } from '../src/http/client/site-view.ts';
 import type { ClusterOverview, PageNode } from '../src/http/page/cluster-overview.ts';
+import { Groups } from './groups.ts';
 import type { Say } from './messages.ts';
 import { Nodes } from './nodes.ts';
 import { Verdict, type ViewProps } from './overview.ts';
@@ -159,6 +160,7 @@ export function FaultInjection(props: ViewProps): VNode {
       <${ReplicaAvailability} ...${props} />
     </section>
     <${Nodes} ...${{ overview, rates: history.at(-1), say, more, moreOfSite }} />
+    <${Groups} ...${{ overview, say }} />
     <${Tours} ...${{ overview, inject, say, language: props.language }} />
     <${Trees} ...${{ overview, say }} />
     <${Verdict} ...${props} />`;

@@ -1,4 +1,4 @@
-/** One card per machine, grouped by site or zone: its state, resource usage and pending hints. */
+/** One card per machine, grouped by site or zone: its state, role, resource usage and lag. */
 
 import { html } from 'htm/preact';
 import type { VNode } from 'preact';
@@ -83,6 +83,7 @@ function NodeCard({
   const warning = storage && say(storage);
   const hints = sum(({ others }) => others.hints);
   const lagMs = Math.max(...processes.map(({ others }) => others.lagMs));
+  const gossip = gossipOf(node, say);
   const isThis = id === machineOf(overview.node);
   return html`<li class="node ${tone}" data-node=${id}>
     <header>
@@ -91,13 +92,34 @@ function NodeCard({
       <span class="state">${state}</span>
       ${isThis ? html`<small>${say('thisNode')}</small>` : ''}
     </header>
+    ${own !== undefined && html`<${Role} ...${{ machine: id, overview, say }} />`}
     <dl>${stats.map(([name, value]) => html`<div key=${name}><dt>${name}</dt><dd>${value}</dd></div>`)}</dl>
-    <p class=${hints > 0 ? 'waits' : 'dim'}>
-      ${hints > 0 ? say('waiting', formatCount(hints)) : say('nothingWaits')}
-      ${lagMs > 0 ? `, ${say('behind', formatDuration(lagMs))}` : ''}
-    </p>
+    ${gossip !== undefined && html`<p class="dim">${say('gossip', gossip)}</p>`}
+    ${lagMs > 0 && html`<p class="dim">${say('behind', formatDuration(lagMs))}</p>`}
+    ${hints > 0 && html`<p class="waits">${say('waiting', formatCount(hints))}</p>`}
     ${warning !== undefined && html`<p class="waits">${warning}</p>`} ${more?.(node)}
   </li>`;
+}
+
+/** Says whether a machine leads. Shows nothing if no node reports its groups, as those of 0.4.0 do not. */
+function Role({
+  machine,
+  overview,
+  say,
+}: Pick<NodesProps, 'overview' | 'say'> & { readonly machine: string }): VNode | null {
+  const groups = overview.groups.filter(({ members }) => members.some((id) => machineOf(id) === machine));
+  if (groups.length === 0) return null;
+  const led = groups.filter(({ leader }) => machineOf(leader) === machine).length;
+  if (led === 0) return html`<p>${say('follower')}</p>`;
+  return html`<p><b>${groups.length === 1 ? say('leader') : say('leadsGroups', led, groups.length)}</b></p>`;
+}
+
+/** Returns the worst status that gossip gives the node at any peer; undefined if all see it alive. */
+function gossipOf({ others }: PageNode, say: Say): string | undefined {
+  const { voices, left, down, suspect } = others;
+  if (left > 0) return say('seenLeft', left, voices);
+  if (down > 0) return say('seenDown', down, voices);
+  return suspect > 0 ? say('seenSuspect', suspect, voices) : undefined;
 }
 
 /** Returns the node's state as `dure status` reports it. */

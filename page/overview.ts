@@ -1,15 +1,17 @@
-/** The overview: cluster health with recommended actions, the nodes, and client activity. */
+/** The overview: cluster health with recommended actions, the nodes, the leaders, and client activity. */
 
 import { html } from 'htm/preact';
 import type { VNode } from 'preact';
 import { formatBytes, formatCount, formatDuration } from '../src/base/format.ts';
 import type { ClusterOverview, PageNode } from '../src/http/page/cluster-overview.ts';
 import { Chart, type Line } from './chart.ts';
+import { Groups } from './groups.ts';
 import type { Language, Say } from './messages.ts';
 import { Nodes } from './nodes.ts';
 import type { Rates } from './rates.ts';
 import { adviceInKorean, detailsInKorean, REASONS_IN_KOREAN } from './reasons.ts';
 import { hrefOf } from './route.ts';
+import { WithoutMajority } from './without-majority.ts';
 
 export interface ViewProps {
   readonly overview: ClusterOverview;
@@ -32,14 +34,17 @@ export function Overview(props: ViewProps): VNode {
   return html`<${Verdict} ...${props} />
     <${Change} ...${props} />
     <${Nodes} ...${{ overview, rates, say }} />
+    <${Groups} ...${{ overview, say }} />
     ${overview.locked === undefined ? html`<${ClientActivity} ...${props} />` : html`<p class="locked">${say(overview.locked)}</p>`}`;
 }
 
 export function Verdict({ overview, language, say }: ViewProps): VNode {
-  const { verdict, settled, reasons, advice, backup, nodes } = overview;
+  const { verdict, settled, reasons, advice, backup, nodes, withoutMajority } = overview;
   const answering = nodes.filter(({ own }) => own !== undefined).length;
-  return html`<section class="verdict ${verdict}" role="status">
-    <h2>${say(verdict === 'well' && settled ? 'settled' : verdict)}</h2>
+  const isAfterFallback = verdict === 'well' && withoutMajority !== null;
+  const title = verdict === 'well' && settled ? 'settled' : verdict;
+  return html`<section class="verdict ${isAfterFallback ? 'degraded' : verdict}" role="status">
+    <h2>${say(isAfterFallback ? 'wellAfterFallback' : title)}</h2>
     ${reasons.map(({ code, subject, severity, what, meaning, action, saidBy }) => {
       const korean = language === 'ko' ? REASONS_IN_KOREAN.get(code) : undefined;
       const koreanDetails = korean === undefined ? '' : detailsInKorean({ what, meaning });
@@ -58,6 +63,7 @@ export function Verdict({ overview, language, say }: ViewProps): VNode {
         </dl>
       </article>`;
     })}
+    ${withoutMajority !== null && html`<${WithoutMajority} ...${{ record: withoutMajority, language, say }} />`}
     ${backup ? html`<p class="dim">${say('lastBackup', formatDuration(backup.ageMs))}</p>` : ''}
     ${advice === '' ? '' : html`<p class="dim">${language === 'ko' ? adviceInKorean(advice) : advice}</p>`}
   </section>`;

@@ -38,7 +38,7 @@ const rows: Readonly<Record<Code, Row>> = {
     '중단된 노드를 시작하거나 노드 사이 네트워크를 복구하세요.',
   ],
   'quorum-on-stand-ins': [
-    '대리 노드로만 정족수를 채움',
+    '느슨한 정족수: 대리 노드로만 정족수를 채움',
     '처리는 되지만, 없는 복제본에만 있는 값은 읽지 못할 수 있습니다. 엄격한 정책의 요청은 실패합니다.',
     '중단된 노드를 시작하거나 노드 사이 네트워크를 복구하세요.',
   ],
@@ -55,7 +55,7 @@ const rows: Readonly<Record<Code, Row>> = {
   'upgrade-pending': [
     '업그레이드 대기 중',
     '모든 멤버가 데이터를 변환할 때까지 업그레이드된 노드는 요청을 처리하지 않습니다. 데이터는 잃지 않았습니다.',
-    '모든 멤버를 이 릴리스로 시작하세요. 영구히 잃은 멤버는 dure node remove로 제거하세요.',
+    '이전 릴리스의 노드를 모두 중지한 뒤 이 릴리스로 시작하세요. 영구히 잃은 멤버는 dure node remove로 제거하세요.',
   ],
   'clock-set-back': [
     '시계가 뒤로 조정됨',
@@ -251,6 +251,6 @@ export function detailsInKorean({
 export function adviceInKorean(advice: string): string {
   return advice.replace(
     /^Locks and unique numbers need policy PC\/EC \((.+?)\); the keys of (.+) have a different policy, .*$/,
-    '잠금과 고유 번호에는 PC/EC 정책이 필요합니다($1). 지금은 $2 키의 정책이 달라, 노드가 고장 나면 두 클라이언트가 모두 얻을 수 있습니다.',
+    '잠금과 고유 번호에는 PC/EC 정책이 필요합니다($1). 지금은 $2 키의 정책이 달라 두 클라이언트가 모두 성공할 수 있습니다. 기본 정책에서는 네트워크 분할 때, 리더 없는 정책에서는 장애 조치 때마다 그럴 수 있습니다.',
   );
 }

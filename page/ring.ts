@@ -1,6 +1,7 @@
 /**
- * The ring view. Each partition is a sector of the circle, with one concentric band per replica and the
- * primary outermost. The view can locate a key, and shows which partitions move during a membership change.
+ * The ring view. Each partition is a sector of the circle, with one concentric band per replica in preference
+ * order, and a thin one for its leader. The view can locate a key, and shows which partitions move during a
+ * membership change.
  */
 
 import { html } from 'htm/preact';
@@ -14,11 +15,14 @@ import type { ViewProps } from './overview.ts';
 import { fetchFromNode } from './polling.ts';
 import type { Route } from './route.ts';
 
-/** Loads the topology when the epoch changes, and on every poll while a membership change is in progress. */
-export function useTopology({
-  overview,
-  history,
-}: Pick<ViewProps, 'overview' | 'history'>): TopologyResponse | undefined {
+/**
+ * Loads the topology when the epoch changes, and on every poll while a membership change is in progress.
+ * @param showsLeaders loads it on every poll, because leaders change within an epoch
+ */
+export function useTopology(
+  { overview, history }: Pick<ViewProps, 'overview' | 'history'>,
+  showsLeaders = false,
+): TopologyResponse | undefined {
   const isChanging = overview.nodes.some(({ own }) => own?.change !== undefined);
   const at = history.at(-1)?.at ?? 0;
   const [topology, setTopology] = useState<TopologyResponse | undefined>(undefined);
@@ -32,7 +36,7 @@ export function useTopology({
     return () => {
       isCancelled = true;
     };
-  }, [overview.epoch, isChanging ? at : 0]);
+  }, [overview.epoch, isChanging || showsLeaders ? at : 0]);
   return topology;
 }
 
@@ -42,6 +46,8 @@ export interface KeyLocation {
   readonly partition: number;
   readonly owners: readonly string[];
   readonly next: readonly string[] | undefined;
+  /** Undefined if its group has none. */
+  readonly leader: string | undefined;
 }
 
 export function locateKey(key: string, { lists, partitions }: TopologyResponse): KeyLocation {
@@ -54,6 +60,7 @@ export function locateKey(key: string, { lists, partitions }: TopologyResponse):
     partition,
     owners: names(lists!.read[partition])!,
     next: names(lists!.other?.[partition]),
+    leader: lists!.ids[lists!.leaders?.[partition] ?? -1],
   };
 }
 
@@ -63,7 +70,7 @@ export function unavailableNodes(overview: ViewProps['overview']): ReadonlySet<s
 }
 
 export function Ring({ overview, history, say, route }: ViewProps & { readonly route: Route }): VNode {
-  const topology = useTopology({ overview, history });
+  const topology = useTopology({ overview, history }, true);
   const [key, setKey] = useState(route.key);
   const [chosen, setChosen] = useState<string | undefined>(undefined);
   useEffect(() => setKey(route.key), [route.key]);
@@ -84,7 +91,9 @@ export function Ring({ overview, history, say, route }: ViewProps & { readonly r
       ${place === undefined ? '' : html`<${KeyReplicas} ...${{ place, topology, away, say }} />`}
       <h2>${say('shares')}</h2>
       <${Owners} ...${{ topology, away, say, chosen, choose }} />
+      <h2 class="legend-title">${say('consistentHashing')}</h2>
       <p class="dim">${say('ringLegend', topology.partitions, topology.replicas)}</p>
+      ${topology.sites !== undefined && html`<p class="dim">${say('siteLeaders')}</p>`}
     </div>
   </section>`;
 }
@@ -107,16 +116,16 @@ function colorOf(topology: TopologyResponse, id: string): string {
 }
 
 function KeyReplicas({ place, topology, away, say }: PartsProps & { readonly place: KeyLocation }): VNode {
-  const chips = (ids: readonly string[]): VNode[] =>
+  const chips = (ids: readonly string[], leader?: string): VNode[] =>
     ids.map(
       (id) => html`<li key=${id} class=${away.has(id) ? 'away' : ''}>
-        <i style=${{ background: colorOf(topology, id) }}></i>${id}${away.has(id) ? ` (${say('down')})` : ''}
+        <i style=${{ background: colorOf(topology, id) }}></i>${id}${away.has(id) ? ` (${say('down')})` : id === leader && ` (${say('leads')})`}
       </li>`,
     );
   const { slot, partition, owners, next } = place;
   const moves = next !== undefined && next.join() !== owners.join();
   return html`<div class="place" role="status">
-    <ol class="chips">${chips(owners)}</ol>
+    <ol class="chips">${chips(owners, place.leader)}</ol>
     ${moves && html`<p>${say('afterChange')}</p><ol class="chips">${chips(next)}</ol>`}
     <p class="dim">${say('slot', slot, partition)}</p>
   </div>`;
@@ -128,11 +137,12 @@ interface OwnersProps extends PartsProps {
 }
 
 function Owners({ topology, away, say, chosen, choose }: OwnersProps): VNode {
-  const { members, partitions } = topology;
+  const { members, partitions, lists } = topology;
+  const led = Map.groupBy(lists!.leaders ?? [], (index) => lists!.ids[index]);
   const share = (count: number): string => `${((count / partitions) * 100).toFixed(0)} %`;
   return html`<table>
     <thead>
-      <tr><th>${say('node')}</th><th>${say('askedFirst')}</th><th>${say('holds')}</th></tr>
+      <tr><th>${say('node')}</th><th>${say('leads')}</th><th>${say('firstReplica')}</th><th>${say('holds')}</th></tr>
     </thead>
     <tbody>
       ${members.map(
@@ -143,6 +153,7 @@ function Owners({ topology, away, say, chosen, choose }: OwnersProps): VNode {
             </button>
             ${away.has(id) && html`<span class="waits">${say('down')}</span>`}
           </th>
+          <td>${share(led.get(id)?.length ?? 0)}</td>
           <td>${share(primaries)}${next && next.primaries !== primaries ? ` → ${share(next.primaries)}` : ''}</td>
           <td>${share(replicas)}${next && next.replicas !== replicas ? ` → ${share(next.replicas)}` : ''}</td>
         </tr>`,
@@ -155,6 +166,7 @@ const size = 440;
 const outer = 196;
 const ringWidth = 30;
 const ringGap = 4;
+const leaderWidth = 8;
 const dimmedAlpha = 0.12;
 
 interface DrawingProps {
@@ -177,7 +189,9 @@ function Drawing({ topology, place, away, chosen }: DrawingProps): VNode {
     const context = element.getContext('2d')!;
     context.scale(scale, scale);
     context.translate(size / 2, size / 2);
-    drawOwners(context, topology, (id) => !away.has(id) && (chosen ?? id) === id);
+    const isShown = (id: string): boolean => !away.has(id) && (chosen ?? id) === id;
+    drawOwners(context, topology, isShown);
+    drawLeaders(context, topology, isShown);
     if (place !== undefined) drawKeyMarker(context, place, topology, getComputedStyle(element));
   }, [topology, place?.partition, unavailableKey, chosen]);
   const owners = place === undefined ? '' : `: ${place.owners.join(', ')}`;
@@ -224,6 +238,28 @@ function drawOwners(
   context.globalAlpha = 1;
 }
 
+/** Draws the thin outer band, which has a gap where a partition has no leader. */
+function drawLeaders(
+  context: CanvasRenderingContext2D,
+  topology: TopologyResponse,
+  isShown: (id: string) => boolean,
+): void {
+  const { partitions, lists } = topology;
+  const { ids, leaders = [] } = lists!;
+  const colors = ids.map((id) => colorOf(topology, id));
+  const radius = outer + ringGap + leaderWidth / 2;
+  context.lineWidth = leaderWidth;
+  for (const [partition, leader] of leaders.entries()) {
+    if (leader < 0) continue;
+    context.strokeStyle = colors[leader]!;
+    context.globalAlpha = isShown(ids[leader]!) ? 1 : dimmedAlpha;
+    context.beginPath();
+    context.arc(0, 0, radius, angleOf(partition, partitions), angleOf(partition + 1.15, partitions));
+    context.stroke();
+  }
+  context.globalAlpha = 1;
+}
+
 /** Marks a key's partition with a radial line, and a dot in the colour of each replica. */
 function drawKeyMarker(
   context: CanvasRenderingContext2D,
@@ -237,7 +273,7 @@ function drawKeyMarker(
   context.lineWidth = 3;
   context.beginPath();
   context.moveTo(inner - 8, 0);
-  context.lineTo(outer + 16, 0);
+  context.lineTo(outer + 20, 0);
   context.stroke();
   for (const [rank, owner] of owners.entries()) {
     context.fillStyle = colorOf(topology, owner);

@@ -8,7 +8,7 @@ import { execFileSync } from 'node:child_process';
 import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
 import { after, before, describe, test } from 'node:test';
-import type { Browser, Page } from 'playwright-core';
+import type { Browser, Locator, Page } from 'playwright-core';
 import type { TopologyResponse } from '../../src/http/api/topology-json.ts';
 import type { StatusResponse } from '../../src/http/status.ts';
 import { BROWSER_MS, openBrowser, openPage, skipWithoutBrowser } from '../support/browser.ts';
@@ -18,6 +18,7 @@ import { RedisClient } from '../support/redis-client.ts';
 import { until } from '../support/wait.ts';
 
 const textOf = (reply: unknown): string => Buffer.from(reply as Uint8Array).toString();
+const contentOf = async (locator: Locator): Promise<string> => (await locator.textContent()) ?? '';
 
 /** A key that would run a script if it were rendered as HTML. */
 const htmlKey = '<img src=x onerror="document.title=1">';
@@ -92,6 +93,7 @@ describe('the status page', { skip: skipWithoutBrowser }, () => {
       .getByText(/\d+ hints pending/)
       .waitFor();
     await page.getByText(/start n3 again/).waitFor();
+    await node('n3').getByText('Gossip: 2 of 2 peers mark it down').waitFor();
     assert.equal(
       await node('n3').getByRole('link').count(),
       0,
@@ -99,7 +101,9 @@ describe('the status page', { skip: skipWithoutBrowser }, () => {
     );
     await inject('n3', 'revive');
     await node('n3').getByText(/^up /).waitFor();
-    await node('n3').getByText('no hints pending').waitFor();
+    await node('n3')
+      .getByText(/hints pending/)
+      .waitFor({ state: 'hidden' });
     await client.ask(['DURE.POLICY', 'UNSET', 'while-away:']);
     client.end();
   });
@@ -114,7 +118,11 @@ describe('the status page', { skip: skipWithoutBrowser }, () => {
     await page.getByRole('link', { name: 'Ring' }).click();
     await page.getByLabel('Where is this key stored?').fill('cart:7');
     await page.getByText(`slot ${slot},`).waitFor();
-    assert.deepEqual(await page.locator('.place li').allInnerTexts(), replicas);
+    const chips = await page.locator('.place li').allInnerTexts();
+    assert.deepEqual(
+      chips.map((chip) => chip.replace(' (leader)', '')),
+      replicas,
+    );
   });
 
   test('finds, edits and deletes a key, and does not overwrite a concurrent change', async () => {
@@ -351,6 +359,123 @@ describe('the status page', { skip: skipWithoutBrowser }, () => {
     await page.getByRole('alert').getByRole('link', { name: 'n2' }).click();
     await page.waitForURL(pageOf(1));
     await node('n1').getByText('down', { exact: true }).waitFor();
+    assert.deepEqual(errors, []);
+  });
+});
+
+describe('the status page of a cluster with several groups', { skip: skipWithoutBrowser }, () => {
+  let cluster: TestCluster;
+  let browser: Browser;
+
+  before(async () => {
+    cluster = await TestCluster.start({ nodes: 4 });
+    browser = await openBrowser();
+  });
+  after(async () => {
+    await browser?.close();
+    await cluster?.close();
+  });
+
+  const pageOf = (index: number): string => `http://127.0.0.1:${cluster.node(index).httpPort}/`;
+  const getJson = async <T>(index: number, path: string): Promise<T> =>
+    (await (await fetch(pageOf(index) + path)).json()) as T;
+  const indexOf = (id: string): number => Number(id.slice(1)) - 1;
+  const key = 'stock:7';
+  /** The replicas of the key, sorted. Its fourth node serves the page, and is never killed. */
+  let members: readonly string[];
+  let outsider: number;
+  let killed: string;
+
+  /** Increments the key, and returns true if that succeeded. */
+  const increment = async (): Promise<boolean> => {
+    const client = new RedisClient(cluster.respPort(outsider));
+    const reply = await client.ask(['INCR', key]).catch(() => undefined);
+    client.end();
+    return typeof reply === 'number' || typeof reply === 'bigint';
+  };
+
+  test('names the leader, and after its death the successor, the reason and the lag', async () => {
+    const client = new RedisClient(cluster.respPort(0));
+    await client.ask(['SET', key, '0']);
+    const slot = Number(await client.ask(['CLUSTER', 'KEYSLOT', key]));
+    client.end();
+    const { partitions, lists } = await getJson<TopologyResponse>(0, 'v1/topology?lists=true');
+    members = lists!.read[Math.floor((slot / 16_384) * partitions)]!.map((at) => lists!.ids[at]!).sort();
+    outsider = indexOf(lists!.ids.find((id) => !members.includes(id))!);
+    /** Waits for a member that reports itself as the leader. */
+    const leaderAmong = async (ids: readonly string[]): Promise<string> => {
+      let found: string | undefined;
+      const isFound = async (): Promise<boolean> => {
+        await increment();
+        const statuses = await Promise.all(ids.map((id) => getJson<StatusResponse>(indexOf(id), 'status')));
+        found = statuses.find(({ node, groups }) =>
+          groups?.some((group) => group.members.join() === members.join() && group.leader === node),
+        )?.node;
+        return found !== undefined;
+      };
+      await until(isFound, 'the group has a leader', BROWSER_MS);
+      return found!;
+    };
+
+    const { page, errors } = await openPage(browser, pageOf(outsider));
+    const { page: ring } = await openPage(browser, `${pageOf(outsider)}#ring/${key}`);
+    const row = page
+      .getByRole('region', { name: 'Leaders' })
+      .getByRole('row')
+      .filter({ has: page.getByRole('rowheader', { name: members.join(', ') }) });
+    /** Waits until both views name the current leader. That is asked anew each time, since leaders rebalance. */
+    const shownLeader = async (ids: readonly string[]): Promise<string> => {
+      let leader = '';
+      const isShown = async (): Promise<boolean> => {
+        leader = await leaderAmong(ids);
+        const marked = await ring.locator('.place li', { hasText: '(leader)' }).allInnerTexts();
+        const card = await contentOf(page.locator(`[data-node="${leader}"]`));
+        const cell = await contentOf(row.getByRole('cell').first());
+        return cell === leader && marked.join() === `${leader} (leader)` && /Leads \d of its 3/.test(card);
+      };
+      await until(isShown, 'the overview and the ring name the leader', BROWSER_MS);
+      return leader;
+    };
+
+    killed = await shownLeader(members);
+    await row.getByText(': up to date').nth(1).waitFor();
+    assert.doesNotMatch(await contentOf(page.locator('.nodes')), /hints/);
+    await cluster.kill(indexOf(killed));
+    await shownLeader(members.filter((id) => id !== killed));
+    await row.getByText(/n\d was elected .+ ago: n\d \w+/).waitFor();
+    await row.locator('.waits', { hasText: `${killed}: ` }).waitFor();
+    const shares = ring.getByRole('row').filter({ hasText: killed }).getByRole('cell');
+    await shares.first().getByText('0 %', { exact: true }).waitFor();
+    assert.doesNotMatch(await contentOf(page.locator(`[data-node="${killed}"]`)), /Lead|Follower/);
+    assert.doesNotMatch(await contentOf(ring.locator('main')), /primary/i);
+    assert.deepEqual(errors, []);
+    for (const each of [page, ring]) await each.context().close();
+  });
+
+  test('remembers the updates that ran without a majority, when all nodes are back', async () => {
+    const away = [killed, members.find((id) => id !== killed)!].map(indexOf);
+    await cluster.kill(away[1]!);
+    await until(increment, 'an increment falls back', BROWSER_MS);
+    await until(increment, 'another increment falls back', BROWSER_MS);
+    await Promise.all(away.map((index) => cluster.restart(index)));
+    const { updates } = (await getJson<StatusResponse>(outsider, 'status')).withoutMajority!;
+
+    const { page, errors } = await openPage(browser, pageOf(outsider), {
+      viewport: { width: 360, height: 740 },
+    });
+    await page.getByRole('heading', { name: 'Healthy now, but updates ran without a majority.' }).waitFor();
+    const verdict = await contentOf(page.locator('.verdict'));
+    assert.match(verdict, new RegExp(`${updates} updates ran without a majority, the last \\S+`));
+    assert.match(verdict, new RegExp(`Prefixes\\s*stock:\\S* \\(${updates}\\)`));
+    assert.doesNotMatch(verdict, /All is well/);
+    assert.ok(Number(await page.evaluate('document.documentElement.scrollWidth')) <= 360, 'it fits a phone');
+    await page.getByRole('button', { name: '한국어' }).click();
+    await page.getByRole('heading', { name: `과반수 없이 실행된 갱신 ${updates}건` }).waitFor();
+    await page
+      .getByRole('region', { name: '리더' })
+      .getByText(/전 n\d 선출/)
+      .first()
+      .waitFor();
     assert.deepEqual(errors, []);
   });
 });
