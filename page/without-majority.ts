@@ -3,11 +3,10 @@
 import { html } from 'htm/preact';
 import type { VNode } from 'preact';
 import { formatCount, formatDuration } from '../src/base/format.ts';
-import type { HIDDEN_PREFIX } from '../src/http/key-names.ts';
-import type { ClusterOverview } from '../src/http/page/cluster-overview.ts';
+import type { ClusterOverview, HiddenPrefix } from '../src/http/page/cluster-overview.ts';
 import type { Language, Say } from './messages.ts';
 
-const hiddenPrefix: typeof HIDDEN_PREFIX = '<hidden>';
+const hiddenPrefix: HiddenPrefix = '<hidden>';
 
 interface WithoutMajorityProps {
   readonly record: NonNullable<ClusterOverview['withoutMajority']>;

@@ -13,6 +13,7 @@ import { type ClusterView, clusterView, type NodeView } from '../client/cluster-
 import { httpCall, readBodyText } from '../client/http-call.ts';
 import { fetchClusterStatus } from '../client/status-fetch.ts';
 import { withKeyNames } from '../client/status-login.ts';
+import type { HIDDEN_PREFIX } from '../key-names.ts';
 import type { StatusResponse } from '../status.ts';
 
 /** A node's entry in the view, with a summary in place of its full status. */
@@ -38,6 +39,9 @@ export interface ClusterOverview extends Omit<ClusterView, 'nodes'> {
   /** True if fault injection is available, which it is under `dure dev`. */
   readonly mayBreak?: boolean;
 }
+
+/** Stands for the key prefixes that the visitor may not see. */
+export type HiddenPrefix = typeof HIDDEN_PREFIX;
 
 export type LockedReason = 'unauthorized' | 'forbidden';
 
