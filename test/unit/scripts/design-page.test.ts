@@ -1,6 +1,7 @@
 /** The design page and the READMEs: both languages have the same commands and links, and the diagrams are up to date. */
 
 import assert from 'node:assert/strict';
+import { readdirSync } from 'node:fs';
 import { describe, test } from 'node:test';
 import { diagramFiles } from '../../../scripts/docs/diagrams.ts';
 import { isDocumented } from '../../support/console-blocks.ts';
@@ -52,6 +53,19 @@ describe('the design page', () => {
       const link = `docs/concepts/design.md#${anchorsOf(section)[0]}`;
       assert.ok(designLinks('README.md').includes(link), `README.md lacks ${link}`);
     }
+  });
+
+  test('links only to tours that exist', () => {
+    const sources = readdirSync(new URL('../../../page', import.meta.url)).filter((file) =>
+      file.startsWith('tour'),
+    );
+    const tours = sources.flatMap((file) => matchesOf(textOf(`page/${file}`), /id: '([\w-]+)',\s+name:/g));
+    const linked = matchesOf(english, /#trial\/([^)]+)\)/g);
+    assert.ok(linked.length >= 12, `${linked.length} links`);
+    assert.deepEqual(
+      linked.filter((id) => !tours.includes(id)),
+      [],
+    );
   });
 
   test('has up-to-date diagrams', () => {
