@@ -78,7 +78,6 @@ const messages = {
   tours: ['Guided tours', '안내 실험'],
   toursNeed: ['They need {0} nodes.', '노드 {0}개가 필요합니다.'],
   runStep: ['Run this step', '해 보기'],
-  tourEnds: ['Explanation: docs/concepts/consistency.md', '왜 그런지: docs/concepts/consistency.md'],
   trees: ['Merkle trees', '머클 트리'],
   treesWords: [
     'Anti-entropy finds the writes that neither the log nor hinted handoff delivered. Replicas compare hashes and descend into each subtree that differs, down to a handful of keys.',

@@ -10,6 +10,7 @@ import { type AddressInfo, createServer } from 'node:net';
 import { after, before, describe, test } from 'node:test';
 import type { Browser, Locator, Page } from 'playwright-core';
 import type { TopologyResponse } from '../../src/http/api/topology-json.ts';
+import type { ClusterOverview } from '../../src/http/page/cluster-overview.ts';
 import type { StatusResponse } from '../../src/http/status.ts';
 import { BROWSER_MS, openBrowser, openPage, skipWithoutBrowser } from '../support/browser.ts';
 import { TestCluster } from '../support/cluster.ts';
@@ -477,6 +478,25 @@ describe('the status page of a cluster with several groups', { skip: skipWithout
       .first()
       .waitFor();
     assert.deepEqual(errors, []);
+  });
+
+  test('lists six of many groups, including the one that lags, and all on request', async () => {
+    const overview = await getJson<ClusterOverview>(0, 'app/look');
+    const groups = Array.from({ length: 9 }, (_, i) => ({
+      members: ['n1', `m${i}`],
+      partitions: 1,
+      leader: 'n1',
+      ballot: 1,
+      followers: [{ id: `m${i}`, lagMs: i === 8 ? 5000 : 0, lagEntries: i === 8 ? 70 : 0 }],
+    }));
+    const { page } = await openPage(browser, 'about:blank');
+    await page.route('**/app/look', (route) => route.fulfill({ json: { ...overview, groups } }));
+    await page.goto(pageOf(0));
+    const leaders = page.getByRole('region', { name: 'Leaders' });
+    await leaders.getByText(/m8: 5(\.0)?s, 70 entries/).waitFor();
+    assert.equal(await leaders.getByRole('rowheader').count(), 6);
+    await leaders.getByRole('button', { name: 'Show all 9 groups' }).click();
+    await leaders.getByRole('rowheader').nth(8).waitFor();
   });
 });
 
