@@ -159,7 +159,7 @@ export const TOURS: readonly Tour[] = [
       {
         description: [
           'Slow {0} down: a request to another node now takes it 200 ms. Then measure the latency of each policy there.',
-          '{0}을(를) 느리게 합니다. 이제 다른 노드에 묻는 데 200 ms가 걸립니다. 정책마다 시간을 잽니다.',
+          '{0} 노드를 느리게 합니다. 이제 다른 노드에 묻는 데 200 ms가 걸립니다. 정책마다 시간을 잽니다.',
         ],
         actions: [slowDown, timePresets],
       },
@@ -230,7 +230,7 @@ export const TOURS: readonly Tour[] = [
       {
         description: [
           'Read from two (R=2): one of any two replicas has the write. {1} reaches only itself, and rejects the read.',
-          '둘에 묻습니다(R=2). 어느 둘을 골라도 하나는 새 값을 압니다. {1}은(는) 자기 것에만 닿으므로 거부합니다.',
+          '둘에 묻습니다(R=2). 어느 둘을 골라도 하나는 새 값을 압니다. {1} 노드는 자기 것에만 닿으므로 거부합니다.',
         ],
         actions: [
           at(0, 'R=2 W=2 STRICT LEADERLESS', 'GET name', 'ok'),
@@ -272,7 +272,7 @@ export const TOURS: readonly Tour[] = [
       {
         description: [
           'Restore the links, and read the key to learn the outcome. The write took effect: {1} had stored it, and now replicates it.',
-          '연결을 복구하고 키를 읽어 확인합니다. 쓰기가 이루어졌습니다. {1}이(가) 갖고 있다가 전했습니다.',
+          '연결을 복구하고 키를 읽어 확인합니다. 쓰기가 이루어졌습니다. {1} 노드가 갖고 있다가 전했습니다.',
         ],
         actions: [
           heal(1),
@@ -326,7 +326,7 @@ export const TOURS: readonly Tour[] = [
       {
         description: [
           'Write a key, isolate {1}, and delete the key. {1} has not received the delete, and still returns the value.',
-          '키를 쓰고 {1} 연결을 끊은 뒤 삭제합니다. {1}은(는) 듣지 못해 아직 보여 줍니다.',
+          '키를 쓰고 {1} 연결을 끊은 뒤 삭제합니다. {1} 노드는 듣지 못해 아직 보여 줍니다.',
         ],
         actions: [
           at(0, allReplicas, 'SET item old', 'ok'),
@@ -366,14 +366,14 @@ export const TOURS: readonly Tour[] = [
       {
         description: [
           'Isolate {0} and {1} separately, and write on {2}. {3} is not a replica but acts as a fallback node, so two nodes acknowledge (W=2).',
-          '{0}, {1} 연결을 각각 끊고 {2}에 씁니다. 복제본이 없는 {3}이(가) 대신 맡아, 둘이 저장했다고 답합니다(W=2).',
+          '{0}, {1} 연결을 각각 끊고 {2}에 씁니다. 복제본이 없는 {3} 노드가 대신 맡아, 둘이 저장했다고 답합니다(W=2).',
         ],
         actions: [isolate(0, 2), at(2, 'PA/EC', 'SET name second', 'ok')],
       },
       {
         description: [
           'Now the others are isolated, and {0} and {1} reconnect. Two replicas agree (R=2) on the old value: R+W>N does not prevent stale reads with a sloppy quorum.',
-          '이번에는 나머지를 끊고 {0}, {1}을(를) 다시 잇습니다. 복제본 둘이 같은 답을 하지만(R=2) 옛 값입니다. 다른 노드가 대신 맡으면 R+W>N도 소용없습니다.',
+          '이번에는 나머지를 끊고 {0}, {1} 노드를 다시 잇습니다. 복제본 둘이 같은 답을 하지만(R=2) 옛 값입니다. 다른 노드가 대신 맡으면 R+W>N도 소용없습니다.',
         ],
         actions: [isolate(2, Number.POSITIVE_INFINITY), heal(0, 2), at(0, 'PA/EC', 'GET name', 'ok')],
       },
@@ -397,7 +397,7 @@ export const TOURS: readonly Tour[] = [
       {
         description: [
           'Kill {1}, and write without the log (LEADERLESS). Two replicas are enough, and the others store hints for it: see its card above.',
-          '{1}을(를) 죽이고 로그 없이 씁니다(LEADERLESS). 복제본 둘이면 충분하고, 나머지가 놓친 것을 적어 둡니다. 위의 카드를 보세요.',
+          '{1} 노드를 죽이고 로그 없이 씁니다(LEADERLESS). 복제본 둘이면 충분하고, 나머지가 놓친 것을 적어 둡니다. 위의 카드를 보세요.',
         ],
         actions: [inject('kill', 1), at(0, leaderless, 'SET cart bread', 'ok')],
       },
@@ -430,7 +430,7 @@ export const TOURS: readonly Tour[] = [
       {
         description: [
           'Isolate {2}, which has the hint, and reconnect {1}. A read of two replicas finds the newer value, and stores it on {1} unless anti-entropy was faster.',
-          '힌트를 가진 {2} 연결을 끊고 {1}을(를) 다시 잇습니다. 복제본 둘을 읽으면 새 값을 찾고, 복제본 비교가 먼저 고치지 않았다면 {1}에도 저장합니다.',
+          '힌트를 가진 {2} 연결을 끊고 {1} 노드를 다시 잇습니다. 복제본 둘을 읽으면 새 값을 찾고, 복제본 비교가 먼저 고치지 않았다면 {1}에도 저장합니다.',
         ],
         actions: [
           isolate(2),
@@ -450,7 +450,7 @@ export const TOURS: readonly Tour[] = [
       {
         description: [
           'Kill {1}, and write on {2}: only that node stores hints for {1}.',
-          '{1}을(를) 죽이고 {2}에 씁니다. {1}이(가) 놓친 것은 {2}만 적어 둡니다.',
+          '{1} 노드를 죽이고 {2}에 씁니다. {1} 노드가 놓친 것은 {2}만 적어 둡니다.',
         ],
         actions: [
           inject('kill', 1),
@@ -460,12 +460,12 @@ export const TOURS: readonly Tour[] = [
       {
         description: [
           'Kill {2} too, and revive {1}. No running node has the hints, so anti-entropy compares the replicas: the drawing below shows how.',
-          '{2}도 죽이고 {1}을(를) 되살립니다. 놓친 것을 넘겨줄 노드가 없으므로 복제본끼리 비교합니다. 아래 그림을 보세요.',
+          '{2}도 죽이고 {1} 노드를 되살립니다. 놓친 것을 넘겨줄 노드가 없으므로 복제본끼리 비교합니다. 아래 그림을 보세요.',
         ],
         actions: [inject('kill', 2), inject('revive', 1), awaitAntiEntropy],
       },
       {
-        description: ['Revive {2}.', '{2}을(를) 되살립니다.'],
+        description: ['Revive {2}.', '{2} 노드를 되살립니다.'],
         actions: [inject('revive', 2), at(1, 'PA/EL', 'GET item1', '"new"')],
       },
     ],

@@ -99,7 +99,8 @@ export function Tours({ overview, inject, language, say }: ToursProps): VNode {
     const linked = TOURS.find(({ id }) => id === linkedId);
     if (linked === undefined || linked === tour || isBusy) return;
     section.current?.scrollIntoView();
-    if (isAvailable) begin(linked).then(() => section.current?.scrollIntoView());
+    if (isAvailable)
+      begin(linked).then(() => section.current?.querySelector('h3')?.scrollIntoView({ block: 'center' }));
   }, [linkedId, isBusy, isAvailable]);
   useEffect(() => () => void cluster.current?.close().catch(() => {}), []);
 
