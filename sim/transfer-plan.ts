@@ -16,7 +16,10 @@ export function withTransfers(prng: Prng, plan: Plan): Plan {
   // Each epoch restarts the wide leader's batch, and it fetches the collections of lent slots one tiny part at a time. If
   // every request must succeed nevertheless, it gets the product's default timeout.
   const isSlow = isFaultFree(plan) && (plan.churn ?? plan.backups ?? plan.parts) !== undefined;
-  const requestTimeoutMs = Math.max(plan.requestTimeoutMs, isSlow ? 3000 : 0);
+  // While loans come and go, a read across groups can take 170 network delays.
+  const { delayMinUs, delayMeanUs } = plan.network;
+  const contendedMs = isFaultFree(plan) ? Math.ceil((250 * (delayMinUs + delayMeanUs)) / 1000) : 0;
+  const requestTimeoutMs = Math.max(plan.requestTimeoutMs, contendedMs, isSlow ? 3000 : 0);
   // The loans and reads of one transfer are several requests, and so are the returns that follow it.
   const requestsMax = Math.max(plan.requestsMax, 16);
   return { ...plan, requestTimeoutMs, requestsMax, transfers };
