@@ -40,11 +40,17 @@ export function onCircle([x, y]: Point, radius: number, turn: number): Point {
 export class Drawing {
   readonly #language: Language;
   readonly #height: number;
+  readonly #title: Text;
   readonly #elements: string[] = [];
 
-  constructor(language: Language, height: number) {
+  constructor(language: Language, height: number, title: Text) {
     this.#language = language;
+    this.#title = title;
     this.#height = height;
+  }
+
+  #translated(text: Text): string {
+    return typeof text === 'string' ? text : text[this.#language === 'en' ? 0 : 1];
   }
 
   add(element: string): void {
@@ -52,7 +58,7 @@ export class Drawing {
   }
 
   label([x, y]: Point, text: Text, classes = ''): void {
-    const translated = typeof text === 'string' ? text : text[this.#language === 'en' ? 0 : 1];
+    const translated = this.#translated(text);
     this.add(`<text x="${x}" y="${y}"${classes === '' ? '' : ` class="${classes}"`}>${translated}</text>`);
   }
 
@@ -86,6 +92,7 @@ export class Drawing {
     const size = `viewBox="0 0 ${width} ${this.#height}" width="${width}" height="${this.#height}"`;
     return [
       `<svg xmlns="http://www.w3.org/2000/svg" ${size} lang="${this.#language}">`,
+      `<title>${this.#translated(this.#title)}</title>`,
       '<!-- made by npm run docs (diagrams) -->',
       `<style>${style}</style>`,
       arrowhead,

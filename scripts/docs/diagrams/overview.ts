@@ -43,7 +43,10 @@ const components: readonly (readonly [name: Text, detail: Text])[] = [
 ];
 
 export function drawOverview(language: Language): Drawing {
-  const drawing = new Drawing(language, 400);
+  const drawing = new Drawing(language, 400, [
+    'A cluster, and the components of a node',
+    '클러스터와 노드의 구성 요소',
+  ]);
   drawing.box([12, 170, 110, 60], ['Client', '클라이언트'], ['calls any node', '어느 노드든 호출']);
   drawing.arrow([124, 192], [190, 192]);
   drawing.label([157, 178], 'SET');

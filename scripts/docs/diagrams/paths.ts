@@ -38,7 +38,7 @@ function drawReplication(drawing: Drawing): void {
 }
 
 export function drawWritePath(language: Language): Drawing {
-  const drawing = new Drawing(language, 380);
+  const drawing = new Drawing(language, 380, ['The write path', '쓰기 경로']);
   drawReplication(drawing);
   drawing.label([450, 116], ['Inside each of the three replicas', '세 복제본 각각의 내부'], 'name');
   drawing.band([12, 136, 876, 96], memory);
@@ -68,7 +68,7 @@ export function drawWritePath(language: Language): Drawing {
 }
 
 export function drawReadPath(language: Language): Drawing {
-  const drawing = new Drawing(language, 290);
+  const drawing = new Drawing(language, 290, ['The read path', '읽기 경로']);
   drawing.band([12, 12, 876, 116], memory);
   drawing.band([12, 168, 876, 110], disk);
   const steps: readonly (readonly [outcomeBefore: Text, name: Text, detail: Text])[] = [

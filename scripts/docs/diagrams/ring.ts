@@ -79,7 +79,7 @@ export function drawRing(language: Language): Drawing {
   ).length;
   const all = after.flat().length;
 
-  const drawing = new Drawing(language, 430);
+  const drawing = new Drawing(language, 430, ['The hash ring', '해시 링']);
   drawLookup(drawing);
   drawTable(drawing, [210, 240], before);
   drawing.label([210, 230], ['Four nodes', '노드 네 개'], 'name');
