@@ -2,9 +2,9 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { bytesOf } from '../../../src/base/bytes.ts';
+import { byteString, bytesOf } from '../../../src/base/bytes.ts';
 import { EVENTS_METADATA_KEY } from '../../../src/node/api/events.ts';
-import { KeyEvents } from '../../../src/node/events/key-events.ts';
+import { type Message, TOPIC_CHANNEL } from '../../../src/node/api/pubsub.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { SLOPPY_QUORUMS } from '../../support/leaderless-policies.ts';
 import { PumpedCluster, textOf } from '../../support/pumped-cluster.ts';
@@ -182,18 +182,16 @@ describe('a key with a home', () => {
     assert.equal(cluster.node('n1').stats().requestsWithoutMajority, 1);
   });
 
-  it('is reported as expired by a replica in another site', (t) => {
+  it('is reported as expired by a replica in another site', () => {
     const cluster = new MultiSiteCluster();
     cluster.node('n1').setMetadata(new Map([[EVENTS_METADATA_KEY, bytesOf('Ex')]]), assert.ifError);
     cluster.advance(100);
-    const publish = t.mock.method(KeyEvents.prototype, 'publish');
+    const expired: string[] = [];
+    const take = ({ payload }: Message): void => void expired.push(byteString(payload));
+    cluster.node('n1').pubsub.subscribe(TOPIC_CHANNEL, ['__keyevent@0__:expired'], { take }, () => {});
     assert.equal(cluster.ask('n1', 'SET only:session v PX 200'), '+OK');
     cluster.advance(600, 50);
-    const expired = publish.mock.calls.filter((call) => call.arguments[1] === 'expired');
-    assert.deepEqual(
-      expired.map((call) => call.arguments[0]),
-      ['only:session'],
-    );
+    assert.deepEqual(expired, ['only:session']);
   });
 
   it('fails a WATCH in another site only if it has changed, also after a delete', () => {
