@@ -22,7 +22,7 @@ npm test all [2/4]      everything, or one of several parts
 npm test [all] FILE…    only these files; with "all", at full length, and a missing program is a failure`;
 
 /** No optional job starts that is expected to end later. That leaves CI time for `npm ci`, and for a job that runs long. */
-const budgetSeconds = 17.5 * 60;
+const budgetSeconds = 16.5 * 60;
 
 function exitWithUsage(problem: string): never {
   console.error(`npm test: ${problem}\n\n${usage}`);
