@@ -334,8 +334,7 @@ export class PolicyHandler implements FamilyHandler {
         );
         return;
       }
-      for (const { prefix, policy } of rules) {
-        if (prefix.startsWith(METADATA_ENTRY_PREFIX)) continue;
+      for (const { prefix, policy } of rules.filter(isPolicyRule)) {
         context.log.write('info', 'policy-changed', { prefix, by: context.self, set: policy !== undefined });
       }
       this.#broadcast(rules, done);

@@ -9,7 +9,8 @@
  * 3. the rows that were written without a log, or in another site, have reached their replicas.
  *
  * No node leads the switch, and a member keeps nothing but the latest question of each peer, so any node may restart at
- * any moment. A member is passed over only once the failure detector has marked it down, never after a timeout.
+ * any moment. No step ends by a timeout. All pass over a member that is marked down or runs 0.4.0, and steps 2 and 3 do not
+ * wait for the rows of one that is slow or has a full disk.
  */
 
 import type { ByteReader } from '../../base/bytes.ts';

@@ -10,7 +10,7 @@ import { murmur3 } from '../../base/murmur3.ts';
 import { MovingKeys } from '../../policy/moving-keys.ts';
 import type { Policy, PolicyRule } from '../../policy/policy.ts';
 import { hasStrictQuorumOverlap, PolicyTable } from '../../policy/policy.ts';
-import { METADATA_ENTRY_PREFIX, PolicyDocument } from '../../policy/policy-document.ts';
+import { isPolicyRule, PolicyDocument } from '../../policy/policy-document.ts';
 import { policyText } from '../../policy/policy-text.ts';
 import type { PolicyDigest } from '../../wire/policy-messages.ts';
 import type { PolicyEntry } from '../api/api.ts';
@@ -174,7 +174,7 @@ export class Policies {
    * microseconds per policy.
    */
   status(): PoliciesStatus {
-    const rules = this.#document.rules().filter(({ prefix }) => !prefix.startsWith(METADATA_ENTRY_PREFIX));
+    const rules = this.#document.rules().filter(isPolicyRule);
     const { n } = this.#configured;
     const lines = this.list().map(
       ({ prefix, policy }) => `${prefix.length} ${prefix}${policyText(policy, n)}`,
