@@ -12,7 +12,7 @@ import { CodedError } from '../src/base/errors.ts';
 import { Prng } from '../src/base/prng.ts';
 import type { NodeApi } from '../src/node/api/api.ts';
 import type { NodeOptions, NodePorts } from '../src/node/api/options.ts';
-import { knownTopology } from '../src/node/topology/topology-handler.ts';
+import { knownTopology } from '../src/node/cluster/topology/topology-handler.ts';
 import type { Log, LogFields, LogLevel } from '../src/ports/log.ts';
 import type { StorageWrite } from '../src/ports/storage.ts';
 import type { NodeId, TransportHandler } from '../src/ports/transport.ts';

@@ -14,9 +14,9 @@
 
 import { equalBytes } from '../src/base/bytes.ts';
 import { CodedError } from '../src/base/errors.ts';
-import type { NodeContext } from '../src/node/context/context.ts';
-import type { Operation } from '../src/node/interfaces/groups.ts';
+import type { Operation } from '../src/node/execution/operation.ts';
 import type { Requests } from '../src/node/requests/requests.ts';
+import type { NodeContext } from '../src/node/runtime/context.ts';
 import { isLinearizablePolicy, isLoggedPolicy, type Policy } from '../src/policy/policy.ts';
 import { slotOf, WIDE_SLOT } from '../src/ring/slots.ts';
 import { rowKeyOf } from '../src/rows/key.ts';

@@ -9,7 +9,7 @@
 import { type ByteString, byteString, bytesOf } from '../src/base/bytes.ts';
 import type { Outcome } from '../src/base/errors.ts';
 import type { Sibling, WriteEvent } from '../src/causality/version-set.ts';
-import { LOG_PREFIX } from '../src/node/groups/replica/log-store.ts';
+import { LOG_PREFIX } from '../src/node/logged/replica/log-store.ts';
 import type { StorageWrite } from '../src/ports/storage.ts';
 import { isEvictionTombstone } from '../src/rows/eviction-tombstone.ts';
 import { isHeadKey, META_PREFIX, type RowKey, rowKeyElement, rowKeyUserKey } from '../src/rows/key.ts';
@@ -158,7 +158,7 @@ export function idOf(bytes: Uint8Array, start: number): number {
 /**
  * Storage keys of the global flush mark, and of the per-database flush marks (database 0 first), which exist
  * only if some are later. A hint's key is `HINT_PREFIX`, the target member, a zero byte and the row key
- * (`src/node/handoff/`).
+ * (`src/node/leaderless/handoff/`).
  */
 export const FLUSH_MARK_KEY: ByteString = `${META_PREFIX}floor`;
 export const FLUSH_MARKS_KEY: ByteString = `${META_PREFIX}flushes`;

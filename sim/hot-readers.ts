@@ -4,7 +4,7 @@
  */
 
 import { byteString, bytesOf } from '../src/base/bytes.ts';
-import { COPY_AGE_MAX_MS } from '../src/node/requests/hot-copies.ts';
+import { COPY_AGE_MAX_MS } from '../src/node/leaderless/hot-copies.ts';
 import { BODY_TOMBSTONE, KIND_STRING, rowValue } from '../src/rows/row.ts';
 import type { Cluster } from './cluster.ts';
 import type { RunExtension } from './run.ts';

@@ -1,7 +1,7 @@
 /** Reads the current contents of a cluster's disks for the oracles, without sending requests to any node. */
 
 import { type ByteString, equalBytes, readU48 } from '../src/base/bytes.ts';
-import { Identity } from '../src/node/identity/identity.ts';
+import { Identity } from '../src/node/cluster/identity/identity.ts';
 import type { Table } from '../src/ring/table.ts';
 import { isRowKey, META_PREFIX, type RowKey, rowKeyOf, rowKeySlot, rowKeyUserKey } from '../src/rows/key.ts';
 import { mergeRows } from '../src/rows/merge.ts';

@@ -1,7 +1,7 @@
 /** Reads the true roles of the replicas of each log, to aim faults and to count leader changes. */
 
 import type { Role } from '../src/log/replicated-log.ts';
-import type { Groups } from '../src/node/groups/groups.ts';
+import type { Groups } from '../src/node/logged/groups.ts';
 import type { Node } from '../src/node/node.ts';
 import { slotOf } from '../src/ring/slots.ts';
 import type { Cluster, Machine, SimulatedNode } from './cluster.ts';

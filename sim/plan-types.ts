@@ -2,7 +2,7 @@
 
 import type { SizeLimit } from '../src/node/api/eviction.ts';
 import { NODE_LIMITS_DEFAULT } from '../src/node/api/options.ts';
-import { INTER_SITE_TRIPS } from '../src/node/requests/admission.ts';
+import { INTER_SITE_TRIPS } from '../src/node/execution/admission/admission.ts';
 import type { Site } from '../src/ring/sites.ts';
 import type { PartLimits } from '../src/rows/parts.ts';
 import type { ChurnPlan } from './churn-plan.ts';

@@ -5,7 +5,7 @@
  * including during faults.
  */
 
-import { COMPARISONS_MAX } from '../src/node/recovery/rebuild.ts';
+import { COMPARISONS_MAX } from '../src/node/repair/recovery/rebuild.ts';
 import type { Machine } from './cluster.ts';
 import { hintBytesOf } from './history.ts';
 import { hasTwins } from './keys.ts';
@@ -26,7 +26,7 @@ export function overLimits(machine: Machine, plan: Plan): string[] {
   const keysMax = Math.max(keysInSlotMax, plan.transfers?.accounts ?? 0);
   if (plan.parts === undefined)
     check('requests in flight', requestsInFlight, (1 + keysMax) * plan.requestsMax);
-  // The table of in-flight requests has its own limit (`src/node/scheduling/in-flight-requests.ts`). Each queued
+  // The table of in-flight requests has its own limit (`src/node/runtime/in-flight-requests.ts`). Each queued
   // update may add a read, a prepare phase and an accept phase. A rebuild also fetches the consensus records
   // of each partition that it compares.
   const inFlightMax = (inFlightFactor + 4) * plan.requestsMax + COMPARISONS_MAX;

@@ -3,7 +3,7 @@
  * answers with a temporary error, it sends the request again at the next node. The earlier attempt may still run.
  */
 
-import { INTER_SITE_TRIPS } from '../src/node/requests/admission.ts';
+import { INTER_SITE_TRIPS } from '../src/node/execution/admission/admission.ts';
 import { ErrorReply } from '../src/resp/value.ts';
 import { EPOCH_MS } from './clock.ts';
 import type { Cluster, Machine } from './cluster.ts';

@@ -3,7 +3,7 @@
  * would replace the node in a majority is catching up, and that the new process has caught up.
  */
 
-import { Loading } from '../src/node/status/loading.ts';
+import { Loading } from '../src/node/services/status/loading.ts';
 import type { Cluster, Machine } from './cluster.ts';
 import type { Micros, Schedule } from './schedule.ts';
 

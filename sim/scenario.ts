@@ -58,7 +58,7 @@ import { CodedError } from '../src/base/errors.ts';
 import { versionsOf } from '../src/causality/version-set.ts';
 import type { RequestOptions } from '../src/node/api/api.ts';
 import { type Member, NODE_LIMITS_DEFAULT } from '../src/node/api/options.ts';
-import { hintKey } from '../src/node/handoff/hint-keys.ts';
+import { hintKey } from '../src/node/leaderless/handoff/hint-keys.ts';
 import { Node } from '../src/node/node.ts';
 import { PolicyTable } from '../src/policy/policy.ts';
 import { slotOf } from '../src/ring/slots.ts';

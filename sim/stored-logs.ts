@@ -1,11 +1,11 @@
-/** Decodes the records of the replicated logs on a simulated disk (`src/node/groups/replica/log-store.ts`). */
+/** Decodes the records of the replicated logs on a simulated disk (`src/node/logged/replica/log-store.ts`). */
 
 import { ByteReader } from '../src/base/bytes.ts';
 import { verifiedBody } from '../src/base/checksummed-record.ts';
 import { readEntry } from '../src/log/codec.ts';
-import type { LoggedRow } from '../src/node/groups/replica/entry.ts';
-import { decodeEntry, encodeContent } from '../src/node/groups/replica/entry.ts';
-import { decodeCheckpoint, LOG_PREFIX } from '../src/node/groups/replica/log-store.ts';
+import type { LoggedRow } from '../src/node/logged/replica/entry.ts';
+import { decodeEntry, encodeContent } from '../src/node/logged/replica/entry.ts';
+import { decodeCheckpoint, LOG_PREFIX } from '../src/node/logged/replica/log-store.ts';
 
 const kindAt = LOG_PREFIX.length + 6;
 

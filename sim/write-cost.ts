@@ -7,7 +7,7 @@
  * - A replica retains an entry that it gained without faults for at most `retainedBaseUs`, and some round trips between sites.
  */
 
-import { LOG_PREFIX } from '../src/node/groups/replica/log-store.ts';
+import { LOG_PREFIX } from '../src/node/logged/replica/log-store.ts';
 import type { StorageWrite } from '../src/ports/storage.ts';
 import { keyInDatabase } from '../src/ring/databases.ts';
 import { isRowKey, rowKeyUserKey } from '../src/rows/key.ts';

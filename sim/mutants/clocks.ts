@@ -8,7 +8,7 @@ export const CLOCK_MUTANTS: readonly Mutant[] = [
     description: 'after a fast clock is corrected, writes are rejected for as long as it was ahead',
     patches: [
       {
-        file: 'src/node/clocks/clock-recovery.ts',
+        file: 'src/node/cluster/clocks/clock-recovery.ts',
         original: 'if (now - this.#behindSince < raiseDelayMs) return;',
         mutated: 'return;',
       },

@@ -43,12 +43,12 @@ export const COLLECTION_MUTANTS: readonly Mutant[] = [
       'loading a collection misses a part that is not stored yet, and the index counts as complete',
     patches: [
       {
-        file: 'src/node/collections/part-scan.ts',
+        file: 'src/node/execution/collections/part-scan.ts',
         original: 'unsubmitted.map(',
         mutated: 'this.#replica().pendingRows(rowKey + series).map(',
       },
       {
-        file: 'src/node/collections/part-fetch.ts',
+        file: 'src/node/execution/collections/part-fetch.ts',
         original: '!this.#cached.collection.hasPart(element, timestamp)',
         mutated: '!this.#context.replica.holdsTimestamp(this.#head.rowKey + element, timestamp)',
       },
@@ -81,7 +81,7 @@ export const COLLECTION_MUTANTS: readonly Mutant[] = [
     description: 'the head row of a new large collection commits although its parts were not stored',
     patches: [
       {
-        file: 'src/node/groups/leader/staged-parts.ts',
+        file: 'src/node/logged/leader/staged-parts.ts',
         original: 'for (let at = 0; at < parts.length && failure',
         mutated: 'for (let at = 1; at < parts.length && failure',
       },
@@ -138,18 +138,18 @@ export const COLLECTION_MUTANTS: readonly Mutant[] = [
       'parts that are ten minutes old by the local clock are emptied if the local head is missing or expired',
     patches: [
       {
-        file: 'src/node/requests/part-cleaner.ts',
+        file: 'src/node/repair/tombstones/part-cleaner.ts',
         original: 'if (rowTime(value) > settledUpTo ||',
         mutated: 'if (rowTime(value) > settledUpTo - 600_000 ||',
       },
       {
-        file: 'src/node/requests/part-cleaner.ts',
+        file: 'src/node/repair/tombstones/part-cleaner.ts',
         original:
           'return horizons.horizonOf(horizons.partitionOf(slot)) - clockOffsetMaxMs - requestTimeoutMs;',
         mutated: 'return this.#context.wall();',
       },
       {
-        file: 'src/node/requests/part-cleaner.ts',
+        file: 'src/node/repair/tombstones/part-cleaner.ts',
         original: 'if (job.settledUpTo === 0) {',
         mutated: '{',
       },
@@ -160,7 +160,7 @@ export const COLLECTION_MUTANTS: readonly Mutant[] = [
     description: 'a membership change moves requests to a node that has not indexed their collection',
     patches: [
       {
-        file: 'src/node/collections/open-collections.ts',
+        file: 'src/node/execution/collections/open-collections.ts',
         original: 'return this.#handover.isDone();',
         mutated: 'return true;',
       },
@@ -171,7 +171,7 @@ export const COLLECTION_MUTANTS: readonly Mutant[] = [
     description: 'every epoch discards the indexes of all large collections',
     patches: [
       {
-        file: 'src/node/collections/open-collections.ts',
+        file: 'src/node/execution/collections/open-collections.ts',
         original: 'for (const { rowKey } of moved) this.#cache.delete(rowKey);',
         mutated: 'this.#cache.clear();',
       },
@@ -182,17 +182,17 @@ export const COLLECTION_MUTANTS: readonly Mutant[] = [
     description: 'the node that reports an expiry deletes the key, by its own clock and with a new timestamp',
     patches: [
       {
-        file: 'src/node/events/expiry-watcher.ts',
+        file: 'src/node/services/events/expiry-watcher.ts',
         original: 'return links.isClockSkewed(now(), wall());',
         mutated: 'return false;',
       },
       {
-        file: 'src/node/events/expiry-backlog.ts',
+        file: 'src/node/services/events/expiry-backlog.ts',
         original: '!this.#peers.isAnyAwaited(now) && !isClockSkewed',
         mutated: 'true',
       },
       {
-        file: 'src/node/events/key-events.ts',
+        file: 'src/node/services/events/key-events.ts',
         original: "const notify: NotifyExpiry = (key, done) => this.#send(key, 'expired', done);",
         mutated:
           "const notify = (key, done) => {\n        const body = { kind: KIND_TOMBSTONE, value: new Uint8Array(0), expireAt: 0 };\n        requestsOf(key, {}).writes.write(key, body, {}, false, () => this.#send(key, 'expired', done));\n      };",

@@ -2,13 +2,13 @@
 
 import { type Mutant, mutant } from './mutant.ts';
 
-const replica = 'src/node/groups/replica/group-replica.ts';
-const control = 'src/node/groups/leader/control.ts';
-const transfers = 'src/node/groups/leader/transfers.ts';
-const borrower = 'src/node/groups/leader/borrower.ts';
-const batch = 'src/node/groups/leader/batch.ts';
-const state = 'src/node/groups/replica/group-state.ts';
-const latestRows = 'src/node/groups/leader/latest-rows.ts';
+const replica = 'src/node/logged/replica/group-replica.ts';
+const control = 'src/node/logged/leader/control.ts';
+const transfers = 'src/node/logged/leader/transfers.ts';
+const borrower = 'src/node/logged/leader/borrower.ts';
+const batch = 'src/node/logged/leader/batch.ts';
+const state = 'src/node/logged/replica/group-state.ts';
+const latestRows = 'src/node/logged/leader/latest-rows.ts';
 
 export const CROSS_SLOT_MUTANTS: readonly Mutant[] = [
   mutant(
@@ -80,7 +80,7 @@ export const CROSS_SLOT_MUTANTS: readonly Mutant[] = [
     description: 'the wide leader delivers rows before their entry is committed',
     patches: [
       {
-        file: 'src/node/groups/leader/draft.ts',
+        file: 'src/node/logged/leader/draft.ts',
         original: "'send', to, index,",
         mutated: "'send', to, index: 0,",
       },
@@ -89,7 +89,7 @@ export const CROSS_SLOT_MUTANTS: readonly Mutant[] = [
   mutant(
     'groups-read-once',
     'a read across groups returns its first collect',
-    'src/node/groups/origin/snapshot-reads.ts',
+    'src/node/logged/origin/snapshot-reads.ts',
     'else if (isSame)',
     'else if (true)',
   ),
@@ -117,7 +117,7 @@ export const CROSS_SLOT_MUTANTS: readonly Mutant[] = [
   mutant(
     'logs-not-synced',
     'no leader syncs its log before another group acts on it',
-    'src/node/groups/leader/log-sync.ts',
+    'src/node/logged/leader/log-sync.ts',
     'context.replica.waitsForDisk',
     'true',
   ),

@@ -2,15 +2,15 @@
 
 import { type Mutant, mutant } from './mutant.ts';
 
-const evictions = 'src/node/eviction/evictions.ts';
-const flush = 'src/node/eviction/tombstone-flush.ts';
-const sweep = 'src/node/eviction/victim-sweep.ts';
+const evictions = 'src/node/services/eviction/evictions.ts';
+const flush = 'src/node/services/eviction/tombstone-flush.ts';
+const sweep = 'src/node/services/eviction/victim-sweep.ts';
 
 export const EVICTION_MUTANTS: readonly Mutant[] = [
   mutant(
     'full-while-catching-up',
     'a replica that replays evicted values announces that it is full',
-    'src/node/eviction/evictor.ts',
+    'src/node/services/eviction/evictor.ts',
     'isReceivingHints || this.#context.groups.catchingUpCount > 0',
     'false',
   ),
@@ -24,7 +24,7 @@ export const EVICTION_MUTANTS: readonly Mutant[] = [
   mutant(
     'restore-ignores-excess',
     'a load step with any allowance is written, however full its replicas are',
-    'src/node/capacity/capacity.ts',
+    'src/node/execution/capacity/capacity.ts',
     'full.excessBytes + bytes > allowed',
     'false',
   ),

@@ -2,12 +2,12 @@
 
 import { type Mutant, mutant } from './mutant.ts';
 
-const leader = 'src/node/groups/leader/leader.ts';
-const replica = 'src/node/groups/replica/group-replica.ts';
-const draft = 'src/node/groups/leader/draft.ts';
-const control = 'src/node/groups/leader/control.ts';
-const transfers = 'src/node/groups/leader/transfers.ts';
-const latestRows = 'src/node/groups/leader/latest-rows.ts';
+const leader = 'src/node/logged/leader/leader.ts';
+const replica = 'src/node/logged/replica/group-replica.ts';
+const draft = 'src/node/logged/leader/draft.ts';
+const control = 'src/node/logged/leader/control.ts';
+const transfers = 'src/node/logged/leader/transfers.ts';
+const latestRows = 'src/node/logged/leader/latest-rows.ts';
 
 export const GROUP_MUTANTS: readonly Mutant[] = [
   mutant(
@@ -44,7 +44,7 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
     patches: [
       { file: draft, original: 'identity.hlc.observe(', mutated: 'now(' },
       {
-        file: 'src/node/context/context.ts',
+        file: 'src/node/runtime/context.ts',
         original: 'export function observeTime(',
         mutated: 'export const observeTime = () => true;\nfunction unused(',
       },
@@ -81,7 +81,7 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
   mutant(
     'complete-without-comparison',
     'an incomplete replica becomes complete without fetching any rows',
-    'src/node/groups/replica/completion.ts',
+    'src/node/logged/replica/completion.ts',
     ': group.partitions)',
     ': [])',
   ),
@@ -123,7 +123,7 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
   mutant(
     'position-not-awaited',
     'a follower reads its rows before it has applied the commit index',
-    'src/node/groups/origin/local-reads.ts',
+    'src/node/logged/origin/local-reads.ts',
     'replica.applied < index',
     'false',
   ),
@@ -151,7 +151,7 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
   mutant(
     'flush-bypasses-log',
     'a flush is not ordered in the logs',
-    'src/node/groups/origin/flush.ts',
+    'src/node/logged/origin/flush.ts',
     'const led = groups',
     'const led = []',
   ),

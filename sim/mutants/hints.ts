@@ -8,7 +8,7 @@ export const HINT_MUTANTS: readonly Mutant[] = [
     description: 'a hint is deleted when its row is sent, before the target acknowledges it',
     patches: [
       {
-        file: 'src/node/handoff/handoff.ts',
+        file: 'src/node/leaderless/handoff/handoff.ts',
         original: 'budget.spend(delivery.bytes);',
         mutated: 'budget.spend(delivery.bytes); this.#options.registry.delete(this.target, rowKey);',
       },
@@ -19,13 +19,13 @@ export const HINT_MUTANTS: readonly Mutant[] = [
     description: 'hints are dropped on restart and when the hint limit is reached',
     patches: [
       {
-        file: 'src/node/handoff/hint-registry.ts',
+        file: 'src/node/leaderless/handoff/hint-registry.ts',
         original: 'this.#loadedTo = to;',
         mutated:
           'this.#loadedTo = to;\n    for (const { key } of entries) this.delete(hintTarget(key), hintRowKey(key));',
       },
       {
-        file: 'src/node/handoff/hint-registry.ts',
+        file: 'src/node/leaderless/handoff/hint-registry.ts',
         original: 'this.rejected++;',
         mutated: 'this.rejected++; return waiter.stored(undefined);',
       },
@@ -36,7 +36,7 @@ export const HINT_MUTANTS: readonly Mutant[] = [
     description: 'an unreadable hint is deleted, although it may be the only copy of its row',
     patches: [
       {
-        file: 'src/node/handoff/hint-registry.ts',
+        file: 'src/node/leaderless/handoff/hint-registry.ts',
         original: 'if (row !== undefined || !isFullHint(value)) this.delete(id, rowKey);',
         mutated: 'this.delete(id, rowKey);',
       },
@@ -48,7 +48,7 @@ export const HINT_MUTANTS: readonly Mutant[] = [
       'after a restart, a node accepts hints older than the time up to which it reported having none',
     patches: [
       {
-        file: 'src/node/handoff/hint-watermark.ts',
+        file: 'src/node/leaderless/handoff/hint-watermark.ts',
         original: 'if (record === undefined) return true;',
         mutated: 'return true;',
       },
@@ -59,7 +59,11 @@ export const HINT_MUTANTS: readonly Mutant[] = [
     description:
       'hints for a member that will not own their rows are dropped instead of forwarded to the new replicas',
     patches: [
-      { file: 'src/node/handoff/hint-forwarder.ts', original: 'if (row === null) {', mutated: 'if (true) {' },
+      {
+        file: 'src/node/leaderless/handoff/hint-forwarder.ts',
+        original: 'if (row === null) {',
+        mutated: 'if (true) {',
+      },
     ],
   },
 ];

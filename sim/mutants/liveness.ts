@@ -2,7 +2,7 @@
 
 import { type Mutant, mutant } from './mutant.ts';
 
-const slowMembers = 'src/node/peers/slow-members.ts';
+const slowMembers = 'src/node/cluster/peers/slow-members.ts';
 
 export const LIVENESS_MUTANTS: readonly Mutant[] = [
   mutant(
@@ -29,14 +29,14 @@ export const LIVENESS_MUTANTS: readonly Mutant[] = [
   mutant(
     'detour-never-taken',
     'frames never travel through another node',
-    'src/node/peers/detours.ts',
+    'src/node/cluster/peers/detours.ts',
     'this.#limits.hasDetours === false',
     'true',
   ),
   mutant(
     'election-causes-fallback',
     'a GET or SET falls back whenever its group has no leader',
-    'src/node/groups/origin/fallback.ts',
+    'src/node/logged/origin/fallback.ts',
     'if (reachesEnough) return',
     "if (reachesEnough && request !== 'plain') return",
   ),
@@ -50,28 +50,28 @@ export const LIVENESS_MUTANTS: readonly Mutant[] = [
   mutant(
     'entries-retained-too-long',
     'a replica keeps entries for ten seconds after all members have applied them',
-    'src/node/groups/replica/retention.ts',
+    'src/node/logged/replica/retention.ts',
     'const syncMs = 2500;',
     'const syncMs = 10_000;',
   ),
   mutant(
     'retention-at-fixed-rate',
     'a log drops a fixed number of entries in each tick, however many it gains',
-    'src/node/groups/replica/retention.ts',
+    'src/node/logged/replica/retention.ts',
     'base.index + gainedMax + droppedEntriesMax',
     'base.index + droppedEntriesMax',
   ),
   mutant(
     'receipts-stored-repeatedly',
     'every checkpoint writes the replies of its receipts again',
-    'src/node/groups/replica/stored-receipts.ts',
+    'src/node/logged/replica/stored-receipts.ts',
     'if (record?.results !== results)',
     'if (true)',
   ),
   mutant(
     'entries-stored-repeatedly',
     'every write batch stores each new entry twenty times',
-    'src/node/groups/replica/group-replica.ts',
+    'src/node/logged/replica/group-replica.ts',
     'written.push(entry);',
     'written.push(...new Array(20).fill(entry));',
   ),

@@ -2,8 +2,8 @@
 
 import { type Mutant, mutant } from './mutant.ts';
 
-const policySwitch = 'src/node/policies/policy-switch.ts';
-const gate = 'src/node/policies/request-gate.ts';
+const policySwitch = 'src/node/cluster/policies/policy-switch.ts';
+const gate = 'src/node/cluster/policies/request-gate.ts';
 
 export const POLICY_MUTANTS: readonly Mutant[] = [
   mutant(
@@ -37,14 +37,14 @@ export const POLICY_MUTANTS: readonly Mutant[] = [
   mutant(
     'switch-trusts-leader',
     'a leader reads only its own rows, although leaderless writes may have missed it',
-    'src/node/groups/groups.ts',
+    'src/node/logged/groups.ts',
     "this.markIncomplete('unverified');",
     '',
   ),
   mutant(
     'switch-lost-in-restart',
     'a node that restarts during a switch uses the new path at once',
-    'src/node/policies/policy-handler.ts',
+    'src/node/cluster/policies/policy-handler.ts',
     'if (this.#hasSwitchRecord) this.#switch.resume();',
     '',
   ),

@@ -2,7 +2,7 @@
 
 import type { Mutant } from './mutant.ts';
 
-const file = 'src/node/pubsub/pubsub-handler.ts';
+const file = 'src/node/services/pubsub/pubsub-handler.ts';
 
 export const PUBSUB_MUTANTS: readonly Mutant[] = [
   {
@@ -32,7 +32,7 @@ export const PUBSUB_MUTANTS: readonly Mutant[] = [
     description: 'a node whose subscriptions are not yet known receives no messages',
     patches: [
       {
-        file: 'src/node/pubsub/interest.ts',
+        file: 'src/node/services/pubsub/interest.ts',
         original: 'for (const peer of this.unknown) all.add(peer);',
         mutated: '',
       },
@@ -43,7 +43,7 @@ export const PUBSUB_MUTANTS: readonly Mutant[] = [
     description: 'every replica publishes the expiry of a key',
     patches: [
       {
-        file: 'src/node/events/expiry-backlog.ts',
+        file: 'src/node/services/events/expiry-backlog.ts',
         original: 'return this.#liveAhead(key).length + (key.isShared ? 0.5 : 0);',
         mutated: 'return 0;',
       },
@@ -54,7 +54,7 @@ export const PUBSUB_MUTANTS: readonly Mutant[] = [
     description: 'a replica that has waited for the first one assumes that the event was published',
     patches: [
       {
-        file: 'src/node/events/expiry-backlog.ts',
+        file: 'src/node/services/events/expiry-backlog.ts',
         original: 'if (now - key.waitingSince >= waitMs) this.#enqueue(key);',
         mutated:
           'if (waitMs === 0) this.#enqueue(key);\n        else if (now - key.waitingSince >= waitMs) this.cancel(key.rowKey);',
@@ -66,7 +66,7 @@ export const PUBSUB_MUTANTS: readonly Mutant[] = [
     description: 'a replica that returns is not sent the expired keys whose events are outstanding',
     patches: [
       {
-        file: 'src/node/events/expiry-backlog.ts',
+        file: 'src/node/services/events/expiry-backlog.ts',
         original: 'if (this.#keys.size > 0) this.#peers.share(peer, this.#keys.values());',
         mutated: '',
       },
@@ -77,7 +77,7 @@ export const PUBSUB_MUTANTS: readonly Mutant[] = [
     description: 'an expired event that may have been lost on its way counts as published',
     patches: [
       {
-        file: 'src/node/events/key-events.ts',
+        file: 'src/node/services/events/key-events.ts',
         original: 'hasArrived &&= error === undefined && !isInDoubt;',
         mutated: 'hasArrived &&= error === undefined;',
       },
@@ -88,7 +88,7 @@ export const PUBSUB_MUTANTS: readonly Mutant[] = [
     description: 'a failed write still publishes a keyspace notification',
     patches: [
       {
-        file: 'src/node/events/key-events.ts',
+        file: 'src/node/services/events/key-events.ts',
         original:
           'if (error === undefined && options.isSilent !== true) {\n        this.publish(key, body.kind',
         mutated: 'if (options.isSilent !== true) {\n        this.publish(key, body.kind',

@@ -69,12 +69,12 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
     description: 'the clock and the dot counter are reset on restart',
     patches: [
       {
-        file: 'src/node/identity/identity.ts',
+        file: 'src/node/cluster/identity/identity.ts',
         original: 'this.#counter = reserved + blocksSkipped * reservationSize;',
         mutated: 'this.#counter = 0;',
       },
       {
-        file: 'src/node/identity/identity.ts',
+        file: 'src/node/cluster/identity/identity.ts',
         original: 'this.hlc.observe(clock.mark.time, clock.mark.logical);',
         mutated: '',
       },
@@ -85,11 +85,15 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
     description: 'a node restored from an old disk image keeps writing with its old actor id',
     patches: [
       {
-        file: 'src/node/identity/identity.ts',
+        file: 'src/node/cluster/identity/identity.ts',
         original: 'const blocksSkipped = reserved === 0 ? 0 :',
         mutated: 'const blocksSkipped = true ? 0 :',
       },
-      { file: 'src/node/recovery/disk-loss.ts', original: 'identity.renew(this.#random);', mutated: '' },
+      {
+        file: 'src/node/repair/recovery/disk-loss.ts',
+        original: 'identity.renew(this.#random);',
+        mutated: '',
+      },
     ],
   },
   {
@@ -97,7 +101,7 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
     description: 'timestamps from other nodes do not advance the hybrid logical clock',
     patches: [
       {
-        file: 'src/node/context/context.ts',
+        file: 'src/node/runtime/context.ts',
         original: 'if (isTooFarAhead(context, timestamp)) return;',
         mutated: 'return;',
       },
@@ -114,7 +118,7 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
         mutated: 'if (false) {',
       },
       {
-        file: 'src/node/handoff/hint-handler.ts',
+        file: 'src/node/leaderless/handoff/hint-handler.ts',
         original: 'if (!isRowIntact(rowKey, row)) {',
         mutated: 'if (false) {',
       },
@@ -141,7 +145,7 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
         mutated: '',
       },
       {
-        file: 'src/node/recovery/rebuild.ts',
+        file: 'src/node/repair/recovery/rebuild.ts',
         original: 'return this.#answered.has(peer);',
         mutated: 'return true;',
       },
@@ -153,7 +157,7 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
       'a node acknowledges writes to a peer before that peer has reported what it knows of the disk',
     patches: [
       {
-        file: 'src/node/requests/pending-acknowledgement.ts',
+        file: 'src/node/leaderless/quorum/pending-acknowledgement.ts',
         original: 'if (error === undefined && this.#link.withheld !== undefined) {',
         mutated: 'if (false) {',
       },

@@ -6,7 +6,7 @@ export const REQUEST_MUTANTS: readonly Mutant[] = [
   mutant(
     'update-from-nothing',
     'an update takes a key for absent that only fallback nodes have answered for',
-    'src/node/requests/batches/quorum-path.ts',
+    'src/node/leaderless/updates/quorum-path.ts',
     '!wasAuthoritative || !read.includesLocalReplica',
     'false',
   ),
@@ -15,7 +15,7 @@ export const REQUEST_MUTANTS: readonly Mutant[] = [
     description: 'a write returns after W-1 acknowledgements',
     patches: [
       {
-        file: 'src/node/requests/quorum/quorum-write.ts',
+        file: 'src/node/leaderless/quorum/quorum-write.ts',
         original: '      needed,\n      quorumOf(',
         mutated: '      Math.max(1, needed - 1),\n      quorumOf(',
       },
@@ -26,7 +26,7 @@ export const REQUEST_MUTANTS: readonly Mutant[] = [
     description: 'a read returns after R-1 replies',
     patches: [
       {
-        file: 'src/node/requests/quorum/quorum-read.ts',
+        file: 'src/node/leaderless/quorum/quorum-read.ts',
         original: 'quorumOf(r, length)',
         mutated: 'Math.max(1, quorumOf(r, length) - 1)',
       },
@@ -37,7 +37,7 @@ export const REQUEST_MUTANTS: readonly Mutant[] = [
     description: 'a write with a strict quorum counts acknowledgements from fallback nodes',
     patches: [
       {
-        file: 'src/node/requests/quorum/quorum-write.ts',
+        file: 'src/node/leaderless/quorum/quorum-write.ts',
         original: 'this.#sloppy = !policy.strict;',
         mutated: 'this.#sloppy = true;',
       },
@@ -47,9 +47,9 @@ export const REQUEST_MUTANTS: readonly Mutant[] = [
     name: 'repair-skipped',
     description: 'read repair is skipped',
     patches: [
-      { file: 'src/node/requests/quorum/quorum-read.ts', original: 'this.#repairAfter();', mutated: '' },
+      { file: 'src/node/leaderless/quorum/quorum-read.ts', original: 'this.#repairAfter();', mutated: '' },
       {
-        file: 'src/node/requests/quorum/quorum-read.ts',
+        file: 'src/node/leaderless/quorum/quorum-read.ts',
         original: 'if (isTooFarAhead(context, timestamp)) return;',
         mutated: 'return;',
       },
@@ -60,7 +60,7 @@ export const REQUEST_MUTANTS: readonly Mutant[] = [
     description: 'a linearizable read returns before its result is stored on enough replicas',
     patches: [
       {
-        file: 'src/node/requests/quorum/quorum-read.ts',
+        file: 'src/node/leaderless/quorum/quorum-read.ts',
         original: 'const linearizable = hasStrictQuorumOverlap(this.policy, context.n) && !this.#isRepair;',
         mutated: 'const linearizable = false;',
       },
@@ -71,7 +71,7 @@ export const REQUEST_MUTANTS: readonly Mutant[] = [
     description: 'a linearizable write does not first query the greatest timestamp',
     patches: [
       {
-        file: 'src/node/requests/quorum/quorum-write.ts',
+        file: 'src/node/leaderless/quorum/quorum-write.ts',
         original: 'const needsTimestampRead = !hasRead && (isStrict || isOutside);',
         mutated: 'const needsTimestampRead = false;',
       },
@@ -82,12 +82,12 @@ export const REQUEST_MUTANTS: readonly Mutant[] = [
     description: 'a write that was sent but missed its quorum is reported as not applied',
     patches: [
       {
-        file: 'src/node/requests/quorum/quorum-write.ts',
+        file: 'src/node/leaderless/quorum/quorum-write.ts',
         original: 'return !this.#failIfUnreachable(reachable, others);',
         mutated: 'return true;',
       },
       {
-        file: 'src/node/requests/quorum/quorum-write.ts',
+        file: 'src/node/leaderless/quorum/quorum-write.ts',
         original:
           'for (const peer of this.#tracker.plan.targets) if (peer !== self) this.#sendTo(peer, row);',
         mutated: `for (const peer of this.#tracker.plan.targets) if (peer !== self) this.#sendTo(peer, row);
@@ -97,7 +97,7 @@ export const REQUEST_MUTANTS: readonly Mutant[] = [
     }`,
       },
       {
-        file: 'src/node/requests/quorum/quorum-write.ts',
+        file: 'src/node/leaderless/quorum/quorum-write.ts',
         original: "const outcome = isDefinite ? 'fail' : 'unknown';",
         mutated: "const outcome = 'fail';",
       },

@@ -2,9 +2,9 @@
 
 import { type Mutant, mutant } from './mutant.ts';
 
-const leader = 'src/node/groups/leader/leader.ts';
-const fallback = 'src/node/groups/origin/fallback.ts';
-const routedRequest = 'src/node/requests/routed-request.ts';
+const leader = 'src/node/logged/leader/leader.ts';
+const fallback = 'src/node/logged/origin/fallback.ts';
+const routedRequest = 'src/node/leaderless/forwarding/routed-request.ts';
 
 export const RETRY_MUTANTS: readonly Mutant[] = [
   mutant(
@@ -38,21 +38,21 @@ export const RETRY_MUTANTS: readonly Mutant[] = [
   mutant(
     'receipts-of-waiting-jobs-unbounded',
     'a job that has waited for its rows keeps its reply, although the budget was used up meanwhile',
-    'src/node/groups/leader/draft.ts',
+    'src/node/logged/leader/draft.ts',
     '!this.receipts.hasRoomFor(job, bytes)',
     'false',
   ),
   mutant(
     'read-queues-behind-its-write',
     'a returned read waits for the budget that a later write of its connection holds',
-    'src/node/groups/origin/flow-control.ts',
+    'src/node/logged/origin/flow-control.ts',
     'if (hasAdmittedSuccessor(request))',
     'if (false)',
   ),
   mutant(
     'pipeline-reordered',
     'a request does not wait for the previous one of its connection',
-    'src/node/groups/origin/stream.ts',
+    'src/node/logged/origin/stream.ts',
     'previous?.number ?? 0',
     '0',
   ),
@@ -66,14 +66,14 @@ export const RETRY_MUTANTS: readonly Mutant[] = [
   mutant(
     'fallback-in-doubt',
     'an update that may have been committed falls back, and runs again',
-    'src/node/groups/origin/request.ts',
+    'src/node/logged/origin/request.ts',
     'return this.attempts > 0 && (!this.operation.isReadOnly || this.isOvertaken);',
     'return false;',
   ),
   mutant(
     'strict-falls-back',
     'a linearizable request falls back to plain quorums',
-    'src/node/groups/origin/evidence.ts',
+    'src/node/logged/origin/evidence.ts',
     "if (role === 'control' || isLinearizablePolicy(policy, n)) return 'none';",
     "if (role !== 'control' && isLinearizablePolicy(policy, n)) return 'quorums';\n  if (role === 'control') return 'none';",
   ),

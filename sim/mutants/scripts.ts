@@ -19,7 +19,7 @@ export const SCRIPT_MUTANTS: readonly Mutant[] = [
     description: 'a node accepts a script from a peer that has not applied the last flush',
     patches: [
       {
-        file: 'src/node/scripts/script-handler.ts',
+        file: 'src/node/services/scripts/script-handler.ts',
         original: ' && answer.flushMark === this.#store.flushMark',
         mutated: '',
       },

@@ -32,7 +32,7 @@ export const SIBLING_MUTANTS: readonly Mutant[] = [
       'a version vector covers all writes up to now, including those that its replica has not received',
     patches: [
       {
-        file: 'src/node/requests/quorum/vector-pruning.ts',
+        file: 'src/node/execution/versions/vector-pruning.ts',
         original: 'const horizon = replica.horizons.horizonOf(partition);',
         mutated: 'const horizon = context.wall() - 1;',
       },
@@ -43,7 +43,7 @@ export const SIBLING_MUTANTS: readonly Mutant[] = [
     description: 'a write does not replace the versions that its context covers',
     patches: [
       {
-        file: 'src/node/conflicts/sibling-composer.ts',
+        file: 'src/node/execution/versions/sibling-composer.ts',
         original: 'if (bytes === undefined || bytes.length === 0) return CONTEXT_NONE;',
         mutated: 'return CONTEXT_NONE;',
       },
@@ -54,7 +54,7 @@ export const SIBLING_MUTANTS: readonly Mutant[] = [
     description: 'a fallback node reuses its actor id after its hint was handed off',
     patches: [
       {
-        file: 'src/node/conflicts/sibling-composer.ts',
+        file: 'src/node/execution/versions/sibling-composer.ts',
         original: 'if (isReplica) return this.#asReplica(context, vector, timestamp);',
         mutated: 'if (this.#temporaryActor >= 0) return this.#asReplica(context, vector, timestamp);',
       },
@@ -65,7 +65,7 @@ export const SIBLING_MUTANTS: readonly Mutant[] = [
     description: 'a node keeps its actor id although it may have lost writes made with that id',
     patches: [
       {
-        file: 'src/node/conflicts/sibling-composer.ts',
+        file: 'src/node/execution/versions/sibling-composer.ts',
         original: 'const knowsAll = identity.hasCompleteHistory && replica.rowsReplaced === 0;',
         mutated: 'const knowsAll = true;',
       },
@@ -76,7 +76,7 @@ export const SIBLING_MUTANTS: readonly Mutant[] = [
     description: 'nodes do not track the sibling counters of their peers, so a restored disk goes undetected',
     patches: [
       {
-        file: 'src/node/context/context.ts',
+        file: 'src/node/runtime/context.ts',
         original: 'if (!isSiblingsRow(row)) return;',
         mutated: 'return;',
       },
@@ -87,13 +87,13 @@ export const SIBLING_MUTANTS: readonly Mutant[] = [
     description: 'a sibling is sent to other replicas before it is durable on its coordinator',
     patches: [
       {
-        file: 'src/node/requests/quorum/quorum-write.ts',
+        file: 'src/node/leaderless/quorum/quorum-write.ts',
         original: 'this.#isLocalFirst && plan.selfIsReplica',
         mutated: 'false',
       },
       // A sibling that is sent early is no evidence of what the sender's disk holds.
       {
-        file: 'src/node/context/context.ts',
+        file: 'src/node/runtime/context.ts',
         original: 'if (!isSiblingsRow(row)) return;',
         mutated: 'return;',
       },

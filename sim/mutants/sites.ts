@@ -3,7 +3,7 @@
 import type { Mutant } from './mutant.ts';
 
 const counter = 'src/rows/counter.ts';
-const outages = 'src/node/groups/origin/outages.ts';
+const outages = 'src/node/logged/origin/outages.ts';
 const shareCounts = '({ since }: Share): boolean => isCountable && compareReadings(since, baseAt) >= 0';
 
 export const SITE_MUTANTS: readonly Mutant[] = [
@@ -28,7 +28,7 @@ export const SITE_MUTANTS: readonly Mutant[] = [
     description: 'tombstones are collected once the replicas of one site agree',
     patches: [
       {
-        file: 'src/node/tombstones/horizon-handler.ts',
+        file: 'src/node/repair/tombstones/horizon-handler.ts',
         original: '.filter((id) => id !== self);',
         mutated: '.filter((id) => id !== self && topology.siteOf(id) === topology.siteOf(self));',
       },
@@ -39,7 +39,7 @@ export const SITE_MUTANTS: readonly Mutant[] = [
     description: 'each site runs the updates of a key that has a home',
     patches: [
       {
-        file: 'src/node/sites/site-plans.ts',
+        file: 'src/node/cluster/sites/site-plans.ts',
         original: 'return this.#homeOf(key) ?? this.#first;',
         mutated: 'return this.#first;',
       },
@@ -102,7 +102,7 @@ export const SITE_MUTANTS: readonly Mutant[] = [
     description: 'in one site, a change of the expiry writes the string again although writes may be unseen',
     patches: [
       {
-        file: 'src/node/requests/batches/transaction-view.ts',
+        file: 'src/node/execution/transactions/transaction-view.ts',
         original: 'unseenWrites.mayExist',
         mutated: 'false',
       },
@@ -123,7 +123,11 @@ export const SITE_MUTANTS: readonly Mutant[] = [
     name: 'counter-not-evicted',
     description: 'a volatile policy does not evict counters',
     patches: [
-      { file: 'src/node/requests/evict-key.ts', original: 'view.removeCounter(key)', mutated: 'false' },
+      {
+        file: 'src/node/execution/transactions/evict-key.ts',
+        original: 'view.removeCounter(key)',
+        mutated: 'false',
+      },
     ],
   },
   {

@@ -2,7 +2,7 @@
 
 import type { Mutant } from './mutant.ts';
 
-const reader = 'src/node/snapshots/partition-reader.ts';
+const reader = 'src/node/services/snapshots/partition-reader.ts';
 
 export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
   {
@@ -10,7 +10,7 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
     description: 'each node starts its snapshot at another instant',
     patches: [
       {
-        file: 'src/node/snapshots/local-snapshots.ts',
+        file: 'src/node/services/snapshots/local-snapshots.ts',
         original: 'replica.holds.add(snapshot);',
         mutated: '',
       },
@@ -20,7 +20,11 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
     name: 'hold-ignores-round-trip',
     description: 'the nodes resume their writes before a distant one has started its snapshot',
     patches: [
-      { file: 'src/node/snapshots/local-snapshots.ts', original: ' + this.#roundTripMsOf(id)', mutated: '' },
+      {
+        file: 'src/node/services/snapshots/local-snapshots.ts',
+        original: ' + this.#roundTripMsOf(id)',
+        mutated: '',
+      },
     ],
   },
   {
@@ -28,7 +32,7 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
     description: 'a snapshot has neither value of a key that a load is replacing',
     patches: [
       {
-        file: 'src/node/snapshots/local-snapshots.ts',
+        file: 'src/node/services/snapshots/local-snapshots.ts',
         original: 'replaced.get(entry.key)',
         mutated: 'undefined',
       },
@@ -59,7 +63,7 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
     description: "a transaction's strings are sent before its collections are durable",
     patches: [
       {
-        file: 'src/node/requests/quorum/quorum-write.ts',
+        file: 'src/node/leaderless/quorum/quorum-write.ts',
         original: 'request.isLocalFirst === true',
         mutated: 'false',
       },
@@ -70,7 +74,7 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
     description: 'a fallback node at its quota stores some rows of a transaction',
     patches: [
       {
-        file: 'src/node/handoff/hint-registry.ts',
+        file: 'src/node/leaderless/handoff/hint-registry.ts',
         original: 'target.admission.admits(slot, hasRoom)',
         mutated: 'hasRoom',
       },

@@ -9,7 +9,7 @@ export const TOPOLOGY_MUTANTS: readonly Mutant[] = [
       'during a topology change, a write waits for a quorum of only the replica set that serves reads',
     patches: [
       {
-        file: 'src/node/requests/quorum/quorum-write.ts',
+        file: 'src/node/leaderless/quorum/quorum-write.ts',
         original: 'quorumOf(policyIn(plan, this.#policy, otherLength).w, otherLength)',
         mutated: '0',
       },
@@ -21,7 +21,7 @@ export const TOPOLOGY_MUTANTS: readonly Mutant[] = [
       'during a topology change, a linearizable read returns once only one replica set holds its result',
     patches: [
       {
-        file: 'src/node/requests/quorum/quorum-read.ts',
+        file: 'src/node/leaderless/quorum/quorum-read.ts',
         original: 'this.#second = isJoint ? secondReplicaSetOf(this.#plan) : undefined;',
         mutated: 'this.#second = undefined;',
       },
@@ -32,12 +32,12 @@ export const TOPOLOGY_MUTANTS: readonly Mutant[] = [
     description: 'an in-flight request keeps using the replica set of an old epoch',
     patches: [
       {
-        file: 'src/node/requests/quorum/quorum-read.ts',
+        file: 'src/node/leaderless/quorum/quorum-read.ts',
         original: 'if (hasSameReplicaSets(plan, this.#plan)) {',
         mutated: 'if (true) {',
       },
       {
-        file: 'src/node/requests/quorum/quorum-write.ts',
+        file: 'src/node/leaderless/quorum/quorum-write.ts',
         original: 'const isSame = hasSameReplicaSets(plan, this.#tracker.plan);',
         mutated: 'const isSame = true;',
       },
@@ -61,7 +61,7 @@ export const TOPOLOGY_MUTANTS: readonly Mutant[] = [
     description: 'a node that gains a partition copies it from one old replica instead of all',
     patches: [
       {
-        file: 'src/node/recovery/rebuild.ts',
+        file: 'src/node/repair/recovery/rebuild.ts',
         original: 'owners: peers,',
         mutated: 'owners: peers.slice(0, 1),',
       },
@@ -72,7 +72,7 @@ export const TOPOLOGY_MUTANTS: readonly Mutant[] = [
     description: 'a node that gains a partition starts copying before all members send it their writes',
     patches: [
       {
-        file: 'src/node/recovery/rebuild.ts',
+        file: 'src/node/repair/recovery/rebuild.ts',
         original: '&& doAllUseEpoch(this.#context);',
         mutated: ';',
       },
@@ -83,12 +83,12 @@ export const TOPOLOGY_MUTANTS: readonly Mutant[] = [
     description: 'orphaned rows are dropped before their replicas are proven to hold them',
     patches: [
       {
-        file: 'src/node/rebalancing/orphaned-rows.ts',
+        file: 'src/node/repair/rebalancing/orphaned-rows.ts',
         original: 'return doAllKnowEpoch(this.#context);',
         mutated: 'return true;',
       },
       {
-        file: 'src/node/rebalancing/orphaned-rows.ts',
+        file: 'src/node/repair/rebalancing/orphaned-rows.ts',
         original: 'this.#found.add(partition);',
         mutated: 'this.#found.add(partition); return this.#forgetHorizon(cleanup);',
       },
@@ -99,12 +99,12 @@ export const TOPOLOGY_MUTANTS: readonly Mutant[] = [
     description: 'the next epoch is proposed before every member has adopted the current one',
     patches: [
       {
-        file: 'src/node/topology/topology-driver.ts',
+        file: 'src/node/cluster/topology/topology-driver.ts',
         original: 'if (this.#areSettled) return true;',
         mutated: 'return true;',
       },
       {
-        file: 'src/node/topology/topology-driver.ts',
+        file: 'src/node/cluster/topology/topology-driver.ts',
         original:
           "if (topology.phase !== 'steady' && (this.#areSettled || this.#rollsBackAtOnce(topology))) {",
         mutated: "if (topology.phase !== 'steady') {",
@@ -116,7 +116,7 @@ export const TOPOLOGY_MUTANTS: readonly Mutant[] = [
     description: 'an epoch is chosen by a majority of its own voters instead of the current ones',
     patches: [
       {
-        file: 'src/node/topology/topology-driver.ts',
+        file: 'src/node/cluster/topology/topology-driver.ts',
         original: 'const acceptors = topology.voters.map(',
         mutated: 'const acceptors = next.voters.map(',
       },
@@ -127,7 +127,7 @@ export const TOPOLOGY_MUTANTS: readonly Mutant[] = [
     description: 'a decommissioned member exits before its peers learn that it has left',
     patches: [
       {
-        file: 'src/node/topology/graceful-leave.ts',
+        file: 'src/node/cluster/topology/graceful-leave.ts',
         original:
           'return now - this.#announcedAt >= leaveTimeoutMs || this.#unconfirmed(topology, true).length === 0;',
         mutated: 'return true;',

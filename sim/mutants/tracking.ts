@@ -2,7 +2,7 @@
 
 import type { Mutant } from './mutant.ts';
 
-const file = 'src/node/tracking/tracking-handler.ts';
+const file = 'src/node/services/tracking/tracking-handler.ts';
 
 export const TRACKING_MUTANTS: readonly Mutant[] = [
   {
@@ -10,7 +10,7 @@ export const TRACKING_MUTANTS: readonly Mutant[] = [
     description: 'a node serves its first copy of a hot key for as long as the key is hot',
     patches: [
       {
-        file: 'src/node/requests/hot-copies.ts',
+        file: 'src/node/leaderless/hot-copies.ts',
         original: 'if (at >= copy.refreshAt) this.#refresh(key, policy, copy, at);',
         mutated:
           'if (copy.readAt > 0) copy.readAt = at;\n    else if (at >= copy.refreshAt) this.#refresh(key, policy, copy, at);',

@@ -20,7 +20,7 @@ export const USER_MUTANTS: readonly Mutant[] = [
     description: 'a starting node serves clients before it has fetched the permission changes that it missed',
     patches: [
       {
-        file: 'src/node/policies/policy-handler.ts',
+        file: 'src/node/cluster/policies/policy-handler.ts',
         original: 'this.#catchUp = { done: caughtUp, deadline: this.#context.now() + peerWaitMs };',
         mutated: 'caughtUp();',
       },

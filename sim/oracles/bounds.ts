@@ -5,8 +5,8 @@
  */
 
 import { NODE_LIMITS_DEFAULT } from '../../src/node/api/options.ts';
-import { INTER_SITE_ROUND_TRIP_MS_MAX } from '../../src/node/peers/links.ts';
-import { INTER_SITE_TRIPS } from '../../src/node/requests/admission.ts';
+import { INTER_SITE_ROUND_TRIP_MS_MAX } from '../../src/node/cluster/peers/links.ts';
+import { INTER_SITE_TRIPS } from '../../src/node/execution/admission/admission.ts';
 import type { OpRecord } from '../history.ts';
 import type { Plan } from '../plan.ts';
 import { isLinearizablePlan, isWrittenBySeveralSites } from '../plan.ts';

@@ -9,7 +9,7 @@
  * vector that its client read (the *context*), and replaces exactly the siblings that this covers.
  *
  * This is correct only if a writer's set contains or covers all of its earlier writes to the key. A writer
- * that may have lost one must switch to a new actor (`src/node/conflicts/sibling-composer.ts`).
+ * that may have lost one must switch to a new actor (`src/node/execution/versions/sibling-composer.ts`).
  *
  * Three extensions:
  * - A key may also have `last-write-wins` writes, from an earlier policy or a per-request override. They form

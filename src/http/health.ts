@@ -17,7 +17,7 @@
 
 import type { NodeApi } from '../node/api/api.ts';
 import { type NodeStatus, REFUSAL_CODES, type ReasonCode } from '../node/api/status.ts';
-import { partitionsWithoutQuorum } from '../node/status/availability.ts';
+import { partitionsWithoutQuorum } from '../node/services/status/availability.ts';
 
 export interface Readiness {
   readonly ready: boolean;
@@ -41,7 +41,7 @@ const notReadyCodes: readonly ReasonCode[] = [
 export interface ProcessState {
   /** Returns why the process cannot serve, such as that it is starting or has lost its storage. */
   fault(): string | undefined;
-  /** Returns true from when it can serve until it has first caught up (`src/node/status/loading.ts`). */
+  /** Returns true from when it can serve until it has first caught up (`src/node/services/status/loading.ts`). */
   isCatchingUp?(): boolean;
 }
 

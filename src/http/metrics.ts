@@ -17,7 +17,7 @@ import {
 import type { MemberView, NodeApi, NodeStats } from '../node/api/api.ts';
 import type { RebalanceStats } from '../node/api/rebalance-stats.ts';
 import type { NodeStatus } from '../node/api/status.ts';
-import { SIBLING_BOUNDS } from '../node/conflicts/sibling-monitor.ts';
+import { SIBLING_BOUNDS } from '../node/execution/versions/sibling-monitor.ts';
 import {
   type CertificateView,
   type PeerCertificateView,

@@ -9,11 +9,11 @@ import { CodedError } from '../base/errors.ts';
 import type { NodeId, Transport } from '../ports/transport.ts';
 import { checkFrame, frameEpoch } from '../wire/frame.ts';
 import { decodeMessages } from '../wire/messages.ts';
-import type { NodeContext } from './context/context.ts';
-import type { NodeListener } from './peers/handler.ts';
-import type { Link } from './peers/links.ts';
+import type { NodeListener } from './cluster/peers/handler.ts';
+import type { Link } from './cluster/peers/links.ts';
+import type { TopologyHandler } from './cluster/topology/topology-handler.ts';
 import type { PeerHandler } from './requests/peer-handler.ts';
-import type { TopologyHandler } from './topology/topology-handler.ts';
+import type { NodeContext } from './runtime/context.ts';
 
 /** The recipients of frames and their header events. */
 export interface FrameListeners {

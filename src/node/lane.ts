@@ -3,12 +3,12 @@
  * without sites has one. See "Two lanes" in docs/internals/sites.md.
  */
 
+import type { Policies } from './cluster/policies/policy-table.ts';
 import type { MutableContext } from './make-context.ts';
-import { KeyspaceRequests } from './requests/keyspace/keyspace-requests.ts';
-import type { LocalScans } from './requests/keyspace/local-scans.ts';
-import type { Policies } from './requests/policies.ts';
 import { Requests } from './requests/requests.ts';
 import type { UpdateTable } from './requests/updates.ts';
+import { KeyspaceRequests } from './services/keyspace/keyspace-requests.ts';
+import type { LocalScans } from './services/keyspace/local-scans.ts';
 
 export interface LaneDependencies {
   readonly policies: Policies;

@@ -4,12 +4,12 @@
  */
 
 import type { NodePorts } from './api/options.ts';
+import type { FamilyHandler } from './cluster/peers/handler.ts';
 import { Lane, type LaneDependencies } from './lane.ts';
+import type { CompareLater } from './leaderless/relay/missed-rows.ts';
+import { SiteHandler } from './leaderless/relay/site-handler.ts';
 import { type MutableContext, makeSiteContext } from './make-context.ts';
-import type { FamilyHandler } from './peers/handler.ts';
 import { PeerHandler } from './requests/peer-handler.ts';
-import type { CompareLater } from './sites/missed-rows.ts';
-import { SiteHandler } from './sites/site-handler.ts';
 
 export class SiteLane extends Lane {
   readonly sites: SiteHandler;

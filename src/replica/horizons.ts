@@ -4,7 +4,7 @@
  * Behind the *fence*, a row is no longer accepted from a message that may have been delayed, only from a
  * replica that currently holds it. Behind the *horizon*, all replicas have been proved equal: every earlier
  * delete has reached all of them, so its tombstone can be dropped. The fence is raised first, so that nothing
- * new appears behind it while the replicas are compared (`src/node/tombstones/horizon-round.ts`).
+ * new appears behind it while the replicas are compared (`src/node/repair/tombstones/horizon-round.ts`).
  *
  * Both are timestamp times in milliseconds, only increase, and are stored in one metadata record per
  * partition. A node that lost its disk learns the horizon from its peers. A node that lost rows resets its

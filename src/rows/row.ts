@@ -61,7 +61,7 @@ export const BODY_TOMBSTONE: RowBody = { kind: KIND_TOMBSTONE, value: new Uint8A
 /**
  * The body that a command writes to delete a key that it found absent; compared by identity. Keyspace events do
  * not see it as a change, nor does WATCH unless it removes an expired value. The update batch checks that no
- * other replica holds the key (`src/node/requests/batches/unseen-rows.ts`).
+ * other replica holds the key (`src/node/leaderless/updates/unseen-rows.ts`).
  */
 export const BODY_DELETE_UNSEEN: RowBody = { ...BODY_TOMBSTONE };
 

@@ -9,7 +9,7 @@
  *
  * Losing a member during a change (`remove`, `force`) keeps the phase and tables; the member is just no
  * longer contacted. A later change removes it from the tables (`removeDepartedReplicas`). If the loss makes the change
- * impossible, `advanceEpoch` rolls it back. `src/node/topology/topology-handler.ts` decides when these
+ * impossible, `advanceEpoch` rolls it back. `src/node/cluster/topology/topology-handler.ts` decides when these
  * functions run.
  */
 

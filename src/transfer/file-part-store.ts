@@ -4,7 +4,7 @@ import { closeSync, mkdtempSync, openSync, readSync, rmSync, writeSync } from 'n
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { CodedError } from '../base/errors.ts';
-import type { PartStore } from '../node/snapshots/external-sort.ts';
+import type { PartStore } from '../node/services/snapshots/external-sort.ts';
 
 /** The first blocks of a collection stay in memory, up to this many bytes. */
 const memoryBytesMax = 8 * 1024 * 1024;

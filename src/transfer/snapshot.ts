@@ -1,15 +1,15 @@
 /**
  * Reads a snapshot of a cluster over its Redis ports, for `dure backup` and `dure export`, and takes a new one if nodes lose it.
- * The reader is in `src/node/snapshots/`.
+ * The reader is in `src/node/services/snapshots/`.
  */
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { SecureRandom } from '../adapters/random.ts';
 import { CodedError } from '../base/errors.ts';
 import { type NodeFill, SnapshotOutdated } from '../node/api/snapshot.ts';
-import { ClusterSnapshot, RENEW_INTERVAL_MS } from '../node/snapshots/cluster-snapshot.ts';
-import { openSnapshot } from '../node/snapshots/opening.ts';
-import type { SnapshotSend } from '../node/snapshots/participants.ts';
+import { ClusterSnapshot, RENEW_INTERVAL_MS } from '../node/services/snapshots/cluster-snapshot.ts';
+import { openSnapshot } from '../node/services/snapshots/opening.ts';
+import type { SnapshotSend } from '../node/services/snapshots/participants.ts';
 import { ErrorReply } from '../resp/value.ts';
 import { machineOf } from '../ring/machines.ts';
 import type { SnapshotKey } from '../rows/snapshot-key.ts';

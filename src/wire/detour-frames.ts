@@ -1,5 +1,5 @@
 /**
- * The frames that find and use a *detour*: a path to a peer through other nodes (`src/node/peers/detours.ts`).
+ * The frames that find and use a *detour*: a path to a peer through other nodes (`src/node/cluster/peers/detours.ts`).
  *
  * They have the sequence number 0, which no other frame has, and travel only on direct connections. An intermediate node
  * passes a frame on unchanged, so its checksum covers the whole path.

@@ -1,5 +1,5 @@
 /**
- * Messages with which a node detects that its disk has lost data (`src/node/recovery/disk-loss-detector.ts`).
+ * Messages with which a node detects that its disk has lost data (`src/node/repair/recovery/disk-loss-detector.ts`).
  *
  * A starting node asks each member for its record of this node (ASK, TELL). Once it has verified its disk, it
  * periodically reports its durable progress (MARK), which the members store.

@@ -1,5 +1,5 @@
 /**
- * Messages about the size limit and eviction (`src/node/eviction/`).
+ * Messages about the size limit and eviction (`src/node/services/eviction/`).
  *
  *   EVICT         text row key, the 20-byte timestamp of the evicted string; no reply
  *   FULL          u8 reason, an index into `FULL_REASONS`, or 0 if the sender has room again. From protocol 9, also

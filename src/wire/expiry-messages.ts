@@ -1,5 +1,5 @@
 /**
- * Messages about `expired` events (`src/node/events/expiry-backlog.ts`), from `EXPIRY_VERSION` on. None has an id or a reply.
+ * Messages about `expired` events (`src/node/services/events/expiry-backlog.ts`), from `EXPIRY_VERSION` on. None has an id or a reply.
  *
  *   REPORTED   u32 count, then each key: text row key, f64 expiry. Their events have been published
  *   OWED       the same list. The sender does not know that their events have been published

@@ -1,5 +1,5 @@
 /**
- * Messages of a tombstone horizon round (`src/node/tombstones/horizon-round.ts`). FENCE asks a replica to
+ * Messages of a tombstone horizon round (`src/node/repair/tombstones/horizon-round.ts`). FENCE asks a replica to
  * reject late rows with timestamps up to a given time, and is answered by FENCED or FENCE_REFUSED. HORIZON
  * announces that all replicas were found equal, which makes that time the horizon.
  */

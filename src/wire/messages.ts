@@ -308,7 +308,7 @@ export function writeFlushedUpTo(
 }
 
 /**
- * Begins a FORWARD. The caller appends the body of its kind (`src/node/requests/forward-codec.ts`) and ends it
+ * Begins a FORWARD. The caller appends the body of its kind (`src/node/execution/remote/call-codec.ts`) and ends it
  * with `writer.blobEnd(result)`.
  */
 export function writeForwardHeader(writer: ByteWriter, forward: ForwardHeader): number {

@@ -1,5 +1,5 @@
 /**
- * Messages about run-time policies (`src/node/policies/policy-handler.ts`). Nodes store rules in the same
+ * Messages about run-time policies (`src/node/cluster/policies/policy-handler.ts`). Nodes store rules in the same
  * encoding.
  *
  * A change is sent to all members (CHANGE). Members periodically compare digests of their rules (DIGEST), and
@@ -10,7 +10,7 @@
  *   REFUSED   text error code
  *   DIGEST    u32 u32; answered by RULES with `wanted` if the receiver's differs
  *   RULES     u8 flags (1 last page, 2 wanted), u32 u32 sender's digest, rules
- *   SWITCH    u8 question, rules; answered by SWITCHED once it is true (`src/node/policies/policy-switch.ts`)
+ *   SWITCH    u8 question, rules; answered by SWITCHED once it is true (`src/node/cluster/policies/policy-switch.ts`)
  *   SWITCHED  rules
  *   rules     u16 count, then each: text prefix, u48 time, u16 logical, text node, u8 flags,
  *             then for a policy: u8 R, u8 W, u48 TTL in milliseconds; for metadata: blob

@@ -1,5 +1,5 @@
 /**
- * Publish/subscribe messages (`src/node/pubsub/pubsub-handler.ts`).
+ * Publish/subscribe messages (`src/node/services/pubsub/pubsub-handler.ts`).
  *
  * Each node announces the names that its clients subscribe to, so that messages are sent only to nodes with
  * receivers. Peers acknowledge each change by its number.
@@ -28,7 +28,7 @@ export const TOPIC_CHANNEL = 0;
 export const TOPIC_PATTERN = 1;
 export const TOPIC_SHARD = 2;
 
-/** A `TopicKind`, or a node topic: an internal notification between nodes (`src/node/tracking/`). */
+/** A `TopicKind`, or a node topic: an internal notification between nodes (`src/node/services/tracking/`). */
 export type InterestKind = TopicKind | 3;
 export const TOPIC_NODES = 3;
 

@@ -1,5 +1,5 @@
 /**
- * Messages of the script cache (`src/node/scripts/script-handler.ts`).
+ * Messages of the script cache (`src/node/services/scripts/script-handler.ts`).
  *
  *   ASK     text sha; answered by ANSWER
  *   SOURCE  text sha, blob source; announces a script that a client loaded

@@ -1,5 +1,5 @@
 /**
- * Messages that relay a snapshot request to another member (`src/node/snapshots/snapshot-handler.ts`).
+ * Messages that relay a snapshot request to another member (`src/node/services/snapshots/snapshot-handler.ts`).
  *
  *   REQUEST  blob request; answered by REPLY or FAILED
  *   REPLY    blob reply

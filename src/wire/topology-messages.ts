@@ -1,5 +1,5 @@
 /**
- * Topology messages (`src/node/topology/topology-handler.ts`): the Paxos round that chooses the next epoch,
+ * Topology messages (`src/node/cluster/topology/topology-handler.ts`): the Paxos round that chooses the next epoch,
  * and the distribution of chosen epochs.
  *
  *   PREPARE    u32 epoch to be chosen, ballot; answered by PROMISE or REFUSED

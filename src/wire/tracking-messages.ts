@@ -1,5 +1,5 @@
 /**
- * Invalidation messages for client-side caching (`src/node/tracking/tracking-handler.ts`).
+ * Invalidation messages for client-side caching (`src/node/services/tracking/tracking-handler.ts`).
  *
  *   CHANGED  text stored key: the sender's row for it has changed
  *   ANY      no body: any key may have changed without notification

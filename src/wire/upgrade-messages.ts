@@ -1,5 +1,5 @@
 /**
- * Messages of the conversion from data format 2 (`src/node/upgrade/`).
+ * Messages of the conversion from data format 2 (`src/node/services/upgrade/`).
  *
  *   STAGE   u8 index into `UPGRADE_STAGES`; with id 1, it asks for the receiver's STAGE
  *   FETCH   u8 index of a range of consensus entries, text first key suffix; answered by PAGE

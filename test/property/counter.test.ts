@@ -10,7 +10,7 @@ import { byteString, bytesOf } from '../../src/base/bytes.ts';
 import { decimalSum, isDecimal } from '../../src/base/decimal.ts';
 import { Prng } from '../../src/base/prng.ts';
 import { Hlc } from '../../src/causality/hlc.ts';
-import * as sound from '../../src/node/requests/batches/string-counter.ts';
+import * as sound from '../../src/node/execution/transactions/string-counter.ts';
 import { rowKeyOf } from '../../src/rows/key.ts';
 import { mergeRows } from '../../src/rows/merge.ts';
 import {
@@ -110,7 +110,10 @@ describe('a counter that several sites change', () => {
     ['counter-compared-by-last-increment', /is undone/],
   ] as const) {
     it(`fails the check with the mutant ${mutant}`, async () => {
-      const mutated = await loadMutant<typeof sound>(mutant, 'src/node/requests/batches/string-counter.ts');
+      const mutated = await loadMutant<typeof sound>(
+        mutant,
+        'src/node/execution/transactions/string-counter.ts',
+      );
       assert.throws(() => {
         for (let seed = 1; seed <= 500; seed++) check(seed, mutated);
       }, message);

@@ -11,7 +11,6 @@ import { CodedError } from '../../src/base/errors.ts';
 import { Prng } from '../../src/base/prng.ts';
 import { UpdateError, type UpdateReply } from '../../src/node/api/api.ts';
 import { NODE_LIMITS_DEFAULT } from '../../src/node/api/options.ts';
-import { ScriptRegistry } from '../../src/node/context/script-registry.ts';
 import {
   readReply,
   readUpdateCall,
@@ -19,7 +18,8 @@ import {
   writeReply,
   writeUpdateCall,
   writeWriteCall,
-} from '../../src/node/requests/forward-codec.ts';
+} from '../../src/node/execution/remote/call-codec.ts';
+import { ScriptRegistry } from '../../src/node/execution/script-registry.ts';
 import { rowKeyOf } from '../../src/rows/key.ts';
 import { encodeRow } from '../../src/rows/row.ts';
 import { checkFrame, openFrame, sealFrame } from '../../src/wire/frame.ts';

@@ -1,8 +1,8 @@
 /** Inspects the replicated logs of a pumped cluster, and places their leaders. */
 
 import assert from 'node:assert/strict';
-import type { GroupReplica } from '../../src/node/groups/replica/group-replica.ts';
-import { LOG_PREFIX } from '../../src/node/groups/replica/log-store.ts';
+import type { GroupReplica } from '../../src/node/logged/replica/group-replica.ts';
+import { LOG_PREFIX } from '../../src/node/logged/replica/log-store.ts';
 import type { NodeId } from '../../src/ports/transport.ts';
 import { slotOf } from '../../src/ring/slots.ts';
 import type { PumpedCluster } from './pumped-cluster.ts';

@@ -6,7 +6,7 @@
 import assert from 'node:assert/strict';
 import type { ByteReader } from '../../src/base/bytes.ts';
 import { ByteWriter } from '../../src/base/bytes.ts';
-import { ROLES } from '../../src/node/groups/messages.ts';
+import { ROLES } from '../../src/node/logged/messages.ts';
 import type { NodeId, TransportHandler } from '../../src/ports/transport.ts';
 import { decodeDetourFrame, encodeDetourFrame, isDetourFrame } from '../../src/wire/detour-frames.ts';
 import {

@@ -3,8 +3,8 @@
 import { bytesOf, utf8Text } from '../../base/bytes.ts';
 import { memoized } from '../../base/memoized.ts';
 import type { MemberView } from '../../node/api/api.ts';
-import { nodeIdHex } from '../../node/identity/id-hex.ts';
-import { partitionsWithoutQuorum } from '../../node/status/availability.ts';
+import { nodeIdHex } from '../../node/cluster/identity/id-hex.ts';
+import { partitionsWithoutQuorum } from '../../node/services/status/availability.ts';
 import { cacheEncoding } from '../../resp/encoder.ts';
 import { MapReply, type RespValue, VerbatimReply } from '../../resp/value.ts';
 import { SLOT_COUNT, slotOf } from '../../ring/slots.ts';

@@ -5,7 +5,7 @@
  */
 
 import type { MemberView, NodeApi } from '../../node/api/api.ts';
-import { partitionsWithoutQuorum } from '../../node/status/availability.ts';
+import { partitionsWithoutQuorum } from '../../node/services/status/availability.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { machineCountOf, machineOf } from '../../ring/machines.ts';
 import { Advertisement } from './sentinel-assignments.ts';

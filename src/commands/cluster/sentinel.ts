@@ -8,8 +8,8 @@
  */
 
 import type { MemberView } from '../../node/api/api.ts';
-import { nodeIdHex } from '../../node/identity/id-hex.ts';
-import { partitionsWithoutQuorum } from '../../node/status/availability.ts';
+import { nodeIdHex } from '../../node/cluster/identity/id-hex.ts';
+import { partitionsWithoutQuorum } from '../../node/services/status/availability.ts';
 import { MapReply, NULL_ARRAY, type RespValue, SimpleString } from '../../resp/value.ts';
 import { machineOf } from '../../ring/machines.ts';
 import { refuse } from '../arguments.ts';

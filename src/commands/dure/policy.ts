@@ -1,6 +1,6 @@
 /**
  * DURE.POLICY: reads and changes the policies of key prefixes at run time. Changes apply to all nodes and
- * persist across restarts (`src/node/policies/policy-handler.ts`).
+ * persist across restarts (`src/node/cluster/policies/policy-handler.ts`).
  */
 
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';

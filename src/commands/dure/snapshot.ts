@@ -1,6 +1,6 @@
-/** DURE.SNAPSHOT, through which `dure backup` and `dure export` read a snapshot (`src/node/snapshots/codec.ts`). */
+/** DURE.SNAPSHOT, through which `dure backup` and `dure export` read a snapshot (`src/node/services/snapshots/codec.ts`). */
 
-import { isOpenRequest } from '../../node/snapshots/codec.ts';
+import { isOpenRequest } from '../../node/services/snapshots/codec.ts';
 import { ErrorReply } from '../../resp/value.ts';
 import { mayReadAll } from '../acl/authorization.ts';
 import { refuse } from '../arguments.ts';

@@ -14,7 +14,7 @@ import {
   type UpdateReply,
   type WriteProgress,
 } from '../../node/api/api.ts';
-import { readReply, writeReply } from '../../node/requests/forward-codec.ts';
+import { readReply, writeReply } from '../../node/execution/remote/call-codec.ts';
 import { ErrorReply } from '../../resp/value.ts';
 import { errorReply } from '../error-replies.ts';
 import { type Step, type TransactResult, transact } from '../transactions/conditional-batch.ts';

@@ -64,7 +64,7 @@ export interface ServerContext {
   sha256(bytes: Uint8Array): string;
   /** The digest of the configured password, if there is one. */
   readonly passwordDigest: string | undefined;
-  /** True from the start of the process until the node can first serve requests (`src/node/status/loading.ts`). */
+  /** True from the start of the process until the node can first serve requests (`src/node/services/status/loading.ts`). */
   readonly isLoading: boolean;
   /** True if the node accepts no more requests until it restarts. */
   readonly isDraining: boolean;

@@ -3,7 +3,7 @@
  * change.
  *
  * CLIENT TRACKING is in `src/commands/connection/client-tracking.ts`, and the node's table of tracked keys in
- * `src/node/tracking/`.
+ * `src/node/services/tracking/`.
  */
 
 import { type ByteString, ByteWriter, bytesOf, equalBytes } from '../../base/bytes.ts';

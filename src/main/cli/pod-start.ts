@@ -13,7 +13,7 @@ import { SecureRandom } from '../../adapters/random.ts';
 import { DiskStorage, storeDirectory } from '../../adapters/storage/disk-storage.ts';
 import { LevelDbReader, levelDbDirectory } from '../../adapters/storage/leveldb/database.ts';
 import { promised } from '../../http/promised.ts';
-import { storedTopology } from '../../node/topology/topology-storage.ts';
+import { storedTopology } from '../../node/cluster/topology/topology-storage.ts';
 import { LOG_SILENT } from '../../ports/log.ts';
 import type { Topology } from '../../topology/topology.ts';
 import { departureOf } from '../process/departure.ts';

@@ -5,13 +5,13 @@
  * Members do not talk to a node that they have removed, so they cannot notify it. A node therefore fetches
  * the topology over HTTP from members that are silent: promptly if all are, and occasionally otherwise.
  *
- * For a joining node, it also logs the members that block the join (`src/node/topology/join-wait.ts`). For a process beyond the machine's
+ * For a joining node, it also logs the members that block the join (`src/node/cluster/topology/join-wait.ts`). For a process beyond the machine's
  * `processes`, it requests the decommissioning.
  */
 
 import { httpAddresses } from '../../base/address.ts';
 import type { NodeApi } from '../../node/api/api.ts';
-import { JoinWait } from '../../node/topology/join-wait.ts';
+import { JoinWait } from '../../node/cluster/topology/join-wait.ts';
 import type { Log } from '../../ports/log.ts';
 import { membersNamed, processOf } from '../../topology/processes.ts';
 import type { Topology } from '../../topology/topology.ts';

@@ -35,7 +35,7 @@ import { VERSION } from '../version.ts';
  */
 export const DATA_FORMAT = 3;
 
-/** The format with a consensus record for each slot (`src/node/upgrade/` converts it). */
+/** The format with a consensus record for each slot (`src/node/services/upgrade/` converts it). */
 export const SLOT_RECORDS_FORMAT = 2;
 
 /** The disk engine's name in `identity.json`. */

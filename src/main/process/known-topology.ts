@@ -17,8 +17,8 @@ import { existsSync } from 'node:fs';
 import { storeDirectory } from '../../adapters/storage/disk-storage.ts';
 import { hasLevelDb } from '../../adapters/storage/leveldb/database.ts';
 import { httpAddresses } from '../../base/address.ts';
-import { identityKey } from '../../node/identity/identity.ts';
-import { storedTopology } from '../../node/topology/topology-storage.ts';
+import { identityKey } from '../../node/cluster/identity/identity.ts';
+import { storedTopology } from '../../node/cluster/topology/topology-storage.ts';
 import type { Log } from '../../ports/log.ts';
 import type { Storage } from '../../ports/storage.ts';
 import { META_PREFIX } from '../../rows/key.ts';
@@ -157,7 +157,7 @@ function restoreIdentity(config: NodeConfig, storage: Storage, stored: Topology 
   const copy = copiedIdentity(storage);
   if (copy !== undefined && !(copy.format <= DATA_FORMAT)) throw laterFormatError(config, copy.format);
   const mismatches = identityMismatches(config, copy);
-  // A node stores a record for every peer but none for itself (`src/node/identity/peer-records.ts`).
+  // A node stores a record for every peer but none for itself (`src/node/cluster/identity/peer-records.ts`).
   if (storage.get(`${META_PREFIX}peer${config.nodeId}`) !== undefined) {
     mismatches.push(`nodeId is now "${config.nodeId}", which this data records as a different member`);
   }

@@ -333,7 +333,7 @@ export interface MemberView extends TopologyMember, MemberDelays {
  */
 export type Routes = readonly (readonly NodeId[])[];
 
-/** Hinted handoff statistics (`src/node/handoff/`): counters since startup, and gauges. */
+/** Hinted handoff statistics (`src/node/leaderless/handoff/`): counters since startup, and gauges. */
 export interface HintStats {
   /** Number of hints stored for other members, and the total size of their keys and rows. */
   readonly hints: number;

@@ -1,4 +1,4 @@
-/** Rebalancing statistics; see `src/node/rebalancing/rebalance-handler.ts`. */
+/** Rebalancing statistics; see `src/node/repair/rebalancing/rebalance-handler.ts`. */
 
 /** This node's progress in the current topology change. Zeros if there is none. */
 export interface RebalanceStats {

@@ -433,7 +433,7 @@ function hintReasons({ node, hints, members, partitions }: Findings, reasons: St
   }
 }
 
-/** Reports damaged hints that `src/node/handoff/hint-repair.ts` has not resolved. */
+/** Reports damaged hints that `src/node/leaderless/handoff/hint-repair.ts` has not resolved. */
 function unreadableReason({ node, hints }: Findings, reasons: StatusReason[]): void {
   if (hints === undefined || hints.unreadable === 0) return;
   const { unreadable } = hints;

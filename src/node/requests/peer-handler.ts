@@ -40,11 +40,10 @@ import {
   writeRefused,
   writeScanReply,
 } from '../../wire/messages.ts';
-import type { NodeContext } from '../context/context.ts';
-import { isTooFarAhead, losesToFuture, observeRow, observeTimestamp } from '../context/context.ts';
-import type { FamilyHandler } from '../peers/handler.ts';
-import type { Link } from '../peers/links.ts';
-import type { ForwardedOptions } from './admission.ts';
+import type { FamilyHandler } from '../cluster/peers/handler.ts';
+import type { Link } from '../cluster/peers/links.ts';
+import type { ForwardedOptions } from '../execution/admission/admission.ts';
+import { Prefetch } from '../execution/admission/prefetch.ts';
 import {
   readReadCall,
   readUpdateCall,
@@ -52,14 +51,15 @@ import {
   STATUS_ROW,
   STATUS_SCRIPT_UNKNOWN,
   STATUS_WRITTEN,
-} from './forward-codec.ts';
-import type { LocalScans } from './keyspace/local-scans.ts';
-import { HASH_SPAN } from './keyspace/slot-order.ts';
-import { PendingAcknowledgement } from './pending-acknowledgement.ts';
-import { PendingForwardReply } from './pending-forward-reply.ts';
-import { Prefetch } from './prefetch.ts';
+} from '../execution/remote/call-codec.ts';
+import { PATHS } from '../execution/transactions/transaction.ts';
+import { PendingForwardReply } from '../leaderless/forwarding/pending-forward-reply.ts';
+import { PendingAcknowledgement } from '../leaderless/quorum/pending-acknowledgement.ts';
+import type { NodeContext } from '../runtime/context.ts';
+import { isTooFarAhead, losesToFuture, observeRow, observeTimestamp } from '../runtime/context.ts';
+import type { LocalScans } from '../services/keyspace/local-scans.ts';
+import { HASH_SPAN } from '../services/keyspace/slot-order.ts';
 import type { Requests } from './requests.ts';
-import { PATHS } from './transaction.ts';
 
 /** Returns the policy that the sender determined for a forwarded request. */
 function policyOfHeader({

@@ -18,26 +18,32 @@ import { valuesOfRow } from '../../rows/values.ts';
 import type { CollectionDone, ReadDone, RequestOptions, ValuesDone, VersionsDone } from '../api/api.ts';
 import { REQUEST_DEFAULTS } from '../api/api.ts';
 import { LARGE_BYTES, type ReadOptions } from '../api/large-values.ts';
-import type { NodeContext } from '../context/context.ts';
-import { readOperation } from '../interfaces/groups.ts';
-import type { RequestDependencies } from './admission.ts';
-import { type Admission, type ForwardedOptions, notAReplica } from './admission.ts';
+import type { Policies } from '../cluster/policies/policy-table.ts';
+import type { RequestDependencies } from '../execution/admission/admission.ts';
+import { type Admission, type ForwardedOptions, notAReplica } from '../execution/admission/admission.ts';
+import type { LargeRequests } from '../execution/admission/large-requests.ts';
+import { Prefetch } from '../execution/admission/prefetch.ts';
+import { readOperation } from '../execution/operation.ts';
+import { writeReadCall } from '../execution/remote/call-codec.ts';
 import {
   decodeFetchedCollection,
   FETCH_COLLECTION_NAME,
   fetchCollectionArguments,
-} from './fetch-collection.ts';
-import { writeReadCall } from './forward-codec.ts';
-import { HotCopies } from './hot-copies.ts';
-import type { LargeRequests } from './large-requests.ts';
-import { policyOfRead } from './no-replica.ts';
-import type { Policies } from './policies.ts';
-import { Prefetch } from './prefetch.ts';
-import { QuorumRead } from './quorum/quorum-read.ts';
-import { type Routable, RoutedRequest } from './routed-request.ts';
-import { coordinatorOf, isHomeElsewhere, mayCoordinate, NONE_TRIED, plansFor } from './routing.ts';
+} from '../execution/transactions/fetch-collection.ts';
+import { policyOfRead } from '../execution/transactions/no-replica.ts';
+import { visibleFlushMark, visibleRow, visibleVersions } from '../execution/transactions/visible-value.ts';
+import { type Routable, RoutedRequest } from '../leaderless/forwarding/routed-request.ts';
+import {
+  coordinatorOf,
+  isHomeElsewhere,
+  mayCoordinate,
+  NONE_TRIED,
+  plansFor,
+} from '../leaderless/forwarding/routing.ts';
+import { HotCopies } from '../leaderless/hot-copies.ts';
+import { QuorumRead } from '../leaderless/quorum/quorum-read.ts';
+import type { NodeContext } from '../runtime/context.ts';
 import type { Updates } from './updates.ts';
-import { visibleFlushMark, visibleRow, visibleVersions } from './visible-value.ts';
 
 /** See `ReadOptions.isSmallOnly`. */
 export const ERROR_LARGE_ROW: CodedError = new CodedError(

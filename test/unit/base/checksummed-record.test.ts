@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { verifiedBody, verifiedFixedBody, withChecksum } from '../../../src/base/checksummed-record.ts';
 import { Prng } from '../../../src/base/prng.ts';
-import { Identity, identityKey } from '../../../src/node/identity/identity.ts';
+import { Identity, identityKey } from '../../../src/node/cluster/identity/identity.ts';
 import type { Storage } from '../../../src/ports/storage.ts';
 
 const bytes = (hex: string): Uint8Array => new Uint8Array(Buffer.from(hex, 'hex'));

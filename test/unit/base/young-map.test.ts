@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { it } from 'node:test';
 
-const moduleUrl = new URL('../../../src/node/scheduling/in-flight-requests.ts', import.meta.url);
+const moduleUrl = new URL('../../../src/node/runtime/in-flight-requests.ts', import.meta.url);
 
 /** Returns the growth of the old generation in MiB while a child process runs 30,000 requests of 800 bytes. */
 function growth(ticks: boolean): number {

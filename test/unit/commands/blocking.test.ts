@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { CodedError } from '../../../src/base/errors.ts';
-import type { Link } from '../../../src/node/peers/links.ts';
+import type { Link } from '../../../src/node/cluster/peers/links.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 import { FakeClient, fakeServer, showReply } from '../../support/fake-server.ts';
 

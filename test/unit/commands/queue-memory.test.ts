@@ -6,8 +6,8 @@ import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { bytesOf } from '../../../src/base/bytes.ts';
 import { type Footprint, GROUP_NONE, PipelineOrder } from '../../../src/commands/session/pipeline-order.ts';
-import { DeliveryQueue } from '../../../src/node/pubsub/delivery-queue.ts';
-import { SubscriptionTable } from '../../../src/node/pubsub/subscription-table.ts';
+import { DeliveryQueue } from '../../../src/node/services/pubsub/delivery-queue.ts';
+import { SubscriptionTable } from '../../../src/node/services/pubsub/subscription-table.ts';
 import { RequestParser } from '../../../src/resp/parser.ts';
 
 setFlagsFromString('--expose-gc');

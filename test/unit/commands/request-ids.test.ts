@@ -5,7 +5,7 @@ import { describe, it } from 'node:test';
 import { isKey } from '../../../src/adapters/storage/counted-rows.ts';
 import { bytesOf } from '../../../src/base/bytes.ts';
 import { EVENTS_METADATA_KEY } from '../../../src/node/api/events.ts';
-import { KeyAssembler, MemoryPartStore } from '../../../src/node/snapshots/key-assembler.ts';
+import { KeyAssembler, MemoryPartStore } from '../../../src/node/services/snapshots/key-assembler.ts';
 import { policyFor } from '../../../src/policy/policy.ts';
 import { FlushMarks } from '../../../src/replica/flush-marks.ts';
 import { idempotencyRecordKeyOf, isIdempotencyRecordKey } from '../../../src/ring/idempotency-record-keys.ts';

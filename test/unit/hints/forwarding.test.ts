@@ -5,10 +5,10 @@ import { describe, test } from 'node:test';
 import { loadMutant } from '../../../sim/mutants/load.ts';
 import { CodedError } from '../../../src/base/errors.ts';
 import { Prng } from '../../../src/base/prng.ts';
-import { type Delivery, Handoff } from '../../../src/node/handoff/handoff.ts';
-import { HintForwarder } from '../../../src/node/handoff/hint-forwarder.ts';
-import { HINTS_FIRST, hintKey, hintRowKey } from '../../../src/node/handoff/hint-keys.ts';
-import { Budget } from '../../../src/node/scheduling/throttle.ts';
+import { type Delivery, Handoff } from '../../../src/node/leaderless/handoff/handoff.ts';
+import { HintForwarder } from '../../../src/node/leaderless/handoff/hint-forwarder.ts';
+import { HINTS_FIRST, hintKey, hintRowKey } from '../../../src/node/leaderless/handoff/hint-keys.ts';
+import { Budget } from '../../../src/node/runtime/throttle.ts';
 import { LOG_SILENT } from '../../../src/ports/log.ts';
 import { rowKeyOf, rowKeySlot } from '../../../src/rows/key.ts';
 import { ROW_HEADER_BYTES, type Row, rowTime } from '../../../src/rows/row.ts';
@@ -345,8 +345,8 @@ function seedOfLoss(seeds: number, forwardingClass = HintForwarder): number {
 
 test('forwarding loses no acknowledged row under owner changes, storage failures and crashes', async () => {
   assert.equal(seedOfLoss(100), -1);
-  const file = 'src/node/handoff/hint-forwarder.ts';
-  const mutant = await loadMutant<typeof import('../../../src/node/handoff/hint-forwarder.ts')>(
+  const file = 'src/node/leaderless/handoff/hint-forwarder.ts';
+  const mutant = await loadMutant<typeof import('../../../src/node/leaderless/handoff/hint-forwarder.ts')>(
     'hint-not-forwarded',
     file,
   );

@@ -2,8 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { type Delivery, Handoff } from '../../../src/node/handoff/handoff.ts';
-import { Budget } from '../../../src/node/scheduling/throttle.ts';
+import { type Delivery, Handoff } from '../../../src/node/leaderless/handoff/handoff.ts';
+import { Budget } from '../../../src/node/runtime/throttle.ts';
 import { LOG_SILENT } from '../../../src/ports/log.ts';
 import { rowKeyOf, rowKeyUserKey } from '../../../src/rows/key.ts';
 import { type Row, rowTime } from '../../../src/rows/row.ts';

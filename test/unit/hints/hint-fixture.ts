@@ -1,6 +1,6 @@
 /** A hint registry on a real replica, whose storage completes writes at once. */
 
-import { HintRegistry } from '../../../src/node/handoff/hint-registry.ts';
+import { HintRegistry } from '../../../src/node/leaderless/handoff/hint-registry.ts';
 import { LOG_SILENT } from '../../../src/ports/log.ts';
 import { Replica } from '../../../src/replica/replica.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';

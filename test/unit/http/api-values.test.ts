@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { bytesOf } from '../../../src/base/bytes.ts';
 import { jsonTextOf } from '../../../src/base/json.ts';
-import { pairError } from '../../../src/node/requests/size-limit.ts';
+import { pairError } from '../../../src/node/execution/admission/size-limit.ts';
 import { KIND_STRING, rowValue } from '../../../src/rows/row.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 import { type HttpApi, withHttpApi } from '../../support/http-api.ts';

@@ -8,7 +8,7 @@ import { HttpServer } from '../../../src/http/http-server.ts';
 import type { RespServerView } from '../../../src/http/metrics.ts';
 import { STATUS_SCHEMA, type StatusResponse } from '../../../src/http/status.ts';
 import type { NodeStatus } from '../../../src/node/api/status.ts';
-import { Elections } from '../../../src/node/groups/elections.ts';
+import { Elections } from '../../../src/node/logged/elections.ts';
 import { LOG_SILENT } from '../../../src/ports/log.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 import { Statuses } from '../../support/statuses.ts';

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { MemberView } from '../../../src/node/api/api.ts';
-import { JoinWait } from '../../../src/node/topology/join-wait.ts';
+import { JoinWait } from '../../../src/node/cluster/topology/join-wait.ts';
 import type { LogFields } from '../../../src/ports/log.ts';
 import { advanceEpoch, applyRequest } from '../../../src/topology/changes.ts';
 import { FakeNode } from '../../support/fake-node.ts';

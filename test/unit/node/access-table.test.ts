@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { Prng } from '../../../src/base/prng.ts';
-import { AccessTable } from '../../../src/node/capacity/access-table.ts';
+import { AccessTable } from '../../../src/node/execution/capacity/access-table.ts';
 
 const start = 1_800_000_000_000;
 

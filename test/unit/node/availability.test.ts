@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { availabilityOf } from '../../../src/node/status/availability.ts';
+import { availabilityOf } from '../../../src/node/services/status/availability.ts';
 import { POLICY_PRESETS } from '../../../src/policy/policy.ts';
 import { place } from '../../../src/ring/placement.ts';
 import { Topology } from '../../../src/topology/topology.ts';

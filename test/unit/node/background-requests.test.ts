@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { hintKey } from '../../../src/node/handoff/hint-keys.ts';
+import { hintKey } from '../../../src/node/leaderless/handoff/hint-keys.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { SLOPPY_QUORUMS } from '../../support/leaderless-policies.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { ConnectionOrder } from '../../../src/node/api/connection-order.ts';
 import { LARGE_BYTES } from '../../../src/node/api/large-values.ts';
-import { RECEIPTS_KEPT_MS } from '../../../src/node/groups/leader/leader.ts';
+import { RECEIPTS_KEPT_MS } from '../../../src/node/logged/leader/leader.ts';
 import { type Row, rowValue } from '../../../src/rows/row.ts';
 import type { Answer } from '../../support/fake-server.ts';
 import { SLOPPY_QUORUMS } from '../../support/leaderless-policies.ts';

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { readinessOf } from '../../../src/http/health.ts';
-import { Loading } from '../../../src/node/status/loading.ts';
+import { Loading } from '../../../src/node/services/status/loading.ts';
 import { policyFromText } from '../../../src/policy/policy-text.ts';
 import { nodesWithMutant } from '../../support/mutant-nodes.ts';
 import { PumpedCluster, type PumpedOptions, textOf } from '../../support/pumped-cluster.ts';

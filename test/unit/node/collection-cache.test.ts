@@ -2,7 +2,10 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { CachedCollection, CollectionCache } from '../../../src/node/collections/collection-cache.ts';
+import {
+  CachedCollection,
+  CollectionCache,
+} from '../../../src/node/execution/collections/collection-cache.ts';
 import type { Collection } from '../../../src/rows/collection.ts';
 import { updatesWithEdit as updates } from '../../support/edit-hash.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { byteString } from '../../../src/base/bytes.ts';
-import { LOG_PREFIX } from '../../../src/node/groups/replica/log-store.ts';
+import { LOG_PREFIX } from '../../../src/node/logged/replica/log-store.ts';
 import type { Policy } from '../../../src/policy/policy.ts';
 import { slotOf } from '../../../src/ring/slots.ts';
 import type { Topology } from '../../../src/topology/topology.ts';

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { PeerProcess } from '../../../src/node/peers/peer-process.ts';
+import { PeerProcess } from '../../../src/node/cluster/peers/peer-process.ts';
 import { GrayCluster } from '../../support/gray-cluster.ts';
 import { messageNames, type PumpedOptions } from '../../support/pumped-cluster.ts';
 import { PumpedClient, shown } from '../../support/pumped-commands.ts';

@@ -5,7 +5,7 @@ import { describe, it } from 'node:test';
 import { bytesOf } from '../../../src/base/bytes.ts';
 import { CodedError } from '../../../src/base/errors.ts';
 import type { EvictionPolicy } from '../../../src/node/api/eviction.ts';
-import { Capacity } from '../../../src/node/capacity/capacity.ts';
+import { Capacity } from '../../../src/node/execution/capacity/capacity.ts';
 import { policyFromText } from '../../../src/policy/policy-text.ts';
 import type { DataSize } from '../../../src/replica/data-size.ts';
 import { slotOf } from '../../../src/ring/slots.ts';

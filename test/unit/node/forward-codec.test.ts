@@ -4,13 +4,13 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import fc from 'fast-check';
 import { ByteReader, ByteWriter } from '../../../src/base/bytes.ts';
-import { ScriptRegistry } from '../../../src/node/context/script-registry.ts';
 import {
   readReply,
   readUpdateCall,
   writeReply,
   writeUpdateCall,
-} from '../../../src/node/requests/forward-codec.ts';
+} from '../../../src/node/execution/remote/call-codec.ts';
+import { ScriptRegistry } from '../../../src/node/execution/script-registry.ts';
 
 it('consecutive updates with similar arguments each decode to their own arguments', () => {
   const scripts = new ScriptRegistry();

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { ByteString } from '../../../src/base/bytes.ts';
 import { CodedError } from '../../../src/base/errors.ts';
-import { topologyKey } from '../../../src/node/topology/topology-storage.ts';
+import { topologyKey } from '../../../src/node/cluster/topology/topology-storage.ts';
 import { slotOf } from '../../../src/ring/slots.ts';
 import type { TopologyPhase } from '../../../src/topology/topology.ts';
 import { nodesWithMutant } from '../../support/mutant-nodes.ts';

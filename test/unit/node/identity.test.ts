@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { CodedError } from '../../../src/base/errors.ts';
 import { Prng } from '../../../src/base/prng.ts';
-import { Identity } from '../../../src/node/identity/identity.ts';
+import { Identity } from '../../../src/node/cluster/identity/identity.ts';
 import type { Random } from '../../../src/ports/random.ts';
 import type { Storage } from '../../../src/ports/storage.ts';
 import type { Replica } from '../../../src/replica/replica.ts';

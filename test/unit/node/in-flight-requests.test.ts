@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { InFlightRequest, InFlightRequests } from '../../../src/node/scheduling/in-flight-requests.ts';
+import { InFlightRequest, InFlightRequests } from '../../../src/node/runtime/in-flight-requests.ts';
 
 it('a tick visits a request once, although the request takes a new id each time', () => {
   const table = new InFlightRequests(1);

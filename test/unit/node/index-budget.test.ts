@@ -3,7 +3,10 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { OPERATIONS } from '../../../sim/resp.ts';
-import { CachedCollection, CollectionCache } from '../../../src/node/collections/collection-cache.ts';
+import {
+  CachedCollection,
+  CollectionCache,
+} from '../../../src/node/execution/collections/collection-cache.ts';
 import type { Collection } from '../../../src/rows/collection.ts';
 import { PART_LIMITS } from '../../../src/rows/parts.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { LOG_PREFIX } from '../../../src/node/groups/replica/log-store.ts';
+import { LOG_PREFIX } from '../../../src/node/logged/replica/log-store.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { PART_LIMITS } from '../../../src/rows/parts.ts';
 import { updatesWithEdit } from '../../support/edit-hash.ts';

@@ -3,9 +3,9 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import type { CodedError } from '../../../src/base/errors.ts';
-import type { NodeContext } from '../../../src/node/context/context.ts';
-import type { QueuedTransaction } from '../../../src/node/requests/batches/update-batch.ts';
-import { UpdateBatches } from '../../../src/node/requests/batches/update-batches.ts';
+import type { QueuedTransaction } from '../../../src/node/leaderless/updates/update-batch.ts';
+import { UpdateBatches } from '../../../src/node/leaderless/updates/update-batches.ts';
+import type { NodeContext } from '../../../src/node/runtime/context.ts';
 import { POLICY_PRESETS } from '../../../src/policy/policy.ts';
 
 it('a timed-out transaction and a read that its callback enqueues each get exactly one reply', () => {

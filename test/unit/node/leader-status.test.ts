@@ -6,7 +6,7 @@ import { ByteReader, ByteWriter } from '../../../src/base/bytes.ts';
 import { CodedError } from '../../../src/base/errors.ts';
 import { groupsFields } from '../../../src/commands/server/info-status.ts';
 import type { LeaderChangeReason } from '../../../src/node/api/leader-changes.ts';
-import { Elections } from '../../../src/node/groups/elections.ts';
+import { Elections } from '../../../src/node/logged/elections.ts';
 import type { LogFields } from '../../../src/ports/log.ts';
 import { GrayCluster } from '../../support/gray-cluster.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { Loading } from '../../../src/node/status/loading.ts';
+import { Loading } from '../../../src/node/services/status/loading.ts';
 import { policyFromText } from '../../../src/policy/policy-text.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 import { fakeServer } from '../../support/fake-server.ts';

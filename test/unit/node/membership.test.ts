@@ -6,7 +6,7 @@ import { type ByteReader, ByteWriter, readU48 } from '../../../src/base/bytes.ts
 import { CodedError } from '../../../src/base/errors.ts';
 import { bootNumberOfStart } from '../../../src/membership/entry.ts';
 import type { MemberView } from '../../../src/node/api/api.ts';
-import { bootNumberKey, raiseBootNumber } from '../../../src/node/identity/boot-number.ts';
+import { bootNumberKey, raiseBootNumber } from '../../../src/node/cluster/identity/boot-number.ts';
 import type { Replica } from '../../../src/replica/replica.ts';
 import { openFrame, sealFrame } from '../../../src/wire/frame.ts';
 import {

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { PeerClock } from '../../../src/node/peers/peer-clock.ts';
+import { PeerClock } from '../../../src/node/cluster/peers/peer-clock.ts';
 
 const limitMs = 500;
 

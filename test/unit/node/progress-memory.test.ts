@@ -11,7 +11,7 @@ import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { bytesOf } from '../../../src/base/bytes.ts';
 import { REQUEST_DEFAULTS, type WriteProgress } from '../../../src/node/api/api.ts';
-import { CollectionCache } from '../../../src/node/collections/collection-cache.ts';
+import { CollectionCache } from '../../../src/node/execution/collections/collection-cache.ts';
 import { updatesWithEdit } from '../../support/edit-hash.ts';
 import { PumpedCluster, updatesForTests } from '../../support/pumped-cluster.ts';
 import { until } from '../../support/wait.ts';

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { CodedError } from '../../../src/base/errors.ts';
 import type { TopologyRequest } from '../../../src/node/api/api.ts';
-import { movesTo } from '../../../src/node/recovery/move-plan.ts';
+import { movesTo } from '../../../src/node/repair/recovery/move-plan.ts';
 import { slotOf } from '../../../src/ring/slots.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import type { Topology } from '../../../src/topology/topology.ts';

@@ -6,7 +6,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { NODE_LIMITS_DEFAULT } from '../../../src/node/api/options.ts';
-import { Throttle } from '../../../src/node/scheduling/throttle.ts';
+import { Throttle } from '../../../src/node/runtime/throttle.ts';
 import { slotOf } from '../../../src/ring/slots.ts';
 import { isRowKey } from '../../../src/rows/key.ts';
 import { BODY_TOMBSTONE, isTombstone, KIND_STRING, type RowBody } from '../../../src/rows/row.ts';

@@ -6,7 +6,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { bytesOf, readU48 } from '../../../src/base/bytes.ts';
-import { LOG_PREFIX } from '../../../src/node/groups/replica/log-store.ts';
+import { LOG_PREFIX } from '../../../src/node/logged/replica/log-store.ts';
 import { Node } from '../../../src/node/node.ts';
 import { PumpedCluster, type PumpedOptions, textOf } from '../../support/pumped-cluster.ts';
 import { advanceUntil, holdAll, replyOf } from '../../support/pumped-faults.ts';

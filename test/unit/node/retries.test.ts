@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { RECEIPTS_KEPT_MS } from '../../../src/node/groups/leader/leader.ts';
+import { RECEIPTS_KEPT_MS } from '../../../src/node/logged/leader/leader.ts';
 import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
 import { advanceUntil, cutBetween, outcomeOf, replyOf } from '../../support/pumped-faults.ts';
 import { elect, replicaOf } from '../../support/pumped-logs.ts';

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { checkRewrittenBytes } from '../../../src/node/groups/leader/rewrite-limit.ts';
+import { checkRewrittenBytes } from '../../../src/node/logged/leader/rewrite-limit.ts';
 
 const MiB = 1024 * 1024;
 

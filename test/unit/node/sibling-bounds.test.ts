@@ -13,8 +13,11 @@ import type { CausalContext } from '../../../src/causality/version-set.ts';
 import { CONTEXT_NONE, versionsOf } from '../../../src/causality/version-set.ts';
 import { NodeCounters } from '../../../src/node/api/counters.ts';
 import { NODE_LIMITS_DEFAULT } from '../../../src/node/api/options.ts';
-import { type ComposerContext, SiblingComposer } from '../../../src/node/conflicts/sibling-composer.ts';
-import { drawActor } from '../../../src/node/identity/identity.ts';
+import { drawActor } from '../../../src/node/cluster/identity/identity.ts';
+import {
+  type ComposerContext,
+  SiblingComposer,
+} from '../../../src/node/execution/versions/sibling-composer.ts';
 import type { Policy } from '../../../src/policy/policy.ts';
 import { LOG_SILENT } from '../../../src/ports/log.ts';
 import { decodeContext, encodeContext } from '../../../src/rows/causal-context.ts';

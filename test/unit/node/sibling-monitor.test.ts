@@ -8,7 +8,7 @@ import {
   SIBLING_BOUNDS,
   SIBLING_WINDOW_MS,
   SiblingMonitor,
-} from '../../../src/node/conflicts/sibling-monitor.ts';
+} from '../../../src/node/execution/versions/sibling-monitor.ts';
 import type { LogFields } from '../../../src/ports/log.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 

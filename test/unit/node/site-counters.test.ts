@@ -7,7 +7,7 @@ import { smallParts } from '../../../sim/collection-plan.ts';
 import { byteString, bytesOf } from '../../../src/base/bytes.ts';
 import { Prng } from '../../../src/base/prng.ts';
 import { REQUEST_DEFAULTS } from '../../../src/node/api/api.ts';
-import { EVICT_KEY_NAME, evictKeyArguments } from '../../../src/node/requests/evict-key.ts';
+import { EVICT_KEY_NAME, evictKeyArguments } from '../../../src/node/execution/transactions/evict-key.ts';
 import { evictionTombstone } from '../../../src/rows/eviction-tombstone.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { rowTime, rowTimestamp } from '../../../src/rows/row.ts';

@@ -8,12 +8,16 @@ import { byteString, bytesOf } from '../../../src/base/bytes.ts';
 import { CodedError } from '../../../src/base/errors.ts';
 import { Prng } from '../../../src/base/prng.ts';
 import { SnapshotOutdated } from '../../../src/node/api/snapshot.ts';
-import * as original from '../../../src/node/snapshots/cluster-snapshot.ts';
-import { decodeRequest, encodeRequest, SNAPSHOT_ID_BYTES } from '../../../src/node/snapshots/codec.ts';
-import { MemoryPartStore } from '../../../src/node/snapshots/key-assembler.ts';
-import { HOLD_MS_MAX, LEASE_MS } from '../../../src/node/snapshots/local-snapshots.ts';
-import { openSnapshot } from '../../../src/node/snapshots/opening.ts';
-import type { SnapshotSend } from '../../../src/node/snapshots/participants.ts';
+import * as original from '../../../src/node/services/snapshots/cluster-snapshot.ts';
+import {
+  decodeRequest,
+  encodeRequest,
+  SNAPSHOT_ID_BYTES,
+} from '../../../src/node/services/snapshots/codec.ts';
+import { MemoryPartStore } from '../../../src/node/services/snapshots/key-assembler.ts';
+import { HOLD_MS_MAX, LEASE_MS } from '../../../src/node/services/snapshots/local-snapshots.ts';
+import { openSnapshot } from '../../../src/node/services/snapshots/opening.ts';
+import type { SnapshotSend } from '../../../src/node/services/snapshots/participants.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { SLOPPY_QUORUMS } from '../../support/leaderless-policies.ts';
 import { nodesWithMutant } from '../../support/mutant-nodes.ts';
@@ -26,7 +30,7 @@ const newCluster = (options: PumpedOptions = {}) =>
   new PumpedCluster({ partitionCount: 16, updates: OPERATIONS, ...options });
 
 const readerWith = async (mutant: string | undefined): Promise<typeof original> =>
-  mutant === undefined ? original : loadMutant(mutant, 'src/node/snapshots/cluster-snapshot.ts');
+  mutant === undefined ? original : loadMutant(mutant, 'src/node/services/snapshots/cluster-snapshot.ts');
 
 /** Reaches each node directly, as `dure backup` does. */
 function directly(cluster: PumpedCluster): SnapshotSend {

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { NODE_LIMITS_DEFAULT } from '../../../src/node/api/options.ts';
-import { Throttle } from '../../../src/node/scheduling/throttle.ts';
+import { Throttle } from '../../../src/node/runtime/throttle.ts';
 
 const limits = { ...NODE_LIMITS_DEFAULT, moveBytesPerSecond: 8 * 1024 * 1024 };
 

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { TopologyRequest } from '../../../src/node/api/api.ts';
-import { topologyKey, votesKey } from '../../../src/node/topology/topology-storage.ts';
+import { topologyKey, votesKey } from '../../../src/node/cluster/topology/topology-storage.ts';
 import { TOPOLOGY_PROMISE } from '../../../src/wire/topology-messages.ts';
 import { nodesWithMutant } from '../../support/mutant-nodes.ts';
 import { type PumpedOptions, pumpedMember } from '../../support/pumped-cluster.ts';

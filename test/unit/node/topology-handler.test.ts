@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { topologyKey } from '../../../src/node/topology/topology-storage.ts';
+import { topologyKey } from '../../../src/node/cluster/topology/topology-storage.ts';
 import { pumpedMember } from '../../support/pumped-cluster.ts';
 import { TopologyCluster } from '../../support/topology-cluster.ts';
 

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import type { UpdateFamily } from '../../../src/node/api/status.ts';
-import { UnsafeUpdates } from '../../../src/node/conflicts/unsafe-updates.ts';
+import { UnsafeUpdates } from '../../../src/node/leaderless/conflicts/unsafe-updates.ts';
 import type { Policy } from '../../../src/policy/policy.ts';
 import { policyFromText } from '../../../src/policy/policy-text.ts';
 

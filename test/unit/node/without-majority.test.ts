@@ -6,7 +6,7 @@ import { CodedError } from '../../../src/base/errors.ts';
 import { hasHiddenKeyNames, withoutKeyNames } from '../../../src/http/key-names.ts';
 import { ConnectionOrder } from '../../../src/node/api/connection-order.ts';
 import { NODE_LIMITS_DEFAULT } from '../../../src/node/api/options.ts';
-import { FALLBACK_KEPT_MS, FALLBACK_RECORD_KEY } from '../../../src/node/groups/origin/fallback-record.ts';
+import { FALLBACK_KEPT_MS, FALLBACK_RECORD_KEY } from '../../../src/node/logged/origin/fallback-record.ts';
 import { databasePrefix } from '../../../src/ring/databases.ts';
 import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
 import { advanceUntil, freeze, outcomeOf, replyOf } from '../../support/pumped-faults.ts';

@@ -26,7 +26,7 @@ const batchRows = 1000;
 const partitionCount = 1024;
 /** Rows are stamped within so long, and newer versions of them so much later. */
 const timesMs = 400_000;
-/** As the rounds do (`src/node/repair/peer-state.ts`). */
+/** As the rounds do (`src/node/repair/anti-entropy/peer-state.ts`). */
 const stretch = 256;
 
 /** Two replicas with `rows` rows of `valueBytes` bytes, which differ in `differences` of them. */

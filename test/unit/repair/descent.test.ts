@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { Descents } from '../../../src/node/repair/descent.ts';
+import { Descents } from '../../../src/node/repair/anti-entropy/descent.ts';
 import { slotOf } from '../../../src/ring/slots.ts';
 import { Pair } from '../../support/repair-pair.ts';
 

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { HorizonRound } from '../../../src/node/tombstones/horizon-round.ts';
+import { HorizonRound } from '../../../src/node/repair/tombstones/horizon-round.ts';
 
 const never = Number.POSITIVE_INFINITY;
 

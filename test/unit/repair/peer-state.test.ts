@@ -2,8 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { PartitionOutcome } from '../../../src/node/repair/outcome.ts';
-import { PeerRepairState } from '../../../src/node/repair/peer-state.ts';
+import type { PartitionOutcome } from '../../../src/node/repair/anti-entropy/outcome.ts';
+import { PeerRepairState } from '../../../src/node/repair/anti-entropy/peer-state.ts';
 import { place } from '../../../src/ring/placement.ts';
 import { partitionsOf } from '../../support/ring-balance.ts';
 

@@ -5,7 +5,7 @@ import { describe, it } from 'node:test';
 import type { ByteString } from '../../../src/base/bytes.ts';
 import { CodedError } from '../../../src/base/errors.ts';
 import { NODE_LIMITS_DEFAULT } from '../../../src/node/api/options.ts';
-import type { ScanOptions } from '../../../src/node/repair/ports.ts';
+import type { ScanOptions } from '../../../src/node/repair/anti-entropy/ports.ts';
 import type { RangeQuery, StorageEntry } from '../../../src/ports/storage.ts';
 import { slotOf } from '../../../src/ring/slots.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';

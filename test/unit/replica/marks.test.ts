@@ -8,7 +8,7 @@ import { describe, test } from 'node:test';
 import { bytesOf } from '../../../src/base/bytes.ts';
 import { CodedError } from '../../../src/base/errors.ts';
 import type { HlcReading } from '../../../src/causality/hlc.ts';
-import { clockMark } from '../../../src/node/identity/identity.ts';
+import { clockMark } from '../../../src/node/cluster/identity/identity.ts';
 import { LOG_SILENT } from '../../../src/ports/log.ts';
 import { Replica } from '../../../src/replica/replica.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { CodedError } from '../../../src/base/errors.ts';
-import { readExpected } from '../../../src/node/recovery/expected-records.ts';
+import { readExpected } from '../../../src/node/repair/recovery/expected-records.ts';
 import type { Storage } from '../../../src/ports/storage.ts';
 import { FlushMarks } from '../../../src/replica/flush-marks.ts';
 import { PartitionReadiness } from '../../../src/replica/partition-readiness.ts';

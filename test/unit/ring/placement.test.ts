@@ -5,7 +5,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { GroupLayout } from '../../../src/node/groups/layout.ts';
+import { GroupLayout } from '../../../src/node/logged/layout.ts';
 import { machineOf, memberIdOf } from '../../../src/ring/machines.ts';
 import { isCompact, place, setCountOf } from '../../../src/ring/placement.ts';
 import { fairShares, zoneBounds } from '../../../src/ring/shares.ts';

@@ -230,9 +230,9 @@ describe('the layer checker', () => {
       ['src/rows/deep/a.ts', 'src/rows/b.ts'],
       ['src/main/a.ts', 'src/base/b.ts'],
       ['src/node/a.ts', 'src/quorum/b.ts'],
-      ['src/node/a.ts', 'src/node/repair/b.ts'],
-      ['src/node/repair/a.ts', 'src/node/peers/b.ts'],
-      ['src/node/peers/a.ts', 'src/topology/b.ts'],
+      ['src/node/a.ts', 'src/node/repair/anti-entropy/b.ts'],
+      ['src/node/repair/anti-entropy/a.ts', 'src/node/cluster/peers/b.ts'],
+      ['src/node/cluster/peers/a.ts', 'src/topology/b.ts'],
       ['client/a.ts', 'src/resp/b.ts'],
       ['client/a.ts', 'src/ring/slots.ts'],
       ['examples/a.ts', 'client/b.ts'],
@@ -254,9 +254,9 @@ describe('the layer checker', () => {
       ['client/a.ts', 'src/ports/clock.ts', 'layer'],
       ['page/a.ts', 'src/node/b.ts', 'layer'],
       ['examples/a.ts', 'src/resp/b.ts', 'layer'],
-      ['src/node/peers/a.ts', 'src/node/topology/b.ts', 'module'],
-      ['src/node/peers/a.ts', 'src/node/b.ts', 'module'],
-      ['src/node/unlisted/a.ts', 'src/node/peers/b.ts', 'module'],
+      ['src/node/cluster/peers/a.ts', 'src/node/cluster/topology/b.ts', 'module'],
+      ['src/node/cluster/peers/a.ts', 'src/node/b.ts', 'module'],
+      ['src/node/unlisted/a.ts', 'src/node/cluster/peers/b.ts', 'module'],
     ] as const) {
       assert.deepEqual(importing(from, to), [rule], `${from} → ${to}`);
     }

@@ -9,8 +9,12 @@ import { test } from 'node:test';
 import { ByteWriter, bytesOf } from '../../../src/base/bytes.ts';
 import { crc32 } from '../../../src/base/crc32.ts';
 import { CodedError } from '../../../src/base/errors.ts';
-import { ScriptRegistry } from '../../../src/node/context/script-registry.ts';
-import { writeReply, writeUpdateCall, writeWriteCall } from '../../../src/node/requests/forward-codec.ts';
+import {
+  writeReply,
+  writeUpdateCall,
+  writeWriteCall,
+} from '../../../src/node/execution/remote/call-codec.ts';
+import { ScriptRegistry } from '../../../src/node/execution/script-registry.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { encodeRow, encodeTimestamp, KIND_STRING, rowTimestamp } from '../../../src/rows/row.ts';
 import { rowOfVersions } from '../../../src/rows/siblings.ts';

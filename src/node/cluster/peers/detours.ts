@@ -1,0 +1,373 @@
+/**
+ * Carries all frames for a peer through one intermediate node, while the direct link is cut or clearly slower (as in
+ * Resilient Overlay Networks: Andersen et al. 2001). It sits between the node and its transport, and the node sees an
+ * ordinary connection, so every kind of message takes the detour. See docs/internals/connections.md.
+ *
+ * A change of path sends the recent frames again (`sent-frames.ts`), and the receiver drops those that it has, by their
+ * numbers. Frames are lost only if a connection breaks or carries bulk data, and the receiver then sees a gap.
+ *
+ * Probes are sent only for a route that is lost, suspected, or on a detour.
+ */
+
+import { assert } from '../../../base/assert.ts';
+import { BYTES_EMPTY, bytesOf } from '../../../base/bytes.ts';
+import { CodedError } from '../../../base/errors.ts';
+import type { Log } from '../../../ports/log.ts';
+import type { NodeId, PeerAddress, Transport, TransportHandler } from '../../../ports/transport.ts';
+import type { DetourFrame, Echo } from '../../../wire/detour-frames.ts';
+import {
+  DETOUR_VERSION,
+  decodeDetourFrame,
+  decodeEcho,
+  encodeDetourFrame,
+  encodeEcho,
+  isDetourFrame,
+} from '../../../wire/detour-frames.ts';
+import { checkFrame, FRAME_HEADER_BYTES, frameBootId, PROTOCOL_VERSION } from '../../../wire/frame.ts';
+import type { NodeLimits } from '../../api/options.ts';
+import { ProbeRound } from './probe-round.ts';
+import { Route } from './route.ts';
+
+/** A round tries so many intermediate nodes, and the next round others. */
+const intermediatesPerRound = 3;
+
+export interface DetourListener extends TransportHandler {
+  /**
+   * The route to a peer has changed without a break.
+   * @param mayHaveLost not all frames that were on their way could be sent again
+   */
+  pathChanged(peer: NodeId, mayHaveLost: boolean): void;
+  /** A search has ended without a detour; see `isSearching`. */
+  searchFailed(): void;
+  /** A frame of `peer` is malformed. */
+  frameDamaged(peer: NodeId, error: CodedError): void;
+}
+
+export interface DetoursOptions {
+  readonly self: NodeId;
+  readonly members: readonly Pick<PeerAddress, 'id'>[];
+  readonly transport: Transport;
+  readonly limits: NodeLimits;
+  readonly log: Log;
+  /** Monotonic milliseconds. */
+  readonly now: () => number;
+}
+
+export class Detours implements Transport, TransportHandler {
+  readonly #self: NodeId;
+  readonly #transport: Transport;
+  readonly #limits: NodeLimits;
+  readonly #log: Log;
+  readonly #now: () => number;
+  readonly #listener: DetourListener;
+  #routes: Map<NodeId, Route> = new Map();
+  #nextRound = 1;
+  #nextIntermediate = 0;
+
+  constructor(options: DetoursOptions, listener: DetourListener) {
+    this.#self = options.self;
+    this.#transport = options.transport;
+    this.#limits = options.limits;
+    this.#log = options.log;
+    this.#now = options.now;
+    this.#listener = listener;
+    this.#setRoutes(options.members);
+  }
+
+  #setRoutes(members: DetoursOptions['members']): void {
+    const peers = members.map(({ id }) => id).filter((id) => id !== this.#self);
+    const routeOf = (id: NodeId): Route => this.#routes.get(id) ?? new Route(id, this.#limits, this.#now());
+    this.#routes = new Map(peers.map((id) => [id, routeOf(id)]));
+  }
+
+  /** Returns the intermediate node of the detour to a peer, if there is one. */
+  viaOf(peer: NodeId): NodeId | undefined {
+    return this.#routes.get(peer)?.detour?.via;
+  }
+
+  /** Returns true if a peer has just echoed on some path, or a detour to it is being sought. */
+  isSearching(peer: NodeId): boolean {
+    const route = this.#routes.get(peer);
+    return route !== undefined && this.#now() < route.searchUntil;
+  }
+
+  /** Compares the paths to a peer soon, because it answers late. */
+  suspect(peer: NodeId): void {
+    const route = this.#routes.get(peer);
+    if (route !== undefined) route.isSuspected = true;
+  }
+
+  // The transport, as the node sees it.
+
+  get bootId(): number {
+    return this.#transport.bootId;
+  }
+
+  send(peer: NodeId, frame: Uint8Array): boolean {
+    const route = this.#routes.get(peer);
+    if (route === undefined) return this.#transport.send(peer, frame);
+    route.recordSent(frame);
+    return this.#sendOnPath(route, frame);
+  }
+
+  #sendOnPath(route: Route, frame: Uint8Array): boolean {
+    const { peer } = route;
+    if (route.detour === undefined) return this.#transport.send(peer, frame);
+    const { via, bootId } = route.detour;
+    return this.#sendOn(via, {
+      type: 'envelope',
+      source: this.#self,
+      target: peer,
+      number: bootId,
+      body: frame,
+    });
+  }
+
+  isDrained(peer: NodeId): boolean {
+    // A frame from before the detour may still wait in the direct connection, so only a closed one holds no buffer.
+    const route = this.#routes.get(peer);
+    return (
+      (route?.detour !== undefined && route.directVersion === 0) || this.#transport.isDrained?.(peer) === true
+    );
+  }
+
+  queuedBytes(peer: NodeId): number {
+    return this.#transport.queuedBytes?.(this.viaOf(peer) ?? peer) ?? 0;
+  }
+
+  reset(peer: NodeId, reason: string): void {
+    const route = this.#routes.get(peer);
+    this.#transport.reset(peer, reason);
+    route?.sent.skip();
+    if (route?.detour !== undefined) this.#endDetour(route, reason);
+  }
+
+  setPeers(peers: readonly PeerAddress[], epoch?: number): void {
+    this.#setRoutes(peers);
+    for (const route of this.#routes.values())
+      if (route.detour !== undefined && !this.#routes.has(route.detour.via))
+        this.#endDetour(route, `${route.detour.via} is no longer a member`);
+    this.#transport.setPeers(peers, epoch);
+  }
+
+  // Inputs from the real transport.
+
+  peerUp(peer: NodeId, version: number = PROTOCOL_VERSION): void {
+    const route = this.#routes.get(peer);
+    if (route === undefined) return;
+    if (version < DETOUR_VERSION) {
+      route.process.downgraded();
+      if (route.detour !== undefined) this.#endDetour(route, 'the peer runs an earlier release');
+    }
+    route.directOpened(version, this.#now());
+    // The peer may reach those that this node does not.
+    for (const other of this.#routes.values()) other.probeSoon(this.#now());
+    if (route.detour !== undefined) return;
+    route.sent.clear();
+    this.#listener.peerUp(peer, version);
+  }
+
+  peerDown(peer: NodeId, reason: string): void {
+    const route = this.#routes.get(peer);
+    if (route === undefined) return;
+    const wasDirect = route.hop === peer;
+    route.directVersion = 0;
+    if (wasDirect) this.#lose(route, reason);
+    for (const other of this.#routes.values()) this.#unreachableThrough(other, peer);
+  }
+
+  frame(peer: NodeId, frame: Uint8Array): void {
+    const route = this.#routes.get(peer);
+    if (route === undefined) return;
+    try {
+      if (isDetourFrame(frame)) this.#receiveDetourFrame(peer, frame);
+      else this.#deliver(route, frame, true);
+    } catch (error) {
+      if (!(error instanceof CodedError)) throw error;
+      this.#listener.frameDamaged(peer, error);
+    }
+  }
+
+  #deliver(route: Route, frame: Uint8Array, isDirect: boolean): void {
+    if (frame.length < FRAME_HEADER_BYTES || !route.process.isCurrent(frameBootId(frame), isDirect)) {
+      checkFrame(frame);
+      if (!route.process.admit(frameBootId(frame), isDirect, this.#nextRound)) {
+        route.isSuspected = true;
+        return;
+      }
+      this.#processSeen(route, frameBootId(frame));
+    }
+    route.recordReceived(frame);
+    this.#listener.frame(route.peer, frame);
+  }
+
+  #receiveDetourFrame(hop: NodeId, frame: Uint8Array): void {
+    checkFrame(frame);
+    const message = decodeDetourFrame(frame);
+    const { type, source, target, number, body } = message;
+    const route = this.#routes.get(source);
+    if (route === undefined) return;
+    if (target !== this.#self) this.#forward(frame, message, hop);
+    else if (type === 'probe') this.#onProbe(route, hop, message);
+    else if (type === 'echo') this.#onEcho(route, number, frameBootId(frame), decodeEcho(body));
+    else if (type === 'unreachable') this.#unreachableThrough(route, hop);
+    else if (number === this.bootId) {
+      // The peer has found the direct link faulty, which may hold for both directions.
+      route.isSuspected = true;
+      this.#deliver(route, body, false);
+    }
+  }
+
+  /** Only the first intermediate node may use a detour of its own, so a path has two at most, and no frame can loop. */
+  #forward(frame: Uint8Array, { source, target, type }: DetourFrame, from: NodeId): void {
+    const isFirst = from === source;
+    const next = (isFirst ? this.viaOf(target) : undefined) ?? target;
+    if (next !== source && this.#speaksDetours(next) && this.#transport.send(next, frame)) return;
+    if (isFirst && (type === 'probe' || type === 'envelope'))
+      this.#sendOn(source, {
+        type: 'unreachable',
+        source: target,
+        target: source,
+        number: 0,
+        body: BYTES_EMPTY,
+      });
+  }
+
+  #speaksDetours(peer: NodeId): boolean {
+    return (this.#routes.get(peer)?.directVersion ?? 0) >= DETOUR_VERSION;
+  }
+
+  /** Sends a frame on the direct connection to `hop`. Returns false if there is none. */
+  #sendOn(hop: NodeId, message: DetourFrame): boolean {
+    return this.#speaksDetours(hop) && this.#transport.send(hop, encodeDetourFrame(message, this.bootId));
+  }
+
+  // Probing.
+
+  tick(now: number): void {
+    for (const route of this.#routes.values()) {
+      route.tick(now);
+      if (route.round !== undefined) this.#checkRound(route, now);
+      else if (route.isRoundDue(now)) this.#beginRound(route, now);
+    }
+  }
+
+  #beginRound(route: Route, now: number): void {
+    const { peer } = route;
+    const { heartbeatIntervalMs, silenceMaxMs } = this.#limits;
+    const number = this.#nextRound++;
+    const hops = [peer, ...this.#intermediatesFor(route)].filter((hop) =>
+      this.#sendOn(hop, { type: 'probe', source: this.#self, target: peer, number, body: bytesOf(hop) }),
+    );
+    route.begin(new ProbeRound(number, hops, now, heartbeatIntervalMs / 4, silenceMaxMs));
+    this.#checkRound(route, now);
+  }
+
+  #intermediatesFor({ peer, detour, directVersion }: Route): readonly NodeId[] {
+    if (this.#limits.hasDetours === false || (directVersion > 0 && directVersion < DETOUR_VERSION)) return [];
+    const usable = [...this.#routes.values()]
+      .filter((other) => other.peer !== peer && other.hop === other.peer && this.#speaksDetours(other.peer))
+      .map((other) => other.peer);
+    const chosen = new Set(detour === undefined ? [] : [detour.via]);
+    for (let left = Math.min(intermediatesPerRound, usable.length); left > 0; left--)
+      chosen.add(usable[this.#nextIntermediate++ % usable.length]!);
+    return [...chosen];
+  }
+
+  #onProbe(route: Route, hop: NodeId, { number, body }: DetourFrame): void {
+    this.#sendOn(hop, {
+      type: 'echo',
+      source: this.#self,
+      target: route.peer,
+      number,
+      body: encodeEcho(body),
+    });
+    // The peer reaches this node, so the same path is likely to work in the other direction.
+    route.probeSoon(this.#now());
+  }
+
+  #onEcho(route: Route, number: number, bootId: number, { hop, version }: Echo): void {
+    const now = this.#now();
+    route.process.echoed(bootId, number);
+    if (hop === route.peer) route.directProvenAt = now;
+    if (route.round?.number !== number) return;
+    route.round.echo(hop, now);
+    route.echo = { bootId, version: Math.min(version, PROTOCOL_VERSION) };
+    route.searchUntil = now + this.#limits.silenceMaxMs;
+    this.#processSeen(route, bootId);
+    if (hop === route.peer) route.isDirectUnproven = false;
+    this.#checkRound(route, now);
+  }
+
+  /** A frame for one process of a peer must not reach the next. */
+  #processSeen(route: Route, bootId: number): void {
+    if (route.sentToBootId !== undefined && route.sentToBootId !== bootId) route.sent.skip();
+    route.sentToBootId = bootId;
+    if (route.detour !== undefined && route.detour.bootId !== bootId)
+      this.#endDetour(route, 'the peer was restarted');
+  }
+
+  #unreachableThrough(route: Route, hop: NodeId): void {
+    route.round?.unreachable(hop);
+    if (route.detour?.via === hop) this.#endDetour(route, `the detour through ${hop} is broken`);
+    else this.#checkRound(route, this.#now());
+  }
+
+  #checkRound(route: Route, now: number): void {
+    const { round, peer } = route;
+    const isLost = route.hop === undefined;
+    if (round === undefined || !(round.isOver(now) || (isLost && round.echoed.length > 0))) return;
+    const wasSearching = isLost && this.isSearching(peer);
+    const hop = route.end(round, now);
+    if (hop === peer) this.#endDetour(route, 'the direct link works again');
+    else if (hop !== undefined && this.#speaksDetours(hop)) this.#takeDetour(route, hop);
+    else if (wasSearching) this.#listener.searchFailed();
+    // The node resets a connection that is silent, but hears this peer on the detour.
+    const isStalled = now - route.directProvenAt > 2 * this.#limits.silenceMaxMs;
+    if (route.detour !== undefined && route.directVersion > 0 && isStalled)
+      this.#transport.reset(peer, 'probes are not answered');
+  }
+
+  // Changes of path.
+
+  #takeDetour(route: Route, via: NodeId): void {
+    const { peer, hop, echo } = route;
+    assert(echo !== undefined && via !== peer, 'a detour is an indirect path that has echoed');
+    if (hop === peer) route.directProvenAt = this.#now();
+    route.detour = { via, bootId: echo.bootId };
+    this.#log.write('warn', 'detour-taken', {
+      peer,
+      via,
+      meaning: 'the direct link to this peer is cut or slow, so its frames travel through another node',
+    });
+    if (hop !== undefined) this.#continueOnNewPath(route);
+    else {
+      route.sent.clear();
+      this.#listener.peerUp(peer, echo.version);
+    }
+  }
+
+  #continueOnNewPath(route: Route): void {
+    const isResent = route.sent.all().every((frame) => this.#sendOnPath(route, frame));
+    this.#listener.pathChanged(route.peer, !isResent || !route.sent.isComplete);
+  }
+
+  #endDetour(route: Route, reason: string): void {
+    assert(route.detour !== undefined, 'only a detour ends');
+    route.detour = undefined;
+    if (route.isDirectUnproven) route.sent.skip();
+    this.#log.write('info', 'detour-ended', { peer: route.peer, reason });
+    if (route.hop === undefined) this.#lose(route, reason);
+    else this.#continueOnNewPath(route);
+  }
+
+  /** The node learns of the loss at once, because the peer has more likely died than a link. */
+  #lose(route: Route, reason: string): void {
+    const now = this.#now();
+    route.round = undefined;
+    route.searchUntil = 0;
+    this.#beginRound(route, now);
+    if (route.round !== undefined) route.searchUntil = now + this.#limits.silenceMaxMs / 4;
+    this.#listener.peerDown(route.peer, reason);
+  }
+}

@@ -1,0 +1,40 @@
+/** One comparison of the paths to a peer: a probe leaves on each at the same time, and their echoes are timed. */
+
+import type { NodeId } from '../../../ports/transport.ts';
+
+export class ProbeRound {
+  readonly number: number;
+  /** Monotonic milliseconds. */
+  readonly startedAt: number;
+  /** The paths that have echoed, the fastest first. A path is named by its next hop, which for the direct one is the peer. */
+  readonly echoed: NodeId[] = [];
+  readonly #pending: Set<NodeId>;
+  readonly #marginMs: number;
+  #endsAt: number;
+
+  /**
+   * @param marginMs a path is clearly slower than the fastest if it takes twice as long, and this much more
+   * @param timeoutMs the round ends then if no path has echoed
+   */
+  constructor(number: number, hops: readonly NodeId[], now: number, marginMs: number, timeoutMs: number) {
+    this.number = number;
+    this.startedAt = now;
+    this.#pending = new Set(hops);
+    this.#marginMs = marginMs;
+    this.#endsAt = now + timeoutMs;
+  }
+
+  echo(hop: NodeId, now: number): void {
+    if (!this.#pending.delete(hop)) return;
+    if (this.echoed.push(hop) === 1) this.#endsAt = now + (now - this.startedAt) + this.#marginMs;
+  }
+
+  unreachable(hop: NodeId): void {
+    this.#pending.delete(hop);
+  }
+
+  /** Once this is true, the paths that have not echoed are cut or clearly slower than the fastest. */
+  isOver(now: number): boolean {
+    return this.#pending.size === 0 || now >= this.#endsAt;
+  }
+}

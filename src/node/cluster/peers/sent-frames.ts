@@ -1,0 +1,64 @@
+/**
+ * Copies of the frames that were last sent to one peer. A route that changes its path sends them again, because they may
+ * still be on the slow path, where the next frame would overtake them. The receiver drops those that it has.
+ */
+
+import { ByteWriter, readU32 } from '../../../base/bytes.ts';
+
+/** A generation of frames ends at this size, and the one before it is then discarded. */
+const generationBytesMax = 1024 * 1024;
+/** A larger buffer is not reused, so that one burst does not cost memory for good. */
+const reusedBytesMax = 256 * 1024;
+
+export class SentFrames {
+  #older: ByteWriter = new ByteWriter(0);
+  #newer: ByteWriter = new ByteWriter(0);
+  /** So many more generations must pass before every recent frame is kept again. */
+  #generationsIncomplete = 0;
+
+  /** True if the frames of at least one whole generation by `rotate` are kept. */
+  get isComplete(): boolean {
+    return this.#generationsIncomplete === 0;
+  }
+
+  add(frame: Uint8Array): void {
+    if (frame.length > generationBytesMax) {
+      this.skip();
+      return;
+    }
+    if (this.#newer.length + frame.length > generationBytesMax) {
+      this.rotate();
+      this.#generationsIncomplete = 2;
+    }
+    this.#newer.raw(frame);
+  }
+
+  /** Records a frame that is not kept. The earlier ones are useless without it. */
+  skip(): void {
+    this.clear();
+    this.#generationsIncomplete = 2;
+  }
+
+  clear(): void {
+    this.#older.clear();
+    this.#newer.clear();
+  }
+
+  /** Begins a generation. Call it at an interval that exceeds the time which a change of path takes. */
+  rotate(): void {
+    const reused = this.#older.bytes.length > reusedBytesMax ? new ByteWriter(0) : this.#older;
+    reused.clear();
+    this.#older = this.#newer;
+    this.#newer = reused;
+    this.#generationsIncomplete = Math.max(0, this.#generationsIncomplete - 1);
+  }
+
+  /** Returns a copy of each frame, the oldest first. */
+  all(): readonly Uint8Array[] {
+    const frames: Uint8Array[] = [];
+    for (const bytes of [this.#older.view(), this.#newer.view()])
+      for (let at = 0; at < bytes.length; at += readU32(bytes, at))
+        frames.push(new Uint8Array(bytes.subarray(at, at + readU32(bytes, at))));
+    return frames;
+  }
+}

@@ -1,0 +1,34 @@
+/** Checks which members report that they have durably stored this node's current epoch, and which cannot. */
+
+import type { NodeId } from '../../../ports/transport.ts';
+import { STORAGE_STALL_MS } from '../../api/verdict.ts';
+import type { NodeContext } from '../../runtime/context.ts';
+
+export function knowsEpoch({ topology, links, now, self }: NodeContext, id: NodeId): boolean {
+  const link = links.get(id);
+  return id === self || (link !== undefined && links.view(link, now()).epoch >= topology.epoch);
+}
+
+/** Returns true if every member has. This node has once its startup is complete. */
+export function doAllKnowEpoch(context: NodeContext): boolean {
+  return context.topology.members.every(({ id }) => knowsEpoch(context, id));
+}
+
+/**
+ * Returns true if every member has, except for at most one that has settled the epoch without storing it. Two such members
+ * could restart with an earlier epoch, and be the majority of a former replica set.
+ */
+export function doAllUseEpoch(context: NodeContext): boolean {
+  const { topology, links, now } = context;
+  const [first, second] = topology.members.filter(({ id }) => !knowsEpoch(context, id));
+  if (first === undefined) return true;
+  const link = links.get(first.id);
+  return second === undefined && link !== undefined && links.view(link, now()).settledEpoch >= topology.epoch;
+}
+
+/** Returns true if the disk of a live member, which may be this node, has stalled while most others work. */
+export function hasStalledDisk({ links, self }: NodeContext, id: NodeId): boolean {
+  if (!links.isSlow(id)) return false;
+  const delays = id === self ? links.slow.own : links.get(id)?.delay.reported;
+  return (delays?.storageMs ?? 0) >= STORAGE_STALL_MS;
+}

@@ -1,0 +1,126 @@
+/**
+ * One proposal of the next epoch: single-decree Paxos among the voters of the current epoch.
+ *
+ * It adds timers to `src/paxos/proposer.ts`. Requests are resent to acceptors that do not reply. A stalled
+ * attempt is abandoned and retried after a random backoff, so that duelling proposers do not livelock.
+ */
+
+import type { AcceptorAnswer } from '../../../paxos/acceptor.ts';
+import type { Ballot } from '../../../paxos/ballot.ts';
+import { Proposer } from '../../../paxos/proposer.ts';
+import type { Random } from '../../../ports/random.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+
+/** Interval for resending unanswered requests, in milliseconds. */
+const resendMs = 250;
+/** Timeout of an attempt, in milliseconds. */
+const attemptMaxMs = 1500;
+/** Base and limit of the random backoff, which doubles with each attempt. Milliseconds. */
+const backoffMs = 100;
+const backoffMaxMs = 1600;
+
+/** Sends a proposal's Paxos requests. */
+export interface ProposalSender {
+  prepare(to: NodeId, ballot: Ballot): void;
+  accept(to: NodeId, ballot: Ballot, value: Uint8Array): void;
+}
+
+export interface ProposalOptions {
+  readonly self: NodeId;
+  /** The voters of the current epoch. */
+  readonly acceptors: readonly NodeId[];
+  /** The epoch to be chosen. */
+  readonly epoch: number;
+  /** The proposed value. */
+  readonly value: Uint8Array;
+  readonly random: Random;
+  /** Monotonic time at which the proposal is abandoned. */
+  readonly deadline: number;
+}
+
+export class TopologyProposal {
+  readonly epoch: number;
+  readonly deadline: number;
+  readonly #proposer: Proposer;
+  readonly #sender: ProposalSender;
+  readonly #random: Random;
+  #attempts = 0;
+  /** When the next attempt starts, or the current one times out. */
+  #attemptAt = Number.NEGATIVE_INFINITY;
+  #resendAt = 0;
+  /** No attempt is in progress. */
+  #isBackingOff = true;
+  /** ACCEPT was sent with this proposal's own value, so a later proposer may still get it chosen. */
+  hasSentAccept = false;
+
+  constructor(options: ProposalOptions, sender: ProposalSender) {
+    const { self, acceptors, value } = options;
+    this.epoch = options.epoch;
+    this.deadline = options.deadline;
+    this.#random = options.random;
+    this.#sender = sender;
+    this.#proposer = new Proposer({ node: self, acceptors, value });
+  }
+
+  /** The chosen value, once it is known. */
+  get chosen(): Uint8Array | undefined {
+    return this.#proposer.phase === 'chosen' ? this.#proposer.value : undefined;
+  }
+
+  /** The acceptors that have not replied in the current attempt. */
+  get awaited(): readonly NodeId[] {
+    return this.#isBackingOff ? [] : this.#proposer.awaited;
+  }
+
+  tick(now: number): void {
+    if (this.#proposer.phase === 'chosen') return;
+    if (now >= this.#attemptAt) {
+      if (this.#isBackingOff) this.#attempt(now);
+      else this.#backOff(now);
+    } else if (!this.#isBackingOff && now >= this.#resendAt) this.#sendRequests(now);
+  }
+
+  #attempt(now: number): void {
+    this.#attempts++;
+    this.#isBackingOff = false;
+    this.#attemptAt = now + attemptMaxMs;
+    this.#proposer.attempt(this.#random.u32());
+    this.#sendRequests(now);
+  }
+
+  /** Abandons the attempt and schedules the next after a random backoff. */
+  #backOff(now: number): void {
+    const most = Math.min(backoffMaxMs, backoffMs * 2 ** Math.min(this.#attempts, 10));
+    this.#isBackingOff = true;
+    this.#attemptAt = now + (this.#random.u32() % most);
+  }
+
+  /** Sends the current phase's request to the acceptors that have not replied. */
+  #sendRequests(now: number): void {
+    this.#resendAt = now + resendMs;
+    const proposer = this.#proposer;
+    const { phase, ballot, value } = proposer;
+    if (phase === 'accept' && proposer.isOwn) this.hasSentAccept = true;
+    for (const id of proposer.awaited) {
+      // A synchronous reply may have advanced the phase.
+      if (proposer.phase !== phase) return;
+      if (phase === 'prepare') this.#sender.prepare(id, ballot);
+      else this.#sender.accept(id, ballot, value);
+    }
+  }
+
+  /** Handles an acceptor's reply. @param now monotonic milliseconds */
+  answered(from: NodeId, answer: AcceptorAnswer, now: number): void {
+    const proposer = this.#proposer;
+    const { kind, ballot } = answer;
+    if (this.#isBackingOff) {
+      // The next attempt must use a ballot above all known promises.
+      if (kind === 'refused') proposer.refused(from, ballot, answer.promised);
+      return;
+    }
+    if (kind === 'promised') {
+      if (proposer.promised(from, ballot, answer.vote)) this.#sendRequests(now);
+    } else if (kind === 'accepted') proposer.accepted(from, ballot);
+    else if (proposer.refused(from, ballot, answer.promised)) this.#backOff(now);
+  }
+}

@@ -1,0 +1,204 @@
+/**
+ * Keeps warm standby copies of the large collections that another node coordinates.
+ *
+ * Loading a collection of a million elements takes seconds, which would stall a failover. So the coordinator
+ * announces the large collections it uses to the next live replica, which loads them and follows their
+ * changes.
+ *
+ * A restarted node has an empty cache, and lacks the parts that were written meanwhile. The interim coordinator
+ * announces its collections to it. The restarted node prolongs its warm-up until it has caught up
+ * (`isCatchingUp`), and redirects any leaderless update that reaches it while one of the slot's collections is loading (`redirectFor`).
+ */
+
+import { CodedError } from '../../../base/errors.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import { type RowKey, rowKeySlot } from '../../../rows/key.ts';
+import { isAliveInPart } from '../../../rows/parts.ts';
+import { versionsOfRow } from '../../../rows/siblings.ts';
+import { markLane } from '../../../wire/messages.ts';
+import { CACHED, writeHeadKey } from '../../../wire/part-messages.ts';
+import type { Link } from '../../cluster/peers/links.ts';
+import type { NodeContext } from '../../runtime/context.ts';
+import type { CachedCollection, CollectionCache } from './collection-cache.ts';
+import { type Head, newestOf, type PendingRows } from './collections.ts';
+import { InternalRedirect } from './internal-redirect.ts';
+
+/** How often a collection is announced, and for how long after its last use, in milliseconds. */
+const announceEveryMs = 1000;
+const announceForMs = 60_000;
+/** A collection counts as in use at a peer for this long after its announcement, in milliseconds. */
+const announcementValidMs = 2500;
+/**
+ * A collection that a peer announces becomes a standby copy after this long without local use, in
+ * milliseconds.
+ */
+export const IDLE_MS = 5000;
+/** The most changed parts that are reread per tick. */
+const partsPerTick = 8;
+
+const loadingMessage = 'this node is still loading a large collection into memory';
+
+/** The subset of `open-collections.ts` that this file needs. */
+interface CachedCollections {
+  load(head: Head, pending: PendingRows | undefined): CachedCollection;
+  isInUse(rowKey: RowKey): boolean;
+}
+
+export class StandbyCollections {
+  readonly #context: () => NodeContext;
+  readonly #collections: CachedCollections;
+  readonly #cache: CollectionCache;
+  #announcedAt = 0;
+  /** The collections that are being loaded, each with the peer that has it cached. */
+  readonly #loading: Map<CachedCollection, NodeId> = new Map();
+  /** The collections that peers have in use, each with the time of its latest announcement. */
+  readonly #announced: Map<RowKey, number> = new Map();
+
+  constructor(context: () => NodeContext, collections: CachedCollections, cached: CollectionCache) {
+    this.#context = context;
+    this.#collections = collections;
+    this.#cache = cached;
+  }
+
+  tick(now: number): void {
+    // An entry would keep its index in memory after eviction.
+    for (const cached of this.#loading.keys()) if (cached.waiting === undefined) this.#loading.delete(cached);
+    for (const [rowKey, at] of this.#announced) {
+      const cached = this.#cache.get(rowKey);
+      if (now - at > announcementValidMs) this.#announced.delete(rowKey);
+      else if (cached?.isStandby && cached.changed.size > 0) this.#followSome(cached);
+    }
+    if (this.#cache.isEmpty) return;
+    for (const cached of this.#cache.slow) {
+      if (cached.isStandby && cached.changed.size > 0 && !this.#announced.has(cached.rowKey))
+        this.#followSome(cached);
+    }
+    if (now - this.#announcedAt < announceEveryMs) return;
+    this.#announcedAt = now;
+    for (const cached of this.active(now)) this.#announce(cached, this.#standbysOf(cached));
+  }
+
+  /** Returns the collections that are slow to load, and that this node has used lately. */
+  active(now: number): readonly CachedCollection[] {
+    return [...this.#cache.slow].filter(
+      ({ isStandby, usedAt }) => !isStandby && now - usedAt < announceForMs,
+    );
+  }
+
+  /** Announces on the next tick, since the coordinator or its successor may have changed. */
+  livenessChanged(): void {
+    this.#announcedAt = -announceEveryMs;
+  }
+
+  /** Returns the peers among the first two live replicas: the coordinator and its successor. */
+  #standbysOf({ rowKey, pending }: CachedCollection): readonly NodeId[] {
+    const { links, plans, self, groups, isSiteLane } = this.#context();
+    const slot = rowKeySlot(rowKey);
+    const live =
+      pending !== undefined
+        ? groups.leadersOf(isSiteLane, slot)
+        : plans.of(slot).replicas.filter((id) => links.isLive(id));
+    return live.slice(0, 2).filter((id) => id !== self);
+  }
+
+  #announce({ rowKey, waiting }: CachedCollection, peers: readonly NodeId[]): void {
+    if (waiting !== undefined) return;
+    for (const id of peers) {
+      const writer = this.#context().links.writerTo(id);
+      if (writer !== undefined) writeHeadKey(markLane(writer, this.#context()), CACHED, rowKey);
+    }
+  }
+
+  /** Handles CACHED: a peer announces a collection that it has cached. */
+  announced(link: Link, rowKey: RowKey): void {
+    const { plans, now } = this.#context();
+    const { selfIsReplica, replicas } = plans.of(rowKeySlot(rowKey));
+    const mayCache = this.#cache.hasRoom && selfIsReplica;
+    if (!mayCache && this.#cache.get(rowKey) === undefined) return;
+    this.#announced.set(rowKey, now());
+    const cached = this.standBy(rowKey);
+    const peer = link.member.id;
+    // A former replica announces what it has used last, but no update could be redirected to it.
+    if (cached?.waiting === undefined || !replicas.includes(peer)) return;
+    this.#loading.set(cached, peer);
+    for (const waiter of cached.waiting.splice(0)) waiter(new InternalRedirect(loadingMessage));
+  }
+
+  /** Starts to load a collection, or makes its index a standby copy if this node no longer uses it. */
+  standBy(rowKey: RowKey): CachedCollection | undefined {
+    const cached = this.#cache.get(rowKey);
+    if (cached === undefined) return this.#startLoading(rowKey);
+    if (cached.waiting === undefined && this.#context().now() - cached.usedAt > IDLE_MS)
+      cached.isStandby = true;
+    return cached;
+  }
+
+  #startLoading(rowKey: RowKey): CachedCollection | undefined {
+    const { replica } = this.#context();
+    if (replica.isDamaged(rowKey)) return undefined;
+    const row = newestOf(replica, rowKey, undefined);
+    const cached = this.#collections.load({ rowKey, row, versions: versionsOfRow(row) }, undefined);
+    if (!cached.collection.hasParts) {
+      this.#cache.delete(rowKey);
+      return undefined;
+    }
+    cached.isStandby = true;
+    return cached;
+  }
+
+  /** Applies some of the changed parts, so that few remain at failover. */
+  #followSome(cached: CachedCollection): void {
+    const { replica, now, wall } = this.#context();
+    const { rowKey, collection } = cached;
+    // Only the next batch may roll back uncommitted changes: the batch that made them may still be running.
+    if (cached.waiting !== undefined || collection.changes > 0 || this.#collections.isInUse(rowKey)) return;
+    try {
+      const head = newestOf(replica, rowKey, undefined);
+      const isAlive = isAliveInPart(versionsOfRow(head), wall(), replica.flushes.of(rowKey));
+      for (const element of cached.firstChanged(partsPerTick, now))
+        cached.applyChanged(element, newestOf(replica, rowKey + element, undefined), isAlive);
+      this.#cache.grew(cached);
+    } catch (error) {
+      if (!(error instanceof CodedError)) throw error;
+      // A part is corrupt. The next command that needs the collection repairs it.
+      cached.isStandby = false;
+    }
+  }
+
+  /** See `Collections.isCatchingUp`. */
+  isCatchingUp(): boolean {
+    return [...this.#announced.keys()].some((rowKey) => !this.#isComplete(rowKey));
+  }
+
+  /** Returns true if the index has all parts that the local head row covers. Hints bring the missing ones. */
+  #isComplete(rowKey: RowKey): boolean {
+    const { replica, wall } = this.#context();
+    const cached = this.#cache.get(rowKey);
+    if (cached === undefined || cached.waiting !== undefined) return false;
+    try {
+      const versions = versionsOfRow(newestOf(replica, rowKey, undefined));
+      return cached.collection.hasAll(versions, wall(), replica.flushes.of(rowKey));
+    } catch (error) {
+      if (!(error instanceof CodedError)) throw error;
+      return false;
+    }
+  }
+
+  /** See `Collections.redirectFor`. */
+  elsewhere(slot: number): InternalRedirect | undefined {
+    if (this.#loading.size === 0) return undefined;
+    for (const [cached, peer] of this.#loading) {
+      if (
+        cached.waiting !== undefined &&
+        rowKeySlot(cached.rowKey) === slot &&
+        this.#context().links.isLive(peer)
+      )
+        return new InternalRedirect(loadingMessage);
+    }
+    return undefined;
+  }
+
+  topologyChanged(): void {
+    this.#loading.clear();
+  }
+}

@@ -1,0 +1,40 @@
+/** The transaction that evicts a collection, a counter, a key with siblings or a linearizable key. */
+
+import { assert } from '../../../base/assert.ts';
+import { byteString } from '../../../base/bytes.ts';
+import { BODY_TOMBSTONE, KIND_STRING } from '../../../rows/row.ts';
+import type { TransactionFunction } from '../../api/api.ts';
+import { TransactionView } from './transaction-view.ts';
+
+/** Reserved: it must not collide with the update names of embedding applications. */
+export const EVICT_KEY_NAME = '@evict';
+
+/** Which keys are deleted: all, those with an expiry, or only collections that have expired. */
+const conditions = ['any', 'volatile', 'expired'] as const;
+type EvictCondition = (typeof conditions)[number];
+
+/** @param mayBeString false if the key must stay in case it has become a plain string */
+export function evictKeyArguments(
+  key: Uint8Array,
+  condition: EvictCondition,
+  mayBeString: boolean,
+): Uint8Array[] {
+  return [key, Uint8Array.of(conditions.indexOf(condition), mayBeString ? 1 : 0)];
+}
+
+/** Replies 1 if it has deleted the key, and otherwise 0. */
+export const EVICT_KEY: TransactionFunction = {
+  keysOf: ([key]) => [byteString(key!)],
+  run(view, [bytes, flags]) {
+    const key = byteString(bytes!);
+    const [condition, mayBeString] = [conditions[flags![0]!], flags![1] === 1];
+    assert(view instanceof TransactionView, 'an internal transaction runs in an update batch');
+    if (condition === 'expired') return view.clearExpiredCollection(key) ? 1 : 0;
+    const current = view.get(key);
+    if (current === undefined || (condition === 'volatile' && current.expireAt === 0)) return 0;
+    if (current.kind === KIND_STRING && view.removeCounter(key)) return 1;
+    if (current.kind === KIND_STRING && !mayBeString) return 0;
+    view.put(key, BODY_TOMBSTONE, false);
+    return 1;
+  },
+};

@@ -1,0 +1,238 @@
+/**
+ * An operation that is ready to run on a view: its keys, their policies, and its code. Every path runs the code of commands
+ * through it, so this is where their unexpected exceptions become errors.
+ */
+
+import type { ByteString } from '../../../base/bytes.ts';
+import { CodedError } from '../../../base/errors.ts';
+import type { Steps, Stepwise } from '../../../base/steps.ts';
+import { isSteps } from '../../../base/steps.ts';
+import { MovingKeys } from '../../../policy/moving-keys.ts';
+import type { Policy } from '../../../policy/policy.ts';
+import { isLinearizablePolicy, isLoggedPolicy, isSamePolicy } from '../../../policy/policy.ts';
+import { policyText } from '../../../policy/policy-text.ts';
+import { databaseOf } from '../../../ring/databases.ts';
+import { isIdempotencyRecordKey } from '../../../ring/idempotency-record-keys.ts';
+import { slotOf } from '../../../ring/slots.ts';
+import type { PreparedTransaction, TransactionFunction, UpdateReply } from '../../api/api.ts';
+import type { Policies } from '../../cluster/policies/policy-table.ts';
+import type { NodeContext } from '../../runtime/context.ts';
+import { failureOf } from '../command-failure.ts';
+import type { Operation } from '../operation.ts';
+import { returnedFor } from '../remote/returned-request.ts';
+import type { KeyPolicies, TransactionView } from './transaction-view.ts';
+import { isSiblingsPolicy } from './visible-value.ts';
+
+/**
+ * Why it runs here. The index is part of the peer protocol.
+ *
+ * - `leaderless`: its policy uses no log.
+ * - `fallback`: its group has no majority.
+ * - `siblings`: a leader has found that it accesses a key with siblings.
+ * - `log`: this node leads its group, or has a snapshot of its keys.
+ */
+export const PATHS = ['leaderless', 'fallback', 'siblings', 'log'] as const;
+
+export type Path = (typeof PATHS)[number];
+
+export class Transaction implements KeyPolicies {
+  readonly context: NodeContext;
+  readonly keys: readonly ByteString[];
+  /** It does not read the keys that it writes. */
+  readonly isBlind: boolean;
+  isLong = false;
+  readonly #policies: Policies;
+  readonly #operation: Operation;
+  readonly #path: Path;
+  readonly #known: TransactionFunction | undefined;
+  readonly #prepared: PreparedTransaction | undefined;
+  /** Memoized, so that they stay fixed if policies change before it runs. */
+  #policiesOfKeys: Map<ByteString, Policy> | undefined = undefined;
+  readonly #override: Policy | undefined;
+  /** The usual case: all keys of database 0 have one policy, and any may be accessed. */
+  readonly #isUniform: boolean;
+
+  /**
+   * @param known the function of an update
+   * @throws CodedError if the arguments are invalid, or the declared keys may not be used together
+   */
+  constructor(
+    context: NodeContext,
+    policies: Policies,
+    operation: Operation,
+    path: Path,
+    known?: TransactionFunction,
+  ) {
+    const { kind, key, args, policy } = operation;
+    let prepared: PreparedTransaction | undefined;
+    let declared: readonly ByteString[];
+    try {
+      prepared = known?.prepare?.(args, key);
+      declared = prepared?.keys ?? known?.keysOf(args, key) ?? [key];
+    } catch (thrown) {
+      throw failureOf(context, operation.operation, thrown);
+    }
+    this.context = context;
+    this.keys = declared.length === 0 || declared.includes(key) ? declared : [key, ...declared];
+    this.isBlind = kind === 'write' || prepared?.isBlind === true;
+    this.#policies = policies;
+    this.#operation = operation;
+    this.#path = path;
+    this.#known = known;
+    this.#prepared = prepared;
+    this.#override = known && overrideOf(policy, policies.policyOf(key));
+    this.#isUniform = path === 'log' && this.mayCrossSlots && !policies.hasPrefixes;
+    for (const each of this.keys) this.policyOf(each);
+  }
+
+  get isLogged(): boolean {
+    return this.#path === 'log';
+  }
+
+  get isPlainRead(): boolean {
+    return this.#operation.kind === 'read';
+  }
+
+  get isReadOnly(): boolean {
+    return this.#operation.isReadOnly;
+  }
+
+  get mayCrossSlots(): boolean {
+    return this.#operation.spansSlots || this.context.crossSlot === 'atomic';
+  }
+
+  /** @throws CodedError, `KeyNotLoaded` or `WouldBlock`, after which the view must be rolled back. So do its steps. */
+  run(view: TransactionView): Stepwise<UpdateReply> {
+    const { key, body } = this.#operation;
+    if (this.#known !== undefined) return this.#runUpdate(this.#known, view);
+    if (body === undefined) return view.rowOf(key) ?? null;
+    view.put(key, body, true);
+    return null;
+  }
+
+  #runUpdate(known: TransactionFunction, view: TransactionView): Stepwise<UpdateReply> {
+    const { key, args, operation } = this.#operation;
+    try {
+      const work = this.#prepared === undefined ? known.run(view, args, key) : this.#prepared.run(view);
+      return isSteps(work) ? this.#runSteps(work) : work;
+    } catch (thrown) {
+      throw failureOf(this.context, operation, thrown);
+    }
+  }
+
+  *#runSteps(steps: Steps<UpdateReply>): Steps<UpdateReply> {
+    try {
+      return yield* steps;
+    } catch (thrown) {
+      throw failureOf(this.context, this.#operation.operation, thrown);
+    }
+  }
+
+  /** @throws ReturnedRequest if it runs without a leader by choice, while a leader may change its keys */
+  checkLoan(): void {
+    const { groups, isSiteLane } = this.context;
+    const { key, policy } = this.#operation;
+    if (this.#path === 'leaderless' && !isSiblingsPolicy(policy) && groups.isLent(isSiteLane, slotOf(key)))
+      throw returnedFor('needs-log');
+  }
+
+  /**
+   * If the operation's policy is its first key's own, each key uses its own. Otherwise it is a per-request override and
+   * applies to all keys.
+   * @throws CodedError if the transaction may not access the key, or not on this path
+   */
+  policyOf(key: ByteString): Policy {
+    const operation = this.#operation;
+    if (key === operation.key) return operation.policy;
+    if (this.#policies.moving !== MovingKeys.NONE) this.#checkMoving(key);
+    if (this.#isUniform && databaseOf(key) === 0) return operation.policy;
+    let policy = this.#policiesOfKeys?.get(key);
+    if (policy === undefined) {
+      policy = isIdempotencyRecordKey(key) ? operation.policy : this.#policies.of(key, this.#override);
+      this.#checkSlot(key);
+      if (!isIdempotencyRecordKey(key)) this.#checkPolicy(key, policy);
+      this.#policiesOfKeys ??= new Map();
+      this.#policiesOfKeys.set(key, policy);
+    }
+    return policy;
+  }
+
+  /** An origin holds a request by its declared keys, so it may have let this one pass during a change of policy. */
+  #checkMoving(key: ByteString): void {
+    const { moving } = this.#policies;
+    if (!moving.has(key) || this.keys.some((declared) => moving.has(declared))) return;
+    const message =
+      'the policy of a key that the command does not declare is being changed; nothing was written';
+    throw new CodedError('deadline-exceeded', 'fail', message);
+  }
+
+  #checkSlot(key: ByteString): void {
+    const { key: first, policy } = this.#operation;
+    const mayCross = this.mayCrossSlots && databaseOf(key) === 0;
+    if ((mayCross && this.isLogged) || slotOf(key) === slotOf(first)) return;
+    if (!mayCross)
+      throw invalid(
+        'a transaction or script is limited to one slot, and this key is in another: give its keys a common {tag}',
+      );
+    if (this.#path === 'siblings' || isSiblingsPolicy(policy))
+      throw invalid(
+        'a transaction or script with a key under SIBLINGS is limited to one slot: give its keys a common {tag}; nothing was written',
+      );
+    throw returnedFor('needs-log');
+  }
+
+  #checkPolicy(key: ByteString, own: Policy): void {
+    const { n, isSiteLane, topology } = this.context;
+    const { key: first, policy } = this.#operation;
+    if (isSiteLane) checkSameHome(this.#policies.homeOf(first), this.#policies.homeOf(key));
+    if (own === policy) return;
+    const hasSiblings = this.#path === 'siblings' || isSiblingsPolicy(own) || isSiblingsPolicy(policy);
+    const isMixed = isLinearizablePolicy(own, n) !== isLinearizablePolicy(policy, n);
+    if (isMixed && (isSiteLane || topology.hasSites || (hasSiblings && topology.members.length > 1))) {
+      const [one, two] = [policy, own].map((each) => policyText(each, n));
+      throw invalid(
+        `a transaction cannot mix linearizable and other keys: one is under ${one}, another under ${two}: set one policy for both (DURE.POLICY SET); nothing was written`,
+      );
+    }
+    if (this.isLogged && hasSiblings) throw returnedFor('siblings');
+    const needsLog = this.#path === 'fallback' ? own.strict : this.#path === 'leaderless';
+    if (needsLog && !hasSiblings && isLoggedPolicy(own, n)) throw returnedFor('needs-log');
+  }
+}
+
+function invalid(message: string): CodedError {
+  return new CodedError('invalid', 'fail', message);
+}
+
+/** @throws CodedError if two keys of a transaction run in different sites */
+function checkSameHome(one: string | undefined, other: string | undefined): void {
+  if (one === other) return;
+  const [first, second] = [one, other].map((home) => (home === undefined ? 'no HOME' : `HOME=${home}`));
+  const message = `the keys of a transaction must have the same home: one has ${first}, another ${second}; nothing was written`;
+  throw new CodedError('invalid', 'fail', message);
+}
+
+/**
+ * Returns the override that turned a key's `own` policy into `policy`, or undefined if there is none. A
+ * default TTL or conflict rule that was inherited from that key must not spread to the transaction's other
+ * keys.
+ */
+function overrideOf(policy: Policy, own: Policy): Policy | undefined {
+  if (isSamePolicy(policy, own)) return undefined;
+  const {
+    r,
+    w,
+    strict,
+    leaderless = false,
+    ttlMs = 0,
+    conflicts = 'last-write-wins',
+    siblingsRead = 'newest',
+  } = policy;
+  return {
+    ...{ r, w, strict },
+    ...(leaderless === (own.leaderless ?? false) ? {} : { leaderless }),
+    ...(ttlMs === (own.ttlMs ?? 0) ? {} : { ttlMs }),
+    ...(conflicts === (own.conflicts ?? 'last-write-wins') ? {} : { conflicts }),
+    ...(conflicts !== 'siblings' || siblingsRead === (own.siblingsRead ?? 'newest') ? {} : { siblingsRead }),
+  };
+}

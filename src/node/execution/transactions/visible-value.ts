@@ -1,0 +1,92 @@
+/**
+ * Derives what a client sees from a stored row: which sibling single-value commands return, and which flush
+ * mark applies. Also applies a policy's default TTL to writes.
+ */
+
+import { CodedError } from '../../../base/errors.ts';
+import { isLinearizablePolicy, type Policy } from '../../../policy/policy.ts';
+import { encodeContext } from '../../../rows/causal-context.ts';
+import type { RowKey } from '../../../rows/key.ts';
+import type { Row, RowBody, Timestamp } from '../../../rows/row.ts';
+import { encodeRow, isRowLive, KIND_TOMBSTONE, TIMESTAMP_NONE } from '../../../rows/row.ts';
+import { isSiblingsRow, liveVersions, versionsOfRow } from '../../../rows/siblings.ts';
+import type { Versions } from '../../api/api.ts';
+import type { NodeContext } from '../../runtime/context.ts';
+
+export function isSiblingsPolicy(policy: Policy): boolean {
+  return policy.conflicts === 'siblings';
+}
+
+/**
+ * Returns the flush mark to apply to a row that was read. A linearizable read whose quorum returned the row
+ * is ordered before a flush that deletes it, because this node may be the only one that knows of the flush
+ * yet.
+ */
+export function visibleFlushMark(
+  { replica, n }: NodeContext,
+  rowKey: RowKey,
+  row: Row | undefined,
+  policy: Policy,
+): Timestamp {
+  const isBefore = row !== undefined && replica.isFlushed(rowKey, row) && isLinearizablePolicy(policy, n);
+  return isBefore ? TIMESTAMP_NONE : replica.flushes.of(rowKey);
+}
+
+/**
+ * Returns the row that a single-value read sees, or undefined if nothing is live. Among siblings that is the
+ * newest by timestamp, or a `siblings` error if the policy says so.
+ */
+export function visibleRow(
+  context: NodeContext,
+  rowKey: RowKey,
+  row: Row | undefined,
+  policy: Policy,
+  wall: number = context.wall(),
+): Row | undefined | CodedError {
+  if (row === undefined || !isSiblingsRow(row)) return isRowLive(row, wall) ? row : undefined;
+  const versions = liveVersions(row, wall, visibleFlushMark(context, rowKey, row, policy));
+  context.siblings.monitor.read(context.now(), rowKey, versions.length);
+  const [newest] = versions;
+  if (newest === undefined) return undefined;
+  if (versions.length > 1) {
+    context.counters.siblingsMet++;
+    if (policy.siblingsRead === 'error') return siblingsError(versions.length);
+  }
+  return encodeRow(rowKey, newest.value, newest.event);
+}
+
+function siblingsError(count: number): CodedError {
+  const message = `the key has ${count} siblings, written concurrently; read them all with DURE.GET, and write one value with the returned context (DURE.SET), or delete them with it (DURE.DEL)`;
+  return new CodedError('siblings', 'none', message);
+}
+
+/** Returns all live versions of a row, and their causal context. */
+export function visibleVersions(
+  context: NodeContext,
+  rowKey: RowKey,
+  row: Row | undefined,
+  policy: Policy,
+): Versions {
+  const versions = liveVersions(row, context.wall(), visibleFlushMark(context, rowKey, row, policy));
+  if (row !== undefined && isSiblingsRow(row)) {
+    context.siblings.monitor.read(context.now(), rowKey, versions.length);
+  }
+  if (versions.length > 1) context.counters.siblingsMet++;
+  return {
+    versions: versions.map(({ event, value }) => ({
+      ...value,
+      time: context.identity.offset.wallOf(event.time),
+    })),
+    context: encodeContext(rowKey, versionsOfRow(row)),
+  };
+}
+
+/**
+ * Applies the policy's default TTL to a new value that has no expiry. Not for values derived from the
+ * existing one (INCR, PERSIST).
+ */
+export function withDefaultExpiry(body: RowBody, policy: Policy, wall: number): RowBody {
+  const { ttlMs } = policy;
+  if (ttlMs === undefined || ttlMs === 0 || body.expireAt !== 0 || body.kind === KIND_TOMBSTONE) return body;
+  return { ...body, expireAt: wall + ttlMs };
+}

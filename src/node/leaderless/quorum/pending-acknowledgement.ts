@@ -1,0 +1,40 @@
+/**
+ * The pending reply to a peer's write (a row, flush mark or hint). It is sent when the write
+ * is durable or has failed, and dropped if the connection broke meanwhile.
+ *
+ * Acknowledgements to a peer are withheld until it has reported its record of this node's disk
+ * (`Link.withheld`).
+ */
+
+import type { CodedError } from '../../../base/errors.ts';
+import type { StoredWaiter } from '../../../replica/write-batch.ts';
+import { writeRefused, writeStored } from '../../../wire/messages.ts';
+import type { Link } from '../../cluster/peers/links.ts';
+import type { NodeContext } from '../../runtime/context.ts';
+import { refusalCode } from '../../runtime/context.ts';
+
+export class PendingAcknowledgement implements StoredWaiter {
+  readonly #context: NodeContext;
+  readonly #link: Link;
+  readonly #generation: number;
+  readonly #id: number;
+
+  constructor(context: NodeContext, link: Link, id: number) {
+    this.#context = context;
+    this.#link = link;
+    this.#generation = link.generation;
+    this.#id = id;
+  }
+
+  stored(error: CodedError | undefined): void {
+    if (error === undefined && this.#link.withheld !== undefined) {
+      this.#link.withheld.push(this);
+      return;
+    }
+    if (this.#link.generation !== this.#generation) return;
+    const writer = this.#context.links.oneWayWriter(this.#link);
+    if (writer === undefined) return;
+    if (error === undefined) writeStored(writer, this.#id);
+    else writeRefused(writer, this.#id, refusalCode(error));
+  }
+}

@@ -1,0 +1,49 @@
+/**
+ * Reads the local row of a key, for a caller that validates it against other replicas later. If the row is
+ * not durable yet, the read waits for it until the deadline, or until the disk proves slow.
+ */
+
+import { CodedError } from '../../../base/errors.ts';
+import type { ReadWaiter } from '../../../replica/replica.ts';
+import type { RowKey } from '../../../rows/key.ts';
+import { type Row, TIMESTAMP_NONE, type Timestamp } from '../../../rows/row.ts';
+import { deadlineError, type NodeContext } from '../../runtime/context.ts';
+import { InFlightRequest } from '../../runtime/in-flight-requests.ts';
+import type { QuorumReadDone } from '../quorum/quorum-read.ts';
+
+const errorSlowDisk = new CodedError('overloaded', 'none', 'the disk of this node is slow');
+
+/** Any error other than `deadline-exceeded` means that the local row is unusable. */
+export class LocalRead extends InFlightRequest implements ReadWaiter {
+  readonly #context: NodeContext;
+  #done: QuorumReadDone | undefined;
+
+  constructor(context: NodeContext, deadline: number, done: QuorumReadDone) {
+    super(deadline);
+    this.#context = context;
+    this.#done = done;
+  }
+
+  start(rowKey: RowKey): void {
+    const { inFlight, replica } = this.#context;
+    if (replica.hasUnpersistedChange(rowKey)) inFlight.add(this);
+    replica.read(rowKey, this);
+  }
+
+  local(error: CodedError | undefined, timestamp: Timestamp, row: Row | undefined): void {
+    const done = this.#done;
+    if (done === undefined) return;
+    this.#done = undefined;
+    if (this.id !== 0) this.#context.inFlight.remove(this);
+    done(error, row, timestamp);
+  }
+
+  override tick(): void {
+    const { links, self } = this.#context;
+    if (links.isSlow(self)) this.local(errorSlowDisk, TIMESTAMP_NONE, undefined);
+  }
+
+  override expire(): void {
+    this.local(deadlineError(this.#context, 'read', 'none'), TIMESTAMP_NONE, undefined);
+  }
+}

@@ -1,0 +1,145 @@
+/** What the replicas, leaders and streams of one node share. */
+
+import type { ByteString } from '../../base/bytes.ts';
+import type { CodedError } from '../../base/errors.ts';
+import type { Ballot } from '../../log/messages.ts';
+import type { Random } from '../../ports/random.ts';
+import type { Storage } from '../../ports/storage.ts';
+import type { NodeId } from '../../ports/transport.ts';
+import type { UpdateDone } from '../api/api.ts';
+import type { Operation } from '../execution/operation.ts';
+import type { Requests } from '../requests/requests.ts';
+import type { NodeContext } from '../runtime/context.ts';
+import type { Elections } from './elections.ts';
+import type { Group, GroupLayout } from './layout.ts';
+import type { Answer, RequestBatch } from './messages.ts';
+import type { FallbackRecord } from './origin/fallback-record.ts';
+
+/**
+ * What an owner reports of a lent unit: the epoch of the loan, its requests since the last report, and a number that changes
+ * whenever one of its rows arrives around the log.
+ */
+export type LoanReport = readonly [unit: number, epoch: number, requests: number, unloggedChange: number];
+
+/** The requests that groups and origins send to a leader. `leader/control.ts` executes them. */
+export type Control =
+  /** Waits until `count` members have applied the entry, or the last one. Replies how many have. */
+  | {
+      readonly type: 'settle';
+      readonly index?: number;
+      readonly count: number;
+      readonly epoch?: number;
+      /** It also waits for all live members that can store and are not slow, but for no owner that cannot commit. */
+      readonly awaitsPromptMembers?: boolean;
+    }
+  | { readonly type: 'lend'; readonly units: readonly number[]; readonly to: number; readonly epoch: number }
+  /** Replies with one of `RECALLED` for each loan. */
+  | {
+      readonly type: 'recall';
+      readonly loans: readonly LoanReport[];
+      readonly owner: number;
+      readonly epoch: number;
+    }
+  | { readonly type: 'deliver'; readonly isCopy: boolean }
+  /** Waits until the group has stopped serving the partitions that go to another, and has delivered their rows. */
+  | { readonly type: 'release'; readonly to: number; readonly epoch: number }
+  /** Waits until the group is not paused, so that overlapping flushes cannot starve its requests. */
+  | { readonly type: 'await-resume' }
+  | { readonly type: 'pause'; readonly id: number; readonly timeoutMs: number }
+  /** Ends a pause, and logs the mark if there is one. Replies 1 if the pause had lasted. */
+  | {
+      readonly type: 'resume';
+      readonly id: number;
+      readonly database?: number | undefined;
+      readonly mark?: ByteString;
+    }
+  /** Replies with a flush mark that the leader has chosen and logged. */
+  | { readonly type: 'flush'; readonly database?: number | undefined; readonly above: ByteString };
+
+export interface ControlOptions {
+  readonly timeoutMs?: number;
+  /** Of `deliver`. */
+  readonly rows?: Uint8Array;
+}
+
+/** Why a live replica may take no part in an election. */
+export type Inability = 'lost-data' | 'storage-full';
+
+/** A part that acts at the end of an event-loop iteration. */
+export interface Scheduled {
+  isScheduled: boolean;
+  /** Runs before the iteration's write batch is submitted. */
+  run(): void;
+  /** Runs after that, when an engine that needs no fsync has already stored the batch. */
+  send?(): void;
+}
+
+export interface Environment {
+  /** The context of the whole lane. */
+  readonly context: NodeContext;
+  readonly storage: Storage;
+  readonly random: Random;
+  readonly layout: GroupLayout;
+  readonly elections: Elections;
+  readonly fallbacks: FallbackRecord;
+  /** See `Groups.isSuspended`. */
+  readonly isSuspended: boolean;
+  /** The number of groups that this node leads. */
+  leaderships: number;
+  /** The bytes of the entries that all its replicas retain. */
+  retainedBytes: number;
+  /** False while a restarted node would serve more slowly than its peers. */
+  readonly isWarm: boolean;
+  /** Set by the simulation. Called when a request leaves its log for lack of a majority, for plain quorums or another site. */
+  readonly onFallback?: ((lane: Requests, operation: Operation) => void) | undefined;
+  lane(isSiteLane: boolean): Requests;
+  schedule(part: Scheduled): void;
+  control(group: Group, control: Control, done: UpdateDone, options?: ControlOptions): void;
+  /** Returns what a member, which may be this node, has last reported about its replica. */
+  inabilityOf(node: NodeId, group: Group): Inability | undefined;
+  /** These reach this node too. */
+  sendFind(to: NodeId, group: Group, suspected: Ballot): void;
+  sendRequests(to: NodeId, group: Group, batch: RequestBatch): void;
+  sendAnswer(to: NodeId, groupId: number, answer: Answer): void;
+  /** Anti-entropy; see `RepairHandler.compare`. */
+  compare(partition: number, peer: NodeId, done: (error: CodedError | undefined) => void): void;
+}
+
+/** Returns the round trip that messages to a group's members may take, in milliseconds; 0 within this node's site. */
+export function roundTripMsOf({ topology, self, interSiteRoundTripMs }: NodeContext, group: Group): number {
+  const isNear = !group.isStretched && topology.siteOf(group.members[0]!) === topology.siteOf(self);
+  return isNear ? 0 : interSiteRoundTripMs;
+}
+
+export function liveCountOf({ links }: NodeContext, { candidates }: Group): number {
+  let count = 0;
+  for (const id of candidates) if (links.isLive(id)) count++;
+  return count;
+}
+
+/** Returns true if a member, which may be this node, is clearly slower than a quorum of the others. */
+export function isSlowIn(
+  { links, now }: Pick<NodeContext, 'links' | 'now'>,
+  group: Group,
+  id: NodeId,
+): boolean {
+  return links.slow.isSlowAmong(id, group.candidates, group.quorum, now());
+}
+
+/** Returns the delay of a quorum without one member, in milliseconds. Timeouts for that member grow with it. */
+export function usualDelayMsOf(
+  { links, limits, now }: Pick<NodeContext, 'links' | 'limits' | 'now'>,
+  group: Group,
+  id: NodeId,
+): number {
+  return Math.min(limits.silenceMaxMs, links.slow.delayMsWithout(id, group.candidates, group.quorum, now()));
+}
+
+/** Returns true if a majority of a group is live, and none of those has reported an inability. */
+export function mayCommit(environment: Environment, group: Group): boolean {
+  const { links } = environment.context;
+  const able = group.candidates.filter(
+    (member) => links.isLive(member) && environment.inabilityOf(member, group) === undefined,
+  );
+  return able.length >= group.quorum;
+}

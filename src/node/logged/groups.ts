@@ -1,0 +1,620 @@
+/**
+ * The node's replicated logs: a `GroupMember` for each replica set that it belongs to, and the `Router` of its own requests.
+ * It passes messages, ticks and epochs to them. docs/internals/consensus.md describes the whole.
+ */
+
+import type { ByteReader, ByteString } from '../../base/bytes.ts';
+import type { CodedError } from '../../base/errors.ts';
+import type { Ballot } from '../../log/messages.ts';
+import { ownerOf } from '../../log/messages.ts';
+import type { Policy } from '../../policy/policy.ts';
+import type { Random } from '../../ports/random.ts';
+import type { Storage } from '../../ports/storage.ts';
+import type { NodeId } from '../../ports/transport.ts';
+import { SLOT_COUNT, slotOf } from '../../ring/slots.ts';
+import type { RowKey } from '../../rows/key.ts';
+import { rowKeySlot } from '../../rows/key.ts';
+import type { Timestamp } from '../../rows/row.ts';
+import { FAMILY_GROUPS } from '../../wire/messages.ts';
+import type { FlushDone, RequestOptions, UpdateDone } from '../api/api.ts';
+import type { ReadOptions } from '../api/large-values.ts';
+import type { LogsStatus } from '../api/status.ts';
+import type { FamilyHandler } from '../cluster/peers/handler.ts';
+import type { Link } from '../cluster/peers/link.ts';
+import type { GroupsApi, LogTail, Operation } from '../execution/operation.ts';
+import { isHomeElsewhere } from '../leaderless/forwarding/routing.ts';
+import type { NodeContext } from '../runtime/context.ts';
+import { Elections } from './elections.ts';
+import type { Control, ControlOptions, Environment, Inability, Scheduled } from './environment.ts';
+import { GroupMember } from './group-member.ts';
+import { groupStatusOf } from './group-status.ts';
+import { receiveFragment, sendLargeResults } from './large-results.ts';
+import type { Group } from './layout.ts';
+import { GroupLayout, unitOf } from './layout.ts';
+import { LeaderDirectory } from './leader-directory.ts';
+import type { Answer, RequestBatch } from './messages.ts';
+import {
+  ANSWER,
+  FIND_LEADER,
+  FRAMES_LOST,
+  LOG,
+  REPLY_FRAGMENT,
+  REQUESTS,
+  ROLES,
+  readAnswer,
+  readRequestBatch,
+  refusalOf,
+  sendMessage,
+  writeAnswer,
+  writeRequestBatch,
+} from './messages.ts';
+import { FallbackRecord } from './origin/fallback-record.ts';
+import { flushGroups } from './origin/flush.ts';
+import { Router } from './origin/router.ts';
+import { settleGroups } from './origin/settle.ts';
+import type { Stream } from './origin/stream.ts';
+import type { Incompleteness } from './replica/completion.ts';
+import type { GroupReplica } from './replica/group-replica.ts';
+import { deleteUnusedRecords } from './replica/log-store.ts';
+import { ApplyBarriers, oldestTimeOf, unappliedRowsOf, undeliveredRowsOf } from './unapplied.ts';
+import { WarmUp } from './warm-up.ts';
+
+/** Members without work in progress get a tick only so often, in milliseconds. */
+const slowTickMs = 50;
+/** A status is not settled once a log has had unstable entries, and no progress, for so many milliseconds. */
+const stalledMs = 1000;
+
+export interface GroupsDependencies
+  extends Pick<Environment, 'context' | 'storage' | 'random' | 'lane' | 'compare'> {
+  /** Schedules the end of the event-loop iteration. */
+  readonly wake: () => void;
+}
+
+export class Groups implements GroupsApi, Environment, FamilyHandler {
+  readonly family: number = FAMILY_GROUPS;
+  readonly context: NodeContext;
+  readonly storage: Storage;
+  readonly random: Random;
+  readonly lane: Environment['lane'];
+  readonly compare: Environment['compare'];
+  readonly members: Map<number, GroupMember> = new Map();
+  readonly directory: LeaderDirectory = new LeaderDirectory(this);
+  readonly elections: Elections;
+  readonly fallbacks: FallbackRecord;
+  layout: GroupLayout;
+  /** While it is set, this node neither votes nor takes entries. */
+  isSuspended = false;
+  leaderships = 0;
+  retainedBytes = 0;
+  onFallback: Environment['onFallback'] = undefined;
+  readonly #wake: () => void;
+  readonly #router: Router;
+  readonly #warmUp: WarmUp;
+  /** The parts that wait for `run`, and those that have had it. */
+  #scheduled: Scheduled[] = [];
+  #sending: Scheduled[] = [];
+  #isEndingIteration = false;
+  readonly #active: Set<GroupMember> = new Set();
+  readonly #barriers: ApplyBarriers = new ApplyBarriers(this);
+  #slowTickAt = 0;
+  #isLoaded = false;
+  /** The last epoch for which `hasApplied` is known to hold. */
+  #appliedEpoch = 0;
+
+  constructor({ context, storage, random, lane, compare, wake }: GroupsDependencies) {
+    this.context = context;
+    this.storage = storage;
+    this.random = random;
+    this.lane = lane;
+    this.compare = compare;
+    this.#wake = wake;
+    this.elections = new Elections(context.log);
+    this.fallbacks = new FallbackRecord(context);
+    this.layout = new GroupLayout(context.topology);
+    this.#router = new Router(this, ({ id }) => this.members.get(id)?.replica);
+    this.#warmUp = new WarmUp(context);
+  }
+
+  get #replicas(): readonly GroupReplica[] {
+    return [...this.members.values()].map(({ replica }) => replica);
+  }
+
+  #replicaOf(isSiteLane: boolean, slot: number): GroupReplica | undefined {
+    return this.members.get(this.layout.ownerOf(this.lane(isSiteLane).context.plans.of(slot))?.id ?? 0)
+      ?.replica;
+  }
+
+  // Startup, data loss and epochs.
+
+  /** Reads the logs. A damaged one is data loss, so call it before the disk check. */
+  load(): void {
+    this.#isLoaded = true;
+    this.#addMembers(false);
+    this.fallbacks.load();
+    if (this.#replicas.some(({ wasDamaged }) => wasDamaged)) this.context.replica.isMetadataIntact = false;
+  }
+
+  /** Call it once the identity is loaded. */
+  start(): void {
+    // The process may have ended between recording a loss and storing its effect on a log.
+    const { identity, readiness } = this.context;
+    for (const replica of this.#replicas) {
+      const isMissing = !replica.isStored && readiness.reason === 'lost';
+      if (replica.storedGeneration !== identity.opened.generation || replica.wasDamaged || isMissing)
+        replica.lostData(false);
+    }
+    this.#deleteUnusedRecords();
+    this.#scheduleAll();
+  }
+
+  /** @param isOnlyTail a power cut has taken the last writes, and nothing else */
+  lostData(isOnlyTail: boolean): void {
+    // Those may have held rows that were copied for a membership change.
+    for (const replica of this.#replicas)
+      replica.lostData(isOnlyTail && this.context.topology.phase === 'steady');
+    this.#deleteUnusedRecords();
+    this.#scheduleAll();
+  }
+
+  /** Marks all replicas incomplete, with the open write batch. */
+  markIncomplete(cause: Incompleteness = 'lacks-entries'): void {
+    for (const replica of this.#replicas) {
+      replica.markIncomplete(cause);
+      replica.save();
+    }
+  }
+
+  markUnverified(): void {
+    this.markIncomplete('unverified');
+  }
+
+  #addMembers(isNew: boolean): void {
+    for (const group of this.layout.groups.values()) {
+      if (!group.members.includes(this.context.self) || this.members.has(group.id)) continue;
+      const member = new GroupMember(this, group, isNew);
+      this.members.set(group.id, member);
+      if (isNew && this.context.readiness.reason === 'lost') member.replica.lostData(false);
+    }
+  }
+
+  #deleteUnusedRecords(): void {
+    deleteUnusedRecords(
+      this.storage,
+      this.context.replica,
+      (id, key) => this.members.get(id)?.replica.uses(key) === true,
+    );
+  }
+
+  /** Call it as soon as the plans follow a new epoch. */
+  adoptTopology(): void {
+    const { size } = this.members;
+    this.layout = new GroupLayout(this.context.topology);
+    for (const [id, member] of this.members) {
+      const group = this.layout.groups.get(id);
+      if (group !== undefined) member.replica.setGroup(group);
+      else if (this.members.delete(id)) {
+        this.#active.delete(member);
+        member.retire();
+      }
+    }
+    const isAnyRetired = this.members.size < size;
+    if (this.#isLoaded) this.#addMembers(true);
+    if (isAnyRetired) this.#deleteUnusedRecords();
+  }
+
+  topologyChanged(): void {
+    // A disk that has lost epochs has also lost the partitions that it gained in them.
+    if (this.context.readiness.reason === 'lost') this.markIncomplete();
+    this.#router.topologyChanged();
+    this.directory.invalidate();
+    this.#scheduleAll();
+    this.#slowTickAt = 0;
+  }
+
+  /** Calls `done` once the owners of a moving partition send its new rows here, and a majority has all earlier ones. */
+  beforeCopy(partition: number, done: (error: CodedError | undefined) => void): void {
+    const { epoch, read, hasSites } = this.context.topology;
+    const lanes = hasSites ? [false, true] : [false];
+    const settle = (error?: CodedError): void => {
+      const isSiteLane = lanes.pop();
+      if (isSiteLane === undefined || error !== undefined) {
+        done(error);
+        return;
+      }
+      const plan = this.lane(isSiteLane).context.plans.of(read.firstSlotOf(partition));
+      const owner = plan.otherMask === 0 ? undefined : this.layout.ownerOf(plan);
+      if (owner === undefined || owner.candidates.length === 0) settle();
+      else this.control(owner, { type: 'settle', count: 1, epoch }, settle);
+    };
+    settle();
+  }
+
+  /** True if this node's groups have done their part of the epoch, so that the next may begin. */
+  get isSettled(): boolean {
+    const { epoch } = this.context.topology;
+    const isSettled = ({ group, state, isComplete, log, epochIndex }: GroupReplica): boolean =>
+      !group.isChanging ||
+      (state.epoch === epoch &&
+        state.awaited.length === 0 &&
+        log.storedApplied >= epochIndex &&
+        isComplete &&
+        state.undelivered.every((delivery) => delivery.epoch === epoch));
+    if (!this.#replicas.every(isSettled)) return false;
+    this.#appliedEpoch = epoch;
+    return this.needsNoReceipts;
+  }
+
+  /**
+   * Returns true if the groups that give up partitions have stored the rows of all entries before that of a `copy` epoch.
+   * @param epoch the current one or, at startup, the stored one
+   */
+  hasApplied(epoch: number): boolean {
+    const { topology } = this.context;
+    const isCurrent = epoch === topology.epoch;
+    // Their logs are gone after `switch`.
+    if (!isCurrent && (topology.phase !== 'switch' || topology.epoch > epoch + 1)) return false;
+    const hasApplied = ({ group, state, log, epochIndex, isComplete }: GroupReplica): boolean =>
+      !(isCurrent ? group.isChanging && group.isOwner : group.isMirror) ||
+      (isComplete && state.epoch >= epoch && log.storedApplied >= epochIndex);
+    return this.#appliedEpoch === epoch || this.#replicas.every(hasApplied);
+  }
+
+  /** True if no request of this node is at a group that retires, whose receipts are deleted with its log. */
+  get needsNoReceipts(): boolean {
+    const needsReceipts = ({ search, requests }: Stream): boolean =>
+      !search.group.isOwner &&
+      [...requests.values()].some(({ operation }) => operation.operation !== 'deliver');
+    return (
+      this.context.topology.phase !== 'switch' || ![...this.#router.streams.values()].some(needsReceipts)
+    );
+  }
+
+  stop(): void {
+    for (const { leader } of this.members.values()) leader?.stop();
+    this.#router.stop();
+    this.fallbacks.save();
+  }
+
+  get leadershipsToTransfer(): number {
+    if (!this.lane(false).admission.isDrained || this.context.inFlight.closed) return 0;
+    return [...this.members.values()].filter((member) => member.hasSuccessor).length;
+  }
+
+  // The event loop.
+
+  schedule(part: Scheduled): void {
+    if (part.isScheduled) return;
+    part.isScheduled = true;
+    if (this.#scheduled.push(part) === 1 && !this.#isEndingIteration) this.#wake();
+  }
+
+  #scheduleAll(): void {
+    for (const member of this.members.values()) this.schedule(member);
+  }
+
+  /** Call it before the iteration's write batch is submitted. Members run last, so that one entry holds all requests. */
+  run(): void {
+    this.#isEndingIteration = true;
+    this.#runOrigin();
+    this.#sending = this.#scheduled;
+    this.#scheduled = [];
+    for (const part of this.#sending) part.run();
+  }
+
+  #runOrigin(): void {
+    const members: Scheduled[] = [];
+    for (let at = 0; at < this.#scheduled.length; at++) {
+      const part = this.#scheduled[at]!;
+      if (part.send !== undefined) members.push(part);
+      else {
+        part.isScheduled = false;
+        part.run();
+      }
+    }
+    this.#scheduled = members;
+  }
+
+  /** Call it after that, before the iteration's frames are sent. */
+  send(): void {
+    for (const part of this.#sending) {
+      part.isScheduled = false;
+      part.send?.();
+      if (part instanceof GroupMember && this.members.get(part.replica.group.id) === part)
+        this.#active.add(part);
+    }
+    if (this.leaderships !== this.directory.leaderships) this.directory.update(this.members);
+    this.#barriers.check();
+    this.#runOrigin();
+    this.#isEndingIteration = false;
+    if (this.#scheduled.length > 0) this.#wake();
+  }
+
+  /** Call it on every tick. */
+  onTick(now: number): void {
+    this.#warmUp.tick(now);
+    this.#router.tick(now);
+    this.#barriers.check();
+    if (now < this.#slowTickAt) {
+      for (const member of this.#active) {
+        if (member.isActive) member.tick(now);
+        else this.#active.delete(member);
+      }
+      return;
+    }
+    this.#slowTickAt = now + slowTickMs;
+    this.elections.tick(now);
+    this.fallbacks.tick(now);
+    this.directory.update(this.members);
+    for (const member of this.members.values()) {
+      member.tick(now);
+      if (member.leader !== undefined) continue;
+      if (member.needsLeader || member.replica.lag.needsLeader(now))
+        this.#router.streamOf(member.replica.group).search.verify(now);
+      else if (member.wantsLeader) this.#router.streamOf(member.replica.group).search.find(now);
+    }
+  }
+
+  get isQuiet(): boolean {
+    return this.#active.size + this.#router.count + this.#barriers.count === 0;
+  }
+
+  get isWarm(): boolean {
+    return this.#warmUp.isOver;
+  }
+
+  // Messages.
+
+  message(link: Link, type: number, _id: number, frame: ByteReader): void {
+    const id = frame.u48();
+    const reader = frame.blobReader();
+    const from = link.member.id;
+    if (type === LOG) {
+      const member = this.members.get(id);
+      member?.replica.receive(link, reader);
+      member?.schedule();
+    } else if (type === REQUESTS) this.#onRequests(from, id, readRequestBatch(reader, this.context.scripts));
+    else if (type === ANSWER) this.#onAnswer(from, id, readAnswer(reader));
+    else if (type === FIND_LEADER) this.#onFind(from, id, reader.f64());
+    else if (type === REPLY_FRAGMENT) this.#onFragment(from, id, reader);
+    else if (type === FRAMES_LOST) this.#resendTo(link);
+    else if (type === ROLES) this.directory.receive(from, reader);
+  }
+
+  #onFind(from: NodeId, id: number, suspected: Ballot): void {
+    const member = this.members.get(id);
+    if (member === undefined) this.sendAnswer(from, id, refusalOf(0));
+    else member.findLeader(from, suspected);
+  }
+
+  #onRequests(from: NodeId, id: number, batch: RequestBatch): void {
+    const { self, counters } = this.context;
+    // A forwarded request counts at both nodes, so that a node's load is its requests less its forwards.
+    for (const { operation } of from === self ? [] : batch.attempts) {
+      if (operation?.kind === 'read') counters.reads++;
+      else if (operation?.kind === 'write') counters.writes++;
+      else if (operation?.kind !== 'control') counters.updates++;
+    }
+    const member = this.members.get(id);
+    if (member === undefined) this.sendAnswer(from, id, refusalOf(0, false, batch));
+    else member.receive(from, batch);
+  }
+
+  #onAnswer(from: NodeId, id: number, answer: Answer): void {
+    const group = this.layout.groups.get(id);
+    if (group !== undefined) this.#router.streamOf(group).receive(from, answer);
+  }
+
+  #onFragment(from: NodeId, id: number, reader: ByteReader): void {
+    const stream = this.#router.streams.get(id);
+    const request = reader.u48() === stream?.origin ? stream.requests.get(reader.u48()) : undefined;
+    const answer =
+      request === undefined || from !== stream?.search.leader ? undefined : receiveFragment(request, reader);
+    if (answer !== undefined) stream?.receive(from, answer);
+    else if (request !== undefined && request.options.timeoutMs === undefined)
+      request.extend(this.context.limits.requestTimeoutMs);
+  }
+
+  inabilityOf(node: NodeId, group: Group): Inability | undefined {
+    return this.directory.inabilityOf(node, group);
+  }
+
+  sendFind(to: NodeId, { id }: Group, suspected: Ballot): void {
+    if (to === this.context.self) this.#onFind(to, id, suspected);
+    else sendMessage(this.context.links.writerTo(to), FIND_LEADER, id, (writer) => writer.f64(suspected));
+  }
+
+  sendRequests(to: NodeId, { id }: Group, batch: RequestBatch): void {
+    const { self, links, scripts, counters } = this.context;
+    if (to === self) {
+      this.#onRequests(to, id, batch);
+      return;
+    }
+    for (const { operation } of batch.attempts) if (operation?.kind !== 'control') counters.forwards++;
+    sendMessage(links.writerTo(to), REQUESTS, id, (writer) => writeRequestBatch(writer, batch, scripts));
+  }
+
+  sendAnswer(to: NodeId, id: number, answer: Answer): void {
+    const { context } = this;
+    const link = context.links.get(to);
+    if (to === context.self) this.#onAnswer(to, id, answer);
+    else if (link !== undefined) {
+      const small = sendLargeResults(context, link, id, answer);
+      sendMessage(context.links.oneWayWriter(link), ANSWER, id, (writer) => writeAnswer(writer, small));
+    }
+  }
+
+  /** The frames may have held requests as well as answers. */
+  framesLost(link: Link): void {
+    sendMessage(this.context.links.oneWayWriter(link), FRAMES_LOST, 0, () => {});
+    this.#resendTo(link);
+  }
+
+  #resendTo(link: Link): void {
+    const peer = link.member.id;
+    this.directory.sendTo(link);
+    for (const stream of this.#router.streams.values()) if (stream.search.leader === peer) stream.resend();
+  }
+
+  /** Its disk may have lost what it acknowledged. If all members of a group have, so are the group's loans. */
+  peerRestarted({ member: { id } }: Link): void {
+    for (const { replica, leader } of this.members.values()) {
+      if (replica.group.members.includes(id)) replica.log.forget(replica.group.members.indexOf(id));
+      leader?.executor.loans.distrust(id);
+    }
+  }
+
+  livenessChanged(link: Link): void {
+    if (link.live) this.directory.sendTo(link);
+    this.directory.invalidate();
+    this.#slowTickAt = 0;
+    this.#router.livenessChanged();
+  }
+
+  detourSearchFailed(): void {
+    this.#router.detourSearchFailed();
+  }
+
+  // `GroupsApi`.
+
+  submit(
+    isSiteLane: boolean,
+    operation: Operation,
+    options: ReadOptions,
+    done: UpdateDone,
+    deadline?: number,
+  ): void {
+    this.#router.submit(this.lane(isSiteLane), operation, options, done, deadline);
+  }
+
+  control(group: Group, control: Control, done: UpdateDone, options?: ControlOptions): void {
+    this.#router.control(group, control, done, options);
+  }
+
+  flush(
+    database: number | undefined,
+    deadline: number,
+    onMark: (mark: Timestamp) => void,
+    done: FlushDone,
+  ): void {
+    flushGroups(this, database, deadline, onMark, done);
+  }
+
+  mayReadLocally(isSiteLane: boolean, key: ByteString, policy: Policy, { order }: RequestOptions): boolean {
+    const { context } = this.lane(isSiteLane);
+    const { r, strict } = policy;
+    if ((context.n > 1 && (r > 1 || strict)) || (order?.requests ?? 0) > 0) return false;
+    if (isHomeElsewhere(context, key, policy)) return false;
+    if (this.context.topology.members.length === 1 && this.layout.groups.size === 1) return true;
+    const slot = slotOf(key);
+    const replica = this.#replicaOf(isSiteLane, slot);
+    if (replica === undefined || (strict && !replica.isSole)) return false;
+    // Of two replicas, W=2 is only a majority, so a write is acknowledged before the follower learns that it is committed.
+    const { group, log } = replica;
+    return (
+      (group.members.length !== 2 || log.commit === log.entries.last.index) && replica.serves(context, slot)
+    );
+  }
+
+  get mayWriteLocally(): boolean {
+    return this.#router.count === 0 && this.context.topology.members.length === 1;
+  }
+
+  isLent(isSiteLane: boolean, slot: number): boolean {
+    return (
+      this.#replicaOf(isSiteLane, slot)?.state.loans.has(unitOf(this.lane(isSiteLane).context, slot)) === true
+    );
+  }
+
+  leadersOf(isSiteLane: boolean, slot: number): readonly NodeId[] {
+    const replica = this.#replicaOf(isSiteLane, slot);
+    if (replica === undefined) return [];
+    const { members, candidates } = replica.group;
+    return [...new Set([members[ownerOf(replica.log.promised)]!, ...candidates])].filter((id) =>
+      this.context.links.isLive(id),
+    );
+  }
+
+  reportedLeaderOf(replicas: readonly NodeId[]): NodeId | undefined {
+    const group = this.layout.groupOf(replicas);
+    return group && this.directory.leaderOf(group);
+  }
+
+  afterApplied(proceed: () => void, slotFirst = 0, slotEnd: number = SLOT_COUNT): void {
+    this.#barriers.add(this.#replicas, slotFirst, slotEnd, proceed);
+  }
+
+  settleAll(done: (isSettled: boolean) => void): void {
+    settleGroups(this, done);
+  }
+
+  hasFullDisk(member: NodeId): boolean {
+    return [...this.layout.groups.values()].some(
+      (group) => this.inabilityOf(member, group) === 'storage-full',
+    );
+  }
+
+  hasUnappliedWrite(rowKey: RowKey): boolean {
+    const partition = this.context.topology.read.partitionOfSlot(rowKeySlot(rowKey));
+    for (const each of unappliedRowsOf(this.#replicas, partition)) if (each.rowKey === rowKey) return true;
+    return false;
+  }
+
+  oldestUnappliedTime(partition: number): number {
+    return oldestTimeOf(unappliedRowsOf(this.#replicas, partition));
+  }
+
+  get oldestUndeliveredTime(): number {
+    return oldestTimeOf(this.#replicas.flatMap(undeliveredRowsOf));
+  }
+
+  tails(): readonly LogTail[] {
+    return this.#replicas.map((replica) => ({
+      group: replica.group.id,
+      last: replica.log.entries.last,
+      rows: [...replica.tail.flatMap(({ content }) => content.rows), ...undeliveredRowsOf(replica)],
+    }));
+  }
+
+  get slotsBorrowed(): number {
+    let count = 0;
+    for (const { leader } of this.members.values()) count += leader?.executor.loans.count ?? 0;
+    return count * this.context.topology.read.slotsPerPartition;
+  }
+
+  lagMs(peer: NodeId): number {
+    return Math.max(0, ...this.#replicas.map((each) => each.lagMsOf(each.group.members.indexOf(peer))));
+  }
+
+  status(): LogsStatus {
+    const wall = this.context.wall();
+    const withoutMajority = this.fallbacks.status();
+    return {
+      groups: [...this.members.values()].map((member) => groupStatusOf(member, this.directory, wall)),
+      leaderChanges: { ...this.elections.counts },
+      ...(withoutMajority === undefined ? {} : { withoutMajority }),
+    };
+  }
+
+  get catchingUpCount(): number {
+    let count = 0;
+    for (const { replica } of this.members.values()) if (replica.isCatchingUp) count++;
+    return count;
+  }
+
+  get awaitedPeers(): readonly NodeId[] {
+    const { self, links } = this.context;
+    const awaitedIn = ({ group }: GroupReplica): readonly NodeId[] => {
+      const live = group.candidates.filter((id) => id !== self && links.isLive(id));
+      const behind = live.filter((id) => this.directory.isCatchingUp(id, group));
+      return live.length - behind.length < group.quorum ? behind : [];
+    };
+    return [...new Set(this.#replicas.flatMap(awaitedIn))];
+  }
+
+  get isUnsettled(): boolean {
+    const since = this.context.now() - stalledMs;
+    return [...this.members.values()].some(
+      ({ replica, stalledSince }) => !replica.isComplete || replica.isCatchingUp || stalledSince < since,
+    );
+  }
+}

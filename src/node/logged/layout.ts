@@ -1,0 +1,128 @@
+/** The groups of one epoch. A *group* is a replica set of any table or site, and has one log for all its partitions. */
+
+import { assert } from '../../base/assert.ts';
+import { murmur3 } from '../../base/murmur3.ts';
+import type { NodeId } from '../../ports/transport.ts';
+import type { Plan } from '../../quorum/plan.ts';
+import { secondReplicaSetOf } from '../../quorum/plan.ts';
+import type { Table } from '../../ring/table.ts';
+import type { Topology } from '../../topology/topology.ts';
+import type { NodeContext } from '../runtime/context.ts';
+
+export class Group {
+  /** A hash of the members, so the same in every epoch. */
+  readonly id: number;
+  /** Its position in `GroupLayout.groups`, from 1. */
+  readonly number: number;
+  /** Sorted. A `Member` of its log is an index into this list. */
+  readonly members: readonly NodeId[];
+  /** The members that still belong to the cluster, the preferred leader first. */
+  candidates: readonly NodeId[];
+  readonly quorum: number;
+  readonly isStretched: boolean;
+  /** The partitions that it stores, in either table and lane. */
+  readonly partitions: Set<number> = new Set();
+  /** The groups that have the second replica set of a partition that this one owns. */
+  readonly mirrors: Set<Group> = new Set();
+  /** The members that are first in one of its lists. A compact table with enough members has one. */
+  readonly primaries: Set<NodeId> = new Set();
+  isOwner = false;
+  isMirror = false;
+
+  constructor(list: readonly NodeId[], number: number, topology: Topology) {
+    this.members = list.toSorted();
+    const name = JSON.stringify(this.members);
+    this.id = (murmur3(name, 1) & 0xffff) * 2 ** 32 + murmur3(name, 2);
+    this.number = number;
+    this.candidates = list.filter((id) => topology.has(id));
+    // If the operator has removed a majority, the survivors decide together. Writes that only the others held are lost.
+    this.quorum = Math.max(1, Math.min((list.length >> 1) + 1, this.candidates.length));
+    this.isStretched = list.some((id) => topology.siteOf(id) !== topology.siteOf(list[0]!));
+  }
+
+  /** True if it gains or loses partitions in this epoch's change. */
+  get isChanging(): boolean {
+    return this.isMirror || this.mirrors.size > 0;
+  }
+}
+
+export class GroupLayout {
+  readonly topology: Topology;
+  readonly groups: Map<number, Group> = new Map();
+  /** The number of groups that prefer each node as their leader. */
+  readonly shares: Map<NodeId, number> = new Map();
+  readonly #byName: Map<string, Group> = new Map();
+  readonly #owners: WeakMap<Plan, Group> = new WeakMap();
+
+  constructor(topology: Topology) {
+    this.topology = topology;
+    const sites = new Set([...topology.read.sites, ...(topology.other?.sites ?? [])].map(({ name }) => name));
+    for (const lane of [topology, ...[...sites].flatMap((name) => topology.ofSite(name) ?? [])]) {
+      for (let partition = 0; partition < topology.partitionCount; partition++) {
+        const owner = this.#add(lane.read, partition);
+        const mirror = lane.other === undefined ? owner : this.#add(lane.other, partition);
+        owner.isOwner = true;
+        if (mirror === owner) continue;
+        owner.mirrors.add(mirror);
+        mirror.isMirror = true;
+      }
+    }
+    this.#spreadLeaders();
+  }
+
+  #add(table: Table, partition: number): Group {
+    const list = table.preferenceListOfPartition(partition);
+    const name = nameOf(list);
+    const group = this.#byName.get(name) ?? new Group(list, this.groups.size + 1, this.topology);
+    assert((this.groups.get(group.id) ?? group) === group, 'the ids of groups differ');
+    this.#byName.set(name, group);
+    this.groups.set(group.id, group);
+    group.partitions.add(partition);
+    group.primaries.add(list[0]!);
+    return group;
+  }
+
+  /** Makes each group's least loaded primary its preferred leader. Groups with the least choice come first. */
+  #spreadLeaders(): void {
+    const { topology, shares } = this;
+    const led = new Map<NodeId, number>();
+    for (const group of [...this.groups.values()].sort((a, b) => a.primaries.size - b.primaries.size)) {
+      const ledWith = (id: NodeId): number => (led.get(id) ?? 0) + group.partitions.size;
+      const loadOf = (id: NodeId): number => ledWith(id) / topology.member(id)!.weight;
+      const primaries = group.candidates.filter((id) => group.primaries.has(id));
+      const [leader = group.candidates[0]] = primaries.sort((a, b) => loadOf(a) - loadOf(b));
+      if (leader === undefined) continue;
+      led.set(leader, ledWith(leader));
+      shares.set(leader, (shares.get(leader) ?? 0) + 1);
+      group.candidates = [leader, ...group.candidates.filter((id) => id !== leader)];
+    }
+  }
+
+  groupOf(replicas: readonly NodeId[]): Group | undefined {
+    return this.#byName.get(nameOf(replicas));
+  }
+
+  /** Returns the group that executes a plan's requests; undefined for a site that has been removed. */
+  ownerOf(plan: Plan): Group | undefined {
+    let group = this.#owners.get(plan);
+    if (group === undefined) {
+      group = this.#byName.get(nameOf(plan.replicas));
+      if (group !== undefined) this.#owners.set(plan, group);
+    }
+    return group;
+  }
+
+  /** Returns the group that receives copies of the rows of a moving partition. */
+  mirrorOf(plan: Plan): Group | undefined {
+    return plan.otherMask === 0 ? undefined : this.#byName.get(nameOf(secondReplicaSetOf(plan)));
+  }
+}
+
+function nameOf(list: readonly NodeId[]): string {
+  return list.toSorted().join('\0');
+}
+
+/** Returns the unit of a loan: a partition in one lane. */
+export function unitOf({ topology, isSiteLane }: NodeContext, slot: number): number {
+  return 2 * topology.read.partitionOfSlot(slot) + Number(isSiteLane);
+}

@@ -1,0 +1,186 @@
+/**
+ * Knows the leaders of all groups, and the condition of their replicas. Each node sends its roles to all others when they
+ * change, and again when a peer may have missed them, so idle groups send nothing. The leaders are only a hint for the slot
+ * map and the operator: requests find theirs through `origin/leader-search.ts`.
+ */
+
+import type { ByteReader, ByteWriter } from '../../base/bytes.ts';
+import type { Ballot } from '../../log/messages.ts';
+import type { NodeId } from '../../ports/transport.ts';
+import type { Table } from '../../ring/table.ts';
+import type { Routes } from '../api/api.ts';
+import { type LeaderChange, numberOfReason, reasonOfNumber } from '../api/leader-changes.ts';
+import type { Link } from '../cluster/peers/link.ts';
+import type { Environment, Inability } from './environment.ts';
+import type { GroupMember } from './group-member.ts';
+import type { Group } from './layout.ts';
+import { ROLES, sendMessage } from './messages.ts';
+
+/** By group id: the ballot that a node leads, or `incomplete`. A complete follower has no entry. */
+type Roles = ReadonlyMap<number, Ballot>;
+const incomplete = 0;
+
+/** By group id: a set of the bits below. A replica with none has no entry. */
+type Conditions = ReadonlyMap<number, number>;
+const catchingUp = 1;
+const lostData = 2;
+const storageFull = 4;
+
+/** By group id: the last election that a node has won, even if it no longer leads. */
+type Wins = ReadonlyMap<number, LeaderChange>;
+
+export class LeaderDirectory {
+  /** Called once after each result of `routesOf`, when that may have become outdated. */
+  onChanged: () => void = () => {};
+  /** The number of groups that this node has last reported to lead. */
+  leaderships = 0;
+  readonly #environment: Environment;
+  readonly #roles: Map<NodeId, Roles> = new Map();
+  #own: Roles = new Map();
+  readonly #conditions: Map<NodeId, Conditions> = new Map();
+  #ownConditions: Conditions = new Map();
+  readonly #wins: Map<NodeId, Wins> = new Map();
+  #cached: { readonly table: Table; readonly routes: Routes } | undefined = undefined;
+
+  constructor(environment: Environment) {
+    this.#environment = environment;
+  }
+
+  /** Reports this node's roles if they have changed. */
+  update(members: ReadonlyMap<number, GroupMember>): void {
+    const { context, leaderships } = this.#environment;
+    const own = new Map<number, Ballot>();
+    const conditions = new Map<number, number>();
+    for (const { leader, replica } of members.values()) {
+      const condition =
+        (replica.isCatchingUp ? catchingUp : 0) |
+        (replica.log.isRecovering || !replica.log.isVoter ? lostData : 0) |
+        (replica.canStore ? 0 : storageFull);
+      if (condition !== 0) conditions.set(replica.group.id, condition);
+      if (leader !== undefined) own.set(replica.group.id, replica.log.promised);
+      else if (!replica.isComplete) own.set(replica.group.id, incomplete);
+    }
+    this.leaderships = leaderships;
+    if (areEqual(own, this.#own) && areEqual(conditions, this.#ownConditions)) return;
+    this.#own = own;
+    this.#ownConditions = conditions;
+    this.#conditions.set(context.self, conditions);
+    this.#roles.set(context.self, own);
+    const wins = new Map<number, LeaderChange>();
+    for (const [id, { lastWon }] of members) if (lastWon !== undefined) wins.set(id, lastWon);
+    this.#wins.set(context.self, wins);
+    for (const link of context.links.all()) this.sendTo(link);
+    this.invalidate();
+  }
+
+  sendTo(link: Link): void {
+    sendMessage(this.#environment.context.links.oneWayWriter(link), ROLES, 0, (writer) => {
+      writer.u32(this.#own.size);
+      for (const [id, role] of this.#own) {
+        writer.u48(id);
+        writer.f64(role);
+      }
+      writer.u32(this.#ownConditions.size);
+      for (const [id, condition] of this.#ownConditions) {
+        writer.u48(id);
+        writer.u8(condition);
+      }
+      writeWins(writer, this.#wins.get(this.#environment.context.self) ?? new Map());
+    });
+  }
+
+  receive(from: NodeId, reader: ByteReader): void {
+    const roles = new Map<number, Ballot>();
+    for (let left = reader.u32(); left > 0; left--) roles.set(reader.u48(), reader.f64());
+    const conditions = new Map<number, number>();
+    // Release 0.4.0 ends the message before this list and the next.
+    for (let left = reader.remaining > 0 ? reader.u32() : 0; left > 0; left--)
+      conditions.set(reader.u48(), reader.u8());
+    this.#roles.set(from, roles);
+    this.#conditions.set(from, conditions);
+    this.#wins.set(from, readWins(reader, from));
+    this.invalidate();
+  }
+
+  /** Returns true if a peer has reported that it is catching up in a group. */
+  isCatchingUp(peer: NodeId, { id }: Group): boolean {
+    return ((this.#conditions.get(peer)?.get(id) ?? 0) & catchingUp) !== 0;
+  }
+
+  /** See `Environment.inabilityOf`. */
+  inabilityOf(node: NodeId, { id }: Group): Inability | undefined {
+    const condition = this.#conditions.get(node)?.get(id) ?? 0;
+    if ((condition & storageFull) !== 0) return 'storage-full';
+    return (condition & lostData) === 0 ? undefined : 'lost-data';
+  }
+
+  /** Call it when liveness or the topology changes. */
+  invalidate(): void {
+    if (this.#cached === undefined) return;
+    this.#cached = undefined;
+    this.onChanged();
+  }
+
+  /** See `NodeApi.routesOf`. */
+  routesOf(table: Table): Routes {
+    if (this.#cached?.table === table) return this.#cached.routes;
+    const groups = [...this.#environment.layout.groups.values()];
+    const byMembers = new Map(groups.map((group) => [group.members.join(), this.#routeOf(group)]));
+    const routes = Array.from({ length: table.partitionCount }, (_, partition) => {
+      const list = table.preferenceListOfPartition(partition);
+      return byMembers.get(list.toSorted().join()) ?? list;
+    });
+    this.#cached = { table, routes };
+    return routes;
+  }
+
+  leaderOf(group: Group): NodeId | undefined {
+    const [first] = this.#routeOf(group);
+    if (first === undefined || !this.#environment.context.links.isLive(first)) return undefined;
+    return (this.#roles.get(first)?.get(group.id) ?? incomplete) === incomplete ? undefined : first;
+  }
+
+  /** Returns the ballot that a node has reported to lead. */
+  ballotOf(leader: NodeId, { id }: Group): Ballot {
+    return this.#roles.get(leader)?.get(id) ?? 0;
+  }
+
+  /** Returns the election of the current leader or, if there is none, the latest that a member has reported. */
+  lastChangeOf(group: Group): LeaderChange | undefined {
+    const leader = this.leaderOf(group);
+    return (leader === undefined ? group.members : [leader])
+      .flatMap((node) => this.#wins.get(node)?.get(group.id) ?? [])
+      .sort((a, b) => b.at - a.at)[0];
+  }
+
+  /** A deposed leader may not know it yet, so the highest ballot wins. Members of equal rank stay in order of preference. */
+  #routeOf({ id, candidates }: Group): readonly NodeId[] {
+    const { links } = this.#environment.context;
+    const roleOf = (node: NodeId): Ballot | undefined => this.#roles.get(node)?.get(id);
+    const complete = candidates.filter((node) => links.isLive(node) && roleOf(node) !== incomplete);
+    return complete.length === 0 ? candidates : complete.sort((a, b) => (roleOf(b) ?? 0) - (roleOf(a) ?? 0));
+  }
+}
+
+function writeWins(writer: ByteWriter, wins: Wins): void {
+  writer.u32(wins.size);
+  for (const [id, { at, previous, reason }] of wins) {
+    writer.u48(id);
+    writer.f64(at);
+    writer.text(previous);
+    writer.u8(numberOfReason(reason));
+  }
+}
+
+function readWins(reader: ByteReader, leader: NodeId): Wins {
+  const wins = new Map<number, LeaderChange>();
+  for (let left = reader.remaining > 0 ? reader.u32() : 0; left > 0; left--) {
+    const id = reader.u48();
+    wins.set(id, { at: reader.f64(), leader, previous: reader.text(), reason: reasonOfNumber(reader.u8()) });
+  }
+  return wins;
+}
+
+function areEqual(a: ReadonlyMap<number, number>, b: ReadonlyMap<number, number>): boolean {
+  return a.size === b.size && [...a].every(([id, value]) => b.get(id) === value);
+}

@@ -1,0 +1,271 @@
+/**
+ * Decides whether a leader may access a key, and borrows partitions if it is the wide leader (docs/internals/cross-slot.md).
+ * Only the owner logs a loan. A new leader or epoch borrows again, which the owner grants at once.
+ */
+
+import { CodedError } from '../../../base/errors.ts';
+import { isLoggedPolicy } from '../../../policy/policy.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import { slotOf, WIDE_SLOT } from '../../../ring/slots.ts';
+import type { RowKey } from '../../../rows/key.ts';
+import { rowKeySlot } from '../../../rows/key.ts';
+import { INTER_SITE_TRIPS } from '../../execution/admission/admission.ts';
+import { returnedFor } from '../../execution/remote/returned-request.ts';
+import type { KeyState } from '../../execution/transactions/transaction-view.ts';
+import type { NodeContext } from '../../runtime/context.ts';
+import type { LoanReport } from '../environment.ts';
+import { liveCountOf, roundTripMsOf } from '../environment.ts';
+import type { Group } from '../layout.ts';
+import { unitOf } from '../layout.ts';
+import { bytesOfRows } from '../replica/entry.ts';
+import type { CacheBudget } from './borrowed-rows.ts';
+import { BorrowedRows } from './borrowed-rows.ts';
+import type { Draft } from './draft.ts';
+import type { Condition, Job } from './job.ts';
+import { BALANCE_MAX, Lender } from './lender.ts';
+
+/** A loan that no request across groups has used for so many milliseconds is given up when its owner asks. */
+const idleMsByMode = { atomic: 10_000, split: 1000 };
+/** The limit on undelivered rows. Writes for a group that exceeds its share are refused. */
+const backlogBytesMax = 64 * 1024 * 1024;
+/** What a delivery counts besides its rows. */
+const deliveryBytes = 2048;
+/** All caches are dropped once so many bytes have been added to them. */
+const cacheBytesMax = 8 * 1024 * 1024;
+
+/** The answers to a recall, indexed by their number on the wire. A `busy` loan can soon be recalled again. */
+export const RECALLED = ['returned', 'kept', 'busy'] as const;
+type Recalled = (typeof RECALLED)[number];
+
+interface Loan {
+  readonly owner: Group;
+  phase: 'wanted' | 'requested' | 'held' | 'refused';
+  usedAt: number;
+  /** The jobs that have waited for it. It stays until they have run, or two loans could take turns for ever. */
+  jobs: Job[];
+  cache: BorrowedRows | undefined;
+  /** That of the owner's last `LoanReport`. */
+  unloggedChange: number;
+}
+
+export class Borrower {
+  readonly lender: Lender;
+  readonly #draft: Draft;
+  /** By unit. */
+  readonly #loans: Map<number, Loan> = new Map();
+  /** By unit: its recent requests that spanned groups, less the others. */
+  readonly #balances: Map<number, number> = new Map();
+  #wanted: number[] = [];
+  /** The groups that take their rows too slowly. */
+  #congested: readonly number[] = [];
+  #now: number;
+  #cacheBudget: CacheBudget = { bytes: cacheBytesMax };
+
+  constructor(draft: Draft) {
+    this.#draft = draft;
+    this.lender = new Lender(draft);
+    this.#now = draft.environment.context.now();
+  }
+
+  /** The number of partitions that other groups have lent. */
+  get count(): number {
+    return [...this.#loans.values()].filter(
+      ({ owner, phase }) => phase === 'held' && owner.id !== this.#draft.replica.group.id,
+    ).length;
+  }
+
+  /**
+   * Returns where a key's row is, or what the job must wait for.
+   * @throws CodedError if the job must run elsewhere, or not at all
+   */
+  access(lane: NodeContext, job: Job, { key, rowKey, policy }: KeyState): 'own' | 'borrowed' | Condition {
+    const {
+      environment: { layout },
+      replica: { group },
+      state,
+    } = this.#draft;
+    const slot = rowKeySlot(rowKey);
+    const plan = lane.plans.of(slot);
+    const owner = layout.ownerOf(plan);
+    if (this.#congested.length > 0 && !job.operation.isReadOnly)
+      this.#checkBacklog(owner === group ? layout.mirrorOf(plan) : owner);
+    const isRouted = key === job.operation.key;
+    const unit = unitOf(lane, slot);
+    if (owner === group) {
+      const access = state.accessTo(lane, slot, group, layout);
+      if (access === 'lent') {
+        const isDecided = this.lender.awaitReturn(unit);
+        if (isDecided === undefined) throw returnedFor(isRouted ? 'lent' : 'cross-group');
+        return isDecided;
+      }
+      if (access === 'awaited') return () => state.accessTo(lane, slot, group, layout) !== 'awaited';
+      // Updates of a leaderless key stay away only from a lent partition, so the group borrows it from itself.
+      if (isLoggedPolicy(policy, lane.n) || job.operation.isReadOnly) return 'own';
+    }
+    let loan = this.#loans.get(unit);
+    if (loan?.phase === 'held') return owner === group ? 'own' : 'borrowed';
+    if (loan?.phase === 'refused') throw returnedFor('unavailable');
+    if (loan === undefined) {
+      const isWide = layout.ownerOf(lane.plans.of(WIDE_SLOT)) === group;
+      if (owner === undefined || !isWide || !job.attempt.mayBorrow)
+        throw returnedFor(isRouted && owner !== group ? 'moved' : 'cross-group');
+      loan = { owner, phase: 'wanted', usedAt: this.#now, jobs: [], cache: undefined, unloggedChange: 0 };
+      this.#loans.set(unit, loan);
+      this.#wanted.push(unit);
+    }
+    const awaited = loan;
+    if (loan.jobs.at(-1) !== job) loan.jobs.push(job);
+    return () => awaited.phase === 'held' || awaited.phase === 'refused';
+  }
+
+  /** Returns true if a row's partition has been requested from another group, and that has a live majority. */
+  isExpected(lane: NodeContext, rowKey: RowKey): boolean {
+    const owner = this.#loans.get(unitOf(lane, rowKeySlot(rowKey)))?.owner;
+    return (
+      owner !== undefined &&
+      owner.id !== this.#draft.replica.group.id &&
+      liveCountOf(lane, owner) >= owner.quorum
+    );
+  }
+
+  /** Returns true if another group has lent a row's partition, and this leader still uses that loan. */
+  isHeld(lane: NodeContext, rowKey: RowKey): boolean {
+    return this.#heldLoanOf(lane, rowKey) !== undefined;
+  }
+
+  #heldLoanOf(lane: NodeContext, rowKey: RowKey): Loan | undefined {
+    const loan = this.#loans.size === 0 ? undefined : this.#loans.get(unitOf(lane, rowKeySlot(rowKey)));
+    return loan?.phase === 'held' && loan.owner.id !== this.#draft.replica.group.id ? loan : undefined;
+  }
+
+  /** Returns the cache for a row, if its loan `isHeld`. */
+  cacheOf(lane: NodeContext, rowKey: RowKey): BorrowedRows | undefined {
+    const loan = this.#heldLoanOf(lane, rowKey);
+    if (loan !== undefined) loan.cache ??= new BorrowedRows(this.#cacheBudget);
+    return loan?.cache;
+  }
+
+  #checkBacklog(recipient: Group | undefined): void {
+    if (recipient === undefined || !this.#congested.includes(recipient.id)) return;
+    const message = `the replicas ${recipient.members.join(', ')} are too far behind; nothing was written; try again later`;
+    throw new CodedError('overloaded', 'fail', message);
+  }
+
+  /** Counts a job that has run, for the partitions of its keys. */
+  used(lane: NodeContext, { attempt }: Job, keys: readonly KeyState[]): void {
+    if (this.#loans.size === 0) {
+      for (const { rowKey } of keys) this.lender.count(unitOf(lane, rowKeySlot(rowKey)));
+      return;
+    }
+    const units = keys.map(({ rowKey }) => unitOf(lane, rowKeySlot(rowKey)));
+    const loans = units.map((unit) => this.#loans.get(unit));
+    const spansGroups = attempt.mayBorrow || loans.some((loan) => loan?.owner !== loans[0]?.owner);
+    for (const [at, loan] of loans.entries()) {
+      if (loan === undefined) this.lender.count(units[at]!);
+      else this.#addToBalance(units[at]!, spansGroups ? 1 : -1);
+      if (loan !== undefined && spansGroups) loan.usedAt = this.#now;
+    }
+  }
+
+  #addToBalance(unit: number, count: number): number {
+    const balance = Math.max(-BALANCE_MAX, Math.min(BALANCE_MAX, (this.#balances.get(unit) ?? 0) + count));
+    this.#balances.set(unit, balance);
+    return balance;
+  }
+
+  /** @throws ReturnedRequest if the owner should rather serve a large collection, which it need not fetch */
+  beforeLoading(lane: NodeContext, job: Job, rowKey: RowKey): void {
+    const unit = unitOf(lane, rowKeySlot(rowKey));
+    const loan = this.#loans.get(unit);
+    if (
+      loan === undefined ||
+      job.attempt.mayBorrow ||
+      // The origin would send it here again.
+      unit !== unitOf(lane, slotOf(job.operation.key)) ||
+      loan.owner.members.includes(lane.self) ||
+      lane.collections.isCached(rowKey)
+    )
+      return;
+    loan.usedAt = Number.NEGATIVE_INFINITY;
+    throw returnedFor('moved');
+  }
+
+  /** Asks for the loans that jobs have wanted in this iteration. */
+  request(wake: () => void): void {
+    if (this.#wanted.length === 0) return;
+    const { environment, replica, state } = this.#draft;
+    for (const [owner, units] of Map.groupBy(this.#wanted, (unit) => this.#loans.get(unit)!.owner)) {
+      const loans = units.map((unit) => this.#loans.get(unit)!);
+      for (const loan of loans) loan.phase = 'requested';
+      environment.control(
+        owner,
+        { type: 'lend', units, to: replica.group.id, epoch: state.epoch },
+        (error) => {
+          for (const loan of loans) {
+            loan.phase = error === undefined ? 'held' : 'refused';
+            loan.usedAt = this.#now;
+          }
+          if (error === undefined) environment.context.counters.loans += units.length;
+          wake();
+        },
+      );
+    }
+    this.#wanted = [];
+  }
+
+  /**
+   * Gives up a loan, unless most requests for its partition span groups. This leader uses no loan of an earlier epoch. It may
+   * have asked for the partition again, but that request can be waiting for a handover, which waits for this recall.
+   * @param isLocked a running batch uses the partition
+   */
+  recall([unit, epoch, requests, unloggedChange]: LoanReport, isLocked: boolean): Recalled {
+    const { environment, replica, state } = this.#draft;
+    const { context } = environment;
+    const loan = this.#loans.get(unit);
+    const balance = this.#addToBalance(unit, -requests);
+    if (loan === undefined || epoch < state.epoch) return isLocked ? 'busy' : 'returned';
+    if (loan.unloggedChange !== unloggedChange) loan.cache = undefined;
+    loan.unloggedChange = unloggedChange;
+    loan.jobs = loan.jobs.filter(({ phase }) => phase === 'pending');
+    const idleMs =
+      (context.limits.loanIdleMs ?? idleMsByMode[context.crossSlot]) +
+      INTER_SITE_TRIPS * roundTripMsOf(context, loan.owner);
+    // A loan from this group itself moves no request to another leader.
+    const isWanted = balance > 0 || loan.owner.id === replica.group.id;
+    if (isWanted && this.#now - loan.usedAt < idleMs) return 'kept';
+    if (isLocked || loan.phase !== 'held' || loan.jobs.length > 0) return 'busy';
+    this.#loans.delete(unit);
+    return 'returned';
+  }
+
+  /** Borrows a member's partitions again before their next use. */
+  distrust(member: NodeId): void {
+    for (const [unit, { owner, phase }] of this.#loans)
+      if (phase === 'held' && owner.members.includes(member)) this.#loans.delete(unit);
+  }
+
+  /** Stops using all loans. */
+  clear(): void {
+    for (const unit of this.#wanted) this.#loans.get(unit)!.phase = 'refused';
+    this.#loans.clear();
+    this.#wanted = [];
+  }
+
+  tick(now: number): void {
+    for (const [unit, { phase, usedAt }] of this.#loans)
+      if (phase === 'refused' && usedAt < this.#now) this.#loans.delete(unit);
+    this.#now = now;
+    // In an outage, an owner may be unable to report the writes that fall back.
+    if (this.#cacheBudget.bytes < 0 || this.#draft.environment.context.unseenWrites.mayExist) {
+      for (const loan of this.#loans.values()) loan.cache = undefined;
+      this.#cacheBudget = { bytes: cacheBytesMax };
+    }
+    const queues = [...this.#draft.state.deliveries].map(([to, queue]) => ({
+      to,
+      bytes: queue.reduce((sum, { rows }) => sum + deliveryBytes + bytesOfRows(rows), 0),
+    }));
+    this.#congested = queues
+      .filter(({ bytes }) => bytes > backlogBytesMax / queues.length)
+      .map(({ to }) => to);
+  }
+}

@@ -1,0 +1,211 @@
+/**
+ * Executes the `Control` requests at a leader. Each is a generator that yields the conditions it waits for. Except for
+ * `settle` and `deliver`, its reply is sent once all that it has seen is committed, and the ballot is confirmed.
+ */
+
+import { BYTES_EMPTY, ByteReader, byteString, bytesOf } from '../../../base/bytes.ts';
+import { CodedError } from '../../../base/errors.ts';
+import type { HlcReading } from '../../../causality/hlc.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { Timestamp } from '../../../rows/row.ts';
+import { encodeTimestamp } from '../../../rows/row.ts';
+import type { UpdateReply } from '../../api/api.ts';
+import { compareMarks } from '../../cluster/identity/identity.ts';
+import { type NodeContext, nextTimestamp, observeTime, observeTimestamp } from '../../runtime/context.ts';
+import type { Control } from '../environment.ts';
+import { liveCountOf, mayCommit } from '../environment.ts';
+import { unitOf } from '../layout.ts';
+import type { Delivery } from '../replica/entry.ts';
+import { parseObject, readRows, timeOfMark, timeOfRow } from '../replica/entry.ts';
+import type { GroupState } from '../replica/group-state.ts';
+import type { Batch } from './batch.ts';
+import { RECALLED } from './borrower.ts';
+import type { Draft } from './draft.ts';
+import type { Executor } from './executor.ts';
+import type { Condition } from './job.ts';
+import type { Transfers } from './transfers.ts';
+
+type ControlSteps<T = UpdateReply> = Generator<Condition, T, void>;
+
+export interface ControlledLeader {
+  readonly draft: Draft;
+  readonly executor: Executor;
+  readonly transfers: Transfers;
+}
+
+/** @throws CodedError */
+export function* runControl(
+  leader: ControlledLeader,
+  [json = BYTES_EMPTY, rows = BYTES_EMPTY]: readonly Uint8Array[],
+): ControlSteps {
+  const { draft } = leader;
+  const {
+    state,
+    replica,
+    environment: { context },
+  } = draft;
+  const control = parseObject<Control>(json);
+  yield () => state.epoch === replica.epoch && state.epoch >= ('epoch' in control ? control.epoch : 0);
+  switch (control.type) {
+    case 'settle':
+      return yield* settle(draft, control);
+    case 'lend':
+      return yield* lend(leader, control);
+    case 'recall': {
+      // A stale batch commits nothing, and its script's listing may be waiting for the handover that needs this recall.
+      const used = unitsUsedBy([...leader.executor.running].filter(({ isStale }) => !isStale));
+      const answers = control.loans.map((report) =>
+        leader.executor.loans.recall(report, used.has(report[0])),
+      );
+      if (answers.includes('returned')) yield* delivered(draft, draft.index, control.owner);
+      return answers.map((answer) => RECALLED.indexOf(answer));
+    }
+    case 'deliver': {
+      const received = readRows(new ByteReader(rows));
+      for (const { row } of received) observe(context, timeOfRow(row));
+      draft.write(received, control.isCopy ? 'copied' : 'delivered');
+      // The sender forgets the rows after this reply.
+      yield* durable(leader, draft.index);
+      return null;
+    }
+    case 'release':
+      // This group may have skipped the epoch, and then serves on.
+      requireEpoch(state, control.epoch);
+      yield () =>
+        state.pauses.size === 0 && [...state.loans.values()].every(({ epoch }) => epoch >= control.epoch);
+      draft.coverLocalRows();
+      yield* delivered(draft, draft.index, control.to);
+      return null;
+    case 'await-resume':
+      yield () => state.pauses.size === 0;
+      return null;
+    case 'pause':
+      draft.coverLocalRows();
+      draft.change({ ...control, time: state.time });
+      return null;
+    case 'resume': {
+      const pause = state.pauses.get(control.id);
+      draft.change({ type: 'resume', id: control.id });
+      if (control.mark === undefined) return 0;
+      const time = logFlush(leader, bytesOf(control.mark), control.database);
+      return Number(pause !== undefined && compareMarks(time, pause.time) > 0);
+    }
+    case 'flush': {
+      observeTimestamp(context, bytesOf(control.above));
+      const mark = encodeTimestamp(nextTimestamp(context, 'flushed'));
+      logFlush(leader, mark, control.database);
+      return mark;
+    }
+    default:
+      throw new CodedError('unsupported', 'fail', 'this node does not know a request of a later release');
+  }
+}
+
+function requireEpoch(state: GroupState, epoch: number): void {
+  if (state.epoch !== epoch)
+    throw new CodedError('unavailable', 'fail', 'the request is of an earlier epoch');
+}
+
+function observe(context: NodeContext, time: HlcReading): void {
+  if (!observeTime(context, time))
+    throw new CodedError('clock-offset', 'fail', 'a timestamp is too far ahead of the clock of a leader');
+}
+
+function logFlush(
+  { draft, executor }: ControlledLeader,
+  mark: Timestamp,
+  database: number | undefined,
+): HlcReading {
+  const time = timeOfMark(mark);
+  observe(draft.environment.context, time);
+  draft.state.advanceTo(time);
+  draft.change({ type: 'flush', database, mark: byteString(mark) });
+  executor.invalidate();
+  return time;
+}
+
+/** Waits until a majority has stored the rows up to an entry and its continuations. Returns the index of the last. */
+function* stable({ replica: { log } }: Draft, index: number): ControlSteps<number> {
+  const isSealed = index <= log.entries.last.index;
+  yield () => index <= log.entries.last.index;
+  const end = isSealed ? index : log.entries.last.index;
+  log.expedite();
+  yield () => log.stable >= end;
+  return end;
+}
+
+/** Like `stable`, and waits until the entries would survive a power loss of all members. */
+function* durable({ draft, transfers }: ControlledLeader, index: number): ControlSteps<number> {
+  const end = yield* stable(draft, index);
+  yield () => transfers.sync.covers(end);
+  return end;
+}
+
+/** Waits until the rows up to an entry have reached a group, or the owners of all borrowed partitions. */
+function* delivered({ state }: Draft, index: number, to?: number): ControlSteps<void> {
+  const isAwaited = (delivery: Delivery): boolean =>
+    delivery.index <= index && (to === undefined ? !delivery.isCopy : delivery.to === to);
+  yield () => ![...state.deliveries.values()].some((queue) => queue.some(isAwaited));
+}
+
+function* settle(draft: Draft, request: Extract<Control, { type: 'settle' }>): ControlSteps {
+  const { index = Number.POSITIVE_INFINITY, count, awaitsPromptMembers = false } = request;
+  const { replica, environment } = draft;
+  const { log, group } = replica;
+  const { links } = environment.context;
+  const isPrompt = (id: NodeId): boolean =>
+    links.isLive(id) && !links.isSlow(id) && environment.inabilityOf(id, group) === undefined;
+  const end = yield* stable(draft, Math.min(index, draft.index));
+  if (awaitsPromptMembers) {
+    for (const owner of environment.layout.groups.values())
+      if (mayCommit(environment, owner)) yield* delivered(draft, end, owner.id);
+    yield () => log.appliedBy(Math.max(1, group.candidates.filter(isPrompt).length)) >= end;
+  } else yield* delivered(draft, end);
+  yield () => log.appliedBy(Math.min(count, liveCountOf(environment.context, replica.group))) >= end;
+  return log.holdersOf(end);
+}
+
+function* lend(leader: ControlledLeader, loan: Extract<Control, { type: 'lend' }>): ControlSteps {
+  const { draft, executor } = leader;
+  const { state, replica, environment } = draft;
+  const { context } = environment;
+  const isAwaited = (unit: number): boolean => {
+    const earlier = state.loans.get(unit);
+    if (earlier !== undefined && earlier.to !== loan.to) return true;
+    const slot = context.topology.read.firstSlotOf(unit >> 1);
+    const access = state.accessTo(
+      environment.lane((unit & 1) === 1).context,
+      slot,
+      replica.group,
+      environment.layout,
+    );
+    return access === 'awaited' && earlier === undefined;
+  };
+  const usersOf = (): Batch[] =>
+    loan.to === replica.group.id
+      ? []
+      : [...executor.running].filter((batch) => {
+          const used = unitsUsedBy([batch]);
+          return loan.units.some((unit) => used.has(unit));
+        });
+  yield () =>
+    state.epoch !== loan.epoch ||
+    !(loan.units.some(isAwaited) || usersOf().some(({ mode }) => mode === 'alone'));
+  requireEpoch(state, loan.epoch);
+  for (const batch of usersOf()) batch.isStale = true;
+  for (const unit of loan.units) executor.loans.lender.recalled.delete(unit);
+  draft.coverLocalRows();
+  draft.change(loan);
+  // The borrower reads a majority. If a power loss took the loan, this group would serve keys whose new rows are undelivered.
+  const end = yield* durable(leader, draft.index);
+  // Any live replica may be coordinating updates of leaderless keys until it has applied the loan.
+  const until = context.now() + replica.retryMs;
+  const isPrompt = (id: NodeId): boolean => context.links.isLive(id) && !context.links.isSlow(id);
+  yield () =>
+    context.now() >= until || replica.log.appliedBy(replica.group.candidates.filter(isPrompt).length) >= end;
+  return null;
+}
+
+function unitsUsedBy(batches: Iterable<Batch>): ReadonlySet<number> {
+  return new Set([...batches].flatMap(({ lane, slots }) => slots.map((slot) => unitOf(lane, slot))));
+}

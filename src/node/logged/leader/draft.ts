@@ -1,0 +1,222 @@
+/** A leader's next entry, and the group state and the rows as they will be once that is committed. */
+
+import { assert } from '../../../base/assert.ts';
+import { CodedError } from '../../../base/errors.ts';
+import type { HlcReading } from '../../../causality/hlc.ts';
+import { isHeadKey, rowKeySlot } from '../../../rows/key.ts';
+import type { Row } from '../../../rows/row.ts';
+import { compareRowTimestamps } from '../../../rows/row.ts';
+import type { UpdateReply } from '../../api/api.ts';
+import { bytesOfReply } from '../../execution/remote/call-codec.ts';
+import { returnedFor } from '../../execution/remote/returned-request.ts';
+import { clockSetBackMs } from '../../runtime/context.ts';
+import type { Environment } from '../environment.ts';
+import type { Group } from '../layout.ts';
+import type { Change, EntryContent, LoggedRow, Receipts } from '../replica/entry.ts';
+import { bytesOfRows, CONTENT_NONE, encodeContent, GroupEntry, timeOfRow } from '../replica/entry.ts';
+import type { GroupReplica } from '../replica/group-replica.ts';
+import { GroupState } from '../replica/group-state.ts';
+import type { Job, OriginSession } from './job.ts';
+import { Overlay } from './overlay.ts';
+import { ReceiptBudget } from './receipt-budget.ts';
+import { receiptFragmentsOf, takeReceipts } from './receipt-codec.ts';
+
+/** The largest reply that is logged: twice the largest value that `limits.pairBytesMax` can allow. */
+export const RECEIPT_BYTES_MAX: number = 32 * 1024 * 1024;
+/** The parts of collections beyond so many bytes go ahead in entries of that size, which no node blocks on for long. */
+const fragmentBytesDefault = 512 * 1024;
+
+export class Draft {
+  readonly environment: Environment;
+  readonly replica: GroupReplica;
+  readonly state: GroupState;
+  readonly overlay: Overlay = new Overlay();
+  readonly receipts: ReceiptBudget;
+  /** The bytes of its rows and results. */
+  bytes = 0;
+  /** This iteration's results have seen the rows of the entries up to here, and all have seen the last change of the state. */
+  dependsOn = 0;
+  changedAt = 0;
+  #rows: LoggedRow[] = [];
+  #changes: Change[] = [];
+  #sessions: Set<OriginSession> = new Set();
+  readonly #receiptFragments: Receipts[] = [];
+  #loggedTime: HlcReading;
+
+  constructor(environment: Environment, replica: GroupReplica) {
+    const { entries, commit } = replica.log;
+    assert(commit === entries.last.index, 'a leader begins with a committed log');
+    this.environment = environment;
+    this.replica = replica;
+    this.receipts = new ReceiptBudget(environment.context.limits.groupReceiptBytesMax);
+    this.state = new GroupState({ ...replica.state.checkpoint(), receipts: [] });
+    this.#loggedTime = this.state.time;
+    environment.context.identity.hlc.observe(this.state.time.time, this.state.time.logical);
+    for (const { content } of entries.inMemory) for (const row of content.rows) this.overlay.add(row, commit);
+    for (const { isCopy, rows } of this.state.undelivered)
+      if (!isCopy) for (const row of rows) this.overlay.add(row, commit);
+  }
+
+  get isEmpty(): boolean {
+    return (
+      this.#rows.length + this.#changes.length + this.#sessions.size === 0 &&
+      this.state.time === this.#loggedTime
+    );
+  }
+
+  /** An index that is committed and applied only if everything so far is. */
+  get index(): number {
+    return this.replica.log.entries.last.index + (this.isEmpty ? 0 : 1);
+  }
+
+  change(change: Change): void {
+    this.state.change(change);
+    this.#changes.push(change);
+    if (change.type === 'epoch') this.overlay.clearDerivations();
+  }
+
+  /** Raises the log's time above the rows that came around it, for another node that is about to write later ones. */
+  coverLocalRows(): void {
+    const { context } = this.environment;
+    const { time, logical } = context.identity.hlc;
+    if (clockSetBackMs(context) === 0) this.state.advanceTo({ time, logical });
+  }
+
+  /**
+   * Call it while the job can still be rolled back. A read needs a receipt only behind an unanswered write of its connection,
+   * so it is returned, and runs again after that. A job that may have waited is also returned if the budget was used up meanwhile.
+   * @throws CodedError if the job needs a receipt, and none can hold its reply
+   */
+  checkReply(job: Job, reply: UpdateReply): void {
+    const { attempt, operation, mode } = job;
+    const { receiptBytesMax = RECEIPT_BYTES_MAX } = this.environment.context.limits;
+    const bytes = attempt.hasReceipt ? bytesOfReply(reply) : 0;
+    if (mode !== 'immediate' && !this.receipts.hasRoomFor(job, bytes)) throw returnedFor('out-of-order');
+    if (bytes <= receiptBytesMax) return;
+    if (operation.isReadOnly) throw returnedFor('out-of-order');
+    const message = `the reply would be ${bytes} bytes, and the limit for a command that may write is ${receiptBytesMax}; nothing was written; request less data at a time`;
+    throw new CodedError('invalid', 'fail', message);
+  }
+
+  addResult(job: Job): void {
+    const { session } = job;
+    const bytes = bytesOfReply(job.value);
+    const { receiptFragmentBytes = fragmentBytesDefault } = this.environment.context.limits;
+    this.receipts.add(session, job.number, bytes);
+    if (session.unlogged.length === 0) this.#sessions.add(session);
+    if (bytes <= 2 * receiptFragmentBytes || this.replica.isSole) {
+      session.unlogged.push(job);
+      return;
+    }
+    this.#receiptFragments.push(...receiptFragmentsOf(session.origin, job, receiptFragmentBytes));
+    // The origin was silent until now. That change would take effect after the fragments, and drop them.
+    this.#changes = this.#changes.filter((each) => each.type !== 'forget' || each.origin !== session.origin);
+  }
+
+  /** Logs which results an origin has received, so that the replicas drop their receipts although it writes no more. */
+  addAcknowledgement(session: OriginSession): void {
+    this.#sessions.add(session);
+  }
+
+  /**
+   * Adds the rows of whole transactions. Those of borrowed partitions are sent to their owners, and those of moving
+   * partitions are copied to the other replica set.
+   * @param source `fresh` if nothing can have changed the stored rows since the transactions read them
+   */
+  write(rows: readonly LoggedRow[], source: 'fresh' | 'executed' | 'delivered' | 'copied'): void {
+    const { environment, overlay, replica } = this;
+    const { layout, context } = environment;
+    let sent: Map<Group, [borrowed: LoggedRow[], copies: LoggedRow[]]> | undefined;
+    let latest: Row | undefined;
+    for (const each of rows) {
+      const slot = rowKeySlot(each.rowKey);
+      const plan = environment.lane(each.isSiteRow).context.plans.of(slot);
+      const isExecuted = source === 'fresh' || source === 'executed';
+      const owner = layout.ownerOf(plan);
+      const isBorrowed = isExecuted && owner !== replica.group;
+      const other = source === 'copied' ? undefined : owner === replica.group ? layout.mirrorOf(plan) : owner;
+      overlay.add(
+        each,
+        replica.log.entries.last.index + 1,
+        source === 'fresh' ? context.replica.unloggedChanges[slot] : isExecuted ? -1 : undefined,
+      );
+      this.bytes += each.row.length;
+      if (latest === undefined || compareRowTimestamps(each.row, latest) > 0) latest = each.row;
+      if (!isBorrowed) this.#rows.push(each);
+      if (other === undefined) continue;
+      sent ??= new Map();
+      if (!sent.has(other)) sent.set(other, [[], []]);
+      sent.get(other)![isBorrowed ? 0 : 1].push(isBorrowed ? each : { ...each, isSiteRow: false });
+    }
+    if (latest !== undefined) this.state.advanceTo(timeOfRow(latest));
+    for (const [{ id }, [borrowed, copies]] of sent ?? []) {
+      this.#send(id, borrowed, false);
+      this.#send(id, copies, true);
+    }
+  }
+
+  #send(to: number, all: readonly LoggedRow[], isCopy: boolean): void {
+    const index = this.replica.log.entries.last.index + 1;
+    for (const rows of this.#fragmentsOf(all))
+      if (rows.length > 0) this.change({ type: 'send', to, index, epoch: this.state.epoch, isCopy, rows });
+  }
+
+  /** Divides rows into fragments. The last has all head rows, which make the others visible. */
+  #fragmentsOf(rows: readonly LoggedRow[]): (readonly LoggedRow[])[] {
+    const fragmentBytes = this.environment.context.limits.parts?.entryFragmentBytes ?? fragmentBytesDefault;
+    if (this.bytes <= fragmentBytes) return [rows];
+    const fragments: LoggedRow[][] = [[]];
+    let bytes = 0;
+    for (const part of rows.filter(({ rowKey }) => !isHeadKey(rowKey))) {
+      fragments.at(-1)!.push(part);
+      bytes += part.row.length;
+      if (bytes < fragmentBytes) continue;
+      fragments.push([]);
+      bytes = 0;
+    }
+    return fragments.with(-1, [...fragments.at(-1)!, ...rows.filter(({ rowKey }) => isHeadKey(rowKey))]);
+  }
+
+  /** Appends the entry to the log. Returns false if it is empty. */
+  seal(): boolean {
+    const { isEmpty } = this;
+    if (!isEmpty) {
+      const { time } = this.state;
+      const fragments = this.replica.isSole ? [this.#rows] : this.#fragmentsOf(this.#rows);
+      const rows = fragments.pop()!;
+      for (const fragment of fragments) this.#append({ ...CONTENT_NONE, time, rows: fragment }, true);
+      for (const each of this.#receiptFragments.splice(0))
+        this.#append({ ...CONTENT_NONE, time, receipts: [each] }, true);
+      let changes: Change[] = [];
+      for (const change of this.#changes) {
+        changes.push(change);
+        if (change.type !== 'send' || this.replica.isSole || bytesOfRows(change.rows) < fragmentBytesDefault)
+          continue;
+        this.#append({ ...CONTENT_NONE, time, changes }, true);
+        changes = [];
+      }
+      this.#append({ time, changes, receipts: Array.from(this.#sessions, takeReceipts), rows }, false);
+      if (this.#changes.some(({ type }) => type !== 'forget'))
+        this.changedAt = this.replica.log.entries.last.index;
+      this.#loggedTime = time;
+      this.#rows = [];
+      this.#changes = [];
+      this.#sessions = new Set();
+    }
+    this.bytes = 0;
+    return !isEmpty;
+  }
+
+  #append(content: EntryContent, isContinued: boolean): void {
+    const { log, isSole } = this.replica;
+    const payload = encodeContent(isSole ? { ...content, rows: [] } : content);
+    log.append(
+      new GroupEntry(
+        { index: log.entries.last.index + 1, ballot: log.promised },
+        isContinued,
+        payload,
+        content,
+      ),
+    );
+  }
+}

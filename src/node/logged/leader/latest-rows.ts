@@ -1,0 +1,183 @@
+/**
+ * Finds the latest version of a key for a leader: its overlay, merged with its own row. It reads a majority of the replicas
+ * instead if the partition is borrowed, its replica is incomplete, or its row is damaged.
+ */
+
+import { CodedError } from '../../../base/errors.ts';
+import type { Policy } from '../../../policy/policy.ts';
+import { isLoggedPolicy } from '../../../policy/policy.ts';
+import type { RowKey } from '../../../rows/key.ts';
+import { rowKeySlot } from '../../../rows/key.ts';
+import type { Row } from '../../../rows/row.ts';
+import { rowTimestamp } from '../../../rows/row.ts';
+import type { ReadDone } from '../../api/api.ts';
+import { Prefetch } from '../../execution/admission/prefetch.ts';
+import type { PartReader } from '../../execution/collections/collections.ts';
+import { withPending } from '../../execution/collections/collections.ts';
+import { InternalRedirect } from '../../execution/collections/internal-redirect.ts';
+import { returnedFor } from '../../execution/remote/returned-request.ts';
+import type { KeyState } from '../../execution/transactions/transaction-view.ts';
+import { QuorumRead } from '../../leaderless/quorum/quorum-read.ts';
+import type { NodeContext } from '../../runtime/context.ts';
+import type { BorrowedRows } from './borrowed-rows.ts';
+import type { Borrower } from './borrower.ts';
+import type { Draft } from './draft.ts';
+
+const parallelReadsMax = 256;
+
+function setRow(
+  { replica }: NodeContext,
+  state: KeyState,
+  stored: Row | undefined,
+  pending: Row | undefined,
+): void {
+  const row = withPending(replica, state.rowKey, stored, pending);
+  state.row = row;
+  state.timestamp = row === undefined ? replica.flushes.of(state.rowKey) : rowTimestamp(row);
+}
+
+/** Returns true if a policy asks for more replicas than its consistency needs, in order to compare them. */
+export function comparesReplicas({ r }: Policy, { n }: NodeContext): boolean {
+  return Math.min(r, n) > (n >> 1) + 1;
+}
+
+/**
+ * Loads a key's row into `state`, or returns false if that takes waiting.
+ * @param mayPrefetch false if it is better to block on a slow disk than to run the transaction again
+ */
+export function readAtOnce(
+  draft: Draft,
+  lane: NodeContext,
+  state: KeyState,
+  isOwn: boolean,
+  mayPrefetch: boolean,
+  cache?: BorrowedRows,
+): boolean {
+  const { replica } = lane;
+  const { rowKey, policy } = state;
+  const pending = draft.overlay.get(rowKey);
+  if (pending !== undefined) draft.dependsOn = Math.max(draft.dependsOn, pending.index);
+  if (comparesReplicas(policy, lane)) return false;
+  let stored: Row | undefined;
+  if (!isOwn || !draft.replica.isComplete) {
+    const hasOtherWriters = !isLoggedPolicy(policy, lane.n) || lane.sites?.hasOthers === true;
+    const cached = cache?.get(rowKey);
+    if ((pending?.derivedAt === undefined && cached === undefined) || hasOtherWriters) return false;
+    if (pending?.derivedAt === undefined)
+      stored = withPending(replica, rowKey, undefined, cached ?? undefined);
+  } else if (pending === undefined || pending.derivedAt !== replica.unloggedChanges[rowKeySlot(rowKey)]) {
+    if (mayPrefetch && replica.wouldBlock(rowKey, 'value')) return false;
+    try {
+      stored = replica.currentForUpdate(rowKey);
+    } catch (error) {
+      if (!(error instanceof CodedError)) throw error;
+      return false;
+    }
+  }
+  setRow(lane, state, stored, pending?.row);
+  return true;
+}
+
+/**
+ * Loads the rows for which `readAtOnce` has returned false, or sets their errors, and caches the borrowed ones.
+ * The keys must be locked.
+ */
+export function fetchRows(
+  { draft, loans }: { readonly draft: Draft; readonly loans: Borrower },
+  lane: NodeContext,
+  states: readonly KeyState[],
+  deadline: () => number,
+  done: () => void,
+): void {
+  // A loan may end and begin again meanwhile.
+  const caches = states.map(({ rowKey }) => loans.cacheOf(lane, rowKey));
+  const fetchFrom = (first: number): void => {
+    const window = states.slice(first, first + parallelReadsMax);
+    let left = window.length;
+    for (const state of window)
+      fetchRow(draft, lane, state, deadline(), () => --left === 0 && fetchFrom(first + window.length));
+    if (window.length > 0) return;
+    for (const [at, { rowKey, row, error }] of states.entries())
+      if (error === undefined) caches[at]?.set(rowKey, row);
+    done();
+  };
+  fetchFrom(0);
+}
+
+function fetchRow(
+  draft: Draft,
+  lane: NodeContext,
+  state: KeyState,
+  deadline: number,
+  done: () => void,
+): void {
+  const { rowKey } = state;
+  const isOwn = draft.environment.layout.ownerOf(lane.plans.of(rowKeySlot(rowKey))) === draft.replica.group;
+  const readQuorum = (): void =>
+    readMajority(draft, lane, rowKey, state.policy.r, deadline, (error, row) => {
+      state.error = error && errorOfFetch(error);
+      setRow(lane, state, row, undefined);
+      done();
+    });
+  if (!isOwn || !lane.replica.wouldBlock(rowKey, 'value')) readQuorum();
+  else
+    new Prefetch(lane, deadline, (error) => {
+      state.error = error && errorOfFetch(error);
+      if (error !== undefined || readAtOnce(draft, lane, state, true, false)) done();
+      else readQuorum();
+    }).start(rowKey, 'value');
+}
+
+function majorityPolicy({ n }: NodeContext, r: number): Policy {
+  const majority = (n >> 1) + 1;
+  return { r: Math.max(r, majority), w: majority, strict: true };
+}
+
+function readMajority(
+  draft: Draft,
+  lane: NodeContext,
+  rowKey: RowKey,
+  r: number,
+  deadline: number,
+  done: ReadDone,
+): void {
+  // The row may leave the overlay before the replies arrive.
+  const pending = draft.overlay.pendingRow(rowKey);
+  const request = {
+    rowKey,
+    plan: lane.plans.of(rowKeySlot(rowKey)),
+    policy: majorityPolicy(lane, r),
+    deadline,
+    isUrgent: true,
+  };
+  new QuorumRead(lane, request, (error, row) =>
+    done(error, withPending(lane.replica, rowKey, row, pending)),
+  ).start();
+}
+
+/** Loads all parts of a large collection, or sets its error. */
+export function loadCollection(
+  draft: Draft,
+  lane: NodeContext,
+  state: KeyState,
+  deadline: () => number,
+  done: () => void,
+): void {
+  const reader: PartReader = {
+    policy: majorityPolicy(lane, 1),
+    deadline,
+    read: (rowKey, replicasMin, onRead) => readMajority(draft, lane, rowKey, replicasMin, deadline(), onRead),
+  };
+  lane.collections.open(state, draft.overlay, reader, (error) => {
+    // A peer that has the index cannot run the job for this leader, so the next run waits again.
+    if (!(error instanceof InternalRedirect)) state.error = error && errorOfFetch(error);
+    done();
+  });
+}
+
+/** Without a majority the origin decides whether to wait, to fall back or to fail. */
+export function errorOfFetch({ code, message }: CodedError): CodedError {
+  return code === 'quorum-unreachable' || code === 'unavailable'
+    ? returnedFor('unavailable')
+    : new CodedError(code, 'fail', message);
+}

@@ -1,0 +1,388 @@
+/**
+ * A group's leader for one ballot. It admits the origins' requests, has them executed into one entry for each event-loop
+ * iteration, and answers them once that is committed. See "Exactly once, in order" in docs/internals/consensus.md.
+ */
+
+import { assert } from '../../../base/assert.ts';
+import { CodedError } from '../../../base/errors.ts';
+import { YOUNG_COPY_EVERY_MS, youngCopy } from '../../../base/young-map.ts';
+import { readsThroughLog } from '../../../policy/policy.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import { LARGE_BYTES } from '../../api/large-values.ts';
+import { bytesOfReply } from '../../execution/remote/call-codec.ts';
+import { RETURN_REASONS, returnedFor } from '../../execution/remote/returned-request.ts';
+import { ERROR_LARGE_ROW } from '../../requests/reads.ts';
+import { clockSkewError } from '../../runtime/context.ts';
+import type { Environment } from '../environment.ts';
+import type { Attempt, RequestBatch, Result, ResultStatus } from '../messages.ts';
+import { valueOfError } from '../messages.ts';
+import type { GroupReplica } from '../replica/group-replica.ts';
+import { CANNOT_STORE, FITNESS_MASK } from '../replica/group-replica.ts';
+import type { ControlledLeader } from './control.ts';
+import { runControl } from './control.ts';
+import { Draft } from './draft.ts';
+import type { ExecutorListener } from './executor.ts';
+import { Executor } from './executor.ts';
+import { Job, OriginSession } from './job.ts';
+import type { Overlay } from './overlay.ts';
+import { resultsOf } from './receipt-codec.ts';
+import { Transfers } from './transfers.ts';
+
+/** The receipts of an origin are dropped after it has been silent for so many milliseconds. */
+export const RECEIPTS_KEPT_MS = 30_000;
+const tickEveryMs = 10;
+
+/** Results that are sent once `index` is committed and `round` confirmed. */
+interface Outstanding {
+  readonly index: number;
+  readonly round: number;
+  readonly jobs: Job[];
+}
+
+/** A question for the commit index. */
+interface ReadPosition {
+  readonly session: OriginSession;
+  readonly round: number;
+  readonly result: Result;
+}
+
+export class Leader implements ExecutorListener, ControlledLeader {
+  readonly draft: Draft;
+  readonly overlay: Overlay;
+  readonly executor: Executor;
+  readonly transfers: Transfers;
+  readonly wake: () => void;
+  readonly #environment: Environment;
+  readonly #replica: GroupReplica;
+  readonly #sessions: Map<number, OriginSession> = new Map();
+  #controls: Job[] = [];
+  #executed: Job[] = [];
+  #outstanding: Outstanding[] = [];
+  #positions: ReadPosition[] = [];
+  /** The sessions with unsent results. */
+  #answered: OriginSession[] = [];
+  #tickedAt: number;
+  #renewAt = 0;
+
+  constructor(environment: Environment, replica: GroupReplica, wake: () => void) {
+    this.#environment = environment;
+    this.#replica = replica;
+    this.wake = wake;
+    this.draft = new Draft(environment, replica);
+    this.overlay = this.draft.overlay;
+    this.executor = new Executor(this.draft, this);
+    this.transfers = new Transfers(this.draft, this.executor, wake);
+    this.#tickedAt = environment.context.now();
+    for (const [origin, receipts] of replica.state.receipts) {
+      const session = this.#sessionOf(origin);
+      const { inherited } = session;
+      for (const result of resultsOf(receipts)) {
+        inherited.set(result.number, result);
+        this.draft.receipts.add(session, result.number, bytesOfReply(result.value));
+      }
+    }
+  }
+
+  #sessionOf(origin: number): OriginSession {
+    let session = this.#sessions.get(origin);
+    if (session === undefined) {
+      session = new OriginSession(origin);
+      this.#sessions.set(origin, session);
+    }
+    return session;
+  }
+
+  get isActive(): boolean {
+    const { queue, running } = this.executor;
+    return (
+      queue.length + running.size + this.#controls.length + this.#outstanding.length > 0 ||
+      this.draft.state.needsLeader
+    );
+  }
+
+  receive(from: NodeId, batch: RequestBatch): void {
+    const { log, quorum } = this.#replica;
+    const { self, now } = this.#environment.context;
+    const session = this.#sessionOf(batch.origin);
+    session.node = from;
+    session.advance(batch);
+    if (this.draft.receipts.release(session) > LARGE_BYTES && this.#writeRefusal() === undefined)
+      this.draft.addAcknowledgement(session);
+    if (batch.readsUpTo > 0) {
+      for (const unit of batch.readUnits) this.executor.loans.lender.count(unit);
+      const round = batch.isConfirmation && from !== self && quorum <= 2 ? 0 : log.confirm();
+      this.#positions.push({
+        session,
+        round,
+        result: { number: batch.readsUpTo, status: 'position', value: log.commit },
+      });
+    }
+    if (batch.attempts.length === 0) return;
+    const refusal = this.#writeRefusal();
+    const receivedAt = now();
+    for (const attempt of batch.attempts) this.#admit(session, attempt, receivedAt, refusal);
+  }
+
+  #admit(session: OriginSession, attempt: Attempt, now: number, refusal: CodedError | undefined): void {
+    const { number, after, operation } = attempt;
+    const known = session.jobs.get(number);
+    const result = known?.phase === 'answered' && attempt.hasReceipt ? known : session.inherited.get(number);
+    if (result !== undefined) this.#send(session, result);
+    if (result !== undefined || (known !== undefined && known.phase !== 'answered')) return;
+    const job = new Job(session, attempt, now + attempt.timeoutMs);
+    session.jobs.set(number, job);
+    if (after !== 0) job.previous = session.jobs.get(after);
+    const inherited = after === 0 ? undefined : session.inherited.get(after);
+    if (operation === undefined) this.refuse(job, undefined, 'script-unknown');
+    // Its predecessor was lost or refused.
+    else if (after !== 0 && job.previous === undefined && inherited === undefined)
+      this.refuse(job, undefined);
+    else if (
+      refusal !== undefined &&
+      (attempt.hasReceipt || operation.operation === 'deliver' || operation.operation === 'lend')
+    )
+      this.refuse(job, refusal);
+    else if (inherited?.status === 'returned') {
+      job.fail(returnedFor('out-of-order'));
+      this.executed(job);
+    } else if (operation.kind === 'control') this.#controls.push(job);
+    else this.executor.queue.push(job);
+  }
+
+  /** Returns why no entry could be committed now. A refusal is better than an entry of unknown outcome. */
+  #writeRefusal(): CodedError | undefined {
+    const replica = this.#replica;
+    const { context } = this.#environment;
+    if (context.links.isClockSkewed(context.now(), context.wall())) return clockSkewError(context, 'written');
+    return (
+      this.#storageRefusal ??
+      (this.executor.queue.length < replica.group.members.length * context.limits.requestsMax
+        ? undefined
+        : new CodedError(
+            'overloaded',
+            'fail',
+            'too many requests wait at the leader of this key; nothing was written',
+          ))
+    );
+  }
+
+  get #storageRefusal(): CodedError | undefined {
+    const replica = this.#replica;
+    let reasons = replica.health & CANNOT_STORE;
+    let able = reasons === 0 ? 1 : 0;
+    for (const [member, { health = 0 }] of replica.log.followers) {
+      reasons |= health & ~FITNESS_MASK;
+      if (health <= FITNESS_MASK && replica.isLive(member)) able++;
+    }
+    if (able >= replica.quorum || reasons === 0) return undefined;
+    const code = (reasons & CANNOT_STORE) === 0 ? 'clock-offset' : (replica.failure?.code ?? 'storage-full');
+    const cause = replica.isSole
+      ? replica.failure!.message.replace(/; nothing was.*/, '')
+      : `too few replicas of this key accept writes (${code})`;
+    return new CodedError(code, 'fail', `${cause}; nothing was written`);
+  }
+
+  /** Executes the queued requests, and appends their entry. */
+  run(): void {
+    const { draft } = this;
+    const { log } = this.#replica;
+    this.transfers.run();
+    for (const job of draft.receipts.excessOf(this.executor.queue)) this.refuse(job, undefined);
+    this.executor.run();
+    if (this.#controls.length > 0) this.#controls = this.#controls.filter((job) => !this.#runControl(job));
+    const isAppended = draft.seal();
+    if (this.#executed.length === 0) return;
+    // Reads of the nearest rows would otherwise miss even their client's own write for two ticks.
+    const { n } = this.#environment.lane(true).context;
+    if (this.#executed.some((job) => job.status === 'wrote' && !readsThroughLog(job.operation.policy, n)))
+      log.expedite();
+    // An entry that commits confirms the ballot too.
+    const [index, round] = isAppended
+      ? [log.entries.last.index, 0]
+      : [Math.max(draft.dependsOn, draft.changedAt), log.confirm()];
+    draft.dependsOn = 0;
+    this.#outstanding.push({ index, round, jobs: this.#executed });
+    this.#executed = [];
+  }
+
+  /** Returns true once the job has ended. */
+  #runControl(job: Job): boolean {
+    if (job.phase !== 'pending') return true;
+    job.steps ??= runControl(this, job.operation.args);
+    try {
+      for (;;) {
+        if (job.waitsFor?.() === false) return false;
+        const step = job.steps.next();
+        if (step.done === true) {
+          job.status = 'read';
+          job.value = step.value;
+          break;
+        }
+        job.waitsFor = step.value;
+      }
+    } catch (error) {
+      if (!(error instanceof CodedError)) throw error;
+      job.fail(error);
+    }
+    // These results stay true under any later leader, or are only advice.
+    if (['settle', 'deliver', 'await-resume'].includes(job.operation.operation)) {
+      job.phase = 'answered';
+      this.#send(job.session, job);
+    } else {
+      this.draft.dependsOn = this.draft.index;
+      this.executed(job);
+    }
+    return true;
+  }
+
+  executed(job: Job): void {
+    assert(job.phase === 'pending', 'a job is executed once');
+    const { attempt, value } = job;
+    assert(job.status !== 'wrote' || attempt.hasReceipt, 'a write has a receipt');
+    if (attempt.isSmallOnly && value instanceof Uint8Array && value.length > LARGE_BYTES)
+      job.fail(ERROR_LARGE_ROW);
+    if (job.status === 'returned') this.transfers.recallSoon();
+    job.phase = 'executed';
+    job.previous = job.batch = job.transaction = job.waitsFor = undefined;
+    if (attempt.hasReceipt) this.draft.addResult(job);
+    this.#executed.push(job);
+  }
+
+  refuse(job: Job, error: CodedError | undefined, status: ResultStatus = 'refused'): void {
+    assert(job.phase === 'pending', 'only a job that has had no effect is refused');
+    if (job.batch !== undefined) job.batch.isStale = true;
+    job.phase = 'answered';
+    job.status = 'refused';
+    job.session.jobs.delete(job.number);
+    this.#send(job.session, {
+      number: job.number,
+      status,
+      value: error === undefined ? null : valueOfError(error),
+    });
+  }
+
+  #send(session: OriginSession, result: Result): void {
+    if (session.unsent.push(result) === 1) this.#answered.push(session);
+  }
+
+  /** Sends the results that are committed. Call it after the log has sent its commit index. */
+  answer(): void {
+    const { log } = this.#replica;
+    if (this.#outstanding.length + this.#positions.length > 0) {
+      const { commit, confirmedRound } = log;
+      this.#outstanding = this.#outstanding.filter(({ index, round, jobs }) => {
+        if (index > commit || round > confirmedRound) return true;
+        for (const job of jobs) {
+          job.phase = 'answered';
+          this.#send(job.session, job);
+        }
+        return false;
+      });
+      for (const { session, round, result } of this.#positions)
+        if (round <= confirmedRound) this.#send(session, result);
+      this.#positions = this.#positions.filter(({ round }) => round > confirmedRound);
+    }
+    this.#sendAnswers(true);
+    this.transfers.send();
+  }
+
+  /** True if `run` would execute something. */
+  get hasWork(): boolean {
+    return this.executor.hasWork || this.#controls.some(({ waitsFor }) => waitsFor?.() !== false);
+  }
+
+  #sendAnswers(isLeader: boolean): void {
+    const {
+      group,
+      log: { promised: ballot, commit },
+    } = this.#replica;
+    const { time } = this.draft.state;
+    for (let session = this.#answered.pop(); session !== undefined; session = this.#answered.pop()) {
+      const { node, origin, unsent: results } = session;
+      session.unsent = [];
+      if (node !== undefined)
+        this.#environment.sendAnswer(node, group.id, { origin, isLeader, ballot, commit, time, results });
+    }
+  }
+
+  tick(now: number): void {
+    const elapsedMs = now - this.#tickedAt;
+    if (elapsedMs < tickEveryMs) return;
+    this.#tickedAt = now;
+    this.executor.loans.tick(now);
+    for (const job of [...this.executor.pending, ...this.#controls]) this.#checkDeadline(job, now);
+    this.#reportStorageFailure();
+    const isRenewed = now >= this.#renewAt;
+    if (isRenewed) {
+      this.#renewAt = now + YOUNG_COPY_EVERY_MS;
+      this.overlay.renew();
+    }
+    for (const session of this.#sessions.values()) {
+      if (isRenewed) session.jobs = youngCopy(session.jobs);
+      // A pause of this process does not count, because a repeated request may still be unread.
+      session.silentMs += Math.min(elapsedMs, 500);
+      if (session.silentMs < RECEIPTS_KEPT_MS) continue;
+      this.#sessions.delete(session.origin);
+      this.draft.receipts.forget(session);
+      if (this.#replica.state.receipts.has(session.origin))
+        this.draft.change({ type: 'forget', origin: session.origin });
+    }
+  }
+
+  /** Refuses a job that is overdue, and extends the deadline of one that waits for long work. */
+  #checkDeadline(job: Job, now: number): void {
+    const { requestTimeoutMs } = this.#environment.context.limits;
+    if (job.phase !== 'pending') return;
+    job.session.silentMs = 0;
+    if (now >= job.deadline) {
+      this.refuse(job, new CodedError('deadline-exceeded', 'fail', 'the request did not finish in time'));
+      return;
+    }
+    if (!job.attempt.isExtensible || job.deadline - now >= 0.75 * requestTimeoutMs) return;
+    let first = job;
+    while (first.previous?.phase === 'pending') first = first.previous;
+    if (!(first.batch ?? first.blockedBy)?.isProgressing) return;
+    job.deadline = now + requestTimeoutMs;
+    this.#send(job.session, { number: job.number, status: 'extended', value: requestTimeoutMs });
+  }
+
+  /** Answers the requests whose entries cannot be stored. They take effect if the disks get room. */
+  #reportStorageFailure(): void {
+    const refusal = this.#outstanding.length === 0 ? undefined : this.#storageRefusal;
+    if (refusal === undefined || refusal.code === 'clock-offset') return;
+    const value = valueOfError(
+      new CodedError(refusal.code, 'unknown', refusal.message.replace('; nothing was written', '')),
+    );
+    for (const { jobs } of this.#outstanding.filter(({ index }) => index > this.#replica.log.commit))
+      for (const { session, number, attempt } of jobs.splice(0)) {
+        const result: Result = !attempt.hasReceipt
+          ? { number, status: 'returned', value: RETURN_REASONS.indexOf('unavailable') }
+          : { number, status: 'failed', value };
+        this.#send(session, result);
+      }
+  }
+
+  #refusePending(): void {
+    for (const job of [...this.executor.pending, ...this.#controls])
+      if (job.phase === 'pending') this.refuse(job, undefined);
+  }
+
+  /** Call it when the node stops, so that requests which have not run do not end in doubt. */
+  stop(): void {
+    this.#refusePending();
+    this.#sendAnswers(true);
+  }
+
+  /** Ends the leadership. The origins repeat their requests at the next leader, which has the receipts. */
+  end(): void {
+    const environment = this.#environment;
+    this.#refusePending();
+    this.executor.end();
+    // A cached index may include uncommitted changes.
+    const isCommitted = this.draft.index === this.#replica.log.commit;
+    for (const rowKey of isCommitted ? [] : this.overlay.keys())
+      for (const isSiteLane of [false, true]) environment.lane(isSiteLane).context.collections.evict(rowKey);
+    this.#answered = [...this.#sessions.values()];
+    this.#sendAnswers(false);
+  }
+}

@@ -1,0 +1,91 @@
+/**
+ * The rows that a leader has logged, until a majority of their replicas has stored them. Merged with a complete replica's
+ * row, or with those of any majority, they give a key's latest version (invariant 6).
+ */
+
+import { assert } from '../../../base/assert.ts';
+import { youngCopy } from '../../../base/young-map.ts';
+import type { RowKey } from '../../../rows/key.ts';
+import { isHeadKey, rowKeyElement } from '../../../rows/key.ts';
+import { mergeRows } from '../../../rows/merge.ts';
+import type { Row } from '../../../rows/row.ts';
+import type { PendingRows } from '../../execution/collections/collections.ts';
+import type { LoggedRow } from '../replica/entry.ts';
+
+export interface OverlayRow {
+  row: Row;
+  /** Its entry, or the first of those that commit together. */
+  index: number;
+  /** How many logged rows it stands for. */
+  count: number;
+  /**
+   * Set if this leader derived the row from the key's latest version: `Replica.unloggedChanges` of its slot at that time,
+   * or -1. While that stands, the stored row adds nothing. It is cleared once another group may write the key, because a
+   * stalled disk keeps rows here for any length of time.
+   */
+  derivedAt: number | undefined;
+}
+
+export class Overlay implements PendingRows {
+  #rows: Map<RowKey, OverlayRow> = new Map();
+  /** By the key of their head row. */
+  readonly #parts: Map<RowKey, Set<RowKey>> = new Map();
+
+  get(rowKey: RowKey): OverlayRow | undefined {
+    return this.#rows.get(rowKey);
+  }
+
+  pendingRow(rowKey: RowKey): Row | undefined {
+    return this.#rows.get(rowKey)?.row;
+  }
+
+  pendingParts(head: RowKey): Iterable<RowKey> {
+    return this.#parts.get(head) ?? [];
+  }
+
+  keys(): Iterable<RowKey> {
+    return this.#rows.keys();
+  }
+
+  add({ rowKey, row }: LoggedRow, index: number, derivedAt?: number): void {
+    const known = this.#rows.get(rowKey);
+    if (known !== undefined) {
+      known.row = derivedAt === undefined ? mergeRows(rowKey, known.row, row) : row;
+      known.count++;
+      known.index = index;
+      known.derivedAt = derivedAt;
+      return;
+    }
+    this.#rows.set(rowKey, { row, index, count: 1, derivedAt });
+    if (isHeadKey(rowKey)) return;
+    const head = headOf(rowKey);
+    this.#parts.set(head, (this.#parts.get(head) ?? new Set<RowKey>()).add(rowKey));
+  }
+
+  remove(rows: readonly LoggedRow[]): void {
+    for (const { rowKey, row } of rows) {
+      const known = this.#rows.get(rowKey);
+      assert(known !== undefined, 'every row that a majority may lack is in the overlay');
+      // A borrowed row has been delivered, so its loan may end.
+      if (known.row === row) known.derivedAt = undefined;
+      if (--known.count > 0) continue;
+      this.#rows.delete(rowKey);
+      const parts = isHeadKey(rowKey) ? undefined : this.#parts.get(headOf(rowKey));
+      if (parts?.delete(rowKey) && parts.size === 0) this.#parts.delete(headOf(rowKey));
+    }
+  }
+
+  /** Call it with each epoch, which may give the rows' partitions to other groups. */
+  clearDerivations(): void {
+    for (const known of this.#rows.values()) known.derivedAt = undefined;
+  }
+
+  /** See `young-map.ts`. */
+  renew(): void {
+    this.#rows = youngCopy(this.#rows);
+  }
+}
+
+function headOf(part: RowKey): RowKey {
+  return part.slice(0, -rowKeyElement(part).length);
+}

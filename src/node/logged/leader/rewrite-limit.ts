@@ -1,0 +1,17 @@
+/** The limit on the rows of collections that one command rewrites. Every replica holds them in memory until they are applied. */
+
+import { CodedError } from '../../../base/errors.ts';
+import type { NodeContext } from '../../runtime/context.ts';
+
+/** The higher limit needs enough memory. */
+const bytesMax = { lower: 32 * 1024 * 1024, higher: 64 * 1024 * 1024 } as const;
+
+/** @throws CodedError if a command may not rewrite so many bytes */
+export function checkRewrittenBytes({ limits }: NodeContext, bytes: number): void {
+  if (bytes <= bytesMax.lower) return;
+  const hasMemory = (limits.parts?.indexBytesMax ?? Number.POSITIVE_INFINITY) >= 4 * bytesMax.higher;
+  const limit = hasMemory ? bytesMax.higher : bytesMax.lower;
+  if (bytes <= limit) return;
+  const message = `the command would rewrite more than ${limit} bytes of collections at once; nothing was written; change fewer elements at a time`;
+  throw new CodedError('invalid', 'fail', message);
+}

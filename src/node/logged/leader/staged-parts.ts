@@ -1,0 +1,60 @@
+/**
+ * Writes the parts of a new large collection ahead of its log entry. No reader sees them until a head row names
+ * their series, so the entry, which has only that row, still commits the collection atomically. An entry with all
+ * parts would be limited in size (`rewrite-limit.ts`), and every replica would store them twice.
+ *
+ * If the entry never commits, `part-cleaner.ts` deletes the parts once they are behind the horizon. The horizon cannot
+ * pass an entry that a replica has accepted, and `batch.ts` logs none whose rows are nearly that old.
+ */
+
+import { CodedError } from '../../../base/errors.ts';
+import type { Steps } from '../../../base/steps.ts';
+import { rowKeySlot } from '../../../rows/key.ts';
+import { QuorumWrite } from '../../leaderless/quorum/quorum-write.ts';
+import type { NodeContext } from '../../runtime/context.ts';
+import { backgroundConcurrency } from '../../runtime/in-flight-requests.ts';
+import type { LoggedRow } from '../replica/entry.ts';
+
+/** The most parts, and about the most bytes, in flight. */
+const windowRows = 64;
+const windowBytes = 512 * 1024;
+
+/** Returns true if a write has so many new parts that staging is worth its round trips. */
+export function isWorthStaging({ limits }: NodeContext, partCount: number): boolean {
+  return partCount > (limits.parts?.unstagedPartsMax ?? 256);
+}
+
+/**
+ * Stores parts on a majority of the replicas, and on at least `w`.
+ * @param deadline returns the batch's current one
+ * @throws CodedError with the outcome `fail`
+ */
+export function* stageParts(
+  context: NodeContext,
+  parts: readonly LoggedRow[],
+  w: number,
+  deadline: () => number,
+): Steps<void> {
+  const rowsMax = backgroundConcurrency(windowRows, context.limits.requestsMax);
+  let failure: CodedError | undefined;
+  for (let at = 0; at < parts.length && failure === undefined; ) {
+    const from = at;
+    for (let bytes = 0; at < parts.length && at - from < rowsMax && bytes < windowBytes; at++)
+      bytes += parts[at]!.row.length;
+    const window = parts.slice(from, at);
+    yield (resume) => {
+      const plan = context.plans.of(rowKeySlot(window[0]!.rowKey));
+      const policy = { r: 1, w: Math.max(w, Math.floor(context.n / 2) + 1), strict: true };
+      let left = window.length;
+      const done = (error: CodedError | undefined): void => {
+        failure ??= error;
+        if (--left === 0) resume();
+      };
+      for (const { rowKey, row } of window)
+        new QuorumWrite(context, { rowKey, content: row, plan, policy, deadline: deadline() }, done).start(
+          true,
+        );
+    };
+  }
+  if (failure !== undefined) throw new CodedError(failure.code, 'fail', failure.message);
+}

@@ -1,0 +1,94 @@
+/** Turns the keys that a leader's batch has changed into timestamped rows. */
+
+import type { Steps } from '../../../base/steps.ts';
+import { STEP_ITEMS } from '../../../base/steps.ts';
+import type { Collection } from '../../../rows/collection.ts';
+import type { RowKey } from '../../../rows/key.ts';
+import type { Timestamp, TimestampParts } from '../../../rows/row.ts';
+import { BODY_TOMBSTONE, encodeRow } from '../../../rows/row.ts';
+import { leaderActorOf } from '../../cluster/identity/identity.ts';
+import { counterChangeOf } from '../../execution/transactions/string-counter.ts';
+import type { KeyState } from '../../execution/transactions/transaction-view.ts';
+import { reaffirmingIn } from '../../execution/versions/sibling-composer.ts';
+import { vectorPruner } from '../../execution/versions/vector-pruning.ts';
+import { checkedTimestampNow, type NodeContext, observeTimestamp } from '../../runtime/context.ts';
+import type { LoggedRow } from '../replica/entry.ts';
+import { checkRewrittenBytes } from './rewrite-limit.ts';
+import { isWorthStaging, stageParts } from './staged-parts.ts';
+
+/**
+ * @param deadline returns the batch's current one
+ * @throws CodedError
+ */
+export function* rowsOfWrites(
+  context: NodeContext,
+  states: readonly KeyState[],
+  deadline: () => number,
+): Steps<readonly LoggedRow[]> {
+  const isSiteRow = context.isSiteLane;
+  const rows: LoggedRow[] = [];
+  let collectionBytes = 0;
+  let now: number | undefined;
+  for (const state of states) {
+    const { rowKey, timestamp, written } = state;
+    if (written === undefined) continue;
+    if (timestamp !== undefined) observeTimestamp(context, timestamp);
+    now ??= checkedTimestampNow(context, 'written');
+    const event = context.identity.next(now, context.replica);
+    const { body = BODY_TOMBSTONE, collection, counter } = written;
+    if (counter !== undefined) {
+      const { versions } = state;
+      const writer = { ...event, actor: leaderActorOf(event.actor) };
+      const changed = counterChangeOf(body, counter).rowsOfChange(
+        rowKey,
+        versions,
+        versions,
+        writer,
+        vectorPruner(context),
+      );
+      rows.push({ rowKey, row: changed.get(rowKey)!, base: state.row && timestamp, isSiteRow });
+    } else if (collection === undefined)
+      rows.push({ rowKey, row: encodeRow(rowKey, body, event), base: undefined, isSiteRow });
+    else {
+      for (const each of yield* rowsOfCollection(context, state, collection, event, deadline)) {
+        rows.push(each);
+        collectionBytes += each.row.length;
+      }
+      checkRewrittenBytes(context, collectionBytes);
+    }
+    if (rows.length % STEP_ITEMS === 0) yield;
+  }
+  return rows;
+}
+
+function* rowsOfCollection(
+  context: NodeContext,
+  { rowKey, row: stored, timestamp, versions, policy }: KeyState,
+  collection: Collection,
+  event: TimestampParts,
+  deadline: () => number,
+): Steps<readonly LoggedRow[]> {
+  const isNew = !collection.hasParts;
+  const leader = { ...event, actor: leaderActorOf(event.actor) };
+  const writer = collection.differsSince(0) ? leader : (reaffirmingIn(versions.vector, leader) ?? leader);
+  const bases: Map<RowKey, Timestamp> = new Map();
+  const offsetMs = context.identity.offset.ms;
+  const changed = yield* collection.rowsInSteps(
+    rowKey,
+    versions,
+    versions,
+    writer,
+    vectorPruner(context),
+    bases,
+    offsetMs,
+  );
+  if (stored !== undefined && timestamp !== undefined) bases.set(rowKey, timestamp);
+  context.collections.wrote(rowKey, collection, changed);
+  const rows: LoggedRow[] = [];
+  for (const [key, row] of changed)
+    rows.push({ rowKey: key, row, base: bases.get(key), isSiteRow: context.isSiteLane });
+  if (!isNew || !isWorthStaging(context, rows.length - 1)) return rows;
+  context.collections.evict(rowKey);
+  yield* stageParts(context, rows.slice(0, -1), policy.w, deadline);
+  return rows.slice(-1);
+}

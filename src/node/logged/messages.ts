@@ -1,0 +1,344 @@
+/**
+ * The messages between origins and leaders. Each is `u48 group | blob body`, so a later release can add types, and fields
+ * at the end of a body.
+ */
+
+import { assert } from '../../base/assert.ts';
+import type { ByteReader, ByteWriter } from '../../base/bytes.ts';
+import { BYTES_EMPTY, utf8Bytes, utf8Text } from '../../base/bytes.ts';
+import type { ErrorCode, Outcome } from '../../base/errors.ts';
+import { CodedError } from '../../base/errors.ts';
+import type { HlcReading } from '../../causality/hlc.ts';
+import type { Ballot } from '../../log/messages.ts';
+import type { Policy } from '../../policy/policy.ts';
+import { FAMILY_GROUPS, writeFamilyHeader } from '../../wire/messages.ts';
+import type { UpdateReply } from '../api/api.ts';
+import type { Operation } from '../execution/operation.ts';
+import { readOperation, writeOperation } from '../execution/operation.ts';
+import {
+  readReply,
+  readUpdateCall,
+  readWriteCall,
+  writeReply,
+  writeUpdateCall,
+  writeWriteCall,
+} from '../execution/remote/call-codec.ts';
+import type { ScriptRegistry } from '../execution/script-registry.ts';
+
+/** A message of `src/log/`. */
+export const LOG: number = FAMILY_GROUPS * 10;
+/** Asks who leads: f64 the highest ballot whose leader the sender has given up. */
+export const FIND_LEADER: number = LOG + 1;
+export const REQUESTS: number = LOG + 2;
+export const ANSWER: number = LOG + 3;
+/** See `large-results.ts`. */
+export const REPLY_FRAGMENT: number = LOG + 4;
+/** Tells a peer that some of its frames did not arrive. It has no group. */
+export const FRAMES_LOST: number = LOG + 5;
+/** See `leader-directory.ts`. It has no group. */
+export const ROLES: number = LOG + 6;
+
+/** Returns false if there is no connection. */
+export function sendMessage(
+  writer: ByteWriter | undefined,
+  type: number,
+  group: number,
+  writeBody: (writer: ByteWriter) => void,
+): boolean {
+  if (writer === undefined) return false;
+  writeFamilyHeader(writer, type, 0);
+  writer.u48(group);
+  const at = writer.blobBegin();
+  writeBody(writer);
+  writer.blobEnd(at);
+  return true;
+}
+
+/** One attempt to run an operation. */
+export interface Attempt {
+  readonly number: number;
+  /** The request of the same connection that must run first, or 0. */
+  readonly after: number;
+  readonly timeoutMs: number;
+  /** The leader logs its result, and so runs it at most once. */
+  readonly hasReceipt: boolean;
+  /** The wide leader borrows the partitions that it needs. */
+  readonly mayBorrow: boolean;
+  readonly isExtensible: boolean;
+  readonly isSmallOnly: boolean;
+  /** Undefined at a leader that does not know a script which was named by its hash. */
+  readonly operation: Operation | undefined;
+}
+
+/** The origin has its answers to all requests below `floor`, except the `open` ones. */
+export interface Answered {
+  readonly floor: number;
+  readonly open: readonly number[];
+}
+
+/** What an origin sends to a leader in one event-loop iteration. */
+export interface RequestBatch extends Answered {
+  /** A random number that identifies the stream. */
+  readonly origin: number;
+  /** Only the leader of this ballot may run the attempts. */
+  readonly ballot: Ballot;
+  /** If not 0, asks for the commit index on behalf of the local reads up to this number. */
+  readonly readsUpTo: number;
+  /** The units (`unitOf`) of those reads, if there are several groups. They count against loans. */
+  readonly readUnits: readonly number[];
+  /** The sender is a member, and has promised no higher ballot. */
+  readonly isConfirmation: boolean;
+  readonly includesSources: boolean;
+  readonly attempts: readonly Attempt[];
+}
+
+/**
+ * Indexed by their number on the wire and on disk. Append only.
+ *
+ * - `read`, `wrote`: the value is the reply. `failed`: it is an error. `returned`: it is a reason.
+ * - `unkept`: the request has run, and its reply is not known: 0.4.0 logs none above 1 MiB. See also
+ *   `leader/receipt-codec.ts` and `replica/stored-receipts.ts`.
+ * - `refused`: this attempt has not run and never will. The value is an error, or null if it should just be repeated.
+ * - `script-unknown`: likewise, and it must be repeated with the sources of its scripts.
+ * - `extended`: the request has so many more milliseconds.
+ * - `position`: the value is the commit index for `readsUpTo`.
+ * - `wrote-larger-w`: like `wrote`, but a key's W exceeds the request's and a majority. The origin waits for all live members.
+ */
+const statuses = [
+  'read',
+  'wrote',
+  'failed',
+  'returned',
+  'unkept',
+  'refused',
+  'script-unknown',
+  'extended',
+  'position',
+  'wrote-larger-w',
+] as const;
+
+export type ResultStatus = (typeof statuses)[number];
+
+export interface Result {
+  readonly number: number;
+  readonly status: ResultStatus;
+  readonly value: UpdateReply;
+}
+
+export interface Answer {
+  /** 0 if it has no results. */
+  readonly origin: number;
+  readonly isLeader: boolean;
+  /** The sender's if it leads. Otherwise that of the presumed leader, or 0 if the sender can neither name nor become one. */
+  readonly ballot: Ballot;
+  readonly commit: number;
+  /** The time of the log's last entry. */
+  readonly time: HlcReading;
+  readonly results: readonly Result[];
+}
+
+export const TIME_NONE: HlcReading = { time: 0, logical: 0 };
+
+/** Returns the answer of a node that does not lead the ballot of `batch`, which refuses all its attempts. */
+export function refusalOf(ballot: Ballot, isLeader = false, batch?: RequestBatch): Answer {
+  const results = (batch?.attempts ?? []).map(
+    ({ number }): Result => ({ number, status: 'refused', value: null }),
+  );
+  return { origin: batch?.origin ?? 0, isLeader, ballot, commit: 0, time: TIME_NONE, results };
+}
+
+export function valueOfError(error: CodedError): UpdateReply {
+  return [error.code, error.outcome, utf8Bytes(error.message)];
+}
+
+export function errorOfValue(value: UpdateReply): CodedError {
+  const [code, outcome, message] = value as [ErrorCode, Outcome, Uint8Array];
+  return new CodedError(code, outcome, utf8Text(message));
+}
+
+export function writeAnswered(writer: ByteWriter, { floor, open }: Answered): void {
+  writer.u48(floor);
+  writer.u16(open.length);
+  for (const number of open) writer.u48(number);
+}
+
+export function readOpenNumbers(reader: ByteReader): readonly number[] {
+  const open: number[] = [];
+  for (let left = reader.u16(); left > 0; left--) open.push(reader.u48());
+  return open;
+}
+
+const kinds = ['read', 'write', 'update', 'control'] as const;
+const flag = {
+  receipt: 4,
+  borrow: 8,
+  extensible: 16,
+  smallOnly: 32,
+  readOnly: 64,
+  policy: 128,
+  spansSlots: 256,
+} as const;
+
+export function writeRequestBatch(writer: ByteWriter, batch: RequestBatch, scripts: ScriptRegistry): void {
+  writer.u48(batch.origin);
+  writer.f64(batch.ballot);
+  writer.u48(batch.readsUpTo);
+  writer.u32(batch.readUnits.length);
+  for (const unit of batch.readUnits) writer.u16(unit);
+  writer.u8(Number(batch.isConfirmation));
+  writeAnswered(writer, batch);
+  writer.u32(batch.attempts.length);
+  let policy: Policy | undefined;
+  for (const attempt of batch.attempts) {
+    const { operation } = attempt;
+    assert(operation !== undefined, 'an origin knows its operations');
+    writer.u16(
+      kinds.indexOf(operation.kind) |
+        (operation.spansSlots ? flag.spansSlots : 0) |
+        (attempt.hasReceipt ? flag.receipt : 0) |
+        (attempt.mayBorrow ? flag.borrow : 0) |
+        (attempt.isExtensible ? flag.extensible : 0) |
+        (attempt.isSmallOnly ? flag.smallOnly : 0) |
+        (operation.isReadOnly ? flag.readOnly : 0) |
+        (operation.policy === policy ? 0 : flag.policy),
+    );
+    if (operation.policy !== policy) writePolicy(writer, operation.policy);
+    policy = operation.policy;
+    writer.u48(attempt.number);
+    writer.u48(attempt.after);
+    writer.u32(attempt.timeoutMs);
+    writer.text(operation.key);
+    if (operation.body !== undefined) writeWriteCall(writer, operation.body, BYTES_EMPTY);
+    else if (operation.kind !== 'read') {
+      const at = writer.blobBegin();
+      writeUpdateCall(writer, operation, scripts, batch.includesSources);
+      writer.blobEnd(at);
+    }
+  }
+}
+
+/** @throws CodedError `protocol` */
+export function readRequestBatch(reader: ByteReader, scripts: ScriptRegistry): RequestBatch {
+  const attempts: Attempt[] = [];
+  const batch = {
+    origin: reader.u48(),
+    ballot: reader.f64(),
+    readsUpTo: reader.u48(),
+    readUnits: readUnits(reader),
+    isConfirmation: reader.u8() === 1,
+    floor: reader.u48(),
+    open: readOpenNumbers(reader),
+    includesSources: false,
+    attempts,
+  };
+  let policy: Policy | undefined;
+  for (let left = reader.u32(); left > 0; left--) {
+    const flags = reader.u16();
+    if ((flags & flag.policy) !== 0 || policy === undefined) policy = readPolicy(reader);
+    attempts.push({
+      number: reader.u48(),
+      after: reader.u48(),
+      timeoutMs: reader.u32(),
+      hasReceipt: (flags & flag.receipt) !== 0,
+      mayBorrow: (flags & flag.borrow) !== 0,
+      isExtensible: (flags & flag.extensible) !== 0,
+      isSmallOnly: (flags & flag.smallOnly) !== 0,
+      operation: decodeOperation(reader, flags, policy, scripts),
+    });
+  }
+  return batch;
+}
+
+function readUnits(reader: ByteReader): readonly number[] {
+  const units: number[] = [];
+  for (let left = reader.u32(); left > 0; left--) units.push(reader.u16());
+  return units;
+}
+
+/** A leader runs nothing under `siblings`. */
+function writePolicy(writer: ByteWriter, { r, w, strict, leaderless, ttlMs = 0 }: Policy): void {
+  writer.u8(r);
+  writer.u8(w);
+  writer.u8(Number(strict));
+  writer.u8(Number(leaderless === true));
+  writer.u48(ttlMs);
+}
+
+function readPolicy(reader: ByteReader): Policy {
+  return {
+    r: reader.u8(),
+    w: reader.u8(),
+    strict: reader.u8() === 1,
+    leaderless: reader.u8() === 1,
+    ttlMs: reader.u48(),
+  };
+}
+
+function decodeOperation(
+  reader: ByteReader,
+  flags: number,
+  policy: Policy,
+  scripts: ScriptRegistry,
+): Operation | undefined {
+  const kind = kinds[flags & 3]!;
+  const key = reader.text();
+  if (kind === 'read') return readOperation(key, policy);
+  if (kind === 'write') return writeOperation(key, policy, readWriteCall(reader));
+  const call = readUpdateCall(reader.blobReader(), scripts);
+  const isReadOnly = (flags & flag.readOnly) !== 0;
+  const spansSlots = (flags & flag.spansSlots) !== 0;
+  return (
+    call && {
+      kind,
+      key,
+      policy,
+      isReadOnly,
+      spansSlots,
+      body: undefined,
+      operation: call.operation,
+      args: call.args,
+    }
+  );
+}
+
+/** @param aheadBytesMin see `writeReply` */
+export function writeResult(
+  writer: ByteWriter,
+  { number, status, value }: Result,
+  aheadBytesMin?: number,
+): void {
+  writer.u48(number);
+  writer.u8(statuses.indexOf(status));
+  writeReply(writer, value, aheadBytesMin);
+}
+
+export function readResult(reader: ByteReader, ahead?: Uint8Array[]): Result {
+  const number = reader.u48();
+  return { number, status: statuses[reader.u8()] ?? 'unkept', value: readReply(reader, ahead) };
+}
+
+export function writeAnswer(writer: ByteWriter, answer: Answer, aheadBytesMin?: number): void {
+  writer.u48(answer.origin);
+  writer.u8(Number(answer.isLeader));
+  writer.f64(answer.ballot);
+  writer.u48(answer.commit);
+  writer.u48(answer.time.time);
+  writer.u16(answer.time.logical);
+  writer.u32(answer.results.length);
+  for (const result of answer.results) writeResult(writer, result, aheadBytesMin);
+}
+
+/** @throws CodedError `protocol` */
+export function readAnswer(reader: ByteReader, ahead?: Uint8Array[]): Answer {
+  const results: Result[] = [];
+  const answer = {
+    origin: reader.u48(),
+    isLeader: reader.u8() === 1,
+    ballot: reader.f64(),
+    commit: reader.u48(),
+    time: { time: reader.u48(), logical: reader.u16() },
+    results,
+  };
+  for (let left = reader.u32(); left > 0; left--) results.push(readResult(reader, ahead));
+  return answer;
+}

@@ -1,0 +1,114 @@
+/**
+ * Orders a flush in the logs. A flush mark applies to all rows of a database on a node, so it must lie above everything that
+ * any group wrote before the flush, and below everything after it.
+ *
+ * If one group has the whole database, its leader chooses the mark like the timestamp of any write. Otherwise all groups
+ * log a pause, the origin chooses a mark above their times, and each group resumes by logging that.
+ */
+
+import { byteString } from '../../../base/bytes.ts';
+import { CodedError } from '../../../base/errors.ts';
+import { databaseSlot } from '../../../ring/databases.ts';
+import type { Timestamp } from '../../../rows/row.ts';
+import { encodeTimestamp } from '../../../rows/row.ts';
+import type { FlushDone, UpdateReply } from '../../api/api.ts';
+import { INTER_SITE_TRIPS } from '../../execution/admission/admission.ts';
+import { type NodeContext, nextTimestamp } from '../../runtime/context.ts';
+import type { Control, Environment } from '../environment.ts';
+import { liveCountOf } from '../environment.ts';
+import type { Group } from '../layout.ts';
+
+type Replies = ReadonlyMap<Group, UpdateReply | CodedError>;
+
+/** See `GroupsApi.flush`. */
+export function flushGroups(
+  environment: Environment,
+  database: number | undefined,
+  deadline: number,
+  onMark: (mark: Timestamp) => void,
+  done: FlushDone,
+): void {
+  const { context, layout, random } = environment;
+  const askAll = (
+    groups: readonly Group[],
+    control: Control,
+    then: (replies: Replies) => void,
+    timeoutMs = deadline - context.now(),
+  ): void => {
+    const replies: Map<Group, UpdateReply | CodedError> = new Map();
+    if (groups.length === 0) then(replies);
+    for (const group of groups)
+      environment.control(
+        group,
+        control,
+        (error, reply) => replies.set(group, error ?? reply).size === groups.length && then(replies),
+        { timeoutMs },
+      );
+  };
+
+  const inOneGroup = (group: Group): void =>
+    askAll([group], { type: 'flush', database, above: byteString(context.identity.highest()) }, (replies) => {
+      const reply = replies.get(group);
+      if (reply instanceof CodedError) return done(reply);
+      onMark(reply as Timestamp);
+      done(isSameChange() ? undefined : errorInterrupted);
+    });
+
+  const inSeveralGroups = (groups: readonly Group[]): void => {
+    const id = random.u32();
+    const { silenceMaxMs, requestTimeoutMs } = context.limits;
+    const timeoutMs = Math.ceil(
+      Math.min(silenceMaxMs, requestTimeoutMs) + INTER_SITE_TRIPS * context.interSiteRoundTripMs,
+    );
+    askAll(groups, { type: 'pause', id, timeoutMs }, (paused) => {
+      const mark = [...paused.values()].find((reply) => reply instanceof CodedError) ?? chooseMark(context);
+      if (mark instanceof CodedError) {
+        askAll(groups, { type: 'resume', id }, () => {}, timeoutMs);
+        done(new CodedError(mark.code, 'fail', mark.message));
+        return;
+      }
+      onMark(mark);
+      askAll(groups, { type: 'resume', id, database, mark: byteString(mark) }, (resumed) =>
+        done(
+          [...resumed.values()].every((reply) => reply === 1) && isSameChange()
+            ? undefined
+            : errorInterrupted,
+        ),
+      );
+    });
+  };
+
+  // A group that is formed meanwhile serves nothing before `switch`.
+  const isSameChange = (): boolean =>
+    [...environment.layout.groups.values()].every(({ id, isOwner }) => !isOwner || layout.groups.has(id));
+
+  const partition = database ? layout.topology.read.partitionOfSlot(databaseSlot(database)) : undefined;
+  const groups = [...layout.groups.values()].filter(
+    (group) =>
+      liveCountOf(context, group) >= group.quorum &&
+      (partition === undefined || group.partitions.has(partition) || group.partitions.has(0)),
+  );
+  // No group is paused while another elects its leader. One that cannot has no writes to order.
+  askAll(groups, { type: 'await-resume' }, (replies) => {
+    const led = groups.filter(
+      (group) => (replies.get(group) as CodedError | undefined)?.code !== 'quorum-unreachable',
+    );
+    if (led.length === 1) inOneGroup(led[0]!);
+    else inSeveralGroups(led);
+  });
+}
+
+const errorInterrupted = new CodedError(
+  'quorum-unreachable',
+  'unknown',
+  'some replicas did not take the flush in time; it may take effect, possibly in part; flush again',
+);
+
+function chooseMark(context: NodeContext): Timestamp | CodedError {
+  try {
+    return encodeTimestamp(nextTimestamp(context, 'flushed'));
+  } catch (error) {
+    if (!(error instanceof CodedError)) throw error;
+    return error;
+  }
+}

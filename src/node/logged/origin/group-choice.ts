@@ -1,0 +1,102 @@
+/** Chooses the group that runs a request and the mode in which it runs, and learns from the requests that leaders return. */
+
+import { CodedError } from '../../../base/errors.ts';
+import { slotOf, WIDE_SLOT } from '../../../ring/slots.ts';
+import type { ReturnReason } from '../../execution/remote/returned-request.ts';
+import type { Environment } from '../environment.ts';
+import { roundTripMsOf } from '../environment.ts';
+import type { Group } from '../layout.ts';
+import { unitOf } from '../layout.ts';
+import { comparesReplicas } from '../leader/latest-rows.ts';
+import type { GroupReplica } from '../replica/group-replica.ts';
+import { joinConnection } from './connection-queue.ts';
+import type { LogRequest, RequestMode } from './request.ts';
+import type { RequestTable } from './request-table.ts';
+
+/** A request that keeps being returned waits so many milliseconds, for a loan or an epoch to arrive. */
+const pauseMs = 10;
+/** One that needs an unavailable key waits longer, because each return costs an entry. */
+const unavailablePauseMs = 50;
+/** After so many returns, the wide leader has to run it. */
+const returnsMax = 6;
+/** A read of more keys runs at a leader. */
+const snapshotKeysMax = 1024;
+
+export class GroupChoice {
+  readonly #environment: Environment;
+  readonly #table: RequestTable;
+
+  constructor(environment: Environment, table: RequestTable) {
+    this.#environment = environment;
+    this.#table = table;
+  }
+
+  #ownerOf({ plans }: LogRequest, slot: number): Group | undefined {
+    return this.#environment.layout.ownerOf(plans.of(slot));
+  }
+
+  /** Returns the owner of a request's first key. */
+  homeOf(request: LogRequest): Group | undefined {
+    return this.#ownerOf(request, request.slot);
+  }
+
+  /** Finds out whether a request's keys span groups, and gives it its place among those of its connection. */
+  place(request: LogRequest): void {
+    const { lane, operation, options } = request;
+    const home = this.homeOf(request);
+    const maySpan = options.spansSlots === true && this.#environment.layout.groups.size > 1;
+    if (operation.kind === 'update' && (operation.isReadOnly || maySpan)) {
+      try {
+        request.transaction = lane.updates.prepare(operation, 'log');
+      } catch (error) {
+        // The leader reports it, in the order of the connection.
+        if (!(error instanceof CodedError)) throw error;
+      }
+      const keys = request.transaction?.keys ?? [];
+      request.mayBorrow = maySpan && keys.some((key) => this.#ownerOf(request, slotOf(key)) !== home);
+      // A single key is read by a transaction because it is a large collection.
+      request.mayReadLocally = keys.length > 1 && keys.length <= snapshotKeysMax;
+    }
+    joinConnection(request, request.mayBorrow ? 0 : (home?.number ?? 0));
+  }
+
+  /** Returns undefined if the group no longer exists. */
+  groupOf(request: LogRequest): Group | undefined {
+    if (request.role === 'control') return this.#environment.layout.groups.get(request.group!.id);
+    if (request.mayBorrow) return this.#ownerOf(request, WIDE_SLOT);
+    const home = this.homeOf(request);
+    const lent = home && this.#table.streamOf(home).lent;
+    if (!lent?.size || !lent.has(unitOf(request.lane.context, request.slot))) return home;
+    const wide = this.#ownerOf(request, WIDE_SLOT);
+    // The loan may have ended since the owner reported it.
+    return request.returns > 0 || (wide && this.#table.streamOf(wide).search.leader) !== undefined
+      ? wide
+      : home;
+  }
+
+  /** @param replica this node's replica of the request's group */
+  modeOf(request: LogRequest, replica: GroupReplica | undefined): RequestMode {
+    const { operation, previous, options, lane, slot, mayReadLocally } = request;
+    if (!operation.isReadOnly || (previous?.mode === 'logged' && options.order!.writes > 0)) return 'logged';
+    if (!mayReadLocally || previous?.mode === 'read' || comparesReplicas(operation.policy, lane.context))
+      return 'read';
+    return replica?.serves(lane.context, slot) ? 'local' : 'read';
+  }
+
+  /** Records why a leader has returned a request, so that the next choice is better. */
+  returned(request: LogRequest, reason: ReturnReason | undefined): void {
+    const { context } = this.#environment;
+    const home = this.homeOf(request);
+    const lent = home && this.#table.streamOf(home).lent;
+    const unit = unitOf(request.lane.context, request.slot);
+    if (reason === 'out-of-order') return;
+    request.returnReason = reason;
+    if (reason === 'lent') lent?.add(unit);
+    else if (reason === 'moved') lent?.delete(unit);
+    else if (reason === 'cross-group') request.mayBorrow = true;
+    if (++request.returns <= 2) return;
+    request.resumeAt = context.now() + (reason === 'unavailable' ? unavailablePauseMs : pauseMs);
+    request.mayBorrow ||=
+      reason === 'lent' && request.returns > (roundTripMsOf(context, request.group!) > 0 ? 0 : returnsMax);
+  }
+}

@@ -1,0 +1,60 @@
+/** Answers a read from this node's own rows, once the leader has named its commit index (Raft's ReadIndex). */
+
+import { assert } from '../../../base/assert.ts';
+import { CodedError } from '../../../base/errors.ts';
+import type { RowKey } from '../../../rows/key.ts';
+import { rowKeyOf } from '../../../rows/key.ts';
+import type { Row } from '../../../rows/row.ts';
+import type { UpdateReply } from '../../api/api.ts';
+import { LARGE_BYTES } from '../../api/large-values.ts';
+import { ERROR_LARGE_ROW } from '../../requests/reads.ts';
+import type { NodeContext } from '../../runtime/context.ts';
+import type { GroupReplica } from '../replica/group-replica.ts';
+import { admitLarge, admitPrefetched } from './flow-control.ts';
+import type { LogRequest } from './request.ts';
+import type { RequestTable } from './request-table.ts';
+import { committedRows, runOnSnapshot } from './snapshot-reads.ts';
+
+/** Answers the request, or routes it to the leader if the rows of `replica` cannot answer it as of `index`. */
+export function readLocally(
+  table: RequestTable,
+  request: LogRequest,
+  replica: GroupReplica | undefined,
+  index: number,
+): void {
+  assert(request.mode === 'local' && request.phase === 'sent', 'a position answers a local read');
+  const { lane, operation, transaction, options } = request;
+  const { context, large } = lane;
+  const rowKey = rowKeyOf(operation.key);
+  let reply: UpdateReply | CodedError | undefined;
+  if (request.previous !== undefined) {
+    table.reroute(request);
+    return;
+  }
+  if (replica === undefined || replica.applied < index) reply = undefined;
+  else if (transaction !== undefined)
+    reply = runOnSnapshot(transaction, committedRows(replica, context, request.unloggedCount));
+  else if (!request.isAdmitted && large.isActive && context.replica.sizeOf(rowKey) > LARGE_BYTES) {
+    if (options.isSmallOnly === true) table.finish(request, ERROR_LARGE_ROW);
+    else admitLarge(table, request, context.replica.sizeOf(rowKey));
+    return;
+  } else if (!request.isAdmitted && context.replica.wouldBlock(rowKey, 'value')) {
+    admitPrefetched(table, request, rowKey);
+    return;
+  } else if (replica.serves(context, request.slot)) reply = readIntact(context, rowKey);
+  if (reply instanceof Uint8Array && reply.length > LARGE_BYTES) large.recordLargeRow();
+  request.mayReadLocally = false;
+  if (reply === undefined) table.reroute(request);
+  else if (reply instanceof CodedError) table.finish(request, reply);
+  else table.finish(request, undefined, reply);
+}
+
+/** Returns the local row, null if there is none, or undefined if it is damaged. */
+function readIntact({ replica }: NodeContext, rowKey: RowKey): Row | null | undefined {
+  try {
+    return replica.current(rowKey) ?? null;
+  } catch (error) {
+    if (!(error instanceof CodedError)) throw error;
+    return undefined;
+  }
+}

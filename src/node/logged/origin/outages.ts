@@ -1,0 +1,233 @@
+/**
+ * Handles the requests that their group cannot run now. It carries out the decision of `fallback.ts`, and ends a request
+ * at its deadline with its true outcome. See "Without a majority" in docs/internals/consensus.md.
+ */
+
+import { assert } from '../../../base/assert.ts';
+import { CodedError } from '../../../base/errors.ts';
+import type { PlanCache } from '../../../quorum/plan.ts';
+import { slotOf } from '../../../ring/slots.ts';
+import { INTER_SITE_TRIPS } from '../../execution/admission/admission.ts';
+import type { Path } from '../../execution/transactions/transaction.ts';
+import { plansFor } from '../../leaderless/forwarding/routing.ts';
+import type { NodeContext } from '../../runtime/context.ts';
+import { deadlineError, quorumError } from '../../runtime/context.ts';
+import type { Environment } from '../environment.ts';
+import { liveCountOf } from '../environment.ts';
+import type { Group } from '../layout.ts';
+import { classOf, evidenceOf, exitOf, isStorageFull } from './evidence.ts';
+import { decideFallback } from './fallback.ts';
+import type { LogRequest } from './request.ts';
+import type { RequestTable } from './request-table.ts';
+
+const siteChangesMax = 2;
+/** A longer interval between ticks means that this process was paused, in milliseconds. */
+const tickIntervalMaxMs = 200;
+/** Between sites, the deadline of a request is extended for so many milliseconds while a majority is live. */
+const extendedMsMax = 15_000;
+/** The failure detector marks a member down within so many times `limits.silenceMaxMs` (`src/membership/times.ts`). */
+const verdictPeriods = 6;
+
+export class Outages {
+  readonly #environment: Environment;
+  readonly #context: NodeContext;
+  readonly #table: RequestTable;
+  /** When liveness or the topology last changed. All times are monotonic milliseconds. */
+  #changedAt: number;
+  #resumedAt = 0;
+  #tickedAt = Number.POSITIVE_INFINITY;
+
+  constructor(environment: Environment, table: RequestTable) {
+    this.#environment = environment;
+    this.#context = environment.context;
+    this.#table = table;
+    this.#changedAt = this.#context.now();
+  }
+
+  membersChanged(now: number): void {
+    this.#changedAt = now;
+  }
+
+  /** Returns when this process last resumed from a pause. It may then read waiting requests before its first tick. */
+  resumedAt(now: number): number {
+    return now - this.#tickedAt > tickIntervalMaxMs ? now : this.#resumedAt;
+  }
+
+  tick(now: number): void {
+    this.#resumedAt = this.resumedAt(now);
+    this.#tickedAt = now;
+  }
+
+  /** Returns true if enough members of a request's group are live. */
+  isLive(request: LogRequest): boolean {
+    const group = this.#table.streams.get(request.group?.id ?? 0)?.search.group;
+    return group !== undefined && liveCountOf(this.#context, group) >= request.quorumIn(group);
+  }
+
+  /** Decides what happens to an unsent request. */
+  check(request: LogRequest, now: number): void {
+    assert(request.phase === 'unsent', 'only a request that no leader is working on may leave the log');
+    // A leader may have executed it, so it would run twice.
+    if (request.needsReceipt) return;
+    const environment = this.#environment;
+    const { search } = this.#table.streamOf(request.group!);
+    const outage = this.#groupsNeededBy(request)
+      .map((group) => ({
+        group,
+        ...evidenceOf(environment, request, this.#table.streamOf(group).search, now),
+      }))
+      .filter(({ reachesEnough }) => !reachesEnough);
+    const worst = outage.find(({ areTooManyDown }) => areTooManyDown) ?? outage[0];
+    const plans = worst && this.#otherSiteFor(request);
+    const requestClass = classOf(request, plans !== undefined);
+    const isCutOff = worst !== undefined && !this.#context.links.hasLivePeer && !request.needsOneNode;
+    const decision = decideFallback(requestClass, {
+      reachesEnough: worst === undefined,
+      areTooManyDown: worst?.areTooManyDown === true,
+      isCutOff,
+      isSettled: now - Math.max(this.#changedAt, this.resumedAt(now)) >= this.#settleMsOf(request),
+    });
+    if (worst !== undefined && requestClass === 'exact' && !isCutOff) this.#awaitVerdict(request, now);
+    // The requests of a connection leave in order.
+    if (request.previous !== undefined) return;
+    if (decision === 'leave') this.#leave(request, plans, worst?.group);
+    else if (decision === 'fail') this.#fail(request, worst?.group);
+    else if (
+      search.state === 'searching' &&
+      !request.operation.isReadOnly &&
+      isStorageFull(environment, search.group)
+    )
+      this.#table.finish(request, errorStorageFull);
+    // A request that has been sent can no longer leave.
+    else if (
+      !this.isLive(request) &&
+      (search.leader !== undefined || liveCountOf(this.#context, search.group) >= search.group.quorum)
+    )
+      this.#table.holdBack(request, now);
+  }
+
+  /** Returns the group that runs a request and, if that has found a key unavailable, the owners of its known keys. */
+  #groupsNeededBy(request: LogRequest): readonly Group[] {
+    const { group, returnReason, plans } = request;
+    assert(group !== undefined, 'a request in a stream has a group');
+    if (returnReason !== 'unavailable') return [group];
+    const slots = request.transaction?.keys.map(slotOf) ?? [request.slot];
+    return [
+      ...new Set([group, ...slots.flatMap((slot) => this.#environment.layout.ownerOf(plans.of(slot)) ?? [])]),
+    ];
+  }
+
+  /** A short timeout shortens the wait, so that the request has time to fall back, or to report the cause. */
+  #settleMsOf({ startedAt, deadline }: LogRequest): number {
+    return Math.min(this.#context.limits.silenceMaxMs, (deadline - startedAt) / 2);
+  }
+
+  /**
+   * The failure detector takes longer than the default timeout, and the request must not fail meanwhile (P7). Nor must the
+   * later requests of its connection, which wait for it.
+   */
+  #awaitVerdict(request: LogRequest, now: number): void {
+    const { silenceMaxMs, requestTimeoutMs } = this.#context.limits;
+    if (request.previous !== undefined || now - request.startedAt >= verdictPeriods * silenceMaxMs) return;
+    for (let each: LogRequest | undefined = request; each !== undefined; each = each.next)
+      if (each.options.timeoutMs === undefined)
+        each.deadline = Math.max(each.deadline, now + requestTimeoutMs / 2);
+  }
+
+  /** Returns the plans of another site that could run a request now, if any. */
+  #otherSiteFor(request: LogRequest): PlanCache | undefined {
+    const { key, kind, policy } = request.operation;
+    if (kind === 'control' || request.siteChanges >= siteChangesMax) return undefined;
+    const plans = plansFor(request.lane.context, key, kind, policy);
+    return plans === request.plans ? undefined : plans;
+  }
+
+  /** Handles a request whose group no longer exists, because its site was removed. */
+  withoutGroup(request: LogRequest): void {
+    this.#leave(request, this.#otherSiteFor(request), undefined);
+  }
+
+  /** Continues in another site, on plain quorums or in parts. */
+  #leave(request: LogRequest, otherSite: PlanCache | undefined, down: Group | undefined): void {
+    assert(!request.needsReceipt, 'a request that may have run stays in its log');
+    const { lane, operation } = request;
+    const exit = exitOf(request);
+    request.isMajorityDown = otherSite === undefined && exit !== 'none';
+    if (otherSite === undefined && exit !== 'quorums') {
+      this.#fail(request, down);
+      return;
+    }
+    lane.context.counters[request.isUpdate ? 'updatesWithoutMajority' : 'requestsWithoutMajority']++;
+    if (request.isUpdate)
+      this.#environment.fallbacks.add([operation.key, ...(request.transaction?.keys ?? [])]);
+    this.#environment.onFallback?.(lane, operation);
+    if (otherSite === undefined) this.runWithoutLeader(request, 'fallback');
+    else {
+      this.#table.recall(request, 'waiting');
+      request.plans = otherSite;
+      request.siteChanges++;
+      this.#table.retry(request);
+    }
+  }
+
+  runWithoutLeader(request: LogRequest, path: Path): void {
+    const { lane, operation, options, deadline } = request;
+    this.#table.recall(request, 'leaderless');
+    // That path counts it.
+    if (request.isCounted) lane.context.inFlight.sharedCount--;
+    request.isCounted = false;
+    lane.runWithoutLeader(operation, options, deadline, path, (...result) =>
+      this.#table.finish(request, ...result),
+    );
+  }
+
+  /** @param group the one that lacks a majority */
+  #fail(request: LogRequest, group: Group | undefined): void {
+    const { context } = request.lane;
+    const live = group === undefined ? 0 : liveCountOf(context, group);
+    const needed = group === undefined ? 0 : request.quorumIn(group);
+    if (request.isMajorityDown && request.options.spansSlots === true)
+      context.counters.crossSlotWithoutMajority++;
+    if (live < needed) this.#table.finish(request, quorumError(context, request.verb, live, needed, 'fail'));
+    else {
+      context.counters.failuresQuorum++;
+      this.#table.finish(request, errorNoLeader);
+    }
+  }
+
+  /** Ends a request at its deadline, or because the node stops. */
+  expire(request: LogRequest, now: number): void {
+    const { context } = request.lane;
+    const { interSiteRoundTripMs, inFlight, links } = context;
+    const group = this.#table.streams.get(request.group?.id ?? 0)?.search.group;
+    const isLive = this.isLive(request);
+    // An election and a loan take several round trips between sites each. Retries would keep a full link overloaded.
+    const mayExtend =
+      interSiteRoundTripMs > 0 &&
+      !inFlight.closed &&
+      request.options.timeoutMs === undefined &&
+      links.overflowedAt < request.startedAt;
+    if (mayExtend && now - request.startedAt < extendedMsMax && isLive) {
+      request.refusal = undefined;
+      request.extend(INTER_SITE_TRIPS * interSiteRoundTripMs);
+      if (request.phase === 'unsent') this.#table.streamOf(request.group!).resend();
+      else if (request.phase === 'waiting') this.#table.retry(request);
+    } else if (inFlight.closed || group === undefined)
+      this.#table.finish(request, deadlineError(context, request.verb, 'fail'));
+    else if (!isLive) this.#fail(request, group);
+    else if (request.refusal?.code === 'clock-offset') this.#table.finish(request, request.refusal);
+    else this.#table.finish(request, deadlineError(context, request.verb, 'fail'));
+  }
+}
+
+const errorNoLeader = new CodedError(
+  'quorum-unreachable',
+  'fail',
+  'the replicas of this key have no leader: too few are ready, because they are starting or have lost data; nothing was written',
+);
+
+const errorStorageFull = new CodedError(
+  'storage-full',
+  'fail',
+  'too few replicas of this key accept writes (storage-full); nothing was written',
+);

@@ -1,0 +1,330 @@
+/**
+ * Takes each request from its admission to its answer. Only the origin routes: a leader that will not run a request returns
+ * or refuses it. This file dispatches requests and handles their results. Each other concern has its own:
+ *
+ * | | |
+ * |---|---|
+ * | `request.ts`, `request-table.ts` | the phases of a request, and the moves between them |
+ * | `group-choice.ts` | which group runs it, and in which mode |
+ * | `connection-queue.ts` | the order of a connection |
+ * | `flow-control.ts` | large values and slow disks |
+ * | `stream.ts`, `leader-search.ts` | sending it to the leader, and again to the next one |
+ * | `local-reads.ts`, `snapshot-reads.ts` | reads at the origin |
+ * | `write-quorum.ts` | W above a majority |
+ * | `fallback.ts`, `evidence.ts`, `outages.ts` | what happens without a majority, and at the deadline |
+ */
+
+import { assert } from '../../../base/assert.ts';
+import type { ByteString } from '../../../base/bytes.ts';
+import { BYTES_EMPTY, bytesOf } from '../../../base/bytes.ts';
+import { CodedError } from '../../../base/errors.ts';
+import type { Ballot } from '../../../log/messages.ts';
+import type { Policy } from '../../../policy/policy.ts';
+import type { UpdateDone, UpdateReply } from '../../api/api.ts';
+import type { ReadOptions } from '../../api/large-values.ts';
+import { LARGE_BYTES } from '../../api/large-values.ts';
+import { MajorityDownError } from '../../api/majority-down.ts';
+import type { Operation } from '../../execution/operation.ts';
+import { readOperation, updateOperation } from '../../execution/operation.ts';
+import { RETURN_REASONS } from '../../execution/remote/returned-request.ts';
+import type { Requests } from '../../requests/requests.ts';
+import type { NodeContext } from '../../runtime/context.ts';
+import type { Control, ControlOptions, Environment } from '../environment.ts';
+import type { Group } from '../layout.ts';
+import type { Result } from '../messages.ts';
+import { errorOfValue } from '../messages.ts';
+import type { GroupReplica } from '../replica/group-replica.ts';
+import { waitsForEpoch } from './connection-queue.ts';
+import { admitLarge } from './flow-control.ts';
+import { GroupChoice } from './group-choice.ts';
+import { readLocally } from './local-reads.ts';
+import type { LogProgress } from './log-progress.ts';
+import { Outages } from './outages.ts';
+import type { RequestRole } from './request.ts';
+import { LogRequest } from './request.ts';
+import type { Dispatcher } from './request-table.ts';
+import { RequestTable } from './request-table.ts';
+import { readAcrossGroups } from './snapshot-reads.ts';
+import type { Stream } from './stream.ts';
+import { awaitWriteQuorum } from './write-quorum.ts';
+
+const controlPolicy: Policy = { r: 1, w: 1, strict: true };
+
+export class Router implements Dispatcher {
+  readonly #environment: Environment;
+  readonly #context: NodeContext;
+  readonly #replicaOf: (group: Group) => GroupReplica | undefined;
+  readonly #table: RequestTable;
+  readonly #choice: GroupChoice;
+  readonly #outages: Outages;
+
+  constructor(environment: Environment, replicaOf: (group: Group) => GroupReplica | undefined) {
+    this.#environment = environment;
+    this.#context = environment.context;
+    this.#replicaOf = replicaOf;
+    this.#table = new RequestTable(environment, this);
+    this.#choice = new GroupChoice(environment, this.#table);
+    this.#outages = new Outages(environment, this.#table);
+  }
+
+  get streams(): ReadonlyMap<number, Stream> {
+    return this.#table.streams;
+  }
+
+  streamOf(group: Group): Stream {
+    return this.#table.streamOf(group);
+  }
+
+  /** The number of unanswered requests. */
+  get count(): number {
+    return this.#table.count;
+  }
+
+  // Admission.
+
+  /** @param deadline set if its timeout has already begun */
+  submit(
+    lane: Requests,
+    operation: Operation,
+    options: ReadOptions,
+    done: UpdateDone,
+    deadline?: number,
+  ): void {
+    // It was admitted to the leaderless path, and may now have to wait for requests that need the budget.
+    options.releaseBudget?.();
+    const request = this.#newRequest('client', lane, operation, options, done, deadline);
+    this.#context.inFlight.sharedCount++;
+    request.isCounted = true;
+    if (!waitsForEpoch(request, this.#context.topology.epoch)) {
+      this.place(request);
+      this.dispatch(request);
+    }
+    if (request.phase === 'waiting' && request.deadline < Number.POSITIVE_INFINITY)
+      this.#table.watch(request);
+  }
+
+  control(group: Group, control: Control, done: UpdateDone, options: ControlOptions = {}): void {
+    const { type } = control;
+    const isReadOnly = type !== 'pause' && type !== 'resume' && type !== 'flush';
+    const args = [bytesOf(JSON.stringify(control)), options.rows ?? BYTES_EMPTY];
+    const operation: Operation = {
+      ...updateOperation('', controlPolicy, type, args, { isReadOnly }),
+      kind: 'control',
+    };
+    const request = this.#newRequest('control', this.#environment.lane(false), operation, options, done);
+    request.group = group;
+    request.mayReadLocally = false;
+    request.isAdmitted = true;
+    this.#table.retry(request);
+  }
+
+  #newRequest(
+    role: RequestRole,
+    lane: Requests,
+    operation: Operation,
+    options: ReadOptions,
+    done: UpdateDone,
+    deadline?: number,
+  ): LogRequest {
+    const request = new LogRequest(role, lane, operation, options, done);
+    this.#table.count++;
+    if ((deadline ?? options.timeoutMs) !== undefined) request.startTimeout(this.#context.now());
+    request.deadline = deadline ?? request.deadline;
+    return request;
+  }
+
+  // Dispatch.
+
+  place(request: LogRequest): void {
+    this.#choice.place(request);
+  }
+
+  dispatch(request: LogRequest): void {
+    assert(request.phase === 'waiting', 'only a waiting request is dispatched');
+    const { previous, operation } = request;
+    const now = this.#context.now();
+    if (this.#context.inFlight.closed || now >= request.deadline) {
+      this.#outages.expire(request, now);
+      return;
+    }
+    if (now < request.resumeAt || (previous !== undefined && !previous.isInStream)) return;
+    const group = this.#choice.groupOf(request);
+    const mode = this.#choice.modeOf(
+      request,
+      group && operation.isReadOnly ? this.#replicaOf(group) : undefined,
+    );
+    const isCollected =
+      request.mayBorrow && operation.isReadOnly && request.mayReadLocally && operation.kind === 'update';
+    const hasSiblings = request.returnReason === 'siblings';
+    // Only one stream and mode keep an order. Any other request waits for the answer to its predecessor.
+    const mayFollow =
+      !isCollected && !hasSiblings && previous?.group?.id === group?.id && previous?.mode === mode;
+    if (previous !== undefined && !mayFollow) return;
+    // This is its last wait, so that it holds the budget only while it can be sent.
+    if (!request.isAdmitted && !operation.isReadOnly && request.bytes > LARGE_BYTES) {
+      admitLarge(this.#table, request, request.bytes);
+      return;
+    }
+    if (request.deadline === Number.POSITIVE_INFINITY) request.startTimeout(now);
+    request.group = group;
+    request.mode = mode;
+    if (hasSiblings) this.#outages.runWithoutLeader(request, 'siblings');
+    else if (isCollected) this.#collect(request);
+    else if (group === undefined) this.#outages.withoutGroup(request);
+    else {
+      const stream = this.streamOf(group);
+      stream.add(request, now);
+      if (
+        stream.search.leader === undefined ||
+        request.returnReason === 'unavailable' ||
+        !this.#outages.isLive(request)
+      )
+        this.#outages.check(request, now);
+    }
+  }
+
+  /** Reads the keys of several groups, each with a request of its own. */
+  #collect(request: LogRequest): void {
+    const { lane, transaction } = request;
+    assert(transaction !== undefined, 'a read across groups knows its keys');
+    const options: ReadOptions = { isSmallOnly: true };
+    const read = (key: ByteString, done: UpdateDone): void => {
+      const onRow: UpdateDone = (...result) => {
+        // Its deadline may have been extended. The request still needs time to run at the wide leader.
+        if (request.options.timeoutMs === undefined)
+          request.deadline = Math.max(request.deadline, part.deadline);
+        done(...result);
+      };
+      const operation = readOperation(key, transaction.policyOf(key));
+      const part = this.#newRequest('part', lane, operation, options, onRow, request.deadline);
+      this.dispatch(part);
+    };
+    request.moveTo('collecting');
+    request.mayReadLocally = false;
+    readAcrossGroups(transaction, read, (error, reply) => {
+      request.isMajorityDown = error instanceof MajorityDownError;
+      if (request.isMajorityDown) lane.context.counters.crossSlotWithoutMajority++;
+      if (error === undefined && reply === undefined) this.#table.retry(request);
+      else this.#table.finish(request, error, reply);
+    });
+  }
+
+  // Results.
+
+  confirms(group: Group, ballot: Ballot): boolean {
+    const log = this.#replicaOf(group)?.log;
+    return log?.isVoter === true && log.promised === ballot;
+  }
+
+  onPosition(request: LogRequest, index: number): void {
+    readLocally(this.#table, request, this.#replicaOf(request.group!), index);
+  }
+
+  onResult(request: LogRequest, { status, value }: Result, progress: LogProgress): void {
+    assert(request.isInStream, 'a result belongs to a request in its stream');
+    const table = this.#table;
+    if (status === 'extended') request.extend(value as number);
+    else if (status === 'refused' || status === 'script-unknown') this.#onRefused(request, value);
+    else if (status === 'unkept' && request.needsReceipt) table.finish(request, errorUnkept);
+    else {
+      request.attempts = 0;
+      if (status === 'wrote' || status === 'wrote-larger-w') {
+        const isAtOwner = !request.mayBorrow && this.#choice.homeOf(request) === request.group;
+        awaitWriteQuorum(request, { reply: value, progress, hasLargerW: status !== 'wrote', isAtOwner });
+        table.finish(request, undefined, value, progress);
+      } else if (status === 'returned') {
+        this.#choice.returned(request, RETURN_REASONS[value as number]);
+        table.reroute(request);
+      } else if (status === 'failed') table.finish(request, errorOfValue(value));
+      // Without receipts, the previous read may be repeated and then see more than this one did.
+      else if (status === 'unkept' || (request.mode === 'read' && request.previous !== undefined))
+        table.reroute(request);
+      else table.finish(request, undefined, value);
+    }
+  }
+
+  /** @param value an error, or null if the stream just sends the request again */
+  #onRefused(request: LogRequest, value: UpdateReply): void {
+    if (value === null) {
+      // The leader does not know its predecessor, and will not be sent it.
+      if (request.previous?.isInStream === false && !request.isInDoubt) this.#table.reroute(request);
+      return;
+    }
+    const error = errorOfValue(value);
+    request.refusal = error;
+    if (error.code === 'deadline-exceeded') this.#outages.expire(request, this.#context.now());
+    // A leader with a wrong clock is about to hand over.
+    else if (error.code !== 'clock-offset') this.#table.finish(request, error);
+  }
+
+  // Time and membership.
+
+  tick(now: number): void {
+    const isClosed = this.#context.inFlight.closed;
+    this.#outages.tick(now);
+    for (const stream of this.streams.values()) {
+      if (stream.isIdle) continue;
+      stream.tick(now, this.#outages.resumedAt(now));
+      for (const request of [...stream.requests.values()]) {
+        if (stream.requests.get(request.number) !== request) continue;
+        if (now >= request.deadline || isClosed) this.#outages.expire(request, now);
+        else if (request.phase === 'unsent') this.#outages.check(request, now);
+      }
+    }
+    this.#table.tick(now, (request) => this.#outages.expire(request, now));
+  }
+
+  /** Fails all requests. The node must have closed its table of in-flight requests. */
+  stop(): void {
+    this.tick(this.#context.now());
+    while (this.#table.hasReady) this.#table.run();
+  }
+
+  livenessChanged(): void {
+    const now = this.#context.now();
+    this.#outages.membersChanged(now);
+    for (const stream of this.streams.values()) stream.tick(now, now);
+  }
+
+  /** Reconsiders the requests that have waited to learn whether a member can be reached through another. */
+  detourSearchFailed(): void {
+    this.#table.resumeHeldBack();
+    const now = this.#context.now();
+    for (const stream of this.streams.values())
+      for (const request of [...stream.requests.values()])
+        if (request.phase === 'unsent') this.#outages.check(request, now);
+  }
+
+  topologyChanged(): void {
+    for (const [id, stream] of this.streams) {
+      const group = this.#environment.layout.groups.get(id);
+      if (group === undefined) this.#table.streams.delete(id);
+      else stream.search.group = group;
+      stream.lent.clear();
+      for (const request of [...stream.requests.values()].reverse()) {
+        // A request that no leader has seen need not wait for a group that no longer owns its key.
+        const { needsReceipt } = request;
+        if (!request.isInStream || (group !== undefined && (request.phase === 'sent' || needsReceipt)))
+          continue;
+        if (needsReceipt) this.#table.finish(request, replacedError(request));
+        else this.#table.reroute(request);
+      }
+    }
+    this.livenessChanged();
+  }
+}
+
+/** Such a receipt comes from a leader of 0.4.0, or has lost its record (`stored-receipts.ts`). */
+const errorUnkept = new CodedError(
+  'deadline-exceeded',
+  'unknown',
+  'the leader changed during the write, and its reply was not kept; read the key to check',
+);
+
+function replacedError({ verb }: LogRequest): CodedError {
+  return new CodedError(
+    'quorum-unreachable',
+    'unknown',
+    `the replicas of this key were replaced during the ${verb}`,
+  );
+}

@@ -1,0 +1,140 @@
+/** Runs read-only transactions at their origin, on rows that are known to form a snapshot. */
+
+import { assert } from '../../../base/assert.ts';
+import type { ByteString } from '../../../base/bytes.ts';
+import { CodedError } from '../../../base/errors.ts';
+import { isSteps } from '../../../base/steps.ts';
+import type { Policy } from '../../../policy/policy.ts';
+import type { RowKey } from '../../../rows/key.ts';
+import { rowKeyOf, rowKeySlot } from '../../../rows/key.ts';
+import type { Row } from '../../../rows/row.ts';
+import { compareRowTimestamps } from '../../../rows/row.ts';
+import type { ListingRequests, UpdateDone, UpdateReply } from '../../api/api.ts';
+import { KeyNotLoaded, WouldBlock } from '../../api/api.ts';
+import type { Transaction } from '../../execution/transactions/transaction.ts';
+import type { BatchKeys } from '../../execution/transactions/transaction-view.ts';
+import { KeyState, TransactionView } from '../../execution/transactions/transaction-view.ts';
+import type { NodeContext } from '../../runtime/context.ts';
+import { comparesReplicas } from '../leader/latest-rows.ts';
+import type { GroupReplica } from '../replica/group-replica.ts';
+
+/** Returns a row, undefined for none, or `unknown`. */
+type RowSource = (rowKey: RowKey) => Row | undefined | 'unknown';
+
+/** A read across groups runs at the wide leader after so many collects. */
+const collectsMax = 4;
+
+class SnapshotKeys implements BatchKeys {
+  readonly wall: number;
+  readonly states: readonly KeyState[] = [];
+  readonly listings: ListingRequests;
+  readonly #lane: NodeContext;
+  readonly #rowOf: RowSource;
+  readonly #states: Map<ByteString, KeyState> = new Map();
+
+  constructor(lane: NodeContext, rowOf: RowSource) {
+    this.wall = lane.wall();
+    this.listings = lane.listings;
+    this.#lane = lane;
+    this.#rowOf = rowOf;
+  }
+
+  find(key: ByteString): KeyState | undefined {
+    return this.#states.get(key);
+  }
+
+  read(key: ByteString, policy: Policy): KeyState | undefined {
+    const state = new KeyState(key, rowKeyOf(key), policy);
+    const row = comparesReplicas(policy, this.#lane) ? 'unknown' : this.#rowOf(state.rowKey);
+    if (row === 'unknown') return undefined;
+    state.row = row;
+    this.#states.set(key, state);
+    return state;
+  }
+
+  /** Only a leader has the index of a large collection. */
+  open(): void {}
+}
+
+/**
+ * Returns the reply, or undefined if a leader must run the transaction: it needs other rows, takes long, or fails. Returns the
+ * error of a bug in its handler, which the leader would only meet again.
+ */
+export function runOnSnapshot(
+  transaction: Transaction,
+  rowOf: RowSource,
+): UpdateReply | CodedError | undefined {
+  const lane = transaction.context;
+  const view = new TransactionView(lane, new SnapshotKeys(lane, rowOf), transaction);
+  try {
+    let work = transaction.run(view);
+    if (isSteps(work)) {
+      const step = lane.steps.advance(work);
+      if (step.done !== true) return void work.return(null);
+      work = step.value;
+    }
+    view.commit();
+    assert(!view.hasWritten, 'a read-only transaction writes nothing');
+    return work;
+  } catch (error) {
+    if (error instanceof CodedError && error.code === 'internal') return error;
+    if (error instanceof CodedError || error instanceof KeyNotLoaded || error instanceof WouldBlock)
+      return undefined;
+    throw error;
+  }
+}
+
+/**
+ * Returns the local rows as a snapshot of the committed log.
+ * @param unloggedCount `Replica.unloggedCount` before the commit index was requested
+ */
+export function committedRows(replica: GroupReplica, lane: NodeContext, unloggedCount: number): RowSource {
+  return (rowKey) => {
+    const slot = rowKeySlot(rowKey);
+    if (!replica.serves(lane, slot) || lane.replica.wouldBlock(rowKey, 'value')) return 'unknown';
+    // Anti-entropy copies single rows ahead of the log, which would expose half of a transaction. So does the log of the
+    // other replica set of a moving partition.
+    return lane.replica.unloggedChanges[slot]! > unloggedCount || lane.plans.of(slot).otherMask !== 0
+      ? 'unknown'
+      : lane.replica.current(rowKey);
+  };
+}
+
+/**
+ * Reads keys of several groups without loans. If two successive reads of all keys find the same versions, these existed
+ * together (double collect: Afek et al. 1993).
+ * @param done gets undefined as from `runOnSnapshot`
+ */
+export function readAcrossGroups(
+  transaction: Transaction,
+  read: (key: ByteString, done: UpdateDone) => void,
+  done: (error: CodedError | undefined, reply: UpdateReply | undefined) => void,
+): void {
+  const collect = (before: ReadonlyMap<RowKey, Row | null> | undefined, count: number): void => {
+    const rows: Map<RowKey, Row | null> = new Map();
+    let failure: CodedError | undefined;
+    let isSame = before !== undefined;
+    let left = transaction.keys.length;
+    for (const key of transaction.keys) {
+      const rowKey = rowKeyOf(key);
+      read(key, (error, reply) => {
+        const [row, earlier = null] = [reply as Row | null, before?.get(rowKey)];
+        failure ??= error;
+        isSame &&=
+          row === null || earlier === null ? row === earlier : compareRowTimestamps(row, earlier) === 0;
+        rows.set(rowKey, row);
+        if (--left > 0) return;
+        if (failure !== undefined) done(failure.code === 'pair-too-large' ? undefined : failure, undefined);
+        else if (isSame) {
+          const result = runOnSnapshot(transaction, (one) =>
+            rows.has(one) ? (rows.get(one) ?? undefined) : 'unknown',
+          );
+          if (result instanceof CodedError) done(result, undefined);
+          else done(undefined, result);
+        } else if (count < collectsMax) collect(rows, count + 1);
+        else done(undefined, undefined);
+      });
+    }
+  };
+  collect(undefined, 1);
+}

@@ -1,0 +1,270 @@
+/**
+ * An origin's requests for one group. It numbers them, sends those of an event-loop iteration in one message, and sends all
+ * unanswered ones again, in order, when the leader changes or a frame is lost.
+ */
+
+import { assert } from '../../../base/assert.ts';
+import { Fifo } from '../../../base/fifo.ts';
+import { YOUNG_COPY_EVERY_MS, youngCopy } from '../../../base/young-map.ts';
+import type { Ballot } from '../../../log/messages.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import { LARGE_BYTES } from '../../api/large-values.ts';
+import { compareMarks } from '../../cluster/identity/identity.ts';
+import { bytesOfReply } from '../../execution/remote/call-codec.ts';
+import { clockSkewError, observeTime } from '../../runtime/context.ts';
+import type { Environment, Scheduled } from '../environment.ts';
+import type { Group } from '../layout.ts';
+import { unitOf } from '../layout.ts';
+import { RECEIPTS_KEPT_MS } from '../leader/leader.ts';
+import type { Answer, Attempt, Result } from '../messages.ts';
+import { valueOfError } from '../messages.ts';
+import { LeaderSearch } from './leader-search.ts';
+import { LogProgress } from './log-progress.ts';
+import type { LogRequest } from './request.ts';
+
+/** After a refusal, in milliseconds. */
+const pauseMs = 20;
+const messageBytesMax = 1024 * 1024;
+/** A request that has waited so many milliseconds is named separately, so that later receipts can be dropped. */
+const lateMs = 250;
+const lateRequestsMax = 1024;
+
+export interface StreamListener {
+  /** Handles anything but `position`. */
+  onResult(request: LogRequest, result: Result, progress: LogProgress): void;
+  /** The request may read this node's rows if they include the entry. */
+  onPosition(request: LogRequest, index: number): void;
+  /** Returns true if this node's replica has promised nothing above the ballot. */
+  confirms(group: Group, ballot: Ballot): boolean;
+}
+
+export class Stream implements Scheduled {
+  readonly search: LeaderSearch;
+  readonly origin: number;
+  /** By number, ascending. */
+  requests: Map<number, LogRequest> = new Map();
+  /** The units that the group has reported as lent. */
+  readonly lent: Set<number> = new Set();
+  isScheduled = false;
+  readonly #environment: Environment;
+  readonly #listener: StreamListener;
+  #number = 0;
+  #unsent: LogRequest[] = [];
+  /** The local reads that wait for a position. */
+  #reads: Fifo<number> = new Fifo();
+  /** The ballot that the sent requests went to. */
+  #sentTo: Ballot = 0;
+  #includesSources = false;
+  /** The bytes of the logged replies since the last `#acknowledge`. */
+  #receiptBytes = 0;
+  #resumeAt = 0;
+  #waitingSince = 0;
+  #renewAt = 0;
+
+  constructor(environment: Environment, group: Group, listener: StreamListener) {
+    const { random } = environment;
+    this.#environment = environment;
+    this.#listener = listener;
+    this.search = new LeaderSearch(environment, group);
+    this.origin = 1 + (random.u32() & 0x7fff) * 2 ** 32 + random.u32();
+  }
+
+  get isIdle(): boolean {
+    return this.requests.size === 0 && this.search.state !== 'searching';
+  }
+
+  add(request: LogRequest, now: number): void {
+    if (this.requests.size === 0) this.#waitingSince = now;
+    request.moveTo('unsent');
+    request.number = ++this.#number;
+    request.enteredAt = now;
+    request.unloggedCount = this.#environment.context.replica.unloggedCount;
+    if (!request.operation.isReadOnly)
+      for (let read = request.previous; read?.operation.isReadOnly; read = read.previous)
+        read.isOvertaken = true;
+    this.requests.set(request.number, request);
+    this.#unsent.push(request);
+    this.#environment.schedule(this);
+  }
+
+  /** Sends the unanswered requests again. */
+  resend(): void {
+    for (const request of this.requests.values()) if (request.phase === 'sent') request.moveTo('unsent');
+    this.#reads = new Fifo();
+    this.#collectUnsent();
+  }
+
+  #collectUnsent(): void {
+    this.#unsent = [...this.requests.values()].filter(({ phase }) => phase === 'unsent');
+    if (this.#unsent.length > 0) this.#environment.schedule(this);
+  }
+
+  run(): void {
+    if (this.isIdle) {
+      this.#unsent = [];
+      if (this.#receiptBytes > LARGE_BYTES) this.#acknowledge();
+      return;
+    }
+    const { search } = this;
+    const now = this.#environment.context.now();
+    search.find(now);
+    if (search.leader === undefined || now < this.#resumeAt) return;
+    const unsent = this.#unsent;
+    this.#unsent = [];
+    for (let at = 0; at < unsent.length; ) at = this.#sendBatch(unsent, at, now);
+    this.#includesSources = false;
+  }
+
+  /** Reports that all results have arrived. No further request may come to do that, and every replica holds their receipts. */
+  #acknowledge(): void {
+    assert(this.requests.size === 0, 'all requests are answered');
+    const { leader, ballot, group } = this.search;
+    if (leader === undefined) return;
+    this.#receiptBytes = 0;
+    this.#environment.sendRequests(leader, group, {
+      origin: this.origin,
+      ballot,
+      readsUpTo: 0,
+      readUnits: [],
+      isConfirmation: false,
+      floor: this.#number + 1,
+      open: [],
+      includesSources: false,
+      attempts: [],
+    });
+  }
+
+  /** Returns the position of the first request that did not fit. */
+  #sendBatch(unsent: readonly LogRequest[], first: number, now: number): number {
+    const { leader, ballot, group } = this.search;
+    if (leader === undefined) return unsent.length;
+    const attempts: Attempt[] = [];
+    const readUnits: number[] = [];
+    let readsUpTo = 0;
+    let at = first;
+    for (let bytes = 0; at < unsent.length && bytes < messageBytesMax; at++) {
+      const request = unsent[at]!;
+      // Its receipt may be gone by now.
+      const isLate =
+        now >= request.deadline || (request.needsReceipt && now - request.enteredAt > RECEIPTS_KEPT_MS / 2);
+      if (request.phase !== 'unsent' || request.group?.id !== group.id || isLate) continue;
+      request.moveTo('sent');
+      if (request.mode === 'local') {
+        readsUpTo = Math.max(readsUpTo, request.number);
+        this.#reads.push(request.number);
+        if (this.#environment.layout.groups.size > 1)
+          readUnits.push(unitOf(request.lane.context, request.slot));
+      } else {
+        request.attempts++;
+        bytes += request.bytes;
+        attempts.push(attemptOf(request, now));
+      }
+    }
+    if (attempts.length === 0 && readsUpTo === 0) return at;
+    const open: number[] = [];
+    let floor = 0;
+    for (const { number, enteredAt } of this.requests.values()) {
+      floor = number;
+      if (now - enteredAt < lateMs || open.push(number) === lateRequestsMax) break;
+    }
+    const isConfirmation = readsUpTo > 0 && this.#listener.confirms(group, ballot);
+    const { origin } = this;
+    const includesSources = this.#includesSources;
+    this.#environment.sendRequests(leader, group, {
+      origin,
+      ballot,
+      readsUpTo,
+      readUnits,
+      isConfirmation,
+      floor,
+      open,
+      includesSources,
+      attempts,
+    });
+    return at;
+  }
+
+  receive(from: NodeId, answer: Answer): void {
+    const { search } = this;
+    observeTime(this.#environment.context, answer.time);
+    search.answered(from, answer);
+    if (answer.origin === this.origin) this.#receiveResults(answer);
+    this.#followLeader();
+    const hasWork = this.isIdle ? this.#receiptBytes > LARGE_BYTES : search.leader === undefined;
+    if (hasWork) this.#environment.schedule(this);
+  }
+
+  #receiveResults({ results, commit, time, ballot }: Answer): void {
+    const { context } = this.#environment;
+    const progress = new LogProgress(this.#environment, this.search, commit);
+    let isAnyRepeated = false;
+    for (let result of results) {
+      const request = this.requests.get(result.number);
+      if (result.status === 'position') this.#onPosition(result.number, result.value as number);
+      if (result.status === 'position' || request?.isInStream !== true) continue;
+      if (result.status === 'refused' || result.status === 'script-unknown') {
+        request.attempts--;
+        request.moveTo('unsent');
+        this.#includesSources ||= result.status === 'script-unknown';
+      } else if (request.operation.kind === 'control' && compareMarks(time, context.identity.hlc) > 0) {
+        // A group that takes over a partition must write later timestamps than the one before it.
+        result = { ...result, status: 'failed', value: valueOfError(clockSkewError(context, 'done')) };
+      }
+      if (request.mode === 'logged') this.#receiptBytes += bytesOfReply(result.value);
+      this.#listener.onResult(request, result, progress);
+      isAnyRepeated ||= request.phase === 'unsent';
+    }
+    if (!isAnyRepeated) return;
+    if (ballot === this.#sentTo && !this.#includesSources) this.#resumeAt = context.now() + pauseMs;
+    this.#collectUnsent();
+  }
+
+  #onPosition(readsUpTo: number, index: number): void {
+    while ((this.#reads.peek() ?? Number.POSITIVE_INFINITY) <= readsUpTo) {
+      const request = this.requests.get(this.#reads.shift()!);
+      if (request?.phase === 'sent') this.#listener.onPosition(request, index);
+    }
+  }
+
+  #followLeader(): void {
+    const { leader, ballot } = this.search;
+    const current = leader === undefined ? 0 : ballot;
+    if (current === this.#sentTo) return;
+    this.#sentTo = current;
+    this.#resumeAt = 0;
+    this.#waitingSince = this.#environment.context.now();
+    this.resend();
+  }
+
+  /** @param resumedAt when this process last resumed from a pause, during which it heard nobody */
+  tick(now: number, resumedAt: number): void {
+    this.search.check(now, this.requests.size === 0 ? now : Math.max(this.#waitingSince, resumedAt));
+    const oldest: LogRequest | undefined = this.requests.values().next().value;
+    if (oldest !== undefined) this.search.waited(now - oldest.enteredAt, now);
+    this.#followLeader();
+    if (this.search.leader === undefined && !this.isIdle) this.search.find(now);
+    else if (this.#unsent.length > 0) this.#environment.schedule(this);
+    if (now < this.#renewAt) return;
+    this.#renewAt = now + YOUNG_COPY_EVERY_MS;
+    this.requests = youngCopy(this.requests);
+    this.#unsent = this.#unsent.filter(({ phase }) => phase === 'unsent');
+  }
+}
+
+/** The leader gives up a little earlier than the origin, because it knows that nothing was written. */
+function attemptOf(
+  { number, previous, deadline, mode, mayBorrow, options, operation }: LogRequest,
+  now: number,
+): Attempt {
+  const leftMs = deadline - now;
+  return {
+    number,
+    after: previous?.number ?? 0,
+    timeoutMs: Math.floor(Math.min(leftMs - Math.min(leftMs / 16, 100), 2 ** 30)),
+    hasReceipt: mode === 'logged',
+    mayBorrow,
+    isExtensible: options.timeoutMs === undefined,
+    isSmallOnly: options.isSmallOnly === true,
+    operation,
+  };
+}

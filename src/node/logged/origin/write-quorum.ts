@@ -1,0 +1,42 @@
+/** Delays the reply to a committed write until W members have applied it, and until its rows have reached their owners. */
+
+import { quorumOf, readsThroughLog } from '../../../policy/policy.ts';
+import type { UpdateReply } from '../../api/api.ts';
+import { quorumError } from '../../runtime/context.ts';
+import { liveCountOf } from '../environment.ts';
+import type { LogProgress } from './log-progress.ts';
+import type { LogRequest } from './request.ts';
+
+export interface CommittedWrite {
+  readonly reply: UpdateReply;
+  readonly progress: LogProgress;
+  /** A key's W exceeds the request's and a majority. */
+  readonly hasLargerW: boolean;
+  /** The group that ran it owns all its keys. */
+  readonly isAtOwner: boolean;
+}
+
+/**
+ * Replaces `request.done` if the reply must wait. W may exceed a majority, and reads that take no log must find the rows at
+ * their owners.
+ */
+export function awaitWriteQuorum(
+  request: LogRequest,
+  { reply, progress, hasLargerW, isAtOwner }: CommittedWrite,
+): void {
+  const { lane, operation, deadline, done } = request;
+  const { context } = lane;
+  const { policy } = operation;
+  const group = request.group!;
+  const w = hasLargerW ? Math.max(policy.w + 1, group.quorum + 1, liveCountOf(context, group)) : policy.w;
+  const needed = quorumOf(w, group.members.length);
+  if (needed <= progress.acknowledgements && (isAtOwner || readsThroughLog(policy, context.n))) return;
+  // It stays in flight, so that a node that stops or leaves waits for it.
+  context.inFlight.sharedCount++;
+  request.done = () =>
+    progress.waitFor(needed, { timeoutMs: Math.max(0, deadline - context.now()) }, () => {
+      context.inFlight.sharedCount--;
+      if (progress.acknowledgements >= needed) done(undefined, reply, progress);
+      else done(quorumError(context, 'write', progress.acknowledgements, needed, 'unknown'), null, undefined);
+    });
+}

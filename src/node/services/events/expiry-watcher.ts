@@ -1,0 +1,182 @@
+/**
+ * Finds the keys that expire, while `expired` events are enabled, and passes them to `expiry-backlog.ts` when they do.
+ *
+ * Expiring keys are found by one scan of local storage, and from then on by watching changes. If there are
+ * too many, only those that expire first are tracked, and a later scan finds the next ones.
+ */
+
+import type { Storage } from '../../../ports/storage.ts';
+import { isIdempotencyRecordKey } from '../../../ring/idempotency-record-keys.ts';
+import { SLOT_COUNT } from '../../../ring/slots.ts';
+import { isHeadKey, type RowKey, slotStart } from '../../../rows/key.ts';
+import { isTombstone, type Row, rowExpireAt } from '../../../rows/row.ts';
+import type { Reads } from '../../requests/reads.ts';
+import type { NodeContext } from '../../runtime/context.ts';
+import { type BacklogContext, ExpiryBacklog, localRowOf, type NotifyExpiry } from './expiry-backlog.ts';
+
+/** Interval between checks for due keys. */
+const checkIntervalMs = 100;
+/** A row that arrives this multiple of `limits.silenceMaxMs` after its expiry is left to the replicas that had it. */
+const lateSilences = 3;
+/** The backlog takes this many times as many keys as are tracked. */
+const backlogShare = 4;
+/** Rows per page of the scan. */
+const pageRows = 512;
+/** The scan uses at most one part in this many of the node's time. */
+const scanShare = 10;
+/** The next scan starts this long before the first untracked key can expire. */
+const scanAheadMs = 60_000;
+
+/** The subset of `NodeContext` that the watcher uses. */
+export interface ExpiryContext extends BacklogContext {
+  readonly links: BacklogContext['links'] & Pick<NodeContext['links'], 'isClockSkewed'>;
+}
+
+export class ExpiryWatcher {
+  readonly backlog: ExpiryBacklog;
+  readonly #context: ExpiryContext;
+  readonly #storage: Pick<Storage, 'range'>;
+  /** Keys that expired before this time are not reported. */
+  #since: number;
+  /** When each tracked key expires. */
+  readonly #times: Map<RowKey, number> = new Map();
+  /** A lower bound on those times. */
+  #soonest = Number.POSITIVE_INFINITY;
+  /** Keys that expire at or after this time are not tracked. */
+  #until = Number.POSITIVE_INFINITY;
+  readonly #keysMax: number;
+  #trimAt: number;
+  readonly #changed: Set<RowKey> = new Set();
+  /** The scan's cursor; undefined when it has finished. */
+  #scanFrom: RowKey | undefined = slotStart(0);
+  /** The scan tracks only keys that expire at or after this time; an earlier scan found the others. */
+  #scanSince = 0;
+  #isReading = false;
+  #scanAt = 0;
+  #forgetAt = 0;
+  #checkAt = 0;
+
+  /**
+   * @param notify publishes the event for a key
+   * @param keysMax number of tracked keys above which the later half is dropped
+   */
+  constructor(
+    context: ExpiryContext,
+    storage: Pick<Storage, 'range'>,
+    reads: Pick<Reads, 'readVersions'>,
+    notify: NotifyExpiry,
+    keysMax = 100_000,
+  ) {
+    this.#keysMax = keysMax;
+    this.#trimAt = keysMax;
+    this.#context = context;
+    this.#storage = storage;
+    this.backlog = new ExpiryBacklog(context, reads, notify, backlogShare * keysMax);
+    this.#since = context.wall();
+  }
+
+  /** Called for every row that changes in storage. */
+  rowChanged(rowKey: RowKey): void {
+    if (isHeadKey(rowKey)) this.#changed.add(rowKey);
+  }
+
+  tick(now: number): void {
+    if (now >= this.#scanAt) this.#scan(now);
+    const isClockSkewed = this.#isClockSkewed();
+    if (now >= this.#checkAt) this.#check(now, isClockSkewed);
+    this.backlog.tick(now, isClockSkewed);
+  }
+
+  #check(now: number, isClockSkewed: boolean): void {
+    this.#checkAt = now + checkIntervalMs;
+    const wall = this.#context.wall();
+    const lateMs = lateSilences * this.#context.limits.silenceMaxMs;
+    // The clock may have been ahead at startup.
+    this.#since = Math.min(this.#since, wall);
+    // Anti-entropy and rebalancing also deliver rows that expired long ago.
+    const since = isClockSkewed ? 0 : wall - lateMs;
+    for (const rowKey of this.#changed) this.#track(rowKey, localRowOf(this.#context, rowKey), since);
+    this.#changed.clear();
+    if (isClockSkewed) return;
+    this.#findDue(wall);
+    // A scan may still find keys that have been reported, and a full backlog leaves some among the tracked ones.
+    if (now < this.#forgetAt || this.#scanFrom !== undefined || this.#soonest <= wall) return;
+    this.#forgetAt = now + 2 * lateMs;
+    this.backlog.forgetReported();
+  }
+
+  #isClockSkewed(): boolean {
+    const { links, now, wall } = this.#context;
+    return links.isClockSkewed(now(), wall());
+  }
+
+  /** Tracks the row's expiry, if it has one at or after `since`. */
+  #track(rowKey: RowKey, row: Row | undefined, since = 0): void {
+    if (isIdempotencyRecordKey(rowKey, 2)) return;
+    const kept = row === undefined ? 0 : rowExpireAt(row);
+    const owedAt = this.backlog.expiryOf(rowKey);
+    const dueAt = this.#times.get(rowKey) ?? owedAt ?? 0;
+    // A delete of the expired value does not cancel its event, nor does the removal of its row.
+    if (kept !== 0 && (isTombstone(row!) ? kept <= dueAt : kept === dueAt)) return;
+    if (row !== undefined && owedAt !== undefined) this.backlog.cancel(rowKey);
+    const expireAt = row === undefined || isTombstone(row) ? 0 : kept;
+    if (expireAt <= this.#since || expireAt >= this.#until) this.#times.delete(rowKey);
+    else if (expireAt >= since) this.#remember(rowKey, expireAt);
+  }
+
+  #remember(rowKey: RowKey, time: number): void {
+    this.#times.set(rowKey, time);
+    this.#soonest = Math.min(this.#soonest, time);
+    if (this.#times.size > this.#trimAt) this.#trim();
+  }
+
+  /** Drops the half of the keys that expire last. */
+  #trim(): void {
+    const middle = Float64Array.from(this.#times.values()).sort()[this.#times.size >> 1]!;
+    this.#until = middle + 1;
+    for (const [rowKey, time] of this.#times) if (time > middle) this.#times.delete(rowKey);
+    // If all keys expire at the same time, none was dropped.
+    this.#trimAt = Math.max(this.#keysMax, 2 * this.#times.size);
+  }
+
+  #scan(now: number): void {
+    const isNeeded = this.#scanFrom === undefined && this.#until - this.#context.wall() < scanAheadMs;
+    if (isNeeded && !this.#isClockSkewed()) {
+      this.#scanSince = this.#until;
+      this.#until = Number.POSITIVE_INFINITY;
+      this.#scanFrom = slotStart(0);
+    }
+    const from = this.#scanFrom;
+    if (from === undefined || this.#isReading) return;
+    this.#isReading = true;
+    const query = { from, to: slotStart(SLOT_COUNT), limit: pageRows, headsOnly: true };
+    this.#storage.range(query, (error, entries) => {
+      this.#isReading = false;
+      this.#scanAt = now + (this.#context.now() - now) * scanShare;
+      // A failed read is retried on a later tick.
+      if (error !== undefined) return;
+      for (const { key, value } of entries) {
+        // A row that changes during the scan is handled by `rowChanged`.
+        if (!isHeadKey(key) || rowExpireAt(value) === 0 || this.#times.has(key)) continue;
+        if (this.backlog.expiryOf(key) === undefined) this.#track(key, value, this.#scanSince);
+      }
+      this.#scanFrom = entries.length < pageRows ? undefined : `${entries.at(-1)!.key}\x00`;
+    });
+  }
+
+  #findDue(wall: number): void {
+    if (wall < this.#soonest) return;
+    this.#soonest = Number.POSITIVE_INFINITY;
+    for (const [rowKey, time] of this.#times) {
+      if (time > wall || this.backlog.isFull) {
+        this.#soonest = Math.min(this.#soonest, time);
+        continue;
+      }
+      this.#times.delete(rowKey);
+      const row = localRowOf(this.#context, rowKey);
+      const expireAt = row === undefined ? 0 : rowExpireAt(row);
+      if (expireAt > wall) this.#track(rowKey, row);
+      else if (expireAt !== 0) this.backlog.add({ rowKey, expireAt });
+    }
+  }
+}

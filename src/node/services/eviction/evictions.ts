@@ -1,0 +1,243 @@
+/**
+ * Carries out evictions, as replicated deletes. See "Evicting a key" in docs/internals/eviction.md.
+ *
+ * A string gets a tombstone that supersedes only the evicted version, and so needs no quorum. Collections, siblings and
+ * linearizable keys are deleted by a transaction.
+ */
+
+import { type ByteReader, type ByteString, bytesOf } from '../../../base/bytes.ts';
+import { CodedError } from '../../../base/errors.ts';
+import { isLinearizablePolicy, type Policy, quorumOf } from '../../../policy/policy.ts';
+import { reachableNodes } from '../../../quorum/plan.ts';
+import { isIdempotencyRecordKey } from '../../../ring/idempotency-record-keys.ts';
+import { evictionTombstone } from '../../../rows/eviction-tombstone.ts';
+import {
+  isHeadKey,
+  isRowKey,
+  type RowKey,
+  rowKeyElement,
+  rowKeySlot,
+  rowKeyUserKey,
+} from '../../../rows/key.ts';
+import {
+  compareRowTimestamp,
+  isTombstone,
+  KIND_STRING,
+  type Row,
+  rowKind,
+  rowTimestamp,
+  TIMESTAMP_BYTES,
+  type Timestamp,
+  timestampTime,
+} from '../../../rows/row.ts';
+import { isDerivedTimestamp } from '../../../rows/siblings.ts';
+import { EVICT } from '../../../wire/eviction-messages.ts';
+import { writeFamilyHeader } from '../../../wire/messages.ts';
+import type { RequestOptions } from '../../api/api.ts';
+import type { Policies } from '../../cluster/policies/policy-table.ts';
+import { EVICT_KEY_NAME, evictKeyArguments } from '../../execution/transactions/evict-key.ts';
+import { isSiblingsPolicy } from '../../execution/transactions/visible-value.ts';
+import type { Updates } from '../../requests/updates.ts';
+import { isTooFarAhead, type NodeContext, observeRow } from '../../runtime/context.ts';
+import { backgroundConcurrency } from '../../runtime/in-flight-requests.ts';
+import { mayDropRow } from './droppable-rows.ts';
+import { isExpiredVictim, type Victim } from './victim-sweep.ts';
+
+const transactionsMax = 512;
+/** The parts of a deleted collection no longer count as freed once none has shrunk for this many milliseconds. */
+const partsStalledMs = 2000;
+
+interface Emptying {
+  readonly bytes: number;
+  readonly changedAt: number;
+}
+
+export interface EvictionsDependencies {
+  readonly context: NodeContext;
+  readonly policies: Policies;
+  readonly updates: Pick<Updates, 'update'>;
+  /** Publishes the `evicted` event. */
+  readonly notify: (key: ByteString) => void;
+  readonly wake: () => void;
+}
+
+export class Evictions {
+  /** The keys that this node has reported as evicted. Each eviction is counted by one node. */
+  count = 0;
+  readonly #deps: EvictionsDependencies;
+  readonly #context: NodeContext;
+  /** The keys whose eviction has begun, but is not visible in the replica. */
+  readonly #pending: Set<RowKey> = new Set();
+  #transactions = 0;
+  /** A transaction has failed since the last tick. The next may fail at once too, so it waits for a tick. */
+  #hasFailed = false;
+  /** The bytes that evictions in progress will free, beyond `DataSize.reservedBytes`. */
+  pendingBytes = 0;
+  /** The deleted collections whose parts are still being emptied, by head row, longest unchanged first. */
+  readonly #emptying: Map<RowKey, Emptying> = new Map();
+
+  constructor(deps: EvictionsDependencies) {
+    this.#deps = deps;
+    this.#context = deps.context;
+    deps.context.replica.size.onPartShrunk = (rowKey, bytes) =>
+      this.#expectParts(rowKey.slice(0, -rowKeyElement(rowKey).length), -bytes);
+  }
+
+  /** Changes the bytes that the parts of a collection are expected to free. */
+  #expectParts(head: RowKey, change: number): void {
+    const before = this.#emptying.get(head)?.bytes ?? 0;
+    const bytes = Math.max(0, before + change);
+    this.pendingBytes += bytes - before;
+    this.#emptying.delete(head);
+    if (bytes > 0) this.#emptying.set(head, { bytes, changedAt: this.#context.now() });
+  }
+
+  tick(now: number): void {
+    this.#hasFailed = false;
+    for (const [head, { bytes, changedAt }] of this.#emptying) {
+      if (now - changedAt < partsStalledMs) return;
+      this.#expectParts(head, -bytes);
+    }
+  }
+
+  get isSaturated(): boolean {
+    if (this.#hasFailed) return true;
+    return this.#transactions >= backgroundConcurrency(transactionsMax, this.#context.limits.requestsMax);
+  }
+
+  /** Starts to evict a key, unless it has changed since the sweep passed it. Returns true if it did. */
+  evict(victim: Victim): boolean {
+    const { replica, groups, n } = this.#context;
+    const { rowKey, header } = victim;
+    const timestamp = rowTimestamp(header);
+    if (this.#pending.has(rowKey) || groups.hasUnappliedWrite(rowKey)) return false;
+    const current = replica.currentHeader(rowKey);
+    if (current === undefined || isTombstone(current) || compareRowTimestamp(current, timestamp) !== 0)
+      return false;
+    const policy = this.#deps.policies.policyOf(rowKeyUserKey(rowKey));
+    if (rowKind(header) !== KIND_STRING) return this.#delete(victim, policy);
+    if (mayDropRow(this.#context, rowKey)) this.#drop(rowKey, timestamp);
+    else if (isLinearizablePolicy(policy, n)) return this.#delete(victim, policy);
+    else if (!this.#evictString(rowKey, timestamp)) return false;
+    replica.size.reservedBytes -= victim.bytes;
+    return true;
+  }
+
+  /** No other node and no record holds an older version, so no tombstone is needed. */
+  #drop(rowKey: RowKey, timestamp: Timestamp): void {
+    this.#pending.add(rowKey);
+    this.#context.replica.dropRows([{ key: rowKey, timestamp }], {
+      stored: (error) => {
+        this.#pending.delete(rowKey);
+        if (error === undefined) this.#report(rowKey);
+      },
+    });
+  }
+
+  #evictString(rowKey: RowKey, evicted: Timestamp): boolean {
+    const { plans, links } = this.#context;
+    const tombstone = this.#storeTombstone(rowKey, evicted, true);
+    if (tombstone === undefined) return false;
+    // Anti-entropy delivers it to a replica that misses the message.
+    for (const id of plans.of(rowKeySlot(rowKey)).targets) {
+      const link = links.get(id);
+      const writer = link?.live === true ? links.deferredWriter(link) : undefined;
+      if (writer === undefined) continue;
+      writeFamilyHeader(writer, EVICT, 0);
+      writer.text(rowKey);
+      writer.raw(evicted);
+    }
+    return true;
+  }
+
+  /** Handles EVICT. */
+  onEvict(reader: ByteReader): void {
+    const { replica, plans } = this.#context;
+    const rowKey = reader.text();
+    const evicted = reader.raw(TIMESTAMP_BYTES);
+    if (!isRowKey(rowKey) || !isHeadKey(rowKey) || isDerivedTimestamp(evicted))
+      throw new CodedError('protocol', 'none', 'an EVICT of a row that is not a string');
+    if (!plans.of(rowKeySlot(rowKey)).selfIsTarget || isTooFarAhead(this.#context, evicted)) return;
+    const header = replica.currentHeader(rowKey);
+    if (header !== undefined && compareRowTimestamp(header, evicted) > 0) return;
+    this.#storeTombstone(rowKey, evicted, header !== undefined && !isTombstone(header));
+  }
+
+  /**
+   * Returns the tombstone, or undefined if it might supersede a protected write that this replica lacks.
+   * @param isLive this replica holds a value of the key. If it is the first live replica, it reports the eviction
+   */
+  #storeTombstone(rowKey: RowKey, evicted: Timestamp, isLive: boolean): Row | undefined {
+    const context = this.#context;
+    const { replica, capacity, plans, self } = context;
+    const slot = rowKeySlot(rowKey);
+    const fence = replica.horizons.fence(slot);
+    // Only up to the horizon is the replica known to hold every write, such as a PERSIST.
+    const isUnproved = fence > replica.horizons.horizonOf(replica.horizons.partitionOf(slot));
+    if (timestampTime(evicted) <= fence && isUnproved && !capacity.limit.policy.startsWith('allkeys'))
+      return undefined;
+    const tombstone = evictionTombstone(rowKey, evicted, fence);
+    const stored = (error: CodedError | undefined): void => {
+      if (error === undefined) this.#report(rowKey);
+    };
+    observeRow(context, tombstone);
+    replica.merge(rowKey, tombstone, isLive && plans.of(slot).primary === self ? { stored } : undefined);
+    return tombstone;
+  }
+
+  #delete(victim: Victim, policy: Policy): boolean {
+    const { capacity, n } = this.#context;
+    const { rowKey, bytes, partBytes } = victim;
+    const key = rowKeyUserKey(rowKey);
+    const isVolatile = !capacity.limit.policy.startsWith('allkeys');
+    const condition = isExpiredVictim(victim) ? 'expired' : isVolatile ? 'volatile' : 'any';
+    const options = this.#optionsOf(key, policy);
+    if (options === undefined || !this.#isReachable(rowKey, options.policy ?? policy)) return false;
+    // A delete of any other string could supersede a concurrent SET, which may have no expiry.
+    const mayBeString = condition === 'any' || isLinearizablePolicy(policy, n) || isSiblingsPolicy(policy);
+    this.#pending.add(rowKey);
+    this.#transactions++;
+    this.pendingBytes += bytes;
+    this.#expectParts(rowKey, partBytes);
+    const args = evictKeyArguments(bytesOf(key), condition, mayBeString);
+    this.#deps.updates.update(key, EVICT_KEY_NAME, args, options, false, (error, isDeleted) => {
+      this.#pending.delete(rowKey);
+      this.#transactions--;
+      this.pendingBytes -= bytes;
+      this.#hasFailed ||= error !== undefined;
+      if (error !== undefined || isDeleted !== 1) return this.#expectParts(rowKey, -partBytes);
+      if (condition !== 'expired') this.#report(rowKey);
+      this.#deps.wake();
+    });
+    return true;
+  }
+
+  /**
+   * Returns the options of a key's transaction. If it depends on the key's expiry, it must see every acknowledged change
+   * of that. Returns undefined if no quorum would.
+   */
+  #optionsOf(key: ByteString, policy: Policy): RequestOptions | undefined {
+    const { topology, capacity, n } = this.#context;
+    const { policies } = this.#deps;
+    const isEvictable = capacity.evicts && policies.mayEvict(key);
+    if ((isEvictable && capacity.limit.policy.startsWith('allkeys')) || isLinearizablePolicy(policy, n))
+      return {};
+    // A fallback node may hold a renewal, so the collection waits for the horizon.
+    if (!isEvictable && !policy.strict && topology.members.length > n) return undefined;
+    const r = isEvictable ? Math.max(policy.r, n + 1 - Math.min(n, policies.leastW(key))) : n;
+    return { policy: { ...policy, r: Math.min(r, n) }, needsMajority: true };
+  }
+
+  /** A linearizable key has its quorum among the replicas of all sites, and any other key in this site. */
+  #isReachable(rowKey: RowKey, policy: Policy): boolean {
+    const { plans, nearPlans, n } = this.#context;
+    const plan = (isLinearizablePolicy(policy, n) ? plans : nearPlans).of(rowKeySlot(rowKey));
+    return reachableNodes(plan, false) >= quorumOf(Math.max(policy.r, policy.w), plan.replicas.length);
+  }
+
+  #report(rowKey: RowKey): void {
+    if (isIdempotencyRecordKey(rowKey, 2)) return;
+    this.count++;
+    this.#deps.notify(rowKeyUserKey(rowKey));
+  }
+}

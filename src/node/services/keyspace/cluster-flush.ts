@@ -1,0 +1,326 @@
+/**
+ * Coordinates FLUSHALL and FLUSHDB. See "FLUSHALL and FLUSHDB" in docs/internals/requests.md.
+ *
+ * A flush is one timestamp, the flush mark. Every row of the database at or below it is dead, wherever and
+ * whenever it appears. There are two phases:
+ *
+ * 1. Collect the members' clocks, and pick a mark above all of them. Otherwise a coordinator with a slow
+ *    clock could pick a mark below a row that it has never seen. If so many members are down that they alone
+ *    may hold an acknowledged write, first wait out the clock offset, as Spanner's commit wait does.
+ * 2. Send the mark. The flush succeeds when all but N-W members hold it durably, so that every read quorum
+ *    includes one. W is the greatest among the policies with R+W>N. Other live members are awaited until the
+ *    deadline, and slow ones for a second; unavailable ones learn the mark from heartbeats and reads.
+ *
+ * These counts are of machines, since no replica set has two members on one. A machine counts once all its members do.
+ *
+ * Between the phases, the groups order the flush in their logs (`src/node/logged/origin/flush.ts`).
+ *
+ * A node whose clock disagrees with most peers, or was set back, refuses to flush. Its peers would reject a
+ * mark that is too far ahead, while it would treat all their writes as dead until their clocks caught up.
+ */
+
+import type { CodedError, ErrorCode } from '../../../base/errors.ts';
+import { CodedError as Coded } from '../../../base/errors.ts';
+import { quorumOf } from '../../../policy/policy.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { StoredWaiter } from '../../../replica/replica.ts';
+import { machineCountOf } from '../../../ring/machines.ts';
+import type { Timestamp } from '../../../rows/row.ts';
+import { TIMESTAMP_NONE } from '../../../rows/row.ts';
+import { writeFlushedUpTo } from '../../../wire/messages.ts';
+import type { FlushDone } from '../../api/api.ts';
+import type { Link } from '../../cluster/peers/links.ts';
+import type { NodeContext } from '../../runtime/context.ts';
+import { clockSkewError, deadlineError, observeTimestamp } from '../../runtime/context.ts';
+import { InFlightRequest } from '../../runtime/in-flight-requests.ts';
+import { hasWaitedForSlow } from '../../runtime/slow-waits.ts';
+
+/** Returns true if the members that are down suffice to have acknowledged a write. */
+function mayMissWrites({ links, n }: NodeContext, wLeast: number): boolean {
+  const down = [...links.all()].filter((link) => !link.live).map(({ member }) => member);
+  return machineCountOf(down) >= quorumOf(wLeast, n);
+}
+
+/** Returns the number of machines whose members are all among `ids`. */
+function machinesAmong({ topology: { members } }: NodeContext, ids: readonly NodeId[]): number {
+  return machineCountOf(members) - machineCountOf(members.filter(({ id }) => !ids.includes(id)));
+}
+
+export class ClusterFlush extends InFlightRequest implements StoredWaiter {
+  readonly #context: NodeContext;
+  /** The number of machines that must hold the mark. */
+  #needed: number;
+  #done: FlushDone | undefined;
+  #waiting: NodeId[] = [];
+  #storedBy: NodeId[] = [];
+  /** Undefined until local storage has answered. */
+  #storedHere: boolean | undefined = undefined;
+  #isLogged = false;
+  /** True once enough members hold the mark that every linearizable read includes one. */
+  #hasQuorum = false;
+  readonly #wMost: number;
+  readonly #wLeast: number;
+  #timestamp: Timestamp = TIMESTAMP_NONE;
+  readonly #database: number | undefined;
+  /** True in phase 1. */
+  #isCollectingClocks = true;
+  /** The members whose clocks have been collected, including this one. */
+  #clocksOf: NodeId[] = [];
+  /**
+   * All machines but the smallest W minus 1, so that every acknowledged write is on one that answered; and at
+   * least `#needed`.
+   */
+  #clocksNeeded = 1;
+  /** From this monotonic time on, this node's clock is above that of any member when the flush arrived. */
+  readonly #offsetPassedAt: number;
+  #isAwaitingOffset = false;
+  #markSentAt = 0;
+
+  /**
+   * @param database undefined to flush all databases
+   * @param wMost the greatest W among the policies
+   * @param wLeast the smallest W among the policies
+   * @param deadline is extended by the clock offset if the flush has to wait for that
+   */
+  constructor(
+    context: NodeContext,
+    database: number | undefined,
+    wMost: number,
+    wLeast: number,
+    deadline: number,
+    done: FlushDone,
+  ) {
+    const { clockOffsetMaxMs } = context.limits;
+    super(deadline + (mayMissWrites(context, wLeast) ? clockOffsetMaxMs : 0));
+    this.#offsetPassedAt = context.now() + clockOffsetMaxMs;
+    this.#database = database;
+    this.#context = context;
+    this.#wMost = wMost;
+    this.#wLeast = wLeast;
+    this.#needed = this.#neededNow();
+    this.#done = done;
+  }
+
+  /**
+   * Returns how many machines must hold the mark under the current topology, so that every read quorum
+   * includes one.
+   */
+  #neededNow(): number {
+    const { topology } = this.#context;
+    const { read, other } = topology;
+    let tolerated = Number.POSITIVE_INFINITY;
+    // R and W refer to a site. A witness has no clients.
+    const tables = (other === undefined ? [read] : [read, other]).flatMap((table) => {
+      const full = table.sites.filter(({ role }) => role === 'full');
+      return full.length === 0 ? [table] : full.map(({ name }) => table.ofSite(name)!);
+    });
+    for (const { listLength } of tables) {
+      tolerated = Math.min(tolerated, listLength - quorumOf(this.#wMost, listLength));
+    }
+    return Math.max(1, machineCountOf(topology.members) - tolerated);
+  }
+
+  start(): void {
+    const context = this.#context;
+    if (context.links.isClockSkewed(context.now(), context.wall())) {
+      this.#answer(clockSkewError(context, 'flushed'));
+      return;
+    }
+    context.inFlight.add(this);
+    this.#collectClocks();
+  }
+
+  override tick(now: number): void {
+    if (this.#isAwaitingOffset && now >= this.#offsetPassedAt) this.#collectClocks();
+    if (!this.#hasQuorum || this.answered) return;
+    if (hasWaitedForSlow(this.#context.links, this.#waiting, now - this.#markSentAt, 'patient'))
+      this.expire();
+  }
+
+  /** Phase 1: asks the members for their clocks. */
+  #collectClocks(): void {
+    const context = this.#context;
+    const live = [...context.links.all()].filter((link) => link.live);
+    const machines = machineCountOf(context.topology.members);
+    const have = machinesAmong(context, [context.self, ...live.map(({ member }) => member.id)]);
+    if (have < this.#needed) {
+      const message = `only ${have} of ${machines} nodes can be reached and a flush needs ${this.#needed}; nothing was flushed`;
+      this.#refuse(new Coded('quorum-unreachable', 'fail', message));
+      return;
+    }
+    this.#isAwaitingOffset = context.now() < this.#offsetPassedAt && mayMissWrites(context, this.#wLeast);
+    if (this.#isAwaitingOffset) return;
+    const least = quorumOf(this.#wLeast, context.n) - 1;
+    const wanted = Math.max(this.#needed, machines - least);
+    this.#clocksNeeded = Math.min(wanted, have);
+    this.#clocksOf = [context.self];
+    for (const link of live) {
+      const writer = context.links.writer(link);
+      if (writer === undefined) continue;
+      this.#waiting.push(link.member.id);
+      writeFlushedUpTo(writer, this.id, TIMESTAMP_NONE);
+    }
+    this.#advanceCollection();
+  }
+
+  /** On a new epoch, includes new members, stops waiting for removed ones, and recomputes the quorum. */
+  override topologyChanged(): void {
+    const context = this.#context;
+    const { links, topology } = context;
+    if (this.#isCollectingClocks) {
+      this.#waiting = [];
+      this.#needed = this.#neededNow();
+      this.#collectClocks();
+      return;
+    }
+    this.#needed = this.#neededNow();
+    if (this.#timestamp === TIMESTAMP_NONE) return;
+    this.#storedBy = this.#storedBy.filter((id) => topology.has(id));
+    const waited = this.#waiting.filter((id) => topology.has(id));
+    this.#waiting = [];
+    for (const { id } of topology.members) {
+      if (id === context.self || this.#storedBy.includes(id)) continue;
+      const writer = links.isLive(id) && !waited.includes(id) ? links.writerTo(id) : undefined;
+      if (writer !== undefined) writeFlushedUpTo(writer, this.id, this.#timestamp, this.#database);
+      if (writer !== undefined || waited.includes(id)) this.#waiting.push(id);
+    }
+    this.#advance();
+  }
+
+  /** Handles a member's clock. The mark must exceed every timestamp that the member has seen. */
+  override readTimestamp(link: Link, timestamp: Timestamp): void {
+    if (!this.#isCollectingClocks || !this.#stopWaitingFor(link.member.id)) return;
+    observeTimestamp(this.#context, timestamp);
+    this.#clocksOf.push(link.member.id);
+    this.#advanceCollection();
+  }
+
+  #advanceCollection(): void {
+    if (!this.#isCollectingClocks) return;
+    if (machinesAmong(this.#context, this.#clocksOf) >= this.#clocksNeeded) {
+      this.#isCollectingClocks = false;
+      this.#waiting = [];
+      this.#context.groups.flush(
+        this.#database,
+        this.deadline,
+        (mark) => this.#sendMark(mark),
+        (error) => {
+          this.#isLogged = true;
+          if (error === undefined) this.#advance();
+          else this.#refuse(error);
+        },
+      );
+    } else if (machinesAmong(this.#context, [...this.#clocksOf, ...this.#waiting]) < this.#clocksNeeded) {
+      const { links, topology } = this.#context;
+      const live = topology.members.map(({ id }) => id).filter((id) => links.isLive(id));
+      const liveMachines = machinesAmong(this.#context, live);
+      if (this.#needed <= liveMachines && liveMachines < this.#clocksNeeded) {
+        // The flush can do without the lost members, as if they had been down when it began.
+        this.#waiting = [];
+        this.#collectClocks();
+        return;
+      }
+      const message =
+        'too many nodes became unreachable while the flush was reading their clocks; nothing was flushed';
+      this.#refuse(new Coded('quorum-unreachable', 'fail', message));
+    }
+  }
+
+  #refuse(error: CodedError): void {
+    this.#answer(error);
+    this.#context.inFlight.remove(this);
+  }
+
+  #sendMark(timestamp: Timestamp): void {
+    const context = this.#context;
+    context.identity.observe(timestamp);
+    this.#timestamp = timestamp;
+    this.#markSentAt = context.now();
+    for (const link of context.links.all()) {
+      const writer = link.live ? context.links.writer(link) : undefined;
+      if (writer === undefined) continue;
+      this.#waiting.push(link.member.id);
+      writeFlushedUpTo(writer, this.id, timestamp, this.#database);
+    }
+    context.replica.flushUpTo(timestamp, this, this.#database);
+  }
+
+  stored(error: CodedError | undefined): void {
+    this.#storedHere = error === undefined;
+    this.#advance();
+  }
+
+  override storedBy(peer: NodeId): void {
+    if (this.#isCollectingClocks || !this.#stopWaitingFor(peer)) return;
+    this.#storedBy.push(peer);
+    this.#advance();
+  }
+
+  /** Resends the mark to a member that acknowledged it and then restarted, as `QuorumWrite` does. */
+  override peerRestarted(peer: NodeId): void {
+    const at = this.#storedBy.indexOf(peer);
+    if (at < 0) return;
+    this.#storedBy.splice(at, 1);
+    const { links } = this.#context;
+    const writer = links.isLive(peer) ? links.writerTo(peer) : undefined;
+    this.#waiting.push(peer);
+    if (writer === undefined) this.peerLost(peer);
+    else writeFlushedUpTo(writer, this.id, this.#timestamp, this.#database);
+  }
+
+  /** Repeats the current phase's message, because its reply may have been lost. */
+  override framesLost(peer: NodeId): void {
+    if (!this.#waiting.includes(peer)) return;
+    const writer = this.#context.links.writerTo(peer);
+    if (writer === undefined) this.peerLost(peer);
+    else writeFlushedUpTo(writer, this.id, this.#timestamp, this.#database);
+  }
+
+  override refusedBy(peer: NodeId, _code: ErrorCode): void {
+    this.peerLost(peer);
+  }
+
+  override peerLost(peer: NodeId): void {
+    // `topologyChanged` handles removed members.
+    if (!this.#context.topology.has(peer) || !this.#stopWaitingFor(peer)) return;
+    if (this.#isCollectingClocks) this.#advanceCollection();
+    else this.#advance();
+  }
+
+  #stopWaitingFor(peer: NodeId): boolean {
+    const at = this.#waiting.indexOf(peer);
+    if (at < 0) return false;
+    this.#waiting.splice(at, 1);
+    return true;
+  }
+
+  #advance(): void {
+    if (!this.#isLogged) return;
+    const context = this.#context;
+    const holders = this.#storedHere === true ? [...this.#storedBy, context.self] : this.#storedBy;
+    const awaited = this.#storedHere === undefined ? [...this.#waiting, context.self] : this.#waiting;
+    if (machinesAmong(context, holders) >= this.#needed) this.#hasQuorum = true;
+    // Wait for the other live members too: one that lacks the mark may timestamp a write below it, unless the
+    // write takes the log.
+    if (this.#hasQuorum && this.#waiting.length === 0) this.#answer(undefined);
+    else if (machinesAmong(context, [...holders, ...awaited]) < this.#needed) {
+      const message =
+        'too many nodes became unreachable or timed out during the flush; it may take effect, possibly in part; flush again';
+      this.#answer(new Coded('quorum-unreachable', 'unknown', message));
+    }
+    if (awaited.length === 0) context.inFlight.remove(this);
+  }
+
+  override expire(): void {
+    const late = deadlineError(this.#context, 'flush', this.#isCollectingClocks ? 'fail' : 'unknown');
+    this.#answer(this.#hasQuorum ? undefined : late);
+    this.#context.inFlight.remove(this);
+  }
+
+  #answer(error: CodedError | undefined): void {
+    const done = this.#done;
+    this.#done = undefined;
+    this.#context.inFlight.markAnswered(this);
+    done?.(error);
+  }
+}

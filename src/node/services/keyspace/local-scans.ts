@@ -1,0 +1,427 @@
+/**
+ * Scans of local storage: pages of keys for SCAN, and counts for DBSIZE. Both read in bounded pages, so that neither
+ * blocks the event loop. A scan is dropped when its requester gives up.
+ */
+
+import { CodedError } from '../../../base/errors.ts';
+import type { Storage, StorageEntry } from '../../../ports/storage.ts';
+import type { Replica } from '../../../replica/replica.ts';
+import { peekStored } from '../../../replica/stored-bytes.ts';
+import { DATABASE_COUNT, databaseOf, databasePrefix, slotOfCountPosition } from '../../../ring/databases.ts';
+import { isIdempotencyRecordKey } from '../../../ring/idempotency-record-keys.ts';
+import { SLOT_COUNT } from '../../../ring/slots.ts';
+import type { RowKey } from '../../../rows/key.ts';
+import { rowKeyElement, rowKeySlot, rowKeyUserKey, slotStart } from '../../../rows/key.ts';
+import {
+  isRowIntact,
+  isRowLive,
+  ROW_HEADER_BYTES,
+  type Row,
+  rowExpireAt,
+  rowTime,
+  rowTimestamp,
+  timestampTime,
+} from '../../../rows/row.ts';
+import { isSiblingsRow, liveVersions, visibleKind } from '../../../rows/siblings.ts';
+import type { ScanRow } from '../../../wire/messages.ts';
+import type { CountDone } from '../../api/api.ts';
+import type { GroupsApi } from '../../execution/operation.ts';
+import {
+  CACHED_ROWS_MAX,
+  HASH_SPAN,
+  type Pass,
+  type ScannedRow,
+  SlotOrder,
+  scanPositionOf,
+} from './slot-order.ts';
+
+const pageEntries = 512;
+const countEntries = 2048;
+/** An upper bound on how long a write stays in flight, in milliseconds. */
+const inFlightMaxMs = 65_536;
+
+/** Above this many rows, a count uses storage's row counts instead of scanning. */
+const countScannedMax = 10_000;
+/** A page ends after this many bytes of keys, well below the frame limit. */
+const pageKeyBytesMax = 4 * 1024 * 1024;
+/** The most concurrent scans. Further ones are rejected. */
+const scansMax = 256;
+const pageRowsMax = 10_000;
+
+export type LocalScanDone = (
+  error: CodedError | undefined,
+  cursorNext: number,
+  rows: readonly ScanRow[],
+) => void;
+
+/** Returns true if the requester still waits for the scan's result. */
+export type IsWanted = () => boolean;
+
+interface ScanState {
+  readonly slotEnd: number;
+  readonly cursor: number;
+  readonly count: number;
+  readonly rows: ScanRow[];
+  /** The rows of the current slot, not yet sorted by position. */
+  slotRows: ScannedRow[];
+  /** The pass over the first slot. Rows that do not fit this page are cached for later pages. */
+  pass: Pass | undefined;
+  slot: number;
+  /** The number of entries to read next. */
+  limit: number;
+  keyBytes: number;
+  readonly wanted: IsWanted;
+  readonly done: LocalScanDone;
+}
+
+/** Returns the count ranges of the databases that are stored within the given slot ranges. */
+function databaseRangesIn(ranges: readonly number[]): readonly number[] {
+  const databaseRanges: number[] = [];
+  for (let countPosition = SLOT_COUNT + 1; countPosition < SLOT_COUNT + DATABASE_COUNT; countPosition++) {
+    const slot = slotOfCountPosition(countPosition);
+    if (ranges.some((from, i) => i % 2 === 0 && slot >= from && slot < ranges[i + 1]!)) {
+      databaseRanges.push(countPosition, countPosition + 1);
+    }
+  }
+  return databaseRanges;
+}
+
+export class LocalScans {
+  readonly #storage: Storage;
+  readonly #replica: Replica;
+  readonly #wall: () => number;
+  readonly #wake: () => void;
+  readonly #order: SlotOrder;
+  /** Scans that read their next page in the next event-loop iteration. */
+  #ready: (() => void)[] = [];
+  #activeScans = 0;
+
+  afterApplied: GroupsApi['afterApplied'] = (proceed) => proceed();
+  /** See `WriteBarrier`. */
+  afterBarrier: (proceed: () => void) => void = (proceed) => proceed();
+  /** See `Sweep.hasFlushedRows`. */
+  hasFlushedRows: () => boolean = () => false;
+
+  constructor(storage: Storage, replica: Replica, wall: () => number, wake: () => void) {
+    this.#storage = storage;
+    this.#replica = replica;
+    this.#wall = wall;
+    this.#wake = wake;
+    this.#order = new SlotOrder((rowKey) => this.#rowNow(rowKey), wall);
+  }
+
+  /** Reads one more page of every scan in progress. Call this once per event-loop iteration. */
+  advanceScans(): void {
+    if (this.#ready.length === 0) return;
+    const ready = this.#ready;
+    this.#ready = [];
+    for (const nextPage of ready) nextPage();
+  }
+
+  #later(nextPage: () => void): void {
+    this.#ready.push(nextPage);
+    this.#wake();
+  }
+
+  /** Called for every row that changes in storage. */
+  rowChanged(rowKey: RowKey): void {
+    this.#order.rowChanged(rowKey);
+  }
+
+  #rowNow(rowKey: RowKey): ScannedRow | undefined {
+    try {
+      const value = this.#replica.current(rowKey);
+      return value === undefined ? undefined : this.#scanRow({ key: rowKey, value }, rowKeySlot(rowKey));
+    } catch (error) {
+      // A corrupt row is counted and repaired when it is read.
+      if (error instanceof CodedError) return undefined;
+      throw error;
+    }
+  }
+
+  /** Admits a scan, or returns an error if too many are in progress. */
+  #admitScan(): CodedError | undefined {
+    if (this.#activeScans >= scansMax) {
+      return new CodedError('overloaded', 'none', `${scansMax} scans are already in progress at this node`);
+    }
+    this.#activeScans++;
+    return undefined;
+  }
+
+  /**
+   * Lists about `count` keys at positions in [cursor, slotEnd * 2^32), with the next cursor. Calls `done`
+   * once, unless the result is no longer wanted.
+   */
+  scan(cursor: number, slotEnd: number, count: number, wanted: IsWanted, done: LocalScanDone): void {
+    this.afterApplied(
+      () => this.#scan(cursor, slotEnd, count, wanted, done),
+      Math.floor(cursor / HASH_SPAN),
+      slotEnd,
+    );
+  }
+
+  #scan(cursor: number, slotEnd: number, count: number, wanted: IsWanted, done: LocalScanDone): void {
+    const refusal = this.#admitScan();
+    if (refusal !== undefined) {
+      done(refusal, cursor, []);
+      return;
+    }
+    const slot = Math.floor(cursor / HASH_SPAN);
+    const rows = Math.max(1, Math.min(pageRowsMax, count));
+    const { changes } = this.#replica.flushes;
+    const cached = this.#order.page(cursor, rows, pageKeyBytesMax, changes);
+    if (cached !== undefined) {
+      this.#activeScans--;
+      done(undefined, cached.cursorNext, cached.rows);
+      return;
+    }
+    const ended: LocalScanDone = (error, cursorNext, page) => {
+      this.#activeScans--;
+      done(error, cursorNext, page);
+    };
+    const limit = Math.min(pageEntries, Math.max(16, rows * 2));
+    const state: ScanState = {
+      slotEnd,
+      cursor,
+      count: rows,
+      rows: [],
+      slotRows: [],
+      pass: this.#order.begin(slot, changes),
+      slot,
+      limit,
+      keyBytes: 0,
+      wanted,
+      done: ended,
+    };
+    this.#scanPage(state, slotStart(slot));
+  }
+
+  #scanPage(state: ScanState, from: RowKey): void {
+    if (!state.wanted()) {
+      this.#activeScans--;
+      return;
+    }
+    // A large slot must be read to its end, so start with a small read and grow.
+    const limit = state.limit;
+    state.limit = Math.min(pageEntries, limit * 4);
+    this.#storage.range({ from, to: slotStart(state.slotEnd), limit, headsOnly: true }, (error, entries) => {
+      if (error !== undefined) {
+        state.done(error, state.cursor, []);
+        return;
+      }
+      for (const entry of entries) {
+        const slot = rowKeySlot(entry.key);
+        if (slot !== state.slot && this.#closeSlot(state)) return;
+        state.slot = slot;
+        const row = this.#scanRow(entry, slot);
+        if (row !== undefined && row.position >= state.cursor) state.slotRows.push(row);
+      }
+      this.#trimSlot(state);
+      if (entries.length === limit) {
+        this.#later(() => this.#scanPage(state, `${entries.at(-1)!.key}\x00`));
+      } else if (!this.#closeSlot(state)) {
+        state.done(undefined, state.slotEnd * HASH_SPAN, state.rows);
+      }
+    });
+  }
+
+  /**
+   * Bounds the memory used for a large slot, such as that of a popular hash tag. Keeps only the first rows by
+   * position, and one more, where the next page begins.
+   */
+  #trimSlot(state: ScanState): void {
+    const enough = state.pass === undefined ? state.count - state.rows.length + 1 : CACHED_ROWS_MAX;
+    if (state.slotRows.length < 2 * (enough + pageEntries)) return;
+    // Sorting numbers is ten times faster than sorting rows.
+    const last = Float64Array.from(state.slotRows, ({ position }) => position).sort()[enough]!;
+    state.slotRows = state.slotRows.filter(({ position }) => position <= last);
+  }
+
+  /** Appends a completely read slot to the page, in order. Returns true if that filled and ended the page. */
+  #closeSlot(state: ScanState): boolean {
+    const sorted = state.slotRows.sort((a, b) => a.position - b.position);
+    state.slotRows = [];
+    if (state.pass !== undefined) this.#order.end(state.pass, state.cursor, sorted);
+    state.pass = undefined;
+    for (const row of sorted) {
+      // A page never ends between two keys with the same position.
+      const full = state.rows.length >= state.count || state.keyBytes >= pageKeyBytesMax;
+      if (full && row.position !== state.rows.at(-1)?.position) {
+        state.done(undefined, row.position, state.rows);
+        return true;
+      }
+      state.rows.push(row);
+      state.keyBytes += row.key.length;
+    }
+    if (state.rows.length < state.count && state.keyBytes < pageKeyBytesMax) return false;
+    state.done(undefined, (state.slot + 1) * HASH_SPAN, state.rows);
+    return true;
+  }
+
+  #scanRow({ key: rowKey, value }: StorageEntry, slot: number): ScannedRow | undefined {
+    if (rowKeyElement(rowKey) !== '' || value.length < ROW_HEADER_BYTES) return undefined;
+    if (isIdempotencyRecordKey(rowKey, 2)) return undefined;
+    const key = rowKeyUserKey(rowKey);
+    const live = this.#isLive(rowKey, value);
+    const [timestamp, expireAt] = [rowTimestamp(value), rowExpireAt(value)];
+    return { position: scanPositionOf(slot, key), key, kind: visibleKind(value), live, timestamp, expireAt };
+  }
+
+  /**
+   * Returns true if a read would return a value.
+   * @param row at least the row's header
+   */
+  #isLive(rowKey: RowKey, row: Row): boolean {
+    if (!isRowLive(row, this.#wall()) || this.#replica.isFlushed(rowKey, row)) return false;
+    const { flushes } = this.#replica;
+    if (flushes.changes === 0 || !isSiblingsRow(row)) return true;
+    // If values were written concurrently with a flush, all may be dead although the row is not. The next
+    // write drops them.
+    const flushedUpTo = flushes.of(rowKey);
+    if (rowTime(row) > timestampTime(flushedUpTo) + inFlightMaxMs) return true;
+    const stored = peekStored(this.#storage, rowKey);
+    if (stored === undefined || !isRowIntact(rowKey, stored)) return true;
+    try {
+      return liveVersions(stored, this.#wall(), flushedUpTo).length > 0;
+    } catch (error) {
+      if (!(error instanceof CodedError)) throw error;
+      return true; // A peer sent a malformed row.
+    }
+  }
+
+  /**
+   * Counts the live keys of database 0 in ranges of slots, or those of other databases (`slotOfCountPosition`). Calls
+   * `done` as `scan` does.
+   *
+   * Small ranges are scanned. Large ones use storage's row counts, if it keeps them; those include recently
+   * expired keys until they are swept.
+   */
+  count(ranges: readonly number[], wanted: IsWanted, done: CountDone): void {
+    const refusal = ranges.length === 0 ? undefined : this.#admitScan();
+    if (ranges.length === 0 || refusal !== undefined) {
+      done(refusal, 0);
+      return;
+    }
+    this.afterBarrier(() => {
+      this.#activeScans--;
+      if (wanted()) this.#count(ranges, wanted, done);
+    });
+  }
+
+  #count(ranges: readonly number[], wanted: IsWanted, done: CountDone): void {
+    if (ranges[0]! >= SLOT_COUNT) {
+      this.#countDatabases(ranges, 0, wanted, done);
+      return;
+    }
+    const known = this.#knownRows(ranges);
+    if (known > countScannedMax) {
+      const databaseRanges = databaseRangesIn(ranges);
+      this.#countDatabases(databaseRanges, 0, wanted, (error, others) =>
+        done(error, Math.max(0, known - others)),
+      );
+      return;
+    }
+    const refusal = this.#admitScan();
+    if (refusal !== undefined) {
+      done(refusal, 0);
+      return;
+    }
+    this.#countPage(ranges, 0, slotStart(ranges[0] ?? 0), 0, wanted, (error, count) => {
+      this.#activeScans--;
+      done(error, count);
+    });
+  }
+
+  /** Returns storage's row count for the ranges, or 0 if none is available. */
+  #knownRows(ranges: readonly number[]): number {
+    return (this.hasFlushedRows() ? undefined : this.#storage.countRows?.(ranges)?.rows) ?? 0;
+  }
+
+  /**
+   * Counts the live keys of each database in turn. For a large one, takes storage's row count of its slot and
+   * subtracts the slot's few keys of database 0.
+   */
+  #countDatabases(ranges: readonly number[], sum: number, wanted: IsWanted, done: CountDone): void {
+    const [countPosition = 0, end = 0, ...others] = ranges;
+    if (ranges.length === 0) {
+      done(undefined, sum);
+      return;
+    }
+    const slot = slotOfCountPosition(countPosition);
+    const [from, to] = [slotStart(slot), slotStart(slot + 1)];
+    const own = from + databasePrefix(countPosition - SLOT_COUNT);
+    const ownEnd = `${own.slice(0, -1)}~`;
+    const known = this.#knownRows([slot, slot + 1]);
+    const isLarge = known > countScannedMax;
+    const left = countPosition + 1 < end ? [countPosition + 1, end, ...others] : others;
+    const counted = (error: CodedError | undefined, found: number): void => {
+      if (error !== undefined) done(error, 0);
+      else this.#countDatabases(left, sum + (isLarge ? known - found : found), wanted, done);
+    };
+    if (!isLarge) this.#countBetween(own, ownEnd, 0, wanted, counted);
+    else {
+      this.#countBetween(from, own, 0, wanted, (error, before) => {
+        if (error !== undefined) done(error, 0);
+        else this.#countBetween(ownEnd, to, before, wanted, counted);
+      });
+    }
+  }
+
+  /** Counts the live keys between two row keys. */
+  #countBetween(from: RowKey, to: RowKey, sum: number, wanted: IsWanted, done: CountDone): void {
+    if (!wanted()) return;
+    this.#storage.range({ from, to, limit: countEntries, headsOnly: true }, (error, entries) => {
+      const found = error === undefined ? entries.filter((entry) => this.#isLiveKey(entry)).length : 0;
+      if (error !== undefined || entries.length < countEntries) done(error, sum + found);
+      else {
+        const next = `${entries.at(-1)!.key}\x00`;
+        this.#later(() => this.#countBetween(next, to, sum + found, wanted, done));
+      }
+    });
+  }
+
+  #isLiveKey({ key, value }: StorageEntry): boolean {
+    return rowKeyElement(key) === '' && !isIdempotencyRecordKey(key, 2) && this.#isLive(key, value);
+  }
+
+  /** Continues a count at `from`, which is in the range at index `at` or in the gap before it. */
+  #countPage(
+    ranges: readonly number[],
+    at: number,
+    from: RowKey,
+    sum: number,
+    wanted: IsWanted,
+    done: CountDone,
+  ): void {
+    if (!wanted()) {
+      this.#activeScans--;
+      return;
+    }
+    // Scan all ranges in one pass: reading the gaps costs less than an iterator per range.
+    const to = slotStart(ranges.at(-1) ?? 0);
+    this.#storage.range({ from, to, limit: countEntries, headsOnly: true }, (error, entries) => {
+      if (error !== undefined) {
+        done(error, 0);
+        return;
+      }
+      let live = sum;
+      let range = at;
+      for (const entry of entries) {
+        const slot = rowKeySlot(entry.key);
+        while (slot >= ranges[range + 1]!) range += 2;
+        if (slot >= ranges[range]! && databaseOf(entry.key, 2) === 0 && this.#isLiveKey(entry)) live++;
+      }
+      if (entries.length < countEntries) {
+        done(undefined, live);
+        return;
+      }
+      const next = `${entries.at(-1)!.key}\x00`;
+      const start = slotStart(ranges[range]!);
+      this.#later(() => this.#countPage(ranges, range, start > next ? start : next, live, wanted, done));
+    });
+  }
+
+  tick(): void {
+    this.#order.tick();
+  }
+}

@@ -1,0 +1,68 @@
+/**
+ * Waits until this node has stored the writes that its live peers have sent it so far.
+ *
+ * A count asks one replica of each partition, which need not be in the quorum of an acknowledged write. But the write's
+ * coordinator has sent or queued it for every replica, and links are ordered, so it arrives before that peer's reply to
+ * any later request. The request is a COUNT without ranges.
+ */
+
+import type { NodeId } from '../../../ports/transport.ts';
+import { writeCount } from '../../../wire/messages.ts';
+import type { NodeContext } from '../../runtime/context.ts';
+import { InFlightRequest } from '../../runtime/in-flight-requests.ts';
+import { hasWaitedForSlow } from '../../runtime/slow-waits.ts';
+
+export class WriteBarrier extends InFlightRequest {
+  readonly #context: NodeContext;
+  readonly #proceed: () => void;
+  readonly #waiting: Set<NodeId> = new Set();
+  readonly #beganAt: number;
+
+  constructor(context: NodeContext, proceed: () => void) {
+    super(context.now() + context.limits.requestTimeoutMs / 2);
+    this.#context = context;
+    this.#proceed = proceed;
+    this.#beganAt = context.now();
+  }
+
+  start(): void {
+    const { inFlight, links, self, topology } = this.#context;
+    inFlight.add(this);
+    this.#waiting.add(self);
+    for (const link of inFlight.closed ? [] : links.all()) {
+      const writer = link.live && topology.has(link.member.id) ? links.writer(link) : undefined;
+      if (writer === undefined) continue;
+      this.#waiting.add(link.member.id);
+      writeCount(writer, this.id, this.deadline - this.#context.now(), []);
+    }
+    this.countReply(self);
+  }
+
+  override countReply(peer: NodeId): void {
+    if (this.#waiting.delete(peer) && this.#waiting.size === 0) this.expire();
+  }
+
+  override tick(now: number): void {
+    if (hasWaitedForSlow(this.#context.links, this.#waiting, now - this.#beganAt, 'brief')) this.expire();
+  }
+
+  override refusedBy(peer: NodeId): void {
+    this.countReply(peer);
+  }
+
+  override peerLost(peer: NodeId): void {
+    this.countReply(peer);
+  }
+
+  /** The lost frames may have held writes too, which hints and anti-entropy replace. */
+  override framesLost(peer: NodeId): void {
+    this.countReply(peer);
+  }
+
+  override expire(): void {
+    const { inFlight, groups } = this.#context;
+    this.#waiting.clear();
+    inFlight.remove(this);
+    groups.afterApplied(this.#proceed);
+  }
+}

@@ -1,0 +1,510 @@
+/**
+ * Publish/subscribe across nodes.
+ *
+ * Once per iteration, each node announces the changes to the set of names that its clients subscribe to. A
+ * SUBSCRIBE is answered after every live peer has acknowledged that, so a message published afterwards on any
+ * node reaches the subscriber. A message goes directly from the publishing node to those with receivers, and
+ * each replies with its count. Nothing is stored or retried: messages in flight on a broken connection are
+ * lost. A slow peer is awaited only for a while (`slow-waits.ts`).
+ *
+ * docs/internals/publish-subscribe.md explains why interest is announced instead of broadcasting messages.
+ */
+
+import { BYTES_EMPTY, type ByteReader, type ByteString, type ByteWriter } from '../../../base/bytes.ts';
+import { CodedError } from '../../../base/errors.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import { type RowKey, rowKeySlot, rowKeyUserKey } from '../../../rows/key.ts';
+import type { Topology } from '../../../topology/topology.ts';
+import { FAMILY_PUBSUB } from '../../../wire/messages.ts';
+import {
+  PUBSUB_COUNT,
+  PUBSUB_INTEREST,
+  PUBSUB_KNOWN,
+  PUBSUB_PUBLISH,
+  PUBSUB_RECEIVED,
+  readInterest,
+  readInterestKind,
+  readTopicKind,
+  type TopicChange,
+  writeCountSubscribers,
+  writeInterest,
+  writeKnown,
+  writePublish,
+  writeReceived,
+} from '../../../wire/pubsub-messages.ts';
+import type { NodeLimits } from '../../api/options.ts';
+import {
+  type InterestKind,
+  MESSAGE_BYTES_MAX,
+  type PubSubApi,
+  type PubSubStats,
+  type Subscriber,
+  TOPIC_CHANNEL,
+  TOPIC_NODES,
+  TOPIC_PATTERN,
+  TOPIC_SHARD,
+  type TopicKind,
+  topicOfKey,
+} from '../../api/pubsub.ts';
+import type { FamilyHandler } from '../../cluster/peers/handler.ts';
+import type { Link, Links } from '../../cluster/peers/links.ts';
+import type { GroupsApi } from '../../execution/operation.ts';
+import { hasWaitedForSlow, SLOW_WAIT_MS } from '../../runtime/slow-waits.ts';
+import { DeliveryQueue } from './delivery-queue.ts';
+import { Interest, type PeerInterest } from './interest.ts';
+import { SubscriptionTable } from './subscription-table.ts';
+
+/**
+ * Maximum bytes of messages in flight to peers; this much fits in the connection queues alongside other
+ * traffic.
+ */
+const inFlightBytesMax = 32 * 1024 * 1024;
+/** A peer that has not acknowledged an announcement after this time is sent the full set again. */
+const retryMs = 500;
+
+const kinds = [TOPIC_CHANNEL, TOPIC_PATTERN, TOPIC_SHARD, TOPIC_NODES] as const;
+
+/** The subset of `NodeContext` that the handler uses. */
+export interface PubSubContext {
+  readonly self: NodeId;
+  readonly groups: Pick<GroupsApi, 'leadersOf'>;
+  readonly links: Pick<Links, 'all' | 'writer' | 'isNear' | 'isSlow'>;
+  readonly limits: Pick<NodeLimits, 'requestsMax' | 'requestTimeoutMs' | 'tableBytesMax'>;
+  /** Monotonic time in milliseconds. */
+  now(): number;
+}
+
+/** An in-flight request whose replies are receiver counts. */
+interface CountRequest {
+  /** Peers that have not replied yet. */
+  readonly waiting: Set<Link>;
+  readonly bytes: number;
+  readonly sentAt: number;
+  receivers: number;
+  /** True if a peer was given up that may not have received the request. */
+  isInDoubt: boolean;
+  readonly done: (receivers: number, isInDoubt: boolean) => void;
+}
+
+/** A SUBSCRIBE that waits for the peers' acknowledgements. */
+interface PendingSubscribe {
+  /** The number of the change that announces it. */
+  readonly change: number;
+  readonly since: number;
+  /** Brief for node topics: other members than the slow one report the changes of a key. */
+  readonly patience: 'brief' | 'patient';
+  readonly begin: () => void;
+}
+
+export class PubSubHandler implements FamilyHandler, PubSubApi {
+  readonly family: number = FAMILY_PUBSUB;
+  readonly #context: PubSubContext;
+  /** Schedules the end of the iteration. */
+  readonly #wake: () => void;
+  readonly #own: SubscriptionTable = new SubscriptionTable();
+  readonly #queue: DeliveryQueue;
+  readonly #interest: Interest = new Interest();
+  /** Names added or removed since the last announcement, by kind. */
+  readonly #changed: readonly Set<ByteString>[] = [new Set(), new Set(), new Set(), new Set()];
+  /** The number of the last change announced. */
+  #change = 0;
+  #pendingSubscribes: PendingSubscribe[] = [];
+  readonly #requests: Map<number, CountRequest> = new Map();
+  #inFlightBytes = 0;
+  #requestId = 0;
+  /** The `topicOfKey` names of watched keys that changed in this iteration. */
+  readonly #changedKeys: Set<ByteString> = new Set();
+  /** Called after a peer has announced its interest. */
+  onInterest: (() => void) | undefined = undefined;
+  #viewChanges = 0;
+  #published = 0;
+  #forwarded = 0;
+
+  constructor(context: PubSubContext, wake: () => void) {
+    this.#context = context;
+    this.#wake = wake;
+    this.#queue = new DeliveryQueue(this.#own, wake);
+    this.#interest.setLinks(context.links.all());
+  }
+
+  get stats(): PubSubStats {
+    return {
+      channels: this.#own.size(TOPIC_CHANNEL),
+      patterns: this.#own.size(TOPIC_PATTERN),
+      shardChannels: this.#own.size(TOPIC_SHARD),
+      published: this.#published,
+      forwarded: this.#forwarded,
+      delivered: this.#queue.delivered,
+      dropped: this.#queue.dropped,
+    };
+  }
+
+  get viewChanges(): number {
+    return this.#viewChanges;
+  }
+
+  // Requests from local clients.
+
+  subscribe(
+    kind: InterestKind,
+    names: readonly ByteString[],
+    subscriber: Subscriber,
+    done: (error: CodedError | undefined) => void,
+  ): void {
+    const { tableBytesMax } = this.#context.limits;
+    if (this.#own.bytes > tableBytesMax) {
+      const message = `the subscriptions of this node take ${tableBytesMax} bytes, which is the limit`;
+      done(new CodedError('overloaded', 'none', message));
+      return;
+    }
+    for (const name of names) if (this.#own.expect(kind, name)) this.#markChanged(kind, name);
+    const begin = (): void => {
+      for (const name of names) this.#own.add(kind, name, subscriber);
+      done(undefined);
+    };
+    const change = this.#hasChanges ? this.#change + 1 : this.#change;
+    const patience = kind === TOPIC_NODES ? 'brief' : 'patient';
+    if (this.#peersUnawareOf(change).length === 0) begin();
+    else this.#pendingSubscribes.push({ change, since: this.#context.now(), patience, begin });
+  }
+
+  unsubscribe(kind: InterestKind, names: Iterable<ByteString>, subscriber: Subscriber): void {
+    for (const name of names) if (this.#own.remove(kind, name, subscriber)) this.#markChanged(kind, name);
+  }
+
+  publish(
+    kind: TopicKind,
+    channel: ByteString,
+    payload: Uint8Array,
+    done: (error: CodedError | undefined, receivers: number, isInDoubt?: boolean) => void,
+  ): void {
+    const bytes = channel.length + payload.length;
+    if (bytes > MESSAGE_BYTES_MAX) {
+      const message = `a message of ${bytes} bytes with its channel, and the limit is ${MESSAGE_BYTES_MAX}`;
+      done(new CodedError('invalid', 'none', message), 0);
+      return;
+    }
+    const peers = this.#interest.ofChannel(kind, channel);
+    if (peers.size === 0) {
+      if (!this.#queue.submit(kind, channel, payload, (receivers) => done(undefined, receivers))) {
+        done(overloaded(), 0);
+        return;
+      }
+      this.#published++;
+      return;
+    }
+    if (
+      this.#inFlightBytes + bytes > inFlightBytesMax ||
+      this.#requests.size >= this.#context.limits.requestsMax
+    ) {
+      done(overloaded(), 0);
+      return;
+    }
+    const ask = (writer: ByteWriter, id: number): void => {
+      this.#forwarded++;
+      writePublish(writer, id, kind, channel, payload);
+    };
+    let here = -1;
+    let elsewhere = -1;
+    let isInDoubt = false;
+    const answer = (): void => {
+      if (here >= 0 && elsewhere >= 0) done(undefined, here + elsewhere, isInDoubt);
+    };
+    const isAccepted = this.#queue.submit(kind, channel, payload, (receivers) => {
+      here = receivers;
+      answer();
+    });
+    if (!isAccepted) {
+      done(overloaded(), 0);
+      return;
+    }
+    this.#published++;
+    const onCounted = (receivers: number, mayBeLost: boolean): void => {
+      elsewhere = receivers;
+      isInDoubt = mayBeLost;
+      answer();
+    };
+    this.#ask(peers, bytes, ask, onCounted, (link) => this.#context.links.isNear(link));
+  }
+
+  count(kind: TopicKind, name: ByteString, done: (subscribers: number) => void): void {
+    const own = this.#own.count(kind, name);
+    const ask = (writer: ByteWriter, id: number): void => writeCountSubscribers(writer, id, kind, name);
+    this.#ask(this.#interest.ofName(kind, name), 0, ask, (others) => done(own + others));
+  }
+
+  countAtLeast(kind: TopicKind, name: ByteString): number {
+    let count = this.#own.count(kind, name);
+    for (const { link, names } of this.#interest.peers) if (link.live && names[kind]!.has(name)) count++;
+    return count;
+  }
+
+  names(kind: InterestKind): ReadonlySet<ByteString> {
+    const names = new Set(this.#own.names(kind));
+    for (const { link, names: theirs } of this.#interest.peers) {
+      if (link.live) for (const name of theirs[kind]!) names.add(name);
+    }
+    return names;
+  }
+
+  subscribedNodes(name: ByteString): readonly NodeId[] {
+    const peers = [...this.#interest.peers].filter(({ names }) => names[TOPIC_NODES]!.has(name));
+    return peers.map(({ link }) => link.member.id);
+  }
+
+  /** Returns the peers that subscribe, or may subscribe, to a node topic. */
+  peersInterestedIn(name: ByteString): readonly Link[] {
+    return [...this.#interest.ofName(TOPIC_NODES, name)].map(({ link }) => link);
+  }
+
+  /** True if any node subscribes to the node topic of a key. Every write checks this. */
+  get hasNodeTopics(): boolean {
+    return this.#own.keyTopics > 0 || this.#interest.keyTopics > 0;
+  }
+
+  /**
+   * Called when a local row changes, only if `hasNodeTopics`. If this node leads the key's group in its site, it
+   * notifies the subscribers of `topicOfKey` at the end of the iteration. Notifications are not acknowledged
+   * and may be lost.
+   */
+  rowChanged(rowKey: RowKey): void {
+    const { groups, self } = this.#context;
+    const name = topicOfKey(rowKeyUserKey(rowKey));
+    if (!this.#own.has(TOPIC_NODES, name) && !this.#interest.isWanted(TOPIC_NODES, name)) return;
+    if (groups.leadersOf(true, rowKeySlot(rowKey))[0] !== self) return;
+    this.#changedKeys.add(name);
+    this.#wake();
+  }
+
+  #notifyChangedKeys(): void {
+    if (this.#changedKeys.size === 0) return;
+    const changedKeys = [...this.#changedKeys];
+    this.#changedKeys.clear();
+    for (const name of changedKeys) {
+      for (const link of this.peersInterestedIn(name)) {
+        const writer = this.#context.links.writer(link);
+        if (writer !== undefined) writePublish(writer, 0, TOPIC_NODES, name, BYTES_EMPTY);
+      }
+      this.#own.deliver(TOPIC_NODES, name, BYTES_EMPTY);
+    }
+  }
+
+  // Requests to peers.
+
+  /** Requests a count from each peer and passes the sum to `done`. Unavailable peers are not waited for. */
+  #ask(
+    peers: ReadonlySet<PeerInterest>,
+    bytes: number,
+    write: (writer: ByteWriter, id: number) => void,
+    done: CountRequest['done'],
+    isAwaited: (link: Link) => boolean = () => true,
+  ): void {
+    this.#requestId = (this.#requestId + 1) >>> 0;
+    const id = this.#requestId;
+    const waiting = new Set<Link>();
+    for (const { link } of peers) {
+      const writer = this.#context.links.writer(link);
+      if (writer === undefined) continue;
+      write(writer, id);
+      // A silent peer may still receive it, but is not waited for.
+      if (link.live && isAwaited(link)) waiting.add(link);
+    }
+    if (waiting.size === 0) {
+      done(0, false);
+      return;
+    }
+    this.#inFlightBytes += bytes;
+    this.#requests.set(id, {
+      waiting,
+      bytes,
+      sentAt: this.#context.now(),
+      receivers: 0,
+      isInDoubt: false,
+      done,
+    });
+  }
+
+  #answered(id: number, request: CountRequest, link: Link, receivers: number): void {
+    if (!request.waiting.delete(link)) return;
+    request.receivers += receivers;
+    if (request.waiting.size === 0) this.#finish(id, request);
+  }
+
+  /** Stops waiting for a peer whose frames may be lost. */
+  #giveUp(link: Link): void {
+    for (const [id, request] of this.#requests) {
+      request.isInDoubt ||= request.waiting.has(link);
+      this.#answered(id, request, link, 0);
+    }
+  }
+
+  #finish(id: number, request: CountRequest): void {
+    this.#requests.delete(id);
+    this.#inFlightBytes -= request.bytes;
+    request.done(request.receivers, request.isInDoubt);
+  }
+
+  // Announcing local interest.
+
+  #markChanged(kind: InterestKind, name: ByteString): void {
+    this.#changed[kind]!.add(name);
+    this.#wake();
+  }
+
+  get #hasChanges(): boolean {
+    return this.#changed.some(({ size }) => size > 0);
+  }
+
+  #announceChanges(): void {
+    if (!this.#hasChanges) return;
+    this.#change++;
+    const changes: TopicChange[] = [];
+    for (const kind of kinds) {
+      for (const name of this.#changed[kind]!) {
+        changes.push({ kind, name, isWanted: this.#own.has(kind, name) });
+      }
+      this.#changed[kind]!.clear();
+    }
+    for (const peer of this.#interest.peers) {
+      const writer = this.#context.links.writer(peer.link);
+      if (writer === undefined) continue;
+      peer.announcedAt = this.#context.now();
+      writeInterest(writer, this.#change, false, changes);
+    }
+  }
+
+  #announceAll(peer: PeerInterest): void {
+    const writer = this.#context.links.writer(peer.link);
+    if (writer === undefined) return;
+    peer.announcedAt = this.#context.now();
+    writeInterest(writer, this.#change, true, this.#all());
+  }
+
+  *#all(): Generator<TopicChange> {
+    for (const kind of kinds) for (const name of this.#own.names(kind)) yield { kind, name, isWanted: true };
+  }
+
+  /** Returns the live peers that have not acknowledged a change. */
+  #peersUnawareOf(change: number): readonly NodeId[] {
+    const peers = [...this.#interest.peers].filter(({ link, confirmed }) => link.live && confirmed < change);
+    return peers.map(({ link }) => link.member.id);
+  }
+
+  #completeSubscribes(): void {
+    if (this.#pendingSubscribes.length === 0) return;
+    const now = this.#context.now();
+    const isReady = ({ change, since, patience }: PendingSubscribe): boolean => {
+      const unaware = this.#peersUnawareOf(change);
+      return unaware.length === 0 || hasWaitedForSlow(this.#context.links, unaware, now - since, patience);
+    };
+    const { ready = [], waiting = [] } = Object.groupBy(this.#pendingSubscribes, (pending) =>
+      isReady(pending) ? 'ready' : 'waiting',
+    );
+    this.#pendingSubscribes = waiting;
+    for (const { begin } of ready) begin();
+  }
+
+  // Peer messages.
+
+  message(link: Link, type: number, id: number, reader: ByteReader): void {
+    const peer = this.#interest.of(link);
+    if (type === PUBSUB_INTEREST) this.#interestFrom(link, peer, id, reader);
+    else if (type === PUBSUB_PUBLISH) {
+      const kind = readInterestKind(reader);
+      const channel = reader.text();
+      const payload = reader.blob();
+      if (kind === TOPIC_NODES) {
+        this.#own.deliver(kind, channel, BYTES_EMPTY);
+        return;
+      }
+      const { generation } = link;
+      const answer = (receivers: number): void => {
+        const writer = link.generation === generation ? this.#context.links.writer(link) : undefined;
+        if (writer !== undefined) writeReceived(writer, id, receivers);
+      };
+      if (!this.#queue.submit(kind, channel, payload, answer)) answer(0);
+    } else if (type === PUBSUB_RECEIVED) {
+      const receivers = reader.u32();
+      const request = this.#requests.get(id);
+      if (request !== undefined) this.#answered(id, request, link, receivers);
+    } else if (type === PUBSUB_KNOWN) {
+      if (peer !== undefined) peer.confirmed = Math.max(peer.confirmed, id);
+      this.#completeSubscribes();
+    } else if (type === PUBSUB_COUNT) {
+      const count = this.#own.count(readTopicKind(reader), reader.text());
+      const writer = this.#context.links.writer(link);
+      if (writer !== undefined) writeReceived(writer, id, count);
+    } else throw new CodedError('protocol', 'none', `pubsub message of unknown type ${type}`);
+  }
+
+  #interestFrom(link: Link, peer: PeerInterest | undefined, id: number, reader: ByteReader): void {
+    readInterest(
+      reader,
+      (isSnapshot) => {
+        if (isSnapshot && peer !== undefined) this.#interest.beginSnapshot(peer);
+      },
+      (kind, name, isWanted) => {
+        if (peer !== undefined) this.#interest.change(peer, kind, name, isWanted);
+      },
+    );
+    this.onInterest?.();
+    const writer = this.#context.links.writer(link);
+    if (writer !== undefined) writeKnown(writer, id);
+  }
+
+  framesLost(link: Link): void {
+    const peer = this.#interest.of(link);
+    if (peer !== undefined) this.#interest.markUnknown(peer);
+    // A message is delivered at most once, so it is not sent again.
+    this.#giveUp(link);
+  }
+
+  livenessChanged(link: Link): void {
+    this.#viewChanges++;
+    const peer = this.#interest.of(link);
+    if (link.live && peer !== undefined) {
+      // The peer may have restarted, or missed a change.
+      peer.confirmed = -1;
+      this.#announceAll(peer);
+    } else {
+      this.#giveUp(link);
+      this.#completeSubscribes();
+    }
+  }
+
+  topologyChanged(_before: Topology, _now: Topology): void {
+    this.#viewChanges++;
+    this.#interest.setLinks(this.#context.links.all());
+    this.#completeSubscribes();
+  }
+
+  tick(now: number): void {
+    for (const peer of this.#interest.peers) {
+      if (peer.confirmed < this.#change && now - peer.announcedAt >= retryMs) this.#announceAll(peer);
+    }
+    this.#completeSubscribes();
+    const { links, limits } = this.#context;
+    for (const [id, request] of this.#requests) {
+      const waitedMs = now - request.sentAt;
+      // The map is ordered by age.
+      if (waitedMs < Math.min(SLOW_WAIT_MS.brief, limits.requestTimeoutMs)) break;
+      const left = [...request.waiting].map(({ member }) => member.id);
+      if (hasWaitedForSlow(links, left, waitedMs, 'brief')) {
+        // A peer that has announced its interest has at least one receiver.
+        for (const link of request.waiting) if (this.#interest.isKnown(link)) request.receivers++;
+      } else if (waitedMs < limits.requestTimeoutMs) continue;
+      else request.isInDoubt = true;
+      this.#finish(id, request);
+    }
+  }
+
+  endIteration(): void {
+    this.#notifyChangedKeys();
+    this.#announceChanges();
+    this.#queue.endIteration();
+  }
+}
+
+function overloaded(): CodedError {
+  return new CodedError('overloaded', 'none', 'too many published messages are in flight on this node');
+}
