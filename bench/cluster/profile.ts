@@ -55,7 +55,7 @@ function functionName({ callFrame }: ProfileNode): string {
   return `${name} ${pathOf(url)}:${lineNumber + 1}`;
 }
 
-/** `src/engine`, `src/node/groups`, `node:internal`, `node:net`, a package, or a kind of native code. */
+/** `src/engine`, `src/node/logged`, `node:internal`, `node:net`, a package, or a kind of native code. */
 function folderName({ callFrame }: ProfileNode): string {
   const { functionName, url } = callFrame;
   if (url === '') return functionName.startsWith('(') ? functionName : '(native)';

@@ -17,7 +17,11 @@ export const IN_PROCESS_FOLDERS: readonly string[] = ['unit', 'property', 'sim']
 export const QUICK: readonly string[] = [
   ...under('integration', 'clients monitoring sources tutorial'),
   'released/surface',
-  ...under('unit/node', 'consensus leader-change linearizable quorum repair requests retries transactions'),
+  ...under('unit/node/logged', 'consensus leader-change linearizable retries'),
+  'unit/node/leaderless/quorum',
+  'unit/node/repair/repair',
+  'unit/node/requests/requests',
+  'unit/node/execution/transactions',
 ];
 
 /** The tests that every CI run adds, unless they are in `SLOW_IN_PROCESS`. */
@@ -27,7 +31,7 @@ export const ALWAYS_IN_CI: readonly string[] = [
   ...under('sim', 'hot-readers'),
   ...under('property', 'invalid-contexts cached-collections paxos splice topology'),
   ...under('unit/adapters', 'directory-lock peer-tls tcp-transport'),
-  ...under('unit', 'client/collections commands/dumps embed/embed node/*'),
+  ...under('unit', 'client/collections commands/dumps embed/embed node/*/*'),
   ...under('unit/http', 'api-keys api-values'),
   'unit/main/v8-tuning',
 ];
@@ -45,10 +49,13 @@ export const SLOW_IN_PROCESS: readonly string[] = [
   ...under('unit/deploy', 'helm install monitoring'),
   ...under('unit/engine', 'crash damage memory memtable-order model worker'),
   ...under('unit/http', 'api-batch api-conditions api-problems broken-input openapi'),
-  ...under('unit/node', 'eviction large-collections large-records leader-death long-names merge-rules'),
-  ...under('unit/node', 'rebalancing repair-under-load siblings-limits site-counters sites sole-member'),
-  ...under('unit/node', 'catching-up topology-failures tracking joint-quorums vector-pruning'),
-  ...under('unit/node', 'expiry-backlog index-handover policy-switch'),
+  ...under('unit/node/services', 'eviction long-names tracking expiry-backlog'),
+  ...under('unit/node/execution', 'large-collections large-records vector-pruning index-handover'),
+  ...under('unit/node/logged', 'leader-death catching-up'),
+  ...under('unit/node/leaderless', 'merge-rules siblings-limits site-counters sites joint-quorums'),
+  ...under('unit/node/repair', 'rebalancing repair-under-load'),
+  'unit/node/requests/sole-member',
+  ...under('unit/node/cluster', 'topology-failures policy-switch'),
   ...under('unit', 'main/pod-start membership/detection membership/membership resp/fuzz'),
   'unit/sim/linearizability-search',
   'unit/transfer/restore-full-store',
@@ -92,7 +99,7 @@ export const AREAS: readonly Area[] = [
   {
     paths: [
       ...under('src', 'quorum policy log replica wire node/node.ts'),
-      ...under('src/node', 'api capacity conflicts context groups identity interfaces requests scheduling'),
+      ...under('src/node', 'api runtime cluster/identity execution logged leaderless requests'),
     ],
     tests: [
       ...under('integration', 'failover flush kill* presets registers transactions examples overload'),
@@ -102,17 +109,21 @@ export const AREAS: readonly Area[] = [
       ),
       ...under('sim', 'scenarios simulation overload'),
       ...under('released', 'data journal logs upgrade-five'),
-      ...under('unit/node', 'catching-up large-records policy-switch leader-death sole-member'),
+      ...under('unit/node/logged', 'catching-up leader-death'),
+      'unit/node/execution/large-records',
+      'unit/node/cluster/policy-switch',
+      'unit/node/requests/sole-member',
       'unit/commands/multi-key*',
       'compat/workers',
       ...under('property', 'replicated-log wire'),
     ],
   },
   {
-    paths: [...under('src', 'rows causality node/clocks')],
+    paths: [...under('src', 'rows causality node/cluster/clocks')],
     tests: [
       ...under('integration', 'cart clocks siblings client-siblings'),
-      ...under('unit/node', 'merge-rules siblings-limits site-counters vector-pruning'),
+      ...under('unit/node/leaderless', 'merge-rules siblings-limits site-counters'),
+      'unit/node/execution/vector-pruning',
       'property/version-set',
       'released/data',
       'sim/scenarios',
@@ -120,7 +131,7 @@ export const AREAS: readonly Area[] = [
   },
   {
     paths: [
-      'src/node/collections',
+      'src/node/execution/collections',
       ...under('src/rows', 'list-positions.ts stream.ts stream-lag.ts'),
       ...under(
         'src/commands',
@@ -129,7 +140,8 @@ export const AREAS: readonly Area[] = [
     ],
     tests: [
       ...under('integration', 'collection-memory differential-churn jobs long-commands streams'),
-      ...under('unit/node', 'index-handover large-collections long-names'),
+      ...under('unit/node/execution', 'index-handover large-collections'),
+      'unit/node/services/long-names',
       ...under('property', 'large-collections lists'),
       'compat/queues',
     ],
@@ -145,7 +157,7 @@ export const AREAS: readonly Area[] = [
   { paths: ['src/commands'], tests: ['unit/commands/*'] },
   { paths: ['src/commands/blocking'], tests: ['integration/blocking', 'integration/jobs', 'compat/queues'] },
   {
-    paths: under('src', 'commands/scripting node/scripts adapters/lua'),
+    paths: under('src', 'commands/scripting node/services/scripts adapters/lua'),
     tests: [
       'integration/scripts*',
       'unit/adapters/lua',
@@ -153,17 +165,17 @@ export const AREAS: readonly Area[] = [
     ],
   },
   {
-    paths: under('src', 'commands/pubsub node/pubsub node/events node/tracking'),
+    paths: under('src', 'commands/pubsub node/services/pubsub node/services/events node/services/tracking'),
     tests: [
       ...under('integration', 'events client-messages client-side-caching'),
       'compat/pubsub',
       'sim/caches',
-      ...under('unit/node', 'expiry-backlog tracking'),
+      ...under('unit/node/services', 'expiry-backlog tracking'),
     ],
   },
   {
-    paths: under('src', 'node/policies commands/dure'),
-    tests: [...under('integration', 'policy presets examples'), 'unit/node/policy-switch'],
+    paths: under('src', 'node/cluster/policies commands/dure'),
+    tests: [...under('integration', 'policy presets examples'), 'unit/node/cluster/policy-switch'],
   },
   // Storage and repair
   {
@@ -175,37 +187,41 @@ export const AREAS: readonly Area[] = [
     ],
   },
   {
-    paths: ['src/merkle', ...under('src/node', 'handoff recovery repair tombstones')],
+    paths: ['src/merkle', ...under('src/node', 'leaderless/handoff repair')],
     tests: [
       ...under('integration', 'handoff disk-loss repair'),
       'property/repair',
-      'unit/node/repair-under-load',
+      'unit/node/repair/repair-under-load',
       'released/halfway',
       'sim/scenarios',
     ],
   },
   {
-    paths: ['src/node/eviction'],
+    paths: ['src/node/services/eviction'],
     tests: [
       'integration/eviction',
-      ...under('unit/node', 'catching-up eviction'),
+      'unit/node/logged/catching-up',
+      'unit/node/services/eviction',
       ...under('released', 'cache size-limit'),
       'sim/memory-cache',
     ],
   },
   // The cluster
   {
-    paths: under('src', 'paxos ring topology node/topology node/rebalancing'),
+    paths: under('src', 'paxos ring topology node/cluster/topology node/repair/rebalancing'),
     tests: [
       ...under('integration', 'churn grow grow-from-one-node zones cluster-clients'),
-      ...under('unit/node', 'rebalancing topology-failures joint-quorums index-handover'),
+      'unit/node/repair/rebalancing',
+      'unit/node/cluster/topology-failures',
+      'unit/node/leaderless/joint-quorums',
+      'unit/node/execution/index-handover',
       'property/ring',
       ...under('released', 'halfway rebalance'),
       ...under('sim', 'scale scenarios'),
     ],
   },
   {
-    paths: under('src', 'membership node/peers adapters/net'),
+    paths: under('src', 'membership node/cluster/peers adapters/net'),
     tests: [
       ...under('integration', 'reconnection peer-tls client-partition'),
       'sim/scale',
@@ -213,11 +229,11 @@ export const AREAS: readonly Area[] = [
     ],
   },
   {
-    paths: ['src/node/sites'],
+    paths: under('src/node', 'cluster/sites leaderless/relay'),
     tests: [
       'integration/sites',
       'released/sites',
-      ...under('unit/node', 'site-counters sites'),
+      ...under('unit/node/leaderless', 'site-counters sites'),
       ...under('sim', 'scale scenarios'),
     ],
   },
@@ -239,7 +255,7 @@ export const AREAS: readonly Area[] = [
     ],
   },
   {
-    paths: ['page', ...under('src', 'http node/status commands/monitoring commands/server')],
+    paths: ['page', ...under('src', 'http node/services/status commands/monitoring commands/server')],
     tests: [
       ...under('integration', 'http http-fuzz page status tours'),
       'unit/http/*',
@@ -266,7 +282,7 @@ export const AREAS: readonly Area[] = [
   // Tools
   {
     paths: [
-      ...under('src', 'node/snapshots commands/dure/snapshot.ts transfer'),
+      ...under('src', 'node/services/snapshots commands/dure/snapshot.ts transfer'),
       ...under('src/main/cli', 'backup.ts restore.ts'),
     ],
     tests: [
@@ -313,7 +329,7 @@ export const AREAS: readonly Area[] = [
   { paths: ['sim'], tests: ['sim/*', 'unit/sim/*'] },
   { paths: ['test/scenarios'], tests: ['sim/scenarios'] },
   { paths: ['test/compat'], tests: ['compat/*'] },
-  { paths: ['src/node/upgrade', 'test/released', 'test/fixtures/released'], tests: ['released/*'] },
+  { paths: ['src/node/services/upgrade', 'test/released', 'test/fixtures/released'], tests: ['released/*'] },
   // Tests that follow a page of the manual
   { paths: ['docs/concepts/consistency.md'], tests: under('integration', 'examples presets') },
   {

@@ -258,7 +258,7 @@ describe('a key whose replica set changes', () => {
     });
   }
 
-  // The rarer bugs are found step by step in test/unit/node/joint-quorums.test.ts.
+  // The rarer bugs are found step by step in test/unit/node/leaderless/joint-quorums.test.ts.
   for (const mutant of ['joint-write-one-set', 'read-old-owners']) {
     test(`is not linearizable with the mutant ${mutant}`, async () => {
       const mutated = { ...(await nodesWithMutant(mutant)), policy: STRICT_QUORUMS };

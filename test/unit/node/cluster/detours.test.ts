@@ -1,0 +1,195 @@
+/** A link between two live nodes is cut or slow, and their frames travel through a third. */
+
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { PeerProcess } from '../../../../src/node/cluster/peers/peer-process.ts';
+import { GrayCluster } from '../../../support/gray-cluster.ts';
+import { messageNames, type PumpedOptions } from '../../../support/pumped-cluster.ts';
+import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
+import { advanceUntil, cutBetween, replyOf } from '../../../support/pumped-faults.ts';
+import { leaderOf, replicaOf } from '../../../support/pumped-logs.ts';
+
+/** n1 leads the key. */
+function begin(options: PumpedOptions = {}) {
+  const cluster = new GrayCluster(options);
+  cluster.advance(1000, 50);
+  const key = Array.from({ length: 100 }, (_, at) => `key${at}`).find(
+    (each) => leaderOf(cluster, each) === 'n1',
+  )!;
+  const viaOf = (from: string, to: string) => cluster.node(from).groups.context.links.viaOf(to);
+  const fallbacks = (): number =>
+    cluster.ids.reduce((sum, id) => {
+      const { updatesWithoutMajority, requestsWithoutMajority } = cluster.node(id).stats();
+      return sum + updatesWithoutMajority + requestsWithoutMajority;
+    }, 0);
+  return { cluster, key, viaOf, fallbacks };
+}
+
+const faults: Readonly<Record<string, (cluster: GrayCluster) => void>> = {
+  'is closed': (cluster) => cutBetween(cluster, 'n1', 'n2'),
+  'is closed towards the leader': (cluster) => cluster.cut('n2', 'n1'),
+  'is closed towards the origin': (cluster) => cluster.cut('n1', 'n2'),
+  'delivers nothing': (cluster) => {
+    cluster.hold('n1', 'n2');
+    cluster.hold('n2', 'n1');
+  },
+  'delivers nothing to the leader': (cluster) => cluster.hold('n2', 'n1'),
+  'takes 100 ms': (cluster) => cluster.delay('n1', 'n2', 100),
+  'takes 1,500 ms': (cluster) => cluster.delay('n1', 'n2', 1500),
+};
+
+describe('the link between an origin and its leader', () => {
+  for (const [name, inject] of Object.entries(faults)) {
+    it(`${name}: each increment runs once, within a second, and the leader stays`, () => {
+      const { cluster, key, viaOf, fallbacks } = begin();
+      replyOf(cluster, cluster.update('n2', key, 'incr'));
+      const ballot = replicaOf(cluster, 'n1', key).log.promised;
+      inject(cluster);
+      for (let count = 2; count <= 40; count++) {
+        const call = cluster.update('n2', key, 'incr');
+        const waitedMs = advanceUntil(cluster, () => call.isDone, 1000);
+        assert.equal(call.reply, count);
+        if (count > 15) assert.equal(waitedMs, 0, 'on the detour, a request waits for nothing');
+        cluster.advance(100, 10);
+      }
+      assert.deepEqual([viaOf('n2', 'n1'), viaOf('n1', 'n2')], ['n3', 'n3']);
+      assert.deepEqual([replicaOf(cluster, 'n1', key).log.promised, fallbacks()], [ballot, 0]);
+      cluster.healAll();
+      cluster.releaseAll();
+      cluster.recover('n1');
+      advanceUntil(cluster, () => (viaOf('n2', 'n1') ?? viaOf('n1', 'n2')) === undefined);
+      assert.equal(replyOf(cluster, cluster.update('n2', key, 'incr')), 41);
+      cluster.finish();
+    });
+  }
+});
+
+describe('a detour', () => {
+  it('keeps a GET and a SET in the log while their node loses its links to all replicas', () => {
+    const { cluster, key, fallbacks } = begin({ nodes: 5 });
+    const { members } = replicaOf(cluster, 'n1', key).group;
+    const origin = cluster.ids.find((id) => !members.includes(id))!;
+    cutBetween(cluster, origin, ...members);
+    const calls = [cluster.write(origin, key, 'v'), cluster.read(origin, key)];
+    advanceUntil(cluster, () => calls.every(({ isDone }) => isDone), 100);
+    assert.deepEqual([calls[0]!.error, calls[1]!.error, fallbacks()], [undefined, undefined, 0]);
+    cluster.finish();
+  });
+
+  it('carries other requests too', () => {
+    const { cluster } = begin();
+    new PumpedClient(cluster, 'n1').askAndWait('SUBSCRIBE news');
+    cutBetween(cluster, 'n1', 'n2');
+    cluster.advance(100);
+    assert.equal(new PumpedClient(cluster, 'n2').ask('PUBLISH news 1'), ':1|');
+  });
+
+  it('loses no frame that was on the slow link', () => {
+    const { cluster, viaOf } = begin();
+    const subscriber = new PumpedClient(cluster, 'n1');
+    subscriber.askAndWait('SUBSCRIBE news');
+    const publisher = new PumpedClient(cluster, 'n2');
+    cluster.delay('n1', 'n2', 400);
+    const answers = Array.from({ length: 100 }, (_, at) => {
+      cluster.advance(10, 10);
+      return publisher.send(`PUBLISH news ${at}`);
+    });
+    cluster.advance(100, 10);
+    assert.equal(viaOf('n2', 'n1'), 'n3');
+    assert.deepEqual(new Set(answers.map(shown)), new Set([':1|']));
+  });
+
+  it('leads through two nodes if no one node reaches both ends', () => {
+    const { cluster, key, fallbacks } = begin({ nodes: 4 });
+    cutBetween(cluster, 'n1', 'n3', 'n4');
+    cutBetween(cluster, 'n2', 'n4');
+    cluster.advance(1000, 10);
+    assert.ok(cluster.node('n4').groups.context.links.isLive('n1'));
+    assert.deepEqual([replyOf(cluster, cluster.update('n4', key, 'incr')), fallbacks()], [1, 0]);
+  });
+
+  it('moves to another node when its own dies', () => {
+    const { cluster, key, viaOf } = begin({ nodes: 4 });
+    cutBetween(cluster, 'n1', 'n2');
+    cluster.advance(100);
+    const first = viaOf('n2', 'n1')!;
+    cluster.kill(first);
+    cluster.advance(100);
+    assert.equal(viaOf('n2', 'n1'), first === 'n3' ? 'n4' : 'n3');
+    assert.equal(replyOf(cluster, cluster.update('n2', key, 'incr')), 1);
+  });
+
+  it('ends at once when the peer dies, and reaches its next process', () => {
+    const { cluster, key, viaOf } = begin();
+    const isLive = (): boolean => cluster.node('n2').groups.context.links.isLive('n1');
+    cutBetween(cluster, 'n1', 'n2');
+    cluster.advance(100);
+    cluster.kill('n1');
+    assert.equal(replyOf(cluster, cluster.update('n2', key, 'incr')), 1);
+    assert.deepEqual([isLive(), viaOf('n2', 'n1')], [false, undefined]);
+    cluster.restart('n1');
+    advanceUntil(cluster, isLive, 1000);
+    assert.equal(replyOf(cluster, cluster.update('n1', key, 'incr')), 2);
+  });
+
+  it('sends the frames of one process of the peer to no other when it breaks', () => {
+    const { cluster, viaOf } = begin();
+    cutBetween(cluster, 'n1', 'n2');
+    cluster.advance(100);
+    new PumpedClient(cluster, 'n1').askAndWait('SUBSCRIBE news');
+    assert.equal(new PumpedClient(cluster, 'n2').askAndWait('PUBLISH news once'), ':1|');
+    // The direct connection to the next process opens before n2 learns that the detour is broken.
+    cluster.hold('n3', 'n2');
+    cluster.kill('n1');
+    cluster.advance(250, 10);
+    cluster.heal('n2', 'n1');
+    cluster.restart('n1');
+    cluster.hold('n2', 'n1');
+    cluster.release('n3', 'n2');
+    cluster.pump();
+    assert.equal(viaOf('n2', 'n1'), undefined);
+    assert.ok(!cluster.waiting('n2', 'n1').flatMap(messageNames).includes('publish'));
+  });
+
+  it('is not sought while all links are healthy, and not taken while all are equally slow', () => {
+    const { cluster, key } = begin();
+    for (let count = 0; count < 20; count++) {
+      cluster.update('n2', key, 'incr');
+      cluster.advance(100, 10);
+    }
+    assert.equal(cluster.detourFrames, 0);
+    for (const id of cluster.ids) cluster.impair(id, 'slow links', 150);
+    cluster.advance(5000, 10);
+    assert.ok(cluster.detourFrames > 0);
+    assert.ok(cluster.ids.every((id) => !cluster.machine(id).events.includes('detour-taken')));
+  });
+});
+
+describe('a frame of another process of a peer', () => {
+  const [first, second] = [11, 22];
+
+  it('proves a restart if all frames have come directly', () => {
+    const process = new PeerProcess();
+    assert.ok(process.admit(first, true, 1) && process.admit(second, true, 1));
+    assert.deepEqual([process.isCurrent(first, true), process.isCurrent(second, true)], [false, true]);
+  });
+
+  it('is dropped if it has waited in an intermediate node', () => {
+    const process = new PeerProcess();
+    process.admit(first, true, 1);
+    process.echoed(first, 1);
+    process.admit(second, true, 2);
+    // The echo of a probe from before the restart proves nothing either.
+    process.echoed(first, 1);
+    assert.equal(process.admit(first, false, 3), false);
+  });
+
+  it('is dropped if it has waited in the direct connection while the next process was heard on a detour', () => {
+    const process = new PeerProcess();
+    process.admit(first, true, 1);
+    assert.equal(process.admit(second, false, 1), false);
+    process.echoed(second, 1);
+    assert.equal(process.admit(second, false, 2), true);
+    assert.equal(process.admit(first, true, 2), false);
+  });
+});

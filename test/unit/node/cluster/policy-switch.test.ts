@@ -1,0 +1,389 @@
+/** A change of policy orders the old path of a key before its new one. */
+
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { CodedError } from '../../../../src/base/errors.ts';
+import { Prng } from '../../../../src/base/prng.ts';
+import { ConnectionOrder } from '../../../../src/node/api/connection-order.ts';
+import { policyFromText } from '../../../../src/policy/policy-text.ts';
+import { slotOf, WIDE_SLOT } from '../../../../src/ring/slots.ts';
+import type { Answer } from '../../../support/fake-server.ts';
+import { nodesWithMutant } from '../../../support/mutant-nodes.ts';
+import { PumpedCluster, type PumpedOptions } from '../../../support/pumped-cluster.ts';
+import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
+import {
+  advanceUntil,
+  cutBetween,
+  deliverOne,
+  directionsOf,
+  freeze,
+  holdAll,
+  outcomeOf,
+} from '../../../support/pumped-faults.ts';
+import { elect, leaderOf, siteLeaderOf } from '../../../support/pumped-logs.ts';
+import { OPERATIONS } from '../../../support/scripts.ts';
+
+const SITES: PumpedOptions = { nodes: 7, sites: 'eu eu eu us us us w'.split(' '), witness: 'w' };
+const LEADERLESS = 'PA/EC LEADERLESS';
+const errorFull = new CodedError('storage-full', 'fail', 'full; nothing was written');
+
+/** Keys that begin with `m` have the policy that changes, and the others the default. */
+class Changing extends PumpedCluster {
+  constructor(policy: string, options: PumpedOptions = {}) {
+    const rules = [{ prefix: 'm', policy: policyFromText(policy, 3) }];
+    super({ partitionCount: 8, updates: OPERATIONS, rules, ...options });
+    this.advance(2000, 50);
+  }
+
+  change(id: string, policy: string): void {
+    this.node(id).setPolicy('m', policyFromText(policy, 3), assert.ifError);
+  }
+
+  begin(id: string, command: string): Answer {
+    return new PumpedClient(this, id).send(command);
+  }
+
+  ask(id: string, command: string, msMax = 1000): string {
+    return this.replyOf(this.begin(id, command), msMax);
+  }
+
+  replyOf(answer: Answer, msMax = 1000): string {
+    advanceUntil(this, () => !answer.pending, msMax);
+    return shown(answer);
+  }
+}
+
+/**
+ * All nodes increment four keys while the policy changes, and each link has a delay of its own.
+ * @returns the number of increments that failed or are lost
+ */
+function lostInRace(
+  policies: readonly string[],
+  seed: number,
+  options: PumpedOptions,
+  command = 'INCR',
+): number {
+  const [first, ...later] = policies;
+  const cluster = new Changing(first!, options);
+  const prng = new Prng(seed);
+  const keys = ['ma', 'mb', 'mc', 'md'];
+  const links = directionsOf(cluster).map((pipe) => ({
+    pipe,
+    delayMs: prng.pick([1, 1, 2, 12]),
+    due: [] as number[],
+  }));
+  const answers: Answer[] = [];
+  holdAll(cluster);
+  for (let ms = 0; ms < 50 || answers.some(({ pending }) => pending); ms++) {
+    assert.ok(ms < 1000, 'the pause is short');
+    if (ms === 30) for (const policy of later) cluster.change(prng.pick(cluster.ids), policy);
+    if (ms < 50) answers.push(cluster.begin(prng.pick(cluster.ids), `${command} ${prng.pick(keys)}`));
+    if (ms < 50) answers.push(cluster.begin(prng.pick(cluster.ids), `${command} ${prng.pick(keys)}`));
+    cluster.advance(1, 1);
+    for (const { pipe, delayMs, due } of links)
+      while (due.length < cluster.waiting(...pipe).length) due.push(ms + delayMs);
+    for (const { pipe, due } of links) for (; (due[0] ?? ms + 1) <= ms; due.shift()) cluster.deliver(...pipe);
+  }
+  cluster.releaseAll();
+  cluster.advance(200, 50);
+  const values = keys.map((key) => Number(cluster.ask('n1', `GET ${key}`).split('|')[1]));
+  return answers.length - values.reduce((sum, value) => sum + value);
+}
+
+/** Registers a test, and one that shows that it detects a mutant. */
+function itHolds(name: string, mutant: string, run: (options: PumpedOptions) => void): void {
+  it(name, () => run({}));
+  it(`mutant ${mutant} is found`, async () => {
+    const options = await nodesWithMutant(mutant);
+    assert.throws(() => run(options), assert.AssertionError);
+  });
+}
+
+describe('no concurrent increment is lost', () => {
+  for (const [policies, options] of [
+    [['PA/EC', LEADERLESS], {}],
+    [[LEADERLESS, 'PA/EC'], { nodes: 5 }],
+    [['PC/EC', 'PA/EL'], { nodes: 5 }],
+    [['PA/EL', 'PC/EC'], {}],
+    [['PA/EC', 'PA/EL', 'PC/EC', LEADERLESS], {}],
+    [['PA/EC HOME=us', 'PC/EC'], SITES],
+    [['PC/EC', 'PA/EC HOME=us'], SITES],
+    [['PA/EC', 'PC/EC'], SITES],
+    [['PA/EC HOME=us', 'PA/EC HOME=eu'], SITES],
+  ] as const) {
+    it(`from ${policies.join(' to ')}`, () => {
+      for (const seed of [1, 2]) assert.equal(lostInRace(policies, seed, options), 0, `seed ${seed}`);
+    });
+  }
+
+  it('if it overrides the quorums, and inherits LEADERLESS', () => {
+    assert.equal(lostInRace(['PA/EL', 'PA/EL LEADERLESS'], 1, {}, 'DURE.WITH PA/EC DO INCR'), 0);
+  });
+});
+
+describe('the new path waits', () => {
+  itHolds('for a write that its leader has not received', 'switch-without-drain', (options) => {
+    const cluster = new Changing('PA/EC', options);
+    elect(cluster, 'n1', 'm');
+    cluster.advance(100, 5);
+    cluster.hold('n2', 'n1');
+    const early = cluster.begin('n2', 'INCR m');
+    cluster.change('n3', 'PA/EL');
+    cluster.pump();
+    const late = cluster.begin('n3', 'GET m');
+    cluster.advance(30, 5);
+    cluster.releaseAll();
+    assert.equal(cluster.replyOf(early), ':1|');
+    assert.equal(cluster.replyOf(late), '$1|1|');
+  });
+
+  itHolds('until the coordinator has applied the log', 'switch-without-apply', (options) => {
+    const cluster = new Changing('PA/EC', options);
+    const key = `m{${cluster.keyOf('n3')}}`;
+    elect(cluster, 'n1', key);
+    cluster.hold('n1', 'n3');
+    assert.equal(cluster.ask('n1', `INCR ${key}`), ':1|');
+    cluster.change('n2', 'PA/EL');
+    cluster.pump();
+    const late = cluster.begin('n2', `INCR ${key}`);
+    cluster.advance(30, 5);
+    cluster.releaseAll();
+    assert.equal(cluster.replyOf(late), ':2|');
+  });
+
+  itHolds('for the relays of another site', 'switch-without-replication', (options) => {
+    const cluster = new Changing('PA/EC HOME=us', { ...SITES, ...options });
+    const us = ['n4', 'n5', 'n6'];
+    const [receiver] = cluster.table.preferenceList(slotOf('m'));
+    assert.equal(cluster.ask('n4', 'INCR m'), ':1|');
+    const leader = siteLeaderOf(cluster, us, 'm');
+    const origin = us.find((id) => id !== leader)!;
+    cluster.advance(100, 5);
+    cluster.hold(leader, receiver!);
+    assert.equal(cluster.ask(origin, 'INCR m'), ':2|');
+    cluster.change(origin, 'PA/EL HOME=eu');
+    cluster.pump();
+    const late = cluster.begin(origin, 'INCR m');
+    cluster.advance(30, 5);
+    cluster.releaseAll();
+    assert.equal(cluster.replyOf(late), ':3|');
+  });
+
+  itHolds('until a site has the rows that it missed', 'switch-without-repair', (options) => {
+    for (const policy of ['PC/EC', 'PA/EC HOME=eu']) afterCutBetweenSites(policy, options);
+  });
+
+  function afterCutBetweenSites(policy: string, options: PumpedOptions): void {
+    const cluster = new Changing('PA/EC HOME=us', { ...SITES, ...options });
+    cluster.disableDetours();
+    elect(cluster, 'n1', 'm');
+    for (const id of ['n4', 'n5', 'n6']) cutBetween(cluster, id, 'n1', 'n2', 'n3');
+    assert.equal(cluster.ask('n4', 'INCR m'), ':1|');
+    cluster.healAll();
+    cluster.advance(50, 10);
+    assert.equal(cluster.stored('n1', 'm'), undefined);
+    cluster.change('n1', policy);
+    cluster.pump();
+    assert.equal(cluster.ask('n1', 'INCR m', 9000), ':2|');
+  }
+
+  it('for the rows that a leader had not relayed when it died', () => {
+    const cluster = new Changing('PA/EC HOME=us', SITES);
+    elect(cluster, 'n1', 'm');
+    assert.equal(cluster.ask('n4', 'INCR m'), ':1|');
+    const leader = siteLeaderOf(cluster, ['n4', 'n5', 'n6'], 'm');
+    for (const to of ['n1', 'n2', 'n3', 'n7']) cluster.hold(leader, to);
+    assert.equal(cluster.ask(leader, 'INCR m'), ':2|');
+    cluster.kill(leader);
+    cluster.restart(leader);
+    cluster.releaseAll();
+    cluster.change('n1', 'PC/EC');
+    cluster.pump();
+    assert.equal(cluster.ask('n1', 'INCR m', 9000), ':3|');
+  });
+
+  itHolds('at a node that restarts during its switch', 'switch-lost-in-restart', (options) => {
+    const cluster = new Changing('PA/EC', options);
+    cluster.hold('n1', 'n2');
+    cluster.hold('n1', 'n3');
+    cluster.change('n1', 'PA/EL');
+    cluster.pump();
+    cluster.kill('n1');
+    cluster.restart('n1');
+    const answer = cluster.begin('n1', 'GET m');
+    cluster.pump();
+    assert.equal(answer.pending, true);
+    cluster.releaseAll();
+    assert.equal(cluster.replyOf(answer), '$-1|');
+  });
+
+  it('for a frozen member until it is marked down, and fails no request', () => {
+    const cluster = new Changing('PA/EC');
+    elect(cluster, 'n1', 'm');
+    freeze(cluster, 'n3');
+    cluster.change('n1', LEADERLESS);
+    cluster.pump();
+    const held = cluster.begin('n2', 'INCR m');
+    assert.equal(cluster.ask('n2', 'INCR other', 0), ':1|');
+    cluster.advance(2000, 50);
+    assert.equal(held.pending, true);
+    assert.equal(cluster.replyOf(held, 6000), ':1|');
+  });
+});
+
+describe('a switch', () => {
+  itHolds('keeps a leaderless write that the leader missed', 'switch-trusts-leader', (options) => {
+    const cluster = new Changing(LEADERLESS, options);
+    const key = `m{${cluster.keyOf('n2')}}`;
+    elect(cluster, 'n1', key);
+    // The coordinator crashes before it has recorded a hint.
+    cluster.hold('n2', 'n1');
+    assert.equal(cluster.ask('n2', `INCR ${key}`), ':1|');
+    cluster.kill('n2');
+    cluster.restart('n2');
+    cluster.releaseAll();
+    cluster.advance(50, 10);
+    assert.equal(cluster.stored('n1', key), undefined);
+    cluster.change('n1', 'PC/EC');
+    cluster.pump();
+    assert.equal(cluster.node('n1').groupsCatchingUp, 0, 'the node stays ready');
+    assert.equal(cluster.ask('n1', `INCR ${key}`), ':2|');
+    assert.equal(leaderOf(cluster, key), 'n1');
+  });
+
+  itHolds('keeps the order of a connection', 'switch-reorders-connection', (options) => {
+    const cluster = new Changing(LEADERLESS, options);
+    elect(cluster, 'n1', 'other');
+    cluster.hold('n3', 'n1');
+    cluster.change('n1', 'PA/EC');
+    cluster.pump();
+    const order = new ConnectionOrder();
+    const writes = ['m', 'other'].map((key) => cluster.write('n1', key, 'v', { order }));
+    cluster.advance(20, 5);
+    assert.equal(cluster.ask('n2', 'GET other'), '$-1|');
+    cluster.releaseAll();
+    for (const write of writes) assert.equal(outcomeOf(cluster, write), 'ok');
+  });
+
+  it('fails a pipeline whose key leaves the log while it waits', () => {
+    const cluster = new Changing('PA/EL');
+    cluster.hold('n3', 'n1');
+    cluster.change('n1', 'PA/EC');
+    cluster.pump();
+    const client = new PumpedClient(cluster, 'n1');
+    const answers = ['INCR m', 'SET m 5', 'INCR m', 'GET m'].map((command) => client.send(command));
+    cluster.change('n1', LEADERLESS);
+    cluster.pump();
+    cluster.releaseAll();
+    for (const answer of answers) assert.match(cluster.replyOf(answer), /^-TRYAGAIN .* changed twice/);
+    assert.equal(cluster.ask('n1', 'GET m'), '$-1|');
+  });
+
+  it('fails a script that accesses a moving key without declaring one', () => {
+    const cluster = new Changing('PA/EC');
+    elect(cluster, 'n1', 'm');
+    cluster.hold('n3', 'n1');
+    cluster.change('n1', 'PA/EL');
+    cluster.pump();
+    const script = ['EVAL', "return redis.call('INCR', 'm{a}')", '1', 'a'];
+    const client = new PumpedClient(cluster, 'n1');
+    assert.match(client.askAndWait(script), /^-TRYAGAIN .* does not declare/);
+    cluster.releaseAll();
+    assert.equal(cluster.ask('n1', 'GET m{a}'), '$-1|');
+    assert.equal(client.askAndWait(script), ':1|');
+  });
+
+  for (const policy of ['PC/EC', 'PA/EC HOME=eu']) {
+    it(`to ${policy} keeps a write that a full disk in another site refused`, () => {
+      const cluster = new Changing('PA/EC HOME=us', SITES);
+      const [first] = cluster.table
+        .preferenceList(slotOf('m'))
+        .filter((id) => id <= 'n3')
+        .slice(1);
+      cluster.machine(first!).storage.writeError = errorFull;
+      assert.equal(cluster.ask('n4', 'INCR m'), ':1|');
+      cluster.advance(12_000, 200);
+      cluster.change('n4', policy);
+      cluster.pump();
+      assert.equal(cluster.ask('n4', 'INCR m', 9000), ':2|');
+    });
+  }
+
+  it('ends although borrowed rows cannot be delivered to their owner', () => {
+    const cluster = new Changing('PC/EC', { nodes: 5, crossSlot: 'atomic' });
+    const mset = `MSET ${Array.from({ length: 30 }, (_, at) => `other${at} v`).join(' ')}`;
+    const wide = cluster.table.preferenceList(WIDE_SLOT);
+    const key = Array.from({ length: 100 }, (_, at) => `m${at}`).find(
+      (each) => cluster.table.partitionOfSlot(slotOf(each)) === 0,
+    )!;
+    assert.equal(cluster.ask('n1', mset), '+OK|');
+    const leader = leaderOf(cluster, key)!;
+    const answer = cluster.begin(leader, mset);
+    for (let left = 1000; answer.pending && left > 0; left--) deliverOne(cluster);
+    for (const id of cluster.ids) if (!wide.includes(id)) cluster.kill(id);
+    cluster.advance(6000, 100);
+    assert.ok(cluster.node(leader).groups.oldestUndeliveredTime < Number.POSITIVE_INFINITY);
+    cluster.change(leader, 'PA/EL');
+    cluster.pump();
+    assert.equal(cluster.ask(leader, `SET ${key} 1`), '+OK|');
+  });
+
+  it('holds a transaction by any of its keys', () => {
+    const cluster = new Changing(LEADERLESS);
+    cluster.hold('n3', 'n1');
+    cluster.change('n1', 'PA/EC');
+    cluster.pump();
+    const answer = cluster.begin('n1', 'MSETNX other 1 m 1');
+    cluster.advance(20, 5);
+    assert.equal(answer.pending, true);
+    cluster.releaseAll();
+    assert.equal(cluster.replyOf(answer), ':1|');
+  });
+
+  it('holds nothing if the path stays', () => {
+    const cluster = new Changing('PA/EC');
+    elect(cluster, 'n1', 'm');
+    cluster.hold('n3', 'n1');
+    cluster.change('n1', 'PC/EC TTL=1h');
+    cluster.pump();
+    assert.equal(cluster.ask('n1', 'INCR m', 0), ':1|');
+  });
+
+  it('makes keys available at a node that is alone', () => {
+    const cluster = new Changing('PC/EC');
+    cluster.isolate('n1');
+    cluster.advance(6000, 100);
+    cluster.change('n1', 'PA/EL');
+    cluster.pump();
+    assert.equal(cluster.ask('n1', 'INCR m', 100), ':1|');
+  });
+
+  for (const fault of ['hangs', 'is full']) {
+    it(`ends although the disk of a member ${fault}`, () => {
+      const cluster = new Changing('PA/EC');
+      elect(cluster, 'n1', 'm');
+      const { storage } = cluster.machine('n3');
+      if (fault === 'hangs') storage.automatic = false;
+      else storage.writeError = errorFull;
+      assert.equal(cluster.ask('n1', 'INCR other'), ':1|');
+      cluster.change('n1', 'PA/EC SIBLINGS');
+      cluster.pump();
+      assert.equal(cluster.ask('n1', 'SET m 1', 2000), '+OK|');
+      assert.equal(cluster.node('n3').policyOf('m').conflicts, 'siblings');
+    });
+  }
+
+  it('fails a held request at its timeout, without effect', () => {
+    const cluster = new Changing('PA/EC');
+    cluster.hold('n3', 'n1');
+    cluster.change('n1', LEADERLESS);
+    cluster.pump();
+    const write = cluster.write('n1', 'm', 'late', { timeoutMs: 50 });
+    cluster.advance(60, 5);
+    assert.equal(write.error?.outcome, 'fail');
+    assert.match(write.error.message, /change of policy .*nothing was done/);
+    cluster.releaseAll();
+    assert.equal(cluster.ask('n1', 'GET m'), '$-1|');
+    cluster.finish();
+  });
+});

@@ -1,0 +1,99 @@
+/** A node's scans over its own rows: the sweep, and the local part of SCAN. */
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { CodedError } from '../../../../src/base/errors.ts';
+import { NODE_LIMITS_DEFAULT } from '../../../../src/node/api/options.ts';
+import { Sweep } from '../../../../src/node/repair/tombstones/sweep.ts';
+import { Throttle } from '../../../../src/node/runtime/throttle.ts';
+import { LocalScans } from '../../../../src/node/services/keyspace/local-scans.ts';
+import { LOG_SILENT } from '../../../../src/ports/log.ts';
+import { Replica } from '../../../../src/replica/replica.ts';
+import { SLOT_COUNT } from '../../../../src/ring/slots.ts';
+import { rowKeyOf } from '../../../../src/rows/key.ts';
+import { encodeRow, encodeTimestamp, KIND_STRING } from '../../../../src/rows/row.ts';
+import { ManualStorage } from '../../../support/manual-storage.ts';
+
+function startedOn(storage: ManualStorage): Replica {
+  const replica = new Replica({
+    storage,
+    durability: 'always',
+    log: LOG_SILENT,
+    wake: () => {},
+    commitMetadata: () => undefined,
+    partitionCount: 64,
+  });
+  replica.start({ time: 0, logical: 0 });
+  return replica;
+}
+
+test('the sweep retries a flush mark that a full disk rejected, without any client request', () => {
+  const storage = new ManualStorage(true);
+  const replica = startedOn(storage);
+  const sweep = new Sweep({
+    context: { replica, throttle: new Throttle(NODE_LIMITS_DEFAULT), now: () => 0, wall: () => 0 },
+    storage,
+    isClockConfirmed: () => true,
+    isUnderPressure: () => false,
+    rowDamaged: () => {},
+    onSwept: () => {},
+  });
+  const codes: (string | undefined)[] = [];
+  storage.writeError = new CodedError('storage-full', 'fail', 'no space');
+  const timestamp = encodeTimestamp({ time: 1_700_000_000_000, logical: 0, actor: 7, counter: 1 });
+  replica.flushUpTo(timestamp, { stored: (error) => codes.push(error?.code) });
+  replica.commit();
+  assert.deepEqual(codes, ['storage-full']);
+  for (let now = 5; now < 3000; now += 5) {
+    sweep.tick(now);
+    replica.commit();
+  }
+  assert.equal(replica.isFlushDurable, false, 'the disk is still full');
+  assert.equal(replica.hasUnpersistedChange(rowKeyOf('key')), true, 'reads must wait for the mark');
+  storage.writeError = undefined;
+  for (let now = 3000; now < 4100; now += 5) {
+    sweep.tick(now);
+    replica.commit();
+  }
+  assert.equal(replica.isFlushDurable, true);
+  assert.equal(replica.hasUnpersistedChange(rowKeyOf('key')), false);
+  const restarted = startedOn(storage);
+  assert.deepEqual(restarted.flushes.least, timestamp, 'the mark survives a restart');
+});
+
+test('a scan returns every key of a slot that exceeds the cache of its order', () => {
+  const storage = new ManualStorage(true);
+  const size = 45_000;
+  const timestamp = { time: 1_700_000_000_000, logical: 0, actor: 7, counter: 1 };
+  const body = { kind: KIND_STRING, value: new Uint8Array(1), expireAt: 0 };
+  for (let i = 0; i < size; i++) {
+    const rowKey = rowKeyOf(`{tag}${i}`);
+    storage.entries.set(rowKey, encodeRow(rowKey, body, timestamp));
+  }
+  const callbacks: (() => void)[] = [];
+  const scans = new LocalScans(
+    storage,
+    startedOn(storage),
+    () => timestamp.time,
+    () => callbacks.push(() => scans.advanceScans()),
+  );
+  const returned: string[] = [];
+  let cursor = 0;
+  while (cursor < SLOT_COUNT * 2 ** 32) {
+    scans.scan(
+      cursor,
+      SLOT_COUNT,
+      4000,
+      () => true,
+      (error, next, rows) => {
+        assert.equal(error, undefined);
+        assert.ok(next > cursor);
+        cursor = next;
+        for (const { key } of rows) returned.push(key);
+      },
+    );
+    while (callbacks.length > 0) callbacks.shift()!();
+  }
+  assert.equal(returned.length, size);
+  assert.equal(new Set(returned).size, size);
+});
