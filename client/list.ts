@@ -144,10 +144,8 @@ export class List<T> extends Collection<T> {
    * indexes count from the end.
    */
   async slice(from = 0, to?: number, options?: ReadOptions): Promise<T[]> {
-    const [first, end] = [
-      formatInteger('an index', from),
-      to === undefined ? undefined : formatInteger('an index', to),
-    ];
+    const first = formatInteger('an index', from);
+    const end = to === undefined ? undefined : formatInteger('an index', to);
     if (end === '0') return [];
     const last = to === undefined ? -1 : to - 1;
     return this.decodeAll(await this.read(['LRANGE', this.key, first, String(last)], options));

@@ -23,12 +23,32 @@ export const CALL_NAMES: OptionNames = names('a call', ...call);
 export const SCAN_NAMES: OptionNames = names('scan', 'prefix', 'count', 'signal', 'deadlineMs');
 export const BATCH_OPERATION_NAMES: OptionNames = names(
   'a batch operation',
-  ...['get', 'put', 'delete', 'value', 'ttlMs', 'context'],
+  'get',
+  'put',
+  'delete',
+  'value',
+  'ttlMs',
+  'context',
 );
 export const STEP_NAMES: OptionNames = names(
   'an operation of a transaction',
-  ...['get', 'put', 'delete', 'increment', 'check', 'value', 'ttlMs', 'by', 'exists', 'context'],
-  ...['set', 'unset', 'field', 'push', 'shift', 'add', 'remove'],
+  'get',
+  'put',
+  'delete',
+  'increment',
+  'check',
+  'value',
+  'ttlMs',
+  'by',
+  'exists',
+  'context',
+  'set',
+  'unset',
+  'field',
+  'push',
+  'shift',
+  'add',
+  'remove',
 );
 export const COLLECTION_NAMES: OptionNames = names('a collection', 'codec');
 const wait = ['waitMs', 'signal', 'consistency'];
@@ -37,7 +57,16 @@ export const MOVE_NAMES: OptionNames = names('move', 'from', 'to', ...wait);
 export const TAKE_RANKED_NAMES: OptionNames = names('take', 'order', ...wait);
 export const RANGE_NAMES: OptionNames = names(
   'entries',
-  ...['order', 'min', 'max', 'offset', 'limit', 'from', 'to', 'signal', 'deadlineMs', 'consistency'],
+  'order',
+  'min',
+  'max',
+  'offset',
+  'limit',
+  'from',
+  'to',
+  'signal',
+  'deadlineMs',
+  'consistency',
 );
 export const ADD_NAMES: OptionNames = names(
   'add',
@@ -52,7 +81,11 @@ export const CONSUME_NAMES: OptionNames = names('consume', 'claimAfterMs', 'begi
 export const LOCK_NAMES: OptionNames = names('lock', 'ttlMs', 'waitMs', 'signal');
 export const SPACE_NAMES: OptionNames = names(
   'a space',
-  ...['codec', 'merge', 'consistency', 'ttlMs', 'repeatWrites'],
+  'codec',
+  'merge',
+  'consistency',
+  'ttlMs',
+  'repeatWrites',
 );
 export const CONSISTENCY_NAMES: OptionNames = names(
   'consistency',
@@ -65,46 +98,58 @@ export const CONSISTENCY_NAMES: OptionNames = names(
 );
 export const CONNECT_NAMES: OptionNames = names(
   'connect',
-  ...[
-    'nodes',
-    'fallbackSites',
-    'user',
-    'password',
-    'tls',
-    'database',
-    'codec',
-    'merge',
-    'consistency',
-    'repeatWrites',
-    'requestIds',
-    'deadlineMs',
-    'retryBudget',
-  ],
-  ...['nearCache', 'routing', 'connectionsPerNode', 'callsMax', 'inFlightMax', 'outboxBytesMax'],
-  ...[
-    'connectTimeoutMs',
-    'pingIntervalMs',
-    'silenceMsMax',
-    'topologyRefreshMs',
-    'clientName',
-    'dial',
-    'random',
-  ],
+  'nodes',
+  'fallbackSites',
+  'user',
+  'password',
+  'tls',
+  'database',
+  'codec',
+  'merge',
+  'consistency',
+  'repeatWrites',
+  'requestIds',
+  'deadlineMs',
+  'retryBudget',
+  'nearCache',
+  'routing',
+  'connectionsPerNode',
+  'callsMax',
+  'inFlightMax',
+  'outboxBytesMax',
+  'connectTimeoutMs',
+  'pingIntervalMs',
+  'silenceMsMax',
+  'topologyRefreshMs',
+  'clientName',
+  'dial',
+  'random',
 );
 export const TOPICS_NAMES: OptionNames = names('a subscription', 'channels', 'patterns');
 export const SUBSCRIBE_NAMES: OptionNames = names(
   'subscribe',
-  ...['codec', 'signal', 'deadlineMs', 'onGap', 'waitingBytesMax'],
+  'codec',
+  'signal',
+  'deadlineMs',
+  'onGap',
+  'waitingBytesMax',
 );
 export const PUBLISH_NAMES: OptionNames = names('publish', 'codec', 'signal', 'deadlineMs');
 export const SCRIPT_NAMES: OptionNames = names(
   'defineScript',
-  ...['lua', 'function', 'keys', 'read', 'isReadOnly'],
+  'lua',
+  'function',
+  'keys',
+  'read',
+  'isReadOnly',
 );
 export const BUDGET_NAMES: OptionNames = names('retryBudget', 'share', 'reserve', 'attemptsMax');
 export const NEAR_CACHE_NAMES: OptionNames = names(
   'nearCache',
-  ...['entriesMax', 'bytesMax', 'ttlMs', 'tracking'],
+  'entriesMax',
+  'bytesMax',
+  'ttlMs',
+  'tracking',
 );
 
 /**

@@ -47,7 +47,8 @@ export function readPolicies(reply: RespValue): Policies {
   for (const entry of reply as readonly RespValue[]) {
     if (!(entry instanceof MapReply)) continue;
     const fields = new Map(entry.pairs.map(([name, value]) => [textOf(name), textOf(value)]));
-    const [prefix, policy = ''] = [fields.get('prefix'), fields.get('policy')];
+    const prefix = fields.get('prefix');
+    const policy = fields.get('policy') ?? '';
     // Matches `PC/EC` or `R=1 W=3 STRICT`, for example.
     const isStrict = /^PC\/|\bSTRICT\b/.test(policy);
     if (prefix !== undefined) rules.push({ prefix, isStrict, preset: policy.split(' ')[0] });

@@ -168,8 +168,17 @@ export class StreamGroup<F> {
 
   async #next(consumer: string, options: WaitOptions): Promise<StreamEntry<F> | undefined> {
     const argsFor = (ms: number): readonly Argument[] => [
-      ...['XREADGROUP', 'GROUP', this.name, consumer, 'COUNT', '1', 'BLOCK', String(ms)],
-      ...['STREAMS', this.#stream.key, '>'],
+      'XREADGROUP',
+      'GROUP',
+      this.name,
+      consumer,
+      'COUNT',
+      '1',
+      'BLOCK',
+      String(ms),
+      'STREAMS',
+      this.#stream.key,
+      '>',
     ];
     // If the reply is lost, the entry stays pending and is claimed later.
     return this.#stream.entriesRead(await this.#stream.wait({ isWrite: true, argsFor }, options, true))[0];

@@ -106,8 +106,14 @@ export class Stream<F extends object> extends Collection<F[FieldOf<F>]> {
     }
     const page = async (): Promise<readonly StreamEntry<F>[]> => {
       const argsFor = (ms: number): readonly Argument[] => [
-        ...['XREAD', 'COUNT', String(pageMax), 'BLOCK', String(ms)],
-        ...['STREAMS', this.key, last!],
+        'XREAD',
+        'COUNT',
+        String(pageMax),
+        'BLOCK',
+        String(ms),
+        'STREAMS',
+        this.key,
+        last!,
       ];
       const reply = await this.wait(
         { isWrite: false, argsFor },

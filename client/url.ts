@@ -35,7 +35,8 @@ export function expandUrls<T>(options: ConnectOptions<T>): ConnectOptions<T> {
     }
     const [, secure, user = '', password = '', address = '', database = ''] = match;
     fromUrl = {
-      ...{ user: decoded(user, node), password: decoded(password, node) },
+      user: decoded(user, node),
+      password: decoded(password, node),
       ...(secure === '' ? {} : { tls: true }),
       ...(database === '' ? {} : { database: Number(database) }),
     };

@@ -37,7 +37,10 @@ const nullLink = {
   afterReplies: () => {},
   countRejected: () => {},
   overfull: false,
-  ...{ inputBytesQueued: 0, outputBytesQueued: 0, inputBytes: 0, outputBytes: 0 },
+  inputBytesQueued: 0,
+  outputBytesQueued: 0,
+  inputBytes: 0,
+  outputBytes: 0,
 };
 
 /** A command call that reports a failure as a `CodedError` instead of a RESP error reply. */

@@ -144,7 +144,9 @@ function ChangeForm({ intent, topology, overview, say, end }: ChangeFormProps): 
     end(kind === 'join' && !isDevCluster ? say('startIt', startCommand(fields, topology)) : say('begun'));
   };
   const shown = {
-    ...{ request, say, execute },
+    request,
+    say,
+    execute,
     command: isDevCluster ? `npx dure dev --nodes ${topology.members.length + 1}` : command,
     typed: kind === 'remove' ? id : '',
     show: (plan: TopologyPlan) => html`<${Plan} ...${{ plan, say }} />`,

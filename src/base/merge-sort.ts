@@ -45,8 +45,12 @@ export class MergeSort<T> {
   }
 
   #merge(items: number): number {
-    const [left, right, merged, compare] = [this.#left, this.#right, this.#merged, this.#compare];
-    let [leftAt, rightAt] = [this.#leftAt, this.#rightAt];
+    const left = this.#left;
+    const right = this.#right;
+    const merged = this.#merged;
+    const compare = this.#compare;
+    let leftAt = this.#leftAt;
+    let rightAt = this.#rightAt;
     const first = leftAt + rightAt;
     const end = Math.min(first + items, merged.length);
     for (let at = first; at < end; at++) {
@@ -59,7 +63,8 @@ export class MergeSort<T> {
       this.#merged = [];
       this.#left = [];
       this.#right = [];
-      [leftAt, rightAt] = [0, 0];
+      leftAt = 0;
+      rightAt = 0;
     }
     this.#leftAt = leftAt;
     this.#rightAt = rightAt;

@@ -29,7 +29,9 @@ export function murmur3(text: ByteString, seed = 0): number {
 
 /** Returns the hashes of `bytes` with the seeds 1, 2 and 3, computed in one pass. */
 export function murmur3Triple(bytes: Uint8Array): [number, number, number] {
-  let [a, b, c] = [1, 2, 3];
+  let a = 1;
+  let b = 2;
+  let c = 3;
   const { length } = bytes;
   const blocks = length & ~3;
   for (let i = 0; i < blocks; i += 4) {

@@ -108,7 +108,8 @@ export class SortedList<T> {
     if (blocks.length === 1) return;
     // Merge sparse blocks to bound their number.
     const first = Math.max(block - 1, 0);
-    const [left, right] = [blocks[first]!, blocks[first + 1]!];
+    const left = blocks[first]!;
+    const right = blocks[first + 1]!;
     if (items.length > 0 && left.length + right.length > blockItems / 2) return;
     blocks.splice(first, 2, left.concat(right));
     this.#sums = undefined;

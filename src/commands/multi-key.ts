@@ -39,8 +39,16 @@ import { executeBatch, sendTransaction } from './transactions/commands.ts';
 
 /** The command groups that operate on the values of their keys. */
 export const VALUE_GROUPS: ReadonlySet<string> = new Set([
-  ...['string', 'generic', 'hash', 'list', 'set', 'sorted-set', 'stream'],
-  ...['bitmap', 'hyperloglog', 'geo'],
+  'string',
+  'generic',
+  'hash',
+  'list',
+  'set',
+  'sorted-set',
+  'stream',
+  'bitmap',
+  'hyperloglog',
+  'geo',
 ]);
 
 /**

@@ -24,7 +24,9 @@ export function countRows(
   isCounted: IsCounted,
   ranges: readonly number[],
 ): RowCount {
-  let [rows, sampled, added] = [0, 0, 0];
+  let rows = 0;
+  let sampled = 0;
+  let added = 0;
   const uncountedByMemtable = memtables.map(() => 0);
   const { numbers } = tree.state.counts;
   // Visit only the requested prefixes: INFO asks twice for the slot of each database.

@@ -106,7 +106,8 @@ export function writeRegister(
 
 /** Merges two copies into their least upper bound. Commutative, associative and idempotent. */
 export function mergeRegisters(a: Uint8Array, b: Uint8Array): Uint8Array {
-  const [one, two] = [decode(a), decode(b)];
+  const one = decode(a);
+  const two = decode(b);
   const last = new Map(one.last);
   for (const [node, timestamp] of two.last) {
     const known = last.get(node);

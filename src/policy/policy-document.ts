@@ -126,7 +126,8 @@ export function compareRules(a: TimestampedRule, b: TimestampedRule): number {
   if (a.node !== b.node) return a.node < b.node ? -1 : 1;
   // The same timestamp twice: the node lost its disk and its clock was set back. Any deterministic order will
   // do.
-  const [left, right] = [contentOf(a), contentOf(b)];
+  const left = contentOf(a);
+  const right = contentOf(b);
   return left === right ? 0 : left < right ? -1 : 1;
 }
 

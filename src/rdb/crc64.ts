@@ -5,7 +5,8 @@
  * 32-bit halves, because `bigint` arithmetic allocates.
  */
 
-const [polynomialLow, polynomialHigh] = [0xac4b_c9b5, 0x95ac_9329];
+const polynomialLow = 0xac4b_c9b5;
+const polynomialHigh = 0x95ac_9329;
 
 /** Entry `256 * n + byte` is the checksum of that byte followed by `n` zero bytes. */
 const lows = new Int32Array(8 * 256);

@@ -19,7 +19,10 @@ import { listpackValues } from './listpack.ts';
 import { RdbError, RdbFormatError, type RdbReader, RdbWriter } from './rdb.ts';
 import { payloadOf } from './repack.ts';
 
-const [typePacked, typePackedReference, typeArray, typeArrayReference] = [29, 30, 31, 32];
+const typePacked = 29;
+const typePackedReference = 30;
+const typeArray = 31;
+const typeArrayReference = 32;
 /** The types that DUMP writes, which need no template record. */
 export const TYPES_WITH_INLINE_NAMES: readonly number[] = [typePacked, typeArray];
 /** Limits the names of all templates of a file, and those of one hash. */

@@ -133,7 +133,8 @@ export function* zipmapValues(bytes: Uint8Array): Generator<Uint8Array> {
   reader.u8();
   for (let first = reader.u8(); first !== end; first = reader.u8()) {
     yield reader.raw(lengthOf(first));
-    const [length, unusedBytes] = [lengthOf(reader.u8()), reader.u8()];
+    const length = lengthOf(reader.u8());
+    const unusedBytes = reader.u8();
     yield reader.raw(length);
     reader.raw(unusedBytes);
   }

@@ -18,7 +18,8 @@ import type { RdbWriter } from './rdb.ts';
 import { type DumpTarget, STEP_BYTES, STEP_ELEMENTS, type WriteOptions, type WriteSteps } from './target.ts';
 
 /** The RDB versions of Redis 7.0 and 7.2. */
-const [version70, version72] = [10, 11];
+const version70 = 10;
+const version72 = 11;
 /** A listpack ends at this many entries, or with the entry that reaches this size. */
 const entriesPerListpack = 100;
 const listpackBytes = 64 * 1024;

@@ -54,7 +54,8 @@ export const ANY_SERVER: DumpTarget = { fieldExpiry: 'redis', backLength: 'long'
 export function dumpTargetOf(server: 'redis' | 'valkey', version: string): DumpTarget | undefined {
   const match = /^(\d+)\.(\d+)(?:\.\d+)?$/.exec(version);
   if (match === null) return undefined;
-  const [major, minor] = [Number(match[1]), Number(match[2])];
+  const major = Number(match[1]);
+  const minor = Number(match[2]);
   const isAtLeast = (leastMajor: number, leastMinor: number): boolean =>
     major > leastMajor || (major === leastMajor && minor >= leastMinor);
   const hasFieldExpiry = server === 'redis' ? isAtLeast(7, 4) : isAtLeast(9, 0);

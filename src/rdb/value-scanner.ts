@@ -96,7 +96,8 @@ const layouts: Readonly<Record<number, Layout>> = {
   27: stream,
 };
 const layoutsOfValkey: Readonly<Record<number, Layout>> = { 22: counted('string', 'string', 'eight bytes') };
-const [typeModule, typeArray] = [7, 28];
+const typeModule = 7;
+const typeArray = 28;
 const streamIdBytes = 16;
 /** A pending entry has an id, a time and a count in its group, and the id again in its consumer. */
 const pendingBytesMax = 2 * streamIdBytes + 8 + 9;
@@ -121,7 +122,8 @@ const newerTypes: Readonly<Record<number, string>> = {
 };
 const newerTypesOfValkey: Readonly<Record<number, string>> = { 23: 'a path hash' };
 /** The RDB versions from which those types exist. */
-const [newerVersion, newerVersionOfValkey] = [16, 81];
+const newerVersion = 16;
+const newerVersionOfValkey = 81;
 
 /** Describes a type that is not known to `isKnownType`. Returns undefined if no server writes it in this version. */
 export function newerTypeOf(version: number, type: number): string | undefined {

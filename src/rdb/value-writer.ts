@@ -13,7 +13,8 @@ import { writeStream } from './stream-writer.ts';
 import { STEP_BYTES, STEP_ELEMENTS, type WriteOptions, type WriteSteps } from './target.ts';
 
 /** The RDB versions written: those of Redis 5 to 6.2, and of Redis 7.4. */
-const [versionPlain, versionFieldExpiry] = [9, 12];
+const versionPlain = 9;
+const versionFieldExpiry = 12;
 
 export function dumpOfString(value: Uint8Array): Uint8Array {
   const writer = new RdbWriter(value.length + 10);

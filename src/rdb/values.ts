@@ -100,7 +100,9 @@ function* expiringListpack(reader: RdbReader): Generator<Element> {
 /** Yields hash fields in Valkey 9's encoding: each has an absolute expiry time, or -1. */
 function* expiringFieldsOfValkey(reader: RdbReader): Generator<Element> {
   for (let left = reader.count(); left > 0; left--) {
-    const [name, value, expireAt] = [reader.string(), reader.string(), reader.integer(8)];
+    const name = reader.string();
+    const value = reader.string();
+    const expireAt = reader.integer(8);
     yield field(name, value, expireAt < 0n ? 0 : time(expireAt));
   }
 }

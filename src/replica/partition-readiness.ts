@@ -183,7 +183,8 @@ export class PartitionReadiness {
 export function mayListAll(readiness: PartitionReadiness, ranges: readonly number[]): boolean {
   if (readiness.servesAllReads) return true;
   for (let i = 0; i + 1 < ranges.length; i += 2) {
-    const [from, to] = [ranges[i]!, ranges[i + 1]!];
+    const from = ranges[i]!;
+    const to = ranges[i + 1]!;
     if (from < Math.min(to, SLOT_COUNT) && !readiness.mayList(from, Math.min(to, SLOT_COUNT))) return false;
     for (let bucket = Math.max(from, SLOT_COUNT); bucket < to; bucket++) {
       const slot = slotOfCountPosition(bucket);

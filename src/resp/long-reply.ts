@@ -126,7 +126,9 @@ export function* inProtocol({ chunks }: EncodedReply, protocol: Protocol): Steps
   return new EncodedReply(converted);
 }
 
-const [lineFeed, zero, minus] = [0x0a, 0x30, 0x2d];
+const lineFeed = 0x0a;
+const zero = 0x30;
+const minus = 0x2d;
 const [bulk, verbatim, array, set, push, map] = [...'$=*~>%'].map((type) => type.charCodeAt(0));
 /** The types that both protocols encode alike. */
 const commonTypes: ReadonlySet<number> = new Set([...'$*:+-'].map((type) => type.charCodeAt(0)));
@@ -134,7 +136,8 @@ const commonTypes: ReadonlySet<number> = new Set([...'$*:+-'].map((type) => type
 function* chunkInProtocol(chunk: Uint8Array, protocol: Protocol): Steps<Uint8Array> {
   let writer: ByteWriter | undefined;
   let parser: ReplyParser | undefined;
-  let [copied, convertedCount] = [0, 0];
+  let copied = 0;
+  let convertedCount = 0;
   for (let at = 0, end = 0; at < chunk.length; at = end) {
     const type = chunk[at]!;
     let count = 0;

@@ -63,7 +63,8 @@ export function releasedLists(domains: Domains): List[] {
 
 /** Unlike `Domains.admits`, this does not count on a vacancy to make up for a zone's loss. */
 function maySwap({ zoneOf, zoneLow, zoneHigh }: Domains, list: List, from: number, to: number): boolean {
-  const [loses, gains] = [zoneOf[from]!, zoneOf[to]!];
+  const loses = zoneOf[from]!;
+  const gains = zoneOf[to]!;
   const countIn = (zone: number): number => list.filter((member) => zoneOf[member] === zone).length;
   return loses === gains || (countIn(loses) > zoneLow[loses]! && countIn(gains) < zoneHigh[gains]!);
 }
@@ -247,14 +248,18 @@ class Places {
     );
     const open = new Set(starts);
     const costOf = (member: number): number => links.get(member)?.cost ?? Number.POSITIVE_INFINITY;
-    let [end, endCost] = [none, Number.POSITIVE_INFINITY];
+    let end = none;
+    let endCost = Number.POSITIVE_INFINITY;
     while (open.size > 0) {
       const from = [...open].reduce((a, b) => ((costOf(a) - costOf(b) || a - b) < 0 ? a : b));
       if (costOf(from) >= endCost) break;
       open.delete(from);
       const isNeeded = this.needs(from) && (recipients?.has(from) ?? true);
       const total = costOf(from) + (isNeeded ? 0 : costUnneeded);
-      if (total < endCost && (isNeeded || (isForced && this.hasRoom(from)))) [end, endCost] = [from, total];
+      if (total < endCost && (isNeeded || (isForced && this.hasRoom(from)))) {
+        end = from;
+        endCost = total;
+      }
       for (const partition of this.lists.keys()) {
         if (!this.has(partition, from)) continue;
         const cost = costOf(from) + costLink + (this.#rules.isPrimary(partition, from) ? costPrimary : 0);
@@ -294,12 +299,17 @@ class Places {
   /** Exchanges the pair of members that best halves the gap. */
   #exchange(light: number, heavy: number, gap: number): boolean {
     const { shares } = this.#rules;
-    let [bestA, bestB, bestLeft] = [none, none, gap - gapMin];
+    let bestA = none;
+    let bestB = none;
+    let bestLeft = gap - gapMin;
     for (const a of this.lists[light]!) {
       for (const b of this.lists[heavy]!) {
         const left = Math.abs(gap - 2 * (shares[b]! - shares[a]!));
-        if (left < bestLeft && this.#mayMove(light, a, b) && this.#mayMove(heavy, b, a))
-          [bestA, bestB, bestLeft] = [a, b, left];
+        if (left < bestLeft && this.#mayMove(light, a, b) && this.#mayMove(heavy, b, a)) {
+          bestA = a;
+          bestB = b;
+          bestLeft = left;
+        }
       }
     }
     if (bestA === none) return false;

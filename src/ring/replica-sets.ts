@@ -236,7 +236,10 @@ class Search {
     for (let member = 0; member < this.#domains.members.length; member++) {
       if (this.#replicas.costOf(member, size) >= bestCost || !this.#domains.admits(others, member)) continue;
       const cost = this.#costOf(others, member, size);
-      if (cost < bestCost) [best, bestCost] = [member, cost];
+      if (cost < bestCost) {
+        best = member;
+        bestCost = cost;
+      }
     }
     return best;
   }

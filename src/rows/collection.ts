@@ -497,7 +497,8 @@ export class Collection {
 
   /** Deletes the key, with any values that this view lacks. */
   clear(): void {
-    const [layout, bytes] = [this.#layout, this.#bytes];
+    const layout = this.#layout;
+    const bytes = this.#bytes;
     const undo = (): void => {
       this.#layout = layout;
       this.#bytes = bytes;
@@ -509,7 +510,8 @@ export class Collection {
   }
 
   #setKindAndExpiry(kind: number, expireAt: number): void {
-    const [kindBefore, expireAtBefore] = [this.#kind, this.#expireAt];
+    const kindBefore = this.#kind;
+    const expireAtBefore = this.#expireAt;
     const undo = (): void => {
       this.#kind = kindBefore;
       this.#expireAt = expireAtBefore;

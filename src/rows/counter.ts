@@ -92,11 +92,15 @@ function decode(write: CounterWrite, kind: number, now: HlcReading = never): Dec
     return { write, base, baseAt: origin, expiryAt: origin, createdAt: 0, shares: [] };
   }
   const reader = new ByteReader(counter);
-  const [baseAt, base] = [readReading(reader), reader.text()];
-  const [expiryAt, createdAt] = [readReading(reader), reader.u48()];
+  const baseAt = readReading(reader);
+  const base = reader.text();
+  const expiryAt = readReading(reader);
+  const createdAt = reader.u48();
   const shares: Share[] = [];
   while (reader.remaining > 0) {
-    const [site, since, last] = [reader.text(), readReading(reader), readReading(reader)];
+    const site = reader.text();
+    const since = readReading(reader);
+    const last = readReading(reader);
     shares.push({ site, since, last, total: reader.text() });
   }
   return { write, base, baseAt, expiryAt, createdAt, shares };

@@ -95,7 +95,8 @@ export class EncodedValues {
   /** Returns the rank of a name. If it is missing, returns the complement (`~`) of the rank that it would get. */
   rankOf(name: ByteString): number {
     const { offsets } = this;
-    let [low, high] = [0, this.size];
+    let low = 0;
+    let high = this.size;
     while (low < high) {
       const middle = (low + high) >>> 1;
       const at = middle * offsetsPerValue;

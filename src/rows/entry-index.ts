@@ -48,7 +48,8 @@ export const PLAIN_ORDERS: EntryOrders = ordersOf((one, other) => one.name < oth
 
 /** Orders by hash, then by name. */
 const isBeforeByHash: IsBefore = (one, other) => {
-  const [a, b] = [hashOfEntry(one), hashOfEntry(other)];
+  const a = hashOfEntry(one);
+  const b = hashOfEntry(other);
   return a < b || (a === b && one.name < other.name);
 };
 
@@ -60,7 +61,8 @@ export interface Grouping {
 
 export function groupingBy(groupOf: Grouping['groupOf']): Grouping {
   const isBefore: IsBefore = (one, other) => {
-    const [a, b] = [groupOf(one.name), groupOf(other.name)];
+    const a = groupOf(one.name);
+    const b = groupOf(other.name);
     return a < b || (a === b && one.name < other.name);
   };
   return { groupOf, isBefore };

@@ -29,7 +29,8 @@ const body: RowBody = { kind: KIND_TOMBSTONE, value: Uint8Array.of(1), expireAt:
 export function evictionTombstone(rowKey: RowKey, evicted: Timestamp, fence: number): Row {
   const time = timestampTime(evicted);
   if (time <= fence) return encodeRow(rowKey, body, { time: fence + 1, logical: 0, actor: 0, counter: 0 });
-  const [actor, counter] = [readU48(evicted, 8), readU48(evicted, 14) + 1];
+  const actor = readU48(evicted, 8);
+  const counter = readU48(evicted, 14) + 1;
   return encodeRow(rowKey, body, { time, logical: timestampLogical(evicted), actor, counter });
 }
 

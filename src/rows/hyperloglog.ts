@@ -182,7 +182,8 @@ function tau(share: number): number {
   }
 }
 
-const [factorHigh, factorLow] = [0xc6a4_a793, 0x5bd1_e995];
+const factorHigh = 0xc6a4_a793;
+const factorLow = 0x5bd1_e995;
 const seed = 0xadc8_3b19;
 
 /** The 64-bit hash state, in two halves because a number holds only 53 bits. */
@@ -191,7 +192,10 @@ let low = 0;
 
 /** Multiplies a 64-bit value by the Murmur constant, into `high` and `low`. */
 function multiply(ofHigh: number, ofLow: number): void {
-  const [a0, a1, b0, b1] = [ofLow & 0xffff, ofLow >>> 16, factorLow & 0xffff, factorLow >>> 16];
+  const a0 = ofLow & 0xffff;
+  const a1 = ofLow >>> 16;
+  const b0 = factorLow & 0xffff;
+  const b1 = factorLow >>> 16;
   const first = a0 * b0;
   const second = a1 * b0 + (first >>> 16);
   const third = a0 * b1 + (second & 0xffff);
@@ -203,7 +207,8 @@ function multiply(ofHigh: number, ofLow: number): void {
 function hash(element: Uint8Array): void {
   const { length } = element;
   multiply(0, length);
-  let [sumHigh, sumLow] = [high, low ^ seed];
+  let sumHigh = high;
+  let sumLow = low ^ seed;
   const whole = length - (length % 8);
   const wordAt = (at: number): number =>
     (element[at] ?? 0) |
@@ -215,11 +220,13 @@ function hash(element: Uint8Array): void {
     // `k ^= k >> 47`, which changes only the lower half.
     multiply(high, low ^ (high >>> 15));
     multiply(sumHigh ^ high, sumLow ^ low);
-    [sumHigh, sumLow] = [high, low];
+    sumHigh = high;
+    sumLow = low;
   }
   if (whole < length) {
     multiply(sumHigh ^ wordAt(whole + 4), sumLow ^ wordAt(whole));
-    [sumHigh, sumLow] = [high, low];
+    sumHigh = high;
+    sumLow = low;
   }
   multiply(sumHigh, sumLow ^ (sumHigh >>> 15));
   low ^= high >>> 15;

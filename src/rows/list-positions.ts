@@ -81,7 +81,8 @@ function positionAtEnd(outermost: ByteString = '', side: Side, mark: WriterMark)
  * stored once. Its run starts at time 0 and has no writer, so that pushes start their own runs on either side.
  */
 export function positionOfIndex(index: number): ByteString {
-  const [high, low] = [Math.floor(index / 2 ** 24), index % 2 ** 24];
+  const high = Math.floor(index / 2 ** 24);
+  const low = index % 2 ** 24;
   const digits = [high >> 16, (high >> 8) & 0xff, high & 0xff, low >> 16, (low >> 8) & 0xff, low & 0xff];
   return loadedRun + String.fromCharCode(...digits, 0, 0) + terminator;
 }

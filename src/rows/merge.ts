@@ -24,7 +24,8 @@ export function mergeRows(rowKey: RowKey, a: Row, b: Row): Row {
 }
 
 function mergeSiblings(rowKey: RowKey, a: Row, b: Row): Row {
-  const [one, other] = [versionsOfRow(a), versionsOfRow(b)];
+  const one = versionsOfRow(a);
+  const other = versionsOfRow(b);
   const set = mergeSets(one, other);
   // Usually one side subsumes the other, and no new row has to be encoded.
   if (isSiblingsRow(a) && isSameSet(set, one)) return a;

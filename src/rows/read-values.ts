@@ -12,7 +12,8 @@ import type { Layout } from './layout.ts';
 import type { Entry, NamedValue, Part } from './part.ts';
 
 /** A chunk is as large as all earlier ones together, within these limits, unless a value needs more. */
-const [chunkBytesMin, chunkBytesMax] = [1024, 256 * 1024];
+const chunkBytesMin = 1024;
+const chunkBytesMax = 256 * 1024;
 
 /** See `Collection.valuesOf`. */
 export function* readValues(
@@ -34,9 +35,11 @@ export function* readValues(
   });
   if (byPart.size === 0) return (at) => layout.valueOf(entries[at]!);
   const chunks = [BYTES_EMPTY];
-  let [total, used] = [0, 0];
+  let total = 0;
+  let used = 0;
   const chunkAt = new Uint32Array(names.length);
-  const [starts, ends] = [new Uint32Array(names.length), new Uint32Array(names.length)];
+  const starts = new Uint32Array(names.length);
+  const ends = new Uint32Array(names.length);
   const expiries = new Float64Array(names.length);
   for (const positions of byPart.values()) {
     for (const at of positions) {

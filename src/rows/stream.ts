@@ -39,13 +39,15 @@ export const ID_MAX: StreamId = '\xff'.repeat(idBytes);
 export const READ_UNKNOWN = -1;
 
 function u64Text(value: bigint): ByteString {
-  const [high, low] = [Number(value >> 32n), Number(value & 0xffff_ffffn)];
+  const high = Number(value >> 32n);
+  const low = Number(value & 0xffff_ffffn);
   const codes = [high, low].flatMap((half) => [half >>> 24, half >>> 16, half >>> 8, half]);
   return String.fromCharCode(...codes.map((code) => code & 0xff));
 }
 
 function u64At(id: StreamId, at: number): bigint {
-  let [high, low] = [0, 0];
+  let high = 0;
+  let low = 0;
   for (let i = at; i < at + 4; i++) {
     high = high * 256 + id.charCodeAt(i);
     low = low * 256 + id.charCodeAt(i + 4);
@@ -67,14 +69,16 @@ export function idText(id: StreamId): string {
 
 /** Returns the next ID, or undefined after `ID_MAX`. */
 export function idAfter(id: StreamId): StreamId | undefined {
-  const [time, sequence] = [u64At(id, 0), u64At(id, 8)];
+  const time = u64At(id, 0);
+  const sequence = u64At(id, 8);
   if (sequence < u64Max) return idOf(time, sequence + 1n);
   return time < u64Max ? idOf(time + 1n, 0n) : undefined;
 }
 
 /** Returns the previous ID, or undefined before `ID_MIN`. */
 export function idBefore(id: StreamId): StreamId | undefined {
-  const [time, sequence] = [u64At(id, 0), u64At(id, 8)];
+  const time = u64At(id, 0);
+  const sequence = u64At(id, 8);
   if (sequence > 0n) return idOf(time, sequence - 1n);
   return time > 0n ? idOf(time - 1n, u64Max) : undefined;
 }
@@ -265,7 +269,8 @@ export function isRestoredRecord({ name, value }: StreamRecord): boolean {
   const afterGroup = name.length - 3 - (name.charCodeAt(1) * 256 + name.charCodeAt(2));
   switch (name[0]) {
     case 'e': {
-      let [blobs, lastBytes] = [0, 0];
+      let blobs = 0;
+      let lastBytes = 0;
       for (; reader.remaining > 0; blobs++) lastBytes = reader.blob().length;
       const hasWriter = name.length === 1 + idBytes || name.length === 1 + idBytes + writerBytes;
       return hasWriter && blobs % 2 === 1 && lastBytes === idBytes;

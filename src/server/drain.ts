@@ -126,14 +126,17 @@ async function retire(clients: DrainableClients, deadline: number): Promise<void
 
 async function release(clients: DrainableClients): Promise<void> {
   const deadline = performance.now() + finishMaxMs;
-  let [commands, quietSince] = [clients.commandCount(), performance.now()];
+  let commands = clients.commandCount();
+  let quietSince = performance.now();
   // A client that learns of a new master may close its connections without reading what they still hold.
   await delay(quietMs);
   await until(() => clients.advertiseDrained(), deadline);
   clients.closeRetired();
   await until(() => {
-    if (clients.commandCount() !== commands)
-      [commands, quietSince] = [clients.commandCount(), performance.now()];
+    if (clients.commandCount() !== commands) {
+      commands = clients.commandCount();
+      quietSince = performance.now();
+    }
     return performance.now() - quietSince >= quietMs;
   }, deadline);
 }

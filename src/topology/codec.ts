@@ -183,7 +183,8 @@ function readTable(reader: ByteReader, hasSites: boolean): Table {
 }
 
 function readSite(reader: ByteReader): Site {
-  const [name, role] = [readText(reader), SITE_ROLES[reader.u8()]];
+  const name = readText(reader);
+  const role = SITE_ROLES[reader.u8()];
   if (role === undefined) throw malformed('role of a site');
   return { name, role };
 }

@@ -58,11 +58,13 @@ const replyTimeoutMs = 2 * deadlineMs;
 const retryForMs = 60_000;
 /** A load that meets `maxmemory` waits this long for one step to pass, since flushed and expired rows are freed gradually. */
 const fullForMs = 4000;
-const [retryDelayMsMin, retryDelayMsMax] = [50, 1000];
+const retryDelayMsMin = 50;
+const retryDelayMsMax = 1000;
 /** A reply that takes longer halves the window. */
 const slowReplyMs = 500;
 /** In the units of `weightOf`. */
-const [windowMin, windowMax] = [32 * 1024, 1024 * 1024];
+const windowMin = 32 * 1024;
+const windowMax = 1024 * 1024;
 const commandsPerWindow = 4;
 /** A node may recover from these, besides the errors of `isRetryable`. */
 const storageErrors: ReadonlySet<string> = new Set(['OOM', 'MISCONF']);
@@ -125,7 +127,8 @@ export class StepSender<Request extends StepRequest> {
   dispatch(): void {
     for (const lane of this.#lanes.values()) {
       while (!this.#hasFailed && lane.waiting.length > 0 && lane.inFlight < lane.window) {
-        let [count, weight] = [0, 0];
+        let count = 0;
+        let weight = 0;
         while (count < lane.waiting.length && weight < lane.window / commandsPerWindow)
           weight += weightOf(lane.waiting[count++]!.step);
         lane.inFlight += weight;

@@ -459,7 +459,10 @@ function decodeMessage<Peer>(reader: ByteReader, peer: Peer, handler: MessageHan
       handler.flushedUpTo(peer, id, reader.raw(TIMESTAMP_BYTES), undefined);
       return;
     case FORWARD: {
-      const [timeoutMs, r, w, flags] = [reader.u16(), reader.u8(), reader.u8(), reader.u8()];
+      const timeoutMs = reader.u16();
+      const r = reader.u8();
+      const w = reader.u8();
+      const flags = reader.u8();
       const header = {
         id,
         timeoutMs,

@@ -56,11 +56,27 @@ export function wrapperOf(parameters: number, results: number): (call: unknown) 
   const module = new WASM.Module(
     Uint8Array.from([
       ...header,
-      ...[1, type.length, ...type],
+      1,
+      type.length,
+      ...type,
       // import "e" "f", a function of type 0
-      ...[2, 7, 1, 1, 0x65, 1, 0x66, 0, 0],
+      2,
+      7,
+      1,
+      1,
+      0x65,
+      1,
+      0x66,
+      0,
+      0,
       // export "f"
-      ...[7, 5, 1, 1, 0x66, 0, 0],
+      7,
+      5,
+      1,
+      1,
+      0x66,
+      0,
+      0,
     ]),
   );
   return (call) => (new WASM.Instance(module, { e: { f: call } }).exports as { f: unknown }).f;

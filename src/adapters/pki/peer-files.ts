@@ -88,7 +88,9 @@ export function certificateStateOf({ certificateFile, authorityFile }: PeerFileP
   if (!existsSync(certificateFile)) return 'none';
   try {
     const own = new X509Certificate(readFileSync(certificateFile));
-    const [from, to, now] = [Date.parse(own.validFrom), Date.parse(own.validTo), Date.now()];
+    const from = Date.parse(own.validFrom);
+    const to = Date.parse(own.validTo);
+    const now = Date.now();
     // The CA may have been replaced.
     if (now > to || !own.checkIssued(new X509Certificate(readFileSync(authorityFile)))) return 'useless';
     return now > to - (to - from) / 3 ? 'due' : 'good';

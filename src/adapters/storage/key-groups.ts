@@ -70,7 +70,8 @@ export function readRange(rows: OrderedRows, query: RangeQuery): StorageEntry[] 
   const { from, to, limit, bytesMax = Number.POSITIVE_INFINITY } = query;
   assert(limit >= 1 && limit <= 10_000, 'a range asks for 1 to 10,000 entries');
   const entries: StorageEntry[] = [];
-  const [first, last] = [groupOf(from), groupOf(to)];
+  const first = groupOf(from);
+  const last = groupOf(to);
   let bytes = 0;
   for (let group = first; group <= last; group++) {
     const keys = rows.keysOf(group);

@@ -20,8 +20,18 @@ export type AuditLevel = (typeof AUDIT_LEVELS)[number];
 
 /** Commands that are audited at every level except `off`. */
 const adminCommands: ReadonlySet<string> = new Set([
-  ...['acl|setuser', 'acl|deluser', 'dure.policy|set', 'dure.policy|unset', 'config|set', 'client|kill'],
-  ...['flushall', 'flushdb', 'function|load', 'function|delete', 'function|flush', 'function|restore'],
+  'acl|setuser',
+  'acl|deluser',
+  'dure.policy|set',
+  'dure.policy|unset',
+  'config|set',
+  'client|kill',
+  'flushall',
+  'flushdb',
+  'function|load',
+  'function|delete',
+  'function|flush',
+  'function|restore',
   'sync',
 ]);
 

@@ -89,7 +89,8 @@ function rangeOf(
 ): readonly [from: number, to: number] {
   const size = isBits ? length * 8 : length;
   const resolveIndex = (at: number): number => Math.max(0, at < 0 ? size + at : at);
-  const [first, last] = [resolveIndex(start), Math.min(resolveIndex(end), size - 1)];
+  const first = resolveIndex(start);
+  const last = Math.min(resolveIndex(end), size - 1);
   if (first > last) return [0, 0];
   return isBits ? [first, last + 1] : [first * 8, last * 8 + 8];
 }

@@ -9,7 +9,8 @@ type SiteSource = Pick<NodeApi, 'id' | 'topology' | 'table' | 'members'>;
 /** Returns the site that runs this node's requests; undefined in a cluster without sites. */
 function servingSiteOf({ id, topology }: SiteSource): string | undefined {
   if (!topology.hasSites) return undefined;
-  const [own, { servingSites }] = [topology.siteOf(id), topology];
+  const own = topology.siteOf(id);
+  const { servingSites } = topology;
   return servingSites.find((name) => name === own) ?? servingSites[0];
 }
 

@@ -190,7 +190,8 @@ export class SentinelMasters {
 
   /** Adopts the advertised assignment if it supersedes the one held, and returns true if it did. */
   #adopt(application: Application): boolean {
-    const [advertised, held] = [this.#assignments.get(application.name), application.held?.assignment];
+    const advertised = this.#assignments.get(application.name);
+    const held = application.held?.assignment;
     if (advertised === undefined || (held !== undefined && !supersedes(advertised, held))) return false;
     application.traits = {
       abandonsCommands: application.traits.abandonsCommands || advertised.abandonsCommands,

@@ -26,7 +26,8 @@ function record(call: Call): void {
   const time = clampedIntegerOf(args[2]!);
   if (time <= 0 || time > node.wall() + BACKUP_AHEAD_MS_MAX) refuse(errorTime);
   if (args[3]!.length === 0 || args[3]!.length > locationBytesMax) refuse(errorLocation);
-  const [location, id] = [call.text(3), call.text(4)];
+  const location = call.text(3);
+  const id = call.text(4);
   if (/^\w+:\/\/[^/]*@/.test(location)) refuse(errorLocation);
   if (!idPattern.test(id)) refuse(errorId);
   recordBackup(node, { time, location, id }, (error) => {

@@ -99,7 +99,8 @@ function searchStoreHandler(form: SearchForm): Handler {
 
 /** Returns the handler of GEORADIUS or GEORADIUSBYMEMBER, which write only if given a destination key. */
 function radiusHandler(from: 'place' | 'member'): Handler {
-  const [find, store] = [found({ from, stores: 'word' }), searchStoreHandler({ from, stores: 'word' })];
+  const find = found({ from, stores: 'word' });
+  const store = searchStoreHandler({ from, stores: 'word' });
   return (call) => (call.keys.length > 1 ? store(call) : find(call));
 }
 

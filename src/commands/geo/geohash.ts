@@ -86,7 +86,8 @@ export function distanceNorth(a: number, b: number): number {
 export function distanceBetween(a: Position, b: Position): number {
   const across = Math.sin((radians(b.longitude) - radians(a.longitude)) / 2);
   if (across === 0) return distanceNorth(a.latitude, b.latitude);
-  const [from, to] = [radians(a.latitude), radians(b.latitude)];
+  const from = radians(a.latitude);
+  const to = radians(b.latitude);
   const up = Math.sin((to - from) / 2);
   return 2 * earthRadius * Math.asin(Math.sqrt(up * up + Math.cos(from) * Math.cos(to) * across * across));
 }
@@ -104,26 +105,24 @@ const cellsMax = 4;
  */
 export function scoresAround({ longitude, latitude }: Position, across: number, up: number): ScoreRange[] {
   const height = up / earthRadius / radians(1);
-  const [south, north] = [
-    Math.max(latitude - height, -LATITUDE_MAX),
-    Math.min(latitude + height, LATITUDE_MAX),
-  ];
+  const south = Math.max(latitude - height, -LATITUDE_MAX);
+  const north = Math.min(latitude + height, LATITUDE_MAX);
   // A metre spans the most degrees of longitude at the latitude nearest the pole.
   const sine =
     Math.sin(Math.min(across / earthRadius, Math.PI) / 2) / Math.cos(radians(Math.max(-south, north)));
   const width = (2 * Math.asin(Math.min(sine, 1))) / radians(1);
   // Add one step in each direction for rounding errors.
-  let [left, right] = [
-    stepOf(longitude - width, LONGITUDE_MAX) - 1,
-    stepOf(longitude + width, LONGITUDE_MAX) + 1,
-  ];
-  let [low, high] = [
-    Math.max(stepOf(south, LATITUDE_MAX) - 1, 0),
-    Math.min(stepOf(north, LATITUDE_MAX) + 1, steps - 1),
-  ];
+  let left = stepOf(longitude - width, LONGITUDE_MAX) - 1;
+  let right = stepOf(longitude + width, LONGITUDE_MAX) + 1;
+  let low = Math.max(stepOf(south, LATITUDE_MAX) - 1, 0);
+  let high = Math.min(stepOf(north, LATITUDE_MAX) + 1, steps - 1);
   let side = 1;
-  for (; right - left >= cellsMax || high - low >= cellsMax; side *= 2)
-    [left, right, low, high] = [left >> 1, right >> 1, low >> 1, high >> 1];
+  for (; right - left >= cellsMax || high - low >= cellsMax; side *= 2) {
+    left = left >> 1;
+    right = right >> 1;
+    low = low >> 1;
+    high = high >> 1;
+  }
   const firsts: Set<number> = new Set();
   // Longitudes wrap around at 180°.
   for (let x = left; x <= right; x++)

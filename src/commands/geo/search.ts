@@ -220,7 +220,8 @@ class SearchParser {
     const height = parseDouble(byteString(heightBytes)) ?? refuse(errorHeight);
     if (width < 0 || height < 0) refuse(errorNegativeBox);
     this.#unit = unitOf(unit);
-    const [across, up] = [(width * this.#unit) / 2, (height * this.#unit) / 2];
+    const across = (width * this.#unit) / 2;
+    const up = (height * this.#unit) / 2;
     this.#by = 'box';
     this.#extent = [across, up];
     this.#distanceWithin = (center, position) => {

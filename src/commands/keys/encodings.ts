@@ -14,7 +14,11 @@ const integerCharsMax = 20;
 /**
  * The limits of the compact encodings: element counts, the size of one element, and the total size of a list.
  */
-const [hashSizeMax, setSizeMax, integersMax, valueBytesMax, listBytesMax] = [512, 128, 512, 64, 8192];
+const hashSizeMax = 512;
+const setSizeMax = 128;
+const integersMax = 512;
+const valueBytesMax = 64;
+const listBytesMax = 8192;
 
 function isInteger(bytes: Uint8Array): boolean {
   return bytes.length <= integerCharsMax && parseInteger(bytes) !== undefined;

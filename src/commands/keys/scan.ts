@@ -51,7 +51,8 @@ export function scanRequestOf(args: readonly Uint8Array[]): KeyFilter & { cursor
   // Redis also treats an empty cursor as 0.
   const cursor = args[1]!.length === 0 ? 0 : parseSafeInteger(args[1]!);
   if (cursor === undefined || cursor < 0) refuse(ERROR_CURSOR);
-  let [pattern, count] = ['*', countDefault];
+  let pattern = '*';
+  let count = countDefault;
   let type: string | undefined;
   for (let at = 2; at < args.length; at += 2) {
     const value = args[at + 1];

@@ -13,7 +13,9 @@ export const SORT_COMMANDS: readonly CommandSpec[] = [
     arity: -2,
     flags: 'write denyoom movablekeys',
     keys: {
-      ...{ first: 1, last: 1, step: 1 },
+      first: 1,
+      last: 1,
+      step: 1,
       after: { words: ['STORE'], from: 2 },
       isIncomplete: true,
       flags: 'RO access; RO access; OW update',

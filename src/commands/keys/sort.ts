@@ -55,8 +55,14 @@ interface Options {
 function optionsOf(call: Call): Options {
   const { args, command } = call;
   const options: Options = {
-    ...{ isDescending: false, isAlpha: false, offset: 0, count: -1 },
-    ...{ by: undefined, isUnsorted: false, gets: [], store: undefined },
+    isDescending: false,
+    isAlpha: false,
+    offset: 0,
+    count: -1,
+    by: undefined,
+    isUnsorted: false,
+    gets: [],
+    store: undefined,
   };
   for (let at = 2; at < args.length; at++) {
     const word = args[at]!;

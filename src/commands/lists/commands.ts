@@ -99,7 +99,8 @@ function positionAt(list: Collection, index: Uint8Array): ByteString | undefined
  * end.
  */
 function rangeOf({ args }: Call, list: Collection): { from: number; to: number } {
-  const [first, last] = [clampedIntegerOf(args[2]!), clampedIntegerOf(args[3]!)];
+  const first = clampedIntegerOf(args[2]!);
+  const last = clampedIntegerOf(args[3]!);
   expectKind(list, KIND_LIST);
   const { size } = list;
   const from = Math.max(0, first < 0 ? first + size : first);
@@ -170,7 +171,8 @@ function* linsert({ args }: Call, list: Collection): Steps<RespValue> {
   });
   if (at < 0) return -1;
   const next = isAfter ? at + 1 : at;
-  const [before, after] = [next === 0 ? undefined : list.nameAt(next - 1), list.nameAt(next)];
+  const before = next === 0 ? undefined : list.nameAt(next - 1);
+  const after = list.nameAt(next);
   if (before === undefined || after === undefined) return push(list, isAfter ? 'right' : 'left', element);
   list.set(positionBetween(before, after, list.mark()), element);
   return list.size;

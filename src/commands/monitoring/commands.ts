@@ -149,13 +149,16 @@ class HotKeysOptions {
   read(now: number): KeyUsageOptions {
     if (!this.#accept('METRICS')) refuse(errorReply('ERR METRICS parameter is required'));
     const metrics = this.#number(1, 2, errorReply('ERR METRICS count must be > 0 and <= 2'));
-    let [tracksTime, tracksBytes] = [false, false];
+    let tracksTime = false;
+    let tracksBytes = false;
     for (let left = metrics; left > 0; left--) {
       if (!tracksTime && this.#accept('CPU')) tracksTime = true;
       else if (!tracksBytes && this.#accept('NET')) tracksBytes = true;
       else refuse(errorReply('ERR METRICS count does not match number of metric types provided'));
     }
-    let [count, endsAt, sample] = [10, Number.POSITIVE_INFINITY, 1];
+    let count = 10;
+    let endsAt = Number.POSITIVE_INFINITY;
+    let sample = 1;
     let slots: readonly number[] | undefined;
     while (this.#at < this.#args.length) {
       if (this.#accept('COUNT')) {

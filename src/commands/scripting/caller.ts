@@ -38,7 +38,10 @@ export function writeCallerPermissions(writer: ByteWriter, { rules, client }: Ca
 export function readCallerPermissions(reader: ByteReader): CallerPermissions | undefined {
   if (reader.remaining === 0) return undefined;
   const rules = reader.blob();
-  const [id, createdAt] = [reader.u48(), reader.u48()];
-  const [address, localAddress, name] = [reader.text(), reader.text(), reader.text()];
+  const id = reader.u48();
+  const createdAt = reader.u48();
+  const address = reader.text();
+  const localAddress = reader.text();
+  const name = reader.text();
   return { rules, client: { id, createdAt, address, localAddress, name } };
 }

@@ -17,7 +17,10 @@ const errorKeyspace = errorReply(
 
 /** Commands whose usual handler replies synchronously and changes nothing. */
 const unchanged: ReadonlySet<string> = new Set([
-  ...['ping', 'echo', 'time', 'command'],
+  'ping',
+  'echo',
+  'time',
+  'command',
   ...['count', 'docs', 'getkeys', 'getkeysandflags', 'info', 'list'].map((name) => `command|${name}`),
   ...['info', 'keyslot', 'myid', 'myshardid'].map((name) => `cluster|${name}`),
   ...['channels', 'numpat', 'shardchannels'].map((name) => `pubsub|${name}`),

@@ -36,7 +36,8 @@ function memoryStatistics({ context }: Call): RespValue {
 function memoryDoctor({ context }: Call): RespValue {
   const stats = context.server.stats();
   const inMebibytes = (bytes: number): string => `${Math.round(bytes / mebibyte)} MiB`;
-  const [engine, storageBytesMax] = [stats.storageEngine, context.node.sizeLimit.bytesMax];
+  const engine = stats.storageEngine;
+  const storageBytesMax = context.node.sizeLimit.bytesMax;
   return new VerbatimReply(
     [
       `The process uses ${inMebibytes(stats.memoryResidentBytes)} of ${inMebibytes(stats.memorySystemBytes)} of system memory, with a peak of ${inMebibytes(stats.memoryResidentPeakBytes)}.`,

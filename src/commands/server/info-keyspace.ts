@@ -36,7 +36,8 @@ export class KeyspaceCache {
    * failed.
    */
   begin({ node }: KeySources): (keyspace?: Keyspace) => void {
-    const [from, flushes] = [node.monotonic(), this.#flushes];
+    const from = node.monotonic();
+    const flushes = this.#flushes;
     this.#inFlight++;
     return (keyspace) => {
       const now = node.monotonic();

@@ -100,7 +100,8 @@ export class KeyCount {
   }
 
   #takeSample(sources: KeySources, keys: number, done: (stats: KeyStats) => void): void {
-    const [at, flushes] = [sources.node.monotonic(), this.#flushes];
+    const at = sources.node.monotonic();
+    const flushes = this.#flushes;
     sampleKeys(sources, keys, (stats) => {
       const isSlow = sources.node.monotonic() - at > slowSampleMs;
       if (flushes === this.#flushes && keys > 0) this.#sample = { stats, at, isSlow };

@@ -66,7 +66,10 @@ function readAll(
   sample: readonly ByteString[],
   done: (stats: KeyStats) => void,
 ): void {
-  let [left, seen, expiring, ttlMs] = [sample.length, 0, 0, 0];
+  let left = sample.length;
+  let seen = 0;
+  let expiring = 0;
+  let ttlMs = 0;
   const end = (): void =>
     done({
       keys,

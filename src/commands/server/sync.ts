@@ -61,7 +61,10 @@ function replconf(call: Call): void {
   const { args, session } = call;
   if (args.length % 2 === 0) syntaxError();
   const request: SyncRequest = {
-    ...{ acceptsEndMark: false, isFileOnly: false, withKeys: true, withFunctions: true },
+    acceptsEndMark: false,
+    isFileOnly: false,
+    withKeys: true,
+    withFunctions: true,
     ...requests.get(session),
   };
   for (let at = 1; at < args.length; at += 2) {

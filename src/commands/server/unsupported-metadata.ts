@@ -16,7 +16,14 @@ type Row = readonly [
 
 function unsupported(group: string, refusal: string, rows: readonly Row[], categories = ''): CommandSpec[] {
   return rows.map(([name, arity, flags, since, syntax, tips = '']) => ({
-    ...{ name, arity, flags, tips, group, since, syntax, refusal },
+    name,
+    arity,
+    flags,
+    tips,
+    group,
+    since,
+    syntax,
+    refusal,
     categories: `admin ${flags.endsWith('fast') ? 'fast' : 'slow'} dangerous${categories}`,
     summary: `Not supported: ${refusal}`,
     complexity: 'O(1)',

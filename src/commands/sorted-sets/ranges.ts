@@ -156,7 +156,8 @@ export function rangeQueryOf(
   const isByRank = kind === undefined || kind === 'rank';
   if (isByRank && count !== -1) refuse(errorRankLimit);
   if (kind === 'member' && withScores) refuse(errorMemberScores);
-  const [first, second] = [args[at]!, args[at + 1]!];
+  const first = args[at]!;
+  const second = args[at + 1]!;
   if (isByRank) {
     const range = rankRange(first, second, isReverse);
     return { withScores, run: (set) => (isReverse ? reversed(range(set).slice()) : range(set).slice()) };

@@ -206,7 +206,8 @@ export function boundOf(bytes: Uint8Array, isStart: boolean): StreamId {
 
 function* xrange({ args }: Call, values: Collection, isReverse: boolean): Steps<RespValue> {
   const [start, end] = isReverse ? [args[3]!, args[2]!] : [args[2]!, args[3]!];
-  const [from, to] = [boundOf(start, true), boundOf(end, false)];
+  const from = boundOf(start, true);
+  const to = boundOf(end, false);
   let count = Number.POSITIVE_INFINITY;
   for (let at = 4; at < args.length; at += 2) {
     if (!isWord(args[at]!, 'COUNT') || at + 1 === args.length) syntaxError();

@@ -62,7 +62,8 @@ const deliveredPerStep = 256;
 const seenIntervalMs = 1000;
 
 function noGroup(group: Uint8Array, key: Uint8Array, where = ''): never {
-  const [groupText, keyText] = [byteString(group), byteString(key)];
+  const groupText = byteString(group);
+  const keyText = byteString(key);
   if (where === 'XGROUP')
     return refuse(
       ErrorReply.ofLine(`NOGROUP No such consumer group '${groupText}' for key name '${keyText}'`),
@@ -244,7 +245,8 @@ function* xreadgroup(call: Call, all: readonly Collection[]): Steps<RespValue> {
   const { args, data } = call;
   const options = readOptionsOf(call);
   const { groupAt, streamsAt, ids, count } = options;
-  const [group, consumer] = [call.text(groupAt), call.text(groupAt + 1)];
+  const group = call.text(groupAt);
+  const consumer = call.text(groupAt + 1);
   const streams = ids.map((id, at) => {
     const stream = streamToWrite(all[at]!);
     if (stream.group(group) === undefined)
@@ -356,11 +358,15 @@ interface ClaimOptions {
 /** Parses the options of XCLAIM after the IDs. */
 function claimOptionsOf(args: readonly Uint8Array[], from: number, wall: number): ClaimOptions {
   const options: ClaimOptions = {
-    ...{ deliveredAt: wall, deliveries: undefined, lastId: undefined },
-    ...{ isForced: false, isJustId: false },
+    deliveredAt: wall,
+    deliveries: undefined,
+    lastId: undefined,
+    isForced: false,
+    isJustId: false,
   };
   for (let at = from; at < args.length; at++) {
-    const [arg, value] = [args[at]!, args[at + 1]];
+    const arg = args[at]!;
+    const value = args[at + 1];
     if (isWord(arg, 'FORCE')) options.isForced = true;
     else if (isWord(arg, 'JUSTID')) options.isJustId = true;
     else if (isWord(arg, 'IDLE') && value !== undefined) {
@@ -409,7 +415,8 @@ function claim(
 }
 
 function xclaim({ args, data }: Call, stream: Stream): RespValue {
-  const [group, consumer] = [byteString(args[2]!), byteString(args[3]!)];
+  const group = byteString(args[2]!);
+  const consumer = byteString(args[3]!);
   if (stream.group(group) === undefined) noGroup(args[2]!, args[1]!);
   const minIdle = Math.max(0, clampedIntegerOf(args[4]!, errorIdle));
   let end = 5;
@@ -447,7 +454,8 @@ function* xautoclaim({ args, data }: Call, values: Collection): Steps<RespValue>
     else syntaxError();
   }
   const stream = streamToWrite(values);
-  const [group, consumer] = [byteString(args[2]!), byteString(args[3]!)];
+  const group = byteString(args[2]!);
+  const consumer = byteString(args[3]!);
   if (stream.group(group) === undefined) noGroup(args[2]!, args[1]!);
   const wall = data.wall();
   const claimed: RespValue[] = [];

@@ -93,7 +93,18 @@ export interface TransactResult {
 
 /** The commands allowed in a COMMAND step: single-key commands that return an integer, a string or null. */
 export const COLLECTION_COMMANDS: ReadonlySet<string> = new Set([
-  ...['HSET', 'HDEL', 'RPUSH', 'LPUSH', 'LPOP', 'RPOP', 'LREM', 'SADD', 'SREM', 'ZADD', 'ZREM', 'XADD'],
+  'HSET',
+  'HDEL',
+  'RPUSH',
+  'LPUSH',
+  'LPOP',
+  'RPOP',
+  'LREM',
+  'SADD',
+  'SREM',
+  'ZADD',
+  'ZREM',
+  'XADD',
 ]);
 
 /**

@@ -35,7 +35,9 @@ function overrideOf(node: UserNode, key: ByteString, query: ConsistencyQuery): P
   const { r, w, strict } = node.policyOf(key);
   const named = consistency === undefined ? {} : requestPolicyFromText(consistency, node.replicas);
   const policy: Policy = {
-    ...{ r, w, strict },
+    r,
+    w,
+    strict,
     ...named,
     ...(query.r === undefined ? {} : { r: query.r }),
     ...(query.w === undefined ? {} : { w: query.w }),

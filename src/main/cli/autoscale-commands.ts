@@ -127,7 +127,8 @@ export function podStopCommand(): Command {
     );
   return command.action(async (options: ParsedOptions) => {
     const { read, expected } = duration(0);
-    const [bootstrapPods, waitMs] = [Number(options.founders), read(options.wait)];
+    const bootstrapPods = Number(options.founders);
+    const waitMs = read(options.wait);
     const refuse = (message: string): never => command.error(`dure: ${message}`, { exitCode: EXIT.config });
     if (!Number.isInteger(bootstrapPods) || bootstrapPods < 1)
       refuse(`--founders ${options.founders}: expected a whole number, at least 1`);

@@ -259,7 +259,8 @@ function drainCommand(): Command {
     )
     .action(async (id: string, options: ParsedOptions) => {
       const { runNodeDrain } = await import('./node-drain.ts');
-      const [grace, json] = [String(options.grace), options.json === true];
+      const grace = String(options.grace);
+      const json = options.json === true;
       process.exitCode = await runNodeDrain({ ...seedOptionsOf(options), id, grace, json });
     });
 }

@@ -52,7 +52,8 @@ export async function runDevRestart(id: string, dataDir: string): Promise<number
     return fail(`no "dure dev" is running on ${dataDir}. Start it: it starts all of its nodes.`);
   }
   if (!ids.includes(id)) return fail(`there is no node ${id} in ${dataDir}; there are ${ids.join(', ')}.`);
-  const [request, claimed] = [requestPathOf(dataDir, id), claimedPathOf(dataDir, id)];
+  const request = requestPathOf(dataDir, id);
+  const claimed = claimedPathOf(dataDir, id);
   writeFileSync(request, '', { mode: PRIVATE_FILE });
   const deadline = performance.now() + restartTimeoutMs;
   while (existsSync(request) || existsSync(claimed)) {

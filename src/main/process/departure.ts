@@ -79,7 +79,9 @@ export function watchTopology(
   const { promise, resolve } = Promise.withResolvers<Departure>();
   let seen: Topology | undefined;
   // Check twice per `timeoutMs`, and fetch if the node was isolated both times.
-  let [checkedAt, wasIsolated, checksSinceFetch] = [performance.now(), false, 0];
+  let checkedAt = performance.now();
+  let wasIsolated = false;
+  let checksSinceFetch = 0;
   const joinWait = new JoinWait(config.nodeId, log);
   const poll = (): void => {
     joinWait.check(node, performance.now());
@@ -91,7 +93,8 @@ export function watchTopology(
       if (isDue && silent.length > 0)
         void refreshTopology(config, node, silent, isIsolated ? config.join : [], log);
       if (isSurplus(config) && silent.length === 0) requestLeave(node, log);
-      [checkedAt, wasIsolated] = [performance.now(), isIsolated && !wasIsolated];
+      checkedAt = performance.now();
+      wasIsolated = isIsolated && !wasIsolated;
     }
     const { topology } = node;
     if (topology === seen) return;

@@ -64,7 +64,9 @@ export function receiveFragment(
   request: { transfer: ResultTransfer | undefined },
   reader: ByteReader,
 ): Answer | undefined {
-  const [id, sequence, isLast] = [reader.u32(), reader.u32(), reader.u8() === 1];
+  const id = reader.u32();
+  const sequence = reader.u32();
+  const isLast = reader.u8() === 1;
   if (sequence === 0) request.transfer = { id, sequence, fragments: new ReceivedFragments() };
   const { transfer } = request;
   if (transfer?.id !== id || transfer.sequence !== sequence) return undefined;

@@ -36,7 +36,8 @@ const routineRequestsMax = 8;
 
 /** Urgent anti-entropy may use this multiple of `repairShareMax`, within the bounds below. */
 const urgentFactor = 6;
-const [urgentMin, urgentMax] = [0.1, 0.5];
+const urgentMin = 0.1;
+const urgentMax = 0.5;
 /** Caps the debt. Elapsed time includes process pauses, and no single step really takes this long. */
 const debtMaxMs = 100;
 /** The time charged per byte transferred, in milliseconds: 100 MB/s at a rate of 1. */
@@ -149,7 +150,8 @@ export class Throttle {
 
   constructor({ repairShareMax, moveBytesPerSecond, handoffBytesPerSecond }: NodeLimits) {
     const urgentMs = Math.min(urgentMax, Math.max(urgentMin, repairShareMax * urgentFactor));
-    const [movePerMs, handoffPerMs] = [moveBytesPerSecond / 1000, handoffBytesPerSecond / 1000];
+    const movePerMs = moveBytesPerSecond / 1000;
+    const handoffPerMs = handoffBytesPerSecond / 1000;
     this.routine = new Budget({ perMs: repairShareMax, burstMax: 2, debtMax: debtMaxMs, shareMin: 1 / 4 });
     this.urgent = new Budget({ perMs: urgentMs, burstMax: 8, debtMax: debtMaxMs, shareMin: 1 / 6 });
     this.moves = new Budget({ perMs: movePerMs, burstMax: 20 * movePerMs, shareMin });

@@ -205,7 +205,8 @@ export function compareCount(
 ): CountComparison {
   const row = { database, source: keys, dure };
   if (dure === keys && absent === 0) return { ...row, isExplained: true, remark: '' };
-  const [least, most] = [keys - absent, keys - absent + before];
+  const least = keys - absent;
+  const most = keys - absent + before;
   const remarks = [];
   if (absent > 0) remarks.push(`${formatCount(absent)} left out`);
   if (before > 0) remarks.push(`Dure had ${formatCount(before)} before`);

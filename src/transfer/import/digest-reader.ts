@@ -27,7 +27,8 @@ const lengthCommands: Readonly<Record<string, string>> = {
 const typeChanging = 'a changing type';
 const collectionsAtOnce = 16;
 const pageBytesTarget = 512 * 1024;
-const [pageCountFirst, pageCountMax] = [8, 1000];
+const pageCountFirst = 8;
+const pageCountMax = 1000;
 
 export function readDigests(
   side: Side,
@@ -190,7 +191,8 @@ class CollectionReader {
   }
 
   async #readStream(): Promise<void> {
-    const [key, digest] = [this.#key, this.#digest];
+    const key = this.#key;
+    const digest = this.#digest;
     for await (const [id, fields] of this.#readById(['XRANGE', key], ['COUNT']))
       digest.addStreamEntry(textOf(id), listOf(fields).map(textOf));
     const [info, groups] = await this.#session.run(this.#database, [

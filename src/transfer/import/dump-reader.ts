@@ -107,7 +107,8 @@ function dumpedKeys(
   if (failure !== undefined) throw new CommandRefused(master.session.name, ['DUMP'], failure);
   const now = Date.now();
   return keys.map((key, at) => {
-    const [dump, expiry] = [replies[2 * at], Number(replies[2 * at + 1])];
+    const dump = replies[2 * at];
+    const expiry = Number(replies[2 * at + 1]);
     // -2: the key expired or was deleted after its DUMP.
     const exists = dump instanceof Uint8Array && expiry !== -2;
     const expireAt = expiry < 0 ? 0 : master.hasExpireTime ? expiry : now + expiry;

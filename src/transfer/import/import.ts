@@ -260,7 +260,9 @@ export class Import {
   }
 
   async #follow(): Promise<Copied> {
-    const [source, output, findings] = [this.#source!, this.#output, this.#findings];
+    const source = this.#source!;
+    const output = this.#output;
+    const findings = this.#findings;
     const target = await this.#openTarget();
     await readLoadLimits(target.cluster);
     const evictionsSince = await watchEvictions(target.cluster, (message) => output.warn(message));
@@ -384,7 +386,9 @@ export class Import {
   }
 
   async #compareSides({ target, before, counts, sample }: Copied): Promise<boolean> {
-    const [source, output, findings] = [this.#source, this.#output, this.#findings];
+    const source = this.#source;
+    const output = this.#output;
+    const findings = this.#findings;
     const isFull = this.#options.compare === 'full';
     const comparison = new Comparison(target, findings, isFull);
     const databases = DATABASES.filter((database) => source?.includes(database) ?? true);

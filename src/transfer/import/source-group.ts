@@ -145,7 +145,8 @@ export class SourceGroup {
       return endpointOf({ flags: [], hostname, ip, port: Number(port) }, this.#seed);
     };
     const isReplica = field('role') === 'slave';
-    const [id, formerId] = [field('master_replid'), field('master_replid2')];
+    const id = field('master_replid');
+    const formerId = field('master_replid2');
     const promotedAt = Number(field('second_repl_offset'));
     return {
       endpoint,

@@ -69,10 +69,16 @@ export async function readSnapshot(
 export async function* scanMaster(source: Source, master: Master): AsyncGenerator<DumpedKey[]> {
   for (const database of (await keyCountsOf(master)).keys()) {
     if (!source.includes(database)) continue;
-    let [older, recent, recentBytes] = [new Set<ByteString>(), new Set<ByteString>(), 0];
+    let older = new Set<ByteString>();
+    let recent = new Set<ByteString>();
+    let recentBytes = 0;
     for await (const page of master.session.scan(database)) {
       const keys = [...new Set(page)].filter((key) => !recent.has(key) && !older.has(key));
-      if (recentBytes > recentKeyBytesMax) [older, recent, recentBytes] = [recent, new Set(), 0];
+      if (recentBytes > recentKeyBytesMax) {
+        older = recent;
+        recent = new Set();
+        recentBytes = 0;
+      }
       for (const key of keys) {
         recent.add(key);
         recentBytes += key.length + 50;

@@ -107,7 +107,8 @@ function comparePolicy(
   );
   if (present === undefined) return 'absent';
   try {
-    const [one, other] = [policyFromText(wanted.policy, replicas), policyFromText(present.policy, replicas)];
+    const one = policyFromText(wanted.policy, replicas);
+    const other = policyFromText(present.policy, replicas);
     return isSamePolicy(one, other) && one.evict === other.evict ? 'equal' : 'different';
   } catch (error) {
     // Its R or W exceeds this cluster's N.

@@ -137,7 +137,8 @@ async function loadKeys(
   replace: boolean,
   listener: RestoreListener,
 ): Promise<KeyCounts> {
-  let [skipped, failed] = [0, 0];
+  let skipped = 0;
+  let failed = 0;
   const onSkipped = (key: SkippedKey): void => {
     if (key.reason === 'exists') skipped++;
     else failed++;

@@ -312,7 +312,8 @@ export class TopologyHandler implements FamilyHandler {
   #updateAdmission(): void {
     const rejection = this.#currentRejection;
     if (rejection === this.#rejectionReason) return;
-    const [before, { log }] = [this.#rejectionReason, this.#context];
+    const before = this.#rejectionReason;
+    const { log } = this.#context;
     this.#rejectionReason = rejection;
     if (before === undefined && rejection !== undefined)
       log.write('warn', 'requests-refused', { why: rejection });
@@ -376,7 +377,8 @@ export class TopologyHandler implements FamilyHandler {
     const { topology: before, log } = this.#context;
     if (topology.epoch <= this.#latestEpoch) return;
     if (topology.partitionCount !== before.partitionCount) {
-      const [ours, theirs] = [before.partitionCount, topology.partitionCount];
+      const ours = before.partitionCount;
+      const theirs = topology.partitionCount;
       throw new CodedError('protocol', 'none', `a topology of ${theirs} partitions where there are ${ours}`);
     }
     const { epoch, phase } = topology;

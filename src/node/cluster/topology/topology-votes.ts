@@ -138,7 +138,8 @@ export class TopologyVotes {
   }
 
   #store(stored: (error: CodedError | undefined) => void): void {
-    const [epoch, abstainsAt] = [this.#epoch, this.#abstainsAt];
+    const epoch = this.#epoch;
+    const abstainsAt = this.#abstainsAt;
     const record = encodeVotes({ epoch, abstainsAt, state: this.#acceptor.state });
     this.#context.replica.writeMetadata(votesKey, record, { stored }, true);
   }

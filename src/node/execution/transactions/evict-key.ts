@@ -27,7 +27,8 @@ export const EVICT_KEY: TransactionFunction = {
   keysOf: ([key]) => [byteString(key!)],
   run(view, [bytes, flags]) {
     const key = byteString(bytes!);
-    const [condition, mayBeString] = [conditions[flags![0]!], flags![1] === 1];
+    const condition = conditions[flags![0]!];
+    const mayBeString = flags![1] === 1;
     assert(view instanceof TransactionView, 'an internal transaction runs in an update batch');
     if (condition === 'expired') return view.clearExpiredCollection(key) ? 1 : 0;
     const current = view.get(key);

@@ -229,7 +229,9 @@ function overrideOf(policy: Policy, own: Policy): Policy | undefined {
     siblingsRead = 'newest',
   } = policy;
   return {
-    ...{ r, w, strict },
+    r,
+    w,
+    strict,
     ...(leaderless === (own.leaderless ?? false) ? {} : { leaderless }),
     ...(ttlMs === (own.ttlMs ?? 0) ? {} : { ttlMs }),
     ...(conflicts === (own.conflicts ?? 'last-write-wins') ? {} : { conflicts }),

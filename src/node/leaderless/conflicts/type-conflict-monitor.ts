@@ -59,7 +59,8 @@ export class TypeConflictMonitor implements TypeWatcher {
   }
 
   merged(rowKey: RowKey, current: Row, row: Row, merged: Row, flushedUpTo: Timestamp): void {
-    const [one, other] = [rowKind(current), rowKind(row)];
+    const one = rowKind(current);
+    const other = rowKind(row);
     if (one === other || !(isCollectionKind(one) || isCollectionKind(other)) || !isHeadKey(rowKey)) return;
     const wall = this.#clock.wall();
     if (!isRowLive(current, wall) || !isRowLive(row, wall) || compareRowTimestamp(current, flushedUpTo) <= 0)

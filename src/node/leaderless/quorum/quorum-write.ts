@@ -347,7 +347,8 @@ export class QuorumWrite extends InFlightRequest implements WriteProgress {
     if (missed === undefined || !(isOutside || (this.#localHolds && plan.selfIsReplica))) return;
     this.#tracker.missed = undefined;
     const { topology, self, hints, missedAtSite } = this.#context;
-    const [rowKey, row] = [this.#rowKey, this.#row!];
+    const rowKey = this.#rowKey;
+    const row = this.#row!;
     for (const target of missed) {
       if (target === self || !topology.has(target)) continue;
       const site = missedAtSite && topology.siteOf(target);

@@ -148,7 +148,8 @@ export class QuorumPath {
       if (change !== undefined) this.#writeChange(state, change, staysWithPrevious, onKeyDone);
       else {
         const { rowKey, policy, seen } = state;
-        const [plan, deadline] = [this.#plan, this.#deadline];
+        const plan = this.#plan;
+        const deadline = this.#deadline;
         new QuorumWrite(
           context,
           { rowKey, content: body, plan, policy, deadline, seen, isLocalFirst, staysWithPrevious },
@@ -197,7 +198,8 @@ export class QuorumPath {
   #writeChange(state: KeyState, { rows, bases }: ChangedRows, followsKey: boolean, onKeyDone: KeyDone): void {
     const context = this.#context;
     const { rowKey, policy } = state;
-    const [plan, deadline] = [this.#plan, this.#deadline];
+    const plan = this.#plan;
+    const deadline = this.#deadline;
     const seen = contextOf(state.versions);
     const outcomes: KeyWriteResult[] = [];
     let staysWithPrevious = followsKey;

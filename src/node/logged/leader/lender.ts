@@ -33,7 +33,8 @@ export class Lender {
   /** Begins the recall of a loan. */
   recall(unit: number, epoch: number): LoanReport {
     const { topology, replica } = this.#draft.environment.context;
-    const [first, requests] = [topology.read.firstSlotOf(unit >> 1), this.#requests[unit]!];
+    const first = topology.read.firstSlotOf(unit >> 1);
+    const requests = this.#requests[unit]!;
     const changes = replica.unloggedChanges.subarray(first, first + topology.read.slotsPerPartition);
     this.#requests[unit] = 0;
     this.recalled.add(unit);

@@ -118,7 +118,8 @@ export function readAcrossGroups(
     for (const key of transaction.keys) {
       const rowKey = rowKeyOf(key);
       read(key, (error, reply) => {
-        const [row, earlier = null] = [reply as Row | null, before?.get(rowKey)];
+        const row = reply as Row | null;
+        const earlier = before?.get(rowKey) ?? null;
         failure ??= error;
         isSame &&=
           row === null || earlier === null ? row === earlier : compareRowTimestamps(row, earlier) === 0;

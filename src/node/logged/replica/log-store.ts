@@ -98,7 +98,8 @@ export class LogStore {
 
   /** Returns undefined if nothing was ever stored. */
   load(): StoredLog | 'damaged' | undefined {
-    const [headerBody, checkpointBody] = [this.#read(this.#headerKey), this.#read(`${this.#prefix}c`)];
+    const headerBody = this.#read(this.#headerKey);
+    const checkpointBody = this.#read(`${this.#prefix}c`);
     if (headerBody === undefined && checkpointBody === undefined) return undefined;
     if (!headerBody || !checkpointBody) return 'damaged';
     const header = readHeader(new ByteReader(headerBody));

@@ -64,7 +64,8 @@ const onDemandPartitionsMax = 16;
 const waitingMax = 65_536;
 /** The scan timeout is this many repair intervals, within the bounds below. */
 const scanIntervals = 4;
-const [scanMinMs, scanMaxMs] = [1000, 30_000];
+const scanMinMs = 1000;
+const scanMaxMs = 30_000;
 /**
  * A member that was unavailable for longer may have restarted, so it is compared soon after it returns.
  * Milliseconds.
@@ -357,7 +358,8 @@ export class RepairHandler implements FamilyHandler {
    */
   #takeExact(work: PeerWork): ExactTask | undefined {
     if (work.exact.length === 0) return undefined;
-    const [mayMove, mayCompare] = [this.#mayBegin(work, true), this.#mayBegin(work, false)];
+    const mayMove = this.#mayBegin(work, true);
+    const mayCompare = this.#mayBegin(work, false);
     const at = work.exact.findIndex(
       ({ partition, mode }) =>
         (mode.moves === true ? mayMove : mayCompare) && !this.#exactInProgress.has(partition),

@@ -43,7 +43,8 @@ export const EXPIRED_UNDER_PRESSURE_MS = 1000;
 /** Above this share of dead rows, horizons advance more often. */
 const manyTombstonesShare = 1 / 4;
 
-const [firstKey, endKey] = [slotStart(0), slotStart(SLOT_COUNT)];
+const firstKey = slotStart(0);
+const endKey = slotStart(SLOT_COUNT);
 
 export interface SweepDependencies {
   readonly context: Pick<NodeContext, 'replica' | 'throttle' | 'now' | 'wall'>;
@@ -243,7 +244,10 @@ export class Sweep {
       ? wall - this.#expiredForMs
       : Number.NEGATIVE_INFINITY;
     const cleaned: RowKey[] = [];
-    let [rows, bytes, dead, cleanedBytes] = [0, 0, 0, 0];
+    let rows = 0;
+    let bytes = 0;
+    let dead = 0;
+    let cleanedBytes = 0;
     for (; rows < entries.length && cleanedBytes < cleanedBytesMax; rows++) {
       const entry = entries[rows]!;
       const { key, value, valueLength = value.length } = entry;

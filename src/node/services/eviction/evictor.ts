@@ -125,7 +125,8 @@ export class Evictor implements FamilyHandler {
   #configure(metadata: ReadonlyMap<ByteString, Uint8Array>): void {
     const { capacity, accesses, topology, self } = this.#context;
     const { configured } = this.#deps;
-    [this.#metadata, this.#table] = [metadata, topology.read];
+    this.#metadata = metadata;
+    this.#table = topology.read;
     // The limit is that of the machine, so its processes that hold data divide it.
     const processes = membersNamed(topology.read.members, machineOf(self)).length || 1;
     const [bytes, policy] = [MAXMEMORY_METADATA_KEY, MAXMEMORY_POLICY_METADATA_KEY].map((name) => {

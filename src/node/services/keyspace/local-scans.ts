@@ -263,7 +263,8 @@ export class LocalScans {
     if (isIdempotencyRecordKey(rowKey, 2)) return undefined;
     const key = rowKeyUserKey(rowKey);
     const live = this.#isLive(rowKey, value);
-    const [timestamp, expireAt] = [rowTimestamp(value), rowExpireAt(value)];
+    const timestamp = rowTimestamp(value);
+    const expireAt = rowExpireAt(value);
     return { position: scanPositionOf(slot, key), key, kind: visibleKind(value), live, timestamp, expireAt };
   }
 
@@ -348,7 +349,8 @@ export class LocalScans {
       return;
     }
     const slot = slotOfCountPosition(countPosition);
-    const [from, to] = [slotStart(slot), slotStart(slot + 1)];
+    const from = slotStart(slot);
+    const to = slotStart(slot + 1);
     const own = from + databasePrefix(countPosition - SLOT_COUNT);
     const ownEnd = `${own.slice(0, -1)}~`;
     const known = this.#knownRows([slot, slot + 1]);

@@ -107,7 +107,8 @@ export class SlotOrder {
     if (cached.changed.size > 0) this.#applyChanges(cached);
     const { rows, end } = cached;
     const first = lowerBound(rows, cursor);
-    let [at, bytes] = [first, 0];
+    let at = first;
+    let bytes = 0;
     // A page never ends between two keys with the same position.
     const isFull = (): boolean => at - first >= count || bytes >= bytesMax;
     while (at < rows.length && !(isFull() && rows[at]!.position !== rows[at - 1]?.position)) {
@@ -148,7 +149,8 @@ function withChange<T extends Pass>(pass: T, rowKey: RowKey): T | undefined {
 
 /** Returns the index of the first row at or after `position`. */
 function lowerBound(rows: readonly ScannedRow[], position: number): number {
-  let [low, high] = [0, rows.length];
+  let low = 0;
+  let high = rows.length;
   while (low < high) {
     const middle = (low + high) >>> 1;
     if (rows[middle]!.position < position) low = middle + 1;

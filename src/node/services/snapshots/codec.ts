@@ -134,7 +134,10 @@ export function encodeView({
 export function decodeView(bytes: Uint8Array): NodeView {
   const reader = new ByteReader(bytes);
   const readIds = (): NodeId[] => Array.from({ length: reader.u16() }, () => reader.text());
-  const [wall, epoch, flushes, hintTargets] = [reader.u48(), reader.u48(), readFlushMarks(reader), readIds()];
+  const wall = reader.u48();
+  const epoch = reader.u48();
+  const flushes = readFlushMarks(reader);
+  const hintTargets = readIds();
   const replicas: NodeId[][] = [];
   const isReady: boolean[] = [];
   for (let left = reader.u16(); left > 0; left--) {
@@ -175,7 +178,8 @@ export function decodePage(bytes: Uint8Array): Page {
 
 /** Returns a 64-bit digest of rows. A row's header suffices: it has the timestamp and a checksum of key and value. */
 export function digestOf(entries: readonly StorageEntry[]): Uint8Array {
-  let [high, low] = [entries.length, 1];
+  let high = entries.length;
+  let low = 1;
   for (const { value } of entries) {
     for (let at = 0; at + 4 <= Math.min(value.length, ROW_HEADER_BYTES); at += 4) {
       const word = readU32(value, at);

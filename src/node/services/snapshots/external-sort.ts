@@ -206,7 +206,9 @@ export class ExternalSort {
 
   /** Yields the records of the current run in order. They are valid until the next `add`. */
   *#takeRun(): Generator<NamedRecord> {
-    const [names, offsets, reader] = [this.#names, this.#offsets, new ByteReader(this.#run.view())];
+    const names = this.#names;
+    const offsets = this.#offsets;
+    const reader = new ByteReader(this.#run.view());
     this.#run.clear();
     this.#names = [];
     this.#offsets = [];

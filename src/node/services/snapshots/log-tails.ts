@@ -49,7 +49,8 @@ export class HighestTails {
 
   add(value: Uint8Array): void {
     const reader = new ByteReader(value);
-    const [group, last] = [reader.u48(), readPosition(reader)];
+    const group = reader.u48();
+    const last = readPosition(reader);
     const order = comparePositions(last, this.#groups.get(group)?.last ?? POSITION_NONE);
     if (order > 0) this.#groups.set(group, { last, rows: [] });
     if (order >= 0 && reader.remaining > 0)

@@ -46,7 +46,8 @@ export class PartitionReader {
     this.#pageRows = pageRows;
     this.#partition = partition;
     const slots = SLOT_COUNT / snapshot.replicas.length;
-    const [from, to] = [slotStart(partition * slots), slotStart((partition + 1) * slots)];
+    const from = slotStart(partition * slots);
+    const to = slotStart((partition + 1) * slots);
     this.from = from;
     this.#to = to;
     this.#pendingRows = snapshot.pendingRows.filter(({ key }) => key >= from && key < to);

@@ -112,7 +112,8 @@ export class SortedCollection extends Collection {
 
   /** Of the values of one name, in one row or in several, the newest is visible, unless one is a counter. */
   #visibleOf(one: NamedRecord, other: NamedRecord): NamedRecord {
-    const [a, b] = [this.#decode(one.bytes), this.#decode(other.bytes)];
+    const a = this.#decode(one.bytes);
+    const b = this.#decode(other.bytes);
     const [newer, { event }] = compareNamed(a, b) > 0 ? [one, a] : [other, b];
     if (a.value.counter === undefined && b.value.counter === undefined) return newer;
     const joined = joinCounters([a.value, b.value], this.kind)!;

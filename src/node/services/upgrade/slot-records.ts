@@ -82,7 +82,8 @@ export class EntryDecoder {
     const records: SlotRecord[] = [];
     let ballot: Ballot | undefined;
     while (reader.remaining > 0) {
-      const [slot, tag] = [reader.u16(), reader.u8()];
+      const slot = reader.u16();
+      const tag = reader.u8();
       if (tag === tags.record) records.push(readRecord(reader, slot));
       else if (tag === tags.withFragments) records.push(this.#readWithFragments(reader, slot, lane));
       else {
@@ -115,7 +116,9 @@ function bodyOf(value: Uint8Array | undefined): ByteReader {
 
 /** Skips the loan and the receipts, which are void because every node has restarted. */
 function readRecord(reader: ByteReader, slot: number): SlotRecord {
-  const [ballot, number, layout] = [readBallot(reader), reader.u32(), reader.u8()];
+  const ballot = readBallot(reader);
+  const number = reader.u32();
+  const layout = reader.u8();
   const hasReceipts = layout >= layoutWithLoan;
   if (layout === layoutWithLoan) reader.u48();
   for (let left = hasReceipts ? 0 : layout; left > 0; left--) {

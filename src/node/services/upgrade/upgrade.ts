@@ -238,7 +238,8 @@ export class Upgrade implements FamilyHandler {
       this.#updatePending();
       if (id === 1) this.#sendStage(link, false);
     } else if (type === UPGRADE_FETCH) {
-      const [range, from] = [reader.u8(), reader.text()];
+      const range = reader.u8();
+      const from = reader.text();
       // A node that has restarted must first load its flush marks and its clock.
       if (this.open && this.isConverting) this.#exchange.onFetch(link, id, range, from);
     } else if (type === UPGRADE_PAGE) this.#exchange.onPage(link, id, reader);

@@ -16,7 +16,12 @@ export interface LoggedCommand {
 
 /** Limits a command or a transaction. It is the default `client-query-buffer-limit` of Redis. */
 const heldBytesMax = 2 ** 30;
-const [asterisk, dollar, hash, lineFeed, carriageReturn, zero] = [42, 36, 35, 10, 13, 48];
+const asterisk = 42;
+const dollar = 36;
+const hash = 35;
+const lineFeed = 10;
+const carriageReturn = 13;
+const zero = 48;
 
 export class CommandParser {
   readonly #input = new ChunkedInput();

@@ -55,7 +55,9 @@ function readManifest(path: string): Manifest {
     const words = (line.match(/"(?:\\.|[^"\\])*"|\S+/g) ?? []).map(unquoted);
     const field = (name: string): string =>
       words.find((_, index) => index % 2 === 1 && words[index - 1]!.toLowerCase() === name) ?? '';
-    const [name, type, number] = [field('file'), field('type'), Number(field('seq'))];
+    const name = field('file');
+    const type = field('type');
+    const number = Number(field('seq'));
     const isInOrder = type === 'b' ? bases.length === 0 : type === 'i' ? number > sequence : type === 'h';
     if (name === '' || name !== basename(name) || !isInOrder)
       throw new TransferError(

@@ -44,7 +44,8 @@ export async function replay(
   directory: string,
   { output, withScratchNode }: ImportHost,
 ): Promise<Replayed> {
-  const [dataDir, path] = [join(directory, 'node'), join(directory, 'result.rdb')];
+  const dataDir = join(directory, 'node');
+  const path = join(directory, 'result.rdb');
   const replayer = await withScratchNode(dataDir, async (cluster) => {
     const replayer = await apply(log, cluster, output);
     await save(cluster, path, output);

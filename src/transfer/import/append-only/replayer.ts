@@ -97,7 +97,8 @@ export class Replayer {
 
   #swap({ args }: LoggedCommand): void {
     const [a = -1, b = -1] = args.slice(1).map((arg) => Number(byteString(arg)));
-    const [first, second] = [this.#places[a], this.#places[b]];
+    const first = this.#places[a];
+    const second = this.#places[b];
     if (first === undefined || second === undefined) throw replayFailure('swapdb', tooManyDatabases);
     this.#places[a] = second;
     this.#places[b] = first;
