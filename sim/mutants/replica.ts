@@ -8,9 +8,9 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
     description: 'a replica acknowledges before the row is durable',
     patches: [
       {
-        file: 'src/replica/replica.ts',
-        original: '#await(writeBatch: WriteBatch, waiter: StoredWaiter | undefined): void {',
-        mutated: '#await(writeBatch, waiter) { return waiter?.stored(undefined);',
+        file: 'src/replica/write-pipeline.ts',
+        original: 'waitFor(writeBatch: WriteBatch, waiter: StoredWaiter | undefined): void {',
+        mutated: 'waitFor(writeBatch, waiter) { return waiter?.stored(undefined);',
       },
     ],
   },
@@ -19,7 +19,7 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
     description: 'the row that arrives last wins, regardless of its timestamp',
     patches: [
       {
-        file: 'src/replica/replica.ts',
+        file: 'src/replica/row-merger.ts',
         original: '#merged(rowKey: RowKey, old: Row | undefined, row: Row): Row {',
         mutated: '#merged(rowKey, old, row) { return row;',
       },
@@ -30,9 +30,9 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
     description: 'rows written before a flush become visible if they arrive after it',
     patches: [
       {
-        file: 'src/replica/replica.ts',
+        file: 'src/replica/row-reader.ts',
         original:
-          'return this.flushes.changes > 0 && compareRowTimestamp(row, this.flushes.of(rowKey)) <= 0;',
+          'return this.#flushes.changes > 0 && compareRowTimestamp(row, this.#flushes.of(rowKey)) <= 0;',
         mutated: 'return false;',
       },
       {
@@ -47,7 +47,7 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
     description: 'a row is read without verifying its checksum',
     patches: [
       {
-        file: 'src/replica/replica.ts',
+        file: 'src/replica/row-reader.ts',
         original: 'if (!isRowIntact(rowKey, row)) {',
         mutated: 'if (false) {',
       },

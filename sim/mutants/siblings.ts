@@ -8,10 +8,10 @@ export const SIBLING_MUTANTS: readonly Mutant[] = [
     description: 'a replica keeps the later of two sibling rows instead of merging them',
     patches: [
       {
-        file: 'src/replica/replica.ts',
-        original: 'const arrived = this.flushes.changes > 0',
+        file: 'src/replica/row-merger.ts',
+        original: 'const arrived = this.#flushes.changes > 0',
         mutated:
-          'if (old !== undefined) return compareRowTimestamps(old, row) >= 0 ? old : row;\n    const arrived = this.flushes.changes > 0',
+          'if (old !== undefined) return compareRowTimestamps(old, row) >= 0 ? old : row;\n    const arrived = this.#flushes.changes > 0',
       },
     ],
   },
@@ -20,7 +20,7 @@ export const SIBLING_MUTANTS: readonly Mutant[] = [
     description: 'a replica overwrites its row with a sibling row, as if it were last-write-wins',
     patches: [
       {
-        file: 'src/replica/replica.ts',
+        file: 'src/replica/row-merger.ts',
         original: 'if (isAboveMark && !isSiblingsRow(row)) {',
         mutated: 'if (isAboveMark) {',
       },

@@ -21,7 +21,7 @@ import { META_PREFIX, type RowKey, rowKeySlot } from '../rows/key.ts';
 import type { Row } from '../rows/row.ts';
 import { rowDeathTime, rowExpireAt, rowTime } from '../rows/row.ts';
 import { isSiblingsRow, withoutSettled } from '../rows/siblings.ts';
-import type { MergeSource } from './replica-options.ts';
+import type { MergeRules } from './merge-sources.ts';
 import { readMetadata } from './stored-bytes.ts';
 
 /**
@@ -230,12 +230,12 @@ export class Horizons {
   }
 
   /** Decides whether to accept a row that would change local state, and counts changes behind the fence. */
-  admit(slot: number, row: Row, source: MergeSource): RowAdmission {
+  admit(slot: number, row: Row, rules: MergeRules): RowAdmission {
     const time = rowTime(row);
     if (time > this.#fences[slot >> this.#shift]!) return 'accept';
-    if (source === 'request') return 'straggler';
+    if (rules.behindFence === 'reject') return 'straggler';
     if (this.isPast(slot, row)) return 'dead';
-    if (source === 'read-repair') this.#readRepairsBehind[slot >> this.#shift]!++;
+    if (rules.behindFence === 'accept-read-repair') this.#readRepairsBehind[slot >> this.#shift]!++;
     this.#changesBehind[slot >> this.#shift]!++;
     return 'accept';
   }

@@ -7,16 +7,6 @@ import type { Durability, Storage, StorageWrite } from '../ports/storage.ts';
 import type { RowKey } from '../rows/key.ts';
 import type { Row, Timestamp } from '../rows/row.ts';
 
-/**
- * The origin of a row being merged, which determines whether an old row is trusted:
- * - `request`: a client write, a hint or an untrusted read repair. The message may have been delayed by an hour.
- * - `log`: a committed entry. It is never rejected, and includes all earlier logged versions of its key.
- * - `sync`: anti-entropy, from a replica that holds the row now and whose horizon is not below ours.
- * - `read-repair`: read repair, from a replica that held the row when it was read; see `read-repair-write.ts`.
- * - `replace-damaged`: a read quorum's replacement for a damaged row; see `replaceDamaged`.
- */
-export type MergeSource = 'request' | 'log' | 'sync' | 'read-repair' | 'replace-damaged';
-
 /** Notified of every row written to or deleted from storage. Keeps the Merkle trees up to date. */
 export interface RowWatcher {
   /** @param row undefined if it is deleted. It must not be retained */

@@ -1,6 +1,6 @@
 /**
  * The write batch of an event-loop iteration: the changes to store atomically, and their waiters. See
- * `replica.ts`.
+ * `write-pipeline.ts`.
  */
 
 import type { ByteString } from '../base/bytes.ts';
@@ -32,7 +32,7 @@ export interface WriteBatch {
   bytes: number;
   /** The batch must be fsynced regardless of the configured durability. */
   isSynced: boolean;
-  /** All its changes can wait. See `Replica.deferring`. */
+  /** All its changes can wait. See `WritePipeline.deferring`. */
   isDeferred: boolean;
   hasSkippedTick: boolean;
   /** Set if a logged row could not be merged. The batch then fails, because it may hold a part of that row's entry. */

@@ -1,0 +1,281 @@
+/**
+ * Group commit: the only writer of the node's storage, apart from the memory engine's `RowMerger.put`.
+ *
+ * Changes collect in the *open* write batch. At the end of the event-loop iteration the batch is written atomically, and
+ * its waiters are notified once it is durable. One batch is *in flight* at a time while the next one fills, so one fsync
+ * serves many requests. A batch that holds only deferred changes waits for a later iteration (`deferring`).
+ */
+
+import { assert } from '../base/assert.ts';
+import type { ByteString } from '../base/bytes.ts';
+import { CodedError } from '../base/errors.ts';
+import type { StorageSnapshot, StorageWrite } from '../ports/storage.ts';
+import type { RowKey } from '../rows/key.ts';
+import { isHeadKey } from '../rows/key.ts';
+import type { Row, Timestamp } from '../rows/row.ts';
+import { DataSize } from './data-size.ts';
+import { FlushMarks } from './flush-marks.ts';
+import { MetadataStore } from './metadata-store.ts';
+import { RecentLookups } from './recent-lookups.ts';
+import type { ReplicaOptions } from './replica-options.ts';
+import { SlotAdmission } from './slot-admission.ts';
+import type { StoredWaiter, WriteBatch } from './write-batch.ts';
+import { emptyBatch, isBatchEmpty, isBatchFull, toStorageWrites } from './write-batch.ts';
+import { WriteTime } from './write-time.ts';
+
+/**
+ * Where the current flush marks are: in storage, in a write batch that is open or in flight, or only in memory because
+ * they were just raised or their batch failed.
+ */
+type FlushState = 'durable' | WriteBatch | 'unwritten';
+
+export function fullError(): CodedError {
+  return new CodedError('overloaded', 'fail', 'storage cannot keep up; nothing was written');
+}
+
+export class WritePipeline {
+  /** The flush marks. Raised only by `flushUpTo`. */
+  readonly flushes: FlushMarks = new FlushMarks();
+  readonly lookups: RecentLookups = new RecentLookups();
+  readonly size: DataSize;
+  readonly writeTime: WriteTime;
+  readonly metadata: MetadataStore;
+  /** While this set has a member, no write batch is submitted. */
+  readonly holds: Set<object> = new Set();
+  readonly #options: ReplicaOptions;
+  readonly #admission: SlotAdmission = new SlotAdmission();
+  #open: WriteBatch = emptyBatch();
+  #inFlight: WriteBatch | undefined = undefined;
+  #flushState: FlushState = 'durable';
+  #failure: CodedError | undefined = undefined;
+  #isLastBatchLost = false;
+  #isDeferring = false;
+
+  constructor(options: ReplicaOptions) {
+    this.#options = options;
+    this.size = new DataSize(options.storage);
+    this.writeTime = new WriteTime(options.now ?? (() => 0));
+    this.metadata = new MetadataStore({
+      storage: options.storage,
+      writeBatch: () => this.#open,
+      inFlightBatch: () => this.#inFlight,
+      rejection: (slot) => this.#failure ?? (this.admits(slot) ? undefined : fullError()),
+      waitFor: (writeBatch, waiter) => this.waitFor(writeBatch, waiter),
+      wake: () => this.schedule(),
+    });
+  }
+
+  get open(): WriteBatch {
+    return this.#open;
+  }
+
+  get inFlight(): WriteBatch | undefined {
+    return this.#inFlight;
+  }
+
+  /** The error after which storage is no longer trusted, if any. */
+  get failure(): CodedError | undefined {
+    return this.#failure;
+  }
+
+  /** True from a failed write batch until one succeeds. */
+  get isLastBatchLost(): boolean {
+    return this.#isLastBatchLost;
+  }
+
+  /** Returns the write batch with the latest version of the row, unless that version is in storage. */
+  batchOf(rowKey: RowKey): WriteBatch | undefined {
+    if (this.#open.rows.size > 0 && this.#open.rows.has(rowKey)) return this.#open;
+    return this.#inFlight?.rows.has(rowKey) ? this.#inFlight : undefined;
+  }
+
+  // Adding changes.
+
+  /** True if storage has fallen so far behind that the write batches are at their limit. */
+  get isFull(): boolean {
+    return isBatchFull(this.#open, this.#inFlight);
+  }
+
+  /** Applies backpressure to a change. @param slot its slot, if it may belong to a transaction */
+  admits(slot: number | undefined): boolean {
+    return slot === undefined ? !this.isFull : this.#admission.admits(slot, !this.isFull);
+  }
+
+  /** Adds a row to the open write batch. */
+  stage(rowKey: RowKey, row: Row, waiter: StoredWaiter | undefined): void {
+    this.#open.rows.set(rowKey, row);
+    this.#open.bytes += rowKey.length + row.length;
+    if (!isHeadKey(rowKey)) this.#options.watcher?.partChanged?.(rowKey, row);
+    this.waitFor(this.#open, waiter);
+    this.schedule();
+  }
+
+  /** Adds a write that is not read back from the batch; an undefined value deletes. The caller schedules the batch. */
+  addBlindWrite(key: ByteString, value: Uint8Array | undefined): void {
+    this.#open.blindWrites.push({ key, value });
+  }
+
+  /** Notifies `waiter` when the batch is durable or has failed. A deferred batch is scheduled. */
+  waitFor(writeBatch: WriteBatch, waiter: StoredWaiter | undefined): void {
+    assert(
+      writeBatch === this.#open || writeBatch === this.#inFlight,
+      'a completed write batch takes no waiter',
+    );
+    if (waiter !== undefined) writeBatch.waiters.push(waiter);
+    if (writeBatch.isDeferred) this.schedule();
+  }
+
+  /** Calls `proceed` once the changes made so far are in storage, or have failed; synchronously if there are none. */
+  afterWrites(proceed: (error?: CodedError) => void): void {
+    const last = isBatchEmpty(this.#open) ? this.#inFlight : this.#open;
+    if (last === undefined) proceed();
+    else this.waitFor(last, { stored: proceed });
+  }
+
+  // Flush marks.
+
+  /** True if a restart would find the current flush marks. */
+  get isFlushDurable(): boolean {
+    return this.#flushState === 'durable';
+  }
+
+  /** See `Replica.flushUpTo`. */
+  flushUpTo(timestamp: Timestamp, waiter: StoredWaiter | undefined, database: number | undefined): void {
+    if (this.flushes.raise(timestamp, database)) {
+      this.#flushState = 'unwritten';
+      this.lookups.clear();
+    }
+    if (this.isFlushDurable) {
+      waiter?.stored(undefined);
+      return;
+    }
+    const writeBatch = this.batchOfFlush();
+    if (waiter !== undefined) writeBatch.waiters.push(waiter);
+  }
+
+  /** Returns the write batch that carries the flush marks, adding them again if the last attempt failed. */
+  batchOfFlush(): WriteBatch {
+    assert(this.#flushState !== 'durable', 'only flush marks that are not durable need a write batch');
+    if (this.#flushState !== 'unwritten') return this.#flushState;
+    const writeBatch = this.#open;
+    this.#flushState = writeBatch;
+    writeBatch.blindWrites.push(...this.flushes.toWrites());
+    this.schedule();
+    return writeBatch;
+  }
+
+  // Submitting a batch.
+
+  /** Has the open write batch submitted at the end of this iteration. */
+  schedule(): void {
+    if (this.#isDeferring) return;
+    this.#open.isDeferred = false;
+    this.#options.wake();
+  }
+
+  /**
+   * Calls `change`, whose writes start no storage write of their own. They are submitted with the next other change,
+   * when one of them is read, or by `submitDeferred`.
+   */
+  deferring(change: () => void): void {
+    assert(!this.#isDeferring, 'deferred changes do not nest');
+    this.#open.isDeferred ||= isBatchEmpty(this.#open);
+    this.#isDeferring = true;
+    try {
+      change();
+    } finally {
+      this.#isDeferring = false;
+    }
+  }
+
+  /** @param mayWait another change is likely before the next tick, so the batch may skip this one */
+  submitDeferred(mayWait = false): void {
+    const writeBatch = this.#open;
+    if (!writeBatch.isDeferred) return;
+    if (mayWait && !writeBatch.hasSkippedTick) writeBatch.hasSkippedTick = true;
+    else this.schedule();
+  }
+
+  /**
+   * Submits the open write batch to storage, unless one is in flight or a snapshot is starting. Call at the end of
+   * each iteration.
+   */
+  commit(): void {
+    this.#admission.endIteration();
+    if (this.size.isCounting && this.#inFlight === undefined) this.size.scan();
+    const writeBatch = this.#open;
+    if (writeBatch.isDeferred) return;
+    if (this.#inFlight !== undefined || isBatchEmpty(writeBatch) || this.holds.size > 0) return;
+    this.#open = emptyBatch();
+    this.#inFlight = writeBatch;
+    if (this.#failure !== undefined) {
+      // Storage that has failed once is not trusted again.
+      this.#committed(writeBatch, this.#failure);
+      return;
+    }
+    const batch = toStorageWrites(writeBatch);
+    this.#notifyWatcher(batch);
+    if (batch.length === 0 || writeBatch.failure !== undefined) {
+      this.#committed(writeBatch, writeBatch.failure);
+      return;
+    }
+    this.size.beforeBatch(batch);
+    const metadataWrite = this.#options.commitMetadata();
+    if (metadataWrite !== undefined) batch.push(metadataWrite);
+    const durability = writeBatch.isSynced ? 'always' : this.#options.durability;
+    this.writeTime.began();
+    this.#options.storage.write(batch, durability, (error) => {
+      this.writeTime.ended();
+      if (error === undefined) this.#options.committed?.();
+      this.#committed(writeBatch, error);
+    });
+  }
+
+  #notifyWatcher(batch: readonly StorageWrite[]): void {
+    const { watcher } = this.#options;
+    if (watcher === undefined) return;
+    for (const { key, value } of batch) {
+      // A row's key begins with its slot, which is below 0x4000. Other keys are those of metadata records.
+      if (key.charCodeAt(0) < 0x40) watcher.rowChanged(key, value);
+    }
+  }
+
+  #committed(writeBatch: WriteBatch, error: CodedError | undefined): void {
+    assert(writeBatch === this.#inFlight, 'only the write batch in flight completes');
+    this.#inFlight = undefined;
+    // `toStorageWrites` has appended the rows.
+    this.lookups.invalidate(writeBatch.blindWrites);
+    this.#isLastBatchLost = error !== undefined;
+    // Tell the watchers that the batch's changes did not happen.
+    if (error !== undefined) {
+      this.size.recount();
+      this.#notifyWatcher(writeBatch.blindWrites);
+      for (const rowKey of writeBatch.rows.keys())
+        if (!isHeadKey(rowKey)) this.#options.watcher?.partChanged?.(rowKey, undefined);
+      this.metadata.lost(writeBatch);
+    }
+    if (error?.code === 'storage-failed' && this.#failure === undefined) {
+      this.#failure = error;
+      this.#options.log.write('alarm', 'storage-failed', { message: error.message });
+    }
+    if (this.#flushState === writeBatch) this.#flushState = error === undefined ? 'durable' : 'unwritten';
+    for (const waiter of writeBatch.waiters) waiter.stored(error);
+    if (!isBatchEmpty(this.#open) && !this.#open.isDeferred) this.#options.wake();
+  }
+
+  /** Takes a snapshot of all write batches submitted so far, once they are stored. */
+  snapshot(done: (snapshot: StorageSnapshot | CodedError) => void): void {
+    const stored = (): void => done(this.#failure ?? this.#takeSnapshot());
+    if (this.#inFlight === undefined) stored();
+    else this.#inFlight.waiters.unshift({ stored });
+  }
+
+  #takeSnapshot(): StorageSnapshot | CodedError {
+    try {
+      return this.#options.storage.snapshot();
+    } catch (error) {
+      if (!(error instanceof CodedError)) throw error;
+      return error;
+    }
+  }
+}
