@@ -36,7 +36,7 @@ export const LIVENESS_MUTANTS: readonly Mutant[] = [
   mutant(
     'election-causes-fallback',
     'a GET or SET falls back whenever its group has no leader',
-    'src/node/logged/origin/fallback.ts',
+    'src/node/requests/path-choice.ts',
     'if (reachesEnough) return',
     "if (reachesEnough && request !== 'plain') return",
   ),

@@ -113,7 +113,7 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
     patches: [
       { file: 'src/node/frame-receiver.ts', original: 'checkFrame(frame);', mutated: '' },
       {
-        file: 'src/node/requests/peer-handler.ts',
+        file: 'src/node/peer-handler.ts',
         original: 'if (!isRowIntact(rowKey, row)) {',
         mutated: 'if (false) {',
       },

@@ -108,7 +108,7 @@ export const REQUEST_MUTANTS: readonly Mutant[] = [
     description: 'a read joins an in-flight read that started in an earlier iteration',
     patches: [
       {
-        file: 'src/node/requests/reads.ts',
+        file: 'src/node/leaderless/reads.ts',
         original: 'if (this.#shared.size > 0) this.#shared = new Map();',
         mutated: '',
       },

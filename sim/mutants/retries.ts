@@ -3,7 +3,7 @@
 import { type Mutant, mutant } from './mutant.ts';
 
 const leader = 'src/node/logged/leader/leader.ts';
-const fallback = 'src/node/logged/origin/fallback.ts';
+const fallback = 'src/node/requests/path-choice.ts';
 const routedRequest = 'src/node/leaderless/forwarding/routed-request.ts';
 
 export const RETRY_MUTANTS: readonly Mutant[] = [

@@ -104,7 +104,7 @@ export const SIBLING_MUTANTS: readonly Mutant[] = [
     description: 'a replica that has lost data coordinates sibling writes based on its remaining rows',
     patches: [
       {
-        file: 'src/node/requests/writes.ts',
+        file: 'src/node/leaderless/writes.ts',
         original: 'plan.selfIsReplica && !context.readiness.mayServeRead(slot, false)',
         mutated: 'false',
       },

@@ -12,7 +12,7 @@ import { decodeMessages } from '../wire/messages.ts';
 import type { NodeListener } from './cluster/peers/handler.ts';
 import type { Link } from './cluster/peers/links.ts';
 import type { TopologyHandler } from './cluster/topology/topology-handler.ts';
-import type { PeerHandler } from './requests/peer-handler.ts';
+import type { PeerHandler } from './peer-handler.ts';
 import type { NodeContext } from './runtime/context.ts';
 
 /** The recipients of frames and their header events. */

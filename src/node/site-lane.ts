@@ -9,7 +9,7 @@ import { Lane, type LaneDependencies } from './lane.ts';
 import type { CompareLater } from './leaderless/relay/missed-rows.ts';
 import { SiteHandler } from './leaderless/relay/site-handler.ts';
 import { type MutableContext, makeSiteContext } from './make-context.ts';
-import { PeerHandler } from './requests/peer-handler.ts';
+import { PeerHandler } from './peer-handler.ts';
 
 export class SiteLane extends Lane {
   readonly sites: SiteHandler;

@@ -4,7 +4,7 @@ import { CodedError } from '../../base/errors.ts';
 
 /**
  * A `quorum-unreachable` that rests on evidence that most replicas of a key are down
- * (`src/node/logged/origin/fallback.ts`). Any other may come from a slow member or an election.
+ * (`src/node/requests/path-choice.ts`). Any other may come from a slow member or an election.
  */
 export class MajorityDownError extends CodedError {
   constructor({ outcome, message }: CodedError) {

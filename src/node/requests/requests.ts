@@ -15,9 +15,9 @@ import type { Path } from '../execution/transactions/transaction.ts';
 import type { DeferredDeletes } from '../leaderless/updates/deferred-deletes.ts';
 import { UpdateBatches } from '../leaderless/updates/update-batches.ts';
 import type { NodeContext } from '../runtime/context.ts';
-import { Reads } from './reads.ts';
+import { Reads } from '../leaderless/reads.ts';
 import { Updates, type UpdateTable } from './updates.ts';
-import { Writes } from './writes.ts';
+import { Writes } from '../leaderless/writes.ts';
 
 export class Requests {
   readonly context: NodeContext;

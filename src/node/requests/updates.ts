@@ -20,7 +20,7 @@ import { FETCH_COLLECTION, FETCH_COLLECTION_NAME } from '../execution/transactio
 import type { Path } from '../execution/transactions/transaction.ts';
 import { Transaction } from '../execution/transactions/transaction.ts';
 import { isSiblingsPolicy } from '../execution/transactions/visible-value.ts';
-import type { Requester } from '../leaderless/forwarding/requester.ts';
+import type { Requester } from '../leaderless/forwarding/forwarded-options.ts';
 import type { Routable } from '../leaderless/forwarding/routed-request.ts';
 import { RoutedRequest, withOutcome } from '../leaderless/forwarding/routed-request.ts';
 import { mayCoordinate } from '../leaderless/forwarding/routing.ts';

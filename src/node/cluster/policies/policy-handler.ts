@@ -58,7 +58,7 @@ import {
 import type { PolicyDone, VersionsChange } from '../../api/api.ts';
 import type { NodeContext } from '../../runtime/context.ts';
 import { timestampNow } from '../../runtime/context.ts';
-import { hasWaitedForSlow } from '../../runtime/slow-waits.ts';
+import { hasWaitedForSlow } from '../peers/slow-waits.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/links.ts';
 import { PolicySwitch, type SwitchHost } from './policy-switch.ts';

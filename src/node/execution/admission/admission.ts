@@ -9,7 +9,7 @@ import type { Policy } from '../../../policy/policy.ts';
 import { KEY_BYTES_MAX, type RequestOptions } from '../../api/api.ts';
 import { LARGE_BYTES } from '../../api/large-values.ts';
 import type { Policies } from '../../cluster/policies/policy-table.ts';
-import type { Requester } from '../../leaderless/forwarding/requester.ts';
+import type { Requester } from '../../leaderless/forwarding/forwarded-options.ts';
 import type { UpdateBatches } from '../../leaderless/updates/update-batches.ts';
 import { clockSkewError, type NodeContext } from '../../runtime/context.ts';
 import type { Path } from '../transactions/transaction.ts';

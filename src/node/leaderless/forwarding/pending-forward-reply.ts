@@ -22,7 +22,7 @@ import {
 } from '../../execution/remote/reply-fragments.ts';
 import { ReturnedRequest } from '../../execution/remote/returned-request.ts';
 import type { NodeContext } from '../../runtime/context.ts';
-import type { Requester } from './requester.ts';
+import type { Requester } from './forwarded-options.ts';
 
 export class PendingForwardReply implements Requester {
   readonly #context: NodeContext;

@@ -40,7 +40,7 @@ import { isSiblingsPolicy } from '../../execution/transactions/visible-value.ts'
 import type { NodeContext } from '../../runtime/context.ts';
 import { deadlineError, quorumError } from '../../runtime/context.ts';
 import { InFlightRequest } from '../../runtime/in-flight-requests.ts';
-import type { Requester } from './requester.ts';
+import type { Requester } from './forwarded-options.ts';
 import type { Route } from './routing.ts';
 import { coordinatorOf, NONE_TRIED, plansFor } from './routing.ts';
 

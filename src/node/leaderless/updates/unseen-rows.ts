@@ -19,7 +19,7 @@ import type { KeyState } from '../../execution/transactions/transaction-view.ts'
 import { isSiblingsPolicy } from '../../execution/transactions/visible-value.ts';
 import { type NodeContext, observeTimestamp } from '../../runtime/context.ts';
 import { InFlightRequest } from '../../runtime/in-flight-requests.ts';
-import { hasWaitedForSlow } from '../../runtime/slow-waits.ts';
+import { hasWaitedForSlow } from '../../cluster/peers/slow-waits.ts';
 
 /** A slow replica may delay a batch by its remaining time divided by this. */
 const waitDivisor = 10;

@@ -22,7 +22,7 @@ import { InternalRedirect } from '../../execution/collections/internal-redirect.
 import type { Transaction } from '../../execution/transactions/transaction.ts';
 import { type BatchKeys, KeyState, TransactionView } from '../../execution/transactions/transaction-view.ts';
 import { deadlineError, type NodeContext } from '../../runtime/context.ts';
-import type { Requester } from '../forwarding/requester.ts';
+import type { Requester } from '../forwarding/forwarded-options.ts';
 import type { DeferredDeletes } from './deferred-deletes.ts';
 import type { PathListener } from './quorum-path.ts';
 import { combineOutcomes, QuorumPath } from './quorum-path.ts';

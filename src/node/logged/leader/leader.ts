@@ -11,7 +11,7 @@ import type { NodeId } from '../../../ports/transport.ts';
 import { LARGE_BYTES } from '../../api/large-values.ts';
 import { bytesOfReply } from '../../execution/remote/call-codec.ts';
 import { RETURN_REASONS, returnedFor } from '../../execution/remote/returned-request.ts';
-import { ERROR_LARGE_ROW } from '../../requests/reads.ts';
+import { ERROR_LARGE_ROW } from '../../leaderless/reads.ts';
 import { clockSkewError } from '../../runtime/context.ts';
 import type { Environment } from '../environment.ts';
 import type { Attempt, RequestBatch, Result, ResultStatus } from '../messages.ts';

@@ -4,7 +4,7 @@ import { isLinearizablePolicy, isLoggedPolicy } from '../../../policy/policy.ts'
 import type { NodeId } from '../../../ports/transport.ts';
 import type { Environment } from '../environment.ts';
 import type { Group } from '../layout.ts';
-import type { Evidence, RequestClass } from './fallback.ts';
+import type { Evidence, RequestClass } from '../../requests/path-choice.ts';
 import type { LeaderSearch } from './leader-search.ts';
 import type { LogRequest } from './request.ts';
 

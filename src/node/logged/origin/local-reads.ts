@@ -7,7 +7,7 @@ import { rowKeyOf } from '../../../rows/key.ts';
 import type { Row } from '../../../rows/row.ts';
 import type { UpdateReply } from '../../api/api.ts';
 import { LARGE_BYTES } from '../../api/large-values.ts';
-import { ERROR_LARGE_ROW } from '../../requests/reads.ts';
+import { ERROR_LARGE_ROW } from '../../leaderless/reads.ts';
 import type { NodeContext } from '../../runtime/context.ts';
 import type { GroupReplica } from '../replica/group-replica.ts';
 import { admitLarge, admitPrefetched } from './flow-control.ts';

@@ -16,7 +16,7 @@ import type { Environment } from '../environment.ts';
 import { liveCountOf } from '../environment.ts';
 import type { Group } from '../layout.ts';
 import { classOf, evidenceOf, exitOf, isStorageFull } from './evidence.ts';
-import { decideFallback } from './fallback.ts';
+import { decideFallback } from '../../requests/path-choice.ts';
 import type { LogRequest } from './request.ts';
 import type { RequestTable } from './request-table.ts';
 

@@ -24,7 +24,7 @@ import { type RowKey, rowKeySlot, rowKeyUserKey } from '../../../rows/key.ts';
 import { type Row, rowExpireAt } from '../../../rows/row.ts';
 import { versionsOfRow } from '../../../rows/siblings.ts';
 import type { Expiry, ExpiryMessage } from '../../../wire/expiry-messages.ts';
-import type { Reads } from '../../requests/reads.ts';
+import type { Reads } from '../../leaderless/reads.ts';
 import type { NodeContext } from '../../runtime/context.ts';
 import { backgroundConcurrency } from '../../runtime/in-flight-requests.ts';
 import { ExpiryPeers, type ExpiryPeersContext } from './expiry-peers.ts';

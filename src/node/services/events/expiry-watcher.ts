@@ -10,7 +10,7 @@ import { isIdempotencyRecordKey } from '../../../ring/idempotency-record-keys.ts
 import { SLOT_COUNT } from '../../../ring/slots.ts';
 import { isHeadKey, type RowKey, slotStart } from '../../../rows/key.ts';
 import { isTombstone, type Row, rowExpireAt } from '../../../rows/row.ts';
-import type { Reads } from '../../requests/reads.ts';
+import type { Reads } from '../../leaderless/reads.ts';
 import type { NodeContext } from '../../runtime/context.ts';
 import { type BacklogContext, ExpiryBacklog, localRowOf, type NotifyExpiry } from './expiry-backlog.ts';
 

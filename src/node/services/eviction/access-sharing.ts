@@ -13,7 +13,7 @@ import type { Link } from '../../cluster/peers/links.ts';
 import type { Access } from '../../execution/capacity/access-table.ts';
 import type { NodeContext } from '../../runtime/context.ts';
 import { InFlightRequest } from '../../runtime/in-flight-requests.ts';
-import { hasWaitedForSlow } from '../../runtime/slow-waits.ts';
+import { hasWaitedForSlow } from '../../cluster/peers/slow-waits.ts';
 
 const shareIntervalMs = 20;
 const accessesPerMessage = 0xffff;

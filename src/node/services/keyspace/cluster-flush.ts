@@ -33,7 +33,7 @@ import type { Link } from '../../cluster/peers/links.ts';
 import type { NodeContext } from '../../runtime/context.ts';
 import { clockSkewError, deadlineError, observeTimestamp } from '../../runtime/context.ts';
 import { InFlightRequest } from '../../runtime/in-flight-requests.ts';
-import { hasWaitedForSlow } from '../../runtime/slow-waits.ts';
+import { hasWaitedForSlow } from '../../cluster/peers/slow-waits.ts';
 
 /** Returns true if the members that are down suffice to have acknowledged a write. */
 function mayMissWrites({ links, n }: NodeContext, wLeast: number): boolean {

@@ -10,7 +10,7 @@ import type { NodeId } from '../../../ports/transport.ts';
 import { writeCount } from '../../../wire/messages.ts';
 import type { NodeContext } from '../../runtime/context.ts';
 import { InFlightRequest } from '../../runtime/in-flight-requests.ts';
-import { hasWaitedForSlow } from '../../runtime/slow-waits.ts';
+import { hasWaitedForSlow } from '../../cluster/peers/slow-waits.ts';
 
 export class WriteBarrier extends InFlightRequest {
   readonly #context: NodeContext;

@@ -49,7 +49,7 @@ import {
 import type { FamilyHandler } from '../../cluster/peers/handler.ts';
 import type { Link, Links } from '../../cluster/peers/links.ts';
 import type { GroupsApi } from '../../execution/operation.ts';
-import { hasWaitedForSlow, SLOW_WAIT_MS } from '../../runtime/slow-waits.ts';
+import { hasWaitedForSlow, SLOW_WAIT_MS } from '../../cluster/peers/slow-waits.ts';
 import { DeliveryQueue } from './delivery-queue.ts';
 import { Interest, type PeerInterest } from './interest.ts';
 import { SubscriptionTable } from './subscription-table.ts';

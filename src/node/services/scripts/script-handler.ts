@@ -23,7 +23,7 @@ import type { ScriptsApi } from '../../api/scripts.ts';
 import type { FamilyHandler } from '../../cluster/peers/handler.ts';
 import type { Link, Links } from '../../cluster/peers/links.ts';
 import type { ScriptRegistry } from '../../execution/script-registry.ts';
-import { hasWaitedForSlow } from '../../runtime/slow-waits.ts';
+import { hasWaitedForSlow } from '../../cluster/peers/slow-waits.ts';
 import { type MetadataApi, ScriptStore, type ScriptStoreContext } from './script-store.ts';
 
 const noSource = new Uint8Array(0);

@@ -3,8 +3,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { TransactionFunction } from '../../../../src/node/api/api.ts';
-import type { Evidence, RequestClass } from '../../../../src/node/logged/origin/fallback.ts';
-import { decideFallback } from '../../../../src/node/logged/origin/fallback.ts';
+import type { Evidence, RequestClass } from '../../../../src/node/requests/path-choice.ts';
+import { decideFallback } from '../../../../src/node/requests/path-choice.ts';
 import { slotOf, WIDE_SLOT } from '../../../../src/ring/slots.ts';
 import { PumpedCluster } from '../../../support/pumped-cluster.ts';
 import { PumpedClient, shown } from '../../../support/pumped-commands.ts';

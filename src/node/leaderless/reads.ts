@@ -32,18 +32,18 @@ import {
 } from '../execution/transactions/fetch-collection.ts';
 import { policyOfRead } from '../execution/transactions/no-replica.ts';
 import { visibleFlushMark, visibleRow, visibleVersions } from '../execution/transactions/visible-value.ts';
-import { type Routable, RoutedRequest } from '../leaderless/forwarding/routed-request.ts';
+import { type Routable, RoutedRequest } from './forwarding/routed-request.ts';
 import {
   coordinatorOf,
   isHomeElsewhere,
   mayCoordinate,
   NONE_TRIED,
   plansFor,
-} from '../leaderless/forwarding/routing.ts';
-import { HotCopies } from '../leaderless/hot-copies.ts';
-import { QuorumRead } from '../leaderless/quorum/quorum-read.ts';
+} from './forwarding/routing.ts';
+import { HotCopies } from './hot-copies.ts';
+import { QuorumRead } from './quorum/quorum-read.ts';
 import type { NodeContext } from '../runtime/context.ts';
-import type { Updates } from './updates.ts';
+import type { Updates } from '../requests/updates.ts';
 
 /** See `ReadOptions.isSmallOnly`. */
 export const ERROR_LARGE_ROW: CodedError = new CodedError(

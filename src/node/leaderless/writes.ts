@@ -24,9 +24,9 @@ import { pairError } from '../execution/admission/size-limit.ts';
 import { writeOperation } from '../execution/operation.ts';
 import { writeWriteCall } from '../execution/remote/call-codec.ts';
 import { isSiblingsPolicy, withDefaultExpiry } from '../execution/transactions/visible-value.ts';
-import { type Routable, RoutedRequest } from '../leaderless/forwarding/routed-request.ts';
-import { coordinatorOf, NONE_TRIED, plansFor } from '../leaderless/forwarding/routing.ts';
-import { QuorumWrite } from '../leaderless/quorum/quorum-write.ts';
+import { type Routable, RoutedRequest } from './forwarding/routed-request.ts';
+import { coordinatorOf, NONE_TRIED, plansFor } from './forwarding/routing.ts';
+import { QuorumWrite } from './quorum/quorum-write.ts';
 import { type NodeContext, nextTimestamp } from '../runtime/context.ts';
 
 /** The progress of a write to a sole replica. */

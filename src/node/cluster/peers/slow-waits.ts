@@ -3,8 +3,8 @@
  * message. One whose only fault is its disk answers most messages in time.
  */
 
-import type { NodeId } from '../../ports/transport.ts';
-import type { Links } from '../cluster/peers/links.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { Links } from './links.ts';
 
 export const SLOW_WAIT_MS = {
   /** The answer only refines the result. */
