@@ -14,10 +14,11 @@
 
 import { equalBytes } from '../src/base/bytes.ts';
 import { CodedError } from '../src/base/errors.ts';
+import type { Lane } from '../src/node/cluster/sites/lane.ts';
+import { scopeOf } from '../src/node/cluster/sites/lane.ts';
 import type { Operation } from '../src/node/execution/operation.ts';
-import type { Requests } from '../src/node/requests/requests.ts';
-import type { NodeContext } from '../src/node/runtime/context.ts';
-import { isLinearizablePolicy, isLoggedPolicy, type Policy } from '../src/policy/policy.ts';
+import type { LoggedLane } from '../src/node/logged/lane.ts';
+import { isLoggedPolicy, type Policy } from '../src/policy/policy.ts';
 import { slotOf, WIDE_SLOT } from '../src/ring/slots.ts';
 import { rowKeyOf } from '../src/rows/key.ts';
 import type { Cluster, Machine, SimulatedNode } from './cluster.ts';
@@ -85,13 +86,12 @@ export class FallbackMonitor {
     groups.onFallback = (lane, operation) => {
       this.#reported.set(node, (this.#reported.get(node) ?? 0) + 1);
       const keys = keysOf(lane, operation);
-      this.#record(machine, lane.context, kindOf(operation, keys), false, keys, operation.policy);
+      this.#record(machine, lane, kindOf(operation, keys), false, keys, operation.policy);
     };
     node.onSplit = (keys, policy, isReadOnly) => {
-      const { n } = groups.context;
       // Without a log, nothing isolates the keys of one slot anyway.
-      if (!isLoggedPolicy(policy, n) && !spansSlots(keys)) return;
-      const { context } = groups.lane(node.topology.hasSites && !isLinearizablePolicy(policy, n));
+      if (!isLoggedPolicy(policy, groups.context.n) && !spansSlots(keys)) return;
+      const context = groups.lane(scopeOf(groups.context, policy));
       this.#record(machine, context, isReadOnly ? 'snapshot' : 'update', true, keys, policy);
     };
   }
@@ -111,7 +111,7 @@ export class FallbackMonitor {
 
   #record(
     origin: Machine,
-    context: NodeContext,
+    context: Lane,
     kind: Fallback['kind'],
     isSplit: boolean,
     keys: readonly string[],
@@ -139,9 +139,11 @@ export class FallbackMonitor {
   }
 
   /** Returns true if the log of any replica says that the partition of one of the keys is lent. */
-  #isLent({ isSiteLane }: NodeContext, keys: readonly string[]): boolean {
+  #isLent({ scope }: Lane, keys: readonly string[]): boolean {
     return this.#cluster.machines.some(
-      ({ node }) => node !== undefined && keys.some((key) => groupsOf(node).isLent(isSiteLane, slotOf(key))),
+      ({ node }) =>
+        node !== undefined &&
+        keys.some((key) => groupsOf(node).isLent(groupsOf(node).lane(scope), slotOf(key))),
     );
   }
 
@@ -202,9 +204,9 @@ export class FallbackMonitor {
   }
 }
 
-function keysOf(lane: Requests, operation: Operation): readonly string[] {
+function keysOf(lane: LoggedLane, operation: Operation): readonly string[] {
   try {
-    return [...new Set([operation.key, ...lane.updates.prepare(operation, 'log').keys])];
+    return [...new Set([operation.key, ...lane.transactions.prepare(operation, 'log').keys])];
   } catch (error) {
     if (error instanceof CodedError) return [operation.key];
     throw error;

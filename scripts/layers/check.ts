@@ -8,7 +8,7 @@
 
 import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import path from 'node:path';
-import { LAYER_MAIN, LAYERS, MODULES, OUTSIDE_FOLDERS } from './rules.ts';
+import { LAYER_MAIN, LAYERS, NODE_MODULES, OUTSIDE_FOLDERS } from './rules.ts';
 
 export type Rule = 'unknown-folder' | 'layer' | 'module' | 'unresolved' | 'doc-comment' | 'suppression';
 
@@ -157,20 +157,28 @@ function checkLayer(from: Location, target: string): Violation | undefined {
   );
 }
 
-/** Files directly in the folder compose its modules: they may import any module, and no module may import them. */
-function checkModule({ file, folder }: Location, target: string): Violation | undefined {
-  const modules = MODULES.get(folder);
-  if (modules === undefined || !target.startsWith(`src/${folder}/`)) return undefined;
-  const moduleOf = (name: string): string => name.split('/').slice(2, -1)[0] ?? '';
-  const [from, to] = [moduleOf(file), moduleOf(target)];
-  if (from === to || from === '') return undefined;
-  if (!modules.includes(from)) {
-    return [
-      'module',
-      `src/${folder}/${from}/ is not a known module: add it to MODULES in scripts/layers/rules.ts`,
-    ];
+const nodeFolder = 'src/node/';
+
+/** Returns the module of a file and its position in the order, or undefined if it is in none. */
+function nodeModuleOf(file: string): { readonly name: string; readonly rank: number } | undefined {
+  for (const [rank, names] of NODE_MODULES.entries()) {
+    const name = [names].flat().find((each) => file.startsWith(`${nodeFolder}${each}/`));
+    if (name !== undefined) return { name, rank };
   }
-  if (to !== '' && modules.indexOf(to) < modules.indexOf(from)) return undefined;
+  return undefined;
+}
+
+/** Files directly in `src/node/` assemble its modules: they may import any module, and no module may import them. */
+function checkModule({ file }: Location, target: string): Violation | undefined {
+  if (!file.startsWith(nodeFolder) || !target.startsWith(nodeFolder)) return undefined;
+  if (!file.slice(nodeFolder.length).includes('/')) return undefined;
+  const from = nodeModuleOf(file);
+  const to = nodeModuleOf(target);
+  if (from === undefined) {
+    const advice = 'add it to NODE_MODULES in scripts/layers/rules.ts';
+    return ['module', `${path.posix.dirname(file)}/ is not a known module: ${advice}`];
+  }
+  if (to !== undefined && (to.name === from.name || to.rank < from.rank)) return undefined;
   const advice = 'pass it in, or move the shared code to an earlier module';
-  return ['module', `imports ${target}, which comes after module ${from}: ${advice}`];
+  return ['module', `imports ${target}, which does not come before module ${from.name}: ${advice}`];
 }

@@ -44,7 +44,7 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
     patches: [
       { file: draft, original: 'identity.hlc.observe(', mutated: 'now(' },
       {
-        file: 'src/node/runtime/context.ts',
+        file: 'src/node/cluster/identity/timestamps.ts',
         original: 'export function observeTime(',
         mutated: 'export const observeTime = () => true;\nfunction unused(',
       },

@@ -101,7 +101,7 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
     description: 'timestamps from other nodes do not advance the hybrid logical clock',
     patches: [
       {
-        file: 'src/node/runtime/context.ts',
+        file: 'src/node/cluster/identity/timestamps.ts',
         original: 'if (isTooFarAhead(context, timestamp)) return;',
         mutated: 'return;',
       },

@@ -50,7 +50,7 @@ export const REQUEST_MUTANTS: readonly Mutant[] = [
       { file: 'src/node/leaderless/quorum/quorum-read.ts', original: 'this.#repairAfter();', mutated: '' },
       {
         file: 'src/node/leaderless/quorum/quorum-read.ts',
-        original: 'if (isTooFarAhead(context, timestamp)) return;',
+        original: 'if (isTooFarAhead(lane, timestamp)) return;',
         mutated: 'return;',
       },
     ],
@@ -61,7 +61,7 @@ export const REQUEST_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'src/node/leaderless/quorum/quorum-read.ts',
-        original: 'const linearizable = hasStrictQuorumOverlap(this.policy, context.n) && !this.#isRepair;',
+        original: 'const linearizable = hasStrictQuorumOverlap(this.policy, lane.n) && !this.#isRepair;',
         mutated: 'const linearizable = false;',
       },
     ],

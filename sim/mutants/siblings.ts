@@ -76,7 +76,7 @@ export const SIBLING_MUTANTS: readonly Mutant[] = [
     description: 'nodes do not track the sibling counters of their peers, so a restored disk goes undetected',
     patches: [
       {
-        file: 'src/node/runtime/context.ts',
+        file: 'src/node/cluster/identity/timestamps.ts',
         original: 'if (!isSiblingsRow(row)) return;',
         mutated: 'return;',
       },
@@ -93,7 +93,7 @@ export const SIBLING_MUTANTS: readonly Mutant[] = [
       },
       // A sibling that is sent early is no evidence of what the sender's disk holds.
       {
-        file: 'src/node/runtime/context.ts',
+        file: 'src/node/cluster/identity/timestamps.ts',
         original: 'if (!isSiblingsRow(row)) return;',
         mutated: 'return;',
       },
@@ -105,7 +105,7 @@ export const SIBLING_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'src/node/leaderless/writes.ts',
-        original: 'plan.selfIsReplica && !context.readiness.mayServeRead(slot, false)',
+        original: 'plan.selfIsReplica && !lane.readiness.mayServeRead(slot, false)',
         mutated: 'false',
       },
     ],

@@ -13,8 +13,8 @@ export const SITE_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'src/node/node.ts',
-        original: 'this.#isLinearizable(key, options) ? this.#whole.requests : site.requests',
-        mutated: 'site.requests',
+        original: "scopeOf(this.#context, this.#policies.of(key, options.policy)) === 'site'",
+        mutated: 'true',
       },
     ],
   },

@@ -9,11 +9,19 @@ import { CodedError } from '../base/errors.ts';
 import type { NodeId, Transport } from '../ports/transport.ts';
 import { checkFrame, frameEpoch } from '../wire/frame.ts';
 import { decodeMessages } from '../wire/messages.ts';
+import type { PeerRecords } from './cluster/identity/peer-records.ts';
 import type { NodeListener } from './cluster/peers/handler.ts';
-import type { Link } from './cluster/peers/links.ts';
+import type { Link, Links } from './cluster/peers/links.ts';
 import type { TopologyHandler } from './cluster/topology/topology-handler.ts';
 import type { PeerHandler } from './peer-handler.ts';
 import type { NodeContext } from './runtime/context.ts';
+import type { InFlightRequests } from './runtime/in-flight-requests.ts';
+
+export interface ReceiverContext extends NodeContext {
+  readonly links: Links;
+  readonly inFlight: InFlightRequests;
+  readonly peerRecords: PeerRecords;
+}
 
 /** The recipients of frames and their header events. */
 export interface FrameListeners {
@@ -25,10 +33,10 @@ export interface FrameListeners {
 }
 
 export class FrameReceiver {
-  readonly #context: NodeContext;
+  readonly #context: ReceiverContext;
   readonly #listeners: FrameListeners;
 
-  constructor(context: NodeContext, listeners: FrameListeners) {
+  constructor(context: ReceiverContext, listeners: FrameListeners) {
     this.#context = context;
     this.#listeners = listeners;
   }

@@ -40,9 +40,9 @@ import {
   writeRefused,
   writeScanReply,
 } from '../wire/messages.ts';
+import { isTooFarAhead, losesToFuture, observeRow, observeTimestamp } from './cluster/identity/timestamps.ts';
 import type { FamilyHandler } from './cluster/peers/handler.ts';
 import type { Link } from './cluster/peers/links.ts';
-import type { ForwardedOptions } from './execution/admission/admission.ts';
 import { Prefetch } from './execution/admission/prefetch.ts';
 import {
   readReadCall,
@@ -53,13 +53,13 @@ import {
   STATUS_WRITTEN,
 } from './execution/remote/call-codec.ts';
 import { PATHS } from './execution/transactions/transaction.ts';
+import type { NodeLane } from './lane.ts';
+import type { ForwardedOptions } from './leaderless/forwarding/forwarded-options.ts';
 import { PendingForwardReply } from './leaderless/forwarding/pending-forward-reply.ts';
 import { PendingAcknowledgement } from './leaderless/quorum/pending-acknowledgement.ts';
-import type { NodeContext } from './runtime/context.ts';
-import { isTooFarAhead, losesToFuture, observeRow, observeTimestamp } from './runtime/context.ts';
+import type { Requests } from './requests/requests.ts';
 import type { LocalScans } from './services/keyspace/local-scans.ts';
 import { HASH_SPAN } from './services/keyspace/slot-order.ts';
-import type { Requests } from './requests/requests.ts';
 
 /** Returns the policy that the sender determined for a forwarded request. */
 function policyOfHeader({
@@ -94,7 +94,7 @@ function checkFlush(timestamp: Timestamp): void {
 
 export class PeerHandler implements MessageHandler<Link> {
   inSite: (() => PeerHandler) | undefined = undefined;
-  readonly #context: NodeContext;
+  readonly #context: NodeLane;
   readonly #requests: Requests;
   readonly #scans: LocalScans;
   /** By family. */
@@ -106,7 +106,7 @@ export class PeerHandler implements MessageHandler<Link> {
    * @param onHandoff called with the slot of each row that arrives by hinted handoff, before it is stored
    */
   constructor(
-    context: NodeContext,
+    context: NodeLane,
     requests: Requests,
     scans: LocalScans,
     handlers: readonly FamilyHandler[],
@@ -292,22 +292,22 @@ export class PeerHandler implements MessageHandler<Link> {
   }
 
   readEqual(link: Link, id: number): void {
-    this.#context.inFlight.get(id)?.readEqual(link);
+    this.#context.inFlight.get(id)?.readEqual(link.member.id);
   }
 
   readTimestamp(link: Link, id: number, timestamp: Uint8Array): void {
-    this.#context.inFlight.get(id)?.readTimestamp(link, timestamp);
+    this.#context.inFlight.get(id)?.readTimestamp(link.member.id, timestamp);
   }
 
   readRow(link: Link, id: number, row: Uint8Array, horizon: number): void {
     if (row.length < ROW_HEADER_BYTES)
       throw new CodedError('protocol', 'none', 'a READ_ROW with a malformed row');
-    this.#context.inFlight.get(id)?.readRow(link, row, horizon);
+    this.#context.inFlight.get(id)?.readRow(link.member.id, row, horizon);
   }
 
   readFlushedUpTo(link: Link, id: number, timestamp: Uint8Array): void {
     checkFlush(timestamp);
-    this.#context.inFlight.get(id)?.readFlushedUpTo(link, timestamp);
+    this.#context.inFlight.get(id)?.readFlushedUpTo(link.member.id, timestamp);
   }
 
   stored(link: Link, id: number): void {

@@ -182,9 +182,12 @@ export function writeFamilyHeader(writer: ByteWriter, type: number, id: number):
   header(writer, type, id);
 }
 
+/** The nodes among which a request runs: all members, or those of one site. */
+export type LaneScope = 'cluster' | 'site';
+
 /** Call it before each message whose meaning depends on the lane that sends it. Replies need no mark. */
-export function markLane(writer: ByteWriter, { isSiteLane }: { readonly isSiteLane: boolean }): ByteWriter {
-  if (isSiteLane) writer.u8(IN_SITE);
+export function markLane(writer: ByteWriter, scope: LaneScope): ByteWriter {
+  if (scope === 'site') writer.u8(IN_SITE);
   return writer;
 }
 

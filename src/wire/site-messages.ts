@@ -11,9 +11,6 @@ import { FAMILY_SITES, writeFamilyHeader } from './messages.ts';
 export const RELAY: number = FAMILY_SITES * 10;
 export const MISSED: number = FAMILY_SITES * 10 + 1;
 
-/** For `markLane`: the site lane handles these messages. */
-export const SITE_LANE = { isSiteLane: true } as const;
-
 export interface RelayedRow {
   readonly rowKey: ByteString;
   readonly row: Uint8Array;

@@ -42,11 +42,11 @@ import type { SnapshotDone, SnapshotReplyDone } from '../../src/node/api/snapsho
 import type { NodeStatus } from '../../src/node/api/status.ts';
 import { nodeIdHex } from '../../src/node/cluster/identity/id-hex.ts';
 import { Policies } from '../../src/node/cluster/policies/policy-table.ts';
+import type { ExecutionLane } from '../../src/node/execution/lane.ts';
 import { updateOperation } from '../../src/node/execution/operation.ts';
 import { ScriptRegistry } from '../../src/node/execution/script-registry.ts';
 import { Transaction } from '../../src/node/execution/transactions/transaction.ts';
 import { KeyState, TransactionView } from '../../src/node/execution/transactions/transaction-view.ts';
-import type { NodeContext } from '../../src/node/runtime/context.ts';
 import { PubSubHandler } from '../../src/node/services/pubsub/pubsub-handler.ts';
 import { ScriptHandler } from '../../src/node/services/scripts/script-handler.ts';
 import { availabilityOf } from '../../src/node/services/status/availability.ts';
@@ -417,7 +417,7 @@ export class FakeNode implements NodeApi {
       listings: this,
       now: () => this.now,
       wall: () => this.now,
-    } as unknown as NodeContext;
+    } as unknown as ExecutionLane;
     // An undeclared key is available only in the next attempt, so that the transaction runs again, as on a real node.
     const read = (undeclared: ByteString): undefined => this.#loadKey(states, undeclared);
     // All parts are already loaded.

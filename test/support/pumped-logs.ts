@@ -10,7 +10,9 @@ import { advanceUntil } from './pumped-faults.ts';
 
 function memberOf(cluster: PumpedCluster, id: NodeId, key: string, isSiteLane = false) {
   const { groups } = cluster.node(id);
-  return groups.members.get(groups.layout.ownerOf(groups.lane(isSiteLane).context.plans.of(slotOf(key)))!.id);
+  return groups.members.get(
+    groups.layout.ownerOf(groups.lane(isSiteLane ? 'site' : 'cluster').plans.of(slotOf(key)))!.id,
+  );
 }
 
 /** Returns a node's replica of a key's log. With sites, that is the log of linearizable keys. */

@@ -10,12 +10,12 @@ import { Prng } from '../../src/base/prng.ts';
 import { TimestampOffset } from '../../src/causality/timestamp-offset.ts';
 import { MerkleForest } from '../../src/merkle/merkle-forest.ts';
 import { NODE_LIMITS_DEFAULT } from '../../src/node/api/options.ts';
+import type { RepairContext } from '../../src/node/repair/anti-entropy/context.ts';
 import type { PartitionOutcome } from '../../src/node/repair/anti-entropy/outcome.ts';
 import { RepairMarks } from '../../src/node/repair/anti-entropy/repair-marks.ts';
 import { RepairRows } from '../../src/node/repair/anti-entropy/repair-rows.ts';
 import { Responder } from '../../src/node/repair/anti-entropy/responder.ts';
 import { RepairSession } from '../../src/node/repair/anti-entropy/session.ts';
-import type { NodeContext } from '../../src/node/runtime/context.ts';
 import { Throttle } from '../../src/node/runtime/throttle.ts';
 import type { Storage } from '../../src/ports/storage.ts';
 import { Replica } from '../../src/replica/replica.ts';
@@ -79,7 +79,7 @@ export class Side {
       now: () => this.nowMs,
       wall: () => WALL_MS,
       throttle: this.throttle,
-    } as unknown as NodeContext;
+    } as unknown as RepairContext;
     const { forest } = this;
     this.rows = new RepairRows({
       context,

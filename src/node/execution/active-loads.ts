@@ -8,7 +8,8 @@ import type { RowKey } from '../../rows/key.ts';
 import { isLoadMark } from '../../rows/load-mark.ts';
 import { isCollectionKind } from '../../rows/names.ts';
 import { type Row, rowExpireAt, rowKind, rowTime } from '../../rows/row.ts';
-import { type NodeContext, timestampNow } from '../runtime/context.ts';
+import type { TimestampContext } from '../cluster/identity/timestamps.ts';
+import { timestampNow } from '../cluster/identity/timestamps.ts';
 
 /** A load without a step for this many milliseconds counts as abandoned. */
 export const LOAD_IDLE_MS = 60_000;
@@ -19,7 +20,7 @@ export function hasLoadMark(head: Row): boolean {
 }
 
 /** Returns true if the parts of the key's earlier value must stay, because a snapshot may still need them. */
-export function isBeingLoaded(context: NodeContext, rowKey: RowKey): boolean {
+export function isBeingLoaded(context: TimestampContext, rowKey: RowKey): boolean {
   const head = context.replica.currentHeader(rowKey);
   // The margin lets the other replicas give up the earlier value first.
   return head !== undefined && hasLoadMark(head) && timestampNow(context) - rowTime(head) < 2 * LOAD_IDLE_MS;

@@ -11,7 +11,7 @@ import { rowKeyOf } from '../../rows/key.ts';
 import type { Row } from '../../rows/row.ts';
 import { writeWatch } from '../../wire/tracking-messages.ts';
 import type { ReadDone } from '../api/api.ts';
-import type { NodeContext } from '../runtime/context.ts';
+import type { LeaderlessLane } from './lane.ts';
 
 /** A copy is served for this long after its read was sent, and refreshed earlier. Milliseconds. */
 export const COPY_AGE_MAX_MS = 50;
@@ -47,14 +47,14 @@ export type ReadAtReplica = (key: ByteString, policy: Policy, done: ReadDone) =>
 export class HotCopies {
   /** Returns true while copies must not be served. */
   isSuspended: () => boolean = () => false;
-  readonly #context: NodeContext;
+  readonly #lane: LeaderlessLane;
   readonly #read: ReadAtReplica;
   readonly #copies: Map<ByteString, Copy> = new Map();
   #counts: Map<ByteString, number> = new Map();
   #windowEnd = 0;
 
-  constructor(context: NodeContext, read: ReadAtReplica) {
-    this.#context = context;
+  constructor(lane: LeaderlessLane, read: ReadAtReplica) {
+    this.#lane = lane;
     this.#read = read;
   }
 
@@ -65,7 +65,7 @@ export class HotCopies {
 
   /** Returns true if a read under this policy may miss an acknowledged write anyway. */
   #isEventual({ r, w, strict }: Policy): boolean {
-    return r === 1 && !strict && r + w <= this.#context.n;
+    return r === 1 && !strict && r + w <= this.#lane.n;
   }
 
   /** Call it for each read that this node forwards. */
@@ -90,7 +90,7 @@ export class HotCopies {
   find(key: ByteString, policy: Policy): Row | null | undefined {
     const copy = this.#copies.size === 0 ? undefined : this.#copies.get(key);
     if (copy === undefined || !this.#isEventual(policy) || this.isSuspended()) return undefined;
-    const { now, counters, replica } = this.#context;
+    const { now, counters, replica } = this.#lane;
     const at = now();
     if (at >= copy.refreshAt) this.#refresh(key, policy, copy, at);
     if (at - copy.readAt > COPY_AGE_MAX_MS) return undefined;
@@ -103,7 +103,7 @@ export class HotCopies {
   }
 
   #refresh(key: ByteString, policy: Policy, copy: Copy, sentAt: number): void {
-    const { links, plans } = this.#context;
+    const { links, plans } = this.#lane;
     const { changes } = copy;
     copy.refreshAt = Infinity;
     for (const id of plans.of(slotOf(key)).targets) {

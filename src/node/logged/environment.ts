@@ -6,11 +6,12 @@ import type { Ballot } from '../../log/messages.ts';
 import type { Random } from '../../ports/random.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { NodeId } from '../../ports/transport.ts';
+import type { LaneScope } from '../../wire/messages.ts';
 import type { UpdateDone } from '../api/api.ts';
 import type { Operation } from '../execution/operation.ts';
-import type { Requests } from '../requests/requests.ts';
-import type { NodeContext } from '../runtime/context.ts';
+import type { GroupsContext } from './context.ts';
 import type { Elections } from './elections.ts';
+import type { LoggedLane } from './lane.ts';
 import type { Group, GroupLayout } from './layout.ts';
 import type { Answer, RequestBatch } from './messages.ts';
 import type { FallbackRecord } from './origin/fallback-record.ts';
@@ -75,8 +76,7 @@ export interface Scheduled {
 }
 
 export interface Environment {
-  /** The context of the whole lane. */
-  readonly context: NodeContext;
+  readonly context: GroupsContext;
   readonly storage: Storage;
   readonly random: Random;
   readonly layout: GroupLayout;
@@ -91,8 +91,9 @@ export interface Environment {
   /** False while a restarted node would serve more slowly than its peers. */
   readonly isWarm: boolean;
   /** Set by the simulation. Called when a request leaves its log for lack of a majority, for plain quorums or another site. */
-  readonly onFallback?: ((lane: Requests, operation: Operation) => void) | undefined;
-  lane(isSiteLane: boolean): Requests;
+  readonly onFallback?: ((lane: LoggedLane, operation: Operation) => void) | undefined;
+  /** Without sites, both scopes name the same lane. */
+  lane(scope: LaneScope): LoggedLane;
   schedule(part: Scheduled): void;
   control(group: Group, control: Control, done: UpdateDone, options?: ControlOptions): void;
   /** Returns what a member, which may be this node, has last reported about its replica. */
@@ -106,12 +107,12 @@ export interface Environment {
 }
 
 /** Returns the round trip that messages to a group's members may take, in milliseconds; 0 within this node's site. */
-export function roundTripMsOf({ topology, self, interSiteRoundTripMs }: NodeContext, group: Group): number {
+export function roundTripMsOf({ topology, self, interSiteRoundTripMs }: GroupsContext, group: Group): number {
   const isNear = !group.isStretched && topology.siteOf(group.members[0]!) === topology.siteOf(self);
   return isNear ? 0 : interSiteRoundTripMs;
 }
 
-export function liveCountOf({ links }: NodeContext, { candidates }: Group): number {
+export function liveCountOf({ links }: Pick<GroupsContext, 'links'>, { candidates }: Group): number {
   let count = 0;
   for (const id of candidates) if (links.isLive(id)) count++;
   return count;
@@ -119,7 +120,7 @@ export function liveCountOf({ links }: NodeContext, { candidates }: Group): numb
 
 /** Returns true if a member, which may be this node, is clearly slower than a quorum of the others. */
 export function isSlowIn(
-  { links, now }: Pick<NodeContext, 'links' | 'now'>,
+  { links, now }: Pick<GroupsContext, 'links' | 'now'>,
   group: Group,
   id: NodeId,
 ): boolean {
@@ -128,7 +129,7 @@ export function isSlowIn(
 
 /** Returns the delay of a quorum without one member, in milliseconds. Timeouts for that member grow with it. */
 export function usualDelayMsOf(
-  { links, limits, now }: Pick<NodeContext, 'links' | 'limits' | 'now'>,
+  { links, limits, now }: Pick<GroupsContext, 'links' | 'limits' | 'now'>,
   group: Group,
   id: NodeId,
 ): number {

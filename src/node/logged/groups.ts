@@ -15,19 +15,22 @@ import { SLOT_COUNT, slotOf } from '../../ring/slots.ts';
 import type { RowKey } from '../../rows/key.ts';
 import { rowKeySlot } from '../../rows/key.ts';
 import type { Timestamp } from '../../rows/row.ts';
+import type { LaneScope } from '../../wire/messages.ts';
 import { FAMILY_GROUPS } from '../../wire/messages.ts';
 import type { FlushDone, RequestOptions, UpdateDone } from '../api/api.ts';
 import type { ReadOptions } from '../api/large-values.ts';
 import type { LogsStatus } from '../api/status.ts';
 import type { FamilyHandler } from '../cluster/peers/handler.ts';
 import type { Link } from '../cluster/peers/link.ts';
-import type { GroupsApi, LogTail, Operation } from '../execution/operation.ts';
-import { isHomeElsewhere } from '../leaderless/forwarding/routing.ts';
-import type { NodeContext } from '../runtime/context.ts';
+import type { Lane } from '../cluster/sites/lane.ts';
+import { isHomeElsewhere } from '../cluster/sites/site-choice.ts';
+import type { Operation } from '../execution/operation.ts';
+import type { GroupsContext } from './context.ts';
 import { Elections } from './elections.ts';
 import type { Control, ControlOptions, Environment, Inability, Scheduled } from './environment.ts';
 import { GroupMember } from './group-member.ts';
 import { groupStatusOf } from './group-status.ts';
+import type { LoggedLane } from './lane.ts';
 import { receiveFragment, sendLargeResults } from './large-results.ts';
 import type { Group } from './layout.ts';
 import { GroupLayout, unitOf } from './layout.ts';
@@ -56,6 +59,7 @@ import type { Stream } from './origin/stream.ts';
 import type { Incompleteness } from './replica/completion.ts';
 import type { GroupReplica } from './replica/group-replica.ts';
 import { deleteUnusedRecords } from './replica/log-store.ts';
+import type { LogTail } from './unapplied.ts';
 import { ApplyBarriers, oldestTimeOf, unappliedRowsOf, undeliveredRowsOf } from './unapplied.ts';
 import { WarmUp } from './warm-up.ts';
 
@@ -70,9 +74,9 @@ export interface GroupsDependencies
   readonly wake: () => void;
 }
 
-export class Groups implements GroupsApi, Environment, FamilyHandler {
+export class Groups implements Environment, FamilyHandler {
   readonly family: number = FAMILY_GROUPS;
-  readonly context: NodeContext;
+  readonly context: GroupsContext;
   readonly storage: Storage;
   readonly random: Random;
   readonly lane: Environment['lane'];
@@ -119,9 +123,8 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
     return [...this.members.values()].map(({ replica }) => replica);
   }
 
-  #replicaOf(isSiteLane: boolean, slot: number): GroupReplica | undefined {
-    return this.members.get(this.layout.ownerOf(this.lane(isSiteLane).context.plans.of(slot))?.id ?? 0)
-      ?.replica;
+  #replicaOf(lane: Lane, slot: number): GroupReplica | undefined {
+    return this.members.get(this.layout.ownerOf(lane.plans.of(slot))?.id ?? 0)?.replica;
   }
 
   // Startup, data loss and epochs.
@@ -164,6 +167,7 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
     }
   }
 
+  /** Makes this node's replicas incomplete, because writes around the log may have missed them. The node stays ready. */
   markUnverified(): void {
     this.markIncomplete('unverified');
   }
@@ -214,14 +218,14 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
   /** Calls `done` once the owners of a moving partition send its new rows here, and a majority has all earlier ones. */
   beforeCopy(partition: number, done: (error: CodedError | undefined) => void): void {
     const { epoch, read, hasSites } = this.context.topology;
-    const lanes = hasSites ? [false, true] : [false];
+    const scopes: LaneScope[] = hasSites ? ['cluster', 'site'] : ['cluster'];
     const settle = (error?: CodedError): void => {
-      const isSiteLane = lanes.pop();
-      if (isSiteLane === undefined || error !== undefined) {
+      const scope = scopes.pop();
+      if (scope === undefined || error !== undefined) {
         done(error);
         return;
       }
-      const plan = this.lane(isSiteLane).context.plans.of(read.firstSlotOf(partition));
+      const plan = this.lane(scope).plans.of(read.firstSlotOf(partition));
       const owner = plan.otherMask === 0 ? undefined : this.layout.ownerOf(plan);
       if (owner === undefined || owner.candidates.length === 0) settle();
       else this.control(owner, { type: 'settle', count: 1, epoch }, settle);
@@ -275,8 +279,9 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
     this.fallbacks.save();
   }
 
+  /** While the node drains, the groups that it leads and another member could take over. */
   get leadershipsToTransfer(): number {
-    if (!this.lane(false).admission.isDrained || this.context.inFlight.closed) return 0;
+    if (!this.lane('cluster').admission.isDrained || this.context.inFlight.closed) return 0;
     return [...this.members.values()].filter((member) => member.hasSuccessor).length;
   }
 
@@ -474,22 +479,27 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
     this.#router.detourSearchFailed();
   }
 
-  // `GroupsApi`.
+  // For the other modules.
 
+  /** Runs an admitted request through the log of its key, or without a leader if it may and must. */
   submit(
-    isSiteLane: boolean,
+    lane: LoggedLane,
     operation: Operation,
     options: ReadOptions,
     done: UpdateDone,
     deadline?: number,
   ): void {
-    this.#router.submit(this.lane(isSiteLane), operation, options, done, deadline);
+    this.#router.submit(lane, operation, options, done, deadline);
   }
 
   control(group: Group, control: Control, done: UpdateDone, options?: ControlOptions): void {
     this.#router.control(group, control, done, options);
   }
 
+  /**
+   * Chooses a flush mark and logs it in every group that has a majority.
+   * @param onMark called before `done`, unless the flush fails first
+   */
   flush(
     database: number | undefined,
     deadline: number,
@@ -499,34 +509,35 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
     flushGroups(this, database, deadline, onMark, done);
   }
 
-  mayReadLocally(isSiteLane: boolean, key: ByteString, policy: Policy, { order }: RequestOptions): boolean {
-    const { context } = this.lane(isSiteLane);
+  /** Returns true if the local row of a key includes every acknowledged write, without asking a leader. */
+  mayReadLocally(lane: LoggedLane, key: ByteString, policy: Policy, { order }: RequestOptions): boolean {
     const { r, strict } = policy;
-    if ((context.n > 1 && (r > 1 || strict)) || (order?.requests ?? 0) > 0) return false;
-    if (isHomeElsewhere(context, key, policy)) return false;
+    if ((lane.n > 1 && (r > 1 || strict)) || (order?.requests ?? 0) > 0) return false;
+    if (isHomeElsewhere(lane, key, policy)) return false;
     if (this.context.topology.members.length === 1 && this.layout.groups.size === 1) return true;
     const slot = slotOf(key);
-    const replica = this.#replicaOf(isSiteLane, slot);
+    const replica = this.#replicaOf(lane, slot);
     if (replica === undefined || (strict && !replica.isSole)) return false;
     // Of two replicas, W=2 is only a majority, so a write is acknowledged before the follower learns that it is committed.
     const { group, log } = replica;
     return (
-      (group.members.length !== 2 || log.commit === log.entries.last.index) && replica.serves(context, slot)
+      (group.members.length !== 2 || log.commit === log.entries.last.index) && replica.serves(lane, slot)
     );
   }
 
+  /** True if this is the only member and its log is idle, so that a write may bypass the log. */
   get mayWriteLocally(): boolean {
     return this.#router.count === 0 && this.context.topology.members.length === 1;
   }
 
-  isLent(isSiteLane: boolean, slot: number): boolean {
-    return (
-      this.#replicaOf(isSiteLane, slot)?.state.loans.has(unitOf(this.lane(isSiteLane).context, slot)) === true
-    );
+  /** Returns true if the slot's partition is lent, so that even updates of leaderless keys must take the log. */
+  isLent(lane: Lane, slot: number): boolean {
+    return this.#replicaOf(lane, slot)?.state.loans.has(unitOf(lane, slot)) === true;
   }
 
-  leadersOf(isSiteLane: boolean, slot: number): readonly NodeId[] {
-    const replica = this.#replicaOf(isSiteLane, slot);
+  /** Returns the live replicas that lead the slot's group or would do so next, in that order. */
+  leadersOf(scope: LaneScope, slot: number): readonly NodeId[] {
+    const replica = this.#replicaOf(this.lane(scope), slot);
     if (replica === undefined) return [];
     const { members, candidates } = replica.group;
     return [...new Set([members[ownerOf(replica.log.promised)]!, ...candidates])].filter((id) =>
@@ -534,19 +545,26 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
     );
   }
 
+  /** Returns the live member that has reported to lead the group of a replica set, if any. */
   reportedLeaderOf(replicas: readonly NodeId[]): NodeId | undefined {
     const group = this.layout.groupOf(replicas);
     return group && this.directory.leaderOf(group);
   }
 
+  /** Calls `proceed` once the entries that this node has received are in its storage, or that has taken too long. */
   afterApplied(proceed: () => void, slotFirst = 0, slotEnd: number = SLOT_COUNT): void {
     this.#barriers.add(this.#replicas, slotFirst, slotEnd, proceed);
   }
 
+  /**
+   * Calls `done` once the live replicas of all groups, except slow ones, have stored the rows of all entries so far. It
+   * passes over a group that has no majority to commit with, and reports false if a request has failed.
+   */
   settleAll(done: (isSettled: boolean) => void): void {
     settleGroups(this, done);
   }
 
+  /** Returns true if a member has reported that one of its replicas cannot store. */
   hasFullDisk(member: NodeId): boolean {
     return [...this.layout.groups.values()].some(
       (group) => this.inabilityOf(member, group) === 'storage-full',
@@ -559,10 +577,12 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
     return false;
   }
 
+  /** Returns the timestamp time of the oldest row of a partition that this node has logged but not applied. */
   oldestUnappliedTime(partition: number): number {
     return oldestTimeOf(unappliedRowsOf(this.#replicas, partition));
   }
 
+  /** Likewise for the rows that are on their way to another group. */
   get oldestUndeliveredTime(): number {
     return oldestTimeOf(this.#replicas.flatMap(undeliveredRowsOf));
   }
@@ -575,12 +595,14 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
     }));
   }
 
+  /** The number of slots that this node has borrowed as the wide leader. */
   get slotsBorrowed(): number {
     let count = 0;
     for (const { leader } of this.members.values()) count += leader?.executor.loans.count ?? 0;
     return count * this.context.topology.read.slotsPerPartition;
   }
 
+  /** Returns the age of the oldest entry that a peer lacks in the groups that this node leads, in milliseconds. */
   lagMs(peer: NodeId): number {
     return Math.max(0, ...this.#replicas.map((each) => each.lagMsOf(each.group.members.indexOf(peer))));
   }
@@ -595,12 +617,14 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
     };
   }
 
+  /** See `NodeApi.groupsCatchingUp`. */
   get catchingUpCount(): number {
     let count = 0;
     for (const { replica } of this.members.values()) if (replica.isCatchingUp) count++;
     return count;
   }
 
+  /** See `NodeApi.awaitedPeers`. */
   get awaitedPeers(): readonly NodeId[] {
     const { self, links } = this.context;
     const awaitedIn = ({ group }: GroupReplica): readonly NodeId[] => {
@@ -611,6 +635,7 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
     return [...new Set(this.#replicas.flatMap(awaitedIn))];
   }
 
+  /** True while a replica is incomplete or catching up, or has entries that nobody commits. */
   get isUnsettled(): boolean {
     const since = this.context.now() - stalledMs;
     return [...this.members.values()].some(

@@ -16,7 +16,7 @@ import {
   ReceivedFragments,
   stringsAheadOf,
 } from '../execution/remote/reply-fragments.ts';
-import type { NodeContext } from '../runtime/context.ts';
+import type { GroupsContext } from './context.ts';
 import type { Answer } from './messages.ts';
 import { REPLY_FRAGMENT, readAnswer, sendMessage, writeAnswer } from './messages.ts';
 
@@ -27,7 +27,7 @@ export interface ResultTransfer {
 }
 
 /** Starts sending the large results of an answer. Returns the answer without them. */
-export function sendLargeResults(context: NodeContext, link: Link, group: number, answer: Answer): Answer {
+export function sendLargeResults(context: GroupsContext, link: Link, group: number, answer: Answer): Answer {
   if (answer.results.every(({ value }) => bytesOfReply(value) <= LARGE_BYTES)) return answer;
   const { generation } = link;
   const results = answer.results.filter((result) => {

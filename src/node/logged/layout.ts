@@ -7,7 +7,7 @@ import type { Plan } from '../../quorum/plan.ts';
 import { secondReplicaSetOf } from '../../quorum/plan.ts';
 import type { Table } from '../../ring/table.ts';
 import type { Topology } from '../../topology/topology.ts';
-import type { NodeContext } from '../runtime/context.ts';
+import type { Lane } from '../cluster/sites/lane.ts';
 
 export class Group {
   /** A hash of the members, so the same in every epoch. */
@@ -123,6 +123,6 @@ function nameOf(list: readonly NodeId[]): string {
 }
 
 /** Returns the unit of a loan: a partition in one lane. */
-export function unitOf({ topology, isSiteLane }: NodeContext, slot: number): number {
-  return 2 * topology.read.partitionOfSlot(slot) + Number(isSiteLane);
+export function unitOf({ topology, scope }: Lane, slot: number): number {
+  return 2 * topology.read.partitionOfSlot(slot) + Number(scope === 'site');
 }

@@ -3,6 +3,9 @@
  * eviction, the purge of tombstones) must look at those writes, or wait for them.
  */
 
+import type { Position } from '../../log/messages.ts';
+import type { RowKey } from '../../rows/key.ts';
+import type { Row } from '../../rows/row.ts';
 import { rowTime } from '../../rows/row.ts';
 import type { Environment } from './environment.ts';
 import { liveCountOf } from './environment.ts';
@@ -96,4 +99,11 @@ export function oldestTimeOf(rows: Iterable<LoggedRow>): number {
   let oldest = Number.POSITIVE_INFINITY;
   for (const { row } of rows) oldest = Math.min(oldest, rowTime(row));
   return oldest;
+}
+
+/** The rows of one replica's log that a majority may not have applied. */
+export interface LogTail {
+  readonly group: number;
+  readonly last: Position;
+  readonly rows: readonly { readonly rowKey: RowKey; readonly row: Row }[];
 }

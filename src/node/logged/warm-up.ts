@@ -3,7 +3,7 @@
  * collections, all at once. As a follower it delays no write, because the other replicas form a majority.
  */
 
-import type { NodeContext } from '../runtime/context.ts';
+import type { GroupsContext } from './context.ts';
 
 /** A longer interval between ticks shows that the event loop is busy, in milliseconds. */
 const tickIntervalMaxMs = 100;
@@ -12,12 +12,12 @@ const periodsMax = 20;
 
 export class WarmUp {
   isOver: boolean;
-  readonly #context: NodeContext;
+  readonly #context: GroupsContext;
   readonly #startedAt: number;
   #tickedAt: number;
   #promptSince: number;
 
-  constructor(context: NodeContext) {
+  constructor(context: GroupsContext) {
     this.#context = context;
     this.isOver = context.limits.warmUpMs === undefined;
     this.#startedAt = this.#tickedAt = this.#promptSince = context.now();

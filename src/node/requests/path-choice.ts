@@ -1,4 +1,112 @@
 /**
+ * Chooses between the two ways to run a request: the log of its replica set (`logged/`), and Dynamo's quorums
+ * (`leaderless/`). The policy of the key chooses first. Afterwards, a request changes its path in two cases only:
+ *
+ * - It *falls back* from the log to the quorums if its group has no majority (`decideFallback`), or if its leader finds
+ *   that it accesses a key with siblings.
+ * - A leaderless update moves to the log if it turns out to access a key that only a leader may change.
+ */
+
+import type { ByteString } from '../../base/bytes.ts';
+import { CodedError } from '../../base/errors.ts';
+import type { CausalContext } from '../../causality/version-set.ts';
+import type { Policy } from '../../policy/policy.ts';
+import { isLoggedPolicy, readsThroughLog } from '../../policy/policy.ts';
+import { rowKeyOf } from '../../rows/key.ts';
+import type { RequestOptions, UpdateDone, WriteDone } from '../api/api.ts';
+import type { ReadOptions } from '../api/large-values.ts';
+import type { Operation, WriteOperation } from '../execution/operation.ts';
+import { ReturnedRequest } from '../execution/remote/returned-request.ts';
+import { policyOfRead } from '../execution/transactions/no-replica.ts';
+import type { Path } from '../execution/transactions/transaction.ts';
+import { isSiblingsPolicy } from '../execution/transactions/visible-value.ts';
+import type { LeaderlessPath } from '../leaderless/leaderless-path.ts';
+import type { Decision, Evidence, Fallback, RequestClass } from '../logged/lane.ts';
+import { withOutcome } from '../runtime/request-errors.ts';
+import type { RequestLane } from './lane.ts';
+
+const errorNeedsMajority = new CodedError(
+  'quorum-unreachable',
+  'fail',
+  'this transaction needs a majority of the replicas of its keys; nothing was written',
+);
+
+export class PathChoice implements Fallback {
+  readonly decide: Fallback['decide'] = decideFallback;
+  readonly #lane: RequestLane;
+  readonly #leaderless: LeaderlessPath;
+
+  constructor(lane: RequestLane, leaderless: LeaderlessPath) {
+    this.#lane = lane;
+    this.#leaderless = leaderless;
+  }
+
+  /** A read at R=1 needs no leader if the local replica is up to date. It then runs as a quorum of one. */
+  readsThroughLog(key: ByteString, policy: Policy, options: RequestOptions): boolean {
+    const lane = this.#lane;
+    return readsThroughLog(policy, lane.n) && !lane.groups.mayReadLocally(lane, key, policy, options);
+  }
+
+  writesThroughLog(policy: Policy): boolean {
+    return isLoggedPolicy(policy, this.#lane.n);
+  }
+
+  /** Runs an admitted blind write. @param seen see `WriteRequest.seen` */
+  write(
+    operation: WriteOperation,
+    seen: CausalContext | undefined,
+    options: RequestOptions,
+    done: WriteDone,
+  ): void {
+    const lane = this.#lane;
+    const { key, policy, body } = operation;
+    if (this.writesThroughLog(policy)) {
+      lane.groups.submit(lane, operation, options, (error, _, progress) => done(error, progress));
+      return;
+    }
+    const deadline = lane.admission.deadline(options, body.value.length);
+    this.#leaderless.writes.route(
+      { key, rowKey: rowKeyOf(key), body, policy, deadline, seen },
+      options,
+      done,
+    );
+  }
+
+  /** Runs an admitted update. Only a leader can make one atomic across slots. */
+  update(operation: Operation, options: RequestOptions, done: UpdateDone): void {
+    const lane = this.#lane;
+    const { policy, spansSlots } = operation;
+    if (this.writesThroughLog(policy) || (spansSlots && !isSiblingsPolicy(policy))) {
+      lane.groups.submit(lane, operation, options, done);
+      return;
+    }
+    this.#leaderless.updates.submit(operation, options, done, (left, deadline, onDone) =>
+      lane.groups.submit(lane, operation, left, onDone, deadline),
+    );
+  }
+
+  /** The fallback. */
+  run(operation: Operation, options: ReadOptions, deadline: number, path: Path, done: UpdateDone): void {
+    const { reads, writes, updates } = this.#leaderless;
+    const { kind, key, policy, body, isReadOnly } = operation;
+    if (kind === 'update') {
+      // The request has left the log, so it fails if it needs a leader after all.
+      updates.route(operation, options, deadline, path, (error, reply, progress) => {
+        if (error instanceof ReturnedRequest)
+          done(withOutcome(errorNeedsMajority, isReadOnly, false), null, undefined);
+        else done(error, reply, progress);
+      });
+    } else if (body === undefined) {
+      const readPolicy = policyOfRead(this.#lane, key, policy, options);
+      reads.route(key, readPolicy, deadline, options, (error, row) => done(error, row ?? null, undefined));
+    } else {
+      const write = { key, rowKey: rowKeyOf(key), body, policy, deadline, seen: undefined };
+      writes.route(write, options, (error, progress) => done(error, null, progress));
+    }
+  }
+}
+
+/**
  * The one rule for leaving the log. It implements P6, P7 and P13 of docs/concepts/guarantees.md.
  *
  * A request that leaves the log runs on plain quorums, in another site, or split by slot. It is then not ordered with the
@@ -6,28 +114,6 @@
  * majority is gone, and is never paid for less. No timeout is among the inputs: slowness, overload, an election, a loan and
  * a long command all leave a majority reachable, and the request waits until its deadline.
  */
-
-/**
- * - `plain`: a read of one key, or a SET or DEL under a sloppy quorum. It does not depend on what another request wrote.
- * - `exact`: any other request whose policy lets it leave the log: an update, a transaction or a script.
- * - `logged`: a request that may never leave it, such as a linearizable one.
- */
-export type RequestClass = 'plain' | 'exact' | 'logged';
-
-/** What an origin knows about the replicas that a request needs. *Enough* is a majority, or R or W if that is larger. */
-export interface Evidence {
-  /** It reaches enough of them, directly or through another node. */
-  readonly reachesEnough: boolean;
-  /** Too many are down for that, by the failure detector, which hears a member on any path. */
-  readonly areTooManyDown: boolean;
-  /** It reaches no other member, and the policy needs more than one node. The request could not succeed elsewhere. */
-  readonly isCutOff: boolean;
-  /** No member has come or gone for a second. Until then, a node may be restarting, or a network partition healing. */
-  readonly isSettled: boolean;
-}
-
-export type Decision = 'wait' | 'leave' | 'fail';
-
 export function decideFallback(request: RequestClass, evidence: Evidence): Decision {
   const { reachesEnough, areTooManyDown, isCutOff, isSettled } = evidence;
   if (reachesEnough) return 'wait';

@@ -12,7 +12,6 @@ import { YOUNG_COPY_EVERY_MS, youngCopy } from '../../base/young-map.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { Timestamp } from '../../rows/row.ts';
 import type { ScanRow } from '../../wire/messages.ts';
-import type { Link } from '../cluster/peers/links.ts';
 
 const idMask = 0x3fff_ffff;
 
@@ -54,10 +53,10 @@ export abstract class InFlightRequest {
   topologyChanged(): void {}
   /** Called periodically, for hedging and retries. */
   tick(_now: number): void {}
-  readEqual(_link: Link): void {}
-  readTimestamp(_link: Link, _timestamp: Timestamp): void {}
-  readRow(_link: Link, _row: Uint8Array, _horizon: number): void {}
-  readFlushedUpTo(_link: Link, _timestamp: Timestamp): void {}
+  readEqual(_peer: NodeId): void {}
+  readTimestamp(_peer: NodeId, _timestamp: Timestamp): void {}
+  readRow(_peer: NodeId, _row: Uint8Array, _horizon: number): void {}
+  readFlushedUpTo(_peer: NodeId, _timestamp: Timestamp): void {}
   storedBy(_peer: NodeId): void {}
   refusedBy(_peer: NodeId, _code: ErrorCode): void {}
   forwardReply(_peer: NodeId, _status: number, _body: ByteReader): void {}

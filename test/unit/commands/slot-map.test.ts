@@ -35,7 +35,7 @@ function assertNamesLeaders(cluster: PumpedCluster, ids = runningOf(cluster)): v
   for (const id of ids) {
     const map = mapAt(cluster, id);
     const { layout } = cluster.node(id).groups;
-    const { plans } = cluster.node(id).groups.lane(true).context;
+    const { plans } = cluster.node(id).groups.lane('site');
     for (let slot = 1; slot < SLOT_COUNT; slot += cluster.table.slotsPerPartition) {
       const group = layout.ownerOf(plans.of(slot))!;
       const live = group.members.filter((each) => ids.includes(each));

@@ -256,6 +256,8 @@ describe('the layer checker', () => {
       ['examples/a.ts', 'src/resp/b.ts', 'layer'],
       ['src/node/cluster/peers/a.ts', 'src/node/cluster/topology/b.ts', 'module'],
       ['src/node/cluster/peers/a.ts', 'src/node/b.ts', 'module'],
+      ['src/node/logged/a.ts', 'src/node/leaderless/b.ts', 'module'],
+      ['src/node/leaderless/quorum/a.ts', 'src/node/logged/b.ts', 'module'],
       ['src/node/unlisted/a.ts', 'src/node/cluster/peers/b.ts', 'module'],
     ] as const) {
       assert.deepEqual(importing(from, to), [rule], `${from} → ${to}`);

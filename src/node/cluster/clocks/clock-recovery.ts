@@ -13,9 +13,12 @@ import { CodedError } from '../../../base/errors.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { TIMESTAMP_OFFSET } from '../../../wire/clock-messages.ts';
 import { FAMILY_CLOCKS } from '../../../wire/messages.ts';
-import { clockSetBackMs, type NodeContext, timestampNow } from '../../runtime/context.ts';
+import type { TimestampContext } from '../identity/timestamps.ts';
+import { clockSetBackMs, timestampNow } from '../identity/timestamps.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/links.ts';
+
+export interface ClockContext extends TimestampContext {}
 
 /**
  * Delay before the offset is raised, in milliseconds. It lets a small step pass, and lets a node that just
@@ -25,7 +28,7 @@ const raiseDelayMs = 3000;
 
 export class ClockRecovery implements FamilyHandler {
   readonly family: number = FAMILY_CLOCKS;
-  readonly #context: NodeContext;
+  readonly #context: ClockContext;
   readonly #timestampUsed: () => number;
   /** Monotonic time since which the clock has been behind and not contradicted by peers. */
   #behindSince: number | undefined = undefined;
@@ -34,7 +37,7 @@ export class ClockRecovery implements FamilyHandler {
    * @param timestampUsed returns the greatest timestamp in use outside rows: in fences, the hint watermark
    *   and policies
    */
-  constructor(context: NodeContext, timestampUsed: () => number) {
+  constructor(context: ClockContext, timestampUsed: () => number) {
     this.#context = context;
     this.#timestampUsed = timestampUsed;
   }

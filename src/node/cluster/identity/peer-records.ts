@@ -203,3 +203,9 @@ export class PeerRecords {
     }
   }
 }
+
+/**
+ * How long startup waits for an unreachable member's answer, in milliseconds. A connected member gets three
+ * times as long.
+ */
+export const DISK_RECORD_WAIT_MS = 1000;

@@ -56,11 +56,11 @@ import {
   writePolicyStored,
 } from '../../../wire/policy-messages.ts';
 import type { PolicyDone, VersionsChange } from '../../api/api.ts';
-import type { NodeContext } from '../../runtime/context.ts';
-import { timestampNow } from '../../runtime/context.ts';
-import { hasWaitedForSlow } from '../peers/slow-waits.ts';
+import { timestampNow } from '../identity/timestamps.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/links.ts';
+import { hasWaitedForSlow } from '../peers/slow-waits.ts';
+import type { PoliciesContext } from './context.ts';
 import { PolicySwitch, type SwitchHost } from './policy-switch.ts';
 import type { Policies } from './policy-table.ts';
 import { RequestGate } from './request-gate.ts';
@@ -109,7 +109,7 @@ export class PolicyHandler implements FamilyHandler {
   readonly family: number = FAMILY_POLICY;
   readonly gate: RequestGate;
   readonly #switch: PolicySwitch;
-  readonly #context: NodeContext;
+  readonly #context: PoliciesContext;
   readonly #policies: Policies;
   readonly #storage: Storage;
   readonly #hlc = new Hlc();
@@ -139,7 +139,7 @@ export class PolicyHandler implements FamilyHandler {
   /** True while changes are accepted. */
   open = false;
 
-  constructor(context: NodeContext, policies: Policies, storage: Storage, host: SwitchHost) {
+  constructor(context: PoliciesContext, policies: Policies, storage: Storage, host: SwitchHost) {
     this.#context = context;
     this.#policies = policies;
     this.#storage = storage;

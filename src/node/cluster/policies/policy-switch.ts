@@ -26,9 +26,9 @@ import {
   writePolicySwitch,
   writePolicySwitched,
 } from '../../../wire/policy-messages.ts';
-import type { NodeContext } from '../../runtime/context.ts';
-import { timestampNow } from '../../runtime/context.ts';
+import { timestampNow } from '../identity/timestamps.ts';
 import type { Link } from '../peers/links.ts';
+import type { PoliciesContext } from './context.ts';
 import type { Policies } from './policy-table.ts';
 import type { RequestGate } from './request-gate.ts';
 
@@ -75,7 +75,7 @@ interface Switch {
 }
 
 export class PolicySwitch {
-  readonly #context: NodeContext;
+  readonly #context: PoliciesContext;
   readonly #policies: Policies;
   readonly #gate: RequestGate;
   readonly #rules: SwitchRules;
@@ -91,7 +91,7 @@ export class PolicySwitch {
   readonly #openQuestions: Map<Link, OpenQuestion> = new Map();
 
   constructor(
-    context: NodeContext,
+    context: PoliciesContext,
     policies: Policies,
     gate: RequestGate,
     rules: SwitchRules,

@@ -9,7 +9,7 @@ import { MovingKeys } from '../../../policy/moving-keys.ts';
 import { readsThroughLog } from '../../../policy/policy.ts';
 import type { RequestOptions } from '../../api/api.ts';
 import type { ConnectionOrder } from '../../api/connection-order.ts';
-import type { NodeContext } from '../../runtime/context.ts';
+import type { PoliciesContext } from './context.ts';
 import type { Policies } from './policy-table.ts';
 
 /** The callback of any request. */
@@ -43,7 +43,7 @@ interface HeldRequest {
 }
 
 export class RequestGate {
-  readonly #context: Pick<NodeContext, 'now' | 'limits' | 'inFlight' | 'n'>;
+  readonly #context: Pick<PoliciesContext, 'now' | 'limits' | 'inFlight' | 'n'>;
   readonly #policies: Policies;
   /** In the order of arrival. */
   #held: HeldRequest[] = [];
@@ -53,7 +53,7 @@ export class RequestGate {
   #writes = { count: 0 };
   #earlierWrites: readonly { readonly count: number }[] = [];
 
-  constructor(context: Pick<NodeContext, 'now' | 'limits' | 'inFlight' | 'n'>, policies: Policies) {
+  constructor(context: Pick<PoliciesContext, 'now' | 'limits' | 'inFlight' | 'n'>, policies: Policies) {
     this.#context = context;
     this.#policies = policies;
   }

@@ -6,7 +6,16 @@ import { PlanCache, reachableNodes } from '../../../quorum/plan.ts';
 import { slotOf } from '../../../ring/slots.ts';
 import type { Topology } from '../../../topology/topology.ts';
 import type { NodeContext } from '../../runtime/context.ts';
+import type { Links } from '../peers/links.ts';
 import type { Policies } from '../policies/policy-table.ts';
+
+export interface SitePlansContext extends NodeContext {
+  /** That of the current epoch. It changes, so do not cache it. */
+  readonly topology: Topology;
+  /** See `Lane.n`. */
+  readonly n: number;
+  readonly links: Links;
+}
 
 export class SitePlans {
   /** The plans of this node's site. They follow `ownTopology`. */
@@ -15,7 +24,7 @@ export class SitePlans {
   ownTopology: Topology;
   /** The other sites that have replicas in some table of the epoch. */
   others: ReadonlyMap<string, PlanCache> = new Map();
-  readonly #whole: NodeContext;
+  readonly #whole: SitePlansContext;
   readonly #policies: Pick<Policies, 'homeOf'>;
   /** The sites that serve requests, this node's first. */
   #serving: ReadonlyMap<string, PlanCache> = new Map();
@@ -24,7 +33,7 @@ export class SitePlans {
   readonly #all: Map<string, { readonly plans: PlanCache; topology: Topology }> = new Map();
 
   /** @param whole the context of the whole cluster */
-  constructor(whole: NodeContext, policies: Pick<Policies, 'homeOf'>) {
+  constructor(whole: SitePlansContext, policies: Pick<Policies, 'homeOf'>) {
     this.#whole = whole;
     this.#policies = policies;
     this.ownTopology = whole.topology;

@@ -5,8 +5,8 @@
  */
 
 import { writeAsk, writeTopology } from '../../../wire/topology-messages.ts';
-import type { NodeContext } from '../../runtime/context.ts';
 import type { Link } from '../peers/links.ts';
+import type { TopologyContext } from './context.ts';
 
 /** Interval between requests to a member that is ahead, in milliseconds. */
 const requestEveryMs = 200;
@@ -31,14 +31,14 @@ interface Peer {
 }
 
 export class EpochTracker {
-  readonly #context: NodeContext;
+  readonly #context: TopologyContext;
   readonly #peers: Map<string, Peer> = new Map();
   #requestAt = 0;
   /** The epoch that is sent to members that are behind, and when it was installed. */
   #epoch = 0;
   #epochAt = 0;
 
-  constructor(context: NodeContext) {
+  constructor(context: TopologyContext) {
     this.#context = context;
   }
 

@@ -8,8 +8,8 @@
  */
 
 import type { Topology } from '../../../topology/topology.ts';
-import type { NodeContext } from '../../runtime/context.ts';
 import type { Link } from '../peers/links.ts';
+import type { TopologyContext } from './context.ts';
 import type { EpochTracker } from './epoch-tracker.ts';
 
 /**
@@ -33,7 +33,7 @@ export interface PendingEpoch {
 }
 
 export class GracefulLeave {
-  readonly #context: NodeContext;
+  readonly #context: TopologyContext;
   readonly #tracker: EpochTracker;
   readonly #isBusy: () => boolean;
   /** The epoch last sent to departing members, and when to resend it. */
@@ -43,7 +43,7 @@ export class GracefulLeave {
   #announcedAt: number | undefined = undefined;
 
   /** @param isBusy returns true while clients are being drained, or their requests are in flight */
-  constructor(context: NodeContext, tracker: EpochTracker, isBusy: () => boolean) {
+  constructor(context: TopologyContext, tracker: EpochTracker, isBusy: () => boolean) {
     this.#context = context;
     this.#tracker = tracker;
     this.#isBusy = isBusy;

@@ -2,15 +2,17 @@
 
 import type { NodeId } from '../../../ports/transport.ts';
 import { STORAGE_STALL_MS } from '../../api/verdict.ts';
-import type { NodeContext } from '../../runtime/context.ts';
+import type { TopologyContext } from './context.ts';
 
-export function knowsEpoch({ topology, links, now, self }: NodeContext, id: NodeId): boolean {
+type EpochContext = Pick<TopologyContext, 'self' | 'now' | 'topology' | 'links'>;
+
+export function knowsEpoch({ topology, links, now, self }: EpochContext, id: NodeId): boolean {
   const link = links.get(id);
   return id === self || (link !== undefined && links.view(link, now()).epoch >= topology.epoch);
 }
 
 /** Returns true if every member has. This node has once its startup is complete. */
-export function doAllKnowEpoch(context: NodeContext): boolean {
+export function doAllKnowEpoch(context: EpochContext): boolean {
   return context.topology.members.every(({ id }) => knowsEpoch(context, id));
 }
 
@@ -18,7 +20,7 @@ export function doAllKnowEpoch(context: NodeContext): boolean {
  * Returns true if every member has, except for at most one that has settled the epoch without storing it. Two such members
  * could restart with an earlier epoch, and be the majority of a former replica set.
  */
-export function doAllUseEpoch(context: NodeContext): boolean {
+export function doAllUseEpoch(context: EpochContext): boolean {
   const { topology, links, now } = context;
   const [first, second] = topology.members.filter(({ id }) => !knowsEpoch(context, id));
   if (first === undefined) return true;
@@ -27,7 +29,7 @@ export function doAllUseEpoch(context: NodeContext): boolean {
 }
 
 /** Returns true if the disk of a live member, which may be this node, has stalled while most others work. */
-export function hasStalledDisk({ links, self }: NodeContext, id: NodeId): boolean {
+export function hasStalledDisk({ links, self }: EpochContext, id: NodeId): boolean {
   if (!links.isSlow(id)) return false;
   const delays = id === self ? links.slow.own : links.get(id)?.delay.reported;
   return (delays?.storageMs ?? 0) >= STORAGE_STALL_MS;

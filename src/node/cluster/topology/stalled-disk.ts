@@ -6,11 +6,11 @@
 import { hasStrictQuorumOverlap, isLoggedPolicy, type Policy } from '../../../policy/policy.ts';
 import type { Topology } from '../../../topology/topology.ts';
 import { DELAYS_VERSION } from '../../../wire/gossip-messages.ts';
-import type { NodeContext } from '../../runtime/context.ts';
+import type { TopologyContext } from './context.ts';
 import { hasStalledDisk } from './known-epoch.ts';
 
 /** Returns true if no policy trusts a single replica, with a write or with a strict read. */
-export function isNoReplicaEssential({ n, topology }: NodeContext, policies: readonly Policy[]): boolean {
+export function isNoReplicaEssential({ n, topology }: TopologyContext, policies: readonly Policy[]): boolean {
   const readsAlone = (policy: Policy): boolean =>
     policy.r === 1 && hasStrictQuorumOverlap(policy, n) && !isLoggedPolicy(policy, n);
   // A site may have fewer replicas than N.
@@ -18,7 +18,7 @@ export function isNoReplicaEssential({ n, topology }: NodeContext, policies: rea
 }
 
 /** Returns true if this node may install and settle an epoch of a change without waiting for its own disk. */
-export function mayPassOwnDisk(context: NodeContext, topology: Topology): boolean {
+export function mayPassOwnDisk(context: TopologyContext, topology: Topology): boolean {
   const { self, links, readiness } = context;
   const { change, read, next } = topology;
   if (!hasStalledDisk(context, self) || change === undefined) return false;

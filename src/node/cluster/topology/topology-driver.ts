@@ -31,7 +31,7 @@ import { decodeTopology, encodeTopology } from '../../../topology/codec.ts';
 import type { TopologyRequest } from '../../../topology/request.ts';
 import type { Topology } from '../../../topology/topology.ts';
 import type { TopologyDone } from '../../api/api.ts';
-import type { NodeContext } from '../../runtime/context.ts';
+import type { TopologyContext } from './context.ts';
 import { doAllKnowEpoch, doAllUseEpoch, hasStalledDisk, knowsEpoch } from './known-epoch.ts';
 import { TopologyProposal } from './topology-proposal.ts';
 
@@ -91,7 +91,7 @@ interface QueuedChange {
 }
 
 export class TopologyDriver {
-  readonly #context: NodeContext;
+  readonly #context: TopologyContext;
   readonly #random: Random;
   readonly #actions: DriverActions;
   readonly #queue: QueuedChange[] = [];
@@ -104,7 +104,7 @@ export class TopologyDriver {
   /** Cached result of `#rollsBackAtOnce` for the topology checked last. */
   #checked: { readonly of: Topology; readonly result: boolean } | undefined = undefined;
 
-  constructor(context: NodeContext, random: Random, actions: DriverActions) {
+  constructor(context: TopologyContext, random: Random, actions: DriverActions) {
     this.#context = context;
     this.#random = random;
     this.#actions = actions;

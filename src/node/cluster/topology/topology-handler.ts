@@ -45,10 +45,10 @@ import {
   writePrepare,
 } from '../../../wire/topology-messages.ts';
 import type { TopologyDone } from '../../api/api.ts';
-import { DISK_RECORD_WAIT_MS } from '../../repair/recovery/disk-loss-detector.ts';
-import type { NodeContext } from '../../runtime/context.ts';
+import { DISK_RECORD_WAIT_MS } from '../identity/peer-records.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/links.ts';
+import type { TopologyContext } from './context.ts';
 import { EpochTracker } from './epoch-tracker.ts';
 import { GracefulLeave, type PendingEpoch } from './graceful-leave.ts';
 import { TopologyDriver } from './topology-driver.ts';
@@ -90,7 +90,7 @@ export interface TopologyDependencies {
 
 export class TopologyHandler implements FamilyHandler {
   readonly family: number = FAMILY_TOPOLOGY;
-  readonly #context: NodeContext;
+  readonly #context: TopologyContext;
   readonly #storage: Storage;
   readonly #deps: TopologyDependencies;
   readonly #votes: TopologyVotes;
@@ -113,7 +113,7 @@ export class TopologyHandler implements FamilyHandler {
   #tickAt = 0;
   #onStarted: ((error?: CodedError) => void) | undefined = undefined;
 
-  constructor(context: NodeContext, storage: Storage, random: Random, deps: TopologyDependencies) {
+  constructor(context: TopologyContext, storage: Storage, random: Random, deps: TopologyDependencies) {
     this.#context = context;
     this.#storage = storage;
     this.#deps = deps;

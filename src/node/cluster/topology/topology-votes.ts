@@ -12,14 +12,14 @@ import { CodedError } from '../../../base/errors.ts';
 import { ACCEPTOR_NEW, Acceptor, type AcceptorAnswer, type AcceptorReply } from '../../../paxos/acceptor.ts';
 import type { Ballot } from '../../../paxos/ballot.ts';
 import type { Storage } from '../../../ports/storage.ts';
-import type { NodeContext } from '../../runtime/context.ts';
+import type { TopologyContext } from './context.ts';
 import type { VotesRecord } from './topology-storage.ts';
 import { ABSTAINS_ALWAYS, encodeVotes, storedVotes, votesKey } from './topology-storage.ts';
 
 export type AnswerDone = (answer: AcceptorAnswer) => void;
 
 export class TopologyVotes {
-  readonly #context: NodeContext;
+  readonly #context: TopologyContext;
   /** Returns the number of members that have not answered the disk check. */
   readonly #unansweredCount: () => number;
   /** The epoch voted on. */
@@ -32,7 +32,7 @@ export class TopologyVotes {
   /** A majority of the members, counting this node, has answered the disk check in this run. */
   #isDiskChecked = false;
 
-  constructor(context: NodeContext, unansweredCount: () => number) {
+  constructor(context: TopologyContext, unansweredCount: () => number) {
     this.#context = context;
     this.#unansweredCount = unansweredCount;
     this.#acceptor = new Acceptor(ACCEPTOR_NEW);

@@ -1,19 +1,20 @@
-/**
- * Admission control: whether this node accepts a request, and with which policy and deadline. Also defines
- * the dependencies that reads, writes and updates share.
- */
+/** Admission control: whether this node accepts a request, and with which policy and deadline. */
 
 import type { ByteString } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import type { Policy } from '../../../policy/policy.ts';
 import { KEY_BYTES_MAX, type RequestOptions } from '../../api/api.ts';
 import { LARGE_BYTES } from '../../api/large-values.ts';
+import type { TimestampContext } from '../../cluster/identity/timestamps.ts';
+import { clockSkewError } from '../../cluster/identity/timestamps.ts';
 import type { Policies } from '../../cluster/policies/policy-table.ts';
-import type { Requester } from '../../leaderless/forwarding/forwarded-options.ts';
-import type { UpdateBatches } from '../../leaderless/updates/update-batches.ts';
-import { clockSkewError, type NodeContext } from '../../runtime/context.ts';
-import type { Path } from '../transactions/transaction.ts';
-import type { LargeRequests } from './large-requests.ts';
+import type { Lane } from '../../cluster/sites/lane.ts';
+import type { NodeContext } from '../../runtime/context.ts';
+import type { InFlightRequests } from '../../runtime/in-flight-requests.ts';
+
+export interface AdmissionLane extends Lane, TimestampContext {
+  readonly inFlight: InFlightRequests;
+}
 
 /** The lowest rate at which a large write is expected to reach the replicas' disks: 4 MiB/s. */
 const transferBytesPerMs = 4096;
@@ -21,10 +22,15 @@ const transferBytesPerMs = 4096;
 /** The default timeout allows so many more round trips between sites: elections and loans take several each. */
 export const INTER_SITE_TRIPS = 12;
 
+/** Holds admitted requests that are not among the in-flight ones. */
+interface Queue {
+  readonly waiting: number;
+}
+
 export class Admission {
-  readonly #context: NodeContext;
+  readonly #lane: AdmissionLane;
   readonly #policies: Policies;
-  readonly #batches: Pick<UpdateBatches, 'waiting'>;
+  readonly #queue: Queue;
   /** True while the node can accept requests. */
   isServing = false;
   /** Why the node is not serving, if the reason is neither startup nor shutdown. */
@@ -32,10 +38,10 @@ export class Admission {
   /** Set by `drain`. */
   isDrained = false;
 
-  constructor(context: NodeContext, policies: Policies, batches: Pick<UpdateBatches, 'waiting'>) {
-    this.#context = context;
+  constructor(lane: AdmissionLane, policies: Policies, queue: Queue) {
+    this.#lane = lane;
     this.#policies = policies;
-    this.#batches = batches;
+    this.#queue = queue;
   }
 
   /** True if the node accepts new requests. */
@@ -59,39 +65,39 @@ export class Admission {
 
   /** The number of unanswered requests. */
   get waiting(): number {
-    return this.#context.inFlight.unanswered + this.#batches.waiting;
+    return this.#lane.inFlight.unanswered + this.#queue.waiting;
   }
 
   /** True if the node has reached its limit of concurrent requests. */
   get isFull(): boolean {
-    const { inFlight, limits } = this.#context;
+    const { inFlight, limits } = this.#lane;
     return this.waiting >= limits.requestsMax || inFlight.isFull(limits.requestsMax);
   }
 
   /** Returns the error with which to reject a request before it starts, or undefined to admit it. */
   refusal(key: ByteString, forWrite: boolean): CodedError | undefined {
-    const context = this.#context;
-    const { links } = context;
+    const lane = this.#lane;
+    const { links } = lane;
     const outcome = forWrite ? 'fail' : 'none';
     if (!this.open) {
       return new CodedError('unavailable', outcome, `${this.refusalReason}; nothing was done`);
     }
-    if (context.replica.failure !== undefined) {
+    if (lane.replica.failure !== undefined) {
       return new CodedError(
         'unavailable',
         outcome,
-        `the storage of this node failed: ${context.replica.failure.message}`,
+        `the storage of this node failed: ${lane.replica.failure.message}`,
       );
     }
     // Check again, so that a clock that was just corrected is trusted immediately.
-    if (forWrite && links.clockSkewed && links.isClockSkewed(context.now(), context.wall()))
-      return clockSkewError(context, 'written');
+    if (forWrite && links.clockSkewed && links.isClockSkewed(lane.now(), lane.wall()))
+      return clockSkewError(lane, 'written');
     if (this.isFull) {
-      context.counters.failuresOverload++;
+      lane.counters.failuresOverload++;
       return new CodedError(
         'overloaded',
         outcome,
-        `${context.limits.requestsMax} requests are in progress at this node; nothing was done`,
+        `${lane.limits.requestsMax} requests are in progress at this node; nothing was done`,
       );
     }
     if (key.length > KEY_BYTES_MAX) {
@@ -119,7 +125,7 @@ export class Admission {
   timeoutMs(options: RequestOptions, bytes = 0, argumentCount = 0): number {
     const transferMs = bytes > LARGE_BYTES ? Math.ceil(bytes / transferBytesPerMs) : 0;
     const argumentsMs = Math.max(0, Math.min(argumentCount - 256, 10_000));
-    const { limits, interSiteRoundTripMs } = this.#context;
+    const { limits, interSiteRoundTripMs } = this.#lane;
     return (
       options.timeoutMs ??
       limits.requestTimeoutMs + transferMs + argumentsMs + INTER_SITE_TRIPS * interSiteRoundTripMs
@@ -128,31 +134,16 @@ export class Admission {
 
   /** Returns the monotonic deadline of a request that arrives now. */
   deadline(options: RequestOptions, bytes = 0, argumentCount = 0): number {
-    return this.#context.now() + this.timeoutMs(options, bytes, argumentCount);
+    return this.#lane.now() + this.timeoutMs(options, bytes, argumentCount);
   }
 }
 
-/**
- * Returns the error for a forwarded request that this node may not coordinate (`mayCoordinate`). The sender is
- * in another epoch, and tries the next replica.
- */
-export function notAReplica(outcome: 'fail' | 'none'): CodedError {
-  const message =
-    'this node is not a replica of the key in its current topology; nothing was done; try again';
-  return new CodedError('unavailable', outcome, message);
-}
-
-/** The dependencies shared by reads, writes and updates. */
-export interface RequestDependencies {
-  readonly context: NodeContext;
-  readonly policies: Policies;
-  readonly admission: Admission;
-  readonly batches: UpdateBatches;
-  readonly large: LargeRequests;
-}
-
-/** The options of a request that another node forwarded. */
-export interface ForwardedOptions extends RequestOptions {
-  readonly requester?: Requester | undefined;
-  readonly path?: Path | undefined;
+/** The origin waits longer than the node that runs a request, which knows at its deadline whether anything was written. */
+export function extendedDeadline(
+  { now, limits, log }: NodeContext,
+  slot: number,
+  milliseconds: number,
+): number {
+  log.write('debug', 'deadline-extended', { slot });
+  return now() + milliseconds + limits.requestTimeoutMs / 4;
 }

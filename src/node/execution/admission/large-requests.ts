@@ -12,8 +12,15 @@ import type { ByteString } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import type { RequestOptions } from '../../api/api.ts';
 import type { ReadOptions } from '../../api/large-values.ts';
+import type { Links } from '../../cluster/peers/links.ts';
 import type { NodeContext } from '../../runtime/context.ts';
+import type { InFlightRequests } from '../../runtime/in-flight-requests.ts';
 import { InFlightRequest } from '../../runtime/in-flight-requests.ts';
+
+export interface LargeRequestsContext extends NodeContext {
+  readonly links: Links;
+  readonly inFlight: InFlightRequests;
+}
 
 /** No large request starts while this many bytes are in flight, or are queued for one peer. */
 const inFlightBytesMax = 16 * 1024 * 1024;
@@ -52,7 +59,7 @@ class Waiter extends InFlightRequest {
 }
 
 export class LargeRequests {
-  readonly #context: NodeContext;
+  readonly #context: LargeRequestsContext;
   readonly #wake: () => void;
   readonly #waiting: Set<Waiter> = new Set();
   /** The number of waiting writes of each key. */
@@ -63,7 +70,7 @@ export class LargeRequests {
   #hasStarted = false;
 
   /** @param wake schedules `endIteration` */
-  constructor(context: NodeContext, wake: () => void) {
+  constructor(context: LargeRequestsContext, wake: () => void) {
     this.#context = context;
     this.#wake = wake;
   }
@@ -170,3 +177,10 @@ export class LargeRequests {
     fail(new CodedError('overloaded', isWrite ? 'fail' : 'none', message));
   }
 }
+
+/** See `ReadOptions.isSmallOnly`. */
+export const ERROR_LARGE_ROW: CodedError = new CodedError(
+  'pair-too-large',
+  'none',
+  'the value is large and must be read separately',
+);

@@ -5,18 +5,26 @@
 
 import type { CodedError } from '../../../base/errors.ts';
 import type { ReadExtent } from '../../../ports/storage.ts';
+import type { Replica } from '../../../replica/replica.ts';
 import type { RowKey } from '../../../rows/key.ts';
-import { deadlineError, type NodeContext } from '../../runtime/context.ts';
+import type { NodeContext } from '../../runtime/context.ts';
+import type { InFlightRequests } from '../../runtime/in-flight-requests.ts';
 import { InFlightRequest } from '../../runtime/in-flight-requests.ts';
+import { deadlineError } from '../../runtime/request-errors.ts';
+
+export interface PrefetchContext extends NodeContext {
+  readonly replica: Replica;
+  readonly inFlight: InFlightRequests;
+}
 
 /** Receives an error if the deadline has passed, or the node is stopping. */
 export type PrefetchDone = (error: CodedError | undefined) => void;
 
 export class Prefetch extends InFlightRequest {
-  readonly #context: NodeContext;
+  readonly #context: PrefetchContext;
   #done: PrefetchDone | undefined;
 
-  constructor(context: NodeContext, deadline: number, done: PrefetchDone) {
+  constructor(context: PrefetchContext, deadline: number, done: PrefetchDone) {
     super(deadline);
     this.#context = context;
     this.#done = done;

@@ -15,14 +15,14 @@ import { markLane } from '../../../wire/messages.ts';
 import { PREPARE, PREPARE_VERSION, PREPARED, writeHeadKey } from '../../../wire/part-messages.ts';
 import type { Link } from '../../cluster/peers/links.ts';
 import { hasStalledDisk } from '../../cluster/topology/known-epoch.ts';
-import type { NodeContext } from '../../runtime/context.ts';
 import type { CachedCollection, CollectionCache } from './collection-cache.ts';
+import type { CollectionsLane } from './lane.ts';
 import type { StandbyCollections } from './standby-collections.ts';
 
 const askEveryMs = 100;
 
 export class IndexHandover {
-  readonly #context: () => NodeContext;
+  readonly #lane: () => CollectionsLane;
   readonly #cache: CollectionCache;
   readonly #standbys: StandbyCollections;
   /** The successors that have replied in this epoch. */
@@ -33,15 +33,15 @@ export class IndexHandover {
   #awaited: ReadonlySet<RowKey> = new Set();
   #askAt = 0;
 
-  constructor(context: () => NodeContext, cache: CollectionCache, standbys: StandbyCollections) {
-    this.#context = context;
+  constructor(lane: () => CollectionsLane, cache: CollectionCache, standbys: StandbyCollections) {
+    this.#lane = lane;
     this.#cache = cache;
     this.#standbys = standbys;
   }
 
   /** Returns the collections to hand over in this epoch. */
   #active(): readonly CachedCollection[] {
-    const { topology, now } = this.#context();
+    const { topology, now } = this.#lane();
     return topology.phase === 'copy' && topology.change?.isCancelled !== true
       ? this.#standbys.active(now())
       : [];
@@ -49,7 +49,7 @@ export class IndexHandover {
 
   /** Returns the next epoch's coordinator and standby, unless they have replied. A group may yield to its first replica. */
   #awaitedFor({ rowKey, pending }: CachedCollection): readonly Link[] {
-    const { topology, groups, links } = this.#context();
+    const { topology, groups, links } = this.#lane();
     const replicas = topology.next.preferenceList(rowKeySlot(rowKey));
     const leader = pending === undefined ? undefined : groups.reportedLeaderOf(replicas);
     const ordered = new Set(leader === undefined ? replicas : [leader, ...replicas]);
@@ -61,8 +61,8 @@ export class IndexHandover {
   }
 
   isDone(): boolean {
-    const context = this.#context();
-    const isPassed = ({ member: { id } }: Link): boolean => hasStalledDisk(context, id);
+    const lane = this.#lane();
+    const isPassed = ({ member: { id } }: Link): boolean => hasStalledDisk(lane, id);
     return this.#active().every(
       (cached) => !this.#awaited.has(cached.rowKey) || this.#awaitedFor(cached).every(isPassed),
     );
@@ -76,14 +76,14 @@ export class IndexHandover {
   }
 
   #send(link: Link, type: typeof PREPARE | typeof PREPARED, rowKey: RowKey): void {
-    const context = this.#context();
-    const writer = context.links.oneWayWriter(link);
-    if (writer !== undefined) writeHeadKey(markLane(writer, context), type, rowKey);
+    const lane = this.#lane();
+    const writer = lane.links.oneWayWriter(link);
+    if (writer !== undefined) writeHeadKey(markLane(writer, lane.scope), type, rowKey);
   }
 
   /** Handles PREPARE. It gets no reply until this node is ready, and is repeated until then. */
   prepare(link: Link, rowKey: RowKey): void {
-    const { topology, plans, collections } = this.#context();
+    const { topology, plans, collections } = this.#lane();
     const slot = rowKeySlot(rowKey);
     if (topology.phase !== 'copy' || collections.isBeingCopied?.(slot) === true) return;
     const hasRoom = this.#cache.hasRoom || this.#cache.get(rowKey) !== undefined;

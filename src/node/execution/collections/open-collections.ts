@@ -36,7 +36,6 @@ import {
   writeListed,
 } from '../../../wire/part-messages.ts';
 import type { Link } from '../../cluster/peers/links.ts';
-import type { NodeContext } from '../../runtime/context.ts';
 import { CachedCollection, CollectionCache } from './collection-cache.ts';
 import {
   type Collections,
@@ -49,6 +48,7 @@ import {
 import { IndexBudget } from './index-budget.ts';
 import { IndexHandover } from './index-handover.ts';
 import { InternalRedirect } from './internal-redirect.ts';
+import type { CollectionsLane } from './lane.ts';
 import { PartFetch } from './part-fetch.ts';
 import { NO_ROW, PartScan } from './part-scan.ts';
 import { IDLE_MS, StandbyCollections } from './standby-collections.ts';
@@ -71,7 +71,7 @@ interface SlotUser {
 
 export class OpenCollections implements Collections {
   readonly family: number = FAMILY_PARTS;
-  readonly #context: () => NodeContext;
+  readonly #lane: () => CollectionsLane;
   readonly #scanner: PartScan;
   readonly #partsPerIteration: number;
   readonly #cache: CollectionCache;
@@ -89,26 +89,26 @@ export class OpenCollections implements Collections {
    * @param other those of the node's other lane, whose memory budget and cleaner these share
    */
   constructor(
-    context: () => NodeContext,
+    lane: () => CollectionsLane,
     storage: Storage,
     wake: () => void,
     limits: PartLimits | undefined,
     other?: OpenCollections,
   ) {
-    this.#context = context;
+    this.#lane = lane;
     this.#partsPerIteration = limits?.partsPerIteration ?? partsPerIterationDefault;
     this.#cache = new CollectionCache(limits);
     this.#budget = other === undefined ? new IndexBudget(limits?.indexBytesMax) : other.#budget;
     this.onSeriesAbandoned = other?.onSeriesAbandoned;
     this.isBeingCopied = other?.isBeingCopied;
-    this.#scanner = new PartScan(() => context().replica, storage, wake);
-    this.#standbys = new StandbyCollections(context, this, this.#cache);
-    this.#handover = new IndexHandover(context, this.#cache, this.#standbys);
+    this.#scanner = new PartScan(() => lane().replica, storage, wake);
+    this.#standbys = new StandbyCollections(lane, this, this.#cache);
+    this.#handover = new IndexHandover(lane, this.#cache, this.#standbys);
   }
 
   maySplit(rowKey: RowKey, isLeader: boolean): boolean {
-    const context = this.#context();
-    return isLeader || context.plans.of(rowKeySlot(rowKey)).selfIsReplica;
+    const lane = this.#lane();
+    return isLeader || lane.plans.of(rowKeySlot(rowKey)).selfIsReplica;
   }
 
   isCached(rowKey: RowKey): boolean {
@@ -129,7 +129,7 @@ export class OpenCollections implements Collections {
    * time, and the next write of a part would remove those on all replicas.
    */
   #checkClock(): void {
-    const { wall, limits } = this.#context();
+    const { wall, limits } = this.#lane();
     const now = wall();
     const isSetBack = now < this.#wallMax - limits.clockOffsetMaxMs;
     if (isSetBack) this.#cache.clear();
@@ -168,7 +168,7 @@ export class OpenCollections implements Collections {
   }
 
   isLoading(rowKey: RowKey): boolean {
-    const { now, limits } = this.#context();
+    const { now, limits } = this.#lane();
     const cached = this.#cache.get(rowKey);
     if (cached === undefined || (cached.waiting === undefined && !cached.isRemote)) return false;
     return now() - cached.advancedAt < limits.requestTimeoutMs / 4;
@@ -221,24 +221,24 @@ export class OpenCollections implements Collections {
       return;
     }
     cached.isStandby = false;
-    new PartFetch(this.#context(), this, cached, head, pending, reader, done).start();
+    new PartFetch(this.#lane(), this, cached, head, pending, reader, done).start();
   }
 
   #use(cached: CachedCollection): void {
-    cached.usedAt = this.#context().now();
+    cached.usedAt = this.#lane().now();
     cached.isStandby = false;
   }
 
   /** Returns true if other coordinators have changed more parts than one iteration should apply. */
   #isFarBehind({ changed, isStandby, isRemote, usedAt }: CachedCollection): boolean {
     if (changed.size <= changedMax) return false;
-    return isStandby || (!isRemote && this.#context().now() - usedAt > IDLE_MS);
+    return isStandby || (!isRemote && this.#lane().now() - usedAt > IDLE_MS);
   }
 
   /** Applies a backlog of changed parts, a few per iteration. */
   #followChanged(cached: CachedCollection, { versions }: Head, pending: PendingRows | undefined): void {
     const { rowKey, collection, changed } = cached;
-    const { replica, now, wall } = this.#context();
+    const { replica, now, wall } = this.#lane();
     const isAlive = isAliveInPart(versions, wall(), replica.flushes.of(rowKey));
     collection.rollBack(0);
     cached.setPending(pending);
@@ -275,7 +275,7 @@ export class OpenCollections implements Collections {
    */
   follow(cached: CachedCollection, head: Head, pending: PendingRows | undefined): boolean {
     const { rowKey, collection, changed } = cached;
-    const { replica, wall } = this.#context();
+    const { replica, wall } = this.#lane();
     if (!this.#cache.has(cached)) return false;
     this.#cache.delete(rowKey);
     if (cached.flushes !== replica.flushes.changes || head.row === undefined || collection.isLost)
@@ -290,7 +290,7 @@ export class OpenCollections implements Collections {
     // The whole collection has expired. Values that a fast clock timestamped after the expiry survive,
     // scattered among the dead ones.
     if (collection.expireAt !== 0 && collection.expireAt <= now) return false;
-    if (collection.mayLackParts && this.#context().now() >= cached.comparedAt + compareAgainMs)
+    if (collection.mayLackParts && this.#lane().now() >= cached.comparedAt + compareAgainMs)
       cached.timestamp = undefined;
     const isSame = cached.timestamp !== undefined && compareRowTimestamp(head.row, cached.timestamp) === 0;
     if (!isSame) {
@@ -338,7 +338,7 @@ export class OpenCollections implements Collections {
 
   /** @throws CodedError if the row is corrupt */
   #rowOf(cached: CachedCollection, element: ByteString): Row | undefined {
-    const { replica } = this.#context();
+    const { replica } = this.#lane();
     const rowKey = cached.rowKey + element;
     const fetched = cached.fetched.get(element);
     const pending = cached.pending?.pendingRow(rowKey);
@@ -390,7 +390,7 @@ export class OpenCollections implements Collections {
 
   /** Loads all local parts, a few per iteration. */
   load(head: Head, pending: PendingRows | undefined): CachedCollection {
-    const { limits, replica, plans, wall } = this.#context();
+    const { limits, replica, plans, wall } = this.#lane();
     const { rowKey, versions } = head;
     const flushedUpTo = replica.flushes.of(rowKey);
     const collection = new Collection(versions, wall(), flushedUpTo, limits.parts);
@@ -415,7 +415,7 @@ export class OpenCollections implements Collections {
       this.#finishLoading(cached, error);
     };
     const check = (): CodedError | undefined => {
-      cached.advancedAt = this.#context().now();
+      cached.advancedAt = this.#lane().now();
       const refusal = failure ?? this.#budget.grew(cached);
       if (refusal === undefined) this.#cache.grew(cached);
       return refusal;
@@ -468,7 +468,7 @@ export class OpenCollections implements Collections {
   }
 
   message(link: Link, type: number, id: number, reader: ByteReader): void {
-    const { inFlight } = this.#context();
+    const { inFlight } = this.#lane();
     if (type === CACHED) this.#standbys.announced(link, readHeadKey(reader));
     else if (type === PREPARE) this.#handover.prepare(link, readHeadKey(reader));
     else if (type === PREPARED) this.#handover.prepared(link, readHeadKey(reader));
@@ -482,7 +482,7 @@ export class OpenCollections implements Collections {
 
   /** Handles LIST: sends the timestamps of the local parts of a series. */
   #list(link: Link, id: number, linearizable: boolean, prefix: ByteString): void {
-    const { links, readiness, plans } = this.#context();
+    const { links, readiness, plans } = this.#lane();
     const element = isRowKey(prefix) ? rowKeyElement(prefix) : '';
     if (element === '') throw new CodedError('protocol', 'none', 'a LIST with an invalid series');
     const slot = rowKeySlot(prefix);
@@ -519,7 +519,7 @@ export class OpenCollections implements Collections {
    * partition that has come, since they ignore local rows.
    */
   topologyChanged(): void {
-    const { plans } = this.#context();
+    const { plans } = this.#lane();
     this.#standbys.topologyChanged();
     this.#handover.topologyChanged();
     const moved = this.#cache.all.filter(

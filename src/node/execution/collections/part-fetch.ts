@@ -13,10 +13,11 @@ import { type Plan, policyIn } from '../../../quorum/plan.ts';
 import { rowKeySlot } from '../../../rows/key.ts';
 import type { Timestamp } from '../../../rows/row.ts';
 import { writeList } from '../../../wire/part-messages.ts';
-import { deadlineError, type NodeContext, quorumError } from '../../runtime/context.ts';
 import { backgroundConcurrency, InFlightRequest } from '../../runtime/in-flight-requests.ts';
+import { deadlineError, quorumError } from '../../runtime/request-errors.ts';
 import type { CachedCollection } from './collection-cache.ts';
 import type { Collections, Head, PartReader, PendingRows } from './collections.ts';
+import type { CollectionsLane } from './lane.ts';
 
 const concurrentReadsMax = 64;
 /** The parts of a remote collection are indexed in groups of this many, as they arrive. */
@@ -32,7 +33,7 @@ interface CachedCollections {
 }
 
 export class PartFetch extends InFlightRequest {
-  readonly #context: NodeContext;
+  readonly #lane: CollectionsLane;
   readonly #collections: CachedCollections;
   readonly #cached: CachedCollection;
   readonly #head: Head;
@@ -52,7 +53,7 @@ export class PartFetch extends InFlightRequest {
   readonly #differing: Set<ByteString> = new Set();
 
   constructor(
-    context: NodeContext,
+    lane: CollectionsLane,
     collections: CachedCollections,
     cached: CachedCollection,
     head: Head,
@@ -61,7 +62,7 @@ export class PartFetch extends InFlightRequest {
     done: (error: CodedError | undefined) => void,
   ) {
     super(reader.deadline());
-    this.#context = context;
+    this.#lane = lane;
     this.#collections = collections;
     this.#cached = cached;
     this.#head = head;
@@ -72,7 +73,7 @@ export class PartFetch extends InFlightRequest {
   }
 
   start(): void {
-    this.#context.inFlight.add(this);
+    this.#lane.inFlight.add(this);
     if (this.#cached.waiting === undefined) this.#refresh();
     else this.#wait();
   }
@@ -108,25 +109,25 @@ export class PartFetch extends InFlightRequest {
     if (!isSame) {
       // The collection was written while it was being checked.
       this.#isFinished = true;
-      this.#context.inFlight.remove(this);
+      this.#lane.inFlight.remove(this);
       this.#collections.open(this.#head, this.#pending, this.#reader, this.#done);
     } else if (this.#cached.timestamp !== undefined) this.#finish(undefined);
     else if (isCompared) {
       // Another site's head row may have arrived before its parts.
-      const mayBeEarly = this.#context.sites?.hasOthers === true;
+      const mayBeEarly = this.#lane.sites?.hasOthers === true;
       this.#cached.collection.mayLackParts =
         mayBeEarly || this.#listed.acknowledgementsLeast < this.#sufficient;
-      this.#cached.comparedAt = this.#context.now();
+      this.#cached.comparedAt = this.#lane.now();
       this.#collections.complete(this.#cached, this.#head);
       this.#finish(undefined);
     } else this.#requestLists();
   }
 
   #requestLists(): void {
-    const { links, plans, readiness, self } = this.#context;
+    const { links, plans, readiness, self } = this.#lane;
     const slot = rowKeySlot(this.#head.rowKey);
     const plan = plans.of(slot);
-    const linearizable = hasStrictQuorumOverlap(this.#reader.policy, this.#context.n);
+    const linearizable = hasStrictQuorumOverlap(this.#reader.policy, this.#lane.n);
     this.#listed = new AcknowledgementTracker(plan, 0, 0);
     this.#outstanding = new Map();
     this.#awaitedUntil = Number.POSITIVE_INFINITY;
@@ -142,7 +143,7 @@ export class PartFetch extends InFlightRequest {
   }
 
   get #needed(): number {
-    const { n } = this.#context;
+    const { n } = this.#lane;
     const { policy } = this.#reader;
     const { length } = this.#plan.replicas;
     // Linearizable keys need a majority, even if R is smaller.
@@ -159,7 +160,7 @@ export class PartFetch extends InFlightRequest {
   }
 
   get #plan(): Plan {
-    return this.#context.plans.of(rowKeySlot(this.#head.rowKey));
+    return this.#lane.plans.of(rowKeySlot(this.#head.rowKey));
   }
 
   get #needsOthers(): boolean {
@@ -194,7 +195,7 @@ export class PartFetch extends InFlightRequest {
 
   override topologyChanged(): void {
     if (this.#isFinished || this.#cached.waiting !== undefined) return;
-    this.#context.inFlight.renumber(this);
+    this.#lane.inFlight.renumber(this);
     this.#requestLists();
   }
 
@@ -204,7 +205,7 @@ export class PartFetch extends InFlightRequest {
 
   /** Returns true if the outstanding lists are needed, or may still come soon. A slow replica counts like one that is down. */
   #awaitsLists(): boolean {
-    const { links, now, interSiteRoundTripMs } = this.#context;
+    const { links, now, interSiteRoundTripMs } = this.#lane;
     if (this.#listed.acknowledgementsLeast < this.#needed) return true;
     if ([...this.#outstanding.keys()].every((peer) => links.isSlow(peer))) return false;
     if (!this.#needsOthers)
@@ -216,7 +217,7 @@ export class PartFetch extends InFlightRequest {
     if (this.#isFinished || (this.#outstanding.size > 0 && this.#awaitsLists())) return;
     this.#outstanding.clear();
     const have = this.#listed.acknowledgementsLeast;
-    if (have < this.#needed) this.#finish(quorumError(this.#context, 'read', have, this.#needed, 'fail'));
+    if (have < this.#needed) this.#finish(quorumError(this.#lane, 'read', have, this.#needed, 'fail'));
     else {
       const elements = [...this.#differing];
       this.#differing.clear();
@@ -226,7 +227,7 @@ export class PartFetch extends InFlightRequest {
 
   #read(left: ByteString[], replicasMin: number, done: () => void): void {
     let reading = 0;
-    const { requestsMax } = this.#context.limits;
+    const { requestsMax } = this.#lane.limits;
     const concurrency = backgroundConcurrency(concurrentReadsMax, requestsMax);
     const next = (): void => {
       while (left.length > 0 && reading < concurrency && !this.#isFinished) {
@@ -248,7 +249,7 @@ export class PartFetch extends InFlightRequest {
 
   #indexRemoteParts(): void {
     const cached = this.#cached;
-    cached.advancedAt = this.#context.now();
+    cached.advancedAt = this.#lane.now();
     if (cached.changed.size < remotePartsPerStep) return;
     let failure: CodedError | undefined;
     try {
@@ -262,16 +263,16 @@ export class PartFetch extends InFlightRequest {
   }
 
   override expire(): void {
-    const context = this.#context;
+    const lane = this.#lane;
     this.deadline = this.#reader.deadline();
-    if (context.inFlight.closed || context.now() >= this.deadline)
-      this.#finish(deadlineError(context, 'load of a large collection', 'fail'));
+    if (lane.inFlight.closed || lane.now() >= this.deadline)
+      this.#finish(deadlineError(lane, 'load of a large collection', 'fail'));
   }
 
   #finish(error: CodedError | undefined): void {
     if (this.#isFinished) return;
     this.#isFinished = true;
-    this.#context.inFlight.remove(this);
+    this.#lane.inFlight.remove(this);
     this.#done(error);
   }
 }

@@ -18,10 +18,10 @@ import { versionsOfRow } from '../../../rows/siblings.ts';
 import { markLane } from '../../../wire/messages.ts';
 import { CACHED, writeHeadKey } from '../../../wire/part-messages.ts';
 import type { Link } from '../../cluster/peers/links.ts';
-import type { NodeContext } from '../../runtime/context.ts';
 import type { CachedCollection, CollectionCache } from './collection-cache.ts';
 import { type Head, newestOf, type PendingRows } from './collections.ts';
 import { InternalRedirect } from './internal-redirect.ts';
+import type { CollectionsLane } from './lane.ts';
 
 /** How often a collection is announced, and for how long after its last use, in milliseconds. */
 const announceEveryMs = 1000;
@@ -45,7 +45,7 @@ interface CachedCollections {
 }
 
 export class StandbyCollections {
-  readonly #context: () => NodeContext;
+  readonly #lane: () => CollectionsLane;
   readonly #collections: CachedCollections;
   readonly #cache: CollectionCache;
   #announcedAt = 0;
@@ -54,8 +54,8 @@ export class StandbyCollections {
   /** The collections that peers have in use, each with the time of its latest announcement. */
   readonly #announced: Map<RowKey, number> = new Map();
 
-  constructor(context: () => NodeContext, collections: CachedCollections, cached: CollectionCache) {
-    this.#context = context;
+  constructor(lane: () => CollectionsLane, collections: CachedCollections, cached: CollectionCache) {
+    this.#lane = lane;
     this.#collections = collections;
     this.#cache = cached;
   }
@@ -92,11 +92,11 @@ export class StandbyCollections {
 
   /** Returns the peers among the first two live replicas: the coordinator and its successor. */
   #standbysOf({ rowKey, pending }: CachedCollection): readonly NodeId[] {
-    const { links, plans, self, groups, isSiteLane } = this.#context();
+    const { links, plans, self, groups, scope } = this.#lane();
     const slot = rowKeySlot(rowKey);
     const live =
       pending !== undefined
-        ? groups.leadersOf(isSiteLane, slot)
+        ? groups.leadersOf(scope, slot)
         : plans.of(slot).replicas.filter((id) => links.isLive(id));
     return live.slice(0, 2).filter((id) => id !== self);
   }
@@ -104,14 +104,14 @@ export class StandbyCollections {
   #announce({ rowKey, waiting }: CachedCollection, peers: readonly NodeId[]): void {
     if (waiting !== undefined) return;
     for (const id of peers) {
-      const writer = this.#context().links.writerTo(id);
-      if (writer !== undefined) writeHeadKey(markLane(writer, this.#context()), CACHED, rowKey);
+      const writer = this.#lane().links.writerTo(id);
+      if (writer !== undefined) writeHeadKey(markLane(writer, this.#lane().scope), CACHED, rowKey);
     }
   }
 
   /** Handles CACHED: a peer announces a collection that it has cached. */
   announced(link: Link, rowKey: RowKey): void {
-    const { plans, now } = this.#context();
+    const { plans, now } = this.#lane();
     const { selfIsReplica, replicas } = plans.of(rowKeySlot(rowKey));
     const mayCache = this.#cache.hasRoom && selfIsReplica;
     if (!mayCache && this.#cache.get(rowKey) === undefined) return;
@@ -128,13 +128,12 @@ export class StandbyCollections {
   standBy(rowKey: RowKey): CachedCollection | undefined {
     const cached = this.#cache.get(rowKey);
     if (cached === undefined) return this.#startLoading(rowKey);
-    if (cached.waiting === undefined && this.#context().now() - cached.usedAt > IDLE_MS)
-      cached.isStandby = true;
+    if (cached.waiting === undefined && this.#lane().now() - cached.usedAt > IDLE_MS) cached.isStandby = true;
     return cached;
   }
 
   #startLoading(rowKey: RowKey): CachedCollection | undefined {
-    const { replica } = this.#context();
+    const { replica } = this.#lane();
     if (replica.isDamaged(rowKey)) return undefined;
     const row = newestOf(replica, rowKey, undefined);
     const cached = this.#collections.load({ rowKey, row, versions: versionsOfRow(row) }, undefined);
@@ -148,7 +147,7 @@ export class StandbyCollections {
 
   /** Applies some of the changed parts, so that few remain at failover. */
   #followSome(cached: CachedCollection): void {
-    const { replica, now, wall } = this.#context();
+    const { replica, now, wall } = this.#lane();
     const { rowKey, collection } = cached;
     // Only the next batch may roll back uncommitted changes: the batch that made them may still be running.
     if (cached.waiting !== undefined || collection.changes > 0 || this.#collections.isInUse(rowKey)) return;
@@ -172,7 +171,7 @@ export class StandbyCollections {
 
   /** Returns true if the index has all parts that the local head row covers. Hints bring the missing ones. */
   #isComplete(rowKey: RowKey): boolean {
-    const { replica, wall } = this.#context();
+    const { replica, wall } = this.#lane();
     const cached = this.#cache.get(rowKey);
     if (cached === undefined || cached.waiting !== undefined) return false;
     try {
@@ -191,7 +190,7 @@ export class StandbyCollections {
       if (
         cached.waiting !== undefined &&
         rowKeySlot(cached.rowKey) === slot &&
-        this.#context().links.isLive(peer)
+        this.#lane().links.isLive(peer)
       )
         return new InternalRedirect(loadingMessage);
     }

@@ -11,10 +11,16 @@ import type { ByteReader, ByteWriter } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import type { UpdateReply } from '../../api/api.ts';
 import { LARGE_BYTES } from '../../api/large-values.ts';
-import type { Link } from '../../cluster/peers/links.ts';
+import type { Link, Links } from '../../cluster/peers/links.ts';
 import type { NodeContext } from '../../runtime/context.ts';
+import type { InFlightRequests } from '../../runtime/in-flight-requests.ts';
 import { InFlightRequest } from '../../runtime/in-flight-requests.ts';
 import { bytesOfReply } from './call-codec.ts';
+
+export interface FragmentContext extends NodeContext {
+  readonly links: Links;
+  readonly inFlight: InFlightRequests;
+}
 
 /** Shorter byte strings stay in the reply. */
 export const FRAGMENT_BYTES_MIN: number = 64 * 1024;
@@ -45,14 +51,14 @@ export interface FragmentSink {
 }
 
 export class FragmentSender extends InFlightRequest {
-  readonly #context: NodeContext;
+  readonly #context: FragmentContext;
   readonly #link: Link;
   readonly #strings: readonly Uint8Array[];
   readonly #sink: FragmentSink;
   #index = 0;
   #offset = 0;
 
-  constructor(context: NodeContext, link: Link, strings: readonly Uint8Array[], sink: FragmentSink) {
+  constructor(context: FragmentContext, link: Link, strings: readonly Uint8Array[], sink: FragmentSink) {
     super(context.now() + stalledTimeoutsMax * context.limits.requestTimeoutMs);
     this.#context = context;
     this.#link = link;

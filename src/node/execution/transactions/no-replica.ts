@@ -10,7 +10,7 @@ import { isLoggedPolicy, type Policy } from '../../../policy/policy.ts';
 import { reachableNodes } from '../../../quorum/plan.ts';
 import { slotOf } from '../../../ring/slots.ts';
 import type { RequestOptions } from '../../api/api.ts';
-import type { NodeContext } from '../../runtime/context.ts';
+import type { ExecutionLane } from '../lane.ts';
 
 export const ERROR_NO_REPLICA: CodedError = new CodedError(
   'quorum-unreachable',
@@ -19,7 +19,7 @@ export const ERROR_NO_REPLICA: CodedError = new CodedError(
 );
 
 /** Returns true if this node is a replica of the slot, and has lost nothing that it acknowledged there. */
-export function isAuthoritative({ plans, readiness }: NodeContext, slot: number): boolean {
+export function isAuthoritative({ plans, readiness }: ExecutionLane, slot: number): boolean {
   // A new disk is confirmed only by all replicas, and a cluster may start without one of them.
   const isStrict = readiness.reason !== 'new';
   return plans.of(slot).selfIsReplica && readiness.mayServeRead(slot, isStrict);
@@ -27,7 +27,7 @@ export function isAuthoritative({ plans, readiness }: NodeContext, slot: number)
 
 /** Returns the policy of a read without a leader. If a write will derive from the result, only replicas may answer. */
 export function policyOfRead(
-  { plans, n }: NodeContext,
+  { plans, n }: ExecutionLane,
   key: ByteString,
   policy: Policy,
   { needsReplica }: RequestOptions,

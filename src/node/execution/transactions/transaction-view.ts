@@ -47,9 +47,11 @@ import {
   type Versions,
   type WriteProgress,
 } from '../../api/api.ts';
-import { isTooFarAhead, type NodeContext, quorumError } from '../../runtime/context.ts';
+import { isTooFarAhead } from '../../cluster/identity/timestamps.ts';
+import { quorumError } from '../../runtime/request-errors.ts';
 import { pairError } from '../admission/size-limit.ts';
 import { newestOf, type PendingRows } from '../collections/collections.ts';
+import type { ExecutionLane } from '../lane.ts';
 import { returnedFor } from '../remote/returned-request.ts';
 import { ERROR_NO_REPLICA } from './no-replica.ts';
 import { stringCounterOf, visibleString } from './string-counter.ts';
@@ -92,12 +94,12 @@ function bodyOf({ kind, expireAt }: Collection): RowBody | undefined {
 /**
  * A separate function, so that a cached collection that retains the closure does not retain the whole batch.
  */
-function marksOf(context: NodeContext): () => WriterMark {
-  const { identity, links, now } = context;
+function marksOf(lane: ExecutionLane): () => WriterMark {
+  const { identity, links, now } = lane;
   let reading: number | undefined;
   return () => {
     if (reading === undefined) {
-      const wall = context.wall();
+      const wall = lane.wall();
       // If peers doubt this node's clock, the write will be refused. The HLC must not absorb the wrong time.
       reading = links.isClockSkewed(now(), wall) ? 0 : wall + identity.offset.ms;
     }
@@ -169,7 +171,7 @@ export class KeyState {
   }
 
   /** Returns the key as a collection, including the batch's changes so far. */
-  collection({ collections, limits, replica }: NodeContext, wall: number): Collection {
+  collection({ collections, limits, replica }: ExecutionLane, wall: number): Collection {
     const read = (): Collection =>
       new Collection(this.versions, wall, replica.flushes.of(this.rowKey), limits.parts);
     this.#collection ??= read();
@@ -275,7 +277,7 @@ export interface KeyPolicies {
 }
 
 export class TransactionView implements KeysView {
-  readonly #context: NodeContext;
+  readonly #lane: ExecutionLane;
   readonly #keys: BatchKeys;
   readonly #policies: KeyPolicies;
   /** The key that was accessed last. */
@@ -295,8 +297,8 @@ export class TransactionView implements KeysView {
   /** See `KeysView`. */
   additionKey: ByteString | undefined = undefined;
 
-  constructor(context: NodeContext, keys: BatchKeys, policies: KeyPolicies) {
-    this.#context = context;
+  constructor(lane: ExecutionLane, keys: BatchKeys, policies: KeyPolicies) {
+    this.#lane = lane;
     this.#keys = keys;
     this.#policies = policies;
   }
@@ -306,7 +308,7 @@ export class TransactionView implements KeysView {
   }
 
   get pairBytesMax(): number {
-    return this.#context.limits.pairBytesMax;
+    return this.#lane.limits.pairBytesMax;
   }
 
   get isLong(): boolean {
@@ -319,12 +321,12 @@ export class TransactionView implements KeysView {
 
   /** This node's site, if other sites may change the same keys. */
   get #sharingSite(): string | undefined {
-    const { sites, topology, self } = this.#context;
+    const { sites, topology, self } = this.#lane;
     return sites?.hasOthers === true ? topology.siteOf(self) : undefined;
   }
 
   isWrittenBySeveralSites(key: ByteString): boolean {
-    return this.#context.sites?.isWrittenBySeveral(key) === true;
+    return this.#lane.sites?.isWrittenBySeveral(key) === true;
   }
 
   get keyspace(): Keyspace {
@@ -389,7 +391,7 @@ export class TransactionView implements KeysView {
   isUnknown(key: ByteString): boolean {
     const { lacksReplica, uncommitted } = this.#state(key, true);
     if (!lacksReplica || uncommitted !== undefined || this.#policies.isReadOnly === true) return false;
-    return !isIdempotencyRecordKey(key) && isLoggedPolicy(this.#policies.policyOf(key), this.#context.n);
+    return !isIdempotencyRecordKey(key) && isLoggedPolicy(this.#policies.policyOf(key), this.#lane.n);
   }
 
   #writtenOf(state: KeyState): KeyWrite | undefined {
@@ -414,11 +416,11 @@ export class TransactionView implements KeysView {
     const state = this.#knownState(key);
     if (state.opened !== undefined) return state.opened.collection;
     const written = this.#writtenOf(state);
-    const { collections, limits, replica, topology, n } = this.#context;
+    const { collections, limits, replica, topology, n } = this.#lane;
     const flushedUpTo = replica.flushes.of(state.rowKey);
     const collection =
       written === undefined
-        ? state.collection(this.#context, this.wall)
+        ? state.collection(this.#lane, this.wall)
         : (written.collection ??
           new Collection(versionsOfBody(written.body!), this.wall, flushedUpTo, limits.parts));
     collection.maySplit = collections.maySplit(state.rowKey, this.#policies.isLogged);
@@ -426,13 +428,13 @@ export class TransactionView implements KeysView {
     // would retain the whole batch.
     const onLost = (): never => this.#open(state);
     collection.onLost = onLost;
-    collection.mark = marksOf(this.#context);
+    collection.mark = marksOf(this.#lane);
     collection.site = this.#sharingSite;
     this.#nameReader ??= { nameBytesRead: 0 };
     collection.reader = this.#nameReader;
     const policy = this.#policies.policyOf(key);
     // Even with a single replica, a fallback node may change the collection concurrently.
-    const hasOtherWriters = topology.members.length > 1 || this.#context.sites?.hasOthers === true;
+    const hasOtherWriters = topology.members.length > 1 || this.#lane.sites?.hasOthers === true;
     collection.mayReaffirm = hasOtherWriters && !isLinearizablePolicy(policy, n);
     const { ttlMs = 0 } = policy;
     collection.expireAtNew = ttlMs === 0 ? 0 : this.wall + ttlMs;
@@ -445,13 +447,7 @@ export class TransactionView implements KeysView {
     const written = this.#writtenOf(state);
     if (written?.collection !== undefined) return bodyOf(written.collection);
     if (written?.body !== undefined) return written.body.kind === KIND_TOMBSTONE ? undefined : written.body;
-    const visible = visibleRow(
-      this.#context,
-      state.rowKey,
-      state.row,
-      this.#policies.policyOf(key),
-      this.wall,
-    );
+    const visible = visibleRow(this.#lane, state.rowKey, state.row, this.#policies.policyOf(key), this.wall);
     if (visible instanceof CodedError) throw new CodedError(visible.code, 'fail', visible.message);
     return liveBody(visible, this.wall);
   }
@@ -460,7 +456,7 @@ export class TransactionView implements KeysView {
     const state = this.#knownState(key);
     const written = this.#writtenOf(state);
     if (written === undefined || written.collection?.differsSince(0) === false)
-      return visibleVersions(this.#context, state.rowKey, state.row, state.policy);
+      return visibleVersions(this.#lane, state.rowKey, state.row, state.policy);
     const { context } = written;
     const body = this.get(key);
     return { versions: body === undefined ? [] : [{ ...body, time: this.wall }], context };
@@ -475,15 +471,15 @@ export class TransactionView implements KeysView {
   }
 
   put(key: ByteString, newBody: RowBody, isNew: boolean, isSum = false): void {
-    const context = this.#context;
+    const lane = this.#lane;
     const state = this.#state(key, true);
     if (newBody === BODY_DELETE_UNSEEN) {
       this.#deleteAbsent(key, state);
       return;
     }
-    const tooLarge = pairError(key, newBody, context.limits.pairBytesMax);
+    const tooLarge = pairError(key, newBody, lane.limits.pairBytesMax);
     if (tooLarge !== undefined) throw tooLarge;
-    if (state.timestamp !== undefined && isTooFarAhead(context, state.timestamp, this.wall)) {
+    if (state.timestamp !== undefined && isTooFarAhead(lane, state.timestamp, this.wall)) {
       // The new row would have a lower timestamp than the stored one, and would never be visible.
       const message = 'the newest row of this key has a timestamp too far ahead; nothing was written';
       throw new CodedError('clock-offset', 'fail', message);
@@ -515,13 +511,13 @@ export class TransactionView implements KeysView {
     if (written !== undefined && written.counter === undefined) return undefined;
     const before =
       written === undefined
-        ? visibleString(state.versions, this.wall, this.#context.replica.flushes.of(state.rowKey))
+        ? visibleString(state.versions, this.wall, this.#lane.replica.flushes.of(state.rowKey))
         : { ...written.body!, counter: written.counter };
-    return stringCounterOf(before, body, isSum ? site : undefined, marksOf(this.#context)(), this.wall);
+    return stringCounterOf(before, body, isSum ? site : undefined, marksOf(this.#lane)(), this.wall);
   }
 
   #mayMissWrites({ policy }: KeyState): boolean {
-    const { unseenWrites, n } = this.#context;
+    const { unseenWrites, n } = this.#lane;
     return unseenWrites.mayExist && !isLinearizablePolicy(policy, n);
   }
 
@@ -600,7 +596,7 @@ export class TransactionView implements KeysView {
       const { opened, uncommitted } = state;
       if (uncommitted === undefined && (opened === undefined || !isChanged(opened))) continue;
       const { w, strict } = state.policy;
-      const plan = this.#context.plans.of(rowKeySlot(state.rowKey));
+      const plan = this.#lane.plans.of(rowKeySlot(state.rowKey));
       this.largestW = Math.max(this.largestW, w);
       if (this.#policies.isLogged) {
         if (reachableNodes(plan, false) < quorumOf(w, plan.replicas.length)) throw returnedFor('unavailable');
@@ -610,12 +606,12 @@ export class TransactionView implements KeysView {
         [reachableNodes(plan, !strict), quorumOf(w, plan.replicas.length)],
         [reachableOthers(plan, !strict), quorumOf(w, plan.otherLength)],
       ] as const)
-        if (reachable < needed) throw quorumError(this.#context, 'write', reachable, needed, 'fail');
+        if (reachable < needed) throw quorumError(this.#lane, 'write', reachable, needed, 'fail');
     }
   }
 
   exemptFromSizeLimit(key: ByteString): void {
-    if (this.#context.capacity.isLimited) this.#exemptKeys = [...(this.#exemptKeys ?? []), key];
+    if (this.#lane.capacity.isLimited) this.#exemptKeys = [...(this.#exemptKeys ?? []), key];
   }
 
   /**
@@ -623,7 +619,7 @@ export class TransactionView implements KeysView {
    * @throws CodedError `storage-full`
    */
   #checkCapacity(): void {
-    const { capacity, plans } = this.#context;
+    const { capacity, plans } = this.#lane;
     const growths = this.touched.map((state) => this.#growthOf(state));
     let total = growths.reduce((sum, bytes) => sum + bytes, 0);
     for (const [at, growth] of growths.entries()) {
@@ -638,7 +634,7 @@ export class TransactionView implements KeysView {
   /** Estimates the bytes that the transaction adds to a key. An idempotency record must not block a delete. */
   #growthOf({ key, rowKey, row, written, uncommitted, opened }: KeyState): number {
     if (this.#exemptKeys?.includes(key) || isIdempotencyRecordKey(key)) return 0;
-    const { size } = this.#context.replica;
+    const { size } = this.#lane.replica;
     const bytesOf = (valueBytes: number): number => size.bytesOf(rowKey, ROW_HEADER_BYTES + valueBytes);
     const bytesOfBody = ({ kind, value }: RowBody): number =>
       kind === KIND_TOMBSTONE ? 0 : bytesOf(value.length);
@@ -657,7 +653,7 @@ export class TransactionView implements KeysView {
    * @throws CodedError if only some of them could be written, or they exceed the size limit
    */
   commit(): void {
-    const { capacity, accesses } = this.#context;
+    const { capacity, accesses } = this.#lane;
     if (this.touched.length > 1) this.#checkWriteQuorums();
     if (capacity.isLimited) this.#checkCapacity();
     if (this.deletedUnseen !== undefined)

@@ -16,8 +16,8 @@ import { isIdempotencyRecordKey } from '../../../ring/idempotency-record-keys.ts
 import { slotOf } from '../../../ring/slots.ts';
 import type { PreparedTransaction, TransactionFunction, UpdateReply } from '../../api/api.ts';
 import type { Policies } from '../../cluster/policies/policy-table.ts';
-import type { NodeContext } from '../../runtime/context.ts';
 import { failureOf } from '../command-failure.ts';
+import type { ExecutionLane } from '../lane.ts';
 import type { Operation } from '../operation.ts';
 import { returnedFor } from '../remote/returned-request.ts';
 import type { KeyPolicies, TransactionView } from './transaction-view.ts';
@@ -36,7 +36,7 @@ export const PATHS = ['leaderless', 'fallback', 'siblings', 'log'] as const;
 export type Path = (typeof PATHS)[number];
 
 export class Transaction implements KeyPolicies {
-  readonly context: NodeContext;
+  readonly lane: ExecutionLane;
   readonly keys: readonly ByteString[];
   /** It does not read the keys that it writes. */
   readonly isBlind: boolean;
@@ -57,7 +57,7 @@ export class Transaction implements KeyPolicies {
    * @throws CodedError if the arguments are invalid, or the declared keys may not be used together
    */
   constructor(
-    context: NodeContext,
+    lane: ExecutionLane,
     policies: Policies,
     operation: Operation,
     path: Path,
@@ -70,9 +70,9 @@ export class Transaction implements KeyPolicies {
       prepared = known?.prepare?.(args, key);
       declared = prepared?.keys ?? known?.keysOf(args, key) ?? [key];
     } catch (thrown) {
-      throw failureOf(context, operation.operation, thrown);
+      throw failureOf(lane, operation.operation, thrown);
     }
-    this.context = context;
+    this.lane = lane;
     this.keys = declared.length === 0 || declared.includes(key) ? declared : [key, ...declared];
     this.isBlind = kind === 'write' || prepared?.isBlind === true;
     this.#policies = policies;
@@ -98,7 +98,7 @@ export class Transaction implements KeyPolicies {
   }
 
   get mayCrossSlots(): boolean {
-    return this.#operation.spansSlots || this.context.crossSlot === 'atomic';
+    return this.#operation.spansSlots || this.lane.crossSlot === 'atomic';
   }
 
   /** @throws CodedError, `KeyNotLoaded` or `WouldBlock`, after which the view must be rolled back. So do its steps. */
@@ -116,7 +116,7 @@ export class Transaction implements KeyPolicies {
       const work = this.#prepared === undefined ? known.run(view, args, key) : this.#prepared.run(view);
       return isSteps(work) ? this.#runSteps(work) : work;
     } catch (thrown) {
-      throw failureOf(this.context, operation, thrown);
+      throw failureOf(this.lane, operation, thrown);
     }
   }
 
@@ -124,15 +124,15 @@ export class Transaction implements KeyPolicies {
     try {
       return yield* steps;
     } catch (thrown) {
-      throw failureOf(this.context, this.#operation.operation, thrown);
+      throw failureOf(this.lane, this.#operation.operation, thrown);
     }
   }
 
   /** @throws ReturnedRequest if it runs without a leader by choice, while a leader may change its keys */
   checkLoan(): void {
-    const { groups, isSiteLane } = this.context;
+    const { lane } = this;
     const { key, policy } = this.#operation;
-    if (this.#path === 'leaderless' && !isSiblingsPolicy(policy) && groups.isLent(isSiteLane, slotOf(key)))
+    if (this.#path === 'leaderless' && !isSiblingsPolicy(policy) && lane.groups.isLent(lane, slotOf(key)))
       throw returnedFor('needs-log');
   }
 
@@ -182,13 +182,13 @@ export class Transaction implements KeyPolicies {
   }
 
   #checkPolicy(key: ByteString, own: Policy): void {
-    const { n, isSiteLane, topology } = this.context;
+    const { n, scope, topology } = this.lane;
     const { key: first, policy } = this.#operation;
-    if (isSiteLane) checkSameHome(this.#policies.homeOf(first), this.#policies.homeOf(key));
+    if (scope === 'site') checkSameHome(this.#policies.homeOf(first), this.#policies.homeOf(key));
     if (own === policy) return;
     const hasSiblings = this.#path === 'siblings' || isSiblingsPolicy(own) || isSiblingsPolicy(policy);
     const isMixed = isLinearizablePolicy(own, n) !== isLinearizablePolicy(policy, n);
-    if (isMixed && (isSiteLane || topology.hasSites || (hasSiblings && topology.members.length > 1))) {
+    if (isMixed && (scope === 'site' || topology.hasSites || (hasSiblings && topology.members.length > 1))) {
       const [one, two] = [policy, own].map((each) => policyText(each, n));
       throw invalid(
         `a transaction cannot mix linearizable and other keys: one is under ${one}, another under ${two}: set one policy for both (DURE.POLICY SET); nothing was written`,

@@ -11,7 +11,7 @@ import type { Row, RowBody, Timestamp } from '../../../rows/row.ts';
 import { encodeRow, isRowLive, KIND_TOMBSTONE, TIMESTAMP_NONE } from '../../../rows/row.ts';
 import { isSiblingsRow, liveVersions, versionsOfRow } from '../../../rows/siblings.ts';
 import type { Versions } from '../../api/api.ts';
-import type { NodeContext } from '../../runtime/context.ts';
+import type { ExecutionLane } from '../lane.ts';
 
 export function isSiblingsPolicy(policy: Policy): boolean {
   return policy.conflicts === 'siblings';
@@ -23,7 +23,7 @@ export function isSiblingsPolicy(policy: Policy): boolean {
  * yet.
  */
 export function visibleFlushMark(
-  { replica, n }: NodeContext,
+  { replica, n }: ExecutionLane,
   rowKey: RowKey,
   row: Row | undefined,
   policy: Policy,
@@ -37,19 +37,19 @@ export function visibleFlushMark(
  * newest by timestamp, or a `siblings` error if the policy says so.
  */
 export function visibleRow(
-  context: NodeContext,
+  lane: ExecutionLane,
   rowKey: RowKey,
   row: Row | undefined,
   policy: Policy,
-  wall: number = context.wall(),
+  wall: number = lane.wall(),
 ): Row | undefined | CodedError {
   if (row === undefined || !isSiblingsRow(row)) return isRowLive(row, wall) ? row : undefined;
-  const versions = liveVersions(row, wall, visibleFlushMark(context, rowKey, row, policy));
-  context.siblings.monitor.read(context.now(), rowKey, versions.length);
+  const versions = liveVersions(row, wall, visibleFlushMark(lane, rowKey, row, policy));
+  lane.siblings.monitor.read(lane.now(), rowKey, versions.length);
   const [newest] = versions;
   if (newest === undefined) return undefined;
   if (versions.length > 1) {
-    context.counters.siblingsMet++;
+    lane.counters.siblingsMet++;
     if (policy.siblingsRead === 'error') return siblingsError(versions.length);
   }
   return encodeRow(rowKey, newest.value, newest.event);
@@ -62,20 +62,20 @@ function siblingsError(count: number): CodedError {
 
 /** Returns all live versions of a row, and their causal context. */
 export function visibleVersions(
-  context: NodeContext,
+  lane: ExecutionLane,
   rowKey: RowKey,
   row: Row | undefined,
   policy: Policy,
 ): Versions {
-  const versions = liveVersions(row, context.wall(), visibleFlushMark(context, rowKey, row, policy));
+  const versions = liveVersions(row, lane.wall(), visibleFlushMark(lane, rowKey, row, policy));
   if (row !== undefined && isSiblingsRow(row)) {
-    context.siblings.monitor.read(context.now(), rowKey, versions.length);
+    lane.siblings.monitor.read(lane.now(), rowKey, versions.length);
   }
-  if (versions.length > 1) context.counters.siblingsMet++;
+  if (versions.length > 1) lane.counters.siblingsMet++;
   return {
     versions: versions.map(({ event, value }) => ({
       ...value,
-      time: context.identity.offset.wallOf(event.time),
+      time: lane.identity.offset.wallOf(event.time),
     })),
     context: encodeContext(rowKey, versionsOfRow(row)),
   };

@@ -50,7 +50,7 @@ import { drawActor, type Identity } from '../../cluster/identity/identity.ts';
 import type { Hints } from './hints.ts';
 import { SiblingMonitor, type SiblingsWritten } from './sibling-monitor.ts';
 
-/** The subset of `NodeContext` that the composer uses. */
+/** The parts of the node that the composer uses. */
 export interface ComposerContext {
   readonly self: NodeId;
   readonly limits: NodeLimits;

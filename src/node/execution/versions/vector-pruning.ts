@@ -6,25 +6,34 @@
 
 import { CodedError } from '../../../base/errors.ts';
 import { covers, withHorizon } from '../../../causality/version-set.ts';
+import type { PartitionReadiness } from '../../../replica/partition-readiness.ts';
+import type { Replica } from '../../../replica/replica.ts';
 import type { Prune } from '../../../rows/collection.ts';
 import { type RowKey, rowKeySlot } from '../../../rows/key.ts';
 import { type RowVersions, versionsOfRow } from '../../../rows/siblings.ts';
-import type { NodeContext } from '../../runtime/context.ts';
+import type { Identity } from '../../cluster/identity/identity.ts';
+import type { Lane } from '../../cluster/sites/lane.ts';
+
+export interface PruningLane extends Lane {
+  readonly replica: Replica;
+  readonly identity: Identity;
+  readonly readiness: PartitionReadiness;
+}
 
 /** Vectors up to this length are not pruned, which covers clusters with stable membership. */
 const vectorEntriesKept = 8;
 
-export function vectorPruner(context: NodeContext): Prune {
+export function vectorPruner(lane: PruningLane): Prune {
   return (rowKey, set) => {
-    if (set.vector.length <= (context.limits.vectorEntriesKept ?? vectorEntriesKept)) return set;
-    const horizon = horizonFor(context, rowKey, set);
+    if (set.vector.length <= (lane.limits.vectorEntriesKept ?? vectorEntriesKept)) return set;
+    const horizon = horizonFor(lane, rowKey, set);
     return horizon === 0 ? set : withHorizon(set, horizon);
   };
 }
 
 /** Returns the time before which the new row lacks no write, or 0 if this node cannot guarantee that. */
-function horizonFor(context: NodeContext, rowKey: RowKey, { vector }: RowVersions): number {
-  const { replica, identity, readiness, plans } = context;
+function horizonFor(lane: PruningLane, rowKey: RowKey, { vector }: RowVersions): number {
+  const { replica, identity, readiness, plans } = lane;
   const slot = rowKeySlot(rowKey);
   const partition = replica.horizons.partitionOf(slot);
   if (!plans.of(slot).selfIsReplica || !readiness.isAuthoritativeFor(partition)) return 0;

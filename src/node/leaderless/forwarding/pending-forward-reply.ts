@@ -21,17 +21,17 @@ import {
   stringsAheadOf,
 } from '../../execution/remote/reply-fragments.ts';
 import { ReturnedRequest } from '../../execution/remote/returned-request.ts';
-import type { NodeContext } from '../../runtime/context.ts';
 import type { Requester } from './forwarded-options.ts';
+import type { ForwardingLane } from './lane.ts';
 
 export class PendingForwardReply implements Requester {
-  readonly #context: NodeContext;
+  readonly #lane: ForwardingLane;
   readonly #link: Link;
   readonly #generation: number;
   readonly #id: number;
 
-  constructor(context: NodeContext, link: Link, { id }: ForwardHeader) {
-    this.#context = context;
+  constructor(lane: ForwardingLane, link: Link, { id }: ForwardHeader) {
+    this.#lane = lane;
     this.#link = link;
     this.#generation = link.generation;
     this.#id = id;
@@ -39,7 +39,7 @@ export class PendingForwardReply implements Requester {
 
   #writer(): ByteWriter | undefined {
     const link = this.#link;
-    return link.generation === this.#generation ? this.#context.links.oneWayWriter(link) : undefined;
+    return link.generation === this.#generation ? this.#lane.links.oneWayWriter(link) : undefined;
   }
 
   /** Sends a message that precedes the reply. Returns false if the connection is gone. */
@@ -61,7 +61,7 @@ export class PendingForwardReply implements Requester {
     const strings = stringsAheadOf(reply);
     if (strings === undefined) this.send(error, STATUS_REPLY, undefined, reply, progress);
     else {
-      new FragmentSender(this.#context, this.#link, strings, {
+      new FragmentSender(this.#lane, this.#link, strings, {
         sendFragment: (write) => this.#sendAhead(STATUS_FRAGMENT, write),
         sendRest: () => this.send(error, STATUS_REPLY, undefined, reply, progress, FRAGMENT_BYTES_MIN),
       }).start();

@@ -20,6 +20,8 @@ import {
   writeForwardHeader,
 } from '../../../wire/messages.ts';
 import type { UpdateReply, WriteProgress } from '../../api/api.ts';
+import { plansFor } from '../../cluster/sites/site-choice.ts';
+import { extendedDeadline } from '../../execution/admission/admission.ts';
 import {
   readReply,
   readRowReply,
@@ -37,12 +39,12 @@ import { ERROR_NO_REPLICA } from '../../execution/transactions/no-replica.ts';
 import type { Path } from '../../execution/transactions/transaction.ts';
 import { PATHS } from '../../execution/transactions/transaction.ts';
 import { isSiblingsPolicy } from '../../execution/transactions/visible-value.ts';
-import type { NodeContext } from '../../runtime/context.ts';
-import { deadlineError, quorumError } from '../../runtime/context.ts';
 import { InFlightRequest } from '../../runtime/in-flight-requests.ts';
+import { deadlineError, quorumError, withOutcome } from '../../runtime/request-errors.ts';
 import type { Requester } from './forwarded-options.ts';
+import type { ForwardingLane } from './lane.ts';
 import type { Route } from './routing.ts';
-import { coordinatorOf, NONE_TRIED, plansFor } from './routing.ts';
+import { coordinatorOf, kindOf, NONE_TRIED } from './routing.ts';
 
 /** Receives an update's reply, a read's row, or neither (an absent key or a completed write). */
 export type RoutedDone = (
@@ -69,15 +71,14 @@ export interface Routable {
 }
 
 const siteChangesMax = 2;
-const kindOfRoute = {
+const forwardKinds = {
   read: FORWARD_READ,
   write: FORWARD_WRITE,
-  'timestamped-write': FORWARD_WRITE,
   update: FORWARD_UPDATE,
 } as const;
 
 export class RoutedRequest extends InFlightRequest implements Requester {
-  readonly #context: NodeContext;
+  readonly #lane: ForwardingLane;
   readonly #request: Routable;
   readonly #done: RoutedDone;
   readonly #slot: number;
@@ -93,23 +94,23 @@ export class RoutedRequest extends InFlightRequest implements Requester {
   /** The fragments that precede the reply to the current attempt. */
   #fragments: ReceivedFragments | undefined = undefined;
 
-  constructor(context: NodeContext, request: Routable, done: RoutedDone) {
+  constructor(lane: ForwardingLane, request: Routable, done: RoutedDone) {
     super(request.deadline);
-    this.#context = context;
+    this.#lane = lane;
     this.#request = request;
     this.#done = done;
     this.#slot = slotOf(request.key);
-    this.#plans = plansFor(context, request.key, request.route, request.policy);
+    this.#plans = plansFor(lane, request.key, kindOf(request.route), request.policy);
   }
 
   /** Tries the next coordinator. */
   start(): void {
-    const context = this.#context;
+    const lane = this.#lane;
     const { route, policy, isExtensible } = this.#request;
-    const target = coordinatorOf(context, this.#slot, route, policy, this.#tried, this.#plans);
-    if (context.inFlight.closed) this.#finish(deadlineError(context, this.#operation, 'fail'));
+    const target = coordinatorOf(lane, this.#slot, route, policy, this.#tried, this.#plans);
+    if (lane.inFlight.closed) this.#finish(deadlineError(lane, this.#operation, 'fail'));
     else if (target === undefined) this.#onAllTried();
-    else if (target !== context.self) this.#send(target);
+    else if (target !== lane.self) this.#send(target);
     else {
       this.#target = target;
       this.#request.runHere(this.deadline, isExtensible ? this : undefined, (error, reply, progress, row) => {
@@ -122,7 +123,7 @@ export class RoutedRequest extends InFlightRequest implements Requester {
   /** Starts again in another site, if this one has too few nodes left, or fails. */
   #onAllTried(): void {
     const { key, route, policy } = this.#request;
-    const plans = plansFor(this.#context, key, route, policy);
+    const plans = plansFor(this.#lane, key, kindOf(route), policy);
     if (plans === this.#plans || ++this.#siteChanges > siteChangesMax) {
       this.#finish(this.#refusal ?? this.#unreachableError());
       return;
@@ -139,7 +140,7 @@ export class RoutedRequest extends InFlightRequest implements Requester {
 
   /** Each attempt gets a new message id, so only the reply to the latest one counts. */
   #send(target: NodeId): void {
-    const { links, inFlight, counters, now } = this.#context;
+    const { links, inFlight, counters, now } = this.#lane;
     const writer = links.isLive(target) ? links.writerTo(target) : undefined;
     if (writer === undefined) {
       this.#skip(target);
@@ -150,7 +151,7 @@ export class RoutedRequest extends InFlightRequest implements Requester {
     this.#target = target;
     const { route, key, policy, isExtensible, path = 'leaderless' } = this.#request;
     const { r, w, strict, leaderless, ttlMs = 0 } = policy;
-    const at = writeForwardHeader(markLane(writer, this.#context), {
+    const at = writeForwardHeader(markLane(writer, this.#lane.scope), {
       id: this.id,
       timeoutMs: this.deadline - now(),
       r,
@@ -160,7 +161,7 @@ export class RoutedRequest extends InFlightRequest implements Requester {
       siblings: isSiblingsPolicy(policy),
       siblingsError: policy.siblingsRead === 'error',
       ttlMs,
-      kind: kindOfRoute[route],
+      kind: forwardKinds[kindOf(route)],
       key,
       isExtensible,
       path: PATHS.indexOf(path),
@@ -191,14 +192,14 @@ export class RoutedRequest extends InFlightRequest implements Requester {
   }
 
   extendDeadline(milliseconds: number): boolean {
-    this.deadline = Math.max(this.deadline, extendedDeadline(this.#context, this.#slot, milliseconds));
+    this.deadline = Math.max(this.deadline, extendedDeadline(this.#lane, this.#slot, milliseconds));
     return true;
   }
 
   #addFragment(body: ByteReader): void {
     this.#fragments ??= new ReceivedFragments();
     this.#fragments.add(body);
-    if (this.#request.isExtensible) this.extendDeadline(this.#context.limits.requestTimeoutMs);
+    if (this.#request.isExtensible) this.extendDeadline(this.#lane.limits.requestTimeoutMs);
   }
 
   #resendWithSources(target: NodeId): void {
@@ -211,7 +212,7 @@ export class RoutedRequest extends InFlightRequest implements Requester {
 
   #endAttempt(): void {
     this.#target = this.#fragments = undefined;
-    if (this.id !== 0) this.#context.inFlight.remove(this);
+    if (this.id !== 0) this.#lane.inFlight.remove(this);
   }
 
   #onError(error: CodedError): void {
@@ -221,7 +222,7 @@ export class RoutedRequest extends InFlightRequest implements Requester {
     const mayTryAnother =
       error === ERROR_NO_REPLICA ||
       error.code === 'unavailable' ||
-      (error.code === 'quorum-unreachable' && target !== this.#context.self);
+      (error.code === 'quorum-unreachable' && target !== this.#lane.self);
     const isInDoubt = error.outcome === 'unknown' && !this.#request.isReadOnly;
     if (!mayTryAnother || isInDoubt || error instanceof ReturnedRequest) {
       this.#finish(error);
@@ -235,7 +236,7 @@ export class RoutedRequest extends InFlightRequest implements Requester {
     const { policy, isReadOnly } = this.#request;
     const needed = isReadOnly ? policy.r : policy.w;
     const reached = reachableNodes(this.#plans.of(this.#slot), false);
-    if (reached < needed) return quorumError(this.#context, this.#operation, reached, needed, 'fail');
+    if (reached < needed) return quorumError(this.#lane, this.#operation, reached, needed, 'fail');
     const message = `no replica of this key could execute the ${this.#operation}; try again`;
     return new CodedError('quorum-unreachable', 'fail', message);
   }
@@ -244,7 +245,7 @@ export class RoutedRequest extends InFlightRequest implements Requester {
   override topologyChanged(): void {
     const target = this.#target;
     if (target === undefined) return;
-    const { topology, links, plans } = this.#context;
+    const { topology, links, plans } = this.#lane;
     const isMember = this.#plans === plans ? topology.has(target) : links.get(target) !== undefined;
     if (!isMember) this.peerLost(target);
   }
@@ -263,7 +264,7 @@ export class RoutedRequest extends InFlightRequest implements Requester {
   }
 
   override expire(): void {
-    this.#finish(deadlineError(this.#context, this.#operation, 'unknown'));
+    this.#finish(deadlineError(this.#lane, this.#operation, 'unknown'));
   }
 
   #finish(
@@ -276,29 +277,4 @@ export class RoutedRequest extends InFlightRequest implements Requester {
     const isFinal = error !== undefined && !(error instanceof ReturnedRequest);
     this.#done(isFinal ? withOutcome(error, this.#request.isReadOnly, false) : error, reply, progress, row);
   }
-}
-
-/** The origin waits longer than the node that runs a request, which knows at its deadline whether anything was written. */
-export function extendedDeadline(
-  { now, limits, log }: NodeContext,
-  slot: number,
-  milliseconds: number,
-): number {
-  log.write('debug', 'deadline-extended', { slot });
-  return now() + milliseconds + limits.requestTimeoutMs / 4;
-}
-
-/** Replaces the outcome of one attempt by that of its request. */
-export function withOutcome(error: CodedError, isReadOnly: boolean, isInDoubt: boolean): CodedError {
-  const { code, outcome, message } = error;
-  if (isReadOnly) return outcome === 'none' ? error : new CodedError(code, 'none', asRead(message));
-  if (!isInDoubt || outcome === 'unknown') return error;
-  return new CodedError(code, 'unknown', message.replace(nothingDonePattern, ''));
-}
-
-const nothingDonePattern = /; nothing was (?:written|done)\b.*$/;
-
-/** Rewords the message of an update batch or a leader for a request that only reads. */
-function asRead(message: string): string {
-  return message.replace(/\bthe (?:write|update)\b/, 'the read').replace('; nothing was written', '');
 }

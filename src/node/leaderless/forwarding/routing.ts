@@ -1,10 +1,11 @@
 /** Decides where a request without a leader runs. See "Routing" in docs/internals/requests.md. */
 
-import type { ByteString } from '../../../base/bytes.ts';
-import { isLoggedPolicy, type Policy, quorumOf } from '../../../policy/policy.ts';
+import { type Policy, quorumOf } from '../../../policy/policy.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { type Plan, type PlanCache, reachableNodes } from '../../../quorum/plan.ts';
-import type { NodeContext } from '../../runtime/context.ts';
+import type { RequestKind } from '../../cluster/sites/site-choice.ts';
+import { nodesNeeded } from '../../cluster/sites/site-choice.ts';
+import type { ForwardingLane } from './lane.ts';
 
 /**
  * What a request needs of its coordinator:
@@ -14,32 +15,10 @@ import type { NodeContext } from '../../runtime/context.ts';
  *   If the origin reaches too few replicas, it is a `write`.
  * - `update`: the first replica in ring order, which serializes the slot's updates without consensus.
  */
-export type Route = 'read' | 'write' | 'timestamped-write' | 'update';
+export type Route = RequestKind | 'timestamped-write';
 
-/** Returns the plans of the site that can run a request now. */
-export function plansFor(
-  { sites, plans, n }: NodeContext,
-  key: ByteString,
-  route: Route,
-  policy: Policy,
-): PlanCache {
-  return (
-    sites?.available(
-      key,
-      policy,
-      nodesNeeded(route, policy),
-      route === 'update' && isLoggedPolicy(policy, n),
-    ) ?? plans
-  );
-}
-
-/** Returns true if requests for the key normally run in another site. */
-export function isHomeElsewhere({ sites, plans }: NodeContext, key: ByteString, policy: Policy): boolean {
-  return sites !== undefined && sites.preferred(key, policy) !== plans;
-}
-
-function nodesNeeded(route: Route, { r, w }: Policy): number {
-  return route === 'read' ? r : route === 'update' ? Math.max(r, w) : w;
+export function kindOf(route: Route): RequestKind {
+  return route === 'timestamped-write' ? 'write' : route;
 }
 
 export const NONE_TRIED: readonly NodeId[] = [];
@@ -51,26 +30,26 @@ export const NONE_TRIED: readonly NodeId[] = [];
  * @param plans those of another site, if the request runs there
  */
 export function coordinatorOf(
-  context: NodeContext,
+  lane: ForwardingLane,
   slot: number,
   route: Route,
   policy: Policy,
   tried: readonly NodeId[],
-  plans: PlanCache = context.plans,
+  plans: PlanCache = lane.plans,
 ): NodeId | undefined {
   const plan = plans.of(slot);
-  const { self } = context;
+  const { self } = lane;
   const { replicas, remotesLive, selfIsReplica, primary } = plan;
   const isSerial = route === 'update';
   if (isSerial) {
-    if (tried.length === 0 && primary !== undefined && !isTooSlow(context, primary)) return primary;
+    if (tried.length === 0 && primary !== undefined && !isTooSlow(lane, primary)) return primary;
     const left = replicas.filter((id) => (id === self || remotesLive.includes(id)) && !tried.includes(id));
-    const next = left.find((id) => !isTooSlow(context, id)) ?? left[0];
+    const next = left.find((id) => !isTooSlow(lane, id)) ?? left[0];
     if (next !== undefined) return next;
   } else {
     const mayTimestamp =
       route === 'timestamped-write' &&
-      plan === context.plans.of(slot) &&
+      plan === lane.plans.of(slot) &&
       remotesLive.length >= quorumOf(policy.w, replicas.length);
     if ((selfIsReplica || mayTimestamp) && !tried.includes(self)) return self;
     const next = remotesLive.find((id) => !tried.includes(id));
@@ -87,7 +66,7 @@ export function coordinatorOf(
  * nodes do not reach this verdict at the same moment, and updates are atomic only while they agree. The bound is below two
  * heartbeat intervals, which is all that the estimate shows of a peer whose last pings are still unanswered.
  */
-function isTooSlow({ links, limits, now }: NodeContext, id: NodeId): boolean {
+function isTooSlow({ links, limits, now }: ForwardingLane, id: NodeId): boolean {
   return links.isSlow(id) && links.slow.delayMsOf(id, now()) >= limits.silenceMaxMs / 3;
 }
 
@@ -97,7 +76,7 @@ function isTooSlow({ links, limits, now }: NodeContext, id: NodeId): boolean {
  * A node that is only in the second replica set may: the sender is one epoch ahead or behind. That is safe,
  * because a coordinator counts acknowledgements by its own epoch.
  */
-export function mayCoordinate({ self }: NodeContext, plan: Plan, route: Route, policy: Policy): boolean {
+export function mayCoordinate({ self }: ForwardingLane, plan: Plan, route: Route, policy: Policy): boolean {
   if (plan.selfIsTarget) return true;
   return route === 'update' && plan.primary === undefined && isFallbackNode(self, plan, route, policy);
 }
@@ -105,5 +84,5 @@ export function mayCoordinate({ self }: NodeContext, plan: Plan, route: Route, p
 /** Returns true if the node is a fallback node for the key, and can reach a sloppy quorum. */
 function isFallbackNode(self: NodeId, plan: Plan, route: Route, policy: Policy): boolean {
   if (policy.strict || !plan.fallbacks.includes(self)) return false;
-  return reachableNodes(plan, true) >= quorumOf(nodesNeeded(route, policy), plan.replicas.length);
+  return reachableNodes(plan, true) >= quorumOf(nodesNeeded(kindOf(route), policy), plan.replicas.length);
 }

@@ -21,12 +21,12 @@ import { HINT, readHint } from '../../../wire/hint-messages.ts';
 import { FAMILY_HINTS, writeReadRepair } from '../../../wire/messages.ts';
 import type { HintStats } from '../../api/api.ts';
 import type { HintsStatus, HintTargetStatus } from '../../api/status.ts';
+import { isTooFarAhead, observeRow, timestampNow } from '../../cluster/identity/timestamps.ts';
 import type { FamilyHandler } from '../../cluster/peers/handler.ts';
 import type { Link } from '../../cluster/peers/links.ts';
-import type { NodeContext } from '../../runtime/context.ts';
-import { isTooFarAhead, observeRow, timestampNow } from '../../runtime/context.ts';
 import { InFlightRequest } from '../../runtime/in-flight-requests.ts';
 import { PendingAcknowledgement } from '../quorum/pending-acknowledgement.ts';
+import type { HandoffContext } from './context.ts';
 import type { Delivery } from './handoff.ts';
 import { HANDOFF_WINDOW_ROWS, Handoff } from './handoff.ts';
 import { HintForwarder } from './hint-forwarder.ts';
@@ -48,11 +48,11 @@ const loadRetryMs = 1000;
 
 /** The in-flight delivery of one hint. No client waits for it. */
 class HintDelivery extends InFlightRequest {
-  readonly #context: NodeContext;
+  readonly #context: HandoffContext;
   readonly #handoff: Handoff;
   readonly #delivery: Delivery;
 
-  constructor(context: NodeContext, handoff: Handoff, delivery: Delivery, deadline: number) {
+  constructor(context: HandoffContext, handoff: Handoff, delivery: Delivery, deadline: number) {
     super(deadline);
     this.#context = context;
     this.#handoff = handoff;
@@ -85,7 +85,7 @@ class HintDelivery extends InFlightRequest {
 
 export class HintHandler implements FamilyHandler {
   readonly family: number = FAMILY_HINTS;
-  readonly #context: NodeContext;
+  readonly #context: HandoffContext;
   readonly #registry: HintRegistry;
   readonly #storage: Storage;
   readonly #wake: () => void;
@@ -100,7 +100,7 @@ export class HintHandler implements FamilyHandler {
   #pumpScheduled = false;
   #loadAt = 0;
 
-  constructor(context: NodeContext, registry: HintRegistry, storage: Storage, wake: () => void) {
+  constructor(context: HandoffContext, registry: HintRegistry, storage: Storage, wake: () => void) {
     this.#context = context;
     this.#registry = registry;
     this.#storage = storage;

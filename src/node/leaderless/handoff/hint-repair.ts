@@ -17,10 +17,10 @@ import type { RowKey } from '../../../rows/key.ts';
 import { rowKeySlot } from '../../../rows/key.ts';
 import type { Row, Timestamp } from '../../../rows/row.ts';
 import { compareTimestamps, timestampTime } from '../../../rows/row.ts';
-import type { NodeContext } from '../../runtime/context.ts';
-import { isTooFarAhead, timestampNow } from '../../runtime/context.ts';
+import { isTooFarAhead, timestampNow } from '../../cluster/identity/timestamps.ts';
 import { backgroundConcurrency } from '../../runtime/in-flight-requests.ts';
 import { QuorumRead } from '../quorum/quorum-read.ts';
+import type { HandoffContext } from './context.ts';
 import type { HintRegistry } from './hint-registry.ts';
 import type { HintTarget, UnreadableHint } from './hint-target.ts';
 
@@ -32,12 +32,12 @@ const retryMs = 5000;
 const checkTimeoutMs = 1000;
 
 export class HintRepairer {
-  readonly #context: NodeContext;
+  readonly #context: HandoffContext;
   readonly #registry: HintRegistry;
   #checksInFlight = 0;
   #tickAt = 0;
 
-  constructor(context: NodeContext, registry: HintRegistry) {
+  constructor(context: HandoffContext, registry: HintRegistry) {
     this.#context = context;
     this.#registry = registry;
   }
@@ -70,7 +70,11 @@ export class HintRepairer {
       if (error === undefined) this.#resolve(target, rowKey, hint, timestamp);
     };
     const policy: Policy = { r: plan.replicas.length, w: plan.replicas.length, strict: true };
-    new QuorumRead(context, { rowKey, plan, policy, deadline: now + checkTimeoutMs }, onRead).start();
+    new QuorumRead(
+      context.clusterLane,
+      { rowKey, plan, policy, deadline: now + checkTimeoutMs },
+      onRead,
+    ).start();
   }
 
   /**

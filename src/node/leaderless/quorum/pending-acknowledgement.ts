@@ -9,17 +9,16 @@
 import type { CodedError } from '../../../base/errors.ts';
 import type { StoredWaiter } from '../../../replica/write-batch.ts';
 import { writeRefused, writeStored } from '../../../wire/messages.ts';
-import type { Link } from '../../cluster/peers/links.ts';
-import type { NodeContext } from '../../runtime/context.ts';
-import { refusalCode } from '../../runtime/context.ts';
+import type { Link, Links } from '../../cluster/peers/links.ts';
+import { refusalCode } from '../../runtime/request-errors.ts';
 
 export class PendingAcknowledgement implements StoredWaiter {
-  readonly #context: NodeContext;
+  readonly #context: { readonly links: Links };
   readonly #link: Link;
   readonly #generation: number;
   readonly #id: number;
 
-  constructor(context: NodeContext, link: Link, id: number) {
+  constructor(context: { readonly links: Links }, link: Link, id: number) {
     this.#context = context;
     this.#link = link;
     this.#generation = link.generation;

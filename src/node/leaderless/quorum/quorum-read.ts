@@ -57,17 +57,16 @@ import {
   writeReadRepair,
   writeWrite,
 } from '../../../wire/messages.ts';
-import type { Link } from '../../cluster/peers/links.ts';
 import {
-  deadlineError,
   isTooFarAhead,
-  type NodeContext,
   observeRow,
   observeTimestamp,
-  quorumError,
   timestampNow,
-} from '../../runtime/context.ts';
+} from '../../cluster/identity/timestamps.ts';
+import type { Link } from '../../cluster/peers/links.ts';
 import { InFlightRequest } from '../../runtime/in-flight-requests.ts';
+import { deadlineError, quorumError } from '../../runtime/request-errors.ts';
+import type { QuorumLane } from './lane.ts';
 
 /** Receives the reconciled row, live or not, and its timestamp. The row is undefined if there is none. */
 export type QuorumReadDone = (
@@ -96,7 +95,7 @@ export interface ReadRequest {
 }
 
 export class QuorumRead extends InFlightRequest {
-  readonly #context: NodeContext;
+  readonly #lane: QuorumLane;
   readonly #rowKey: RowKey;
   #plan: Plan;
   /** The second replica set, if enough of it must also hold the result. */
@@ -139,9 +138,9 @@ export class QuorumRead extends InFlightRequest {
   /** The size of the local row, once it has been read. */
   localRowBytes = 0;
 
-  constructor(context: NodeContext, request: ReadRequest, done: QuorumReadDone) {
+  constructor(lane: QuorumLane, request: ReadRequest, done: QuorumReadDone) {
     super(request.deadline);
-    this.#context = context;
+    this.#lane = lane;
     this.#rowKey = request.rowKey;
     this.#plan = request.plan;
     this.policy = request.policy;
@@ -157,7 +156,7 @@ export class QuorumRead extends InFlightRequest {
     const { length } = plan.replicas;
     const r = this.#isRepair
       ? this.policy.r
-      : readQuorumOf(policyIn(plan, this.policy, length), this.#context.n);
+      : readQuorumOf(policyIn(plan, this.policy, length), this.#lane.n);
     return new ReadCore(quorumOf(r, length), this.#rowKey);
   }
 
@@ -181,34 +180,34 @@ export class QuorumRead extends InFlightRequest {
 
   /** True if this node is a replica, and its own row is among the replies. */
   get includesLocalReplica(): boolean {
-    return this.#plan.selfIsReplica && this.#core.hasAnswered(this.#context.self);
+    return this.#plan.selfIsReplica && this.#core.hasAnswered(this.#lane.self);
   }
 
   start(): void {
-    const context = this.#context;
+    const lane = this.#lane;
     if (!this.#prepare()) return;
-    context.inFlight.add(this);
-    context.hedgeBudget.earn();
+    lane.inFlight.add(this);
+    lane.hedgeBudget.earn();
     this.#readReplicas();
   }
 
   #readReplicas(): void {
-    const context = this.#context;
-    if (this.#localWaiting) context.replica.read(this.#rowKey, this.#localReader);
+    const lane = this.#lane;
+    if (this.#localWaiting) lane.replica.read(this.#rowKey, this.#localReader);
     if (this.#finished) return;
     // The peers can be asked while the local row is still becoming durable.
     this.#askEnough();
     if (this.#finished || this.#writingBack || !this.#localWaiting) return;
-    if (context.links.isSlow(context.self)) this.#hedge();
-    else if (this.#waiting.length === 0) this.#awaitReplies(context.now(), Number.POSITIVE_INFINITY);
+    if (lane.links.isSlow(lane.self)) this.#hedge();
+    else if (this.#waiting.length === 0) this.#awaitReplies(lane.now(), Number.POSITIVE_INFINITY);
   }
 
   /** Determines which nodes may answer. If there are too few, fails the read and returns false. */
   #prepare(): boolean {
-    const context = this.#context;
+    const lane = this.#lane;
     // A replica that may have lost data does not count itself.
-    const strict = hasStrictQuorumOverlap(this.policy, context.n);
-    const { readiness } = context;
+    const strict = hasStrictQuorumOverlap(this.policy, lane.n);
+    const { readiness } = lane;
     const { selfIsReplica, otherMask } = this.#plan;
     const ready = readiness.mayServeRead(rowKeySlot(this.#rowKey), strict);
     this.#localWaiting = selfIsReplica && ready;
@@ -219,24 +218,24 @@ export class QuorumRead extends InFlightRequest {
     this.#second = isJoint ? secondReplicaSetOf(this.#plan) : undefined;
     const reachable = reachableNodes(this.#plan, this.#usesFallbacks, this.#localWaiting);
     if (reachable >= this.#core.needed) return true;
-    this.#fail(quorumError(context, 'read', reachable, this.#core.needed, 'none', this.#notReady));
+    this.#fail(quorumError(lane, 'read', reachable, this.#core.needed, 'none', this.#notReady));
     return false;
   }
 
   /** Restarts the read if the new epoch has different replica sets, discarding all replies. */
   override topologyChanged(): void {
-    const context = this.#context;
+    const lane = this.#lane;
     if (this.#finished) return;
-    const plan = context.plans.of(rowKeySlot(this.#rowKey));
+    const plan = lane.plans.of(rowKeySlot(this.#rowKey));
     if (hasSameReplicaSets(plan, this.#plan)) {
-      for (const peer of [...this.#waiting]) if (!context.topology.has(peer)) this.#stopWaitingFor(peer);
+      for (const peer of [...this.#waiting]) if (!lane.topology.has(peer)) this.#stopWaitingFor(peer);
       return;
     }
     this.#restart(plan);
   }
 
   #restart(plan: Plan): void {
-    const context = this.#context;
+    const lane = this.#lane;
     this.#plan = plan;
     this.#core = this.#coreOf(plan);
     this.#timestampSent = TIMESTAMP_NONE;
@@ -249,7 +248,7 @@ export class QuorumRead extends InFlightRequest {
     this.#horizon = 0;
     this.#localReader = this.#newLocalReader();
     if (!this.#prepare()) return;
-    context.inFlight.renumber(this);
+    lane.inFlight.renumber(this);
     this.#readReplicas();
   }
 
@@ -272,7 +271,7 @@ export class QuorumRead extends InFlightRequest {
   #askHolders(list: readonly NodeId[]): void {
     const { remotesLive } = this.#plan;
     const needed = holdersNeeded(this.#policyIn(list), list.length);
-    const self = this.#localWaiting && list.includes(this.#context.self) ? 1 : 0;
+    const self = this.#localWaiting && list.includes(this.#lane.self) ? 1 : 0;
     const counts = (id: NodeId): boolean => this.#waiting.includes(id) || this.#core.hasAnswered(id);
     while (list.filter(counts).length + self < needed && this.#nextRemote < remotesLive.length) {
       if (!this.#askNext()) return;
@@ -289,7 +288,7 @@ export class QuorumRead extends InFlightRequest {
     )
       return false;
     if (this.#isReplicatedIn(list)) return false;
-    const { links, self } = this.#context;
+    const { links, self } = this.#lane;
     const isAwaited = (id: NodeId): boolean => list.includes(id) && !links.isSlow(id);
     return (this.#localWaiting && isAwaited(self)) || this.#waiting.some(isAwaited);
   }
@@ -318,7 +317,7 @@ export class QuorumRead extends InFlightRequest {
     }
     if (row !== undefined) this.localRowBytes = row.length;
     if (this.#waiting.length === 0) this.#timestampSent = timestamp;
-    const { replica, self } = this.#context;
+    const { replica, self } = this.#lane;
     // Only a blocking write-back needs the horizon.
     const isReady = row !== undefined && this.policy.strict && this.#plan.selfIsReplica;
     // For a timestamp-only read, ignore the row, so that the greatest timestamp wins even among siblings.
@@ -332,10 +331,10 @@ export class QuorumRead extends InFlightRequest {
   }
 
   #askReplica(): boolean {
-    const context = this.#context;
+    const lane = this.#lane;
     while (this.#nextRemote < this.#plan.remotesLive.length) {
       const peer = this.#plan.remotesLive[this.#nextRemote++]!;
-      const link = context.links.get(peer);
+      const link = lane.links.get(peer);
       if (link !== undefined && this.#ask(link)) return true;
     }
     return false;
@@ -343,43 +342,43 @@ export class QuorumRead extends InFlightRequest {
 
   /** Asks the next fallback node, which may be this node. Returns false if none is left. */
   #askFallback(): boolean {
-    const context = this.#context;
+    const lane = this.#lane;
     const { fallbacks } = this.#plan;
     while (this.#nextFallback < fallbacks.length) {
       const peer = fallbacks[this.#nextFallback++]!;
-      if (peer === context.self) {
+      if (peer === lane.self) {
         this.#localWaiting = true;
-        context.hints.read(this.#rowKey, this.#plan.replicas, this.#localReader);
+        lane.hints.read(this.#rowKey, this.#plan.replicas, this.#localReader);
         return true;
       }
-      const link = context.links.get(peer);
+      const link = lane.links.get(peer);
       if (link !== undefined && this.#ask(link)) return true;
     }
     return false;
   }
 
   #ask(link: Link): boolean {
-    const context = this.#context;
-    const writer = link.live ? context.links.writer(link) : undefined;
+    const lane = this.#lane;
+    const writer = link.live ? lane.links.writer(link) : undefined;
     if (writer === undefined) return false;
     const peer = link.member.id;
-    this.#askedAt = context.now();
+    this.#askedAt = lane.now();
     if (this.#askedLast === '') this.#askedFirstAt = this.#askedAt;
     this.#askedLast = peer;
     this.#awaitReplies(this.#askedAt, hedgeDelayMs(link.replyTime.p95Ms));
     this.#waiting.push(peer);
-    const isStrict = hasStrictQuorumOverlap(this.policy, context.n);
+    const isStrict = hasStrictQuorumOverlap(this.policy, lane.n);
     writeRead(
-      markLane(writer, context),
+      markLane(writer, lane.scope),
       this.id,
       this.deadline - this.#askedAt,
       this.#timestampOnly,
       this.#rowKey,
       // A writer needs only a timestamp that its clock has not passed, which the replica can often rule out without a lookup.
-      this.#timestampOnly && !isStrict ? context.identity.highest() : this.#timestampSent,
+      this.#timestampOnly && !isStrict ? lane.identity.highest() : this.#timestampSent,
       isStrict,
       // At R=N, every replica reads and verifies its whole row.
-      this.policy.r < context.n,
+      this.policy.r < lane.n,
     );
     return true;
   }
@@ -390,7 +389,7 @@ export class QuorumRead extends InFlightRequest {
    * @param usualMs the time within which the replica that was just asked usually replies
    */
   #awaitReplies(now: number, usualMs: number): void {
-    const { links, limits, interSiteRoundTripMs } = this.#context;
+    const { links, limits, interSiteRoundTripMs } = this.#lane;
     const spare = this.#plan.remotesLive[this.#nextRemote];
     const spareMs = spare === undefined ? 0 : (links.get(spare)?.replyTime.p95Ms ?? 0);
     const urgentMs = this.#isUrgent ? overdueDelayMs(links.slow.floorMs, spareMs) : Number.POSITIVE_INFINITY;
@@ -405,47 +404,47 @@ export class QuorumRead extends InFlightRequest {
       // Only the holders are unconfirmed, and the replica that could complete them is slow.
       this.#conclude();
     } else if (this.#nextRemote < this.#plan.remotesLive.length) {
-      if (now >= this.#overdueAt || this.#context.hedgeBudget.spend()) this.#hedge();
+      if (now >= this.#overdueAt || this.#lane.hedgeBudget.spend()) this.#hedge();
       else this.#hedgeAt = this.#overdueAt;
     }
   }
 
   /** Asks one more replica. A fallback node cannot answer for a replica that is only slow. */
   #hedge(): void {
-    if (this.#askReplica()) this.#context.counters.hedges++;
+    if (this.#askReplica()) this.#lane.counters.hedges++;
   }
 
-  override readEqual(link: Link): void {
-    this.#onReply(link, this.#timestampSent, undefined);
+  override readEqual(peer: NodeId): void {
+    this.#onReply(peer, this.#timestampSent, undefined);
   }
 
-  override readTimestamp(link: Link, timestamp: Timestamp): void {
+  override readTimestamp(peer: NodeId, timestamp: Timestamp): void {
     // A greater timestamp without a row would be mistaken for a flush mark.
     if (!this.#timestampOnly && compareTimestamps(timestamp, this.#timestampSent) > 0) {
       throw new CodedError('protocol', 'none', 'a READ_TIMESTAMP above the requested timestamp');
     }
-    this.#onReply(link, timestamp, undefined);
+    this.#onReply(peer, timestamp, undefined);
   }
 
-  override readRow(link: Link, row: Row, horizon: number): void {
-    this.#onReply(link, rowTimestamp(row), row, horizon);
+  override readRow(peer: NodeId, row: Row, horizon: number): void {
+    this.#onReply(peer, rowTimestamp(row), row, horizon);
   }
 
-  override readFlushedUpTo(link: Link, timestamp: Timestamp): void {
-    if (!isTooFarAhead(this.#context, timestamp)) {
-      this.#context.replica.flushUpTo(timestamp, undefined, databaseOf(this.#rowKey, 2));
+  override readFlushedUpTo(peer: NodeId, timestamp: Timestamp): void {
+    if (!isTooFarAhead(this.#lane, timestamp)) {
+      this.#lane.replica.flushUpTo(timestamp, undefined, databaseOf(this.#rowKey, 2));
     }
-    this.#onReply(link, timestamp, undefined);
+    this.#onReply(peer, timestamp, undefined);
   }
 
-  #onReply(link: Link, timestamp: Timestamp, row: Row | undefined, horizon = 0): void {
-    const at = this.#waiting.indexOf(link.member.id);
+  #onReply(peer: NodeId, timestamp: Timestamp, row: Row | undefined, horizon = 0): void {
+    const at = this.#waiting.indexOf(peer);
     if (at < 0 || this.#writingBack) return;
     this.#waiting.splice(at, 1);
-    const askedAt = link.member.id === this.#askedLast ? this.#askedAt : this.#askedFirstAt;
-    link.replyTime.sample(this.#context.now() - askedAt);
-    observeTimestamp(this.#context, timestamp);
-    this.#addReply(link.member.id, timestamp, row, horizon);
+    const askedAt = peer === this.#askedLast ? this.#askedAt : this.#askedFirstAt;
+    this.#lane.links.get(peer)?.replyTime.sample(this.#lane.now() - askedAt);
+    observeTimestamp(this.#lane, timestamp);
+    this.#addReply(peer, timestamp, row, horizon);
   }
 
   #addReply(from: NodeId, timestamp: Timestamp, row: Row | undefined, horizon: number): void {
@@ -465,12 +464,12 @@ export class QuorumRead extends InFlightRequest {
   }
 
   #conclude(): void {
-    const context = this.#context;
+    const lane = this.#lane;
     if (this.#timestampOnly) {
       this.#succeed();
       return;
     }
-    const linearizable = hasStrictQuorumOverlap(this.policy, context.n) && !this.#isRepair;
+    const linearizable = hasStrictQuorumOverlap(this.policy, lane.n) && !this.#isRepair;
     if (
       linearizable &&
       !this.#isReplicated() &&
@@ -501,7 +500,7 @@ export class QuorumRead extends InFlightRequest {
     // Fallback nodes need no repair.
     const behind = this.#core.staleReplicas().filter((peer) => this.#plan.replicas.includes(peer));
     if (behind.length === 0) return;
-    this.#context.counters.repairsAfter += behind.length;
+    this.#lane.counters.repairsAfter += behind.length;
     for (const peer of behind) this.#repair(peer, 0);
   }
 
@@ -515,8 +514,8 @@ export class QuorumRead extends InFlightRequest {
       row !== undefined || !isDerivedTimestamp(timestamp),
       'a read repair without a row is a flush mark',
     );
-    if (peer === this.#context.self) return this.#repairLocally(id !== 0);
-    const writer = this.#context.links.writerTo(peer);
+    if (peer === this.#lane.self) return this.#repairLocally(id !== 0);
+    const writer = this.#lane.links.writerTo(peer);
     if (writer === undefined) return false;
     if (row === undefined) writeFlushedUpTo(writer, id, timestamp, databaseOf(this.#rowKey, 2));
     else if (this.#horizon === 0) writeWrite(writer, id, this.#rowKey, row);
@@ -526,47 +525,47 @@ export class QuorumRead extends InFlightRequest {
 
   /** Returns false if the timestamp is too far ahead. */
   #repairLocally(isAwaited: boolean): boolean {
-    const context = this.#context;
+    const lane = this.#lane;
     const core = this.#core;
     const { row, timestamp } = core;
-    if (isTooFarAhead(context, timestamp)) return false;
+    if (isTooFarAhead(lane, timestamp)) return false;
     const stored = (error?: CodedError): void => {
       // If the read has restarted, this acknowledgement may be for a different row.
       if (core !== this.#core) return;
-      if (error === undefined) this.storedBy(context.self);
-      else this.refusedBy(context.self, error.code);
+      if (error === undefined) this.storedBy(lane.self);
+      else this.refusedBy(lane.self, error.code);
     };
     const waiter = isAwaited ? { stored } : undefined;
     // Observe again: a timestamp that was too far ahead on arrival may be acceptable now, and every stored row
     // must advance the HLC.
     if (row === undefined) {
-      observeTimestamp(context, timestamp);
-      context.replica.flushUpTo(timestamp, waiter, databaseOf(this.#rowKey, 2));
+      observeTimestamp(lane, timestamp);
+      lane.replica.flushUpTo(timestamp, waiter, databaseOf(this.#rowKey, 2));
     } else {
-      observeRow(context, row);
-      mergeReadRepair(context.replica, this.#rowKey, row, this.#horizon, waiter);
+      observeRow(lane, row);
+      mergeReadRepair(lane.replica, this.#rowKey, row, this.#horizon, waiter);
     }
     return true;
   }
 
   #writeBack(): void {
-    const context = this.#context;
-    if (isTooFarAhead(context, this.#core.timestamp)) {
+    const lane = this.#lane;
+    if (isTooFarAhead(lane, this.#core.timestamp)) {
       const message = 'the newest row of this key has a timestamp too far ahead, so no replica accepts it';
       this.#fail(new CodedError('clock-offset', 'none', message));
       return;
     }
     this.#writingBack = true;
-    context.counters.repairsBlocking++;
+    lane.counters.repairsBlocking++;
     // Send the row to every replica not known to hold it: one that has not replied may be needed for the
     // quorum.
     const behind = this.#core.staleReplicas();
     const unasked = this.#plan.remotesLive.slice(this.#nextRemote);
     const { selfIsReplica, selfIsTarget, othersLive } = this.#plan;
-    if (this.#localWaiting || this.#localNotReady) behind.push(context.self);
+    if (this.#localWaiting || this.#localNotReady) behind.push(lane.self);
     const recipients = [...behind, ...this.#waiting, ...unasked];
     if (this.#second !== undefined) {
-      if (selfIsTarget && !selfIsReplica) recipients.push(context.self);
+      if (selfIsTarget && !selfIsReplica) recipients.push(lane.self);
       recipients.push(...othersLive);
     }
     // Register all of them first, because the local replica may acknowledge synchronously.
@@ -581,7 +580,7 @@ export class QuorumRead extends InFlightRequest {
     const at = this.#waiting.indexOf(peer);
     if (!this.#writingBack || this.#finished || at < 0) return;
     this.#waiting.splice(at, 1);
-    this.#context.peerRecords.acknowledgedTimestamp(peer, this.#core.timestamp);
+    this.#lane.peerRecords.acknowledgedTimestamp(peer, this.#core.timestamp);
     this.#core.repaired(peer);
     if (this.#isReplicated()) this.#succeed();
   }
@@ -601,7 +600,7 @@ export class QuorumRead extends InFlightRequest {
 
   override peerLost(peer: NodeId): void {
     // For a removed member, `topologyChanged` follows and restarts the read.
-    if (this.#context.topology.has(peer)) this.#stopWaitingFor(peer);
+    if (this.#lane.topology.has(peer)) this.#stopWaitingFor(peer);
   }
 
   /** The reply may have been lost, and a hedge may not follow, so the peer is asked again. */
@@ -613,7 +612,7 @@ export class QuorumRead extends InFlightRequest {
       return;
     }
     this.#waiting.splice(at, 1);
-    if (!this.#ask(this.#context.links.get(peer)!)) this.#askEnough();
+    if (!this.#ask(this.#lane.links.get(peer)!)) this.#askEnough();
   }
 
   /**
@@ -623,7 +622,7 @@ export class QuorumRead extends InFlightRequest {
   override peerRestarted(peer: NodeId): void {
     if (!this.#core.onRestart(peer) || !this.#writingBack || this.#finished) return;
     this.#waiting.push(peer);
-    if (!this.#context.links.isLive(peer) || !this.#repair(peer, this.id)) this.#stopWaitingFor(peer);
+    if (!this.#lane.links.isLive(peer) || !this.#repair(peer, this.id)) this.#stopWaitingFor(peer);
   }
 
   #stopWaitingFor(peer: NodeId): void {
@@ -644,7 +643,7 @@ export class QuorumRead extends InFlightRequest {
     }
     const possible = this.#possible();
     if (possible >= this.#core.needed) return;
-    this.#fail(quorumError(this.#context, 'read', possible, this.#core.needed, 'none', this.#notReady));
+    this.#fail(quorumError(this.#lane, 'read', possible, this.#core.needed, 'none', this.#notReady));
   }
 
   /** Fails the read if too few replicas of a set hold the reconciled row or may still acknowledge it. */
@@ -653,11 +652,11 @@ export class QuorumRead extends InFlightRequest {
     const possible = this.#core.holders(list) + this.#waiting.filter((id) => list.includes(id)).length;
     const needed = holdersNeeded(this.#policyIn(list), list.length);
     // A replica that may not answer reads can still store the write-back, so none counts as not ready.
-    if (possible < needed) this.#fail(quorumError(this.#context, 'read', possible, needed, 'none', 0));
+    if (possible < needed) this.#fail(quorumError(this.#lane, 'read', possible, needed, 'none', 0));
   }
 
   override expire(): void {
-    this.#fail(deadlineError(this.#context, 'read', 'none'));
+    this.#fail(deadlineError(this.#lane, 'read', 'none'));
   }
 
   #succeed(): void {
@@ -665,7 +664,7 @@ export class QuorumRead extends InFlightRequest {
     const { row, timestamp } = this.#core;
     for (const done of this.#done) done(undefined, row, timestamp);
     if (this.#localDamaged && !this.#timestampOnly)
-      replaceCorruptRow(this.#context, this.#rowKey, this.#core, this.policy);
+      replaceCorruptRow(this.#lane, this.#rowKey, this.#core, this.policy);
   }
 
   #fail(error: CodedError): void {
@@ -676,25 +675,25 @@ export class QuorumRead extends InFlightRequest {
 
   #finish(): void {
     this.#finished = true;
-    if (this.id !== 0) this.#context.inFlight.remove(this);
+    if (this.id !== 0) this.#lane.inFlight.remove(this);
   }
 }
 
 /** Replaces a corrupt local row with the row reconciled from the other replicas. */
 function replaceCorruptRow(
-  context: NodeContext,
+  lane: QuorumLane,
   rowKey: RowKey,
   { row, timestamp }: ReadCore,
   policy: Policy,
 ): void {
-  if (isTooFarAhead(context, timestamp)) return;
-  observeTimestamp(context, timestamp);
-  if (hasStrictQuorumOverlap(policy, context.n)) {
-    if (context.replica.replaceDamaged(rowKey, row, timestampNow(context))) context.counters.repairsAfter++;
+  if (isTooFarAhead(lane, timestamp)) return;
+  observeTimestamp(lane, timestamp);
+  if (hasStrictQuorumOverlap(policy, lane.n)) {
+    if (lane.replica.replaceDamaged(rowKey, row, timestampNow(lane))) lane.counters.repairsAfter++;
   } else if (row !== undefined) {
     // A smaller or sloppy quorum may have missed the newest row, so replace the local one only if this is not
     // older.
-    context.counters.repairsAfter++;
-    context.replica.merge(rowKey, row, undefined);
+    lane.counters.repairsAfter++;
+    lane.replica.merge(rowKey, row, undefined);
   }
 }

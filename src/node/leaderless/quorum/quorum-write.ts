@@ -43,15 +43,11 @@ import { isSiblingsRow } from '../../../rows/siblings.ts';
 import { writeHint } from '../../../wire/hint-messages.ts';
 import { writeOver, writeWrite } from '../../../wire/messages.ts';
 import type { WriteDone, WriteProgress } from '../../api/api.ts';
+import { isTooFarAhead, nextTimestamp } from '../../cluster/identity/timestamps.ts';
 import { vectorPruner } from '../../execution/versions/vector-pruning.ts';
-import {
-  deadlineError,
-  isTooFarAhead,
-  type NodeContext,
-  nextTimestamp,
-  quorumError,
-} from '../../runtime/context.ts';
 import { InFlightRequest } from '../../runtime/in-flight-requests.ts';
+import { deadlineError, quorumError } from '../../runtime/request-errors.ts';
+import type { QuorumLane } from './lane.ts';
 import type { QuorumReadDone } from './quorum-read.ts';
 import { QuorumRead } from './quorum-read.ts';
 
@@ -91,7 +87,7 @@ export interface WriteRequest {
 }
 
 export class QuorumWrite extends InFlightRequest implements WriteProgress {
-  readonly #context: NodeContext;
+  readonly #lane: QuorumLane;
   readonly #rowKey: RowKey;
   readonly #request: WriteRequest;
   readonly #isLocalFirst: boolean;
@@ -113,10 +109,10 @@ export class QuorumWrite extends InFlightRequest implements WriteProgress {
   /** True if a replica may have stored the row without acknowledging it. */
   #uncertain = false;
 
-  constructor(context: NodeContext, request: WriteRequest, done: WriteDone) {
+  constructor(lane: QuorumLane, request: WriteRequest, done: WriteDone) {
     const { rowKey, plan, policy, deadline, seen } = request;
     super(deadline);
-    this.#context = context;
+    this.#lane = lane;
     this.#rowKey = rowKey;
     this.#request = request;
     this.#isLocalFirst = seen !== undefined || request.isLocalFirst === true;
@@ -148,12 +144,12 @@ export class QuorumWrite extends InFlightRequest implements WriteProgress {
    * @param hasRead true if the caller has just read a quorum, so that the greatest timestamp is already known
    */
   start(hasRead: boolean): void {
-    const context = this.#context;
+    const lane = this.#lane;
     if (hasRead) this.#refreshPlan();
     const { plan } = this.#tracker;
     if (this.#failIfUnreachable(reachableNodes(plan, this.#sloppy), reachableOthers(plan, this.#sloppy)))
       return;
-    const isStrict = hasStrictQuorumOverlap(this.#policy, context.n);
+    const isStrict = hasStrictQuorumOverlap(this.#policy, lane.n);
     // A node that is no replica has not seen the key's timestamps, so it asks one replica.
     const isOutside =
       !plan.selfIsTarget &&
@@ -168,11 +164,11 @@ export class QuorumWrite extends InFlightRequest implements WriteProgress {
       // Replicas that may not answer reads yet still accept writes.
       if (error !== undefined && (isStrict || error.code !== 'quorum-unreachable')) {
         this.#answer(new CodedError(error.code, 'fail', error.message));
-      } else if (isTooFarAhead(context, timestamp)) {
+      } else if (isTooFarAhead(lane, timestamp)) {
         const message = 'the newest row of this key has a timestamp too far ahead; nothing was written';
         this.#answer(new CodedError('clock-offset', 'fail', message));
       } else {
-        context.identity.observe(timestamp);
+        lane.identity.observe(timestamp);
         this.#refreshPlan();
         if (this.#checkReachable()) this.#send();
       }
@@ -184,22 +180,22 @@ export class QuorumWrite extends InFlightRequest implements WriteProgress {
       deadline: this.deadline,
       timestampOnly: true,
     };
-    new QuorumRead(context, request, onTimestampRead).start();
+    new QuorumRead(lane, request, onTimestampRead).start();
   }
 
   /** Refreshes the plan before anything is sent, since the epoch may have changed. */
   #refreshPlan(): void {
-    if (this.#tracker.plan.epoch === this.#context.topology.epoch) return;
-    this.#tracker = this.#trackerOf(this.#context.plans.of(rowKeySlot(this.#rowKey)));
+    if (this.#tracker.plan.epoch === this.#lane.topology.epoch) return;
+    this.#tracker = this.#trackerOf(this.#lane.plans.of(rowKeySlot(this.#rowKey)));
   }
 
   /** Fails the write and returns true if too few replicas or fallback nodes are reachable. */
   #failIfUnreachable(reachable: number, others: number): boolean {
     const { needed, neededOther } = this.#tracker;
     let error: CodedError;
-    if (reachable < needed) error = quorumError(this.#context, 'write', reachable, needed, 'fail');
+    if (reachable < needed) error = quorumError(this.#lane, 'write', reachable, needed, 'fail');
     else if (others >= neededOther) return false;
-    else error = quorumError(this.#context, 'write', others, neededOther, 'fail');
+    else error = quorumError(this.#lane, 'write', others, neededOther, 'fail');
     this.#answer(error);
     return true;
   }
@@ -209,47 +205,39 @@ export class QuorumWrite extends InFlightRequest implements WriteProgress {
    * reachable.
    */
   #checkReachable(): boolean {
-    const context = this.#context;
+    const lane = this.#lane;
     const { plan } = this.#tracker;
     const fallbacks = this.#sloppy ? plan.fallbacks : [];
-    const reachable = reachableIn(context, plan.replicas, fallbacks);
-    const others = plan.otherMask === 0 ? 0 : reachableIn(context, secondReplicaSetOf(plan), fallbacks);
+    const reachable = reachableIn(lane, plan.replicas, fallbacks);
+    const others = plan.otherMask === 0 ? 0 : reachableIn(lane, secondReplicaSetOf(plan), fallbacks);
     return !this.#failIfUnreachable(reachable, others);
   }
 
   #send(): void {
-    const context = this.#context;
+    const lane = this.#lane;
     const { plan } = this.#tracker;
     const row = this.#compose();
     if (row === undefined) return;
     this.#row = row;
-    context.inFlight.add(this);
+    lane.inFlight.add(this);
     this.#isHeldBack = this.#isLocalFirst && plan.selfIsReplica;
     const isSent = !this.#isHeldBack;
     const waiter = plan.selfIsTarget ? this.#newLocalWaiter() : undefined;
     if (isSent) this.#sendToOthers(row);
-    if (waiter !== undefined) context.replica.merge(this.#rowKey, row, waiter, 'request', this.#request.over);
+    if (waiter !== undefined) lane.replica.merge(this.#rowKey, row, waiter, 'request', this.#request.over);
     if (isSent) this.#advance(this.#tracker.state);
   }
 
   /** Builds the row. On an error, fails the write and returns undefined. */
   #compose(): Row | undefined {
-    const context = this.#context;
+    const lane = this.#lane;
     const { rowKey, content, seen } = this.#request;
     if (content instanceof Uint8Array) return content;
     try {
-      const timestamp = nextTimestamp(context);
+      const timestamp = nextTimestamp(lane);
       if (seen === undefined) return encodeRow(rowKey, content, timestamp);
       const { replicas } = this.#tracker.plan;
-      return context.siblings.compose(
-        context,
-        rowKey,
-        content,
-        seen,
-        timestamp,
-        replicas,
-        vectorPruner(context),
-      );
+      return lane.siblings.compose(lane, rowKey, content, seen, timestamp, replicas, vectorPruner(lane));
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
       this.#answer(error.outcome === 'fail' ? error : new CodedError(error.code, 'fail', error.message));
@@ -258,13 +246,13 @@ export class QuorumWrite extends InFlightRequest implements WriteProgress {
   }
 
   #sendToOthers(row: Row): void {
-    const { self } = this.#context;
+    const { self } = this.#lane;
     for (const peer of this.#tracker.plan.targets) if (peer !== self) this.#sendTo(peer, row);
   }
 
   /** Returns the writer for a message with the row, or undefined if the peer is not live. */
   #writerTo(peer: NodeId): ByteWriter | undefined {
-    const { links } = this.#context;
+    const { links } = this.#lane;
     return links.isLive(peer) ? links.writerTo(peer, this.#request.staysWithPrevious) : undefined;
   }
 
@@ -278,7 +266,7 @@ export class QuorumWrite extends InFlightRequest implements WriteProgress {
       return;
     }
     // A removed node will never receive a hint, so use a fallback node only if W is unreachable without one.
-    const isGone = !this.#context.topology.has(peer);
+    const isGone = !this.#lane.topology.has(peer);
     const bit = this.#tracker.bitOf(peer);
     if (isGone && this.#tracker.canSpare(bit)) this.#tracker.lose(bit);
     else this.#missed(peer);
@@ -303,19 +291,19 @@ export class QuorumWrite extends InFlightRequest implements WriteProgress {
    * needed.
    */
   #sendToFallback(target: NodeId): boolean {
-    const context = this.#context;
+    const lane = this.#lane;
     const tracker = this.#tracker;
     const row = this.#row;
     // A write that has been answered needs no fallback copy.
     if (!this.#sloppy || this.#done === undefined || row === undefined) return false;
     for (let peer = tracker.nextFallback(); peer !== undefined; peer = tracker.nextFallback()) {
-      const here = peer === context.self;
+      const here = peer === lane.self;
       const writer = here ? undefined : this.#writerTo(peer);
       if (!here && writer === undefined) continue;
       tracker.assignFallback(peer, target);
-      context.counters.fallbackWrites++;
+      lane.counters.fallbackWrites++;
       if (writer === undefined) {
-        context.hints.accept(target, this.#rowKey, row, this.#newLocalWaiter());
+        lane.hints.accept(target, this.#rowKey, row, this.#newLocalWaiter());
       } else {
         tracker.sent(peer);
         writeHint(writer, this.id, target, this.#rowKey, row);
@@ -341,12 +329,12 @@ export class QuorumWrite extends InFlightRequest implements WriteProgress {
    * If the local copy is not durable yet, this runs again when it is.
    */
   #end(): void {
-    this.#context.inFlight.remove(this);
+    this.#lane.inFlight.remove(this);
     const { missed, plan } = this.#tracker;
     const isOutside = !plan.selfIsTarget && !this.#tracker.hasNoAcknowledgements;
     if (missed === undefined || !(isOutside || (this.#localHolds && plan.selfIsReplica))) return;
     this.#tracker.missed = undefined;
-    const { topology, self, hints, missedAtSite } = this.#context;
+    const { topology, self, hints, missedAtSite } = this.#lane;
     const rowKey = this.#rowKey;
     const row = this.#row!;
     for (const target of missed) {
@@ -376,14 +364,14 @@ export class QuorumWrite extends InFlightRequest implements WriteProgress {
 
   /** Called when the local copy is durable or has failed. */
   #onStoredLocally(error: CodedError | undefined): void {
-    const context = this.#context;
+    const lane = this.#lane;
     if (!this.#localWaiting) return;
     this.#localWaiting = false;
     if (this.#isHeldBack) {
       this.#isHeldBack = false;
       if (error !== undefined) {
         // No other node was sent the row, but a disk that filled up during the write may hold it.
-        context.inFlight.remove(this);
+        lane.inFlight.remove(this);
         const outcome = error.outcome === 'unknown' || this.#isBuiltUpon(error) ? 'unknown' : 'fail';
         this.#answer(new CodedError(error.code, outcome, error.message));
         return;
@@ -395,18 +383,18 @@ export class QuorumWrite extends InFlightRequest implements WriteProgress {
       this.#localHolds = tracker.plan.selfIsTarget;
       this.#advance(
         this.#localHolds
-          ? tracker.acknowledge(tracker.bitOf(context.self))
-          : tracker.storedByFallback(context.self),
+          ? tracker.acknowledge(tracker.bitOf(lane.self))
+          : tracker.storedByFallback(lane.self),
       );
       return;
     }
-    context.log.write('warn', 'write-not-stored', { code: error.code });
+    lane.log.write('warn', 'write-not-stored', { code: error.code });
     this.#refusedFor(error.code);
     // A disk that filled up during a write batch may hold the row anyway.
     if (error.outcome === 'unknown' || this.#isBuiltUpon(error)) this.#uncertain = true;
     // The failure is irrelevant if this node is no longer a replica or a fallback node.
-    if (tracker.plan.selfIsTarget || tracker.isFallback(context.self))
-      this.#onTargetFailed(context.self, error.code);
+    if (tracker.plan.selfIsTarget || tracker.isFallback(lane.self))
+      this.#onTargetFailed(lane.self, error.code);
   }
 
   /**
@@ -415,7 +403,7 @@ export class QuorumWrite extends InFlightRequest implements WriteProgress {
    */
   #isBuiltUpon(error: CodedError): boolean {
     if (error.code !== 'storage-full') return false;
-    const { replica } = this.#context;
+    const { replica } = this.#lane;
     const isDerived = this.#request.seen !== undefined;
     if (!this.#tracker.plan.selfIsTarget) return isDerived;
     if (!replica.hasUnpersistedChange(this.#rowKey)) return false;
@@ -435,7 +423,7 @@ export class QuorumWrite extends InFlightRequest implements WriteProgress {
     if (!this.#tracker.stopWaitingFor(peer)) return;
     // Track what the peer has acknowledged, so that it can be informed if it restarts with lost data.
     const row = this.#row!;
-    this.#context.peerRecords.acknowledged(peer, rowTime(row), rowLogical(row));
+    this.#lane.peerRecords.acknowledged(peer, rowTime(row), rowLogical(row));
     this.#advance(this.#tracker.storedBy(peer));
   }
 
@@ -447,7 +435,7 @@ export class QuorumWrite extends InFlightRequest implements WriteProgress {
 
   override peerLost(peer: NodeId): void {
     // For a removed member, `topologyChanged` follows and replans the write.
-    if (!this.#context.topology.has(peer) || !this.#tracker.stopWaitingFor(peer)) return;
+    if (!this.#lane.topology.has(peer) || !this.#tracker.stopWaitingFor(peer)) return;
     this.#uncertain = true;
     this.#onTargetFailed(peer);
   }
@@ -461,7 +449,7 @@ export class QuorumWrite extends InFlightRequest implements WriteProgress {
     // It stored the row once, whatever it replies now.
     this.#uncertain = true;
     // The restart is usually detected before the outgoing connection is back.
-    if (this.#context.links.isLive(peer)) this.peerRecovered(peer);
+    if (this.#lane.links.isLive(peer)) this.peerRecovered(peer);
   }
 
   override peerRecovered(peer: NodeId): void {
@@ -472,11 +460,11 @@ export class QuorumWrite extends InFlightRequest implements WriteProgress {
   override framesLost(peer: NodeId): void {
     if (this.#done === undefined || !this.#tracker.waiting.includes(peer)) return;
     this.#uncertain = true;
-    if (this.#context.links.isLive(peer)) this.#resend(peer);
+    if (this.#lane.links.isLive(peer)) this.#resend(peer);
   }
 
   #resend(peer: NodeId): void {
-    const writer = this.#context.links.writerTo(peer, this.#request.staysWithPrevious);
+    const writer = this.#lane.links.writerTo(peer, this.#request.staysWithPrevious);
     if (writer === undefined) {
       this.peerLost(peer);
       return;
@@ -488,8 +476,8 @@ export class QuorumWrite extends InFlightRequest implements WriteProgress {
 
   /** Recounts the acknowledgements under the new epoch's replica sets, and sends the row to new replicas. */
   override topologyChanged(): void {
-    const context = this.#context;
-    const plan = context.plans.of(rowKeySlot(this.#rowKey));
+    const lane = this.#lane;
+    const plan = lane.plans.of(rowKeySlot(this.#rowKey));
     const isSame = hasSameReplicaSets(plan, this.#tracker.plan);
     if (!isSame && this.#done !== undefined) {
       this.#replan(plan);
@@ -497,14 +485,14 @@ export class QuorumWrite extends InFlightRequest implements WriteProgress {
     }
     // Keep waiting only for nodes that are still members.
     for (const peer of [...this.#tracker.waiting]) {
-      if (context.topology.has(peer) || !this.#tracker.stopWaitingFor(peer)) continue;
+      if (lane.topology.has(peer) || !this.#tracker.stopWaitingFor(peer)) continue;
       this.#uncertain = true;
       this.#onTargetFailed(peer);
     }
   }
 
   #replan(plan: Plan): void {
-    const { inFlight, replica, self } = this.#context;
+    const { inFlight, replica, self } = this.#lane;
     const before = this.#tracker;
     const tracker = this.#trackerOf(plan);
     this.#tracker = tracker;
@@ -542,7 +530,7 @@ export class QuorumWrite extends InFlightRequest implements WriteProgress {
     const isDefinite = this.#refusal !== undefined && hasNoAcknowledgements && !this.#uncertain;
     if (isDefinite && !settled) return;
     const outcome = isDefinite ? 'fail' : 'unknown';
-    const error = quorumError(this.#context, 'write', shortfall.have, shortfall.needed, outcome);
+    const error = quorumError(this.#lane, 'write', shortfall.have, shortfall.needed, outcome);
     const refusal = this.#refusal;
     if (refusal === undefined) this.#answer(error);
     else
@@ -552,7 +540,7 @@ export class QuorumWrite extends InFlightRequest implements WriteProgress {
   }
 
   override expire(): void {
-    if (this.#done !== undefined) this.#answer(deadlineError(this.#context, 'write', 'unknown'));
+    if (this.#done !== undefined) this.#answer(deadlineError(this.#lane, 'write', 'unknown'));
     // Stop waiting for the outstanding replies.
     const tracker = this.#tracker;
     for (const peer of [...tracker.waiting])
@@ -565,8 +553,8 @@ export class QuorumWrite extends InFlightRequest implements WriteProgress {
     const done = this.#done;
     if (done === undefined) return;
     this.#done = undefined;
-    if (!this.#tracker.settled) this.#context.inFlight.markAnswered(this);
-    const { sites } = this.#context;
+    if (!this.#tracker.settled) this.#lane.inFlight.markAnswered(this);
+    const { sites } = this.#lane;
     if (sites !== undefined && !this.#request.isRelayed && !this.#tracker.hasNoAcknowledgements)
       sites.relay(this.#rowKey, this.#row!);
     done(error, this);
@@ -574,8 +562,8 @@ export class QuorumWrite extends InFlightRequest implements WriteProgress {
 }
 
 /** Returns the number of live replicas in `list`, plus fallback nodes for the rest. */
-function reachableIn(context: NodeContext, list: readonly NodeId[], fallbacks: readonly NodeId[]): number {
-  const { links } = context;
+function reachableIn(lane: QuorumLane, list: readonly NodeId[], fallbacks: readonly NodeId[]): number {
+  const { links } = lane;
   let reachable = 0;
   for (const peer of list) if (links.isLive(peer)) reachable++;
   if (reachable === list.length) return reachable;

@@ -7,8 +7,8 @@ import type { ByteReader } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { markLane } from '../../../wire/messages.ts';
-import { readMissed, SITE_LANE, writeMissed } from '../../../wire/site-messages.ts';
-import type { NodeContext } from '../../runtime/context.ts';
+import { readMissed, writeMissed } from '../../../wire/site-messages.ts';
+import type { RelayContext } from './context.ts';
 
 const reportEveryMs = 200;
 
@@ -16,14 +16,14 @@ const reportEveryMs = 200;
 export type CompareLater = (peer: NodeId, partition: number, time: number) => void;
 
 export class MissedRows {
-  readonly #context: NodeContext;
+  readonly #context: RelayContext;
   readonly #compareLater: CompareLater;
   /** By site and partition, the time of the oldest missed row that has not been reported. */
   readonly #times: Map<string, Map<number, number>> = new Map();
   #reportAt = 0;
 
   /** @param context the context of the whole cluster */
-  constructor(context: NodeContext, compareLater: CompareLater) {
+  constructor(context: RelayContext, compareLater: CompareLater) {
     this.#context = context;
     this.#compareLater = compareLater;
   }
@@ -60,7 +60,7 @@ export class MissedRows {
     for (const [id, own] of byHolder) {
       const writer = id === self ? undefined : links.writerTo(id);
       if (id === self) this.#compare(site, own);
-      else if (writer !== undefined) writeMissed(markLane(writer, SITE_LANE), site, own);
+      else if (writer !== undefined) writeMissed(markLane(writer, 'site'), site, own);
     }
   }
 

@@ -7,26 +7,22 @@ import { isRowKey, rowKeySlot } from '../../../rows/key.ts';
 import { isRowIntact, ROW_HEADER_BYTES, rowTimestamp } from '../../../rows/row.ts';
 import { writeRefused } from '../../../wire/messages.ts';
 import type { RelayedRow } from '../../../wire/site-messages.ts';
+import { isTooFarAhead, observeRow } from '../../cluster/identity/timestamps.ts';
 import type { Link } from '../../cluster/peers/links.ts';
-import { isTooFarAhead, type NodeContext, observeRow } from '../../runtime/context.ts';
+import type { QuorumLane } from '../quorum/lane.ts';
 import { PendingAcknowledgement } from '../quorum/pending-acknowledgement.ts';
 import { QuorumWrite } from '../quorum/quorum-write.ts';
 
 /** @param context the context of the site lane */
-export function receiveRelay(
-  context: NodeContext,
-  link: Link,
-  id: number,
-  rows: readonly RelayedRow[],
-): void {
-  const { plans, links, limits, inFlight, now } = context;
-  const refusal = refusalOf(context, rows);
+export function receiveRelay(lane: QuorumLane, link: Link, id: number, rows: readonly RelayedRow[]): void {
+  const { plans, links, limits, inFlight, now } = lane;
+  const refusal = refusalOf(lane, rows);
   if (refusal !== undefined) {
     const writer = links.writer(link);
     if (writer !== undefined) writeRefused(writer, id, refusal);
     return;
   }
-  const all = new AllStored(rows.length, new PendingAcknowledgement(context, link, id));
+  const all = new AllStored(rows.length, new PendingAcknowledgement(lane, link, id));
   const stored = (error: CodedError | undefined): void => all.stored(error);
   const deadline = now() + limits.requestTimeoutMs;
   for (const [at, { rowKey, row }] of rows.entries()) {
@@ -34,7 +30,7 @@ export function receiveRelay(
     // A site without a majority still serves reads with R=1, so it takes the row too.
     const w = Math.max(1, Math.min((plan.replicas.length >> 1) + 1, reachableNodes(plan, true)));
     const policy = { r: 1, w, strict: false };
-    observeRow(context, row);
+    observeRow(lane, row);
     const request = {
       rowKey,
       content: row,
@@ -44,7 +40,7 @@ export function receiveRelay(
       isRelayed: true,
       staysWithPrevious: at > 0,
     };
-    const write = new QuorumWrite(context, request, stored);
+    const write = new QuorumWrite(lane, request, stored);
     write.start(true);
     // No client waits for it.
     inFlight.markAnswered(write);
@@ -52,16 +48,16 @@ export function receiveRelay(
 }
 
 /** @throws CodedError `protocol` if a row is malformed */
-function refusalOf(context: NodeContext, rows: readonly RelayedRow[]): ErrorCode | undefined {
-  const { topology, self, inFlight, limits, counters } = context;
+function refusalOf(lane: QuorumLane, rows: readonly RelayedRow[]): ErrorCode | undefined {
+  const { topology, self, inFlight, limits, counters } = lane;
   if (rows.some(({ rowKey, row }) => !isRowKey(rowKey) || row.length < ROW_HEADER_BYTES))
     throw new CodedError('protocol', 'none', 'a RELAY with a malformed row');
   if (!topology.has(self) || inFlight.closed) return 'unavailable';
   // Clients of this site come first. Anti-entropy brings the rows later.
   if (!inFlight.hasRoomForBackground(limits.requestsMax, rows.length)) return 'overloaded';
   if (rows.some(({ rowKey, row }) => !isRowIntact(rowKey, row))) return 'corrupt';
-  const wall = context.wall();
-  if (!rows.some(({ row }) => isTooFarAhead(context, rowTimestamp(row), wall))) return undefined;
+  const wall = lane.wall();
+  if (!rows.some(({ row }) => isTooFarAhead(lane, rowTimestamp(row), wall))) return undefined;
   counters.rowsRefusedClock++;
   return 'clock-offset';
 }

@@ -10,10 +10,10 @@ import type { PlanCache } from '../../../quorum/plan.ts';
 import { type RowKey, rowKeySlot } from '../../../rows/key.ts';
 import { type Row, rowTime } from '../../../rows/row.ts';
 import { markLane } from '../../../wire/messages.ts';
-import { type RelayedRow, SITE_LANE, writeRelay } from '../../../wire/site-messages.ts';
+import { type RelayedRow, writeRelay } from '../../../wire/site-messages.ts';
 import type { SitePlans } from '../../cluster/sites/site-plans.ts';
-import type { NodeContext } from '../../runtime/context.ts';
 import { InFlightRequest } from '../../runtime/in-flight-requests.ts';
+import type { RelayContext } from './context.ts';
 import type { MissedRows } from './missed-rows.ts';
 
 /** The most that may be unanswered for one site. At a round trip of 150 ms, that is 200,000 rows a second. */
@@ -34,14 +34,14 @@ interface Window {
 }
 
 export class RelaySender {
-  readonly #context: NodeContext;
+  readonly #context: RelayContext;
   readonly #plans: SitePlans;
   readonly #missed: MissedRows;
   readonly #wake: () => void;
   readonly #windows: Map<PlanCache, Window> = new Map();
 
   /** @param context the context of the whole cluster */
-  constructor(context: NodeContext, plans: SitePlans, missed: MissedRows, wake: () => void) {
+  constructor(context: RelayContext, plans: SitePlans, missed: MissedRows, wake: () => void) {
     this.#context = context;
     this.#plans = plans;
     this.#missed = missed;
@@ -128,10 +128,10 @@ class Relay extends InFlightRequest {
   readonly rows: RelayedRow[] = [];
   bytes = 0;
   attempt = 1;
-  readonly #context: NodeContext;
+  readonly #context: RelayContext;
   readonly #done: (outcome: RelayOutcome) => void;
 
-  constructor(context: NodeContext, peer: NodeId, done: (outcome: RelayOutcome) => void) {
+  constructor(context: RelayContext, peer: NodeId, done: (outcome: RelayOutcome) => void) {
     super(context.now() + 2 * context.limits.requestTimeoutMs);
     this.#context = context;
     this.peer = peer;
@@ -144,7 +144,7 @@ class Relay extends InFlightRequest {
     inFlight.add(this);
     inFlight.markAnswered(this);
     if (writer === undefined) this.#end('lost');
-    else writeRelay(markLane(writer, SITE_LANE), this.id, this.rows);
+    else writeRelay(markLane(writer, 'site'), this.id, this.rows);
   }
 
   override storedBy(peer: NodeId): void {

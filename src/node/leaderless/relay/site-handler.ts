@@ -13,16 +13,17 @@ import type { Link } from '../../cluster/peers/links.ts';
 import type { Policies } from '../../cluster/policies/policy-table.ts';
 import { SitePlans } from '../../cluster/sites/site-plans.ts';
 import type { Sites } from '../../cluster/sites/sites.ts';
-import type { NodeContext } from '../../runtime/context.ts';
+import type { QuorumLane } from '../quorum/lane.ts';
+import type { RelayContext } from './context.ts';
 import { type CompareLater, MissedRows } from './missed-rows.ts';
 import { receiveRelay } from './relay-receiver.ts';
 import { RelaySender } from './relay-sender.ts';
 
 export interface SiteDependencies {
   /** The context of the whole cluster. */
-  readonly whole: NodeContext;
-  /** Returns the context of the site lane. */
-  readonly site: () => NodeContext;
+  readonly whole: RelayContext;
+  /** Returns the site lane. */
+  readonly site: () => QuorumLane;
   readonly policies: Policies;
   readonly compareLater: CompareLater;
   readonly wake: () => void;
@@ -33,7 +34,7 @@ export class SiteHandler implements FamilyHandler, Sites {
   readonly plans: SitePlans;
   readonly missed: MissedRows;
   readonly sender: RelaySender;
-  readonly #site: () => NodeContext;
+  readonly #site: () => QuorumLane;
 
   constructor({ whole, site, policies, compareLater, wake }: SiteDependencies) {
     this.#site = site;

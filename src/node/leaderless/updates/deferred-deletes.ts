@@ -23,8 +23,9 @@ import {
   type TimestampParts,
 } from '../../../rows/row.ts';
 import { isSiblingsRow } from '../../../rows/siblings.ts';
-import { type NodeContext, nextTimestamp, timestampNow } from '../../runtime/context.ts';
+import { nextTimestamp, timestampNow } from '../../cluster/identity/timestamps.ts';
 import { backgroundConcurrency } from '../../runtime/in-flight-requests.ts';
+import type { LeaderlessLane } from '../lane.ts';
 import { QuorumWrite } from '../quorum/quorum-write.ts';
 
 const bytesMax = 16 * 1024 * 1024;
@@ -37,22 +38,22 @@ const policy: Policy = { r: 1, w: 1, strict: false };
 const writesInFlightMax = 1024;
 
 export class DeferredDeletes {
-  readonly #context: NodeContext;
+  readonly #lane: LeaderlessLane;
   /** Oldest first. */
   readonly #timestamps: Map<RowKey, TimestampParts> = new Map();
   #bytes = 0;
   #writesInFlight = 0;
   readonly #arrived: Set<RowKey> = new Set();
 
-  constructor(context: NodeContext) {
-    this.#context = context;
+  constructor(lane: LeaderlessLane) {
+    this.#lane = lane;
   }
 
   /** Remembers an acknowledged delete. */
   add(rowKey: RowKey): void {
     this.#remove(rowKey);
     try {
-      this.#timestamps.set(rowKey, nextTimestamp(this.#context));
+      this.#timestamps.set(rowKey, nextTimestamp(this.#lane));
       this.#bytes += rowKey.length + entryBytes;
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
@@ -70,7 +71,7 @@ export class DeferredDeletes {
 
   tick(): void {
     if (this.#timestamps.size === 0) return;
-    const writesMax = backgroundConcurrency(writesInFlightMax, this.#context.limits.requestsMax);
+    const writesMax = backgroundConcurrency(writesInFlightMax, this.#lane.limits.requestsMax);
     for (const rowKey of this.#arrived) {
       if (this.#writesInFlight >= writesMax) break;
       this.#arrived.delete(rowKey);
@@ -81,7 +82,7 @@ export class DeferredDeletes {
         if (!(error instanceof CodedError)) throw error;
       }
     }
-    const { horizons } = this.#context.replica;
+    const { horizons } = this.#lane.replica;
     for (const [rowKey, { time }] of this.#timestamps) {
       // No replica accepts a tombstone that is behind the fence.
       if (this.#bytes <= bytesMax && time > horizons.fence(rowKeySlot(rowKey))) break;
@@ -90,23 +91,23 @@ export class DeferredDeletes {
   }
 
   #apply(rowKey: RowKey): void {
-    const context = this.#context;
+    const lane = this.#lane;
     const timestamp = this.#timestamps.get(rowKey);
-    const current = context.replica.current(rowKey);
+    const current = lane.replica.current(rowKey);
     if (timestamp === undefined || current === undefined || isTombstone(current) || isSiblingsRow(current))
       return;
     this.#remove(rowKey);
     if (compareRowTimestamp(current, encodeTimestamp(timestamp)) > 0) return;
     // No other node has seen the delete's timestamp, so a node with a slower clock can give a later write a
     // lower one. Such a write is recent by both clocks and arrives promptly, so keep it.
-    const { clockOffsetMaxMs, requestTimeoutMs } = context.limits;
+    const { clockOffsetMaxMs, requestTimeoutMs } = lane.limits;
     const isRecent = rowTime(current) >= timestamp.time - clockOffsetMaxMs;
-    if (isRecent && timestampNow(context) < timestamp.time + clockOffsetMaxMs) return;
+    if (isRecent && timestampNow(lane) < timestamp.time + clockOffsetMaxMs) return;
     const row = encodeRow(rowKey, BODY_TOMBSTONE, timestamp);
-    const plan = context.plans.of(rowKeySlot(rowKey));
-    const deadline = context.now() + requestTimeoutMs;
+    const plan = lane.plans.of(rowKeySlot(rowKey));
+    const deadline = lane.now() + requestTimeoutMs;
     const request = { rowKey, content: row, plan, policy, deadline };
     this.#writesInFlight++;
-    new QuorumWrite(context, request, () => this.#writesInFlight--).start(true);
+    new QuorumWrite(lane, request, () => this.#writesInFlight--).start(true);
   }
 }

@@ -7,25 +7,26 @@ import { CodedError } from '../../../base/errors.ts';
 import type { ReadWaiter } from '../../../replica/replica.ts';
 import type { RowKey } from '../../../rows/key.ts';
 import { type Row, TIMESTAMP_NONE, type Timestamp } from '../../../rows/row.ts';
-import { deadlineError, type NodeContext } from '../../runtime/context.ts';
 import { InFlightRequest } from '../../runtime/in-flight-requests.ts';
+import { deadlineError } from '../../runtime/request-errors.ts';
+import type { LeaderlessLane } from '../lane.ts';
 import type { QuorumReadDone } from '../quorum/quorum-read.ts';
 
 const errorSlowDisk = new CodedError('overloaded', 'none', 'the disk of this node is slow');
 
 /** Any error other than `deadline-exceeded` means that the local row is unusable. */
 export class LocalRead extends InFlightRequest implements ReadWaiter {
-  readonly #context: NodeContext;
+  readonly #lane: LeaderlessLane;
   #done: QuorumReadDone | undefined;
 
-  constructor(context: NodeContext, deadline: number, done: QuorumReadDone) {
+  constructor(lane: LeaderlessLane, deadline: number, done: QuorumReadDone) {
     super(deadline);
-    this.#context = context;
+    this.#lane = lane;
     this.#done = done;
   }
 
   start(rowKey: RowKey): void {
-    const { inFlight, replica } = this.#context;
+    const { inFlight, replica } = this.#lane;
     if (replica.hasUnpersistedChange(rowKey)) inFlight.add(this);
     replica.read(rowKey, this);
   }
@@ -34,16 +35,16 @@ export class LocalRead extends InFlightRequest implements ReadWaiter {
     const done = this.#done;
     if (done === undefined) return;
     this.#done = undefined;
-    if (this.id !== 0) this.#context.inFlight.remove(this);
+    if (this.id !== 0) this.#lane.inFlight.remove(this);
     done(error, row, timestamp);
   }
 
   override tick(): void {
-    const { links, self } = this.#context;
+    const { links, self } = this.#lane;
     if (links.isSlow(self)) this.local(errorSlowDisk, TIMESTAMP_NONE, undefined);
   }
 
   override expire(): void {
-    this.local(deadlineError(this.#context, 'read', 'none'), TIMESTAMP_NONE, undefined);
+    this.local(deadlineError(this.#lane, 'read', 'none'), TIMESTAMP_NONE, undefined);
   }
 }

@@ -10,6 +10,7 @@ import type { Plan } from '../../../quorum/plan.ts';
 import { Collection } from '../../../rows/collection.ts';
 import { BODY_TOMBSTONE, rowTimestamp } from '../../../rows/row.ts';
 import type { WriteProgress } from '../../api/api.ts';
+import { nextTimestamp } from '../../cluster/identity/timestamps.ts';
 import type { PartReader } from '../../execution/collections/collections.ts';
 import { internalErrorOf } from '../../execution/command-failure.ts';
 import { isAuthoritative } from '../../execution/transactions/no-replica.ts';
@@ -17,7 +18,7 @@ import { counterChangeOf } from '../../execution/transactions/string-counter.ts'
 import { KeyState, type KeyWriteResult } from '../../execution/transactions/transaction-view.ts';
 import type { ChangedRows } from '../../execution/versions/sibling-composer.ts';
 import { vectorPruner } from '../../execution/versions/vector-pruning.ts';
-import { type NodeContext, nextTimestamp } from '../../runtime/context.ts';
+import type { LeaderlessLane } from '../lane.ts';
 import { QuorumRead } from '../quorum/quorum-read.ts';
 import { QuorumWrite } from '../quorum/quorum-write.ts';
 import { LocalRead } from './local-read.ts';
@@ -33,12 +34,12 @@ export interface PathListener {
 }
 
 export class QuorumPath {
-  readonly #context: NodeContext;
+  readonly #lane: LeaderlessLane;
   readonly #slot: number;
   readonly #listener: PathListener;
 
-  constructor(context: NodeContext, slot: number, listener: PathListener) {
-    this.#context = context;
+  constructor(lane: LeaderlessLane, slot: number, listener: PathListener) {
+    this.#lane = lane;
     this.#listener = listener;
     this.#slot = slot;
   }
@@ -48,7 +49,7 @@ export class QuorumPath {
   }
 
   get #plan(): Plan {
-    return this.#context.plans.of(this.#slot);
+    return this.#lane.plans.of(this.#slot);
   }
 
   tryRead(state: KeyState): boolean {
@@ -58,12 +59,12 @@ export class QuorumPath {
   read(state: KeyState, done: (error: CodedError | undefined) => void): void {
     if (!this.#mayReadLocally(state)) this.readQuorum(state, done);
     else {
-      new LocalRead(this.#context, this.#deadline, (error, row, timestamp) => {
+      new LocalRead(this.#lane, this.#deadline, (error, row, timestamp) => {
         if (error !== undefined && error.code !== 'deadline-exceeded') this.readQuorum(state, done);
         else {
           state.row = row;
           state.timestamp = timestamp;
-          state.lacksReplica = !isAuthoritative(this.#context, this.#slot);
+          state.lacksReplica = !isAuthoritative(this.#lane, this.#slot);
           done(error);
         }
       }).start(state.rowKey);
@@ -75,8 +76,8 @@ export class QuorumPath {
     const plan = this.#plan;
     const request = { rowKey, plan, policy, deadline: this.#deadline };
     // The disk check or a rebuild may end between the local read and the last reply.
-    const wasAuthoritative = isAuthoritative(this.#context, this.#slot);
-    const read: QuorumRead = new QuorumRead(this.#context, request, (error, row, timestamp) => {
+    const wasAuthoritative = isAuthoritative(this.#lane, this.#slot);
+    const read: QuorumRead = new QuorumRead(this.#lane, request, (error, row, timestamp) => {
       state.row = row;
       state.timestamp = timestamp;
       state.lacksReplica = !wasAuthoritative || !read.includesLocalReplica;
@@ -87,14 +88,14 @@ export class QuorumPath {
 
   /** Loads the local row into `state`. Returns false if the row is corrupt or not durable yet. */
   #tryReadLocal(state: KeyState): boolean {
-    const { replica } = this.#context;
+    const { replica } = this.#lane;
     const { rowKey } = state;
     if (replica.hasUnpersistedChange(rowKey)) return false;
     try {
       const row = replica.peek(rowKey);
       state.row = row;
       state.timestamp = row === undefined ? replica.flushes.of(rowKey) : rowTimestamp(row);
-      state.lacksReplica = !isAuthoritative(this.#context, this.#slot);
+      state.lacksReplica = !isAuthoritative(this.#lane, this.#slot);
       return true;
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
@@ -104,7 +105,7 @@ export class QuorumPath {
 
   /** Returns true if the local row is a read quorum by itself. */
   #mayReadLocally({ policy }: KeyState): boolean {
-    const { readiness } = this.#context;
+    const { readiness } = this.#lane;
     const { replicas, selfIsReplica } = this.#plan;
     if (policy.strict || quorumOf(policy.r, replicas.length) > 1 || !selfIsReplica) return false;
     return readiness.mayServeRead(this.#slot, false);
@@ -117,12 +118,12 @@ export class QuorumPath {
       const part = new KeyState(key, rowKey, replicasMin > policy.r ? { ...policy, r: replicasMin } : policy);
       this.readQuorum(part, (error) => onRead(error, part.row));
     };
-    this.#context.collections.open(state, undefined, { policy, deadline: () => this.#deadline, read }, done);
+    this.#lane.collections.open(state, undefined, { policy, deadline: () => this.#deadline, read }, done);
   }
 
   /** Writes each key with its own quorum, in one frame per peer. */
   commit(states: readonly KeyState[]): void {
-    const context = this.#context;
+    const lane = this.#lane;
     let left = states.length;
     const onKeyDone: KeyDone = (state, outcome) => {
       state.outcome = outcome;
@@ -132,7 +133,7 @@ export class QuorumPath {
     const failures: Map<ByteString, CodedError> = new Map();
     const changes = states.map((state) => this.#tryCompose(state, failures));
     if (failures.size > 0) {
-      for (const state of states) if (isVersionedWrite(state)) context.collections.evict(state.rowKey);
+      for (const state of states) if (isVersionedWrite(state)) lane.collections.evict(state.rowKey);
       this.#listener.composeFailed(failures);
       return;
     }
@@ -151,7 +152,7 @@ export class QuorumPath {
         const plan = this.#plan;
         const deadline = this.#deadline;
         new QuorumWrite(
-          context,
+          lane,
           { rowKey, content: body, plan, policy, deadline, seen, isLocalFirst, staysWithPrevious },
           (error, progress) => onKeyDone(state, { error, progress }),
         ).start(true);
@@ -164,7 +165,7 @@ export class QuorumPath {
       return this.#compose(state);
     } catch (thrown) {
       const { code, message } =
-        thrown instanceof CodedError ? thrown : internalErrorOf(this.#context, 'commit', thrown);
+        thrown instanceof CodedError ? thrown : internalErrorOf(this.#lane, 'commit', thrown);
       failures.set(state.key, new CodedError(code, 'fail', message));
       return undefined;
     }
@@ -172,31 +173,25 @@ export class QuorumPath {
 
   /** Returns the changed rows of a collection or counter. @throws CodedError if a stored row is damaged or missing */
   #compose(state: KeyState): ChangedRows | undefined {
-    const context = this.#context;
+    const lane = this.#lane;
     const { body = BODY_TOMBSTONE, collection, counter } = state.written!;
     const changed = counter === undefined ? collection : counterChangeOf(body, counter);
     if (changed === undefined) return undefined;
-    const timestamp = nextTimestamp(context);
+    const timestamp = nextTimestamp(lane);
     const change = {
       collection: changed,
       row: state.row,
       seen: state.versions,
-      prune: vectorPruner(context),
+      prune: vectorPruner(lane),
     };
-    const rows = context.siblings.composeChange(
-      context,
-      state.rowKey,
-      change,
-      timestamp,
-      this.#plan.replicas,
-    );
-    if (changed instanceof Collection) context.collections.wrote(state.rowKey, changed, rows.rows);
+    const rows = lane.siblings.composeChange(lane, state.rowKey, change, timestamp, this.#plan.replicas);
+    if (changed instanceof Collection) lane.collections.wrote(state.rowKey, changed, rows.rows);
     return rows;
   }
 
   /** Writes the changed rows of a collection or counter individually, each to this node first. */
   #writeChange(state: KeyState, { rows, bases }: ChangedRows, followsKey: boolean, onKeyDone: KeyDone): void {
-    const context = this.#context;
+    const lane = this.#lane;
     const { rowKey, policy } = state;
     const plan = this.#plan;
     const deadline = this.#deadline;
@@ -206,10 +201,10 @@ export class QuorumPath {
     for (const [changedKey, row] of rows) {
       const over = bases.get(changedKey);
       new QuorumWrite(
-        context,
+        lane,
         { rowKey: changedKey, content: row, plan, policy, deadline, seen, over, staysWithPrevious },
         (error, progress) => {
-          if (error !== undefined) context.collections.evict(rowKey);
+          if (error !== undefined) lane.collections.evict(rowKey);
           outcomes.push({ error, progress });
           if (outcomes.length === rows.size) onKeyDone(state, combineOutcomes(outcomes));
         },

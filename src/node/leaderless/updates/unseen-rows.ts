@@ -14,19 +14,19 @@ import { rowKeySlot } from '../../../rows/key.ts';
 import { mergeRows } from '../../../rows/merge.ts';
 import { isRowIntact, isRowLive, type Row, rowTimestamp, TIMESTAMP_NONE } from '../../../rows/row.ts';
 import { markLane, writeRead } from '../../../wire/messages.ts';
-import type { Link } from '../../cluster/peers/links.ts';
+import { observeTimestamp } from '../../cluster/identity/timestamps.ts';
+import { hasWaitedForSlow } from '../../cluster/peers/slow-waits.ts';
 import type { KeyState } from '../../execution/transactions/transaction-view.ts';
 import { isSiblingsPolicy } from '../../execution/transactions/visible-value.ts';
-import { type NodeContext, observeTimestamp } from '../../runtime/context.ts';
 import { InFlightRequest } from '../../runtime/in-flight-requests.ts';
-import { hasWaitedForSlow } from '../../cluster/peers/slow-waits.ts';
+import type { LeaderlessLane } from '../lane.ts';
 
 /** A slow replica may delay a batch by its remaining time divided by this. */
 const waitDivisor = 10;
 
 /** Returns true if an acknowledged write of the key may be stored only on nodes outside the read quorum. */
-function mayBeUnseen(context: NodeContext, { policy }: KeyState): boolean {
-  const { n, topology } = context;
+function mayBeUnseen(lane: LeaderlessLane, { policy }: KeyState): boolean {
+  const { n, topology } = lane;
   const unasked = n - quorumOf(policy.r, n);
   if (!policy.strict && topology.members.length > n) return true;
   return unasked >= quorumOf(policy.w, n);
@@ -36,19 +36,18 @@ function mayBeUnseen(context: NodeContext, { policy }: KeyState): boolean {
  * Returns true if the batch must read the key from all replicas before it writes. Call this after its
  * transactions have run.
  */
-export function needsAllReplicas(context: NodeContext, state: KeyState): boolean {
+export function needsAllReplicas(lane: LeaderlessLane, state: KeyState): boolean {
   if (state.silentReplicas !== undefined || !state.isDeletedUnseen) return false;
-  if (state.isBlind || state.error !== undefined || isLinearizablePolicy(state.policy, context.n))
-    return false;
-  return !isRowLive(state.row, context.wall()) && mayBeUnseen(context, state);
+  if (state.isBlind || state.error !== undefined || isLinearizablePolicy(state.policy, lane.n)) return false;
+  return !isRowLive(state.row, lane.wall()) && mayBeUnseen(lane, state);
 }
 
 /**
  * Returns true if deleting a key that no replica reported must be deferred, because the silent nodes could
  * form a write quorum.
  */
-export function needsDeferral(context: NodeContext, state: KeyState): boolean {
-  const { n, topology, links, plans, self } = context;
+export function needsDeferral(lane: LeaderlessLane, state: KeyState): boolean {
+  const { n, topology, links, plans, self } = lane;
   const { policy, silentReplicas } = state;
   if (silentReplicas === undefined || state.written !== undefined || isSiblingsPolicy(policy)) return false;
   const { replicas } = plans.of(rowKeySlot(state.rowKey));
@@ -62,7 +61,7 @@ export function needsDeferral(context: NodeContext, state: KeyState): boolean {
  * silent.
  */
 export class AllReplicasRead extends InFlightRequest {
-  readonly #context: NodeContext;
+  readonly #lane: LeaderlessLane;
   readonly #state: KeyState;
   readonly #done: (row: Row | undefined, silent: number) => void;
   readonly #waiting: Set<NodeId> = new Set();
@@ -75,21 +74,21 @@ export class AllReplicasRead extends InFlightRequest {
    * @param done receives the row of `state` merged with all replies, and the number of silent replicas
    */
   constructor(
-    context: NodeContext,
+    lane: LeaderlessLane,
     state: KeyState,
     deadline: number,
     done: (row: Row | undefined, silent: number) => void,
   ) {
-    super(context.now() + (deadline - context.now()) / waitDivisor);
-    this.#context = context;
+    super(lane.now() + (deadline - lane.now()) / waitDivisor);
+    this.#lane = lane;
     this.#state = state;
     this.#done = done;
     this.#row = state.row;
-    this.#beganAt = context.now();
+    this.#beganAt = lane.now();
   }
 
   start(): void {
-    const { inFlight, links, plans, readiness, now } = this.#context;
+    const { inFlight, links, plans, readiness, now } = this.#lane;
     const { rowKey, timestamp = TIMESTAMP_NONE } = this.#state;
     const slot = rowKeySlot(rowKey);
     const plan = plans.of(slot);
@@ -101,7 +100,7 @@ export class AllReplicasRead extends InFlightRequest {
       if (writer === undefined) continue;
       this.#waiting.add(peer);
       writeRead(
-        markLane(writer, this.#context),
+        markLane(writer, this.#lane.scope),
         this.id,
         this.deadline - now(),
         false,
@@ -120,26 +119,26 @@ export class AllReplicasRead extends InFlightRequest {
     if (this.#waiting.size === 0) this.expire();
   }
 
-  override readRow(link: Link, row: Row): void {
+  override readRow(peer: NodeId, row: Row): void {
     const { rowKey } = this.#state;
     const isIntact = isRowIntact(rowKey, row);
-    if (isIntact && !this.#context.replica.isFlushed(rowKey, row)) {
-      observeTimestamp(this.#context, rowTimestamp(row));
+    if (isIntact && !this.#lane.replica.isFlushed(rowKey, row)) {
+      observeTimestamp(this.#lane, rowTimestamp(row));
       this.#row = this.#row === undefined ? row : mergeRows(rowKey, this.#row, row);
     }
-    this.#onReply(link.member.id, isIntact);
+    this.#onReply(peer, isIntact);
   }
 
-  override readEqual(link: Link): void {
-    this.#onReply(link.member.id, true);
+  override readEqual(peer: NodeId): void {
+    this.#onReply(peer, true);
   }
 
-  override readTimestamp(link: Link): void {
-    this.#onReply(link.member.id, true);
+  override readTimestamp(peer: NodeId): void {
+    this.#onReply(peer, true);
   }
 
-  override readFlushedUpTo(link: Link): void {
-    this.#onReply(link.member.id, true);
+  override readFlushedUpTo(peer: NodeId): void {
+    this.#onReply(peer, true);
   }
 
   override refusedBy(peer: NodeId): void {
@@ -151,12 +150,12 @@ export class AllReplicasRead extends InFlightRequest {
   }
 
   override tick(now: number): void {
-    if (hasWaitedForSlow(this.#context.links, this.#waiting, now - this.#beganAt, 'brief')) this.expire();
+    if (hasWaitedForSlow(this.#lane.links, this.#waiting, now - this.#beganAt, 'brief')) this.expire();
   }
 
   override expire(): void {
     this.#waiting.clear();
-    this.#context.inFlight.remove(this);
+    this.#lane.inFlight.remove(this);
     this.#done(this.#row, this.#silent);
   }
 }

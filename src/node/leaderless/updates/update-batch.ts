@@ -18,11 +18,13 @@ import {
   type WriteProgress,
 } from '../../api/api.ts';
 import { Prefetch } from '../../execution/admission/prefetch.ts';
+import { BATCH_BYTES_MAX } from '../../execution/batches/limits.ts';
 import { InternalRedirect } from '../../execution/collections/internal-redirect.ts';
 import type { Transaction } from '../../execution/transactions/transaction.ts';
 import { type BatchKeys, KeyState, TransactionView } from '../../execution/transactions/transaction-view.ts';
-import { deadlineError, type NodeContext } from '../../runtime/context.ts';
+import { deadlineError } from '../../runtime/request-errors.ts';
 import type { Requester } from '../forwarding/forwarded-options.ts';
+import type { LeaderlessLane } from '../lane.ts';
 import type { DeferredDeletes } from './deferred-deletes.ts';
 import type { PathListener } from './quorum-path.ts';
 import { combineOutcomes, QuorumPath } from './quorum-path.ts';
@@ -37,7 +39,7 @@ export interface QueuedTransaction extends Transaction {
 }
 
 export interface BatchOwner {
-  readonly context: NodeContext;
+  readonly lane: LeaderlessLane;
   readonly deferred: DeferredDeletes;
   /** The number of unanswered transactions. */
   waiting: number;
@@ -47,9 +49,7 @@ export interface BatchOwner {
   batchEnded(slot: number, unserved: readonly QueuedTransaction[]): void;
 }
 
-/** Once a batch has written this many bytes, its remaining transactions wait for the next batch. */
-export const BATCH_BYTES_MAX: number = 4 * 1024 * 1024;
-/** Likewise once it has run for this many milliseconds, as scripts may. */
+/** Once a batch has run for this many milliseconds, as scripts may, its remaining transactions wait for the next. */
 const batchMsMax = 20;
 
 /** After this many restarts because its keys were overwritten during a pause, a batch is left to time out. */
@@ -68,7 +68,7 @@ export class UpdateBatch implements BatchKeys, PathListener {
   wall = 0;
   /** The latest deadline of the transactions. */
   deadline = 0;
-  readonly #context: NodeContext;
+  readonly #lane: LeaderlessLane;
   readonly #owner: BatchOwner;
   readonly #path: QuorumPath;
   #transactions: readonly QueuedTransaction[];
@@ -102,22 +102,22 @@ export class UpdateBatch implements BatchKeys, PathListener {
   #long: LongWork | undefined = undefined;
 
   constructor(owner: BatchOwner, slot: number, transactions: readonly QueuedTransaction[]) {
-    const { context } = owner;
+    const { lane } = owner;
     for (const transaction of transactions) this.deadline = Math.max(this.deadline, transaction.deadline);
     this.slot = slot;
-    this.#context = context;
+    this.#lane = lane;
     this.#owner = owner;
     this.#transactions = transactions;
-    this.#path = new QuorumPath(context, slot, this);
+    this.#path = new QuorumPath(lane, slot, this);
   }
 
   start(): void {
-    this.#flushes = this.#context.replica.flushes.ofSlot(this.slot);
+    this.#flushes = this.#lane.replica.flushes.ofSlot(this.slot);
     this.#readDeclaredKeys();
   }
 
   get listings(): ListingRequests {
-    return this.#context.listings;
+    return this.#lane.listings;
   }
 
   /**
@@ -128,7 +128,7 @@ export class UpdateBatch implements BatchKeys, PathListener {
     for (const transaction of this.#transactions) {
       if (transaction.deadline > now || this.#expired.has(transaction)) continue;
       const isSent = this.#isWriting && !this.#unserved.includes(transaction);
-      this.#answerOne(transaction, deadlineError(this.#context, 'update', isSent ? 'unknown' : 'fail'), null);
+      this.#answerOne(transaction, deadlineError(this.#lane, 'update', isSent ? 'unknown' : 'fail'), null);
       this.#expired.add(transaction);
     }
   }
@@ -143,7 +143,7 @@ export class UpdateBatch implements BatchKeys, PathListener {
     if (this.#expired.has(transaction)) return;
     this.#owner.waiting--;
     for (const state of deletedUnseen)
-      if (needsDeferral(this.#context, state)) this.#owner.deferred.add(state.rowKey);
+      if (needsDeferral(this.#lane, state)) this.#owner.deferred.add(state.rowKey);
     transaction.done(error, reply, progress);
   }
 
@@ -165,14 +165,14 @@ export class UpdateBatch implements BatchKeys, PathListener {
 
   /** Ends a batch that has sent no writes, because the node stops. */
   #abandon(): void {
-    const error = deadlineError(this.#context, 'update', 'fail');
+    const error = deadlineError(this.#lane, 'update', 'fail');
     for (const transaction of this.#transactions) this.#answerOne(transaction, error, null);
     this.#end([]);
   }
 
   #releaseKeys(): void {
     for (const state of this.#states.values()) state.release();
-    this.#context.collections.release(this.slot, this);
+    this.#lane.collections.release(this.slot, this);
   }
 
   /** Restarts the batch. Nothing was written, and its reads may be stale. */
@@ -182,7 +182,7 @@ export class UpdateBatch implements BatchKeys, PathListener {
     this.#unserved = [];
     this.#states.clear();
     this.#long?.changed.clear();
-    this.expire(this.#context.now());
+    this.expire(this.#lane.now());
     this.#transactions = this.#withoutExpired(this.#transactions);
     if (this.#transactions.length === 0) this.#end([]);
     else this.start();
@@ -196,14 +196,14 @@ export class UpdateBatch implements BatchKeys, PathListener {
   }
 
   #beginLongWork(): LongWork {
-    this.#long ??= { since: this.#context.now(), isPaused: false, changed: new Set(), staleRuns: 0 };
+    this.#long ??= { since: this.#lane.now(), isPaused: false, changed: new Set(), staleRuns: 0 };
     this.#owner.longBatches.add(this);
     return this.#long;
   }
 
   /** True while this node itself is working for the batch, so that a timeout would mean no fault. */
   get isProgressing(): boolean {
-    const { collections, limits, now } = this.#context;
+    const { collections, limits, now } = this.#lane;
     const { since, isPaused, staleRuns } = this.#long!;
     // Tombstone collection assumes that no request is older than the margin.
     if (staleRuns > staleRunsMax || now() - since > limits.horizonMarginMs / 2) return false;
@@ -223,7 +223,7 @@ export class UpdateBatch implements BatchKeys, PathListener {
    * get later timestamps, and undo that write.
    */
   #isOvertaken(): boolean {
-    const { replica } = this.#context;
+    const { replica } = this.#lane;
     const long = this.#long!;
     const isOverwritten = [...long.changed].some((state) => state.isOlderThanLocal(replica));
     if (!isOverwritten || !this.states.some(({ written }) => written !== undefined))
@@ -239,9 +239,9 @@ export class UpdateBatch implements BatchKeys, PathListener {
   ): void {
     const long = this.#beginLongWork();
     long.isPaused = true;
-    this.#context.steps.finish(steps, wait, (thrown, result) => {
+    this.#lane.steps.finish(steps, wait, (thrown, result) => {
       long.isPaused = false;
-      if (this.#context.inFlight.closed) this.#abandon();
+      if (this.#lane.inFlight.closed) this.#abandon();
       else done(thrown, result);
     });
   }
@@ -274,7 +274,7 @@ export class UpdateBatch implements BatchKeys, PathListener {
       state.batch = this;
       state.error = this.#damaged.get(key);
       this.#states.set(key, state);
-      const isCold = isDeclared && this.#context.replica.wouldBlock(state.rowKey, 'value');
+      const isCold = isDeclared && this.#lane.replica.wouldBlock(state.rowKey, 'value');
       if (isCold || !this.#path.tryRead(state)) this.#readWaiting(state, isCold);
     }
     return state.isLoading ? undefined : state;
@@ -289,7 +289,7 @@ export class UpdateBatch implements BatchKeys, PathListener {
       this.#path.read(state, onRead);
       return;
     }
-    new Prefetch(this.#context, this.deadline, (error) => {
+    new Prefetch(this.#lane, this.deadline, (error) => {
       if (error !== undefined || this.#path.tryRead(state)) onRead(error);
       else this.#path.read(state, onRead);
     }).start(state.rowKey, 'value');
@@ -321,7 +321,7 @@ export class UpdateBatch implements BatchKeys, PathListener {
   #advance(): void {
     if (this.#pending > 0) return;
     // A flush arrived: some keys were read before it, and others possibly after.
-    if (this.#context.replica.flushes.isAbove(this.slot, this.#flushes)) this.#restart();
+    if (this.#lane.replica.flushes.isAbove(this.slot, this.#flushes)) this.#restart();
     else this.#run();
   }
 
@@ -330,8 +330,8 @@ export class UpdateBatch implements BatchKeys, PathListener {
    * reply waits long for a later one, or uses a stale clock.
    */
   #run(): void {
-    const context = this.#context;
-    this.wall = context.wall();
+    const lane = this.#lane;
+    this.wall = lane.wall();
     for (const state of this.#states.values()) state.reset();
     this.#transactions = this.#withoutExpired(this.#transactions);
     this.#executed = [];
@@ -340,7 +340,7 @@ export class UpdateBatch implements BatchKeys, PathListener {
     this.#mustRerun = false;
     this.#hasPaused = false;
     this.#isAdvanceSuspended = true;
-    this.#cutoffAt = this.#transactions.length > 1 ? context.now() + batchMsMax : 0;
+    this.#cutoffAt = this.#transactions.length > 1 ? lane.now() + batchMsMax : 0;
     this.#runFrom(0);
   }
 
@@ -358,12 +358,12 @@ export class UpdateBatch implements BatchKeys, PathListener {
   }
 
   get #isPastCutoff(): boolean {
-    return this.#context.now() >= this.#cutoffAt;
+    return this.#lane.now() >= this.#cutoffAt;
   }
 
   #execute(at: number): RunOutcome | 'paused' {
     const transaction = this.#transactions[at]!;
-    const view = new TransactionView(this.#context, this, transaction);
+    const view = new TransactionView(this.#lane, this, transaction);
     try {
       transaction.checkLoan();
       const work = transaction.run(view);
@@ -376,7 +376,7 @@ export class UpdateBatch implements BatchKeys, PathListener {
   }
 
   #executeSteps(at: number, view: TransactionView, steps: Steps<UpdateReply>): 'ended' | 'paused' {
-    const step = this.#context.steps.advance(steps);
+    const step = this.#lane.steps.advance(steps);
     if (step.done === true) {
       this.#succeed(this.#transactions[at]!, view, step.value);
       return 'ended';
@@ -444,7 +444,7 @@ export class UpdateBatch implements BatchKeys, PathListener {
 
   /** @param served how many transactions have run */
   #endRun(served: number): void {
-    const context = this.#context;
+    const lane = this.#lane;
     this.#isAdvanceSuspended = false;
     // A transaction that timed out during a pause was answered "nothing was written".
     if (this.#mustRerun || this.#pending > 0 || (this.#hasPaused && this.#hasExpiredAmong(served))) {
@@ -456,7 +456,7 @@ export class UpdateBatch implements BatchKeys, PathListener {
       return;
     }
     this.#unserved = this.#transactions.slice(served);
-    const unseen = this.states.filter((state) => needsAllReplicas(context, state));
+    const unseen = this.states.filter((state) => needsAllReplicas(lane, state));
     if (unseen.length === 0) this.#commit();
     else this.#readAllReplicas(unseen);
   }
@@ -470,19 +470,19 @@ export class UpdateBatch implements BatchKeys, PathListener {
    * is found.
    */
   #readAllReplicas(states: readonly KeyState[]): void {
-    const context = this.#context;
+    const lane = this.#lane;
     let left = states.length;
     let isFound = false;
     for (const state of states) {
-      new AllReplicasRead(context, state, this.deadline, (row, silent) => {
+      new AllReplicasRead(lane, state, this.deadline, (row, silent) => {
         if (state.applyReplicaRead(row, silent)) isFound = true;
         if (--left > 0) return;
-        if (context.inFlight.closed) {
+        if (lane.inFlight.closed) {
           this.#abandon();
           return;
         }
         // A transaction that timed out meanwhile was answered "nothing was written", so rerun without it.
-        const isStale = this.#expired.size > 0 || context.replica.flushes.isAbove(this.slot, this.#flushes);
+        const isStale = this.#expired.size > 0 || lane.replica.flushes.isAbove(this.slot, this.#flushes);
         if (isFound || isStale) this.#advance();
         else this.#commit();
       }).start();

@@ -13,7 +13,8 @@ import type { ByteString } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import type { Policy } from '../../../policy/policy.ts';
 import { type RowKey, rowKeySlot } from '../../../rows/key.ts';
-import { deadlineError, type NodeContext } from '../../runtime/context.ts';
+import { deadlineError } from '../../runtime/request-errors.ts';
+import type { LeaderlessLane } from '../lane.ts';
 import { DeferredDeletes } from './deferred-deletes.ts';
 import { type BatchOwner, type QueuedTransaction, UpdateBatch } from './update-batch.ts';
 
@@ -28,7 +29,7 @@ interface SlotQueue {
 const queueMax = 10_000;
 
 export class UpdateBatches implements BatchOwner {
-  readonly context: NodeContext;
+  readonly lane: LeaderlessLane;
   readonly #wake: () => void;
   readonly #queues: Map<number, SlotQueue> = new Map();
   /** Queues whose next batch starts at the end of this event-loop iteration. */
@@ -41,16 +42,16 @@ export class UpdateBatches implements BatchOwner {
   readonly deferred: DeferredDeletes;
 
   /** @param wake schedules a callback at the end of the event-loop iteration */
-  constructor(context: NodeContext, wake: () => void) {
-    this.context = context;
+  constructor(lane: LeaderlessLane, wake: () => void) {
+    this.lane = lane;
     this.#wake = wake;
-    this.deferred = new DeferredDeletes(context);
+    this.deferred = new DeferredDeletes(lane);
   }
 
   enqueue(slot: number, transaction: QueuedTransaction): void {
-    const context = this.context;
-    const isFirst = context.plans.of(slot).primary === context.self;
-    const refusal = isFirst ? context.collections.redirectFor(slot) : undefined;
+    const lane = this.lane;
+    const isFirst = lane.plans.of(slot).primary === lane.self;
+    const refusal = isFirst ? lane.collections.redirectFor(slot) : undefined;
     if (refusal !== undefined) {
       transaction.done(refusal, null, undefined);
       return;
@@ -62,7 +63,7 @@ export class UpdateBatches implements BatchOwner {
       this.#schedule(queue);
     }
     if (queue.waiting.length >= queueMax) {
-      this.context.counters.failuresOverload++;
+      this.lane.counters.failuresOverload++;
       const message = `${queueMax} updates of keys in this slot are already queued; nothing was written; try again later`;
       transaction.done(new CodedError('overloaded', 'fail', message), null, undefined);
       return;
@@ -100,7 +101,7 @@ export class UpdateBatches implements BatchOwner {
 
   /** Gives every request for the slot of a progressing batch most of a timeout again, and tells its origin. */
   #extendDeadlines(now: number): void {
-    const timeoutMs = this.context.limits.requestTimeoutMs;
+    const timeoutMs = this.lane.limits.requestTimeoutMs;
     this.#extendAt = now + timeoutMs / 32;
     const extend = (transaction: QueuedTransaction): void => {
       const leftMs = transaction.deadline - now;
@@ -125,7 +126,7 @@ export class UpdateBatches implements BatchOwner {
 
   #expire(transaction: QueuedTransaction): void {
     this.waiting--;
-    transaction.done(deadlineError(this.context, 'update', 'fail'), null, undefined);
+    transaction.done(deadlineError(this.lane, 'update', 'fail'), null, undefined);
   }
 
   #startBatch(queue: SlotQueue): void {
@@ -151,7 +152,7 @@ export class UpdateBatches implements BatchOwner {
    */
   #dequeue(queue: SlotQueue): QueuedTransaction[] {
     const { waiting } = queue;
-    const now = this.context.now();
+    const now = this.lane.now();
     const policies: Map<ByteString, Policy> = new Map();
     const dequeued: QueuedTransaction[] = [];
     const isCompatible = (transaction: QueuedTransaction): boolean =>

@@ -16,15 +16,15 @@ import { isHeadKey, rowKeyOf, rowKeySlot } from '../../../rows/key.ts';
 import { rowTime } from '../../../rows/row.ts';
 import type { ListingRequests, UpdateReply } from '../../api/api.ts';
 import { KeyNotLoaded, WouldBlock } from '../../api/api.ts';
+import { timestampNow } from '../../cluster/identity/timestamps.ts';
+import { BATCH_BYTES_MAX } from '../../execution/batches/limits.ts';
 import { internalErrorOf } from '../../execution/command-failure.ts';
 import { bytesOfReply } from '../../execution/remote/call-codec.ts';
 import { ReturnedRequest, returnedFor } from '../../execution/remote/returned-request.ts';
 import type { Transaction } from '../../execution/transactions/transaction.ts';
 import type { BatchKeys } from '../../execution/transactions/transaction-view.ts';
 import { KeyState, TransactionView } from '../../execution/transactions/transaction-view.ts';
-import { BATCH_BYTES_MAX } from '../../leaderless/updates/update-batch.ts';
-import type { NodeContext } from '../../runtime/context.ts';
-import { timestampNow } from '../../runtime/context.ts';
+import type { LoggedLane } from '../lane.ts';
 import type { LoggedRow } from '../replica/entry.ts';
 import type { Borrower } from './borrower.ts';
 import type { Draft } from './draft.ts';
@@ -51,7 +51,7 @@ const restartsMax = 2;
 
 export class Batch implements BatchKeys, RunningBatch {
   readonly mode: BatchMode;
-  readonly lane: NodeContext;
+  readonly lane: LoggedLane;
   wall = 0;
   isStale = false;
   /** The jobs that have run. Their results become final when the batch commits. */
@@ -74,7 +74,7 @@ export class Batch implements BatchKeys, RunningBatch {
   #isComputing = false;
   #waitingSince = 0;
 
-  constructor(owner: BatchOwner, lane: NodeContext, mode: BatchMode) {
+  constructor(owner: BatchOwner, lane: LoggedLane, mode: BatchMode) {
     this.#owner = owner;
     this.lane = lane;
     this.mode = mode;
@@ -101,7 +101,7 @@ export class Batch implements BatchKeys, RunningBatch {
     const { previous, transaction } = job;
     assert(transaction !== undefined, 'a job is prepared before it runs');
     if (job.phase !== 'pending') return 'ended';
-    if (transaction.context !== this.lane) return 'next-batch';
+    if (transaction.lane !== this.lane) return 'next-batch';
     const isBlocked = previous?.phase === 'pending' && previous.batch !== this;
     if (isBlocked || previous?.status === 'refused') {
       this.#owner.handBack(job);
@@ -511,7 +511,7 @@ export class Batch implements BatchKeys, RunningBatch {
       lane.topology.members.length > lane.n &&
       lane.unseenWrites.mayExist
     )
-      this.#owner.draft.environment.lane(lane.isSiteLane).deferredDeletes.add(rowKey);
+      lane.quorums.deferDelete(rowKey);
   }
 
   #restart(): void {
@@ -535,7 +535,7 @@ export class Batch implements BatchKeys, RunningBatch {
 }
 
 /** A script's listing must include the earlier writes of its connection, which may not be committed yet. */
-function listingsAfter({ listings }: NodeContext, settle: (proceed: () => void) => void): ListingRequests {
+function listingsAfter({ listings }: LoggedLane, settle: (proceed: () => void) => void): ListingRequests {
   return {
     monotonic: () => listings.monotonic(),
     scan: (...args) => settle(() => listings.scan(...args)),

@@ -12,9 +12,9 @@ import { rowKeySlot } from '../../../rows/key.ts';
 import { INTER_SITE_TRIPS } from '../../execution/admission/admission.ts';
 import { returnedFor } from '../../execution/remote/returned-request.ts';
 import type { KeyState } from '../../execution/transactions/transaction-view.ts';
-import type { NodeContext } from '../../runtime/context.ts';
 import type { LoanReport } from '../environment.ts';
 import { liveCountOf, roundTripMsOf } from '../environment.ts';
+import type { LoggedLane } from '../lane.ts';
 import type { Group } from '../layout.ts';
 import { unitOf } from '../layout.ts';
 import { bytesOfRows } from '../replica/entry.ts';
@@ -78,7 +78,7 @@ export class Borrower {
    * Returns where a key's row is, or what the job must wait for.
    * @throws CodedError if the job must run elsewhere, or not at all
    */
-  access(lane: NodeContext, job: Job, { key, rowKey, policy }: KeyState): 'own' | 'borrowed' | Condition {
+  access(lane: LoggedLane, job: Job, { key, rowKey, policy }: KeyState): 'own' | 'borrowed' | Condition {
     const {
       environment: { layout },
       replica: { group },
@@ -119,7 +119,7 @@ export class Borrower {
   }
 
   /** Returns true if a row's partition has been requested from another group, and that has a live majority. */
-  isExpected(lane: NodeContext, rowKey: RowKey): boolean {
+  isExpected(lane: LoggedLane, rowKey: RowKey): boolean {
     const owner = this.#loans.get(unitOf(lane, rowKeySlot(rowKey)))?.owner;
     return (
       owner !== undefined &&
@@ -129,17 +129,17 @@ export class Borrower {
   }
 
   /** Returns true if another group has lent a row's partition, and this leader still uses that loan. */
-  isHeld(lane: NodeContext, rowKey: RowKey): boolean {
+  isHeld(lane: LoggedLane, rowKey: RowKey): boolean {
     return this.#heldLoanOf(lane, rowKey) !== undefined;
   }
 
-  #heldLoanOf(lane: NodeContext, rowKey: RowKey): Loan | undefined {
+  #heldLoanOf(lane: LoggedLane, rowKey: RowKey): Loan | undefined {
     const loan = this.#loans.size === 0 ? undefined : this.#loans.get(unitOf(lane, rowKeySlot(rowKey)));
     return loan?.phase === 'held' && loan.owner.id !== this.#draft.replica.group.id ? loan : undefined;
   }
 
   /** Returns the cache for a row, if its loan `isHeld`. */
-  cacheOf(lane: NodeContext, rowKey: RowKey): BorrowedRows | undefined {
+  cacheOf(lane: LoggedLane, rowKey: RowKey): BorrowedRows | undefined {
     const loan = this.#heldLoanOf(lane, rowKey);
     if (loan !== undefined) loan.cache ??= new BorrowedRows(this.#cacheBudget);
     return loan?.cache;
@@ -152,7 +152,7 @@ export class Borrower {
   }
 
   /** Counts a job that has run, for the partitions of its keys. */
-  used(lane: NodeContext, { attempt }: Job, keys: readonly KeyState[]): void {
+  used(lane: LoggedLane, { attempt }: Job, keys: readonly KeyState[]): void {
     if (this.#loans.size === 0) {
       for (const { rowKey } of keys) this.lender.count(unitOf(lane, rowKeySlot(rowKey)));
       return;
@@ -174,7 +174,7 @@ export class Borrower {
   }
 
   /** @throws ReturnedRequest if the owner should rather serve a large collection, which it need not fetch */
-  beforeLoading(lane: NodeContext, job: Job, rowKey: RowKey): void {
+  beforeLoading(lane: LoggedLane, job: Job, rowKey: RowKey): void {
     const unit = unitOf(lane, rowKeySlot(rowKey));
     const loan = this.#loans.get(unit);
     if (

@@ -11,7 +11,8 @@ import type { Timestamp } from '../../../rows/row.ts';
 import { encodeTimestamp } from '../../../rows/row.ts';
 import type { UpdateReply } from '../../api/api.ts';
 import { compareMarks } from '../../cluster/identity/identity.ts';
-import { type NodeContext, nextTimestamp, observeTime, observeTimestamp } from '../../runtime/context.ts';
+import { nextTimestamp, observeTime, observeTimestamp } from '../../cluster/identity/timestamps.ts';
+import type { GroupsContext } from '../context.ts';
 import type { Control } from '../environment.ts';
 import { liveCountOf, mayCommit } from '../environment.ts';
 import { unitOf } from '../layout.ts';
@@ -106,7 +107,7 @@ function requireEpoch(state: GroupState, epoch: number): void {
     throw new CodedError('unavailable', 'fail', 'the request is of an earlier epoch');
 }
 
-function observe(context: NodeContext, time: HlcReading): void {
+function observe(context: GroupsContext, time: HlcReading): void {
   if (!observeTime(context, time))
     throw new CodedError('clock-offset', 'fail', 'a timestamp is too far ahead of the clock of a leader');
 }
@@ -174,7 +175,7 @@ function* lend(leader: ControlledLeader, loan: Extract<Control, { type: 'lend' }
     if (earlier !== undefined && earlier.to !== loan.to) return true;
     const slot = context.topology.read.firstSlotOf(unit >> 1);
     const access = state.accessTo(
-      environment.lane((unit & 1) === 1).context,
+      environment.lane((unit & 1) === 1 ? 'site' : 'cluster'),
       slot,
       replica.group,
       environment.layout,

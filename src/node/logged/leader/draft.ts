@@ -7,9 +7,9 @@ import { isHeadKey, rowKeySlot } from '../../../rows/key.ts';
 import type { Row } from '../../../rows/row.ts';
 import { compareRowTimestamps } from '../../../rows/row.ts';
 import type { UpdateReply } from '../../api/api.ts';
+import { clockSetBackMs } from '../../cluster/identity/timestamps.ts';
 import { bytesOfReply } from '../../execution/remote/call-codec.ts';
 import { returnedFor } from '../../execution/remote/returned-request.ts';
-import { clockSetBackMs } from '../../runtime/context.ts';
 import type { Environment } from '../environment.ts';
 import type { Group } from '../layout.ts';
 import type { Change, EntryContent, LoggedRow, Receipts } from '../replica/entry.ts';
@@ -130,7 +130,7 @@ export class Draft {
     let latest: Row | undefined;
     for (const each of rows) {
       const slot = rowKeySlot(each.rowKey);
-      const plan = environment.lane(each.isSiteRow).context.plans.of(slot);
+      const plan = environment.lane(each.isSiteRow ? 'site' : 'cluster').plans.of(slot);
       const isExecuted = source === 'fresh' || source === 'executed';
       const owner = layout.ownerOf(plan);
       const isBorrowed = isExecuted && owner !== replica.group;

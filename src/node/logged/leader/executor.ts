@@ -1,9 +1,9 @@
 /** Queues a leader's jobs, and gives each to the fastest kind of batch that can run it. */
 
 import { CodedError } from '../../../base/errors.ts';
-import { isLinearizablePolicy } from '../../../policy/policy.ts';
+import { scopeOf } from '../../cluster/sites/lane.ts';
+import { BATCH_BYTES_MAX } from '../../execution/batches/limits.ts';
 import { returnedFor } from '../../execution/remote/returned-request.ts';
-import { BATCH_BYTES_MAX } from '../../leaderless/updates/update-batch.ts';
 import type { BatchOwner } from './batch.ts';
 import { Batch } from './batch.ts';
 import { Borrower } from './borrower.ts';
@@ -92,7 +92,7 @@ export class Executor implements BatchOwner {
     const jobs = this.#take(mode);
     let at = 0;
     while (at < jobs.length && (at === 0 || this.hasRoom)) {
-      const batch = new Batch(this, jobs[at]!.transaction!.context, mode);
+      const batch = new Batch(this, this.draft.environment.lane(jobs[at]!.transaction!.lane.scope), mode);
       at = mode === 'alone' ? at + batch.run([jobs[at]!]) : batch.run(jobs, at);
     }
     if (at < jobs.length) this.queue = this.queue.concat(jobs.slice(at));
@@ -120,12 +120,11 @@ export class Executor implements BatchOwner {
   /** Returns false if the job has failed. */
   #prepare(job: Job): boolean {
     const { environment } = this.draft;
-    const { topology, n } = environment.context;
     const { operation } = job;
-    const lane = environment.lane(topology.hasSites && !isLinearizablePolicy(operation.policy, n));
+    const lane = environment.lane(scopeOf(environment.context, operation.policy));
     job.waitsFor = job.blockedBy = undefined;
     try {
-      if (job.transaction?.context !== lane.context) job.transaction = lane.updates.prepare(operation, 'log');
+      if (job.transaction?.lane !== lane) job.transaction = lane.transactions.prepare(operation, 'log');
       return true;
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;

@@ -11,14 +11,14 @@ import { rowKeySlot } from '../../../rows/key.ts';
 import type { Row } from '../../../rows/row.ts';
 import { rowTimestamp } from '../../../rows/row.ts';
 import type { ReadDone } from '../../api/api.ts';
+import type { Lane } from '../../cluster/sites/lane.ts';
 import { Prefetch } from '../../execution/admission/prefetch.ts';
 import type { PartReader } from '../../execution/collections/collections.ts';
 import { withPending } from '../../execution/collections/collections.ts';
 import { InternalRedirect } from '../../execution/collections/internal-redirect.ts';
 import { returnedFor } from '../../execution/remote/returned-request.ts';
 import type { KeyState } from '../../execution/transactions/transaction-view.ts';
-import { QuorumRead } from '../../leaderless/quorum/quorum-read.ts';
-import type { NodeContext } from '../../runtime/context.ts';
+import type { LoggedLane } from '../lane.ts';
 import type { BorrowedRows } from './borrowed-rows.ts';
 import type { Borrower } from './borrower.ts';
 import type { Draft } from './draft.ts';
@@ -26,7 +26,7 @@ import type { Draft } from './draft.ts';
 const parallelReadsMax = 256;
 
 function setRow(
-  { replica }: NodeContext,
+  { replica }: LoggedLane,
   state: KeyState,
   stored: Row | undefined,
   pending: Row | undefined,
@@ -37,7 +37,7 @@ function setRow(
 }
 
 /** Returns true if a policy asks for more replicas than its consistency needs, in order to compare them. */
-export function comparesReplicas({ r }: Policy, { n }: NodeContext): boolean {
+export function comparesReplicas({ r }: Policy, { n }: Lane): boolean {
   return Math.min(r, n) > (n >> 1) + 1;
 }
 
@@ -47,7 +47,7 @@ export function comparesReplicas({ r }: Policy, { n }: NodeContext): boolean {
  */
 export function readAtOnce(
   draft: Draft,
-  lane: NodeContext,
+  lane: LoggedLane,
   state: KeyState,
   isOwn: boolean,
   mayPrefetch: boolean,
@@ -84,7 +84,7 @@ export function readAtOnce(
  */
 export function fetchRows(
   { draft, loans }: { readonly draft: Draft; readonly loans: Borrower },
-  lane: NodeContext,
+  lane: LoggedLane,
   states: readonly KeyState[],
   deadline: () => number,
   done: () => void,
@@ -104,13 +104,7 @@ export function fetchRows(
   fetchFrom(0);
 }
 
-function fetchRow(
-  draft: Draft,
-  lane: NodeContext,
-  state: KeyState,
-  deadline: number,
-  done: () => void,
-): void {
+function fetchRow(draft: Draft, lane: LoggedLane, state: KeyState, deadline: number, done: () => void): void {
   const { rowKey } = state;
   const isOwn = draft.environment.layout.ownerOf(lane.plans.of(rowKeySlot(rowKey))) === draft.replica.group;
   const readQuorum = (): void =>
@@ -128,14 +122,14 @@ function fetchRow(
     }).start(rowKey, 'value');
 }
 
-function majorityPolicy({ n }: NodeContext, r: number): Policy {
+function majorityPolicy({ n }: LoggedLane, r: number): Policy {
   const majority = (n >> 1) + 1;
   return { r: Math.max(r, majority), w: majority, strict: true };
 }
 
 function readMajority(
   draft: Draft,
-  lane: NodeContext,
+  lane: LoggedLane,
   rowKey: RowKey,
   r: number,
   deadline: number,
@@ -148,17 +142,14 @@ function readMajority(
     plan: lane.plans.of(rowKeySlot(rowKey)),
     policy: majorityPolicy(lane, r),
     deadline,
-    isUrgent: true,
   };
-  new QuorumRead(lane, request, (error, row) =>
-    done(error, withPending(lane.replica, rowKey, row, pending)),
-  ).start();
+  lane.quorums.readRow(request, (error, row) => done(error, withPending(lane.replica, rowKey, row, pending)));
 }
 
 /** Loads all parts of a large collection, or sets its error. */
 export function loadCollection(
   draft: Draft,
-  lane: NodeContext,
+  lane: LoggedLane,
   state: KeyState,
   deadline: () => number,
   done: () => void,

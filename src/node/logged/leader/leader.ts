@@ -9,10 +9,10 @@ import { YOUNG_COPY_EVERY_MS, youngCopy } from '../../../base/young-map.ts';
 import { readsThroughLog } from '../../../policy/policy.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { LARGE_BYTES } from '../../api/large-values.ts';
+import { clockSkewError } from '../../cluster/identity/timestamps.ts';
+import { ERROR_LARGE_ROW } from '../../execution/admission/large-requests.ts';
 import { bytesOfReply } from '../../execution/remote/call-codec.ts';
 import { RETURN_REASONS, returnedFor } from '../../execution/remote/returned-request.ts';
-import { ERROR_LARGE_ROW } from '../../leaderless/reads.ts';
-import { clockSkewError } from '../../runtime/context.ts';
 import type { Environment } from '../environment.ts';
 import type { Attempt, RequestBatch, Result, ResultStatus } from '../messages.ts';
 import { valueOfError } from '../messages.ts';
@@ -193,7 +193,7 @@ export class Leader implements ExecutorListener, ControlledLeader {
     const isAppended = draft.seal();
     if (this.#executed.length === 0) return;
     // Reads of the nearest rows would otherwise miss even their client's own write for two ticks.
-    const { n } = this.#environment.lane(true).context;
+    const { n } = this.#environment.lane('site');
     if (this.#executed.some((job) => job.status === 'wrote' && !readsThroughLog(job.operation.policy, n)))
       log.expedite();
     // An entry that commits confirms the ballot too.
@@ -381,7 +381,7 @@ export class Leader implements ExecutorListener, ControlledLeader {
     // A cached index may include uncommitted changes.
     const isCommitted = this.draft.index === this.#replica.log.commit;
     for (const rowKey of isCommitted ? [] : this.overlay.keys())
-      for (const isSiteLane of [false, true]) environment.lane(isSiteLane).context.collections.evict(rowKey);
+      for (const scope of ['cluster', 'site'] as const) environment.lane(scope).collections.evict(rowKey);
     this.#answered = [...this.#sessions.values()];
     this.#sendAnswers(false);
   }

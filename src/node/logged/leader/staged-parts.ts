@@ -10,9 +10,8 @@
 import { CodedError } from '../../../base/errors.ts';
 import type { Steps } from '../../../base/steps.ts';
 import { rowKeySlot } from '../../../rows/key.ts';
-import { QuorumWrite } from '../../leaderless/quorum/quorum-write.ts';
-import type { NodeContext } from '../../runtime/context.ts';
 import { backgroundConcurrency } from '../../runtime/in-flight-requests.ts';
+import type { LoggedLane } from '../lane.ts';
 import type { LoggedRow } from '../replica/entry.ts';
 
 /** The most parts, and about the most bytes, in flight. */
@@ -20,7 +19,7 @@ const windowRows = 64;
 const windowBytes = 512 * 1024;
 
 /** Returns true if a write has so many new parts that staging is worth its round trips. */
-export function isWorthStaging({ limits }: NodeContext, partCount: number): boolean {
+export function isWorthStaging({ limits }: LoggedLane, partCount: number): boolean {
   return partCount > (limits.parts?.unstagedPartsMax ?? 256);
 }
 
@@ -30,12 +29,12 @@ export function isWorthStaging({ limits }: NodeContext, partCount: number): bool
  * @throws CodedError with the outcome `fail`
  */
 export function* stageParts(
-  context: NodeContext,
+  lane: LoggedLane,
   parts: readonly LoggedRow[],
   w: number,
   deadline: () => number,
 ): Steps<void> {
-  const rowsMax = backgroundConcurrency(windowRows, context.limits.requestsMax);
+  const rowsMax = backgroundConcurrency(windowRows, lane.limits.requestsMax);
   let failure: CodedError | undefined;
   for (let at = 0; at < parts.length && failure === undefined; ) {
     const from = at;
@@ -43,17 +42,15 @@ export function* stageParts(
       bytes += parts[at]!.row.length;
     const window = parts.slice(from, at);
     yield (resume) => {
-      const plan = context.plans.of(rowKeySlot(window[0]!.rowKey));
-      const policy = { r: 1, w: Math.max(w, Math.floor(context.n / 2) + 1), strict: true };
+      const plan = lane.plans.of(rowKeySlot(window[0]!.rowKey));
+      const policy = { r: 1, w: Math.max(w, Math.floor(lane.n / 2) + 1), strict: true };
       let left = window.length;
       const done = (error: CodedError | undefined): void => {
         failure ??= error;
         if (--left === 0) resume();
       };
       for (const { rowKey, row } of window)
-        new QuorumWrite(context, { rowKey, content: row, plan, policy, deadline: deadline() }, done).start(
-          true,
-        );
+        lane.quorums.writeRow({ rowKey, content: row, plan, policy, deadline: deadline() }, done);
     };
   }
   if (failure !== undefined) throw new CodedError(failure.code, 'fail', failure.message);

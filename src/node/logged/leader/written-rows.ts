@@ -7,11 +7,12 @@ import type { RowKey } from '../../../rows/key.ts';
 import type { Timestamp, TimestampParts } from '../../../rows/row.ts';
 import { BODY_TOMBSTONE, encodeRow } from '../../../rows/row.ts';
 import { leaderActorOf } from '../../cluster/identity/identity.ts';
+import { checkedTimestampNow, observeTimestamp } from '../../cluster/identity/timestamps.ts';
 import { counterChangeOf } from '../../execution/transactions/string-counter.ts';
 import type { KeyState } from '../../execution/transactions/transaction-view.ts';
 import { reaffirmingIn } from '../../execution/versions/sibling-composer.ts';
 import { vectorPruner } from '../../execution/versions/vector-pruning.ts';
-import { checkedTimestampNow, type NodeContext, observeTimestamp } from '../../runtime/context.ts';
+import type { LoggedLane } from '../lane.ts';
 import type { LoggedRow } from '../replica/entry.ts';
 import { checkRewrittenBytes } from './rewrite-limit.ts';
 import { isWorthStaging, stageParts } from './staged-parts.ts';
@@ -21,20 +22,20 @@ import { isWorthStaging, stageParts } from './staged-parts.ts';
  * @throws CodedError
  */
 export function* rowsOfWrites(
-  context: NodeContext,
+  lane: LoggedLane,
   states: readonly KeyState[],
   deadline: () => number,
 ): Steps<readonly LoggedRow[]> {
-  const isSiteRow = context.isSiteLane;
+  const isSiteRow = lane.scope === 'site';
   const rows: LoggedRow[] = [];
   let collectionBytes = 0;
   let now: number | undefined;
   for (const state of states) {
     const { rowKey, timestamp, written } = state;
     if (written === undefined) continue;
-    if (timestamp !== undefined) observeTimestamp(context, timestamp);
-    now ??= checkedTimestampNow(context, 'written');
-    const event = context.identity.next(now, context.replica);
+    if (timestamp !== undefined) observeTimestamp(lane, timestamp);
+    now ??= checkedTimestampNow(lane, 'written');
+    const event = lane.identity.next(now, lane.replica);
     const { body = BODY_TOMBSTONE, collection, counter } = written;
     if (counter !== undefined) {
       const { versions } = state;
@@ -44,17 +45,17 @@ export function* rowsOfWrites(
         versions,
         versions,
         writer,
-        vectorPruner(context),
+        vectorPruner(lane),
       );
       rows.push({ rowKey, row: changed.get(rowKey)!, base: state.row && timestamp, isSiteRow });
     } else if (collection === undefined)
       rows.push({ rowKey, row: encodeRow(rowKey, body, event), base: undefined, isSiteRow });
     else {
-      for (const each of yield* rowsOfCollection(context, state, collection, event, deadline)) {
+      for (const each of yield* rowsOfCollection(lane, state, collection, event, deadline)) {
         rows.push(each);
         collectionBytes += each.row.length;
       }
-      checkRewrittenBytes(context, collectionBytes);
+      checkRewrittenBytes(lane, collectionBytes);
     }
     if (rows.length % STEP_ITEMS === 0) yield;
   }
@@ -62,7 +63,7 @@ export function* rowsOfWrites(
 }
 
 function* rowsOfCollection(
-  context: NodeContext,
+  lane: LoggedLane,
   { rowKey, row: stored, timestamp, versions, policy }: KeyState,
   collection: Collection,
   event: TimestampParts,
@@ -72,23 +73,23 @@ function* rowsOfCollection(
   const leader = { ...event, actor: leaderActorOf(event.actor) };
   const writer = collection.differsSince(0) ? leader : (reaffirmingIn(versions.vector, leader) ?? leader);
   const bases: Map<RowKey, Timestamp> = new Map();
-  const offsetMs = context.identity.offset.ms;
+  const offsetMs = lane.identity.offset.ms;
   const changed = yield* collection.rowsInSteps(
     rowKey,
     versions,
     versions,
     writer,
-    vectorPruner(context),
+    vectorPruner(lane),
     bases,
     offsetMs,
   );
   if (stored !== undefined && timestamp !== undefined) bases.set(rowKey, timestamp);
-  context.collections.wrote(rowKey, collection, changed);
+  lane.collections.wrote(rowKey, collection, changed);
   const rows: LoggedRow[] = [];
   for (const [key, row] of changed)
-    rows.push({ rowKey: key, row, base: bases.get(key), isSiteRow: context.isSiteLane });
-  if (!isNew || !isWorthStaging(context, rows.length - 1)) return rows;
-  context.collections.evict(rowKey);
-  yield* stageParts(context, rows.slice(0, -1), policy.w, deadline);
+    rows.push({ rowKey: key, row, base: bases.get(key), isSiteRow: lane.scope === 'site' });
+  if (!isNew || !isWorthStaging(lane, rows.length - 1)) return rows;
+  lane.collections.evict(rowKey);
+  yield* stageParts(lane, rows.slice(0, -1), policy.w, deadline);
   return rows.slice(-1);
 }

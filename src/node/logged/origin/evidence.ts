@@ -3,8 +3,8 @@
 import { isLinearizablePolicy, isLoggedPolicy } from '../../../policy/policy.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { Environment } from '../environment.ts';
+import type { Evidence, RequestClass } from '../lane.ts';
 import type { Group } from '../layout.ts';
-import type { Evidence, RequestClass } from '../../requests/path-choice.ts';
 import type { LeaderSearch } from './leader-search.ts';
 import type { LogRequest } from './request.ts';
 
@@ -19,7 +19,7 @@ export type Exit = 'quorums' | 'split' | 'none';
 
 export function exitOf({ lane, operation, options, role }: LogRequest): Exit {
   const { policy, isReadOnly } = operation;
-  const { n } = lane.context;
+  const { n } = lane;
   if (role === 'control' || isLinearizablePolicy(policy, n)) return 'none';
   if (role === 'part' || options.spansSlots === true) return 'split';
   // A strict update of a leaderless key came here only because its partition is lent.

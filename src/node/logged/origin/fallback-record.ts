@@ -22,7 +22,7 @@ import { isIdempotencyRecordKey } from '../../../ring/idempotency-record-keys.ts
 import { META_PREFIX, rowKeyOf } from '../../../rows/key.ts';
 import { PREFIXES_REMEMBERED_MAX, type WithoutMajorityStatus } from '../../api/status.ts';
 import { prefixOf } from '../../execution/versions/sibling-monitor.ts';
-import type { NodeContext } from '../../runtime/context.ts';
+import type { GroupsContext } from '../context.ts';
 
 export const FALLBACK_RECORD_KEY: ByteString = `${META_PREFIX}without-majority`;
 
@@ -41,12 +41,12 @@ interface Tally {
 }
 
 export class FallbackRecord implements StoredWaiter {
-  readonly #context: Pick<NodeContext, 'replica' | 'now' | 'wall'>;
+  readonly #context: Pick<GroupsContext, 'replica' | 'now' | 'wall'>;
   #tally: Tally | undefined = undefined;
   /** Set while a change is in no write batch that has been submitted. Monotonic milliseconds. */
   #saveAt: number | undefined = undefined;
 
-  constructor(context: Pick<NodeContext, 'replica' | 'now' | 'wall'>) {
+  constructor(context: Pick<GroupsContext, 'replica' | 'now' | 'wall'>) {
     this.#context = context;
   }
 

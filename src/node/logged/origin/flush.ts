@@ -12,8 +12,9 @@ import { databaseSlot } from '../../../ring/databases.ts';
 import type { Timestamp } from '../../../rows/row.ts';
 import { encodeTimestamp } from '../../../rows/row.ts';
 import type { FlushDone, UpdateReply } from '../../api/api.ts';
+import { nextTimestamp } from '../../cluster/identity/timestamps.ts';
 import { INTER_SITE_TRIPS } from '../../execution/admission/admission.ts';
-import { type NodeContext, nextTimestamp } from '../../runtime/context.ts';
+import type { GroupsContext } from '../context.ts';
 import type { Control, Environment } from '../environment.ts';
 import { liveCountOf } from '../environment.ts';
 import type { Group } from '../layout.ts';
@@ -104,7 +105,7 @@ const errorInterrupted = new CodedError(
   'some replicas did not take the flush in time; it may take effect, possibly in part; flush again',
 );
 
-function chooseMark(context: NodeContext): Timestamp | CodedError {
+function chooseMark(context: GroupsContext): Timestamp | CodedError {
   try {
     return encodeTimestamp(nextTimestamp(context, 'flushed'));
   } catch (error) {

@@ -47,7 +47,7 @@ export class GroupChoice {
     const maySpan = options.spansSlots === true && this.#environment.layout.groups.size > 1;
     if (operation.kind === 'update' && (operation.isReadOnly || maySpan)) {
       try {
-        request.transaction = lane.updates.prepare(operation, 'log');
+        request.transaction = lane.transactions.prepare(operation, 'log');
       } catch (error) {
         // The leader reports it, in the order of the connection.
         if (!(error instanceof CodedError)) throw error;
@@ -66,7 +66,7 @@ export class GroupChoice {
     if (request.mayBorrow) return this.#ownerOf(request, WIDE_SLOT);
     const home = this.homeOf(request);
     const lent = home && this.#table.streamOf(home).lent;
-    if (!lent?.size || !lent.has(unitOf(request.lane.context, request.slot))) return home;
+    if (!lent?.size || !lent.has(unitOf(request.lane, request.slot))) return home;
     const wide = this.#ownerOf(request, WIDE_SLOT);
     // The loan may have ended since the owner reported it.
     return request.returns > 0 || (wide && this.#table.streamOf(wide).search.leader) !== undefined
@@ -78,9 +78,9 @@ export class GroupChoice {
   modeOf(request: LogRequest, replica: GroupReplica | undefined): RequestMode {
     const { operation, previous, options, lane, slot, mayReadLocally } = request;
     if (!operation.isReadOnly || (previous?.mode === 'logged' && options.order!.writes > 0)) return 'logged';
-    if (!mayReadLocally || previous?.mode === 'read' || comparesReplicas(operation.policy, lane.context))
+    if (!mayReadLocally || previous?.mode === 'read' || comparesReplicas(operation.policy, lane))
       return 'read';
-    return replica?.serves(lane.context, slot) ? 'local' : 'read';
+    return replica?.serves(lane, slot) ? 'local' : 'read';
   }
 
   /** Records why a leader has returned a request, so that the next choice is better. */
@@ -88,7 +88,7 @@ export class GroupChoice {
     const { context } = this.#environment;
     const home = this.homeOf(request);
     const lent = home && this.#table.streamOf(home).lent;
-    const unit = unitOf(request.lane.context, request.slot);
+    const unit = unitOf(request.lane, request.slot);
     if (reason === 'out-of-order') return;
     request.returnReason = reason;
     if (reason === 'lent') lent?.add(unit);

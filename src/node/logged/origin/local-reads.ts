@@ -7,8 +7,8 @@ import { rowKeyOf } from '../../../rows/key.ts';
 import type { Row } from '../../../rows/row.ts';
 import type { UpdateReply } from '../../api/api.ts';
 import { LARGE_BYTES } from '../../api/large-values.ts';
-import { ERROR_LARGE_ROW } from '../../leaderless/reads.ts';
-import type { NodeContext } from '../../runtime/context.ts';
+import { ERROR_LARGE_ROW } from '../../execution/admission/large-requests.ts';
+import type { LoggedLane } from '../lane.ts';
 import type { GroupReplica } from '../replica/group-replica.ts';
 import { admitLarge, admitPrefetched } from './flow-control.ts';
 import type { LogRequest } from './request.ts';
@@ -24,7 +24,7 @@ export function readLocally(
 ): void {
   assert(request.mode === 'local' && request.phase === 'sent', 'a position answers a local read');
   const { lane, operation, transaction, options } = request;
-  const { context, large } = lane;
+  const { large } = lane;
   const rowKey = rowKeyOf(operation.key);
   let reply: UpdateReply | CodedError | undefined;
   if (request.previous !== undefined) {
@@ -33,15 +33,15 @@ export function readLocally(
   }
   if (replica === undefined || replica.applied < index) reply = undefined;
   else if (transaction !== undefined)
-    reply = runOnSnapshot(transaction, committedRows(replica, context, request.unloggedCount));
-  else if (!request.isAdmitted && large.isActive && context.replica.sizeOf(rowKey) > LARGE_BYTES) {
+    reply = runOnSnapshot(transaction, committedRows(replica, lane, request.unloggedCount));
+  else if (!request.isAdmitted && large.isActive && lane.replica.sizeOf(rowKey) > LARGE_BYTES) {
     if (options.isSmallOnly === true) table.finish(request, ERROR_LARGE_ROW);
-    else admitLarge(table, request, context.replica.sizeOf(rowKey));
+    else admitLarge(table, request, lane.replica.sizeOf(rowKey));
     return;
-  } else if (!request.isAdmitted && context.replica.wouldBlock(rowKey, 'value')) {
+  } else if (!request.isAdmitted && lane.replica.wouldBlock(rowKey, 'value')) {
     admitPrefetched(table, request, rowKey);
     return;
-  } else if (replica.serves(context, request.slot)) reply = readIntact(context, rowKey);
+  } else if (replica.serves(lane, request.slot)) reply = readIntact(lane, rowKey);
   if (reply instanceof Uint8Array && reply.length > LARGE_BYTES) large.recordLargeRow();
   request.mayReadLocally = false;
   if (reply === undefined) table.reroute(request);
@@ -50,7 +50,7 @@ export function readLocally(
 }
 
 /** Returns the local row, null if there is none, or undefined if it is damaged. */
-function readIntact({ replica }: NodeContext, rowKey: RowKey): Row | null | undefined {
+function readIntact({ replica }: LoggedLane, rowKey: RowKey): Row | null | undefined {
   try {
     return replica.current(rowKey) ?? null;
   } catch (error) {

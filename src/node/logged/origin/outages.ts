@@ -7,16 +7,15 @@ import { assert } from '../../../base/assert.ts';
 import { CodedError } from '../../../base/errors.ts';
 import type { PlanCache } from '../../../quorum/plan.ts';
 import { slotOf } from '../../../ring/slots.ts';
+import { plansFor } from '../../cluster/sites/site-choice.ts';
 import { INTER_SITE_TRIPS } from '../../execution/admission/admission.ts';
 import type { Path } from '../../execution/transactions/transaction.ts';
-import { plansFor } from '../../leaderless/forwarding/routing.ts';
-import type { NodeContext } from '../../runtime/context.ts';
-import { deadlineError, quorumError } from '../../runtime/context.ts';
+import { deadlineError, quorumError } from '../../runtime/request-errors.ts';
+import type { GroupsContext } from '../context.ts';
 import type { Environment } from '../environment.ts';
 import { liveCountOf } from '../environment.ts';
 import type { Group } from '../layout.ts';
 import { classOf, evidenceOf, exitOf, isStorageFull } from './evidence.ts';
-import { decideFallback } from '../../requests/path-choice.ts';
 import type { LogRequest } from './request.ts';
 import type { RequestTable } from './request-table.ts';
 
@@ -30,7 +29,7 @@ const verdictPeriods = 6;
 
 export class Outages {
   readonly #environment: Environment;
-  readonly #context: NodeContext;
+  readonly #context: GroupsContext;
   readonly #table: RequestTable;
   /** When liveness or the topology last changed. All times are monotonic milliseconds. */
   #changedAt: number;
@@ -81,7 +80,7 @@ export class Outages {
     const plans = worst && this.#otherSiteFor(request);
     const requestClass = classOf(request, plans !== undefined);
     const isCutOff = worst !== undefined && !this.#context.links.hasLivePeer && !request.needsOneNode;
-    const decision = decideFallback(requestClass, {
+    const decision = request.lane.fallback.decide(requestClass, {
       reachesEnough: worst === undefined,
       areTooManyDown: worst?.areTooManyDown === true,
       isCutOff,
@@ -138,7 +137,7 @@ export class Outages {
   #otherSiteFor(request: LogRequest): PlanCache | undefined {
     const { key, kind, policy } = request.operation;
     if (kind === 'control' || request.siteChanges >= siteChangesMax) return undefined;
-    const plans = plansFor(request.lane.context, key, kind, policy);
+    const plans = plansFor(request.lane, key, kind, policy);
     return plans === request.plans ? undefined : plans;
   }
 
@@ -157,7 +156,7 @@ export class Outages {
       this.#fail(request, down);
       return;
     }
-    lane.context.counters[request.isUpdate ? 'updatesWithoutMajority' : 'requestsWithoutMajority']++;
+    lane.counters[request.isUpdate ? 'updatesWithoutMajority' : 'requestsWithoutMajority']++;
     if (request.isUpdate)
       this.#environment.fallbacks.add([operation.key, ...(request.transaction?.keys ?? [])]);
     this.#environment.onFallback?.(lane, operation);
@@ -174,31 +173,31 @@ export class Outages {
     const { lane, operation, options, deadline } = request;
     this.#table.recall(request, 'leaderless');
     // That path counts it.
-    if (request.isCounted) lane.context.inFlight.sharedCount--;
+    if (request.isCounted) lane.inFlight.sharedCount--;
     request.isCounted = false;
-    lane.runWithoutLeader(operation, options, deadline, path, (...result) =>
+    lane.fallback.run(operation, options, deadline, path, (...result) =>
       this.#table.finish(request, ...result),
     );
   }
 
   /** @param group the one that lacks a majority */
   #fail(request: LogRequest, group: Group | undefined): void {
-    const { context } = request.lane;
-    const live = group === undefined ? 0 : liveCountOf(context, group);
+    const { lane } = request;
+    const live = group === undefined ? 0 : liveCountOf(lane, group);
     const needed = group === undefined ? 0 : request.quorumIn(group);
     if (request.isMajorityDown && request.options.spansSlots === true)
-      context.counters.crossSlotWithoutMajority++;
-    if (live < needed) this.#table.finish(request, quorumError(context, request.verb, live, needed, 'fail'));
+      lane.counters.crossSlotWithoutMajority++;
+    if (live < needed) this.#table.finish(request, quorumError(lane, request.verb, live, needed, 'fail'));
     else {
-      context.counters.failuresQuorum++;
+      lane.counters.failuresQuorum++;
       this.#table.finish(request, errorNoLeader);
     }
   }
 
   /** Ends a request at its deadline, or because the node stops. */
   expire(request: LogRequest, now: number): void {
-    const { context } = request.lane;
-    const { interSiteRoundTripMs, inFlight, links } = context;
+    const { lane } = request;
+    const { interSiteRoundTripMs, inFlight, links } = lane;
     const group = this.#table.streams.get(request.group?.id ?? 0)?.search.group;
     const isLive = this.isLive(request);
     // An election and a loan take several round trips between sites each. Retries would keep a full link overloaded.
@@ -213,10 +212,10 @@ export class Outages {
       if (request.phase === 'unsent') this.#table.streamOf(request.group!).resend();
       else if (request.phase === 'waiting') this.#table.retry(request);
     } else if (inFlight.closed || group === undefined)
-      this.#table.finish(request, deadlineError(context, request.verb, 'fail'));
+      this.#table.finish(request, deadlineError(lane, request.verb, 'fail'));
     else if (!isLive) this.#fail(request, group);
     else if (request.refusal?.code === 'clock-offset') this.#table.finish(request, request.refusal);
-    else this.#table.finish(request, deadlineError(context, request.verb, 'fail'));
+    else this.#table.finish(request, deadlineError(lane, request.verb, 'fail'));
   }
 }
 

@@ -6,7 +6,7 @@
 import type { CodedError } from '../../../base/errors.ts';
 import type { UpdateReply, WriteProgress } from '../../api/api.ts';
 import { MajorityDownError } from '../../api/majority-down.ts';
-import { withOutcome } from '../../leaderless/forwarding/routed-request.ts';
+import { withOutcome } from '../../runtime/request-errors.ts';
 import type { Environment, Scheduled } from '../environment.ts';
 import type { Group } from '../layout.ts';
 import { leaveConnection, takeLater } from './connection-queue.ts';

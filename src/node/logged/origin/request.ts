@@ -7,12 +7,12 @@ import type { PlanCache } from '../../../quorum/plan.ts';
 import { slotOf } from '../../../ring/slots.ts';
 import type { UpdateDone } from '../../api/api.ts';
 import type { ReadOptions } from '../../api/large-values.ts';
+import { extendedDeadline } from '../../execution/admission/admission.ts';
 import type { Operation } from '../../execution/operation.ts';
+import { bytesOfArguments } from '../../execution/operation.ts';
 import type { ReturnReason } from '../../execution/remote/returned-request.ts';
 import type { Transaction } from '../../execution/transactions/transaction.ts';
-import { extendedDeadline } from '../../leaderless/forwarding/routed-request.ts';
-import type { Requests } from '../../requests/requests.ts';
-import { bytesOfArguments } from '../../requests/updates.ts';
+import type { LoggedLane } from '../lane.ts';
 import type { ResultTransfer } from '../large-results.ts';
 import type { Group } from '../layout.ts';
 
@@ -72,7 +72,7 @@ function mayMove(from: Phase, to: Phase): boolean {
 
 export class LogRequest {
   readonly role: RequestRole;
-  readonly lane: Requests;
+  readonly lane: LoggedLane;
   readonly operation: Operation;
   readonly options: ReadOptions;
   readonly slot: number;
@@ -123,7 +123,7 @@ export class LogRequest {
 
   constructor(
     role: RequestRole,
-    lane: Requests,
+    lane: LoggedLane,
     operation: Operation,
     options: ReadOptions,
     done: UpdateDone,
@@ -134,7 +134,7 @@ export class LogRequest {
     this.options = options;
     this.slot = slotOf(operation.key);
     this.done = done;
-    this.plans = lane.context.sites?.preferred(operation.key, operation.policy) ?? lane.context.plans;
+    this.plans = lane.sites?.preferred(operation.key, operation.policy) ?? lane.plans;
   }
 
   moveTo(phase: Phase): void {
@@ -149,7 +149,7 @@ export class LogRequest {
 
   /** Gives it at least so many more milliseconds. */
   extend(milliseconds: number): void {
-    this.deadline = Math.max(this.deadline, extendedDeadline(this.lane.context, this.slot, milliseconds));
+    this.deadline = Math.max(this.deadline, extendedDeadline(this.lane, this.slot, milliseconds));
   }
 
   get isInStream(): boolean {

@@ -27,9 +27,9 @@ import { MajorityDownError } from '../../api/majority-down.ts';
 import type { Operation } from '../../execution/operation.ts';
 import { readOperation, updateOperation } from '../../execution/operation.ts';
 import { RETURN_REASONS } from '../../execution/remote/returned-request.ts';
-import type { Requests } from '../../requests/requests.ts';
-import type { NodeContext } from '../../runtime/context.ts';
+import type { GroupsContext } from '../context.ts';
 import type { Control, ControlOptions, Environment } from '../environment.ts';
+import type { LoggedLane } from '../lane.ts';
 import type { Group } from '../layout.ts';
 import type { Result } from '../messages.ts';
 import { errorOfValue } from '../messages.ts';
@@ -52,7 +52,7 @@ const controlPolicy: Policy = { r: 1, w: 1, strict: true };
 
 export class Router implements Dispatcher {
   readonly #environment: Environment;
-  readonly #context: NodeContext;
+  readonly #context: GroupsContext;
   readonly #replicaOf: (group: Group) => GroupReplica | undefined;
   readonly #table: RequestTable;
   readonly #choice: GroupChoice;
@@ -84,7 +84,7 @@ export class Router implements Dispatcher {
 
   /** @param deadline set if its timeout has already begun */
   submit(
-    lane: Requests,
+    lane: LoggedLane,
     operation: Operation,
     options: ReadOptions,
     done: UpdateDone,
@@ -111,7 +111,7 @@ export class Router implements Dispatcher {
       ...updateOperation('', controlPolicy, type, args, { isReadOnly }),
       kind: 'control',
     };
-    const request = this.#newRequest('control', this.#environment.lane(false), operation, options, done);
+    const request = this.#newRequest('control', this.#environment.lane('cluster'), operation, options, done);
     request.group = group;
     request.mayReadLocally = false;
     request.isAdmitted = true;
@@ -120,7 +120,7 @@ export class Router implements Dispatcher {
 
   #newRequest(
     role: RequestRole,
-    lane: Requests,
+    lane: LoggedLane,
     operation: Operation,
     options: ReadOptions,
     done: UpdateDone,
@@ -203,7 +203,7 @@ export class Router implements Dispatcher {
     request.mayReadLocally = false;
     readAcrossGroups(transaction, read, (error, reply) => {
       request.isMajorityDown = error instanceof MajorityDownError;
-      if (request.isMajorityDown) lane.context.counters.crossSlotWithoutMajority++;
+      if (request.isMajorityDown) lane.counters.crossSlotWithoutMajority++;
       if (error === undefined && reply === undefined) this.#table.retry(request);
       else this.#table.finish(request, error, reply);
     });

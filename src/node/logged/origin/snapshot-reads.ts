@@ -11,10 +11,10 @@ import type { Row } from '../../../rows/row.ts';
 import { compareRowTimestamps } from '../../../rows/row.ts';
 import type { ListingRequests, UpdateDone, UpdateReply } from '../../api/api.ts';
 import { KeyNotLoaded, WouldBlock } from '../../api/api.ts';
+import type { ExecutionLane } from '../../execution/lane.ts';
 import type { Transaction } from '../../execution/transactions/transaction.ts';
 import type { BatchKeys } from '../../execution/transactions/transaction-view.ts';
 import { KeyState, TransactionView } from '../../execution/transactions/transaction-view.ts';
-import type { NodeContext } from '../../runtime/context.ts';
 import { comparesReplicas } from '../leader/latest-rows.ts';
 import type { GroupReplica } from '../replica/group-replica.ts';
 
@@ -28,11 +28,11 @@ class SnapshotKeys implements BatchKeys {
   readonly wall: number;
   readonly states: readonly KeyState[] = [];
   readonly listings: ListingRequests;
-  readonly #lane: NodeContext;
+  readonly #lane: ExecutionLane;
   readonly #rowOf: RowSource;
   readonly #states: Map<ByteString, KeyState> = new Map();
 
-  constructor(lane: NodeContext, rowOf: RowSource) {
+  constructor(lane: ExecutionLane, rowOf: RowSource) {
     this.wall = lane.wall();
     this.listings = lane.listings;
     this.#lane = lane;
@@ -64,7 +64,7 @@ export function runOnSnapshot(
   transaction: Transaction,
   rowOf: RowSource,
 ): UpdateReply | CodedError | undefined {
-  const lane = transaction.context;
+  const lane = transaction.lane;
   const view = new TransactionView(lane, new SnapshotKeys(lane, rowOf), transaction);
   try {
     let work = transaction.run(view);
@@ -88,7 +88,7 @@ export function runOnSnapshot(
  * Returns the local rows as a snapshot of the committed log.
  * @param unloggedCount `Replica.unloggedCount` before the commit index was requested
  */
-export function committedRows(replica: GroupReplica, lane: NodeContext, unloggedCount: number): RowSource {
+export function committedRows(replica: GroupReplica, lane: ExecutionLane, unloggedCount: number): RowSource {
   return (rowKey) => {
     const slot = rowKeySlot(rowKey);
     if (!replica.serves(lane, slot) || lane.replica.wouldBlock(rowKey, 'value')) return 'unknown';

@@ -10,8 +10,8 @@ import type { Ballot } from '../../../log/messages.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { LARGE_BYTES } from '../../api/large-values.ts';
 import { compareMarks } from '../../cluster/identity/identity.ts';
+import { clockSkewError, observeTime } from '../../cluster/identity/timestamps.ts';
 import { bytesOfReply } from '../../execution/remote/call-codec.ts';
-import { clockSkewError, observeTime } from '../../runtime/context.ts';
 import type { Environment, Scheduled } from '../environment.ts';
 import type { Group } from '../layout.ts';
 import { unitOf } from '../layout.ts';
@@ -152,8 +152,7 @@ export class Stream implements Scheduled {
       if (request.mode === 'local') {
         readsUpTo = Math.max(readsUpTo, request.number);
         this.#reads.push(request.number);
-        if (this.#environment.layout.groups.size > 1)
-          readUnits.push(unitOf(request.lane.context, request.slot));
+        if (this.#environment.layout.groups.size > 1) readUnits.push(unitOf(request.lane, request.slot));
       } else {
         request.attempts++;
         bytes += request.bytes;

@@ -2,7 +2,7 @@
 
 import { quorumOf, readsThroughLog } from '../../../policy/policy.ts';
 import type { UpdateReply } from '../../api/api.ts';
-import { quorumError } from '../../runtime/context.ts';
+import { quorumError } from '../../runtime/request-errors.ts';
 import { liveCountOf } from '../environment.ts';
 import type { LogProgress } from './log-progress.ts';
 import type { LogRequest } from './request.ts';
@@ -25,18 +25,17 @@ export function awaitWriteQuorum(
   { reply, progress, hasLargerW, isAtOwner }: CommittedWrite,
 ): void {
   const { lane, operation, deadline, done } = request;
-  const { context } = lane;
   const { policy } = operation;
   const group = request.group!;
-  const w = hasLargerW ? Math.max(policy.w + 1, group.quorum + 1, liveCountOf(context, group)) : policy.w;
+  const w = hasLargerW ? Math.max(policy.w + 1, group.quorum + 1, liveCountOf(lane, group)) : policy.w;
   const needed = quorumOf(w, group.members.length);
-  if (needed <= progress.acknowledgements && (isAtOwner || readsThroughLog(policy, context.n))) return;
+  if (needed <= progress.acknowledgements && (isAtOwner || readsThroughLog(policy, lane.n))) return;
   // It stays in flight, so that a node that stops or leaves waits for it.
-  context.inFlight.sharedCount++;
+  lane.inFlight.sharedCount++;
   request.done = () =>
-    progress.waitFor(needed, { timeoutMs: Math.max(0, deadline - context.now()) }, () => {
-      context.inFlight.sharedCount--;
+    progress.waitFor(needed, { timeoutMs: Math.max(0, deadline - lane.now()) }, () => {
+      lane.inFlight.sharedCount--;
       if (progress.acknowledgements >= needed) done(undefined, reply, progress);
-      else done(quorumError(context, 'write', progress.acknowledgements, needed, 'unknown'), null, undefined);
+      else done(quorumError(lane, 'write', progress.acknowledgements, needed, 'unknown'), null, undefined);
     });
 }

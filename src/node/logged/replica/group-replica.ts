@@ -18,9 +18,10 @@ import { ReplicatedLog } from '../../../log/replicated-log.ts';
 import type { StorageWrite } from '../../../ports/storage.ts';
 import type { StoredWaiter, WriteBatch } from '../../../replica/write-batch.ts';
 import { compareMarks } from '../../cluster/identity/identity.ts';
+import { observeTime } from '../../cluster/identity/timestamps.ts';
 import type { Link } from '../../cluster/peers/link.ts';
-import type { NodeContext } from '../../runtime/context.ts';
-import { observeTime } from '../../runtime/context.ts';
+import type { ExecutionLane } from '../../execution/lane.ts';
+import type { GroupsContext } from '../context.ts';
 import type { Environment } from '../environment.ts';
 import { isSlowIn, liveCountOf, roundTripMsOf } from '../environment.ts';
 import type { Group } from '../layout.ts';
@@ -73,7 +74,7 @@ export class GroupReplica implements LogHost<GroupEntry>, StoredWaiter {
   readonly lag: Lag;
   readonly succession: Succession;
   readonly #environment: Environment;
-  readonly #context: NodeContext;
+  readonly #context: GroupsContext;
   readonly #listener: ReplicaListener;
   readonly #store: LogStore;
   readonly #retention: Retention;
@@ -212,7 +213,7 @@ export class GroupReplica implements LogHost<GroupEntry>, StoredWaiter {
   }
 
   /** Returns true if the local rows of a slot are those of the committed log. */
-  serves(lane: NodeContext, slot: number): boolean {
+  serves(lane: ExecutionLane, slot: number): boolean {
     const { state, group, log } = this;
     const { layout } = this.#environment;
     if (!this.isComplete || this.applied !== log.commit || !state.isCurrentAt(lane)) return false;
@@ -255,7 +256,7 @@ export class GroupReplica implements LogHost<GroupEntry>, StoredWaiter {
     const { links } = this.#context;
     if (this.failure !== undefined) return 'storage';
     if (links.clockSkewed || (this.group.isStretched && links.isClockOutvoted)) return 'clock';
-    return this.#environment.lane(false).admission.open ? undefined : 'drained';
+    return this.#environment.lane('cluster').admission.open ? undefined : 'drained';
   }
 
   get health(): number {
@@ -355,7 +356,7 @@ export class GroupReplica implements LogHost<GroupEntry>, StoredWaiter {
       if (content.changes.some(({ type }) => type === 'flush')) this.#raiseFlushMarks();
     }
     if (this.log.role !== 'leader' || !this.#context.topology.hasSites) return;
-    const { sites } = this.#environment.lane(true).context;
+    const { sites } = this.#environment.lane('site');
     for (const { rowKey, row, isSiteRow } of content.rows) if (isSiteRow) sites?.relay(rowKey, row);
   }
 

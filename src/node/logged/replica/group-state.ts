@@ -5,7 +5,8 @@ import { byteString, bytesOf } from '../../../base/bytes.ts';
 import type { HlcReading } from '../../../causality/hlc.ts';
 import { FlushMarks } from '../../../replica/flush-marks.ts';
 import { compareMarks } from '../../cluster/identity/identity.ts';
-import type { NodeContext } from '../../runtime/context.ts';
+import type { ExecutionLane } from '../../execution/lane.ts';
+import type { GroupsContext } from '../context.ts';
 import type { Group, GroupLayout } from '../layout.ts';
 import { unitOf } from '../layout.ts';
 import type { Answered } from '../messages.ts';
@@ -123,7 +124,7 @@ export class GroupState {
    * Returns true if the node's epoch and flush marks are those of the log. Both also spread by gossip, and would
    * otherwise take effect at different points of the log on different replicas.
    */
-  isCurrentAt({ topology, replica: { flushes } }: NodeContext): boolean {
+  isCurrentAt({ topology, replica: { flushes } }: Pick<GroupsContext, 'topology' | 'replica'>): boolean {
     if (this.epoch !== topology.epoch || this.pauses.size > 0) return false;
     const changes = flushes.changes + this.flushes.changes;
     if (changes === this.#flushesEqualAt) return true;
@@ -135,7 +136,7 @@ export class GroupState {
 
   /** Returns whether `group` may execute requests for a slot that its epoch's table gives it. */
   accessTo(
-    lane: NodeContext,
+    lane: ExecutionLane,
     slot: number,
     group: Group,
     layout: GroupLayout,

@@ -4,7 +4,7 @@
  */
 
 import type { NodeId } from '../../../ports/transport.ts';
-import type { NodeContext } from '../../runtime/context.ts';
+import type { GroupsContext } from '../context.ts';
 import { isSlowIn, usualDelayMsOf } from '../environment.ts';
 import type { Group } from '../layout.ts';
 
@@ -16,13 +16,13 @@ const keptMs = 30_000;
 const loadDelayShareMax = 0.4;
 
 export class LeaderTrust {
-  readonly #context: Pick<NodeContext, 'links' | 'limits' | 'now'>;
+  readonly #context: Pick<GroupsContext, 'links' | 'limits' | 'now'>;
   /** The last leader that this member found slow, and when, in monotonic milliseconds. */
   #slowLeader: { readonly id: NodeId; readonly at: number } | undefined = undefined;
   /** The leader that has become slow by leading, and until when it is kept. */
   #kept: { readonly id: NodeId; readonly until: number } | undefined = undefined;
 
-  constructor(context: Pick<NodeContext, 'links' | 'limits' | 'now'>) {
+  constructor(context: Pick<GroupsContext, 'links' | 'limits' | 'now'>) {
     this.#context = context;
   }
 

@@ -20,7 +20,7 @@ import {
   writeRepairHeader,
 } from '../../../wire/repair-messages.ts';
 import type { Link } from '../../cluster/peers/links.ts';
-import type { NodeContext } from '../../runtime/context.ts';
+import type { RepairContext } from './context.ts';
 import type { RepairCall } from './ports.ts';
 import type { Responder } from './responder.ts';
 
@@ -47,7 +47,7 @@ interface Call {
 }
 
 export class RepairCalls {
-  readonly #context: NodeContext;
+  readonly #context: RepairContext;
   readonly #responder: Responder;
   readonly #scanTimeoutMs: number;
   readonly #calls: Map<number, Call> = new Map();
@@ -56,7 +56,7 @@ export class RepairCalls {
   bytes = 0;
 
   /** @param firstId random, so that a reply to an earlier run matches no call of this one */
-  constructor(context: NodeContext, responder: Responder, firstId: number, scanTimeoutMs: number) {
+  constructor(context: RepairContext, responder: Responder, firstId: number, scanTimeoutMs: number) {
     this.#context = context;
     this.#responder = responder;
     this.#id = firstId;

@@ -23,10 +23,10 @@ import type { Topology } from '../../../topology/topology.ts';
 import { FAMILY_REPAIR } from '../../../wire/messages.ts';
 import type { RepairDone, RepairProgress, RepairRequest, RepairStats } from '../../api/repair.ts';
 import type { RepairStatus } from '../../api/status.ts';
+import { timestampNow } from '../../cluster/identity/timestamps.ts';
 import type { FamilyHandler } from '../../cluster/peers/handler.ts';
 import type { Link } from '../../cluster/peers/links.ts';
-import type { NodeContext } from '../../runtime/context.ts';
-import { timestampNow } from '../../runtime/context.ts';
+import type { RepairContext } from './context.ts';
 import { Descents } from './descent.ts';
 import type { PartitionOutcome } from './outcome.ts';
 import { PeerRepairState } from './peer-state.ts';
@@ -73,7 +73,7 @@ const scanMaxMs = 30_000;
 const outageMs = 500;
 
 export interface RepairHandlerOptions {
-  readonly context: NodeContext;
+  readonly context: RepairContext;
   readonly storage: Storage;
   readonly forest: MerkleForest;
   readonly random: Random;
@@ -83,7 +83,7 @@ export interface RepairHandlerOptions {
 
 export class RepairHandler implements FamilyHandler {
   readonly family: number = FAMILY_REPAIR;
-  readonly #context: NodeContext;
+  readonly #context: RepairContext;
   readonly #random: Random;
   readonly #rows: RepairRows;
   readonly #responder: Responder;

@@ -20,10 +20,10 @@ import type { RowKey } from '../../../rows/key.ts';
 import { rowKeySlot, slotStart } from '../../../rows/key.ts';
 import type { Row, Timestamp } from '../../../rows/row.ts';
 import { isRowIntact, ROW_HEADER_BYTES, rowTimestamp } from '../../../rows/row.ts';
-import type { NodeContext } from '../../runtime/context.ts';
-import { isTooFarAhead, observeTimestamp, timestampNow } from '../../runtime/context.ts';
+import { isTooFarAhead, observeTimestamp, timestampNow } from '../../cluster/identity/timestamps.ts';
 import type { Budget, Throttle } from '../../runtime/throttle.ts';
 import { ROWS_BYTES_MAX } from './codec.ts';
+import type { RepairContext } from './context.ts';
 import type { LocalRows, PageDone, RowCallback, ScanOptions, StepDone } from './ports.ts';
 import { RowCopier } from './row-copier.ts';
 import { slotsOfNodes } from './tree.ts';
@@ -70,7 +70,7 @@ interface Run {
 }
 
 export interface RepairRowsOptions {
-  readonly context: NodeContext;
+  readonly context: RepairContext;
   readonly storage: Storage;
   readonly forest: MerkleForest;
   /**
@@ -83,7 +83,7 @@ export class RepairRows implements LocalRows {
   readonly partitionCount: number;
   readonly messageBytesMax: number;
   readonly throttle: Throttle;
-  readonly #context: NodeContext;
+  readonly #context: RepairContext;
   readonly #storage: Storage;
   readonly #forest: MerkleForest;
   readonly #seed: number;

@@ -23,8 +23,8 @@ import { damagedStored, peekStored } from '../../../replica/stored-bytes.ts';
 import { type RowKey, rowKeySlot, slotStart } from '../../../rows/key.ts';
 import { compareRowTimestamps, ROW_HEADER_BYTES } from '../../../rows/row.ts';
 import { doAllKnowEpoch } from '../../cluster/topology/known-epoch.ts';
-import type { NodeContext } from '../../runtime/context.ts';
 import type { OrphanMarks } from '../anti-entropy/orphan-marks.ts';
+import type { RebalancingContext } from './context.ts';
 
 /**
  * Partitions cleaned up concurrently, and rows deleted per write batch. Clients are served between batches.
@@ -54,7 +54,7 @@ interface Cleanup {
 }
 
 export class OrphanedRows {
-  readonly #context: NodeContext;
+  readonly #context: RebalancingContext;
   readonly #storage: Storage;
   readonly #marks: OrphanMarks;
   readonly #receivers: OrphanReceivers;
@@ -67,7 +67,7 @@ export class OrphanedRows {
   /** Partitions cleaned up since startup. */
   cleaned = 0;
 
-  constructor(context: NodeContext, storage: Storage, marks: OrphanMarks, receivers: OrphanReceivers) {
+  constructor(context: RebalancingContext, storage: Storage, marks: OrphanMarks, receivers: OrphanReceivers) {
     this.#context = context;
     this.#storage = storage;
     this.#marks = marks;

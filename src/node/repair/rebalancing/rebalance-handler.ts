@@ -10,9 +10,9 @@ import { isReturningFromSwitch } from '../../../topology/changes.ts';
 import type { RebalanceStats } from '../../api/rebalance-stats.ts';
 import type { NodeListener } from '../../cluster/peers/handler.ts';
 import { knowsEpoch } from '../../cluster/topology/known-epoch.ts';
-import type { NodeContext } from '../../runtime/context.ts';
 import type { OrphanMarks } from '../anti-entropy/orphan-marks.ts';
 import type { Rebuild } from '../recovery/rebuild.ts';
+import type { RebalancingContext } from './context.ts';
 import { OrphanedRows, type OrphanReceivers } from './orphaned-rows.ts';
 
 /** Sampling interval for the transfer rate, in milliseconds. */
@@ -30,7 +30,7 @@ export interface RebalanceDependencies {
 }
 
 export class RebalanceHandler implements NodeListener {
-  readonly #context: NodeContext;
+  readonly #context: RebalancingContext;
   readonly #deps: RebalanceDependencies;
   readonly #orphans: OrphanedRows;
   /** The transfer counters when the current epoch was installed. */
@@ -40,7 +40,7 @@ export class RebalanceHandler implements NodeListener {
   #rateAt = 0;
   #rateBytes = 0;
 
-  constructor(context: NodeContext, storage: Storage, deps: RebalanceDependencies) {
+  constructor(context: RebalancingContext, storage: Storage, deps: RebalanceDependencies) {
     this.#context = context;
     this.#deps = deps;
     this.#orphans = new OrphanedRows(context, storage, deps.orphans, deps.repair);

@@ -36,20 +36,15 @@ import {
 } from '../../../wire/disk-record-messages.ts';
 import { FAMILY_DISK_RECORDS } from '../../../wire/messages.ts';
 import type { Identity } from '../../cluster/identity/identity.ts';
+import { DISK_RECORD_WAIT_MS } from '../../cluster/identity/peer-records.ts';
+import { isTooFarAhead } from '../../cluster/identity/timestamps.ts';
 import type { FamilyHandler } from '../../cluster/peers/handler.ts';
 import type { Link } from '../../cluster/peers/links.ts';
-import type { NodeContext } from '../../runtime/context.ts';
-import { isTooFarAhead } from '../../runtime/context.ts';
+import type { RecoveryContext } from './context.ts';
 import { DiskLoss } from './disk-loss.ts';
 import { describeEmptyDisk, describeLoss, isReplacedDisk } from './expected-records.ts';
 import { type PeerAnswer, PeerAnswers } from './peer-answers.ts';
 import type { Rebuild } from './rebuild.ts';
-
-/**
- * How long startup waits for an unreachable member's answer, in milliseconds. A connected member gets three
- * times as long.
- */
-export const DISK_RECORD_WAIT_MS = 1000;
 
 const tickMs = 50;
 const askEveryMs = 200;
@@ -97,7 +92,7 @@ type Phase = 'asking' | 'alone' | 'reconnected' | 'answered';
 
 export class DiskLossDetector implements FamilyHandler {
   readonly family: number = FAMILY_DISK_RECORDS;
-  readonly #context: NodeContext;
+  readonly #context: RecoveryContext;
   readonly #random: Random;
   readonly #storage: Storage;
   readonly #rebuild: Rebuild;
@@ -120,7 +115,7 @@ export class DiskLossDetector implements FamilyHandler {
   #tickAt = 0;
   #reportAt = 0;
 
-  constructor(context: NodeContext, random: Random, storage: Storage, rebuild: Rebuild) {
+  constructor(context: RecoveryContext, random: Random, storage: Storage, rebuild: Rebuild) {
     this.#context = context;
     this.#random = random;
     this.#storage = storage;

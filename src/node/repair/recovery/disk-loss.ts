@@ -9,7 +9,7 @@ import type { CodedError } from '../../../base/errors.ts';
 import type { Random } from '../../../ports/random.ts';
 import type { Storage } from '../../../ports/storage.ts';
 import { readinessKey } from '../../../replica/partition-readiness.ts';
-import type { NodeContext } from '../../runtime/context.ts';
+import type { RecoveryContext } from './context.ts';
 import type { Rebuild } from './rebuild.ts';
 
 /** Delay before retrying if the loss cannot be stored, as on a full disk. Milliseconds. */
@@ -26,7 +26,7 @@ export interface DiskLossEvents {
 }
 
 export class DiskLoss {
-  readonly #context: NodeContext;
+  readonly #context: RecoveryContext;
   readonly #random: Random;
   readonly #storage: Storage;
   readonly #rebuild: Rebuild;
@@ -40,7 +40,7 @@ export class DiskLoss {
   #retryAt: number = Number.POSITIVE_INFINITY;
 
   constructor(
-    context: NodeContext,
+    context: RecoveryContext,
     random: Random,
     storage: Storage,
     rebuild: Rebuild,

@@ -23,7 +23,7 @@ import { READY_FULL, READY_LOOSE, READY_NONE, readinessKey } from '../../../repl
 import type { Table } from '../../../ring/table.ts';
 import type { Topology } from '../../../topology/topology.ts';
 import { doAllUseEpoch, hasStalledDisk } from '../../cluster/topology/known-epoch.ts';
-import type { NodeContext } from '../../runtime/context.ts';
+import type { RecoveryContext } from './context.ts';
 import { movesTo } from './move-plan.ts';
 
 /** The rebuild's interface to anti-entropy. */
@@ -67,7 +67,7 @@ const retryMs = 500;
 const storeEveryMs = 1000;
 
 export class Rebuild {
-  readonly #context: NodeContext;
+  readonly #context: RecoveryContext;
   readonly #source: RebuildSource;
   #partitions: readonly number[] | undefined = undefined;
   /** For each peer and lost partition, the readiness level that their comparison supports. */
@@ -97,7 +97,7 @@ export class Rebuild {
   /** Members that have answered the disk check, and so know of this run. */
   readonly #answered: Set<NodeId> = new Set();
 
-  constructor(context: NodeContext, source: RebuildSource) {
+  constructor(context: RecoveryContext, source: RebuildSource) {
     this.#context = context;
     this.#source = source;
     this.#planMoves();

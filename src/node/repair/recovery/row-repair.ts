@@ -23,11 +23,11 @@ import type { Policy } from '../../../policy/policy.ts';
 import type { RowKey } from '../../../rows/key.ts';
 import { rowKeySlot, rowKeyUserKey } from '../../../rows/key.ts';
 import type { Row, Timestamp } from '../../../rows/row.ts';
+import { isTooFarAhead, observeTimestamp, timestampNow } from '../../cluster/identity/timestamps.ts';
 import type { Policies } from '../../cluster/policies/policy-table.ts';
 import { QuorumRead } from '../../leaderless/quorum/quorum-read.ts';
-import type { NodeContext } from '../../runtime/context.ts';
-import { isTooFarAhead, observeTimestamp, timestampNow } from '../../runtime/context.ts';
 import { backgroundConcurrency } from '../../runtime/in-flight-requests.ts';
+import type { RecoveryContext } from './context.ts';
 
 /** Maximum queued keys. */
 const keysMax = 10_000;
@@ -46,14 +46,14 @@ interface DamagedRow {
 }
 
 export class RowRepairer {
-  readonly #context: NodeContext;
+  readonly #context: RecoveryContext;
   readonly #policies: Policies;
   readonly #damaged: Map<RowKey, DamagedRow> = new Map();
   readonly #inProgress: Set<RowKey> = new Set();
   #tickAt = 0;
 
   /** @param policies give each key's W */
-  constructor(context: NodeContext, policies: Policies) {
+  constructor(context: RecoveryContext, policies: Policies) {
     this.#context = context;
     this.#policies = policies;
   }
@@ -101,7 +101,7 @@ export class RowRepairer {
     const policy: Policy = { r: Math.max(1, others), w: Math.min(2, context.n), strict: true };
     const tolerated = this.#damagedCopiesTolerated(rowKey);
     const request = { rowKey, plan, policy, deadline, isRepair: true, corruptTolerated: tolerated };
-    new QuorumRead(context, request, onRead).start();
+    new QuorumRead(context.clusterLane, request, onRead).start();
   }
 
   /** Returns how many other replicas may also hold the row damaged. */

@@ -26,10 +26,10 @@ import {
 } from '../../../wire/horizon-messages.ts';
 import { FAMILY_HORIZON } from '../../../wire/messages.ts';
 import type { HorizonView } from '../../api/status.ts';
+import { timestampNow } from '../../cluster/identity/timestamps.ts';
 import type { FamilyHandler } from '../../cluster/peers/handler.ts';
 import type { Link } from '../../cluster/peers/links.ts';
-import type { NodeContext } from '../../runtime/context.ts';
-import { timestampNow } from '../../runtime/context.ts';
+import type { TombstonesContext } from './context.ts';
 import { HorizonRound } from './horizon-round.ts';
 
 /** The result of comparing one partition with one peer. */
@@ -89,7 +89,7 @@ interface Fenced {
 
 export class HorizonHandler implements FamilyHandler {
   readonly family: number = FAMILY_HORIZON;
-  readonly #context: NodeContext;
+  readonly #context: TombstonesContext;
   readonly #deps: HorizonDependencies;
   /** The partitions that this node leads, and the monotonic time at which each horizon last rose. */
   #leaderPartitions: readonly number[] = [];
@@ -104,7 +104,7 @@ export class HorizonHandler implements FamilyHandler {
   #raised = 0;
   #abandoned = 0;
 
-  constructor(context: NodeContext, deps: HorizonDependencies) {
+  constructor(context: TombstonesContext, deps: HorizonDependencies) {
     this.#context = context;
     const { read: table } = context.topology;
     this.#deps = deps;

@@ -27,11 +27,12 @@ import { seriesOf } from '../../../rows/part.ts';
 import { elementsOf, isAliveInPart, seriesIn } from '../../../rows/parts.ts';
 import { isRowIntact, isTombstone, type Row, rowTime } from '../../../rows/row.ts';
 import { liveSet, rowOfVersions, versionsOfRow } from '../../../rows/siblings.ts';
+import { nextTimestamp } from '../../cluster/identity/timestamps.ts';
 import { isBeingLoaded } from '../../execution/active-loads.ts';
 import { QuorumRead } from '../../leaderless/quorum/quorum-read.ts';
 import { QuorumWrite } from '../../leaderless/quorum/quorum-write.ts';
-import { type NodeContext, nextTimestamp } from '../../runtime/context.ts';
 import { backgroundConcurrency } from '../../runtime/in-flight-requests.ts';
+import type { TombstonesContext } from './context.ts';
 
 const rowsPerPage = 12;
 const writesMax = 256;
@@ -56,7 +57,7 @@ interface Job {
 }
 
 export class PartCleaner {
-  readonly #context: NodeContext;
+  readonly #context: TombstonesContext;
   readonly #storage: Storage;
   readonly #jobs: Map<RowKey, Job> = new Map();
   readonly #onReclaimed: (bytes: number) => void;
@@ -67,7 +68,7 @@ export class PartCleaner {
   #isAdvancing = false;
 
   /** @param onReclaimed receives the bytes of each emptied part that the background scan has found */
-  constructor(context: NodeContext, storage: Storage, onReclaimed: (bytes: number) => void) {
+  constructor(context: TombstonesContext, storage: Storage, onReclaimed: (bytes: number) => void) {
     this.#context = context;
     this.#storage = storage;
     this.#onReclaimed = onReclaimed;
@@ -198,10 +199,14 @@ export class PartCleaner {
     }
     const allReplicas: Policy = { r: plan.replicas.length, w: 1, strict: true };
     const deadline = context.now() + timeoutMs;
-    new QuorumRead(context, { rowKey: job.head, plan, policy: allReplicas, deadline }, (error, row) => {
-      if (error === undefined) job.settledHead = { row };
-      done(error, row);
-    }).start();
+    new QuorumRead(
+      context.clusterLane,
+      { rowKey: job.head, plan, policy: allReplicas, deadline },
+      (error, row) => {
+        if (error === undefined) job.settledHead = { row };
+        done(error, row);
+      },
+    ).start();
   }
 
   #cleanPage(name: RowKey, job: Job, head: Row | undefined): void {
@@ -239,7 +244,7 @@ export class PartCleaner {
       const request = { rowKey, content: rows.get(rowKey)!, plan, policy, deadline, seen: contextOf(seen) };
       this.#writesInFlight++;
       if (plan.selfIsTarget) context.throttle.countWrites(-1);
-      new QuorumWrite(context, request, (error) => {
+      new QuorumWrite(context.clusterLane, request, (error) => {
         this.#writesInFlight--;
         if (error === undefined && job.settledUpTo > 0) this.#onReclaimed(row.length);
       }).start(true);

@@ -13,7 +13,7 @@ import { isPageFull, PAGE_BYTES, type Storage, type StorageEntry } from '../../.
 import { SLOT_COUNT } from '../../../ring/slots.ts';
 import { type RowKey, slotStart } from '../../../rows/key.ts';
 import { isRowIntact, isRowLive, isTombstone, type Row } from '../../../rows/row.ts';
-import type { NodeContext } from '../../runtime/context.ts';
+import type { TombstonesContext } from './context.ts';
 
 const scanPerDeadByte = 4;
 const scanPerReclaimedByte = 8;
@@ -47,7 +47,7 @@ const firstKey = slotStart(0);
 const endKey = slotStart(SLOT_COUNT);
 
 export interface SweepDependencies {
-  readonly context: Pick<NodeContext, 'replica' | 'throttle' | 'now' | 'wall'>;
+  readonly context: Pick<TombstonesContext, 'replica' | 'throttle' | 'now' | 'wall'>;
   readonly storage: Pick<Storage, 'range' | 'durable'>;
   /** Returns true if most peers currently agree with this node's wall clock. */
   readonly isClockConfirmed: () => boolean;

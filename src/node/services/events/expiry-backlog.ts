@@ -24,9 +24,9 @@ import { type RowKey, rowKeySlot, rowKeyUserKey } from '../../../rows/key.ts';
 import { type Row, rowExpireAt } from '../../../rows/row.ts';
 import { versionsOfRow } from '../../../rows/siblings.ts';
 import type { Expiry, ExpiryMessage } from '../../../wire/expiry-messages.ts';
-import type { Reads } from '../../leaderless/reads.ts';
-import type { NodeContext } from '../../runtime/context.ts';
+import type { Reads } from '../../requests/reads.ts';
 import { backgroundConcurrency } from '../../runtime/in-flight-requests.ts';
+import type { EventsContext } from './context.ts';
 import { ExpiryPeers, type ExpiryPeersContext } from './expiry-peers.ts';
 
 /** How often messages are sent, and how often the waiting keys are reviewed, in milliseconds. */
@@ -41,9 +41,9 @@ const pauseMaxMs = 30_000;
 /** The most keys that are being read or published at a time. */
 const reportingMax = 256;
 
-export interface BacklogContext extends ExpiryPeersContext, Pick<NodeContext, 'wall'> {
-  readonly limits: Pick<NodeContext['limits'], 'silenceMaxMs' | 'requestsMax'>;
-  readonly replica: Pick<NodeContext['replica'], 'current'>;
+export interface BacklogContext extends ExpiryPeersContext, Pick<EventsContext, 'wall'> {
+  readonly limits: Pick<EventsContext['limits'], 'silenceMaxMs' | 'requestsMax'>;
+  readonly replica: Pick<EventsContext['replica'], 'current'>;
 }
 
 /** Publishes a key's event. `hasArrived` is false if the node of a subscriber may have missed it. */

@@ -12,14 +12,14 @@ import { isIdempotencyRecordKey } from '../../../ring/idempotency-record-keys.ts
 import { isHeadKey, type RowKey, rowKeySlot } from '../../../rows/key.ts';
 import { isTombstone, type Row, rowExpireAt } from '../../../rows/row.ts';
 import { sweptBytesOf } from '../../repair/tombstones/sweep.ts';
-import type { NodeContext } from '../../runtime/context.ts';
+import type { EventsContext } from './context.ts';
 
 const checkIntervalMs = 250;
 /** The limit on the memory of the sample, in which a key takes its length plus an overhead. */
 const sampleBytesMax = 1024 * 1024;
 const entryOverheadBytes = 100;
 
-type CounterContext = Pick<NodeContext, 'self' | 'wall' | 'plans' | 'counters'>;
+type CounterContext = Pick<EventsContext, 'self' | 'wall' | 'plans' | 'counters'>;
 
 interface SampledKey {
   readonly expireAt: number;

@@ -8,7 +8,7 @@ import {
   type ExpiryMessage,
   writeExpiryMessage,
 } from '../../../wire/expiry-messages.ts';
-import type { NodeContext } from '../../runtime/context.ts';
+import type { EventsContext } from './context.ts';
 
 /** A peer's WORKING counts for this many milliseconds. */
 const workingValidMs = 1500;
@@ -18,9 +18,9 @@ const holdSilences = 3;
 const sharedBytesMax = 256 * 1024;
 const expiryOverheadBytes = 12;
 
-export interface ExpiryPeersContext extends Pick<NodeContext, 'self' | 'now'> {
-  readonly limits: Pick<NodeContext['limits'], 'silenceMaxMs'>;
-  readonly links: Pick<NodeContext['links'], 'all' | 'get' | 'isLive' | 'isDown' | 'oneWayWriter'>;
+export interface ExpiryPeersContext extends Pick<EventsContext, 'self' | 'now'> {
+  readonly limits: Pick<EventsContext['limits'], 'silenceMaxMs'>;
+  readonly links: Pick<EventsContext['links'], 'all' | 'get' | 'isLive' | 'isDown' | 'oneWayWriter'>;
   readonly plans: {
     of(slot: number): { readonly replicas: readonly NodeId[]; readonly targets: readonly NodeId[] };
   };

@@ -10,8 +10,8 @@ import { isIdempotencyRecordKey } from '../../../ring/idempotency-record-keys.ts
 import { SLOT_COUNT } from '../../../ring/slots.ts';
 import { isHeadKey, type RowKey, slotStart } from '../../../rows/key.ts';
 import { isTombstone, type Row, rowExpireAt } from '../../../rows/row.ts';
-import type { Reads } from '../../leaderless/reads.ts';
-import type { NodeContext } from '../../runtime/context.ts';
+import type { Reads } from '../../requests/reads.ts';
+import type { EventsContext } from './context.ts';
 import { type BacklogContext, ExpiryBacklog, localRowOf, type NotifyExpiry } from './expiry-backlog.ts';
 
 /** Interval between checks for due keys. */
@@ -27,9 +27,9 @@ const scanShare = 10;
 /** The next scan starts this long before the first untracked key can expire. */
 const scanAheadMs = 60_000;
 
-/** The subset of `NodeContext` that the watcher uses. */
+/** The parts of the node that the watcher uses. */
 export interface ExpiryContext extends BacklogContext {
-  readonly links: BacklogContext['links'] & Pick<NodeContext['links'], 'isClockSkewed'>;
+  readonly links: BacklogContext['links'] & Pick<EventsContext['links'], 'isClockSkewed'>;
 }
 
 export class ExpiryWatcher {

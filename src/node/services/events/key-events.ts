@@ -35,12 +35,12 @@ import type { Link } from '../../cluster/peers/links.ts';
 import type { Policies } from '../../cluster/policies/policy-table.ts';
 import { isSiblingsPolicy } from '../../execution/transactions/visible-value.ts';
 import type { Requests } from '../../requests/requests.ts';
-import type { NodeContext } from '../../runtime/context.ts';
+import type { EventsContext } from './context.ts';
 import type { NotifyExpiry } from './expiry-backlog.ts';
 import { ExpiryWatcher } from './expiry-watcher.ts';
 
 export interface KeyEventsDependencies {
-  readonly context: NodeContext;
+  readonly context: EventsContext;
   readonly storage: Storage;
   /** Returns the requests of the lane that serves a key. */
   readonly requestsOf: (key: ByteString, options: RequestOptions) => Requests;

@@ -10,19 +10,19 @@ import { ACCESS_QUERY, ACCESS_REPLY, ACCESSES } from '../../../wire/eviction-mes
 import { writeFamilyHeader } from '../../../wire/messages.ts';
 import type { KeyAccess } from '../../api/eviction.ts';
 import type { Link } from '../../cluster/peers/links.ts';
-import type { Access } from '../../execution/capacity/access-table.ts';
-import type { NodeContext } from '../../runtime/context.ts';
-import { InFlightRequest } from '../../runtime/in-flight-requests.ts';
 import { hasWaitedForSlow } from '../../cluster/peers/slow-waits.ts';
+import type { Access } from '../../execution/capacity/access-table.ts';
+import { InFlightRequest } from '../../runtime/in-flight-requests.ts';
+import type { EvictionContext } from './context.ts';
 
 const shareIntervalMs = 20;
 const accessesPerMessage = 0xffff;
 
 export class AccessSharing {
-  readonly #context: NodeContext;
+  readonly #context: EvictionContext;
   #shareAt = 0;
 
-  constructor(context: NodeContext) {
+  constructor(context: EvictionContext) {
     this.#context = context;
   }
 
@@ -87,13 +87,13 @@ export class AccessSharing {
 
 /** Asks all live members for their last access to a key. It never fails: a silent member has seen none. */
 class AccessQuery extends InFlightRequest {
-  readonly #context: NodeContext;
+  readonly #context: EvictionContext;
   readonly #done: (access: Access | undefined) => void;
   readonly #waiting: Set<NodeId> = new Set();
   #access: Access | undefined = undefined;
   readonly #beganAt: number;
 
-  constructor(context: NodeContext, done: (access: Access | undefined) => void) {
+  constructor(context: EvictionContext, done: (access: Access | undefined) => void) {
     super(context.now() + context.limits.silenceMaxMs);
     this.#context = context;
     this.#done = done;

@@ -1,10 +1,11 @@
 /** Decides whether a node may delete a row outright, without a tombstone or a horizon. See docs/internals/eviction.md. */
 
 import type { RowKey } from '../../../rows/key.ts';
-import { isSoleMember, type NodeContext } from '../../runtime/context.ts';
+import { isSoleMember } from '../../cluster/topology/sole-member.ts';
+import type { EvictionContext } from './context.ts';
 
 /** Returns true if neither this version of the key nor an older one can return once the row is gone. */
-export function mayDropRow(context: NodeContext, rowKey: RowKey): boolean {
+export function mayDropRow(context: EvictionContext, rowKey: RowKey): boolean {
   return (
     isSoleMember(context) && context.topology.phase === 'steady' && !context.groups.hasUnappliedWrite(rowKey)
   );

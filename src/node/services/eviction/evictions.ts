@@ -34,12 +34,13 @@ import { isDerivedTimestamp } from '../../../rows/siblings.ts';
 import { EVICT } from '../../../wire/eviction-messages.ts';
 import { writeFamilyHeader } from '../../../wire/messages.ts';
 import type { RequestOptions } from '../../api/api.ts';
+import { isTooFarAhead, observeRow } from '../../cluster/identity/timestamps.ts';
 import type { Policies } from '../../cluster/policies/policy-table.ts';
 import { EVICT_KEY_NAME, evictKeyArguments } from '../../execution/transactions/evict-key.ts';
 import { isSiblingsPolicy } from '../../execution/transactions/visible-value.ts';
 import type { Updates } from '../../requests/updates.ts';
-import { isTooFarAhead, type NodeContext, observeRow } from '../../runtime/context.ts';
 import { backgroundConcurrency } from '../../runtime/in-flight-requests.ts';
+import type { EvictionContext } from './context.ts';
 import { mayDropRow } from './droppable-rows.ts';
 import { isExpiredVictim, type Victim } from './victim-sweep.ts';
 
@@ -53,7 +54,7 @@ interface Emptying {
 }
 
 export interface EvictionsDependencies {
-  readonly context: NodeContext;
+  readonly context: EvictionContext;
   readonly policies: Policies;
   readonly updates: Pick<Updates, 'update'>;
   /** Publishes the `evicted` event. */
@@ -65,7 +66,7 @@ export class Evictions {
   /** The keys that this node has reported as evicted. Each eviction is counted by one node. */
   count = 0;
   readonly #deps: EvictionsDependencies;
-  readonly #context: NodeContext;
+  readonly #context: EvictionContext;
   /** The keys whose eviction has begun, but is not visible in the replica. */
   readonly #pending: Set<RowKey> = new Set();
   #transactions = 0;

@@ -28,11 +28,12 @@ import {
   MAXMEMORY_POLICY_METADATA_KEY,
   type SizeLimit,
 } from '../../api/eviction.ts';
+import { timestampNow } from '../../cluster/identity/timestamps.ts';
 import type { FamilyHandler } from '../../cluster/peers/handler.ts';
 import type { Link } from '../../cluster/peers/links.ts';
 import type { FullPeer } from '../../execution/capacity/capacity.ts';
-import { type NodeContext, timestampNow } from '../../runtime/context.ts';
 import { AccessSharing } from './access-sharing.ts';
+import type { EvictionContext } from './context.ts';
 import { Evictions, type EvictionsDependencies } from './evictions.ts';
 import { TombstoneFlush, type TombstoneFlushDependencies } from './tombstone-flush.ts';
 import { type SweepDependencies, type SweptPage, VictimSweep } from './victim-sweep.ts';
@@ -81,7 +82,7 @@ export class Evictor implements FamilyHandler {
   readonly family: number = FAMILY_EVICTION;
   readonly accessSharing: AccessSharing;
   readonly #deps: EvictorDependencies;
-  readonly #context: NodeContext;
+  readonly #context: EvictionContext;
   readonly #sweep: VictimSweep;
   readonly #evictions: Evictions;
   readonly #tombstoneFlush: TombstoneFlush;

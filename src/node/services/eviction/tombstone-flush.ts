@@ -8,7 +8,7 @@
 import type { Timestamp } from '../../../rows/row.ts';
 import type { FlushDone } from '../../api/api.ts';
 import type { Policies } from '../../cluster/policies/policy-table.ts';
-import type { NodeContext } from '../../runtime/context.ts';
+import type { EvictionContext } from './context.ts';
 
 /** The flush begins at this share of the tombstones' limit, so that no write is refused meanwhile. */
 const flushShare = 0.8;
@@ -18,7 +18,7 @@ const retryMs = 1000;
 const sweepMsMax = 60_000;
 
 export interface TombstoneFlushDependencies {
-  readonly context: NodeContext;
+  readonly context: EvictionContext;
   readonly policies: Pick<Policies, 'hasProtectedPrefix'>;
   /** Runs FLUSHALL. */
   readonly flush: (done: FlushDone) => void;

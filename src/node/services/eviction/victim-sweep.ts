@@ -24,9 +24,10 @@ import {
   type Timestamp,
 } from '../../../rows/row.ts';
 import type { Policies } from '../../cluster/policies/policy-table.ts';
+import { isSoleMember } from '../../cluster/topology/sole-member.ts';
 import { ACCESS_TICK_MS } from '../../execution/capacity/access-table.ts';
 import { EXPIRED_UNDER_PRESSURE_MS } from '../../repair/tombstones/sweep.ts';
-import { isSoleMember, type NodeContext } from '../../runtime/context.ts';
+import type { EvictionContext } from './context.ts';
 import { mayDropRow } from './droppable-rows.ts';
 import { SweepCursor } from './sweep-cursor.ts';
 
@@ -69,7 +70,7 @@ export interface SweptPage {
 }
 
 export interface SweepDependencies {
-  readonly context: NodeContext;
+  readonly context: EvictionContext;
   readonly storage: Pick<Storage, 'range'>;
   readonly policies: Policies;
   readonly random: Random;
@@ -82,7 +83,7 @@ export class VictimSweep {
   tombstoneShare = 0;
   /** The number of evictable keys in the last pass. */
   keysOfLastPass = 0;
-  readonly #context: NodeContext;
+  readonly #context: EvictionContext;
   readonly #storage: Pick<Storage, 'range'>;
   readonly #policies: Policies;
   readonly #random: Random;

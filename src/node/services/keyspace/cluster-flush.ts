@@ -29,25 +29,25 @@ import type { Timestamp } from '../../../rows/row.ts';
 import { TIMESTAMP_NONE } from '../../../rows/row.ts';
 import { writeFlushedUpTo } from '../../../wire/messages.ts';
 import type { FlushDone } from '../../api/api.ts';
-import type { Link } from '../../cluster/peers/links.ts';
-import type { NodeContext } from '../../runtime/context.ts';
-import { clockSkewError, deadlineError, observeTimestamp } from '../../runtime/context.ts';
-import { InFlightRequest } from '../../runtime/in-flight-requests.ts';
+import { clockSkewError, observeTimestamp } from '../../cluster/identity/timestamps.ts';
 import { hasWaitedForSlow } from '../../cluster/peers/slow-waits.ts';
+import { InFlightRequest } from '../../runtime/in-flight-requests.ts';
+import { deadlineError } from '../../runtime/request-errors.ts';
+import type { KeyspaceLane } from './lane.ts';
 
 /** Returns true if the members that are down suffice to have acknowledged a write. */
-function mayMissWrites({ links, n }: NodeContext, wLeast: number): boolean {
+function mayMissWrites({ links, n }: KeyspaceLane, wLeast: number): boolean {
   const down = [...links.all()].filter((link) => !link.live).map(({ member }) => member);
   return machineCountOf(down) >= quorumOf(wLeast, n);
 }
 
 /** Returns the number of machines whose members are all among `ids`. */
-function machinesAmong({ topology: { members } }: NodeContext, ids: readonly NodeId[]): number {
+function machinesAmong({ topology: { members } }: KeyspaceLane, ids: readonly NodeId[]): number {
   return machineCountOf(members) - machineCountOf(members.filter(({ id }) => !ids.includes(id)));
 }
 
 export class ClusterFlush extends InFlightRequest implements StoredWaiter {
-  readonly #context: NodeContext;
+  readonly #lane: KeyspaceLane;
   /** The number of machines that must hold the mark. */
   #needed: number;
   #done: FlushDone | undefined;
@@ -83,18 +83,18 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
    * @param deadline is extended by the clock offset if the flush has to wait for that
    */
   constructor(
-    context: NodeContext,
+    lane: KeyspaceLane,
     database: number | undefined,
     wMost: number,
     wLeast: number,
     deadline: number,
     done: FlushDone,
   ) {
-    const { clockOffsetMaxMs } = context.limits;
-    super(deadline + (mayMissWrites(context, wLeast) ? clockOffsetMaxMs : 0));
-    this.#offsetPassedAt = context.now() + clockOffsetMaxMs;
+    const { clockOffsetMaxMs } = lane.limits;
+    super(deadline + (mayMissWrites(lane, wLeast) ? clockOffsetMaxMs : 0));
+    this.#offsetPassedAt = lane.now() + clockOffsetMaxMs;
     this.#database = database;
-    this.#context = context;
+    this.#lane = lane;
     this.#wMost = wMost;
     this.#wLeast = wLeast;
     this.#needed = this.#neededNow();
@@ -106,7 +106,7 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
    * includes one.
    */
   #neededNow(): number {
-    const { topology } = this.#context;
+    const { topology } = this.#lane;
     const { read, other } = topology;
     let tolerated = Number.POSITIVE_INFINITY;
     // R and W refer to a site. A witness has no clients.
@@ -121,41 +121,40 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
   }
 
   start(): void {
-    const context = this.#context;
-    if (context.links.isClockSkewed(context.now(), context.wall())) {
-      this.#answer(clockSkewError(context, 'flushed'));
+    const lane = this.#lane;
+    if (lane.links.isClockSkewed(lane.now(), lane.wall())) {
+      this.#answer(clockSkewError(lane, 'flushed'));
       return;
     }
-    context.inFlight.add(this);
+    lane.inFlight.add(this);
     this.#collectClocks();
   }
 
   override tick(now: number): void {
     if (this.#isAwaitingOffset && now >= this.#offsetPassedAt) this.#collectClocks();
     if (!this.#hasQuorum || this.answered) return;
-    if (hasWaitedForSlow(this.#context.links, this.#waiting, now - this.#markSentAt, 'patient'))
-      this.expire();
+    if (hasWaitedForSlow(this.#lane.links, this.#waiting, now - this.#markSentAt, 'patient')) this.expire();
   }
 
   /** Phase 1: asks the members for their clocks. */
   #collectClocks(): void {
-    const context = this.#context;
-    const live = [...context.links.all()].filter((link) => link.live);
-    const machines = machineCountOf(context.topology.members);
-    const have = machinesAmong(context, [context.self, ...live.map(({ member }) => member.id)]);
+    const lane = this.#lane;
+    const live = [...lane.links.all()].filter((link) => link.live);
+    const machines = machineCountOf(lane.topology.members);
+    const have = machinesAmong(lane, [lane.self, ...live.map(({ member }) => member.id)]);
     if (have < this.#needed) {
       const message = `only ${have} of ${machines} nodes can be reached and a flush needs ${this.#needed}; nothing was flushed`;
       this.#refuse(new Coded('quorum-unreachable', 'fail', message));
       return;
     }
-    this.#isAwaitingOffset = context.now() < this.#offsetPassedAt && mayMissWrites(context, this.#wLeast);
+    this.#isAwaitingOffset = lane.now() < this.#offsetPassedAt && mayMissWrites(lane, this.#wLeast);
     if (this.#isAwaitingOffset) return;
-    const least = quorumOf(this.#wLeast, context.n) - 1;
+    const least = quorumOf(this.#wLeast, lane.n) - 1;
     const wanted = Math.max(this.#needed, machines - least);
     this.#clocksNeeded = Math.min(wanted, have);
-    this.#clocksOf = [context.self];
+    this.#clocksOf = [lane.self];
     for (const link of live) {
-      const writer = context.links.writer(link);
+      const writer = lane.links.writer(link);
       if (writer === undefined) continue;
       this.#waiting.push(link.member.id);
       writeFlushedUpTo(writer, this.id, TIMESTAMP_NONE);
@@ -165,8 +164,8 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
 
   /** On a new epoch, includes new members, stops waiting for removed ones, and recomputes the quorum. */
   override topologyChanged(): void {
-    const context = this.#context;
-    const { links, topology } = context;
+    const lane = this.#lane;
+    const { links, topology } = lane;
     if (this.#isCollectingClocks) {
       this.#waiting = [];
       this.#needed = this.#neededNow();
@@ -179,7 +178,7 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
     const waited = this.#waiting.filter((id) => topology.has(id));
     this.#waiting = [];
     for (const { id } of topology.members) {
-      if (id === context.self || this.#storedBy.includes(id)) continue;
+      if (id === lane.self || this.#storedBy.includes(id)) continue;
       const writer = links.isLive(id) && !waited.includes(id) ? links.writerTo(id) : undefined;
       if (writer !== undefined) writeFlushedUpTo(writer, this.id, this.#timestamp, this.#database);
       if (writer !== undefined || waited.includes(id)) this.#waiting.push(id);
@@ -188,19 +187,19 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
   }
 
   /** Handles a member's clock. The mark must exceed every timestamp that the member has seen. */
-  override readTimestamp(link: Link, timestamp: Timestamp): void {
-    if (!this.#isCollectingClocks || !this.#stopWaitingFor(link.member.id)) return;
-    observeTimestamp(this.#context, timestamp);
-    this.#clocksOf.push(link.member.id);
+  override readTimestamp(peer: NodeId, timestamp: Timestamp): void {
+    if (!this.#isCollectingClocks || !this.#stopWaitingFor(peer)) return;
+    observeTimestamp(this.#lane, timestamp);
+    this.#clocksOf.push(peer);
     this.#advanceCollection();
   }
 
   #advanceCollection(): void {
     if (!this.#isCollectingClocks) return;
-    if (machinesAmong(this.#context, this.#clocksOf) >= this.#clocksNeeded) {
+    if (machinesAmong(this.#lane, this.#clocksOf) >= this.#clocksNeeded) {
       this.#isCollectingClocks = false;
       this.#waiting = [];
-      this.#context.groups.flush(
+      this.#lane.groups.flush(
         this.#database,
         this.deadline,
         (mark) => this.#sendMark(mark),
@@ -210,10 +209,10 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
           else this.#refuse(error);
         },
       );
-    } else if (machinesAmong(this.#context, [...this.#clocksOf, ...this.#waiting]) < this.#clocksNeeded) {
-      const { links, topology } = this.#context;
+    } else if (machinesAmong(this.#lane, [...this.#clocksOf, ...this.#waiting]) < this.#clocksNeeded) {
+      const { links, topology } = this.#lane;
       const live = topology.members.map(({ id }) => id).filter((id) => links.isLive(id));
-      const liveMachines = machinesAmong(this.#context, live);
+      const liveMachines = machinesAmong(this.#lane, live);
       if (this.#needed <= liveMachines && liveMachines < this.#clocksNeeded) {
         // The flush can do without the lost members, as if they had been down when it began.
         this.#waiting = [];
@@ -228,21 +227,21 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
 
   #refuse(error: CodedError): void {
     this.#answer(error);
-    this.#context.inFlight.remove(this);
+    this.#lane.inFlight.remove(this);
   }
 
   #sendMark(timestamp: Timestamp): void {
-    const context = this.#context;
-    context.identity.observe(timestamp);
+    const lane = this.#lane;
+    lane.identity.observe(timestamp);
     this.#timestamp = timestamp;
-    this.#markSentAt = context.now();
-    for (const link of context.links.all()) {
-      const writer = link.live ? context.links.writer(link) : undefined;
+    this.#markSentAt = lane.now();
+    for (const link of lane.links.all()) {
+      const writer = link.live ? lane.links.writer(link) : undefined;
       if (writer === undefined) continue;
       this.#waiting.push(link.member.id);
       writeFlushedUpTo(writer, this.id, timestamp, this.#database);
     }
-    context.replica.flushUpTo(timestamp, this, this.#database);
+    lane.replica.flushUpTo(timestamp, this, this.#database);
   }
 
   stored(error: CodedError | undefined): void {
@@ -261,7 +260,7 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
     const at = this.#storedBy.indexOf(peer);
     if (at < 0) return;
     this.#storedBy.splice(at, 1);
-    const { links } = this.#context;
+    const { links } = this.#lane;
     const writer = links.isLive(peer) ? links.writerTo(peer) : undefined;
     this.#waiting.push(peer);
     if (writer === undefined) this.peerLost(peer);
@@ -271,7 +270,7 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
   /** Repeats the current phase's message, because its reply may have been lost. */
   override framesLost(peer: NodeId): void {
     if (!this.#waiting.includes(peer)) return;
-    const writer = this.#context.links.writerTo(peer);
+    const writer = this.#lane.links.writerTo(peer);
     if (writer === undefined) this.peerLost(peer);
     else writeFlushedUpTo(writer, this.id, this.#timestamp, this.#database);
   }
@@ -282,7 +281,7 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
 
   override peerLost(peer: NodeId): void {
     // `topologyChanged` handles removed members.
-    if (!this.#context.topology.has(peer) || !this.#stopWaitingFor(peer)) return;
+    if (!this.#lane.topology.has(peer) || !this.#stopWaitingFor(peer)) return;
     if (this.#isCollectingClocks) this.#advanceCollection();
     else this.#advance();
   }
@@ -296,31 +295,31 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
 
   #advance(): void {
     if (!this.#isLogged) return;
-    const context = this.#context;
-    const holders = this.#storedHere === true ? [...this.#storedBy, context.self] : this.#storedBy;
-    const awaited = this.#storedHere === undefined ? [...this.#waiting, context.self] : this.#waiting;
-    if (machinesAmong(context, holders) >= this.#needed) this.#hasQuorum = true;
+    const lane = this.#lane;
+    const holders = this.#storedHere === true ? [...this.#storedBy, lane.self] : this.#storedBy;
+    const awaited = this.#storedHere === undefined ? [...this.#waiting, lane.self] : this.#waiting;
+    if (machinesAmong(lane, holders) >= this.#needed) this.#hasQuorum = true;
     // Wait for the other live members too: one that lacks the mark may timestamp a write below it, unless the
     // write takes the log.
     if (this.#hasQuorum && this.#waiting.length === 0) this.#answer(undefined);
-    else if (machinesAmong(context, [...holders, ...awaited]) < this.#needed) {
+    else if (machinesAmong(lane, [...holders, ...awaited]) < this.#needed) {
       const message =
         'too many nodes became unreachable or timed out during the flush; it may take effect, possibly in part; flush again';
       this.#answer(new Coded('quorum-unreachable', 'unknown', message));
     }
-    if (awaited.length === 0) context.inFlight.remove(this);
+    if (awaited.length === 0) lane.inFlight.remove(this);
   }
 
   override expire(): void {
-    const late = deadlineError(this.#context, 'flush', this.#isCollectingClocks ? 'fail' : 'unknown');
+    const late = deadlineError(this.#lane, 'flush', this.#isCollectingClocks ? 'fail' : 'unknown');
     this.#answer(this.#hasQuorum ? undefined : late);
-    this.#context.inFlight.remove(this);
+    this.#lane.inFlight.remove(this);
   }
 
   #answer(error: CodedError | undefined): void {
     const done = this.#done;
     this.#done = undefined;
-    this.#context.inFlight.markAnswered(this);
+    this.#lane.inFlight.markAnswered(this);
     done?.(error);
   }
 }

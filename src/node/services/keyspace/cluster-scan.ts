@@ -25,9 +25,9 @@ import { isDerivedTimestamp } from '../../../rows/siblings.ts';
 import type { ScanRow } from '../../../wire/messages.ts';
 import { writeCount, writeScan } from '../../../wire/messages.ts';
 import type { CountDone, ScanDone, ScanEntry } from '../../api/api.ts';
-import type { NodeContext } from '../../runtime/context.ts';
-import { deadlineError, quorumError } from '../../runtime/context.ts';
 import { InFlightRequest } from '../../runtime/in-flight-requests.ts';
+import { deadlineError, quorumError } from '../../runtime/request-errors.ts';
+import type { KeyspaceLane } from './lane.ts';
 import type { LocalScans } from './local-scans.ts';
 import { HASH_SPAN } from './slot-order.ts';
 
@@ -55,7 +55,7 @@ function isDisputed(one: ScanRow, other: ScanRow): boolean {
 export class ClusterScan extends InFlightRequest {
   /** Keys that one replica lists as live and another as dead, where only the merged row can decide. */
   readonly disputed: Set<ByteString> = new Set();
-  readonly #context: NodeContext;
+  readonly #lane: KeyspaceLane;
   readonly #local: LocalScans;
   readonly #count: number;
   readonly #rRequested: number;
@@ -82,7 +82,7 @@ export class ClusterScan extends InFlightRequest {
 
   /** @param r the number of replicas to merge per page, capped at the size of the replica set */
   constructor(
-    context: NodeContext,
+    lane: KeyspaceLane,
     local: LocalScans,
     cursor: number,
     count: number,
@@ -92,7 +92,7 @@ export class ClusterScan extends InFlightRequest {
     database: number | undefined,
   ) {
     super(deadline);
-    this.#context = context;
+    this.#lane = lane;
     this.#local = local;
     this.#database = database;
     const slot = database === undefined || database === 0 ? undefined : databaseSlot(database);
@@ -104,7 +104,7 @@ export class ClusterScan extends InFlightRequest {
   }
 
   start(): void {
-    this.#context.inFlight.add(this);
+    this.#lane.inFlight.add(this);
     if (this.#cursor < this.#end) this.#askRun();
     else this.#finishAll();
   }
@@ -125,13 +125,13 @@ export class ClusterScan extends InFlightRequest {
 
   /** The table that currently serves reads. */
   get #table(): Table {
-    return this.#context.topology.read;
+    return this.#lane.topology.read;
   }
 
   /** Restarts the current run at the cursor, with the new epoch's replicas. */
   override topologyChanged(): void {
     if (this.#finished) return;
-    this.#context.inFlight.renumber(this);
+    this.#lane.inFlight.renumber(this);
     this.#askRun();
   }
 
@@ -141,7 +141,7 @@ export class ClusterScan extends InFlightRequest {
       const peer = this.#nextReplica();
       if (peer === undefined) {
         const have = this.#pages.length + this.#waiting.length;
-        this.#finish(quorumError(this.#context, 'read', have, this.#r, 'none', this.#notReady));
+        this.#finish(quorumError(this.#lane, 'read', have, this.#r, 'none', this.#notReady));
         return;
       }
       this.#askAnother(peer);
@@ -150,7 +150,7 @@ export class ClusterScan extends InFlightRequest {
 
   /** Returns the nearest replica that has not been asked for this run, and a slow one only as the last. */
   #nextReplica(): NodeId | undefined {
-    const { plans, links, self } = this.#context;
+    const { plans, links, self } = this.#lane;
     const { selfIsReplica, remotesLive } = plans.of(Math.floor(this.#cursor / HASH_SPAN));
     const replicas = selfIsReplica ? [self, ...remotesLive] : remotesLive;
     const left = replicas.filter((id) => !this.#asked.includes(id));
@@ -165,16 +165,16 @@ export class ClusterScan extends InFlightRequest {
 
   /** Asks one more replica in place of one that has become slow. */
   override tick(): void {
-    const { links } = this.#context;
+    const { links } = this.#lane;
     if (this.#pages.length + this.#waiting.filter((id) => !links.isSlow(id)).length >= this.#r) return;
     const peer = this.#nextReplica();
     if (peer !== undefined) this.#askAnother(peer);
   }
 
   #ask(peer: NodeId): void {
-    const context = this.#context;
-    if (peer === context.self) {
-      if (!context.readiness.mayList(Math.floor(this.#cursor / HASH_SPAN), this.#slotEnd)) {
+    const lane = this.#lane;
+    if (peer === lane.self) {
+      if (!lane.readiness.mayList(Math.floor(this.#cursor / HASH_SPAN), this.#slotEnd)) {
         this.refusedBy(peer, 'unavailable');
         return;
       }
@@ -182,13 +182,13 @@ export class ClusterScan extends InFlightRequest {
       const wanted = (): boolean => !this.#finished && this.#runsAsked === run;
       this.#local.scan(this.#cursor, this.#slotEnd, this.#count, wanted, (error, cursorNext, rows) => {
         if (!wanted()) return;
-        if (error === undefined) this.scanReply(context.self, cursorNext, rows);
-        else this.refusedBy(context.self, error.code);
+        if (error === undefined) this.scanReply(lane.self, cursorNext, rows);
+        else this.refusedBy(lane.self, error.code);
       });
       return;
     }
-    const writer = context.links.writerTo(peer);
-    const timeoutMs = this.deadline - context.now();
+    const writer = lane.links.writerTo(peer);
+    const timeoutMs = this.deadline - lane.now();
     if (writer === undefined) this.peerLost(peer);
     else writeScan(writer, this.id, timeoutMs, this.#cursor, this.#slotEnd, this.#count);
   }
@@ -261,7 +261,7 @@ export class ClusterScan extends InFlightRequest {
   override peerLost(peer: NodeId): void {
     const at = this.#waiting.indexOf(peer);
     // For a removed member, `topologyChanged` follows and restarts the run.
-    if (this.#finished || at < 0 || !this.#context.topology.has(peer)) return;
+    if (this.#finished || at < 0 || !this.#lane.topology.has(peer)) return;
     this.#waiting.splice(at, 1);
     this.#askEnough();
   }
@@ -271,13 +271,13 @@ export class ClusterScan extends InFlightRequest {
   }
 
   override expire(): void {
-    this.#finish(deadlineError(this.#context, 'scan', 'none'));
+    this.#finish(deadlineError(this.#lane, 'scan', 'none'));
   }
 
   #finish(error: CodedError | undefined): void {
     if (this.#finished) return;
     this.#finished = true;
-    this.#context.inFlight.remove(this);
+    this.#lane.inFlight.remove(this);
     if (error !== undefined) this.#done(error, undefined);
     else this.#done(undefined, { cursor: this.#cursor, entries: this.#entries });
   }
@@ -288,7 +288,7 @@ export class ClusterScan extends InFlightRequest {
  * replica. If that is lost or refuses, a nested count asks the next.
  */
 export class ClusterCount extends InFlightRequest {
-  readonly #context: NodeContext;
+  readonly #lane: KeyspaceLane;
   readonly #local: LocalScans;
   #ranges: readonly number[];
   readonly #excluded: readonly NodeId[];
@@ -306,7 +306,7 @@ export class ClusterCount extends InFlightRequest {
    * @param excluded the nodes not to ask
    */
   constructor(
-    context: NodeContext,
+    lane: KeyspaceLane,
     local: LocalScans,
     ranges: readonly number[],
     excluded: readonly NodeId[],
@@ -314,7 +314,7 @@ export class ClusterCount extends InFlightRequest {
     done: CountDone,
   ) {
     super(deadline);
-    this.#context = context;
+    this.#lane = lane;
     this.#local = local;
     this.#ranges = ranges;
     this.#excluded = excluded;
@@ -322,7 +322,7 @@ export class ClusterCount extends InFlightRequest {
   }
 
   start(): void {
-    this.#context.inFlight.add(this);
+    this.#lane.inFlight.add(this);
     this.#ask();
   }
 
@@ -332,40 +332,40 @@ export class ClusterCount extends InFlightRequest {
     // Replicas need sorted ranges. The ranges do not overlap, so sorting their bounds preserves the pairs.
     this.#ranges = [...this.#shares.values()].flat().sort((a, b) => a - b);
     this.#shares = new Map();
-    this.#context.inFlight.renumber(this);
+    this.#lane.inFlight.renumber(this);
     this.#ask();
   }
 
   #ask(): void {
-    const context = this.#context;
+    const lane = this.#lane;
     const asked = ++this.#timesAsked;
     const shares = this.#divide(this.#ranges);
     if (shares === undefined) {
       // An excluded node that is still live must have refused.
-      const refusing = this.#excluded.filter((id) => context.links.isLive(id)).length;
-      this.#finish(quorumError(context, 'read', 0, 1, 'none', refusing));
+      const refusing = this.#excluded.filter((id) => lane.links.isLive(id)).length;
+      this.#finish(quorumError(lane, 'read', 0, 1, 'none', refusing));
       return;
     }
     this.#shares = shares;
-    const own = this.#shares.get(context.self);
-    for (const [peer, ranges] of [...this.#shares]) if (peer !== context.self) this.#askPeer(peer, ranges);
-    if (own !== undefined && !mayListAll(context.readiness, own)) {
-      this.refusedBy(context.self, 'unavailable');
+    const own = this.#shares.get(lane.self);
+    for (const [peer, ranges] of [...this.#shares]) if (peer !== lane.self) this.#askPeer(peer, ranges);
+    if (own !== undefined && !mayListAll(lane.readiness, own)) {
+      this.refusedBy(lane.self, 'unavailable');
     } else if (own !== undefined) {
       const wanted = (): boolean => !this.#finished && this.#timesAsked === asked;
       this.#local.count(own, wanted, (error, count) => {
         if (!wanted()) return;
-        if (error === undefined) this.countReply(context.self, count);
-        else this.refusedBy(context.self, error.code);
+        if (error === undefined) this.countReply(lane.self, count);
+        else this.refusedBy(lane.self, error.code);
       });
     }
     this.#checkDone();
   }
 
   #askPeer(peer: NodeId, ranges: readonly number[]): void {
-    const writer = this.#context.links.writerTo(peer);
+    const writer = this.#lane.links.writerTo(peer);
     if (writer === undefined) this.peerLost(peer);
-    else writeCount(writer, this.id, this.deadline - this.#context.now(), ranges);
+    else writeCount(writer, this.id, this.deadline - this.#lane.now(), ranges);
   }
 
   override framesLost(peer: NodeId): void {
@@ -375,7 +375,7 @@ export class ClusterCount extends InFlightRequest {
 
   /** Assigns each range of slots to its first live replica that is not slow, if any. Returns undefined if one has no replica. */
   #divide(ranges: readonly number[]): Map<NodeId, number[]> | undefined {
-    const { topology, links } = this.#context;
+    const { topology, links } = this.#lane;
     const { read } = topology;
     const shares: Map<NodeId, number[]> = new Map();
     const step = SLOT_COUNT / read.partitionCount;
@@ -403,7 +403,7 @@ export class ClusterCount extends InFlightRequest {
 
   /** Takes the share of a replica that has become slow away from it, if others can count all of it. */
   override tick(): void {
-    const { links } = this.#context;
+    const { links } = this.#lane;
     for (const [peer, share] of this.#shares) {
       const counters = links.isSlow(peer) ? this.#divide(share) : undefined;
       if (counters !== undefined && !counters.has(peer)) this.#countAgain(peer, share, this.#excluded);
@@ -424,7 +424,7 @@ export class ClusterCount extends InFlightRequest {
   override peerLost(peer: NodeId): void {
     const share = this.#shares.get(peer);
     // For a removed member, `topologyChanged` follows and reassigns its share.
-    if (this.#finished || share === undefined || !this.#context.topology.has(peer)) return;
+    if (this.#finished || share === undefined || !this.#lane.topology.has(peer)) return;
     this.#countAgain(peer, share, [...this.#excluded, peer]);
   }
 
@@ -438,7 +438,7 @@ export class ClusterCount extends InFlightRequest {
       else this.#checkDone();
     };
     const { deadline } = this;
-    new ClusterCount(this.#context, this.#local, share, excluded, deadline, counted).start();
+    new ClusterCount(this.#lane, this.#local, share, excluded, deadline, counted).start();
   }
 
   #checkDone(): void {
@@ -446,13 +446,13 @@ export class ClusterCount extends InFlightRequest {
   }
 
   override expire(): void {
-    this.#finish(deadlineError(this.#context, 'count', 'none'));
+    this.#finish(deadlineError(this.#lane, 'count', 'none'));
   }
 
   #finish(error: CodedError | undefined): void {
     if (this.#finished) return;
     this.#finished = true;
-    this.#context.inFlight.remove(this);
+    this.#lane.inFlight.remove(this);
     this.#done(error, this.#sum);
   }
 }

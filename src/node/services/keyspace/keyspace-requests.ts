@@ -8,13 +8,12 @@ import { CodedError } from '../../../base/errors.ts';
 import type { Policy } from '../../../policy/policy.ts';
 import { SLOT_COUNT } from '../../../ring/slots.ts';
 import type { CountDone, FlushDone, RequestOptions, ScanDone } from '../../api/api.ts';
-import { flushWOf, type Policies } from '../../cluster/policies/policy-table.ts';
-import type { Admission } from '../../execution/admission/admission.ts';
-import type { Requests } from '../../requests/requests.ts';
-import type { NodeContext } from '../../runtime/context.ts';
+import { flushWOf } from '../../cluster/policies/policy-table.ts';
+import type { Reads } from '../../requests/reads.ts';
 import { backgroundConcurrency } from '../../runtime/in-flight-requests.ts';
 import { ClusterFlush } from './cluster-flush.ts';
 import { ClusterCount, ClusterScan } from './cluster-scan.ts';
+import type { KeyspaceLane } from './lane.ts';
 import type { LocalScans } from './local-scans.ts';
 import { HASH_SPAN } from './slot-order.ts';
 
@@ -23,17 +22,13 @@ const scanTimeoutMs = 30_000;
 const readsInFlightMax = 128;
 
 export class KeyspaceRequests {
-  readonly #context: NodeContext;
-  readonly #policies: Policies;
-  readonly #admission: Admission;
-  readonly #reads: Requests['reads'];
+  readonly #lane: KeyspaceLane;
+  readonly #reads: Reads;
   readonly #scans: LocalScans;
 
-  constructor(context: NodeContext, policies: Policies, { admission, reads }: Requests, scans: LocalScans) {
+  constructor(lane: KeyspaceLane, reads: Reads, scans: LocalScans) {
+    this.#lane = lane;
     this.#reads = reads;
-    this.#context = context;
-    this.#policies = policies;
-    this.#admission = admission;
     this.#scans = scans;
   }
 
@@ -48,7 +43,7 @@ export class KeyspaceRequests {
       done(undefined, { cursor: 0, entries: [] });
       return;
     }
-    const { r, w } = options.policy ?? this.#policies.defaultPolicy;
+    const { r, w } = options.policy ?? this.#lane.policies.defaultPolicy;
     const bounded = Math.max(1, Math.min(10_000, count));
     const deadline = this.#deadline({ timeoutMs: scanTimeoutMs, ...options });
     const scanned: ScanDone = (error, page) => {
@@ -59,14 +54,14 @@ export class KeyspaceRequests {
         );
       }
     };
-    const scan = new ClusterScan(this.#context, this.#scans, cursor, bounded, r, deadline, scanned, database);
+    const scan = new ClusterScan(this.#lane, this.#scans, cursor, bounded, r, deadline, scanned, database);
     scan.start();
   }
 
   /** Reads the keys, which also repairs them. After a failure, the keys that are left count as live. */
   #findDead(keys: ByteString[], policy: Policy, done: (dead: ReadonlySet<ByteString>) => void): void {
     const dead: Set<ByteString> = new Set();
-    const concurrency = backgroundConcurrency(readsInFlightMax, this.#context.limits.requestsMax);
+    const concurrency = backgroundConcurrency(readsInFlightMax, this.#lane.limits.requestsMax);
     const readNext = (): void => {
       const next = keys.splice(0, concurrency);
       let left = next.length;
@@ -97,7 +92,7 @@ export class KeyspaceRequests {
     }
     const deadline = this.#deadline({ timeoutMs: scanTimeoutMs, ...options });
     const ranges = [slotFrom, slotTo];
-    new ClusterCount(this.#context, this.#scans, ranges, [], deadline, done).start();
+    new ClusterCount(this.#lane, this.#scans, ranges, [], deadline, done).start();
   }
 
   /** See `NodeApi.flush`. */
@@ -107,22 +102,22 @@ export class KeyspaceRequests {
       done(new CodedError(refusal.code, 'fail', refusal.message));
       return;
     }
-    const { flushW, flushWLeast } = this.#policies;
+    const { flushW, flushWLeast } = this.#lane.policies;
     const { policy } = options;
     const [most, least] =
-      policy === undefined ? [flushW, flushWLeast] : [flushWOf(policy, this.#context.n), policy.w];
-    new ClusterFlush(this.#context, database, most, least, this.#deadline(options), done).start();
+      policy === undefined ? [flushW, flushWLeast] : [flushWOf(policy, this.#lane.n), policy.w];
+    new ClusterFlush(this.#lane, database, most, least, this.#deadline(options), done).start();
   }
 
   #deadline(options: RequestOptions): number {
-    return this.#context.now() + (options.timeoutMs ?? this.#context.limits.requestTimeoutMs);
+    return this.#lane.now() + (options.timeoutMs ?? this.#lane.limits.requestTimeoutMs);
   }
 
   #refusal(): CodedError | undefined {
-    const { open, refusalReason } = this.#admission;
+    const { open, refusalReason } = this.#lane.admission;
     if (!open) return new CodedError('unavailable', 'none', `${refusalReason}; nothing was done`);
-    if (!this.#admission.isFull) return this.#context.replica.failure;
-    this.#context.counters.failuresOverload++;
+    if (!this.#lane.admission.isFull) return this.#lane.replica.failure;
+    this.#lane.counters.failuresOverload++;
     return new CodedError('overloaded', 'none', 'too many requests are in progress at this node; try again');
   }
 }

@@ -25,7 +25,7 @@ import {
 import { isSiblingsRow, liveVersions, visibleKind } from '../../../rows/siblings.ts';
 import type { ScanRow } from '../../../wire/messages.ts';
 import type { CountDone } from '../../api/api.ts';
-import type { GroupsApi } from '../../execution/operation.ts';
+import type { Groups } from '../../logged/groups.ts';
 import {
   CACHED_ROWS_MAX,
   HASH_SPAN,
@@ -96,7 +96,7 @@ export class LocalScans {
   #ready: (() => void)[] = [];
   #activeScans = 0;
 
-  afterApplied: GroupsApi['afterApplied'] = (proceed) => proceed();
+  afterApplied: Groups['afterApplied'] = (proceed) => proceed();
   /** See `WriteBarrier`. */
   afterBarrier: (proceed: () => void) => void = (proceed) => proceed();
   /** See `Sweep.hasFlushedRows`. */

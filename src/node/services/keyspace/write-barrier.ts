@@ -8,32 +8,32 @@
 
 import type { NodeId } from '../../../ports/transport.ts';
 import { writeCount } from '../../../wire/messages.ts';
-import type { NodeContext } from '../../runtime/context.ts';
-import { InFlightRequest } from '../../runtime/in-flight-requests.ts';
 import { hasWaitedForSlow } from '../../cluster/peers/slow-waits.ts';
+import { InFlightRequest } from '../../runtime/in-flight-requests.ts';
+import type { KeyspaceLane } from './lane.ts';
 
 export class WriteBarrier extends InFlightRequest {
-  readonly #context: NodeContext;
+  readonly #lane: KeyspaceLane;
   readonly #proceed: () => void;
   readonly #waiting: Set<NodeId> = new Set();
   readonly #beganAt: number;
 
-  constructor(context: NodeContext, proceed: () => void) {
-    super(context.now() + context.limits.requestTimeoutMs / 2);
-    this.#context = context;
+  constructor(lane: KeyspaceLane, proceed: () => void) {
+    super(lane.now() + lane.limits.requestTimeoutMs / 2);
+    this.#lane = lane;
     this.#proceed = proceed;
-    this.#beganAt = context.now();
+    this.#beganAt = lane.now();
   }
 
   start(): void {
-    const { inFlight, links, self, topology } = this.#context;
+    const { inFlight, links, self, topology } = this.#lane;
     inFlight.add(this);
     this.#waiting.add(self);
     for (const link of inFlight.closed ? [] : links.all()) {
       const writer = link.live && topology.has(link.member.id) ? links.writer(link) : undefined;
       if (writer === undefined) continue;
       this.#waiting.add(link.member.id);
-      writeCount(writer, this.id, this.deadline - this.#context.now(), []);
+      writeCount(writer, this.id, this.deadline - this.#lane.now(), []);
     }
     this.countReply(self);
   }
@@ -43,7 +43,7 @@ export class WriteBarrier extends InFlightRequest {
   }
 
   override tick(now: number): void {
-    if (hasWaitedForSlow(this.#context.links, this.#waiting, now - this.#beganAt, 'brief')) this.expire();
+    if (hasWaitedForSlow(this.#lane.links, this.#waiting, now - this.#beganAt, 'brief')) this.expire();
   }
 
   override refusedBy(peer: NodeId): void {
@@ -60,7 +60,7 @@ export class WriteBarrier extends InFlightRequest {
   }
 
   override expire(): void {
-    const { inFlight, groups } = this.#context;
+    const { inFlight, groups } = this.#lane;
     this.#waiting.clear();
     inFlight.remove(this);
     groups.afterApplied(this.#proceed);

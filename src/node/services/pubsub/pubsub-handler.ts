@@ -48,8 +48,8 @@ import {
 } from '../../api/pubsub.ts';
 import type { FamilyHandler } from '../../cluster/peers/handler.ts';
 import type { Link, Links } from '../../cluster/peers/links.ts';
-import type { GroupsApi } from '../../execution/operation.ts';
 import { hasWaitedForSlow, SLOW_WAIT_MS } from '../../cluster/peers/slow-waits.ts';
+import type { Groups } from '../../logged/groups.ts';
 import { DeliveryQueue } from './delivery-queue.ts';
 import { Interest, type PeerInterest } from './interest.ts';
 import { SubscriptionTable } from './subscription-table.ts';
@@ -64,10 +64,10 @@ const retryMs = 500;
 
 const kinds = [TOPIC_CHANNEL, TOPIC_PATTERN, TOPIC_SHARD, TOPIC_NODES] as const;
 
-/** The subset of `NodeContext` that the handler uses. */
+/** The parts of the node that the handler uses. */
 export interface PubSubContext {
   readonly self: NodeId;
-  readonly groups: Pick<GroupsApi, 'leadersOf'>;
+  readonly groups: Pick<Groups, 'leadersOf'>;
   readonly links: Pick<Links, 'all' | 'writer' | 'isNear' | 'isSlow'>;
   readonly limits: Pick<NodeLimits, 'requestsMax' | 'requestTimeoutMs' | 'tableBytesMax'>;
   /** Monotonic time in milliseconds. */
@@ -271,7 +271,7 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
     const { groups, self } = this.#context;
     const name = topicOfKey(rowKeyUserKey(rowKey));
     if (!this.#own.has(TOPIC_NODES, name) && !this.#interest.isWanted(TOPIC_NODES, name)) return;
-    if (groups.leadersOf(true, rowKeySlot(rowKey))[0] !== self) return;
+    if (groups.leadersOf('site', rowKeySlot(rowKey))[0] !== self) return;
     this.#changedKeys.add(name);
     this.#wake();
   }

@@ -22,13 +22,13 @@ import {
 import type { ScriptsApi } from '../../api/scripts.ts';
 import type { FamilyHandler } from '../../cluster/peers/handler.ts';
 import type { Link, Links } from '../../cluster/peers/links.ts';
-import type { ScriptRegistry } from '../../execution/script-registry.ts';
 import { hasWaitedForSlow } from '../../cluster/peers/slow-waits.ts';
+import type { ScriptRegistry } from '../../execution/script-registry.ts';
 import { type MetadataApi, ScriptStore, type ScriptStoreContext } from './script-store.ts';
 
 const noSource = new Uint8Array(0);
 
-/** The subset of `NodeContext` that the handler uses. */
+/** The parts of the node that the handler uses. */
 export interface ScriptHandlerContext extends ScriptStoreContext {
   readonly links: Pick<Links, 'all' | 'writer' | 'isSlow'>;
   readonly scripts: ScriptRegistry;

@@ -10,10 +10,9 @@ import { DATABASE_COUNT, databasePrefix } from '../../../ring/databases.ts';
 import { SLOT_COUNT } from '../../../ring/slots.ts';
 import { rowKeyOf, slotStart } from '../../../rows/key.ts';
 import type { NodeFill, SnapshotReplyDone } from '../../api/snapshot.ts';
-import type { LogTail } from '../../execution/operation.ts';
 import { HINTS_FIRST } from '../../leaderless/handoff/hint-keys.ts';
 import type { HintRegistry } from '../../leaderless/handoff/hint-registry.ts';
-import type { NodeContext } from '../../runtime/context.ts';
+import type { LogTail } from '../../logged/unapplied.ts';
 import {
   decodeRequest,
   digestOf,
@@ -23,6 +22,7 @@ import {
   type Page,
   type RangeRequest,
 } from './codec.ts';
+import type { SnapshotsContext } from './context.ts';
 import { LOG_TAILS_PREFIX, rangeOfTails } from './log-tails.ts';
 import type { ReplacedRows, ReplacedValues } from './replaced-values.ts';
 
@@ -65,7 +65,7 @@ interface PageRead {
 }
 
 export class LocalSnapshots {
-  readonly #context: NodeContext;
+  readonly #context: SnapshotsContext;
   readonly #hints: HintRegistry;
   readonly #replaced: ReplacedValues;
   readonly #wake: () => void;
@@ -75,7 +75,7 @@ export class LocalSnapshots {
   /** The reads in progress, oldest first. */
   readonly #reads: PageRead[] = [];
 
-  constructor(context: NodeContext, hints: HintRegistry, replaced: ReplacedValues, wake: () => void) {
+  constructor(context: SnapshotsContext, hints: HintRegistry, replaced: ReplacedValues, wake: () => void) {
     this.#replaced = replaced;
     this.#context = context;
     this.#hints = hints;

@@ -15,7 +15,7 @@ import type { StorageEntry, StorageSnapshot } from '../../../ports/storage.ts';
 import { META_PREFIX } from '../../../rows/key.ts';
 import { mergeRows } from '../../../rows/merge.ts';
 import type { Row } from '../../../rows/row.ts';
-import type { LogTail } from '../../execution/operation.ts';
+import type { LogTail } from '../../logged/unapplied.ts';
 
 export const LOG_TAILS_PREFIX: ByteString = `${META_PREFIX}tails`;
 

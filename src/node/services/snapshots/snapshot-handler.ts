@@ -18,9 +18,9 @@ import type { SnapshotDone, SnapshotReplyDone } from '../../api/snapshot.ts';
 import type { FamilyHandler } from '../../cluster/peers/handler.ts';
 import type { Link } from '../../cluster/peers/links.ts';
 import type { HintRegistry } from '../../leaderless/handoff/hint-registry.ts';
-import type { NodeContext } from '../../runtime/context.ts';
 import { InFlightRequest } from '../../runtime/in-flight-requests.ts';
 import { ClusterSnapshot, RENEW_INTERVAL_MS } from './cluster-snapshot.ts';
+import type { SnapshotsContext } from './context.ts';
 import { MemoryPartStore } from './key-assembler.ts';
 import { LocalSnapshots } from './local-snapshots.ts';
 import { openSnapshot } from './opening.ts';
@@ -32,11 +32,11 @@ const partBytesMax = 256 * 1024 * 1024;
 
 /** A request that was passed to another member. */
 class RelayedRequest extends InFlightRequest {
-  readonly #context: NodeContext;
+  readonly #context: SnapshotsContext;
   readonly #peer: NodeId;
   readonly #done: SnapshotReplyDone;
 
-  constructor(context: NodeContext, peer: NodeId, done: SnapshotReplyDone) {
+  constructor(context: SnapshotsContext, peer: NodeId, done: SnapshotReplyDone) {
     super(context.now() + relayTimeoutMs);
     this.#context = context;
     this.#peer = peer;
@@ -71,14 +71,14 @@ function unreachable(peer: NodeId): CodedError {
 export class SnapshotHandler implements FamilyHandler {
   readonly family: number = FAMILY_SNAPSHOTS;
   readonly local: LocalSnapshots;
-  readonly #context: NodeContext;
+  readonly #context: SnapshotsContext;
   readonly #random: Random;
   /** The cluster snapshots that this node reads. */
   readonly #readers: Set<ClusterSnapshot> = new Set();
   #renewAt = 0;
 
   constructor(
-    context: NodeContext,
+    context: SnapshotsContext,
     hints: HintRegistry,
     replaced: ReplacedValues,
     random: Random,

@@ -7,7 +7,7 @@ import type { NodeId } from '../../../ports/transport.ts';
 import type { MemberDelays } from '../../api/api.ts';
 import type { StorageStall } from '../../api/status.ts';
 import { STORAGE_STALL_MS } from '../../api/verdict.ts';
-import type { NodeContext } from '../../runtime/context.ts';
+import type { StatusContext } from './context.ts';
 
 const reviewEveryMs = 100;
 /** A disk that completes a write now and then counts as stalled for so long after each stall. Milliseconds. */
@@ -26,14 +26,14 @@ interface Faults {
 export class GrayFailures {
   /** Of this node's disk. */
   stall: StorageStall | undefined = undefined;
-  readonly #context: NodeContext;
+  readonly #context: StatusContext;
   #faults: ReadonlyMap<NodeId, Faults> = new Map();
   #reviewAt = 0;
   #stalledUntil = 0;
   /** One review is no evidence: after a pause of the process, a write has completed before the node hears of it. */
   #wasOverLimit = false;
 
-  constructor(context: NodeContext) {
+  constructor(context: StatusContext) {
     this.#context = context;
   }
 

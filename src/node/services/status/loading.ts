@@ -13,7 +13,7 @@
 
 import { quorumOf } from '../../../policy/policy.ts';
 import type { NodeApi } from '../../api/api.ts';
-import { DISK_RECORD_WAIT_MS } from '../../repair/recovery/disk-loss-detector.ts';
+import { DISK_RECORD_WAIT_MS } from '../../cluster/identity/peer-records.ts';
 import { partitionsWithoutQuorum } from './availability.ts';
 
 /** A peer that has just started serves no reads while it waits for the members that are down. */

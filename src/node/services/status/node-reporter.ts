@@ -8,17 +8,18 @@ import type { MemberView, NodeApi, NodeStats } from '../../api/api.ts';
 import type { NodePorts } from '../../api/options.ts';
 import type { NodeStatus } from '../../api/status.ts';
 import { REFUSED_RECENTLY_MS } from '../../api/verdict.ts';
+import { clockSetBackMs } from '../../cluster/identity/timestamps.ts';
 import { memberViews } from '../../cluster/peers/member-views.ts';
 import type { Policies } from '../../cluster/policies/policy-table.ts';
 import type { TopologyHandler } from '../../cluster/topology/topology-handler.ts';
+import type { Admission } from '../../execution/admission/admission.ts';
 import type { HintHandler } from '../../leaderless/handoff/hint-handler.ts';
 import type { RepairHandler } from '../../repair/anti-entropy/repair-handler.ts';
 import type { DiskLossDetector } from '../../repair/recovery/disk-loss-detector.ts';
 import type { HorizonHandler } from '../../repair/tombstones/horizon-handler.ts';
-import type { Requests } from '../../requests/requests.ts';
-import { clockSetBackMs, type NodeContext } from '../../runtime/context.ts';
 import type { Evictor } from '../eviction/evictor.ts';
 import { type Availability, availabilityOf } from './availability.ts';
+import type { StatusContext } from './context.ts';
 import { GrayFailures } from './gray-failures.ts';
 import { nodeStatus } from './node-status.ts';
 import { type SiteSources, sitesStatus } from './site-status.ts';
@@ -28,11 +29,11 @@ const gossipRefreshMs = 1000;
 
 /** The components that provide state. */
 export interface ReporterSources {
-  readonly context: NodeContext;
+  readonly context: StatusContext;
   readonly storage: NodePorts['storage'];
   readonly oldestUndelivered: SiteSources['oldestUndelivered'];
   /** The requests of each lane. */
-  readonly requests: () => readonly Requests[];
+  readonly admissions: () => readonly Admission[];
   readonly hints: HintHandler;
   readonly repair: RepairHandler;
   readonly horizon: HorizonHandler;
@@ -119,7 +120,7 @@ export class NodeReporter {
   }
 
   stats(): NodeStats {
-    const { context, storage, requests, hints, repair, evictor } = this.#sources;
+    const { context, storage, admissions, hints, repair, evictor } = this.#sources;
     const { counters, replica, siblings, inFlight, links } = context;
     return {
       ...counters,
@@ -129,8 +130,7 @@ export class NodeReporter {
       rowsDamaged: replica.rowsDamaged,
       siblingsMost: siblings.siblingsMost,
       requestsInFlight:
-        Math.max(...requests().map(({ admission }) => admission.waiting)) +
-        context.groups.leadershipsToTransfer,
+        Math.max(...admissions().map(({ waiting }) => waiting)) + context.groups.leadershipsToTransfer,
       writesUnsettled: inFlight.answered,
       framesSent: links.framesSent,
       messagesSent: links.messagesSent,

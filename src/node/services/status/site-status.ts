@@ -2,7 +2,8 @@
 
 import type { NodeId } from '../../../ports/transport.ts';
 import type { SiteStatus } from '../../api/status.ts';
-import { type NodeContext, timestampNow } from '../../runtime/context.ts';
+import { timestampNow } from '../../cluster/identity/timestamps.ts';
+import type { StatusContext } from './context.ts';
 
 export interface SiteSources {
   /** Returns the timestamp time of the oldest row that this node has not relayed to a site; Infinity for none. */
@@ -12,7 +13,7 @@ export interface SiteSources {
 }
 
 /** Returns nothing for a cluster without sites. */
-export function sitesStatus(context: NodeContext, sources: SiteSources): SiteStatus[] {
+export function sitesStatus(context: StatusContext, sources: SiteSources): SiteStatus[] {
   const { topology, links, self } = context;
   return topology.read.sites.map(({ name, role }) => {
     const ids = topology.members.filter(({ site }) => site === name).map(({ id }) => id);
@@ -36,7 +37,7 @@ export function sitesStatus(context: NodeContext, sources: SiteSources): SiteSta
 }
 
 /** Returns true if every partition has a majority of live replicas outside the site. */
-function survivesLossOf({ topology, links }: NodeContext, site: string): boolean {
+function survivesLossOf({ topology, links }: StatusContext, site: string): boolean {
   const { read, members } = topology;
   const others = new Set(
     members.filter((each) => each.site !== site && links.isLive(each.id)).map(({ id }) => id),

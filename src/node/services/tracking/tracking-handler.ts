@@ -45,7 +45,7 @@ const watchMs = 500;
 /** The node topic that nodes with tracking clients subscribe to. */
 const topic = 'changes';
 
-/** The subset of `NodeContext` that the handler uses. */
+/** The parts of the node that the handler uses. */
 export interface TrackingContext {
   readonly limits: Pick<NodeLimits, 'tableBytesMax'>;
   readonly links: Pick<Links, 'all' | 'writer'>;

@@ -14,8 +14,9 @@ import { rowKeySlot } from '../../../rows/key.ts';
 import { TIMESTAMP_BYTES, type Timestamp } from '../../../rows/row.ts';
 import { writeFamilyHeader } from '../../../wire/messages.ts';
 import { UPGRADE_FETCH, UPGRADE_PAGE } from '../../../wire/upgrade-messages.ts';
+import { observeTimestamp } from '../../cluster/identity/timestamps.ts';
 import type { Link } from '../../cluster/peers/links.ts';
-import { type NodeContext, observeTimestamp } from '../../runtime/context.ts';
+import type { UpgradeContext } from './context.ts';
 import { ENTRY_RANGES, EntryDecoder, type SlotRecord, supersedes } from './slot-records.ts';
 
 const pageEntriesMax = 4096;
@@ -36,13 +37,13 @@ interface Cursor {
 export class RecordExchange {
   /** The keys of this node's entries that have been read. */
   readonly ownKeys: ByteString[] = [];
-  readonly #context: NodeContext;
+  readonly #context: UpgradeContext;
   readonly #storage: Storage;
   readonly #cursors: Map<NodeId, Cursor> = new Map();
   /** By slot and site, since each site has logs of its own. */
   readonly #highest: Map<string, SlotRecord> = new Map();
 
-  constructor(context: NodeContext, storage: Storage) {
+  constructor(context: UpgradeContext, storage: Storage) {
     this.#context = context;
     this.#storage = storage;
   }

@@ -28,9 +28,10 @@ import {
 } from '../../../wire/upgrade-messages.ts';
 import type { NodeOptions } from '../../api/options.ts';
 import { upgradeReason } from '../../api/verdict.ts';
+import { observeRow } from '../../cluster/identity/timestamps.ts';
 import type { FamilyHandler } from '../../cluster/peers/handler.ts';
 import type { Link } from '../../cluster/peers/links.ts';
-import { type NodeContext, observeRow } from '../../runtime/context.ts';
+import type { UpgradeContext } from './context.ts';
 import { RecordExchange } from './record-exchange.ts';
 
 const stageKey: ByteString = `${META_PREFIX}upgrade`;
@@ -63,7 +64,7 @@ export class Upgrade implements FamilyHandler {
   isPending: boolean;
   /** Set once the node has started. */
   open = false;
-  readonly #context: NodeContext;
+  readonly #context: UpgradeContext;
   readonly #deps: UpgradeDependencies;
   #stage: UpgradeStage;
   readonly #peerStages: WeakMap<Link, UpgradeStage> = new WeakMap();
@@ -75,7 +76,7 @@ export class Upgrade implements FamilyHandler {
   #askAt = 0;
   #logAt = 0;
 
-  constructor(context: NodeContext, deps: UpgradeDependencies) {
+  constructor(context: UpgradeContext, deps: UpgradeDependencies) {
     this.#context = context;
     this.#deps = deps;
     // An earlier release may have run since a stage was stored, unless the directory is sealed.

@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { byteString } from '../../../../src/base/bytes.ts';
 import { readinessOf } from '../../../../src/http/health.ts';
 import type { TransactionFunction } from '../../../../src/node/api/api.ts';
-import { Requests } from '../../../../src/node/requests/requests.ts';
+import { NodeLane } from '../../../../src/node/lane.ts';
 import { policyFor } from '../../../../src/policy/policy.ts';
 import { rowKeyOf } from '../../../../src/rows/key.ts';
 import { updatesWithEdit } from '../../../support/edit-hash.ts';
@@ -287,7 +287,7 @@ test('after clocks are corrected, policies can change again, and an earlier flus
 
 test('a pause in the middle of a tick is not mistaken for a jump of the wall clock', (t) => {
   const cluster = clusterOf();
-  t.mock.method(Requests.prototype, 'tick', () => cluster.advanceClocks(2000), { times: 1 });
+  t.mock.method(NodeLane.prototype, 'tick', () => cluster.advanceClocks(2000), { times: 1 });
   cluster.node('n1').tick();
   assert.ok(!cluster.machine('n1').events.includes('clock-skew-detected'));
 });

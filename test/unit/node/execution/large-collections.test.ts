@@ -7,8 +7,8 @@ import { describe, it } from 'node:test';
 import { byteString, bytesOf } from '../../../../src/base/bytes.ts';
 import { CodedError } from '../../../../src/base/errors.ts';
 import { Prng } from '../../../../src/base/prng.ts';
+import type { ExecutionLane } from '../../../../src/node/execution/lane.ts';
 import { KeyState } from '../../../../src/node/execution/transactions/transaction-view.ts';
-import type { NodeContext } from '../../../../src/node/runtime/context.ts';
 import type { Policy } from '../../../../src/policy/policy.ts';
 import { Collection } from '../../../../src/rows/collection.ts';
 import { isHeadKey, rowKeyOf } from '../../../../src/rows/key.ts';
@@ -329,7 +329,7 @@ it('a transaction that loads a collection sees its latest head, so that a delete
   const replica = { current: () => head, flushes: { of: () => TIMESTAMP_NONE } };
   const context = { replica, limits, collections: { getIfLoaded: () => undefined } };
   write(2, ['another']);
-  state.collection(context as unknown as NodeContext, 1000);
+  state.collection(context as unknown as ExecutionLane, 1000);
   assert.equal(state.versions.vector[0]!.counter, 2);
 });
 

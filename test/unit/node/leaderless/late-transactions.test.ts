@@ -3,9 +3,9 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import type { CodedError } from '../../../../src/base/errors.ts';
+import type { LeaderlessLane } from '../../../../src/node/leaderless/lane.ts';
 import type { QueuedTransaction } from '../../../../src/node/leaderless/updates/update-batch.ts';
 import { UpdateBatches } from '../../../../src/node/leaderless/updates/update-batches.ts';
-import type { NodeContext } from '../../../../src/node/runtime/context.ts';
 import { POLICY_PRESETS } from '../../../../src/policy/policy.ts';
 
 it('a timed-out transaction and a read that its callback enqueues each get exactly one reply', () => {
@@ -15,7 +15,7 @@ it('a timed-out transaction and a read that its callback enqueues each get exact
     counters: {},
     inFlight: { closed: false },
     plans: { of: () => ({ primary: 'n2' }) },
-  } as unknown as NodeContext;
+  } as unknown as LeaderlessLane;
   const policy = POLICY_PRESETS['PA/EL'];
   const batches = new UpdateBatches(context, () => {});
   const replies: string[] = [];

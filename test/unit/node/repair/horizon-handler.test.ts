@@ -9,9 +9,9 @@ import { CodedError } from '../../../../src/base/errors.ts';
 import { TimestampOffset } from '../../../../src/causality/timestamp-offset.ts';
 import { NODE_LIMITS_DEFAULT } from '../../../../src/node/api/options.ts';
 import type { Link } from '../../../../src/node/cluster/peers/links.ts';
+import type { TombstonesContext } from '../../../../src/node/repair/tombstones/context.ts';
 import type { ComparedPartition } from '../../../../src/node/repair/tombstones/horizon-handler.ts';
 import { HorizonHandler } from '../../../../src/node/repair/tombstones/horizon-handler.ts';
-import type { NodeContext } from '../../../../src/node/runtime/context.ts';
 import { LOG_SILENT } from '../../../../src/ports/log.ts';
 import { Replica } from '../../../../src/replica/replica.ts';
 import { place } from '../../../../src/ring/placement.ts';
@@ -72,7 +72,7 @@ class HorizonNode {
       now: () => 1000,
       wall: () => wall,
       identity: this.identity,
-    } as unknown as NodeContext;
+    } as unknown as TombstonesContext;
     this.handler = new HorizonHandler(context, {
       compare: (partition, peer, done) => {
         if (partition !== this.partition) done(new CodedError('unavailable', 'none', 'not now'), undefined);

@@ -11,8 +11,8 @@ import { MerkleForest } from '../../../../src/merkle/merkle-forest.ts';
 import { NODE_LIMITS_DEFAULT } from '../../../../src/node/api/options.ts';
 import { OrphanMarks } from '../../../../src/node/repair/anti-entropy/orphan-marks.ts';
 import { RepairMarks } from '../../../../src/node/repair/anti-entropy/repair-marks.ts';
+import type { RebalancingContext } from '../../../../src/node/repair/rebalancing/context.ts';
 import { OrphanedRows } from '../../../../src/node/repair/rebalancing/orphaned-rows.ts';
-import type { NodeContext } from '../../../../src/node/runtime/context.ts';
 import { Throttle } from '../../../../src/node/runtime/throttle.ts';
 import { LOG_SILENT } from '../../../../src/ports/log.ts';
 import type { Storage } from '../../../../src/ports/storage.ts';
@@ -93,7 +93,7 @@ class OrphanFixture {
       },
       now: () => this.nowMs,
       throttle: this.throttle,
-    } as unknown as NodeContext;
+    } as unknown as RebalancingContext;
     this.orphans = new OrphanedRows(context, this.storage, this.marks, {
       pushTo: (partition, owner, done) => this.pushes.push({ partition, owner, done }),
     });

@@ -9,10 +9,11 @@ import { CodedError } from '../../../../src/base/errors.ts';
 import { NODE_LIMITS_DEFAULT } from '../../../../src/node/api/options.ts';
 import { OrphanMarks } from '../../../../src/node/repair/anti-entropy/orphan-marks.ts';
 import type { CompareDone, CompareMode } from '../../../../src/node/repair/anti-entropy/repair-work.ts';
+import type { RebalancingContext } from '../../../../src/node/repair/rebalancing/context.ts';
 import { RebalanceHandler } from '../../../../src/node/repair/rebalancing/rebalance-handler.ts';
+import type { RecoveryContext } from '../../../../src/node/repair/recovery/context.ts';
 import { movesTo } from '../../../../src/node/repair/recovery/move-plan.ts';
 import { COMPARISONS_MAX, Rebuild } from '../../../../src/node/repair/recovery/rebuild.ts';
-import type { NodeContext } from '../../../../src/node/runtime/context.ts';
 import { LOG_SILENT } from '../../../../src/ports/log.ts';
 import { PartitionReadiness } from '../../../../src/replica/partition-readiness.ts';
 import { Replica } from '../../../../src/replica/replica.ts';
@@ -112,7 +113,7 @@ class RebalancingNode {
       collections: {},
       limits: NODE_LIMITS_DEFAULT,
       now: () => this.nowMs,
-    } as unknown as NodeContext;
+    } as unknown as RebalancingContext & RecoveryContext;
     const isOpen = (): boolean => this.open;
     const repair = {
       get open(): boolean {

@@ -5,7 +5,7 @@ import { describe, mock, test } from 'node:test';
 import { byteString, bytesOf } from '../../../../src/base/bytes.ts';
 import { EVENTS_METADATA_KEY } from '../../../../src/node/api/events.ts';
 import { type Message, TOPIC_CHANNEL } from '../../../../src/node/api/pubsub.ts';
-import { Reads } from '../../../../src/node/leaderless/reads.ts';
+import { Reads } from '../../../../src/node/requests/reads.ts';
 import { slotOf } from '../../../../src/ring/slots.ts';
 import { nodesWithMutant } from '../../../support/mutant-nodes.ts';
 import { type PumpedOptions, pumpedMember, textBody } from '../../../support/pumped-cluster.ts';

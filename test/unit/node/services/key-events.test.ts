@@ -8,7 +8,7 @@ import { describe, test } from 'node:test';
 import { byteString, bytesOf } from '../../../../src/base/bytes.ts';
 import { EVENTS_METADATA_KEY, eventClassesOf, formatEventClasses } from '../../../../src/node/api/events.ts';
 import { type Message, TOPIC_PATTERN } from '../../../../src/node/api/pubsub.ts';
-import type { Reads } from '../../../../src/node/leaderless/reads.ts';
+import type { Reads } from '../../../../src/node/requests/reads.ts';
 import { ExpiryWatcher } from '../../../../src/node/services/events/expiry-watcher.ts';
 import type { Policy } from '../../../../src/policy/policy.ts';
 import type { Storage } from '../../../../src/ports/storage.ts';

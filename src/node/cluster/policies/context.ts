@@ -1,0 +1,24 @@
+/** The parts of the node that the policies and the cluster metadata use. */
+
+import type { NodeId } from '../../../ports/transport.ts';
+import type { Topology } from '../../../topology/topology.ts';
+import type { InFlightRequests } from '../../runtime/in-flight-requests.ts';
+import type { TimestampContext } from '../identity/timestamps.ts';
+
+/** What a change of policy asks of the replicated logs. `logged/groups.ts` implements and describes it. */
+export interface PolicyGroups {
+  settleAll(done: (isSettled: boolean) => void): void;
+  markUnverified(): void;
+  hasFullDisk(member: NodeId): boolean;
+}
+
+export interface PoliciesContext extends TimestampContext {
+  /** That of the current epoch. It changes, so do not cache it. */
+  readonly topology: Topology;
+  /** See `Lane.n`. */
+  readonly n: number;
+  /** See `Lane.interSiteRoundTripMs`. */
+  readonly interSiteRoundTripMs: number;
+  readonly inFlight: InFlightRequests;
+  readonly groups: PolicyGroups;
+}

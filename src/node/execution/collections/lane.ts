@@ -1,0 +1,22 @@
+/** The parts of the node that the cache of large collections uses. */
+
+import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionReadiness } from '../../../replica/partition-readiness.ts';
+import type { LaneScope } from '../../../wire/messages.ts';
+import type { TimestampContext } from '../../cluster/identity/timestamps.ts';
+import type { Lane } from '../../cluster/sites/lane.ts';
+import type { InFlightRequests } from '../../runtime/in-flight-requests.ts';
+import type { Collections } from './collections.ts';
+
+/** Which nodes run a slot's commands. `logged/groups.ts` implements and describes it. */
+export interface GroupLeaders {
+  leadersOf(scope: LaneScope, slot: number): readonly NodeId[];
+  reportedLeaderOf(replicas: readonly NodeId[]): NodeId | undefined;
+}
+
+export interface CollectionsLane extends Lane, TimestampContext {
+  readonly readiness: PartitionReadiness;
+  readonly inFlight: InFlightRequests;
+  readonly collections: Collections;
+  readonly groups: GroupLeaders;
+}

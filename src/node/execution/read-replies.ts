@@ -1,0 +1,63 @@
+/** Turns a stored row into the reply to a read, on either path, and records the access for eviction. */
+
+import { CodedError } from '../../base/errors.ts';
+import type { Policy } from '../../policy/policy.ts';
+import type { RowKey } from '../../rows/key.ts';
+import type { Row } from '../../rows/row.ts';
+import { isTombstone } from '../../rows/row.ts';
+import { withoutFlushed } from '../../rows/siblings.ts';
+import type { ReadDone } from '../api/api.ts';
+import type { ExecutionLane } from './lane.ts';
+import { visibleFlushMark, visibleRow } from './transactions/visible-value.ts';
+
+/**
+ * Returns a callback that takes the stored row, and answers with the visible one.
+ * @param raw answer with the stored row instead, live or not, with all siblings
+ * @param isAccess the read counts as a use of the key
+ */
+export function replyingWithRow(
+  lane: ExecutionLane,
+  rowKey: RowKey,
+  policy: Policy,
+  raw: boolean,
+  isAccess: boolean,
+  done: ReadDone,
+): ReadDone {
+  return (error, row) => {
+    if (isAccess) touch(lane, rowKey, row);
+    if (error !== undefined) done(error, undefined);
+    else answerWith(done, () => replyOf(lane, rowKey, policy, raw, row));
+  };
+}
+
+export function touch({ accesses }: ExecutionLane, rowKey: RowKey, row: Row | null | undefined): void {
+  if (row !== undefined && row !== null && !isTombstone(row)) accesses.touch(rowKey);
+}
+
+function replyOf(
+  lane: ExecutionLane,
+  rowKey: RowKey,
+  policy: Policy,
+  raw: boolean,
+  row: Row | undefined,
+): Row | CodedError | undefined {
+  if (!raw) return visibleRow(lane, rowKey, row, policy);
+  // The forwarding node may not know of the flush.
+  return row && withoutFlushed(rowKey, row, visibleFlushMark(lane, rowKey, row, policy));
+}
+
+/** Answers with the result of `decode`, or with its error, since a row from a peer may be malformed. */
+export function answerWith<T>(
+  done: (error: CodedError | undefined, answer: T | undefined) => void,
+  decode: () => T | CodedError | undefined,
+): void {
+  let answer: T | CodedError | undefined;
+  try {
+    answer = decode();
+  } catch (error) {
+    if (!(error instanceof CodedError)) throw error;
+    answer = error;
+  }
+  if (answer instanceof CodedError) done(answer, undefined);
+  else done(undefined, answer);
+}

@@ -1,0 +1,24 @@
+/** The parts of the node that hinted handoff uses. */
+
+import type { PlanCache } from '../../../quorum/plan.ts';
+import type { Topology } from '../../../topology/topology.ts';
+import type { PeerRecords } from '../../cluster/identity/peer-records.ts';
+import type { TimestampContext } from '../../cluster/identity/timestamps.ts';
+import type { Hints } from '../../execution/versions/hints.ts';
+import type { InFlightRequests } from '../../runtime/in-flight-requests.ts';
+import type { Throttle } from '../../runtime/throttle.ts';
+import type { QuorumLane } from '../quorum/lane.ts';
+
+export interface HandoffContext extends TimestampContext {
+  /** That of the current epoch. It changes, so do not cache it. */
+  readonly topology: Topology;
+  readonly hints: Hints;
+  readonly peerRecords: PeerRecords;
+  readonly plans: PlanCache;
+  readonly inFlight: InFlightRequests;
+  readonly throttle: Throttle;
+  /** For quorum requests among all members. */
+  readonly clusterLane: QuorumLane;
+  /** `logged/groups.ts` implements and describes it. */
+  readonly groups: { readonly oldestUndeliveredTime: number };
+}

@@ -1,0 +1,68 @@
+/**
+ * The entry point of this folder: Dynamo's way to run the requests of one lane. A coordinator, usually a replica, reads
+ * from R nodes or writes to W, and no node orders the requests. See docs/internals/requests.md.
+ */
+
+import type { RowKey } from '../../rows/key.ts';
+import type { ReadDone, WriteDone } from '../api/api.ts';
+import type { LeaderlessLane } from './lane.ts';
+import type { ReadRequest } from './quorum/quorum-read.ts';
+import { QuorumRead } from './quorum/quorum-read.ts';
+import type { WriteRequest } from './quorum/quorum-write.ts';
+import { QuorumWrite } from './quorum/quorum-write.ts';
+import { LeaderlessReads } from './reads.ts';
+import { UpdateBatches } from './updates/update-batches.ts';
+import { LeaderlessUpdates } from './updates/updates.ts';
+import { LeaderlessWrites } from './writes.ts';
+
+export class LeaderlessPath {
+  readonly reads: LeaderlessReads;
+  readonly writes: LeaderlessWrites;
+  readonly updates: LeaderlessUpdates;
+  readonly #lane: LeaderlessLane;
+  readonly #batches: UpdateBatches;
+
+  /** @param wake schedules a callback at the end of the event-loop iteration */
+  constructor(lane: LeaderlessLane, wake: () => void) {
+    this.#lane = lane;
+    this.#batches = new UpdateBatches(lane, wake);
+    this.reads = new LeaderlessReads(lane);
+    this.writes = new LeaderlessWrites(lane);
+    this.updates = new LeaderlessUpdates(lane, this.#batches);
+  }
+
+  /** The number of unanswered updates that this node coordinates. */
+  get waiting(): number {
+    return this.#batches.waiting;
+  }
+
+  /** Starts the queued update batches. Call it at the end of each event-loop iteration. */
+  endIteration(): void {
+    this.#batches.endIteration();
+  }
+
+  /** Called for every row that changes in storage. */
+  rowChanged(rowKey: RowKey): void {
+    this.#batches.rowChanged(rowKey);
+  }
+
+  tick(now: number): void {
+    this.#batches.tick(now);
+    this.reads.copies.tick(now);
+  }
+
+  // For a leader: `Quorums` in `logged/lane.ts`.
+
+  /** The read is urgent, because the leader keeps keys locked until it ends. */
+  readRow({ rowKey, plan, policy, deadline }: ReadRequest, done: ReadDone): void {
+    new QuorumRead(this.#lane, { rowKey, plan, policy, deadline, isUrgent: true }, done).start();
+  }
+
+  writeRow(request: WriteRequest, done: WriteDone): void {
+    new QuorumWrite(this.#lane, request, done).start(true);
+  }
+
+  deferDelete(rowKey: RowKey): void {
+    this.#batches.deferred.add(rowKey);
+  }
+}

@@ -1,0 +1,30 @@
+/** The parts of the node that the replicated logs use, whatever the lane of a request. */
+
+import type { PlanCache } from '../../quorum/plan.ts';
+import type { PartitionReadiness } from '../../replica/partition-readiness.ts';
+import type { Topology } from '../../topology/topology.ts';
+import type { CrossSlotMode } from '../api/options.ts';
+import type { PeerRecords } from '../cluster/identity/peer-records.ts';
+import type { TimestampContext } from '../cluster/identity/timestamps.ts';
+import type { Collections } from '../execution/collections/collections.ts';
+import type { ExecutionLane } from '../execution/lane.ts';
+import type { ScriptRegistry } from '../execution/script-registry.ts';
+import type { InFlightRequests } from '../runtime/in-flight-requests.ts';
+
+export interface GroupsContext extends TimestampContext {
+  /** That of the current epoch. It changes, so do not cache it. */
+  readonly topology: Topology;
+  /** See `Lane.n`. */
+  readonly n: number;
+  /** See `Lane.interSiteRoundTripMs`. */
+  readonly interSiteRoundTripMs: number;
+  /** It may change at run time. */
+  readonly crossSlot: CrossSlotMode;
+  readonly readiness: PartitionReadiness;
+  readonly peerRecords: PeerRecords;
+  readonly plans: PlanCache;
+  readonly inFlight: InFlightRequests;
+  readonly scripts: ScriptRegistry;
+  readonly collections: Collections;
+  readonly unseenWrites: ExecutionLane['unseenWrites'];
+}

@@ -1,0 +1,20 @@
+/** The parts of the node that the detection of data loss and the rebuild use. */
+
+import type { PlanCache } from '../../../quorum/plan.ts';
+import type { PartitionReadiness } from '../../../replica/partition-readiness.ts';
+import type { Topology } from '../../../topology/topology.ts';
+import type { PeerRecords } from '../../cluster/identity/peer-records.ts';
+import type { TimestampContext } from '../../cluster/identity/timestamps.ts';
+import type { QuorumLane } from '../../leaderless/quorum/lane.ts';
+
+export interface RecoveryContext extends TimestampContext {
+  /** That of the current epoch. It changes, so do not cache it. */
+  readonly topology: Topology;
+  /** See `Lane.n`. */
+  readonly n: number;
+  readonly readiness: PartitionReadiness;
+  readonly peerRecords: PeerRecords;
+  readonly plans: PlanCache;
+  /** For quorum requests among all members. */
+  readonly clusterLane: QuorumLane;
+}

@@ -1,0 +1,24 @@
+/** The parts of the node that the collection of tombstones and dead parts uses. */
+
+import type { PlanCache } from '../../../quorum/plan.ts';
+import type { Topology } from '../../../topology/topology.ts';
+import type { TimestampContext } from '../../cluster/identity/timestamps.ts';
+import type { Collections } from '../../execution/collections/collections.ts';
+import type { Hints } from '../../execution/versions/hints.ts';
+import type { SiblingComposer } from '../../execution/versions/sibling-composer.ts';
+import type { QuorumLane } from '../../leaderless/quorum/lane.ts';
+import type { Groups } from '../../logged/groups.ts';
+import type { Throttle } from '../../runtime/throttle.ts';
+
+export interface TombstonesContext extends TimestampContext {
+  /** That of the current epoch. It changes, so do not cache it. */
+  readonly topology: Topology;
+  readonly plans: PlanCache;
+  readonly collections: Collections;
+  readonly siblings: SiblingComposer;
+  readonly throttle: Throttle;
+  /** For quorum requests among all members. */
+  readonly clusterLane: QuorumLane;
+  readonly groups: Pick<Groups, 'oldestUnappliedTime'>;
+  readonly hints: Hints;
+}

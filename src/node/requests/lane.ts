@@ -1,0 +1,12 @@
+/** The parts of a lane that the admission of a request and the choice of its path use. */
+
+import type { Policies } from '../cluster/policies/policy-table.ts';
+import type { UnsafeUpdates } from '../leaderless/conflicts/unsafe-updates.ts';
+import type { Groups } from '../logged/groups.ts';
+import type { LoggedLane } from '../logged/lane.ts';
+
+export interface RequestLane extends LoggedLane {
+  readonly policies: Policies;
+  readonly unsafeUpdates: UnsafeUpdates;
+  readonly groups: Pick<Groups, 'submit' | 'mayReadLocally' | 'mayWriteLocally' | 'isLent'>;
+}

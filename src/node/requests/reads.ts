@@ -1,0 +1,148 @@
+/** The reads of one key. Each fetches the stored row, and answers with its value, its versions or its collection. */
+
+import type { ByteString } from '../../base/bytes.ts';
+import { Collection } from '../../rows/collection.ts';
+import { rowKeyOf } from '../../rows/key.ts';
+import type { Row } from '../../rows/row.ts';
+import { lazyVersionsOfRow } from '../../rows/siblings.ts';
+import { valuesOfRow } from '../../rows/values.ts';
+import type { CollectionDone, ReadDone, RequestOptions, ValuesDone, VersionsDone } from '../api/api.ts';
+import type { ReadOptions } from '../api/large-values.ts';
+import { readOperation } from '../execution/operation.ts';
+import { answerWith, replyingWithRow, touch } from '../execution/read-replies.ts';
+import {
+  decodeFetchedCollection,
+  FETCH_COLLECTION_NAME,
+  fetchCollectionArguments,
+} from '../execution/transactions/fetch-collection.ts';
+import { visibleFlushMark, visibleVersions } from '../execution/transactions/visible-value.ts';
+import type { ForwardedOptions } from '../leaderless/forwarding/forwarded-options.ts';
+import type { LeaderlessReads } from '../leaderless/reads.ts';
+import type { RequestLane } from './lane.ts';
+import type { PathChoice } from './path-choice.ts';
+import type { Updates } from './updates.ts';
+
+export class Reads {
+  readonly #lane: RequestLane;
+  readonly #paths: PathChoice;
+  readonly #leaderless: LeaderlessReads;
+  readonly #updates: Updates;
+
+  constructor(lane: RequestLane, paths: PathChoice, leaderless: LeaderlessReads, updates: Updates) {
+    this.#lane = lane;
+    this.#paths = paths;
+    this.#leaderless = leaderless;
+    this.#updates = updates;
+  }
+
+  /**
+   * Reads a key's live row. Siblings are resolved to one value as the policy specifies.
+   * @param raw return the stored row, live or not, with all siblings: for forwarded reads and for
+   *   `readVersions`
+   */
+  read(
+    key: ByteString,
+    options: ReadOptions & ForwardedOptions,
+    forwarded: boolean,
+    done: ReadDone,
+    raw: boolean = forwarded,
+  ): void {
+    const lane = this.#lane;
+    const policy = lane.admission.policyOf(key, options, forwarded);
+    if (forwarded || !this.#paths.readsThroughLog(key, policy, options)) {
+      this.#leaderless.read(key, options, forwarded, done, raw);
+      return;
+    }
+    const refusal = lane.admission.refusal(key, false);
+    if (refusal !== undefined) {
+      done(refusal, undefined);
+      return;
+    }
+    lane.counters.reads++;
+    const onRow = replyingWithRow(lane, rowKeyOf(key), policy, raw, options.isUntouched !== true, done);
+    lane.groups.submit(lane, readOperation(key, policy), options, (error, row) =>
+      onRow(error, (row ?? undefined) as Row | undefined),
+    );
+  }
+
+  /** See `NodeApi.readNow`. */
+  readNow(
+    key: ByteString,
+    options: RequestOptions,
+    isBrief: boolean,
+    mayBlock: boolean,
+  ): Row | null | undefined {
+    const { policies, admission, n } = this.#lane;
+    const policy = policies.of(key, options.policy);
+    if ((policy.r > 1 && n > 1) || admission.refusal(key, false) !== undefined) return undefined;
+    if (this.#paths.readsThroughLog(key, policy, options)) return undefined;
+    return this.#leaderless.readNow(key, policy, options, isBrief, mayBlock);
+  }
+
+  /** See `NodeApi.readVersions`. */
+  readVersions(key: ByteString, options: RequestOptions, done: VersionsDone): void {
+    const rowKey = rowKeyOf(key);
+    const policy = this.#lane.policies.of(key, options.policy);
+    const onRow: ReadDone = (error, row) => {
+      if (error !== undefined) done(error, undefined);
+      else answerWith(done, () => visibleVersions(this.#lane, rowKey, row, policy));
+    };
+    this.read(key, options, false, onRow, true);
+  }
+
+  /** See `NodeApi.readCollection`. */
+  readCollection(key: ByteString, options: RequestOptions, done: CollectionDone, mayBeClosed = false): void {
+    const lane = this.#lane;
+    const deadline = this.#lane.admission.deadline(options);
+    const onCollection: CollectionDone = (error, found) => {
+      if (found?.isClosed !== true || mayBeClosed) done(error, found);
+      else {
+        const timeout =
+          options.timeoutMs === undefined ? {} : { timeoutMs: Math.max(0, deadline - lane.now()) };
+        const left = { ...options, ...timeout, isReadOnly: true };
+        this.#updates.update(
+          key,
+          FETCH_COLLECTION_NAME,
+          fetchCollectionArguments(key),
+          left,
+          false,
+          (failure, reply) => {
+            if (failure !== undefined) done(failure, undefined);
+            else lane.steps.run(decodeFetchedCollection(reply as Uint8Array, lane.limits.parts, done));
+          },
+        );
+      }
+    };
+    const onRow: ReadDone = (error, row) => {
+      if (error !== undefined) onCollection(error, undefined);
+      else {
+        const flushedUpTo = visibleFlushMark(
+          lane,
+          rowKeyOf(key),
+          row,
+          this.#lane.policies.of(key, options.policy),
+        );
+        answerWith(onCollection, () => new Collection(lazyVersionsOfRow(row), lane.wall(), flushedUpTo));
+      }
+    };
+    this.read(key, options, false, onRow, true);
+  }
+
+  /** See `NodeApi.readValues`. */
+  readValues(key: ByteString, options: RequestOptions, done: ValuesDone): void {
+    const lane = this.#lane;
+    const rowKey = rowKeyOf(key);
+    const policy = this.#lane.policies.of(key, options.policy);
+    const onRow: ReadDone = (error, row) => {
+      if (error !== undefined) done(error, undefined);
+      else answerWith(done, () => valuesOfRow(row, lane.wall(), visibleFlushMark(lane, rowKey, row, policy)));
+    };
+    const copy = this.#leaderless.copyOf(key, rowKey, policy);
+    if (copy === undefined) this.read(key, options, false, onRow, true);
+    else {
+      lane.counters.reads++;
+      if (options.isUntouched !== true) touch(this.#lane, rowKey, copy);
+      onRow(undefined, copy ?? undefined);
+    }
+  }
+}

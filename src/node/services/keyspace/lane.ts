@@ -1,0 +1,17 @@
+/** The parts of the node that scans, counts and flushes use. */
+
+import type { PartitionReadiness } from '../../../replica/partition-readiness.ts';
+import type { TimestampContext } from '../../cluster/identity/timestamps.ts';
+import type { Policies } from '../../cluster/policies/policy-table.ts';
+import type { Lane } from '../../cluster/sites/lane.ts';
+import type { Admission } from '../../execution/admission/admission.ts';
+import type { Groups } from '../../logged/groups.ts';
+import type { InFlightRequests } from '../../runtime/in-flight-requests.ts';
+
+export interface KeyspaceLane extends Lane, TimestampContext {
+  readonly readiness: PartitionReadiness;
+  readonly inFlight: InFlightRequests;
+  readonly policies: Policies;
+  readonly admission: Admission;
+  readonly groups: Pick<Groups, 'flush' | 'afterApplied'>;
+}

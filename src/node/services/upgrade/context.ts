@@ -1,0 +1,11 @@
+/** The parts of the node that the conversion of old consensus records uses. */
+
+import type { Topology } from '../../../topology/topology.ts';
+import type { PeerRecords } from '../../cluster/identity/peer-records.ts';
+import type { TimestampContext } from '../../cluster/identity/timestamps.ts';
+
+export interface UpgradeContext extends TimestampContext {
+  /** That of the current epoch. It changes, so do not cache it. */
+  readonly topology: Topology;
+  readonly peerRecords: PeerRecords;
+}
