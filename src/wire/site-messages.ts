@@ -1,5 +1,5 @@
 /**
- * Messages between the sites of a cluster (`src/node/sites/`).
+ * Messages between the sites of a cluster (`src/node/leaderless/relay/`).
  *
  *   RELAY   u16 count, then each: text row key, blob row; answered by STORED or REFUSED
  *   MISSED  text site, u16 count, then each: u16 partition, u48 time of the oldest row that was not relayed; no reply

@@ -75,11 +75,19 @@ export interface Scheduled {
   send?(): void;
 }
 
+/** Sends a message to a member, which may be this node. `messenger.ts` implements it. */
+export interface GroupMessages {
+  sendFind(to: NodeId, group: Group, suspected: Ballot): void;
+  sendRequests(to: NodeId, group: Group, batch: RequestBatch): void;
+  sendAnswer(to: NodeId, groupId: number, answer: Answer): void;
+}
+
 export interface Environment {
   readonly context: GroupsContext;
   readonly storage: Storage;
   readonly random: Random;
   readonly layout: GroupLayout;
+  readonly messenger: GroupMessages;
   readonly elections: Elections;
   readonly fallbacks: FallbackRecord;
   /** See `Groups.isSuspended`. */
@@ -98,10 +106,6 @@ export interface Environment {
   control(group: Group, control: Control, done: UpdateDone, options?: ControlOptions): void;
   /** Returns what a member, which may be this node, has last reported about its replica. */
   inabilityOf(node: NodeId, group: Group): Inability | undefined;
-  /** These reach this node too. */
-  sendFind(to: NodeId, group: Group, suspected: Ballot): void;
-  sendRequests(to: NodeId, group: Group, batch: RequestBatch): void;
-  sendAnswer(to: NodeId, groupId: number, answer: Answer): void;
   /** Anti-entropy; see `RepairHandler.compare`. */
   compare(partition: number, peer: NodeId, done: (error: CodedError | undefined) => void): void;
 }

@@ -85,7 +85,7 @@ export class GroupMember implements ReplicaListener, Scheduled {
   }
 
   #notify(to: NodeId, ballot: Ballot, batch?: RequestBatch): void {
-    this.#environment.sendAnswer(
+    this.#environment.messenger.sendAnswer(
       to,
       this.replica.group.id,
       refusalOf(ballot, this.leader !== undefined, batch),

@@ -5,7 +5,6 @@
 
 import type { ByteReader, ByteString } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
-import type { Ballot } from '../../log/messages.ts';
 import { ownerOf } from '../../log/messages.ts';
 import type { Policy } from '../../policy/policy.ts';
 import type { Random } from '../../ports/random.ts';
@@ -31,26 +30,10 @@ import type { Control, ControlOptions, Environment, Inability, Scheduled } from 
 import { GroupMember } from './group-member.ts';
 import { groupStatusOf } from './group-status.ts';
 import type { LoggedLane } from './lane.ts';
-import { receiveFragment, sendLargeResults } from './large-results.ts';
 import type { Group } from './layout.ts';
 import { GroupLayout, unitOf } from './layout.ts';
 import { LeaderDirectory } from './leader-directory.ts';
-import type { Answer, RequestBatch } from './messages.ts';
-import {
-  ANSWER,
-  FIND_LEADER,
-  FRAMES_LOST,
-  LOG,
-  REPLY_FRAGMENT,
-  REQUESTS,
-  ROLES,
-  readAnswer,
-  readRequestBatch,
-  refusalOf,
-  sendMessage,
-  writeAnswer,
-  writeRequestBatch,
-} from './messages.ts';
+import { Messenger } from './messenger.ts';
 import { FallbackRecord } from './origin/fallback-record.ts';
 import { flushGroups } from './origin/flush.ts';
 import { Router } from './origin/router.ts';
@@ -83,6 +66,7 @@ export class Groups implements Environment, FamilyHandler {
   readonly compare: Environment['compare'];
   readonly members: Map<number, GroupMember> = new Map();
   readonly directory: LeaderDirectory = new LeaderDirectory(this);
+  readonly messenger: Messenger;
   readonly elections: Elections;
   readonly fallbacks: FallbackRecord;
   layout: GroupLayout;
@@ -116,6 +100,7 @@ export class Groups implements Environment, FamilyHandler {
     this.fallbacks = new FallbackRecord(context);
     this.layout = new GroupLayout(context.topology);
     this.#router = new Router(this, ({ id }) => this.members.get(id)?.replica);
+    this.messenger = new Messenger(this, this.#router);
     this.#warmUp = new WarmUp(context);
   }
 
@@ -152,7 +137,7 @@ export class Groups implements Environment, FamilyHandler {
 
   /** @param isOnlyTail a power cut has taken the last writes, and nothing else */
   lostData(isOnlyTail: boolean): void {
-    // Those may have held rows that were copied for a membership change.
+    // During a membership change, the last writes may have been copied rows, which no log would send again.
     for (const replica of this.#replicas)
       replica.lostData(isOnlyTail && this.context.topology.phase === 'steady');
     this.#deleteUnusedRecords();
@@ -255,7 +240,7 @@ export class Groups implements Environment, FamilyHandler {
   hasApplied(epoch: number): boolean {
     const { topology } = this.context;
     const isCurrent = epoch === topology.epoch;
-    // Their logs are gone after `switch`.
+    // The groups that give up partitions delete their logs after `switch`, so nothing can be known about an older epoch.
     if (!isCurrent && (topology.phase !== 'switch' || topology.epoch > epoch + 1)) return false;
     const hasApplied = ({ group, state, log, epochIndex, isComplete }: GroupReplica): boolean =>
       !(isCurrent ? group.isChanging && group.isOwner : group.isMirror) ||
@@ -367,100 +352,24 @@ export class Groups implements Environment, FamilyHandler {
     return this.#warmUp.isOver;
   }
 
-  // Messages.
+  // Peers.
 
   message(link: Link, type: number, _id: number, frame: ByteReader): void {
-    const id = frame.u48();
-    const reader = frame.blobReader();
-    const from = link.member.id;
-    if (type === LOG) {
-      const member = this.members.get(id);
-      member?.replica.receive(link, reader);
-      member?.schedule();
-    } else if (type === REQUESTS) this.#onRequests(from, id, readRequestBatch(reader, this.context.scripts));
-    else if (type === ANSWER) this.#onAnswer(from, id, readAnswer(reader));
-    else if (type === FIND_LEADER) this.#onFind(from, id, reader.f64());
-    else if (type === REPLY_FRAGMENT) this.#onFragment(from, id, reader);
-    else if (type === FRAMES_LOST) this.#resendTo(link);
-    else if (type === ROLES) this.directory.receive(from, reader);
+    this.messenger.receive(link, type, frame);
   }
 
-  #onFind(from: NodeId, id: number, suspected: Ballot): void {
-    const member = this.members.get(id);
-    if (member === undefined) this.sendAnswer(from, id, refusalOf(0));
-    else member.findLeader(from, suspected);
-  }
-
-  #onRequests(from: NodeId, id: number, batch: RequestBatch): void {
-    const { self, counters } = this.context;
-    // A forwarded request counts at both nodes, so that a node's load is its requests less its forwards.
-    for (const { operation } of from === self ? [] : batch.attempts) {
-      if (operation?.kind === 'read') counters.reads++;
-      else if (operation?.kind === 'write') counters.writes++;
-      else if (operation?.kind !== 'control') counters.updates++;
-    }
-    const member = this.members.get(id);
-    if (member === undefined) this.sendAnswer(from, id, refusalOf(0, false, batch));
-    else member.receive(from, batch);
-  }
-
-  #onAnswer(from: NodeId, id: number, answer: Answer): void {
-    const group = this.layout.groups.get(id);
-    if (group !== undefined) this.#router.streamOf(group).receive(from, answer);
-  }
-
-  #onFragment(from: NodeId, id: number, reader: ByteReader): void {
-    const stream = this.#router.streams.get(id);
-    const request = reader.u48() === stream?.origin ? stream.requests.get(reader.u48()) : undefined;
-    const answer =
-      request === undefined || from !== stream?.search.leader ? undefined : receiveFragment(request, reader);
-    if (answer !== undefined) stream?.receive(from, answer);
-    else if (request !== undefined && request.options.timeoutMs === undefined)
-      request.extend(this.context.limits.requestTimeoutMs);
+  framesLost(link: Link): void {
+    this.messenger.framesLost(link);
   }
 
   inabilityOf(node: NodeId, group: Group): Inability | undefined {
     return this.directory.inabilityOf(node, group);
   }
 
-  sendFind(to: NodeId, { id }: Group, suspected: Ballot): void {
-    if (to === this.context.self) this.#onFind(to, id, suspected);
-    else sendMessage(this.context.links.writerTo(to), FIND_LEADER, id, (writer) => writer.f64(suspected));
-  }
-
-  sendRequests(to: NodeId, { id }: Group, batch: RequestBatch): void {
-    const { self, links, scripts, counters } = this.context;
-    if (to === self) {
-      this.#onRequests(to, id, batch);
-      return;
-    }
-    for (const { operation } of batch.attempts) if (operation?.kind !== 'control') counters.forwards++;
-    sendMessage(links.writerTo(to), REQUESTS, id, (writer) => writeRequestBatch(writer, batch, scripts));
-  }
-
-  sendAnswer(to: NodeId, id: number, answer: Answer): void {
-    const { context } = this;
-    const link = context.links.get(to);
-    if (to === context.self) this.#onAnswer(to, id, answer);
-    else if (link !== undefined) {
-      const small = sendLargeResults(context, link, id, answer);
-      sendMessage(context.links.oneWayWriter(link), ANSWER, id, (writer) => writeAnswer(writer, small));
-    }
-  }
-
-  /** The frames may have held requests as well as answers. */
-  framesLost(link: Link): void {
-    sendMessage(this.context.links.oneWayWriter(link), FRAMES_LOST, 0, () => {});
-    this.#resendTo(link);
-  }
-
-  #resendTo(link: Link): void {
-    const peer = link.member.id;
-    this.directory.sendTo(link);
-    for (const stream of this.#router.streams.values()) if (stream.search.leader === peer) stream.resend();
-  }
-
-  /** Its disk may have lost what it acknowledged. If all members of a group have, so are the group's loans. */
+  /**
+   * The peer's disk may have lost entries that it had acknowledged, so its leaders count it afresh. If all members of a group
+   * have lost entries, the group may have forgotten a loan and serve those partitions itself, so borrowers check theirs.
+   */
   peerRestarted({ member: { id } }: Link): void {
     for (const { replica, leader } of this.members.values()) {
       if (replica.group.members.includes(id)) replica.log.forget(replica.group.members.indexOf(id));

@@ -57,10 +57,10 @@ export class GroupLayout {
   constructor(topology: Topology) {
     this.topology = topology;
     const sites = new Set([...topology.read.sites, ...(topology.other?.sites ?? [])].map(({ name }) => name));
-    for (const lane of [topology, ...[...sites].flatMap((name) => topology.ofSite(name) ?? [])]) {
+    for (const each of [topology, ...[...sites].flatMap((name) => topology.ofSite(name) ?? [])]) {
       for (let partition = 0; partition < topology.partitionCount; partition++) {
-        const owner = this.#add(lane.read, partition);
-        const mirror = lane.other === undefined ? owner : this.#add(lane.other, partition);
+        const owner = this.#add(each.read, partition);
+        const mirror = each.other === undefined ? owner : this.#add(each.other, partition);
         owner.isOwner = true;
         if (mirror === owner) continue;
         owner.mirrors.add(mirror);

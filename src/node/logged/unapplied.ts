@@ -29,7 +29,7 @@ export class ApplyBarriers {
     return this.#waits.length;
   }
 
-  /** See `GroupsApi.afterApplied`. */
+  /** See `Groups.afterApplied`. */
   add(all: readonly GroupReplica[], slotFirst: number, slotEnd: number, proceed: () => void): void {
     const { context, layout } = this.#environment;
     const { read } = context.topology;

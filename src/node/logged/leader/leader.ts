@@ -301,7 +301,14 @@ export class Leader implements ExecutorListener, ControlledLeader {
       const { node, origin, unsent: results } = session;
       session.unsent = [];
       if (node !== undefined)
-        this.#environment.sendAnswer(node, group.id, { origin, isLeader, ballot, commit, time, results });
+        this.#environment.messenger.sendAnswer(node, group.id, {
+          origin,
+          isLeader,
+          ballot,
+          commit,
+          time,
+          results,
+        });
     }
   }
 

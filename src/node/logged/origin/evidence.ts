@@ -1,4 +1,4 @@
-/** Gathers the inputs of `fallback.ts`: what a request may do without its log, and what this node knows about its replicas. */
+/** Gathers the inputs of `decideFallback`: what a request may do without its log, and what this node knows about its replicas. */
 
 import { isLinearizablePolicy, isLoggedPolicy } from '../../../policy/policy.ts';
 import type { NodeId } from '../../../ports/transport.ts';

@@ -21,7 +21,7 @@ import type { Group } from '../layout.ts';
 
 type Replies = ReadonlyMap<Group, UpdateReply | CodedError>;
 
-/** See `GroupsApi.flush`. */
+/** See `Groups.flush`. */
 export function flushGroups(
   environment: Environment,
   database: number | undefined,
@@ -79,7 +79,8 @@ export function flushGroups(
     });
   };
 
-  // A group that is formed meanwhile serves nothing before `switch`.
+  // A membership change may form a group after the flush began, which then logs no mark. That is harmless while the group
+  // only receives copies. Once it owns partitions, it may have ordered writes around the flush, so the flush reports a failure.
   const isSameChange = (): boolean =>
     [...environment.layout.groups.values()].every(({ id, isOwner }) => !isOwner || layout.groups.has(id));
 
@@ -89,7 +90,8 @@ export function flushGroups(
       liveCountOf(context, group) >= group.quorum &&
       (partition === undefined || group.partitions.has(partition) || group.partitions.has(0)),
   );
-  // No group is paused while another elects its leader. One that cannot has no writes to order.
+  // Find all leaders first, so that no group stays paused while another holds an election. A group that cannot elect one
+  // commits no writes, so the flush need not be ordered with it.
   askAll(groups, { type: 'await-resume' }, (replies) => {
     const led = groups.filter(
       (group) => (replies.get(group) as CodedError | undefined)?.code !== 'quorum-unreachable',

@@ -54,7 +54,7 @@ export class GroupChoice {
       }
       const keys = request.transaction?.keys ?? [];
       request.mayBorrow = maySpan && keys.some((key) => this.#ownerOf(request, slotOf(key)) !== home);
-      // A single key is read by a transaction because it is a large collection.
+      // A transaction that reads a single key does so because that is a large collection, and only the leader has its index.
       request.mayReadLocally = keys.length > 1 && keys.length <= snapshotKeysMax;
     }
     joinConnection(request, request.mayBorrow ? 0 : (home?.number ?? 0));
@@ -68,7 +68,8 @@ export class GroupChoice {
     const lent = home && this.#table.streamOf(home).lent;
     if (!lent?.size || !lent.has(unitOf(request.lane, request.slot))) return home;
     const wide = this.#ownerOf(request, WIDE_SLOT);
-    // The loan may have ended since the owner reported it.
+    // The loan may have ended since the owner reported it. A first attempt therefore goes to the owner rather than wait for
+    // the wide group to elect a leader.
     return request.returns > 0 || (wide && this.#table.streamOf(wide).search.leader) !== undefined
       ? wide
       : home;
@@ -77,9 +78,12 @@ export class GroupChoice {
   /** @param replica this node's replica of the request's group */
   modeOf(request: LogRequest, replica: GroupReplica | undefined): RequestMode {
     const { operation, previous, options, lane, slot, mayReadLocally } = request;
-    if (!operation.isReadOnly || (previous?.mode === 'logged' && options.order!.writes > 0)) return 'logged';
-    if (!mayReadLocally || previous?.mode === 'read' || comparesReplicas(operation.policy, lane))
-      return 'read';
+    if (!operation.isReadOnly) return 'logged';
+    // A read behind an unanswered write of its connection must see that write, so it follows the write to the leader.
+    if (previous?.mode === 'logged' && options.order!.writes > 0) return 'logged';
+    // A read behind one at the leader follows it too. This node's rows could be older than those that the first read saw.
+    if (previous?.mode === 'read') return 'read';
+    if (!mayReadLocally || comparesReplicas(operation.policy, lane)) return 'read';
     return replica?.serves(lane, slot) ? 'local' : 'read';
   }
 

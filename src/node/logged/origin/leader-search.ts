@@ -169,7 +169,8 @@ export class LeaderSearch {
     this.#ask(elector, now);
     // An elector on this node has answered already.
     if (this.#inquiry !== inquiry || owner === undefined || owner === elector) return;
-    if (this.#environment.context.links.isLive(owner)) this.#environment.sendFind(owner, this.group, 0);
+    if (this.#environment.context.links.isLive(owner))
+      this.#environment.messenger.sendFind(owner, this.group, 0);
   }
 
   /** Origins prefer the same member, so that their elections do not compete. A slow one comes last. */
@@ -183,7 +184,7 @@ export class LeaderSearch {
 
   #ask(member: NodeId, now: number): void {
     this.#askAt = now + askEveryMs + roundTripMsOf(this.#environment.context, this.group);
-    this.#environment.sendFind(member, this.group, this.#suspected);
+    this.#environment.messenger.sendFind(member, this.group, this.#suspected);
   }
 
   #passOver(inquiry: Inquiry, member: NodeId): void {

@@ -27,6 +27,7 @@ export function readLocally(
   const { large } = lane;
   const rowKey = rowKeyOf(operation.key);
   let reply: UpdateReply | CodedError | undefined;
+  // An earlier read of the connection is still unanswered, and must not see newer rows than this one.
   if (request.previous !== undefined) {
     table.reroute(request);
     return;

@@ -1,6 +1,7 @@
 /**
- * Handles the requests that their group cannot run now. It carries out the decision of `fallback.ts`, and ends a request
- * at its deadline with its true outcome. See "Without a majority" in docs/internals/consensus.md.
+ * Handles the requests that their group cannot run now. It gathers the evidence, and carries out the decision of
+ * `requests/path-choice.ts`. It also ends a request at its deadline with its true outcome. See "Without a majority" in
+ * docs/internals/consensus.md.
  */
 
 import { assert } from '../../../base/assert.ts';
@@ -87,7 +88,7 @@ export class Outages {
       isSettled: now - Math.max(this.#changedAt, this.resumedAt(now)) >= this.#settleMsOf(request),
     });
     if (worst !== undefined && requestClass === 'exact' && !isCutOff) this.#awaitVerdict(request, now);
-    // The requests of a connection leave in order.
+    // Only the first request of a connection may leave or fail. A later one would overtake those that are still waiting.
     if (request.previous !== undefined) return;
     if (decision === 'leave') this.#leave(request, plans, worst?.group);
     else if (decision === 'fail') this.#fail(request, worst?.group);
@@ -97,7 +98,8 @@ export class Outages {
       isStorageFull(environment, search.group)
     )
       this.#table.finish(request, errorStorageFull);
-    // A request that has been sent can no longer leave.
+    // Once a request is sent, a leader may have run it, and it can no longer fall back. So it is not sent while too few
+    // members are live for it to succeed.
     else if (
       !this.isLive(request) &&
       (search.leader !== undefined || liveCountOf(this.#context, search.group) >= search.group.quorum)
@@ -172,7 +174,7 @@ export class Outages {
   runWithoutLeader(request: LogRequest, path: Path): void {
     const { lane, operation, options, deadline } = request;
     this.#table.recall(request, 'leaderless');
-    // That path counts it.
+    // The leaderless path counts the request among those in flight, so it must not count here as well.
     if (request.isCounted) lane.inFlight.sharedCount--;
     request.isCounted = false;
     lane.fallback.run(operation, options, deadline, path, (...result) =>
@@ -200,7 +202,8 @@ export class Outages {
     const { interSiteRoundTripMs, inFlight, links } = lane;
     const group = this.#table.streams.get(request.group?.id ?? 0)?.search.group;
     const isLive = this.isLive(request);
-    // An election and a loan take several round trips between sites each. Retries would keep a full link overloaded.
+    // Between sites, an election or a loan takes several round trips, so a request with a live majority gets more time. It
+    // does not if a link has overflowed, because each extension sends the request again and would keep that link overloaded.
     const mayExtend =
       interSiteRoundTripMs > 0 &&
       !inFlight.closed &&

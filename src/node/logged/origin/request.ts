@@ -103,7 +103,7 @@ export class LogRequest {
   /** The error with which a leader last refused it, and the reason for which one last returned it. */
   refusal: CodedError | undefined = undefined;
   returnReason: ReturnReason | undefined = undefined;
-  /** It has left the log by the rule of `fallback.ts`. */
+  /** It has left the log by the rule of `decideFallback`. */
   isMajorityDown = false;
 
   /** The plans of the site that runs it. */
@@ -168,6 +168,12 @@ export class LogRequest {
   /** True for a read-modify-write. */
   get isUpdate(): boolean {
     return this.operation.kind === 'update' && !this.operation.isReadOnly;
+  }
+
+  /** True if its origin reads its keys from several groups, instead of having the wide leader borrow them. */
+  get isReadAcrossGroups(): boolean {
+    const { kind, isReadOnly } = this.operation;
+    return kind === 'update' && isReadOnly && this.mayBorrow && this.mayReadLocally;
   }
 
   /** True if its policy lets one node serve it without the log. */

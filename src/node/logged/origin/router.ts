@@ -11,7 +11,7 @@
  * | `stream.ts`, `leader-search.ts` | sending it to the leader, and again to the next one |
  * | `local-reads.ts`, `snapshot-reads.ts` | reads at the origin |
  * | `write-quorum.ts` | W above a majority |
- * | `fallback.ts`, `evidence.ts`, `outages.ts` | what happens without a majority, and at the deadline |
+ * | `evidence.ts`, `outages.ts` | what happens without a majority, and at the deadline |
  */
 
 import { assert } from '../../../base/assert.ts';
@@ -90,7 +90,8 @@ export class Router implements Dispatcher {
     done: UpdateDone,
     deadline?: number,
   ): void {
-    // It was admitted to the leaderless path, and may now have to wait for requests that need the budget.
+    // A request that comes from the leaderless path may hold the budget for large values. Here it could wait behind an
+    // earlier request of its connection that needs the same budget, and neither would proceed.
     options.releaseBudget?.();
     const request = this.#newRequest('client', lane, operation, options, done, deadline);
     this.#context.inFlight.sharedCount++;
@@ -153,14 +154,14 @@ export class Router implements Dispatcher {
       request,
       group && operation.isReadOnly ? this.#replicaOf(group) : undefined,
     );
-    const isCollected =
-      request.mayBorrow && operation.isReadOnly && request.mayReadLocally && operation.kind === 'update';
+    const isCollected = request.isReadAcrossGroups;
     const hasSiblings = request.returnReason === 'siblings';
     // Only one stream and mode keep an order. Any other request waits for the answer to its predecessor.
     const mayFollow =
       !isCollected && !hasSiblings && previous?.group?.id === group?.id && previous?.mode === mode;
     if (previous !== undefined && !mayFollow) return;
-    // This is its last wait, so that it holds the budget only while it can be sent.
+    // A large write takes the budget only now, when nothing else holds it back. Otherwise it would keep the budget from
+    // other clients while it waits for its predecessor.
     if (!request.isAdmitted && !operation.isReadOnly && request.bytes > LARGE_BYTES) {
       admitLarge(this.#table, request, request.bytes);
       return;
@@ -236,7 +237,8 @@ export class Router implements Dispatcher {
         this.#choice.returned(request, RETURN_REASONS[value as number]);
         table.reroute(request);
       } else if (status === 'failed') table.finish(request, errorOfValue(value));
-      // Without receipts, the previous read may be repeated and then see more than this one did.
+      // The previous read of the connection is unanswered and has no receipt, so it may run again and see newer rows than this
+      // one did. The client would then see time go backwards, so this read runs again after it.
       else if (status === 'unkept' || (request.mode === 'read' && request.previous !== undefined))
         table.reroute(request);
       else table.finish(request, undefined, value);
@@ -246,14 +248,15 @@ export class Router implements Dispatcher {
   /** @param value an error, or null if the stream just sends the request again */
   #onRefused(request: LogRequest, value: UpdateReply): void {
     if (value === null) {
-      // The leader does not know its predecessor, and will not be sent it.
+      // The leader has refused the request because it does not know the predecessor. That has left the stream and will never
+      // arrive, so the request needs a new number and a new predecessor.
       if (request.previous?.isInStream === false && !request.isInDoubt) this.#table.reroute(request);
       return;
     }
     const error = errorOfValue(value);
     request.refusal = error;
     if (error.code === 'deadline-exceeded') this.#outages.expire(request, this.#context.now());
-    // A leader with a wrong clock is about to hand over.
+    // A leader with a wrong clock is about to hand over, so the stream repeats the request for its successor.
     else if (error.code !== 'clock-offset') this.#table.finish(request, error);
   }
 

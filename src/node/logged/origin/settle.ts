@@ -4,7 +4,7 @@ import type { CodedError } from '../../../base/errors.ts';
 import type { Environment } from '../environment.ts';
 import { mayCommit } from '../environment.ts';
 
-/** See `GroupsApi.settleAll`. */
+/** See `Groups.settleAll`. */
 export function settleGroups(environment: Environment, done: (isSettled: boolean) => void): void {
   const groups = [...environment.layout.groups.values()].filter((group) => mayCommit(environment, group));
   const errors: (CodedError | undefined)[] = [];

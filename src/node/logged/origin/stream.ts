@@ -22,10 +22,13 @@ import { LeaderSearch } from './leader-search.ts';
 import { LogProgress } from './log-progress.ts';
 import type { LogRequest } from './request.ts';
 
-/** After a refusal, in milliseconds. */
+/** How long a stream waits before it repeats a request that the same leader has refused, in milliseconds. */
 const pauseMs = 20;
 const messageBytesMax = 1024 * 1024;
-/** A request that has waited so many milliseconds is named separately, so that later receipts can be dropped. */
+/**
+ * The leader keeps a receipt until the origin reports that it has the result. One slow request would hold back that report
+ * for all later ones, so after this many milliseconds the origin lists it as `open`, and reports the others.
+ */
 const lateMs = 250;
 const lateRequestsMax = 1024;
 
@@ -79,6 +82,7 @@ export class Stream implements Scheduled {
     request.number = ++this.#number;
     request.enteredAt = now;
     request.unloggedCount = this.#environment.context.replica.unloggedCount;
+    // A read that is retried after this write has run would see it, although the client sent the read first.
     if (!request.operation.isReadOnly)
       for (let read = request.previous; read?.operation.isReadOnly; read = read.previous)
         read.isOvertaken = true;
@@ -115,13 +119,16 @@ export class Stream implements Scheduled {
     this.#includesSources = false;
   }
 
-  /** Reports that all results have arrived. No further request may come to do that, and every replica holds their receipts. */
+  /**
+   * Reports that all results have arrived. The next request would normally do that, but the client may send no more, and
+   * every replica would then keep the large receipts in memory.
+   */
   #acknowledge(): void {
     assert(this.requests.size === 0, 'all requests are answered');
     const { leader, ballot, group } = this.search;
     if (leader === undefined) return;
     this.#receiptBytes = 0;
-    this.#environment.sendRequests(leader, group, {
+    this.#environment.messenger.sendRequests(leader, group, {
       origin: this.origin,
       ballot,
       readsUpTo: 0,
@@ -144,7 +151,8 @@ export class Stream implements Scheduled {
     let at = first;
     for (let bytes = 0; at < unsent.length && bytes < messageBytesMax; at++) {
       const request = unsent[at]!;
-      // Its receipt may be gone by now.
+      // A leader drops the receipts of a silent origin. If the request were sent again after that, the leader would not
+      // recognize it, and run it twice. So it stays unsent until its deadline.
       const isLate =
         now >= request.deadline || (request.needsReceipt && now - request.enteredAt > RECEIPTS_KEPT_MS / 2);
       if (request.phase !== 'unsent' || request.group?.id !== group.id || isLate) continue;
@@ -169,7 +177,7 @@ export class Stream implements Scheduled {
     const isConfirmation = readsUpTo > 0 && this.#listener.confirms(group, ballot);
     const { origin } = this;
     const includesSources = this.#includesSources;
-    this.#environment.sendRequests(leader, group, {
+    this.#environment.messenger.sendRequests(leader, group, {
       origin,
       ballot,
       readsUpTo,
@@ -206,7 +214,8 @@ export class Stream implements Scheduled {
         request.moveTo('unsent');
         this.#includesSources ||= result.status === 'script-unknown';
       } else if (request.operation.kind === 'control' && compareMarks(time, context.identity.hlc) > 0) {
-        // A group that takes over a partition must write later timestamps than the one before it.
+        // This node has not adopted the log's time, because that is too far ahead of its clock. If it went on to take over or
+        // borrow a partition, its writes would have earlier timestamps than the rows that they replace, and be lost.
         result = { ...result, status: 'failed', value: valueOfError(clockSkewError(context, 'done')) };
       }
       if (request.mode === 'logged') this.#receiptBytes += bytesOfReply(result.value);
