@@ -50,7 +50,7 @@ export const COLLECTION_MUTANTS: readonly Mutant[] = [
       {
         file: 'src/node/execution/collections/part-fetch.ts',
         original: '!this.#cached.collection.hasPart(element, timestamp)',
-        mutated: '!this.#context.replica.holdsTimestamp(this.#head.rowKey + element, timestamp)',
+        mutated: '!this.#lane.replica.holdsTimestamp(this.#head.rowKey + element, timestamp)',
       },
     ],
   },
@@ -146,7 +146,7 @@ export const COLLECTION_MUTANTS: readonly Mutant[] = [
         file: 'src/node/repair/tombstones/part-cleaner.ts',
         original:
           'return horizons.horizonOf(horizons.partitionOf(slot)) - clockOffsetMaxMs - requestTimeoutMs;',
-        mutated: 'return this.#context.wall();',
+        mutated: 'return this.#lane.wall();',
       },
       {
         file: 'src/node/repair/tombstones/part-cleaner.ts',

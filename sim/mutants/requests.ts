@@ -93,7 +93,7 @@ export const REQUEST_MUTANTS: readonly Mutant[] = [
         mutated: `for (const peer of this.#tracker.plan.targets) if (peer !== self) this.#sendTo(peer, row);
     if (this.#tracker.state === 'impossible') {
       const { waiting, needed } = this.#tracker;
-      this.#answer(quorumError(this.#context, 'write', 1 + waiting.length, needed, 'fail'));
+      this.#answer(quorumError(this.#lane, 'write', 1 + waiting.length, needed, 'fail'));
     }`,
       },
       {

@@ -34,7 +34,7 @@ export const SIBLING_MUTANTS: readonly Mutant[] = [
       {
         file: 'src/node/execution/versions/vector-pruning.ts',
         original: 'const horizon = replica.horizons.horizonOf(partition);',
-        mutated: 'const horizon = context.wall() - 1;',
+        mutated: 'const horizon = lane.wall() - 1;',
       },
     ],
   },
