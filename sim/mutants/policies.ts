@@ -45,7 +45,7 @@ export const POLICY_MUTANTS: readonly Mutant[] = [
     'switch-lost-in-restart',
     'a node that restarts during a switch uses the new path at once',
     'src/node/cluster/policies/policy-handler.ts',
-    'if (this.#hasSwitchRecord) this.#switch.resume();',
+    'if (this.#store.hasSwitchRecord) this.#switch.resume();',
     '',
   ),
   mutant(

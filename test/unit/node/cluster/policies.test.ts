@@ -8,7 +8,7 @@ import { describe, test } from 'node:test';
 import { byteString, readU32, writeU32 } from '../../../../src/base/bytes.ts';
 import { CodedError } from '../../../../src/base/errors.ts';
 import type { PolicyChange, Versions } from '../../../../src/node/api/api.ts';
-import { policiesKey } from '../../../../src/node/cluster/policies/policy-handler.ts';
+import { policiesKey } from '../../../../src/node/cluster/policies/policy-store.ts';
 import { Policies } from '../../../../src/node/cluster/policies/policy-table.ts';
 import { type Policy, PolicyTable } from '../../../../src/policy/policy.ts';
 import { POLICY_RULES_MAX, PolicyDocument } from '../../../../src/policy/policy-document.ts';

@@ -5,7 +5,7 @@ import { describe, test } from 'node:test';
 import { CodedError } from '../../../../src/base/errors.ts';
 import { TimestampOffset } from '../../../../src/causality/timestamp-offset.ts';
 import type { PolicyChange } from '../../../../src/node/api/api.ts';
-import { policiesKey } from '../../../../src/node/cluster/policies/policy-handler.ts';
+import { policiesKey } from '../../../../src/node/cluster/policies/policy-store.ts';
 import type { Policy } from '../../../../src/policy/policy.ts';
 import { PumpedCluster } from '../../../support/pumped-cluster.ts';
 
