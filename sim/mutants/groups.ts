@@ -17,13 +17,23 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
     'index > commit || ',
     '',
   ),
-  mutant(
-    'uncommitted-entry-applied',
-    'a replica applies an entry before it is committed',
-    replica,
-    'target = this.isSole ?',
-    'target = true ?',
-  ),
+  {
+    name: 'uncommitted-entry-applied',
+    description: 'a replica applies an entry before it is committed',
+    patches: [
+      {
+        file: 'src/node/logged/replica/log-writer.ts',
+        original: 'return isSole ?',
+        mutated: 'return true ?',
+      },
+      // The oracles must find the bug without this assertion.
+      {
+        file: replica,
+        original: 'applied <= applyLimit',
+        mutated: 'true',
+      },
+    ],
+  },
   mutant(
     'overlay-ignored',
     'a leader executes on its stored rows, without those of uncommitted entries',

@@ -71,7 +71,7 @@ export const LIVENESS_MUTANTS: readonly Mutant[] = [
   mutant(
     'entries-stored-repeatedly',
     'every write batch stores each new entry twenty times',
-    'src/node/logged/replica/group-replica.ts',
+    'src/node/logged/replica/log-writer.ts',
     'written.push(entry);',
     'written.push(...new Array(20).fill(entry));',
   ),

@@ -1,22 +1,48 @@
 /**
- * This node's replica of one group: the host of its `ReplicatedLog`. It stores the log, applies committed entries to the
- * group state and the rows, and carries the log's messages.
+ * This node's replica of one group: the host of its `ReplicatedLog`. It carries the log's messages, and applies committed
+ * entries to the group state. `log-writer.ts` stores the log and applies the rows.
  *
  * A replica is *complete* if its rows include all entries up to `applied`. One that has skipped entries or lost data still
  * votes and applies, but its rows alone answer no request.
+ *
+ * The positions in the log, each the index of the last entry that:
+ *
+ *   base             is dropped from the disk
+ *   evicted          has left memory
+ *   common           all members have applied and stored
+ *   stable           a majority has applied and stored
+ *   commit           a majority has stored
+ *   last             this replica has
+ *   stored           this replica has on its disk
+ *   applied          has its rows merged into a write batch
+ *   storedApplied    has its rows on the disk
+ *   stateIndex       the group state includes
+ *   checkpointIndex  the stored checkpoint of that state includes
+ *
+ * Their order, which `#assertPositions` checks:
+ *
+ *   base <= evicted <= stable <= commit <= last        common <= stable
+ *           evicted <= applied <= commit               in a group of one, applied <= last instead
+ *     storedApplied <= applied                         storedApplied <= stored <= last
+ *   checkpointIndex <= stateIndex                      epochIndex <= stateIndex
+ *
+ * Some orders that one might expect do not hold. After a skip to a leader's checkpoint, `stored` and `storedApplied` are 0,
+ * and so below `evicted`, until the next write succeeds. A follower commits and applies entries that it has not stored yet.
+ * A checkpoint may put `stateIndex` above `commit` and even `last`. Retention drops entries that an absent member lacks, so
+ * `base` may exceed `common`. Positions also go back: `applied` after a failed write, `last` and `stored` when a new leader
+ * replaces entries, and all that describe the disk after data loss.
  */
 
+import { assert } from '../../../base/assert.ts';
 import type { ByteReader, ByteString } from '../../../base/bytes.ts';
 import { bytesOf } from '../../../base/bytes.ts';
-import { CodedError } from '../../../base/errors.ts';
+import type { CodedError } from '../../../base/errors.ts';
 import { readMessage, writeMessage } from '../../../log/codec.ts';
 import { Entries } from '../../../log/entries.ts';
 import type { Append, Member, Message, Position } from '../../../log/messages.ts';
 import { POSITION_NONE } from '../../../log/messages.ts';
 import type { LogHost } from '../../../log/replicated-log.ts';
 import { ReplicatedLog } from '../../../log/replicated-log.ts';
-import type { StorageWrite } from '../../../ports/storage.ts';
-import type { StoredWaiter, WriteBatch } from '../../../replica/write-batch.ts';
 import { compareMarks } from '../../cluster/identity/identity.ts';
 import { observeTime } from '../../cluster/identity/timestamps.ts';
 import type { Link } from '../../cluster/peers/link.ts';
@@ -31,8 +57,9 @@ import { CONTENT_NONE, decodeEntry, encodeContent, GroupEntry } from './entry.ts
 import { flushesBeyond, GroupState } from './group-state.ts';
 import { Lag } from './lag.ts';
 import { LeaderTrust } from './leader-trust.ts';
-import type { Checkpoint, LogHeader, StoredLog } from './log-store.ts';
+import type { Checkpoint, StoredLog } from './log-store.ts';
 import { decodeCheckpoint, encodeCheckpoint, LogStore } from './log-store.ts';
+import { LogWriter, type LogWriterHost } from './log-writer.ts';
 import { Retention } from './retention.ts';
 import { Succession } from './succession.ts';
 
@@ -43,10 +70,8 @@ export const FITNESS_MASK = 3;
 export const CANNOT_STORE = 4;
 export const REJECTS_TIME = 8;
 
-/** One write batch takes about so many bytes of entries, and as many of rows. */
-const batchBytesMax = 1024 * 1024;
+/** `LogHost.retryMs` within one site. */
 const retryMs = 100;
-const checkpointEveryMs = 1000;
 const retentionEveryMs = 250;
 
 export interface ReplicaListener {
@@ -57,18 +82,14 @@ export interface ReplicaListener {
   evicted(entry: GroupEntry): void;
 }
 
-export class GroupReplica implements LogHost<GroupEntry>, StoredWaiter {
+export class GroupReplica implements LogHost<GroupEntry>, LogWriterHost {
   readonly log: ReplicatedLog<GroupEntry>;
   readonly self: Member;
   group: Group;
   peers: readonly Member[] = [];
   state: GroupState = new GroupState();
-  /** The rows of the entries up to here are merged into the replica, but possibly not stored yet. */
-  applied = 0;
   /** An index at or above that of the entry with `state.epoch`. */
   epochIndex = 0;
-  /** Why the last write failed. */
-  failure: CodedError | undefined = undefined;
   /** True if the stored log was unreadable. */
   readonly wasDamaged: boolean;
   readonly lag: Lag;
@@ -78,27 +99,18 @@ export class GroupReplica implements LogHost<GroupEntry>, StoredWaiter {
   readonly #listener: ReplicaListener;
   readonly #store: LogStore;
   readonly #retention: Retention;
+  readonly #writer: LogWriter;
   readonly #trust: LeaderTrust;
   /** The last entry that `state` includes. After a checkpoint it may be above `log.commit`. */
   #statePosition: Position = POSITION_NONE;
+  /** Set while the replica is incomplete. */
   #completion: Completion | undefined = undefined;
+  /** The last entries from a leader were too far ahead of this node's clock. */
   #rejectsTime = false;
+  /** Cached for `readiness.changes`: the disk check has passed for all partitions of the group. */
   #mayVote = false;
   #readinessChanges = -1;
-
-  /** The header on disk. */
-  #stored: LogHeader | undefined = undefined;
-  /** The write batch that this replica has joined, until it is submitted. */
-  #batch: WriteBatch | undefined = undefined;
-  #batchBytes = 0;
-  /** What the batch in flight holds. It is `isOutdated` if the log or the rows were discarded since. */
-  #writing: { readonly header: LogHeader; readonly checkpoint: number; isOutdated: boolean } | undefined =
-    undefined;
-  /** The index of the stored checkpoint; -1 if another is due. */
-  #checkpointIndex = -1;
-  #checkpointAt = 0;
   #retentionAt = 0;
-  #retryAt = 0;
 
   /** @param isNew the group was formed just now, so any stored log is that of a former group with the same members */
   constructor(environment: Environment, group: Group, listener: ReplicaListener, isNew: boolean) {
@@ -108,6 +120,7 @@ export class GroupReplica implements LogHost<GroupEntry>, StoredWaiter {
     this.#listener = listener;
     this.#store = new LogStore(storage, group.id);
     this.#retention = new Retention(environment);
+    this.#writer = new LogWriter(environment, this, this.#store, this.#retention);
     this.lag = new Lag(context.now());
     if (isNew) this.lag.heard(context.now(), true);
     this.#trust = new LeaderTrust(context);
@@ -124,27 +137,60 @@ export class GroupReplica implements LogHost<GroupEntry>, StoredWaiter {
     this.log = new ReplicatedLog(this, entries, promised, random.u32());
     this.setGroup(group);
     if (stored !== undefined) this.#resume(stored);
+    this.#assertPositions();
   }
 
-  #resume({ header, checkpoint }: StoredLog): void {
+  #resume(stored: StoredLog): void {
     const { log } = this;
-    this.#stored = header;
-    this.#adopt(checkpoint);
-    this.#checkpointIndex = checkpoint.position.index;
+    const { header } = stored;
+    this.#adopt(stored.checkpoint);
+    // A group of one is its own majority, so every stored entry is committed.
     log.commitUpTo(this.isSole ? header.last : header.commit);
     log.stable = Math.min(header.evicted.index, log.commit);
-    this.applied = log.storedApplied = Math.min(header.applied, log.commit);
+    this.#writer.resume(stored);
     if (!header.isComplete) this.markIncomplete();
     if (header.isRecovering) log.recover();
   }
 
+  /** Checks the order in this file's header. It holds between any two calls of the log or the writer. */
+  #assertPositions(): void {
+    const { entries, common, stable, commit, storedApplied } = this.log;
+    const { applied, applyLimit, checkpointIndex } = this.#writer;
+    const evicted = entries.evicted.index;
+    const last = entries.last.index;
+    assert(entries.base.index <= evicted, 'only evicted entries are dropped');
+    assert(evicted <= stable, 'only stable entries leave memory');
+    assert(common <= stable && stable <= commit && commit <= last, 'common <= stable <= commit <= last');
+    assert(evicted <= applied, 'the entries that remain to be applied are in memory');
+    assert(applied <= applyLimit, 'only committed rows enter the key space');
+    assert(storedApplied <= applied, 'rows are merged before they are stored');
+    assert(storedApplied <= entries.stored, 'an entry is stored no later than its rows');
+    assert(entries.stored <= last, 'only entries of the log count as stored');
+    assert(checkpointIndex <= this.stateIndex, 'the stored checkpoint is not ahead of the group state');
+    assert(this.epochIndex <= this.stateIndex, 'the group state includes the entry of its epoch');
+  }
+
+  /** The rows of the entries up to here are merged into the node's replica, but possibly not stored yet. */
+  get applied(): number {
+    return this.#writer.applied;
+  }
+
+  get stateIndex(): number {
+    return this.#statePosition.index;
+  }
+
+  /** Why the last write failed. */
+  get failure(): CodedError | undefined {
+    return this.#writer.failure;
+  }
+
   get isStored(): boolean {
-    return this.#stored !== undefined;
+    return this.#writer.storedHeader !== undefined;
   }
 
   /** The node's count of disk losses when the log was last stored. */
   get storedGeneration(): number {
-    return this.#stored?.generation ?? 0;
+    return this.#writer.storedHeader?.generation ?? 0;
   }
 
   /** Follows a new epoch. */
@@ -197,11 +243,11 @@ export class GroupReplica implements LogHost<GroupEntry>, StoredWaiter {
   lostData(isConsistent: boolean): void {
     const { log } = this;
     log.recover();
-    this.#checkpointIndex = -1;
+    this.#writer.requireCheckpoint();
     if (isConsistent || this.isSole) return;
     this.markIncomplete();
-    this.applied = log.storedApplied = log.entries.stored = log.entries.evicted.index;
-    if (this.#writing !== undefined) this.#writing.isOutdated = true;
+    this.#writer.rewriteEntries();
+    this.#assertPositions();
   }
 
   /** The group no longer exists. */
@@ -209,7 +255,7 @@ export class GroupReplica implements LogHost<GroupEntry>, StoredWaiter {
     this.log.recover();
     this.#completion?.cancel();
     this.#retention.clear();
-    this.#batch = undefined;
+    this.#writer.leaveBatch();
   }
 
   /** Returns true if the local rows of a slot are those of the committed log. */
@@ -308,7 +354,8 @@ export class GroupReplica implements LogHost<GroupEntry>, StoredWaiter {
     let message = readMessage(reader, decodeEntry);
     if (message === undefined || from < 0 || link.withheld !== undefined) return;
     if (message.type === 'append' && message.ballot >= log.promised && !this.#observe(message)) {
-      // A rejection would bring the same checkpoint again at once.
+      // The message is too far ahead of this node's clock. Its entries are left out, so the leader sends them again later.
+      // A message with a checkpoint is ignored instead: the log would reject it, and the leader would resend it at once.
       if (message.checkpoint !== undefined) return;
       message = { ...message, entries: [] };
     }
@@ -328,7 +375,8 @@ export class GroupReplica implements LogHost<GroupEntry>, StoredWaiter {
       if (time > 0) this.#context.peerRecords.acknowledged(link.member.id, time, logical);
     }
     // The replies to local clients may follow in the same frame.
-    this.apply();
+    this.#writer.apply();
+    this.#assertPositions();
   }
 
   /** Advances the clock past a message's entries. Returns false if one is too far ahead, which only delays it. */
@@ -367,18 +415,16 @@ export class GroupReplica implements LogHost<GroupEntry>, StoredWaiter {
   }
 
   checkpoint(): Uint8Array {
-    return encodeCheckpoint(this.#checkpoint());
+    return encodeCheckpoint(this.currentCheckpoint());
   }
 
-  #checkpoint(): Checkpoint {
+  currentCheckpoint(): Checkpoint {
     return { position: this.#statePosition, content: this.state.checkpoint() };
   }
 
   restore(checkpoint: Uint8Array): void {
     this.#adopt(decodeCheckpoint(checkpoint));
-    this.applied = this.log.commit;
-    this.#checkpointIndex = -1;
-    if (this.#writing !== undefined) this.#writing.isOutdated = true;
+    this.#writer.skipToCommit();
     this.#retention.clear();
     this.markIncomplete();
     this.#context.log.write('info', 'log-entries-skipped', {
@@ -401,118 +447,14 @@ export class GroupReplica implements LogHost<GroupEntry>, StoredWaiter {
 
   // Storage.
 
-  /** Merges the rows of committed entries. They start no write of their own, unless something waits for them. */
-  apply(): void {
-    const { log } = this;
-    const target = this.isSole ? log.entries.last.index : log.commit;
-    if (this.applied >= target) return;
-    const { replica } = this.#context;
-    replica.deferring(() => {
-      if (!this.#joinBatch()) return;
-      while (this.applied < target && this.#batchBytes < batchBytesMax) {
-        for (const { rowKey, row, base } of log.entries.at(this.applied + 1).content.rows) {
-          replica.merge(rowKey, row, replica.isInFlight(rowKey) ? this.#rowWaiter : undefined, 'log', base);
-          this.#batchBytes += row.length;
-        }
-        if (this.#batch?.failure !== undefined) return;
-        this.applied++;
-      }
-    });
-    if (this.applied < target) replica.submitDeferred();
-  }
-
-  /** A merge adds nothing if the batch in flight has the row already. That batch may fail without this replica in it. */
-  readonly #rowWaiter: StoredWaiter = {
-    stored: (error) => {
-      if (error === undefined) return;
-      this.applied = Math.max(this.log.storedApplied, this.log.entries.evicted.index);
-      this.#listener.schedule();
-    },
-  };
-
-  /** Has the next write batch store what has changed. */
-  save(): void {
-    const { log } = this;
-    this.apply();
-    const known = this.#writing?.header ?? this.#stored;
-    const isSaved =
-      known?.promised === log.promised &&
-      (log.entries.stored === log.entries.last.index || this.#writing !== undefined) &&
-      known.base === log.entries.base &&
-      known.applied >= Math.min(this.applied, log.urgentUpTo) &&
-      known.isComplete === this.isComplete &&
-      known.isRecovering === log.isRecovering &&
-      known.generation === this.#context.identity.generation &&
-      (this.#checkpointIndex >= 0 || this.#writing !== undefined);
-    if (!isSaved) this.#joinBatch();
-  }
-
-  #joinBatch(): boolean {
-    if (this.failure !== undefined && this.#context.now() < this.#retryAt) return false;
-    const batch = this.#context.replica.metadata.openBatch();
-    if (batch instanceof CodedError) {
-      if (batch.code !== 'overloaded') this.failure = batch;
-      return false;
-    }
-    if (batch !== this.#batch) {
-      this.#batch = batch;
-      this.#batchBytes = 0;
-      batch.journals.push(this.#write);
-      batch.waiters.push(this);
-    }
-    return true;
-  }
-
-  /** Called when the batch is submitted. The previous one has succeeded or failed by then. */
-  readonly #write = (writes: StorageWrite[]): void => {
-    if (this.#batch === undefined) return;
-    this.#batch = undefined;
-    const { log } = this;
-    const { entries } = log;
-    const written: GroupEntry[] = [];
-    const end = this.isSole ? this.applied : entries.last.index;
-    let last = Math.max(entries.stored, entries.evicted.index);
-    for (let bytes = 0; last < end && (bytes < batchBytesMax || this.isSole); ) {
-      const entry = entries.at(++last);
-      written.push(entry);
-      bytes += entry.payload.length;
-      this.#retention.newBytes += entry.payload.length;
-    }
-    const header: LogHeader = {
-      promised: log.promised,
-      base: entries.base,
-      evicted: entries.evicted,
-      last,
-      commit: Math.min(log.commit, last),
-      applied: Math.min(this.applied, last),
-      isComplete: this.isComplete,
-      isRecovering: log.isRecovering,
-      generation: this.#context.identity.generation,
-    };
-    const hasCheckpoint = this.#checkpointIndex < entries.base.index;
-    this.#store.write(writes, header, written, hasCheckpoint ? () => this.#checkpoint() : undefined);
-    this.#writing = { header, checkpoint: hasCheckpoint ? this.#statePosition.index : -1, isOutdated: false };
-    entries.beginWrite(last);
-  };
-
-  stored(error: CodedError | undefined): void {
-    const { log } = this;
-    const writing = this.#writing;
-    this.#writing = undefined;
-    this.failure = error;
+  schedule(): void {
     this.#listener.schedule();
-    if (error !== undefined) {
-      this.applied = Math.max(log.storedApplied, log.entries.evicted.index);
-      this.#retryAt = this.#context.now() + retryMs;
-    } else if (writing !== undefined) {
-      this.#stored = writing.header;
-      this.#store.written(writing.header);
-      log.storedPromise = writing.header.promised;
-      if (writing.isOutdated) return;
-      if (writing.checkpoint >= 0) this.#checkpointIndex = writing.checkpoint;
-      log.storedApplied = writing.header.applied;
-      log.entries.writeSucceeded();
-    }
+  }
+
+  /** Applies the committed entries, and has the next write batch store what has changed. */
+  save(): void {
+    this.#assertPositions();
+    this.#writer.save();
   }
 
   /** Returns true if a stored record of its log is in use, or about to be. */
@@ -528,6 +470,7 @@ export class GroupReplica implements LogHost<GroupEntry>, StoredWaiter {
     for (let index = entries.evicted.index + 1; index <= end; index++)
       this.#listener.evicted(entries.at(index));
     entries.evictUpTo(end);
+    this.#assertPositions();
   }
 
   /** Returns the age of the oldest stable entry that a member lacks, in milliseconds. Only the leader knows any. */
@@ -557,18 +500,18 @@ export class GroupReplica implements LogHost<GroupEntry>, StoredWaiter {
     this.#retentionAt = now + retentionEveryMs;
     const dropped = this.#retention.tick(now, log, this.peers.length > 0);
     if (dropped !== undefined) log.entries.dropUpTo(dropped);
-    // A restart reads all entries after the checkpoint.
-    if (now >= this.#checkpointAt && this.#checkpointIndex < log.entries.evicted.index) {
-      this.#checkpointAt = now + checkpointEveryMs;
-      this.#checkpointIndex = -1;
-    }
+    this.#writer.tick(now);
+    this.#assertPositions();
     if (log.isVoter) this.#completion?.advance();
     if (!this.#completion?.isDone) return;
     this.#completion = undefined;
     log.skipped = 0;
   }
 
-  /** Returns the entries in memory, without those that are void or may become so. */
+  /**
+   * Returns the entries in memory, newest first, without those that are void or may become so. A continued entry counts only
+   * if the entry that ends its series follows under the same ballot.
+   */
   get tail(): readonly GroupEntry[] {
     let ballot = 0;
     return this.log.entries.inMemory.toReversed().filter((entry) => {
