@@ -106,8 +106,8 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
     'result-not-confirmed',
     'a leader returns what it has read without confirming its ballot',
     leader,
-    'log.confirm()]',
-    '0]',
+    'isAppended ? 0 : log.confirm()',
+    '0',
   ),
   mutant(
     'position-not-confirmed',

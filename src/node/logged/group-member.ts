@@ -1,5 +1,6 @@
 /** This node's part in one group: its replica, its leader while it leads, and the decision who should lead. */
 
+import { assert } from '../../base/assert.ts';
 import type { Ballot, Member } from '../../log/messages.ts';
 import { ownerOf } from '../../log/messages.ts';
 import type { NodeId } from '../../ports/transport.ts';
@@ -21,30 +22,40 @@ const balanceEveryMs = 2000;
 /** A slow member takes over only from an unfit leader, and only if no other member can. */
 const slowFitness = (FITNESS.unfit + FITNESS.incomplete) / 2;
 
-/** A transfer of leadership in progress. */
+/**
+ * A transfer of leadership in progress.
+ * - `catching-up`: the leader waits until the successor has its whole log, and that log is committed.
+ * - `electing`: the leader has told the successor to campaign, and waits for its higher ballot.
+ */
 interface Transfer {
   readonly to: Member;
   readonly reason: LeaderChangeReason;
+  phase: 'catching-up' | 'electing';
+  /** The end of the phase, in monotonic milliseconds. */
   until: number;
-  isSent: boolean;
 }
 
 export class GroupMember implements ReplicaListener, Scheduled {
   readonly replica: GroupReplica;
+  /** Set from the first commit of a ballot that this node has won until the log leaves the role of leader. */
   leader: Leader | undefined = undefined;
   /** The last election that this process has won. */
   lastWon: LeaderChange | undefined = undefined;
   isScheduled = false;
   /** Since when the log has had unstable entries, and none has become stable. */
   stalledSince: number = Number.POSITIVE_INFINITY;
+  /** `log.stable` at the previous tick. */
   #stable = 0;
   readonly #environment: Environment;
   /** The origins that wait for the result of an election, each with the ballot that it has given up. */
   readonly #askers: Map<NodeId, Ballot> = new Map();
   #transfer: Transfer | undefined = undefined;
+  /** The earliest time for another transfer, after one has timed out. */
   #transferAt = 0;
+  /** The earliest time for a transfer by a leader that is fit to lead. */
   #balanceAt = 0;
   #isRetired = false;
+  /** `replica.health` at the previous tick. */
   #health = 0;
 
   constructor(environment: Environment, group: Group, isNew: boolean) {
@@ -56,13 +67,23 @@ export class GroupMember implements ReplicaListener, Scheduled {
     this.#environment.schedule(this);
   }
 
+  /** Checks that the member's state agrees with its log's role. `deposed` keeps them in step. */
+  #assertStatus(): void {
+    const { log } = this.replica;
+    assert(!this.#isRetired, 'a retired member gets no input');
+    assert(this.leader === undefined || log.isEstablished, 'only an established log has a leader');
+    assert(this.#transfer === undefined || log.role === 'leader', 'only the leader transfers leadership');
+  }
+
   retire(): void {
+    this.#assertStatus();
     this.replica.retire();
     this.#isRetired = true;
   }
 
   /** Handles FIND_LEADER. */
   findLeader(from: NodeId, suspected: Ballot): void {
+    this.#assertStatus();
     const { replica } = this;
     const { log } = replica;
     const hasLeader =
@@ -76,8 +97,12 @@ export class GroupMember implements ReplicaListener, Scheduled {
     }
   }
 
-  /** Handles REQUESTS. */
+  /**
+   * Handles REQUESTS. Only the leader of the batch's ballot runs it. The batch may have waited in a socket while its origin
+   * repeated the requests at another leader, and they would otherwise run twice.
+   */
   receive(from: NodeId, batch: RequestBatch): void {
+    this.#assertStatus();
     const { promised } = this.replica.log;
     if (this.leader !== undefined && batch.ballot === promised) this.leader.receive(from, batch);
     else this.#notify(from, promised, batch);
@@ -93,21 +118,26 @@ export class GroupMember implements ReplicaListener, Scheduled {
   }
 
   deposed(): void {
+    assert(this.replica.log.role !== 'leader', 'the log leaves its role before the leader ends');
     const { leader } = this;
     this.#noteStepDown();
-    this.leader = this.#transfer = undefined;
+    this.leader = undefined;
+    this.#transfer = undefined;
     if (leader === undefined) return;
     this.#environment.leaderships--;
     leader.end();
     for (const node of this.replica.group.candidates) this.#notify(node, this.replica.log.promised);
   }
 
-  /** A leader that meets a higher ballot knows the cause only if it has just handed over. */
+  /**
+   * Records why this node no longer leads, for its successor to report. If another member has a higher ballot, this node
+   * knows the cause only if it has just told a successor to campaign, and it has recorded that cause already.
+   */
   #noteStepDown(): void {
     const { log, self, succession } = this.replica;
     if (!log.isVoter) succession.note(self, 'incomplete');
     else if (ownerOf(log.promised) === self) succession.note(self, 'no-majority');
-    else if (this.#transfer?.isSent !== true) succession.forget(self);
+    else if (this.#transfer?.phase !== 'electing') succession.forget(self);
   }
 
   evicted(entry: GroupEntry): void {
@@ -116,12 +146,14 @@ export class GroupMember implements ReplicaListener, Scheduled {
 
   run(): void {
     if (this.#isRetired) return;
+    this.#assertStatus();
     if (this.#transfer === undefined) this.leader?.run();
     this.replica.save();
   }
 
   send(): void {
     if (this.#isRetired) return;
+    this.#assertStatus();
     const { replica } = this;
     const { log } = replica;
     const now = this.#environment.context.now();
@@ -132,13 +164,23 @@ export class GroupMember implements ReplicaListener, Scheduled {
     this.leader?.answer();
     if (log.role === 'leader') this.#transferLeadership(now);
     if (this.#transfer === undefined && this.leader?.hasWork) this.schedule();
-    if (log.role !== 'follower' || this.#askers.size === 0 || ownerOf(log.promised) === replica.self) return;
-    for (const [asker, suspected] of this.#askers)
-      if (log.promised > suspected && this.#askers.delete(asker)) this.#notify(asker, log.promised);
+    if (this.#askers.size > 0) this.#answerAskers();
+  }
+
+  /** Tells the waiting origins of a later ballot that this node follows. If it wins a ballot itself, `#lead` tells them. */
+  #answerAskers(): void {
+    const { log, self } = this.replica;
+    if (log.role !== 'follower' || ownerOf(log.promised) === self) return;
+    for (const [asker, suspected] of this.#askers) {
+      if (log.promised <= suspected) continue;
+      this.#askers.delete(asker);
+      this.#notify(asker, log.promised);
+    }
   }
 
   #lead(now: number): void {
     const { group, log } = this.replica;
+    assert(this.leader === undefined, 'a ballot has one leader');
     this.leader = new Leader(this.#environment, this.replica, () => this.schedule());
     this.#environment.leaderships++;
     this.#balanceAt = now + balanceEveryMs;
@@ -157,27 +199,38 @@ export class GroupMember implements ReplicaListener, Scheduled {
   #transferLeadership(now: number): void {
     const { replica } = this;
     const { log } = replica;
+    assert(log.role === 'leader', 'only the leader transfers leadership');
     if (this.#transfer === undefined) {
       const to = now < this.#transferAt ? undefined : this.#successor(now);
       if (to === undefined) return;
       const until = now + transferRetries * replica.retryMs;
-      this.#transfer = { to, reason: this.#transferReason, until, isSent: false };
+      this.#transfer = { to, reason: this.#transferReason, phase: 'catching-up', until };
     }
     const transfer = this.#transfer;
-    const isReady =
-      Math.min(log.followers.get(transfer.to)?.match ?? 0, log.commit) === log.entries.last.index;
-    if (now < transfer.until && (transfer.isSent || !isReady)) return;
-    // The followers may reject the last entries for their time. They can then elect a successor without them.
-    if (!transfer.isSent && (isReady || (replica.health & FITNESS_MASK) === FITNESS.unfit)) {
-      transfer.isSent = true;
-      transfer.until = now + transferRetries * replica.retryMs;
-      replica.succession.note(replica.self, transfer.reason);
-      log.transferTo(transfer.to);
-    } else {
-      this.#transfer = undefined;
-      this.#transferAt = now + 4 * transferRetries * replica.retryMs;
-      this.schedule();
+    if (transfer.phase === 'electing') {
+      if (now >= transfer.until) this.#abandonTransfer(now);
+      return;
     }
+    const match = log.followers.get(transfer.to)?.match ?? 0;
+    const hasCaughtUp = Math.min(match, log.commit) === log.entries.last.index;
+    if (!hasCaughtUp && now < transfer.until) return;
+    // An unfit leader hands over even to a successor that has not caught up. If the leader's clock is ahead, the followers
+    // reject its last entries for their time, and never catch up. They can elect the successor without those entries.
+    if (!hasCaughtUp && (replica.health & FITNESS_MASK) !== FITNESS.unfit) {
+      this.#abandonTransfer(now);
+      return;
+    }
+    transfer.phase = 'electing';
+    transfer.until = now + transferRetries * replica.retryMs;
+    replica.succession.note(replica.self, transfer.reason);
+    log.transferTo(transfer.to);
+  }
+
+  /** The leader executes requests again, and pauses before its next attempt. */
+  #abandonTransfer(now: number): void {
+    this.#transfer = undefined;
+    this.#transferAt = now + 4 * transferRetries * this.replica.retryMs;
+    this.schedule();
   }
 
   /** Why `#successor` has just returned a member. */
@@ -208,14 +261,17 @@ export class GroupMember implements ReplicaListener, Scheduled {
       const isSlow = replica.isSlow(member) || links.isSlow(replica.group.members[member]!);
       return isSlow ? Math.min(fitness, slowFitness) : fitness;
     };
-    // Long commands would have to start again.
+    // The successor would have to run a long command again from its start, so only an unfit leader interrupts one.
     if (own !== FITNESS.unfit && this.leader?.executor.hasLongWork !== false) return undefined;
     if (own < FITNESS.cold)
       return replica.peers
         .toSorted((a, b) => fitnessOf(b) - fitnessOf(a))
         .find((peer) => fitnessOf(peer) > own);
     this.#balanceAt = now + balanceEveryMs * (1 + (this.#environment.random.u32() & 255) / 256);
-    return this.#shouldYield && fitnessOf(replica.peers[0]!) === FITNESS.ready ? replica.peers[0] : undefined;
+    if (!this.#shouldYield) return undefined;
+    const [preferred] = replica.peers;
+    assert(preferred !== undefined, 'a leader yields only if the group prefers a peer');
+    return fitnessOf(preferred) === FITNESS.ready ? preferred : undefined;
   }
 
   /** True if the group prefers another leader, and this node leads more than its share or is in another site. */
@@ -268,6 +324,7 @@ export class GroupMember implements ReplicaListener, Scheduled {
   }
 
   tick(now: number): void {
+    this.#assertStatus();
     const { replica, leader } = this;
     const isIdle = replica.isIdle && !this.isActive;
     replica.tick(now);

@@ -1,8 +1,10 @@
 /**
  * Executes the `Control` requests at a leader. Each is a generator that yields the conditions it waits for. Except for
- * `settle` and `deliver`, its reply is sent once all that it has seen is committed, and the ballot is confirmed.
+ * `settle`, `deliver` and `await-resume`, its reply is sent once all that it has seen is committed, and the ballot is
+ * confirmed. Only `Leader.run` resumes a generator, so each step runs at an established leader.
  */
 
+import { assert } from '../../../base/assert.ts';
 import { BYTES_EMPTY, ByteReader, byteString, bytesOf } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import type { HlcReading } from '../../../causality/hlc.ts';
@@ -13,7 +15,7 @@ import type { UpdateReply } from '../../api/api.ts';
 import { compareMarks } from '../../cluster/identity/identity.ts';
 import { nextTimestamp, observeTime, observeTimestamp } from '../../cluster/identity/timestamps.ts';
 import type { GroupsContext } from '../context.ts';
-import type { Control } from '../environment.ts';
+import type { Control, Environment } from '../environment.ts';
 import { liveCountOf, mayCommit } from '../environment.ts';
 import { unitOf } from '../layout.ts';
 import type { Delivery } from '../replica/entry.ts';
@@ -47,13 +49,15 @@ export function* runControl(
   } = draft;
   const control = parseObject<Control>(json);
   yield () => state.epoch === replica.epoch && state.epoch >= ('epoch' in control ? control.epoch : 0);
+  assert(replica.log.isEstablished, 'only an established leader executes control requests');
   switch (control.type) {
     case 'settle':
       return yield* settle(draft, control);
     case 'lend':
       return yield* lend(leader, control);
     case 'recall': {
-      // A stale batch commits nothing, and its script's listing may be waiting for the handover that needs this recall.
+      // A stale batch commits nothing, so it does not count as a user of a loan. Its script may be listing keys, and waiting
+      // for a handover that needs this recall. If the batch kept the loan, each would wait for the other.
       const used = unitsUsedBy([...leader.executor.running].filter(({ isStale }) => !isStale));
       const answers = control.loans.map((report) =>
         leader.executor.loans.recall(report, used.has(report[0])),
@@ -65,12 +69,13 @@ export function* runControl(
       const received = readRows(new ByteReader(rows));
       for (const { row } of received) observe(context, timeOfRow(row));
       draft.write(received, control.isCopy ? 'copied' : 'delivered');
-      // The sender forgets the rows after this reply.
+      // The sender forgets the rows after this reply. If a power loss then took this group's entry, no log would have them.
       yield* durable(leader, draft.index);
       return null;
     }
     case 'release':
-      // This group may have skipped the epoch, and then serves on.
+      // This group may be in a later epoch without ever having logged the requested one. It then still serves the
+      // partitions, and a reply would let the other group serve them too.
       requireEpoch(state, control.epoch);
       yield () =>
         state.pauses.size === 0 && [...state.loans.values()].every(({ epoch }) => epoch >= control.epoch);
@@ -129,6 +134,7 @@ function logFlush(
 function* stable({ replica: { log } }: Draft, index: number): ControlSteps<number> {
   const isSealed = index <= log.entries.last.index;
   yield () => index <= log.entries.last.index;
+  // The draft may have become several continued entries, which take effect only with the last.
   const end = isSealed ? index : log.entries.last.index;
   log.expedite();
   yield () => log.stable >= end;
@@ -149,18 +155,23 @@ function* delivered({ state }: Draft, index: number, to?: number): ControlSteps<
   yield () => ![...state.deliveries.values()].some((queue) => queue.some(isAwaited));
 }
 
+/** Returns true if a member is live and not slow. It may still be unable to store anything. */
+function isResponsive(environment: Environment, id: NodeId): boolean {
+  const { links } = environment.context;
+  return links.isLive(id) && !links.isSlow(id);
+}
+
 function* settle(draft: Draft, request: Extract<Control, { type: 'settle' }>): ControlSteps {
   const { index = Number.POSITIVE_INFINITY, count, awaitsPromptMembers = false } = request;
   const { replica, environment } = draft;
   const { log, group } = replica;
-  const { links } = environment.context;
-  const isPrompt = (id: NodeId): boolean =>
-    links.isLive(id) && !links.isSlow(id) && environment.inabilityOf(id, group) === undefined;
+  const canApplyPromptly = (id: NodeId): boolean =>
+    isResponsive(environment, id) && environment.inabilityOf(id, group) === undefined;
   const end = yield* stable(draft, Math.min(index, draft.index));
   if (awaitsPromptMembers) {
     for (const owner of environment.layout.groups.values())
       if (mayCommit(environment, owner)) yield* delivered(draft, end, owner.id);
-    yield () => log.appliedBy(Math.max(1, group.candidates.filter(isPrompt).length)) >= end;
+    yield () => log.appliedBy(Math.max(1, group.candidates.filter(canApplyPromptly).length)) >= end;
   } else yield* delivered(draft, end);
   yield () => log.appliedBy(Math.min(count, liveCountOf(environment.context, replica.group))) >= end;
   return log.holdersOf(end);
@@ -197,13 +208,15 @@ function* lend(leader: ControlledLeader, loan: Extract<Control, { type: 'lend' }
   for (const unit of loan.units) executor.loans.lender.recalled.delete(unit);
   draft.coverLocalRows();
   draft.change(loan);
-  // The borrower reads a majority. If a power loss took the loan, this group would serve keys whose new rows are undelivered.
+  // The borrower reads the lent keys from a majority, so a majority must have stored all earlier rows. The loan must also
+  // survive a power loss, or this group would serve the keys again while the borrower's new rows are still undelivered.
   const end = yield* durable(leader, draft.index);
-  // Any live replica may be coordinating updates of leaderless keys until it has applied the loan.
+  // A replica that has not applied the loan may still be coordinating updates of leaderless keys, concurrently with the
+  // borrower. So the reply waits for all responsive replicas, but only for a bounded time.
   const until = context.now() + replica.retryMs;
-  const isPrompt = (id: NodeId): boolean => context.links.isLive(id) && !context.links.isSlow(id);
-  yield () =>
-    context.now() >= until || replica.log.appliedBy(replica.group.candidates.filter(isPrompt).length) >= end;
+  const responsiveCount = (): number =>
+    replica.group.candidates.filter((id) => isResponsive(environment, id)).length;
+  yield () => context.now() >= until || replica.log.appliedBy(responsiveCount()) >= end;
   return null;
 }
 

@@ -17,7 +17,7 @@ import { bytesOfRows, CONTENT_NONE, encodeContent, GroupEntry, timeOfRow } from 
 import type { GroupReplica } from '../replica/group-replica.ts';
 import { GroupState } from '../replica/group-state.ts';
 import type { Job, OriginSession } from './job.ts';
-import { Overlay } from './overlay.ts';
+import { DERIVED_BEFORE_WAIT, Overlay } from './overlay.ts';
 import { ReceiptBudget } from './receipt-budget.ts';
 import { receiptFragmentsOf, takeReceipts } from './receipt-codec.ts';
 
@@ -25,6 +25,21 @@ import { receiptFragmentsOf, takeReceipts } from './receipt-codec.ts';
 export const RECEIPT_BYTES_MAX: number = 32 * 1024 * 1024;
 /** The parts of collections beyond so many bytes go ahead in entries of that size, which no node blocks on for long. */
 const fragmentBytesDefault = 512 * 1024;
+
+/**
+ * Where the rows of `Draft.write` come from.
+ * - `fresh`: this leader's transactions, and nothing can have changed the stored rows since they read them.
+ * - `executed`: this leader's transactions, which have waited since they read.
+ * - `delivered`: the transactions of a group that has borrowed their partition.
+ * - `copied`: the group that owns their moving partition. They are not sent on.
+ */
+export type RowOrigin = 'fresh' | 'executed' | 'delivered' | 'copied';
+
+/** The rows of one write that another group must receive. */
+interface OutgoingRows {
+  readonly borrowed: LoggedRow[];
+  readonly copies: LoggedRow[];
+}
 
 export class Draft {
   readonly environment: Environment;
@@ -34,11 +49,13 @@ export class Draft {
   readonly receipts: ReceiptBudget;
   /** The bytes of its rows and results. */
   bytes = 0;
-  /** This iteration's results have seen the rows of the entries up to here, and all have seen the last change of the state. */
+  /** This iteration's results have seen the rows of the entries up to here, and must wait for their commit. */
   dependsOn = 0;
+  /** The last entry that changed the group state. Every result depends on that state, and waits for its commit too. */
   changedAt = 0;
   #rows: LoggedRow[] = [];
   #changes: Change[] = [];
+  /** The origins whose receipts or acknowledgements the entry holds. */
   #sessions: Set<OriginSession> = new Set();
   readonly #receiptFragments: Receipts[] = [];
   #loggedTime: HlcReading;
@@ -75,7 +92,11 @@ export class Draft {
     if (change.type === 'epoch') this.overlay.clearDerivations();
   }
 
-  /** Raises the log's time above the rows that came around it, for another node that is about to write later ones. */
+  /**
+   * Raises the log's time to this node's clock, which is above all its rows, including those that did not come through the
+   * log. Call it before another node takes over the writing of some keys. That node adopts the log's time, and its rows
+   * could otherwise lose to older ones with later timestamps.
+   */
   coverLocalRows(): void {
     const { context } = this.environment;
     const { time, logical } = context.identity.hlc;
@@ -99,6 +120,7 @@ export class Draft {
   }
 
   addResult(job: Job): void {
+    assert(job.phase === 'executed' && job.attempt.hasReceipt, 'only a final result gets a receipt');
     const { session } = job;
     const bytes = bytesOfReply(job.value);
     const { receiptFragmentBytes = fragmentBytesDefault } = this.environment.context.limits;
@@ -109,7 +131,8 @@ export class Draft {
       return;
     }
     this.#receiptFragments.push(...receiptFragmentsOf(session.origin, job, receiptFragmentBytes));
-    // The origin was silent until now. That change would take effect after the fragments, and drop them.
+    // This draft may hold a `forget` for the origin, which was silent until now. The fragments go ahead in continued entries,
+    // so the replicas would apply that change after them, and drop the receipt. A retry would then run the write again.
     this.#changes = this.#changes.filter((each) => each.type !== 'forget' || each.origin !== session.origin);
   }
 
@@ -121,35 +144,35 @@ export class Draft {
   /**
    * Adds the rows of whole transactions. Those of borrowed partitions are sent to their owners, and those of moving
    * partitions are copied to the other replica set.
-   * @param source `fresh` if nothing can have changed the stored rows since the transactions read them
    */
-  write(rows: readonly LoggedRow[], source: 'fresh' | 'executed' | 'delivered' | 'copied'): void {
+  write(rows: readonly LoggedRow[], source: RowOrigin): void {
     const { environment, overlay, replica } = this;
     const { layout, context } = environment;
-    let sent: Map<Group, [borrowed: LoggedRow[], copies: LoggedRow[]]> | undefined;
+    const isExecuted = source === 'fresh' || source === 'executed';
+    let sent: Map<Group, OutgoingRows> | undefined;
     let latest: Row | undefined;
     for (const each of rows) {
       const slot = rowKeySlot(each.rowKey);
       const plan = environment.lane(each.isSiteRow ? 'site' : 'cluster').plans.of(slot);
-      const isExecuted = source === 'fresh' || source === 'executed';
       const owner = layout.ownerOf(plan);
       const isBorrowed = isExecuted && owner !== replica.group;
       const other = source === 'copied' ? undefined : owner === replica.group ? layout.mirrorOf(plan) : owner;
-      overlay.add(
-        each,
-        replica.log.entries.last.index + 1,
-        source === 'fresh' ? context.replica.unloggedChanges[slot] : isExecuted ? -1 : undefined,
-      );
+      let derivedAt: number | undefined;
+      if (source === 'fresh') derivedAt = context.replica.unloggedChanges[slot];
+      else if (source === 'executed') derivedAt = DERIVED_BEFORE_WAIT;
+      overlay.add(each, replica.log.entries.last.index + 1, derivedAt);
       this.bytes += each.row.length;
       if (latest === undefined || compareRowTimestamps(each.row, latest) > 0) latest = each.row;
       if (!isBorrowed) this.#rows.push(each);
       if (other === undefined) continue;
       sent ??= new Map();
-      if (!sent.has(other)) sent.set(other, [[], []]);
-      sent.get(other)![isBorrowed ? 0 : 1].push(isBorrowed ? each : { ...each, isSiteRow: false });
+      const outgoing = sent.get(other) ?? { borrowed: [], copies: [] };
+      sent.set(other, outgoing);
+      if (isBorrowed) outgoing.borrowed.push(each);
+      else outgoing.copies.push({ ...each, isSiteRow: false });
     }
     if (latest !== undefined) this.state.advanceTo(timeOfRow(latest));
-    for (const [{ id }, [borrowed, copies]] of sent ?? []) {
+    for (const [{ id }, { borrowed, copies }] of sent ?? []) {
       this.#send(id, borrowed, false);
       this.#send(id, copies, true);
     }
@@ -165,46 +188,54 @@ export class Draft {
   #fragmentsOf(rows: readonly LoggedRow[]): (readonly LoggedRow[])[] {
     const fragmentBytes = this.environment.context.limits.parts?.entryFragmentBytes ?? fragmentBytesDefault;
     if (this.bytes <= fragmentBytes) return [rows];
-    const fragments: LoggedRow[][] = [[]];
+    const fragments: LoggedRow[][] = [];
+    let fragment: LoggedRow[] = [];
     let bytes = 0;
     for (const part of rows.filter(({ rowKey }) => !isHeadKey(rowKey))) {
-      fragments.at(-1)!.push(part);
+      fragment.push(part);
       bytes += part.row.length;
       if (bytes < fragmentBytes) continue;
-      fragments.push([]);
+      fragments.push(fragment);
+      fragment = [];
       bytes = 0;
     }
-    return fragments.with(-1, [...fragments.at(-1)!, ...rows.filter(({ rowKey }) => isHeadKey(rowKey))]);
+    fragments.push(fragment.concat(rows.filter(({ rowKey }) => isHeadKey(rowKey))));
+    return fragments;
   }
 
   /** Appends the entry to the log. Returns false if it is empty. */
   seal(): boolean {
     const { isEmpty } = this;
-    if (!isEmpty) {
-      const { time } = this.state;
-      const fragments = this.replica.isSole ? [this.#rows] : this.#fragmentsOf(this.#rows);
-      const rows = fragments.pop()!;
-      for (const fragment of fragments) this.#append({ ...CONTENT_NONE, time, rows: fragment }, true);
-      for (const each of this.#receiptFragments.splice(0))
-        this.#append({ ...CONTENT_NONE, time, receipts: [each] }, true);
-      let changes: Change[] = [];
-      for (const change of this.#changes) {
-        changes.push(change);
-        if (change.type !== 'send' || this.replica.isSole || bytesOfRows(change.rows) < fragmentBytesDefault)
-          continue;
-        this.#append({ ...CONTENT_NONE, time, changes }, true);
-        changes = [];
-      }
-      this.#append({ time, changes, receipts: Array.from(this.#sessions, takeReceipts), rows }, false);
-      if (this.#changes.some(({ type }) => type !== 'forget'))
-        this.changedAt = this.replica.log.entries.last.index;
-      this.#loggedTime = time;
-      this.#rows = [];
-      this.#changes = [];
-      this.#sessions = new Set();
-    }
+    if (!isEmpty) this.#appendEntries();
+    assert(this.isEmpty && this.#receiptFragments.length === 0, 'a sealed draft has logged everything');
     this.bytes = 0;
     return !isEmpty;
+  }
+
+  /** Large rows, receipts and deliveries go ahead in continued entries, which take effect only with the last entry. */
+  #appendEntries(): void {
+    const { time } = this.state;
+    const fragments = this.replica.isSole ? [this.#rows] : this.#fragmentsOf(this.#rows);
+    const rows = fragments.pop();
+    assert(rows !== undefined, 'the head rows have a fragment');
+    for (const fragment of fragments) this.#append({ ...CONTENT_NONE, time, rows: fragment }, true);
+    for (const each of this.#receiptFragments.splice(0))
+      this.#append({ ...CONTENT_NONE, time, receipts: [each] }, true);
+    let changes: Change[] = [];
+    for (const change of this.#changes) {
+      changes.push(change);
+      if (change.type !== 'send' || this.replica.isSole || bytesOfRows(change.rows) < fragmentBytesDefault)
+        continue;
+      this.#append({ ...CONTENT_NONE, time, changes }, true);
+      changes = [];
+    }
+    this.#append({ time, changes, receipts: Array.from(this.#sessions, takeReceipts), rows }, false);
+    if (this.#changes.some(({ type }) => type !== 'forget'))
+      this.changedAt = this.replica.log.entries.last.index;
+    this.#loggedTime = time;
+    this.#rows = [];
+    this.#changes = [];
+    this.#sessions = new Set();
   }
 
   #append(content: EntryContent, isContinued: boolean): void {

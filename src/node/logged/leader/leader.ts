@@ -6,6 +6,7 @@
 import { assert } from '../../../base/assert.ts';
 import { CodedError } from '../../../base/errors.ts';
 import { YOUNG_COPY_EVERY_MS, youngCopy } from '../../../base/young-map.ts';
+import type { Ballot } from '../../../log/messages.ts';
 import { readsThroughLog } from '../../../policy/policy.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { LARGE_BYTES } from '../../api/large-values.ts';
@@ -31,6 +32,13 @@ import { Transfers } from './transfers.ts';
 /** The receipts of an origin are dropped after it has been silent for so many milliseconds. */
 export const RECEIPTS_KEPT_MS = 30_000;
 const tickEveryMs = 10;
+/** One tick adds at most so many milliseconds to the silence of an origin. */
+const silencePerTickMsMax = 500;
+/**
+ * The control requests that are answered without waiting for a commit or a confirmation of the ballot. Their results stay
+ * true under any later leader, or are only advice.
+ */
+const unconfirmedControls: ReadonlySet<string> = new Set(['settle', 'deliver', 'await-resume']);
 
 /** Results that are sent once `index` is committed and `round` confirmed. */
 interface Outstanding {
@@ -39,7 +47,7 @@ interface Outstanding {
   readonly jobs: Job[];
 }
 
-/** A question for the commit index. */
+/** An origin's question for the commit index (Raft's ReadIndex). It is answered once `round` is confirmed. */
 interface ReadPosition {
   readonly session: OriginSession;
   readonly round: number;
@@ -54,8 +62,13 @@ export class Leader implements ExecutorListener, ControlledLeader {
   readonly wake: () => void;
   readonly #environment: Environment;
   readonly #replica: GroupReplica;
+  readonly #ballot: Ballot;
+  /** An `ended` leader may still get a last tick, and the completions of work that it has started. It logs nothing. */
+  #status: 'leading' | 'ended' = 'leading';
   readonly #sessions: Map<number, OriginSession> = new Map();
+  /** The pending control requests. */
   #controls: Job[] = [];
+  /** The jobs whose results the next `run` makes outstanding. */
   #executed: Job[] = [];
   #outstanding: Outstanding[] = [];
   #positions: ReadPosition[] = [];
@@ -67,6 +80,8 @@ export class Leader implements ExecutorListener, ControlledLeader {
   constructor(environment: Environment, replica: GroupReplica, wake: () => void) {
     this.#environment = environment;
     this.#replica = replica;
+    this.#ballot = replica.log.promised;
+    this.#assertLeading();
     this.wake = wake;
     this.draft = new Draft(environment, replica);
     this.overlay = this.draft.overlay;
@@ -81,6 +96,13 @@ export class Leader implements ExecutorListener, ControlledLeader {
         this.draft.receipts.add(session, result.number, bytesOfReply(result.value));
       }
     }
+  }
+
+  #assertLeading(): void {
+    const { log } = this.#replica;
+    assert(this.#status === 'leading', 'a former leader serves nothing');
+    assert(log.isEstablished, 'a leader serves only after an entry of its ballot is committed');
+    assert(log.promised === this.#ballot, 'a leader serves one ballot');
   }
 
   #sessionOf(origin: number): OriginSession {
@@ -101,6 +123,8 @@ export class Leader implements ExecutorListener, ControlledLeader {
   }
 
   receive(from: NodeId, batch: RequestBatch): void {
+    this.#assertLeading();
+    assert(batch.ballot === this.#ballot, 'an attempt runs only under the ballot that it names');
     const { log, quorum } = this.#replica;
     const { self, now } = this.#environment.context;
     const session = this.#sessionOf(batch.origin);
@@ -110,6 +134,8 @@ export class Leader implements ExecutorListener, ControlledLeader {
       this.draft.addAcknowledgement(session);
     if (batch.readsUpTo > 0) {
       for (const unit of batch.readUnits) this.executor.loans.lender.count(unit);
+      // A replica that asks has confirmed the ballot by asking. If it and this leader are a majority, no other confirmation
+      // is needed. A question from this node itself adds no second member, so it proves nothing.
       const round = batch.isConfirmation && from !== self && quorum <= 2 ? 0 : log.confirm();
       this.#positions.push({
         session,
@@ -126,27 +152,42 @@ export class Leader implements ExecutorListener, ControlledLeader {
   #admit(session: OriginSession, attempt: Attempt, now: number, refusal: CodedError | undefined): void {
     const { number, after, operation } = attempt;
     const known = session.jobs.get(number);
+    // A repeated request gets the result of its first run, under this leader or an earlier one. One without a receipt is a
+    // read, and may simply run again.
     const result = known?.phase === 'answered' && attempt.hasReceipt ? known : session.inherited.get(number);
-    if (result !== undefined) this.#send(session, result);
-    if (result !== undefined || (known !== undefined && known.phase !== 'answered')) return;
+    if (result !== undefined) {
+      this.#send(session, result);
+      return;
+    }
+    // The first attempt is still in progress, and its answer serves this one too.
+    if (known !== undefined && known.phase !== 'answered') return;
     const job = new Job(session, attempt, now + attempt.timeoutMs);
     session.jobs.set(number, job);
     if (after !== 0) job.previous = session.jobs.get(after);
     const inherited = after === 0 ? undefined : session.inherited.get(after);
-    if (operation === undefined) this.refuse(job, undefined, 'script-unknown');
-    // Its predecessor was lost or refused.
-    else if (after !== 0 && job.previous === undefined && inherited === undefined)
+    if (operation === undefined) {
+      this.refuse(job, undefined, 'script-unknown');
+      return;
+    }
+    if (after !== 0 && job.previous === undefined && inherited === undefined) {
+      // The previous request of its connection was lost or refused, and this one must not overtake it. The origin sends
+      // both again.
       this.refuse(job, undefined);
-    else if (
-      refusal !== undefined &&
-      (attempt.hasReceipt || operation.operation === 'deliver' || operation.operation === 'lend')
-    )
+      return;
+    }
+    const needsEntry =
+      attempt.hasReceipt || operation.operation === 'deliver' || operation.operation === 'lend';
+    if (refusal !== undefined && needsEntry) {
       this.refuse(job, refusal);
-    else if (inherited?.status === 'returned') {
+    } else if (inherited?.status === 'returned') {
+      // An earlier leader returned the previous request, which will run elsewhere. This one must run after it.
       job.fail(returnedFor('out-of-order'));
       this.executed(job);
-    } else if (operation.kind === 'control') this.#controls.push(job);
-    else this.executor.queue.push(job);
+    } else if (operation.kind === 'control') {
+      this.#controls.push(job);
+    } else {
+      this.executor.queue.push(job);
+    }
   }
 
   /** Returns why no entry could be committed now. A refusal is better than an entry of unknown outcome. */
@@ -166,6 +207,7 @@ export class Leader implements ExecutorListener, ControlledLeader {
     );
   }
 
+  /** An error if too few members accept entries, and a disk or a clock is among the reasons. */
   get #storageRefusal(): CodedError | undefined {
     const replica = this.#replica;
     let reasons = replica.health & CANNOT_STORE;
@@ -176,14 +218,20 @@ export class Leader implements ExecutorListener, ControlledLeader {
     }
     if (able >= replica.quorum || reasons === 0) return undefined;
     const code = (reasons & CANNOT_STORE) === 0 ? 'clock-offset' : (replica.failure?.code ?? 'storage-full');
-    const cause = replica.isSole
-      ? replica.failure!.message.replace(/; nothing was.*/, '')
-      : `too few replicas of this key accept writes (${code})`;
+    let cause = `too few replicas of this key accept writes (${code})`;
+    if (replica.isSole) {
+      assert(
+        replica.failure !== undefined,
+        'a group of one refuses entries only after its own write has failed',
+      );
+      cause = replica.failure.message.replace(/; nothing was.*/, '');
+    }
     return new CodedError(code, 'fail', `${cause}; nothing was written`);
   }
 
   /** Executes the queued requests, and appends their entry. */
   run(): void {
+    this.#assertLeading();
     const { draft } = this;
     const { log } = this.#replica;
     this.transfers.run();
@@ -192,14 +240,16 @@ export class Leader implements ExecutorListener, ControlledLeader {
     if (this.#controls.length > 0) this.#controls = this.#controls.filter((job) => !this.#runControl(job));
     const isAppended = draft.seal();
     if (this.#executed.length === 0) return;
-    // Reads of the nearest rows would otherwise miss even their client's own write for two ticks.
+    // Some policies read a replica's stored rows without asking the leader. Replicas defer storing applied rows for up to
+    // two ticks, and a client would miss even its own write for that long. So such a write is stored at once.
     const { n } = this.#environment.lane('site');
     if (this.#executed.some((job) => job.status === 'wrote' && !readsThroughLog(job.operation.policy, n)))
       log.expedite();
-    // An entry that commits confirms the ballot too.
-    const [index, round] = isAppended
-      ? [log.entries.last.index, 0]
-      : [Math.max(draft.dependsOn, draft.changedAt), log.confirm()];
+    // The commit of a new entry also proves that a majority still follows this ballot. Without an entry, the results wait
+    // for the entries that they have seen, and for a round of confirmations. A deposed leader could otherwise answer from
+    // rows that its successor has overwritten (invariant 4).
+    const index = isAppended ? log.entries.last.index : Math.max(draft.dependsOn, draft.changedAt);
+    const round = isAppended ? 0 : log.confirm();
     draft.dependsOn = 0;
     this.#outstanding.push({ index, round, jobs: this.#executed });
     this.#executed = [];
@@ -224,8 +274,7 @@ export class Leader implements ExecutorListener, ControlledLeader {
       if (!(error instanceof CodedError)) throw error;
       job.fail(error);
     }
-    // These results stay true under any later leader, or are only advice.
-    if (['settle', 'deliver', 'await-resume'].includes(job.operation.operation)) {
+    if (unconfirmedControls.has(job.operation.operation)) {
       job.phase = 'answered';
       this.#send(job.session, job);
     } else {
@@ -243,7 +292,10 @@ export class Leader implements ExecutorListener, ControlledLeader {
       job.fail(ERROR_LARGE_ROW);
     if (job.status === 'returned') this.transfers.recallSoon();
     job.phase = 'executed';
-    job.previous = job.batch = job.transaction = job.waitsFor = undefined;
+    job.previous = undefined;
+    job.batch = undefined;
+    job.transaction = undefined;
+    job.waitsFor = undefined;
     if (attempt.hasReceipt) this.draft.addResult(job);
     this.#executed.push(job);
   }
@@ -267,12 +319,14 @@ export class Leader implements ExecutorListener, ControlledLeader {
 
   /** Sends the results that are committed. Call it after the log has sent its commit index. */
   answer(): void {
+    this.#assertLeading();
     const { log } = this.#replica;
     if (this.#outstanding.length + this.#positions.length > 0) {
       const { commit, confirmedRound } = log;
       this.#outstanding = this.#outstanding.filter(({ index, round, jobs }) => {
         if (index > commit || round > confirmedRound) return true;
         for (const job of jobs) {
+          assert(job.phase === 'executed', 'an outstanding job is executed, and is answered once');
           job.phase = 'answered';
           this.#send(job.session, job);
         }
@@ -326,8 +380,9 @@ export class Leader implements ExecutorListener, ControlledLeader {
     }
     for (const session of this.#sessions.values()) {
       if (isRenewed) session.jobs = youngCopy(session.jobs);
-      // A pause of this process does not count, because a repeated request may still be unread.
-      session.silentMs += Math.min(elapsedMs, 500);
+      // A pause of this process does not count as silence. The origin's repeated request may still be unread in a socket,
+      // and it would run a second time if its receipt were dropped now.
+      session.silentMs += Math.min(elapsedMs, silencePerTickMsMax);
       if (session.silentMs < RECEIPTS_KEPT_MS) continue;
       this.#sessions.delete(session.origin);
       this.draft.receipts.forget(session);
@@ -353,7 +408,10 @@ export class Leader implements ExecutorListener, ControlledLeader {
     this.#send(job.session, { number: job.number, status: 'extended', value: requestTimeoutMs });
   }
 
-  /** Answers the requests whose entries cannot be stored. They take effect if the disks get room. */
+  /**
+   * Answers the requests that wait for an entry which too few members can store. The entry stays in the log and commits if
+   * the disks get room, so the outcome of a write is unknown. A request without a receipt has had no effect, and is returned.
+   */
   #reportStorageFailure(): void {
     const refusal = this.#outstanding.length === 0 ? undefined : this.#storageRefusal;
     if (refusal === undefined || refusal.code === 'clock-offset') return;
@@ -376,16 +434,20 @@ export class Leader implements ExecutorListener, ControlledLeader {
 
   /** Call it when the node stops, so that requests which have not run do not end in doubt. */
   stop(): void {
+    this.#assertLeading();
     this.#refusePending();
     this.#sendAnswers(true);
   }
 
   /** Ends the leadership. The origins repeat their requests at the next leader, which has the receipts. */
   end(): void {
+    assert(this.#status === 'leading', 'a leadership ends once');
+    this.#status = 'ended';
     const environment = this.#environment;
     this.#refusePending();
     this.executor.end();
-    // A cached index may include uncommitted changes.
+    // The cached index of a collection may include this leader's uncommitted changes. The next leader may replace those
+    // entries, and this node would then serve elements that were never committed.
     const isCommitted = this.draft.index === this.#replica.log.commit;
     for (const rowKey of isCommitted ? [] : this.overlay.keys())
       for (const scope of ['cluster', 'site'] as const) environment.lane(scope).collections.evict(rowKey);

@@ -6,35 +6,45 @@
  * copy of a committed entry is enough, because a replica that has lost power votes for no log below the highest (invariant 5).
  */
 
+import { assert } from '../../../base/assert.ts';
 import type { Draft } from './draft.ts';
 
 export class LogSync {
   readonly #draft: Draft;
   readonly #wake: () => void;
+  /** The entries up to here are synced. */
   #index = 0;
-  #isSyncing = false;
+  /** `failed` is final: the engine has failed for good, so the leadership moves. */
+  #status: 'idle' | 'syncing' | 'failed' = 'idle';
 
   constructor(draft: Draft, wake: () => void) {
     this.#draft = draft;
     this.#wake = wake;
   }
 
-  /** Returns true if an entry and its continuations are synced. Otherwise it starts an fsync once they are stored, and wakes the leader afterwards. */
+  /**
+   * Returns true if an entry and its continuations are synced. Otherwise it starts an fsync once they are stored, and wakes
+   * the leader afterwards.
+   */
   covers(index: number): boolean {
     const { environment, replica } = this.#draft;
     const { storage, context } = environment;
     if (storage.afterSync === undefined || context.replica.waitsForDisk) return true;
-    if (index <= this.#index || this.#isSyncing) return index <= this.#index;
+    if (index <= this.#index || this.#status !== 'idle') return index <= this.#index;
     const { entries } = replica.log;
-    // Continued entries are void without the last of their series.
+    // Continued entries are void without the last of their series. If the disk has only a part of a series, an fsync would
+    // not preserve its effect, so that part does not count.
     let stored = entries.stored;
     while (stored >= index && entries.find(stored)?.isContinued === true) stored--;
     if (index <= stored) {
-      this.#isSyncing = true;
+      this.#status = 'syncing';
       storage.afterSync((error) => {
-        // The engine has failed for good, so the leadership moves.
+        assert(
+          this.#status === 'syncing' && stored > this.#index,
+          'one fsync runs at a time, for new entries',
+        );
+        this.#status = error === undefined ? 'idle' : 'failed';
         if (error !== undefined) return;
-        this.#isSyncing = false;
         this.#index = stored;
         this.#wake();
       });

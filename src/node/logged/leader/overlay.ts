@@ -12,6 +12,9 @@ import type { Row } from '../../../rows/row.ts';
 import type { PendingRows } from '../../execution/collections/collections.ts';
 import type { LoggedRow } from '../replica/entry.ts';
 
+/** As `derivedAt`: the row's transaction has waited since it read, so the stored row may have changed. It equals no count. */
+export const DERIVED_BEFORE_WAIT = -1;
+
 export interface OverlayRow {
   row: Row;
   /** Its entry, or the first of those that commit together. */
@@ -20,8 +23,10 @@ export interface OverlayRow {
   count: number;
   /**
    * Set if this leader derived the row from the key's latest version: `Replica.unloggedChanges` of its slot at that time,
-   * or -1. While that stands, the stored row adds nothing. It is cleared once another group may write the key, because a
-   * stalled disk keeps rows here for any length of time.
+   * or `DERIVED_BEFORE_WAIT`. While the slot's count is unchanged, the stored row adds nothing, and the leader need not read it.
+   *
+   * It is cleared once another group may write the key. A stalled disk keeps rows here for any length of time, and the
+   * leader would otherwise take this row for the latest when the key comes back.
    */
   derivedAt: number | undefined;
 }
@@ -66,7 +71,7 @@ export class Overlay implements PendingRows {
     for (const { rowKey, row } of rows) {
       const known = this.#rows.get(rowKey);
       assert(known !== undefined, 'every row that a majority may lack is in the overlay');
-      // A borrowed row has been delivered, so its loan may end.
+      // If this is a borrowed row, it has been delivered, so its loan may end and the owner may write the key again.
       if (known.row === row) known.derivedAt = undefined;
       if (--known.count > 0) continue;
       this.#rows.delete(rowKey);

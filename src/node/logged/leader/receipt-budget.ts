@@ -5,11 +5,13 @@
  * refuses an origin's requests. The origin sends them again, and with them acknowledges the results that have arrived since.
  *
  * A request is refused only for the receipts of earlier ones. An origin acknowledges its results in order, apart from a
- * limited number of exceptions, so the receipts of later requests may stay until this one has run.
+ * limited number of exceptions, so the receipts of later requests may stay until this one has run. If those counted, the
+ * request would wait for receipts that wait for it.
  *
  * Any number of jobs may wait for their rows at once, and have no receipts meanwhile. `Draft.checkReply` therefore asks again.
  */
 
+import { assert } from '../../../base/assert.ts';
 import type { Job, OriginSession } from './job.ts';
 
 /** Smaller replies are not counted, because `limits.requestsMax` bounds them. */
@@ -50,7 +52,10 @@ export class ReceiptBudget {
       freedBytes += bytes;
     }
     held.bytes -= freedBytes;
-    if (held.bytesByNumber.size === 0) this.#origins.delete(session);
+    if (held.bytesByNumber.size === 0) {
+      assert(held.bytes === 0, 'the bytes of an origin are the sum of its receipts');
+      this.#origins.delete(session);
+    }
     return freedBytes;
   }
 

@@ -45,11 +45,15 @@ export function receiptFragmentsOf(origin: number, result: Result, fragmentBytes
     const bytes = whole.view().subarray(at * fragmentBytes, (at + 1) * fragmentBytes);
     const writer = new ByteWriter(bytes.length + 32);
     writeResult(writer, { number, status: 'unkept', value: [count, bytes] });
+    // A floor of 0 acknowledges nothing, so the replicas keep the earlier fragments and receipts of the origin.
     return { origin, lowest: number, highest: number, floor: 0, open: [], results: writer.view() };
   });
 }
 
-/** Returns the results in the receipts of one origin. */
+/**
+ * Returns the results in the receipts of one origin. A result with a missing fragment is `unkept`, without a value. That is
+ * not asserted against, because the receipts come from peers and from the disk.
+ */
 export function resultsOf(receipts: readonly Receipts[]): Iterable<Result> {
   const found: Map<number, Result> = new Map();
   const fragments: Map<number, Uint8Array[]> = new Map();

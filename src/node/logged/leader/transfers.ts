@@ -4,6 +4,7 @@
  * simply continues. See "Handover" in docs/internals/consensus.md, and docs/internals/cross-slot.md.
  */
 
+import { assert } from '../../../base/assert.ts';
 import { ByteWriter, bytesOf } from '../../../base/bytes.ts';
 import type { CodedError } from '../../../base/errors.ts';
 import type { UpdateReply } from '../../api/api.ts';
@@ -25,10 +26,14 @@ export class Transfers {
   readonly #draft: Draft;
   readonly #executor: Executor;
   readonly #wake: () => void;
-  /** For each type of request and group, when the next may be sent. */
+  /** For each type of request and group, when the next may be sent; infinity while one is unanswered. */
   readonly #nextAt: Map<string, number> = new Map();
-  /** What the replies have made due. It is logged by the next `run`, which a former leader does not get. */
+  /**
+   * The effects of the replies that have arrived. A reply may arrive after this leader was deposed, and must then change
+   * nothing. So its effect waits for the next `run`, which a former leader does not get.
+   */
   readonly #due: (() => void)[] = [];
+  /** For each pause of the group, when this leader first saw it. */
   readonly #pausedAt: Map<number, number> = new Map();
   #recalledAt = Number.NEGATIVE_INFINITY;
   #isRecallDue = false;
@@ -47,6 +52,7 @@ export class Transfers {
       state,
       environment: { context },
     } = draft;
+    assert(draft.replica.log.isEstablished, 'only an established leader logs the progress of transfers');
     if (this.#due.length > 0) for (const step of this.#due.splice(0)) step();
     if (state.isCurrentAt(context)) return;
     this.#executor.invalidate();
@@ -57,12 +63,17 @@ export class Transfers {
     }
     for (const id of this.#pausedAt.keys()) if (!state.pauses.has(id)) this.#pausedAt.delete(id);
     for (const { id, timeoutMs } of state.pauses.values()) {
-      if (!this.#pausedAt.has(id)) this.#pausedAt.set(id, context.now());
-      if (context.now() - this.#pausedAt.get(id)! >= timeoutMs) draft.change({ type: 'resume', id });
+      const pausedAt = this.#pausedAt.get(id) ?? context.now();
+      this.#pausedAt.set(id, pausedAt);
+      if (context.now() - pausedAt >= timeoutMs) draft.change({ type: 'resume', id });
     }
   }
 
-  /** In `copy`, the other replica sets have never served, unless the change is being rolled back from `switch`. */
+  /**
+   * Logs the node's epoch, with the groups that must release their partitions before this one serves them. From `switch` on,
+   * the other replica sets of the change may be serving those. In `copy` they have never served, so none is awaited, unless
+   * the change is being rolled back from `switch`.
+   */
   #logEpoch(): void {
     const draft = this.#draft;
     const { epoch, phase, change } = draft.environment.context.topology;
@@ -91,19 +102,25 @@ export class Transfers {
         if (state.epoch === epoch) draft.change({ type: 'acquire', from });
       });
     }
-    for (const [to, queue] of state.deliveries)
-      if (this.#mayDeliver(queue[0]!) && this.#isDue('deliver', to)) this.#deliver(to, queue);
+    for (const [to, queue] of state.deliveries) {
+      const [oldest] = queue;
+      assert(oldest !== undefined, 'the group state keeps no empty queue of deliveries');
+      if (this.#mayDeliver(oldest) && this.#isDue('deliver', to)) this.#deliver(to, queue, oldest.isCopy);
+    }
     if (state.loans.size > 0) this.#recall();
   }
 
-  /** The recipient could otherwise keep its half of a transaction whose entry this group loses. */
+  /**
+   * Returns true if the delivery's entry is committed and synced. If the rows left earlier, a new leader or a power loss
+   * could remove the entry here, and the recipient would keep its half of a transaction that never happened.
+   */
   #mayDeliver({ index }: Delivery): boolean {
     return this.sync.covers(index) && index <= this.#draft.replica.log.commit;
   }
 
-  #deliver(to: number, queue: readonly Delivery[]): void {
+  /** Sends the oldest deliveries of a queue, as long as they are of one kind. */
+  #deliver(to: number, queue: readonly Delivery[], isCopy: boolean): void {
     const draft = this.#draft;
-    const { isCopy } = queue[0]!;
     const writer = new ByteWriter();
     const sent: Delivery[] = [];
     for (const delivery of queue) {
@@ -126,11 +143,12 @@ export class Transfers {
     const now = draft.environment.context.now();
     const intervalMs = lender.checkWaits(now) ? 1 : this.#isRecallDue ? retryMs : recallEveryMs;
     if (now < this.#recalledAt + intervalMs) return;
-    for (const [to, units] of Map.groupBy(loans.keys(), (unit) => loans.get(unit)!.to)) {
+    for (const [to, lent] of Map.groupBy(loans, ([, loan]) => loan.to)) {
       if (!this.#isDue('recall', to)) continue;
       this.#recalledAt = now;
       this.#isRecallDue = [...loans.values()].some((loan) => loan.epoch < epoch);
-      const reports = units.map((unit) => lender.recall(unit, loans.get(unit)!.epoch));
+      const units = lent.map(([unit]) => unit);
+      const reports = lent.map(([unit, loan]) => lender.recall(unit, loan.epoch));
       this.#ask(to, { type: 'recall', loans: reports, owner: draft.replica.group.id, epoch }, (reply) => {
         const returned: number[] = [];
         for (const [at, unit] of units.entries()) {
@@ -153,6 +171,10 @@ export class Transfers {
   #ask(to: number, control: Control, succeeded: (reply: UpdateReply) => void, rows?: Uint8Array): void {
     const { environment } = this.#draft;
     const name = `${control.type} ${to}`;
+    assert(
+      this.#nextAt.get(name) !== Number.POSITIVE_INFINITY,
+      'a group has one unanswered request of each type',
+    );
     const done = (error: CodedError | undefined, reply: UpdateReply): void => {
       this.#due.push(() => {
         this.#nextAt.set(name, error === undefined ? 0 : environment.context.now() + retryMs);

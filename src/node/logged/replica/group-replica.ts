@@ -355,7 +355,7 @@ export class GroupReplica implements LogHost<GroupEntry>, LogWriterHost {
     if (message === undefined || from < 0 || link.withheld !== undefined) return;
     if (message.type === 'append' && message.ballot >= log.promised && !this.#observe(message)) {
       // The message is too far ahead of this node's clock. Its entries are left out, so the leader sends them again later.
-      // A message with a checkpoint is ignored instead: the log would reject it, and the leader would resend it at once.
+      // A message with a checkpoint is ignored instead: a rejection would make the leader resend it at once.
       if (message.checkpoint !== undefined) return;
       message = { ...message, entries: [] };
     }

@@ -11,6 +11,7 @@ import { CodedError } from '../../../base/errors.ts';
 import type { ReplicatedLog } from '../../../log/replicated-log.ts';
 import type { StorageWrite } from '../../../ports/storage.ts';
 import type { StoredWaiter, WriteBatch } from '../../../replica/write-batch.ts';
+import type { GroupsContext } from '../context.ts';
 import type { Environment } from '../environment.ts';
 import type { GroupEntry } from './entry.ts';
 import type { Checkpoint, LogHeader, LogStore, StoredLog } from './log-store.ts';
@@ -49,7 +50,7 @@ interface WriteInFlight {
 }
 
 export class LogWriter implements StoredWaiter {
-  readonly #context: Environment['context'];
+  readonly #context: GroupsContext;
   readonly #host: LogWriterHost;
   readonly #store: LogStore;
   readonly #retention: Retention;
@@ -102,7 +103,10 @@ export class LogWriter implements StoredWaiter {
 
   /** Continues from a stored log. Call it once the log has its commit index. */
   resume({ header, checkpoint }: StoredLog): void {
-    assert(this.#storedHeader === undefined && this.#writing === undefined, 'a log resumes before its first write');
+    assert(
+      this.#storedHeader === undefined && this.#writing === undefined,
+      'a log resumes before its first write',
+    );
     const { log } = this.#host;
     this.#storedHeader = header;
     this.#checkpointIndex = checkpoint.position.index;
