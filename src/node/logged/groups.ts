@@ -421,13 +421,18 @@ export class Groups implements Environment, FamilyHandler {
   /** Returns true if the local row of a key includes every acknowledged write, without asking a leader. */
   mayReadLocally(lane: LoggedLane, key: ByteString, policy: Policy, { order }: RequestOptions): boolean {
     const { r, strict } = policy;
-    if ((lane.n > 1 && (r > 1 || strict)) || (order?.requests ?? 0) > 0) return false;
+    if (lane.n > 1 && (r > 1 || strict)) return false;
+    // The read must not overtake its connection's requests in the log.
+    if ((order?.requests ?? 0) > 0) return false;
     if (isHomeElsewhere(lane, key, policy)) return false;
+    // A single node has every acknowledged write. `serves` would reject all its reads while a full disk blocks a flush.
     if (this.context.topology.members.length === 1 && this.layout.groups.size === 1) return true;
     const slot = slotOf(key);
     const replica = this.#replicaOf(lane, slot);
     if (replica === undefined || (strict && !replica.isSole)) return false;
     // Of two replicas, W=2 is only a majority, so a write is acknowledged before the follower learns that it is committed.
+    // Larger groups are exempt: under R=1 W=3 with 10 % writes, the check sends a third of the reads through the log, and
+    // costs 16 % of the throughput (three nodes, 50 connections, median of 20 alternating rounds).
     const { group, log } = replica;
     return (
       (group.members.length !== 2 || log.commit === log.entries.last.index) && replica.serves(lane, slot)

@@ -98,3 +98,15 @@ describe('a read-only transaction at a sole member', () => {
     assert.equal(shown(read), '*2|$1|2|$1|1|');
   });
 });
+
+describe('a read at a sole member', () => {
+  it('is answered while a full disk blocks a flush', () => {
+    const cluster = new PumpedCluster({ nodes: 1, updates: OPERATIONS, policy: 'PC/EC' });
+    const client = () => new PumpedClient(cluster, 'n1');
+    assert.equal(client().askAndWait('INCR a'), ':1|');
+    cluster.machine('n1').storage.writeError = new CodedError('storage-full', 'unknown', 'no space left');
+    client().send('FLUSHDB');
+    cluster.pump();
+    assert.equal(client().askAndWait('GET a'), '$1|1|');
+  });
+});
