@@ -146,7 +146,7 @@ export const COLLECTION_MUTANTS: readonly Mutant[] = [
         file: 'src/node/repair/tombstones/part-cleaner.ts',
         original:
           'return horizons.horizonOf(horizons.partitionOf(slot)) - clockOffsetMaxMs - requestTimeoutMs;',
-        mutated: 'return this.#lane.wall();',
+        mutated: 'return this.#context.wall();',
       },
       {
         file: 'src/node/repair/tombstones/part-cleaner.ts',
