@@ -6,7 +6,7 @@ const replica = 'src/node/logged/replica/group-replica.ts';
 const control = 'src/node/logged/leader/control.ts';
 const transfers = 'src/node/logged/leader/transfers.ts';
 const borrower = 'src/node/logged/leader/borrower.ts';
-const batch = 'src/node/logged/leader/batch.ts';
+const committer = 'src/node/logged/leader/log-committer.ts';
 const state = 'src/node/logged/replica/group-state.ts';
 const latestRows = 'src/node/logged/leader/latest-rows.ts';
 
@@ -71,8 +71,8 @@ export const CROSS_SLOT_MUTANTS: readonly Mutant[] = [
   mutant(
     'borrowed-row-cached-stale',
     'the wide leader does not update its cache when it writes a borrowed row',
-    batch,
-    'owner.loans.cacheOf(this.lane, rowKey)?.set(rowKey, row);',
+    committer,
+    'this.#loans.cacheOf(lane, rowKey)?.set(rowKey, row);',
     ';',
   ),
   {

@@ -1,4 +1,28 @@
-/** The limits of one batch of transactions. */
+/** The limits on the size and the duration of a batch. */
 
-/** Once a batch has written this many bytes, its remaining transactions wait for the next batch. */
+import type { NodeContext } from '../../runtime/context.ts';
+
+/** Once a batch has this many bytes of writes and replies, the remaining jobs wait for the next batch. */
 export const BATCH_BYTES_MAX: number = 4 * 1024 * 1024;
+/** Likewise once its jobs have run for this many milliseconds, as scripts may. */
+const runMsMax = 20;
+
+/** Tells the owner of a batch when to stop adding jobs. A batch always takes its first job. */
+export class RunLimit {
+  readonly #context: NodeContext;
+  /** Monotonic milliseconds. */
+  #cutoffAt = 0;
+
+  constructor(context: NodeContext) {
+    this.#context = context;
+  }
+
+  /** Call it before jobs begin to run. */
+  begin(): void {
+    this.#cutoffAt = this.#context.now() + runMsMax;
+  }
+
+  allows(bytes: number): boolean {
+    return bytes <= BATCH_BYTES_MAX && this.#context.now() < this.#cutoffAt;
+  }
+}

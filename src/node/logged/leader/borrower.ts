@@ -10,6 +10,8 @@ import { slotOf, WIDE_SLOT } from '../../../ring/slots.ts';
 import type { RowKey } from '../../../rows/key.ts';
 import { rowKeySlot } from '../../../rows/key.ts';
 import { INTER_SITE_TRIPS } from '../../execution/admission/admission.ts';
+import type { Condition } from '../../execution/batches/job.ts';
+import type { ExecutionLane } from '../../execution/lane.ts';
 import { returnedFor } from '../../execution/remote/returned-request.ts';
 import type { KeyState } from '../../execution/transactions/transaction-view.ts';
 import type { LoanReport } from '../environment.ts';
@@ -21,7 +23,7 @@ import { bytesOfRows } from '../replica/entry.ts';
 import type { CacheBudget } from './borrowed-rows.ts';
 import { BorrowedRows } from './borrowed-rows.ts';
 import type { Draft } from './draft.ts';
-import type { Condition, Job } from './job.ts';
+import type { Job } from './job.ts';
 import { BALANCE_MAX, Lender } from './lender.ts';
 
 /** A loan that no request across groups has used for so many milliseconds is given up when its owner asks. */
@@ -152,7 +154,7 @@ export class Borrower {
   }
 
   /** Counts a job that has run, for the partitions of its keys. */
-  used(lane: LoggedLane, { attempt }: Job, keys: readonly KeyState[]): void {
+  used(lane: ExecutionLane, { attempt }: Job, keys: readonly KeyState[]): void {
     if (this.#loans.size === 0) {
       for (const { rowKey } of keys) this.lender.count(unitOf(lane, rowKeySlot(rowKey)));
       return;

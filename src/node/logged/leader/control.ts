@@ -14,6 +14,7 @@ import { encodeTimestamp } from '../../../rows/row.ts';
 import type { UpdateReply } from '../../api/api.ts';
 import { compareMarks } from '../../cluster/identity/identity.ts';
 import { nextTimestamp, observeTime, observeTimestamp } from '../../cluster/identity/timestamps.ts';
+import type { Condition } from '../../execution/batches/job.ts';
 import type { GroupsContext } from '../context.ts';
 import type { Control, Environment } from '../environment.ts';
 import { liveCountOf, mayCommit } from '../environment.ts';
@@ -21,11 +22,10 @@ import { unitOf } from '../layout.ts';
 import type { Delivery } from '../replica/entry.ts';
 import { parseObject, readRows, timeOfMark, timeOfRow } from '../replica/entry.ts';
 import type { GroupState } from '../replica/group-state.ts';
-import type { Batch } from './batch.ts';
 import { RECALLED } from './borrower.ts';
 import type { Draft } from './draft.ts';
 import type { Executor } from './executor.ts';
-import type { Condition } from './job.ts';
+import type { LeaderBatch } from './job.ts';
 import type { Transfers } from './transfers.ts';
 
 type ControlSteps<T = UpdateReply> = Generator<Condition, T, void>;
@@ -58,7 +58,8 @@ export function* runControl(
     case 'recall': {
       // A stale batch commits nothing, so it does not count as a user of a loan. Its script may be listing keys, and waiting
       // for a handover that needs this recall. If the batch kept the loan, each would wait for the other.
-      const used = unitsUsedBy([...leader.executor.running].filter(({ isStale }) => !isStale));
+      const current = [...leader.executor.running].filter(({ isStale }) => !isStale);
+      const used = unitsUsedBy(leader.executor, current);
       const answers = control.loans.map((report) =>
         leader.executor.loans.recall(report, used.has(report[0])),
       );
@@ -193,18 +194,18 @@ function* lend(leader: ControlledLeader, loan: Extract<Control, { type: 'lend' }
     );
     return access === 'awaited' && earlier === undefined;
   };
-  const usersOf = (): Batch[] =>
+  const usersOf = (): LeaderBatch[] =>
     loan.to === replica.group.id
       ? []
       : [...executor.running].filter((batch) => {
-          const used = unitsUsedBy([batch]);
+          const used = unitsUsedBy(executor, [batch]);
           return loan.units.some((unit) => used.has(unit));
         });
   yield () =>
     state.epoch !== loan.epoch ||
-    !(loan.units.some(isAwaited) || usersOf().some(({ mode }) => mode === 'alone'));
+    !(loan.units.some(isAwaited) || usersOf().some(({ mode }) => mode === 'long'));
   requireEpoch(state, loan.epoch);
-  for (const batch of usersOf()) batch.isStale = true;
+  for (const batch of usersOf()) batch.invalidate();
   for (const unit of loan.units) executor.loans.lender.recalled.delete(unit);
   draft.coverLocalRows();
   draft.change(loan);
@@ -220,6 +221,8 @@ function* lend(leader: ControlledLeader, loan: Extract<Control, { type: 'lend' }
   return null;
 }
 
-function unitsUsedBy(batches: Iterable<Batch>): ReadonlySet<number> {
-  return new Set([...batches].flatMap(({ lane, slots }) => slots.map((slot) => unitOf(lane, slot))));
+function unitsUsedBy({ awaitedLoans }: Executor, batches: readonly LeaderBatch[]): ReadonlySet<number> {
+  return new Set(
+    batches.flatMap((batch) => awaitedLoans.slotsUsedBy(batch).map((slot) => unitOf(batch.lane, slot))),
+  );
 }

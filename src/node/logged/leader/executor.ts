@@ -1,17 +1,25 @@
-/** Queues a leader's jobs, and gives each to the fastest kind of batch that can run it. */
+/**
+ * Queues a leader's jobs, and gives each to the fastest kind of batch that can run it (`execution/batches/batch.ts`). The jobs of
+ * one connection run in order. Others may overtake a job that waits.
+ */
 
 import { CodedError } from '../../../base/errors.ts';
+import type { UpdateReply } from '../../api/api.ts';
 import { scopeOf } from '../../cluster/sites/lane.ts';
-import { BATCH_BYTES_MAX } from '../../execution/batches/limits.ts';
+import { Batch } from '../../execution/batches/batch.ts';
+import type { BatchMode, Condition } from '../../execution/batches/job.ts';
+import { RunLimit } from '../../execution/batches/limits.ts';
+import type { BatchOwner } from '../../execution/batches/ports.ts';
 import { returnedFor } from '../../execution/remote/returned-request.ts';
-import type { BatchOwner } from './batch.ts';
-import { Batch } from './batch.ts';
+import type { TransactionView } from '../../execution/transactions/transaction-view.ts';
+import type { LoggedLane } from '../lane.ts';
+import { AwaitedLoans } from './awaited-loans.ts';
 import { Borrower } from './borrower.ts';
 import type { Draft } from './draft.ts';
-import type { BatchMode, Condition, Job } from './job.ts';
+import type { Job, LeaderBatch } from './job.ts';
+import { LeaderSource } from './leader-source.ts';
+import { LogCommitter } from './log-committer.ts';
 
-/** An iteration executes jobs for so many milliseconds at most. */
-const runMsMax = 20;
 /** Nothing is executed while the entries that a majority has not applied exceed so many bytes. */
 const unstableBytesMaxDefault = 32 * 1024 * 1024;
 
@@ -23,21 +31,39 @@ export interface ExecutorListener {
   refuse(job: Job, error: CodedError | undefined): void;
 }
 
-export class Executor implements BatchOwner {
+/** A batch whose wait has ended, or will have once `isDue` holds. */
+interface Continuation {
+  readonly batch: LeaderBatch;
+  readonly proceed: () => void;
+  readonly isDue: Condition;
+}
+
+export class Executor implements BatchOwner<Job, LoggedLane> {
   readonly draft: Draft;
   readonly loans: Borrower;
-  readonly running: Set<Batch> = new Set();
+  readonly awaitedLoans: AwaitedLoans;
+  readonly source: LeaderSource;
+  readonly committer: LogCommitter;
+  readonly running: Set<LeaderBatch> = new Set();
+  readonly keepsOrder = false;
   /** The pending jobs that are in no batch. */
   queue: Job[] = [];
   readonly #listener: ExecutorListener;
-  #continuations: { readonly batch: Batch; readonly proceed: () => void; readonly isDue: Condition }[] = [];
-  #cutoffAt = 0;
+  /** It applies to all batches of an iteration together, since they share an entry. */
+  readonly #limit: RunLimit;
+  readonly #continuations: Continuation[] = [];
   #isEnded = false;
 
   constructor(draft: Draft, listener: ExecutorListener) {
     this.draft = draft;
     this.loans = new Borrower(draft);
+    this.awaitedLoans = new AwaitedLoans(this.loans, (batch, proceed, isDue) =>
+      this.later(batch, proceed, isDue),
+    );
+    this.source = new LeaderSource(draft, this.loans, this.awaitedLoans);
+    this.committer = new LogCommitter(draft, this.loans);
     this.#listener = listener;
+    this.#limit = new RunLimit(draft.environment.context);
   }
 
   get pending(): readonly Job[] {
@@ -47,15 +73,11 @@ export class Executor implements BatchOwner {
   }
 
   get hasLongWork(): boolean {
-    return [...this.running].some(({ mode }) => mode === 'alone');
+    return [...this.running].some(({ mode }) => mode === 'long');
   }
 
   get mayExecute(): boolean {
     return this.draft.state.isCurrentAt(this.draft.environment.context);
-  }
-
-  get hasRoom(): boolean {
-    return this.draft.bytes <= BATCH_BYTES_MAX && this.draft.environment.context.now() < this.#cutoffAt;
   }
 
   /** True if `run` would execute a job. */
@@ -75,7 +97,7 @@ export class Executor implements BatchOwner {
 
   run(): void {
     if (this.queue.length + this.#continuations.length === 0) return;
-    this.#cutoffAt = this.draft.environment.context.now() + runMsMax;
+    this.#limit.begin();
     for (const each of this.#continuations.splice(0)) {
       if (each.isDue()) each.proceed();
       else this.#continuations.push(each);
@@ -83,7 +105,7 @@ export class Executor implements BatchOwner {
     if (this.#isOpen) {
       this.#runBatches('immediate');
       if (this.queue.length > 0) this.#runBatches('fetching');
-      if (this.queue.length > 0) this.#runBatches('alone');
+      if (this.queue.length > 0) this.#runBatches('long');
     }
     this.loans.request(this.#listener.wake);
   }
@@ -91,9 +113,14 @@ export class Executor implements BatchOwner {
   #runBatches(mode: BatchMode): void {
     const jobs = this.#take(mode);
     let at = 0;
-    while (at < jobs.length && (at === 0 || this.hasRoom)) {
-      const batch = new Batch(this, this.draft.environment.lane(jobs[at]!.transaction!.lane.scope), mode);
-      at = mode === 'alone' ? at + batch.run([jobs[at]!]) : batch.run(jobs, at);
+    while (at < jobs.length && (at === 0 || this.hasRoom(0))) {
+      const batch = new Batch<Job, LoggedLane>(
+        this,
+        this.draft.environment.lane(jobs[at]!.transaction!.lane.scope),
+        mode,
+      );
+      // A long batch gets one job, so that it locks no keys of others.
+      at = mode === 'long' ? at + batch.run([jobs[at]!]) : batch.run(jobs, at);
     }
     if (at < jobs.length) this.queue = this.queue.concat(jobs.slice(at));
   }
@@ -132,36 +159,73 @@ export class Executor implements BatchOwner {
       if (job.previous?.phase === 'pending') this.queue.push(job);
       else {
         job.fail(job.previous?.status === 'returned' ? returnedFor('out-of-order') : error);
-        this.finish(job);
+        this.#listener.executed(job);
       }
       return false;
     }
   }
 
+  // See `BatchOwner`.
+
+  hasRoom(bytes: number): boolean {
+    return this.#limit.allows(Math.max(bytes, this.draft.bytes));
+  }
+
+  /** A job runs only after its predecessor, and shares its fate if that is refused or returned. */
+  admit({ previous }: Job, batch: LeaderBatch): 'run' | 'wait' | CodedError {
+    if (previous === undefined) return 'run';
+    if (previous.status === 'refused' || (previous.phase === 'pending' && previous.batch !== batch))
+      return 'wait';
+    return previous.status === 'returned' ? returnedFor('out-of-order') : 'run';
+  }
+
+  checkReply(job: Job, reply: UpdateReply): void {
+    this.draft.checkReply(job, reply);
+  }
+
+  record(job: Job, view: TransactionView, reply: UpdateReply, error: CodedError | undefined): void {
+    const { lane } = job.transaction!;
+    job.status = view.hasWritten ? 'wrote' : 'read';
+    if (view.largestW > Math.max(job.operation.policy.w, (lane.n >> 1) + 1)) job.status = 'wrote-larger-w';
+    job.value = reply;
+    if (error !== undefined) job.fail(error);
+    this.loans.used(lane, job, view.touched);
+  }
+
   handBack(job: Job): void {
-    job.batch = undefined;
     this.queue.push(job);
   }
 
-  finish(job: Job): void {
-    this.#listener.executed(job);
-  }
-
-  later(batch: Batch, proceed: () => void, isDue: Condition = () => true): void {
+  later(batch: LeaderBatch, proceed: () => void, isDue: Condition = () => true): void {
     if (this.#isEnded) batch.end();
     else this.#continuations.push({ batch, proceed, isDue });
     this.#listener.wake();
   }
 
+  isCurrent(): boolean {
+    return this.mayExecute;
+  }
+
+  finish(batch: LeaderBatch, error: CodedError | undefined): void {
+    const { draft } = this;
+    draft.bytes = Math.max(draft.bytes, batch.bytes);
+    // It may have read the overlay in an earlier iteration, whose `dependsOn` has been reset.
+    if (batch.hasWaited) draft.dependsOn = draft.index;
+    for (const job of batch.jobs) {
+      if (error !== undefined) job.fail(error);
+      this.#listener.executed(job);
+    }
+  }
+
   /** Makes the running batches start again. */
   invalidate(): void {
-    for (const batch of this.running) batch.isStale = true;
+    for (const batch of this.running) batch.invalidate();
   }
 
   end(): void {
     this.#isEnded = true;
     this.invalidate();
-    for (const { batch } of this.#continuations) batch.end();
+    for (const { batch } of this.#continuations.splice(0)) batch.end();
   }
 }
 

@@ -4,38 +4,36 @@ import { assert } from '../../../base/assert.ts';
 import type { CodedError } from '../../../base/errors.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { UpdateReply } from '../../api/api.ts';
+import type { BatchJob, BatchMode, Condition, JobPhase, RunningBatch } from '../../execution/batches/job.ts';
+import type { BatchHandle } from '../../execution/batches/ports.ts';
 import type { Operation } from '../../execution/operation.ts';
 import { RETURN_REASONS, ReturnedRequest } from '../../execution/remote/returned-request.ts';
 import type { Transaction } from '../../execution/transactions/transaction.ts';
+import type { LoggedLane } from '../lane.ts';
 import type { Answered, Attempt, Result, ResultStatus } from '../messages.ts';
 import { valueOfError } from '../messages.ts';
 
-/** Returns true once a waiting job should be tried again. */
-export type Condition = () => boolean;
+export type LeaderBatch = BatchHandle<Job, LoggedLane>;
 
-export class Job implements Result {
+export class Job implements BatchJob, Result {
   readonly session: OriginSession;
   readonly number: number;
   readonly attempt: Attempt;
-  /** `executed`: the result is final, but may not be sent before it is committed. */
-  phase: 'pending' | 'executed' | 'answered' = 'pending';
   status: ResultStatus = 'refused';
   value: UpdateReply = null;
-  /** Monotonic milliseconds. */
-  deadline: number;
   /** The request of its connection that runs first. */
   previous: Job | undefined = undefined;
-  /** The kind of batch that can run it. */
-  mode: BatchMode;
-  /** The batch that has run it so far. */
-  batch: RunningBatch | undefined = undefined;
-  waitsFor: Condition | undefined = undefined;
-  /** The batch whose end it waits for. */
-  blockedBy: RunningBatch | undefined = undefined;
-  transaction: Transaction | undefined = undefined;
   /** Of a control request. */
   steps: Generator<Condition, UpdateReply, void> | undefined = undefined;
-  /** How often its batch was given up because its reads had become stale. */
+
+  // See `BatchJob`.
+  phase: JobPhase = 'pending';
+  transaction: Transaction | undefined = undefined;
+  deadline: number;
+  mode: BatchMode;
+  batch: RunningBatch | undefined = undefined;
+  waitsFor: Condition | undefined = undefined;
+  blockedBy: RunningBatch | undefined = undefined;
   restarts = 0;
 
   constructor(session: OriginSession, attempt: Attempt, deadline: number) {
@@ -57,20 +55,6 @@ export class Job implements Result {
     this.status = isReturned ? 'returned' : 'failed';
     this.value = isReturned ? RETURN_REASONS.indexOf(error.reason) : valueOfError(error);
   }
-}
-
-/**
- * - `immediate`: runs jobs that need only local rows, and ends in the same event-loop iteration.
- * - `fetching`: waits for rows from other nodes or from a slow disk.
- * - `alone`: runs one job that pauses, or loads a large collection.
- */
-export type BatchMode = 'immediate' | 'fetching' | 'alone';
-
-export interface RunningBatch {
-  /** Its reads may be outdated, so it must not commit. */
-  isStale: boolean;
-  /** This node is working for it, so that a timeout would mean no fault. */
-  readonly isProgressing: boolean;
 }
 
 export class OriginSession implements Answered {

@@ -12,6 +12,8 @@ import type { NodeId } from '../../../ports/transport.ts';
 import { LARGE_BYTES } from '../../api/large-values.ts';
 import { clockSkewError } from '../../cluster/identity/timestamps.ts';
 import { ERROR_LARGE_ROW } from '../../execution/admission/large-requests.ts';
+import { checkDeadline, type DeadlineOwner } from '../../execution/batches/deadlines.ts';
+import type { RunningBatch } from '../../execution/batches/job.ts';
 import { bytesOfReply } from '../../execution/remote/call-codec.ts';
 import { RETURN_REASONS, returnedFor } from '../../execution/remote/returned-request.ts';
 import type { Environment } from '../environment.ts';
@@ -54,7 +56,7 @@ interface ReadPosition {
   readonly result: Result;
 }
 
-export class Leader implements ExecutorListener, ControlledLeader {
+export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner<Job> {
   readonly draft: Draft;
   readonly overlay: Overlay;
   readonly executor: Executor;
@@ -302,7 +304,7 @@ export class Leader implements ExecutorListener, ControlledLeader {
 
   refuse(job: Job, error: CodedError | undefined, status: ResultStatus = 'refused'): void {
     assert(job.phase === 'pending', 'only a job that has had no effect is refused');
-    if (job.batch !== undefined) job.batch.isStale = true;
+    job.batch?.withdraw(job);
     job.phase = 'answered';
     job.status = 'refused';
     job.session.jobs.delete(job.number);
@@ -391,21 +393,28 @@ export class Leader implements ExecutorListener, ControlledLeader {
     }
   }
 
-  /** Refuses a job that is overdue, and extends the deadline of one that waits for long work. */
   #checkDeadline(job: Job, now: number): void {
-    const { requestTimeoutMs } = this.#environment.context.limits;
     if (job.phase !== 'pending') return;
     job.session.silentMs = 0;
-    if (now >= job.deadline) {
-      this.refuse(job, new CodedError('deadline-exceeded', 'fail', 'the request did not finish in time'));
-      return;
-    }
-    if (!job.attempt.isExtensible || job.deadline - now >= 0.75 * requestTimeoutMs) return;
+    checkDeadline(this, job, now, this.#environment.context.limits);
+  }
+
+  expire(job: Job): void {
+    this.refuse(job, new CodedError('deadline-exceeded', 'fail', 'the request did not finish in time'));
+  }
+
+  /** A job waits for whatever the first pending job of its connection waits for. */
+  awaitedBy(job: Job): RunningBatch | undefined {
+    // The search is linear in the length of a pipeline, and of no use for a fixed deadline.
+    if (!job.attempt.isExtensible) return undefined;
     let first = job;
     while (first.previous?.phase === 'pending') first = first.previous;
-    if (!(first.batch ?? first.blockedBy)?.isProgressing) return;
-    job.deadline = now + requestTimeoutMs;
-    this.#send(job.session, { number: job.number, status: 'extended', value: requestTimeoutMs });
+    return first.batch ?? first.blockedBy;
+  }
+
+  extend({ session, number }: Job, milliseconds: number): boolean {
+    this.#send(session, { number, status: 'extended', value: milliseconds });
+    return true;
   }
 
   /**

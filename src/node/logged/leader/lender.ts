@@ -3,9 +3,9 @@
  * the wide leader decides whether to keep a loan, and makes requests for a lent partition wait for that decision.
  */
 
+import type { Condition } from '../../execution/batches/job.ts';
 import type { LoanReport } from '../environment.ts';
 import type { Draft } from './draft.ts';
-import type { Condition } from './job.ts';
 
 /** The most that the recent requests for a partition count, in either direction. */
 export const BALANCE_MAX = 16;

@@ -1,0 +1,586 @@
+/**
+ * Runs jobs in order and on shared key states, so that a key which many of them change is read and written once. It is the
+ * only executor of updates, with or without a leader; `ports.ts` has what differs between the two. See "Update batches" in
+ * docs/internals/requests.md.
+ *
+ * A batch that has to wait locks its keys. A job that meets a lock, or needs a slower kind of batch, is rolled back and handed
+ * back to its owner. So no job waits for a lock while it holds one.
+ */
+
+import { assert } from '../../../base/assert.ts';
+import type { ByteString } from '../../../base/bytes.ts';
+import { CodedError } from '../../../base/errors.ts';
+import type { Steps, Wait } from '../../../base/steps.ts';
+import { isSteps } from '../../../base/steps.ts';
+import type { Policy } from '../../../policy/policy.ts';
+import { rowKeyOf, rowKeySlot } from '../../../rows/key.ts';
+import type { ListingRequests, UpdateReply } from '../../api/api.ts';
+import { KeyNotLoaded, WouldBlock } from '../../api/api.ts';
+import { timestampNow } from '../../cluster/identity/timestamps.ts';
+import { internalErrorOf } from '../command-failure.ts';
+import type { ExecutionLane } from '../lane.ts';
+import { bytesOfReply } from '../remote/call-codec.ts';
+import { ReturnedRequest } from '../remote/returned-request.ts';
+import type { Transaction } from '../transactions/transaction.ts';
+import type { BatchKeys } from '../transactions/transaction-view.ts';
+import { KeyState, TransactionView } from '../transactions/transaction-view.ts';
+import { Guesses, isAsGuessed } from './guesses.ts';
+import type { BatchJob, BatchMode, Condition } from './job.ts';
+import { RESTARTS_MAX } from './job.ts';
+import type { BatchHandle, BatchOwner, Recheck, Write } from './ports.ts';
+
+/**
+ * - `running`: it executes jobs, or decides what comes next. It never waits in this phase.
+ * - `paused`: its only job continues in steps.
+ * - `fetching`: it waits for rows.
+ * - `loading`: it waits for the parts of large collections.
+ * - `building`: it turns the changed keys into rows, in steps if they are many.
+ * - `writing`: other nodes may hold its rows, so it can no longer start again.
+ * - `ended`: it has released its keys.
+ */
+export type Phase = 'running' | 'paused' | 'fetching' | 'loading' | 'building' | 'writing' | 'ended';
+
+/** Returns true if a batch may go from one phase to another. It can be given up in any phase before `writing`. */
+function mayMove(from: Phase, to: Phase): boolean {
+  switch (to) {
+    case 'running':
+      return from === 'paused' || from === 'fetching' || from === 'loading';
+    case 'writing':
+      return from === 'building';
+    case 'ended':
+      return from !== 'ended';
+    default:
+      return from === 'running';
+  }
+}
+
+/**
+ * What the results of the latest run are worth.
+ *
+ * - `valid`: they stand, provided that the guesses are right.
+ * - `incomplete`: the jobs must run again, on the rows that the batch has read.
+ * - `stale`: those rows may be outdated, so the jobs must start again in another batch.
+ */
+type Results = 'valid' | 'incomplete' | 'stale';
+
+/**
+ * Why the running job cannot stay in the batch.
+ *
+ * - `wait`: it is handed back, for a lock, a condition or a slower kind of batch.
+ * - `next-batch`: it cannot share a key with the jobs before it, so the run ends.
+ */
+type Obstacle = 'none' | 'wait' | 'next-batch';
+
+/** What became of a job in a run. */
+type Outcome = 'ended' | 'handed-back' | 'next-batch' | 'paused';
+
+export class Batch<J extends BatchJob, L extends ExecutionLane> implements BatchKeys, BatchHandle<J, L> {
+  readonly lane: L;
+  readonly mode: BatchMode;
+  /** Only `#moveTo` changes it. */
+  phase: Phase = 'running';
+  /** The wall-clock time of the latest run. */
+  wall = 0;
+  /** The jobs of that run, and the bytes of their writes and replies. */
+  jobs: J[] = [];
+  bytes = 0;
+  readonly #owner: BatchOwner<J, L>;
+  #results: Results = 'valid';
+  /** The keys that have been loaded. */
+  readonly #states: Map<ByteString, KeyState> = new Map();
+  readonly #guesses = new Guesses();
+  /** The large collections that must be loaded. */
+  #unopened: KeyState[] = [];
+  /** The job that is running. */
+  #job: J | undefined = undefined;
+  #obstacle: Obstacle = 'none';
+  /** When it first had to wait, in monotonic milliseconds. */
+  #lockedAt = 0;
+
+  constructor(owner: BatchOwner<J, L>, lane: L, mode: BatchMode) {
+    this.#owner = owner;
+    this.lane = lane;
+    this.mode = mode;
+  }
+
+  #moveTo(phase: Phase): void {
+    assert(mayMove(this.phase, phase), 'a batch moves only to a phase that may follow its own');
+    this.phase = phase;
+  }
+
+  // Running the jobs.
+
+  /** Runs jobs from `first` on. Returns the position of the first that is left for another batch. */
+  run(jobs: readonly J[], first = 0): number {
+    assert(this.phase === 'running' && this.#results !== 'stale', 'a batch runs jobs only on current rows');
+    const owner = this.#owner;
+    this.wall = this.lane.wall();
+    this.jobs = [];
+    this.bytes = 0;
+    this.#results = 'valid';
+    let at = first;
+    while (at < jobs.length && (at === first || owner.hasRoom(this.bytes))) {
+      const outcome = this.#execute(jobs[at]!);
+      if (outcome === 'next-batch') break;
+      at++;
+      if (outcome === 'paused') return at;
+      if (outcome === 'handed-back' && owner.keepsOrder) break;
+    }
+    this.#afterRun();
+    return at;
+  }
+
+  #execute(job: J): Outcome {
+    const { transaction } = job;
+    if (job.phase !== 'pending') return 'ended';
+    assert(transaction !== undefined, 'a job is prepared before it runs');
+    if (transaction.lane !== this.lane) return 'next-batch';
+    const admission = this.#owner.admit(job, this);
+    if (admission === 'wait') return this.#handBack(job);
+    this.#job = job;
+    this.#obstacle = 'none';
+    const view = new TransactionView(this.lane, this, transaction);
+    if (admission !== 'run') return this.#endJob(job, view, admission, null);
+    let reply: UpdateReply;
+    try {
+      this.#declare(transaction);
+      const work = transaction.run(view);
+      if (isSteps(work)) {
+        const step = this.lane.steps.advance(work);
+        if (step.done !== true) return this.#pauseJob(job, view, work, step.value);
+        reply = step.value;
+      } else reply = work;
+    } catch (thrown) {
+      return this.#endJob(job, view, thrown, null);
+    }
+    return this.#endJob(job, view, undefined, reply);
+  }
+
+  /** Loads the declared keys. They are not worth a guess, since they are known without a run. @throws KeyNotLoaded */
+  #declare(transaction: Transaction): void {
+    const guesses = this.#guesses;
+    for (const key of transaction.keys) {
+      const policy = transaction.policyOf(key);
+      const known = this.#states.get(key) ?? guesses.get(key);
+      if (known === undefined) this.#load(key, policy, true);
+      else if (this.jobs.length > 0 && !this.#mayShare(known, transaction, policy))
+        this.#obstacle = 'next-batch';
+    }
+    if (
+      this.#obstacle !== 'none' ||
+      (!guesses.isEmpty && transaction.keys.some((key) => guesses.get(key) !== undefined))
+    )
+      throw new KeyNotLoaded();
+  }
+
+  #mayShare(known: KeyState, { isPlainRead }: Transaction, policy: Policy): boolean {
+    // A plain read returns the row, and that of a written key is built only when the batch commits.
+    if (isPlainRead && known.written !== undefined) return false;
+    return policy === known.policy || this.#owner.source.satisfies(known.policy, policy);
+  }
+
+  /**
+   * Only the first job of a `long` batch may pause, and the run ends with it. The jobs before it would otherwise wait for
+   * their replies, and those after it would see an outdated clock.
+   */
+  #pauseJob(job: J, view: TransactionView, steps: Steps<UpdateReply>, wait: Wait | undefined): Outcome {
+    if (this.mode !== 'long' || this.jobs.length > 0) {
+      steps.return(null);
+      this.#require('long');
+      return this.#endJob(job, view, new KeyNotLoaded(), null);
+    }
+    job.batch = this;
+    this.jobs = [job];
+    this.#moveTo('paused');
+    this.#finishSteps(steps, wait, (thrown, reply) => {
+      this.#moveTo('running');
+      this.jobs = [];
+      this.#endJob(job, view, thrown, reply ?? null);
+      this.#afterRun();
+    });
+    return 'paused';
+  }
+
+  /** Shows the job's writes to the later jobs, or rolls them back. */
+  #endJob(job: J, view: TransactionView, thrown: unknown, reply: UpdateReply): Outcome {
+    let error = thrown;
+    if (error !== undefined) this.#noteObstacle(job, error);
+    const isKept = this.#obstacle === 'none' && job.phase === 'pending';
+    try {
+      if (error === undefined && isKept) {
+        this.#owner.checkReply?.(job, reply);
+        view.commit();
+      }
+    } catch (failure) {
+      error = failure;
+    }
+    if (error !== undefined || !isKept) view.rollBack();
+    const isUnfinished = error instanceof KeyNotLoaded || error instanceof WouldBlock;
+    const failure = error instanceof CodedError ? error : undefined;
+    if (error !== undefined && !isUnfinished && failure === undefined) throw error;
+    if (this.#obstacle === 'next-batch') return 'next-batch';
+    if (!isKept) return this.#handBack(job);
+    if (isUnfinished) this.#needRerun();
+    job.batch = this;
+    this.jobs.push(job);
+    this.bytes += view.bytesWritten + bytesOfReply(reply);
+    this.#owner.record(job, view, reply, failure);
+    return 'ended';
+  }
+
+  #noteObstacle(job: J, thrown: unknown): void {
+    if (thrown instanceof WouldBlock) {
+      job.transaction!.isLong = true;
+      this.#require('long');
+    } else if (thrown instanceof ReturnedRequest) {
+      // Another node must run the job, so it would wait here in vain.
+      this.#obstacle = 'none';
+    } else if (thrown instanceof KeyNotLoaded && this.#obstacle === 'none') {
+      // If the batch has nothing to fetch, a script has loaded a listing, and must run again with it.
+      if (this.#guesses.isEmpty && this.#unopened.length === 0) this.#require('long');
+    }
+  }
+
+  /** Has the running job handed back, for another kind of batch. */
+  #require(mode: BatchMode): void {
+    if (this.#job!.mode !== 'long') this.#job!.mode = mode;
+    this.#obstacle = 'wait';
+  }
+
+  /** Has the running job handed back until a condition holds. */
+  #await(condition: Condition): void {
+    this.#job!.waitsFor = condition;
+    this.#obstacle = 'wait';
+  }
+
+  #awaitEndOf(other: BatchHandle<J, L>): void {
+    this.#job!.blockedBy = other;
+    this.#await(() => !this.#owner.running.has(other));
+  }
+
+  #handBack(job: J): 'handed-back' {
+    job.batch = undefined;
+    this.#owner.handBack(job);
+    return 'handed-back';
+  }
+
+  // The keys, as the running job's view asks for them.
+
+  get states(): readonly KeyState[] {
+    return [...this.#states.values(), ...this.#guesses.states];
+  }
+
+  get listings(): ListingRequests {
+    return this.#owner.source.listings(this);
+  }
+
+  /** Returns true if the batch has accessed a key. */
+  holds(key: ByteString): boolean {
+    return this.#states.has(key) || this.#guesses.get(key) !== undefined;
+  }
+
+  find(key: ByteString): KeyState | undefined {
+    const state = this.#states.get(key) ?? this.#guesses.get(key);
+    return state?.isBlind && !this.#job!.transaction!.isBlind ? undefined : state;
+  }
+
+  read(key: ByteString, policy: Policy): KeyState | undefined {
+    if (this.#states.get(key)?.written === undefined) return this.#load(key, policy, false);
+    // The key was written blindly, and a collection that replaces it must know its row.
+    this.#obstacle = 'next-batch';
+    return undefined;
+  }
+
+  /** @throws CodedError if the job must not access the key here */
+  #load(key: ByteString, policy: Policy, isDeclared: boolean): KeyState | undefined {
+    const { source, running } = this.#owner;
+    const holder = running.size > 0 ? this.#holderOf(key) : undefined;
+    if (holder !== undefined) {
+      this.#awaitEndOf(holder);
+      return undefined;
+    }
+    const guess = this.#guesses.get(key);
+    if (guess !== undefined) return guess;
+    const state = new KeyState(key, rowKeyOf(key), policy);
+    state.batch = this;
+    const lookup = source.lookUp(this, this.#job!, state, isDeclared);
+    if (lookup === 'loaded') this.#states.set(key, state);
+    else if (lookup !== 'remote') {
+      // The job will be rolled back. It goes on as if the key were absent, to find what else it must wait for.
+      this.#await(lookup);
+    } else if (this.mode === 'immediate') {
+      this.#require('fetching');
+      return undefined;
+    } else {
+      this.#states.delete(key);
+      this.#guesses.add(state);
+    }
+    return state;
+  }
+
+  /** Returns the other batch that has locked a key. */
+  #holderOf(key: ByteString): BatchHandle<J, L> | undefined {
+    for (const other of this.#owner.running) if (other !== this && other.holds(key)) return other;
+    return undefined;
+  }
+
+  /** A batch changes cached collections in place, so it locks all those of a slot together. */
+  open(state: KeyState): void {
+    const { source, running } = this.#owner;
+    const slot = rowKeySlot(state.rowKey);
+    const user = [...running].find((other) => other !== this && this.lane.collections.isUsedBy(slot, other));
+    if (user !== undefined) {
+      this.#awaitEndOf(user);
+      return;
+    }
+    source.checkCollection?.(this, this.#job!, state);
+    if (this.mode !== 'long') this.#require('long');
+    else if (!this.#unopened.includes(state)) this.#unopened.push(state);
+  }
+
+  // Between runs.
+
+  #afterRun(): void {
+    if (this.jobs.length === 0) this.end();
+    else if (!this.#guesses.isEmpty) this.#fetchGuesses();
+    else if (this.#unopened.length > 0) this.#loadCollections();
+    else {
+      const recheck = this.#owner.source.recheckOf?.(this);
+      if (recheck === undefined) this.#build();
+      else this.#recheck(recheck);
+    }
+  }
+
+  #fetchGuesses(): void {
+    // The fetched rows may lead the jobs to other collections, so the next run decides which to load.
+    if (this.#unopened.length > 0) this.#needRerun();
+    this.#unopened = [];
+    const fetched = this.#guesses.statesToFetch();
+    this.#moveTo('fetching');
+    this.#lock();
+    this.#owner.source.fetch(this, fetched, () => this.#resume(fetched));
+  }
+
+  #loadCollections(): void {
+    this.#needRerun();
+    // Loading changes the cached collections, which must not hold the changes of this run meanwhile.
+    for (const state of this.#states.values()) state.reset();
+    this.#moveTo('loading');
+    this.#lock();
+    this.#owner.source.loadCollections(this, this.#unopened, () => this.#resume([]));
+  }
+
+  #recheck(recheck: Recheck): void {
+    this.#moveTo('fetching');
+    this.#lock();
+    recheck((hasChanged) => {
+      if (hasChanged) this.#needRerun();
+      this.#resume([]);
+    });
+  }
+
+  /** Goes on with the results of the latest run if they stand. Otherwise the jobs run again. */
+  #resume(fetched: readonly KeyState[]): void {
+    this.#afterWait(() => {
+      this.#moveTo('running');
+      if (this.#results === 'valid' && fetched.every((state) => isAsGuessed(this.lane.replica, state))) {
+        for (const state of this.#guesses.confirm(fetched)) this.#states.set(state.key, state);
+        this.#afterRun();
+      } else this.#runAgain(fetched);
+    });
+  }
+
+  #runAgain(fetched: readonly KeyState[]): void {
+    const { jobs } = this;
+    this.#guesses.clear();
+    this.#unopened = [];
+    for (const state of this.#states.values()) state.reset();
+    for (const state of fetched) this.#states.set(state.key, state);
+    for (const job of jobs) job.batch = undefined;
+    for (const job of jobs.slice(this.run(jobs))) this.#handBack(job);
+  }
+
+  // Waiting.
+
+  #lock(): void {
+    if (!this.hasWaited) this.#lockedAt = this.lane.now();
+    this.#owner.running.add(this);
+  }
+
+  get hasWaited(): boolean {
+    return this.#owner.running.has(this);
+  }
+
+  /** Every wait before `writing` ends here. */
+  #afterWait(proceed: () => void): void {
+    this.#owner.later(this, () => {
+      if (this.isStale || !this.#owner.isCurrent(this)) this.#restart();
+      else proceed();
+    });
+  }
+
+  #finishSteps<T>(
+    steps: Steps<T>,
+    wait: Wait | undefined,
+    done: (thrown: unknown, result: T | undefined) => void,
+  ): void {
+    this.#lock();
+    this.lane.steps.finish(this.#untilStale(steps), wait, (thrown, result) =>
+      this.#afterWait(() => done(thrown, result)),
+    );
+  }
+
+  /** Abandons the steps once their result could not be used. */
+  *#untilStale<T>(steps: Steps<T>): Steps<T | undefined> {
+    try {
+      while (!this.isStale) {
+        const step = steps.next();
+        if (step.done === true) return step.value;
+        yield step.value;
+      }
+      return undefined;
+    } finally {
+      steps.return(undefined as T);
+    }
+  }
+
+  /** The latest deadline of the jobs. It moves while the batch `isProgressing`. */
+  get deadline(): number {
+    return this.jobs.reduce((latest, { deadline }) => Math.max(latest, deadline), 0);
+  }
+
+  /** True while this node itself is working for the batch, so that a timeout would mean no fault. */
+  get isProgressing(): boolean {
+    const { collections, limits, now } = this.lane;
+    // Tombstone collection assumes that no request is older than the margin.
+    if (now() - this.#lockedAt > limits.horizonMarginMs / 2) return false;
+    if ((this.jobs[0]?.restarts ?? 0) > RESTARTS_MAX) return false;
+    if (this.phase === 'loading') return this.#unopened.some(({ rowKey }) => collections.isLoading(rowKey));
+    return this.phase === 'paused' || this.phase === 'building';
+  }
+
+  get isStale(): boolean {
+    return this.#results === 'stale';
+  }
+
+  /** Makes the batch start again when its wait ends, because the rows that it has read may be outdated. */
+  invalidate(): void {
+    this.#results = 'stale';
+  }
+
+  #needRerun(): void {
+    if (this.#results === 'valid') this.#results = 'incomplete';
+  }
+
+  /**
+   * Drops the writes of a job that is answered early. Its client hears that nothing was written, but the later jobs have
+   * seen those writes, so they must run again. They keep the rows that are on their way: in a long queue some job may time
+   * out during every fetch, and a batch that started again each time would never commit.
+   *
+   * It has no effect in `writing`, when the outcome of the job is unknown.
+   */
+  withdraw(job: BatchJob): void {
+    const isReading = this.phase === 'fetching' || this.phase === 'loading';
+    const hasOthers = this.jobs.findLast((each) => each !== job && each.phase === 'pending') !== undefined;
+    if (isReading && hasOthers) this.#needRerun();
+    else this.invalidate();
+  }
+
+  // Committing.
+
+  #build(): void {
+    assert(this.#results === 'valid', 'a batch commits only the results of a complete run');
+    if (this.hasWaited && this.#isOvertaken()) {
+      this.#restart();
+      return;
+    }
+    this.#moveTo('building');
+    const beganAt = timestampNow(this.lane);
+    let write: Write | undefined;
+    try {
+      const work = this.#owner.committer.build(this);
+      if (isSteps(work)) {
+        const step = this.lane.steps.advance(work);
+        if (step.done !== true) {
+          this.#pauseBuild(work, step.value, beganAt);
+          return;
+        }
+        write = step.value;
+      } else write = work;
+    } catch (thrown) {
+      this.#fail(thrown);
+      return;
+    }
+    this.#write(write);
+  }
+
+  /** @param beganAt no row has an earlier timestamp */
+  #pauseBuild(steps: Steps<Write | undefined>, wait: Wait | undefined, beganAt: number): void {
+    const { lane } = this;
+    this.#finishSteps(steps, wait, (thrown, write) => {
+      // A tombstone horizon could pass such old rows before their replicas have them and hold it back.
+      const areTooOld = timestampNow(lane) - beganAt > 0.75 * lane.limits.horizonMarginMs;
+      if (thrown !== undefined) this.#fail(thrown);
+      else if (areTooOld || this.#isOvertaken()) this.#restart();
+      else this.#write(write);
+    });
+  }
+
+  /**
+   * Returns true if a write that takes no lock, such as a SET without a leader, has changed a key while the batch waited.
+   * The batch's rows derive from the earlier value, but would get later timestamps, and so undo that write.
+   */
+  #isOvertaken(): boolean {
+    const { states, lane } = this;
+    const { committer } = this.#owner;
+    return (
+      states.some(({ written }) => written !== undefined) &&
+      states.some((state) => committer.mustNotUndo(this, state) && state.isOlderThanLocal(lane.replica))
+    );
+  }
+
+  #write(write: Write | undefined): void {
+    if (write === undefined) {
+      this.#restart();
+      return;
+    }
+    this.#moveTo('writing');
+    write(() => {
+      this.#owner.finish(this, undefined);
+      this.end();
+    });
+    if (this.phase === 'writing') this.#lock();
+  }
+
+  #fail(thrown: unknown): void {
+    const error = thrown instanceof CodedError ? thrown : internalErrorOf(this.lane, 'commit', thrown);
+    this.#owner.finish(this, error);
+    this.end();
+  }
+
+  /** Gives the batch up. Nothing was written. */
+  #restart(): void {
+    assert(this.phase !== 'writing', 'a batch does not start again once it writes');
+    for (const job of this.jobs) {
+      job.restarts++;
+      this.#handBack(job);
+    }
+    this.end();
+  }
+
+  /** Releases the keys. The owner calls it for a batch that it abandons. */
+  end(): void {
+    const { collections } = this.lane;
+    // Building the rows has changed the cached indexes, which now describe rows that will not be written.
+    const hasUnwrittenRows = this.phase === 'building';
+    this.#moveTo('ended');
+    this.#owner.running.delete(this);
+    for (const { rowKey, written } of hasUnwrittenRows ? this.#states.values() : [])
+      if (written?.collection !== undefined) collections.evict(rowKey);
+    for (const { rowKey } of this.#states.values()) collections.release(rowKeySlot(rowKey), this);
+    // A connection keeps the progress of its write, and through that this batch, which must not retain other connections.
+    this.jobs = [];
+    this.#job = undefined;
+    this.#owner.ended?.(this);
+  }
+}

@@ -1,0 +1,72 @@
+/** How a leader's batches fetch rows: from its own replica and overlay, or from a majority (`latest-rows.ts`). */
+
+import type { Policy } from '../../../policy/policy.ts';
+import type { ListingRequests } from '../../api/api.ts';
+import type { Lookup, RowSource } from '../../execution/batches/ports.ts';
+import type { KeyState } from '../../execution/transactions/transaction-view.ts';
+import type { LoggedLane } from '../lane.ts';
+import type { AwaitedLoans } from './awaited-loans.ts';
+import type { Borrower } from './borrower.ts';
+import type { Draft } from './draft.ts';
+import type { Job, LeaderBatch } from './job.ts';
+import { fetchRows, loadCollection, readAtOnce } from './latest-rows.ts';
+
+export class LeaderSource implements RowSource<Job, LoggedLane> {
+  readonly #draft: Draft;
+  readonly #loans: Borrower;
+  readonly #awaitedLoans: AwaitedLoans;
+
+  constructor(draft: Draft, loans: Borrower, awaitedLoans: AwaitedLoans) {
+    this.#draft = draft;
+    this.#loans = loans;
+    this.#awaitedLoans = awaitedLoans;
+  }
+
+  lookUp(batch: LeaderBatch, job: Job, state: KeyState, isDeclared: boolean): Lookup {
+    const { lane } = batch;
+    state.pending = this.#draft.overlay;
+    const access = this.#loans.access(lane, job, state);
+    if (typeof access === 'function')
+      return !isDeclared && this.#awaitedLoans.add(batch, state, access) ? 'remote' : access;
+    state.isBlind = isDeclared && job.transaction!.isBlind;
+    if (state.isBlind) return 'loaded';
+    const cache = access === 'own' ? undefined : this.#loans.cacheOf(lane, state.rowKey);
+    return readAtOnce(this.#draft, lane, state, access === 'own', isDeclared, cache) ? 'loaded' : 'remote';
+  }
+
+  /** A larger R needs more replicas. The origin of a job waits for its W. */
+  satisfies(used: Policy, wanted: Policy): boolean {
+    return wanted.r <= used.r;
+  }
+
+  fetch(batch: LeaderBatch, states: readonly KeyState[], done: () => void): void {
+    this.#awaitedLoans.wait(batch, (areHeld) => {
+      if (areHeld)
+        fetchRows({ draft: this.#draft, loans: this.#loans }, batch.lane, states, () => batch.deadline, done);
+      else {
+        batch.invalidate();
+        done();
+      }
+    });
+  }
+
+  checkCollection({ lane }: LeaderBatch, job: Job, { rowKey }: KeyState): void {
+    this.#loans.beforeLoading(lane, job, rowKey);
+  }
+
+  loadCollections(batch: LeaderBatch, states: readonly KeyState[], done: () => void): void {
+    loadCollection(this.#draft, batch.lane, states[0]!, () => batch.deadline, done);
+  }
+
+  /** A script's listing must include the earlier writes of its connection, which may not be committed yet. */
+  listings({ lane: { listings } }: LeaderBatch): ListingRequests {
+    const { environment, replica } = this.#draft;
+    const settle = (proceed: () => void): void =>
+      environment.control(replica.group, { type: 'settle', count: 1 }, proceed);
+    return {
+      monotonic: () => listings.monotonic(),
+      scan: (...args) => settle(() => listings.scan(...args)),
+      countDatabase: (...args) => settle(() => listings.countDatabase(...args)),
+    };
+  }
+}

@@ -1,0 +1,62 @@
+/** How a leader's batches commit: their rows join the next entry of the log, and the overlay shows them to later batches. */
+
+import { CodedError } from '../../../base/errors.ts';
+import type { Steps } from '../../../base/steps.ts';
+import { isHeadKey } from '../../../rows/key.ts';
+import { RESTARTS_MAX } from '../../execution/batches/job.ts';
+import type { Committer, Write } from '../../execution/batches/ports.ts';
+import { internalErrorOf } from '../../execution/command-failure.ts';
+import type { KeyState } from '../../execution/transactions/transaction-view.ts';
+import type { LoggedLane } from '../lane.ts';
+import type { Borrower } from './borrower.ts';
+import type { Draft } from './draft.ts';
+import type { Job, LeaderBatch } from './job.ts';
+import { errorOfFetch } from './latest-rows.ts';
+import { rowsOfWrites } from './written-rows.ts';
+
+export class LogCommitter implements Committer<Job, LoggedLane> {
+  readonly #draft: Draft;
+  readonly #loans: Borrower;
+
+  constructor(draft: Draft, loans: Borrower) {
+    this.#draft = draft;
+    this.#loans = loans;
+  }
+
+  /**
+   * A plain row replaces a write that came around the log, while a collection's rows merge with it. A job that is overtaken
+   * again and again commits in the end.
+   */
+  mustNotUndo({ jobs }: LeaderBatch, { written }: KeyState): boolean {
+    return written?.body !== undefined && jobs[0]!.restarts < RESTARTS_MAX;
+  }
+
+  *build(batch: LeaderBatch): Steps<Write | undefined> {
+    const { lane, states } = batch;
+    try {
+      const rows = yield* rowsOfWrites(lane, states, () => batch.deadline);
+      return (done) => {
+        this.#draft.write(rows, batch.hasWaited ? 'executed' : 'fresh');
+        for (const { rowKey, row } of rows)
+          if (isHeadKey(rowKey)) this.#loans.cacheOf(lane, rowKey)?.set(rowKey, row);
+        for (const state of states) if (state.isDeletedUnseen) deferDelete(lane, state);
+        done();
+      };
+    } catch (thrown) {
+      const error = thrown instanceof CodedError ? thrown : internalErrorOf(lane, 'commit', thrown);
+      const isPartLost = states.some(({ written }) => written?.collection?.isLost);
+      if (batch.jobs.length === 1 && !isPartLost) throw errorOfFetch(error);
+      // Each job gets a batch of its own, so that only the one that causes the error fails. A part that is unreadable
+      // here is fetched in that run.
+      for (const job of batch.jobs) job.mode = 'long';
+      return undefined;
+    }
+  }
+}
+
+/** Fallback nodes may hold a key that its replicas lack; see `deferred-deletes.ts`. */
+function deferDelete(lane: LoggedLane, { rowKey, policy, written }: KeyState): void {
+  const hasFallbackNodes = !policy.strict && lane.topology.members.length > lane.n;
+  if (written === undefined && hasFallbackNodes && lane.unseenWrites.mayExist)
+    lane.quorums.deferDelete(rowKey);
+}
