@@ -18,8 +18,6 @@ import { clockSetBackMs, timestampNow } from '../identity/timestamps.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/links.ts';
 
-export interface ClockContext extends TimestampContext {}
-
 /**
  * Delay before the offset is raised, in milliseconds. It lets a small step pass, and lets a node that just
  * started measure its peers' clocks.
@@ -28,7 +26,7 @@ const raiseDelayMs = 3000;
 
 export class ClockRecovery implements FamilyHandler {
   readonly family: number = FAMILY_CLOCKS;
-  readonly #context: ClockContext;
+  readonly #context: TimestampContext;
   readonly #timestampUsed: () => number;
   /** Monotonic time since which the clock has been behind and not contradicted by peers. */
   #behindSince: number | undefined = undefined;
@@ -37,7 +35,7 @@ export class ClockRecovery implements FamilyHandler {
    * @param timestampUsed returns the greatest timestamp in use outside rows: in fences, the hint watermark
    *   and policies
    */
-  constructor(context: ClockContext, timestampUsed: () => number) {
+  constructor(context: TimestampContext, timestampUsed: () => number) {
     this.#context = context;
     this.#timestampUsed = timestampUsed;
   }

@@ -12,6 +12,8 @@ import type { ConnectionOrder } from '../../api/connection-order.ts';
 import type { PoliciesContext } from './context.ts';
 import type { Policies } from './policy-table.ts';
 
+type GateContext = Pick<PoliciesContext, 'now' | 'limits' | 'inFlight' | 'n'>;
+
 /** The callback of any request. */
 type Done<Result extends unknown[]> = (error: CodedError | undefined, ...result: Result) => void;
 
@@ -43,7 +45,7 @@ interface HeldRequest {
 }
 
 export class RequestGate {
-  readonly #context: Pick<PoliciesContext, 'now' | 'limits' | 'inFlight' | 'n'>;
+  readonly #context: GateContext;
   readonly #policies: Policies;
   /** In the order of arrival. */
   #held: HeldRequest[] = [];
@@ -53,7 +55,7 @@ export class RequestGate {
   #writes = { count: 0 };
   #earlierWrites: readonly { readonly count: number }[] = [];
 
-  constructor(context: Pick<PoliciesContext, 'now' | 'limits' | 'inFlight' | 'n'>, policies: Policies) {
+  constructor(context: GateContext, policies: Policies) {
     this.#context = context;
     this.#policies = policies;
   }

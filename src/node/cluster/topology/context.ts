@@ -1,11 +1,17 @@
 /** The parts of the node that the agreement on epochs uses. */
 
 import type { PartitionReadiness } from '../../../replica/partition-readiness.ts';
+import type { Replica } from '../../../replica/replica.ts';
 import type { Topology } from '../../../topology/topology.ts';
+import type { NodeContext } from '../../runtime/context.ts';
 import type { InFlightRequests } from '../../runtime/in-flight-requests.ts';
-import type { TimestampContext } from '../identity/timestamps.ts';
+import type { Identity } from '../identity/identity.ts';
+import type { Links } from '../peers/links.ts';
 
-export interface TopologyContext extends TimestampContext {
+export interface TopologyContext extends NodeContext {
+  readonly identity: Identity;
+  readonly links: Links;
+  readonly replica: Replica;
   /** That of the current epoch. It changes, so do not cache it. */
   readonly topology: Topology;
   /** See `Lane.n`. */

@@ -1,12 +1,18 @@
 /** The parts of the node that rebalancing uses. */
 
+import type { Replica } from '../../../replica/replica.ts';
 import type { Topology } from '../../../topology/topology.ts';
-import type { TimestampContext } from '../../cluster/identity/timestamps.ts';
+import type { Identity } from '../../cluster/identity/identity.ts';
+import type { Links } from '../../cluster/peers/links.ts';
 import type { Collections } from '../../execution/collections/collections.ts';
 import type { Hints } from '../../execution/versions/hints.ts';
+import type { NodeContext } from '../../runtime/context.ts';
 import type { Throttle } from '../../runtime/throttle.ts';
 
-export interface RebalancingContext extends TimestampContext {
+export interface RebalancingContext extends NodeContext {
+  readonly identity: Identity;
+  readonly links: Links;
+  readonly replica: Replica;
   /** That of the current epoch. It changes, so do not cache it. */
   readonly topology: Topology;
   readonly hints: Hints;

@@ -20,5 +20,6 @@ export interface TombstonesContext extends TimestampContext {
   /** For quorum requests among all members. */
   readonly clusterLane: QuorumLane;
   readonly groups: Pick<Groups, 'oldestUnappliedTime'>;
+  /** For `SiblingComposer.composeChange`. */
   readonly hints: Hints;
 }

@@ -1,8 +1,16 @@
 /** The parts of the node that keyspace notifications use. */
 
-import type { PlanCache } from '../../../quorum/plan.ts';
-import type { TimestampContext } from '../../cluster/identity/timestamps.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { Replica } from '../../../replica/replica.ts';
+import type { NodeLimits } from '../../api/options.ts';
+import type { Links } from '../../cluster/peers/links.ts';
+import type { NodeContext } from '../../runtime/context.ts';
 
-export interface EventsContext extends TimestampContext {
-  readonly plans: PlanCache;
+export interface EventsContext extends Pick<NodeContext, 'self' | 'now' | 'wall'> {
+  readonly limits: Pick<NodeLimits, 'silenceMaxMs' | 'requestsMax'>;
+  readonly links: Pick<Links, 'all' | 'get' | 'isLive' | 'isDown' | 'oneWayWriter' | 'isClockSkewed'>;
+  readonly replica: Pick<Replica, 'current'>;
+  readonly plans: {
+    of(slot: number): { readonly replicas: readonly NodeId[]; readonly targets: readonly NodeId[] };
+  };
 }

@@ -27,7 +27,7 @@ import type { Expiry, ExpiryMessage } from '../../../wire/expiry-messages.ts';
 import type { Reads } from '../../requests/reads.ts';
 import { backgroundConcurrency } from '../../runtime/in-flight-requests.ts';
 import type { EventsContext } from './context.ts';
-import { ExpiryPeers, type ExpiryPeersContext } from './expiry-peers.ts';
+import { ExpiryPeers } from './expiry-peers.ts';
 
 /** How often messages are sent, and how often the waiting keys are reviewed, in milliseconds. */
 const sendIntervalMs = 100;
@@ -40,11 +40,6 @@ const mismatchesMax = 60;
 const pauseMaxMs = 30_000;
 /** The most keys that are being read or published at a time. */
 const reportingMax = 256;
-
-export interface BacklogContext extends ExpiryPeersContext, Pick<EventsContext, 'wall'> {
-  readonly limits: Pick<EventsContext['limits'], 'silenceMaxMs' | 'requestsMax'>;
-  readonly replica: Pick<EventsContext['replica'], 'current'>;
-}
 
 /** Publishes a key's event. `hasArrived` is false if the node of a subscriber may have missed it. */
 export type NotifyExpiry = (key: ByteString, done: (hasArrived: boolean) => void) => void;
@@ -63,7 +58,7 @@ interface DueKey extends Expiry {
 }
 
 /** Returns undefined also for a row that cannot be read. */
-export function localRowOf({ replica }: BacklogContext, rowKey: RowKey): Row | undefined {
+export function localRowOf({ replica }: EventsContext, rowKey: RowKey): Row | undefined {
   try {
     return replica.current(rowKey);
   } catch (error) {
@@ -73,7 +68,7 @@ export function localRowOf({ replica }: BacklogContext, rowKey: RowKey): Row | u
 }
 
 export class ExpiryBacklog {
-  readonly #context: BacklogContext;
+  readonly #context: EventsContext;
   readonly #reads: Pick<Reads, 'readVersions'>;
   readonly #notify: NotifyExpiry;
   readonly #peers: ExpiryPeers;
@@ -91,7 +86,7 @@ export class ExpiryBacklog {
   #reviewAt = 0;
 
   constructor(
-    context: BacklogContext,
+    context: EventsContext,
     reads: Pick<Reads, 'readVersions'>,
     notify: NotifyExpiry,
     keysMax: number,

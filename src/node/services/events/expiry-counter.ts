@@ -8,18 +8,21 @@
  */
 
 import { Prng } from '../../../base/prng.ts';
+import type { PlanCache } from '../../../quorum/plan.ts';
 import { isIdempotencyRecordKey } from '../../../ring/idempotency-record-keys.ts';
 import { isHeadKey, type RowKey, rowKeySlot } from '../../../rows/key.ts';
 import { isTombstone, type Row, rowExpireAt } from '../../../rows/row.ts';
 import { sweptBytesOf } from '../../repair/tombstones/sweep.ts';
-import type { EventsContext } from './context.ts';
+import type { NodeContext } from '../../runtime/context.ts';
 
 const checkIntervalMs = 250;
 /** The limit on the memory of the sample, in which a key takes its length plus an overhead. */
 const sampleBytesMax = 1024 * 1024;
 const entryOverheadBytes = 100;
 
-type CounterContext = Pick<EventsContext, 'self' | 'wall' | 'plans' | 'counters'>;
+interface CounterContext extends Pick<NodeContext, 'self' | 'wall' | 'counters'> {
+  readonly plans: PlanCache;
+}
 
 interface SampledKey {
   readonly expireAt: number;

@@ -18,16 +18,8 @@ const holdSilences = 3;
 const sharedBytesMax = 256 * 1024;
 const expiryOverheadBytes = 12;
 
-export interface ExpiryPeersContext extends Pick<EventsContext, 'self' | 'now'> {
-  readonly limits: Pick<EventsContext['limits'], 'silenceMaxMs'>;
-  readonly links: Pick<EventsContext['links'], 'all' | 'get' | 'isLive' | 'isDown' | 'oneWayWriter'>;
-  readonly plans: {
-    of(slot: number): { readonly replicas: readonly NodeId[]; readonly targets: readonly NodeId[] };
-  };
-}
-
 export class ExpiryPeers {
-  readonly #context: ExpiryPeersContext;
+  readonly #context: EventsContext;
   /** For each peer, the reported keys that it has not been told of yet. */
   readonly #reported: Map<NodeId, Expiry[]> = new Map();
   /** For each peer, the rest of the backlog that is being shared with it. */
@@ -36,7 +28,7 @@ export class ExpiryPeers {
   readonly #working: Map<NodeId, { readonly expireAt: number; readonly at: number }> = new Map();
   #unreachableSince: ReadonlyMap<NodeId, number> = new Map();
 
-  constructor(context: ExpiryPeersContext) {
+  constructor(context: EventsContext) {
     this.#context = context;
   }
 

@@ -12,7 +12,7 @@ import { isHeadKey, type RowKey, slotStart } from '../../../rows/key.ts';
 import { isTombstone, type Row, rowExpireAt } from '../../../rows/row.ts';
 import type { Reads } from '../../requests/reads.ts';
 import type { EventsContext } from './context.ts';
-import { type BacklogContext, ExpiryBacklog, localRowOf, type NotifyExpiry } from './expiry-backlog.ts';
+import { ExpiryBacklog, localRowOf, type NotifyExpiry } from './expiry-backlog.ts';
 
 /** Interval between checks for due keys. */
 const checkIntervalMs = 100;
@@ -27,14 +27,9 @@ const scanShare = 10;
 /** The next scan starts this long before the first untracked key can expire. */
 const scanAheadMs = 60_000;
 
-/** The parts of the node that the watcher uses. */
-export interface ExpiryContext extends BacklogContext {
-  readonly links: BacklogContext['links'] & Pick<EventsContext['links'], 'isClockSkewed'>;
-}
-
 export class ExpiryWatcher {
   readonly backlog: ExpiryBacklog;
-  readonly #context: ExpiryContext;
+  readonly #context: EventsContext;
   readonly #storage: Pick<Storage, 'range'>;
   /** Keys that expired before this time are not reported. */
   #since: number;
@@ -61,7 +56,7 @@ export class ExpiryWatcher {
    * @param keysMax number of tracked keys above which the later half is dropped
    */
   constructor(
-    context: ExpiryContext,
+    context: EventsContext,
     storage: Pick<Storage, 'range'>,
     reads: Pick<Reads, 'readVersions'>,
     notify: NotifyExpiry,
