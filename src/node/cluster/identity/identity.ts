@@ -204,7 +204,8 @@ export class Identity {
 
   /** Stores the current identity, and with it the clock. */
   persist(replica: Replica, done: (error?: CodedError) => void): void {
-    // Include a reservation in progress, which this write would otherwise undo.
+    // A reservation in progress writes the same record. If this later write held a lower limit, it would replace that
+    // reservation on disk, and after a restart the node could issue the same counters again.
     const upTo = Math.max(this.#reserved, this.#reservedSubmitted, this.#counter);
     this.#store(replica, upTo, done);
   }

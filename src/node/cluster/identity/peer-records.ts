@@ -7,7 +7,7 @@
  * from each row that it acknowledged as durable. A member that acknowledged a row before its first MARK has a
  * record without an actor.
  *
- * A starting member reports on its disk only after it has received this record (`repair/recovery/peer-answers.ts`),
+ * A starting member reports on its disk only after it has received this record (`peer-answers.ts`),
  * so the record it gets always describes an earlier process. However late or often it asks, it gets the
  * snapshot taken at its first frame.
  *
@@ -127,7 +127,9 @@ export class PeerRecords {
     const isNewer = mark.generation > record.generation;
     const isSame = mark.generation === record.generation && mark.actor === record.actor;
     const hasNoActor = record.known && record.actor === 0;
-    if (record.known && !isNewer && !isSame && !hasNoActor) return; // the member has not yet learned of its later generation
+    // This MARK is of an earlier generation or another actor, so the member has lost data and does not know it yet. Keep
+    // the record, which is the evidence of that loss.
+    if (record.known && !isNewer && !isSame && !hasNoActor) return;
     const { generation, actor, reserved, time, logical } = mark;
     if (!record.known || (isNewer && !hasNoActor)) {
       Object.assign(record, { generation, actor, reserved, time, logical, known: true, dirty: true });

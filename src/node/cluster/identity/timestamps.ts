@@ -75,9 +75,9 @@ function latestPlausibleTime({ identity, limits }: TimestampContext, wall: numbe
 }
 
 /**
- * Returns true if a row would lose to one that was timestamped while this node's clock was ahead. Such a
- * write is really the later one, so it must not be acknowledged. This is possible only until the timestamp
- * offset has been raised and the writes then in flight have ended.
+ * Returns true if a row would lose to a stored one that was timestamped while this node's clock was ahead. The new
+ * write is really the later one, but has the lower timestamp, so acknowledging it would lose it silently. This is
+ * possible only until the timestamp offset has been raised and the writes then in flight have ended.
  */
 export function losesToFuture(context: TimestampContext, rowKey: RowKey, row: Row): boolean {
   const { identity, limits, replica } = context;

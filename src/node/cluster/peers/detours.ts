@@ -124,7 +124,9 @@ export class Detours implements Transport, TransportHandler {
   }
 
   isDrained(peer: NodeId): boolean {
-    // A frame from before the detour may still wait in the direct connection, so only a closed one holds no buffer.
+    // `Links` reuses a frame's buffer once this returns true. A detour copies each frame, but the direct connection may
+    // still queue one from before the detour, which the reuse would corrupt. So ask that connection, unless it is
+    // closed.
     const route = this.#routes.get(peer);
     return (
       (route?.detour !== undefined && route.directVersion === 0) || this.#transport.isDrained?.(peer) === true
@@ -160,7 +162,7 @@ export class Detours implements Transport, TransportHandler {
       if (route.detour !== undefined) this.#endDetour(route, 'the peer runs an earlier release');
     }
     route.directOpened(version, this.#now());
-    // The peer may reach those that this node does not.
+    // This peer can now be an intermediate node, so the routes that have no path should probe again soon.
     for (const other of this.#routes.values()) other.probeSoon(this.#now());
     if (route.detour !== undefined) return;
     route.sent.clear();
@@ -299,7 +301,11 @@ export class Detours implements Transport, TransportHandler {
     this.#checkRound(route, now);
   }
 
-  /** A frame for one process of a peer must not reach the next. */
+  /**
+   * Records which process of a peer is running. If the peer has restarted, the kept frames were meant for its earlier
+   * process, so they are discarded. The new process has no record of their numbers, and could execute them again if a
+   * change of path resent them.
+   */
   #processSeen(route: Route, bootId: number): void {
     if (route.sentToBootId !== undefined && route.sentToBootId !== bootId) route.sent.skip();
     route.sentToBootId = bootId;
@@ -322,7 +328,8 @@ export class Detours implements Transport, TransportHandler {
     if (hop === peer) this.#endDetour(route, 'the direct link works again');
     else if (hop !== undefined && this.#speaksDetours(hop)) this.#takeDetour(route, hop);
     else if (wasSearching) this.#listener.searchFailed();
-    // The node resets a connection that is silent, but hears this peer on the detour.
+    // `Links` resets a stalled connection only if its peer is not live, and the detour keeps this peer live. So reset
+    // the direct connection here, or it could stay stalled after the link has healed.
     const isStalled = now - route.directProvenAt > 2 * this.#limits.silenceMaxMs;
     if (route.detour !== undefined && route.directVersion > 0 && isStalled)
       this.#transport.reset(peer, 'probes are not answered');
@@ -361,7 +368,10 @@ export class Detours implements Transport, TransportHandler {
     else this.#continueOnNewPath(route);
   }
 
-  /** The node learns of the loss at once, because the peer has more likely died than a link. */
+  /**
+   * Handles the loss of the only path to a peer, and starts the search for a detour. The node is notified without
+   * waiting for that search. A dead peer is more likely than a cut link, and waiting would delay every failover.
+   */
   #lose(route: Route, reason: string): void {
     const now = this.#now();
     route.round = undefined;

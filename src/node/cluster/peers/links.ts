@@ -184,7 +184,8 @@ export class Links implements Liveness, MembershipActions {
 
   #drop(link: Link): void {
     if (link.writer.length > 0) this.#send(link);
-    // If it rejoins and still remembers this run, our frame numbers must not go back.
+    // The member may rejoin without a restart, and still remember the number of this node's last frame. Its new link
+    // must continue above that number, or the member would drop the frames as duplicates.
     this.#frameSequenceDropped = Math.max(this.#frameSequenceDropped, link.frameSequence);
     link.number = NO_NUMBER;
     this.#closed(link, 'it is no longer a member');
@@ -360,7 +361,8 @@ export class Links implements Liveness, MembershipActions {
       this.#send(link);
       // A full send queue resets the connection, possibly synchronously.
       if (!link.up) return undefined;
-      // A handler of that may have begun the next frame.
+      // `#send` may have called handlers synchronously, and one of them may have written a message to this peer. The
+      // next frame is then open already, and must not be opened a second time.
       if (writer.length === 0) openFrame(writer, link.version);
     }
     this.messagesSent++;
@@ -429,7 +431,9 @@ export class Links implements Liveness, MembershipActions {
     this.#membership.disconnected(link.number, now);
   }
 
-  /** A new path gets as long to answer as a new connection. */
+  /**
+   * Restarts the timeout of `#reconnectIfStalled`, so that a new path is not reset for the silence of the previous one.
+   */
   pathChanged(id: NodeId, now: number): void {
     const link = this.#links.get(id);
     if (link !== undefined) link.resetAt = now;
@@ -680,7 +684,8 @@ export class Links implements Liveness, MembershipActions {
     )
       delay.watchedUntil = now + silenceMaxMs;
     if (isNewInterval) link.recentMessages = 0;
-    // Gossip comes first, if it pings this peer in every round.
+    // Wait a little longer than a gossip round. If gossip pings this peer in every round, as in a small cluster, its
+    // pings are the samples, and no extra one is sent.
     const isPingDue = now < delay.watchedUntil && now - delay.sampledAt >= 1.25 * heartbeatIntervalMs;
     if (isPingDue && link.live) this.ping(link.number);
   }
@@ -695,7 +700,8 @@ export class Links implements Liveness, MembershipActions {
     // If it is still heard, only our direction may be blocked, or it may be busy, so wait longer.
     const timeoutMs = silent ? silenceMaxMs : 2 * silenceMaxMs;
     if (now - link.resetAt <= timeoutMs) return;
-    // In a large cluster a healthy peer can be silent for that long. The ping that follows is answered.
+    // Gossip pings only a few peers in each round, so in a large cluster a healthy peer can be silent for that long.
+    // Silence alone would reset a working connection. If the peer has been heard on it, a ping must go unanswered too.
     if (link.answers && now - link.delay.unansweredSince < silenceMaxMs / 2) return;
     link.resetAt = now;
     this.#transport.reset(link.member.id, silent ? 'silent' : 'pings are not answered');

@@ -34,7 +34,10 @@ export class Route {
   directVersion = 0;
   /** When the direct connection opened, or last echoed. All times are monotonic milliseconds. */
   directProvenAt = 0;
-  /** The direct connection opened during the detour and has not echoed, so it may lead to a later process. */
+  /**
+   * The direct connection opened during the detour, and has not echoed yet. The peer may have restarted meanwhile, so
+   * the kept frames must not be resent on it: the new process would get frames that were meant for the earlier one.
+   */
   isDirectUnproven = false;
   detour: Detour | undefined = undefined;
   round: ProbeRound | undefined = undefined;
@@ -72,7 +75,10 @@ export class Route {
     return this.detour?.via ?? (this.directVersion > 0 ? this.peer : undefined);
   }
 
-  /** A round in progress has no probe on the new connection, and would count against it. */
+  /**
+   * Handles a new direct connection. A round in progress is discarded: it sent no probe on this connection, and would
+   * take the missing echo as proof that the direct path is slow.
+   */
   directOpened(version: number, now: number): void {
     this.directVersion = version;
     this.isDirectUnproven = this.detour !== undefined;
@@ -110,7 +116,8 @@ export class Route {
     this.#occupiedUntil = Math.min(until, now + silenceMaxMs);
     this.#isInBulk = this.#occupiedUntil - now > heartbeatIntervalMs / 4;
     this.#bytes = 0;
-    // Nothing ages while the path is in doubt.
+    // Do not discard old frames while rounds prefer a detour to the direct path. They may still be stuck on that path,
+    // and the change to the detour must send them again.
     if (now < this.#rotateAt || (this.#roundsAgainst > 0 && this.detour === undefined)) return;
     this.#rotateAt = now + silenceMaxMs;
     this.sent.rotate();

@@ -16,7 +16,7 @@ export class SentFrames {
   /** So many more generations must pass before every recent frame is kept again. */
   #generationsIncomplete = 0;
 
-  /** True if the frames of at least one whole generation by `rotate` are kept. */
+  /** True if no recent frame was skipped or displaced by the size limit, so that resending `all` loses nothing. */
   get isComplete(): boolean {
     return this.#generationsIncomplete === 0;
   }
@@ -33,7 +33,10 @@ export class SentFrames {
     this.#newer.raw(frame);
   }
 
-  /** Records a frame that is not kept. The earlier ones are useless without it. */
+  /**
+   * Records a frame that is not kept, and discards the earlier ones. Resending those could not close the gap that this
+   * frame leaves.
+   */
   skip(): void {
     this.clear();
     this.#generationsIncomplete = 2;

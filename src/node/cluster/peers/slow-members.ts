@@ -17,7 +17,7 @@ import { delayOf, medianOf, SAMPLES_KEPT } from './peer-delay.ts';
 const slowFactor = 4;
 /** A member stays slow for so many heartbeat intervals, because a starved process has good moments. */
 const slowIntervals = 15;
-/** Its own work excuses at most so many times `floorMs`. */
+/** The CPU time that a member reports is subtracted from its delay, up to so many times `floorMs`. */
 const excusedFloors = 4;
 
 /** This node and its peers. */
@@ -80,8 +80,11 @@ export class SlowMembers {
   }
 
   /**
-   * Returns true if a live member is clearly slower than `count` of the others. Its own work excuses some delay, because a
-   * leader has more of it than a follower. It does not excuse all, because a slow CPU looks the same.
+   * Returns true if a live member is clearly slower than `count` of the others.
+   *
+   * The CPU time that the member reports is subtracted from its delay. A leader has more work than a follower, and
+   * would otherwise count as slow just for leading. The subtraction is limited, because a member with a slow CPU
+   * reports much CPU time too, and would never be found.
    */
   isSlowAmong(id: NodeId, members: readonly NodeId[], count: number, now: number): boolean {
     const totalMs = this.delayMsOf(id, now);
@@ -94,8 +97,9 @@ export class SlowMembers {
   }
 
   /**
-   * Like `isSlowAmong`, but the others must have been fast in a reply of the last moments. When all links turn slow at once,
-   * a busy one shows it long before an idle one does.
+   * Like `isSlowAmong`, but it compares only with members that were fast in a recent reply. When all links turn slow at
+   * once, a busy link shows that long before an idle one. The member on the busy link would then look slower than the
+   * others, only because their samples are outdated.
    */
   isProvenSlowAmong(id: NodeId, members: readonly NodeId[], count: number, now: number): boolean {
     const totalMs = this.delayMsOf(id, now);

@@ -5,7 +5,7 @@ import type { Topology } from '../../../topology/topology.ts';
 import type { InFlightRequests } from '../../runtime/in-flight-requests.ts';
 import type { TimestampContext } from '../identity/timestamps.ts';
 
-/** What a change of policy asks of the replicated logs. `logged/groups.ts` implements and describes it. */
+/** What a change of policy asks of the replicated logs. `src/node/logged/groups.ts` implements and describes it. */
 export interface PolicyGroups {
   settleAll(done: (isSettled: boolean) => void): void;
   markUnverified(): void;

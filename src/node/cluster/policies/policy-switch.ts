@@ -123,9 +123,12 @@ export class PolicySwitch {
   }
 
   /**
-   * A leader reads only its own rows, and a write of the old path may have missed it: its coordinator crashed, or the
-   * leader was slow or had a full disk, and the switch passed over it. So it reads a majority instead, until it has
-   * compared its rows with the other replicas. That begins before any node can have finished its switch.
+   * Makes the leaders on this node read from a majority, until their rows are compared with the other replicas.
+   *
+   * A leader normally reads only its own rows. A leaderless write of the old path may be missing there: its coordinator
+   * crashed, or the switch passed over the leader because it was slow or had a full disk. The leader would then return,
+   * or update, an outdated value. A node first calls this when it learns of the change, and so before it lets any other
+   * node finish its switch.
    */
   #distrustOwnRows(): void {
     if (this.#entersLog) this.#context.groups.markUnverified();
@@ -180,7 +183,9 @@ export class PolicySwitch {
   *#run(): SwitchSteps {
     const context = this.#context;
     yield* this.#askAll('answered');
-    // A log that has borrowed partitions delivers their rows to the owner's log, which may have been settled before.
+    // A log that has borrowed partitions delivers their rows to the owner's log. The first pass may settle the owner's
+    // log before those rows arrive, and the new path would then read without them. So a cluster with several groups
+    // takes a second pass.
     yield* this.#settleLogs();
     if (context.topology.members.length > context.n) yield* this.#settleLogs();
     if (!context.topology.hasSites) yield* this.#askAll('replicated');
@@ -194,7 +199,8 @@ export class PolicySwitch {
 
   #end(): void {
     const { log, now } = this.#context;
-    // The comparison must cover the last writes of the old path too.
+    // A comparison that began with the switch may have ended before the last writes of the old path. The leader would
+    // then trust rows that lack those writes, so it must compare again.
     this.#distrustOwnRows();
     this.#switch = undefined;
     log.write('info', 'policy-switched', {

@@ -140,8 +140,11 @@ export class RequestGate {
   }
 
   /**
-   * Starts the held requests in order. A second change may have made the key of one leaderless while it waited. If its
-   * connection has pipelined others beside it, no log would order them as the connection assumed, so it fails.
+   * Starts the held requests in order.
+   *
+   * A connection pipelines the requests for logged keys, and relies on the log to order them. A second change may have
+   * made such a key leaderless while its request waited. That request could now run out of order with the others of its
+   * connection, so it fails instead, unless it is the connection's only one.
    */
   open(): void {
     const held = this.#takeAll();

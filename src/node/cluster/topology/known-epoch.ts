@@ -11,14 +11,18 @@ export function knowsEpoch({ topology, links, now, self }: EpochContext, id: Nod
   return id === self || (link !== undefined && links.view(link, now()).epoch >= topology.epoch);
 }
 
-/** Returns true if every member has. This node has once its startup is complete. */
+/**
+ * Returns true if every member has stored the current epoch. This node always counts, so call it only once its startup
+ * is complete.
+ */
 export function doAllKnowEpoch(context: EpochContext): boolean {
   return context.topology.members.every(({ id }) => knowsEpoch(context, id));
 }
 
 /**
- * Returns true if every member has, except for at most one that has settled the epoch without storing it. Two such members
- * could restart with an earlier epoch, and be the majority of a former replica set.
+ * Returns true if every member has stored the current epoch, except for at most one that has settled it while its disk
+ * is stalled. Such a member may restart with an earlier epoch. Alone it is a majority of no replica set, but two of
+ * them could be the majority of a former one, and serve requests without the current replicas.
  */
 export function doAllUseEpoch(context: EpochContext): boolean {
   const { topology, links, now } = context;

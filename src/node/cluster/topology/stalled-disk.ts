@@ -9,7 +9,11 @@ import { DELAYS_VERSION } from '../../../wire/gossip-messages.ts';
 import type { TopologyContext } from './context.ts';
 import { hasStalledDisk } from './known-epoch.ts';
 
-/** Returns true if no policy trusts a single replica, with a write or with a strict read. */
+/**
+ * Returns true if no policy depends on a single replica, so that a change may pass one. With W=1, the stalled member
+ * may hold the only copy of an acknowledged write. With a strict leaderless R=1, it could restart with an earlier epoch
+ * and answer a read alone, from outdated rows.
+ */
 export function isNoReplicaEssential({ n, topology }: TopologyContext, policies: readonly Policy[]): boolean {
   const readsAlone = (policy: Policy): boolean =>
     policy.r === 1 && hasStrictQuorumOverlap(policy, n) && !isLoggedPolicy(policy, n);
@@ -22,9 +26,12 @@ export function mayPassOwnDisk(context: TopologyContext, topology: Topology): bo
   const { self, links, readiness } = context;
   const { change, read, next } = topology;
   if (!hasStalledDisk(context, self) || change === undefined) return false;
-  // A member that is gone may come back with an earlier epoch too.
+  // A member that is declared gone may come back with an earlier epoch, and so may this node. Together they could be
+  // the majority of a former replica set. A node that joins must store its rows, and one that leaves must deliver its
+  // hints.
   if (change.gone.length > 0 || !read.has(self) || !next.has(self)) return false;
-  // An earlier release would not notice a second such member.
+  // At most one member may pass its disk, which the proposer checks with `doAllUseEpoch`. A proposer of an earlier
+  // release lacks that check, and would advance the change with two such members.
   return (
     readiness.reason !== 'new' &&
     [...links.all()].every(({ version }) => version === 0 || version >= DELAYS_VERSION)

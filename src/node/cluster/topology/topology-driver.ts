@@ -223,7 +223,8 @@ export class TopologyDriver {
       }
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
-      // The change in progress may be this request's own.
+      // An earlier proposal of this request may have been chosen. `applyRequest` then rejects the request because of
+      // the change that it began itself, and the operator would get an error for a change that is under way.
       if (topology.change?.id === queued.changeId) this.#succeed(queued);
       else this.#answer(queued, error);
       return;
@@ -347,7 +348,8 @@ export class TopologyDriver {
    */
   #isRemovalWithoutMajority({ request, confirmUntil }: QueuedChange, now: number): boolean {
     if (request.kind !== 'remove' && request.kind !== 'replace') return false;
-    // The pending epoch may be this request's own.
+    // The epoch that awaits installation may be the one that this request proposed. Failing the request now would
+    // advise the operator to force a removal that has already been chosen.
     if (this.#actions.hasPendingEpoch()) return false;
     const { topology, links, self } = this.#context;
     const { voters } = topology;
@@ -420,9 +422,12 @@ export class TopologyDriver {
   }
 
   /**
-   * True if this node accepted the change's last epoch, which is proposed only after all members have
-   * settled. A departing member may be the only one to learn that it was chosen, and can then no longer
-   * report that it had settled.
+   * True if this node accepted the change's last epoch. That proves that all members have settled, since the epoch is
+   * proposed only then.
+   *
+   * The remaining members may all restart after their votes, so that only a departing member learns that the epoch was
+   * chosen. That member leaves, and never again reports that it has settled. Without this proof, the others would wait
+   * for its report forever.
    */
   get #hasVotedForEnd(): boolean {
     const { phase, change } = this.#context.topology;

@@ -210,14 +210,18 @@ export class TopologyHandler implements FamilyHandler {
         this.#tryFinishStart(this.#context.now());
       }
     };
-    // A change may have passed this node, which then got the latest epoch over HTTP.
+    // This node may have missed epochs, and got the latest over HTTP. If a change moved its partitions meanwhile, it
+    // would serve them without the rows of the handover. `beforeStore` marks those as lost, in the write batch of the
+    // epoch.
     if (!this.#context.identity.opened.isNew) this.#deps.beforeStore(known, topology);
     this.#context.replica.writeMetadata(topologyKey, encodeTopologyRecord(this.#bytes()), { stored }, true);
   }
 
   /**
-   * Learns the value that this node accepted as the only voter, which is thereby chosen. There may be no
-   * second vote if that epoch removed the other member.
+   * Learns the value that this node accepted before it restarted, if it is the only voter: that vote alone chose the
+   * epoch. Voting again may be impossible, because a restarted node votes only once a majority of the members has
+   * answered its disk check. If the epoch removed the other member, that member may have learned it and left, and would
+   * never answer.
    */
   #learnOwnChoice(): void {
     const { topology, self } = this.#context;
@@ -384,7 +388,8 @@ export class TopologyHandler implements FamilyHandler {
     const { epoch, phase } = topology;
     log.write('info', 'topology-learned', { epoch, phase, before: before.epoch });
     this.#pending = { topology, value, isStored: false, storedAt: 0, storeAgainAt: Infinity };
-    // A retry must not overwrite the record of the later epoch.
+    // The current epoch may still await a retry of its own write. Both epochs use the same record, so cancel that
+    // retry: it would replace the later epoch on disk with the earlier one.
     if (this.#unstored !== undefined) this.#unstored.storeAgainAt = Infinity;
     this.#store(this.#pending);
   }

@@ -240,8 +240,8 @@ export class RepairHandler implements FamilyHandler {
   topologyChanged(_before: Topology, topology: Topology): void {
     const { self, links, now } = this.#context;
     for (const outgoing of this.#sessions) {
-      // This node may delete the rows of a partition that it lost, and a peer must not mistake that for
-      // client deletions.
+      // This node deletes its rows of a partition that it no longer replicates. A session that continued would show the
+      // peer that those rows are missing, and the peer could take them for deleted by a client and drop its own copies.
       const isLost = outgoing.partitions.some((partition) => !topology.isHolder(partition, self));
       if (isLost || !topology.has(outgoing.peer.state.peer)) outgoing.session.abandon(replicasChangedError());
     }
@@ -322,7 +322,8 @@ export class RepairHandler implements FamilyHandler {
       this.#startOnDemand(peer, work);
       return;
     }
-    // Every replica of every other site compares with a returning node. In the same order, each would send the same rows.
+    // When a node returns, every replica of every other site compares with it. If all took the partitions in the same
+    // order, they would send the same rows at once. So each starts at a random partition.
     const from = this.#isInOtherSite(peer)
       ? () => this.#random.u32() % this.#table.partitionCount
       : undefined;

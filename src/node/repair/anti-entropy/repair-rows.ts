@@ -405,7 +405,9 @@ export class RepairRows implements LocalRows {
       done(new CodedError('clock-offset', 'fail', 'the timestamp of a row is too far ahead of our clock'));
       return;
     }
-    // The siblings do not advance any peer record, since the peer may send rows that are not yet durable.
+    // Unlike `observeRow`, this does not advance the peer records of the members that wrote the row's siblings. The
+    // peer may send a row before it is durable there, and a record ahead of its disk would look like data loss after a
+    // crash.
     observeTimestamp(context, timestamp);
     const partition = this.#table.partitionOfSlot(rowKeySlot(rowKey));
     let from = this.#receivedFrom.get(peer);

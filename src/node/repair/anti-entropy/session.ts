@@ -386,7 +386,9 @@ export class RepairSession {
         this.#finish(undefined);
       });
     } else if (local.token(partition, peer) !== this.#tokenOurs) {
-      // Another node delivered rows meanwhile, which may have been deleted below the peer's horizon.
+      // A third node delivered rows during this session, which the comparison may have missed. The peer may have
+      // deleted such a row and collected its tombstone. If this node adopted the peer's horizon now, it would keep the
+      // deleted row.
       outcome.unresolved++;
       this.#finish(undefined);
     } else {

@@ -248,7 +248,8 @@ export class DiskLossDetector implements FamilyHandler {
     const missing = identity.opened.isNew ? describeEmptyDisk(peer) : describeLoss(peer, record, expected);
     loss.peerGenerationMax = Math.max(loss.peerGenerationMax, generation);
     if (missing === undefined) {
-      // Its record is of this generation, not of an earlier one.
+      // A record of an earlier generation reveals no new loss, but shows that the member knew this node before it lost
+      // data. Only a record of the current generation proves that there is nothing to recover from the member.
       if (generation === expected.generation) this.#rebuild.nothingToRecoverFrom(peer);
       return;
     }
@@ -361,7 +362,8 @@ export class DiskLossDetector implements FamilyHandler {
    */
   topologyChanged(before: Topology, topology: Topology): void {
     const { identity, readiness, links, replica } = this.#context;
-    // Repeat this, since a loss may have been found after the epoch was stored.
+    // This ran once before the epoch was stored. A loss found since then marked only the partitions of the previous
+    // epoch, so repeat it. Otherwise the partitions that this epoch adds would count as ready.
     this.#rebuild.beforeTopologyChange(before, topology);
     this.#rebuild.topologyChanged(topology);
     const wasOnlyMember = this.#answers.size === 0;

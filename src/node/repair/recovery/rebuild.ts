@@ -144,7 +144,9 @@ export class Rebuild {
     const { readiness, self, wall } = this.#context;
     const { reason, sinceWall } = readiness;
     if (next.phase === 'copy' && reason === undefined) return;
-    // The write batch of an earlier epoch may fail, and this one succeed.
+    // An earlier epoch may have marked partitions as lost in a write batch that then failed. Store the marks with this
+    // epoch too. Otherwise the node could restart with this epoch and without the marks, and serve partitions that lack
+    // rows.
     if (reason === 'lost') this.#store();
     const gained: number[] = [];
     for (let partition = 0; partition < next.partitionCount; partition++) {
@@ -381,7 +383,8 @@ function hasMissedHandover(
   partition: number,
   hasAppliedLogs: boolean,
 ): boolean {
-  // Reads move in epoch 3 at the earliest.
+  // Without the earlier table, assume that the replica set differs wherever it can. The first change copies in epoch 2
+  // at the earliest, so no reads move before epoch 3.
   if (before === undefined) return next.epoch >= 3 && (next.phase === 'switch' || next.phase === 'steady');
   const list = next.read.preferenceListOfPartition(partition);
   const isSame = (table: Table | undefined): boolean => {

@@ -230,7 +230,8 @@ export class HorizonHandler implements FamilyHandler {
       return { heldBy: self, reason: 'it lost data and is still rebuilding' };
     if (!this.#deps.isClockConfirmed())
       return { heldBy: self, reason: 'its clock disagrees with most other nodes' };
-    // A member declared gone is reinstated, with its hints, if the change is cancelled.
+    // A member declared gone is reinstated if the change is cancelled. Its hints do not limit the horizon meanwhile, so
+    // it could return with acknowledged writes that the replicas then refuse as behind the fence.
     const [lost] = topology.lost;
     if (lost !== undefined)
       return { heldBy: lost.id, reason: 'a membership change that excludes it can still be cancelled' };
@@ -411,7 +412,10 @@ export class HorizonHandler implements FamilyHandler {
     return time > timestampNow(this.#context) - limits.horizonMarginMs / 2 ? 0 : undefined;
   }
 
-  /** Returns true if a log holds a row at or below `time`, which no replica may have applied yet. */
+  /**
+   * Returns true if a log holds a row at or below `time`, which no replica may have applied yet. The proof compares
+   * only applied rows, so it could find the replicas equal although that row is still to appear behind the fence.
+   */
   #hasUnappliedRowBelow(partition: number, time: number): boolean {
     return this.#context.groups.oldestUnappliedTime(partition) <= time;
   }

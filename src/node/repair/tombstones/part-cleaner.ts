@@ -254,8 +254,9 @@ export class PartCleaner {
   }
 
   /**
-   * Returns a predicate for the values that a head row leaves alive. If none names their series, those are the
-   * values so recent that one may still arrive.
+   * Returns a predicate for the values of a part that its head row leaves alive. If the head row is missing or does not
+   * name the series, a version that names it may still be in transit. Values later than `settledUpTo` are therefore
+   * kept, and only earlier ones count as dead.
    */
   #aliveUnder({ head: rowKey, settledUpTo }: Job, head: Row | undefined, series: ByteString): IsAlive {
     if (head === undefined) return ({ event }) => event.time > settledUpTo;

@@ -173,7 +173,9 @@ export class Evictions {
     const { replica, capacity, plans, self } = context;
     const slot = rowKeySlot(rowKey);
     const fence = replica.horizons.fence(slot);
-    // Only up to the horizon is the replica known to hold every write, such as a PERSIST.
+    // The tombstone of a row behind the fence gets a timestamp above the fence, and so supersedes every write in
+    // between. This replica is known to hold all writes only up to the horizon. If it lacks a later PERSIST, the
+    // tombstone would delete a key that a `volatile` policy must keep.
     const isUnproved = fence > replica.horizons.horizonOf(replica.horizons.partitionOf(slot));
     if (timestampTime(evicted) <= fence && isUnproved && !capacity.limit.policy.startsWith('allkeys'))
       return undefined;
@@ -223,7 +225,8 @@ export class Evictions {
     const isEvictable = capacity.evicts && policies.mayEvict(key);
     if ((isEvictable && capacity.limit.policy.startsWith('allkeys')) || isLinearizablePolicy(policy, n))
       return {};
-    // A fallback node may hold a renewal, so the collection waits for the horizon.
+    // A fallback node may hold the only copy of a write that extended the expiry, and no quorum of replicas would see
+    // it. Deleting the collection now could delete a live key, so it is left until the horizon has passed its expiry.
     if (!isEvictable && !policy.strict && topology.members.length > n) return undefined;
     const r = isEvictable ? Math.max(policy.r, n + 1 - Math.min(n, policies.leastW(key))) : n;
     return { policy: { ...policy, r: Math.min(r, n) }, needsMajority: true };

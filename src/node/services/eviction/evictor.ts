@@ -228,7 +228,8 @@ export class Evictor implements FamilyHandler {
   #makeRoom(isTick: boolean): void {
     const { capacity, accesses, replica, now } = this.#context;
     if ((!isTick && this.#bytesToEvict() === 0) || !this.#deps.mayEvict()) return;
-    // A node that cannot store tombstones never shrinks, and would empty the other replicas.
+    // While storage rejects its write batches, this node's data does not shrink, but the other replicas apply its
+    // evictions. It would keep evicting until they were empty.
     if (replica.isLastBatchLost) return;
     accesses.now = timestampNow(this.#context);
     this.#mustYield = false;

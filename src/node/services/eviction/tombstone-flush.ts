@@ -48,7 +48,10 @@ export class TombstoneFlush {
       this.#flush(now);
   }
 
-  /** A minority may have missed that a prefix was protected. */
+  /**
+   * True if every key may be evicted. That needs a live majority: a node in a minority may have missed that a prefix
+   * was put under NOEVICT, and its flush would delete the protected keys in the whole cluster.
+   */
   get #mayEvictAll(): boolean {
     const { capacity, links, topology } = this.#deps.context;
     const live = 1 + [...links.all()].filter((link) => link.live).length;

@@ -103,7 +103,8 @@ function describe(participants: Participants, views: ReadonlyMap<NodeId, NodeVie
         const page = reply === undefined ? undefined : decodePage(reply);
         read.get(node)!.push(...(page?.entries ?? []));
         if (page !== undefined && page.end !== to) return readFrom(node, page.end);
-        // Part of a log would hold part of a transaction.
+        // Use a node's log tails only if all their pages have arrived. A transaction's rows may span two pages, and the
+        // snapshot would otherwise contain only some of them.
         if (page !== undefined) for (const { value } of read.get(node)!) tails.add(value);
         if (--left === 0)
           done(undefined, { participants, views, replicas, wall, flushes, pendingRows: tails.rows });

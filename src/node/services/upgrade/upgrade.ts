@@ -79,7 +79,8 @@ export class Upgrade implements FamilyHandler {
   constructor(context: UpgradeContext, deps: UpgradeDependencies) {
     this.#context = context;
     this.#deps = deps;
-    // An earlier release may have run since a stage was stored, unless the directory is sealed.
+    // While the directory is not sealed, an earlier release may have run on it and written new records. A stored stage
+    // then proves nothing, so the conversion starts again.
     this.#stage = deps.sealDirectory === undefined ? storedStage(deps.storage) : 'waiting';
     this.isPending = this.isConverting;
     this.#exchange = new RecordExchange(context, deps.storage);
@@ -124,7 +125,11 @@ export class Upgrade implements FamilyHandler {
     this.#updatePending();
   }
 
-  /** A member with an empty disk waits too. It would otherwise serve, and rebuild from, rows that lack the last writes. */
+  /**
+   * Updates `isPending`. A node with an empty disk has nothing to convert, but waits too while a peer is converting.
+   * The rows of that peer lack the writes that are only in records, and the node would serve such rows and rebuild from
+   * them.
+   */
   #updatePending(): void {
     const isPeerConverting = this.#peers.some((link) => link.up && isUnfinished(this.#peerStages.get(link)));
     const isPending = this.#stage === 'none' ? isPeerConverting && !this.#isAnyPeerDone : this.isConverting;
@@ -145,7 +150,11 @@ export class Upgrade implements FamilyHandler {
     }
   }
 
-  /** The stage is stored first, because a sealed directory without one counts as new. */
+  /**
+   * Stores the stage, and only then seals the directory. A sealed directory without a stage counts as new, so in the
+   * other order a crash between the two steps would make the node skip the conversion, and lose the writes in its
+   * records.
+   */
   #seal(): void {
     const { sealDirectory } = this.#deps;
     assert(sealDirectory !== undefined, 'only a node with an unsealed directory waits');
