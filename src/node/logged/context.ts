@@ -1,6 +1,5 @@
 /** The parts of the node that the replicated logs use, whatever the lane of a request. */
 
-import type { PlanCache } from '../../quorum/plan.ts';
 import type { PartitionReadiness } from '../../replica/partition-readiness.ts';
 import type { Topology } from '../../topology/topology.ts';
 import type { CrossSlotMode } from '../api/options.ts';
@@ -22,7 +21,6 @@ export interface GroupsContext extends TimestampContext {
   readonly crossSlot: CrossSlotMode;
   readonly readiness: PartitionReadiness;
   readonly peerRecords: PeerRecords;
-  readonly plans: PlanCache;
   readonly inFlight: InFlightRequests;
   readonly scripts: ScriptRegistry;
   readonly collections: Collections;

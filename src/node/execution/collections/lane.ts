@@ -2,8 +2,9 @@
 
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionReadiness } from '../../../replica/partition-readiness.ts';
+import type { Replica } from '../../../replica/replica.ts';
 import type { LaneScope } from '../../../wire/messages.ts';
-import type { TimestampContext } from '../../cluster/identity/timestamps.ts';
+import type { Links } from '../../cluster/peers/links.ts';
 import type { Lane } from '../../cluster/sites/lane.ts';
 import type { InFlightRequests } from '../../runtime/in-flight-requests.ts';
 import type { Collections } from './collections.ts';
@@ -14,7 +15,9 @@ export interface GroupLeaders {
   reportedLeaderOf(replicas: readonly NodeId[]): NodeId | undefined;
 }
 
-export interface CollectionsLane extends Lane, TimestampContext {
+export interface CollectionsLane extends Lane {
+  readonly links: Links;
+  readonly replica: Replica;
   readonly readiness: PartitionReadiness;
   readonly inFlight: InFlightRequests;
   readonly collections: Collections;

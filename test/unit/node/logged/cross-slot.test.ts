@@ -23,8 +23,8 @@ function begin(options: PumpedOptions = {}) {
     ...{ nodes: 5, policy: 'PC/EC', updates: OPERATIONS, crossSlot: 'atomic' },
     ...options,
   });
-  const { layout, context } = cluster.node('n1').groups;
-  const candidatesOf = (slot: number) => layout.ownerOf(context.plans.of(slot))!.candidates;
+  const { layout, lane } = cluster.node('n1').groups;
+  const candidatesOf = (slot: number) => layout.ownerOf(lane('cluster').plans.of(slot))!.candidates;
   /** Returns the keys of the group of these members. */
   const keysOf = (...members: string[]) =>
     names.filter((key) => candidatesOf(slotOf(key)).every((id) => members.includes(id)));
