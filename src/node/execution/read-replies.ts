@@ -42,7 +42,8 @@ function replyOf(
   row: Row | undefined,
 ): Row | CodedError | undefined {
   if (!raw) return visibleRow(lane, rowKey, row, policy);
-  // The forwarding node may not know of the flush.
+  // Remove the values that a flush has deleted. The node that forwarded the read may not know of the flush yet, and would
+  // return them to its client.
   return row && withoutFlushed(rowKey, row, visibleFlushMark(lane, rowKey, row, policy));
 }
 

@@ -117,7 +117,7 @@ export class HotCopies {
       copy.refreshAt = sentAt + (!copy.isUsable ? windowMs : isCurrent ? refreshMs : refreshMinMs);
       if (!isCurrent) return;
       copy.readAt = copy.isUsable ? sentAt : -Infinity;
-      // The row is a view of a frame.
+      // Copy the row, because it is a view that would keep its frame in memory.
       copy.row = copy.isUsable && row !== undefined ? new Uint8Array(row) : undefined;
     });
   }

@@ -40,7 +40,10 @@ export class LeaderlessReads {
   readonly #lane: LeaderlessLane;
   /** The reads started in this iteration, which other reads of the same key may join. */
   #shared: Map<RowKey, QuorumRead> = new Map();
-  /** `Links.framesSent` before those reads. Once a peer has been asked, its answer may predate a later read. */
+  /**
+   * `Links.framesSent` before those reads started. Once a frame has left, a peer may already have answered them. A read that
+   * joined after that could miss a write that was acknowledged before it arrived.
+   */
   #framesSent = 0;
 
   constructor(lane: LeaderlessLane) {
@@ -255,7 +258,8 @@ export class LeaderlessReads {
 
   /** Runs an admitted read without a leader. */
   route(key: ByteString, policy: Policy, deadline: number, options: ReadOptions, done: ReadDone): void {
-    // A forwarded read waits for the budget of its coordinator, whose own reads may wait for this node's.
+    // Release the budget for large values first. A forwarded read waits for its coordinator's budget, which may be held by
+    // reads that the coordinator has forwarded to this node. If both kept their budgets, each would wait for the other.
     options.releaseBudget?.();
     const lane = this.#lane;
     const rowKey = rowKeyOf(key);

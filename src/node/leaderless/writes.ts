@@ -59,7 +59,8 @@ export class LeaderlessWrites {
     if (plan.targets.length > 1 || !plan.selfIsReplica || lane.scope === 'site') return undefined;
     if (isSiblingsPolicy(policy) || hasStrictQuorumOverlap(policy, lane.n)) return undefined;
     const { replica } = lane;
-    // A caller that never yields to the event loop would keep eviction from running.
+    // Eviction runs between iterations of the event loop. An embedding caller that writes in a synchronous loop would keep it
+    // from running, so the write takes the asynchronous path while eviction is overdue.
     if (!replica.mayPut(rowKey) || lane.capacity.isEvictionOverdue) return undefined;
     try {
       const row = encodeRowTransient(rowKey, body, nextTimestamp(lane));

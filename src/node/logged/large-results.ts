@@ -59,7 +59,7 @@ export function sendLargeResults(context: GroupsContext, link: Link, group: numb
   return { ...answer, results };
 }
 
-/** Reads a message from `transfer` on. Returns the answer once it is complete. */
+/** Reads one message, whose origin and number the caller has already read. Returns the answer once it is complete. */
 export function receiveFragment(
   request: { transfer: ResultTransfer | undefined },
   reader: ByteReader,

@@ -41,7 +41,8 @@ export class ApplyBarriers {
     );
     const timeoutMs = context.limits.requestTimeoutMs / 2;
     const until = context.now() + timeoutMs;
-    // A borrower may hold acknowledged rows for this node.
+    // The wide group logs the writes to a lent partition, and delivers their rows to the owner afterwards. Acknowledged rows
+    // may thus be missing from this node's logs, so each borrower is asked to deliver them first.
     const borrowers = new Set(
       replicas.flatMap(({ state }) =>
         [...state.loans].flatMap(([unit, { to }]) => (includes(unit >> 1) ? [to] : [])),

@@ -69,7 +69,10 @@ export class InFlightRequests {
   #id: number;
   #answered = 0;
   #copyAt = 0;
-  /** The number of unanswered requests that have no entry of their own. */
+  /**
+   * The number of unanswered requests that have no entry in this table, such as those of the log. Their owners count them
+   * here.
+   */
   sharedCount = 0;
   /** True once the node is stopping. No new request may start. */
   closed = false;
@@ -97,8 +100,9 @@ export class InFlightRequests {
   }
 
   /**
-   * Returns true if clients use less than half of their limit, and could use all of it beside `count` more writes. An idle
-   * node takes any number, since it would otherwise never take them.
+   * Returns true if `count` writes for which no client waits may start. Clients must be using less than half of their limit,
+   * and the table must keep room for all of that limit. If no such write is in flight, any count is allowed: a large message
+   * would otherwise be refused forever.
    */
   hasRoomForBackground(requestsMax: number, count: number): boolean {
     if (2 * this.unanswered >= requestsMax) return false;

@@ -69,7 +69,11 @@ export function deadlineError(
   return new CodedError('deadline-exceeded', outcome, `the ${operation} did not finish in time`);
 }
 
-/** Replaces the outcome of one attempt by that of its request. */
+/**
+ * Turns the error of a request's last attempt into the error of the request. That attempt may have written nothing while an
+ * earlier one took effect, and the client must then not be told that nothing was written.
+ * @param isInDoubt an earlier attempt may have been executed
+ */
 export function withOutcome(error: CodedError, isReadOnly: boolean, isInDoubt: boolean): CodedError {
   const { code, outcome, message } = error;
   if (isReadOnly) return outcome === 'none' ? error : new CodedError(code, 'none', asRead(message));

@@ -101,7 +101,10 @@ export class Budget {
     return this.#balance > 0 || this.#prepaidWork > 0;
   }
 
-  /** @param work the same in rows. If work is prepaid, it is charged instead of the amount */
+  /**
+   * Charges work that was done.
+   * @param work its size in rows. While prepaid work is left, this is deducted from that, and the balance is unchanged
+   */
   spend(amount: number, work = 0): void {
     const { debtMax = Number.POSITIVE_INFINITY } = this.#options;
     if (work > 0 && this.#prepaidWork > 0) this.#prepaidWork -= work;
@@ -180,7 +183,10 @@ export class Throttle {
     this.urgent.prepay(hasManyTombstones ? work : 0);
   }
 
-  /** Counts rows that changed in storage. A reclaiming job subtracts its own, or it would pay for itself without limit. */
+  /**
+   * Counts rows that changed in storage, each of which pays for some reclaiming. A reclaiming job subtracts the rows that it
+   * changes itself. Otherwise each of its steps would pay for the next, and the job would never be throttled.
+   */
   countWrites(rows: number): void {
     this.#writes += rows;
   }

@@ -138,7 +138,11 @@ export class Admission {
   }
 }
 
-/** The origin waits longer than the node that runs a request, which knows at its deadline whether anything was written. */
+/**
+ * Returns the origin's deadline for a request whose coordinator or leader has given it `milliseconds` more. The origin waits
+ * a little longer than that node, which knows at its deadline whether anything was written. If the origin gave up first, it
+ * would have to report an unknown outcome.
+ */
 export function extendedDeadline(
   { now, limits, log }: NodeContext,
   slot: number,

@@ -75,7 +75,7 @@ export class LargeRequests {
     this.#wake = wake;
   }
 
-  /** True while large requests are about. Only then is it worth looking up the size of a row before reading it. */
+  /** True if a large request is running or waiting. Only then is it worth looking up the size of a row before reading it. */
   get isActive(): boolean {
     return this.#hasStarted || this.#inFlightBytes > 0 || this.#waiting.size > 0;
   }
@@ -85,7 +85,10 @@ export class LargeRequests {
     return this.#waitingWrites.size > 0 && this.#waitingWrites.has(key);
   }
 
-  /** Records that a read outside the queue found a large row. */
+  /**
+   * Records that this iteration has handled a large row, possibly outside the queue, so that no further large request starts
+   * in it.
+   */
   recordLargeRow(): void {
     this.#hasStarted = true;
     this.#wake();

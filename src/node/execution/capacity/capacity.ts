@@ -45,7 +45,11 @@ export class Capacity {
   readonly #self: NodeId;
   readonly #size: DataSize;
   readonly #limits: MemoryLimits;
-  /** The limit or, after the limit was lowered or the node has caught up, the least size since then. */
+  /**
+   * The size on which the tolerated overshoot is based. It is normally the limit. After the limit was lowered or the node has
+   * caught up, the data may be far above the limit, and all writes would be refused until eviction has finished. It is then
+   * the least size since that event, so writes are admitted while the data shrinks.
+   */
   #baseBytes = 0;
 
   constructor(self: NodeId, size: DataSize, limits: MemoryLimits) {

@@ -132,7 +132,10 @@ export class KeyAccesses {
     return { ageMs: Math.min(ageMs, access.ageMs), frequency: access.frequency };
   }
 
-  /** All nodes count the same minute boundaries. Otherwise `merge` would undo each one's decay. */
+  /**
+   * Returns a frequency after its decay. All nodes decay at the same minute boundaries, because `merge` keeps the greater of
+   * two frequencies: a node that had not decayed yet would otherwise undo the decay at the others.
+   */
   #decayed(frequency: number, ageMs: number): number {
     const minutes = Math.floor(this.now / decayMs) - Math.floor((this.now - ageMs) / decayMs);
     return Math.max(0, frequency - minutes);
@@ -142,7 +145,8 @@ export class KeyAccesses {
   takeUnshared(): ReadonlyMap<Plan, readonly number[]> {
     const unshared = this.#unshared;
     if (unshared.size > 0) this.#unshared = new Map();
-    // The access may have been a DEL. Sharing it would pass the count on to the next key of that name.
+    // The access may have been a DEL, after which the replicas forget the key. If it were shared, they would record its
+    // frequency again, and the next key of that name would inherit it.
     if (this.countsFrequency) for (const pairs of unshared.values()) this.#removeForgotten(pairs);
     return unshared;
   }

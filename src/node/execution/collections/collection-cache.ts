@@ -185,8 +185,9 @@ export class CachedCollection {
   }
 
   /**
-   * Sets the pending rows of the next user. That may be a batch without a leader, or after a membership change the leader of
-   * another group. The index may hold writes that the former user has not committed, so those parts are read again.
+   * Sets the pending rows of the collection's next user, which may be a batch without a leader or, after a membership change,
+   * the leader of another group. The index may contain writes that the previous leader has not committed. Their parts are
+   * marked as changed, so that they are read again and the next user does not see those writes.
    */
   setPending(pending: PendingRows | undefined): void {
     if (pending === this.pending) return;

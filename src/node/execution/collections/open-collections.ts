@@ -305,7 +305,8 @@ export class OpenCollections implements Collections {
         for (const element of [...changed])
           cached.applyChanged(element, this.#rowOf(cached, element), isAlive);
       });
-      // The index needed a long name that its part no longer has.
+      // The index holds only a prefix of a long name, and reads the rest from the name's part. If a part has changed and no
+      // longer has a name that the index needed, the index cannot be updated, and the collection is loaded again.
       if (collection.isLost && cached.damaged.size === 0) return false;
       if (failure !== undefined) throw failure;
     }
@@ -331,7 +332,10 @@ export class OpenCollections implements Collections {
     cached.timestamp = rowTimestamp(row!).slice();
   }
 
-  /** A separate method, because a closure retains every variable that its sibling closures capture. */
+  /**
+   * Lets the collection read its parts. The callback lives as long as the index, so it is created here and not in `load`. V8
+   * gives the closures of one function a shared context, and the callback would retain all that the others in `load` capture.
+   */
   #readParts(cached: CachedCollection): void {
     cached.collection.readParts((element) => this.#rowOf(cached, element));
   }
@@ -428,7 +432,8 @@ export class OpenCollections implements Collections {
       (error, entries) => {
         if (error !== undefined) onScanEnd(error);
         else if (entries === undefined) onScanEnd();
-        // The rows that a former replica has left may be outdated.
+        // A remote collection ignores local rows. This node may have some from when it was a replica, and they may be
+        // outdated.
         else if (!cached.isRemote) {
           for (const [element, row] of entries) {
             // A corrupt part is read from a quorum later.
@@ -526,7 +531,8 @@ export class OpenCollections implements Collections {
       ({ rowKey, isRemote }) => plans.of(rowKeySlot(rowKey)).selfIsTarget === isRemote,
     );
     for (const { rowKey } of moved) this.#cache.delete(rowKey);
-    // Their deadlines would no longer be extended.
+    // A request's deadline is extended only while `isLoading` finds its collection in the cache. The requests that wait for
+    // these collections would now time out, so they are redirected at once.
     for (const waiter of moved.flatMap(({ waiting }) => waiting?.splice(0) ?? []))
       this.#scanner.later(() =>
         waiter(new InternalRedirect('a large collection has moved while it was loading')),

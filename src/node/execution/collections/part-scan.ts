@@ -53,7 +53,8 @@ export class PartScan {
     }
     const { limit, headsOnly } = options;
     const [first, end] = elementsOf(series);
-    // Taken first: by the end of the scan, storage may have received one of these rows behind the cursor.
+    // Take the rows that storage has not received yet before the scan begins. By its end, storage may have received one of
+    // them behind the cursor, and that row would be neither in a page nor pending.
     const unsubmitted = this.#replica().pendingRows(rowKey + series);
     const page = (from: RowKey): void => {
       const query = { from, to: rowKey + end, limit, bytesMax: PAGE_BYTES, headsOnly };

@@ -61,7 +61,8 @@ export class StandbyCollections {
   }
 
   tick(now: number): void {
-    // An entry would keep its index in memory after eviction.
+    // Forget the loads that have ended. Otherwise this map would keep their indexes in memory after the cache has evicted
+    // them.
     for (const cached of this.#loading.keys()) if (cached.waiting === undefined) this.#loading.delete(cached);
     for (const [rowKey, at] of this.#announced) {
       const cached = this.#cache.get(rowKey);
@@ -118,7 +119,8 @@ export class StandbyCollections {
     this.#announced.set(rowKey, now());
     const cached = this.standBy(rowKey);
     const peer = link.member.id;
-    // A former replica announces what it has used last, but no update could be redirected to it.
+    // While this node loads the collection, it redirects updates to the peer that has it cached. A former replica goes on
+    // announcing the collections that it used last, but origins no longer try it, so a redirect would not help.
     if (cached?.waiting === undefined || !replicas.includes(peer)) return;
     this.#loading.set(cached, peer);
     for (const waiter of cached.waiting.splice(0)) waiter(new InternalRedirect(loadingMessage));

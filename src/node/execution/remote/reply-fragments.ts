@@ -4,7 +4,7 @@
  *
  *   fragment: u32 length of its byte string | bytes
  *
- * The reply then has a placeholder for each byte string, in the same order (`forward-codec.ts`).
+ * The reply then has a placeholder for each byte string, in the same order (`call-codec.ts`).
  */
 
 import type { ByteReader, ByteWriter } from '../../../base/bytes.ts';

@@ -20,7 +20,8 @@ export const ERROR_NO_REPLICA: CodedError = new CodedError(
 
 /** Returns true if this node is a replica of the slot, and has lost nothing that it acknowledged there. */
 export function isAuthoritative({ plans, readiness }: ExecutionLane, slot: number): boolean {
-  // A new disk is confirmed only by all replicas, and a cluster may start without one of them.
+  // A replica with a new disk is fully ready only once all other replicas have confirmed it. A cluster may start without one
+  // of them, and would then refuse these updates until that one arrives. So a new disk needs only the weaker readiness.
   const isStrict = readiness.reason !== 'new';
   return plans.of(slot).selfIsReplica && readiness.mayServeRead(slot, isStrict);
 }

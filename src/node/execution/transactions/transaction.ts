@@ -128,7 +128,11 @@ export class Transaction implements KeyPolicies {
     }
   }
 
-  /** @throws ReturnedRequest if it runs without a leader by choice, while a leader may change its keys */
+  /**
+   * Checks that a leaderless transaction may run without the log. While its partition is lent, the wide leader may change the
+   * same keys, and one of the two updates could be lost.
+   * @throws ReturnedRequest if it must take the log
+   */
   checkLoan(): void {
     const { lane } = this;
     const { key, policy } = this.#operation;
@@ -157,7 +161,11 @@ export class Transaction implements KeyPolicies {
     return policy;
   }
 
-  /** An origin holds a request by its declared keys, so it may have let this one pass during a change of policy. */
+  /**
+   * Fails the transaction if it accesses an undeclared key whose policy is being changed. An origin holds back requests for
+   * such keys until the change is over, but it knows only their declared keys. This transaction was therefore not held back,
+   * and could use the key under one policy while other requests already use the other.
+   */
   #checkMoving(key: ByteString): void {
     const { moving } = this.#policies;
     if (!moving.has(key) || this.keys.some((declared) => moving.has(declared))) return;

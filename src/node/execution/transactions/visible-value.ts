@@ -18,9 +18,11 @@ export function isSiblingsPolicy(policy: Policy): boolean {
 }
 
 /**
- * Returns the flush mark to apply to a row that was read. A linearizable read whose quorum returned the row
- * is ordered before a flush that deletes it, because this node may be the only one that knows of the flush
- * yet.
+ * Returns the flush mark to apply to a row that was read.
+ *
+ * A linearizable read ignores the mark if its quorum returned a row that the mark deletes. This node may be the only one that
+ * knows of the flush yet. If it reported the key as absent, a later read at another node could still return the value. The
+ * read is therefore ordered before the flush.
  */
 export function visibleFlushMark(
   { replica, n }: ExecutionLane,

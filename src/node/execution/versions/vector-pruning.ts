@@ -41,7 +41,9 @@ function horizonFor(lane: PruningLane, rowKey: RowKey, { vector }: RowVersions):
   const horizon = replica.horizons.horizonOf(partition);
   if (!vector.some(({ time }) => time > horizon)) return 0;
   try {
-    // The row may be based on a read from before the last anti-entropy session.
+    // The new row may be based on a read from before the last anti-entropy session, and lack a write that the session
+    // brought. The horizon would mark that write as replaced. So prune only if the new vector covers all writes of the local
+    // row.
     return versionsOfRow(replica.current(rowKey)).vector.every((entry) => covers(vector, entry))
       ? horizon
       : 0;

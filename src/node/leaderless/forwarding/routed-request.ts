@@ -218,7 +218,9 @@ export class RoutedRequest extends InFlightRequest implements Requester {
   #onError(error: CodedError): void {
     const target = this.#target!;
     this.#endAttempt();
-    // As the coordinator, this node has already tried every replica that it reaches, unless it lacked only its own row.
+    // A remote coordinator that reached no quorum may be cut off, so another is tried. If this node was the coordinator, it
+    // has already tried every replica that it reaches, and forwarding to one of them would not help. The exception is
+    // `ERROR_NO_REPLICA`: this node's own row was not authoritative, and another replica's may be.
     const mayTryAnother =
       error === ERROR_NO_REPLICA ||
       error.code === 'unavailable' ||
@@ -256,7 +258,10 @@ export class RoutedRequest extends InFlightRequest implements Requester {
     this.#onError(new CodedError('quorum-unreachable', 'unknown', message));
   }
 
-  /** The reply may have been lost, while the coordinator is still the right one. */
+  /**
+   * Repeats a read whose reply may have been lost. Its coordinator has not failed, so it is not skipped. A write is not
+   * repeated, because it could run twice.
+   */
   override framesLost(peer: NodeId): void {
     if (peer !== this.#target || !this.#request.isReadOnly) return;
     this.#endAttempt();

@@ -62,9 +62,11 @@ export function coordinatorOf(
 }
 
 /**
- * Returns true if a member is so slow that the updates which it coordinates would time out. A lesser delay is borne, because
- * nodes do not reach this verdict at the same moment, and updates are atomic only while they agree. The bound is below two
- * heartbeat intervals, which is all that the estimate shows of a peer whose last pings are still unanswered.
+ * Returns true if a member is so slow that the updates which it coordinates would time out.
+ *
+ * A smaller delay is tolerated. Nodes do not find a member slow at the same moment, and while they disagree, two of them
+ * coordinate the slot and its updates are not atomic. The bound must stay below two heartbeat intervals, because the delay
+ * estimate shows no more than that for a peer whose last pings are still unanswered.
  */
 function isTooSlow({ links, limits, now }: ForwardingLane, id: NodeId): boolean {
   return links.isSlow(id) && links.slow.delayMsOf(id, now()) >= limits.silenceMaxMs / 3;

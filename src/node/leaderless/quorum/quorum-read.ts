@@ -164,7 +164,10 @@ export class QuorumRead extends InFlightRequest {
     return policyIn(this.#plan, this.policy, list.length);
   }
 
-  /** A fallback node never answers for a part row: the collection would seem complete without it. */
+  /**
+   * True if fallback nodes may answer for missing replicas. They never do for a part of a large collection. A fallback node
+   * has only hints and would report the part as absent, and the collection would then seem complete without it.
+   */
   get #usesFallbacks(): boolean {
     return !this.policy.strict && isHeadKey(this.#rowKey);
   }
@@ -374,7 +377,8 @@ export class QuorumRead extends InFlightRequest {
       this.deadline - this.#askedAt,
       this.#timestampOnly,
       this.#rowKey,
-      // A writer needs only a timestamp that its clock has not passed, which the replica can often rule out without a lookup.
+      // A sloppy write needs the key's timestamp only if that is ahead of this node's clock. So it sends its clock's highest
+      // timestamp, and the replica can often rule out a later one without looking up the row.
       this.#timestampOnly && !isStrict ? lane.identity.highest() : this.#timestampSent,
       isStrict,
       // At R=N, every replica reads and verifies its whole row.
@@ -384,8 +388,9 @@ export class QuorumRead extends InFlightRequest {
   }
 
   /**
-   * Sets the times for a hedge. An urgent read judges by the reply time of the replica that it would ask instead, so
-   * replicas that are all slow do not get more reads.
+   * Sets the times at which another replica is asked: `#hedgeAt` if the hedge budget allows, and `#overdueAt` in any case.
+   * For an urgent read, the second depends on the reply time of the replica that would be asked instead. If all replicas are
+   * slow, they therefore do not get additional reads.
    * @param usualMs the time within which the replica that was just asked usually replies
    */
   #awaitReplies(now: number, usualMs: number): void {
@@ -401,7 +406,8 @@ export class QuorumRead extends InFlightRequest {
   override tick(now: number): void {
     if (now < this.#hedgeAt || this.#writingBack) return;
     if (this.#core.hasQuorum) {
-      // Only the holders are unconfirmed, and the replica that could complete them is slow.
+      // The read has its quorum, and was waiting only for a reply that could make the write-back unnecessary. That reply is
+      // late, so the read goes on with the write-back.
       this.#conclude();
     } else if (this.#nextRemote < this.#plan.remotesLive.length) {
       if (now >= this.#overdueAt || this.#lane.hedgeBudget.spend()) this.#hedge();

@@ -150,7 +150,8 @@ export class QuorumWrite extends InFlightRequest implements WriteProgress {
     if (this.#failIfUnreachable(reachableNodes(plan, this.#sloppy), reachableOthers(plan, this.#sloppy)))
       return;
     const isStrict = hasStrictQuorumOverlap(this.#policy, lane.n);
-    // A node that is no replica has not seen the key's timestamps, so it asks one replica.
+    // A coordinator that is not a replica has not seen the key's timestamps. If its clock is slow, this write could get an
+    // earlier timestamp than the previous one, and lose to it. So it first asks one replica for the key's timestamp.
     const isOutside =
       !plan.selfIsTarget &&
       plan.remotesLive.length >= this.#tracker.needed &&
@@ -161,7 +162,8 @@ export class QuorumWrite extends InFlightRequest implements WriteProgress {
       return;
     }
     const onTimestampRead: QuorumReadDone = (error, _row, timestamp) => {
-      // Replicas that may not answer reads yet still accept writes.
+      // A replica that is starting or rebuilding refuses reads, but accepts writes. So unless the write needs the timestamp
+      // for linearizability, it goes ahead even if no replica could answer.
       if (error !== undefined && (isStrict || error.code !== 'quorum-unreachable')) {
         this.#answer(new CodedError(error.code, 'fail', error.message));
       } else if (isTooFarAhead(lane, timestamp)) {
@@ -398,8 +400,9 @@ export class QuorumWrite extends InFlightRequest implements WriteProgress {
   }
 
   /**
-   * Returns true if a later write of the key, outside the failed write batch, may contain the value. Rows with
-   * siblings are built on the write batch's contents before those are durable.
+   * Returns true if the value may survive although its write batch has failed. A row with siblings is built on the key's
+   * previous row before that is durable. A later write of the key, in another batch, may therefore contain this value, and
+   * the client must not be told that nothing was written.
    */
   #isBuiltUpon(error: CodedError): boolean {
     if (error.code !== 'storage-full') return false;
@@ -446,7 +449,8 @@ export class QuorumWrite extends InFlightRequest implements WriteProgress {
    */
   override peerRestarted(peer: NodeId): void {
     if (!this.#tracker.onRestart(peer)) return;
-    // It stored the row once, whatever it replies now.
+    // The member has stored the row once, and may still hold it. Even if it refuses the row now, the write can no longer fail
+    // with the promise that nothing was written.
     this.#uncertain = true;
     // The restart is usually detected before the outgoing connection is back.
     if (this.#lane.links.isLive(peer)) this.peerRecovered(peer);

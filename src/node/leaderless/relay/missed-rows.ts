@@ -22,7 +22,7 @@ export class MissedRows {
   readonly #times: Map<string, Map<number, number>> = new Map();
   #reportAt = 0;
 
-  /** @param context the context of the whole cluster */
+  /** @param context the cluster's lane */
   constructor(context: RelayContext, compareLater: CompareLater) {
     this.#context = context;
     this.#compareLater = compareLater;

@@ -13,7 +13,7 @@ import type { QuorumLane } from '../quorum/lane.ts';
 import { PendingAcknowledgement } from '../quorum/pending-acknowledgement.ts';
 import { QuorumWrite } from '../quorum/quorum-write.ts';
 
-/** @param context the context of the site lane */
+/** @param lane the site lane */
 export function receiveRelay(lane: QuorumLane, link: Link, id: number, rows: readonly RelayedRow[]): void {
   const { plans, links, limits, inFlight, now } = lane;
   const refusal = refusalOf(lane, rows);

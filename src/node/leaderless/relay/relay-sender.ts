@@ -40,7 +40,7 @@ export class RelaySender {
   readonly #wake: () => void;
   readonly #windows: Map<PlanCache, Window> = new Map();
 
-  /** @param context the context of the whole cluster */
+  /** @param context the cluster's lane */
   constructor(context: RelayContext, plans: SitePlans, missed: MissedRows, wake: () => void) {
     this.#context = context;
     this.#plans = plans;

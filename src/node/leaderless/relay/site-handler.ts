@@ -20,7 +20,7 @@ import { receiveRelay } from './relay-receiver.ts';
 import { RelaySender } from './relay-sender.ts';
 
 export interface SiteDependencies {
-  /** The context of the whole cluster. */
+  /** The cluster's lane. */
   readonly whole: RelayContext;
   /** Returns the site lane. */
   readonly site: () => QuorumLane;
