@@ -1,6 +1,6 @@
 /**
  * The node's replicated logs: a `GroupMember` for each replica set that it belongs to, and the `Router` of its own requests.
- * It passes messages, ticks and epochs to them. docs/internals/consensus.md describes the whole.
+ * It passes messages, ticks and epochs to them. docs/internals/consensus.md describes the protocol.
  */
 
 import type { ByteReader, ByteString } from '../../base/bytes.ts';
@@ -367,8 +367,9 @@ export class Groups implements Environment, FamilyHandler {
   }
 
   /**
-   * The peer's disk may have lost entries that it had acknowledged, so its leaders count it afresh. If all members of a group
-   * have lost entries, the group may have forgotten a loan and serve those partitions itself, so borrowers check theirs.
+   * The peer's disk may have lost entries that it had acknowledged, so this node's leaders forget its progress. If all
+   * members of a group have lost entries, the group may have forgotten a loan and serve those partitions itself. So a leader
+   * that has borrowed from one of the peer's groups borrows again before the next use.
    */
   peerRestarted({ member: { id } }: Link): void {
     for (const { replica, leader } of this.members.values()) {
@@ -430,9 +431,9 @@ export class Groups implements Environment, FamilyHandler {
     const slot = slotOf(key);
     const replica = this.#replicaOf(lane, slot);
     if (replica === undefined || (strict && !replica.isSole)) return false;
-    // Of two replicas, W=2 is only a majority, so a write is acknowledged before the follower learns that it is committed.
-    // Larger groups are exempt: under R=1 W=3 with 10 % writes, the check sends a third of the reads through the log, and
-    // costs 16 % of the throughput (three nodes, 50 connections, median of 20 alternating rounds).
+    // With R=1, the local row suffices if the W replicas of a write include this one. But of two replicas, W=2 is only a
+    // majority, so a write is acknowledged before the follower learns that it is committed. The follower's row could miss
+    // that write, so it is read only while the follower has no uncommitted entry.
     const { group, log } = replica;
     return (
       (group.members.length !== 2 || log.commit === log.entries.last.index) && replica.serves(lane, slot)

@@ -1,5 +1,5 @@
 /**
- * Remembers the updates that left their log for lack of a majority (`fallback.ts`): when, how many, and under which key
+ * Remembers the updates that left their log for lack of a majority (`outages.ts`): when, how many, and under which key
  * prefixes. They may have been lost or applied to stale values, and nothing else shows that once the outage is over.
  *
  * An outage often ends with a restart, so the record is stored, as a metadata record of this node:

@@ -7,10 +7,11 @@ import type { LogRequest } from './request.ts';
 import type { RequestTable } from './request-table.ts';
 
 /**
- * See `large-requests.ts`. The default timeout begins again once the request is admitted.
+ * Makes a request wait for the budget of `large-requests.ts`. Its default timeout begins again once it is admitted.
  *
- * A connection asks for the budget in the order of its requests. A read learns its size only when it runs, so a later write
- * may have asked already, if a leader has returned both. That write waits for the read, which therefore must not queue.
+ * A connection normally asks for the budget in the order of its requests. But a read learns its size only when it runs, and
+ * if a leader has returned both the read and a later write, that write may have asked already. The write waits for the read,
+ * so if the read queued behind it, neither would proceed. Such a read skips the queue.
  */
 export function admitLarge(table: RequestTable, request: LogRequest, bytes: number): void {
   const { operation, options, done } = request;

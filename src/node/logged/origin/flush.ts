@@ -80,7 +80,8 @@ export function flushGroups(
   };
 
   // A membership change may form a group after the flush began, which then logs no mark. That is harmless while the group
-  // only receives copies. Once it owns partitions, it may have ordered writes around the flush, so the flush reports a failure.
+  // only receives copies. Once it owns partitions, it may have run writes that are not ordered with the flush, so the outcome
+  // of the flush is unknown.
   const isSameChange = (): boolean =>
     [...environment.layout.groups.values()].every(({ id, isOwner }) => !isOwner || layout.groups.has(id));
 
@@ -90,8 +91,9 @@ export function flushGroups(
       liveCountOf(context, group) >= group.quorum &&
       (partition === undefined || group.partitions.has(partition) || group.partitions.has(0)),
   );
-  // Find all leaders first, so that no group stays paused while another holds an election. A group that cannot elect one
-  // commits no writes, so the flush need not be ordered with it.
+  // Find all leaders first, so that no group stays paused while another holds an election. This also waits for the pauses of
+  // earlier flushes, so that requests can run in between. A group that cannot elect a leader commits no writes, so the flush
+  // need not be ordered with it.
   askAll(groups, { type: 'await-resume' }, (replies) => {
     const led = groups.filter(
       (group) => (replies.get(group) as CodedError | undefined)?.code !== 'quorum-unreachable',

@@ -54,7 +54,8 @@ export class GroupChoice {
       }
       const keys = request.transaction?.keys ?? [];
       request.mayBorrow = maySpan && keys.some((key) => this.#ownerOf(request, slotOf(key)) !== home);
-      // A transaction that reads a single key does so because that is a large collection, and only the leader has its index.
+      // A read-only transaction of one key goes to the leader. It may be the read of a large collection, whose index only the
+      // leader has.
       request.mayReadLocally = keys.length > 1 && keys.length <= snapshotKeysMax;
     }
     joinConnection(request, request.mayBorrow ? 0 : (home?.number ?? 0));
@@ -79,9 +80,12 @@ export class GroupChoice {
   modeOf(request: LogRequest, replica: GroupReplica | undefined): RequestMode {
     const { operation, previous, options, lane, slot, mayReadLocally } = request;
     if (!operation.isReadOnly) return 'logged';
-    // A read behind an unanswered write of its connection must see that write, so it follows the write to the leader.
+    // A read behind an unanswered write of its connection follows that write to the leader, and leaves a receipt. The
+    // connection's later writes need not wait for it: if the read is repeated, the receipt answers it, so it does not see
+    // them.
     if (previous?.mode === 'logged' && options.order!.writes > 0) return 'logged';
-    // A read behind one at the leader follows it too. This node's rows could be older than those that the first read saw.
+    // A read behind one at the leader goes there too, so that both can be in flight together. In another mode, it would have
+    // to wait for the answer to its predecessor (`Router.dispatch`).
     if (previous?.mode === 'read') return 'read';
     if (!mayReadLocally || comparesReplicas(operation.policy, lane)) return 'read';
     return replica?.serves(lane, slot) ? 'local' : 'read';

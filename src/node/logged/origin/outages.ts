@@ -98,7 +98,7 @@ export class Outages {
       isStorageFull(environment, search.group)
     )
       this.#table.finish(request, errorStorageFull);
-    // Once a request is sent, a leader may have run it, and it can no longer fall back. So it is not sent while too few
+    // Once a write is sent, a leader may have run it, and it can no longer fall back. So a request is not sent while too few
     // members are live for it to succeed.
     else if (
       !this.isLive(request) &&
@@ -124,8 +124,9 @@ export class Outages {
   }
 
   /**
-   * The failure detector takes longer than the default timeout, and the request must not fail meanwhile (P7). Nor must the
-   * later requests of its connection, which wait for it.
+   * Extends the deadline of a request that may fall back only once the failure detector has marked its replicas down. That
+   * takes longer than the default timeout, and the request must not fail meanwhile (P7). The later requests of its connection
+   * wait for it, so their deadlines are extended too.
    */
   #awaitVerdict(request: LogRequest, now: number): void {
     const { silenceMaxMs, requestTimeoutMs } = this.#context.limits;
@@ -203,7 +204,8 @@ export class Outages {
     const group = this.#table.streams.get(request.group?.id ?? 0)?.search.group;
     const isLive = this.isLive(request);
     // Between sites, an election or a loan takes several round trips, so a request with a live majority gets more time. It
-    // does not if a link has overflowed, because each extension sends the request again and would keep that link overloaded.
+    // does not if a send queue has overflowed since it began. An overflow resets the connection, and the stream then repeats
+    // all unanswered requests, so requests that lived longer would keep the link overloaded.
     const mayExtend =
       interSiteRoundTripMs > 0 &&
       !inFlight.closed &&

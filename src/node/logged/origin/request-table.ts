@@ -89,7 +89,10 @@ export class RequestTable implements Scheduled {
     }
   }
 
-  /** Takes one request out of its stream, if it is in one. The next message then reports it as answered, and the leader forgets it. */
+  /**
+   * Takes one request out of its stream, if it is in one. A later message reports it as answered, and the leader then forgets
+   * it.
+   */
   take(request: LogRequest, phase: Phase): void {
     if (request.isInStream || request.phase === 'returned')
       this.streams.get(request.group!.id)?.requests.delete(request.number);

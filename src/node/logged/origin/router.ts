@@ -160,8 +160,8 @@ export class Router implements Dispatcher {
     const mayFollow =
       !isCollected && !hasSiblings && previous?.group?.id === group?.id && previous?.mode === mode;
     if (previous !== undefined && !mayFollow) return;
-    // A large write takes the budget only now, when nothing else holds it back. Otherwise it would keep the budget from
-    // other clients while it waits for its predecessor.
+    // A large write takes the budget only now, when nothing else holds it back. If it held the budget while it waited for its
+    // predecessor, and that needed the budget too, neither would proceed.
     if (!request.isAdmitted && !operation.isReadOnly && request.bytes > LARGE_BYTES) {
       admitLarge(this.#table, request, request.bytes);
       return;
@@ -248,15 +248,17 @@ export class Router implements Dispatcher {
   /** @param value an error, or null if the stream just sends the request again */
   #onRefused(request: LogRequest, value: UpdateReply): void {
     if (value === null) {
-      // The leader has refused the request because it does not know the predecessor. That has left the stream and will never
-      // arrive, so the request needs a new number and a new predecessor.
+      // A leader refuses a request whose predecessor it does not know. If the predecessor has left the stream, it will not
+      // arrive under the number that this request names, and every repetition would be refused. So this request is routed
+      // again.
       if (request.previous?.isInStream === false && !request.isInDoubt) this.#table.reroute(request);
       return;
     }
     const error = errorOfValue(value);
     request.refusal = error;
     if (error.code === 'deadline-exceeded') this.#outages.expire(request, this.#context.now());
-    // A leader with a wrong clock is about to hand over, so the stream repeats the request for its successor.
+    // A refusal for a clock is not final: a leader that doubts its own clock is about to hand over. The stream repeats the
+    // request, and the client gets this error only if the deadline passes.
     else if (error.code !== 'clock-offset') this.#table.finish(request, error);
   }
 

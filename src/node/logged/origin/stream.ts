@@ -22,7 +22,7 @@ import { LeaderSearch } from './leader-search.ts';
 import { LogProgress } from './log-progress.ts';
 import type { LogRequest } from './request.ts';
 
-/** How long a stream waits before it repeats a request that the same leader has refused, in milliseconds. */
+/** How long a stream sends nothing after its current leader has refused a request, in milliseconds. */
 const pauseMs = 20;
 const messageBytesMax = 1024 * 1024;
 /**
@@ -259,7 +259,10 @@ export class Stream implements Scheduled {
   }
 }
 
-/** The leader gives up a little earlier than the origin, because it knows that nothing was written. */
+/**
+ * The leader gets a slightly shorter timeout than the origin. It can then report that nothing was written, before the origin
+ * would give up with an unknown outcome.
+ */
 function attemptOf(
   { number, previous, deadline, mode, mayBorrow, options, operation }: LogRequest,
   now: number,
