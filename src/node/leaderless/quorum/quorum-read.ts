@@ -377,8 +377,8 @@ export class QuorumRead extends InFlightRequest {
       this.deadline - this.#askedAt,
       this.#timestampOnly,
       this.#rowKey,
-      // A sloppy write needs the key's timestamp only if that is ahead of this node's clock. So it sends its clock's highest
-      // timestamp, and the replica can often rule out a later one without looking up the row.
+      // A write that is not linearizable needs the key's timestamp only if that is ahead of this node's clock. So it sends
+      // its clock's highest timestamp, and the replica can often rule out a later one without looking up the row.
       this.#timestampOnly && !isStrict ? lane.identity.highest() : this.#timestampSent,
       isStrict,
       // At R=N, every replica reads and verifies its whole row.
