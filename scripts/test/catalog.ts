@@ -99,7 +99,7 @@ export const AREAS: readonly Area[] = [
   {
     paths: [
       ...under('src', 'quorum policy log replica wire node/node.ts'),
-      ...under('src/node', 'api runtime cluster/identity execution logged leaderless requests'),
+      ...under('src/node', 'api runtime cluster/identity execution logged leaderless requests assembly'),
     ],
     tests: [
       ...under('integration', 'failover flush kill* presets registers transactions examples overload'),

@@ -111,9 +111,9 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
     name: 'frame-unchecked',
     description: 'the checksums of frames and of the rows in them are not verified',
     patches: [
-      { file: 'src/node/frame-receiver.ts', original: 'checkFrame(frame);', mutated: '' },
+      { file: 'src/node/assembly/frame-receiver.ts', original: 'checkFrame(frame);', mutated: '' },
       {
-        file: 'src/node/peer-handler.ts',
+        file: 'src/node/assembly/message-dispatcher.ts',
         original: 'if (!isRowIntact(rowKey, row)) {',
         mutated: 'if (false) {',
       },
@@ -129,7 +129,7 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
     description: 'a duplicate or late frame is processed like any other',
     patches: [
       {
-        file: 'src/node/frame-receiver.ts',
+        file: 'src/node/assembly/frame-receiver.ts',
         original: 'if (!link.frameOrder.accept(frame)) {',
         mutated: 'if (!link.frameOrder.accept(frame) && false) {',
       },
@@ -140,7 +140,7 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
     description: 'replies from before a peer restarted still count afterwards',
     patches: [
       {
-        file: 'src/node/frame-receiver.ts',
+        file: 'src/node/assembly/frame-receiver.ts',
         original: 'inFlight.peerRestarted(link.member.id);',
         mutated: '',
       },

@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { byteString } from '../../../../src/base/bytes.ts';
 import { readinessOf } from '../../../../src/http/health.ts';
 import type { TransactionFunction } from '../../../../src/node/api/api.ts';
-import { NodeLane } from '../../../../src/node/lane.ts';
+import { NodeLane } from '../../../../src/node/assembly/lane.ts';
 import { policyFor } from '../../../../src/policy/policy.ts';
 import { rowKeyOf } from '../../../../src/rows/key.ts';
 import { updatesWithEdit } from '../../../support/edit-hash.ts';

@@ -5,17 +5,17 @@
  * numbers, the sender's epoch) is processed before its messages.
  */
 
-import { CodedError } from '../base/errors.ts';
-import type { NodeId, Transport } from '../ports/transport.ts';
-import { checkFrame, frameEpoch } from '../wire/frame.ts';
-import { decodeMessages } from '../wire/messages.ts';
-import type { PeerRecords } from './cluster/identity/peer-records.ts';
-import type { NodeListener } from './cluster/peers/handler.ts';
-import type { Link, Links } from './cluster/peers/links.ts';
-import type { TopologyHandler } from './cluster/topology/topology-handler.ts';
-import type { PeerHandler } from './peer-handler.ts';
-import type { NodeContext } from './runtime/context.ts';
-import type { InFlightRequests } from './runtime/in-flight-requests.ts';
+import { CodedError } from '../../base/errors.ts';
+import type { NodeId, Transport } from '../../ports/transport.ts';
+import { checkFrame, frameEpoch } from '../../wire/frame.ts';
+import { decodeMessages } from '../../wire/messages.ts';
+import type { PeerRecords } from '../cluster/identity/peer-records.ts';
+import type { NodeListener } from '../cluster/peers/handler.ts';
+import type { Link, Links } from '../cluster/peers/links.ts';
+import type { TopologyHandler } from '../cluster/topology/topology-handler.ts';
+import type { NodeContext } from '../runtime/context.ts';
+import type { InFlightRequests } from '../runtime/in-flight-requests.ts';
+import type { PeerHandler } from './message-dispatcher.ts';
 
 export interface ReceiverContext extends NodeContext {
   readonly links: Links;

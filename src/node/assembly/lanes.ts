@@ -3,12 +3,12 @@
  * other sites. It exists only in a cluster with sites. See docs/internals/sites.md.
  */
 
-import type { FamilyHandler } from './cluster/peers/handler.ts';
+import type { FamilyHandler } from '../cluster/peers/handler.ts';
+import type { CompareLater } from '../leaderless/relay/missed-rows.ts';
+import { SiteHandler } from '../leaderless/relay/site-handler.ts';
 import type { LaneDependencies } from './lane.ts';
 import { NodeLane } from './lane.ts';
-import type { CompareLater } from './leaderless/relay/missed-rows.ts';
-import { SiteHandler } from './leaderless/relay/site-handler.ts';
-import { PeerHandler } from './peer-handler.ts';
+import { PeerHandler } from './message-dispatcher.ts';
 
 export class Site {
   readonly lane: NodeLane;

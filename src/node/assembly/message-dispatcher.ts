@@ -3,19 +3,19 @@
  * to the in-flight requests that await them.
  */
 
-import type { ByteReader, ByteString } from '../base/bytes.ts';
-import type { ErrorCode } from '../base/errors.ts';
-import { CodedError } from '../base/errors.ts';
-import type { Policy } from '../policy/policy.ts';
-import type { ReadExtent } from '../ports/storage.ts';
-import type { Plan } from '../quorum/plan.ts';
-import { ReadCore } from '../quorum/read-core.ts';
-import { mayListAll } from '../replica/partition-readiness.ts';
-import { horizonOfRow, mergeReadRepair } from '../replica/read-repair-write.ts';
-import type { ReadWaiter, StoredWaiter } from '../replica/replica.ts';
-import { DATABASE_COUNT } from '../ring/databases.ts';
-import { SLOT_COUNT } from '../ring/slots.ts';
-import { isRowKey, rowKeySlot } from '../rows/key.ts';
+import type { ByteReader, ByteString } from '../../base/bytes.ts';
+import type { ErrorCode } from '../../base/errors.ts';
+import { CodedError } from '../../base/errors.ts';
+import type { Policy } from '../../policy/policy.ts';
+import type { ReadExtent } from '../../ports/storage.ts';
+import type { Plan } from '../../quorum/plan.ts';
+import { ReadCore } from '../../quorum/read-core.ts';
+import { mayListAll } from '../../replica/partition-readiness.ts';
+import { horizonOfRow, mergeReadRepair } from '../../replica/read-repair-write.ts';
+import type { ReadWaiter, StoredWaiter } from '../../replica/replica.ts';
+import { DATABASE_COUNT } from '../../ring/databases.ts';
+import { SLOT_COUNT } from '../../ring/slots.ts';
+import { isRowKey, rowKeySlot } from '../../rows/key.ts';
 import {
   compareTimestamps,
   isRowIntact,
@@ -25,9 +25,9 @@ import {
   TIMESTAMP_NONE,
   type Timestamp,
   timestampTime,
-} from '../rows/row.ts';
-import { isDerivedTimestamp } from '../rows/siblings.ts';
-import type { ForwardHeader, MessageHandler, ScanRow } from '../wire/messages.ts';
+} from '../../rows/row.ts';
+import { isDerivedTimestamp } from '../../rows/siblings.ts';
+import type { ForwardHeader, MessageHandler, ScanRow } from '../../wire/messages.ts';
 import {
   FORWARD_READ,
   FORWARD_UPDATE,
@@ -39,11 +39,16 @@ import {
   writeReadTimestamp,
   writeRefused,
   writeScanReply,
-} from '../wire/messages.ts';
-import { isTooFarAhead, losesToFuture, observeRow, observeTimestamp } from './cluster/identity/timestamps.ts';
-import type { FamilyHandler } from './cluster/peers/handler.ts';
-import type { Link } from './cluster/peers/links.ts';
-import { Prefetch } from './execution/admission/prefetch.ts';
+} from '../../wire/messages.ts';
+import {
+  isTooFarAhead,
+  losesToFuture,
+  observeRow,
+  observeTimestamp,
+} from '../cluster/identity/timestamps.ts';
+import type { FamilyHandler } from '../cluster/peers/handler.ts';
+import type { Link } from '../cluster/peers/links.ts';
+import { Prefetch } from '../execution/admission/prefetch.ts';
 import {
   readReadCall,
   readUpdateCall,
@@ -51,15 +56,15 @@ import {
   STATUS_ROW,
   STATUS_SCRIPT_UNKNOWN,
   STATUS_WRITTEN,
-} from './execution/remote/call-codec.ts';
-import { PATHS } from './execution/transactions/transaction.ts';
+} from '../execution/remote/call-codec.ts';
+import { PATHS } from '../execution/transactions/transaction.ts';
+import type { ForwardedOptions } from '../leaderless/forwarding/forwarded-options.ts';
+import { PendingForwardReply } from '../leaderless/forwarding/pending-forward-reply.ts';
+import { PendingAcknowledgement } from '../leaderless/quorum/pending-acknowledgement.ts';
+import type { Requests } from '../requests/requests.ts';
+import type { LocalScans } from '../services/keyspace/local-scans.ts';
+import { HASH_SPAN } from '../services/keyspace/slot-order.ts';
 import type { NodeLane } from './lane.ts';
-import type { ForwardedOptions } from './leaderless/forwarding/forwarded-options.ts';
-import { PendingForwardReply } from './leaderless/forwarding/pending-forward-reply.ts';
-import { PendingAcknowledgement } from './leaderless/quorum/pending-acknowledgement.ts';
-import type { Requests } from './requests/requests.ts';
-import type { LocalScans } from './services/keyspace/local-scans.ts';
-import { HASH_SPAN } from './services/keyspace/slot-order.ts';
 
 /** Returns the policy that the sender determined for a forwarded request. */
 function policyOfHeader({
