@@ -113,7 +113,7 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
     patches: [
       { file: 'src/node/assembly/frame-receiver.ts', original: 'checkFrame(frame);', mutated: '' },
       {
-        file: 'src/node/assembly/message-dispatcher.ts',
+        file: 'src/node/leaderless/quorum/quorum-responder.ts',
         original: 'if (!isRowIntact(rowKey, row)) {',
         mutated: 'if (false) {',
       },

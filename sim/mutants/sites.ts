@@ -12,8 +12,8 @@ export const SITE_MUTANTS: readonly Mutant[] = [
     description: 'linearizable keys are decided by a majority of the own site',
     patches: [
       {
-        file: 'src/node/node.ts',
-        original: "scopeOf(this.#context, this.#policies.of(key, options.policy)) === 'site'",
+        file: 'src/node/assembly/lanes.ts',
+        original: "scopeOf(clusterLane, policy) === 'site'",
         mutated: 'true',
       },
     ],

@@ -27,10 +27,10 @@ export const TRACKING_MUTANTS: readonly Mutant[] = [
     description: 'a replica sends invalidations only for the writes that it coordinates',
     patches: [
       {
-        file: 'src/node/node.ts',
-        original: 'if (this.tracking.isWanted) this.tracking.rowChanged(rowKey, isDeleted);',
+        file: 'src/node/assembly/row-changes.ts',
+        original: 'if (jobs.tracking.isWanted) jobs.tracking.rowChanged(rowKey, isDeleted);',
         mutated:
-          'if (this.tracking.isWanted && this.#inFlight.unanswered > 0) this.tracking.rowChanged(rowKey, false);',
+          'if (jobs.tracking.isWanted && shared.inFlight.unanswered > 0) jobs.tracking.rowChanged(rowKey, false);',
       },
     ],
   },

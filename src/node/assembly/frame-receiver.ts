@@ -8,6 +8,7 @@
 import { CodedError } from '../../base/errors.ts';
 import type { NodeId, Transport } from '../../ports/transport.ts';
 import { checkFrame, frameEpoch } from '../../wire/frame.ts';
+import type { MessageHandler } from '../../wire/messages.ts';
 import { decodeMessages } from '../../wire/messages.ts';
 import type { PeerRecords } from '../cluster/identity/peer-records.ts';
 import type { NodeListener } from '../cluster/peers/handler.ts';
@@ -15,7 +16,6 @@ import type { Link, Links } from '../cluster/peers/links.ts';
 import type { TopologyHandler } from '../cluster/topology/topology-handler.ts';
 import type { NodeContext } from '../runtime/context.ts';
 import type { InFlightRequests } from '../runtime/in-flight-requests.ts';
-import type { PeerHandler } from './message-dispatcher.ts';
 
 export interface ReceiverContext extends NodeContext {
   readonly links: Links;
@@ -26,8 +26,7 @@ export interface ReceiverContext extends NodeContext {
 /** The recipients of frames and their header events. */
 export interface FrameListeners {
   readonly transport: Transport;
-  /** Handles the messages. */
-  readonly peers: PeerHandler;
+  readonly dispatcher: MessageHandler<Link>;
   readonly topology: TopologyHandler;
   readonly handlers: readonly NodeListener[];
 }
@@ -46,7 +45,7 @@ export class FrameReceiver {
     const { links, inFlight, counters, now } = this.#context;
     const link = links.get(peer);
     if (link === undefined) return;
-    const { peers, topology, handlers } = this.#listeners;
+    const { dispatcher, topology, handlers } = this.#listeners;
     try {
       checkFrame(frame);
       if (!link.frameOrder.accept(frame)) {
@@ -60,7 +59,7 @@ export class FrameReceiver {
         for (const handler of handlers) handler.framesLost?.(link);
         if (!link.frameOrder.isFirst || link.frameOrder.hasRestarted) inFlight.framesLost(peer);
       }
-      decodeMessages(frame, link, peers);
+      decodeMessages(frame, link, dispatcher);
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
       this.reject(peer, error);

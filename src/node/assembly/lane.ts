@@ -59,8 +59,6 @@ export interface LaneDependencies {
   readonly makeGroups: (context: GroupsContext) => Groups;
   /** Schedules the end of the event-loop iteration. */
   readonly wake: () => void;
-  /** Like `wake`, unless the iteration's messages are about to be sent. */
-  readonly wakeToSend: () => void;
 }
 
 /** What a site's lane has in addition. */
@@ -69,7 +67,7 @@ export interface SiteParts {
   readonly sites: Sites;
 }
 
-export class NodeLane implements RequestLane, LeaderlessLane, SharedParts {
+export class NodeLane implements RequestLane, LeaderlessLane {
   readonly self: NodeId;
   readonly limits: NodeLimits;
   readonly log: Log;

@@ -253,6 +253,18 @@ export class Links implements Liveness, MembershipActions {
     return this.#links.values();
   }
 
+  /** The lowest protocol version of this node and its peers. */
+  get lowestVersion(): number {
+    let lowest = PROTOCOL_VERSION;
+    for (const { version } of this.all()) lowest = Math.min(lowest, version);
+    return lowest;
+  }
+
+  /** The least round trip to the farthest peer, in milliseconds. */
+  get farthestRoundTripMs(): number {
+    return Math.max(0, ...[...this.all()].map(({ clock }) => clock.roundTripMinMs ?? 0));
+  }
+
   isLive(id: NodeId): boolean {
     return id === this.#self.id || this.#links.get(id)?.live === true;
   }

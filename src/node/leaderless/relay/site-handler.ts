@@ -20,10 +20,8 @@ import { receiveRelay } from './relay-receiver.ts';
 import { RelaySender } from './relay-sender.ts';
 
 export interface SiteDependencies {
-  /** The cluster's lane. */
-  readonly whole: RelayContext;
-  /** Returns the site lane. */
-  readonly site: () => QuorumLane;
+  readonly clusterLane: RelayContext;
+  readonly siteLane: () => QuorumLane;
   readonly policies: Policies;
   readonly compareLater: CompareLater;
   readonly wake: () => void;
@@ -34,13 +32,13 @@ export class SiteHandler implements FamilyHandler, Sites {
   readonly plans: SitePlans;
   readonly missed: MissedRows;
   readonly sender: RelaySender;
-  readonly #site: () => QuorumLane;
+  readonly #siteLane: () => QuorumLane;
 
-  constructor({ whole, site, policies, compareLater, wake }: SiteDependencies) {
-    this.#site = site;
-    this.plans = new SitePlans(whole, policies);
-    this.missed = new MissedRows(whole, compareLater);
-    this.sender = new RelaySender(whole, this.plans, this.missed, wake);
+  constructor({ clusterLane, siteLane, policies, compareLater, wake }: SiteDependencies) {
+    this.#siteLane = siteLane;
+    this.plans = new SitePlans(clusterLane, policies);
+    this.missed = new MissedRows(clusterLane, compareLater);
+    this.sender = new RelaySender(clusterLane, this.plans, this.missed, wake);
   }
 
   get hasOthers(): boolean {
@@ -69,7 +67,7 @@ export class SiteHandler implements FamilyHandler, Sites {
   }
 
   message(link: Link, type: number, id: number, reader: ByteReader): void {
-    if (type === RELAY) receiveRelay(this.#site(), link, id, readRelay(reader));
+    if (type === RELAY) receiveRelay(this.#siteLane(), link, id, readRelay(reader));
     else if (type === MISSED) this.missed.onMissed(reader);
     else throw new CodedError('protocol', 'none', `message of unknown type ${type}`);
   }

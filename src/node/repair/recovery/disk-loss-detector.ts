@@ -90,23 +90,25 @@ function openedRecord({ opened }: Identity): DiskRecord {
  */
 type Phase = 'asking' | 'alone' | 'reconnected' | 'answered';
 
+/** Both are called before the write batch that records the loss is committed. */
+export interface DiskLossListener {
+  /** Called for every loss; see `Groups.lostData`. */
+  onLoss(isOnlyTail: boolean): void;
+  /** Called if more than the last writes is missing. */
+  onAllLost(): void;
+}
+
 export class DiskLossDetector implements FamilyHandler {
   readonly family: number = FAMILY_DISK_RECORDS;
   readonly #context: RecoveryContext;
   readonly #random: Random;
   readonly #storage: Storage;
   readonly #rebuild: Rebuild;
+  readonly #listener: DiskLossListener;
   readonly #answers: PeerAnswers;
   readonly #loss: DiskLoss;
   /** Storage itself reported a loss when it was opened. Such a loss covers at most the last writes. */
   #hasLocalEvidence = false;
-  /**
-   * Called if more than the last writes is missing, before the write batch that records the loss is
-   * committed.
-   */
-  onAllLost: (() => void) | undefined = undefined;
-  /** Likewise for every loss; see `Groups.lostData`. */
-  onLoss: ((isOnlyTail: boolean) => void) | undefined = undefined;
   #phase: Phase = 'asking';
   /** Monotonic time at which the `reconnected` phase ends. */
   #reconnectedUntil = 0;
@@ -115,15 +117,22 @@ export class DiskLossDetector implements FamilyHandler {
   #tickAt = 0;
   #reportAt = 0;
 
-  constructor(context: RecoveryContext, random: Random, storage: Storage, rebuild: Rebuild) {
+  constructor(
+    context: RecoveryContext,
+    random: Random,
+    storage: Storage,
+    rebuild: Rebuild,
+    listener: DiskLossListener,
+  ) {
     this.#context = context;
     this.#random = random;
     this.#storage = storage;
     this.#rebuild = rebuild;
+    this.#listener = listener;
     this.#answers = new PeerAnswers(context.links.all());
     this.#loss = new DiskLoss(context, random, storage, rebuild, {
       stored: (error) => this.#reserved(error),
-      diskReplaced: () => this.onAllLost?.(),
+      diskReplaced: () => listener.onAllLost(),
     });
   }
 
@@ -170,7 +179,7 @@ export class DiskLossDetector implements FamilyHandler {
   /** Declares a loss. */
   #declareLoss(reason: string, isOnlyTail = false): void {
     this.#loss.begin(reason);
-    this.onLoss?.(isOnlyTail);
+    this.#listener.onLoss(isOnlyTail);
     this.#resetExpected();
   }
 

@@ -33,17 +33,18 @@ interface SampledKey {
 
 export class ExpiryCounter {
   readonly #context: CounterContext;
+  readonly #onExpired: (bytes: number) => void;
   readonly #sample: Map<RowKey, SampledKey> = new Map();
   readonly #prng: Prng = new Prng(1);
   #bytes = 0;
   /** One in this many rows is sampled. */
   #weight = 1;
   #checkAt = 0;
-  /** Receives the estimated bytes of the rows that have just expired on this node, idempotency records included. */
-  onExpired: (bytes: number) => void = () => {};
 
-  constructor(context: CounterContext) {
+  /** @param onExpired receives the estimated bytes of the rows that have just expired on this node, idempotency records included */
+  constructor(context: CounterContext, onExpired: (bytes: number) => void) {
     this.#context = context;
+    this.#onExpired = onExpired;
   }
 
   /** Records the current version of a row, which is undefined if the row was deleted. */
@@ -55,7 +56,7 @@ export class ExpiryCounter {
     if (!isHeadKey(rowKey)) return;
     const bytes = sweptBytesOf(rowKey, row!.length);
     if (expireAt <= this.#context.wall()) {
-      this.onExpired(bytes * this.#weight);
+      this.#onExpired(bytes * this.#weight);
       return;
     }
     this.#sample.set(rowKey, { expireAt, bytes, weight: this.#weight });
@@ -92,7 +93,7 @@ export class ExpiryCounter {
     for (const [rowKey, sampled] of this.#sample) {
       if (sampled.expireAt > wall) continue;
       this.#end(rowKey, sampled, wall);
-      this.onExpired(sampled.bytes * sampled.weight);
+      this.#onExpired(sampled.bytes * sampled.weight);
     }
     if (this.#weight > 1 && this.#bytes < sampleBytesMax / 4) this.#weight /= 2;
   }

@@ -86,27 +86,32 @@ function databaseRangesIn(ranges: readonly number[]): readonly number[] {
   return databaseRanges;
 }
 
+/** What scans ask of the node's other parts. */
+export interface ScanHost {
+  readonly afterApplied: Groups['afterApplied'];
+  /** See `WriteBarrier`. */
+  afterBarrier(proceed: () => void): void;
+  /** See `Sweep.hasFlushedRows`. */
+  hasFlushedRows(): boolean;
+}
+
 export class LocalScans {
   readonly #storage: Storage;
   readonly #replica: Replica;
   readonly #wall: () => number;
   readonly #wake: () => void;
+  readonly #host: ScanHost;
   readonly #order: SlotOrder;
   /** Scans that read their next page in the next event-loop iteration. */
   #ready: (() => void)[] = [];
   #activeScans = 0;
 
-  afterApplied: Groups['afterApplied'] = (proceed) => proceed();
-  /** See `WriteBarrier`. */
-  afterBarrier: (proceed: () => void) => void = (proceed) => proceed();
-  /** See `Sweep.hasFlushedRows`. */
-  hasFlushedRows: () => boolean = () => false;
-
-  constructor(storage: Storage, replica: Replica, wall: () => number, wake: () => void) {
+  constructor(storage: Storage, replica: Replica, wall: () => number, wake: () => void, host: ScanHost) {
     this.#storage = storage;
     this.#replica = replica;
     this.#wall = wall;
     this.#wake = wake;
+    this.#host = host;
     this.#order = new SlotOrder((rowKey) => this.#rowNow(rowKey), wall);
   }
 
@@ -153,7 +158,7 @@ export class LocalScans {
    * once, unless the result is no longer wanted.
    */
   scan(cursor: number, slotEnd: number, count: number, wanted: IsWanted, done: LocalScanDone): void {
-    this.afterApplied(
+    this.#host.afterApplied(
       () => this.#scan(cursor, slotEnd, count, wanted, done),
       Math.floor(cursor / HASH_SPAN),
       slotEnd,
@@ -303,7 +308,7 @@ export class LocalScans {
       done(refusal, 0);
       return;
     }
-    this.afterBarrier(() => {
+    this.#host.afterBarrier(() => {
       this.#activeScans--;
       if (wanted()) this.#count(ranges, wanted, done);
     });
@@ -335,7 +340,7 @@ export class LocalScans {
 
   /** Returns storage's row count for the ranges, or 0 if none is available. */
   #knownRows(ranges: readonly number[]): number {
-    return (this.hasFlushedRows() ? undefined : this.#storage.countRows?.(ranges)?.rows) ?? 0;
+    return (this.#host.hasFlushedRows() ? undefined : this.#storage.countRows?.(ranges)?.rows) ?? 0;
   }
 
   /**

@@ -76,6 +76,11 @@ test('a scan returns every key of a slot that exceeds the cache of its order', (
     startedOn(storage),
     () => timestamp.time,
     () => callbacks.push(() => scans.advanceScans()),
+    {
+      afterApplied: (proceed) => proceed(),
+      afterBarrier: (proceed) => proceed(),
+      hasFlushedRows: () => false,
+    },
   );
   const returned: string[] = [];
   let cursor = 0;

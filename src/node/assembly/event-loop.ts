@@ -1,0 +1,184 @@
+/**
+ * What a node does on each tick and at the end of each event-loop iteration, and in which order. The driver
+ * (`src/adapters/driver.ts`) or the simulation makes the calls.
+ */
+
+import type { NodeId } from '../../ports/transport.ts';
+import type { NodePorts } from '../api/options.ts';
+import type { Jobs } from './jobs.ts';
+import type { Lanes } from './lanes.ts';
+import type { SharedParts } from './shared-parts.ts';
+
+/** With more unanswered requests than this, background jobs that have no work in progress get fewer ticks. */
+const busyRequestsMin = 4;
+const busyBackgroundTickMs = 25;
+/** See `isLoaded`. */
+const loadedRequestsMin = 8;
+
+export class NodeLoop {
+  readonly #ports: NodePorts;
+  readonly #shared: SharedParts;
+  readonly #lanes: Lanes;
+  readonly #jobs: Jobs;
+  readonly #watermarkOf: (member: NodeId) => number;
+  /** True while an iteration ends. Its messages are sent at that end, and need no further iteration. */
+  #isAboutToSend = false;
+  /** Monotonic milliseconds. */
+  #backgroundTickedAt = 0;
+
+  constructor(ports: NodePorts, shared: SharedParts, lanes: Lanes, jobs: Jobs) {
+    this.#ports = ports;
+    this.#shared = shared;
+    this.#lanes = lanes;
+    this.#jobs = jobs;
+    this.#watermarkOf = (member) => jobs.reporter.hintsClosedUpToOf(member);
+  }
+
+  /** Schedules the end of an iteration, unless the messages of this one are about to be sent. */
+  wakeToSend(): void {
+    if (!this.#isAboutToSend) this.#ports.eventLoop.wake();
+  }
+
+  /** Deadlines, hedges, heartbeats, clean-up. Call every few milliseconds. */
+  tick(): void {
+    const shared = this.#shared;
+    const { replica, links, detours, inFlight } = shared;
+    const lanes = this.#lanes;
+    const { clusterLane } = lanes;
+    const { groups } = clusterLane;
+    const jobs = this.#jobs;
+    const now = this.#ports.clock.monotonic();
+
+    // Requests and links are ticked in every state, even during an upgrade.
+    inFlight.tick(now);
+    for (const lane of lanes.all) lane.tick(now);
+    // Both clocks are read together. Otherwise a slow step above would look like a jump of the wall clock.
+    links.tick(shared.now(), shared.wall(), replica.flushes);
+    detours.tick(now);
+    if (jobs.upgrade.isPending) {
+      this.#tickDuringUpgrade(now);
+      return;
+    }
+
+    // These parts receive every tick, even under load.
+    clusterLane.throttle.tick(now, this.#ports.eventLoop.lateMs ?? 0, lanes.waiting, jobs.hasManyTombstones);
+    // The part cleaner and the sweep spend from one budget. The cleaner goes first, because it soon waits for its writes.
+    jobs.cleaner.tick();
+    jobs.sweep.tick(now);
+    lanes.scans.tick();
+    jobs.expiries.tick(now);
+    jobs.evictor.onTick(now);
+    const isBusy = lanes.waiting > busyRequestsMin;
+    replica.tick(isBusy);
+    groups.onTick(now);
+
+    if (isBusy && now - this.#backgroundTickedAt < busyBackgroundTickMs && this.#isBackgroundQuiet) return;
+    this.#backgroundTickedAt = now;
+    this.#tickBackground(now);
+  }
+
+  /** Ticks the remaining jobs. Under load they receive fewer ticks, unless one has work in progress. */
+  #tickBackground(now: number): void {
+    const shared = this.#shared;
+    const { links } = shared;
+    const lanes = this.#lanes;
+    const { clusterLane } = lanes;
+    const jobs = this.#jobs;
+    if (lanes.siteLane !== undefined) clusterLane.interSiteRoundTripMs = links.interSiteRoundTripMs;
+    // A departing node starts no background work. It only waits for the remaining members to adopt the epoch.
+    const { isDeparting } = jobs.topologyHandler;
+    for (const listener of isDeparting ? [jobs.topologyHandler] : jobs.listeners) listener.tick?.(now);
+    if (isDeparting) return;
+    jobs.crossSlot.tick(now);
+    jobs.reporter.tick(now);
+    const time = shared.wall() + shared.identity.offset.ms;
+    clusterLane.unseenWrites.tick(now, time, this.#watermarkOf, shared.self);
+    jobs.rowRepairer.tick(now);
+  }
+
+  /** Runs only what starts the node, or removes a dead member. */
+  #tickDuringUpgrade(now: number): void {
+    const { replica } = this.#shared;
+    const jobs = this.#jobs;
+    replica.tick(false);
+    for (const part of [jobs.diskLoss, jobs.policyHandler, jobs.topologyHandler, jobs.reporter, jobs.upgrade])
+      part.tick(now);
+  }
+
+  /** True if no work depends on ticks, so that they may be less frequent. */
+  get isQuiet(): boolean {
+    const { inFlight } = this.#shared;
+    const { groups } = this.#lanes.clusterLane;
+    const jobs = this.#jobs;
+    const isIdle = inFlight.unanswered + inFlight.answered === 0;
+    return (
+      isIdle &&
+      groups.isQuiet &&
+      jobs.evictor.isQuiet &&
+      jobs.sweep.isQuiet &&
+      jobs.cleaner.isIdle &&
+      this.#isBackgroundQuiet
+    );
+  }
+
+  /** True if requests are so many that deferred messages and rows soon leave with theirs, without a tick. */
+  get isLoaded(): boolean {
+    return this.#lanes.waiting >= loadedRequestsMin;
+  }
+
+  /** True if none of the jobs that `#tickBackground` drives has work in progress that needs every tick. */
+  get #isBackgroundQuiet(): boolean {
+    const jobs = this.#jobs;
+    return (
+      jobs.snapshots.local.isIdle &&
+      jobs.repair.isQuiet &&
+      jobs.policyHandler.isQuiet &&
+      jobs.topologyHandler.isQuiet &&
+      jobs.rebalancing.isQuiet
+    );
+  }
+
+  /** Ends an event-loop iteration: sends one write batch to storage and one frame to each peer. */
+  endIteration(): void {
+    const { replica, links } = this.#shared;
+    const lanes = this.#lanes;
+    const { clusterLane, siteLane, sites } = lanes;
+    const { groups } = clusterLane;
+    const jobs = this.#jobs;
+    this.#isAboutToSend = true;
+
+    // Parts that have collected work run it, and add to the write batch and the frames.
+    clusterLane.steps.endIteration();
+    jobs.policyHandler.endIteration();
+    jobs.evictor.endIteration();
+    clusterLane.endIteration();
+    siteLane?.endIteration();
+    lanes.scans.advanceScans();
+    // Peer records must be in the same write batch as the rows that advanced them.
+    jobs.diskLoss.endIteration();
+    jobs.hints.endIteration();
+    jobs.topologyHandler.endIteration();
+    // The logs run after the steps that submit requests, so that one entry holds all of them.
+    groups.run();
+    jobs.pubsub.endIteration();
+    jobs.tracking.endIteration();
+    clusterLane.collections.endIteration();
+    siteLane?.collections.endIteration();
+    jobs.snapshots.endIteration();
+
+    // The logs send after the commit, because an engine that needs no fsync has then already stored their entries.
+    replica.commit();
+    groups.send();
+    // Blocked clients and caches are notified when a row is stored, which would otherwise wait for a tick.
+    // The size limit also counts only stored rows.
+    const isWatched = jobs.pubsub.hasNodeTopics || jobs.tracking.isWanted;
+    if ((isWatched && !this.isLoaded) || clusterLane.capacity.isNearlyFull) replica.submitDeferred();
+
+    // The frames leave last. A read that starts afterwards must not join one whose messages have been sent.
+    clusterLane.quorums.reads.stopSharing();
+    siteLane?.quorums.reads.stopSharing();
+    sites?.sender.endIteration();
+    this.#isAboutToSend = false;
+    links.flush();
+  }
+}

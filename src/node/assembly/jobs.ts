@@ -1,0 +1,368 @@
+/**
+ * Constructs and connects the jobs: the background work and the services of which a node has one each, whatever its lanes.
+ * They are given the cluster's lane.
+ *
+ * To add a job:
+ *
+ * 1. Give it a field, and construct it in the constructor below.
+ * 2. Add it to `#listeners` there. It then receives ticks and membership changes (`NodeListener`), and the messages of its
+ *    family if it is a `FamilyHandler`.
+ * 3. In `event-loop.ts`, add it to `#isBackgroundQuiet` if its work in progress needs frequent ticks, and to `endIteration` if
+ *    it collects work during an iteration.
+ * 4. If it watches rows, add it to `row-changes.ts`. If it loads or releases state, add it to `lifecycle.ts`.
+ */
+
+import type { CodedError } from '../../base/errors.ts';
+import { MerkleForest } from '../../merkle/merkle-forest.ts';
+import { SLOT_COUNT } from '../../ring/slots.ts';
+import type { RowKey } from '../../rows/key.ts';
+import type { Topology } from '../../topology/topology.ts';
+import { NO_SIZE_LIMIT } from '../api/eviction.ts';
+import type { NodeOptions, NodePorts } from '../api/options.ts';
+import { ClockRecovery } from '../cluster/clocks/clock-recovery.ts';
+import { GossipHandler } from '../cluster/peers/gossip-handler.ts';
+import type { FamilyHandler, NodeListener } from '../cluster/peers/handler.ts';
+import { CrossSlotSetting } from '../cluster/policies/cross-slot-setting.ts';
+import { PolicyHandler } from '../cluster/policies/policy-handler.ts';
+import { isNoReplicaEssential, mayPassOwnDisk } from '../cluster/topology/stalled-disk.ts';
+import { TopologyHandler } from '../cluster/topology/topology-handler.ts';
+import { HintHandler } from '../leaderless/handoff/hint-handler.ts';
+import { OrphanMarks } from '../repair/anti-entropy/orphan-marks.ts';
+import { RepairHandler } from '../repair/anti-entropy/repair-handler.ts';
+import { RepairMarks } from '../repair/anti-entropy/repair-marks.ts';
+import { RebalanceHandler } from '../repair/rebalancing/rebalance-handler.ts';
+import { DiskLossDetector } from '../repair/recovery/disk-loss-detector.ts';
+import { Rebuild, type RebuildSource } from '../repair/recovery/rebuild.ts';
+import { RowRepairer } from '../repair/recovery/row-repair.ts';
+import { HorizonHandler } from '../repair/tombstones/horizon-handler.ts';
+import { PartCleaner } from '../repair/tombstones/part-cleaner.ts';
+import { Sweep } from '../repair/tombstones/sweep.ts';
+import { ExpiryCounter } from '../services/events/expiry-counter.ts';
+import { KeyEvents } from '../services/events/key-events.ts';
+import { Evictor } from '../services/eviction/evictor.ts';
+import { PubSubHandler } from '../services/pubsub/pubsub-handler.ts';
+import { ScriptHandler } from '../services/scripts/script-handler.ts';
+import type { MetadataApi } from '../services/scripts/script-store.ts';
+import { ReplacedValues } from '../services/snapshots/replaced-values.ts';
+import { SnapshotHandler } from '../services/snapshots/snapshot-handler.ts';
+import { NodeReporter } from '../services/status/node-reporter.ts';
+import { TrackingHandler } from '../services/tracking/tracking-handler.ts';
+import { Upgrade } from '../services/upgrade/upgrade.ts';
+import type { NodeLane } from './lane.ts';
+import type { Lanes } from './lanes.ts';
+import type { SharedParts } from './shared-parts.ts';
+
+/** The calls from the jobs to the parts that are constructed later. */
+export interface JobsHost {
+  readonly metadata: MetadataApi;
+  /** See `Lifecycle.adopt`. */
+  adopt(topology: Topology): void;
+  /** See `Lifecycle.updateAdmission`. */
+  updateAdmission(): void;
+  /** See `TopologyDependencies.drainClients`. */
+  drainClients(): boolean;
+}
+
+export class Jobs {
+  // The cluster.
+  readonly clocks: ClockRecovery;
+  readonly topologyHandler: TopologyHandler;
+  readonly policyHandler: PolicyHandler;
+  readonly crossSlot: CrossSlotSetting;
+
+  // Repair.
+  readonly hints: HintHandler;
+  readonly repair: RepairHandler;
+  readonly repairMarks: RepairMarks;
+  readonly rowRepairer: RowRepairer;
+  readonly diskLoss: DiskLossDetector;
+  readonly horizon: HorizonHandler;
+  readonly sweep: Sweep;
+  readonly cleaner: PartCleaner;
+  readonly rebalancing: RebalanceHandler;
+
+  // Services.
+  readonly upgrade: Upgrade;
+  readonly pubsub: PubSubHandler;
+  readonly events: KeyEvents;
+  readonly expiries: ExpiryCounter;
+  readonly evictor: Evictor;
+  readonly scripts: ScriptHandler;
+  readonly tracking: TrackingHandler;
+  readonly snapshots: SnapshotHandler;
+  readonly replacedValues: ReplacedValues;
+  readonly reporter: NodeReporter;
+
+  /** The handlers of the message families of the cluster's lane. */
+  readonly clusterHandlers: readonly FamilyHandler[];
+  readonly #listeners: (FamilyHandler | NodeListener)[];
+  readonly #ports: NodePorts;
+  readonly #lanes: Lanes;
+
+  constructor(options: NodeOptions, ports: NodePorts, shared: SharedParts, lanes: Lanes, host: JobsHost) {
+    this.#ports = ports;
+    this.#lanes = lanes;
+    const { storage, clock, random, eventLoop } = ports;
+    const { replica, links, policies, hints: hintRegistry } = shared;
+    const { clusterLane } = lanes;
+    const { groups } = clusterLane;
+    const wake = (): void => eventLoop.wake();
+    const damaged = (rowKey: RowKey): boolean => this.rowRepairer.damaged(rowKey);
+    const forest = new MerkleForest();
+    const orphanMarks = new OrphanMarks(clusterLane.topology.partitionCount);
+    this.repairMarks = new RepairMarks(forest, orphanMarks);
+    this.replacedValues = new ReplacedValues(storage, shared.now);
+
+    const isClockConfirmed = (): boolean => links.isClockConfirmed(clock.monotonic(), clock.wall());
+    this.sweep = new Sweep({
+      context: clusterLane,
+      storage,
+      isClockConfirmed,
+      isUnderPressure: () => this.evictor.isUnderPressure,
+      rowDamaged: damaged,
+      onSwept: (entries, isScrub) => {
+        this.cleaner.onScanned(entries);
+        if (isScrub) for (const { key, value } of entries) this.expiries.observe(key, value);
+      },
+    });
+    this.cleaner = new PartCleaner(clusterLane, storage, (bytes) => this.sweep.reclaimed(bytes));
+
+    this.policyHandler = new PolicyHandler(clusterLane, policies, storage, {
+      random,
+      wake,
+      sendRelays: () => lanes.sites?.sender.endIteration(),
+      mayLack: (peer, time) =>
+        this.repair.mayLack(peer, time) ||
+        (lanes.sites?.missed.oldest(clusterLane.topology.siteOf(peer) ?? '') ?? Number.POSITIVE_INFINITY) <=
+          time,
+    });
+    this.crossSlot = new CrossSlotSetting(clusterLane, options, policies, this.policyHandler);
+
+    this.pubsub = new PubSubHandler(clusterLane, wake);
+    this.scripts = new ScriptHandler(clusterLane, host.metadata);
+    this.tracking = new TrackingHandler(clusterLane, this.pubsub);
+    this.#watchCopies(clusterLane);
+    this.expiries = new ExpiryCounter(clusterLane, (bytes) => this.sweep.expired(bytes));
+    this.events = new KeyEvents({
+      context: clusterLane,
+      storage,
+      requestsOf: (key, requestOptions) => lanes.laneOf(key, requestOptions).requests,
+      policies,
+      pubsub: this.pubsub,
+      options,
+    });
+
+    this.rowRepairer = new RowRepairer(clusterLane, policies);
+    this.repair = new RepairHandler({ context: clusterLane, storage, forest, random, damaged });
+    const rebuild = new Rebuild(clusterLane, this.#rebuildSource());
+    this.diskLoss = new DiskLossDetector(clusterLane, random, storage, rebuild, {
+      onLoss: (isOnlyTail) => groups.lostData(isOnlyTail),
+      onAllLost: () => {
+        this.topologyHandler.forgetVotes();
+        groups.markIncomplete();
+      },
+    });
+    this.hints = new HintHandler(clusterLane, hintRegistry, storage, wake);
+
+    this.snapshots = new SnapshotHandler(clusterLane, hintRegistry, this.replacedValues, random, wake);
+    storage.onReopened = () => {
+      this.snapshots.local.closeAll('storage was reopened');
+      forest.markRange(0, SLOT_COUNT);
+      replica.size.recount();
+      orphanMarks.storageReopened();
+      hintRegistry.recount();
+      this.diskLoss.storageReopened();
+    };
+    this.evictor = this.#makeEvictor(options, wake);
+
+    const gossip = new GossipHandler(links, clusterLane.now);
+    this.horizon = this.#makeHorizonHandler(isClockConfirmed);
+    this.rebalancing = new RebalanceHandler(clusterLane, storage, {
+      rebuild,
+      repair: this.repair,
+      orphans: orphanMarks,
+      areIndexesHandedOver: () => lanes.all.every(({ collections }) => collections.isHandedOver()),
+    });
+    this.topologyHandler = this.#makeTopologyHandler(rebuild, host);
+    this.clocks = new ClockRecovery(clusterLane, () =>
+      Math.max(replica.horizons.fenceMax, hintRegistry.rejectedUpTo, this.policyHandler.timestampUsed),
+    );
+    this.upgrade = new Upgrade(clusterLane, {
+      storage,
+      sealDirectory: options.sealDirectory,
+      markIncomplete: () => groups.markIncomplete(),
+      pendingChanged: () => host.updateAdmission(),
+    });
+    groups.isSuspended = this.upgrade.isConverting;
+    this.reporter = this.#makeReporter();
+
+    // Ticks and membership changes reach the listeners in this order.
+    this.#listeners = [
+      gossip,
+      this.upgrade,
+      this.clocks,
+      this.diskLoss,
+      this.hints,
+      this.repair,
+      this.horizon,
+      this.policyHandler,
+      this.topologyHandler,
+      this.rebalancing,
+      clusterLane.collections,
+      this.pubsub,
+      this.events,
+      this.scripts,
+      this.tracking,
+      groups,
+      this.snapshots,
+      this.evictor,
+    ];
+    this.clusterHandlers = this.#listeners.filter((listener) => 'family' in listener);
+  }
+
+  /** The parts that are told of ticks and membership changes. The list grows when the site lane is added. */
+  get listeners(): readonly NodeListener[] {
+    return this.#listeners;
+  }
+
+  get hasManyTombstones(): boolean {
+    return this.sweep.hasManyTombstones || this.evictor.hasManyTombstones;
+  }
+
+  /** Call it once, after `Lanes.addSiteLane`. */
+  siteLaneAdded(siteLane: NodeLane): void {
+    this.#listeners.push(...this.#lanes.siteHandlers);
+    this.#watchCopies(siteLane);
+  }
+
+  /** Call it for each row that arrives by hinted handoff. */
+  hintDelivered(slot: number): void {
+    this.repair.hintDelivered(slot);
+    this.evictor.hintDelivered();
+  }
+
+  /** Lets invalidations reach the copies of hot keys in a lane, which is the last that may have any. */
+  #watchCopies({ quorums: { reads } }: NodeLane): void {
+    // A client would cache a stale copy that no invalidation follows.
+    reads.copies.isSuspended = () => this.tracking.hasClients;
+    this.tracking.onPeerChange = (key) => reads.copies.invalidate(key);
+  }
+
+  /**
+   * Returns the rebuild's data source, which copies a moving partition only once its log sends the new rows here.
+   */
+  #rebuildSource(): RebuildSource {
+    const { clusterLane } = this.#lanes;
+    const { repair } = this;
+    const isNoReplicaEssential = (): boolean => this.#isNoReplicaEssential;
+    return {
+      get isNoReplicaEssential() {
+        return isNoReplicaEssential();
+      },
+      get open() {
+        return repair.open;
+      },
+      compare: (partition, peer, done, compareOptions) => {
+        const compare = (error?: CodedError): void => {
+          if (error !== undefined) {
+            done(error, undefined);
+            return;
+          }
+          repair.compare(partition, peer, done, compareOptions);
+        };
+        if (compareOptions.moves) clusterLane.groups.beforeCopy(partition, compare);
+        else compare();
+      },
+    };
+  }
+
+  #makeEvictor({ sizeLimit = NO_SIZE_LIMIT }: NodeOptions, wake: () => void): Evictor {
+    const lanes = this.#lanes;
+    const { clusterLane } = lanes;
+    return new Evictor({
+      context: clusterLane,
+      storage: this.#ports.storage,
+      random: this.#ports.random,
+      policies: clusterLane.policies,
+      updates: {
+        update: (key, name, args, options, ...rest) =>
+          lanes.laneOf(key, options).requests.updates.update(key, name, args, options, ...rest),
+      },
+      configured: sizeLimit,
+      mayEvict: () => clusterLane.admission.isServing && !this.policyHandler.isCatchingUp,
+      notify: (key) => this.events.publish(key, 'evicted'),
+      flush: (done) => clusterLane.keyspace.flush({}, done, undefined),
+      onSwept: (entries) => this.cleaner.onScanned(entries),
+      wake,
+    });
+  }
+
+  #makeTopologyHandler(rebuild: Rebuild, host: JobsHost): TopologyHandler {
+    const lanes = this.#lanes;
+    const { clusterLane } = lanes;
+    const { storage, random, eventLoop } = this.#ports;
+    const mayPassDisk = (topology: Topology): boolean =>
+      mayPassOwnDisk(clusterLane, topology) && this.#isNoReplicaEssential;
+    return new TopologyHandler(clusterLane, storage, random, {
+      beforeStore: (before, topology) => {
+        const { readiness } = clusterLane;
+        const { changes } = readiness;
+        rebuild.beforeTopologyChange(before, topology, clusterLane.groups.hasApplied(before?.epoch ?? 1));
+        if (readiness.changes !== changes && readiness.reason === 'lost') clusterLane.groups.markIncomplete();
+      },
+      adopt: (topology) => host.adopt(topology),
+      isSettled: () =>
+        !this.upgrade.isPending &&
+        this.rebalancing.isSettled &&
+        (clusterLane.groups.isSettled ||
+          (mayPassDisk(clusterLane.topology) && clusterLane.groups.needsNoReceipts)),
+      mayPassDisk,
+      unansweredCount: () => this.diskLoss.unansweredCount,
+      isBusy: () => lanes.waiting > 0,
+      drainClients: () => host.drainClients(),
+      gossipChanged: () => {
+        this.reporter.updateGossip();
+        clusterLane.links.announce();
+      },
+      servingChanged: () => host.updateAdmission(),
+      wake: () => eventLoop.wake(),
+    });
+  }
+
+  #makeHorizonHandler(isClockConfirmed: () => boolean): HorizonHandler {
+    const { clusterLane } = this.#lanes;
+    return new HorizonHandler(clusterLane, {
+      compare: (partition, peer, compared) => this.repair.compare(partition, peer, compared),
+      hintsClosedUpToOf: (member) => this.reporter.hintsClosedUpToOf(member),
+      isReady: (partition) => clusterLane.readiness.isAuthoritativeFor(partition),
+      isClockConfirmed,
+      hasManyTombstones: () => this.hasManyTombstones,
+    });
+  }
+
+  get #isNoReplicaEssential(): boolean {
+    const { clusterLane } = this.#lanes;
+    return isNoReplicaEssential(
+      clusterLane,
+      clusterLane.policies.list().map(({ policy }) => policy),
+    );
+  }
+
+  #makeReporter(): NodeReporter {
+    const lanes = this.#lanes;
+    const { clusterLane } = lanes;
+    return new NodeReporter({
+      context: clusterLane,
+      storage: this.#ports.storage,
+      oldestUndelivered: (site) => lanes.sites?.oldestUndelivered(site) ?? Number.POSITIVE_INFINITY,
+      admissions: () => lanes.all.map(({ admission }) => admission),
+      hints: this.hints,
+      repair: this.repair,
+      horizon: this.horizon,
+      diskLoss: this.diskLoss,
+      policies: clusterLane.policies,
+      topologyHandler: this.topologyHandler,
+      evictor: this.evictor,
+    });
+  }
+}

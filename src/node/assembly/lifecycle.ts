@@ -1,0 +1,188 @@
+/**
+ * Starts, drains and stops a node, and installs later epochs. `updateAdmission` decides whether the node admits requests.
+ */
+
+import { CodedError } from '../../base/errors.ts';
+import type { Topology } from '../../topology/topology.ts';
+import type { NodePorts } from '../api/options.ts';
+import { raiseBootNumber } from '../cluster/identity/boot-number.ts';
+import { clockMark } from '../cluster/identity/identity.ts';
+import type { Jobs } from './jobs.ts';
+import type { NodeLane } from './lane.ts';
+import type { Lanes } from './lanes.ts';
+import type { SharedParts } from './shared-parts.ts';
+
+export class Lifecycle {
+  readonly #ports: NodePorts;
+  readonly #shared: SharedParts;
+  readonly #lanes: Lanes;
+  readonly #jobs: Jobs;
+  /** Started, and not stopped. */
+  #isRunning = false;
+  /** Completes the startup in progress. */
+  #starting: ((failure: CodedError | undefined) => void) | undefined = undefined;
+
+  constructor(ports: NodePorts, shared: SharedParts, lanes: Lanes, jobs: Jobs) {
+    this.#ports = ports;
+    this.#shared = shared;
+    this.#lanes = lanes;
+    this.#jobs = jobs;
+    if (lanes.clusterLane.topology.hasSites) this.#addSiteLane();
+  }
+
+  /**
+   * Loads the identity and flush marks from storage and reserves timestamps. Requests are admitted once
+   * `done` reports success. `unavailable` means that this node learned during startup that it is no longer a
+   * member.
+   */
+  start(done: (error?: CodedError) => void): void {
+    const shared = this.#shared;
+    const { replica } = shared;
+    const { groups } = this.#lanes.clusterLane;
+    this.#starting = (failure) => {
+      this.#starting = undefined;
+      this.#isRunning = failure === undefined;
+      this.updateAdmission();
+      done(failure);
+    };
+    const { storage } = this.#ports;
+    this.#try(() => {
+      shared.identity.loadOffset(storage);
+      replica.start(clockMark(storage));
+      groups.load();
+      this.#startParts();
+    });
+  }
+
+  /** Runs a startup step. A storage error fails the startup. */
+  #try(step: () => void): void {
+    try {
+      step();
+    } catch (error) {
+      if (!(error instanceof CodedError)) throw error;
+      this.#starting?.(error);
+    }
+  }
+
+  #startParts(): void {
+    const shared = this.#shared;
+    const { replica, links } = shared;
+    const { groups } = this.#lanes.clusterLane;
+    const jobs = this.#jobs;
+    shared.hints.open();
+    shared.hints.load();
+    jobs.policyHandler.start();
+    // All metadata records go to storage in one write batch.
+    let waiting = 3;
+    const stepDone = (error: CodedError | undefined): void => {
+      if (--waiting === 0 || error !== undefined) this.#starting?.(error);
+    };
+    raiseBootNumber(this.#ports.storage, replica, (error, incarnation) => {
+      if (error === undefined) links.begin(incarnation, shared.now());
+      stepDone(error);
+    });
+    jobs.diskLoss.start(stepDone);
+    groups.start();
+    jobs.topologyHandler.start(stepDone);
+  }
+
+  /** Stops admitting requests. Those in flight continue, and peers are still served. */
+  drain(): void {
+    for (const { admission } of this.#lanes.all) admission.drain();
+  }
+
+  /** Stops admitting requests and fails those in flight. */
+  stop(): void {
+    const { replica, links, inFlight } = this.#shared;
+    const lanes = this.#lanes;
+    const { groups } = lanes.clusterLane;
+    const jobs = this.#jobs;
+    this.#isRunning = false;
+    for (const { admission } of lanes.all) admission.isServing = false;
+    lanes.sites?.sender.endIteration();
+    jobs.repair.open = false;
+    jobs.policyHandler.stop();
+    jobs.topologyHandler.stop();
+    jobs.snapshots.local.closeAll('the node is stopping');
+    replica.submitDeferred();
+    inFlight.expireAll();
+    groups.stop();
+    links.leave();
+    links.flush();
+  }
+
+  /** Installs a later epoch. The topology handler calls it between messages. */
+  adopt(topology: Topology): void {
+    const shared = this.#shared;
+    const { links, detours, inFlight } = shared;
+    const lanes = this.#lanes;
+    const { clusterLane } = lanes;
+    const { groups } = clusterLane;
+    const jobs = this.#jobs;
+    const before = clusterLane.topology;
+    // The plans change before the links. Dropping a link retries the requests that waited for it, and they must find the
+    // new replica sets.
+    lanes.adoptInClusterLane(topology);
+    if (topology.hasSites) this.startSiteLane();
+    lanes.adoptInSiteLane();
+    groups.adoptTopology();
+    // Send pending messages to departing members before their connections are closed.
+    links.epoch = topology.epoch;
+    links.setMembers(topology.members, shared.now());
+    detours.setPeers(topology.members, topology.epoch);
+    clusterLane.peerRecords.setMembers([...links.all()].map(({ member }) => member.id));
+    for (const listener of jobs.listeners) listener.topologyChanged?.(before, topology);
+    inFlight.topologyChanged();
+    if (!topology.has(shared.self)) this.#leaveCluster();
+  }
+
+  /** Stops serving because this node is no longer a member. A startup in progress fails. */
+  #leaveCluster(): void {
+    const { links, inFlight } = this.#shared;
+    const { groups } = this.#lanes.clusterLane;
+    const jobs = this.#jobs;
+    this.updateAdmission();
+    jobs.policyHandler.stop();
+    jobs.snapshots.local.closeAll('the node has left the cluster');
+    inFlight.expireAll();
+    groups.stop();
+    links.leave();
+    this.#starting?.(new CodedError('unavailable', 'none', 'this node is no longer a cluster member'));
+  }
+
+  /** Starts or stops admitting requests, according to the topology handler and the upgrade. */
+  updateAdmission(): void {
+    const lanes = this.#lanes;
+    const { groups } = lanes.clusterLane;
+    const jobs = this.#jobs;
+    const { isPending, isConverting } = jobs.upgrade;
+    jobs.upgrade.open = this.#isRunning;
+    jobs.repair.open = this.#isRunning && !isPending;
+    groups.isSuspended = isConverting;
+    const rejectionReason = isPending
+      ? 'this node waits until all members are upgraded'
+      : jobs.topologyHandler.rejectionReason;
+    const isOpen = this.#isRunning && rejectionReason === undefined;
+    for (const lane of lanes.all) {
+      lane.admission.closedReason = rejectionReason;
+      lane.admission.isServing = isOpen;
+    }
+    jobs.policyHandler.open = isOpen;
+  }
+
+  /** Returns the site lane, and starts it if this node has just learned that the cluster has sites. */
+  startSiteLane(): NodeLane {
+    const lanes = this.#lanes;
+    if (lanes.siteLane !== undefined) return lanes.siteLane;
+    const siteLane = this.#addSiteLane();
+    if (lanes.clusterLane.admission.isDrained) siteLane.admission.drain();
+    this.updateAdmission();
+    return siteLane;
+  }
+
+  #addSiteLane(): NodeLane {
+    const siteLane = this.#lanes.addSiteLane();
+    this.#jobs.siteLaneAdded(siteLane);
+    return siteLane;
+  }
+}

@@ -1,0 +1,116 @@
+/**
+ * The replica's side of requests for the whole key space: answers a peer's SCAN and COUNT from local storage, and stores the
+ * flush marks that peers send. `keyspace-requests.ts` is the coordinator's side.
+ */
+
+import { CodedError } from '../../../base/errors.ts';
+import type { PartitionReadiness } from '../../../replica/partition-readiness.ts';
+import { mayListAll } from '../../../replica/partition-readiness.ts';
+import type { StoredWaiter } from '../../../replica/replica.ts';
+import { DATABASE_COUNT } from '../../../ring/databases.ts';
+import { SLOT_COUNT } from '../../../ring/slots.ts';
+import { compareTimestamps, TIMESTAMP_NONE, type Timestamp } from '../../../rows/row.ts';
+import { isDerivedTimestamp } from '../../../rows/siblings.ts';
+import { writeCountReply, writeReadTimestamp, writeScanReply } from '../../../wire/messages.ts';
+import type { TimestampContext } from '../../cluster/identity/timestamps.ts';
+import { isTooFarAhead, observeTimestamp } from '../../cluster/identity/timestamps.ts';
+import type { Link } from '../../cluster/peers/links.ts';
+import { refuse, stillWanted } from '../../cluster/peers/replies.ts';
+import { PendingAcknowledgement } from '../../leaderless/quorum/pending-acknowledgement.ts';
+import type { LocalScans } from './local-scans.ts';
+import { HASH_SPAN } from './slot-order.ts';
+
+export interface KeyspaceResponderLane extends TimestampContext {
+  readonly readiness: PartitionReadiness;
+}
+
+/**
+ * @throws CodedError `protocol` if a flush mark is a synthetic timestamp of siblings, instead of an issued
+ *   one
+ */
+export function checkFlushMark(timestamp: Timestamp): void {
+  if (isDerivedTimestamp(timestamp))
+    throw new CodedError('protocol', 'none', 'a flush mark with a synthetic timestamp');
+}
+
+/** `MessageHandler` describes the parameters of the public methods. */
+export class KeyspaceResponder {
+  readonly #lane: KeyspaceResponderLane;
+  readonly #scans: LocalScans;
+
+  constructor(lane: KeyspaceResponderLane, scans: LocalScans) {
+    this.#lane = lane;
+    this.#scans = scans;
+  }
+
+  scan(link: Link, id: number, timeoutMs: number, cursor: number, slotEnd: number, count: number): void {
+    if (slotEnd > SLOT_COUNT || cursor >= slotEnd * HASH_SPAN) {
+      throw new CodedError('protocol', 'none', `a SCAN of slots up to ${slotEnd} from position ${cursor}`);
+    }
+    if (!this.#lane.readiness.mayList(Math.floor(cursor / HASH_SPAN), slotEnd)) {
+      refuse(this.#lane.links, link, id, 'unavailable');
+      return;
+    }
+    const wanted = stillWanted(this.#lane, link, timeoutMs);
+    this.#scans.scan(cursor, slotEnd, count, wanted, (error, cursorNext, rows) => {
+      if (!wanted()) return;
+      const writer = error === undefined ? this.#lane.links.writer(link) : undefined;
+      if (error !== undefined) refuse(this.#lane.links, link, id, error.code);
+      else if (writer !== undefined) writeScanReply(writer, id, cursorNext, rows);
+    });
+  }
+
+  count(link: Link, id: number, timeoutMs: number, ranges: readonly number[]): void {
+    const inOrder = ranges.every(
+      (bound, i) => bound <= SLOT_COUNT + DATABASE_COUNT && bound >= (ranges[i - 1] ?? 0),
+    );
+    if (!inOrder || ranges.length % 2 !== 0)
+      throw new CodedError('protocol', 'none', 'a COUNT with invalid slot ranges');
+    if (!mayListAll(this.#lane.readiness, ranges)) {
+      refuse(this.#lane.links, link, id, 'unavailable');
+      return;
+    }
+    const wanted = stillWanted(this.#lane, link, timeoutMs);
+    this.#scans.count(ranges, wanted, (error, count) => {
+      if (!wanted()) return;
+      const writer = error === undefined ? this.#lane.links.writer(link) : undefined;
+      if (error !== undefined) refuse(this.#lane.links, link, id, error.code);
+      else if (writer !== undefined) writeCountReply(writer, id, count);
+    });
+  }
+
+  flushedUpTo(link: Link, id: number, timestamp: Uint8Array, database: number | undefined): void {
+    const { links, identity } = this.#lane;
+    if (compareTimestamps(timestamp, TIMESTAMP_NONE) === 0) {
+      const writer = links.writer(link);
+      if (writer !== undefined) writeReadTimestamp(writer, id, identity.highest());
+      return;
+    }
+    checkFlushMark(timestamp);
+    if (database !== undefined && database >= DATABASE_COUNT) {
+      throw new CodedError('protocol', 'none', `a flush of database ${database}, which does not exist`);
+    }
+    if (isTooFarAhead(this.#lane, timestamp)) refuse(this.#lane.links, link, id, 'clock-offset');
+    else {
+      this.#flushUpTo(
+        timestamp,
+        database,
+        id === 0 ? undefined : new PendingAcknowledgement(this.#lane, link, id),
+      );
+    }
+  }
+
+  /** Adopts the flush mark in a peer's heartbeat, if this node has missed that flush. */
+  learnFlushMark(timestamp: Timestamp): void {
+    const lane = this.#lane;
+    checkFlushMark(timestamp);
+    if (lane.replica.flushes.wouldRaise(timestamp) && !isTooFarAhead(lane, timestamp)) {
+      this.#flushUpTo(timestamp, undefined, undefined);
+    }
+  }
+
+  #flushUpTo(timestamp: Timestamp, database: number | undefined, waiter: StoredWaiter | undefined): void {
+    observeTimestamp(this.#lane, timestamp);
+    this.#lane.replica.flushUpTo(timestamp, waiter, database);
+  }
+}
