@@ -6,7 +6,7 @@ export const REQUEST_MUTANTS: readonly Mutant[] = [
   mutant(
     'update-from-nothing',
     'an update takes a key for absent that only fallback nodes have answered for',
-    'src/node/leaderless/updates/quorum-path.ts',
+    'src/node/leaderless/updates/quorum-source.ts',
     '!wasAuthoritative || !read.includesLocalReplica',
     'false',
   ),

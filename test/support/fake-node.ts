@@ -419,7 +419,8 @@ export class FakeNode implements NodeApi {
       wall: () => this.now,
     } as unknown as ExecutionLane;
     // An undeclared key is available only in the next attempt, so that the transaction runs again, as on a real node.
-    const read = (undeclared: ByteString): undefined => this.#loadKey(states, undeclared);
+    const missing: Set<ByteString> = new Set();
+    const read = (undeclared: ByteString): undefined => void missing.add(undeclared);
     // All parts are already loaded.
     const open = (): void => {};
     const keys = {
@@ -438,10 +439,9 @@ export class FakeNode implements NodeApi {
     let reply: UpdateReply | undefined;
     while (reply === undefined) {
       this.transactionRuns++;
-      for (const state of states.values()) {
-        state.isReading = false;
-        state.reset();
-      }
+      for (const each of missing) this.#loadKey(states, each);
+      missing.clear();
+      for (const state of states.values()) state.reset();
       const view = new TransactionView(context, keys, policies);
       try {
         reply = run(view);
@@ -460,11 +460,10 @@ export class FakeNode implements NodeApi {
     done(undefined, reply, written.length === 0 ? undefined : this.progress());
   }
 
-  #loadKey(states: Map<ByteString, KeyState>, key: ByteString): undefined {
+  #loadKey(states: Map<ByteString, KeyState>, key: ByteString): void {
     const state = new KeyState(key, rowKeyOf(key), this.policy);
     const row = this.rows.get(key);
     if (row !== undefined) [state.row, state.timestamp] = [row, rowTimestamp(row)];
-    state.isReading = true;
     state.batch = states;
     states.set(key, state);
   }

@@ -5,7 +5,7 @@ import { it } from 'node:test';
 import { byteString } from '../../../src/base/bytes.ts';
 import { changeIn, emptySet } from '../../../src/causality/version-set.ts';
 import { encodeReplies } from '../../../src/commands/transactions/codec.ts';
-import { combineOutcomes } from '../../../src/node/leaderless/updates/quorum-path.ts';
+import { combineOutcomes } from '../../../src/node/leaderless/updates/quorum-committer.ts';
 import { TrackedKeys } from '../../../src/node/services/tracking/tracked-keys.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 import { fakeServer } from '../../support/fake-server.ts';

@@ -31,7 +31,7 @@ import type { BatchHandle, BatchOwner, Recheck, Write } from './ports.ts';
 
 /**
  * - `running`: it executes jobs, or decides what comes next. It never waits in this phase.
- * - `paused`: its only job continues in steps.
+ * - `paused`: its latest job continues in steps.
  * - `fetching`: it waits for rows.
  * - `loading`: it waits for the parts of large collections.
  * - `building`: it turns the changed keys into rows, in steps if they are many.
@@ -94,6 +94,8 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
   /** The job that is running. */
   #job: J | undefined = undefined;
   #obstacle: Obstacle = 'none';
+  /** The jobs behind a paused one. */
+  #unrun: readonly J[] = [];
   /** When it first had to wait, in monotonic milliseconds. */
   #lockedAt = 0;
 
@@ -113,17 +115,24 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
   /** Runs jobs from `first` on. Returns the position of the first that is left for another batch. */
   run(jobs: readonly J[], first = 0): number {
     assert(this.phase === 'running' && this.#results !== 'stale', 'a batch runs jobs only on current rows');
-    const owner = this.#owner;
     this.wall = this.lane.wall();
     this.jobs = [];
     this.bytes = 0;
     this.#results = 'valid';
+    return this.#runFrom(jobs, first);
+  }
+
+  #runFrom(jobs: readonly J[], first: number): number {
+    const owner = this.#owner;
     let at = first;
-    while (at < jobs.length && (at === first || owner.hasRoom(this.bytes))) {
+    while (at < jobs.length && ((at === first && this.jobs.length === 0) || owner.hasRoom(this.bytes))) {
       const outcome = this.#execute(jobs[at]!);
       if (outcome === 'next-batch') break;
       at++;
-      if (outcome === 'paused') return at;
+      if (outcome === 'paused') {
+        this.#unrun = jobs.slice(at);
+        return jobs.length;
+      }
       if (outcome === 'handed-back' && owner.keepsOrder) break;
     }
     this.#afterRun();
@@ -180,25 +189,55 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
   }
 
   /**
-   * Only the first job of a `long` batch may pause, and the run ends with it. The jobs before it would otherwise wait for
-   * their replies, and those after it would see an outdated clock.
+   * The first job of a `long` batch may pause for any time. A later one may pause only while the batch has room, so that the
+   * jobs before it do not wait long for their replies. If it could not pause at all, a queue of commands that each take a few
+   * slices would cost one commit for each, and on a slow disk their retries would arrive faster than the queue drains.
    */
   #pauseJob(job: J, view: TransactionView, steps: Steps<UpdateReply>, wait: Wait | undefined): Outcome {
-    if (this.mode !== 'long' || this.jobs.length > 0) {
+    const isFirst = this.jobs.length === 0;
+    if (this.mode !== 'long' || !(isFirst || this.#isBrief(wait))) {
       steps.return(null);
       this.#require('long');
       return this.#endJob(job, view, new KeyNotLoaded(), null);
     }
     job.batch = this;
-    this.jobs = [job];
+    this.jobs.push(job);
     this.#moveTo('paused');
-    this.#finishSteps(steps, wait, (thrown, reply) => {
-      this.#moveTo('running');
-      this.jobs = [];
-      this.#endJob(job, view, thrown, reply ?? null);
-      this.#afterRun();
-    });
+    this.#finishSteps(isFirst ? steps : this.#whileBrief(steps), wait, (thrown, reply) =>
+      this.#resumeRun(job, view, thrown, reply ?? null),
+    );
     return 'paused';
+  }
+
+  #isBrief(wait: Wait | undefined): boolean {
+    return wait === undefined && this.#owner.hasRoom(this.bytes);
+  }
+
+  /** @throws WouldBlock if the job must start again, as the first of a batch */
+  *#whileBrief(steps: Steps<UpdateReply>): Steps<UpdateReply> {
+    try {
+      for (;;) {
+        const step = steps.next();
+        if (step.done === true) return step.value;
+        if (!this.#isBrief(step.value)) throw new WouldBlock();
+        yield;
+      }
+    } finally {
+      steps.return(null);
+    }
+  }
+
+  #resumeRun(job: J, view: TransactionView, thrown: unknown, reply: UpdateReply): void {
+    const unrun = this.#unrun;
+    this.#unrun = [];
+    this.#moveTo('running');
+    this.jobs.pop();
+    const outcome = this.#endJob(job, view, thrown, reply);
+    if (outcome === 'next-batch') this.#handBack(job);
+    let served = 0;
+    if (outcome === 'ended') served = this.#runFrom(unrun, 0);
+    else this.#afterRun();
+    for (const each of unrun.slice(served)) this.#handBack(each);
   }
 
   /** Shows the job's writes to the later jobs, or rolls them back. */
@@ -344,6 +383,7 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
     if (this.jobs.length === 0) this.end();
     else if (!this.#guesses.isEmpty) this.#fetchGuesses();
     else if (this.#unopened.length > 0) this.#loadCollections();
+    else if (this.#results === 'incomplete') this.#runAgain([]);
     else {
       const recheck = this.#owner.source.recheckOf?.(this);
       if (recheck === undefined) this.#build();
@@ -474,15 +514,15 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
 
   /**
    * Drops the writes of a job that is answered early. Its client hears that nothing was written, but the later jobs have
-   * seen those writes, so they must run again. They keep the rows that are on their way: in a long queue some job may time
+   * seen those writes, so they must run again. They keep the rows that the batch has read: in a long queue some job may time
    * out during every fetch, and a batch that started again each time would never commit.
    *
    * It has no effect in `writing`, when the outcome of the job is unknown.
    */
   withdraw(job: BatchJob): void {
-    const isReading = this.phase === 'fetching' || this.phase === 'loading';
+    const isAtWorkForIt = this.phase === 'building' || (this.phase === 'paused' && job === this.#job);
     const hasOthers = this.jobs.findLast((each) => each !== job && each.phase === 'pending') !== undefined;
-    if (isReading && hasOthers) this.#needRerun();
+    if (hasOthers && !isAtWorkForIt) this.#needRerun();
     else this.invalidate();
   }
 
@@ -565,6 +605,7 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
       job.restarts++;
       this.#handBack(job);
     }
+    for (const job of this.#unrun) this.#handBack(job);
     this.end();
   }
 
@@ -580,6 +621,7 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
     for (const { rowKey } of this.#states.values()) collections.release(rowKeySlot(rowKey), this);
     // A connection keeps the progress of its write, and through that this batch, which must not retain other connections.
     this.jobs = [];
+    this.#unrun = [];
     this.#job = undefined;
     this.#owner.ended?.(this);
   }

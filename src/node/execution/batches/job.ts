@@ -10,7 +10,7 @@ export type Condition = () => boolean;
  *
  * - `immediate`: nothing. Its jobs need only local rows.
  * - `fetching`: rows from other nodes or from a slow disk.
- * - `long`: also for large collections to load, and for its first job to finish in steps.
+ * - `long`: also for large collections to load, and for jobs to finish in steps.
  */
 export type BatchMode = 'immediate' | 'fetching' | 'long';
 

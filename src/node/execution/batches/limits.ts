@@ -3,7 +3,7 @@
 import type { NodeContext } from '../../runtime/context.ts';
 
 /** Once a batch has this many bytes of writes and replies, the remaining jobs wait for the next batch. */
-export const BATCH_BYTES_MAX: number = 4 * 1024 * 1024;
+const bytesMax = 4 * 1024 * 1024;
 /** Likewise once its jobs have run for this many milliseconds, as scripts may. */
 const runMsMax = 20;
 
@@ -23,6 +23,6 @@ export class RunLimit {
   }
 
   allows(bytes: number): boolean {
-    return bytes <= BATCH_BYTES_MAX && this.#context.now() < this.#cutoffAt;
+    return bytes <= bytesMax && this.#context.now() < this.#cutoffAt;
   }
 }

@@ -135,10 +135,6 @@ export class KeyState {
   isBlind = false;
   /** True if `row` was read without a leader, and may come from no authoritative replica. */
   lacksReplica = false;
-  /** True while the row is being read. Transactions must not access the key. */
-  isReading = false;
-  /** True while the batch waits for the row or for the parts of its collection. */
-  isLoading = false;
   /** The result of the batch's writes so far. */
   written: KeyWrite | undefined = undefined;
   /** True if a transaction deleted the key and found it absent. */
@@ -348,7 +344,6 @@ export class TransactionView implements KeysView {
     let state = this.#latest?.key === key ? this.#latest : this.#keys.find(key);
     // The batch may have the key for another transaction.
     if (state?.lastView !== this) this.#policies.policyOf(key);
-    if (state?.isReading === true) throw new KeyNotLoaded();
     const isUnread = state?.isBlind === true && !isWrite && this.#writtenOf(state) === undefined;
     if (state === undefined || isUnread) state = this.#read(key);
     if (state === undefined) throw new KeyNotLoaded();
@@ -405,10 +400,7 @@ export class TransactionView implements KeysView {
   /** See `KeysView.collection`. */
   collection(key: ByteString): Collection {
     const collection = this.#collection(key);
-    const state = this.#state(key);
-    // A load that is in progress would change the collection between the steps of a command.
-    if (!collection.isClosed && !state.isLoading) return collection;
-    return this.#open(state);
+    return collection.isClosed ? this.#open(this.#state(key)) : collection;
   }
 
   /** Opens a collection. For a large one, only the head row may be loaded. */

@@ -129,15 +129,15 @@ export class Transaction implements KeyPolicies {
   }
 
   /**
-   * Checks that a leaderless transaction may run without the log. While its partition is lent, the wide leader may change the
-   * same keys, and one of the two updates could be lost.
-   * @throws ReturnedRequest if it must take the log
+   * Returns a `ReturnedRequest` if a leaderless transaction must take the log. While its partition is lent, the wide leader may
+   * change the same keys, and one of the two updates could be lost.
    */
-  checkLoan(): void {
+  loanRefusal(): CodedError | undefined {
     const { lane } = this;
     const { key, policy } = this.#operation;
-    if (this.#path === 'leaderless' && !isSiblingsPolicy(policy) && lane.groups.isLent(lane, slotOf(key)))
-      throw returnedFor('needs-log');
+    const isLent =
+      this.#path === 'leaderless' && !isSiblingsPolicy(policy) && lane.groups.isLent(lane, slotOf(key));
+    return isLent ? returnedFor('needs-log') : undefined;
   }
 
   /**

@@ -18,6 +18,7 @@ import type { Routable } from '../forwarding/routed-request.ts';
 import { RoutedRequest } from '../forwarding/routed-request.ts';
 import { mayCoordinate } from '../forwarding/routing.ts';
 import type { LeaderlessLane } from '../lane.ts';
+import { QueuedUpdate } from './queued-update.ts';
 import type { UpdateBatches } from './update-batches.ts';
 
 /** Continues an update in the log, with the options and the deadline that it has by then. */
@@ -102,6 +103,6 @@ export class LeaderlessUpdates {
       done(error, null, undefined);
       return;
     }
-    this.#batches.enqueue(slotOf(operation.key), Object.assign(transaction, { deadline, requester, done }));
+    this.#batches.enqueue(slotOf(operation.key), new QueuedUpdate(transaction, deadline, requester, done));
   }
 }

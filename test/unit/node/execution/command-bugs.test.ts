@@ -54,7 +54,8 @@ for (const [path, policy] of [
     for (const [name, commands, thrown] of [
       ['a command', ['INCR {a}bug'], new TypeError('injected')],
       ['a transaction', ['MULTI', 'INCR {a}n', 'INCR {a}bug', 'EXEC'], 'no Error'],
-      ['a script that catches errors', [['EVAL', script, '1', '{a}n']], new RangeError('injected')],
+      // It declares both keys, because a run on a guessed key would meet the bug too.
+      ['a script that catches errors', [['EVAL', script, '2', '{a}n', '{a}bug']], new RangeError('injected')],
     ] as const) {
       it(`rolls back ${name}, runs it once, and spares the others of its batch`, (test) => {
         const { cluster, client } = begin({ policy });
@@ -120,7 +121,9 @@ for (const [path, policy] of [
       const { cluster, client } = begin({ policy });
       for (const { storage } of cluster.machines.values())
         breakMethod(test, storage, 'get', (rowKey) => rowKey === rowKeyOf('{a}bug'));
-      assert.throws(() => client.askAndWait(['EVAL', script, '1', '{a}n']), /could not load a key.*injected/);
+      // A leader reads its own row inside the command. A quorum is read between two runs.
+      const expected = policy === 'PA/EC' ? /could not load a key.*injected/ : /^TypeError: injected/;
+      assert.throws(() => client.askAndWait(['EVAL', script, '1', '{a}n']), expected);
     });
   });
 }

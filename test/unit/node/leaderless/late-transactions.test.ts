@@ -2,11 +2,10 @@
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import type { CodedError } from '../../../../src/base/errors.ts';
+import type { Transaction } from '../../../../src/node/execution/transactions/transaction.ts';
 import type { LeaderlessLane } from '../../../../src/node/leaderless/lane.ts';
-import type { QueuedTransaction } from '../../../../src/node/leaderless/updates/update-batch.ts';
+import { QueuedUpdate } from '../../../../src/node/leaderless/updates/queued-update.ts';
 import { UpdateBatches } from '../../../../src/node/leaderless/updates/update-batches.ts';
-import { POLICY_PRESETS } from '../../../../src/policy/policy.ts';
 
 it('a timed-out transaction and a read that its callback enqueues each get exactly one reply', () => {
   const context = {
@@ -16,27 +15,16 @@ it('a timed-out transaction and a read that its callback enqueues each get exact
     inFlight: { closed: false },
     plans: { of: () => ({ primary: 'n2' }) },
   } as unknown as LeaderlessLane;
-  const policy = POLICY_PRESETS['PA/EL'];
   const batches = new UpdateBatches(context, () => {});
   const replies: string[] = [];
-  const transaction = (name: string, then: () => void): QueuedTransaction =>
-    ({
-      keys: [name],
-      policyOf: () => policy,
-      run: () => null,
-      deadline: 10,
-      done: (error: CodedError | undefined) => {
-        replies.push(`${name} ${error?.code}`);
-        then();
-      },
-    }) as unknown as QueuedTransaction;
-  const read = transaction('read', () => {});
-  for (const name of ['a', 'b']) {
-    batches.enqueue(
-      7,
-      transaction(name, () => batches.enqueue(7, read)),
-    );
-  }
+  const enqueue = (name: string, then: () => void): void => {
+    const update = new QueuedUpdate({} as Transaction, 10, undefined, (error) => {
+      replies.push(`${name} ${error?.code}`);
+      then();
+    });
+    batches.enqueue(7, update);
+  };
+  for (const name of ['a', 'b']) enqueue(name, () => enqueue('read', () => {}));
   batches.endIteration();
   assert.deepEqual(
     replies.sort(),

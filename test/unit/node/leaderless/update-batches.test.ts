@@ -8,8 +8,10 @@ import { describe, test } from 'node:test';
 import { byteString } from '../../../../src/base/bytes.ts';
 import { TimestampOffset } from '../../../../src/causality/timestamp-offset.ts';
 import type { TransactionFunction } from '../../../../src/node/api/api.ts';
+import { QuorumRead } from '../../../../src/node/leaderless/quorum/quorum-read.ts';
 import type { Policy } from '../../../../src/policy/policy.ts';
 import { rowExpireAt } from '../../../../src/rows/row.ts';
+import { SLOPPY_QUORUMS } from '../../../support/leaderless-policies.ts';
 import { PumpedCluster } from '../../../support/pumped-cluster.ts';
 import { replyOf } from '../../../support/pumped-faults.ts';
 import { OPERATIONS as UPDATES } from '../../../support/scripts.ts';
@@ -37,6 +39,41 @@ describe('update batches', () => {
     assert.equal(Number(first.reply), 1);
     for (const { isDone, error, reply } of calls)
       assert.deepEqual([isDone, error, reply], [true, undefined, null]);
+    cluster.finish();
+  });
+});
+
+describe('a leaderless batch that waits for its reads', () => {
+  function begin() {
+    const cluster = new PumpedCluster({ updates: UPDATES, policy: SLOPPY_QUORUMS });
+    for (const id of ['n2', 'n3']) cluster.hold(id, 'n1');
+    return { cluster, key: cluster.keyOf('n1') };
+  }
+
+  test('goes on without an update that times out, and does not read again', (t) => {
+    const { cluster, key } = begin();
+    const reads = t.mock.method(QuorumRead.prototype, 'start');
+    const hurried = cluster.update('n1', key, 'incr', ['10'], { timeoutMs: 20 });
+    const other = cluster.update('n1', key, 'incr', ['1']);
+    cluster.pump();
+    cluster.advance(40, 10);
+    assert.deepEqual([hurried.error?.outcome, other.isDone], ['fail', false]);
+    cluster.releaseAll();
+    assert.equal(Number(replyOf(cluster, other)), 1);
+    assert.equal(reads.mock.callCount(), 1);
+    cluster.finish();
+  });
+
+  test('keeps the order of arrival around an update with another quorum', () => {
+    const { cluster, key } = begin();
+    const policies = [SLOPPY_QUORUMS, { ...SLOPPY_QUORUMS, w: 3 }, SLOPPY_QUORUMS];
+    const calls = policies.map((policy) => cluster.update('n1', key, 'incr', ['1'], { policy }));
+    cluster.pump();
+    cluster.releaseAll();
+    assert.deepEqual(
+      calls.map((call) => Number(replyOf(cluster, call))),
+      [1, 2, 3],
+    );
     cluster.finish();
   });
 });
