@@ -85,6 +85,7 @@ const dependent = `
   XGROUP CREATE {t}x g 0 MKSTREAM; XREADGROUP GROUP g c STREAMS {t}x >
   EVAL redis.call('set',KEYS[1],redis.call('get',KEYS[1])or'0') 1 {t}s
   EVAL redis.pcall('incr',KEYS[1]);redis.call('set',KEYS[2],1) 2 {t}s {t}n
+  EVAL redis.call('incr','{t}s') 1 {t}n
   EVAL if(redis.call('sadd',KEYS[1],'a')==1)then(redis.call)('set',KEYS[2],1)end 2 {t}m {t}n`
   .trim()
   .split(/; |\n +/);
