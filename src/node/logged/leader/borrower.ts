@@ -95,11 +95,7 @@ export class Borrower {
     const unit = unitOf(lane, slot);
     if (owner === group) {
       const access = state.accessTo(lane, slot, group, layout);
-      if (access === 'lent') {
-        const isDecided = this.lender.awaitReturn(unit);
-        if (isDecided === undefined) throw returnedFor(isRouted ? 'lent' : 'cross-group');
-        return isDecided;
-      }
+      if (access === 'lent') throw returnedFor(isRouted ? 'lent' : 'cross-group');
       if (access === 'awaited') return () => state.accessTo(lane, slot, group, layout) !== 'awaited';
       // Updates of a leaderless key stay away only from a lent partition, so the group borrows it from itself.
       if (isLoggedPolicy(policy, lane.n) || job.operation.isReadOnly) return 'own';

@@ -141,7 +141,7 @@ export class Transfers {
     const { lender } = this.#executor.loans;
     const { loans, epoch } = draft.state;
     const now = draft.environment.context.now();
-    const intervalMs = lender.checkWaits(now) ? 1 : this.#isRecallDue ? retryMs : recallEveryMs;
+    const intervalMs = this.#isRecallDue ? retryMs : recallEveryMs;
     if (now < this.#recalledAt + intervalMs) return;
     for (const [to, lent] of Map.groupBy(loans, ([, loan]) => loan.to)) {
       if (!this.#isDue('recall', to)) continue;
@@ -154,10 +154,8 @@ export class Transfers {
         for (const [at, unit] of units.entries()) {
           if (loans.get(unit)?.to !== to || !lender.recalled.delete(unit)) continue;
           const answer = reply === null ? 'returned' : RECALLED[(reply as readonly number[])[at]!];
-          if (answer === 'kept') lender.kept(unit);
-          else if (answer === 'returned') returned.push(unit);
+          if (answer === 'returned') returned.push(unit);
         }
-        for (const unit of returned) lender.returned(unit);
         if (returned.length > 0) draft.change({ type: 'reclaim', units: returned });
       });
     }

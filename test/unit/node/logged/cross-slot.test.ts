@@ -427,14 +427,20 @@ describe('a transaction over several slots', () => {
   });
 
   for (const single of ['GET', 'INCR']) {
-    it(`leaves ${single} at its own group if most requests for the partition have one key`, () => {
+    it(`soon runs ${single} at its own group again if most requests for the partition have one key`, () => {
       const { cluster, wide, lender, follower, far, at, both, borrowed } = begin();
       const requestsAt = (id: string) => cluster.node(id).stats().reads + cluster.node(id).stats().updates;
       let count = 0;
       for (let round = 0; round < 5; round++) {
         for (let each = 0; each < 3; each++) at(follower).askAndWait(`${single} ${far}`);
         at(lender).askAndWait(...both);
-        count += single === 'GET' ? 1 : 5;
+        // This one goes to the wide leader, and makes the owner recall the loan early.
+        at(follower).askAndWait(`${single} ${far}`);
+        cluster.advance(50);
+        assert.equal(borrowed(wide), 0);
+        // The wide leader returns this one, from which the origin learns that the loan has ended.
+        at(follower).askAndWait(`${single} ${far}`);
+        count += single === 'GET' ? 1 : 7;
         const before = requestsAt(wide);
         assert.match(at(follower).askAndWait(`${single} ${far}`), new RegExp(`[:|]${count}\\|$`));
         assert.equal(requestsAt(wide), before);
