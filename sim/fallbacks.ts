@@ -17,7 +17,7 @@ import { CodedError } from '../src/base/errors.ts';
 import type { Lane } from '../src/node/cluster/sites/lane.ts';
 import { scopeOf } from '../src/node/cluster/sites/lane.ts';
 import type { Operation } from '../src/node/execution/operation.ts';
-import type { LoggedLane } from '../src/node/logged/lane.ts';
+import type { LoggedLane } from '../src/node/logged/dependencies.ts';
 import { isLoggedPolicy, type Policy } from '../src/policy/policy.ts';
 import { slotOf, WIDE_SLOT } from '../src/ring/slots.ts';
 import { rowKeyOf } from '../src/rows/key.ts';

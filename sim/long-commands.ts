@@ -9,7 +9,7 @@
 import { byteString, bytesOf } from '../src/base/bytes.ts';
 import { Prng } from '../src/base/prng.ts';
 import { stepsOf } from '../src/base/steps.ts';
-import { operationsOf, scriptsContext } from '../src/commands/operations.ts';
+import { operationsOf, scriptsContext } from '../src/commands/transaction-functions.ts';
 import type { NodeOptions } from '../src/node/api/options.ts';
 import { type Script, type ScriptEngine, ScriptTimeout } from '../src/ports/scripts.ts';
 import type { RespValue } from '../src/resp/value.ts';

@@ -8,12 +8,12 @@ import { LuaScripts } from '../src/adapters/lua/scripts.ts';
 import { unreachable } from '../src/base/assert.ts';
 import { byteString, bytesOf } from '../src/base/bytes.ts';
 import { Dispatcher } from '../src/commands/dispatcher.ts';
-import { operationsOf, scriptsContext } from '../src/commands/operations.ts';
 import { SCRIPT_TRANSACTION } from '../src/commands/scripting/codec.ts';
 import type { ScriptsContext } from '../src/commands/scripting/scripts-context.ts';
 import type { ServerContext } from '../src/commands/server/server-context.ts';
 import { REDIS_VERSION } from '../src/commands/server/versions.ts';
 import { Session } from '../src/commands/session/session.ts';
+import { operationsOf, scriptsContext } from '../src/commands/transaction-functions.ts';
 import type { NodeApi } from '../src/node/api/api.ts';
 import { SCRIPT_LIMITS_DEFAULT } from '../src/ports/scripts.ts';
 import {

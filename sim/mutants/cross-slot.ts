@@ -4,8 +4,8 @@ import { type Mutant, mutant } from './mutant.ts';
 
 const replica = 'src/node/logged/replica/group-replica.ts';
 const control = 'src/node/logged/leader/control.ts';
-const transfers = 'src/node/logged/leader/transfers.ts';
-const borrower = 'src/node/logged/leader/borrower.ts';
+const transfers = 'src/node/logged/leader/cross-group/transfers.ts';
+const borrower = 'src/node/logged/leader/cross-group/borrower.ts';
 const committer = 'src/node/logged/leader/log-committer.ts';
 const state = 'src/node/logged/replica/group-state.ts';
 const latestRows = 'src/node/logged/leader/latest-rows.ts';

@@ -6,7 +6,7 @@ const leader = 'src/node/logged/leader/leader.ts';
 const replica = 'src/node/logged/replica/group-replica.ts';
 const draft = 'src/node/logged/leader/draft.ts';
 const control = 'src/node/logged/leader/control.ts';
-const transfers = 'src/node/logged/leader/transfers.ts';
+const transfers = 'src/node/logged/leader/cross-group/transfers.ts';
 const latestRows = 'src/node/logged/leader/latest-rows.ts';
 
 export const GROUP_MUTANTS: readonly Mutant[] = [

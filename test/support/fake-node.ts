@@ -41,8 +41,8 @@ import type { RepairDone, RepairProgress, RepairRequest } from '../../src/node/a
 import type { SnapshotDone, SnapshotReplyDone } from '../../src/node/api/snapshot.ts';
 import type { NodeStatus } from '../../src/node/api/status.ts';
 import { nodeIdHex } from '../../src/node/cluster/identity/id-hex.ts';
-import { Policies } from '../../src/node/cluster/policies/policy-table.ts';
-import type { ExecutionLane } from '../../src/node/execution/lane.ts';
+import { Policies } from '../../src/node/cluster/policies/policies.ts';
+import type { ExecutionLane } from '../../src/node/execution/dependencies.ts';
 import { updateOperation } from '../../src/node/execution/operation.ts';
 import { ScriptRegistry } from '../../src/node/execution/script-registry.ts';
 import { Transaction } from '../../src/node/execution/transactions/transaction.ts';

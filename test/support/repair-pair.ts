@@ -10,7 +10,7 @@ import { Prng } from '../../src/base/prng.ts';
 import { TimestampOffset } from '../../src/causality/timestamp-offset.ts';
 import { MerkleForest } from '../../src/merkle/merkle-forest.ts';
 import { NODE_LIMITS_DEFAULT } from '../../src/node/api/options.ts';
-import type { RepairContext } from '../../src/node/repair/anti-entropy/context.ts';
+import type { RepairContext } from '../../src/node/repair/anti-entropy/dependencies.ts';
 import type { PartitionOutcome } from '../../src/node/repair/anti-entropy/outcome.ts';
 import { RepairMarks } from '../../src/node/repair/anti-entropy/repair-marks.ts';
 import { RepairRows } from '../../src/node/repair/anti-entropy/repair-rows.ts';

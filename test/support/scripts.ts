@@ -2,9 +2,9 @@
 
 import { LuaScripts } from '../../src/adapters/lua/scripts.ts';
 import { Prng } from '../../src/base/prng.ts';
-import { operationsOf, scriptsContext } from '../../src/commands/operations.ts';
 import type { ScriptsContext } from '../../src/commands/scripting/scripts-context.ts';
 import { REDIS_VERSION } from '../../src/commands/server/versions.ts';
+import { operationsOf, scriptsContext } from '../../src/commands/transaction-functions.ts';
 import { LOG_SILENT } from '../../src/ports/log.ts';
 import { SCRIPT_LIMITS_DEFAULT } from '../../src/ports/scripts.ts';
 import { withShortUpdates } from './short-updates.ts';

@@ -1,5 +1,5 @@
 /**
- * The scripting services of commands. `src/commands/operations.ts` creates one instance per node, shared by
+ * The scripting services of commands. `src/commands/transaction-functions.ts` creates one instance per node, shared by
  * its listeners and transactions.
  */
 

@@ -3,7 +3,7 @@
  *
  * The prefix is stripped, and the command is handled like any other. Clients repeat the same few prefixes, so
  * parsed policies are cached. Requests then share one policy object, which hits the cache of `Policies.of`
- * (`src/node/cluster/policies/policy-table.ts`).
+ * (`src/node/cluster/policies/policies.ts`).
  */
 
 import { type ByteString, byteString } from '../../base/bytes.ts';

@@ -2,7 +2,7 @@
  * MULTI, EXEC, DISCARD, WATCH and UNWATCH.
  *
  * The dispatcher queues the commands between MULTI and EXEC. EXEC sends them to their leader as one transaction
- * (`src/commands/operations.ts`), which executes them atomically, and then puts the replies in queue order. A command
+ * (`src/commands/transaction-functions.ts`), which executes them atomically, and then puts the replies in queue order. A command
  * that applies to all keys runs on its own, after all earlier commands and before all later ones. Commands that access
  * no data run last.
  *

@@ -19,7 +19,7 @@ import { Identity } from '../cluster/identity/identity.ts';
 import { PeerRecords } from '../cluster/identity/peer-records.ts';
 import { Detours } from '../cluster/peers/detours.ts';
 import { type LinkEvents, Links, type LinkTransport } from '../cluster/peers/links.ts';
-import { Policies } from '../cluster/policies/policy-table.ts';
+import { Policies } from '../cluster/policies/policies.ts';
 import { Capacity } from '../execution/capacity/capacity.ts';
 import { KeyAccesses } from '../execution/capacity/key-accesses.ts';
 import { ScriptRegistry } from '../execution/script-registry.ts';

@@ -7,7 +7,7 @@ import type { Row } from '../../rows/row.ts';
 import { isTombstone } from '../../rows/row.ts';
 import { withoutFlushed } from '../../rows/siblings.ts';
 import type { ReadDone } from '../api/api.ts';
-import type { ExecutionLane } from './lane.ts';
+import type { ExecutionLane } from './dependencies.ts';
 import { visibleFlushMark, visibleRow } from './transactions/visible-value.ts';
 
 /**

@@ -11,7 +11,7 @@ import { rowKeyOf } from '../../rows/key.ts';
 import type { Row } from '../../rows/row.ts';
 import { writeWatch } from '../../wire/tracking-messages.ts';
 import type { ReadDone } from '../api/api.ts';
-import type { LeaderlessLane } from './lane.ts';
+import type { LeaderlessLane } from './dependencies.ts';
 
 /** A copy is served for this long after its read was sent, and refreshed earlier. Milliseconds. */
 export const COPY_AGE_MAX_MS = 50;

@@ -5,7 +5,7 @@
 
 import type { RowKey } from '../../rows/key.ts';
 import type { ReadDone, WriteDone } from '../api/api.ts';
-import type { LeaderlessLane } from './lane.ts';
+import type { LeaderlessLane } from './dependencies.ts';
 import type { ReadRequest } from './quorum/quorum-read.ts';
 import { QuorumRead } from './quorum/quorum-read.ts';
 import type { WriteRequest } from './quorum/quorum-write.ts';
@@ -51,7 +51,7 @@ export class LeaderlessPath {
     this.reads.copies.tick(now);
   }
 
-  // For a leader: `Quorums` in `logged/lane.ts`.
+  // For a leader: `Quorums` in `logged/dependencies.ts`.
 
   /** The read is urgent, because the leader keeps keys locked until it ends. */
   readRow({ rowKey, plan, policy, deadline }: ReadRequest, done: ReadDone): void {

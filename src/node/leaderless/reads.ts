@@ -22,12 +22,12 @@ import { Prefetch } from '../execution/admission/prefetch.ts';
 import { replyingWithRow, touch } from '../execution/read-replies.ts';
 import { writeReadCall } from '../execution/remote/call-codec.ts';
 import { policyOfRead } from '../execution/transactions/no-replica.ts';
+import type { LeaderlessLane } from './dependencies.ts';
 import type { ForwardedOptions } from './forwarding/forwarded-options.ts';
 import { notAReplica } from './forwarding/forwarded-options.ts';
 import { type Routable, RoutedRequest } from './forwarding/routed-request.ts';
 import { coordinatorOf, mayCoordinate, NONE_TRIED } from './forwarding/routing.ts';
 import { HotCopies } from './hot-copies.ts';
-import type { LeaderlessLane } from './lane.ts';
 import { QuorumRead } from './quorum/quorum-read.ts';
 
 const smallOnly: ReadOptions = { isSmallOnly: true };

@@ -19,10 +19,10 @@ import { nextTimestamp } from '../cluster/identity/timestamps.ts';
 import { plansFor } from '../cluster/sites/site-choice.ts';
 import { writeWriteCall } from '../execution/remote/call-codec.ts';
 import { isSiblingsPolicy } from '../execution/transactions/visible-value.ts';
+import type { LeaderlessLane } from './dependencies.ts';
 import { notAReplica } from './forwarding/forwarded-options.ts';
 import { type Routable, RoutedRequest } from './forwarding/routed-request.ts';
 import { coordinatorOf, NONE_TRIED } from './forwarding/routing.ts';
-import type { LeaderlessLane } from './lane.ts';
 import { QuorumWrite } from './quorum/quorum-write.ts';
 
 /** The progress of a write to a sole replica. */

@@ -6,7 +6,7 @@ import type { CrossSlotMode } from '../api/options.ts';
 import type { PeerRecords } from '../cluster/identity/peer-records.ts';
 import type { TimestampContext } from '../cluster/identity/timestamps.ts';
 import type { Collections } from '../execution/collections/collections.ts';
-import type { ExecutionLane } from '../execution/lane.ts';
+import type { ExecutionLane } from '../execution/dependencies.ts';
 import type { ScriptRegistry } from '../execution/script-registry.ts';
 import type { InFlightRequests } from '../runtime/in-flight-requests.ts';
 

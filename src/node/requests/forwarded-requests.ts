@@ -16,8 +16,8 @@ import {
 } from '../execution/remote/call-codec.ts';
 import type { ScriptRegistry } from '../execution/script-registry.ts';
 import { PATHS } from '../execution/transactions/transaction.ts';
+import type { ForwardingLane } from '../leaderless/forwarding/dependencies.ts';
 import type { ForwardedOptions } from '../leaderless/forwarding/forwarded-options.ts';
-import type { ForwardingLane } from '../leaderless/forwarding/lane.ts';
 import { PendingForwardReply } from '../leaderless/forwarding/pending-forward-reply.ts';
 import type { Requests } from './requests.ts';
 

@@ -21,9 +21,9 @@ import { policyOfRead } from '../execution/transactions/no-replica.ts';
 import type { Path } from '../execution/transactions/transaction.ts';
 import { isSiblingsPolicy } from '../execution/transactions/visible-value.ts';
 import type { LeaderlessPath } from '../leaderless/leaderless-path.ts';
-import type { Decision, Evidence, Fallback, RequestClass } from '../logged/lane.ts';
+import type { Decision, Evidence, Fallback, RequestClass } from '../logged/dependencies.ts';
 import { withOutcome } from '../runtime/request-errors.ts';
-import type { RequestLane } from './lane.ts';
+import type { RequestLane } from './dependencies.ts';
 
 const errorNeedsMajority = new CodedError(
   'quorum-unreachable',

@@ -18,7 +18,7 @@ import {
 import { visibleFlushMark, visibleVersions } from '../execution/transactions/visible-value.ts';
 import type { ForwardedOptions } from '../leaderless/forwarding/forwarded-options.ts';
 import type { LeaderlessReads } from '../leaderless/reads.ts';
-import type { RequestLane } from './lane.ts';
+import type { RequestLane } from './dependencies.ts';
 import type { PathChoice } from './path-choice.ts';
 import type { Updates } from './updates.ts';
 

@@ -1,7 +1,7 @@
 /** The entry point for the key requests of one lane. Each is admitted here, and `path-choice.ts` then chooses how it runs. */
 
 import type { LeaderlessPath } from '../leaderless/leaderless-path.ts';
-import type { RequestLane } from './lane.ts';
+import type { RequestLane } from './dependencies.ts';
 import type { PathChoice } from './path-choice.ts';
 import { Reads } from './reads.ts';
 import { Updates } from './updates.ts';

@@ -6,7 +6,7 @@ import type { UpdateDone } from '../api/api.ts';
 import { bytesOfArguments, updateOperation } from '../execution/operation.ts';
 import type { ForwardedOptions } from '../leaderless/forwarding/forwarded-options.ts';
 import type { LeaderlessUpdates } from '../leaderless/updates/updates.ts';
-import type { RequestLane } from './lane.ts';
+import type { RequestLane } from './dependencies.ts';
 import type { PathChoice } from './path-choice.ts';
 
 /** The limit on the total size of an update's arguments, well below the frame limit. */

@@ -13,7 +13,7 @@ import { writeOperation } from '../execution/operation.ts';
 import { isSiblingsPolicy, withDefaultExpiry } from '../execution/transactions/visible-value.ts';
 import type { ForwardedOptions } from '../leaderless/forwarding/forwarded-options.ts';
 import type { LeaderlessWrites } from '../leaderless/writes.ts';
-import type { RequestLane } from './lane.ts';
+import type { RequestLane } from './dependencies.ts';
 import type { PathChoice } from './path-choice.ts';
 
 export class Writes {

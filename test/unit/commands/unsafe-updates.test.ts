@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { familyOf } from '../../../src/commands/operations.ts';
+import { familyOf } from '../../../src/commands/transaction-functions.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 import { fakeServer } from '../../support/fake-server.ts';
 

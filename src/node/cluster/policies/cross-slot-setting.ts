@@ -7,8 +7,8 @@
 
 import { byteString } from '../../../base/bytes.ts';
 import { CROSS_SLOT_METADATA_KEY, type CrossSlotMode, type NodeOptions } from '../../api/options.ts';
+import type { Policies } from './policies.ts';
 import type { PolicyHandler } from './policy-handler.ts';
-import type { Policies } from './policy-table.ts';
 
 const upgradedKey = 'upgraded-from-0.2';
 const retryMs = 1000;

@@ -12,10 +12,10 @@ import { isPolicyRule, METADATA_ENTRY_PREFIX } from '../../../policy/policy-docu
 import type { PolicyDone, VersionsChange } from '../../api/api.ts';
 import { timestampNow } from '../identity/timestamps.ts';
 import { checkMetadataChange, checkPolicyChange, notChanged } from './change-checks.ts';
-import type { PoliciesContext } from './context.ts';
+import type { PoliciesContext } from './dependencies.ts';
+import type { Policies } from './policies.ts';
 import type { PolicyBroadcast } from './policy-broadcast.ts';
 import type { PolicyStore } from './policy-store.ts';
-import type { Policies } from './policy-table.ts';
 
 /** Maximum changes in flight from this node. */
 const changesMax = 64;

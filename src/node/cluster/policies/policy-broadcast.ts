@@ -11,7 +11,7 @@ import type { NodeId } from '../../../ports/transport.ts';
 import { writePolicyChange } from '../../../wire/policy-messages.ts';
 import type { PolicyDone } from '../../api/api.ts';
 import { hasWaitedForSlow } from '../peers/slow-waits.ts';
-import type { PoliciesContext } from './context.ts';
+import type { PoliciesContext } from './dependencies.ts';
 
 /** How long to wait for live members, each of which makes one small write. */
 const acknowledgeMs = 2000;

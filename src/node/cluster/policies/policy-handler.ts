@@ -34,13 +34,13 @@ import type { PolicyDone, VersionsChange } from '../../api/api.ts';
 import { timestampNow } from '../identity/timestamps.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/links.ts';
-import type { PoliciesContext } from './context.ts';
+import type { PoliciesContext } from './dependencies.ts';
 import { LocalChanges } from './local-changes.ts';
+import type { Policies } from './policies.ts';
 import { PolicyBroadcast } from './policy-broadcast.ts';
 import { PolicyStore } from './policy-store.ts';
 import { PolicySwitch, type SwitchHost } from './policy-switch.ts';
 import { PolicySync } from './policy-sync.ts';
-import type { Policies } from './policy-table.ts';
 import { RequestGate } from './request-gate.ts';
 
 /** How long a starting node waits for a live peer to fetch rules from. */

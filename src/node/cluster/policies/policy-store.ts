@@ -16,8 +16,8 @@ import type { Storage } from '../../../ports/storage.ts';
 import { readMetadata } from '../../../replica/stored-bytes.ts';
 import { META_PREFIX } from '../../../rows/key.ts';
 import type { WireRule } from '../../../wire/policy-messages.ts';
-import type { PoliciesContext } from './context.ts';
-import type { Policies } from './policy-table.ts';
+import type { PoliciesContext } from './dependencies.ts';
+import type { Policies } from './policies.ts';
 
 export const policiesKey: ByteString = `${META_PREFIX}policies`;
 /** This record exists from the write of a changed policy until the end of its switch. */

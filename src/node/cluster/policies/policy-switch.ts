@@ -28,8 +28,8 @@ import {
 } from '../../../wire/policy-messages.ts';
 import { timestampNow } from '../identity/timestamps.ts';
 import type { Link } from '../peers/links.ts';
-import type { PoliciesContext } from './context.ts';
-import type { Policies } from './policy-table.ts';
+import type { PoliciesContext } from './dependencies.ts';
+import type { Policies } from './policies.ts';
 import type { RequestGate } from './request-gate.ts';
 
 /** A step is first repeated after so many milliseconds. A frame may have been lost, or its receiver may have restarted. */

@@ -21,7 +21,7 @@ import {
 } from '../../../wire/policy-messages.ts';
 import { timestampNow } from '../identity/timestamps.ts';
 import type { Link } from '../peers/links.ts';
-import type { PoliciesContext } from './context.ts';
+import type { PoliciesContext } from './dependencies.ts';
 import type { PolicyStore } from './policy-store.ts';
 
 /** Interval between digest comparisons, each with one peer. */

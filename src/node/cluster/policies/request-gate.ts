@@ -9,8 +9,8 @@ import { MovingKeys } from '../../../policy/moving-keys.ts';
 import { readsThroughLog } from '../../../policy/policy.ts';
 import type { RequestOptions } from '../../api/api.ts';
 import type { ConnectionOrder } from '../../api/connection-order.ts';
-import type { PoliciesContext } from './context.ts';
-import type { Policies } from './policy-table.ts';
+import type { PoliciesContext } from './dependencies.ts';
+import type { Policies } from './policies.ts';
 
 type GateContext = Pick<PoliciesContext, 'now' | 'limits' | 'inFlight' | 'n'>;
 

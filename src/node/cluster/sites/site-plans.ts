@@ -7,7 +7,7 @@ import { slotOf } from '../../../ring/slots.ts';
 import type { Topology } from '../../../topology/topology.ts';
 import type { NodeContext } from '../../runtime/context.ts';
 import type { Links } from '../peers/links.ts';
-import type { Policies } from '../policies/policy-table.ts';
+import type { Policies } from '../policies/policies.ts';
 
 export interface SitePlansContext extends NodeContext {
   /** That of the current epoch. It changes, so do not cache it. */

@@ -6,7 +6,7 @@
 
 import { writeAsk, writeTopology } from '../../../wire/topology-messages.ts';
 import type { Link } from '../peers/links.ts';
-import type { TopologyContext } from './context.ts';
+import type { TopologyContext } from './dependencies.ts';
 
 /** Interval between requests to a member that is ahead, in milliseconds. */
 const requestEveryMs = 200;

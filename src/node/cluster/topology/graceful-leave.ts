@@ -9,7 +9,7 @@
 
 import type { Topology } from '../../../topology/topology.ts';
 import type { Link } from '../peers/links.ts';
-import type { TopologyContext } from './context.ts';
+import type { TopologyContext } from './dependencies.ts';
 import type { EpochTracker } from './epoch-tracker.ts';
 
 /**

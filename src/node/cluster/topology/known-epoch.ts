@@ -2,7 +2,7 @@
 
 import type { NodeId } from '../../../ports/transport.ts';
 import { STORAGE_STALL_MS } from '../../api/verdict.ts';
-import type { TopologyContext } from './context.ts';
+import type { TopologyContext } from './dependencies.ts';
 
 type EpochContext = Pick<TopologyContext, 'self' | 'now' | 'topology' | 'links'>;
 

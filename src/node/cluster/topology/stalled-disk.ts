@@ -6,7 +6,7 @@
 import { hasStrictQuorumOverlap, isLoggedPolicy, type Policy } from '../../../policy/policy.ts';
 import type { Topology } from '../../../topology/topology.ts';
 import { DELAYS_VERSION } from '../../../wire/gossip-messages.ts';
-import type { TopologyContext } from './context.ts';
+import type { TopologyContext } from './dependencies.ts';
 import { hasStalledDisk } from './known-epoch.ts';
 
 /**

@@ -31,7 +31,7 @@ import { decodeTopology, encodeTopology } from '../../../topology/codec.ts';
 import type { TopologyRequest } from '../../../topology/request.ts';
 import type { Topology } from '../../../topology/topology.ts';
 import type { TopologyDone } from '../../api/api.ts';
-import type { TopologyContext } from './context.ts';
+import type { TopologyContext } from './dependencies.ts';
 import { doAllKnowEpoch, doAllUseEpoch, hasStalledDisk, knowsEpoch } from './known-epoch.ts';
 import { TopologyProposal } from './topology-proposal.ts';
 

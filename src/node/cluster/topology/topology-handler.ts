@@ -48,7 +48,7 @@ import type { TopologyDone } from '../../api/api.ts';
 import { DISK_RECORD_WAIT_MS } from '../identity/peer-records.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/links.ts';
-import type { TopologyContext } from './context.ts';
+import type { TopologyContext } from './dependencies.ts';
 import { EpochTracker } from './epoch-tracker.ts';
 import { GracefulLeave, type PendingEpoch } from './graceful-leave.ts';
 import { TopologyDriver } from './topology-driver.ts';

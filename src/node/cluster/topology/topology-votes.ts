@@ -12,7 +12,7 @@ import { CodedError } from '../../../base/errors.ts';
 import { ACCEPTOR_NEW, Acceptor, type AcceptorAnswer, type AcceptorReply } from '../../../paxos/acceptor.ts';
 import type { Ballot } from '../../../paxos/ballot.ts';
 import type { Storage } from '../../../ports/storage.ts';
-import type { TopologyContext } from './context.ts';
+import type { TopologyContext } from './dependencies.ts';
 import type { VotesRecord } from './topology-storage.ts';
 import { ABSTAINS_ALWAYS, encodeVotes, storedVotes, votesKey } from './topology-storage.ts';
 

@@ -7,7 +7,7 @@ import { KEY_BYTES_MAX, type RequestOptions } from '../../api/api.ts';
 import { LARGE_BYTES } from '../../api/large-values.ts';
 import type { TimestampContext } from '../../cluster/identity/timestamps.ts';
 import { clockSkewError } from '../../cluster/identity/timestamps.ts';
-import type { Policies } from '../../cluster/policies/policy-table.ts';
+import type { Policies } from '../../cluster/policies/policies.ts';
 import type { Lane } from '../../cluster/sites/lane.ts';
 import type { NodeContext } from '../../runtime/context.ts';
 import type { InFlightRequests } from '../../runtime/in-flight-requests.ts';

@@ -18,7 +18,7 @@ import type { ListingRequests, UpdateReply } from '../../api/api.ts';
 import { KeyNotLoaded, WouldBlock } from '../../api/api.ts';
 import { timestampNow } from '../../cluster/identity/timestamps.ts';
 import { internalErrorOf } from '../command-failure.ts';
-import type { ExecutionLane } from '../lane.ts';
+import type { ExecutionLane } from '../dependencies.ts';
 import { bytesOfReply } from '../remote/call-codec.ts';
 import { ReturnedRequest } from '../remote/returned-request.ts';
 import type { Transaction } from '../transactions/transaction.ts';

@@ -8,7 +8,7 @@ import type { CodedError } from '../../../base/errors.ts';
 import type { Stepwise } from '../../../base/steps.ts';
 import type { Policy } from '../../../policy/policy.ts';
 import type { ListingRequests, UpdateReply } from '../../api/api.ts';
-import type { ExecutionLane } from '../lane.ts';
+import type { ExecutionLane } from '../dependencies.ts';
 import type { KeyState, TransactionView } from '../transactions/transaction-view.ts';
 import type { BatchJob, BatchMode, Condition, RunningBatch } from './job.ts';
 

@@ -16,7 +16,7 @@ import { PREPARE, PREPARE_VERSION, PREPARED, writeHeadKey } from '../../../wire/
 import type { Link } from '../../cluster/peers/links.ts';
 import { hasStalledDisk } from '../../cluster/topology/known-epoch.ts';
 import type { CachedCollection, CollectionCache } from './collection-cache.ts';
-import type { CollectionsLane } from './lane.ts';
+import type { CollectionsLane } from './dependencies.ts';
 import type { StandbyCollections } from './standby-collections.ts';
 
 const askEveryMs = 100;

@@ -45,10 +45,10 @@ import {
   type PendingRows,
   withPending,
 } from './collections.ts';
+import type { CollectionsLane } from './dependencies.ts';
 import { IndexBudget } from './index-budget.ts';
 import { IndexHandover } from './index-handover.ts';
 import { InternalRedirect } from './internal-redirect.ts';
-import type { CollectionsLane } from './lane.ts';
 import { PartFetch } from './part-fetch.ts';
 import { NO_ROW, PartScan } from './part-scan.ts';
 import { IDLE_MS, StandbyCollections } from './standby-collections.ts';

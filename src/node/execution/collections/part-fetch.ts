@@ -17,7 +17,7 @@ import { backgroundConcurrency, InFlightRequest } from '../../runtime/in-flight-
 import { deadlineError, quorumError } from '../../runtime/request-errors.ts';
 import type { CachedCollection } from './collection-cache.ts';
 import type { Collections, Head, PartReader, PendingRows } from './collections.ts';
-import type { CollectionsLane } from './lane.ts';
+import type { CollectionsLane } from './dependencies.ts';
 
 const concurrentReadsMax = 64;
 /** The parts of a remote collection are indexed in groups of this many, as they arrive. */

@@ -20,8 +20,8 @@ import { CACHED, writeHeadKey } from '../../../wire/part-messages.ts';
 import type { Link } from '../../cluster/peers/links.ts';
 import type { CachedCollection, CollectionCache } from './collection-cache.ts';
 import { type Head, newestOf, type PendingRows } from './collections.ts';
+import type { CollectionsLane } from './dependencies.ts';
 import { InternalRedirect } from './internal-redirect.ts';
-import type { CollectionsLane } from './lane.ts';
 
 /** How often a collection is announced, and for how long after its last use, in milliseconds. */
 const announceEveryMs = 1000;

@@ -10,7 +10,7 @@ import { isLoggedPolicy, type Policy } from '../../../policy/policy.ts';
 import { reachableNodes } from '../../../quorum/plan.ts';
 import { slotOf } from '../../../ring/slots.ts';
 import type { RequestOptions } from '../../api/api.ts';
-import type { ExecutionLane } from '../lane.ts';
+import type { ExecutionLane } from '../dependencies.ts';
 
 export const ERROR_NO_REPLICA: CodedError = new CodedError(
   'quorum-unreachable',

@@ -3,8 +3,8 @@
 import type { ByteString } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import type { TransactionFunction } from '../../api/api.ts';
-import type { Policies } from '../../cluster/policies/policy-table.ts';
-import type { ExecutionLane } from '../lane.ts';
+import type { Policies } from '../../cluster/policies/policies.ts';
+import type { ExecutionLane } from '../dependencies.ts';
 import type { Operation } from '../operation.ts';
 import { EVICT_KEY, EVICT_KEY_NAME } from './evict-key.ts';
 import { FETCH_COLLECTION, FETCH_COLLECTION_NAME } from './fetch-collection.ts';

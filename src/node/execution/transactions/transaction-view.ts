@@ -51,7 +51,7 @@ import { isTooFarAhead } from '../../cluster/identity/timestamps.ts';
 import { quorumError } from '../../runtime/request-errors.ts';
 import { pairError } from '../admission/size-limit.ts';
 import { newestOf, type PendingRows } from '../collections/collections.ts';
-import type { ExecutionLane } from '../lane.ts';
+import type { ExecutionLane } from '../dependencies.ts';
 import { returnedFor } from '../remote/returned-request.ts';
 import { ERROR_NO_REPLICA } from './no-replica.ts';
 import { stringCounterOf, visibleString } from './string-counter.ts';

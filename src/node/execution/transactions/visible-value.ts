@@ -11,7 +11,7 @@ import type { Row, RowBody, Timestamp } from '../../../rows/row.ts';
 import { encodeRow, isRowLive, KIND_TOMBSTONE, TIMESTAMP_NONE } from '../../../rows/row.ts';
 import { isSiblingsRow, liveVersions, versionsOfRow } from '../../../rows/siblings.ts';
 import type { Versions } from '../../api/api.ts';
-import type { ExecutionLane } from '../lane.ts';
+import type { ExecutionLane } from '../dependencies.ts';
 
 export function isSiblingsPolicy(policy: Policy): boolean {
   return policy.conflicts === 'siblings';

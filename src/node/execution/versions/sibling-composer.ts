@@ -47,7 +47,7 @@ import type { NodeCounters } from '../../api/counters.ts';
 import type { NodeLimits } from '../../api/options.ts';
 import type { SiblingsStatus } from '../../api/status.ts';
 import { drawActor, type Identity } from '../../cluster/identity/identity.ts';
-import type { Hints } from './hints.ts';
+import type { Hints } from '../hints.ts';
 import { SiblingMonitor, type SiblingsWritten } from './sibling-monitor.ts';
 
 /** The parts of the node that the composer uses. */

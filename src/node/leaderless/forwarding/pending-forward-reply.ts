@@ -21,8 +21,8 @@ import {
   stringsAheadOf,
 } from '../../execution/remote/reply-fragments.ts';
 import { ReturnedRequest } from '../../execution/remote/returned-request.ts';
+import type { ForwardingLane } from './dependencies.ts';
 import type { Requester } from './forwarded-options.ts';
-import type { ForwardingLane } from './lane.ts';
 
 export class PendingForwardReply implements Requester {
   readonly #lane: ForwardingLane;

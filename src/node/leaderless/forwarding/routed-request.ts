@@ -41,8 +41,8 @@ import { PATHS } from '../../execution/transactions/transaction.ts';
 import { isSiblingsPolicy } from '../../execution/transactions/visible-value.ts';
 import { InFlightRequest } from '../../runtime/in-flight-requests.ts';
 import { deadlineError, quorumError, withOutcome } from '../../runtime/request-errors.ts';
+import type { ForwardingLane } from './dependencies.ts';
 import type { Requester } from './forwarded-options.ts';
-import type { ForwardingLane } from './lane.ts';
 import type { Route } from './routing.ts';
 import { coordinatorOf, kindOf, NONE_TRIED } from './routing.ts';
 

@@ -5,7 +5,7 @@ import type { NodeId } from '../../../ports/transport.ts';
 import { type Plan, type PlanCache, reachableNodes } from '../../../quorum/plan.ts';
 import type { RequestKind } from '../../cluster/sites/site-choice.ts';
 import { nodesNeeded } from '../../cluster/sites/site-choice.ts';
-import type { ForwardingLane } from './lane.ts';
+import type { ForwardingLane } from './dependencies.ts';
 
 /**
  * What a request needs of its coordinator:

@@ -26,7 +26,7 @@ import type { FamilyHandler } from '../../cluster/peers/handler.ts';
 import type { Link } from '../../cluster/peers/links.ts';
 import { InFlightRequest } from '../../runtime/in-flight-requests.ts';
 import { PendingAcknowledgement } from '../quorum/pending-acknowledgement.ts';
-import type { HandoffContext } from './context.ts';
+import type { HandoffContext } from './dependencies.ts';
 import type { Delivery } from './handoff.ts';
 import { HANDOFF_WINDOW_ROWS, Handoff } from './handoff.ts';
 import { HintForwarder } from './hint-forwarder.ts';

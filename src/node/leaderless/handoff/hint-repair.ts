@@ -20,7 +20,7 @@ import { compareTimestamps, timestampTime } from '../../../rows/row.ts';
 import { isTooFarAhead, timestampNow } from '../../cluster/identity/timestamps.ts';
 import { backgroundConcurrency } from '../../runtime/in-flight-requests.ts';
 import { QuorumRead } from '../quorum/quorum-read.ts';
-import type { HandoffContext } from './context.ts';
+import type { HandoffContext } from './dependencies.ts';
 import type { HintRegistry } from './hint-registry.ts';
 import type { HintTarget, UnreadableHint } from './hint-target.ts';
 

@@ -66,7 +66,7 @@ import {
 import type { Link } from '../../cluster/peers/links.ts';
 import { InFlightRequest } from '../../runtime/in-flight-requests.ts';
 import { deadlineError, quorumError } from '../../runtime/request-errors.ts';
-import type { QuorumLane } from './lane.ts';
+import type { QuorumLane } from './dependencies.ts';
 
 /** Receives the reconciled row, live or not, and its timestamp. The row is undefined if there is none. */
 export type QuorumReadDone = (

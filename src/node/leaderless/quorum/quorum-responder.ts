@@ -35,7 +35,7 @@ import { isTooFarAhead, losesToFuture, observeRow } from '../../cluster/identity
 import type { Link } from '../../cluster/peers/links.ts';
 import { refuse, stillWanted } from '../../cluster/peers/replies.ts';
 import { Prefetch } from '../../execution/admission/prefetch.ts';
-import type { Hints } from '../../execution/versions/hints.ts';
+import type { Hints } from '../../execution/hints.ts';
 import type { InFlightRequests } from '../../runtime/in-flight-requests.ts';
 import { PendingAcknowledgement } from './pending-acknowledgement.ts';
 

@@ -47,7 +47,7 @@ import { isTooFarAhead, nextTimestamp } from '../../cluster/identity/timestamps.
 import { vectorPruner } from '../../execution/versions/vector-pruning.ts';
 import { InFlightRequest } from '../../runtime/in-flight-requests.ts';
 import { deadlineError, quorumError } from '../../runtime/request-errors.ts';
-import type { QuorumLane } from './lane.ts';
+import type { QuorumLane } from './dependencies.ts';
 import type { QuorumReadDone } from './quorum-read.ts';
 import { QuorumRead } from './quorum-read.ts';
 

@@ -8,7 +8,7 @@ import { CodedError } from '../../../base/errors.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { markLane } from '../../../wire/messages.ts';
 import { readMissed, writeMissed } from '../../../wire/site-messages.ts';
-import type { RelayContext } from './context.ts';
+import type { RelayContext } from './dependencies.ts';
 
 const reportEveryMs = 200;
 

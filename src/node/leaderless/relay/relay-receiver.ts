@@ -9,7 +9,7 @@ import { writeRefused } from '../../../wire/messages.ts';
 import type { RelayedRow } from '../../../wire/site-messages.ts';
 import { isTooFarAhead, observeRow } from '../../cluster/identity/timestamps.ts';
 import type { Link } from '../../cluster/peers/links.ts';
-import type { QuorumLane } from '../quorum/lane.ts';
+import type { QuorumLane } from '../quorum/dependencies.ts';
 import { PendingAcknowledgement } from '../quorum/pending-acknowledgement.ts';
 import { QuorumWrite } from '../quorum/quorum-write.ts';
 

@@ -13,7 +13,7 @@ import { markLane } from '../../../wire/messages.ts';
 import { type RelayedRow, writeRelay } from '../../../wire/site-messages.ts';
 import type { SitePlans } from '../../cluster/sites/site-plans.ts';
 import { InFlightRequest } from '../../runtime/in-flight-requests.ts';
-import type { RelayContext } from './context.ts';
+import type { RelayContext } from './dependencies.ts';
 import type { MissedRows } from './missed-rows.ts';
 
 /** The most that may be unanswered for one site. At a round trip of 150 ms, that is 200,000 rows a second. */

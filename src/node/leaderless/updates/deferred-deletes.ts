@@ -25,7 +25,7 @@ import {
 import { isSiblingsRow } from '../../../rows/siblings.ts';
 import { nextTimestamp, timestampNow } from '../../cluster/identity/timestamps.ts';
 import { backgroundConcurrency } from '../../runtime/in-flight-requests.ts';
-import type { LeaderlessLane } from '../lane.ts';
+import type { LeaderlessLane } from '../dependencies.ts';
 import { QuorumWrite } from '../quorum/quorum-write.ts';
 
 const bytesMax = 16 * 1024 * 1024;

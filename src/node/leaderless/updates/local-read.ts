@@ -9,7 +9,7 @@ import type { RowKey } from '../../../rows/key.ts';
 import { type Row, TIMESTAMP_NONE, type Timestamp } from '../../../rows/row.ts';
 import { InFlightRequest } from '../../runtime/in-flight-requests.ts';
 import { deadlineError } from '../../runtime/request-errors.ts';
-import type { LeaderlessLane } from '../lane.ts';
+import type { LeaderlessLane } from '../dependencies.ts';
 import type { QuorumReadDone } from '../quorum/quorum-read.ts';
 
 const errorSlowDisk = new CodedError('overloaded', 'none', 'the disk of this node is slow');

@@ -6,8 +6,8 @@ import type { BatchJob, BatchMode, Condition, RunningBatch } from '../../executi
 import type { BatchHandle } from '../../execution/batches/ports.ts';
 import type { Transaction } from '../../execution/transactions/transaction.ts';
 import type { TransactionView } from '../../execution/transactions/transaction-view.ts';
+import type { LeaderlessLane } from '../dependencies.ts';
 import type { Requester } from '../forwarding/forwarded-options.ts';
-import type { LeaderlessLane } from '../lane.ts';
 
 export type UpdateBatch = BatchHandle<QueuedUpdate, LeaderlessLane>;
 

@@ -14,7 +14,7 @@ import { counterChangeOf } from '../../execution/transactions/string-counter.ts'
 import type { KeyState, KeyWriteResult } from '../../execution/transactions/transaction-view.ts';
 import type { ChangedRows } from '../../execution/versions/sibling-composer.ts';
 import { vectorPruner } from '../../execution/versions/vector-pruning.ts';
-import type { LeaderlessLane } from '../lane.ts';
+import type { LeaderlessLane } from '../dependencies.ts';
 import { QuorumWrite } from '../quorum/quorum-write.ts';
 import type { QueuedUpdate, UpdateBatch } from './queued-update.ts';
 

@@ -11,7 +11,7 @@ import type { PartReader } from '../../execution/collections/collections.ts';
 import { InternalRedirect } from '../../execution/collections/internal-redirect.ts';
 import { isAuthoritative } from '../../execution/transactions/no-replica.ts';
 import { KeyState } from '../../execution/transactions/transaction-view.ts';
-import type { LeaderlessLane } from '../lane.ts';
+import type { LeaderlessLane } from '../dependencies.ts';
 import { QuorumRead } from '../quorum/quorum-read.ts';
 import { LocalRead } from './local-read.ts';
 import type { QueuedUpdate, UpdateBatch } from './queued-update.ts';

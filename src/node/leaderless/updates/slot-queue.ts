@@ -14,7 +14,7 @@ import { RunLimit } from '../../execution/batches/limits.ts';
 import type { BatchOwner } from '../../execution/batches/ports.ts';
 import type { TransactionView } from '../../execution/transactions/transaction-view.ts';
 import { deadlineError } from '../../runtime/request-errors.ts';
-import type { LeaderlessLane } from '../lane.ts';
+import type { LeaderlessLane } from '../dependencies.ts';
 import type { DeferredDeletes } from './deferred-deletes.ts';
 import type { QueuedUpdate, UpdateBatch, UpdateResult } from './queued-update.ts';
 import { combineOutcomes, QuorumCommitter } from './quorum-committer.ts';

@@ -19,7 +19,7 @@ import { hasWaitedForSlow } from '../../cluster/peers/slow-waits.ts';
 import type { KeyState } from '../../execution/transactions/transaction-view.ts';
 import { isSiblingsPolicy } from '../../execution/transactions/visible-value.ts';
 import { InFlightRequest } from '../../runtime/in-flight-requests.ts';
-import type { LeaderlessLane } from '../lane.ts';
+import type { LeaderlessLane } from '../dependencies.ts';
 
 /** A slow replica may delay a batch by its remaining time divided by this. */
 const waitDivisor = 10;

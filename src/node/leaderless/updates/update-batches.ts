@@ -11,7 +11,7 @@
 
 import { CodedError } from '../../../base/errors.ts';
 import { type RowKey, rowKeySlot } from '../../../rows/key.ts';
-import type { LeaderlessLane } from '../lane.ts';
+import type { LeaderlessLane } from '../dependencies.ts';
 import { DeferredDeletes } from './deferred-deletes.ts';
 import type { QueuedUpdate } from './queued-update.ts';
 import { type QueueHost, SlotQueue } from './slot-queue.ts';

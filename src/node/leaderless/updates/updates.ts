@@ -12,12 +12,12 @@ import { bytesOfArguments } from '../../execution/operation.ts';
 import { writeUpdateCall } from '../../execution/remote/call-codec.ts';
 import { ReturnedRequest } from '../../execution/remote/returned-request.ts';
 import type { Path, Transaction } from '../../execution/transactions/transaction.ts';
+import type { LeaderlessLane } from '../dependencies.ts';
 import type { ForwardedOptions, Requester } from '../forwarding/forwarded-options.ts';
 import { notAReplica } from '../forwarding/forwarded-options.ts';
 import type { Routable } from '../forwarding/routed-request.ts';
 import { RoutedRequest } from '../forwarding/routed-request.ts';
 import { mayCoordinate } from '../forwarding/routing.ts';
-import type { LeaderlessLane } from '../lane.ts';
 import { QueuedUpdate } from './queued-update.ts';
 import type { UpdateBatches } from './update-batches.ts';
 

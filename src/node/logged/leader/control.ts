@@ -22,11 +22,11 @@ import { unitOf } from '../layout.ts';
 import type { Delivery } from '../replica/entry.ts';
 import { parseObject, readRows, timeOfMark, timeOfRow } from '../replica/entry.ts';
 import type { GroupState } from '../replica/group-state.ts';
-import { RECALLED } from './borrower.ts';
+import { RECALLED } from './cross-group/borrower.ts';
+import type { Transfers } from './cross-group/transfers.ts';
 import type { Draft } from './draft.ts';
 import type { Executor } from './executor.ts';
 import type { LeaderBatch } from './job.ts';
-import type { Transfers } from './transfers.ts';
 
 type ControlSteps<T = UpdateReply> = Generator<Condition, T, void>;
 

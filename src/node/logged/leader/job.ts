@@ -9,7 +9,7 @@ import type { BatchHandle } from '../../execution/batches/ports.ts';
 import type { Operation } from '../../execution/operation.ts';
 import { RETURN_REASONS, ReturnedRequest } from '../../execution/remote/returned-request.ts';
 import type { Transaction } from '../../execution/transactions/transaction.ts';
-import type { LoggedLane } from '../lane.ts';
+import type { LoggedLane } from '../dependencies.ts';
 import type { Answered, Attempt, Result, ResultStatus } from '../messages.ts';
 import { valueOfError } from '../messages.ts';
 

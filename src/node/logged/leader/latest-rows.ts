@@ -18,9 +18,9 @@ import { withPending } from '../../execution/collections/collections.ts';
 import { InternalRedirect } from '../../execution/collections/internal-redirect.ts';
 import { returnedFor } from '../../execution/remote/returned-request.ts';
 import type { KeyState } from '../../execution/transactions/transaction-view.ts';
-import type { LoggedLane } from '../lane.ts';
-import type { BorrowedRows } from './borrowed-rows.ts';
-import type { Borrower } from './borrower.ts';
+import type { LoggedLane } from '../dependencies.ts';
+import type { BorrowedRows } from './cross-group/borrowed-rows.ts';
+import type { Borrower } from './cross-group/borrower.ts';
 import type { Draft } from './draft.ts';
 
 const parallelReadsMax = 256;

@@ -23,13 +23,13 @@ import type { GroupReplica } from '../replica/group-replica.ts';
 import { CANNOT_STORE, FITNESS_MASK } from '../replica/group-replica.ts';
 import type { ControlledLeader } from './control.ts';
 import { runControl } from './control.ts';
+import { Transfers } from './cross-group/transfers.ts';
 import { Draft } from './draft.ts';
 import type { ExecutorListener } from './executor.ts';
 import { Executor } from './executor.ts';
 import { Job, OriginSession } from './job.ts';
 import type { Overlay } from './overlay.ts';
 import { resultsOf } from './receipt-codec.ts';
-import { Transfers } from './transfers.ts';
 
 /** The receipts of an origin are dropped after it has been silent for so many milliseconds. */
 export const RECEIPTS_KEPT_MS = 30_000;

@@ -11,7 +11,7 @@ import { CodedError } from '../../../base/errors.ts';
 import type { Steps } from '../../../base/steps.ts';
 import { rowKeySlot } from '../../../rows/key.ts';
 import { backgroundConcurrency } from '../../runtime/in-flight-requests.ts';
-import type { LoggedLane } from '../lane.ts';
+import type { LoggedLane } from '../dependencies.ts';
 import type { LoggedRow } from '../replica/entry.ts';
 
 /** The most parts, and about the most bytes, in flight. */

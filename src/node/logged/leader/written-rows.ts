@@ -12,7 +12,7 @@ import { counterChangeOf } from '../../execution/transactions/string-counter.ts'
 import type { KeyState } from '../../execution/transactions/transaction-view.ts';
 import { reaffirmingIn } from '../../execution/versions/sibling-composer.ts';
 import { vectorPruner } from '../../execution/versions/vector-pruning.ts';
-import type { LoggedLane } from '../lane.ts';
+import type { LoggedLane } from '../dependencies.ts';
 import type { LoggedRow } from '../replica/entry.ts';
 import { checkRewrittenBytes } from './rewrite-limit.ts';
 import { isWorthStaging, stageParts } from './staged-parts.ts';

@@ -2,8 +2,8 @@
 
 import { isLinearizablePolicy, isLoggedPolicy } from '../../../policy/policy.ts';
 import type { NodeId } from '../../../ports/transport.ts';
+import type { Evidence, RequestClass } from '../dependencies.ts';
 import type { Environment } from '../environment.ts';
-import type { Evidence, RequestClass } from '../lane.ts';
 import type { Group } from '../layout.ts';
 import type { LeaderSearch } from './leader-search.ts';
 import type { LogRequest } from './request.ts';

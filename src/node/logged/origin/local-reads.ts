@@ -8,7 +8,7 @@ import type { Row } from '../../../rows/row.ts';
 import type { UpdateReply } from '../../api/api.ts';
 import { LARGE_BYTES } from '../../api/large-values.ts';
 import { ERROR_LARGE_ROW } from '../../execution/admission/large-requests.ts';
-import type { LoggedLane } from '../lane.ts';
+import type { LoggedLane } from '../dependencies.ts';
 import type { GroupReplica } from '../replica/group-replica.ts';
 import { admitLarge, admitPrefetched } from './flow-control.ts';
 import type { LogRequest } from './request.ts';

@@ -12,7 +12,7 @@ import type { Operation } from '../../execution/operation.ts';
 import { bytesOfArguments } from '../../execution/operation.ts';
 import type { ReturnReason } from '../../execution/remote/returned-request.ts';
 import type { Transaction } from '../../execution/transactions/transaction.ts';
-import type { LoggedLane } from '../lane.ts';
+import type { LoggedLane } from '../dependencies.ts';
 import type { ResultTransfer } from '../large-results.ts';
 import type { Group } from '../layout.ts';
 

@@ -11,7 +11,7 @@ import type { Row } from '../../../rows/row.ts';
 import { compareRowTimestamps } from '../../../rows/row.ts';
 import type { ListingRequests, UpdateDone, UpdateReply } from '../../api/api.ts';
 import { KeyNotLoaded, WouldBlock } from '../../api/api.ts';
-import type { ExecutionLane } from '../../execution/lane.ts';
+import type { ExecutionLane } from '../../execution/dependencies.ts';
 import type { Transaction } from '../../execution/transactions/transaction.ts';
 import type { BatchKeys } from '../../execution/transactions/transaction-view.ts';
 import { KeyState, TransactionView } from '../../execution/transactions/transaction-view.ts';

@@ -46,7 +46,7 @@ import { ReplicatedLog } from '../../../log/replicated-log.ts';
 import { compareMarks } from '../../cluster/identity/identity.ts';
 import { observeTime } from '../../cluster/identity/timestamps.ts';
 import type { Link } from '../../cluster/peers/link.ts';
-import type { ExecutionLane } from '../../execution/lane.ts';
+import type { ExecutionLane } from '../../execution/dependencies.ts';
 import type { GroupsContext } from '../context.ts';
 import type { Environment } from '../environment.ts';
 import { isSlowIn, liveCountOf, roundTripMsOf } from '../environment.ts';

@@ -5,7 +5,7 @@ import { byteString, bytesOf } from '../../../base/bytes.ts';
 import type { HlcReading } from '../../../causality/hlc.ts';
 import { FlushMarks } from '../../../replica/flush-marks.ts';
 import { compareMarks } from '../../cluster/identity/identity.ts';
-import type { ExecutionLane } from '../../execution/lane.ts';
+import type { ExecutionLane } from '../../execution/dependencies.ts';
 import type { GroupsContext } from '../context.ts';
 import type { Group, GroupLayout } from '../layout.ts';
 import { unitOf } from '../layout.ts';

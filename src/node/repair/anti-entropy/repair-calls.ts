@@ -20,7 +20,7 @@ import {
   writeRepairHeader,
 } from '../../../wire/repair-messages.ts';
 import type { Link } from '../../cluster/peers/links.ts';
-import type { RepairContext } from './context.ts';
+import type { RepairContext } from './dependencies.ts';
 import type { RepairCall } from './ports.ts';
 import type { Responder } from './responder.ts';
 

@@ -26,7 +26,7 @@ import type { RepairStatus } from '../../api/status.ts';
 import { timestampNow } from '../../cluster/identity/timestamps.ts';
 import type { FamilyHandler } from '../../cluster/peers/handler.ts';
 import type { Link } from '../../cluster/peers/links.ts';
-import type { RepairContext } from './context.ts';
+import type { RepairContext } from './dependencies.ts';
 import { Descents } from './descent.ts';
 import type { PartitionOutcome } from './outcome.ts';
 import { PeerRepairState } from './peer-state.ts';

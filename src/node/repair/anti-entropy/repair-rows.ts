@@ -23,7 +23,7 @@ import { isRowIntact, ROW_HEADER_BYTES, rowTimestamp } from '../../../rows/row.t
 import { isTooFarAhead, observeTimestamp, timestampNow } from '../../cluster/identity/timestamps.ts';
 import type { Budget, Throttle } from '../../runtime/throttle.ts';
 import { ROWS_BYTES_MAX } from './codec.ts';
-import type { RepairContext } from './context.ts';
+import type { RepairContext } from './dependencies.ts';
 import type { LocalRows, PageDone, RowCallback, ScanOptions, StepDone } from './ports.ts';
 import { RowCopier } from './row-copier.ts';
 import { slotsOfNodes } from './tree.ts';

@@ -24,7 +24,7 @@ import { type RowKey, rowKeySlot, slotStart } from '../../../rows/key.ts';
 import { compareRowTimestamps, ROW_HEADER_BYTES } from '../../../rows/row.ts';
 import { doAllKnowEpoch } from '../../cluster/topology/known-epoch.ts';
 import type { OrphanMarks } from '../anti-entropy/orphan-marks.ts';
-import type { RebalancingContext } from './context.ts';
+import type { RebalancingContext } from './dependencies.ts';
 
 /**
  * Partitions cleaned up concurrently, and rows deleted per write batch. Clients are served between batches.

@@ -12,7 +12,7 @@ import type { NodeListener } from '../../cluster/peers/handler.ts';
 import { knowsEpoch } from '../../cluster/topology/known-epoch.ts';
 import type { OrphanMarks } from '../anti-entropy/orphan-marks.ts';
 import type { Rebuild } from '../recovery/rebuild.ts';
-import type { RebalancingContext } from './context.ts';
+import type { RebalancingContext } from './dependencies.ts';
 import { OrphanedRows, type OrphanReceivers } from './orphaned-rows.ts';
 
 /** Sampling interval for the transfer rate, in milliseconds. */

@@ -40,7 +40,7 @@ import { DISK_RECORD_WAIT_MS } from '../../cluster/identity/peer-records.ts';
 import { isTooFarAhead } from '../../cluster/identity/timestamps.ts';
 import type { FamilyHandler } from '../../cluster/peers/handler.ts';
 import type { Link } from '../../cluster/peers/links.ts';
-import type { RecoveryContext } from './context.ts';
+import type { RecoveryContext } from './dependencies.ts';
 import { DiskLoss } from './disk-loss.ts';
 import { describeEmptyDisk, describeLoss, isReplacedDisk } from './expected-records.ts';
 import { type PeerAnswer, PeerAnswers } from './peer-answers.ts';

@@ -9,7 +9,7 @@ import type { CodedError } from '../../../base/errors.ts';
 import type { Random } from '../../../ports/random.ts';
 import type { Storage } from '../../../ports/storage.ts';
 import { readinessKey } from '../../../replica/partition-readiness.ts';
-import type { RecoveryContext } from './context.ts';
+import type { RecoveryContext } from './dependencies.ts';
 import type { Rebuild } from './rebuild.ts';
 
 /** Delay before retrying if the loss cannot be stored, as on a full disk. Milliseconds. */

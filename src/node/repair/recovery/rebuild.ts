@@ -23,7 +23,7 @@ import { READY_FULL, READY_LOOSE, READY_NONE, readinessKey } from '../../../repl
 import type { Table } from '../../../ring/table.ts';
 import type { Topology } from '../../../topology/topology.ts';
 import { doAllUseEpoch, hasStalledDisk } from '../../cluster/topology/known-epoch.ts';
-import type { RecoveryContext } from './context.ts';
+import type { RecoveryContext } from './dependencies.ts';
 import { movesTo } from './move-plan.ts';
 
 /** The rebuild's interface to anti-entropy. */

@@ -24,10 +24,10 @@ import type { RowKey } from '../../../rows/key.ts';
 import { rowKeySlot, rowKeyUserKey } from '../../../rows/key.ts';
 import type { Row, Timestamp } from '../../../rows/row.ts';
 import { isTooFarAhead, observeTimestamp, timestampNow } from '../../cluster/identity/timestamps.ts';
-import type { Policies } from '../../cluster/policies/policy-table.ts';
+import type { Policies } from '../../cluster/policies/policies.ts';
 import { QuorumRead } from '../../leaderless/quorum/quorum-read.ts';
 import { backgroundConcurrency } from '../../runtime/in-flight-requests.ts';
-import type { RecoveryContext } from './context.ts';
+import type { RecoveryContext } from './dependencies.ts';
 
 /** Maximum queued keys. */
 const keysMax = 10_000;

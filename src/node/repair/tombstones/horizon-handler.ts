@@ -29,7 +29,7 @@ import type { HorizonView } from '../../api/status.ts';
 import { timestampNow } from '../../cluster/identity/timestamps.ts';
 import type { FamilyHandler } from '../../cluster/peers/handler.ts';
 import type { Link } from '../../cluster/peers/links.ts';
-import type { TombstonesContext } from './context.ts';
+import type { TombstonesContext } from './dependencies.ts';
 import { HorizonRound } from './horizon-round.ts';
 
 /** The result of comparing one partition with one peer. */

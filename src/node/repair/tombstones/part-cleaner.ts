@@ -32,7 +32,7 @@ import { isBeingLoaded } from '../../execution/active-loads.ts';
 import { QuorumRead } from '../../leaderless/quorum/quorum-read.ts';
 import { QuorumWrite } from '../../leaderless/quorum/quorum-write.ts';
 import { backgroundConcurrency } from '../../runtime/in-flight-requests.ts';
-import type { TombstonesContext } from './context.ts';
+import type { TombstonesContext } from './dependencies.ts';
 
 const rowsPerPage = 12;
 const writesMax = 256;

@@ -13,7 +13,7 @@ import { isPageFull, PAGE_BYTES, type Storage, type StorageEntry } from '../../.
 import { SLOT_COUNT } from '../../../ring/slots.ts';
 import { type RowKey, slotStart } from '../../../rows/key.ts';
 import { isRowIntact, isRowLive, isTombstone, type Row } from '../../../rows/row.ts';
-import type { TombstonesContext } from './context.ts';
+import type { TombstonesContext } from './dependencies.ts';
 
 const scanPerDeadByte = 4;
 const scanPerReclaimedByte = 8;

@@ -26,7 +26,7 @@ import { versionsOfRow } from '../../../rows/siblings.ts';
 import type { Expiry, ExpiryMessage } from '../../../wire/expiry-messages.ts';
 import type { Reads } from '../../requests/reads.ts';
 import { backgroundConcurrency } from '../../runtime/in-flight-requests.ts';
-import type { EventsContext } from './context.ts';
+import type { EventsContext } from './dependencies.ts';
 import { ExpiryPeers } from './expiry-peers.ts';
 
 /** How often messages are sent, and how often the waiting keys are reviewed, in milliseconds. */

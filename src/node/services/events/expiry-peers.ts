@@ -8,7 +8,7 @@ import {
   type ExpiryMessage,
   writeExpiryMessage,
 } from '../../../wire/expiry-messages.ts';
-import type { EventsContext } from './context.ts';
+import type { EventsContext } from './dependencies.ts';
 
 /** A peer's WORKING counts for this many milliseconds. */
 const workingValidMs = 1500;

@@ -11,7 +11,7 @@ import { SLOT_COUNT } from '../../../ring/slots.ts';
 import { isHeadKey, type RowKey, slotStart } from '../../../rows/key.ts';
 import { isTombstone, type Row, rowExpireAt } from '../../../rows/row.ts';
 import type { Reads } from '../../requests/reads.ts';
-import type { EventsContext } from './context.ts';
+import type { EventsContext } from './dependencies.ts';
 import { ExpiryBacklog, localRowOf, type NotifyExpiry } from './expiry-backlog.ts';
 
 /** Interval between checks for due keys. */

@@ -32,10 +32,10 @@ import type { NodeOptions } from '../../api/options.ts';
 import { type PubSubApi, TOPIC_CHANNEL } from '../../api/pubsub.ts';
 import type { FamilyHandler } from '../../cluster/peers/handler.ts';
 import type { Link } from '../../cluster/peers/links.ts';
-import type { Policies } from '../../cluster/policies/policy-table.ts';
+import type { Policies } from '../../cluster/policies/policies.ts';
 import { isSiblingsPolicy } from '../../execution/transactions/visible-value.ts';
 import type { Requests } from '../../requests/requests.ts';
-import type { EventsContext } from './context.ts';
+import type { EventsContext } from './dependencies.ts';
 import type { NotifyExpiry } from './expiry-backlog.ts';
 import { ExpiryWatcher } from './expiry-watcher.ts';
 

@@ -13,7 +13,7 @@ import type { Link } from '../../cluster/peers/links.ts';
 import { hasWaitedForSlow } from '../../cluster/peers/slow-waits.ts';
 import type { Access } from '../../execution/capacity/access-table.ts';
 import { InFlightRequest } from '../../runtime/in-flight-requests.ts';
-import type { EvictionContext } from './context.ts';
+import type { EvictionContext } from './dependencies.ts';
 
 const shareIntervalMs = 20;
 const accessesPerMessage = 0xffff;

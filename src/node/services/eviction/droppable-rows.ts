@@ -2,7 +2,7 @@
 
 import type { RowKey } from '../../../rows/key.ts';
 import { isSoleMember } from '../../cluster/topology/sole-member.ts';
-import type { EvictionContext } from './context.ts';
+import type { EvictionContext } from './dependencies.ts';
 
 /** Returns true if neither this version of the key nor an older one can return once the row is gone. */
 export function mayDropRow(context: EvictionContext, rowKey: RowKey): boolean {

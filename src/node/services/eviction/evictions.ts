@@ -35,12 +35,12 @@ import { EVICT } from '../../../wire/eviction-messages.ts';
 import { writeFamilyHeader } from '../../../wire/messages.ts';
 import type { RequestOptions } from '../../api/api.ts';
 import { isTooFarAhead, observeRow } from '../../cluster/identity/timestamps.ts';
-import type { Policies } from '../../cluster/policies/policy-table.ts';
+import type { Policies } from '../../cluster/policies/policies.ts';
 import { EVICT_KEY_NAME, evictKeyArguments } from '../../execution/transactions/evict-key.ts';
 import { isSiblingsPolicy } from '../../execution/transactions/visible-value.ts';
 import type { Updates } from '../../requests/updates.ts';
 import { backgroundConcurrency } from '../../runtime/in-flight-requests.ts';
-import type { EvictionContext } from './context.ts';
+import type { EvictionContext } from './dependencies.ts';
 import { mayDropRow } from './droppable-rows.ts';
 import { isExpiredVictim, type Victim } from './victim-sweep.ts';
 

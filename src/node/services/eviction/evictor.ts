@@ -33,7 +33,7 @@ import type { FamilyHandler } from '../../cluster/peers/handler.ts';
 import type { Link } from '../../cluster/peers/links.ts';
 import type { FullPeer } from '../../execution/capacity/capacity.ts';
 import { AccessSharing } from './access-sharing.ts';
-import type { EvictionContext } from './context.ts';
+import type { EvictionContext } from './dependencies.ts';
 import { Evictions, type EvictionsDependencies } from './evictions.ts';
 import { TombstoneFlush, type TombstoneFlushDependencies } from './tombstone-flush.ts';
 import { type SweepDependencies, type SweptPage, VictimSweep } from './victim-sweep.ts';

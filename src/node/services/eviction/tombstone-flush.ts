@@ -7,8 +7,8 @@
 
 import type { Timestamp } from '../../../rows/row.ts';
 import type { FlushDone } from '../../api/api.ts';
-import type { Policies } from '../../cluster/policies/policy-table.ts';
-import type { EvictionContext } from './context.ts';
+import type { Policies } from '../../cluster/policies/policies.ts';
+import type { EvictionContext } from './dependencies.ts';
 
 /** The flush begins at this share of the tombstones' limit, so that no write is refused meanwhile. */
 const flushShare = 0.8;

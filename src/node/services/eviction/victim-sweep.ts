@@ -23,11 +23,11 @@ import {
   rowTimestamp,
   type Timestamp,
 } from '../../../rows/row.ts';
-import type { Policies } from '../../cluster/policies/policy-table.ts';
+import type { Policies } from '../../cluster/policies/policies.ts';
 import { isSoleMember } from '../../cluster/topology/sole-member.ts';
 import { ACCESS_TICK_MS } from '../../execution/capacity/access-table.ts';
 import { EXPIRED_UNDER_PRESSURE_MS } from '../../repair/tombstones/sweep.ts';
-import type { EvictionContext } from './context.ts';
+import type { EvictionContext } from './dependencies.ts';
 import { mayDropRow } from './droppable-rows.ts';
 import { SweepCursor } from './sweep-cursor.ts';
 

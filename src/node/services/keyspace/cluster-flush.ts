@@ -33,7 +33,7 @@ import { clockSkewError, observeTimestamp } from '../../cluster/identity/timesta
 import { hasWaitedForSlow } from '../../cluster/peers/slow-waits.ts';
 import { InFlightRequest } from '../../runtime/in-flight-requests.ts';
 import { deadlineError } from '../../runtime/request-errors.ts';
-import type { KeyspaceLane } from './lane.ts';
+import type { KeyspaceLane } from './dependencies.ts';
 
 /** Returns true if the members that are down suffice to have acknowledged a write. */
 function mayMissWrites({ links, n }: KeyspaceLane, wLeast: number): boolean {

@@ -27,7 +27,7 @@ import { writeCount, writeScan } from '../../../wire/messages.ts';
 import type { CountDone, ScanDone, ScanEntry } from '../../api/api.ts';
 import { InFlightRequest } from '../../runtime/in-flight-requests.ts';
 import { deadlineError, quorumError } from '../../runtime/request-errors.ts';
-import type { KeyspaceLane } from './lane.ts';
+import type { KeyspaceLane } from './dependencies.ts';
 import type { LocalScans } from './local-scans.ts';
 import { HASH_SPAN } from './slot-order.ts';
 

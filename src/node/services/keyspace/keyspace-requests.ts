@@ -8,12 +8,12 @@ import { CodedError } from '../../../base/errors.ts';
 import type { Policy } from '../../../policy/policy.ts';
 import { SLOT_COUNT } from '../../../ring/slots.ts';
 import type { CountDone, FlushDone, RequestOptions, ScanDone } from '../../api/api.ts';
-import { flushWOf } from '../../cluster/policies/policy-table.ts';
+import { flushWOf } from '../../cluster/policies/policies.ts';
 import type { Reads } from '../../requests/reads.ts';
 import { backgroundConcurrency } from '../../runtime/in-flight-requests.ts';
 import { ClusterFlush } from './cluster-flush.ts';
 import { ClusterCount, ClusterScan } from './cluster-scan.ts';
-import type { KeyspaceLane } from './lane.ts';
+import type { KeyspaceLane } from './dependencies.ts';
 import type { LocalScans } from './local-scans.ts';
 import { HASH_SPAN } from './slot-order.ts';
 

@@ -10,7 +10,7 @@ import type { NodeId } from '../../../ports/transport.ts';
 import { writeCount } from '../../../wire/messages.ts';
 import { hasWaitedForSlow } from '../../cluster/peers/slow-waits.ts';
 import { InFlightRequest } from '../../runtime/in-flight-requests.ts';
-import type { KeyspaceLane } from './lane.ts';
+import type { KeyspaceLane } from './dependencies.ts';
 
 export class WriteBarrier extends InFlightRequest {
   readonly #lane: KeyspaceLane;

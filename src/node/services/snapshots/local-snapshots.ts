@@ -22,7 +22,7 @@ import {
   type Page,
   type RangeRequest,
 } from './codec.ts';
-import type { SnapshotsContext } from './context.ts';
+import type { SnapshotsContext } from './dependencies.ts';
 import { LOG_TAILS_PREFIX, rangeOfTails } from './log-tails.ts';
 import type { ReplacedRows, ReplacedValues } from './replaced-values.ts';
 

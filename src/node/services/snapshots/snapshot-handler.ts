@@ -20,7 +20,7 @@ import type { Link } from '../../cluster/peers/links.ts';
 import type { HintRegistry } from '../../leaderless/handoff/hint-registry.ts';
 import { InFlightRequest } from '../../runtime/in-flight-requests.ts';
 import { ClusterSnapshot, RENEW_INTERVAL_MS } from './cluster-snapshot.ts';
-import type { SnapshotsContext } from './context.ts';
+import type { SnapshotsContext } from './dependencies.ts';
 import { MemoryPartStore } from './key-assembler.ts';
 import { LocalSnapshots } from './local-snapshots.ts';
 import { openSnapshot } from './opening.ts';

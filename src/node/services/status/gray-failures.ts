@@ -7,7 +7,7 @@ import type { NodeId } from '../../../ports/transport.ts';
 import type { MemberDelays } from '../../api/api.ts';
 import type { StorageStall } from '../../api/status.ts';
 import { STORAGE_STALL_MS } from '../../api/verdict.ts';
-import type { StatusContext } from './context.ts';
+import type { StatusContext } from './dependencies.ts';
 
 const reviewEveryMs = 100;
 /** A disk that completes a write now and then counts as stalled for so long after each stall. Milliseconds. */

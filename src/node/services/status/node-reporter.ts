@@ -10,7 +10,7 @@ import type { NodeStatus } from '../../api/status.ts';
 import { REFUSED_RECENTLY_MS } from '../../api/verdict.ts';
 import { clockSetBackMs } from '../../cluster/identity/timestamps.ts';
 import { memberViews } from '../../cluster/peers/member-views.ts';
-import type { Policies } from '../../cluster/policies/policy-table.ts';
+import type { Policies } from '../../cluster/policies/policies.ts';
 import type { TopologyHandler } from '../../cluster/topology/topology-handler.ts';
 import type { Admission } from '../../execution/admission/admission.ts';
 import type { HintHandler } from '../../leaderless/handoff/hint-handler.ts';
@@ -19,7 +19,7 @@ import type { DiskLossDetector } from '../../repair/recovery/disk-loss-detector.
 import type { HorizonHandler } from '../../repair/tombstones/horizon-handler.ts';
 import type { Evictor } from '../eviction/evictor.ts';
 import { type Availability, availabilityOf } from './availability.ts';
-import type { StatusContext } from './context.ts';
+import type { StatusContext } from './dependencies.ts';
 import { GrayFailures } from './gray-failures.ts';
 import { nodeStatus } from './node-status.ts';
 import { type SiteSources, sitesStatus } from './site-status.ts';

@@ -3,7 +3,7 @@
 import type { NodeId } from '../../../ports/transport.ts';
 import type { SiteStatus } from '../../api/status.ts';
 import { timestampNow } from '../../cluster/identity/timestamps.ts';
-import type { StatusContext } from './context.ts';
+import type { StatusContext } from './dependencies.ts';
 
 export interface SiteSources {
   /** Returns the timestamp time of the oldest row that this node has not relayed to a site; Infinity for none. */

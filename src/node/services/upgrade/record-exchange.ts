@@ -16,7 +16,7 @@ import { writeFamilyHeader } from '../../../wire/messages.ts';
 import { UPGRADE_FETCH, UPGRADE_PAGE } from '../../../wire/upgrade-messages.ts';
 import { observeTimestamp } from '../../cluster/identity/timestamps.ts';
 import type { Link } from '../../cluster/peers/links.ts';
-import type { UpgradeContext } from './context.ts';
+import type { UpgradeContext } from './dependencies.ts';
 import { ENTRY_RANGES, EntryDecoder, type SlotRecord, supersedes } from './slot-records.ts';
 
 const pageEntriesMax = 4096;

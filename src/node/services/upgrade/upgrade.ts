@@ -31,7 +31,7 @@ import { upgradeReason } from '../../api/verdict.ts';
 import { observeRow } from '../../cluster/identity/timestamps.ts';
 import type { FamilyHandler } from '../../cluster/peers/handler.ts';
 import type { Link } from '../../cluster/peers/links.ts';
-import type { UpgradeContext } from './context.ts';
+import type { UpgradeContext } from './dependencies.ts';
 import { RecordExchange } from './record-exchange.ts';
 
 const stageKey: ByteString = `${META_PREFIX}upgrade`;

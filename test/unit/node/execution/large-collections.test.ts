@@ -7,7 +7,7 @@ import { describe, it } from 'node:test';
 import { byteString, bytesOf } from '../../../../src/base/bytes.ts';
 import { CodedError } from '../../../../src/base/errors.ts';
 import { Prng } from '../../../../src/base/prng.ts';
-import type { ExecutionLane } from '../../../../src/node/execution/lane.ts';
+import type { ExecutionLane } from '../../../../src/node/execution/dependencies.ts';
 import { KeyState } from '../../../../src/node/execution/transactions/transaction-view.ts';
 import type { Policy } from '../../../../src/policy/policy.ts';
 import { Collection } from '../../../../src/rows/collection.ts';

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import type { Transaction } from '../../../../src/node/execution/transactions/transaction.ts';
-import type { LeaderlessLane } from '../../../../src/node/leaderless/lane.ts';
+import type { LeaderlessLane } from '../../../../src/node/leaderless/dependencies.ts';
 import { QueuedUpdate } from '../../../../src/node/leaderless/updates/queued-update.ts';
 import { UpdateBatches } from '../../../../src/node/leaderless/updates/update-batches.ts';
 

@@ -9,7 +9,7 @@ import { CodedError } from '../../../../src/base/errors.ts';
 import { TimestampOffset } from '../../../../src/causality/timestamp-offset.ts';
 import { NODE_LIMITS_DEFAULT } from '../../../../src/node/api/options.ts';
 import type { Link } from '../../../../src/node/cluster/peers/links.ts';
-import type { TombstonesContext } from '../../../../src/node/repair/tombstones/context.ts';
+import type { TombstonesContext } from '../../../../src/node/repair/tombstones/dependencies.ts';
 import type { ComparedPartition } from '../../../../src/node/repair/tombstones/horizon-handler.ts';
 import { HorizonHandler } from '../../../../src/node/repair/tombstones/horizon-handler.ts';
 import { LOG_SILENT } from '../../../../src/ports/log.ts';

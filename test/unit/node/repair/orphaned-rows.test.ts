@@ -11,7 +11,7 @@ import { MerkleForest } from '../../../../src/merkle/merkle-forest.ts';
 import { NODE_LIMITS_DEFAULT } from '../../../../src/node/api/options.ts';
 import { OrphanMarks } from '../../../../src/node/repair/anti-entropy/orphan-marks.ts';
 import { RepairMarks } from '../../../../src/node/repair/anti-entropy/repair-marks.ts';
-import type { RebalancingContext } from '../../../../src/node/repair/rebalancing/context.ts';
+import type { RebalancingContext } from '../../../../src/node/repair/rebalancing/dependencies.ts';
 import { OrphanedRows } from '../../../../src/node/repair/rebalancing/orphaned-rows.ts';
 import { Throttle } from '../../../../src/node/runtime/throttle.ts';
 import { LOG_SILENT } from '../../../../src/ports/log.ts';

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { TransactionFunction } from '../../../../src/node/api/api.ts';
-import type { Evidence, RequestClass } from '../../../../src/node/logged/lane.ts';
+import type { Evidence, RequestClass } from '../../../../src/node/logged/dependencies.ts';
 import { decideFallback } from '../../../../src/node/requests/path-choice.ts';
 import { slotOf, WIDE_SLOT } from '../../../../src/ring/slots.ts';
 import { PumpedCluster } from '../../../support/pumped-cluster.ts';

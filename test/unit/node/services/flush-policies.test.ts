@@ -5,7 +5,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { Policies } from '../../../../src/node/cluster/policies/policy-table.ts';
+import { Policies } from '../../../../src/node/cluster/policies/policies.ts';
 import { type Policy, PolicyTable } from '../../../../src/policy/policy.ts';
 import { PolicyDocument } from '../../../../src/policy/policy-document.ts';
 import { slotOf } from '../../../../src/ring/slots.ts';

@@ -10,7 +10,7 @@ import type { StepScheduler } from '../runtime/step-scheduler.ts';
 import type { Capacity } from './capacity/capacity.ts';
 import type { KeyAccesses } from './capacity/key-accesses.ts';
 import type { Collections } from './collections/collections.ts';
-import type { Hints } from './versions/hints.ts';
+import type { Hints } from './hints.ts';
 import type { SiblingComposer } from './versions/sibling-composer.ts';
 
 /** `logged/groups.ts` implements and describes it. */

@@ -4,18 +4,18 @@
  * simply continues. See "Handover" in docs/internals/consensus.md, and docs/internals/cross-slot.md.
  */
 
-import { assert } from '../../../base/assert.ts';
-import { ByteWriter, bytesOf } from '../../../base/bytes.ts';
-import type { CodedError } from '../../../base/errors.ts';
-import type { UpdateReply } from '../../api/api.ts';
-import type { Control } from '../environment.ts';
-import type { Delivery } from '../replica/entry.ts';
-import { timeOfMark, writeRows } from '../replica/entry.ts';
-import { flushesBeyond } from '../replica/group-state.ts';
+import { assert } from '../../../../base/assert.ts';
+import { ByteWriter, bytesOf } from '../../../../base/bytes.ts';
+import type { CodedError } from '../../../../base/errors.ts';
+import type { UpdateReply } from '../../../api/api.ts';
+import type { Control } from '../../environment.ts';
+import type { Delivery } from '../../replica/entry.ts';
+import { timeOfMark, writeRows } from '../../replica/entry.ts';
+import { flushesBeyond } from '../../replica/group-state.ts';
+import type { Draft } from '../draft.ts';
+import type { Executor } from '../executor.ts';
+import { LogSync } from '../log-sync.ts';
 import { RECALLED } from './borrower.ts';
-import type { Draft } from './draft.ts';
-import type { Executor } from './executor.ts';
-import { LogSync } from './log-sync.ts';
 
 const recallEveryMs = 250;
 const retryMs = 20;

@@ -3,27 +3,27 @@
  * Only the owner logs a loan. A new leader or epoch borrows again, which the owner grants at once.
  */
 
-import { CodedError } from '../../../base/errors.ts';
-import { isLoggedPolicy } from '../../../policy/policy.ts';
-import type { NodeId } from '../../../ports/transport.ts';
-import { slotOf, WIDE_SLOT } from '../../../ring/slots.ts';
-import type { RowKey } from '../../../rows/key.ts';
-import { rowKeySlot } from '../../../rows/key.ts';
-import { INTER_SITE_TRIPS } from '../../execution/admission/admission.ts';
-import type { Condition } from '../../execution/batches/job.ts';
-import type { ExecutionLane } from '../../execution/lane.ts';
-import { returnedFor } from '../../execution/remote/returned-request.ts';
-import type { KeyState } from '../../execution/transactions/transaction-view.ts';
-import type { LoanReport } from '../environment.ts';
-import { liveCountOf, roundTripMsOf } from '../environment.ts';
-import type { LoggedLane } from '../lane.ts';
-import type { Group } from '../layout.ts';
-import { unitOf } from '../layout.ts';
-import { bytesOfRows } from '../replica/entry.ts';
+import { CodedError } from '../../../../base/errors.ts';
+import { isLoggedPolicy } from '../../../../policy/policy.ts';
+import type { NodeId } from '../../../../ports/transport.ts';
+import { slotOf, WIDE_SLOT } from '../../../../ring/slots.ts';
+import type { RowKey } from '../../../../rows/key.ts';
+import { rowKeySlot } from '../../../../rows/key.ts';
+import { INTER_SITE_TRIPS } from '../../../execution/admission/admission.ts';
+import type { Condition } from '../../../execution/batches/job.ts';
+import type { ExecutionLane } from '../../../execution/dependencies.ts';
+import { returnedFor } from '../../../execution/remote/returned-request.ts';
+import type { KeyState } from '../../../execution/transactions/transaction-view.ts';
+import type { LoggedLane } from '../../dependencies.ts';
+import type { LoanReport } from '../../environment.ts';
+import { liveCountOf, roundTripMsOf } from '../../environment.ts';
+import type { Group } from '../../layout.ts';
+import { unitOf } from '../../layout.ts';
+import { bytesOfRows } from '../../replica/entry.ts';
+import type { Draft } from '../draft.ts';
+import type { Job } from '../job.ts';
 import type { CacheBudget } from './borrowed-rows.ts';
 import { BorrowedRows } from './borrowed-rows.ts';
-import type { Draft } from './draft.ts';
-import type { Job } from './job.ts';
 import { BALANCE_MAX, Lender } from './lender.ts';
 
 /** A loan that no request across groups has used for so many milliseconds is given up when its owner asks. */

@@ -3,11 +3,11 @@
  * `src/node/leaderless/handoff/hint-registry.ts` implements it.
  */
 
-import type { ByteString } from '../../../base/bytes.ts';
-import type { NodeId } from '../../../ports/transport.ts';
-import type { ReadWaiter, StoredWaiter } from '../../../replica/replica.ts';
-import type { RowKey } from '../../../rows/key.ts';
-import type { Row } from '../../../rows/row.ts';
+import type { ByteString } from '../../base/bytes.ts';
+import type { NodeId } from '../../ports/transport.ts';
+import type { ReadWaiter, StoredWaiter } from '../../replica/replica.ts';
+import type { RowKey } from '../../rows/key.ts';
+import type { Row } from '../../rows/row.ts';
 
 export interface Hints {
   /** True if no hints are held for any member. */

@@ -5,7 +5,7 @@ import type { PartitionReadiness } from '../../../replica/partition-readiness.ts
 import type { Topology } from '../../../topology/topology.ts';
 import type { PeerRecords } from '../../cluster/identity/peer-records.ts';
 import type { TimestampContext } from '../../cluster/identity/timestamps.ts';
-import type { QuorumLane } from '../../leaderless/quorum/lane.ts';
+import type { QuorumLane } from '../../leaderless/quorum/dependencies.ts';
 
 export interface RecoveryContext extends TimestampContext {
   /** That of the current epoch. It changes, so do not cache it. */

@@ -12,7 +12,7 @@ import type { ReadDone, UpdateDone } from '../api/api.ts';
 import type { ReadOptions } from '../api/large-values.ts';
 import type { Admission } from '../execution/admission/admission.ts';
 import type { LargeRequests } from '../execution/admission/large-requests.ts';
-import type { ExecutionLane } from '../execution/lane.ts';
+import type { ExecutionLane } from '../execution/dependencies.ts';
 import type { Operation } from '../execution/operation.ts';
 import type { Path } from '../execution/transactions/transaction.ts';
 import type { TransactionTable } from '../execution/transactions/transaction-table.ts';

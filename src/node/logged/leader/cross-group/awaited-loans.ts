@@ -4,11 +4,11 @@
  * job after it.
  */
 
-import { rowKeySlot } from '../../../rows/key.ts';
-import type { Condition } from '../../execution/batches/job.ts';
-import type { KeyState } from '../../execution/transactions/transaction-view.ts';
+import { rowKeySlot } from '../../../../rows/key.ts';
+import type { Condition } from '../../../execution/batches/job.ts';
+import type { KeyState } from '../../../execution/transactions/transaction-view.ts';
+import type { LeaderBatch } from '../job.ts';
 import type { Borrower } from './borrower.ts';
-import type { LeaderBatch } from './job.ts';
 
 /** Calls `proceed` at the end of the first iteration in which `isDue` holds, unless the leader has been deposed. */
 type Later = (batch: LeaderBatch, proceed: () => void, isDue: Condition) => void;

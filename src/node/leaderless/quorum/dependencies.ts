@@ -5,7 +5,7 @@ import type { PartitionReadiness } from '../../../replica/partition-readiness.ts
 import type { PeerRecords } from '../../cluster/identity/peer-records.ts';
 import type { TimestampContext } from '../../cluster/identity/timestamps.ts';
 import type { Lane } from '../../cluster/sites/lane.ts';
-import type { Hints } from '../../execution/versions/hints.ts';
+import type { Hints } from '../../execution/hints.ts';
 import type { SiblingComposer } from '../../execution/versions/sibling-composer.ts';
 import type { InFlightRequests } from '../../runtime/in-flight-requests.ts';
 

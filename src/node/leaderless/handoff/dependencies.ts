@@ -4,10 +4,10 @@ import type { PlanCache } from '../../../quorum/plan.ts';
 import type { Topology } from '../../../topology/topology.ts';
 import type { PeerRecords } from '../../cluster/identity/peer-records.ts';
 import type { TimestampContext } from '../../cluster/identity/timestamps.ts';
-import type { Hints } from '../../execution/versions/hints.ts';
+import type { Hints } from '../../execution/hints.ts';
 import type { InFlightRequests } from '../../runtime/in-flight-requests.ts';
 import type { Throttle } from '../../runtime/throttle.ts';
-import type { QuorumLane } from '../quorum/lane.ts';
+import type { QuorumLane } from '../quorum/dependencies.ts';
 
 export interface HandoffContext extends TimestampContext {
   /** That of the current epoch. It changes, so do not cache it. */

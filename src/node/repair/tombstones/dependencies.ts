@@ -4,9 +4,9 @@ import type { PlanCache } from '../../../quorum/plan.ts';
 import type { Topology } from '../../../topology/topology.ts';
 import type { TimestampContext } from '../../cluster/identity/timestamps.ts';
 import type { Collections } from '../../execution/collections/collections.ts';
-import type { Hints } from '../../execution/versions/hints.ts';
+import type { Hints } from '../../execution/hints.ts';
 import type { SiblingComposer } from '../../execution/versions/sibling-composer.ts';
-import type { QuorumLane } from '../../leaderless/quorum/lane.ts';
+import type { QuorumLane } from '../../leaderless/quorum/dependencies.ts';
 import type { Groups } from '../../logged/groups.ts';
 import type { Throttle } from '../../runtime/throttle.ts';
 

@@ -3,8 +3,8 @@
  * request can change them elsewhere. Writes around the log can, so the cache is dropped when the owner reports one.
  */
 
-import type { RowKey } from '../../../rows/key.ts';
-import type { Row } from '../../../rows/row.ts';
+import type { RowKey } from '../../../../rows/key.ts';
+import type { Row } from '../../../../rows/row.ts';
 
 /** What an entry counts besides its row, in bytes. */
 const entryBytes = 128;

@@ -5,7 +5,7 @@ import type { Topology } from '../../../topology/topology.ts';
 import type { Identity } from '../../cluster/identity/identity.ts';
 import type { Links } from '../../cluster/peers/links.ts';
 import type { Collections } from '../../execution/collections/collections.ts';
-import type { Hints } from '../../execution/versions/hints.ts';
+import type { Hints } from '../../execution/hints.ts';
 import type { NodeContext } from '../../runtime/context.ts';
 import type { Throttle } from '../../runtime/throttle.ts';
 

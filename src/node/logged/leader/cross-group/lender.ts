@@ -3,8 +3,8 @@
  * the wide leader decides whether to keep a loan.
  */
 
-import type { LoanReport } from '../environment.ts';
-import type { Draft } from './draft.ts';
+import type { LoanReport } from '../../environment.ts';
+import type { Draft } from '../draft.ts';
 
 /** The most that the recent requests for a partition count, in either direction. */
 export const BALANCE_MAX = 16;

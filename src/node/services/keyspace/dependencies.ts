@@ -2,7 +2,7 @@
 
 import type { PartitionReadiness } from '../../../replica/partition-readiness.ts';
 import type { TimestampContext } from '../../cluster/identity/timestamps.ts';
-import type { Policies } from '../../cluster/policies/policy-table.ts';
+import type { Policies } from '../../cluster/policies/policies.ts';
 import type { Lane } from '../../cluster/sites/lane.ts';
 import type { Admission } from '../../execution/admission/admission.ts';
 import type { Groups } from '../../logged/groups.ts';
