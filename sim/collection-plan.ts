@@ -24,7 +24,7 @@ export interface CollectionBias {
   readonly parts?: PartLimits;
 }
 
-const operationsOf: Readonly<Record<Family, readonly CollectionOperation[]>> = {
+const transactionFunctionsOf: Readonly<Record<Family, readonly CollectionOperation[]>> = {
   hash: ['add', 'add', 'remove'],
   set: ['add', 'add', 'remove', 'take'],
   sorted: ['add', 'add', 'remove', 'take'],
@@ -67,7 +67,7 @@ export function drawCollectionOps(prng: Prng, { nodes, durationMs, bias }: Colle
   const bursts = prng.chance(0.5) ? prng.between(3, 10) : 0;
   const ops: PlanOp[] = [];
   for (const family of new Set(families)) {
-    const operations = bias.operations ?? operationsOf[family];
+    const operations = bias.operations ?? transactionFunctionsOf[family];
     for (let left = bias.ops ?? prng.between(10, 35); left > 0; left--) {
       const isRare = wholeKeyOperations.length > 0 && prng.chance(0.08);
       let operation = prng.chance(0.2) ? 'read' : prng.pick(isRare ? wholeKeyOperations : operations);

@@ -9,7 +9,7 @@
 import { byteString, bytesOf } from '../src/base/bytes.ts';
 import { Prng } from '../src/base/prng.ts';
 import { stepsOf } from '../src/base/steps.ts';
-import { operationsOf, scriptsContext } from '../src/commands/transaction-functions.ts';
+import { scriptsContext, transactionFunctionsOf } from '../src/commands/transaction-functions.ts';
 import type { NodeOptions } from '../src/node/api/options.ts';
 import { type Script, type ScriptEngine, ScriptTimeout } from '../src/ports/scripts.ts';
 import type { RespValue } from '../src/resp/value.ts';
@@ -66,7 +66,7 @@ export class LongCommands {
         kill: () => false,
       },
     };
-    return operationsOf(scriptsContext(engine, { u32: () => 1 }));
+    return transactionFunctionsOf(scriptsContext(engine, { u32: () => 1 }));
   }
 
   begin(startMs: number): void {

@@ -13,7 +13,7 @@ import type { ScriptsContext } from '../src/commands/scripting/scripts-context.t
 import type { ServerContext } from '../src/commands/server/server-context.ts';
 import { REDIS_VERSION } from '../src/commands/server/versions.ts';
 import { Session } from '../src/commands/session/session.ts';
-import { operationsOf, scriptsContext } from '../src/commands/transaction-functions.ts';
+import { scriptsContext, transactionFunctionsOf } from '../src/commands/transaction-functions.ts';
 import type { NodeApi } from '../src/node/api/api.ts';
 import { SCRIPT_LIMITS_DEFAULT } from '../src/ports/scripts.ts';
 import {
@@ -59,10 +59,10 @@ export const SERVER_CONTEXT: ServerContext = {
   poll: () => unreachable(notSimulated),
 };
 
-const operations = operationsOf(SCRIPTS);
+const operations = transactionFunctionsOf(SCRIPTS);
 
 /** `NodeOptions.updates` of simulated nodes: the product's update and transaction functions. */
-export const OPERATIONS: ReturnType<typeof operationsOf> = new Map(operations).set(
+export const OPERATIONS: ReturnType<typeof transactionFunctionsOf> = new Map(operations).set(
   SCRIPT_TRANSACTION,
   withRerunCheck(operations.get(SCRIPT_TRANSACTION)!),
 );

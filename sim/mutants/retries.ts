@@ -61,7 +61,7 @@ export const RETRY_MUTANTS: readonly Mutant[] = [
     'an update falls back as soon as no majority is live',
     fallback,
     "request === 'plain'",
-    "request !== 'logged'",
+    "request !== 'log-only'",
   ),
   mutant(
     'fallback-in-doubt',

@@ -15,9 +15,9 @@ import { mayNeedSteps } from './dump/restore-steps.ts';
 import {
   areInOneSlot,
   GROUP_KEYS_MAX,
-  groupsOf,
   isOneGroup,
   isTooLarge,
+  keyBatchesOf,
   lacksMajority,
   maySpanSlots,
   mixesDatabases,
@@ -35,7 +35,7 @@ import {
 import { readSnapshot, readsSnapshotOfSlots } from './execution/snapshot.ts';
 import { replyBytes } from './monitoring/call-size.ts';
 import type { Call, Command, CommandSpec, Handler } from './table/command.ts';
-import { executeBatch, sendTransaction } from './transactions/commands.ts';
+import { executeBatch, sendTransaction } from './transactions/send.ts';
 
 /** The command groups that operate on the values of their keys. */
 export const VALUE_GROUPS: ReadonlySet<string> = new Set([
@@ -186,7 +186,7 @@ function performDivided(call: Call, byKey: Handler, combine: Combine): void {
   }
   // A blind write adds a sibling; a transaction would replace all siblings.
   const keepsSiblings = (key: ByteString): boolean => policyOf(call, key).conflicts === 'siblings';
-  const { groups, singles } = groupsOf(call, isBlind(call) ? keepsSiblings : undefined);
+  const { groups, singles } = keyBatchesOf(call, isBlind(call) ? keepsSiblings : undefined);
   if (groups.length === 0) byKey(call);
   else if (groups[0]!.length === keys.length) performInSlot(call, byKey);
   else performParts(call, singles.length === 0 ? groups : [singles, ...groups], singles, byKey, combine);

@@ -562,7 +562,7 @@ function scriptTransaction(scripts: ScriptsContext): TransactionFunction {
  * Returns the value for `NodeOptions.updates`.
  * @param scripts this node's context, from `scriptsContext`
  */
-export function operationsOf(scripts: ScriptsContext): ReadonlyMap<string, TransactionFunction> {
+export function transactionFunctionsOf(scripts: ScriptsContext): ReadonlyMap<string, TransactionFunction> {
   const script = scriptTransaction(scripts);
   const runner = commandRunner(scripts);
   const batch = conditionalBatchTransaction(runner);

@@ -21,7 +21,7 @@ export interface Policy {
   readonly w: number;
   /**
    * True for a strict quorum, in which only the key's replicas count; false for a sloppy quorum, in which
-   * fallback nodes count too. See `isLinearizable` and `isLinearizablePolicy` for what a strict quorum with R+W>N
+   * fallback nodes count too. See `hasStrictQuorumOverlap` and `isLinearizablePolicy` for what a strict quorum with R+W>N
    * guarantees.
    */
   readonly strict: boolean;
@@ -44,7 +44,12 @@ export interface Policy {
 
 export type PolicyPreset = 'PA/EL' | 'PA/EC' | 'PC/EL' | 'PC/EC';
 
-/** The presets of docs/concepts/guarantees.md, for N = 3. */
+/**
+ * The presets of docs/concepts/guarantees.md, for N = 3. `PA/EC` is the default.
+ *
+ * R and W state what a request is promised, not how it runs. If W is a majority, as in all presets but `PA/EL`, requests take the
+ * replicated log while a majority is up (`isLoggedPolicy`), and plain quorums only as a fallback.
+ */
 export const POLICY_PRESETS: Readonly<Record<PolicyPreset, Policy>> = {
   'PA/EL': { r: 1, w: 1, strict: false },
   'PA/EC': { r: 2, w: 2, strict: false },
@@ -123,6 +128,10 @@ export function hasStrictQuorumOverlap(policy: Policy, n: number): boolean {
  */
 export function isLinearizablePolicy(policy: Policy, n: number): boolean {
   return hasStrictQuorumOverlap(policy, n) && policy.conflicts !== 'siblings' && policy.leaderless !== true;
+}
+
+export function isSiblingsPolicy(policy: Policy): boolean {
+  return policy.conflicts === 'siblings';
 }
 
 /**

@@ -4,7 +4,7 @@ import { LuaScripts } from '../../src/adapters/lua/scripts.ts';
 import { Prng } from '../../src/base/prng.ts';
 import type { ScriptsContext } from '../../src/commands/scripting/scripts-context.ts';
 import { REDIS_VERSION } from '../../src/commands/server/versions.ts';
-import { operationsOf, scriptsContext } from '../../src/commands/transaction-functions.ts';
+import { scriptsContext, transactionFunctionsOf } from '../../src/commands/transaction-functions.ts';
 import { LOG_SILENT } from '../../src/ports/log.ts';
 import { SCRIPT_LIMITS_DEFAULT } from '../../src/ports/scripts.ts';
 import { withShortUpdates } from './short-updates.ts';
@@ -14,4 +14,6 @@ export const SCRIPTS: ScriptsContext = scriptsContext(
   new Prng(1),
 );
 /** For `NodeOptions.updates`. */
-export const OPERATIONS: ReturnType<typeof operationsOf> = withShortUpdates(operationsOf(SCRIPTS));
+export const OPERATIONS: ReturnType<typeof transactionFunctionsOf> = withShortUpdates(
+  transactionFunctionsOf(SCRIPTS),
+);

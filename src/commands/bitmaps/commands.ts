@@ -19,7 +19,7 @@ import {
 } from '../execution/node-requests.ts';
 import { changeString, currentString, emit, updating } from '../execution/updates.ts';
 import type { Call, HandlerTable } from '../table/command.ts';
-import { executeUpdate } from '../transactions/commands.ts';
+import { executeUpdate } from '../transactions/send.ts';
 import { applyOperation, bitAt, type FieldOperation, lengthNeeded } from './fields.ts';
 
 const errorOffset = errorReply('ERR bit offset is not an integer or out of range');
@@ -232,7 +232,7 @@ function isWrite({ name }: FieldOperation): boolean {
 }
 
 /** Parses the operations of BITFIELD. */
-function operationsOf(args: readonly Uint8Array[], isReadOnly: boolean): readonly FieldOperation[] {
+function transactionFunctionsOf(args: readonly Uint8Array[], isReadOnly: boolean): readonly FieldOperation[] {
   const operations: FieldOperation[] = [];
   let overflowMode = 'WRAP';
   for (let at = 2; at < args.length; ) {
@@ -267,7 +267,7 @@ function readFields(call: Call, operations: readonly FieldOperation[]): void {
 }
 
 function bitfield(call: Call): void {
-  const operations = operationsOf(call.args, false);
+  const operations = transactionFunctionsOf(call.args, false);
   const { view } = call.data;
   if (!operations.some(isWrite)) readFields(call, operations);
   else if (view === undefined) executeUpdate(call);
@@ -281,5 +281,5 @@ export const BITMAP_HANDLERS: HandlerTable = {
   bitpos,
   bitop,
   bitfield,
-  bitfield_ro: (call) => readFields(call, operationsOf(call.args, true)),
+  bitfield_ro: (call) => readFields(call, transactionFunctionsOf(call.args, true)),
 };

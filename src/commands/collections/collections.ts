@@ -15,7 +15,7 @@ import { CommandError, crossSlotError, errorReply } from '../error-replies.ts';
 import { areInOneSlot, maySpanSlots } from '../execution/key-groups.ts';
 import { ERROR_WRONG_TYPE, gather, type KeyRequest } from '../execution/node-requests.ts';
 import type { Call, Handler } from '../table/command.ts';
-import { executeBatch, executeUpdate } from '../transactions/commands.ts';
+import { executeBatch, executeUpdate } from '../transactions/send.ts';
 import { type CollectionBefore, emitCollectionEvents } from './collection-events.ts';
 import { replyAfterSteps } from './long-commands.ts';
 

@@ -18,7 +18,7 @@ import { errorReply } from '../error-replies.ts';
 import { readContent, silent } from '../execution/node-requests.ts';
 import { replaceAll } from '../sets/commands.ts';
 import type { Call, HandlerTable } from '../table/command.ts';
-import { executeBatch } from '../transactions/commands.ts';
+import { executeBatch } from '../transactions/send.ts';
 import { dumpOf } from './payload.ts';
 import {
   ERROR_BUSY_KEY,

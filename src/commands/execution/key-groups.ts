@@ -1,5 +1,5 @@
 /**
- * Groups a command's keys into sets that one transaction can access: keys of one slot, with linearizable keys apart from
+ * Divides a command's keys into batches that one transaction can access: keys of one slot, with linearizable keys apart from
  * those under SIBLINGS, and in a cluster with sites from all others. In the mode `atomic`, one transaction can also access any keys of
  * database 0 (`maySpanSlots`).
  */
@@ -141,7 +141,7 @@ export interface KeyGroups {
  * share a slot by chance, and would make the command depend on their leader or coordinator.
  * @param staysSingle selects keys that must not join a transaction
  */
-export function groupsOf(call: Call, staysSingle?: (key: ByteString) => boolean): KeyGroups {
+export function keyBatchesOf(call: Call, staysSingle?: (key: ByteString) => boolean): KeyGroups {
   const { keys } = call;
   const isOneSlot = areInOneSlot(keys);
   const classOf = classifierOf(call, keys);

@@ -18,7 +18,7 @@ import { MajorityDownError } from '../../node/api/majority-down.ts';
 import { ErrorReply, type RespValue } from '../../resp/value.ts';
 import { slotOf } from '../../ring/slots.ts';
 import type { Call, Handler } from '../table/command.ts';
-import { sendTransaction } from '../transactions/commands.ts';
+import { sendTransaction } from '../transactions/send.ts';
 import {
   areInOneSlot,
   GROUP_KEYS_MAX,

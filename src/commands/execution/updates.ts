@@ -9,7 +9,7 @@ import type { RespValue } from '../../resp/value.ts';
 import { KIND_STRING, type RowBody } from '../../rows/row.ts';
 import { refuse } from '../arguments.ts';
 import type { Call, Handler } from '../table/command.ts';
-import { executeUpdate } from '../transactions/commands.ts';
+import { executeUpdate } from '../transactions/send.ts';
 import { ERROR_WRONG_TYPE } from './node-requests.ts';
 
 /** @param run the body of the command. It must not throw a `CommandError` after it has written */

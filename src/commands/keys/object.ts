@@ -8,7 +8,7 @@ import { clampedIntegerOf, isWord, syntaxError } from '../arguments.ts';
 import { errorReply } from '../error-replies.ts';
 import { readContent, readRow, untouched } from '../execution/node-requests.ts';
 import type { Call, HandlerTable } from '../table/command.ts';
-import { executeBatch } from '../transactions/commands.ts';
+import { executeBatch } from '../transactions/send.ts';
 import { encodingOf } from './encodings.ts';
 
 const errorNoFrequency = errorReply(

@@ -24,7 +24,7 @@ import { ERROR_WRONG_TYPE, gatherValues, type KeyRequest, updateKey } from '../e
 import { replaceAll } from '../sets/commands.ts';
 import type { Call, HandlerTable } from '../table/command.ts';
 import { validateKey } from '../table/key-specs.ts';
-import { executeBatch, sendTransaction } from '../transactions/commands.ts';
+import { executeBatch, sendTransaction } from '../transactions/send.ts';
 
 const errorNumber = errorReply("ERR One or more scores can't be converted into double");
 const errorBy = errorReply('ERR BY option of SORT denied due to insufficient ACL permissions.');

@@ -115,7 +115,7 @@ function prepareStep(call: Call, at: number): PreparedStep {
  * Groups steps by slot and policy, because a transaction cannot mix linearizable keys with others. Overwrites form
  * groups of their own, which read no key.
  */
-function groupsOf(steps: readonly PreparedStep[]): PreparedStep[][] {
+function keyBatchesOf(steps: readonly PreparedStep[]): PreparedStep[][] {
   const groups: PreparedStep[][] = [];
   const bySlot = new Map<number, PreparedStep[][]>();
   for (const step of steps) {
@@ -163,7 +163,7 @@ class StepBatch {
   /** Runs the steps, and replies with this node's time and the outcome or error of each. */
   run(steps: readonly PreparedStep[]): void {
     const call = this.#call;
-    const groups = groupsOf(steps);
+    const groups = keyBatchesOf(steps);
     gather<undefined>(
       call,
       groups.map(([first]) => first!.key),

@@ -14,7 +14,7 @@ import { errorReply } from '../error-replies.ts';
 import { isOneGroup, maySpanSlots, policyOf } from '../execution/key-groups.ts';
 import { isDivisible, VALUE_GROUPS } from '../multi-key.ts';
 import type { Call, Command, Handler, RequestId } from '../table/command.ts';
-import { executeBatch } from '../transactions/commands.ts';
+import { executeBatch } from '../transactions/send.ts';
 import { noIdError, supportsRequestIds } from './idempotency-records.ts';
 
 /** The index of the command name after the prefix. */

@@ -39,7 +39,7 @@ import {
 import { currentString, emit, updating } from '../execution/updates.ts';
 import type { Session } from '../session/session.ts';
 import type { Call, CommandContext, HandlerTable } from '../table/command.ts';
-import { executeUpdate } from '../transactions/commands.ts';
+import { executeUpdate } from '../transactions/send.ts';
 
 function get(call: Call): void {
   readString(call, (value) => call.reply(value ?? null));
@@ -62,7 +62,7 @@ export function getFastPath(
   return row === null ? null : rowValue(row);
 }
 
-/** The fast path of a plain SET that needs no other node. On a single node it serves nearly all SETs. */
+/** The fast path of a plain SET in a cluster of one node. With more nodes, every SET takes the handler `set`. */
 export function setFastPath(
   { node }: CommandContext,
   session: Session,

@@ -13,11 +13,10 @@
 import type { ByteString } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
 import type { Versions } from '../../node/api/api.ts';
-import { isSamePolicy } from '../../policy/policy.ts';
 import { flattened } from '../../resp/long-reply.ts';
 import { EncodedReply, NULL_ARRAY, OK, type RespValue } from '../../resp/value.ts';
 import { databaseOf } from '../../ring/databases.ts';
-import { slotOf, WIDE_KEY, WIDE_SLOT } from '../../ring/slots.ts';
+import { slotOf, WIDE_SLOT } from '../../ring/slots.ts';
 import { permissionErrorInTransaction } from '../acl/authorization.ts';
 import { refuse } from '../arguments.ts';
 import { crossSlotError, errorReply, replyOfError } from '../error-replies.ts';
@@ -27,26 +26,17 @@ import {
   lacksMajority,
   maySpanSlots,
   mixesDatabases,
-  policyOf,
   reportSplit,
   withSpan,
 } from '../execution/key-groups.ts';
 import { gather } from '../execution/node-requests.ts';
 import { decodeOutboxMessage, publishAll } from '../execution/outbox.ts';
-import { encodeStep, optionsOfSteps } from '../once/exec-steps.ts';
 import { callerPermissionsOf, inlineSources } from '../scripting/commands.ts';
-import type { SentStage } from '../session/pipeline-order.ts';
 import type { QueuedCommand } from '../session/queued-commands.ts';
 import { Call, type CallRunner, type HandlerTable } from '../table/command.ts';
-import {
-  decodeReplies,
-  EXEC_TRANSACTION,
-  encodePlainCommand,
-  encodeTransaction,
-  type WatchedKey,
-} from './codec.ts';
-import { FIXED_INPUTS_VERSION } from './fixed-inputs.ts';
+import { decodeReplies, EXEC_TRANSACTION, encodeTransaction, type WatchedKey } from './codec.ts';
 import { isReadOnly, readErrorOf, readOnlyOptions } from './read-only.ts';
+import { routingKeyOf, seedToSend } from './send.ts';
 
 const errorNested = errorReply('ERR MULTI calls can not be nested');
 const errorWatchInside = errorReply('ERR WATCH inside MULTI is not allowed');
@@ -325,137 +315,6 @@ class Execution {
     const call = new Call(runner, session, command, args, keys, requestOptions, () => {});
     call.runHandler(command.handler!);
   }
-}
-
-/**
- * Sends calls to the leader of their keys as one transaction. `done` receives one reply per
- * call, which describes the error if the transaction failed.
- * @param stage `sent` if `done` makes no further request
- */
-export function sendTransaction(
-  calls: readonly Call[],
-  done: (error: CodedError | undefined, replies: readonly RespValue[]) => void,
-  stage: SentStage = 'sent-tentatively',
-): void {
-  const [first] = calls as [Call];
-  const { data, requestOptions, session } = first;
-  const hasScript = calls.some(({ command }) => command.spec.group === 'scripting');
-  const send = (commands: readonly (readonly Uint8Array[])[]): void => {
-    const { database, protocol } = session;
-    const { eventClasses } = data;
-    const permissions = calls.some(findsKeys) ? callerPermissionsOf(session) : undefined;
-    const steps = commands.map((own, at) => encodeStep(calls[at]!, own));
-    const args = encodeTransaction({
-      database,
-      watched: [],
-      protocol,
-      eventClasses,
-      permissions,
-      seed: hasScript ? seedToSend(first) : undefined,
-      commands: steps,
-    });
-    const isRead = ({ command, requestId }: Call, at: number): boolean =>
-      requestId === undefined && isReadOnly(command, commands[at]!);
-    // Calls share a transaction only if each is in the same slot, or each spans slots.
-    const options = withSpan(calls.every(isRead) ? readOnlyOptions(requestOptions) : optionsOfSteps(calls), [
-      first,
-    ]);
-    first.readsAgain(true);
-    data.update(routingKeyOf(first, calls), EXEC_TRANSACTION, args, options, (error, reply, progress) => {
-      if (progress !== undefined) session.recordWrite(progress);
-      try {
-        const replies =
-          error === undefined
-            ? decodeReplies(reply)
-            : calls.map((call, at) => replyOfError(isRead(call, at) ? readErrorOf(error) : error));
-        if (replies.length > calls.length)
-          publishAll(first.node, replies.slice(calls.length).map(decodeOutboxMessage), () => {});
-        done(error, replies);
-      } catch (thrown) {
-        const unanswered = calls.filter(({ replied }) => !replied);
-        for (const call of unanswered.length > 0 ? unanswered : [first]) call.abort(thrown);
-      }
-    });
-    first.sent(stage);
-  };
-  if (hasScript) {
-    const queued = calls.map(({ command, args, keys }) => ({ index: command.index, args, keys }));
-    inlineSources(first, queued, send);
-  } else send(calls.map(({ args }) => args));
-}
-
-/** Returns the seed of a transaction with scripts. Without one, each node that runs the transaction draws its own. */
-function seedToSend(call: Call): number | undefined {
-  return call.node.clusterVersion >= FIXED_INPUTS_VERSION ? call.seed() : undefined;
-}
-
-/** Returns true for scripts and SORT, which find keys as they run, so the leader checks permissions. */
-function findsKeys({ command: { spec } }: Call): boolean {
-  return spec.group === 'scripting' || spec.keys?.isIncomplete === true;
-}
-
-/**
- * Returns the key that a transaction is routed by. The leader receives only that key's policy, and
- * applies it to all keys if it differs from the key's own. Under `DURE.WITH` or `DURE.CONSISTENCY`, it must
- * therefore be a key whose policy the override changes.
- */
-function routingKeyOf(call: Call, commands: readonly Pick<Call, 'keys'>[]): ByteString {
-  if (call.requestOptions.policy !== undefined) {
-    for (const { keys } of commands) {
-      const changed = keys.find((key) => !isSamePolicy(policyOf(call, key), call.node.policyOf(key)));
-      if (changed !== undefined) return changed;
-    }
-  }
-  return commands.find(({ keys }) => keys.length > 0)?.keys[0] ?? WIDE_KEY;
-}
-
-/** Executes a call that writes at the leader of its keys, and replies. Not for scripts or SORT. */
-export function executeUpdate(call: Call): void {
-  const { data, session, keys } = call;
-  if (keys.length > 1 || data.eventClasses !== 0 || call.requestId !== undefined) {
-    executeBatch([call]);
-    return;
-  }
-  const args = encodePlainCommand(session.database, session.protocol, call.args);
-  data.update(keys[0]!, EXEC_TRANSACTION, args, call.requestOptions, (error, reply, progress) => {
-    if (progress !== undefined) session.recordWrite(progress);
-    try {
-      if (error !== undefined) call.fail(error);
-      else call.reply(decodeReplies(reply)[0]!);
-    } catch (thrown) {
-      call.abort(thrown);
-    }
-  });
-  call.sent();
-}
-
-/**
- * Executes calls as one transaction, and replies to each. @param then called
- * afterwards
- */
-export function executeBatch(calls: readonly Call[], then: () => void = () => {}): void {
-  sendTransaction(
-    calls,
-    (error, replies) => {
-      const isOfOneCall = error?.code === 'invalid' || error?.code === 'internal';
-      if (isOfOneCall && error.outcome !== 'unknown' && calls.length > 1) {
-        executeSequentially(calls, then);
-        return;
-      }
-      for (let at = 0; at < calls.length; at++) calls[at]!.reply(replies[at]!);
-      then();
-    },
-    'sent',
-  );
-}
-
-/**
- * Executes the calls one at a time after their batch was rejected. Nothing was written, and one invalid call
- * or combination, or a bug in one command, should not fail the others.
- */
-function executeSequentially([call, ...others]: readonly Call[], then: () => void): void {
-  if (call === undefined) then();
-  else executeBatch([call], () => executeSequentially(others, then));
 }
 
 export const TRANSACTIONS_HANDLERS: HandlerTable = { multi, exec, discard, watch, unwatch };

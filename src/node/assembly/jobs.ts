@@ -6,7 +6,8 @@
  *
  * 1. Give it a field, and construct it in the constructor below.
  * 2. Add it to `#listeners` there. It then receives ticks and membership changes (`NodeListener`), and the messages of its
- *    family if it is a `FamilyHandler`.
+ *    family if it is a `FamilyHandler`. Listeners get fewer ticks under load. A job that must keep pace with writes, like the
+ *    sweep, is instead ticked by name in `event-loop.ts`.
  * 3. In `event-loop.ts`, add it to `#isBackgroundQuiet` if its work in progress needs frequent ticks, and to `endIteration` if
  *    it collects work during an iteration.
  * 4. If it watches rows, add it to `row-changes.ts`. If it loads or releases state, add it to `lifecycle.ts`.

@@ -1,7 +1,7 @@
 /**
  * Assembles a lane (`cluster/sites/lane.ts`): everything that runs key requests among one set of nodes.
  *
- * Each module declares the parts that it uses as an interface, in its `lane.ts` or `context.ts`, and this class satisfies
+ * Each module declares the parts that it uses as an interface, in its `dependencies.ts`, and this class satisfies
  * them all. A module that serves the whole node is given the cluster's lane. The shared parts are copied into plain fields,
  * because each request reads them dozens of times.
  */

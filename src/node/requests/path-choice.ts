@@ -11,7 +11,7 @@ import type { ByteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { CausalContext } from '../../causality/version-set.ts';
 import type { Policy } from '../../policy/policy.ts';
-import { isLoggedPolicy, readsThroughLog } from '../../policy/policy.ts';
+import { isLoggedPolicy, isSiblingsPolicy, readsThroughLog } from '../../policy/policy.ts';
 import { rowKeyOf } from '../../rows/key.ts';
 import type { RequestOptions, UpdateDone, WriteDone } from '../api/api.ts';
 import type { ReadOptions } from '../api/large-values.ts';
@@ -19,9 +19,8 @@ import type { Operation, WriteOperation } from '../execution/operation.ts';
 import { ReturnedRequest } from '../execution/remote/returned-request.ts';
 import { policyOfRead } from '../execution/transactions/no-replica.ts';
 import type { Path } from '../execution/transactions/transaction.ts';
-import { isSiblingsPolicy } from '../execution/transactions/visible-value.ts';
 import type { LeaderlessPath } from '../leaderless/leaderless-path.ts';
-import type { Decision, Evidence, Fallback, RequestClass } from '../logged/dependencies.ts';
+import type { Decision, Evidence, Fallback, RequestClass } from '../logged/fallback.ts';
 import { withOutcome } from '../runtime/request-errors.ts';
 import type { RequestLane } from './dependencies.ts';
 
@@ -119,6 +118,6 @@ export function decideFallback(request: RequestClass, evidence: Evidence): Decis
   if (reachesEnough) return 'wait';
   if (request === 'plain') return 'leave';
   if (!isSettled) return 'wait';
-  if (request === 'logged' || isCutOff) return 'fail';
+  if (request === 'log-only' || isCutOff) return 'fail';
   return areTooManyDown ? 'leave' : 'wait';
 }

@@ -3,6 +3,7 @@
 import type { ByteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { CausalContext } from '../../causality/version-set.ts';
+import { isSiblingsPolicy } from '../../policy/policy.ts';
 import { rowKeyOf, rowKeySlot } from '../../rows/key.ts';
 import type { RowBody } from '../../rows/row.ts';
 import { ROW_HEADER_BYTES } from '../../rows/row.ts';
@@ -10,7 +11,7 @@ import type { RequestOptions, WriteDone, WriteProgress } from '../api/api.ts';
 import { LARGE_BYTES } from '../api/large-values.ts';
 import { pairError } from '../execution/admission/size-limit.ts';
 import { writeOperation } from '../execution/operation.ts';
-import { isSiblingsPolicy, withDefaultExpiry } from '../execution/transactions/visible-value.ts';
+import { withDefaultExpiry } from '../execution/transactions/visible-value.ts';
 import type { ForwardedOptions } from '../leaderless/forwarding/forwarded-options.ts';
 import type { LeaderlessWrites } from '../leaderless/writes.ts';
 import type { RequestLane } from './dependencies.ts';

@@ -1,6 +1,6 @@
 /**
- * What nearly every module of a node needs. A module that needs more extends this interface, in its own `context.ts` or
- * `lane.ts`, with the parts that it uses. So its dependencies are listed in one place, and the layer check sees them.
+ * What nearly every module of a node needs. A module that needs more extends this interface, in its own
+ * `dependencies.ts`, with the parts that it uses. So its dependencies are listed in one place, and the layer check sees them.
  */
 
 import type { Log } from '../../ports/log.ts';

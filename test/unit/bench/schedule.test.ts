@@ -38,7 +38,7 @@ const options: ScheduleOptions = {
 const selections = [workloads, workloads.toReversed(), ...workloads.map((workload) => [workload])];
 
 /** Returns the keys of each operation of a job that visits all its keys in turn. */
-function operationsOf(job: LoadJob): string[][] {
+function transactionFunctionsOf(job: LoadJob): string[][] {
   const requests = new Requests(job, values(job.valueBytes, job.seed), new Random32(job.seed), '');
   let drawn = 0;
   const next = () => requests.next(1, () => drawn++ % job.keys, 1).toString('latin1');
@@ -46,7 +46,7 @@ function operationsOf(job: LoadJob): string[][] {
 }
 
 const isCrossSlot = (job: LoadJob): boolean =>
-  operationsOf(job).some((keys) => new Set(keys.map((key) => slotOf(key))).size > 1);
+  transactionFunctionsOf(job).some((keys) => new Set(keys.map((key) => slotOf(key))).size > 1);
 
 test('MGET and MULTI span slots, and no other workload does', () => {
   const crossing = schedule(systems, workloads, options).filter(({ job }) => isCrossSlot(job));
@@ -81,7 +81,7 @@ test('reads find filled keys, and each write workload has keys of its own', () =
     const writers = new Map<string, string>();
     for (const { system, workload, phase, job } of schedule(systems, selection, options)) {
       const writer = phase === 'fill' && job.isOnce ? 'fill' : workload.name;
-      for (const key of operationsOf(job).flat()) {
+      for (const key of transactionFunctionsOf(job).flat()) {
         const id = `${system.name} ${key}`;
         if (job.operation === 'get' || job.operation === 'mget') assert.equal(writers.get(id), 'fill', id);
         else {

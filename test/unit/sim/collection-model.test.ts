@@ -21,7 +21,7 @@ interface Step {
 }
 
 /** Turns each step into a request. The first has element id 1. */
-function operationsOf(family: Family, steps: readonly Step[]): Operation<CollectionAction>[] {
+function transactionFunctionsOf(family: Family, steps: readonly Step[]): Operation<CollectionAction>[] {
   const elements = (ids: readonly number[] = []) =>
     ids.map((id) => ({ id, name: family === 'hash' ? (steps[id - 1]!.name ?? '') : '' }));
   return steps.map((step, i): Operation<CollectionAction> => {
@@ -38,7 +38,7 @@ function operationsOf(family: Family, steps: readonly Step[]): Operation<Collect
 
 function verdictOf(family: Family, steps: readonly Step[]): string {
   const tight = { ...SEARCH_LIMITS_DEFAULT, configurationsMax: 1000 };
-  return search(COLLECTION, operationsOf(family, steps), tight).verdict;
+  return search(COLLECTION, transactionFunctionsOf(family, steps), tight).verdict;
 }
 
 /**
@@ -193,7 +193,7 @@ describe('the model of collections', () => {
       const prng = new Prng(1);
       const counts = { linearizable: 0, violated: 0, unknown: 0 };
       for (let round = 0; round < 400; round++) {
-        const operations = operationsOf(family, stepsOf(prng));
+        const operations = transactionFunctionsOf(family, stepsOf(prng));
         const { verdict } = search(COLLECTION, operations);
         assert.equal(verdict, search(unpruned, operations).verdict, JSON.stringify(operations));
         counts[verdict]++;

@@ -11,7 +11,13 @@ import type { ByteString } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import { appended } from '../../../base/short-list.ts';
 import { type CausalContext, contextOf } from '../../../causality/version-set.ts';
-import { isLinearizablePolicy, isLoggedPolicy, type Policy, quorumOf } from '../../../policy/policy.ts';
+import {
+  isLinearizablePolicy,
+  isLoggedPolicy,
+  isSiblingsPolicy,
+  type Policy,
+  quorumOf,
+} from '../../../policy/policy.ts';
 import { reachableNodes, reachableOthers } from '../../../quorum/plan.ts';
 import type { Replica } from '../../../replica/replica.ts';
 import { isIdempotencyRecordKey } from '../../../ring/idempotency-record-keys.ts';
@@ -55,7 +61,7 @@ import type { ExecutionLane } from '../dependencies.ts';
 import { returnedFor } from '../remote/returned-request.ts';
 import { ERROR_NO_REPLICA } from './no-replica.ts';
 import { stringCounterOf, visibleString } from './string-counter.ts';
-import { isSiblingsPolicy, visibleRow, visibleVersions, withDefaultExpiry } from './visible-value.ts';
+import { visibleRow, visibleVersions, withDefaultExpiry } from './visible-value.ts';
 
 /** The most bytes that one transaction may write, since its writes travel in one frame. */
 const writtenBytesMax = 24 * 1024 * 1024;

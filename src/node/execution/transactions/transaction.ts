@@ -9,7 +9,12 @@ import type { Steps, Stepwise } from '../../../base/steps.ts';
 import { isSteps } from '../../../base/steps.ts';
 import { MovingKeys } from '../../../policy/moving-keys.ts';
 import type { Policy } from '../../../policy/policy.ts';
-import { isLinearizablePolicy, isLoggedPolicy, isSamePolicy } from '../../../policy/policy.ts';
+import {
+  isLinearizablePolicy,
+  isLoggedPolicy,
+  isSamePolicy,
+  isSiblingsPolicy,
+} from '../../../policy/policy.ts';
 import { policyText } from '../../../policy/policy-text.ts';
 import { databaseOf } from '../../../ring/databases.ts';
 import { isIdempotencyRecordKey } from '../../../ring/idempotency-record-keys.ts';
@@ -21,7 +26,6 @@ import type { ExecutionLane } from '../dependencies.ts';
 import type { Operation } from '../operation.ts';
 import { returnedFor } from '../remote/returned-request.ts';
 import type { KeyPolicies, TransactionView } from './transaction-view.ts';
-import { isSiblingsPolicy } from './visible-value.ts';
 
 /**
  * Why it runs here. The index is part of the peer protocol.

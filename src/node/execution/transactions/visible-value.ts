@@ -13,10 +13,6 @@ import { isSiblingsRow, liveVersions, versionsOfRow } from '../../../rows/siblin
 import type { Versions } from '../../api/api.ts';
 import type { ExecutionLane } from '../dependencies.ts';
 
-export function isSiblingsPolicy(policy: Policy): boolean {
-  return policy.conflicts === 'siblings';
-}
-
 /**
  * Returns the flush mark to apply to a row that was read.
  *

@@ -7,6 +7,7 @@
 import type { ByteReader, ByteString, ByteWriter } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import type { Policy } from '../../../policy/policy.ts';
+import { isSiblingsPolicy } from '../../../policy/policy.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PlanCache } from '../../../quorum/plan.ts';
 import { reachableNodes } from '../../../quorum/plan.ts';
@@ -38,7 +39,6 @@ import { ReturnedRequest, returnedFor } from '../../execution/remote/returned-re
 import { ERROR_NO_REPLICA } from '../../execution/transactions/no-replica.ts';
 import type { Path } from '../../execution/transactions/transaction.ts';
 import { PATHS } from '../../execution/transactions/transaction.ts';
-import { isSiblingsPolicy } from '../../execution/transactions/visible-value.ts';
 import { InFlightRequest } from '../../runtime/in-flight-requests.ts';
 import { deadlineError, quorumError, withOutcome } from '../../runtime/request-errors.ts';
 import type { ForwardingLane } from './dependencies.ts';

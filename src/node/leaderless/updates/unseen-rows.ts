@@ -8,7 +8,7 @@
  * (`deferred-deletes.ts`).
  */
 
-import { isLinearizablePolicy, quorumOf } from '../../../policy/policy.ts';
+import { isLinearizablePolicy, isSiblingsPolicy, quorumOf } from '../../../policy/policy.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { rowKeySlot } from '../../../rows/key.ts';
 import { mergeRows } from '../../../rows/merge.ts';
@@ -17,7 +17,6 @@ import { markLane, writeRead } from '../../../wire/messages.ts';
 import { observeTimestamp } from '../../cluster/identity/timestamps.ts';
 import { hasWaitedForSlow } from '../../cluster/peers/slow-waits.ts';
 import type { KeyState } from '../../execution/transactions/transaction-view.ts';
-import { isSiblingsPolicy } from '../../execution/transactions/visible-value.ts';
 import { InFlightRequest } from '../../runtime/in-flight-requests.ts';
 import type { LeaderlessLane } from '../dependencies.ts';
 

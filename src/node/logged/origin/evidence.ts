@@ -2,8 +2,8 @@
 
 import { isLinearizablePolicy, isLoggedPolicy } from '../../../policy/policy.ts';
 import type { NodeId } from '../../../ports/transport.ts';
-import type { Evidence, RequestClass } from '../dependencies.ts';
 import type { Environment } from '../environment.ts';
+import type { Evidence, RequestClass } from '../fallback.ts';
 import type { Group } from '../layout.ts';
 import type { LeaderSearch } from './leader-search.ts';
 import type { LogRequest } from './request.ts';
@@ -31,16 +31,16 @@ export function exitOf({ lane, operation, options, role }: LogRequest): Exit {
 export function classOf(request: LogRequest, hasOtherSite: boolean): RequestClass {
   const { kind, isReadOnly } = request.operation;
   const exit = exitOf(request);
-  if (exit === 'none' && !hasOtherSite) return 'logged';
+  if (exit === 'none' && !hasOtherSite) return 'log-only';
   const isPlain = kind !== 'update' || (isReadOnly && request.transaction?.keys.length === 1);
-  return isPlain && exit === 'quorums' ? 'plain' : 'exact';
+  return isPlain && exit === 'quorums' ? 'plain' : 'dependent';
 }
 
 /**
  * A replica that has restarted with all its data waits `limits.silenceMaxMs` for the members that are down, and then votes.
  * Its report counts only once the group has had no leader for so many times as long.
  */
-const leaderlessPeriods = 1.5;
+const noLeaderPeriods = 1.5;
 
 export type GroupEvidence = Pick<Evidence, 'reachesEnough' | 'areTooManyDown'>;
 
@@ -60,10 +60,10 @@ export function evidenceOf(
   const { group } = search;
   const { links, limits } = environment.context;
   const needed = request.quorumIn(group);
-  const isLeaderless = search.searchedMs(now) >= leaderlessPeriods * limits.silenceMaxMs;
-  const countsFull = request.operation.isReadOnly && (isLeaderless || request.returnReason === 'unavailable');
+  const hasNoLeader = search.searchedMs(now) >= noLeaderPeriods * limits.silenceMaxMs;
+  const countsFull = request.operation.isReadOnly && (hasNoLeader || request.returnReason === 'unavailable');
   const areEnoughWithout = (isAbsent: (id: NodeId) => boolean): boolean => {
-    const countsLost = isLeaderless && group.candidates.some(isAbsent);
+    const countsLost = hasNoLeader && group.candidates.some(isAbsent);
     const isUnable = (id: NodeId): boolean => {
       const inability = countsLost || countsFull ? environment.inabilityOf(id, group) : undefined;
       return inability === 'lost-data' ? countsLost : inability === 'storage-full' && countsFull;

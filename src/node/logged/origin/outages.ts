@@ -87,7 +87,7 @@ export class Outages {
       isCutOff,
       isSettled: now - Math.max(this.#changedAt, this.resumedAt(now)) >= this.#settleMsOf(request),
     });
-    if (worst !== undefined && requestClass === 'exact' && !isCutOff) this.#awaitVerdict(request, now);
+    if (worst !== undefined && requestClass === 'dependent' && !isCutOff) this.#awaitVerdict(request, now);
     // Only the first request of a connection may leave or fail. A later one would overtake those that are still waiting.
     if (request.previous !== undefined) return;
     if (decision === 'leave') this.#leave(request, plans, worst?.group);

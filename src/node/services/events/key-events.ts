@@ -11,6 +11,7 @@
 
 import { type ByteReader, type ByteString, bytesOf, utf8Text } from '../../../base/bytes.ts';
 import type { CodedError } from '../../../base/errors.ts';
+import { isSiblingsPolicy } from '../../../policy/policy.ts';
 import type { Storage } from '../../../ports/storage.ts';
 import { databaseOf, keyInDatabase } from '../../../ring/databases.ts';
 import { isHeadKey, isRowKey, type RowKey } from '../../../rows/key.ts';
@@ -33,7 +34,6 @@ import { type PubSubApi, TOPIC_CHANNEL } from '../../api/pubsub.ts';
 import type { FamilyHandler } from '../../cluster/peers/handler.ts';
 import type { Link } from '../../cluster/peers/links.ts';
 import type { Policies } from '../../cluster/policies/policies.ts';
-import { isSiblingsPolicy } from '../../execution/transactions/visible-value.ts';
 import type { Requests } from '../../requests/requests.ts';
 import type { EventsContext } from './dependencies.ts';
 import type { NotifyExpiry } from './expiry-backlog.ts';

@@ -7,7 +7,7 @@
 
 import { type ByteReader, type ByteString, bytesOf } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
-import { isLinearizablePolicy, type Policy, quorumOf } from '../../../policy/policy.ts';
+import { isLinearizablePolicy, isSiblingsPolicy, type Policy, quorumOf } from '../../../policy/policy.ts';
 import { reachableNodes } from '../../../quorum/plan.ts';
 import { isIdempotencyRecordKey } from '../../../ring/idempotency-record-keys.ts';
 import { evictionTombstone } from '../../../rows/eviction-tombstone.ts';
@@ -37,7 +37,6 @@ import type { RequestOptions } from '../../api/api.ts';
 import { isTooFarAhead, observeRow } from '../../cluster/identity/timestamps.ts';
 import type { Policies } from '../../cluster/policies/policies.ts';
 import { EVICT_KEY_NAME, evictKeyArguments } from '../../execution/transactions/evict-key.ts';
-import { isSiblingsPolicy } from '../../execution/transactions/visible-value.ts';
 import type { Updates } from '../../requests/updates.ts';
 import { backgroundConcurrency } from '../../runtime/in-flight-requests.ts';
 import type { EvictionContext } from './dependencies.ts';

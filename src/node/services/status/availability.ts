@@ -65,7 +65,7 @@ class AvailabilityChecker {
   readonly #node: NodeApi;
   readonly #topology: Topology;
   readonly #policy: Policy;
-  readonly #isLinearizable: boolean;
+  readonly #hasStrictOverlap: boolean;
   readonly #live: Set<string> = new Set();
   readonly #rebuilding: Set<string> = new Set();
   /** The machines of the candidate fallback nodes: the live members that hold replicas and are not leaving. */
@@ -75,7 +75,7 @@ class AvailabilityChecker {
     this.#topology = topology;
     this.#node = node;
     this.#policy = policyIn(topology.read, node.policyOf(''), topology.read.listLength);
-    this.#isLinearizable = hasStrictQuorumOverlap(this.#policy, node.table.siteListLength);
+    this.#hasStrictOverlap = hasStrictQuorumOverlap(this.#policy, node.table.siteListLength);
     for (const { id, live, rebuildingSince } of node.members()) {
       if (!live) continue;
       this.#live.add(id);
@@ -118,7 +118,7 @@ class AvailabilityChecker {
     for (const id of list) {
       if (!this.#live.has(id)) continue;
       reachable++;
-      if (id !== node.id || node.isReadyFor(partition, this.#isLinearizable)) answering++;
+      if (id !== node.id || node.isReadyFor(partition, this.#hasStrictOverlap)) answering++;
       if (this.#rebuilding.has(id)) rebuilding++;
     }
     return { reachable, answering, rebuilding };

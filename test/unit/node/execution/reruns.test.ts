@@ -5,7 +5,7 @@ import { describe, it } from 'node:test';
 import { LuaScripts } from '../../../../src/adapters/lua/scripts.ts';
 import { Prng } from '../../../../src/base/prng.ts';
 import { REDIS_VERSION } from '../../../../src/commands/server/versions.ts';
-import { operationsOf, scriptsContext } from '../../../../src/commands/transaction-functions.ts';
+import { scriptsContext, transactionFunctionsOf } from '../../../../src/commands/transaction-functions.ts';
 import { decodeTransaction } from '../../../../src/commands/transactions/codec.ts';
 import { SCRIPT_LIMITS_DEFAULT } from '../../../../src/ports/scripts.ts';
 import { slotOf, WIDE_SLOT } from '../../../../src/ring/slots.ts';
@@ -14,7 +14,7 @@ import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
 
 /** What each run of a script has logged. */
 const runs: string[] = [];
-const updates = operationsOf(
+const updates = transactionFunctionsOf(
   scriptsContext(
     new LuaScripts(SCRIPT_LIMITS_DEFAULT, REDIS_VERSION, {
       write: (_level, _event, fields) => void runs.push(JSON.stringify(fields)),

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { TransactionFunction } from '../../../../src/node/api/api.ts';
-import type { Evidence, RequestClass } from '../../../../src/node/logged/dependencies.ts';
+import type { Evidence, RequestClass } from '../../../../src/node/logged/fallback.ts';
 import { decideFallback } from '../../../../src/node/requests/path-choice.ts';
 import { slotOf, WIDE_SLOT } from '../../../../src/ring/slots.ts';
 import { PumpedCluster } from '../../../support/pumped-cluster.ts';
@@ -24,16 +24,16 @@ const leavingWith = (request: RequestClass): readonly Evidence[] =>
 
 describe('the rule for leaving the log', () => {
   it('keeps every request waiting while its node reaches a majority (P13)', () => {
-    for (const request of ['plain', 'exact', 'logged'] as const)
+    for (const request of ['plain', 'dependent', 'log-only'] as const)
       for (const evidence of allEvidence.filter(({ reachesEnough }) => reachesEnough))
         assert.equal(decideFallback(request, evidence), 'wait');
   });
 
-  it('never lets a linearizable request leave (P6)', () => assert.deepEqual(leavingWith('logged'), []));
+  it('never lets a linearizable request leave (P6)', () => assert.deepEqual(leavingWith('log-only'), []));
 
   it('lets an update leave only once a majority has been marked down (P6, P7)', () => {
     const evidence = { reachesEnough: false, areTooManyDown: true, isCutOff: false, isSettled: true };
-    assert.deepEqual(leavingWith('exact'), [evidence]);
+    assert.deepEqual(leavingWith('dependent'), [evidence]);
   });
 
   it('lets a GET or SET leave whenever its node reaches no majority (P7)', () => {
