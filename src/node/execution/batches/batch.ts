@@ -84,6 +84,8 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
   /** The jobs of that run, and the bytes of their writes and replies. */
   jobs: J[] = [];
   bytes = 0;
+  /** True once it has been `paused` or `loading`, which may take longer than a request. */
+  hasBegunLongWork = false;
   readonly #owner: BatchOwner<J, L>;
   #results: Results = 'valid';
   /** The keys that have been loaded. */
@@ -108,6 +110,7 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
   #moveTo(phase: Phase): void {
     assert(mayMove(this.phase, phase), 'a batch moves only to a phase that may follow its own');
     this.phase = phase;
+    if (phase === 'paused' || phase === 'loading') this.hasBegunLongWork = true;
   }
 
   // Running the jobs.
@@ -148,6 +151,7 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
     if (admission === 'wait') return this.#handBack(job);
     this.#job = job;
     this.#obstacle = 'none';
+    this.#guesses.beginJob();
     const view = new TransactionView(this.lane, this, transaction);
     if (admission !== 'run') return this.#endJob(job, view, admission, null);
     let reply: UpdateReply;
@@ -349,6 +353,8 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
       this.#await(lookup);
     } else if (this.mode === 'immediate') {
       this.#require('fetching');
+      return undefined;
+    } else if (!isDeclared && !this.#guesses.allowsAnother(this.#states.size)) {
       return undefined;
     } else {
       this.#states.delete(key);

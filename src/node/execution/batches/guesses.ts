@@ -8,8 +8,13 @@ import type { ByteString } from '../../../base/bytes.ts';
 import type { Replica } from '../../../replica/replica.ts';
 import { KeyState } from '../transactions/transaction-view.ts';
 
+/** A job may guess at least so many keys in one run. */
+const jobGuessesMin = 1024;
+
 export class Guesses {
   readonly #states: Map<ByteString, KeyState> = new Map();
+  /** How many of them the running job has added. */
+  #addedByJob = 0;
 
   get isEmpty(): boolean {
     return this.#states.size === 0;
@@ -23,8 +28,22 @@ export class Guesses {
     return this.#states.size === 0 ? undefined : this.#states.get(key);
   }
 
+  beginJob(): void {
+    this.#addedByJob = 0;
+  }
+
+  /**
+   * Returns false if the running job must stop until its guesses are fetched. A script that searches for the first key that
+   * exists would otherwise guess until its time limit, and the batch would then fetch all those keys. The allowance grows with
+   * the keys that the batch has loaded, so a script that does need many keys runs only a few times.
+   */
+  allowsAnother(loadedCount: number): boolean {
+    return this.#addedByJob < Math.max(jobGuessesMin, loadedCount);
+  }
+
   /** @param state one without a row */
   add(state: KeyState): void {
+    this.#addedByJob++;
     this.#states.set(state.key, state);
   }
 

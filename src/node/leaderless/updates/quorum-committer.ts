@@ -21,7 +21,7 @@ import type { QueuedUpdate, UpdateBatch } from './queued-update.ts';
 export class QuorumCommitter implements Committer<QueuedUpdate, LeaderlessLane> {
   /** The keys whose rows could not be composed since a batch last finished, each with its error if that has happened twice. */
   readonly damaged: Map<ByteString, CodedError | undefined> = new Map();
-  /** The keys of the running batch whose local rows have changed while it was paused or loading. */
+  /** The keys of the running batch whose local rows have changed since it first paused or loaded a collection. */
   readonly changed: Set<ByteString> = new Set();
   readonly #lane: LeaderlessLane;
   readonly #slot: number;
@@ -36,7 +36,7 @@ export class QuorumCommitter implements Committer<QueuedUpdate, LeaderlessLane> 
   }
 
   /**
-   * Only a change during long work counts. The local row can also be later because it was not part of the read quorum,
+   * Only a change since the start of long work counts. The local row can also be later because it was not part of the read quorum,
    * and then the batch would find the same after every restart.
    */
   mustNotUndo(_batch: UpdateBatch, { key }: KeyState): boolean {

@@ -95,10 +95,13 @@ export class SlotQueue implements BatchOwner<QueuedUpdate, LeaderlessLane>, Dead
     else this.#host.remove(this.#slot);
   }
 
-  /** Called for every row of the slot that changes in storage. */
+  /**
+   * Called for every row of the slot that changes in storage. A change also counts while the batch fetches rows after long
+   * work. Its next run may be as long, and would undo a SET that was acknowledged well before the commit.
+   */
   rowChanged(rowKey: RowKey): void {
     const batch = this.#batch;
-    if (batch?.phase !== 'paused' && batch?.phase !== 'loading') return;
+    if (batch?.hasBegunLongWork !== true) return;
     const key = rowKeyUserKey(rowKey);
     if (batch.holds(key)) this.committer.changed.add(key);
   }

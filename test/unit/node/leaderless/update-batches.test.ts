@@ -12,7 +12,7 @@ import { QuorumRead } from '../../../../src/node/leaderless/quorum/quorum-read.t
 import type { Policy } from '../../../../src/policy/policy.ts';
 import { rowExpireAt } from '../../../../src/rows/row.ts';
 import { SLOPPY_QUORUMS } from '../../../support/leaderless-policies.ts';
-import { PumpedCluster } from '../../../support/pumped-cluster.ts';
+import { PumpedCluster, textBody } from '../../../support/pumped-cluster.ts';
 import { replyOf } from '../../../support/pumped-faults.ts';
 import { OPERATIONS as UPDATES } from '../../../support/scripts.ts';
 import type { UpdateFunction } from '../../../support/update-functions.ts';
@@ -76,6 +76,65 @@ describe('a leaderless batch that waits for its reads', () => {
     );
     cluster.finish();
   });
+});
+
+describe('a leaderless transaction with undeclared keys', () => {
+  test('does not undo a SET that arrives while it fetches one between two pauses', () => {
+    const paused: (() => void)[] = [];
+    const sum: TransactionFunction = {
+      keysOf: (_, key) => [key],
+      *run(view, _, key) {
+        const first = Number(byteString(view.get(key)!.value));
+        yield (resume) => void paused.push(resume);
+        const second = view.get(`{${key}}other`) === undefined ? 0 : 1;
+        view.put(key, textBody(String(first + second)), false);
+        return first + second;
+      },
+    };
+    const cluster = new PumpedCluster({ updates: new Map([['sum', sum]]), policy: SLOPPY_QUORUMS });
+    const key = cluster.keyOf('n1');
+    cluster.mustWrite('n1', key, '1');
+    cluster.mustWrite('n1', `{${key}}other`, 'x');
+    const call = cluster.update('n1', key, 'sum');
+    cluster.pump();
+    for (const id of ['n2', 'n3']) cluster.hold(id, 'n1');
+    paused.pop()!();
+    cluster.pump();
+    const set = cluster.write('n1', key, '100');
+    cluster.pump();
+    cluster.releaseAll();
+    cluster.advance(1000, 20);
+    assert.deepEqual([set.isDone, set.error, call.isDone], [true, undefined, false]);
+    while (paused.length > 0) {
+      paused.pop()!();
+      cluster.pump();
+    }
+    assert.deepEqual([replyOf(cluster, call), cluster.mustRead('n1', key)], [101, '101']);
+    cluster.finish();
+  });
+
+  for (const position of [3, 5000]) {
+    test(`ends its search for the first key that exists, at position ${position}`, () => {
+      let furthest = 0;
+      const search: TransactionFunction = {
+        keysOf: (_, key) => [key],
+        run(view, _, key) {
+          // The bound stands for the time limit of a script.
+          for (let at = 0; at < 20_000; at++) {
+            furthest = Math.max(furthest, at);
+            if (view.get(`{${key}}${at}`) !== undefined) return at;
+          }
+          return null;
+        },
+      };
+      const cluster = new PumpedCluster({ updates: new Map([['search', search]]), policy: SLOPPY_QUORUMS });
+      const key = cluster.keyOf('n1');
+      cluster.mustWrite('n1', `{${key}}${position}`, 'x');
+      assert.equal(replyOf(cluster, cluster.update('n1', key, 'search')), position);
+      assert.ok(furthest < 2 * position + 2000, `it looked at ${furthest} keys`);
+      cluster.finish();
+    });
+  }
 });
 
 test('updates whose batches are being stored count as requests in flight', () => {
