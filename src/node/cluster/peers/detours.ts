@@ -30,6 +30,8 @@ import { Route } from './route.ts';
 
 /** A round tries so many intermediate nodes, and the next round others. */
 const intermediatesPerRound = 3;
+/** The round that follows the loss of a path tries up to so many, because requests fall back if it fails. */
+const intermediatesPerSearch = 10;
 
 export interface DetourListener extends TransportHandler {
   /**
@@ -249,31 +251,58 @@ export class Detours implements Transport, TransportHandler {
   tick(now: number): void {
     for (const route of this.#routes.values()) {
       route.tick(now);
-      if (route.round !== undefined) this.#checkRound(route, now);
-      else if (route.isRoundDue(now)) this.#beginRound(route, now);
+      if (route.isRoundDue(now)) this.#beginRound(route, now);
+      this.#checkRound(route, now);
     }
   }
 
   #beginRound(route: Route, now: number): void {
-    const { peer } = route;
     const { heartbeatIntervalMs, silenceMaxMs } = this.#limits;
-    const number = this.#nextRound++;
-    const hops = [peer, ...this.#intermediatesFor(route)].filter((hop) =>
-      this.#sendOn(hop, { type: 'probe', source: this.#self, target: peer, number, body: bytesOf(hop) }),
-    );
-    route.begin(new ProbeRound(number, hops, now, heartbeatIntervalMs / 4, silenceMaxMs));
-    this.#checkRound(route, now);
+    const round = new ProbeRound(this.#nextRound++, now, heartbeatIntervalMs / 4, silenceMaxMs);
+    route.begin(round);
+    for (const hop of [route.peer, ...this.#intermediatesFor(route)]) this.#probe(route, round, hop);
   }
 
-  #intermediatesFor({ peer, detour, directVersion }: Route): readonly NodeId[] {
+  #probe({ peer }: Route, round: ProbeRound, hop: NodeId): void {
+    const { number } = round;
+    const isSent = this.#sendOn(hop, {
+      type: 'probe',
+      source: this.#self,
+      target: peer,
+      number,
+      body: bytesOf(hop),
+    });
+    if (isSent) round.sent(hop);
+  }
+
+  /** Returns the members that could forward frames to a peer. */
+  #candidatesFor({ peer, directVersion }: Route): readonly NodeId[] {
     if (this.#limits.hasDetours === false || (directVersion > 0 && directVersion < DETOUR_VERSION)) return [];
-    const usable = [...this.#routes.values()]
-      .filter((other) => other.peer !== peer && other.hop === other.peer && this.#speaksDetours(other.peer))
-      .map((other) => other.peer);
-    const chosen = new Set(detour === undefined ? [] : [detour.via]);
+    return [...this.#routes.keys()].filter((id) => id !== peer && this.#speaksDetours(id));
+  }
+
+  #intermediatesFor(route: Route): readonly NodeId[] {
+    const usable = this.#candidatesFor(route).filter((id) => this.viaOf(id) === undefined);
+    const chosen = new Set(route.detour === undefined ? [] : [route.detour.via]);
     for (let left = Math.min(intermediatesPerRound, usable.length); left > 0; left--)
       chosen.add(usable[this.#nextIntermediate++ % usable.length]!);
     return [...chosen];
+  }
+
+  /**
+   * Probes through the members that the round of a search has not tried. Returns false if none is left. A member whose
+   * full send queue refuses the probe stays untried until the next tick.
+   *
+   * Requests fall back as soon as a search fails, so it must not fail while a path is untried. That includes a member
+   * that has connected since the round began, and one that is itself on a detour, whose direct link may have healed.
+   * The search widens only after its earlier probes have failed. If full queues caused the loss, more probes at once
+   * would overflow further connections, and each of those would start another search.
+   */
+  #widenSearch(route: Route, round: ProbeRound): boolean {
+    const untried = this.#candidatesFor(route).filter((hop) => !round.probed.has(hop));
+    const hops = untried.slice(0, Math.max(0, intermediatesPerSearch - round.probed.size));
+    for (const hop of hops) this.#probe(route, round, hop);
+    return hops.length > 0;
   }
 
   #onProbe(route: Route, hop: NodeId, { number, body }: DetourFrame): void {
@@ -322,8 +351,11 @@ export class Detours implements Transport, TransportHandler {
   #checkRound(route: Route, now: number): void {
     const { round, peer } = route;
     const isLost = route.hop === undefined;
-    if (round === undefined || !(round.isOver(now) || (isLost && round.echoed.length > 0))) return;
+    if (round === undefined) return;
     const wasSearching = isLost && this.isSearching(peer);
+    const isFound = isLost && round.echoed.length > 0;
+    if (!isFound && !round.isOver(now)) return;
+    if (!isFound && wasSearching && this.#widenSearch(route, round)) return;
     const hop = route.end(round, now);
     if (hop === peer) this.#endDetour(route, 'the direct link works again');
     else if (hop !== undefined && this.#speaksDetours(hop)) this.#takeDetour(route, hop);
@@ -374,10 +406,9 @@ export class Detours implements Transport, TransportHandler {
    */
   #lose(route: Route, reason: string): void {
     const now = this.#now();
-    route.round = undefined;
-    route.searchUntil = 0;
+    route.searchUntil = now + this.#limits.silenceMaxMs / 4;
     this.#beginRound(route, now);
-    if (route.round !== undefined) route.searchUntil = now + this.#limits.silenceMaxMs / 4;
     this.#listener.peerDown(route.peer, reason);
+    this.#checkRound(route, now);
   }
 }

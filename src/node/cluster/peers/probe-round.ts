@@ -1,4 +1,4 @@
-/** One comparison of the paths to a peer: a probe leaves on each at the same time, and their echoes are timed. */
+/** One comparison of the paths to a peer: a probe leaves on each, and their echoes are timed. */
 
 import type { NodeId } from '../../../ports/transport.ts';
 
@@ -8,7 +8,9 @@ export class ProbeRound {
   readonly startedAt: number;
   /** The paths that have echoed, the fastest first. A path is named by its next hop, which for the direct one is the peer. */
   readonly echoed: NodeId[] = [];
-  readonly #pending: Set<NodeId>;
+  /** The paths on which a probe has left. */
+  readonly probed: Set<NodeId> = new Set();
+  readonly #pending: Set<NodeId> = new Set();
   readonly #marginMs: number;
   #endsAt: number;
 
@@ -16,12 +18,16 @@ export class ProbeRound {
    * @param marginMs a path is clearly slower than the fastest if it takes twice as long, and this much more
    * @param timeoutMs the round ends then if no path has echoed
    */
-  constructor(number: number, hops: readonly NodeId[], now: number, marginMs: number, timeoutMs: number) {
+  constructor(number: number, now: number, marginMs: number, timeoutMs: number) {
     this.number = number;
     this.startedAt = now;
-    this.#pending = new Set(hops);
     this.#marginMs = marginMs;
     this.#endsAt = now + timeoutMs;
+  }
+
+  sent(hop: NodeId): void {
+    this.probed.add(hop);
+    this.#pending.add(hop);
   }
 
   echo(hop: NodeId, now: number): void {

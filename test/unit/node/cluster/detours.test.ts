@@ -2,7 +2,10 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { NODE_LIMITS_DEFAULT } from '../../../../src/node/api/options.ts';
+import { Detours } from '../../../../src/node/cluster/peers/detours.ts';
 import { PeerProcess } from '../../../../src/node/cluster/peers/peer-process.ts';
+import { decodeDetourFrame, encodeDetourFrame } from '../../../../src/wire/detour-frames.ts';
 import { GrayCluster } from '../../../support/gray-cluster.ts';
 import { messageNames, type PumpedOptions } from '../../../support/pumped-cluster.ts';
 import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
@@ -162,6 +165,106 @@ describe('a detour', () => {
     cluster.advance(5000, 10);
     assert.ok(cluster.detourFrames > 0);
     assert.ok(cluster.ids.every((id) => !cluster.machine(id).events.includes('detour-taken')));
+  });
+});
+
+describe('the search for a detour', () => {
+  /** The node has connections to `lost` and to the members m0, m1 and so on. The test answers its probes. */
+  function beginSearch(count: number) {
+    const members = Array.from({ length: count }, (_, at) => `m${at}`);
+    const probed: string[] = [];
+    const full = new Set<string>();
+    const clock = { now: 0 };
+    const ignore = (): void => {};
+    const send = (hop: string, frame: Uint8Array): boolean => {
+      if (full.has(hop)) return false;
+      if (decodeDetourFrame(frame).target === 'lost') probed.push(hop);
+      return true;
+    };
+    const detours = new Detours(
+      {
+        self: 'self',
+        members: ['lost', ...members].map((id) => ({ id })),
+        transport: { bootId: 1, send, reset: ignore, setPeers: ignore },
+        limits: NODE_LIMITS_DEFAULT,
+        log: { write: ignore },
+        now: () => clock.now,
+      },
+      {
+        peerUp: ignore,
+        peerDown: ignore,
+        frame: ignore,
+        pathChanged: ignore,
+        searchFailed: ignore,
+        frameDamaged: (_, error) => assert.fail(error),
+      },
+    );
+    for (const id of ['lost', ...members]) detours.peerUp(id);
+    const answerUnreachable = (hop: string): void =>
+      detours.frame(
+        hop,
+        encodeDetourFrame(
+          { type: 'unreachable', source: 'lost', target: 'self', number: 0, body: new Uint8Array(0) },
+          2,
+        ),
+      );
+    const advance = (ms: number): void => {
+      clock.now += ms;
+      detours.tick(clock.now);
+    };
+    return { detours, probed, full, answerUnreachable, advance };
+  }
+
+  it('keeps a GET in the log if only one of many members reaches the replicas', () => {
+    for (let index = 0; index < 5; index++) {
+      const { cluster, key, fallbacks } = begin({ nodes: 9 });
+      const { members } = replicaOf(cluster, 'n1', key).group;
+      const [origin, ...others] = cluster.ids.filter((id) => !members.includes(id));
+      for (const id of others) if (id !== others[index]) cutBetween(cluster, id, ...members);
+      cutBetween(cluster, origin!, ...members);
+      const call = cluster.read(origin!, key);
+      advanceUntil(cluster, () => call.isDone, 100);
+      assert.deepEqual([call.error, fallbacks()], [undefined, 0]);
+    }
+  });
+
+  it('tries a member that connects meanwhile', () => {
+    const { detours, probed, answerUnreachable } = beginSearch(2);
+    detours.peerDown('m1', 'closed');
+    detours.peerDown('lost', 'closed');
+    detours.peerUp('m1');
+    answerUnreachable('m0');
+    assert.deepEqual([probed, detours.isSearching('lost')], [['m0', 'm1'], true]);
+  });
+
+  it('retries a probe that a full send queue has refused', () => {
+    const { detours, probed, full, answerUnreachable, advance } = beginSearch(2);
+    full.add('m1');
+    detours.peerDown('lost', 'closed');
+    answerUnreachable('m0');
+    assert.ok(detours.isSearching('lost'));
+    full.clear();
+    advance(20);
+    assert.deepEqual(probed, ['m0', 'm1']);
+  });
+
+  it('ends after 250 ms if a send queue stays full', () => {
+    const { detours, full, advance } = beginSearch(1);
+    full.add('m0');
+    detours.peerDown('lost', 'closed');
+    advance(250);
+    assert.ok(!detours.isSearching('lost'));
+  });
+
+  it('costs ten probes and two round trips for a dead peer in a large cluster, and later rounds three', () => {
+    const { detours, probed, answerUnreachable, advance } = beginSearch(100);
+    detours.peerDown('lost', 'closed');
+    assert.equal(probed.length, 3);
+    for (const hop of probed.slice(0, 3)) answerUnreachable(hop);
+    for (const hop of probed.slice(3, 10)) answerUnreachable(hop);
+    assert.deepEqual([probed.length, detours.isSearching('lost')], [10, false]);
+    advance(200);
+    assert.equal(probed.length, 13);
   });
 });
 
