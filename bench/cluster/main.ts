@@ -15,6 +15,7 @@ import { LoadGenerator } from '../load/load-generator.ts';
 import { redisBenchmark } from '../load/redis-benchmark.ts';
 import { ms } from '../support/format.ts';
 import { scratchDirectory } from '../support/scratch.ts';
+import { countsFrom, startCounting } from '../systems/counts.ts';
 import { startBefore, startDure } from '../systems/dure.ts';
 import { requireRunnable } from '../systems/dure-nodes.ts';
 import { startEtcd } from '../systems/etcd.ts';
@@ -29,6 +30,7 @@ import { describe, type Span, summarize } from './profile.ts';
 import {
   comparisons,
   comparisonsTable,
+  countsTable,
   type Measurement,
   summaries,
   summariesTable,
@@ -114,7 +116,9 @@ class SuiteRun {
       return [`--${flag}`, value.join('=')];
     });
     const isRead = workloads.every(({ operation }) => operation === 'get');
-    const start = { directory, durability, nodes, isRead, isProfiled, isBuilt, dureFlags };
+    // Only a quick round has no unmeasured load, so only its counts can be read before and after the job.
+    const isCounted = options.isQuick;
+    const start = { directory, durability, nodes, isRead, isProfiled, isCounted, isBuilt, dureFlags };
     const system = await starters[name](start);
     this.#systems.push(system);
     console.log(`up: ${system.label}`);
@@ -150,6 +154,7 @@ class SuiteRun {
       threads: threadTimes(system.processes),
       us: Number(process.hrtime.bigint() / 1000n),
     });
+    const endCounting = system.counted?.length ? await startCounting(system.counted) : undefined;
     let [before, after] = [sample(), sample()];
     const onMeasuring = () => {
       before = sample();
@@ -165,6 +170,7 @@ class SuiteRun {
       await untilQuiet(system.processes, quietMsMax.round);
       after = sample();
     }
+    const counts = await endCounting?.();
     const usEach = (totalMs: number): number => (totalMs * 1000) / result.operations;
     const threadsUs = Object.fromEntries(
       [...after.threads].map(([kind, ms]) => [kind, usEach(ms - (before.threads.get(kind) ?? 0))]),
@@ -185,6 +191,7 @@ class SuiteRun {
       cpuSystemUs: usEach(after.systemMs - before.systemMs),
       cpuBusiestUs: usEach(Math.max(...after.eachMs.map((ms, at) => ms - before.eachMs[at]!))),
       threadsUs,
+      ...(counts === undefined ? {} : { counts: countsFrom((name) => counts[name] / result.operations) }),
       generatorCpu: result.generatorCpuMs / result.elapsedMs,
       idleCpu: ((after.othersMs - before.othersMs) * 1000) / (after.us - before.us),
     };
@@ -256,6 +263,7 @@ const all = withEarlier(measurements, earlier);
 const [summary, compared] = [summaries(all), comparisons(all)];
 console.log(`\n${summariesTable(summary)}`);
 if (compared.length > 0) console.log(`\n${comparisonsTable(compared)}`);
+if (summary.some(({ counts }) => counts !== undefined)) console.log(`\n${countsTable(summary)}`);
 const results = { at: new Date(), machine, settings, failures, compared, summary, measurements: all };
 write(jsonFile, `${JSON.stringify(results, null, 2)}\n`);
 write(chartFile, chart(summary, machine));

@@ -30,6 +30,7 @@ const quickDefaults = {
 
 const usage = `npm run bench -- [options]
   --quick              a run of a few minutes. A round has no unmeasured load, and includes its background work.
+                       Also counts Dure's allocations, system calls, frames and disk writes.
                        Defaults: ${Object.entries(quickDefaults)
                          .map(([name, value]) => `--${name} ${value}`)
                          .join(' ')}
@@ -47,7 +48,7 @@ ${SUITES.map(({ name, summary }) => `      ${name.padEnd(16)} ${summary}`).join(
   --first-warm-up S    the same for the first workload of newly started nodes (default: --warm-up). V8
                        compiles for about a minute, and later workloads share most of that code
   --nodes N            nodes of Dure, except in the memory suite (default 3)
-  --connections N      (default 64)
+  --connections N      over all nodes (default 64)
   --routed             send each request to the node of Dure that leads its key, as a client of
                        Redis Cluster does (default: to any node)
   --keys N             distinct keys (default 100000)

@@ -6,6 +6,7 @@
 import type { Latency } from '../load/latency.ts';
 import { count, ms, table } from '../support/format.ts';
 import { median, medianInterval } from '../support/statistics.ts';
+import { COUNT_NAMES, type Counts, countsFrom } from '../systems/counts.ts';
 import type { SystemName } from '../systems/system.ts';
 import { SUITES } from './suites.ts';
 
@@ -24,6 +25,8 @@ interface Result {
   readonly cpuBusiestUs: number;
   /** The share of a core that the load generator took; 0 for redis-benchmark. */
   readonly generatorCpu: number;
+  /** Per operation, of Dure's nodes in a quick run. A summary has the means, which include flushes and compaction. */
+  readonly counts?: Counts;
 }
 
 /** One round of one workload on one system. */
@@ -79,16 +82,21 @@ function roundsOf(all: readonly Measurement[]): Measurement[][] {
 
 const cpuUs = (one: Result) => one.cpuUserUs + one.cpuSystemUs;
 
-/** Returns the CPU time per operation over rounds of equal length. */
-function totalCpuUs(rounds: readonly Measurement[]): number {
+/** Returns the mean of a cost per operation, over rounds of equal length. */
+function meanOf(rounds: readonly Measurement[], cost: (one: Measurement) => number): number {
   const sum = (of: (one: Measurement) => number) => rounds.reduce((total, one) => total + of(one), 0);
-  return sum((one) => (one.perSecond === 0 ? 0 : cpuUs(one) * one.perSecond)) / sum((one) => one.perSecond);
+  return sum((one) => (one.perSecond === 0 ? 0 : cost(one) * one.perSecond)) / sum((one) => one.perSecond);
+}
+
+function totalCpuUs(rounds: readonly Measurement[]): number {
+  return meanOf(rounds, cpuUs);
 }
 
 export function summaries(all: readonly Measurement[]): Summary[] {
   return roundsOf(all).map((rounds) => {
     const of = (pick: (one: Measurement) => number) => median(rounds.map(pick));
     const { suite, workload, system, label } = rounds[0]!;
+    const isCounted = rounds.every(({ counts }) => counts !== undefined);
     return {
       suite,
       workload,
@@ -105,6 +113,7 @@ export function summaries(all: readonly Measurement[]): Summary[] {
       cpuBusiestUs: of((one) => one.cpuBusiestUs),
       generatorCpu: of((one) => one.generatorCpu),
       errors: rounds.reduce((sum, one) => sum + one.errors, 0),
+      ...(isCounted ? { counts: countsFrom((name) => meanOf(rounds, (one) => one.counts![name])) } : {}),
     };
   });
 }
@@ -158,6 +167,26 @@ export function summariesTable(all: readonly Summary[]): string {
     String(one.errors),
   ]);
   return table(head.split('|'), lines, 2);
+}
+
+const countDigits: Counts = { heapBytes: 0, systemCalls: 3, frames: 3, diskBytes: 0 };
+
+/** Returns the counts per operation. A workload that both checkouts ran without errors gets a line with their ratios. */
+export function countsTable(all: readonly Summary[]): string {
+  const lines: string[][] = [];
+  for (const [title, systems] of Map.groupBy(all, ({ suite, workload }) => `${suite}, ${workload}`)) {
+    for (const { label, counts } of systems)
+      if (counts !== undefined)
+        lines.push([title, label, ...COUNT_NAMES.map((name) => fixed(counts[name], countDigits[name]))]);
+    const countsOf = (name: SystemName) =>
+      systems.find((one) => one.system === name && one.errors === 0)?.counts;
+    const own = countsOf('dure');
+    const before = countsOf('before');
+    if (own === undefined || before === undefined) continue;
+    const ratios = COUNT_NAMES.map((name) => (before[name] === 0 ? '-' : fixed(own[name] / before[name], 2)));
+    lines.push([title, 'ratio', ...ratios]);
+  }
+  return table('per operation|system|heap bytes|reads and writes|frames|disk bytes'.split('|'), lines, 2);
 }
 
 export function comparisonsTable(all: readonly Comparison[]): string {

@@ -41,15 +41,15 @@ export function schedule(
   workloads: readonly Workload[],
   options: ScheduleOptions,
 ): Step[] {
-  const { isQuick, connections, measureMs, valueBytes } = options;
+  const { isQuick, connections, measureMs } = options;
   const steps: Step[] = [];
 
   const add = (system: System, workload: Workload, phase: Step['phase'], changes?: Partial<LoadJob>) => {
-    const { operation, pipeline, keys = options.keys } = workload;
+    const { operation, pipeline, keys = options.keys, valueBytes = options.valueBytes } = workload;
     const { protocol, targets, waitReplicas } = system;
     const job: LoadJob = {
       ...{ protocol, targets, waitReplicas, operation, pipeline, connections, keys, valueBytes, measureMs },
-      firstKey: keys * (workload.keyRange ?? 0),
+      firstKey: Math.max(keys, options.keys) * (workload.keyRange ?? 0),
       isOnce: false,
       isDrained: isQuick,
       // The other systems have a single target.

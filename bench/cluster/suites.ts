@@ -9,6 +9,8 @@ export interface Workload {
   readonly pipeline: number;
   /** The number of keys, in place of `--keys`. */
   readonly keys?: number;
+  /** The size of a value, in place of `--value-bytes`. */
+  readonly valueBytes?: number;
   /** Dure's policy for all keys, in place of the configured one. */
   readonly policy?: string;
   /** Workloads with different ranges share no keys. Filling writes range 0, the default. */
@@ -96,7 +98,7 @@ export const SUITES: readonly Suite[] = [
   },
   {
     name: 'commands',
-    summary: 'GET, SET, INCR, HSET, MGET and MULTI, also pipelined ("GET x16"); SET PC/EC; EVAL',
+    summary: 'GET, SET, INCR, HSET, MGET and MULTI, also pipelined ("GET x16"); SET PC/EC; EVAL; SET 10 KB',
     // Each write has its own keys, so it finds none that another workload has created or cached. Reads come first, before
     // any compaction is pending. `schedule.ts` runs the workloads that span slots last.
     workloads: [
@@ -110,6 +112,7 @@ export const SUITES: readonly Suite[] = [
       { name: 'HSET', operation: 'hset', pipeline: 1, keyRange: 6, warmUpFactor: 4 },
       { name: 'HSET x16', operation: 'hset', pipeline: 16, keyRange: 7 },
       { name: 'EVAL', operation: 'eval', pipeline: 1, keyRange: 8, warmUpFactor: 4 },
+      { name: 'SET 10 KB', operation: 'set', pipeline: 1, keyRange: 11, keys: 10_000, valueBytes: 10_240 },
       { name: 'MGET', operation: 'mget', pipeline: 1 },
       { name: 'MGET x16', operation: 'mget', pipeline: 16 },
       { name: 'MULTI', operation: 'multi', pipeline: 1, keyRange: 9, warmUpFactor: 4 },

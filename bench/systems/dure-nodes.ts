@@ -5,6 +5,7 @@ import { createRequire } from 'node:module';
 import { join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import type { Target } from '../load/job.ts';
+import { type CountedNode, heapProbeFlags } from './counts.ts';
 import { type Machine, startOn, THIS_MACHINE } from './machine.ts';
 import { ask, freePort, type Started, until } from './processes.ts';
 
@@ -20,6 +21,8 @@ export interface NodesOptions {
   readonly flags?: readonly string[];
   /** Record a CPU profile of each node. */
   readonly isProfiled?: boolean;
+  /** Preload the module that counts allocations. The nodes must run on loopback. */
+  readonly isCounted?: boolean;
   /** The checkout to run, if it is not this one. */
   readonly source?: string | undefined;
   /** Run the checkout's `dist/` instead of its sources. */
@@ -32,6 +35,8 @@ export interface Nodes {
   readonly respPorts: readonly number[];
   readonly httpPorts: readonly number[];
   readonly processes: readonly Started[];
+  /** Empty without `isCounted`. */
+  readonly counted: readonly CountedNode[];
 }
 
 /** Starts nodes and waits until each accepts writes. */
@@ -44,6 +49,8 @@ export async function startNodes(options: NodesOptions): Promise<Nodes> {
     const [respPort, peerPort, httpPort] = [await freePort(), await freePort(), await freePort()];
     members.push({ id: `n${index}`, host: machineOf(index - 1).host, respPort, peerPort, httpPort });
   }
+  const probePorts: number[] = [];
+  while (options.isCounted && probePorts.length < count) probePorts.push(await freePort());
   const processes = members.map(({ id }, at) => {
     const own = join(directory, id);
     mkdirSync(own, { recursive: true });
@@ -60,12 +67,19 @@ export async function startNodes(options: NodesOptions): Promise<Nodes> {
     // JSON is YAML.
     writeFileSync(file, JSON.stringify(config));
     const profile = isProfiled ? ['--cpu-prof', `--cpu-prof-dir=${own}`, '--cpu-prof-interval=500'] : [];
-    const args = [...profile, ...program, 'start', '--config', file, ...flags];
+    const probe = options.isCounted ? heapProbeFlags(probePorts[at]!) : [];
+    const args = [...profile, ...probe, ...program, 'start', '--config', file, ...flags];
     return startOn(machineOf(at), `dure ${id}`, [process.execPath, ...args], join(own, 'output.txt'));
   });
   const respPorts = members.map(({ respPort }) => respPort);
   await until(processes, () => acceptWrites(members.map(({ host, respPort }) => ({ host, port: respPort }))));
-  return { respPorts, httpPorts: members.map(({ httpPort }) => httpPort), processes };
+  const httpPorts = members.map(({ httpPort }) => httpPort);
+  const counted = probePorts.map((probePort, at) => ({
+    pid: processes[at]!.child.pid,
+    httpPort: httpPorts[at]!,
+    probePort,
+  }));
+  return { respPorts, httpPorts, processes, counted };
 }
 
 /** @throws if the nodes of a checkout cannot start, with the command that it needs */

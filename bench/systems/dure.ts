@@ -18,17 +18,19 @@ async function startCheckout(options: SystemStart, source?: string): Promise<Sys
     isRead,
     directory,
     isProfiled = false,
+    isCounted = false,
     dureFlags = [],
     isBuilt = false,
     nodes = 3,
   } = options;
   const isMemory = durability === 'memory';
-  const { respPorts, processes } = await startNodes({
+  const { respPorts, processes, counted } = await startNodes({
     count: isMemory ? 1 : nodes,
     directory,
     settings: { storage: isMemory ? { engine: 'memory' } : { durability } },
     flags: dureFlags,
     isProfiled,
+    isCounted,
     isBuilt,
     source,
   });
@@ -44,6 +46,7 @@ async function startCheckout(options: SystemStart, source?: string): Promise<Sys
     targets: respPorts.map((port) => target(port)),
     waitReplicas: 0,
     processes,
+    counted,
     setPolicy: async (policy) => {
       if (policy === currentPolicy) return;
       const words = policy === undefined ? ['UNSET', ''] : ['SET', '', ...policy.split(' ')];

@@ -1,6 +1,7 @@
 /** A measured system: how it is started, where its clients connect, and which processes it has. */
 
 import type { Protocol, Target } from '../load/job.ts';
+import type { CountedNode } from './counts.ts';
 import { loopback, type Started } from './processes.ts';
 
 /** When writes are synced to the disk. `memory`: there is no disk, and only one server. */
@@ -18,6 +19,8 @@ export interface System {
   /** The number of replicas that writes wait for with WAIT; 0 for no WAIT. */
   readonly waitReplicas: number;
   readonly processes: readonly Started[];
+  /** Dure's nodes, if they were started with `isCounted`. */
+  readonly counted?: readonly CountedNode[];
   /** Sets Dure's policy for all keys, such as `R=1 W=2`. Undefined restores the configured one. */
   readonly setPolicy?: (policy: string | undefined) => Promise<void>;
 }
@@ -32,6 +35,7 @@ export interface SystemStart {
   readonly nodes?: number;
   /** See `NodesOptions`. */
   readonly isProfiled?: boolean;
+  readonly isCounted?: boolean;
   readonly isBuilt?: boolean;
   /** Settings of Dure, as flags: `--storage-hot-bytes-max`, `512MiB`. */
   readonly dureFlags?: readonly string[];
