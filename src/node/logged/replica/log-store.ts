@@ -5,7 +5,13 @@
 
 import type { ByteString } from '../../../base/bytes.ts';
 import { ByteReader, ByteWriter, bytesOf, readU48, transientWriter } from '../../../base/bytes.ts';
-import { appendChecksum, verifiedBody, withChecksum } from '../../../base/checksummed-record.ts';
+import {
+  appendChecksum,
+  CHECKSUM_BYTES,
+  fillChecksum,
+  verifiedBody,
+  withChecksum,
+} from '../../../base/checksummed-record.ts';
 import { CodedError } from '../../../base/errors.ts';
 import { readEntry, readPosition, writeEntry, writePosition } from '../../../log/codec.ts';
 import type { Ballot, Position } from '../../../log/messages.ts';
@@ -20,6 +26,8 @@ import { StoredReceipts } from './stored-receipts.ts';
 export const LOG_PREFIX: ByteString = `${META_PREFIX}group`;
 /** In a key, the group's number is followed by the kind of record: `h`, `c`, `e` or `r`. */
 const kindAt = LOG_PREFIX.length + 6;
+/** The bytes of an entry's record besides its payload. */
+const entryOverheadBytes = 13 + CHECKSUM_BYTES;
 
 export interface LogHeader {
   readonly promised: Ballot;
@@ -85,6 +93,8 @@ export class LogStore {
   readonly #receipts: StoredReceipts = new StoredReceipts(
     ({ origin, lowest }) => `${this.#prefix}r${keyOfNumber(origin)}${keyOfNumber(lowest)}`,
   );
+  /** Holds the entries' records of one write. It is reused, because new buffers start major garbage collections. */
+  #records: ByteWriter | undefined = undefined;
   /** The range of the stored entries. */
   #base = 0;
   #last = 0;
@@ -141,7 +151,10 @@ export class LogStore {
     return `${this.#prefix}e${keyOfNumber(index)}`;
   }
 
-  /** Adds the records to a batch, and the deletions of the entries that the header no longer covers. */
+  /**
+   * Adds the records to a batch, and the deletions of the entries that the header no longer covers. The batch of the previous
+   * call must have completed, because this call overwrites its records.
+   */
   write(
     writes: StorageWrite[],
     header: LogHeader,
@@ -155,14 +168,31 @@ export class LogStore {
         this.#volatile.set(entry.index, decodeEntry(entry, entry.isContinued, entry.payload));
       return;
     }
-    for (const entry of entries) {
-      const writer = transientWriter(entry.payload.length + 17);
-      writeEntry(writer, entry);
-      writes.push({ key: this.#keyOf(entry.index), value: appendChecksum(writer) });
-    }
+    if (entries.length > 0) this.#writeEntries(writes, entries);
     this.#receipts.beginWrite();
     if (checkpoint !== undefined) this.#writeCheckpoint(writes, checkpoint());
     writes.push({ key: this.#headerKey, value: encodeHeader(header) });
+  }
+
+  #writeEntries(writes: StorageWrite[], entries: readonly GroupEntry[]): void {
+    let bytes = 0;
+    for (const { payload } of entries) bytes += entryOverheadBytes + payload.length;
+    this.#records ??= new ByteWriter(bytes);
+    const records = this.#records;
+    records.clear();
+    records.reserve(bytes);
+    for (const entry of entries) {
+      const start = records.length;
+      writeEntry(records, entry);
+      records.u32(0);
+      const record = fillChecksum(records.bytes.subarray(start, records.length));
+      writes.push({ key: this.#keyOf(entry.index), value: record });
+    }
+  }
+
+  /** Frees the buffer of the records. Call it from time to time, so that a burst does not cost memory for good. */
+  dropBuffer(): void {
+    this.#records = undefined;
   }
 
   #writeCheckpoint(writes: StorageWrite[], { position, content }: Checkpoint): void {

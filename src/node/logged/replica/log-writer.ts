@@ -289,6 +289,7 @@ export class LogWriter implements StoredWaiter {
 
   /** Renews the checkpoint from time to time, because a restart reads all entries after it. */
   tick(now: number): void {
+    this.#store.dropBuffer();
     if (now < this.#checkpointAt || this.#checkpointIndex >= this.#host.log.entries.evicted.index) return;
     this.#checkpointAt = now + checkpointEveryMs;
     this.requireCheckpoint();
