@@ -7,6 +7,7 @@ import { nextCursor } from './cursor.ts';
 import type { LsmTree, TreeState } from './lsm-tree.ts';
 import { MemtableCursor, type OrderedMemtable } from './memtable.ts';
 import type { RunCursor } from './sorted-run.ts';
+import { INLINE_VALUE_BYTES_MAX } from './wal-format.ts';
 
 /**
  * Returns the first entries of a range in key order. A damaged value is returned empty, so that the caller
@@ -30,10 +31,10 @@ export function readEntries(
     const next = nextCursor(cursors);
     const key = next?.key;
     if (next === undefined || key === undefined || key >= to) break;
-    const value = valueAt(next, tree, state, headsOnly);
+    const isHead = headsOnly && valueLengthAt(next) > INLINE_VALUE_BYTES_MAX;
+    const value = valueAt(next, tree, state, isHead);
     if (value !== undefined) {
-      const isHead = headsOnly && !(next instanceof MemtableCursor) && next.row.isSeparated;
-      entries.push(isHead ? { key, value, valueLength: next.row.valueLength } : { key, value });
+      entries.push(isHead ? { key, value, valueLength: valueLengthAt(next) } : { key, value });
       bytes += value.length;
       if (bytes >= bytesMax) break;
     }
@@ -42,16 +43,20 @@ export function readEntries(
   return entries;
 }
 
-/** Returns the cursor's value, or undefined for a deletion. */
+function valueLengthAt(cursor: MemtableCursor | RunCursor): number {
+  return cursor instanceof MemtableCursor ? cursor.valueLength : cursor.row.valueLength;
+}
+
+/** Returns the cursor's value or its head, or undefined for a deletion. */
 function valueAt(
   cursor: MemtableCursor | RunCursor,
   tree: LsmTree,
   state: TreeState,
-  headsOnly: boolean,
+  isHead: boolean,
 ): Uint8Array | undefined {
-  if (cursor instanceof MemtableCursor) return cursor.value;
+  if (cursor instanceof MemtableCursor) return isHead ? cursor.head : cursor.value;
   if (cursor.row.isDeleted) return undefined;
-  if (headsOnly) return cursor.row.inlineValue;
+  if (isHead) return cursor.row.inlineValue;
   try {
     return tree.valueOf(cursor.row, false, state);
   } catch (error) {

@@ -10,6 +10,7 @@ import type { DiskFile } from '../ports/disk.ts';
 import { FRAME_HEADER_BYTES, FRAME_KIND, parseFrame, readOrZero, saltOf } from './frame.ts';
 import type { Job } from './job.ts';
 import { Memtable } from './memtable.ts';
+import { permanentBuffer } from './wal-buffers.ts';
 import { readWalRows, WAL_FIRST_COMMIT_OFFSET, type WalEnd } from './wal-format.ts';
 import type { WalRow } from './worker-port.ts';
 
@@ -34,7 +35,7 @@ export function* readWalFile(
     yield chunk.length / bytesPerCost;
   }
   const memtable = emptyMemtable(store, end);
-  const buffer = { bytes: memory, base: 0 };
+  const buffer = permanentBuffer(memory, 0);
   const salt = saltOf(store, end.log);
   let cost = 0;
   for (let at = WAL_FIRST_COMMIT_OFFSET; at < end.bytes; ) {
@@ -70,7 +71,7 @@ export function memtableOf(rows: readonly WalRow[], store: number, end: WalEnd):
     const bytes = new Uint8Array(key.length + (value?.length ?? 0));
     bytes.set(bytesOf(key));
     if (value !== undefined) bytes.set(value, key.length);
-    memtable.put(key, { bytes, base: at - key.length }, key.length, value?.length ?? -1);
+    memtable.put(key, permanentBuffer(bytes, at - key.length), key.length, value?.length ?? -1);
   }
   return memtable;
 }
