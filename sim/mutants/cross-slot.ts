@@ -8,6 +8,7 @@ const transfers = 'src/node/logged/leader/cross-group/transfers.ts';
 const borrower = 'src/node/logged/leader/cross-group/borrower.ts';
 const committer = 'src/node/logged/leader/log-committer.ts';
 const state = 'src/node/logged/replica/group-state.ts';
+const ownerRows = 'src/node/logged/leader/cross-group/owner-rows.ts';
 const latestRows = 'src/node/logged/leader/latest-rows.ts';
 
 export const CROSS_SLOT_MUTANTS: readonly Mutant[] = [
@@ -111,8 +112,29 @@ export const CROSS_SLOT_MUTANTS: readonly Mutant[] = [
     'delivery-not-synced',
     'an owner confirms rows that a power loss could take from it',
     control,
-    'yield* durable(leader, draft.index);\n      return null;',
-    'yield* stable(draft, draft.index);\n      return null;',
+    'return yield* durable(leader, draft.index);',
+    'return yield* stable(draft, draft.index);',
+  ),
+  mutant(
+    'owner-replica-behind-loan',
+    'borrowed keys are read from a replica that has not applied the loan',
+    ownerRows,
+    'Math.max(index, this.#deliveredAt',
+    'Math.max(0, this.#deliveredAt',
+  ),
+  mutant(
+    'owner-replica-behind-delivery',
+    'borrowed keys are read from a replica that has not applied the last delivery',
+    ownerRows,
+    'this.#deliveredAt.set(owner, index);',
+    '',
+  ),
+  mutant(
+    'owner-replica-incomplete',
+    'borrowed keys are read from a replica that has skipped entries',
+    ownerRows,
+    'replica.isComplete &&',
+    '',
   ),
   mutant(
     'logs-not-synced',

@@ -465,6 +465,10 @@ class CommandSequence implements PreparedTransaction {
     return watched.length === 0 && eventClasses === 0 && this.#steps.every(isPlainWrite);
   }
 
+  get declaresAllKeys(): boolean {
+    return this.#steps.every(({ command }) => command.spec.group !== 'scripting');
+  }
+
   *run(view: KeysView): Steps<UpdateReply> {
     const { database, watched, protocol = 2, eventClasses, permissions } = this.#decoded;
     const steps = this.#steps;

@@ -230,6 +230,8 @@ export interface PreparedTransaction {
   readonly keys: readonly ByteString[];
   /** A hint that it writes its keys without reading them. */
   readonly isBlind?: boolean;
+  /** A hint that it accesses no keys besides `keys`. */
+  readonly declaresAllKeys?: boolean;
   run(view: KeysView): Stepwise<UpdateReply>;
 }
 

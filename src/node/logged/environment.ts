@@ -33,6 +33,7 @@ export type Control =
       /** It also waits for all live members that can store and are not slow, but for no owner that cannot commit. */
       readonly awaitsPromptMembers?: boolean;
     }
+  /** Replies with the index of its entry, as `deliver` does. */
   | { readonly type: 'lend'; readonly units: readonly number[]; readonly to: number; readonly epoch: number }
   /** Replies with one of `RECALLED` for each loan. */
   | {
@@ -42,6 +43,13 @@ export type Control =
       readonly epoch: number;
     }
   | { readonly type: 'deliver'; readonly isCopy: boolean }
+  /** Replies with the rows of lent keys, if the leader has applied `index` and knows no flush beyond `flushes`. */
+  | {
+      readonly type: 'fetch';
+      readonly index: number;
+      readonly epoch: number;
+      readonly flushes: readonly { readonly database?: number | undefined; readonly mark: ByteString }[];
+    }
   /** Waits until the group has stopped serving the partitions that go to another, and has delivered their rows. */
   | { readonly type: 'release'; readonly to: number; readonly epoch: number }
   /** Waits until the group is not paused, so that overlapping flushes cannot starve its requests. */
@@ -59,8 +67,15 @@ export type Control =
 
 export interface ControlOptions {
   readonly timeoutMs?: number;
-  /** Of `deliver`. */
+  /** The rows of `deliver`, or the keys of `fetch`. */
   readonly rows?: Uint8Array;
+}
+
+/** How much of its group's log a `GroupReplica` has in its rows. */
+export interface ReplicaProgress {
+  readonly isComplete: boolean;
+  readonly applied: number;
+  readonly state: { isCurrentAt(context: GroupsContext): boolean };
 }
 
 /** Why a live replica may take no part in an election. */
@@ -103,6 +118,8 @@ export interface Environment {
   /** Without sites, both scopes name the same lane. */
   lane(scope: LaneScope): LoggedLane;
   schedule(part: Scheduled): void;
+  /** Returns this node's replica of a group, if it is a member. */
+  replicaOf(group: Group): ReplicaProgress | undefined;
   control(group: Group, control: Control, done: UpdateDone, options?: ControlOptions): void;
   /** Returns what a member, which may be this node, has last reported about its replica. */
   inabilityOf(node: NodeId, group: Group): Inability | undefined;

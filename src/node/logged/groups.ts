@@ -108,6 +108,10 @@ export class Groups implements Environment, FamilyHandler {
     return [...this.members.values()].map(({ replica }) => replica);
   }
 
+  replicaOf({ id }: Group): GroupReplica | undefined {
+    return this.members.get(id)?.replica;
+  }
+
   #replicaOf(lane: Lane, slot: number): GroupReplica | undefined {
     return this.members.get(this.layout.ownerOf(lane.plans.of(slot))?.id ?? 0)?.replica;
   }

@@ -97,6 +97,10 @@ export class Transaction implements KeyPolicies {
     return this.#operation.kind === 'read';
   }
 
+  get declaresAllKeys(): boolean {
+    return this.#prepared?.declaresAllKeys === true;
+  }
+
   get isReadOnly(): boolean {
     return this.#operation.isReadOnly;
   }

@@ -1,6 +1,6 @@
 /**
  * Executes the `Control` requests at a leader. Each is a generator that yields the conditions it waits for. Except for
- * `settle`, `deliver` and `await-resume`, its reply is sent once all that it has seen is committed, and the ballot is
+ * `settle`, `deliver`, `fetch` and `await-resume`, its reply is sent once all that it has seen is committed, and the ballot is
  * confirmed. Only `Leader.run` resumes a generator, so each step runs at an established leader.
  */
 
@@ -23,6 +23,7 @@ import type { Delivery } from '../replica/entry.ts';
 import { parseObject, readRows, timeOfMark, timeOfRow } from '../replica/entry.ts';
 import type { GroupState } from '../replica/group-state.ts';
 import { RECALLED } from './cross-group/borrower.ts';
+import { answerFetch } from './cross-group/owner-rows.ts';
 import type { Transfers } from './cross-group/transfers.ts';
 import type { Draft } from './draft.ts';
 import type { Executor } from './executor.ts';
@@ -71,9 +72,10 @@ export function* runControl(
       for (const { row } of received) observe(context, timeOfRow(row));
       draft.write(received, control.isCopy ? 'copied' : 'delivered');
       // The sender forgets the rows after this reply. If a power loss then took this group's entry, no log would have them.
-      yield* durable(leader, draft.index);
-      return null;
+      return yield* durable(leader, draft.index);
     }
+    case 'fetch':
+      return answerFetch(draft, control, new ByteReader(rows));
     case 'release':
       // This group may be in a later epoch without ever having logged the requested one. It then still serves the
       // partitions, and a reply would let the other group serve them too.
@@ -218,7 +220,7 @@ function* lend(leader: ControlledLeader, loan: Extract<Control, { type: 'lend' }
   const responsiveCount = (): number =>
     replica.group.candidates.filter((id) => isResponsive(environment, id)).length;
   yield () => context.now() >= until || replica.log.appliedBy(responsiveCount()) >= end;
-  return null;
+  return end;
 }
 
 function unitsUsedBy({ awaitedLoans }: Executor, batches: readonly LeaderBatch[]): ReadonlySet<number> {

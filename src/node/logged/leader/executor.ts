@@ -138,7 +138,14 @@ export class Executor implements BatchOwner<Job, LoggedLane> {
       else {
         const follows = mode === 'fetching' && job.mode === 'immediate' && previous?.phase === 'pending';
         if ((job.mode !== mode && !follows) || !isReady(job)) this.queue.push(job);
-        else if (this.#prepare(job)) taken.push(job);
+        else if (this.#prepare(job)) {
+          // A script would otherwise run once only to find that it must fetch a borrowed key. Any other job finds that out
+          // before it runs, and in a fetching batch it would run twice whenever another job lacks a key.
+          const mayFindKeys = job.attempt.mayBorrow && !job.transaction!.declaresAllKeys;
+          if (mayFindKeys && job.mode === 'immediate') job.mode = 'fetching';
+          if (job.mode === mode || follows) taken.push(job);
+          else this.queue.push(job);
+        }
       }
     }
     return taken;

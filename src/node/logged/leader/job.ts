@@ -30,7 +30,7 @@ export class Job implements BatchJob, Result {
   phase: JobPhase = 'pending';
   transaction: Transaction | undefined = undefined;
   deadline: number;
-  mode: BatchMode;
+  mode: BatchMode = 'immediate';
   batch: RunningBatch | undefined = undefined;
   waitsFor: Condition | undefined = undefined;
   blockedBy: RunningBatch | undefined = undefined;
@@ -41,8 +41,6 @@ export class Job implements BatchJob, Result {
     this.number = attempt.number;
     this.attempt = attempt;
     this.deadline = deadline;
-    // A script would otherwise run once only to find that it must fetch a borrowed key.
-    this.mode = attempt.mayBorrow ? 'fetching' : 'immediate';
   }
 
   get operation(): Operation {

@@ -1,6 +1,6 @@
 /**
  * Finds the latest version of a key for a leader: its overlay, merged with its own row. It reads a majority of the replicas
- * instead if the partition is borrowed, its replica is incomplete, or its row is damaged.
+ * instead if its replica is incomplete or its row is damaged, or if no single replica can answer for a borrowed key.
  */
 
 import { CodedError } from '../../../base/errors.ts';
@@ -19,8 +19,9 @@ import { InternalRedirect } from '../../execution/collections/internal-redirect.
 import { returnedFor } from '../../execution/remote/returned-request.ts';
 import type { KeyState } from '../../execution/transactions/transaction-view.ts';
 import type { LoggedLane } from '../dependencies.ts';
-import type { BorrowedRows } from './cross-group/borrowed-rows.ts';
+import type { Group } from '../layout.ts';
 import type { Borrower } from './cross-group/borrower.ts';
+import type { Grant, OwnerRow } from './cross-group/owner-rows.ts';
 import type { Draft } from './draft.ts';
 
 const parallelReadsMax = 256;
@@ -41,6 +42,19 @@ export function comparesReplicas({ r }: Policy, { n }: Lane): boolean {
   return Math.min(r, n) > (n >> 1) + 1;
 }
 
+/** Returns true if writes of a key normally bypass its log, so that a single replica or a cache may lack them. */
+function hasOtherWriters(policy: Policy, lane: LoggedLane): boolean {
+  return !isLoggedPolicy(policy, lane.n) || lane.sites?.hasOthers === true;
+}
+
+/** Returns a borrowed row from the cache or from this node's replica. */
+function borrowedRowOf(loans: Borrower, lane: LoggedLane, rowKey: RowKey): OwnerRow {
+  const cache = loans.cacheOf(lane, rowKey);
+  if (cache !== undefined) return cache.get(rowKey);
+  const grant = loans.grantOf(lane, rowKey);
+  return grant && loans.ownerRows.readLocally(grant, rowKey);
+}
+
 /**
  * Loads a key's row into `state`, or returns false if that takes waiting.
  * @param mayPrefetch false if it is better to block on a slow disk than to run the transaction again
@@ -51,7 +65,7 @@ export function readAtOnce(
   state: KeyState,
   isOwn: boolean,
   mayPrefetch: boolean,
-  cache?: BorrowedRows,
+  loans?: Borrower,
 ): boolean {
   const { replica } = lane;
   const { rowKey, policy } = state;
@@ -60,11 +74,12 @@ export function readAtOnce(
   if (comparesReplicas(policy, lane)) return false;
   let stored: Row | undefined;
   if (!isOwn || !draft.replica.isComplete) {
-    const hasOtherWriters = !isLoggedPolicy(policy, lane.n) || lane.sites?.hasOthers === true;
-    const cached = cache?.get(rowKey);
-    if ((pending?.derivedAt === undefined && cached === undefined) || hasOtherWriters) return false;
-    if (pending?.derivedAt === undefined)
-      stored = withPending(replica, rowKey, undefined, cached ?? undefined);
+    if (hasOtherWriters(policy, lane)) return false;
+    if (pending?.derivedAt === undefined) {
+      const known = loans && borrowedRowOf(loans, lane, rowKey);
+      if (known === undefined) return false;
+      stored = withPending(replica, rowKey, undefined, known ?? undefined);
+    }
   } else if (pending === undefined || pending.derivedAt !== replica.unloggedChanges[rowKeySlot(rowKey)]) {
     if (mayPrefetch && replica.wouldBlock(rowKey, 'value')) return false;
     try {
@@ -94,14 +109,67 @@ export function fetchRows(
   const fetchFrom = (first: number): void => {
     const window = states.slice(first, first + parallelReadsMax);
     let left = window.length;
-    for (const state of window)
-      fetchRow(draft, lane, state, deadline(), () => --left === 0 && fetchFrom(first + window.length));
+    const fetched = (): void => {
+      if (--left === 0) fetchFrom(first + window.length);
+    };
+    const fetchAlone = (state: KeyState): void => fetchRow(draft, lane, state, deadline(), fetched);
+    const byOwner: Map<Group, OwnerFetch> = new Map();
+    for (const state of window) {
+      const { rowKey, policy } = state;
+      const needsMajority = comparesReplicas(policy, lane) || hasOtherWriters(policy, lane);
+      const grant = needsMajority ? undefined : loans.grantOf(lane, rowKey);
+      if (grant === undefined || !loans.ownerRows.mayFetch(grant)) {
+        fetchAlone(state);
+        continue;
+      }
+      const fetch = byOwner.get(grant.owner) ?? { grant, states: [] };
+      byOwner.set(grant.owner, fetch);
+      if (grant.index > fetch.grant.index) fetch.grant = grant;
+      fetch.states.push(state);
+    }
+    for (const fetch of byOwner.values()) fetchFromOwner(draft, loans, lane, fetch, fetched, fetchAlone);
     if (window.length > 0) return;
     for (const [at, { rowKey, row, error }] of states.entries())
       if (error === undefined) caches[at]?.set(rowKey, row);
     done();
   };
   fetchFrom(0);
+}
+
+/** The keys that one request fetches from their owner, and the latest of their loans. */
+interface OwnerFetch {
+  grant: Grant;
+  readonly states: KeyState[];
+}
+
+/** Calls `fetched` for each key that the owner's leader has answered for, and `missed` for each other. */
+function fetchFromOwner(
+  { overlay }: Draft,
+  { ownerRows }: Borrower,
+  lane: LoggedLane,
+  { grant, states }: OwnerFetch,
+  fetched: () => void,
+  missed: (state: KeyState) => void,
+): void {
+  const rowKeys = states.map(({ rowKey }) => rowKey);
+  // A row may be delivered after the owner has read its key, and leave the overlay before the reply arrives.
+  const pendingRows = rowKeys.map((rowKey) => overlay.pendingRow(rowKey));
+  ownerRows.fetch(grant, rowKeys, (rows) => {
+    for (const [at, state] of states.entries()) {
+      const row = rows[at];
+      if (row === undefined) {
+        missed(state);
+        continue;
+      }
+      setRow(
+        lane,
+        state,
+        withPending(lane.replica, state.rowKey, undefined, row ?? undefined),
+        pendingRows[at],
+      );
+      fetched();
+    }
+  });
 }
 
 function fetchRow(draft: Draft, lane: LoggedLane, state: KeyState, deadline: number, done: () => void): void {

@@ -30,8 +30,9 @@ export class LeaderSource implements RowSource<Job, LoggedLane> {
       return !isDeclared && this.#awaitedLoans.add(batch, state, access) ? 'remote' : access;
     state.isBlind = isDeclared && job.transaction!.isBlind;
     if (state.isBlind) return 'loaded';
-    const cache = access === 'own' ? undefined : this.#loans.cacheOf(lane, state.rowKey);
-    return readAtOnce(this.#draft, lane, state, access === 'own', isDeclared, cache) ? 'loaded' : 'remote';
+    return readAtOnce(this.#draft, lane, state, access === 'own', isDeclared, this.#loans)
+      ? 'loaded'
+      : 'remote';
   }
 
   /** A larger R needs more replicas. The origin of a job waits for its W. */

@@ -40,7 +40,7 @@ const silencePerTickMsMax = 500;
  * The control requests that are answered without waiting for a commit or a confirmation of the ballot. Their results stay
  * true under any later leader, or are only advice.
  */
-const unconfirmedControls: ReadonlySet<string> = new Set(['settle', 'deliver', 'await-resume']);
+const unconfirmedControls: ReadonlySet<string> = new Set(['settle', 'deliver', 'fetch', 'await-resume']);
 
 /** Results that are sent once `index` is committed and `round` confirmed. */
 interface Outstanding {

@@ -25,6 +25,8 @@ const snapshotKeysMax = 1024;
 export class GroupChoice {
   readonly #environment: Environment;
   readonly #table: RequestTable;
+  /** The units that this origin's writes across groups have had the wide leader borrow, until it reports otherwise. */
+  readonly #borrowed: Set<number> = new Set();
 
   constructor(environment: Environment, table: RequestTable) {
     this.#environment = environment;
@@ -54,6 +56,8 @@ export class GroupChoice {
       }
       const keys = request.transaction?.keys ?? [];
       request.mayBorrow = maySpan && keys.some((key) => this.#ownerOf(request, slotOf(key)) !== home);
+      if (request.mayBorrow && !operation.isReadOnly)
+        for (const key of keys) this.#borrowed.add(unitOf(lane, slotOf(key)));
       // A read-only transaction of one key goes to the leader. It may be the read of a large collection, whose index only the
       // leader has.
       request.mayReadLocally = keys.length > 1 && keys.length <= snapshotKeysMax;
@@ -66,14 +70,23 @@ export class GroupChoice {
     if (request.role === 'control') return this.#environment.layout.groups.get(request.group!.id);
     if (request.mayBorrow) return this.#ownerOf(request, WIDE_SLOT);
     const home = this.homeOf(request);
-    const lent = home && this.#table.streamOf(home).lent;
-    if (!lent?.size || !lent.has(unitOf(request.lane, request.slot))) return home;
+    if (home === undefined || !this.#seemsLent(request, home)) return home;
     const wide = this.#ownerOf(request, WIDE_SLOT);
     // The loan may have ended since the owner reported it. A first attempt therefore goes to the owner rather than wait for
     // the wide group to elect a leader.
     return request.returns > 0 || (wide && this.#table.streamOf(wide).search.leader) !== undefined
       ? wide
       : home;
+  }
+
+  /**
+   * A request for one slot follows only the owner's report. After an occasional MSET over random keys, the loans soon end, and
+   * the wide leader would have to return a GET or SET for each of them.
+   */
+  #seemsLent({ lane, slot, options, operation }: LogRequest, home: Group): boolean {
+    const { lent } = this.#table.streamOf(home);
+    if (lent.size > 0 && lent.has(unitOf(lane, slot))) return true;
+    return options.spansSlots === true && !operation.isReadOnly && this.#borrowed.has(unitOf(lane, slot));
   }
 
   /** @param replica this node's replica of the request's group */
@@ -99,6 +112,7 @@ export class GroupChoice {
     const unit = unitOf(request.lane, request.slot);
     if (reason === 'out-of-order') return;
     request.returnReason = reason;
+    if (reason === 'moved') this.#borrowed.delete(unit);
     if (reason === 'lent') lent?.add(unit);
     else if (reason === 'moved') lent?.delete(unit);
     else if (reason === 'cross-group') request.mayBorrow = true;

@@ -7,7 +7,7 @@ import { CodedError } from '../../../../src/base/errors.ts';
 import type { TransactionFunction } from '../../../../src/node/api/api.ts';
 import { CROSS_SLOT_METADATA_KEY } from '../../../../src/node/api/options.ts';
 import { TransactionView } from '../../../../src/node/execution/transactions/transaction-view.ts';
-import { QuorumRead } from '../../../../src/node/leaderless/quorum/quorum-read.ts';
+import { OwnerRows } from '../../../../src/node/logged/leader/cross-group/owner-rows.ts';
 import { slotOf, WIDE_SLOT } from '../../../../src/ring/slots.ts';
 import { PumpedCluster, type PumpedOptions, textBody, textOf } from '../../../support/pumped-cluster.ts';
 import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
@@ -464,7 +464,7 @@ describe('a transaction over several slots', () => {
 
   it('fetches a borrowed key once, and again after a write around the log', (t) => {
     const { cluster, wide, lender, far, at, both } = begin({ policy: 'PA/EC' });
-    const fetches = t.mock.method(QuorumRead.prototype, 'start');
+    const fetches = t.mock.method(OwnerRows.prototype, 'fetch');
     for (let count = 1; count <= 6; count++) {
       assert.equal(at(wide).askAndWait(...both), `*2|:${count}|:${count}|`);
       cluster.advance(100, 20);

@@ -25,6 +25,8 @@ import type { Job } from '../job.ts';
 import type { CacheBudget } from './borrowed-rows.ts';
 import { BorrowedRows } from './borrowed-rows.ts';
 import { BALANCE_MAX, Lender } from './lender.ts';
+import type { Grant } from './owner-rows.ts';
+import { indexOfReply, OwnerRows } from './owner-rows.ts';
 
 /** A loan that no request across groups has used for so many milliseconds is given up when its owner asks. */
 const idleMsByMode = { atomic: 10_000, split: 1000 };
@@ -39,8 +41,8 @@ const cacheBytesMax = 8 * 1024 * 1024;
 export const RECALLED = ['returned', 'kept', 'busy'] as const;
 type Recalled = (typeof RECALLED)[number];
 
-interface Loan {
-  readonly owner: Group;
+interface Loan extends Grant {
+  index: number;
   phase: 'wanted' | 'requested' | 'held' | 'refused';
   usedAt: number;
   /** The jobs that have waited for it. It stays until they have run, or two loans could take turns for ever. */
@@ -52,12 +54,15 @@ interface Loan {
 
 export class Borrower {
   readonly lender: Lender;
+  readonly ownerRows: OwnerRows;
   readonly #draft: Draft;
   /** By unit. */
   readonly #loans: Map<number, Loan> = new Map();
   /** By unit: its recent requests that spanned groups, less the others. */
   readonly #balances: Map<number, number> = new Map();
   #wanted: number[] = [];
+  /** The units whose loans have been refused. They may be requested again after the next full tick. */
+  readonly #refused: Set<number> = new Set();
   /** The groups that take their rows too slowly. */
   #congested: readonly number[] = [];
   #now: number;
@@ -66,6 +71,7 @@ export class Borrower {
   constructor(draft: Draft) {
     this.#draft = draft;
     this.lender = new Lender(draft);
+    this.ownerRows = new OwnerRows(draft);
     this.#now = draft.environment.context.now();
   }
 
@@ -107,7 +113,15 @@ export class Borrower {
       const isWide = layout.ownerOf(lane.plans.of(WIDE_SLOT)) === group;
       if (owner === undefined || !isWide || !job.attempt.mayBorrow)
         throw returnedFor(isRouted && owner !== group ? 'moved' : 'cross-group');
-      loan = { owner, phase: 'wanted', usedAt: this.#now, jobs: [], cache: undefined, unloggedChange: 0 };
+      loan = {
+        owner,
+        index: Number.POSITIVE_INFINITY,
+        phase: 'wanted',
+        usedAt: this.#now,
+        jobs: [],
+        cache: undefined,
+        unloggedChange: 0,
+      };
       this.#loans.set(unit, loan);
       this.#wanted.push(unit);
     }
@@ -136,11 +150,17 @@ export class Borrower {
     return loan?.phase === 'held' && loan.owner.id !== this.#draft.replica.group.id ? loan : undefined;
   }
 
-  /** Returns the cache for a row, if its loan `isHeld`. */
+  /** Returns the loan of a row's partition, if it `isHeld`. */
+  grantOf(lane: LoggedLane, rowKey: RowKey): Grant | undefined {
+    return this.#heldLoanOf(lane, rowKey);
+  }
+
+  /** Returns the cache for a row, if its loan `isHeld` and this node does not store it. */
   cacheOf(lane: LoggedLane, rowKey: RowKey): BorrowedRows | undefined {
     const loan = this.#heldLoanOf(lane, rowKey);
-    if (loan !== undefined) loan.cache ??= new BorrowedRows(this.#cacheBudget);
-    return loan?.cache;
+    if (loan === undefined || loan.owner.members.includes(lane.self)) return undefined;
+    loan.cache ??= new BorrowedRows(this.#cacheBudget);
+    return loan.cache;
   }
 
   #checkBacklog(recipient: Group | undefined): void {
@@ -155,14 +175,19 @@ export class Borrower {
       for (const { rowKey } of keys) this.lender.count(unitOf(lane, rowKeySlot(rowKey)));
       return;
     }
-    const units = keys.map(({ rowKey }) => unitOf(lane, rowKeySlot(rowKey)));
-    const loans = units.map((unit) => this.#loans.get(unit));
-    const spansGroups = attempt.mayBorrow || loans.some((loan) => loan?.owner !== loans[0]?.owner);
-    for (const [at, loan] of loans.entries()) {
-      if (loan === undefined) this.lender.count(units[at]!);
-      else this.#addToBalance(units[at]!, spansGroups ? 1 : -1);
+    const spansGroups = attempt.mayBorrow || this.#haveSeveralOwners(lane, keys);
+    for (const { rowKey } of keys) {
+      const unit = unitOf(lane, rowKeySlot(rowKey));
+      const loan = this.#loans.get(unit);
+      if (loan === undefined) this.lender.count(unit);
+      else this.#addToBalance(unit, spansGroups ? 1 : -1);
       if (loan !== undefined && spansGroups) loan.usedAt = this.#now;
     }
+  }
+
+  #haveSeveralOwners(lane: ExecutionLane, keys: readonly KeyState[]): boolean {
+    const owners = keys.map(({ rowKey }) => this.#loans.get(unitOf(lane, rowKeySlot(rowKey)))?.owner);
+    return owners.some((owner) => owner !== owners[0]);
   }
 
   #addToBalance(unit: number, count: number): number {
@@ -198,12 +223,14 @@ export class Borrower {
       environment.control(
         owner,
         { type: 'lend', units, to: replica.group.id, epoch: state.epoch },
-        (error) => {
+        (error, reply) => {
           for (const loan of loans) {
+            loan.index = indexOfReply(reply);
             loan.phase = error === undefined ? 'held' : 'refused';
             loan.usedAt = this.#now;
           }
           if (error === undefined) environment.context.counters.loans += units.length;
+          else for (const unit of units) this.#refused.add(unit);
           wake();
         },
       );
@@ -250,8 +277,12 @@ export class Borrower {
   }
 
   tick(now: number): void {
-    for (const [unit, { phase, usedAt }] of this.#loans)
-      if (phase === 'refused' && usedAt < this.#now) this.#loans.delete(unit);
+    for (const unit of this.#refused) {
+      const loan = this.#loans.get(unit);
+      if (loan?.phase === 'refused' && loan.usedAt >= this.#now) continue;
+      if (loan?.phase === 'refused') this.#loans.delete(unit);
+      this.#refused.delete(unit);
+    }
     this.#now = now;
     // In an outage, an owner may be unable to report the writes that fall back.
     if (this.#cacheBudget.bytes < 0 || this.#draft.environment.context.unseenWrites.mayExist) {

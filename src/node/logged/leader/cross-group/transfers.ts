@@ -16,6 +16,7 @@ import type { Draft } from '../draft.ts';
 import type { Executor } from '../executor.ts';
 import { LogSync } from '../log-sync.ts';
 import { RECALLED } from './borrower.ts';
+import { indexOfReply } from './owner-rows.ts';
 
 const recallEveryMs = 250;
 const retryMs = 20;
@@ -129,8 +130,9 @@ export class Transfers {
       writeRows(writer, delivery.rows);
       sent.push(delivery);
     }
-    const delivered = (): void => {
+    const delivered = (reply: UpdateReply): void => {
       draft.change({ type: 'delivered', to, count: sent.length });
+      this.#executor.loans.ownerRows.delivered(to, indexOfReply(reply));
       if (!isCopy) for (const { rows } of sent) draft.overlay.remove(rows);
     };
     this.#ask(to, { type: 'deliver', isCopy }, delivered, writer.view());

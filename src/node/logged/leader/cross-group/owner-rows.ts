@@ -1,0 +1,156 @@
+/**
+ * Reads borrowed keys from one replica of their owner instead of a majority: from this node's if it has one, and otherwise
+ * from the leader's, with one request for all keys. See "Reading borrowed keys" in docs/internals/cross-slot.md.
+ */
+
+import type { ByteReader } from '../../../../base/bytes.ts';
+import { ByteWriter, bytesOf } from '../../../../base/bytes.ts';
+import { CodedError } from '../../../../base/errors.ts';
+import { FlushMarks } from '../../../../replica/flush-marks.ts';
+import type { RowKey } from '../../../../rows/key.ts';
+import type { Row } from '../../../../rows/row.ts';
+import { LARGE_BYTES } from '../../../api/large-values.ts';
+import type { GroupsContext } from '../../context.ts';
+import type { Control, ReplicaProgress } from '../../environment.ts';
+import { roundTripMsOf } from '../../environment.ts';
+import type { Group } from '../../layout.ts';
+import { flushesBeyond } from '../../replica/group-state.ts';
+import type { Draft } from '../draft.ts';
+
+/** The protocol version that knows the control request `fetch`. */
+const fetchVersion = 9;
+/** After a failed `fetch`, the keys of that owner are read from a majority for so many milliseconds. */
+const avoidMs = 1000;
+/** In the reply to a `fetch`: the key must be read from a majority. */
+const unread = 0;
+
+/** A key's row, null if it has none, or undefined if it must be read from a majority. */
+export type OwnerRow = Row | null | undefined;
+
+/** A loan that another group has granted. */
+export interface Grant {
+  readonly owner: Group;
+  /** Its entry in the owner's log; see `indexOfReply`. */
+  readonly index: number;
+}
+
+/** Returns the index in the reply to `lend` or `deliver`. A leader of 0.4.0 names none, so no replica is known to have it. */
+export function indexOfReply(reply: unknown): number {
+  return typeof reply === 'number' ? reply : Number.POSITIVE_INFINITY;
+}
+
+export class OwnerRows {
+  readonly #draft: Draft;
+  /** By owner: the entry in its log with the last delivery that it has confirmed. */
+  readonly #deliveredAt: Map<number, number> = new Map();
+  /** By owner: the earliest time for another `fetch`. */
+  readonly #avoidedUntil: Map<number, number> = new Map();
+
+  constructor(draft: Draft) {
+    this.#draft = draft;
+  }
+
+  /** Call it when delivered rows leave the overlay. An owner has one delivery in flight, so its entry follows all earlier ones. */
+  delivered(owner: number, index: number): void {
+    this.#deliveredAt.set(owner, index);
+  }
+
+  /** Returns the entry from which on an owner's replica has all rows of a loan that the overlay lacks. */
+  #indexFor({ owner, index }: Grant): number {
+    return Math.max(index, this.#deliveredAt.get(owner.id) ?? 0);
+  }
+
+  /** Reads a key from this node's replica of its owner. */
+  readLocally(grant: Grant, rowKey: RowKey): OwnerRow {
+    const { environment } = this.#draft;
+    const replica = environment.replicaOf(grant.owner);
+    if (replica === undefined || !hasRowsUpTo(environment.context, replica, this.#indexFor(grant)))
+      return undefined;
+    return readWithoutBlocking(environment.context, rowKey);
+  }
+
+  /** Returns true if the owner's leader is likely to answer a `fetch` promptly, whichever member it is. */
+  mayFetch(grant: Grant): boolean {
+    const { links, self, now } = this.#draft.environment.context;
+    const { id, candidates } = grant.owner;
+    if (this.#indexFor(grant) === Number.POSITIVE_INFINITY) return false;
+    if (now() < (this.#avoidedUntil.get(id) ?? 0)) return false;
+    return candidates.every(
+      (member) =>
+        member === self ||
+        (links.isLive(member) && !links.isSlow(member) && (links.get(member)?.version ?? 0) >= fetchVersion),
+    );
+  }
+
+  /**
+   * Reads keys from the leader of their owner.
+   * @param grant the latest of their loans
+   */
+  fetch(grant: Grant, rowKeys: readonly RowKey[], done: (rows: readonly OwnerRow[]) => void): void {
+    const { environment, replica, state } = this.#draft;
+    const { context } = environment;
+    const { owner } = grant;
+    const writer = new ByteWriter();
+    for (const rowKey of rowKeys) writer.text(rowKey);
+    const control: Control = {
+      type: 'fetch',
+      index: this.#indexFor(grant),
+      epoch: state.epoch,
+      flushes: flushesBeyond(state.flushes, new FlushMarks()),
+    };
+    const timeoutMs = replica.retryMs + 2 * roundTripMsOf(context, owner);
+    environment.control(
+      owner,
+      control,
+      (error, reply) => {
+        if (error !== undefined) this.#avoidedUntil.set(owner.id, context.now() + avoidMs);
+        const rows = error === undefined && Array.isArray(reply) ? reply : [];
+        done(rows.map((row) => (row === null || row instanceof Uint8Array ? row : undefined)));
+      },
+      { rows: writer.view(), timeoutMs },
+    );
+  }
+}
+
+/** Executes a `fetch` at the owner. The reply may end before the last key. */
+export function answerFetch(
+  { replica, environment: { context } }: Draft,
+  { index, epoch, flushes }: Extract<Control, { type: 'fetch' }>,
+  keys: ByteReader,
+): readonly (Row | null | typeof unread)[] {
+  const known = new FlushMarks();
+  for (const { mark, database } of flushes) known.raise(bytesOf(mark), database);
+  // The borrower would see a flush that it does not know in these keys, but not in the other keys of its transaction. A read
+  // from a majority tells it of the flush instead.
+  if (flushesBeyond(context.replica.flushes, known).length > 0) return [];
+  if (replica.state.epoch !== epoch || !hasRowsUpTo(context, replica, index)) return [];
+  const rows: (Row | null | typeof unread)[] = [];
+  let bytes = 0;
+  while (keys.remaining > 0) {
+    const row = readWithoutBlocking(context, keys.text());
+    bytes += row?.length ?? 0;
+    if (bytes > LARGE_BYTES) break;
+    rows.push(row === undefined ? unread : row);
+  }
+  return rows;
+}
+
+/** Returns true if a replica's rows include the entries up to `index`. In an outage, they may lack writes around the log. */
+function hasRowsUpTo(context: GroupsContext, replica: ReplicaProgress, index: number): boolean {
+  return (
+    replica.isComplete &&
+    replica.applied >= index &&
+    replica.state.isCurrentAt(context) &&
+    !context.unseenWrites.mayExist
+  );
+}
+
+function readWithoutBlocking({ replica }: GroupsContext, rowKey: RowKey): OwnerRow {
+  if (replica.wouldBlock(rowKey, 'value')) return undefined;
+  try {
+    return replica.current(rowKey) ?? null;
+  } catch (error) {
+    if (!(error instanceof CodedError)) throw error;
+    return undefined;
+  }
+}

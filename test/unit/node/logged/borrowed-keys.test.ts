@@ -1,0 +1,187 @@
+/** Where the wide leader reads borrowed keys; see "Reading borrowed keys" in docs/internals/cross-slot.md. */
+
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { ByteReader, ByteWriter } from '../../../../src/base/bytes.ts';
+import { TransactionView } from '../../../../src/node/execution/transactions/transaction-view.ts';
+import { QuorumRead } from '../../../../src/node/leaderless/quorum/quorum-read.ts';
+import { answerFetch, OwnerRows } from '../../../../src/node/logged/leader/cross-group/owner-rows.ts';
+import { Leader } from '../../../../src/node/logged/leader/leader.ts';
+import { flushesBeyond } from '../../../../src/node/logged/replica/group-state.ts';
+import { FlushMarks } from '../../../../src/replica/flush-marks.ts';
+import { slotOf, WIDE_SLOT } from '../../../../src/ring/slots.ts';
+import { rowKeyOf } from '../../../../src/rows/key.ts';
+import { PumpedCluster } from '../../../support/pumped-cluster.ts';
+import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
+import { advanceUntil, freeze } from '../../../support/pumped-faults.ts';
+import { leaderOf, replicaOf } from '../../../support/pumped-logs.ts';
+import { OPERATIONS } from '../../../support/scripts.ts';
+
+const names = Array.from({ length: 1000 }, (_, number) => `key${number}`);
+
+/**
+ * Five nodes. `near` is a key of the wide group. The wide leader's node is a follower for `stored`, whose leader is no member
+ * of the wide group, and has no replica of `far`.
+ */
+function begin() {
+  const cluster = new PumpedCluster({ nodes: 5, policy: 'PC/EC', updates: OPERATIONS, crossSlot: 'atomic' });
+  cluster.advance(50, 50);
+  const { layout, lane } = cluster.node('n1').groups;
+  const ownerOf = (slot: number) => layout.ownerOf(lane('cluster').plans.of(slot))!;
+  const wideGroup = ownerOf(WIDE_SLOT);
+  const wide = wideGroup.candidates[0]!;
+  const isLedElsewhere = (key: string) => !wideGroup.members.includes(ownerOf(slotOf(key)).candidates[0]!);
+  const isStored = (key: string) => ownerOf(slotOf(key)).members.includes(wide);
+  const near = names.find((key) => ownerOf(slotOf(key)) === wideGroup)!;
+  const stored = names.find((key) => isLedElsewhere(key) && isStored(key))!;
+  const far = names.find((key) => isLedElsewhere(key) && !isStored(key))!;
+  const at = (id: string) => new PumpedClient(cluster, id);
+  /** Returns a transaction that increments `near` and some other keys. */
+  const increments = (...keys: string[]) => ['MULTI', ...[near, ...keys].map((key) => `INCR ${key}`), 'EXEC'];
+  return { cluster, wide, near, stored, far, at, increments, ownerOf };
+}
+
+describe("a borrowed key that the wide leader's node stores", () => {
+  it('is read there', (t) => {
+    const { cluster, wide, stored, at, increments } = begin();
+    at(wide).askAndWait(`SET {${stored}}other 5`, ...increments(stored));
+    cluster.advance(50);
+    const reads = [t.mock.method(QuorumRead.prototype, 'start'), t.mock.method(OwnerRows.prototype, 'fetch')];
+    assert.equal(at(wide).askAndWait(...increments(stored, `{${stored}}other`)), '*3|:2|:2|:6|');
+    for (const { mock } of reads) assert.equal(mock.callCount(), 0);
+    cluster.finish();
+  });
+
+  for (const entry of ['loan', 'last delivery']) {
+    it(`is not read there until the replica has applied the ${entry}`, (t) => {
+      const { cluster, wide, stored, at, increments } = begin();
+      const owner = leaderOf(cluster, stored)!;
+      const expected = entry === 'loan' ? '*2|:1|:6|' : '*2|:3|:3|';
+      if (entry !== 'loan') at(wide).askAndWait(...increments(stored));
+      cluster.advance(50);
+      const lagging = t.mock.method(replicaOf(cluster, wide, stored), 'receive', () => {});
+      if (entry === 'loan') at(owner).askAndWait(`SET ${stored} 5`);
+      else at(wide).askAndWait(...increments(stored));
+      cluster.advance(50);
+      assert.equal(at(wide).askAndWait(...increments(stored)), expected);
+      lagging.mock.restore();
+      cluster.finish();
+    });
+  }
+
+  it('is not read there while the replica is incomplete', (t) => {
+    const { cluster, wide, stored, at, increments } = begin();
+    at(wide).askAndWait(...increments(stored));
+    cluster.advance(50);
+    const fetches = t.mock.method(OwnerRows.prototype, 'fetch');
+    replicaOf(cluster, wide, stored).markIncomplete();
+    assert.equal(at(wide).askAndWait(...increments(stored)), '*2|:2|:2|');
+    assert.equal(fetches.mock.callCount(), 1);
+  });
+});
+
+describe('borrowed keys of other nodes', () => {
+  it('are fetched in one request', (t) => {
+    const { cluster, wide, far, at, increments } = begin();
+    at(wide).askAndWait(`SET {${far}}a 10`, `SET {${far}}b 20`);
+    const fetches = t.mock.method(OwnerRows.prototype, 'fetch');
+    const quorumReads = t.mock.method(QuorumRead.prototype, 'start');
+    assert.equal(at(wide).askAndWait(...increments(`{${far}}a`, far, `{${far}}b`)), '*4|:1|:11|:1|:21|');
+    assert.equal(fetches.mock.callCount(), 1);
+    assert.equal(quorumReads.mock.callCount(), 0);
+    cluster.finish();
+  });
+
+  it("are read from a majority if their owner's leader does not answer", () => {
+    const { cluster, wide, far, at, increments } = begin();
+    at(wide).askAndWait(`SET {${far}}a 10`, ...increments(far));
+    cluster.advance(50);
+    const thaw = freeze(cluster, leaderOf(cluster, far)!);
+    const client = at(wide);
+    const answer = increments(`{${far}}a`)
+      .map((line) => client.send(line))
+      .at(-1)!;
+    assert.ok(advanceUntil(cluster, () => !answer.pending) < 200);
+    assert.equal(shown(answer), '*2|:2|:11|');
+    thaw();
+    cluster.finish();
+  });
+
+  it('include a row that leaves the overlay during their fetch', (t) => {
+    const { cluster, wide, near, far, at, increments, ownerOf } = begin();
+    at(wide).askAndWait(`SET ${far} 1`, ...increments(`{${far}}a`));
+    cluster.advance(50);
+    const { overlay, executor } = cluster.node(wide).groups.members.get(ownerOf(WIDE_SLOT).id)!.leader!;
+    const old = cluster.node(leaderOf(cluster, far)!).groups.context.replica.current(rowKeyOf(far))!.slice();
+    // A new leader has neither a cache nor derivations, but has the undelivered rows.
+    t.mock.method(executor.loans, 'cacheOf', () => undefined);
+    cluster.hold(wide, leaderOf(cluster, far)!);
+    at(wide).askAndWait(`MSET ${near} 0 ${far} 5`);
+    overlay.clearDerivations();
+    const fetches = t.mock.method(OwnerRows.prototype, 'fetch', () => {});
+    const client = at(wide);
+    const answer = increments(far)
+      .map((line) => client.send(line))
+      .at(-1)!;
+    cluster.release(wide, leaderOf(cluster, far)!);
+    advanceUntil(cluster, () => overlay.get(rowKeyOf(far)) === undefined);
+    fetches.mock.calls[0]!.arguments[2]!([old]);
+    advanceUntil(cluster, () => !answer.pending);
+    assert.equal(shown(answer), '*2|:1|:6|');
+  });
+
+  it('are withheld by an owner that is behind, or that knows a later flush', () => {
+    const { cluster, wide, far, at, ownerOf } = begin();
+    assert.equal(at(wide).askAndWait('FLUSHALL'), '+OK|');
+    cluster.advance(50);
+    const { members } = cluster.node(leaderOf(cluster, far)!).groups;
+    const { draft } = members.get(ownerOf(slotOf(far)).id)!.leader!;
+    const keys = new ByteWriter();
+    keys.text(rowKeyOf(far));
+    const flushes = flushesBeyond(draft.state.flushes, new FlushMarks());
+    const fetch = { type: 'fetch', index: draft.replica.applied, epoch: draft.state.epoch, flushes } as const;
+    const answerTo = (changes: object) =>
+      answerFetch(draft, { ...fetch, ...changes }, new ByteReader(keys.view()));
+    assert.deepEqual(answerTo({}), [null]);
+    assert.deepEqual(answerTo({ index: fetch.index + 1 }), []);
+    assert.deepEqual(answerTo({ flushes: [] }), []);
+  });
+
+  it('do not make a transaction run twice that needs none of them', (t) => {
+    const { cluster, wide, near, stored, far, at, increments } = begin();
+    at(wide).askAndWait(`SET {${far}}a 10`, ...increments(stored, far));
+    cluster.advance(50);
+    const runs = t.mock.method(TransactionView.prototype, 'commit');
+    const answers = [stored, `{${far}}a`].map((key, number) => {
+      const client = at(wide);
+      const lines = ['MULTI', `INCR {${near}}${number}`, `INCR ${key}`, 'EXEC'];
+      return lines.map((line) => client.send(line)).at(-1)!;
+    });
+    advanceUntil(cluster, () => answers.every(({ pending }) => !pending));
+    assert.deepEqual(answers.map(shown), ['*2|:1|:2|', '*2|:1|:11|']);
+    assert.equal(runs.mock.callCount(), 2);
+    cluster.finish();
+  });
+});
+
+describe('a write over two slots of one group', () => {
+  it('goes to the wide leader at once if its origin has had them borrowed, until the loans end', (t) => {
+    const { cluster, wide, far, at, increments, ownerOf } = begin();
+    const other = names.find(
+      (key) => slotOf(key) !== slotOf(far) && ownerOf(slotOf(key)) === ownerOf(slotOf(far)),
+    )!;
+    const executed = t.mock.method(Leader.prototype, 'executed');
+    const returnsOfWrite = (): number => {
+      executed.mock.resetCalls();
+      assert.equal(at(wide).askAndWait(`MSET ${far} 1 ${other} 1`), '+OK|');
+      return executed.mock.calls.filter((call) => call.arguments[0].status === 'returned').length;
+    };
+    at(wide).askAndWait(...increments(far, other), ...increments(far, other));
+    assert.equal(returnsOfWrite(), 0);
+    advanceUntil(cluster, () => cluster.node(wide).stats().slotsBorrowed === 0, 20_000);
+    cluster.advance(50);
+    assert.equal(returnsOfWrite(), 1);
+    assert.equal(returnsOfWrite(), 0);
+    cluster.finish();
+  });
+});
