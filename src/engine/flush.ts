@@ -7,11 +7,11 @@
 
 import type { ByteString } from '../base/bytes.ts';
 import { crc32 } from '../base/crc32.ts';
+import type { FlushRows } from './flush-rows.ts';
 import { type Job, READ_COST } from './job.ts';
 import type { JobContext } from './job-context.ts';
 import { LiveAccounting } from './live-accounting.ts';
 import type { TreeInfo } from './manifest.ts';
-import type { Memtable } from './memtable.ts';
 import { RunWriter } from './run-writer.ts';
 import { sequentialFinder } from './sorted-run.ts';
 import { ValueLogWriter } from './value-log-writer.ts';
@@ -20,7 +20,7 @@ import { INLINE_VALUE_BYTES_MAX, type WalEnd } from './wal-format.ts';
 export type IsCounted = (key: ByteString, value: Uint8Array) => boolean;
 
 export interface FlushInput {
-  readonly memtable: Memtable;
+  readonly rows: FlushRows;
   readonly end: WalEnd;
   readonly isCounted: IsCounted;
   /** Rewrite large values instead of leaving them in the WAL file. */
@@ -36,40 +36,43 @@ const readsPerYield = 4;
 
 export function* flushMemtable(
   context: JobContext,
-  { memtable, end, isCounted, isLarge }: FlushInput,
+  { rows, end, isCounted, isLarge }: FlushInput,
 ): Job<TreeInfo> {
   const { tree, files, compression, tableBytes, host } = context;
   const accounting = new LiveAccounting(tree);
   const run = new RunWriter(files, tableBytes);
-  const liveBytes = memtable.valueBytesAbove(INLINE_VALUE_BYTES_MAX);
+  const liveBytes = rows.separatedBytes;
   const isRewritten = isLarge || (liveBytes > 0 && liveBytes < end.bytes * keptShareMin);
   const codec = isLarge ? compression : undefined;
   const valueLog = isRewritten ? new ValueLogWriter(files, codec, accounting, tableBytes) : undefined;
   const find = sequentialFinder(yield* context.tables.open(tree.runs), host.store);
-  let rows = 0;
+  let count = 0;
   let reads = host.fileReads;
-  for (const cursor = memtable.cursor(''); cursor.key !== undefined; cursor.next()) {
-    const { key, row, value } = cursor;
-    const old = find(key);
-    if (old !== undefined) accounting.drop(key, old);
-    // Drop a deletion marker that shadows nothing.
-    if (value !== undefined || old?.isDeleted === false) {
-      const counted = value !== undefined && isCounted(key, value) ? 1 : 0;
-      if (valueLog !== undefined) yield* valueLog.add({ key, value, counted });
-      else {
-        const isSeparated = value !== undefined && value.length > INLINE_VALUE_BYTES_MAX;
-        const at = memtable.walOffsetOf(row);
-        const pointer = isSeparated ? { file: end.log, at, check: crc32(value), frameBytes: 0 } : undefined;
-        const bytes = run.add(key, value, pointer, counted);
-        if (value !== undefined) accounting.add(key, value.length, bytes, counted, pointer?.file);
+  for (let batch = yield* rows.nextBatch(); batch.length > 0; batch = yield* rows.nextBatch()) {
+    for (const row of batch) {
+      const key = rows.keyOf(row);
+      const value = rows.valueOf(row);
+      const old = find(key);
+      if (old !== undefined) accounting.drop(key, old);
+      // Drop a deletion marker that shadows nothing.
+      if (value !== undefined || old?.isDeleted === false) {
+        const counted = value !== undefined && isCounted(key, value) ? 1 : 0;
+        if (valueLog !== undefined) yield* valueLog.add({ key, value, counted });
+        else {
+          const isSeparated = value !== undefined && value.length > INLINE_VALUE_BYTES_MAX;
+          const at = rows.walOffsetOf(row);
+          const pointer = isSeparated ? { file: end.log, at, check: crc32(value), frameBytes: 0 } : undefined;
+          const bytes = run.add(key, value, pointer, counted);
+          if (value !== undefined) accounting.add(key, value.length, bytes, counted, pointer?.file);
+        }
       }
+      const read = host.fileReads - reads;
+      if (++count < rowsPerYield && read < readsPerYield) continue;
+      yield count * 4 + read * READ_COST;
+      count = 0;
+      reads = host.fileReads;
+      yield* (valueLog ?? run).drain();
     }
-    const read = host.fileReads - reads;
-    if (++rows < rowsPerYield && read < readsPerYield) continue;
-    yield rows * 4 + read * READ_COST;
-    rows = 0;
-    reads = host.fileReads;
-    yield* (valueLog ?? run).drain();
   }
   const { tables, valueLogFiles } =
     valueLog === undefined ? { tables: yield* run.finish(), valueLogFiles: [] } : yield* valueLog.finish();

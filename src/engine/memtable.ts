@@ -16,6 +16,7 @@ import { type IsBefore, mergeRowsInto, sortRows } from './ordered-keys.ts';
 import { PackedRows } from './packed-rows.ts';
 import { prefixOf } from './prefix.ts';
 import { lastingBytes, type WalBuffer } from './wal-buffers.ts';
+import type { RowLocations } from './worker-port.ts';
 
 /** The fields of a row, the first four in the order of `PackedRows.fill`. */
 const BUFFER = 1;
@@ -160,14 +161,17 @@ export class Memtable {
     return this.#bytesOf(row).subarray(at, at + length);
   }
 
-  /** Returns the total length of the values that are longer than `bytes`. */
-  valueBytesAbove(bytes: number): number {
-    let total = 0;
-    for (let row = 0; row < this.size; row++) {
-      const length = this.#rows.get(row, LENGTH) - 1;
-      if (length > bytes) total += length;
+  /** Returns where the rows lie in the WAL file, for the flush. */
+  locations(): RowLocations {
+    const offsets = new Uint32Array(this.size);
+    const keyLengths = new Uint32Array(this.size);
+    const valueLengths = new Int32Array(this.size);
+    for (let row = 0; row < offsets.length; row++) {
+      offsets[row] = this.walOffsetOf(row);
+      keyLengths[row] = this.#rows.get(row, KEY_LENGTH);
+      valueLengths[row] = this.#rows.get(row, LENGTH) - 1;
     }
-    return total;
+    return { offsets, keyLengths, valueLengths };
   }
 
   /** Returns the value's offset in the WAL file. */

@@ -1,6 +1,6 @@
 /**
- * A reusable one-block buffer for reads that bypass the block cache: compaction, lookups in key order, and
- * point reads in a large store. Caching blocks that are used once would evict useful ones and burden the
+ * A reusable one-block buffer for reads that bypass the block cache, such as point reads in a large store.
+ * Caching blocks that are used once would evict useful ones and burden the
  * garbage collector.
  */
 

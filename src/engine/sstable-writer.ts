@@ -50,12 +50,8 @@ export class SSTableWriter {
   /** Copies an encoded row from another SSTable. */
   copy(key: ByteString, { block, start, end }: SSTableRow): void {
     this.#begin(key);
-    const out = this.#block;
-    const length = end - start;
-    const at = out.length;
-    out.reserve(length);
-    for (let i = 0; i < length; i++) out.bytes[at + i] = block[start + i]!;
-    out.length = at + length;
+    const at = this.#block.length;
+    this.#block.raw(block.subarray(start, end));
     this.#end(at);
   }
 

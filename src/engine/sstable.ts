@@ -13,6 +13,7 @@ import { type Cache, cacheBaseOfFile } from './cache.ts';
 import { fileName } from './file-output.ts';
 import { FRAME_KIND, FrameScanner, readFrame, saltOf } from './frame.ts';
 import { SortedKeys } from './ordered-keys.ts';
+import type { ReadAhead } from './read-ahead.ts';
 import type { ScratchBlock } from './scratch-block.ts';
 import { BLOCK_EMPTY, compareKey, rowCountOf, rowStart, rowsBelow, SSTableRow } from './sstable-row.ts';
 
@@ -147,6 +148,16 @@ export class SSTable {
     if (into === undefined) this.#host.blocks.put(cacheKey, frame.payload, frame.payload.length);
     else into.hold(cacheKey, frame.payload);
     return frame.payload;
+  }
+
+  /** Like `block`, for a job that visits blocks in order. It bypasses the cache, and is valid until the next use of `reader`. */
+  blockInOrder(index: number, reader: ReadAhead): Uint8Array {
+    const at = this.#blocks.offsets[index]!;
+    if (this.damaged.size > 0 && this.damaged.has(at)) return this.reportDamage(at);
+    this.#host.fileReads++;
+    const range = { file: this.file, at, bytes: this.#blocks.bytes[index]! };
+    const frame = reader.frame(range, this.#salt, this.info.indexOffset);
+    return frame?.kind === FRAME_KIND.block ? frame.payload : this.reportDamage(at);
   }
 
   /** Marks a block as damaged and notifies the host. Returns an empty block to use in its place. */

@@ -42,7 +42,7 @@ export class TaskDispatcher {
 
   /** Flushes the memtable of a durable WAL file. @param onInstalled called once its rows are in the tree */
   *flush({ end, memtable }: UnflushedWal, onInstalled: () => void): Job {
-    const spec = { kind: 'flush', end } as const;
+    const spec = { kind: 'flush', end, locations: memtable.locations() } as const;
     let result = yield* this.#runTask(spec);
     // The memtable is still intact, so flush from memory.
     if (result.kind === 'log-damaged') result = yield* this.#runTask({ ...spec, rows: walRowsOf(memtable) });

@@ -35,11 +35,21 @@ export interface WalRow {
   readonly at: number;
 }
 
+/** Where the rows of a memtable lie in its WAL file. Each array has one element for each row. */
+export interface RowLocations {
+  /** The offsets of the values. A key directly precedes its value. */
+  readonly offsets: Uint32Array;
+  readonly keyLengths: Uint32Array;
+  /** -1 for a deletion. */
+  readonly valueLengths: Int32Array;
+}
+
 export type JobSpec =
   /** Flushes a durable WAL file. Its rows are read from the file unless `rows` is given. */
   | {
       readonly kind: 'flush';
       readonly end: WalEnd;
+      readonly locations: RowLocations;
       readonly rows?: readonly WalRow[];
     }
   | { readonly kind: 'compact'; readonly window: CompactionWindow }

@@ -11,17 +11,16 @@ import { Cache } from './cache.ts';
 import { compact } from './compaction.ts';
 import { fileName, OutputFiles } from './file-output.ts';
 import { flushMemtable, type IsCounted } from './flush.ts';
+import { FlushRows, loadWalFile, restoreWalRows } from './flush-rows.ts';
 import { type Job, JobRunner } from './job.ts';
 import type { JobContext } from './job-context.ts';
 import { valueLogFileName } from './manifest.ts';
-import type { Memtable } from './memtable.ts';
 import type { SSTableHost } from './sstable.ts';
 import { SSTABLE_BLOCK_BYTES } from './sstable-row.ts';
 import { TableCache } from './table-cache.ts';
 import { type Compression, ValueLogFile } from './value-log-file.ts';
 import { valueLogGc } from './value-log-gc.ts';
 import type { WalEnd } from './wal-format.ts';
-import { memtableOf, readWalFile } from './wal-reader.ts';
 import type { JobWorker, Task, TaskResult, WorkerReport } from './worker-port.ts';
 
 export interface LocalWorkerOptions {
@@ -142,13 +141,15 @@ export class LocalWorker implements JobWorker {
       const victims = spec.victims.map((info) => new ValueLogFile(info, open(valueLogFileName(info)), store));
       result = { kind: 'done', ...(yield* valueLogGc(context, victims, isLarge)) };
     } else {
-      const { end, rows } = spec;
-      const memtable =
-        rows === undefined
-          ? yield* this.#readWal(open(fileName('log', end.log)), store, end, tableBytes)
-          : memtableOf(rows, store, end);
-      if (memtable !== undefined) {
-        const next = yield* flushMemtable(context, { memtable, end, isCounted, isLarge });
+      const { end } = spec;
+      const memory = this.#memoryFor(end, tableBytes);
+      if (spec.rows !== undefined) restoreWalRows(spec.rows, memory);
+      if (
+        spec.rows !== undefined ||
+        (yield* loadWalFile(open(fileName('log', end.log)), store, end, memory))
+      ) {
+        const rows = yield* FlushRows.of(memory, spec.locations);
+        const next = yield* flushMemtable(context, { rows, end, isCounted, isLarge });
         result = { kind: 'done', tree: next, damagedFiles: [] };
       }
     }
@@ -156,15 +157,15 @@ export class LocalWorker implements JobWorker {
     running.result = result;
   }
 
-  #readWal(file: DiskFile, store: number, end: WalEnd, tableBytes: number): Job<Memtable | undefined> {
+  #memoryFor(end: WalEnd, tableBytes: number): Uint8Array {
     // WAL file sizes vary with their last commit. Do not retain the buffer for a file of twice the normal
     // size (normal is four SSTables).
     const bytes = Math.ceil(1.1 * end.bytes);
-    if (bytes > 8 * tableBytes) return readWalFile(file, store, end, new Uint8Array(end.bytes));
+    if (bytes > 8 * tableBytes) return new Uint8Array(end.bytes);
     // Not actually shared. V8 lets garbage grow in proportion to a thread's memory, but does not count a
     // SharedArrayBuffer.
     if (this.#walBuffer.length < end.bytes) this.#walBuffer = new Uint8Array(new SharedArrayBuffer(bytes));
-    return readWalFile(file, store, end, this.#walBuffer);
+    return this.#walBuffer;
   }
 
   #viewOf(store: number): Pick<JobContext, 'host' | 'tables'> {
