@@ -90,8 +90,8 @@ export const CROSS_SLOT_MUTANTS: readonly Mutant[] = [
   mutant(
     'groups-read-once',
     'a read across groups returns its first collect',
-    'src/node/logged/origin/snapshot-reads.ts',
-    'else if (isSame)',
+    'src/node/logged/origin/double-collect.ts',
+    'else if (this.#isSame)',
     'else if (true)',
   ),
   mutant(

@@ -8,6 +8,7 @@ const draft = 'src/node/logged/leader/draft.ts';
 const control = 'src/node/logged/leader/control.ts';
 const transfers = 'src/node/logged/leader/cross-group/transfers.ts';
 const latestRows = 'src/node/logged/leader/latest-rows.ts';
+const barriers = 'src/node/logged/origin/read-barriers.ts';
 
 export const GROUP_MUTANTS: readonly Mutant[] = [
   mutant(
@@ -130,11 +131,23 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
     'draft.dependsOn,',
     '0,',
   ),
+  {
+    name: 'position-not-awaited',
+    description: 'a follower reads its rows before it has applied the commit index',
+    patches: [
+      {
+        file: 'src/node/logged/origin/local-reads.ts',
+        original: 'replica.applied < index',
+        mutated: 'false',
+      },
+      { file: barriers, original: 'this.replica.applied < this.#index', mutated: 'false' },
+    ],
+  },
   mutant(
-    'position-not-awaited',
-    'a follower reads its rows before it has applied the commit index',
-    'src/node/logged/origin/local-reads.ts',
-    'replica.applied < index',
+    'barrier-not-awaited',
+    'a read behind a barrier does not wait for the entries up to its commit index',
+    barriers,
+    'this.replica.applied < this.#index',
     'false',
   ),
   mutant(

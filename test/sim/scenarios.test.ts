@@ -93,6 +93,7 @@ describe('scenarios', () => {
     ['deposed-leader-of-five', 'one-follower-confirms'],
     ['read-of-uncommitted-entry', 'uncommitted-row-read'],
     ['follower-behind-commit', 'position-not-awaited'],
+    ['barrier-behind-commit', 'barrier-not-awaited'],
     ['incomplete-replica', 'checkpoint-leaves-complete'],
     ['incomplete-replica', 'incompleteness-not-stored'],
     ['incomplete-replica', 'incomplete-replica-reads'],

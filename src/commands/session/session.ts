@@ -11,6 +11,7 @@ import { ConnectionOrder } from '../../node/api/connection-order.ts';
 import type { LogFields } from '../../ports/log.ts';
 import { type Account, OWNER } from '../../users/account.ts';
 import type { WatchedKey } from '../transactions/codec.ts';
+import type { BarrierQueue } from './barrier-queue.ts';
 import { ConnectionGate } from './connection-gate.ts';
 import { type OptionVariant, variantWith } from './option-variants.ts';
 import { type Footprint, PipelineOrder } from './pipeline-order.ts';
@@ -127,6 +128,8 @@ export class Session {
   #isBlocked = false;
   /** Ends the blocked command as if it had timed out, or with an error. Undefined for WAIT. */
   unblock: ((isError: boolean) => void) | undefined = undefined;
+  /** The reads that wait for a read barrier. It is created for the first. */
+  barrierQueue: BarrierQueue | undefined = undefined;
   /** Decides which commands may run concurrently. */
   readonly pipeline: PipelineOrder = new PipelineOrder((callback) => {
     if (this.link.whenWritable === undefined) callback();

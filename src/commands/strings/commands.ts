@@ -46,8 +46,8 @@ function get(call: Call): void {
 }
 
 /**
- * The fast path of GET, for a row that this node can read synchronously. It serves most GETs of a cache
- * workload.
+ * The fast path of GET, for a row that this node can read synchronously: at R=1, or behind a read barrier. It serves
+ * most GETs.
  */
 export function getFastPath(
   context: CommandContext,

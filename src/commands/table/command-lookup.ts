@@ -113,6 +113,7 @@ function prepare(
     isLogged: !flags.has('blocking') && !flags.has('no_auth') && !/^(wait|acl|config)/.test(fullName),
     selects: fullName === 'select' || fullName === 'reset',
     namesDatabase: fullName === 'copy' || fullName === 'move',
+    readsOneKey: readsOneKey(spec, fullName),
     takesPolicy:
       (spec.keys !== undefined && spec.keys.flags !== 'not_key') ||
       spec.categories.split(' ').includes('keyspace'),
@@ -144,4 +145,21 @@ function equalIgnoringCase(known: Uint8Array, name: Uint8Array): boolean {
     if (lower !== known[i]) return false;
   }
   return true;
+}
+
+/** The read commands of other groups run as transactions, or ask other nodes. */
+const rowReadingGroups: ReadonlySet<string> = new Set([
+  'string',
+  'bitmap',
+  'hash',
+  'list',
+  'set',
+  'sorted-set',
+]);
+
+function readsOneKey({ order, keys, group, flags }: CommandSpec, fullName: string): boolean {
+  const hasOneKey =
+    keys?.first === 1 && keys.last === 1 && keys.countAt === undefined && keys.after === undefined;
+  const isOfRow = rowReadingGroups.has(group) || ['ttl', 'pttl', 'type'].includes(fullName);
+  return order === 'read' && hasOneKey && isOfRow && !flags.includes('blocking');
 }

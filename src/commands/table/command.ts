@@ -215,6 +215,8 @@ export interface Command {
   readonly namesDatabase: boolean;
   /** Accesses data, so it accepts a policy override. */
   readonly takesPolicy: boolean;
+  /** Reads the value of one key, starting with its row, so it may wait for a read barrier. */
+  readonly readsOneKey: boolean;
 }
 
 /** Receives the reply, or `undefined` if none is to be sent (CLIENT REPLY OFF). */
@@ -286,6 +288,8 @@ export class Call implements Footprint {
   group: number = GROUP_NONE;
   #overlaps: boolean | undefined;
   requestId: RequestId | undefined;
+  /** The connection's options with the read barrier that the call has waited for. */
+  optionsWithBarrier: RequestOptions | undefined = undefined;
 
   constructor(
     runner: CallRunner,
@@ -390,7 +394,7 @@ export class Call implements Footprint {
 
   /** The request options from `DURE.WITH`, or else those of the connection. */
   get requestOptions(): RequestOptions {
-    const options = this.#override ?? this.session.requestOptions;
+    const options = this.#override ?? this.optionsWithBarrier ?? this.session.requestOptions;
     return this.mode === 'update' ? optionsOfUpdate(options) : options;
   }
 

@@ -22,6 +22,7 @@ import type { Topology, TopologyMember } from '../../topology/topology.ts';
 import type { ConnectionOrder } from './connection-order.ts';
 import type { KeyAccess, SizeLimit } from './eviction.ts';
 import type { PubSubApi } from './pubsub.ts';
+import type { ReadBarrier } from './read-barrier.ts';
 import type { RebalanceStats } from './rebalance-stats.ts';
 import type { RepairDone, RepairProgress, RepairRequest, RepairStats } from './repair.ts';
 import type { ScriptsApi } from './scripts.ts';
@@ -68,6 +69,8 @@ export interface RequestOptions {
   readonly spansSlots?: boolean;
   /** Requests with the same object, and with keys of one group, take effect in the order of their calls. */
   readonly order?: ConnectionOrder;
+  /** A barrier that has passed, and that `joinBarrier` returned for this very read. The read then needs no leader. */
+  readonly barrier?: ReadBarrier;
 }
 
 export const REQUEST_DEFAULTS: RequestOptions = {};
@@ -547,7 +550,12 @@ export interface NodeApi extends KeysApi {
   /** Calls `listener` now, and after each change of `entries`. */
   onMetadata(listener: (entries: ReadonlyMap<ByteString, Uint8Array>) => void): void;
   /**
-   * Fast path for a purely local read (R=1, and the row is available without waiting and durable). Returns
+   * Adds a read of the key to this iteration's barrier. Returns undefined if the read needs none, or if this node's rows
+   * are unlikely to serve it. The connection must have no other request in flight.
+   */
+  joinBarrier(key: ByteString, options: RequestOptions): ReadBarrier | undefined;
+  /**
+   * Fast path for a purely local read (R=1 or `options.barrier`, and the row is available without waiting). Returns
    * the live row, or null if the key does not exist. Returns undefined if the fast path does not apply or
    * fails; the caller then uses `read`.
    * @param isBrief the caller uses the row only until the next write, which may overwrite its bytes

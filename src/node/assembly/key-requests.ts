@@ -20,6 +20,7 @@ import type {
   WriteDone,
   WriteProgress,
 } from '../api/api.ts';
+import type { ReadBarrier } from '../api/read-barrier.ts';
 import type { RequestGate } from '../cluster/policies/request-gate.ts';
 import type { KeyEvents } from '../services/events/key-events.ts';
 import type { TrackingHandler } from '../services/tracking/tracking-handler.ts';
@@ -97,6 +98,11 @@ export class KeyRequests {
       return;
     }
     this.#lanes.laneOf(key, options).requests.reads.readValues(key, options, done);
+  }
+
+  joinBarrier(key: ByteString, options: RequestOptions): ReadBarrier | undefined {
+    if (this.#gate.holds(key, options)) return undefined;
+    return this.#lanes.laneOf(key, options).requests.reads.joinBarrier(key, options);
   }
 
   readNow(

@@ -52,6 +52,8 @@ export type Control =
     }
   /** Waits until the group has stopped serving the partitions that go to another, and has delivered their rows. */
   | { readonly type: 'release'; readonly to: number; readonly epoch: number }
+  /** See `row-lookups.ts`. */
+  | { readonly type: 'look-up' }
   /** Waits until the group is not paused, so that overlapping flushes cannot starve its requests. */
   | { readonly type: 'await-resume' }
   | { readonly type: 'pause'; readonly id: number; readonly timeoutMs: number }

@@ -18,6 +18,7 @@ import type { LaneScope } from '../../wire/messages.ts';
 import { FAMILY_GROUPS } from '../../wire/messages.ts';
 import type { FlushDone, RequestOptions, UpdateDone } from '../api/api.ts';
 import type { ReadOptions } from '../api/large-values.ts';
+import type { ReadBarrier } from '../api/read-barrier.ts';
 import type { LogsStatus } from '../api/status.ts';
 import type { FamilyHandler } from '../cluster/peers/handler.ts';
 import type { Link } from '../cluster/peers/link.ts';
@@ -404,6 +405,11 @@ export class Groups implements Environment, FamilyHandler {
     deadline?: number,
   ): void {
     this.#router.submit(lane, operation, options, done, deadline);
+  }
+
+  /** See `NodeApi.joinBarrier`. */
+  joinBarrier(lane: LoggedLane, key: ByteString, policy: Policy): ReadBarrier | undefined {
+    return this.#router.joinBarrier(lane, key, policy);
   }
 
   control(group: Group, control: Control, done: UpdateDone, options?: ControlOptions): void {

@@ -1,13 +1,16 @@
 /** The reads of one key. Each fetches the stored row, and answers with its value, its versions or its collection. */
 
 import type { ByteString } from '../../base/bytes.ts';
+import type { Policy } from '../../policy/policy.ts';
 import { Collection } from '../../rows/collection.ts';
-import { rowKeyOf } from '../../rows/key.ts';
+import { makeRowKey, rowKeyOf } from '../../rows/key.ts';
 import type { Row } from '../../rows/row.ts';
-import { lazyVersionsOfRow } from '../../rows/siblings.ts';
+import { isRowLive, rowExpireAt } from '../../rows/row.ts';
+import { isSiblingsRow, lazyVersionsOfRow } from '../../rows/siblings.ts';
 import { valuesOfRow } from '../../rows/values.ts';
 import type { CollectionDone, ReadDone, RequestOptions, ValuesDone, VersionsDone } from '../api/api.ts';
 import type { ReadOptions } from '../api/large-values.ts';
+import type { ReadBarrier } from '../api/read-barrier.ts';
 import { readOperation } from '../execution/operation.ts';
 import { answerWith, replyingWithRow, touch } from '../execution/read-replies.ts';
 import {
@@ -18,6 +21,7 @@ import {
 import { visibleFlushMark, visibleVersions } from '../execution/transactions/visible-value.ts';
 import type { ForwardedOptions } from '../leaderless/forwarding/forwarded-options.ts';
 import type { LeaderlessReads } from '../leaderless/reads.ts';
+import { rowBehindBarrier } from '../logged/origin/read-barriers.ts';
 import type { RequestLane } from './dependencies.ts';
 import type { PathChoice } from './path-choice.ts';
 import type { Updates } from './updates.ts';
@@ -49,6 +53,7 @@ export class Reads {
   ): void {
     const lane = this.#lane;
     const policy = lane.admission.policyOf(key, options, forwarded);
+    if (options.barrier !== undefined && this.#readBehindBarrier(key, policy, options, raw, done)) return;
     if (forwarded || !this.#paths.readsThroughLog(key, policy, options)) {
       this.#leaderless.read(key, options, forwarded, done, raw);
       return;
@@ -65,6 +70,53 @@ export class Reads {
     );
   }
 
+  /** See `NodeApi.joinBarrier`. A timeout of the caller's own would have to include the wait for the barrier. */
+  joinBarrier(key: ByteString, options: RequestOptions): ReadBarrier | undefined {
+    const lane = this.#lane;
+    const policy = lane.policies.of(key, options.policy);
+    if (options.timeoutMs !== undefined || !this.#paths.readsThroughLog(key, policy, options))
+      return undefined;
+    return lane.admission.refusal(key, false) === undefined
+      ? lane.groups.joinBarrier(lane, key, policy)
+      : undefined;
+  }
+
+  /** Returns false if the read must become a request after all. */
+  #readBehindBarrier(
+    key: ByteString,
+    policy: Policy,
+    options: ReadOptions,
+    raw: boolean,
+    done: ReadDone,
+  ): boolean {
+    const lane = this.#lane;
+    const rowKey = rowKeyOf(key);
+    const row = rowBehindBarrier(lane, rowKey, policy, options);
+    if (row === undefined) return false;
+    lane.counters.reads++;
+    replyingWithRow(
+      lane,
+      rowKey,
+      policy,
+      raw,
+      options.isUntouched !== true,
+      done,
+    )(undefined, row ?? undefined);
+    return true;
+  }
+
+  /** Like `#readBehindBarrier`, for `readNow`. */
+  #liveRowBehindBarrier(key: ByteString, policy: Policy, options: RequestOptions): Row | null | undefined {
+    const lane = this.#lane;
+    const rowKey = makeRowKey(key);
+    const row = rowBehindBarrier(lane, rowKey, policy, options);
+    if (row === undefined || (row !== null && isSiblingsRow(row))) return undefined;
+    lane.counters.reads++;
+    if (options.isUntouched !== true) touch(lane, rowKey, row);
+    // Read the clock only if the row can expire.
+    return row !== null && isRowLive(row, rowExpireAt(row) === 0 ? 0 : lane.wall()) ? row : null;
+  }
+
   /** See `NodeApi.readNow`. */
   readNow(
     key: ByteString,
@@ -74,6 +126,7 @@ export class Reads {
   ): Row | null | undefined {
     const { policies, admission, n } = this.#lane;
     const policy = policies.of(key, options.policy);
+    if (options.barrier !== undefined) return this.#liveRowBehindBarrier(key, policy, options);
     if ((policy.r > 1 && n > 1) || admission.refusal(key, false) !== undefined) return undefined;
     if (this.#paths.readsThroughLog(key, policy, options)) return undefined;
     return this.#leaderless.readNow(key, policy, options, isBrief, mayBlock);

@@ -22,6 +22,7 @@ import { unitOf } from '../layout.ts';
 import type { Delivery } from '../replica/entry.ts';
 import { parseObject, readRows, timeOfMark, timeOfRow } from '../replica/entry.ts';
 import type { GroupState } from '../replica/group-state.ts';
+import { lookUpRows } from '../row-lookups.ts';
 import { RECALLED } from './cross-group/borrower.ts';
 import { answerFetch } from './cross-group/owner-rows.ts';
 import type { Transfers } from './cross-group/transfers.ts';
@@ -85,6 +86,8 @@ export function* runControl(
       draft.coverLocalRows();
       yield* delivered(draft, draft.index, control.to);
       return null;
+    case 'look-up':
+      return lookUpRows(draft.environment, replica, rows, (unit) => leader.executor.loans.lender.count(unit));
     case 'await-resume':
       yield () => state.pauses.size === 0;
       return null;

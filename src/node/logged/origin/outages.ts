@@ -68,7 +68,7 @@ export class Outages {
   check(request: LogRequest, now: number): void {
     assert(request.phase === 'unsent', 'only a request that no leader is working on may leave the log');
     // A leader may have executed it, so it would run twice.
-    if (request.needsReceipt) return;
+    if (request.needsReceipt || this.#table.abandon(request)) return;
     const environment = this.#environment;
     const { search } = this.#table.streamOf(request.group!);
     const outage = this.#groupsNeededBy(request)
@@ -199,6 +199,7 @@ export class Outages {
 
   /** Ends a request at its deadline, or because the node stops. */
   expire(request: LogRequest, now: number): void {
+    if (this.#table.abandon(request)) return;
     const { lane } = request;
     const { interSiteRoundTripMs, inFlight, links } = lane;
     const group = this.#table.streams.get(request.group?.id ?? 0)?.search.group;

@@ -140,6 +140,12 @@ export class RequestTable implements Scheduled {
     }
   }
 
+  /** Ends a `shared` request without a result. Returns false for any other. */
+  abandon(request: LogRequest): boolean {
+    if (request.role === 'shared') this.finish(request, undefined);
+    return request.role === 'shared';
+  }
+
   finish(
     request: LogRequest,
     error: CodedError | undefined,

@@ -1,7 +1,9 @@
 /** A request at its origin, the node that received it from the client. */
 
 import { assert } from '../../../base/assert.ts';
+import { BYTES_EMPTY, bytesOf } from '../../../base/bytes.ts';
 import type { CodedError } from '../../../base/errors.ts';
+import type { Policy } from '../../../policy/policy.ts';
 import { quorumOf } from '../../../policy/policy.ts';
 import type { PlanCache } from '../../../quorum/plan.ts';
 import { slotOf } from '../../../ring/slots.ts';
@@ -9,10 +11,11 @@ import type { UpdateDone } from '../../api/api.ts';
 import type { ReadOptions } from '../../api/large-values.ts';
 import { extendedDeadline } from '../../execution/admission/admission.ts';
 import type { Operation } from '../../execution/operation.ts';
-import { bytesOfArguments } from '../../execution/operation.ts';
+import { bytesOfArguments, updateOperation } from '../../execution/operation.ts';
 import type { ReturnReason } from '../../execution/remote/returned-request.ts';
 import type { Transaction } from '../../execution/transactions/transaction.ts';
 import type { LoggedLane } from '../dependencies.ts';
+import type { Control } from '../environment.ts';
 import type { ResultTransfer } from '../large-results.ts';
 import type { Group } from '../layout.ts';
 
@@ -27,8 +30,10 @@ export type RequestMode = 'local' | 'read' | 'logged';
  * - `client`: a command, transaction or script.
  * - `part`: the read of one key, for a client's read of several groups.
  * - `control`: a `Control` request to one group.
+ * - `shared`: it serves many reads at once. It is abandoned unless a known leader answers promptly, and those reads then
+ *   become requests of their own, which search for a leader, fall back or fail.
  */
-export type RequestRole = 'client' | 'part' | 'control';
+export type RequestRole = 'client' | 'part' | 'control' | 'shared';
 
 /**
  * - `waiting`: for its connection's earlier requests, for `resumeAt`, or for the end of the iteration.
@@ -119,6 +124,8 @@ export class LogRequest {
   isAdmitted = false;
   /** It counts towards `limits.requestsMax`. */
   isCounted = false;
+  /** Of a barrier: the units of its reads. */
+  readUnits: readonly number[] | undefined = undefined;
   transfer: ResultTransfer | undefined = undefined;
 
   constructor(
@@ -199,4 +206,16 @@ export class LogRequest {
     } = this.operation;
     return Math.max(quorum, quorumOf(isReadOnly ? r : kind === 'write' ? w : Math.max(r, w), members.length));
   }
+}
+
+const controlPolicy: Policy = { r: 1, w: 1, strict: true };
+
+export function controlOperation(control: Control, rows: Uint8Array = BYTES_EMPTY): Operation {
+  const { type } = control;
+  const isReadOnly = type !== 'pause' && type !== 'resume' && type !== 'flush';
+  const args = [bytesOf(JSON.stringify(control)), rows];
+  return {
+    ...updateOperation('', controlPolicy, type, args, { isReadOnly }),
+    kind: 'control',
+  };
 }

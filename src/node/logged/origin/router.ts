@@ -9,24 +9,28 @@
  * | `connection-queue.ts` | the order of a connection |
  * | `flow-control.ts` | large values and slow disks |
  * | `stream.ts`, `leader-search.ts` | sending it to the leader, and again to the next one |
- * | `local-reads.ts`, `snapshot-reads.ts` | reads at the origin |
+ * | `local-reads.ts`, `snapshot-reads.ts`, `double-collect.ts` | reads at the origin |
+ * | `shared-requests.ts` | one request for many reads: `read-barriers.ts`, `shared-reads.ts` |
  * | `write-quorum.ts` | W above a majority |
  * | `evidence.ts`, `outages.ts` | what happens without a majority, and at the deadline |
  */
 
 import { assert } from '../../../base/assert.ts';
 import type { ByteString } from '../../../base/bytes.ts';
-import { BYTES_EMPTY, bytesOf } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import type { Ballot } from '../../../log/messages.ts';
 import type { Policy } from '../../../policy/policy.ts';
+import { slotOf } from '../../../ring/slots.ts';
 import type { UpdateDone, UpdateReply } from '../../api/api.ts';
 import type { ReadOptions } from '../../api/large-values.ts';
 import { LARGE_BYTES } from '../../api/large-values.ts';
 import { MajorityDownError } from '../../api/majority-down.ts';
+import type { ReadBarrier } from '../../api/read-barrier.ts';
+import { isHomeElsewhere } from '../../cluster/sites/site-choice.ts';
 import type { Operation } from '../../execution/operation.ts';
-import { readOperation, updateOperation } from '../../execution/operation.ts';
+import { readOperation } from '../../execution/operation.ts';
 import { RETURN_REASONS } from '../../execution/remote/returned-request.ts';
+import { mayReadCommittedRow } from '../committed-rows.ts';
 import type { GroupsContext } from '../context.ts';
 import type { LoggedLane } from '../dependencies.ts';
 import type { Control, ControlOptions, Environment } from '../environment.ts';
@@ -35,20 +39,19 @@ import type { Result } from '../messages.ts';
 import { errorOfValue } from '../messages.ts';
 import type { GroupReplica } from '../replica/group-replica.ts';
 import { waitsForEpoch } from './connection-queue.ts';
+import { DoubleCollect } from './double-collect.ts';
 import { admitLarge } from './flow-control.ts';
 import { GroupChoice } from './group-choice.ts';
 import { readLocally } from './local-reads.ts';
 import type { LogProgress } from './log-progress.ts';
 import { Outages } from './outages.ts';
 import type { RequestRole } from './request.ts';
-import { LogRequest } from './request.ts';
+import { controlOperation, LogRequest } from './request.ts';
 import type { Dispatcher } from './request-table.ts';
 import { RequestTable } from './request-table.ts';
-import { readAcrossGroups } from './snapshot-reads.ts';
+import { SharedRequests } from './shared-requests.ts';
 import type { Stream } from './stream.ts';
 import { awaitWriteQuorum } from './write-quorum.ts';
-
-const controlPolicy: Policy = { r: 1, w: 1, strict: true };
 
 export class Router implements Dispatcher {
   readonly #environment: Environment;
@@ -57,6 +60,7 @@ export class Router implements Dispatcher {
   readonly #table: RequestTable;
   readonly #choice: GroupChoice;
   readonly #outages: Outages;
+  readonly #shared: SharedRequests;
 
   constructor(environment: Environment, replicaOf: (group: Group) => GroupReplica | undefined) {
     this.#environment = environment;
@@ -65,6 +69,7 @@ export class Router implements Dispatcher {
     this.#table = new RequestTable(environment, this);
     this.#choice = new GroupChoice(environment, this.#table);
     this.#outages = new Outages(environment, this.#table);
+    this.#shared = new SharedRequests(environment, this.#table, this.#outages, replicaOf);
   }
 
   get streams(): ReadonlyMap<number, Stream> {
@@ -104,14 +109,16 @@ export class Router implements Dispatcher {
       this.#table.watch(request);
   }
 
+  /** See `NodeApi.joinBarrier`. */
+  joinBarrier(lane: LoggedLane, key: ByteString, policy: Policy): ReadBarrier | undefined {
+    if (!mayReadCommittedRow(lane, policy) || isHomeElsewhere(lane, key, policy)) return undefined;
+    const slot = slotOf(key);
+    const group = this.#environment.layout.ownerOf(lane.plans.of(slot));
+    return group && this.#shared.joinBarrier(lane, group, slot);
+  }
+
   control(group: Group, control: Control, done: UpdateDone, options: ControlOptions = {}): void {
-    const { type } = control;
-    const isReadOnly = type !== 'pause' && type !== 'resume' && type !== 'flush';
-    const args = [bytesOf(JSON.stringify(control)), options.rows ?? BYTES_EMPTY];
-    const operation: Operation = {
-      ...updateOperation('', controlPolicy, type, args, { isReadOnly }),
-      kind: 'control',
-    };
+    const operation = controlOperation(control, options.rows);
     const request = this.#newRequest('control', this.#environment.lane('cluster'), operation, options, done);
     request.group = group;
     request.mayReadLocally = false;
@@ -142,6 +149,7 @@ export class Router implements Dispatcher {
 
   dispatch(request: LogRequest): void {
     assert(request.phase === 'waiting', 'only a waiting request is dispatched');
+    if (this.#table.abandon(request)) return;
     const { previous, operation } = request;
     const now = this.#context.now();
     if (this.#context.inFlight.closed || now >= request.deadline) {
@@ -184,12 +192,12 @@ export class Router implements Dispatcher {
     }
   }
 
-  /** Reads the keys of several groups, each with a request of its own. */
+  /** Reads the keys of several groups. */
   #collect(request: LogRequest): void {
     const { lane, transaction } = request;
     assert(transaction !== undefined, 'a read across groups knows its keys');
     const options: ReadOptions = { isSmallOnly: true };
-    const read = (key: ByteString, done: UpdateDone): void => {
+    const readAlone = (key: ByteString, done: UpdateDone): void => {
       const onRow: UpdateDone = (...result) => {
         // Its deadline may have been extended. The request still needs time to run at the wide leader.
         if (request.options.timeoutMs === undefined)
@@ -202,12 +210,12 @@ export class Router implements Dispatcher {
     };
     request.moveTo('collecting');
     request.mayReadLocally = false;
-    readAcrossGroups(transaction, read, (error, reply) => {
+    new DoubleCollect(lane, transaction, this.#shared.reads, readAlone, (error, reply) => {
       request.isMajorityDown = error instanceof MajorityDownError;
       if (request.isMajorityDown) lane.counters.crossSlotWithoutMajority++;
       if (error === undefined && reply === undefined) this.#table.retry(request);
       else this.#table.finish(request, error, reply);
-    });
+    }).collect();
   }
 
   // Results.
@@ -218,7 +226,8 @@ export class Router implements Dispatcher {
   }
 
   onPosition(request: LogRequest, index: number): void {
-    readLocally(this.#table, request, this.#replicaOf(request.group!), index);
+    if (request.role === 'shared') this.#table.finish(request, undefined, index);
+    else readLocally(this.#table, request, this.#replicaOf(request.group!), index);
   }
 
   onResult(request: LogRequest, { status, value }: Result, progress: LogProgress): void {
@@ -281,6 +290,7 @@ export class Router implements Dispatcher {
 
   /** Fails all requests. The node must have closed its table of in-flight requests. */
   stop(): void {
+    this.#shared.stop();
     this.tick(this.#context.now());
     while (this.#table.hasReady) this.#table.run();
   }

@@ -5,11 +5,9 @@ import type { ByteString } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import { isSteps } from '../../../base/steps.ts';
 import type { Policy } from '../../../policy/policy.ts';
-import type { RowKey } from '../../../rows/key.ts';
 import { rowKeyOf, rowKeySlot } from '../../../rows/key.ts';
 import type { Row } from '../../../rows/row.ts';
-import { compareRowTimestamps } from '../../../rows/row.ts';
-import type { ListingRequests, UpdateDone, UpdateReply } from '../../api/api.ts';
+import type { ListingRequests, UpdateReply } from '../../api/api.ts';
 import { KeyNotLoaded, WouldBlock } from '../../api/api.ts';
 import type { ExecutionLane } from '../../execution/dependencies.ts';
 import type { Transaction } from '../../execution/transactions/transaction.ts';
@@ -19,10 +17,7 @@ import { comparesReplicas } from '../leader/latest-rows.ts';
 import type { GroupReplica } from '../replica/group-replica.ts';
 
 /** Returns a row, undefined for none, or `unknown`. */
-type RowSource = (rowKey: RowKey) => Row | undefined | 'unknown';
-
-/** A read across groups runs at the wide leader after so many collects. */
-const collectsMax = 4;
+type RowSource = (state: KeyState) => Row | undefined | 'unknown';
 
 class SnapshotKeys implements BatchKeys {
   readonly wall: number;
@@ -45,7 +40,7 @@ class SnapshotKeys implements BatchKeys {
 
   read(key: ByteString, policy: Policy): KeyState | undefined {
     const state = new KeyState(key, rowKeyOf(key), policy);
-    const row = comparesReplicas(policy, this.#lane) ? 'unknown' : this.#rowOf(state.rowKey);
+    const row = comparesReplicas(policy, this.#lane) ? 'unknown' : this.#rowOf(state);
     if (row === 'unknown') return undefined;
     state.row = row;
     this.#states.set(key, state);
@@ -89,7 +84,7 @@ export function runOnSnapshot(
  * @param unloggedCount `Replica.unloggedCount` before the commit index was requested
  */
 export function committedRows(replica: GroupReplica, lane: ExecutionLane, unloggedCount: number): RowSource {
-  return (rowKey) => {
+  return ({ rowKey }) => {
     const slot = rowKeySlot(rowKey);
     if (!replica.serves(lane, slot) || lane.replica.wouldBlock(rowKey, 'value')) return 'unknown';
     // Anti-entropy copies single rows ahead of the log, which would expose half of a transaction. So does the log of the
@@ -98,44 +93,4 @@ export function committedRows(replica: GroupReplica, lane: ExecutionLane, unlogg
       ? 'unknown'
       : lane.replica.current(rowKey);
   };
-}
-
-/**
- * Reads keys of several groups without loans. If two successive reads of all keys find the same versions, these existed
- * together (double collect: Afek et al. 1993).
- * @param done gets undefined as from `runOnSnapshot`
- */
-export function readAcrossGroups(
-  transaction: Transaction,
-  read: (key: ByteString, done: UpdateDone) => void,
-  done: (error: CodedError | undefined, reply: UpdateReply | undefined) => void,
-): void {
-  const collect = (before: ReadonlyMap<RowKey, Row | null> | undefined, count: number): void => {
-    const rows: Map<RowKey, Row | null> = new Map();
-    let failure: CodedError | undefined;
-    let isSame = before !== undefined;
-    let left = transaction.keys.length;
-    for (const key of transaction.keys) {
-      const rowKey = rowKeyOf(key);
-      read(key, (error, reply) => {
-        const row = reply as Row | null;
-        const earlier = before?.get(rowKey) ?? null;
-        failure ??= error;
-        isSame &&=
-          row === null || earlier === null ? row === earlier : compareRowTimestamps(row, earlier) === 0;
-        rows.set(rowKey, row);
-        if (--left > 0) return;
-        if (failure !== undefined) done(failure.code === 'pair-too-large' ? undefined : failure, undefined);
-        else if (isSame) {
-          const result = runOnSnapshot(transaction, (one) =>
-            rows.has(one) ? (rows.get(one) ?? undefined) : 'unknown',
-          );
-          if (result instanceof CodedError) done(result, undefined);
-          else done(undefined, result);
-        } else if (count < collectsMax) collect(rows, count + 1);
-        else done(undefined, undefined);
-      });
-    }
-  };
-  collect(undefined, 1);
 }

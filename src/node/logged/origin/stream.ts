@@ -160,7 +160,8 @@ export class Stream implements Scheduled {
       if (request.mode === 'local') {
         readsUpTo = Math.max(readsUpTo, request.number);
         this.#reads.push(request.number);
-        if (this.#environment.layout.groups.size > 1) readUnits.push(unitOf(request.lane, request.slot));
+        if (request.readUnits !== undefined) for (const unit of request.readUnits) readUnits.push(unit);
+        else if (this.#environment.layout.groups.size > 1) readUnits.push(unitOf(request.lane, request.slot));
       } else {
         request.attempts++;
         bytes += request.bytes;

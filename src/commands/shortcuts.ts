@@ -1,0 +1,183 @@
+/**
+ * Runs a command on one key without a `Call` and without pipeline ordering, if its connection has nothing else in flight. The
+ * command's fast path replies at once if no other node is needed. A read through the log first waits for a read barrier
+ * (`session/barrier-queue.ts`). Whatever is unusual takes the dispatcher's regular path.
+ */
+
+import type { ByteString } from '../base/bytes.ts';
+import { byteString } from '../base/bytes.ts';
+import { Slab } from '../base/slab.ts';
+import type { RequestOptions } from '../node/api/api.ts';
+import { KEY_BYTES_MAX } from '../node/api/api.ts';
+import type { ReadBarrier } from '../node/api/read-barrier.ts';
+import { copyArguments } from '../resp/feed.ts';
+import type { RespValue } from '../resp/value.ts';
+import { databasePrefix } from '../ring/databases.ts';
+import { internalErrorReply } from './error-replies.ts';
+import type { CallRecorder } from './monitoring/call-recorder.ts';
+import { admissionErrorOf } from './session/admission.ts';
+import type { WaitingRead } from './session/barrier-queue.ts';
+import { BarrierQueue } from './session/barrier-queue.ts';
+import type { Session } from './session/session.ts';
+import type { CallRunner, Command, CommandContext, Complete } from './table/command.ts';
+import { Call } from './table/command.ts';
+import { validateKey } from './table/key-specs.ts';
+
+/** Holds the arguments of waiting reads. */
+const slab = new Slab();
+
+export class Shortcuts {
+  readonly runner: CallRunner;
+  readonly #context: CommandContext;
+  readonly #recorder: CallRecorder;
+
+  constructor(runner: CallRunner, recorder: CallRecorder) {
+    this.runner = runner;
+    this.#context = runner.context;
+    this.#recorder = recorder;
+  }
+
+  /**
+   * Returns true if the command has been answered, or waits for a barrier.
+   * @param override the request options from `DURE.WITH`, if any
+   */
+  take(
+    session: Session,
+    command: Command,
+    args: readonly Uint8Array[],
+    override: RequestOptions | undefined,
+    complete: Complete,
+  ): boolean {
+    if ((command.fastPath === undefined && !command.readsOneKey) || !this.isPlain(session, command))
+      return false;
+    const key = keyOf(session, command, args);
+    if (key === undefined || (override !== undefined && session.account.permissions !== undefined))
+      return false;
+    const options = override ?? session.requestOptions;
+    const isFirst = session.barrierQueue?.isEmpty !== false;
+    if (isFirst && this.runFastPath(session, command, args, key, options, 0, complete)) return true;
+    if (!command.readsOneKey || override !== undefined) return false;
+    const barrier = this.#context.node.joinBarrier(key, options);
+    if (barrier === undefined) return false;
+    session.barrierQueue ??= new BarrierQueue();
+    session.barrierQueue.add(
+      new BarrierRead(this, session, command, copyArguments(args, slab), key, barrier, complete),
+      options,
+    );
+    return true;
+  }
+
+  /** Returns true if nothing about the connection or the node calls for the regular path. */
+  isPlain(session: Session, command: Command): boolean {
+    const { statistics, server } = this.#context;
+    if (session.pipeline.pending > 0 || session.replyMode !== 'on' || session.queued !== undefined)
+      return false;
+    if (session.tracking !== undefined || statistics.monitors.size > 0) return false;
+    return admissionErrorOf(session, command) === undefined && !server.isLoading;
+  }
+
+  /**
+   * Tries the command's fast path, and returns true if that replied.
+   * @param waitingSince in monotonic milliseconds; 0 if the command has not waited
+   */
+  runFastPath(
+    session: Session,
+    command: Command,
+    args: readonly Uint8Array[],
+    key: ByteString,
+    options: RequestOptions,
+    waitingSince: number,
+    complete: Complete,
+  ): boolean {
+    const context = this.#context;
+    const { statistics, node } = context;
+    if (command.fastPath === undefined) return false;
+    // The regular path reports and logs a denial.
+    const { permissions } = session.account;
+    if (permissions?.denialOf({ command, args, keys: [byteString(args[1]!)] }) !== undefined) return false;
+    const startedAt =
+      waitingSince === 0 && statistics.isTimedNext(command.index) ? node.monotonic() : waitingSince;
+    let reply: RespValue | undefined;
+    try {
+      reply = command.fastPath(context, session, options, key, args);
+    } catch (thrown) {
+      node.reportCommandFailure(command.fullName, thrown);
+      reply = internalErrorReply(!command.flags.has('readonly'));
+    }
+    if (reply === undefined) return false;
+    const isTimed = statistics.countCall(command.index);
+    if (isTimed || waitingSince > 0) {
+      const now = node.monotonic();
+      if (isTimed) statistics.recordLatency(command.index, now - startedAt);
+      if (waitingSince > 0) session.lastCommandAt = now;
+      this.#recorder.record({ session, command, args, keys: [key] }, reply, now - startedAt);
+    }
+    statistics.activity?.recordKey(key, false);
+    session.lastCommand = command.fullName;
+    complete(reply);
+    return true;
+  }
+}
+
+/** Returns the stored form of a command's key, or undefined if the key is invalid. */
+function keyOf({ database }: Session, command: Command, args: readonly Uint8Array[]): ByteString | undefined {
+  const bytes = args[command.spec.keys!.first]!;
+  if (bytes.length > KEY_BYTES_MAX) return undefined;
+  const named = byteString(bytes);
+  if (validateKey(named) !== undefined) return undefined;
+  return database === 0 ? named : databasePrefix(database) + named;
+}
+
+class BarrierRead implements WaitingRead {
+  readonly barrier: ReadBarrier;
+  readonly #shortcuts: Shortcuts;
+  readonly #session: Session;
+  readonly #command: Command;
+  readonly #args: readonly Uint8Array[];
+  readonly #key: ByteString;
+  readonly #complete: Complete;
+
+  constructor(
+    shortcuts: Shortcuts,
+    session: Session,
+    command: Command,
+    args: readonly Uint8Array[],
+    key: ByteString,
+    barrier: ReadBarrier,
+    complete: Complete,
+  ) {
+    this.barrier = barrier;
+    this.#shortcuts = shortcuts;
+    this.#session = session;
+    this.#command = command;
+    this.#args = args;
+    this.#key = key;
+    this.#complete = complete;
+  }
+
+  start(options: RequestOptions | undefined): boolean {
+    const shortcuts = this.#shortcuts;
+    const session = this.#session;
+    const command = this.#command;
+    const { openedAt } = this.barrier;
+    const isAnswered =
+      options !== undefined &&
+      shortcuts.isPlain(session, command) &&
+      shortcuts.runFastPath(session, command, this.#args, this.#key, options, openedAt, this.#complete);
+    if (!isAnswered) {
+      const call = new Call(
+        shortcuts.runner,
+        session,
+        command,
+        this.#args,
+        [this.#key],
+        undefined,
+        this.#complete,
+      );
+      call.optionsWithBarrier = options;
+      call.waitingSince = openedAt;
+      session.pipeline.enter(call);
+    }
+    return session.pipeline.pending === 0;
+  }
+}

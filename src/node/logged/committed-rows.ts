@@ -1,0 +1,56 @@
+/** Reads a replica's rows as of its committed log, for reads that share a request with others. */
+
+import { CodedError } from '../../base/errors.ts';
+import type { Policy } from '../../policy/policy.ts';
+import { readsThroughLog } from '../../policy/policy.ts';
+import type { RowKey } from '../../rows/key.ts';
+import { rowKeySlot } from '../../rows/key.ts';
+import type { Row } from '../../rows/row.ts';
+import { LARGE_BYTES } from '../api/large-values.ts';
+import type { LoggedLane } from './dependencies.ts';
+import { comparesReplicas } from './leader/latest-rows.ts';
+import type { GroupReplica } from './replica/group-replica.ts';
+
+/** Returns true if one up-to-date replica satisfies a read under this policy. */
+export function mayReadCommittedRow(lane: LoggedLane, policy: Policy): boolean {
+  return readsThroughLog(policy, lane.n) && !comparesReplicas(policy, lane);
+}
+
+/**
+ * Returns the stored row, or null if there is none. Returns undefined if the read needs a request of its own: the replica does
+ * not serve the key, or the row is on a slow disk, large or damaged.
+ */
+export function committedRowOf(
+  lane: LoggedLane,
+  replica: GroupReplica,
+  rowKey: RowKey,
+): Row | null | undefined {
+  const rows = lane.replica;
+  if (!replica.serves(lane, rowKeySlot(rowKey)) || rows.wouldBlock(rowKey, 'value')) return undefined;
+  if (lane.large.isActive && rows.sizeOf(rowKey) > LARGE_BYTES) return undefined;
+  try {
+    const row = rows.current(rowKey) ?? null;
+    if (row === null || row.length <= LARGE_BYTES) return row;
+    lane.large.recordLargeRow();
+  } catch (error) {
+    if (!(error instanceof CodedError)) throw error;
+  }
+  return undefined;
+}
+
+/**
+ * Like `committedRowOf`, if the timestamp suffices. The header is not verified, so it may only confirm a row that was. It is
+ * valid until the next call to the engine.
+ */
+export function committedHeaderOf(
+  lane: LoggedLane,
+  replica: GroupReplica,
+  rowKey: RowKey,
+): Row | null | undefined {
+  const rows = lane.replica;
+  if (!replica.serves(lane, rowKeySlot(rowKey)) || rows.wouldBlock(rowKey, 'header')) return undefined;
+  const header = rows.currentHeader(rowKey);
+  // An unreadable row has no header either, and only a full read tells it from an absent one.
+  if (header === undefined) return committedRowOf(lane, replica, rowKey);
+  return rows.isFlushed(rowKey, header) ? null : header;
+}

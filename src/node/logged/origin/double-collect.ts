@@ -1,0 +1,124 @@
+/**
+ * Reads keys of several groups without loans. If two successive reads of all keys find the same versions, these existed
+ * together (double collect: Afek et al. 1993).
+ */
+
+import type { ByteString } from '../../../base/bytes.ts';
+import { CodedError } from '../../../base/errors.ts';
+import type { RowKey } from '../../../rows/key.ts';
+import { makeRowKey } from '../../../rows/key.ts';
+import type { Row } from '../../../rows/row.ts';
+import { compareRowTimestamps, ROW_HEADER_BYTES } from '../../../rows/row.ts';
+import type { UpdateDone, UpdateReply } from '../../api/api.ts';
+import type { Transaction } from '../../execution/transactions/transaction.ts';
+import type { LoggedLane } from '../dependencies.ts';
+import type { RowReceiver, SharedReads } from './shared-reads.ts';
+import { runOnSnapshot } from './snapshot-reads.ts';
+
+/** A read across groups runs at the wide leader after so many collects. */
+const collectsMax = 4;
+
+/** Reads one key with a request of its own. */
+export type ReadAlone = (key: ByteString, done: UpdateDone) => void;
+
+/** @param reply undefined as from `runOnSnapshot` */
+export type CollectDone = (error: CodedError | undefined, reply: UpdateReply | undefined) => void;
+
+export class DoubleCollect implements RowReceiver {
+  readonly #lane: LoggedLane;
+  readonly #transaction: Transaction;
+  readonly #rowKeys: readonly RowKey[];
+  readonly #shared: SharedReads;
+  readonly #readAlone: ReadAlone;
+  readonly #done: CollectDone;
+  /** The number of collects that have begun. */
+  #count = 0;
+  /** The latest version of each key, in their order. After a change it may be only a header, until the next collect. */
+  readonly #rows: (Row | null)[];
+  /** The current collect has found only versions that the one before had. */
+  #isSame = false;
+  #left = 0;
+  #failure: CodedError | undefined = undefined;
+
+  constructor(
+    lane: LoggedLane,
+    transaction: Transaction,
+    shared: SharedReads,
+    readAlone: ReadAlone,
+    done: CollectDone,
+  ) {
+    this.#lane = lane;
+    this.#transaction = transaction;
+    this.#rowKeys = transaction.keys.map(makeRowKey);
+    this.#rows = new Array(transaction.keys.length).fill(null);
+    this.#shared = shared;
+    this.#readAlone = readAlone;
+    this.#done = done;
+  }
+
+  /** The second collect usually confirms the first, so it needs only timestamps. */
+  get #isHeaderEnough(): boolean {
+    return this.#count === 2;
+  }
+
+  collect(): void {
+    const lane = this.#lane;
+    const transaction = this.#transaction;
+    const { keys } = transaction;
+    this.#isSame = ++this.#count > 1;
+    this.#left = keys.length;
+    const isHeaderEnough = this.#isHeaderEnough;
+    for (let position = 0; position < keys.length; position++) {
+      const key = keys[position]!;
+      const wanted = { lane, rowKey: this.#rowKeys[position]!, isHeaderEnough, receiver: this, position };
+      if (!this.#shared.add(wanted, key, transaction.policyOf(key))) this.receive(position, undefined);
+    }
+  }
+
+  receive(position: number, row: Row | null | undefined): void {
+    if (row !== undefined) {
+      const isSame = isSameVersion(row, this.#rows[position]!);
+      this.#isSame &&= isSame;
+      // The engine reuses the memory of a header.
+      if (!this.#isHeaderEnough) this.#rows[position] = row;
+      else if (!isSame) this.#rows[position] = row && Uint8Array.from(row.subarray(0, ROW_HEADER_BYTES));
+      if (--this.#left === 0) this.#compare();
+      return;
+    }
+    this.#readAlone(this.#transaction.keys[position]!, (error, reply) => {
+      this.#failure ??= error;
+      this.receive(position, reply as Row | null);
+    });
+  }
+
+  #compare(): void {
+    const failure = this.#failure;
+    if (failure !== undefined) this.#done(failure.code === 'pair-too-large' ? undefined : failure, undefined);
+    else if (this.#isSame) this.#run();
+    else if (this.#count < collectsMax) this.collect();
+    else this.#done(undefined, undefined);
+  }
+
+  #run(): void {
+    const rows = this.#rows;
+    const { keys } = this.#transaction;
+    // A command usually asks for its keys in their order.
+    let next = 0;
+    let positions: Map<ByteString, number> | undefined;
+    const positionOf = (key: ByteString): number | undefined => {
+      if (keys[next] === key) return next++;
+      positions ??= new Map(keys.map((each, at) => [each, at]));
+      return positions.get(key);
+    };
+    const result = runOnSnapshot(this.#transaction, ({ key }) => {
+      const position = positionOf(key);
+      return position === undefined ? 'unknown' : (rows[position] ?? undefined);
+    });
+    if (result instanceof CodedError) this.#done(result, undefined);
+    else this.#done(undefined, result);
+  }
+}
+
+function isSameVersion(a: Row | null, b: Row | null): boolean {
+  return a === null || b === null ? a === b : compareRowTimestamps(a, b) === 0;
+}

@@ -1,0 +1,120 @@
+/**
+ * Lets the reads of one iteration wait for a group's commit index together, and then read this node's rows. Such a read has no
+ * request object, deadline or place in a stream. Only the barrier has, and it is abandoned as soon as anything is wrong. See
+ * "A read" in docs/internals/consensus.md.
+ */
+
+import { assert } from '../../../base/assert.ts';
+import type { Policy } from '../../../policy/policy.ts';
+import type { RowKey } from '../../../rows/key.ts';
+import type { Row } from '../../../rows/row.ts';
+import type { RequestOptions } from '../../api/api.ts';
+import type { BarrierWaiter, ReadBarrier } from '../../api/read-barrier.ts';
+import { committedHeaderOf, committedRowOf, mayReadCommittedRow } from '../committed-rows.ts';
+import type { LoggedLane } from '../dependencies.ts';
+import type { Environment, Scheduled } from '../environment.ts';
+import type { Group } from '../layout.ts';
+import { unitOf } from '../layout.ts';
+import type { GroupReplica } from '../replica/group-replica.ts';
+
+/** Sends the question of a barrier. */
+export interface BarrierSender {
+  /** @param done gets the commit index, or undefined if no leader has named it promptly */
+  askPosition(group: Group, units: readonly number[], done: (index: number | undefined) => void): void;
+}
+
+export class GroupBarrier implements ReadBarrier {
+  state: ReadBarrier['state'] = 'open';
+  readonly openedAt: number;
+  readonly replica: GroupReplica;
+  /** The number of its reads, and with several groups the unit of each; see `RequestBatch.readUnits`. */
+  reads = 0;
+  readonly units: number[] = [];
+  #index = 0;
+  #waiters: BarrierWaiter[] = [];
+
+  constructor(replica: GroupReplica, now: number) {
+    this.openedAt = now;
+    this.replica = replica;
+  }
+
+  addWaiter(waiter: BarrierWaiter): void {
+    assert(this.state === 'open', 'a read joins a barrier only before its question is sent');
+    this.#waiters.push(waiter);
+  }
+
+  /** @param index undefined if the barrier has failed */
+  end(index: number | undefined): void {
+    assert(this.state === 'asked', 'a barrier ends once');
+    const waiters = this.#waiters;
+    this.#waiters = [];
+    this.#index = index ?? 0;
+    this.state = index === undefined ? 'failed' : 'passed';
+    for (const waiter of waiters) waiter.barrierEnded();
+  }
+
+  /** See `committedRowOf`. */
+  rowOf(lane: LoggedLane, rowKey: RowKey, isHeaderEnough = false): Row | null | undefined {
+    if (this.state !== 'passed' || this.replica.applied < this.#index) return undefined;
+    return (isHeaderEnough ? committedHeaderOf : committedRowOf)(lane, this.replica, rowKey);
+  }
+}
+
+export class ReadBarriers implements Scheduled {
+  isScheduled = false;
+  readonly #environment: Environment;
+  readonly #sender: BarrierSender;
+  /** At most one for each replica. They are few, so a search is faster than a map. */
+  #open: GroupBarrier[] = [];
+
+  constructor(environment: Environment, sender: BarrierSender) {
+    this.#environment = environment;
+    this.#sender = sender;
+  }
+
+  /** Returns the open barrier of a replica, for one more read. That counts as a request in flight until the barrier ends. */
+  join(lane: LoggedLane, replica: GroupReplica, slot: number): GroupBarrier {
+    const barrier = this.#openBarrierOf(replica);
+    barrier.reads++;
+    lane.inFlight.sharedCount++;
+    if (this.#environment.layout.groups.size > 1) barrier.units.push(unitOf(lane, slot));
+    return barrier;
+  }
+
+  #openBarrierOf(replica: GroupReplica): GroupBarrier {
+    for (const barrier of this.#open) if (barrier.replica === replica) return barrier;
+    const barrier = new GroupBarrier(replica, this.#environment.context.now());
+    this.#open.push(barrier);
+    this.#environment.schedule(this);
+    return barrier;
+  }
+
+  /**
+   * Closes the barriers, and asks their leaders. A read that arrives later must wait for another question, because the answer
+   * to this one may predate a write that was acknowledged before that read began.
+   */
+  run(): void {
+    const { inFlight } = this.#environment.context;
+    const barriers = this.#open;
+    this.#open = [];
+    for (const barrier of barriers) barrier.state = 'asked';
+    for (const barrier of barriers) {
+      this.#sender.askPosition(barrier.replica.group, barrier.units, (index) => {
+        inFlight.sharedCount -= barrier.reads;
+        barrier.end(index);
+      });
+    }
+  }
+}
+
+/** Returns the row of a read whose `options.barrier` is set; see `committedRowOf`. */
+export function rowBehindBarrier(
+  lane: LoggedLane,
+  rowKey: RowKey,
+  policy: Policy,
+  { barrier, order }: RequestOptions,
+): Row | null | undefined {
+  // The policy may have changed since the read joined. And a read must not overtake a request of its connection.
+  if (!mayReadCommittedRow(lane, policy) || (order?.requests ?? 0) > 0) return undefined;
+  return (barrier as GroupBarrier).rowOf(lane, rowKey);
+}

@@ -1,0 +1,124 @@
+/**
+ * Fetches the rows of all reads across groups (`snapshot-reads.ts`) with one request for each group and iteration: a read
+ * barrier if this node is a replica, and otherwise a `look-up` at the leader.
+ */
+
+import type { ByteString } from '../../../base/bytes.ts';
+import { ByteReader, transientWriter } from '../../../base/bytes.ts';
+import { CodedError } from '../../../base/errors.ts';
+import type { Policy } from '../../../policy/policy.ts';
+import type { RowKey } from '../../../rows/key.ts';
+import { rowKeySlot } from '../../../rows/key.ts';
+import type { Row } from '../../../rows/row.ts';
+import { isHomeElsewhere } from '../../cluster/sites/site-choice.ts';
+import { mayReadCommittedRow } from '../committed-rows.ts';
+import type { LoggedLane } from '../dependencies.ts';
+import type { Environment, Scheduled } from '../environment.ts';
+import type { Group } from '../layout.ts';
+import { LOOK_UP_VERSION, readLookup, writeLookup } from '../row-lookups.ts';
+import type { GroupBarrier } from './read-barriers.ts';
+
+/** Receives a row as from `committedRowOf`. After undefined, the key needs a request of its own. */
+export interface RowReceiver {
+  receive(position: number, row: Row | null | undefined): void;
+}
+
+/** The requests that this file needs. Each is abandoned unless a leader answers promptly. */
+export interface SharedSender {
+  /** Returns the open barrier that can serve a read of the slot, if there is one. */
+  joinBarrier(lane: LoggedLane, group: Group, slot: number): GroupBarrier | undefined;
+  /** Returns true if a group has a known leader nearby. */
+  isPrompt(group: Group): boolean;
+  lookUp(group: Group, request: Uint8Array, done: (reply: Uint8Array | undefined) => void): void;
+}
+
+/** The most keys of one `look-up`, so that ordinary values fit into its reply. */
+const lookupKeysMax = 128;
+
+export interface WantedRow {
+  readonly lane: LoggedLane;
+  readonly rowKey: RowKey;
+  readonly isHeaderEnough: boolean;
+  readonly receiver: RowReceiver;
+  readonly position: number;
+}
+
+export class SharedReads implements Scheduled {
+  isScheduled = false;
+  readonly #environment: Environment;
+  readonly #sender: SharedSender;
+  /** The rows that this iteration wants, by the request that they wait for. */
+  #local: Map<GroupBarrier, WantedRow[]> = new Map();
+  #remote: Map<Group, WantedRow[]> = new Map();
+
+  constructor(environment: Environment, sender: SharedSender) {
+    this.#environment = environment;
+    this.#sender = sender;
+  }
+
+  /** Returns false if the key needs a request of its own. Otherwise the receiver is called later. */
+  add(wanted: WantedRow, key: ByteString, policy: Policy): boolean {
+    const { lane, rowKey } = wanted;
+    const { layout, context } = this.#environment;
+    const slot = rowKeySlot(rowKey);
+    const group = layout.ownerOf(lane.plans.of(slot));
+    if (group === undefined || !mayReadCommittedRow(lane, policy) || isHomeElsewhere(lane, key, policy))
+      return false;
+    const barrier = this.#sender.joinBarrier(lane, group, slot);
+    if (barrier !== undefined) (this.#local.get(barrier) ?? this.#waitFor(barrier)).push(wanted);
+    else {
+      let rows = this.#remote.get(group);
+      if (rows === undefined) {
+        if (context.links.lowestVersion < LOOK_UP_VERSION || !this.#sender.isPrompt(group)) return false;
+        rows = [];
+        this.#remote.set(group, rows);
+        this.#environment.schedule(this);
+      }
+      rows.push(wanted);
+    }
+    return true;
+  }
+
+  #waitFor(barrier: GroupBarrier): WantedRow[] {
+    const rows: WantedRow[] = [];
+    this.#local.set(barrier, rows);
+    barrier.addWaiter({
+      barrierEnded: () => {
+        this.#local.delete(barrier);
+        for (const { lane, rowKey, isHeaderEnough, receiver, position } of rows)
+          receiver.receive(position, barrier.rowOf(lane, rowKey, isHeaderEnough));
+      },
+    });
+    return rows;
+  }
+
+  run(): void {
+    const remote = this.#remote;
+    this.#remote = new Map();
+    for (const [group, rows] of remote)
+      for (let at = 0; at < rows.length; at += lookupKeysMax)
+        this.#lookUp(group, rows.slice(at, at + lookupKeysMax));
+  }
+
+  #lookUp(group: Group, rows: readonly WantedRow[]): void {
+    const writer = transientWriter(32 * rows.length);
+    for (const { lane, rowKey, isHeaderEnough } of rows) writeLookup(writer, lane, rowKey, isHeaderEnough);
+    this.#sender.lookUp(group, writer.view(), (reply) => {
+      const found = reply && rowsOfReply(reply, rows.length);
+      for (const [at, { receiver, position }] of rows.entries()) receiver.receive(position, found?.[at]);
+    });
+  }
+}
+
+/** Returns undefined if the reply is malformed. */
+function rowsOfReply(reply: Uint8Array, count: number): readonly (Row | null | undefined)[] | undefined {
+  const reader = new ByteReader(reply);
+  const rows: (Row | null | undefined)[] = [];
+  try {
+    while (rows.length < count) rows.push(readLookup(reader));
+    return rows;
+  } catch (error) {
+    if (!(error instanceof CodedError)) throw error;
+    return undefined;
+  }
+}

@@ -1,0 +1,131 @@
+/** Reads that share one request: behind a read barrier, and across groups. */
+
+import assert from 'node:assert/strict';
+import { describe, it, type TestContext } from 'node:test';
+import { LARGE_BYTES } from '../../../../src/node/api/large-values.ts';
+import { Stream } from '../../../../src/node/logged/origin/stream.ts';
+import { PumpedCluster, type PumpedOptions } from '../../../support/pumped-cluster.ts';
+import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
+import { leaderOf } from '../../../support/pumped-logs.ts';
+import { OPERATIONS } from '../../../support/scripts.ts';
+
+function begin(options: PumpedOptions = {}) {
+  const cluster = new PumpedCluster({ updates: OPERATIONS, crossSlot: 'atomic', ...options });
+  const at = (id: string) => new PumpedClient(cluster, id);
+  const keys = Array.from({ length: 40 }, (_, index) => `key${index}`);
+  for (const id of cluster.ids) for (const key of keys) at(id).askAndWait(`SET ${key} ${key}`);
+  cluster.advance(100);
+  const leader = leaderOf(cluster, 'key0')!;
+  const follower = cluster.ids.find((id) => id !== leader)!;
+  return { cluster, at, keys, leader, follower };
+}
+
+/** Returns a function that counts the requests which have entered a stream since this call. */
+function countRequests(t: TestContext): () => number {
+  const { mock } = t.mock.method(Stream.prototype, 'add');
+  return () => mock.callCount();
+}
+
+const bulk = (text: string) => `$${text.length}|${text}|`;
+
+describe('a read barrier', () => {
+  it('is the only request of all reads of an iteration', (t) => {
+    const { cluster, at, keys, follower } = begin();
+    at(follower).askAndWait('HSET hash field value');
+    const requests = countRequests(t);
+    const pipelined = at(follower);
+    const gets = keys.map((key) => pipelined.send(`GET ${key}`));
+    const others = ['HGET hash field', 'STRLEN key10', 'GET absent', 'GET hash'].map((line) =>
+      at(follower).send(line),
+    );
+    cluster.pump();
+    assert.deepEqual(gets.map(shown), keys.map(bulk));
+    assert.deepEqual(others.slice(0, 3).map(shown), [bulk('value'), ':5|', '$-1|']);
+    assert.match(shown(others[3]!), /^-WRONGTYPE/);
+    assert.equal(requests(), 1);
+    cluster.finish();
+  });
+
+  it('takes no read that arrives after its question has left', (t) => {
+    const { cluster, at, follower } = begin();
+    const requests = countRequests(t);
+    const first = at(follower).send('GET key0');
+    cluster.endIteration(follower);
+    const second = at(follower).send('GET key1');
+    cluster.pump();
+    assert.deepEqual([first, second].map(shown), [bulk('key0'), bulk('key1')]);
+    assert.equal(requests(), 2);
+    cluster.finish();
+  });
+
+  it('keeps the reads of a connection ahead of its later commands', () => {
+    const { cluster, at, follower } = begin();
+    const client = at(follower);
+    const lines = ['GET key0', 'SET key0 new', 'GET key0', 'SELECT 1', 'GET key0', 'NONSENSE', 'GET key0'];
+    const answers = lines.map((line) => client.send(line));
+    cluster.pump();
+    assert.deepEqual(
+      answers.map((answer) => shown(answer).slice(0, 8)),
+      [bulk('key0'), '+OK|', bulk('new'), '+OK|', '$-1|', '-ERR unk', '$-1|'],
+    );
+    cluster.finish();
+  });
+
+  it('serves no read behind one of its connection that has become a request', (t) => {
+    const { cluster, at, follower } = begin();
+    const large = 'v'.repeat(LARGE_BYTES + 1);
+    at(follower).askAndWait(['SET', 'large', large]);
+    const requests = countRequests(t);
+    const client = at(follower);
+    const answers = ['GET key0', 'GET large', 'GET key1'].map((line) => client.send(line));
+    cluster.advance(50);
+    assert.deepEqual(answers.map(shown), [bulk('key0'), bulk(large), bulk('key1')]);
+    assert.ok(requests() >= 3, 'the barrier, and a request for each of the last two reads');
+    cluster.finish();
+  });
+
+  it('leaves its reads to the next leader if this one dies', () => {
+    const { cluster, at, leader, follower } = begin();
+    const answer = at(follower).send('GET key0');
+    cluster.endIteration(follower);
+    cluster.kill(leader);
+    cluster.advance(1000);
+    assert.equal(shown(answer), bulk('key0'));
+    const { failuresDeadline, failuresQuorum, requestsInFlight } = cluster.node(follower).stats();
+    assert.deepEqual([failuresDeadline, failuresQuorum, requestsInFlight], [0, 0, 0]);
+  });
+
+  it('answers its reads when the node stops', () => {
+    const { cluster, at, follower } = begin();
+    const answer = at(follower).send('GET key0');
+    cluster.node(follower).stop();
+    assert.match(shown(answer), /^-/);
+  });
+});
+
+describe('reads across groups', () => {
+  it('share two requests for each group', (t) => {
+    const { cluster, at, keys } = begin({ nodes: 5 });
+    const requests = countRequests(t);
+    const lists = [0, 10, 20, 30].map((first) => [...keys.slice(first, first + 10), 'absent']);
+    const answers = lists.map((list) => at('n1').send(['MGET', ...list]));
+    cluster.pump();
+    assert.deepEqual(
+      answers.map(shown),
+      lists.map((list) => `*11|${list.slice(0, 10).map(bulk).join('')}$-1|`),
+    );
+    // The second collects of the four commands may begin in different iterations.
+    assert.ok(requests() <= 3 * cluster.node('n1').groups.layout.groups.size, `${requests()} requests`);
+    assert.equal(cluster.node('n1').stats().wideUpdates, 4);
+    assert.equal(Math.max(...cluster.ids.map((id) => cluster.node(id).stats().loans)), 0);
+    cluster.finish();
+  });
+
+  it('return values that exceed a shared reply', () => {
+    const { cluster, at, keys } = begin({ nodes: 5 });
+    const value = 'v'.repeat(200_000);
+    for (const key of keys) at('n1').askAndWait(['SET', key, value]);
+    assert.ok(at('n1').askAndWait(['MGET', ...keys]) === `*40|${bulk(value).repeat(40)}`);
+    cluster.finish();
+  });
+});
