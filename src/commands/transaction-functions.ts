@@ -59,6 +59,7 @@ import type { ScriptsContext } from './scripting/scripts-context.ts';
 import { needsServer } from './scripting/server-commands.ts';
 import type { ServerContext } from './server/server-context.ts';
 import { Session } from './session/session.ts';
+import { GET_VALUES, GET_VALUES_TRANSACTION } from './strings/get-values.ts';
 import {
   Call,
   type CallRunner,
@@ -575,6 +576,7 @@ export function transactionFunctionsOf(scripts: ScriptsContext): ReadonlyMap<str
     [SCRIPT_TRANSACTION, script],
     [CONDITIONAL_BATCH_TRANSACTION, batch],
     [BATCH_ONCE_TRANSACTION, batchOnceTransaction(batch)],
+    [GET_VALUES_TRANSACTION, GET_VALUES],
     [CLAIM_TRANSACTION, CLAIM],
     [LOAD_TRANSACTION, LOAD],
     ...commandTransactions,

@@ -17,6 +17,7 @@ import { LARGE_BYTES, type ReadOptions } from '../../node/api/large-values.ts';
 import { MajorityDownError } from '../../node/api/majority-down.ts';
 import { ErrorReply, type RespValue } from '../../resp/value.ts';
 import { slotOf } from '../../ring/slots.ts';
+import { GET_VALUES_TRANSACTION, GET_VALUES_VERSION } from '../strings/get-values.ts';
 import type { Call, Handler } from '../table/command.ts';
 import { sendTransaction } from '../transactions/send.ts';
 import {
@@ -40,6 +41,9 @@ const errorChanging = new CodedError(
   `the keys kept changing while they were read one by one, so there is no snapshot of them; name at most ${GROUP_KEYS_MAX} keys of one policy`,
 );
 
+/** A longer MGET runs as a command, in steps. */
+const usualKeysMax = 1024;
+
 /**
  * Executes a read-only call whose keys are in one slot, or satisfy `maySpanSlots`.
  * @param byKey the command's handler, which reads each key separately
@@ -53,16 +57,46 @@ export function readSnapshot(call: Call, byKey: Handler): void {
     // A transaction does not report expiry times, and a client that caches the values must be notified when
     // they expire.
     if (call.session.tracking !== undefined) for (const key of keys) node.read(key, silent(call), () => {});
-    sendTransaction([call], (error, replies) => {
-      const [reply] = replies;
-      const isRefused = error !== undefined && !(error instanceof MajorityDownError) && !isTooLarge(error);
-      if (isRefused && (error.code === 'internal' || !areInOneSlot(keys))) call.fail(error);
-      else if (error !== undefined) readValidated(call, byKey, error);
-      else {
-        countLookups(call, reply!);
-        call.reply(reply!);
-      }
-    });
+    if (isUsualMget(call)) sendMget(call, byKey);
+    else sendAsCommand(call, byKey);
+  }
+}
+
+function sendAsCommand(call: Call, byKey: Handler): void {
+  sendTransaction([call], (error, [reply]) => finishSnapshot(call, byKey, error, reply!));
+}
+
+/** Returns true for an MGET whose arguments are its stored keys, and that needs no events and no override of a policy. */
+function isUsualMget({ command, session, requestOptions, requestId, node, keys }: Call): boolean {
+  if (command.fullName !== 'mget' || session.database !== 0 || keys.length > usualKeysMax) return false;
+  const isPlain = requestOptions.policy === undefined && requestId === undefined && node.eventClasses === 0;
+  return isPlain && node.clusterVersion >= GET_VALUES_VERSION;
+}
+
+/** The call is not reported as `sent`, because large values take a second request. */
+function sendMget(call: Call, byKey: Handler): void {
+  const { keys, args, requestOptions } = call;
+  const options = { ...requestOptions, isReadOnly: true, spansSlots: !areInOneSlot(keys) };
+  call.readsAgain(true);
+  call.data.update(
+    keys[0]!,
+    GET_VALUES_TRANSACTION,
+    args.slice(1),
+    options,
+    call.guarded((error, values) => {
+      if (error === undefined && values === null) sendAsCommand(call, byKey);
+      else finishSnapshot(call, byKey, error, values as RespValue);
+    }),
+  );
+}
+
+function finishSnapshot(call: Call, byKey: Handler, error: CodedError | undefined, reply: RespValue): void {
+  const isRefused = error !== undefined && !(error instanceof MajorityDownError) && !isTooLarge(error);
+  if (isRefused && (error.code === 'internal' || !areInOneSlot(call.keys))) call.fail(error);
+  else if (error !== undefined) readValidated(call, byKey, error);
+  else {
+    countLookups(call, reply);
+    call.reply(reply);
   }
 }
 
