@@ -88,9 +88,9 @@ export function spaceTargets(
 }
 
 /**
- * A store is *large* when its live bytes exceed this many WAL files. Values are then long-lived, so a
- * memtable flush rewrites them in key order; otherwise a range scan would need a random read per value. Only
- * a large store compresses values.
+ * A store is *large* when its live bytes exceed this many WAL files, apart from those that it expects to be deleted. Values
+ * are then long-lived, so a memtable flush rewrites them in key order; otherwise a range scan would need a random read per
+ * value. Only a large store compresses values.
  */
 export const largeStoreWalFiles = 8;
 

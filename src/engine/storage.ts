@@ -168,6 +168,8 @@ export class EngineStorage implements Storage, Prefetcher, StorageInspector {
    * healthy, they would return.
    */
   #isSyncAwaited = false;
+  /** See `expectDeletions`. These bytes do not make a store large, which would have every flush compress all values. */
+  #shortLivedBytes = 0;
   #gets = 0;
   #getsFromFiles = 0;
   #stalls = 0;
@@ -211,11 +213,12 @@ export class EngineStorage implements Storage, Prefetcher, StorageInspector {
     this.#rowCache = new RowCache(rowCacheBytes, found.keys);
     this.#tree = found.tree;
     this.#finishRecovery = found.finishRecovery;
+    const largeBytes = options.largeBytes ?? largeStoreWalFiles * this.#walBytes;
     this.#dispatcher = new TaskDispatcher({
       tree: found.tree,
       worker: options.worker ?? new LocalWorker({ ...options, isCounted: this.#isCounted }),
       tableBytes: this.#walBytes / 4,
-      largeBytes: options.largeBytes ?? largeStoreWalFiles * this.#walBytes,
+      isLarge: () => found.tree.state.liveBytes - this.#shortLivedBytes > largeBytes,
       onProgress: (cost, hasMore) => this.#workDone(cost, hasMore),
     });
     this.#unflushed = [...found.logs].reverse();
@@ -340,6 +343,10 @@ export class EngineStorage implements Storage, Prefetcher, StorageInspector {
     this.#isSyncAwaited = true;
     if (this.#failure !== undefined) done(this.#failure);
     else this.#wal.durable(this.#wal.end.commit)(done);
+  }
+
+  expectDeletions(bytes: number): void {
+    this.#shortLivedBytes = bytes;
   }
 
   range(

@@ -16,8 +16,8 @@ export interface TaskDispatcherOptions {
   readonly worker: JobWorker;
   /** The target size of an SSTable. */
   readonly tableBytes: number;
-  /** Live bytes above which the store counts as large; see `largeStoreWalFiles`. */
-  readonly largeBytes: number;
+  /** See `largeStoreWalFiles`. */
+  readonly isLarge: () => boolean;
   /** See `WriteThrottle.recordProgress`. */
   readonly onProgress: (cost: number, hasMore: boolean) => void;
 }
@@ -93,11 +93,11 @@ export class TaskDispatcher {
   }
 
   #taskOf(spec: JobSpec): Task {
-    const { tree, tableBytes, largeBytes } = this.#options;
+    const { tree, tableBytes } = this.#options;
     const { store, info, fileNumberLeast } = tree;
     const storeBytes = tree.bytesDisk + (spec.kind === 'flush' ? spec.end.bytes : 0);
     const damaged = tree.tables.damagedIn(info.runs);
-    const isLarge = info.liveBytes > largeBytes;
+    const isLarge = this.#options.isLarge();
     return { spec, store, isLarge, tree: info, damaged, fileNumberLeast, tableBytes, storeBytes };
   }
 

@@ -225,6 +225,11 @@ export interface Storage {
    * `always`, it delays no later batch. Omitted by engines that write no files.
    */
   afterSync?(done: (error?: CodedError) => void): void;
+  /**
+   * Announces that about so many of the stored bytes will soon be deleted, which replaces the previous estimate. It affects only
+   * how the engine arranges its files. Omitted by engines that write none.
+   */
+  expectDeletions?(bytes: number): void;
   /** Stores one value synchronously. Omitted by engines that must wait for durability. */
   put?(key: ByteString, value: Uint8Array): void;
   /**

@@ -238,6 +238,15 @@ function batchTests({ settle, withEngine }: SuiteContext): void {
       }
     }));
 
+  it('keeps values whose deletion was announced', () =>
+    withEngine(async (engine) => {
+      const key = keyOf(5, 'k');
+      await engine.write([put(key, 'kept')]);
+      engine.storage.expectDeletions?.(2 ** 40);
+      await engine.write([put(keyOf(5, 'other'), 'v')]);
+      assert.equal(textOf(engine.storage.get(key)), 'kept');
+    }));
+
   it('makes a batch visible by the time it completes', () =>
     withEngine(async (engine) => {
       let left = 200;

@@ -13,9 +13,9 @@ const rows = 2000;
  * Writes rows out of order.
  * @returns the number of file reads per row of a range scan
  */
-function readsEach(largeBytes: number): number {
+function readsEach(largeBytes: number, shortLivedBytes = 0): number {
   const world = new EngineWorld(1, { logBytes: 128 * 1024, largeBytes });
-  world.open();
+  world.open().expectDeletions(shortLivedBytes);
   for (let i = 0; i < rows; i++) {
     const n = (i * 787) % rows;
     world.write([{ key: `key ${String(n).padStart(5, '0')}`, value: new Uint8Array(600).fill(n) }]);
@@ -37,4 +37,9 @@ test('a large store keeps values in key order', () => {
   const [large, small] = [readsEach(0), readsEach(Number.POSITIVE_INFINITY)];
   assert.ok(large < 0.25, `${large} reads per row`);
   assert.ok(small > 1, `${small} reads per row`);
+});
+
+test('bytes that will soon be deleted do not make a store large', () => {
+  const reads = readsEach(128 * 1024, 600 * rows);
+  assert.ok(reads > 1, `${reads} reads per row`);
 });

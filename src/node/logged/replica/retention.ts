@@ -61,6 +61,7 @@ export class Retention {
       this.newBytes = 0;
     }
     this.#evicted = evicted.index;
+    storage.expectDeletions?.(environment.retainedBytes);
     const { logBytesMax, memoryBudgetBytes, droppedEntriesMax = droppedEntriesMaxDefault } = context.limits;
     const bytesMax = logBytesMax ?? (storage.durable ? diskBytesMax : memoryBudgetBytes * memoryShareMax);
     const keepMs = storage.durable && hasPeers && !context.replica.waitsForDisk ? syncMs : 0;
@@ -95,5 +96,6 @@ export class Retention {
   clear(): void {
     for (const { bytes } of this.#segments) this.#environment.retainedBytes -= bytes;
     this.#segments = [];
+    this.#environment.storage.expectDeletions?.(this.#environment.retainedBytes);
   }
 }
