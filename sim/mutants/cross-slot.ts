@@ -137,6 +137,20 @@ export const CROSS_SLOT_MUTANTS: readonly Mutant[] = [
     '',
   ),
   mutant(
+    'overlay-read-after-fetch',
+    'the wide leader misses a row that is delivered while it fetches the key',
+    latestRows,
+    'pendingRows[at]',
+    'overlay.pendingRow(state.rowKey)',
+  ),
+  mutant(
+    'fetch-ignores-flush',
+    'an owner answers a fetch although it knows a flush that the borrower does not',
+    ownerRows,
+    'flushesBeyond(context.replica.flushes, known).length > 0',
+    'false',
+  ),
+  mutant(
     'logs-not-synced',
     'no leader syncs its log before another group acts on it',
     'src/node/logged/leader/log-sync.ts',

@@ -1,7 +1,8 @@
 /** Where the wide leader reads borrowed keys; see "Reading borrowed keys" in docs/internals/cross-slot.md. */
 
 import assert from 'node:assert/strict';
-import { describe, it } from 'node:test';
+import { describe, it, type TestContext } from 'node:test';
+import { loadMutant } from '../../../../sim/mutants/load.ts';
 import { ByteReader, ByteWriter } from '../../../../src/base/bytes.ts';
 import { TransactionView } from '../../../../src/node/execution/transactions/transaction-view.ts';
 import { QuorumRead } from '../../../../src/node/leaderless/quorum/quorum-read.ts';
@@ -10,8 +11,9 @@ import { Leader } from '../../../../src/node/logged/leader/leader.ts';
 import { flushesBeyond } from '../../../../src/node/logged/replica/group-state.ts';
 import { FlushMarks } from '../../../../src/replica/flush-marks.ts';
 import { slotOf, WIDE_SLOT } from '../../../../src/ring/slots.ts';
-import { rowKeyOf } from '../../../../src/rows/key.ts';
-import { PumpedCluster } from '../../../support/pumped-cluster.ts';
+import { type RowKey, rowKeyOf } from '../../../../src/rows/key.ts';
+import { nodesWithMutant } from '../../../support/mutant-nodes.ts';
+import { PumpedCluster, type PumpedOptions } from '../../../support/pumped-cluster.ts';
 import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
 import { advanceUntil, freeze } from '../../../support/pumped-faults.ts';
 import { leaderOf, replicaOf } from '../../../support/pumped-logs.ts';
@@ -23,8 +25,14 @@ const names = Array.from({ length: 1000 }, (_, number) => `key${number}`);
  * Five nodes. `near` is a key of the wide group. The wide leader's node is a follower for `stored`, whose leader is no member
  * of the wide group, and has no replica of `far`.
  */
-function begin() {
-  const cluster = new PumpedCluster({ nodes: 5, policy: 'PC/EC', updates: OPERATIONS, crossSlot: 'atomic' });
+function begin(options: PumpedOptions = {}) {
+  const cluster = new PumpedCluster({
+    nodes: 5,
+    policy: 'PC/EC',
+    updates: OPERATIONS,
+    crossSlot: 'atomic',
+    ...options,
+  });
   cluster.advance(50, 50);
   const { layout, lane } = cluster.node('n1').groups;
   const ownerOf = (slot: number) => layout.ownerOf(lane('cluster').plans.of(slot))!;
@@ -41,6 +49,18 @@ function begin() {
   return { cluster, wide, near, stored, far, at, increments, ownerOf };
 }
 
+/** Tests the result of a scenario, and that a mutant changes it. */
+function itGives(
+  name: string,
+  mutant: string,
+  expected: string,
+  run: (fixture: ReturnType<typeof begin>, t: TestContext) => string,
+): void {
+  it(name, (t) => assert.equal(run(begin(), t), expected));
+  it(`fails with the mutant ${mutant}`, async (t) =>
+    assert.notEqual(run(begin(await nodesWithMutant(mutant)), t), expected));
+}
+
 describe("a borrowed key that the wide leader's node stores", () => {
   it('is read there', (t) => {
     const { cluster, wide, stored, at, increments } = begin();
@@ -52,32 +72,50 @@ describe("a borrowed key that the wide leader's node stores", () => {
     cluster.finish();
   });
 
-  for (const entry of ['loan', 'last delivery']) {
-    it(`is not read there until the replica has applied the ${entry}`, (t) => {
-      const { cluster, wide, stored, at, increments } = begin();
-      const owner = leaderOf(cluster, stored)!;
-      const expected = entry === 'loan' ? '*2|:1|:6|' : '*2|:3|:3|';
-      if (entry !== 'loan') at(wide).askAndWait(...increments(stored));
+  itGives(
+    'is not read there until the replica has applied the loan',
+    'owner-replica-behind-loan',
+    '*2|:1|:6|',
+    ({ cluster, wide, stored, at, increments }, t) => {
+      at(wide).askAndWait(`SET ${stored} 4`);
       cluster.advance(50);
-      const lagging = t.mock.method(replicaOf(cluster, wide, stored), 'receive', () => {});
-      if (entry === 'loan') at(owner).askAndWait(`SET ${stored} 5`);
-      else at(wide).askAndWait(...increments(stored));
+      t.mock.method(replicaOf(cluster, wide, stored), 'receive', () => {});
+      at(leaderOf(cluster, stored)!).askAndWait(`SET ${stored} 5`);
       cluster.advance(50);
-      assert.equal(at(wide).askAndWait(...increments(stored)), expected);
-      lagging.mock.restore();
-      cluster.finish();
-    });
-  }
+      return at(wide).askAndWait(...increments(stored));
+    },
+  );
 
-  it('is not read there while the replica is incomplete', (t) => {
-    const { cluster, wide, stored, at, increments } = begin();
-    at(wide).askAndWait(...increments(stored));
-    cluster.advance(50);
-    const fetches = t.mock.method(OwnerRows.prototype, 'fetch');
-    replicaOf(cluster, wide, stored).markIncomplete();
-    assert.equal(at(wide).askAndWait(...increments(stored)), '*2|:2|:2|');
-    assert.equal(fetches.mock.callCount(), 1);
-  });
+  itGives(
+    'is not read there until the replica has applied the last delivery',
+    'owner-replica-behind-delivery',
+    '*2|:3|:3|',
+    ({ cluster, wide, stored, at, increments }, t) => {
+      at(wide).askAndWait(...increments(stored));
+      cluster.advance(50);
+      t.mock.method(replicaOf(cluster, wide, stored), 'receive', () => {});
+      at(wide).askAndWait(...increments(stored));
+      cluster.advance(50);
+      return at(wide).askAndWait(...increments(stored));
+    },
+  );
+
+  itGives(
+    'is not read there while the replica is incomplete',
+    'owner-replica-incomplete',
+    '*2|:2|:2|',
+    ({ cluster, wide, stored, at, increments }, t) => {
+      at(wide).askAndWait(...increments(stored));
+      cluster.advance(50);
+      const { replica } = cluster.node(wide).groups.context;
+      const current = replica.current.bind(replica);
+      t.mock.method(replica, 'current', (key: RowKey) =>
+        key === rowKeyOf(stored) ? undefined : current(key),
+      );
+      replicaOf(cluster, wide, stored).markIncomplete();
+      return at(wide).askAndWait(...increments(stored));
+    },
+  );
 });
 
 describe('borrowed keys of other nodes', () => {
@@ -107,30 +145,37 @@ describe('borrowed keys of other nodes', () => {
     cluster.finish();
   });
 
-  it('include a row that leaves the overlay during their fetch', (t) => {
-    const { cluster, wide, near, far, at, increments, ownerOf } = begin();
-    at(wide).askAndWait(`SET ${far} 1`, ...increments(`{${far}}a`));
-    cluster.advance(50);
-    const { overlay, executor } = cluster.node(wide).groups.members.get(ownerOf(WIDE_SLOT).id)!.leader!;
-    const old = cluster.node(leaderOf(cluster, far)!).groups.context.replica.current(rowKeyOf(far))!.slice();
-    // A new leader has neither a cache nor derivations, but has the undelivered rows.
-    t.mock.method(executor.loans, 'cacheOf', () => undefined);
-    cluster.hold(wide, leaderOf(cluster, far)!);
-    at(wide).askAndWait(`MSET ${near} 0 ${far} 5`);
-    overlay.clearDerivations();
-    const fetches = t.mock.method(OwnerRows.prototype, 'fetch', () => {});
-    const client = at(wide);
-    const answer = increments(far)
-      .map((line) => client.send(line))
-      .at(-1)!;
-    cluster.release(wide, leaderOf(cluster, far)!);
-    advanceUntil(cluster, () => overlay.get(rowKeyOf(far)) === undefined);
-    fetches.mock.calls[0]!.arguments[2]!([old]);
-    advanceUntil(cluster, () => !answer.pending);
-    assert.equal(shown(answer), '*2|:1|:6|');
-  });
+  itGives(
+    'include a row that leaves the overlay during their fetch',
+    'overlay-read-after-fetch',
+    '*2|:1|:6|',
+    ({ cluster, wide, near, far, at, increments, ownerOf }, t) => {
+      at(wide).askAndWait(`SET ${far} 1`, ...increments(`{${far}}a`));
+      cluster.advance(50);
+      const { overlay, executor } = cluster.node(wide).groups.members.get(ownerOf(WIDE_SLOT).id)!.leader!;
+      const old = cluster
+        .node(leaderOf(cluster, far)!)
+        .groups.context.replica.current(rowKeyOf(far))!
+        .slice();
+      // A new leader has neither a cache nor derivations, but has the undelivered rows.
+      t.mock.method(executor.loans, 'cacheOf', () => undefined);
+      cluster.hold(wide, leaderOf(cluster, far)!);
+      at(wide).askAndWait(`MSET ${near} 0 ${far} 5`);
+      overlay.clearDerivations();
+      const fetches = t.mock.method(executor.loans.ownerRows, 'fetch', () => {});
+      const client = at(wide);
+      const answer = increments(far)
+        .map((line) => client.send(line))
+        .at(-1)!;
+      cluster.release(wide, leaderOf(cluster, far)!);
+      advanceUntil(cluster, () => overlay.get(rowKeyOf(far)) === undefined);
+      fetches.mock.calls[0]!.arguments[2]!([old]);
+      advanceUntil(cluster, () => !answer.pending);
+      return shown(answer);
+    },
+  );
 
-  it('are withheld by an owner that is behind, or that knows a later flush', () => {
+  it('are withheld by an owner that is behind, or that knows a later flush', async () => {
     const { cluster, wide, far, at, ownerOf } = begin();
     assert.equal(at(wide).askAndWait('FLUSHALL'), '+OK|');
     cluster.advance(50);
@@ -145,6 +190,13 @@ describe('borrowed keys of other nodes', () => {
     assert.deepEqual(answerTo({}), [null]);
     assert.deepEqual(answerTo({ index: fetch.index + 1 }), []);
     assert.deepEqual(answerTo({ flushes: [] }), []);
+    const mutated = await loadMutant<{ answerFetch: typeof answerFetch }>(
+      'fetch-ignores-flush',
+      'src/node/logged/leader/cross-group/owner-rows.ts',
+    );
+    assert.deepEqual(mutated.answerFetch(draft, { ...fetch, flushes: [] }, new ByteReader(keys.view())), [
+      null,
+    ]);
   });
 
   it('do not make a transaction run twice that needs none of them', (t) => {
