@@ -43,12 +43,18 @@ export interface WantedRow {
   readonly position: number;
 }
 
+interface BarrierRows {
+  readonly barrier: GroupBarrier;
+  readonly rows: WantedRow[];
+}
+
 export class SharedReads implements Scheduled {
   isScheduled = false;
   readonly #environment: Environment;
   readonly #sender: SharedSender;
-  /** The rows that this iteration wants, by the request that they wait for. */
-  #local: Map<GroupBarrier, WantedRow[]> = new Map();
+  /** The rows that wait for a barrier. A long-lived map would keep them from being collected young (`young-map.ts`). */
+  #local: BarrierRows[] = [];
+  /** The rows that wait for this iteration's `look-up` of their group. */
   #remote: Map<Group, WantedRow[]> = new Map();
 
   constructor(environment: Environment, sender: SharedSender) {
@@ -65,7 +71,7 @@ export class SharedReads implements Scheduled {
     if (group === undefined || !mayReadCommittedRow(lane, policy) || isHomeElsewhere(lane, key, policy))
       return false;
     const barrier = this.#sender.joinBarrier(lane, group, slot);
-    if (barrier !== undefined) (this.#local.get(barrier) ?? this.#waitFor(barrier)).push(wanted);
+    if (barrier !== undefined) this.#rowsOf(barrier).push(wanted);
     else {
       let rows = this.#remote.get(group);
       if (rows === undefined) {
@@ -79,12 +85,13 @@ export class SharedReads implements Scheduled {
     return true;
   }
 
-  #waitFor(barrier: GroupBarrier): WantedRow[] {
+  #rowsOf(barrier: GroupBarrier): WantedRow[] {
+    for (const each of this.#local) if (each.barrier === barrier) return each.rows;
     const rows: WantedRow[] = [];
-    this.#local.set(barrier, rows);
+    this.#local.push({ barrier, rows });
     barrier.addWaiter({
       barrierEnded: () => {
-        this.#local.delete(barrier);
+        this.#local = this.#local.filter((each) => each.barrier !== barrier);
         for (const { lane, rowKey, isHeaderEnough, receiver, position } of rows)
           receiver.receive(position, barrier.rowOf(lane, rowKey, isHeaderEnough));
       },
