@@ -438,7 +438,6 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
   { mutant: 'names-not-synced', bias: { ...ENGINE, faultKinds: ['power'] } },
   { mutant: 'live-values-uncounted', bias: { ...ENGINE, faultKinds: ['crash'] } },
   { mutant: 'log-memory-reused', bias: { ...ENGINE, faultKinds: ['crash'] } },
-  { mutant: 'viewed-buffer-reused', bias: { ...ENGINE, faultKinds: ['crash'] } },
   { mutant: 'cache-name-reused', bias: { ...ENGINE, faultKinds: ['crash'] } },
   { mutant: 'lent-slot-runs-updates', bias: TRANSFERS },
   { mutant: 'read-without-loan', bias: TRANSFERS },

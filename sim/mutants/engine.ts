@@ -75,8 +75,8 @@ export const ENGINE_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'src/engine/write-ahead-log.ts',
-        original: 'this.#buffer = noBuffer;',
-        mutated: 'this.#buffer = permanentBuffer(this.#buffer.bytes, 0);',
+        original: 'this.#buffer = { bytes: new Uint8Array(0), base: 0 };',
+        mutated: 'this.#buffer = { bytes: this.#buffer.bytes, base: 0 };',
       },
     ],
   },
@@ -90,10 +90,5 @@ export const ENGINE_MUTANTS: readonly Mutant[] = [
         mutated: 'return (++filesOpened % 3) * 2 ** 26;',
       },
     ],
-  },
-  {
-    name: 'viewed-buffer-reused',
-    description: 'a WAL buffer is overwritten although a reader has a view of it',
-    patches: [{ file: 'src/engine/wal-buffers.ts', original: 'copyBytesLeft > 0 && ', mutated: '' }],
   },
 ];

@@ -1,6 +1,6 @@
 /**
  * The memtable: the newest version of each row in one unflushed WAL file. Keys and values are not copied;
- * they stay in the WAL's write buffers (`wal-buffers.ts`).
+ * they stay in the WAL's write buffers, which are never reused, so views of them remain valid.
  *
  * Point lookups use a hash index. For ordered access, rows are grouped by two-byte key prefix. A small group
  * is sorted only when it is scanned, so writes do not pay for ordering. A large one is sorted as it grows, since sorting it at
@@ -10,13 +10,18 @@
 import { type ByteString, byteString, isTextAt } from '../base/bytes.ts';
 import type { PackedKey } from '../base/packed-key.ts';
 import { RowIndex } from '../base/row-index.ts';
-import { VALUE_HEAD_BYTES } from '../ports/storage.ts';
 import type { Cursor } from './cursor.ts';
 import { type IsBefore, mergeRowsInto, sortRows } from './ordered-keys.ts';
 import { PackedRows } from './packed-rows.ts';
 import { prefixOf } from './prefix.ts';
-import { lastingBytes, type WalBuffer } from './wal-buffers.ts';
-import type { RowLocations } from './worker-port.ts';
+import type { RowLocations, WalRow } from './worker-port.ts';
+
+/** A buffer that holds part of a WAL file. */
+export interface WalBuffer {
+  readonly bytes: Uint8Array;
+  /** The file offset of its first byte. */
+  readonly base: number;
+}
 
 /** The fields of a row, the first four in the order of `PackedRows.fill`. */
 const BUFFER = 1;
@@ -59,9 +64,9 @@ export class Memtable {
   /** Maps key hashes to row numbers plus one. */
   readonly #index: RowIndex = new RowIndex();
   readonly #rows: PackedRows;
-  readonly #walBuffers: WalBuffer[];
-  /** The bytes of each of `#walBuffers`. */
+  /** `#buffers` and `#bases` hold the two fields of each `WalBuffer`. */
   readonly #buffers: Uint8Array[];
+  readonly #bases: number[];
   #lastBuffer: WalBuffer | undefined = undefined;
   readonly #sorted: Map<number, Sorted> = new Map();
 
@@ -74,7 +79,7 @@ export class Memtable {
     this.#keys = keys;
     this.#rows = new PackedRows(5, original === undefined ? undefined : original.#rows);
     this.#buffers = original === undefined ? [] : [...original.#buffers];
-    this.#walBuffers = original === undefined ? [] : [...original.#walBuffers];
+    this.#bases = original === undefined ? [] : [...original.#bases];
     for (const [prefix, { rows, end }] of original === undefined ? [] : original.#sorted)
       this.#sorted.set(prefix, { rows: rows.slice(), end });
   }
@@ -140,21 +145,8 @@ export class Memtable {
     return j < bEnd;
   };
 
-  /** Returns the row's value, or its first `bytesMax`, or undefined for a deletion. */
-  valueOf(row: number, bytesMax?: number): Uint8Array | undefined {
-    const view = this.briefValueOf(row);
-    if (view === undefined) return undefined;
-    const buffer = this.#walBuffers[this.#rows.get(row, BUFFER)]!;
-    return lastingBytes(buffer, bytesMax === undefined ? view : view.subarray(0, bytesMax));
-  }
-
-  /** Returns the length of the row's value, or -1 for a deletion. */
-  valueLengthOf(row: number): number {
-    return this.#rows.get(row, LENGTH) - 1;
-  }
-
-  /** Like `valueOf`, but the bytes are valid only until the memtable is flushed. */
-  briefValueOf(row: number): Uint8Array | undefined {
+  /** Returns the row's value, or undefined for a deletion. */
+  valueOf(row: number): Uint8Array | undefined {
     const length = this.#rows.get(row, LENGTH) - 1;
     if (length < 0) return undefined;
     const at = this.#rows.get(row, AT);
@@ -174,9 +166,18 @@ export class Memtable {
     return { offsets, keyLengths, valueLengths };
   }
 
+  /** Exports the rows as plain data, to flush them when their WAL file is damaged. */
+  walRows(): WalRow[] {
+    return Array.from({ length: this.size }, (_, row) => ({
+      key: this.keyOf(row),
+      value: this.valueOf(row),
+      at: this.walOffsetOf(row),
+    }));
+  }
+
   /** Returns the value's offset in the WAL file. */
   walOffsetOf(row: number): number {
-    return this.#walBuffers[this.#rows.get(row, BUFFER)]!.base + this.#rows.get(row, AT);
+    return this.#bases[this.#rows.get(row, BUFFER)]! + this.#rows.get(row, AT);
   }
 
   isCounted(row: number): boolean {
@@ -212,7 +213,7 @@ export class Memtable {
     if (this.#lastBuffer !== buffer) {
       this.#lastBuffer = buffer;
       this.#buffers.push(buffer.bytes);
-      this.#walBuffers.push(buffer);
+      this.#bases.push(buffer.base);
     }
     rows.fill(row, this.#buffers.length - 1, at, length + 1, key.length);
     if (isNew && hash % sortEvery === 0) this.#sort(prefixOf(key), sortEvery);
@@ -290,16 +291,6 @@ export class MemtableCursor implements Cursor {
   /** Undefined for a deletion. */
   get value(): Uint8Array | undefined {
     return this.#table.valueOf(this.row);
-  }
-
-  /** The length of `value`, or -1 for a deletion. */
-  get valueLength(): number {
-    return this.#table.valueLengthOf(this.row);
-  }
-
-  /** The first `VALUE_HEAD_BYTES` of `value`. */
-  get head(): Uint8Array | undefined {
-    return this.#table.valueOf(this.row, VALUE_HEAD_BYTES);
   }
 
   next(): void {

@@ -7,7 +7,6 @@ import { nextCursor } from './cursor.ts';
 import type { LsmTree, TreeState } from './lsm-tree.ts';
 import { MemtableCursor, type OrderedMemtable } from './memtable.ts';
 import type { RunCursor } from './sorted-run.ts';
-import { INLINE_VALUE_BYTES_MAX } from './wal-format.ts';
 
 /**
  * Returns the first entries of a range in key order. A damaged value is returned empty, so that the caller
@@ -31,10 +30,10 @@ export function readEntries(
     const next = nextCursor(cursors);
     const key = next?.key;
     if (next === undefined || key === undefined || key >= to) break;
-    const isHead = headsOnly && valueLengthAt(next) > INLINE_VALUE_BYTES_MAX;
-    const value = valueAt(next, tree, state, isHead);
+    const value = valueAt(next, tree, state, headsOnly);
     if (value !== undefined) {
-      entries.push(isHead ? { key, value, valueLength: valueLengthAt(next) } : { key, value });
+      const isHead = headsOnly && !(next instanceof MemtableCursor) && next.row.isSeparated;
+      entries.push(isHead ? { key, value, valueLength: next.row.valueLength } : { key, value });
       bytes += value.length;
       if (bytes >= bytesMax) break;
     }
@@ -43,20 +42,16 @@ export function readEntries(
   return entries;
 }
 
-function valueLengthAt(cursor: MemtableCursor | RunCursor): number {
-  return cursor instanceof MemtableCursor ? cursor.valueLength : cursor.row.valueLength;
-}
-
-/** Returns the cursor's value or its head, or undefined for a deletion. */
+/** Returns the cursor's value, or undefined for a deletion. */
 function valueAt(
   cursor: MemtableCursor | RunCursor,
   tree: LsmTree,
   state: TreeState,
-  isHead: boolean,
+  headsOnly: boolean,
 ): Uint8Array | undefined {
-  if (cursor instanceof MemtableCursor) return isHead ? cursor.head : cursor.value;
+  if (cursor instanceof MemtableCursor) return cursor.value;
   if (cursor.row.isDeleted) return undefined;
-  if (isHead) return cursor.row.inlineValue;
+  if (headsOnly) return cursor.row.inlineValue;
   try {
     return tree.valueOf(cursor.row, false, state);
   } catch (error) {

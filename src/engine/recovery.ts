@@ -28,7 +28,6 @@ import type { Job } from './job.ts';
 import { LsmTree, type TreeOptions, type TreeState } from './lsm-tree.ts';
 import { ManifestFiles } from './manifest.ts';
 import { Memtable } from './memtable.ts';
-import { permanentBuffer } from './wal-buffers.ts';
 import {
   readWalHeader,
   readWalRows,
@@ -231,7 +230,7 @@ function replayWalFile(
     }
     end = { log, bytes: frame.end, commit: frame.number };
     const bytes = frame.payload.slice();
-    const memory = permanentBuffer(bytes, frame.at + FRAME_HEADER_BYTES);
+    const memory = { bytes, base: frame.at + FRAME_HEADER_BYTES };
     readWalRows(bytes, (keyAt, at, length) => {
       memtable.put(byteString(bytes, keyAt, at), memory, at, length);
     });

@@ -72,7 +72,7 @@ function countDeltaOf(
 ): number {
   const key = newest!.keyOf(row);
   const countIn = (table: Memtable, at: number): number => {
-    const value = table.briefValueOf(at);
+    const value = table.valueOf(at);
     return value !== undefined && isCounted(key, value) ? 1 : 0;
   };
   const count = countIn(newest!, row);

@@ -44,7 +44,7 @@ import { fileName } from './file-output.ts';
 import type { IsCounted } from './flush.ts';
 import { type Job, JobRunner } from './job.ts';
 import type { LsmTree } from './lsm-tree.ts';
-import { GROUP_KEYS_MAX, Memtable } from './memtable.ts';
+import { GROUP_KEYS_MAX, Memtable, type WalBuffer } from './memtable.ts';
 import { coldRangeOf, prefetchAll } from './prefetch.ts';
 import { readEntries } from './range-reader.ts';
 import { openStore, type UnflushedWal } from './recovery.ts';
@@ -55,7 +55,6 @@ import { EngineSnapshot } from './snapshot.ts';
 import { TaskDispatcher } from './task-dispatcher.ts';
 import { traceLookup } from './trace.ts';
 import type { Compression } from './value-log-file.ts';
-import { type WalBuffer, WalBuffers } from './wal-buffers.ts';
 import { WAL_ROW_HEADER_BYTES, type WalEnd } from './wal-format.ts';
 import { LocalWorker } from './worker.ts';
 import type { JobSpec, JobWorker } from './worker-port.ts';
@@ -132,7 +131,6 @@ export class EngineStorage implements Storage, Prefetcher, StorageInspector {
   readonly #isCounted: IsCounted;
   readonly #tree: LsmTree;
   readonly #wal: WriteAheadLog;
-  readonly #walBuffers: WalBuffers;
   readonly #jobs: JobRunner;
   readonly #dispatcher: TaskDispatcher;
   /** Rows read from the tree lately. */
@@ -222,13 +220,11 @@ export class EngineStorage implements Storage, Prefetcher, StorageInspector {
       onProgress: (cost, hasMore) => this.#workDone(cost, hasMore),
     });
     this.#unflushed = [...found.logs].reverse();
-    this.#walBuffers = new WalBuffers(this.#walBytes);
     this.#wal = new WriteAheadLog({
       disk,
       store: found.tree.store,
       durable: found.durable,
       logBytes: this.#walBytes,
-      buffers: this.#walBuffers,
       end: found.end,
       commit: found.commit,
       fileNumber: found.fileNumber,
@@ -269,7 +265,7 @@ export class EngineStorage implements Storage, Prefetcher, StorageInspector {
     if (this.#failure !== undefined) throw this.#failure;
     for (const { memtable } of this.#unflushed) {
       const row = memtable.find(key);
-      if (row !== undefined) return Math.max(0, memtable.valueLengthOf(row));
+      if (row !== undefined) return memtable.valueOf(row)?.length ?? 0;
     }
     const row = this.#checkedRead(() => this.#tree.find(key));
     return row?.isDeleted === false ? row.valueLength : 0;
@@ -311,7 +307,7 @@ export class EngineStorage implements Storage, Prefetcher, StorageInspector {
     if (cached !== undefined) return cached;
     for (const { memtable } of this.#unflushed) {
       const row = memtable.find(key);
-      if (row !== undefined) return headerOnly ? memtable.briefValueOf(row) : memtable.valueOf(row);
+      if (row !== undefined) return memtable.valueOf(row);
     }
     const reads = this.#tree.fileReads;
     const row = this.#checkedRead(() => this.#tree.find(key));
@@ -382,7 +378,6 @@ export class EngineStorage implements Storage, Prefetcher, StorageInspector {
 
   snapshot(): StorageSnapshot {
     if (this.#failure !== undefined) throw this.#failure;
-    this.#walBuffers.keepUsed();
     const memtables = this.#unflushed.map((log) =>
       log === this.#active ? log.memtable.copy() : log.memtable,
     );
@@ -411,7 +406,6 @@ export class EngineStorage implements Storage, Prefetcher, StorageInspector {
       );
     this.#probeForSpace();
     this.#isIdle = this.#rowsOfTick === 0;
-    if (this.#isIdle) this.#walBuffers.dropFree();
     this.#rowsOfTick = 0;
     this.#isOutOfSpace = false;
     this.#wake();
@@ -444,11 +438,7 @@ export class EngineStorage implements Storage, Prefetcher, StorageInspector {
     const { inTables, inValues } = this.#tree.bytesDead;
     return {
       bytesMemory:
-        this.#tree.bytesMemory +
-        this.#rowCache.bytes +
-        this.#wal.bytesQueued +
-        this.#walBuffers.bytesFree +
-        this.#unflushedBytes(),
+        this.#tree.bytesMemory + this.#rowCache.bytes + this.#wal.bytesQueued + this.#unflushedBytes(),
       bytesDisk: this.#bytesDisk() + this.#tree.pins.bytesObsolete,
       commits: this.#wal.commits,
       syncs: this.#wal.syncs,
@@ -665,7 +655,6 @@ export class EngineStorage implements Storage, Prefetcher, StorageInspector {
     yield this.#wal.durable(log.end.commit);
     yield* this.#dispatcher.flush(log, () => {
       this.#unflushed = this.#unflushed.filter((each) => each !== log);
-      this.#walBuffers.release(log.end.log);
       log.file.close();
     });
   }

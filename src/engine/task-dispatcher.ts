@@ -8,7 +8,6 @@ import { CodedError } from '../base/errors.ts';
 import type { Job } from './job.ts';
 import type { LsmTree } from './lsm-tree.ts';
 import type { UnflushedWal } from './recovery.ts';
-import { walRowsOf } from './wal-reader.ts';
 import type { JobSpec, JobWorker, Task, TaskResult } from './worker-port.ts';
 
 export interface TaskDispatcherOptions {
@@ -45,7 +44,7 @@ export class TaskDispatcher {
     const spec = { kind: 'flush', end, locations: memtable.locations() } as const;
     let result = yield* this.#runTask(spec);
     // The memtable is still intact, so flush from memory.
-    if (result.kind === 'log-damaged') result = yield* this.#runTask({ ...spec, rows: walRowsOf(memtable) });
+    if (result.kind === 'log-damaged') result = yield* this.#runTask({ ...spec, rows: memtable.walRows() });
     yield* this.#finish(result, onInstalled);
   }
 

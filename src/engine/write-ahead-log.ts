@@ -14,7 +14,7 @@ import type { DurableWatermark } from './durable-watermark.ts';
 import { fileName } from './file-output.ts';
 import { FRAME_HEADER_BYTES, FRAME_KIND, frameBytes, saltOf, sealFrame } from './frame.ts';
 import type { Wait } from './job.ts';
-import { permanentBuffer, type WalBuffer, type WalBuffers } from './wal-buffers.ts';
+import type { WalBuffer } from './memtable.ts';
 import {
   WAL_FIRST_COMMIT_OFFSET,
   WAL_HEADER_BYTES,
@@ -47,7 +47,6 @@ export interface WriteAheadLogOptions {
   readonly durable: DurableWatermark;
   /** The size at which a WAL file is rotated. */
   readonly logBytes: number;
-  readonly buffers: WalBuffers;
   /** The end of the last existing WAL file. */
   readonly end: WalEnd;
   /** The highest commit number ever used. All existing commits must be durable before the first write. */
@@ -73,7 +72,7 @@ export interface WriteAheadLogOptions {
  * deletes leave space to reclaim. An overwrite does neither.
  */
 const keyBytesMin = 256;
-const noBuffer = permanentBuffer(new Uint8Array(0), 0);
+const bufferBytes = 1024 * 1024;
 /**
  * The target size of a commit. Encoding it blocks the event loop for a millisecond or two, after which the
  * throttle is checked.
@@ -104,7 +103,7 @@ export class WriteAheadLog {
   #salt = 0;
   /** Bytes counted towards rotating the current file. */
   #fill = 0;
-  #buffer: WalBuffer = noBuffer;
+  #buffer: WalBuffer = { bytes: new Uint8Array(0), base: 0 };
   #queue: Batch[] = [];
   #completions: Completion[] = [];
   #completed = 0;
@@ -352,13 +351,15 @@ export class WriteAheadLog {
     this.#fill = 0;
     this.#number = number;
     this.#salt = saltOf(store, number);
-    this.#buffer = noBuffer;
+    this.#buffer = { bytes: new Uint8Array(0), base: 0 };
   }
 
   #bufferFor(at: number, bytes: number): WalBuffer {
     const { base } = this.#buffer;
-    if (at - base + bytes > this.#buffer.bytes.length)
-      this.#buffer = this.#options.buffers.take(this.#number, at, bytes);
+    if (at - base + bytes > this.#buffer.bytes.length) {
+      const least = Math.min(bufferBytes, this.#options.logBytes);
+      this.#buffer = { bytes: new Uint8Array(Math.max(least, bytes)), base: at };
+    }
     return this.#buffer;
   }
 

@@ -8,7 +8,6 @@ import { PackedKey } from '../../../src/base/packed-key.ts';
 import { Prng } from '../../../src/base/prng.ts';
 import { Memtable, type OrderedMemtable } from '../../../src/engine/memtable.ts';
 import { mergeRowsInto } from '../../../src/engine/ordered-keys.ts';
-import { permanentBuffer } from '../../../src/engine/wal-buffers.ts';
 
 function keysOf(table: OrderedMemtable): string[] {
   const keys: string[] = [];
@@ -35,7 +34,7 @@ it('a memtable and its copies list their own keys in order, whenever they are sc
   const copies: [OrderedMemtable, string[]][] = [];
   for (let count = 0; count < 12_000; count++) {
     const key = `${['aa', 'aa', 'ab', 'zz'][random.below(4)]}${random.below(8000)}`;
-    table.put(key, permanentBuffer(bytesOf(key), 0), key.length, 0);
+    table.put(key, { bytes: bytesOf(key), base: 0 }, key.length, 0);
     keys.add(key);
     if (random.below(1000) === 0) copies.push([table.copy(), [...keys].sort()]);
     if (random.below(2000) === 0) assert.deepEqual(keysOf(table), [...keys].sort());
@@ -64,7 +63,7 @@ it('neither a write nor the first scan of a large slot compares most of its keys
   let inWriteMax = 0;
   for (let count = 0; count < size; count++) {
     const key = `aa${random.below(2 ** 30)}`;
-    const buffer = permanentBuffer(new Proxy(bytesOf(key), countingReads), 0);
+    const buffer = { bytes: new Proxy(bytesOf(key), countingReads), base: 0 };
     inWriteMax = Math.max(
       inWriteMax,
       comparisonsOf(() => table.put(key, buffer, key.length, 0)),
