@@ -28,7 +28,8 @@ export class DoubleCollect implements RowReceiver {
   readonly #lane: LoggedLane;
   readonly #transaction: Transaction;
   readonly #rowKeys: readonly RowKey[];
-  readonly #shared: SharedReads;
+  /** Undefined if each key must have a request of its own. */
+  readonly #shared: SharedReads | undefined;
   readonly #readAlone: ReadAlone;
   readonly #done: CollectDone;
   /** The number of collects that have begun. */
@@ -43,7 +44,7 @@ export class DoubleCollect implements RowReceiver {
   constructor(
     lane: LoggedLane,
     transaction: Transaction,
-    shared: SharedReads,
+    shared: SharedReads | undefined,
     readAlone: ReadAlone,
     done: CollectDone,
   ) {
@@ -71,7 +72,7 @@ export class DoubleCollect implements RowReceiver {
     for (let position = 0; position < keys.length; position++) {
       const key = keys[position]!;
       const wanted = { lane, rowKey: this.#rowKeys[position]!, isHeaderEnough, receiver: this, position };
-      if (!this.#shared.add(wanted, key, transaction.policyOf(key))) this.receive(position, undefined);
+      if (!this.#shared?.add(wanted, key, transaction.policyOf(key))) this.receive(position, undefined);
     }
   }
 

@@ -27,8 +27,7 @@ export class GroupBarrier implements ReadBarrier {
   state: ReadBarrier['state'] = 'open';
   readonly openedAt: number;
   readonly replica: GroupReplica;
-  /** The number of its reads, and with several groups the unit of each; see `RequestBatch.readUnits`. */
-  reads = 0;
+  /** With several groups, the unit of each read; see `RequestBatch.readUnits`. */
   readonly units: number[] = [];
   #index = 0;
   #waiters: BarrierWaiter[] = [];
@@ -72,11 +71,9 @@ export class ReadBarriers implements Scheduled {
     this.#sender = sender;
   }
 
-  /** Returns the open barrier of a replica, for one more read. That counts as a request in flight until the barrier ends. */
+  /** Returns the open barrier of a replica, for one more read. */
   join(lane: LoggedLane, replica: GroupReplica, slot: number): GroupBarrier {
     const barrier = this.#openBarrierOf(replica);
-    barrier.reads++;
-    lane.inFlight.sharedCount++;
     if (this.#environment.layout.groups.size > 1) barrier.units.push(unitOf(lane, slot));
     return barrier;
   }
@@ -85,6 +82,9 @@ export class ReadBarriers implements Scheduled {
     for (const barrier of this.#open) if (barrier.replica === replica) return barrier;
     const barrier = new GroupBarrier(replica, this.#environment.context.now());
     this.#open.push(barrier);
+    // A barrier counts as one request in flight. If each of its reads did, one deep pipeline or a few long MGETs would reach
+    // `limits.requestsMax`, and the node would reject other commands.
+    this.#environment.context.inFlight.sharedCount++;
     this.#environment.schedule(this);
     return barrier;
   }
@@ -100,7 +100,7 @@ export class ReadBarriers implements Scheduled {
     for (const barrier of barriers) barrier.state = 'asked';
     for (const barrier of barriers) {
       this.#sender.askPosition(barrier.replica.group, barrier.units, (index) => {
-        inFlight.sharedCount -= barrier.reads;
+        inFlight.sharedCount--;
         barrier.end(index);
       });
     }

@@ -210,7 +210,9 @@ export class Router implements Dispatcher {
     };
     request.moveTo('collecting');
     request.mayReadLocally = false;
-    new DoubleCollect(lane, transaction, this.#shared.reads, readAlone, (error, reply) => {
+    // A shared request has a timeout of its own, which may outlast one that the caller has given.
+    const shared = request.options.timeoutMs === undefined ? this.#shared.reads : undefined;
+    new DoubleCollect(lane, transaction, shared, readAlone, (error, reply) => {
       request.isMajorityDown = error instanceof MajorityDownError;
       if (request.isMajorityDown) lane.counters.crossSlotWithoutMajority++;
       if (error === undefined && reply === undefined) this.#table.retry(request);

@@ -2,10 +2,13 @@
 
 import assert from 'node:assert/strict';
 import { describe, it, type TestContext } from 'node:test';
+import { bytesOf } from '../../../../src/base/bytes.ts';
+import { GET_VALUES_TRANSACTION } from '../../../../src/commands/strings/get-values.ts';
 import { LARGE_BYTES } from '../../../../src/node/api/large-values.ts';
 import { Stream } from '../../../../src/node/logged/origin/stream.ts';
 import { PumpedCluster, type PumpedOptions } from '../../../support/pumped-cluster.ts';
 import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
+import { advanceUntil, freeze } from '../../../support/pumped-faults.ts';
 import { leaderOf } from '../../../support/pumped-logs.ts';
 import { OPERATIONS } from '../../../support/scripts.ts';
 
@@ -84,6 +87,17 @@ describe('a read barrier', () => {
     cluster.finish();
   });
 
+  it('does not let one pipeline exceed limits.requestsMax', () => {
+    const { cluster, at, follower } = begin({ limits: { requestsMax: 200 } });
+    const client = at(follower);
+    const answers = Array.from({ length: 300 }, () => client.send('GET key0'));
+    answers.push(client.send('GETSET key0 new'));
+    cluster.advance(50);
+    assert.deepEqual(new Set(answers.map(shown)), new Set([bulk('key0')]));
+    assert.equal(cluster.node(follower).stats().requestsInFlight, 0);
+    cluster.finish();
+  });
+
   it('leaves its reads to the next leader if this one dies', () => {
     const { cluster, at, leader, follower } = begin();
     const answer = at(follower).send('GET key0');
@@ -119,6 +133,32 @@ describe('reads across groups', () => {
     assert.equal(cluster.node('n1').stats().wideUpdates, 4);
     assert.equal(Math.max(...cluster.ids.map((id) => cluster.node(id).stats().loans)), 0);
     cluster.finish();
+  });
+
+  it('do not count each key towards limits.requestsMax', () => {
+    const { cluster, at } = begin({ nodes: 5 });
+    const absent = Array.from({ length: 1000 }, (_, index) => `absent${index}`);
+    const answers = Array.from({ length: 50 }, () => at('n1').send(['MGET', ...absent]));
+    const write = at('n1').send('SET key0 new');
+    cluster.advance(50);
+    assert.equal(shown(write), '+OK|');
+    for (const answer of answers) assert.match(shown(answer), /^\*1000/);
+    assert.equal(cluster.node('n1').stats().requestsInFlight, 0);
+    cluster.finish();
+  });
+
+  it("end at the caller's own timeout", () => {
+    const { cluster, keys } = begin({ nodes: 5 });
+    const silent = keys.map((key) => leaderOf(cluster, key)!).find((id) => id !== 'n1')!;
+    freeze(cluster, silent);
+    const options = { timeoutMs: 20, isReadOnly: true, spansSlots: true };
+    let code: string | undefined;
+    cluster.node('n1').update(keys[0]!, GET_VALUES_TRANSACTION, keys.map(bytesOf), options, (error) => {
+      code = error?.code ?? 'none';
+    });
+    const elapsedMs = advanceUntil(cluster, () => code !== undefined);
+    assert.equal(code, 'deadline-exceeded');
+    assert.ok(elapsedMs <= 40, `${elapsedMs} ms`);
   });
 
   it('return values that exceed a shared reply', () => {
