@@ -1,6 +1,5 @@
 /** Reads a replica's rows as of its committed log, for reads that share a request with others. */
 
-import { CodedError } from '../../base/errors.ts';
 import type { Policy } from '../../policy/policy.ts';
 import { readsThroughLog } from '../../policy/policy.ts';
 import type { RowKey } from '../../rows/key.ts';
@@ -8,6 +7,7 @@ import { rowKeySlot } from '../../rows/key.ts';
 import type { Row } from '../../rows/row.ts';
 import { LARGE_BYTES } from '../api/large-values.ts';
 import type { LoggedLane } from './dependencies.ts';
+import { intactRowOf } from './intact-rows.ts';
 import { comparesReplicas } from './leader/latest-rows.ts';
 import type { GroupReplica } from './replica/group-replica.ts';
 
@@ -28,13 +28,9 @@ export function committedRowOf(
   const rows = lane.replica;
   if (!replica.serves(lane, rowKeySlot(rowKey)) || rows.wouldBlock(rowKey, 'value')) return undefined;
   if (lane.large.isActive && rows.sizeOf(rowKey) > LARGE_BYTES) return undefined;
-  try {
-    const row = rows.current(rowKey) ?? null;
-    if (row === null || row.length <= LARGE_BYTES) return row;
-    lane.large.recordLargeRow();
-  } catch (error) {
-    if (!(error instanceof CodedError)) throw error;
-  }
+  const row = intactRowOf(lane, rowKey);
+  if ((row?.length ?? 0) <= LARGE_BYTES) return row;
+  lane.large.recordLargeRow();
   return undefined;
 }
 

@@ -2,13 +2,11 @@
 
 import { assert } from '../../../base/assert.ts';
 import { CodedError } from '../../../base/errors.ts';
-import type { RowKey } from '../../../rows/key.ts';
 import { rowKeyOf } from '../../../rows/key.ts';
-import type { Row } from '../../../rows/row.ts';
 import type { UpdateReply } from '../../api/api.ts';
 import { LARGE_BYTES } from '../../api/large-values.ts';
 import { ERROR_LARGE_ROW } from '../../execution/admission/large-requests.ts';
-import type { LoggedLane } from '../dependencies.ts';
+import { intactRowOf } from '../intact-rows.ts';
 import type { GroupReplica } from '../replica/group-replica.ts';
 import { admitLarge, admitPrefetched } from './flow-control.ts';
 import type { LogRequest } from './request.ts';
@@ -42,20 +40,10 @@ export function readLocally(
   } else if (!request.isAdmitted && lane.replica.wouldBlock(rowKey, 'value')) {
     admitPrefetched(table, request, rowKey);
     return;
-  } else if (replica.serves(lane, request.slot)) reply = readIntact(lane, rowKey);
+  } else if (replica.serves(lane, request.slot)) reply = intactRowOf(lane, rowKey);
   if (reply instanceof Uint8Array && reply.length > LARGE_BYTES) large.recordLargeRow();
   request.mayReadLocally = false;
   if (reply === undefined) table.reroute(request);
   else if (reply instanceof CodedError) table.finish(request, reply);
   else table.finish(request, undefined, reply);
-}
-
-/** Returns the local row, null if there is none, or undefined if it is damaged. */
-function readIntact({ replica }: LoggedLane, rowKey: RowKey): Row | null | undefined {
-  try {
-    return replica.current(rowKey) ?? null;
-  } catch (error) {
-    if (!(error instanceof CodedError)) throw error;
-    return undefined;
-  }
 }

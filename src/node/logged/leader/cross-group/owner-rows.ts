@@ -5,7 +5,6 @@
 
 import type { ByteReader } from '../../../../base/bytes.ts';
 import { ByteWriter, bytesOf } from '../../../../base/bytes.ts';
-import { CodedError } from '../../../../base/errors.ts';
 import { FlushMarks } from '../../../../replica/flush-marks.ts';
 import type { RowKey } from '../../../../rows/key.ts';
 import type { Row } from '../../../../rows/row.ts';
@@ -13,6 +12,7 @@ import { LARGE_BYTES } from '../../../api/large-values.ts';
 import type { GroupsContext } from '../../context.ts';
 import type { Control, ReplicaProgress } from '../../environment.ts';
 import { roundTripMsOf } from '../../environment.ts';
+import { intactRowOf } from '../../intact-rows.ts';
 import type { Group } from '../../layout.ts';
 import { flushesBeyond } from '../../replica/group-state.ts';
 import type { Draft } from '../draft.ts';
@@ -145,12 +145,6 @@ function hasRowsUpTo(context: GroupsContext, replica: ReplicaProgress, index: nu
   );
 }
 
-function readWithoutBlocking({ replica }: GroupsContext, rowKey: RowKey): OwnerRow {
-  if (replica.wouldBlock(rowKey, 'value')) return undefined;
-  try {
-    return replica.current(rowKey) ?? null;
-  } catch (error) {
-    if (!(error instanceof CodedError)) throw error;
-    return undefined;
-  }
+function readWithoutBlocking(context: GroupsContext, rowKey: RowKey): OwnerRow {
+  return context.replica.wouldBlock(rowKey, 'value') ? undefined : intactRowOf(context, rowKey);
 }
