@@ -3,6 +3,7 @@
  * every figure is taken over that whole time.
  */
 
+import { spawnSync } from 'node:child_process';
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { fillingOf } from '../load/commands.ts';
@@ -14,6 +15,7 @@ import { publish } from '../support/publish.ts';
 import { scratchDirectory } from '../support/scratch.ts';
 import { startDure } from '../systems/dure.ts';
 import { requireRunnable } from '../systems/dure-nodes.ts';
+import { startKvrocks } from '../systems/kvrocks.ts';
 import { stopStarted } from '../systems/processes.ts';
 import { redisVersion, startRedis } from '../systems/redis.ts';
 import type { System } from '../systems/system.ts';
@@ -46,7 +48,8 @@ const workloads: readonly Workload[] = [
 
 const names = workloads.map(({ name }) => name);
 const usage = `npm run bench -- throughput [options]
-Runs each workload on three nodes of Dure, and then on the redis-server of the PATH with two replicas.
+Runs each workload on three nodes of Dure, and then on the redis-server of the PATH with two replicas, and on its
+kvrocks if it has one.
   --workloads NAME,...   of ${names.join(', ')}
   --seconds 20           measured time of each workload on each system
   --warm-up 4            seconds of the same load that precede it without a break; four times as many for
@@ -122,14 +125,14 @@ async function measure(system: System, workload: Workload, isCold: boolean): Pro
 const twoDigits = (value: number): string => value.toFixed(value < 10 ? 1 : 0);
 const rate = ({ perSecond }: Figures): string => (Math.round(perSecond / 100) * 100).toLocaleString('en-US');
 
-function lineOf(name: string, dure: Figures, other: Figures): string[] {
-  const both = [dure, other];
+function lineOf(name: string, dure: Figures, others: readonly Figures[]): string[] {
+  const all = [dure, ...others];
   return [
     name,
-    ...both.map(rate),
-    `${(dure.perSecond / other.perSecond).toFixed(2)} ×`,
-    both.map(({ p99Ms }) => twoDigits(p99Ms)).join(' / '),
-    both.map(({ cpuUs }) => twoDigits(cpuUs)).join(' / '),
+    ...all.map(rate),
+    others.map(({ perSecond }) => `${(dure.perSecond / perSecond).toFixed(2)} ×`).join(' / '),
+    all.map(({ p99Ms }) => twoDigits(p99Ms)).join(' / '),
+    all.map(({ cpuUs }) => twoDigits(cpuUs)).join(' / '),
   ];
 }
 
@@ -137,6 +140,7 @@ requireRunnable(flags.built);
 const version = redisVersion();
 if (version === undefined)
   throw new Error('this benchmark needs the redis-server of Redis or Valkey on the PATH');
+const kvrocksVersion = spawnSync('kvrocks', ['--version'], { encoding: 'utf8' }).stdout?.trim();
 const directory = scratchDirectory(false);
 const lines: string[][] = [];
 try {
@@ -149,13 +153,17 @@ try {
     dureFlags: [],
   } as const;
   const dure = await startDure({ ...common, directory: join(directory, 'dure') });
-  const other = await startRedis({ ...common, directory: join(directory, 'redis') });
-  console.log(`${dure.label}; ${other.label} (${version})`);
+  const others = [await startRedis({ ...common, directory: join(directory, 'redis') })];
+  if (kvrocksVersion) others.push(await startKvrocks({ ...common, directory: join(directory, 'kvrocks') }));
+  console.log([dure, ...others].map(({ label }) => label).join('; '));
+  console.log([version, kvrocksVersion ?? 'no kvrocks on the PATH'].join('; '));
   const warm = new Set<'reads' | 'writes'>();
   for (const workload of workloads.filter(({ name }) => chosen.includes(name))) {
     const kind = fillingOf(workload.operation) === undefined ? 'writes' : 'reads';
     const own = await measure(dure, workload, !warm.has(kind));
-    const line = lineOf(workload.name, own, await measure(other, workload, false));
+    const theirs: Figures[] = [];
+    for (const other of others) theirs.push(await measure(other, workload, false));
+    const line = lineOf(workload.name, own, theirs);
     warm.add(kind);
     console.log(`${lines.push(line)}/${chosen.length}  ${line.join('  ')}`);
   }
@@ -163,7 +171,7 @@ try {
   await stopStarted();
   rmSync(directory, { recursive: true, force: true });
 }
-const name = version.split(' ')[0];
-const head = ['Request', 'Dure, per second', `${name}, per second`, 'Ratio', 'p99 latency, ms', 'CPU, µs'];
+const otherNames = [version.split(' ')[0]!, ...(kvrocksVersion ? ['Kvrocks'] : [])];
+const head = ['Request', 'Dure, per second', ...otherNames, 'Ratio', 'p99 latency, ms', 'CPU, µs'];
 console.log(`\n${table(head, lines, 1)}`);
 if (flags.publish) publish('throughput', table(head, lines, 1));
