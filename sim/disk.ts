@@ -113,6 +113,8 @@ export class SimDisk {
       largeBytes: this.#profile.logBytes / 2,
       // With the default allowance, value-log GC would hardly ever run on so little data.
       space: { ...SPACE_POLICY_DEFAULT, allowanceWalFiles: this.#profile.logBytes > 4096 ? 0 : 2 },
+      // Most rows are small, and would otherwise never be references.
+      referenceBytesMin: 32,
       blockCacheBytes: cacheBytes,
       rowCacheBytes: cacheBytes,
     };

@@ -438,6 +438,10 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
   { mutant: 'names-not-synced', bias: { ...ENGINE, faultKinds: ['power'] } },
   { mutant: 'live-values-uncounted', bias: { ...ENGINE, faultKinds: ['crash'] } },
   { mutant: 'log-memory-reused', bias: { ...ENGINE, faultKinds: ['crash'] } },
+  {
+    mutant: 'reference-leaves-file',
+    bias: { ...ENGINE, nodes: [3], n: 3, r: 2, w: 2, faultKinds: ['crash'] },
+  },
   { mutant: 'cache-name-reused', bias: { ...ENGINE, faultKinds: ['crash'] } },
   { mutant: 'lent-slot-runs-updates', bias: TRANSFERS },
   { mutant: 'read-without-loan', bias: TRANSFERS },

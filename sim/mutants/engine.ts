@@ -81,6 +81,22 @@ export const ENGINE_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
+    name: 'reference-leaves-file',
+    description: 'a row refers to the offset that its value has in an earlier WAL file',
+    patches: [
+      {
+        file: 'src/engine/wal-references.ts',
+        original: 'source.place.file === file',
+        mutated: 'source.place.file !== undefined',
+      },
+    ],
+  },
+  {
+    name: 'reference-moved-twice',
+    description: 'value-log GC moves a value once for each reference that its row has to it',
+    patches: [{ file: 'src/engine/value-log-gc.ts', original: 'lastMoved = key;', mutated: '' }],
+  },
+  {
     name: 'cache-name-reused',
     description: 'cached blocks of a deleted file are served for a new file',
     patches: [

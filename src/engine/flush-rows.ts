@@ -23,6 +23,7 @@ const bytesPerCost = 2048;
 const AT = 1;
 const KEY_LENGTH = 2;
 const LENGTH = 3;
+const KEY_END = 4;
 
 const rowsPerGroupingStep = 512;
 const rowsPerSortingStep = 256;
@@ -55,8 +56,8 @@ export function* loadWalFile(file: DiskFile, store: number, end: WalEnd, memory:
 
 /** Copies rows to their offsets in the WAL file, to flush a memtable whose file is damaged. */
 export function restoreWalRows(rows: readonly WalRow[], memory: Uint8Array): void {
-  for (const { key, value, at } of rows) {
-    writeText(memory, at - key.length, key);
+  for (const { key, keyEnd, value, at } of rows) {
+    writeText(memory, keyEnd - key.length, key);
     if (value !== undefined) memory.set(value, at);
   }
 }
@@ -65,7 +66,7 @@ export class FlushRows {
   /** The total length of the values that are too long to be inlined. */
   separatedBytes = 0;
   readonly #memory: Uint8Array;
-  readonly #rows: PackedRows = new PackedRows(3);
+  readonly #rows: PackedRows = new PackedRows(4);
   /** The rows of lower prefixes have been returned. */
   #prefix = 0;
 
@@ -86,7 +87,7 @@ export class FlushRows {
   }
 
   #add(
-    { offsets, keyLengths, valueLengths }: RowLocations,
+    { offsets, keyEnds, keyLengths, valueLengths }: RowLocations,
     first: number,
     count: number,
     prefixes: Uint16Array,
@@ -95,7 +96,7 @@ export class FlushRows {
     const rows = this.#rows;
     // A loop of its own, so that the cache misses overlap.
     for (let i = 0; i < count; i++) {
-      const end = offsets[first + i]!;
+      const end = keyEnds[first + i]!;
       const start = end - keyLengths[first + i]!;
       prefixes[i] = (start < end ? memory[start]! << 8 : 0) | (start + 1 < end ? memory[start + 1]! : 0);
     }
@@ -103,6 +104,7 @@ export class FlushRows {
       const row = rows.add(prefixes[i]!);
       const length = valueLengths[first + i]!;
       rows.set(row, AT, offsets[first + i]!);
+      rows.set(row, KEY_END, keyEnds[first + i]!);
       rows.set(row, KEY_LENGTH, keyLengths[first + i]!);
       rows.set(row, LENGTH, length + 1);
       if (length > INLINE_VALUE_BYTES_MAX) this.separatedBytes += length;
@@ -149,7 +151,7 @@ export class FlushRows {
     const rows = this.#rows;
     let sum = 0;
     for (const row of group) {
-      const at = rows.get(row, AT);
+      const at = rows.get(row, KEY_END);
       const last = at + Math.min(rows.get(row, LENGTH), INLINE_VALUE_BYTES_MAX) - 2;
       for (let line = at - rows.get(row, KEY_LENGTH); line < last; line += cacheLineBytes)
         sum ^= memory[line]!;
@@ -161,8 +163,8 @@ export class FlushRows {
   readonly #isBefore: IsBefore = (one, other) => {
     const memory = this.#memory;
     const rows = this.#rows;
-    const oneEnd = rows.get(one, AT);
-    const otherEnd = rows.get(other, AT);
+    const oneEnd = rows.get(one, KEY_END);
+    const otherEnd = rows.get(other, KEY_END);
     let i = oneEnd - rows.get(one, KEY_LENGTH);
     let j = otherEnd - rows.get(other, KEY_LENGTH);
     for (; i < oneEnd && j < otherEnd; i++, j++) if (memory[i] !== memory[j]) return memory[i]! < memory[j]!;
@@ -170,7 +172,7 @@ export class FlushRows {
   };
 
   keyOf(row: number): ByteString {
-    const end = this.#rows.get(row, AT);
+    const end = this.#rows.get(row, KEY_END);
     return byteString(this.#memory, end - this.#rows.get(row, KEY_LENGTH), end);
   }
 

@@ -25,13 +25,15 @@ export interface WalBuffer {
 
 /** The fields of a row, the first four in the order of `PackedRows.fill`. */
 const BUFFER = 1;
-/** The value's offset in its buffer. The key directly precedes it. */
+/** The end of the key in its buffer. The value follows, unless the row is a reference. */
 const AT = 2;
 /** The value length plus one, or 0 for a deletion. */
 const LENGTH = 3;
 const KEY_LENGTH = 4;
 /** The row's effect on the row count (-1, 0 or 1) plus two, or 0 if that is not known yet. */
 const COUNTED = 5;
+/** For a reference (`wal-format.ts`), the value's offset in the WAL file. Otherwise 0. */
+const REFERENCE = 6;
 
 /** The cached sort order of a prefix's rows with numbers below `end`. */
 interface Sorted {
@@ -77,7 +79,7 @@ export class Memtable {
   constructor(log: number, keys: PackedKey, original?: Memtable) {
     this.log = log;
     this.#keys = keys;
-    this.#rows = new PackedRows(5, original === undefined ? undefined : original.#rows);
+    this.#rows = new PackedRows(6, original === undefined ? undefined : original.#rows);
     this.#buffers = original === undefined ? [] : [...original.#buffers];
     this.#bases = original === undefined ? [] : [...original.#bases];
     for (const [prefix, { rows, end }] of original === undefined ? [] : original.#sorted)
@@ -149,27 +151,36 @@ export class Memtable {
   valueOf(row: number): Uint8Array | undefined {
     const length = this.#rows.get(row, LENGTH) - 1;
     if (length < 0) return undefined;
-    const at = this.#rows.get(row, AT);
-    return this.#bytesOf(row).subarray(at, at + length);
+    let buffer = this.#rows.get(row, BUFFER);
+    let at = this.#rows.get(row, AT);
+    const reference = this.#rows.get(row, REFERENCE);
+    if (reference !== 0) {
+      while (this.#bases[buffer]! > reference) buffer--;
+      at = reference - this.#bases[buffer]!;
+    }
+    return this.#buffers[buffer]!.subarray(at, at + length);
   }
 
   /** Returns where the rows lie in the WAL file, for the flush. */
   locations(): RowLocations {
     const offsets = new Uint32Array(this.size);
+    const keyEnds = new Uint32Array(this.size);
     const keyLengths = new Uint32Array(this.size);
     const valueLengths = new Int32Array(this.size);
     for (let row = 0; row < offsets.length; row++) {
       offsets[row] = this.walOffsetOf(row);
+      keyEnds[row] = this.#keyEndOf(row);
       keyLengths[row] = this.#rows.get(row, KEY_LENGTH);
       valueLengths[row] = this.#rows.get(row, LENGTH) - 1;
     }
-    return { offsets, keyLengths, valueLengths };
+    return { offsets, keyEnds, keyLengths, valueLengths };
   }
 
   /** Exports the rows as plain data, to flush them when their WAL file is damaged. */
   walRows(): WalRow[] {
     return Array.from({ length: this.size }, (_, row) => ({
       key: this.keyOf(row),
+      keyEnd: this.#keyEndOf(row),
       value: this.valueOf(row),
       at: this.walOffsetOf(row),
     }));
@@ -177,6 +188,11 @@ export class Memtable {
 
   /** Returns the value's offset in the WAL file. */
   walOffsetOf(row: number): number {
+    return this.#rows.get(row, REFERENCE) || this.#keyEndOf(row);
+  }
+
+  /** Returns the offset in the WAL file at which the key ends. */
+  #keyEndOf(row: number): number {
     return this.#bases[this.#rows.get(row, BUFFER)]! + this.#rows.get(row, AT);
   }
 
@@ -186,14 +202,16 @@ export class Memtable {
 
   /**
    * Inserts or replaces a row. Returns true if the key is new.
-   * @param at the value's offset in the buffer
+   * @param at the end of the key in the buffer
    * @param length the value length, or -1 for a deletion
+   * @param reference the value's offset in the WAL file, if it does not follow the key
    */
   put(
     key: ByteString,
     buffer: WalBuffer,
     at: number,
     length: number,
+    reference?: number,
     hash: number = this.#keys.hashOf(key),
   ): boolean {
     const rows = this.#rows;
@@ -216,6 +234,7 @@ export class Memtable {
       this.#bases.push(buffer.base);
     }
     rows.fill(row, this.#buffers.length - 1, at, length + 1, key.length);
+    rows.set(row, REFERENCE, reference ?? 0);
     if (isNew && hash % sortEvery === 0) this.#sort(prefixOf(key), sortEvery);
     return isNew;
   }

@@ -7,6 +7,9 @@
  *
  * A power loss may keep any subset of the unsynced sectors. After one, a gap above the durable watermark therefore ends
  * the WAL like a torn tail. The commits behind it depend on the missing ones, and could hold half of a transaction.
+ *
+ * A commit counts as damaged if the value of one of its references is. Damage elsewhere in the commit that holds that value
+ * does not affect it, because a reference has a checksum of its own.
  */
 
 import { byteString } from '../base/bytes.ts';
@@ -29,6 +32,7 @@ import { LsmTree, type TreeOptions, type TreeState } from './lsm-tree.ts';
 import { ManifestFiles } from './manifest.ts';
 import { Memtable } from './memtable.ts';
 import {
+  matchesReference,
   readWalHeader,
   readWalRows,
   WAL_FIRST_COMMIT_OFFSET,
@@ -221,6 +225,7 @@ function replayWalFile(
   const scanner = new FrameScanner(file, saltOf(store, log), WAL_FIRST_COMMIT_OFFSET, limit);
   let end: WalEnd = { log, bytes: WAL_FIRST_COMMIT_OFFSET, commit: 0 };
   let isMissing = false;
+  const memory = { bytes: new Uint8Array(Math.min(limit, file.size)), base: 0 };
   for (let frame = scanner.next(); frame !== undefined; frame = scanner.next()) {
     if (frame.kind !== FRAME_KIND.commit) continue;
     const expected = end.commit === 0 ? first : end.commit + 1;
@@ -229,13 +234,32 @@ function replayWalFile(
       isMissing = true;
     }
     end = { log, bytes: frame.end, commit: frame.number };
-    const bytes = frame.payload.slice();
-    const memory = { bytes, base: frame.at + FRAME_HEADER_BYTES };
-    readWalRows(bytes, (keyAt, at, length) => {
-      memtable.put(byteString(bytes, keyAt, at), memory, at, length);
+    const { payload } = frame;
+    const start = frame.at + FRAME_HEADER_BYTES;
+    memory.bytes.set(payload, start);
+    // Without a gap so far, the values of all references are in commits that have passed their checksums.
+    if (isMissing && !loadReferences(file, payload, memory.bytes)) continue;
+    readWalRows(payload, (keyAt, keyEnd, length, reference) => {
+      memtable.put(byteString(payload, keyAt, keyEnd), memory, start + keyEnd, length, reference);
     });
   }
   return { memtable, end, isMissing, hasEnded: false };
+}
+
+/**
+ * Reads the values of a commit's references, which may lie in damaged commits. Returns false if one is damaged itself.
+ * @param memory the contents of the file's intact commits, at their offsets
+ */
+function loadReferences(file: DiskFile, payload: Uint8Array, memory: Uint8Array): boolean {
+  let isIntact = true;
+  readWalRows(payload, (_keyAt, keyEnd, length, reference) => {
+    if (reference === undefined) return;
+    const value = new Uint8Array(length);
+    if (readOrZero(file, reference, value) && matchesReference(payload, keyEnd, value))
+      memory.set(value, reference);
+    else isIntact = false;
+  });
+  return isIntact;
 }
 
 export interface OpenedStore extends WalReplay {

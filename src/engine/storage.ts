@@ -55,7 +55,8 @@ import { EngineSnapshot } from './snapshot.ts';
 import { TaskDispatcher } from './task-dispatcher.ts';
 import { traceLookup } from './trace.ts';
 import type { Compression } from './value-log-file.ts';
-import { WAL_ROW_HEADER_BYTES, type WalEnd } from './wal-format.ts';
+import { WAL_REFERENCE_BYTES, WAL_ROW_HEADER_BYTES, type WalEnd } from './wal-format.ts';
+import { type CommitLayout, WalReferences } from './wal-references.ts';
 import { LocalWorker } from './worker.ts';
 import type { JobSpec, JobWorker } from './worker-port.ts';
 import { WriteAheadLog } from './write-ahead-log.ts';
@@ -95,6 +96,13 @@ export interface EngineOptions {
    * thread.
    */
   readonly worker?: JobWorker;
+  /** See `Storage.referenceBytesMin` (default 4,000). */
+  readonly referenceBytesMin?: number;
+  /**
+   * Durably makes the releases that cannot read references (`wal-format.ts`) refuse the store. It is called once a row could
+   * have been one, and again after an error. Values are copied until it succeeds. If omitted, references are allowed at once.
+   */
+  readonly beforeReferences?: (done: (error?: Error) => void) => void;
   /** Called with the reason when the engine fails permanently. */
   readonly onFail?: (failure: string) => void;
 }
@@ -118,6 +126,7 @@ export class EngineStorage implements Storage, Prefetcher, StorageInspector {
   readonly durable = true;
   readonly prefetcher: Prefetcher = this;
   readonly inspector: StorageInspector = this;
+  readonly referenceBytesMin: number;
   onReopened: (() => void) | undefined = undefined;
   readonly #disk: Disk;
   readonly #space: SpacePolicy;
@@ -131,6 +140,8 @@ export class EngineStorage implements Storage, Prefetcher, StorageInspector {
   readonly #isCounted: IsCounted;
   readonly #tree: LsmTree;
   readonly #wal: WriteAheadLog;
+  readonly #references: WalReferences;
+  readonly #beforeReferences: EngineOptions['beforeReferences'];
   readonly #jobs: JobRunner;
   readonly #dispatcher: TaskDispatcher;
   /** Rows read from the tree lately. */
@@ -220,17 +231,21 @@ export class EngineStorage implements Storage, Prefetcher, StorageInspector {
       onProgress: (cost, hasMore) => this.#workDone(cost, hasMore),
     });
     this.#unflushed = [...found.logs].reverse();
+    this.referenceBytesMin = options.referenceBytesMin ?? 4000;
+    this.#beforeReferences = options.beforeReferences;
+    this.#references = new WalReferences(options.beforeReferences === undefined ? 'allowed' : 'unused');
     this.#wal = new WriteAheadLog({
       disk,
       store: found.tree.store,
       durable: found.durable,
       logBytes: this.#walBytes,
+      references: this.#references,
       end: found.end,
       commit: found.commit,
       fileNumber: found.fileNumber,
       onRotate: (number, file, before) => this.#onWalRotated(number, file, before),
-      onRows: (rows, memory, at) => {
-        this.#apply(rows, memory, at);
+      onRows: (rows, memory, at, layout) => {
+        this.#apply(rows, memory, at, layout);
         return this.#active!.memtable.size;
       },
       onFail: (error) => this.#fail(error),
@@ -405,10 +420,19 @@ export class EngineStorage implements Storage, Prefetcher, StorageInspector {
         new CodedError('storage-full', 'none', 'the disk is full, so the snapshot was given up'),
       );
     this.#probeForSpace();
+    if (this.#references.state === 'wanted') this.#requestReferences();
     this.#isIdle = this.#rowsOfTick === 0;
     this.#rowsOfTick = 0;
     this.#isOutOfSpace = false;
     this.#wake();
+  }
+
+  #requestReferences(): void {
+    assert(this.#beforeReferences !== undefined, 'references are otherwise allowed from the start');
+    this.#references.state = 'requested';
+    this.#beforeReferences((error) => {
+      this.#references.state = error === undefined ? 'allowed' : 'unused';
+    });
   }
 
   #probeForSpace(): void {
@@ -513,7 +537,12 @@ export class EngineStorage implements Storage, Prefetcher, StorageInspector {
   }
 
   /** Inserts rows that were just written to the WAL into the memtable. */
-  #apply(rows: readonly StorageWrite[], memory: WalBuffer, start: number): void {
+  #apply(
+    rows: readonly StorageWrite[],
+    memory: WalBuffer,
+    start: number,
+    { references }: CommitLayout,
+  ): void {
     const { memtable } = this.#active!;
     let at = start;
     const hashes = this.#groupHashes;
@@ -524,10 +553,11 @@ export class EngineStorage implements Storage, Prefetcher, StorageInspector {
       for (let i = 0; i < count; i++) {
         const { key, value } = rows[first + i]!;
         at += WAL_ROW_HEADER_BYTES + key.length;
+        const reference = references?.get(first + i);
         // Only rows of the tree are cached, so a key of the memtable is not.
-        if (memtable.put(key, memory, at, value?.length ?? -1, hashes[i]!))
+        if (memtable.put(key, memory, at, value?.length ?? -1, reference, hashes[i]!))
           this.#rowCache.delete(key, hashes[i]!);
-        at += value?.length ?? 0;
+        at += reference === undefined ? (value?.length ?? 0) : WAL_REFERENCE_BYTES;
       }
     }
     this.#rowsOfTick += rows.length;

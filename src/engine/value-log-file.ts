@@ -61,10 +61,13 @@ export class ValueLogFile {
     return new ValueLogFile(info, this.file, store, this.#cacheBase);
   }
 
-  /** The estimated disk bytes that garbage collection would free. */
+  /**
+   * The estimated disk bytes that garbage collection would free. The live bytes may exceed the file's size, because a
+   * reference and its source both count while both are live.
+   */
   get deadBytes(): number {
     const { bytes, liveBytes, rowBytes } = this.info;
-    return bytes * (1 - liveBytes / Math.max(1, rowBytes));
+    return bytes * Math.max(0, 1 - liveBytes / Math.max(1, rowBytes));
   }
 
   /**

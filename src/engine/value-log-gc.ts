@@ -110,11 +110,14 @@ export function* valueLogGc(
     const order = group.map((_, i) => i);
     sortRows(order, (one, other) => keys[one]! < keys[other]!);
     let cost = group.length;
+    // A row that was written again may refer to the same value twice. Both candidates then look live, and moving both
+    // would write the key twice, and count its bytes twice.
+    let lastMoved: ByteString | undefined;
     for (const i of order) {
       const candidate = group[i]!;
       const key = keys[i]!;
       const reads = context.host.fileReads + host.fileReads;
-      const row = find(key);
+      const row = key === lastMoved ? undefined : find(key);
       const victim = victims[rows.get(candidate, VICTIM)]!;
       if (row !== undefined && pointsTo(row, victim, rows.get(candidate, FRAME), rows.get(candidate, AT))) {
         if (row.valueLength > memory.length) memory = new Uint8Array(2 * row.valueLength);
@@ -122,6 +125,7 @@ export function* valueLogGc(
         if (value === undefined) damaged.add(victim);
         else {
           const { counted } = row;
+          lastMoved = key;
           accounting.drop(key, row);
           yield* writer.add({ key, value, counted });
         }
@@ -163,10 +167,10 @@ function* scanVictim(
     }
     const base = info.isWal ? frame.at + FRAME_HEADER_BYTES : 0;
     let cost = 5 + Math.ceil(payload.length / 1000);
-    readWalRows(payload, (keyAt, at, length) => {
+    readWalRows(payload, (keyAt, keyEnd, length, reference) => {
       if (length <= INLINE_VALUE_BYTES_MAX) return;
       cost++;
-      rows.addRow(payload, keyAt, at, index, frame.at, base + at);
+      rows.addRow(payload, keyAt, keyEnd, index, frame.at, reference ?? base + keyEnd);
     });
     yield cost;
   }

@@ -29,6 +29,8 @@ export interface JobWorker {
 /** The newest row of a key in a WAL file. */
 export interface WalRow {
   readonly key: ByteString;
+  /** The offset in the WAL file at which the key ends. */
+  readonly keyEnd: number;
   /** Undefined for a deletion. */
   readonly value: Uint8Array | undefined;
   /** The value's offset in the WAL file. */
@@ -37,8 +39,10 @@ export interface WalRow {
 
 /** Where the rows of a memtable lie in its WAL file. Each array has one element for each row. */
 export interface RowLocations {
-  /** The offsets of the values. A key directly precedes its value. */
+  /** The offsets of the values. */
   readonly offsets: Uint32Array;
+  /** The offsets at which the keys end. They differ from `offsets` only for references. */
+  readonly keyEnds: Uint32Array;
   readonly keyLengths: Uint32Array;
   /** -1 for a deletion. */
   readonly valueLengths: Int32Array;

@@ -6,6 +6,7 @@
  * complete in submission order. A full WAL file is rotated, and later serves as a value log file.
  */
 
+import { assert } from '../base/assert.ts';
 import { CodedError } from '../base/errors.ts';
 import { appended } from '../base/short-list.ts';
 import type { Disk, DiskDone, DiskFile } from '../ports/disk.ts';
@@ -23,8 +24,10 @@ import {
   walHeaderSalt,
   walRowBytes,
   writeWalHeader,
+  writeWalReference,
   writeWalRow,
 } from './wal-format.ts';
+import type { CommitLayout, WalReferences } from './wal-references.ts';
 
 type Done = (error?: CodedError) => void;
 
@@ -47,6 +50,7 @@ export interface WriteAheadLogOptions {
   readonly durable: DurableWatermark;
   /** The size at which a WAL file is rotated. */
   readonly logBytes: number;
+  readonly references: WalReferences;
   /** The end of the last existing WAL file. */
   readonly end: WalEnd;
   /** The highest commit number ever used. All existing commits must be durable before the first write. */
@@ -58,7 +62,12 @@ export interface WriteAheadLogOptions {
    * Called after rows are written. The first one starts at `at` in the buffer.
    * @returns the number of distinct keys in the current file
    */
-  readonly onRows: (rows: readonly StorageWrite[], buffer: WalBuffer, at: number) => number;
+  readonly onRows: (
+    rows: readonly StorageWrite[],
+    buffer: WalBuffer,
+    at: number,
+    layout: CommitLayout,
+  ) => number;
   /** Schedules `run` in about a millisecond. If omitted, an fsync is never delayed to gather more writers. */
   readonly soon?: ((run: () => void) => void) | undefined;
   /** Monotonic milliseconds. */
@@ -78,6 +87,24 @@ const bufferBytes = 1024 * 1024;
  * throttle is checked.
  */
 const commitBytesMax = 256 * 1024;
+
+function writeRows(
+  bytes: Uint8Array,
+  start: number,
+  rows: readonly StorageWrite[],
+  { references }: CommitLayout,
+): void {
+  let at = start;
+  for (let i = 0; i < rows.length; i++) {
+    const row = rows[i]!;
+    const reference = references?.get(i);
+    if (reference === undefined) at = writeWalRow(bytes, at, row);
+    else {
+      assert(row.value !== undefined, 'a deletion has no source');
+      at = writeWalReference(bytes, at, row.key, row.value, reference);
+    }
+  }
+}
 
 export class WriteAheadLog {
   /** While true, batches stay queued. */
@@ -267,8 +294,6 @@ export class WriteAheadLog {
       this.#stored(batches);
       return;
     }
-    let payloadBytes = 0;
-    for (const { bytes } of batches) payloadBytes += bytes;
     try {
       this.#rotateIfFull();
     } catch (error) {
@@ -278,6 +303,9 @@ export class WriteAheadLog {
     const isFirst = this.#end.log !== this.#number;
     const at = isFirst ? 0 : this.#end.bytes;
     const headerBytes = isFirst ? WAL_FIRST_COMMIT_OFFSET : 0;
+    const file = this.#file!;
+    const layout = this.#options.references.layOut(rows, file, at + headerBytes + FRAME_HEADER_BYTES);
+    const { payloadBytes } = layout;
     const buffer = this.#bufferFor(at, headerBytes + frameBytes(payloadBytes));
     const start = at - buffer.base;
     const commit = this.#commit + 1;
@@ -292,16 +320,15 @@ export class WriteAheadLog {
       });
     }
     const frameStart = start + headerBytes;
-    let rowAt = frameStart + FRAME_HEADER_BYTES;
-    for (const row of rows) rowAt = writeWalRow(buffer.bytes, rowAt, row);
+    writeRows(buffer.bytes, frameStart + FRAME_HEADER_BYTES, rows, layout);
     const frame = { salt: this.#salt, at: at + headerBytes, kind: FRAME_KIND.commit, number: commit };
     const bytes = sealFrame(buffer.bytes, frameStart, payloadBytes, frame);
-    const file = this.#file!;
     const written = buffer.bytes.subarray(start, frameStart + bytes);
     this.#isWriting = true;
     file.write(at, written, (error) => {
       if (this.#failure !== undefined || error !== undefined) {
         this.#isWriting = false;
+        this.#options.references.forget(rows);
         if (this.#failure !== undefined) this.#reject(batches, this.#failure);
         else this.#onWriteError(batches, at, error!);
       } else {
@@ -313,7 +340,7 @@ export class WriteAheadLog {
         if (!this.#unsynced.includes(file)) this.#unsynced.push(file);
         if (bytes >= this.bytesRejected) this.bytesRejected = 0;
         if (isFirst) this.#options.onRotate(this.#number, file, before);
-        const keyCount = this.#options.onRows(rows, buffer, frameStart + FRAME_HEADER_BYTES);
+        const keyCount = this.#options.onRows(rows, buffer, frameStart + FRAME_HEADER_BYTES, layout);
         this.#fill = Math.max(this.#end.bytes, keyCount * keyBytesMin);
         // Cleared only now, because the callbacks above may submit more writes.
         this.#isWriting = false;

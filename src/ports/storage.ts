@@ -26,6 +26,25 @@ export type Durability = 'always' | 'interval';
 export interface StorageWrite {
   readonly key: ByteString;
   readonly value: Uint8Array | undefined;
+  /** Receives the location of the value, so that later writes can name it as their `source`. */
+  readonly place?: ValuePlace;
+  /**
+   * States that the value equals a part of one that was submitted earlier, possibly in this batch. The engine may then store a
+   * reference instead of a copy. It makes no difference whether the earlier write has failed, or its key has changed since.
+   */
+  readonly source?: ValueSource;
+}
+
+/** Where an engine has written a value. Only the engine uses the fields. */
+export class ValuePlace {
+  file: object | undefined = undefined;
+  at = 0;
+}
+
+export interface ValueSource {
+  readonly place: ValuePlace;
+  /** The offset of the part in the earlier value. */
+  readonly offset: number;
 }
 
 export interface StorageEntry {
@@ -170,6 +189,8 @@ export interface Storage {
   readonly durable: boolean;
   /** The bytes that a row takes beyond its key and value, if they count towards the size limit. */
   readonly rowOverheadBytes?: number;
+  /** The length from which a value gains from `StorageWrite.source`. Omitted by engines that ignore it. */
+  readonly referenceBytesMin?: number;
   /**
    * Set, to a description, if the engine may have lost acknowledged data. Reported on every open until
    * `lossRecorded` is called.

@@ -5,7 +5,7 @@
 
 import type { ByteString } from '../base/bytes.ts';
 import type { CodedError } from '../base/errors.ts';
-import type { StorageWrite } from '../ports/storage.ts';
+import type { StorageWrite, ValueSource } from '../ports/storage.ts';
 
 /**
  * Backpressure limits, so that stalled storage cannot make a batch grow without bound. Further rows are
@@ -21,6 +21,8 @@ export interface StoredWaiter {
 
 export interface WriteBatch {
   rows: Map<ByteString, Uint8Array>;
+  /** For rows whose bytes a log entry's record also holds, where that is. Allocated on first use. */
+  sources: Map<Uint8Array, ValueSource> | undefined;
   /** Changes made through `metadata-store.ts`, readable by key; undefined deletes. Allocated on first use. */
   metadata: Map<ByteString, Uint8Array | undefined> | undefined;
   /** Writes that are not read back from the batch: node metadata and row deletions. */
@@ -42,6 +44,7 @@ export interface WriteBatch {
 export function emptyBatch(): WriteBatch {
   return {
     rows: new Map(),
+    sources: undefined,
     metadata: undefined,
     blindWrites: [],
     journals: [],
@@ -75,6 +78,10 @@ export function toStorageWrites(writeBatch: WriteBatch): StorageWrite[] {
   if (writeBatch.metadata !== undefined)
     for (const [key, value] of writeBatch.metadata) batch.push({ key, value });
   for (const addWrites of writeBatch.journals) addWrites(batch);
-  for (const [key, value] of writeBatch.rows) batch.push({ key, value });
+  // The rows follow the journals, because an entry's record in this batch may be their source.
+  for (const [key, value] of writeBatch.rows) {
+    const source = writeBatch.sources?.get(value);
+    batch.push(source === undefined ? { key, value } : { key, value, source });
+  }
   return batch;
 }

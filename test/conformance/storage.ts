@@ -17,6 +17,7 @@ import {
   type StorageEntry,
   type StorageSnapshot,
   type StorageWrite,
+  ValuePlace,
 } from '../../src/ports/storage.ts';
 
 export interface OpenedStorage {
@@ -245,6 +246,20 @@ function batchTests({ settle, withEngine }: SuiteContext): void {
       engine.storage.expectDeletions?.(2 ** 40);
       await engine.write([put(keyOf(5, 'other'), 'v')]);
       assert.equal(textOf(engine.storage.get(key)), 'kept');
+    }));
+
+  it('stores a value that names a source, whatever has become of that', () =>
+    withEngine(async (engine) => {
+      const part = 'part'.repeat(2000);
+      const place = new ValuePlace();
+      const source = { place, offset: 6 };
+      const entry = keyOf(9, 'entry');
+      const keys = ['before', 'same batch', 'later', 'deleted'].map((name) => keyOf(5, name));
+      const rows = keys.map((key) => ({ ...put(key, part), source }));
+      await engine.write([rows[0]!, { ...put(entry, `before${part}after`), place }, rows[1]!]);
+      await engine.write([put(entry, 'overwritten'), rows[2]!]);
+      await engine.write([{ key: entry, value: undefined }, rows[3]!]);
+      for (const key of keys) assert.equal(textOf(engine.storage.get(key)), part);
     }));
 
   it('makes a batch visible by the time it completes', () =>

@@ -7,6 +7,7 @@
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { after, before, it } from 'node:test';
+import { readIdentity } from '../../src/main/process/identity-file.ts';
 import { ExactLoad } from '../support/exact-load.ts';
 import { DURE } from '../support/process.ts';
 import { delay, until } from '../support/wait.ts';
@@ -51,6 +52,15 @@ export function testRollingUpgrade(release: Release, count: number): void {
     await attachWhenReady(name);
   }
 
+  const formatOf = (name: string): number | undefined =>
+    readIdentity({ dataDir: nodes.dataOf(name) })?.format;
+
+  /** Writes values that a replica may store as references. */
+  async function writeLargeValues(): Promise<void> {
+    for (let i = 0; i < 20; i++)
+      await nodes.terminals.get('n1')!.ask('SET', `large:${i}`, 'v'.repeat(10_000));
+  }
+
   before(async () => {
     await nodes.startAll(released);
     await nodes.connected();
@@ -61,6 +71,10 @@ export function testRollingUpgrade(release: Release, count: number): void {
   it('serves with one upgraded node', async () => {
     await restart('n1', DURE);
     await load.progress();
+    await writeLargeValues();
+    // A node raises its format at its engine's next tick.
+    await delay(1500);
+    assert.equal(formatOf('n1'), 3);
   });
 
   it('lets that node roll back on the same data', async () => {
@@ -79,5 +93,16 @@ export function testRollingUpgrade(release: Release, count: number): void {
     test.diagnostic(await load.verify(nodes.redisPort('n1')));
     await nodes.settled();
     for (const { stdout, stderr } of nodes.processes.values()) assert.doesNotMatch(stdout + stderr, DAMAGE);
+  });
+
+  it('raises the data format for large values, after which the release refuses the directory', async () => {
+    await until(() => writeLargeValues().then(() => formatOf('n1') === 4), 'n1 has format 4', 30_000);
+    await writeLargeValues();
+    await nodes.stop('n1');
+    const { code, stdout, stderr } = await nodes.spawn('n1', released).finished(60_000);
+    assert.equal(code, 1);
+    assert.match(stdout + stderr, /has format 4, and this release/);
+    await nodes.start(['n1'], DURE);
+    assert.doesNotMatch(nodes.processes.get('n1')!.stdout, DAMAGE);
   });
 }

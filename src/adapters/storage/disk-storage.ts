@@ -18,7 +18,8 @@ import { ThreadWorker } from './thread-worker.ts';
 
 type Tuning = 'logBytes' | 'space' | 'blockCacheBytes' | 'rowCacheBytes';
 
-export interface DiskStorageOptions extends Pick<EngineOptions, 'random' | 'log' | 'onFail' | Tuning> {
+export interface DiskStorageOptions
+  extends Pick<EngineOptions, 'random' | 'log' | 'onFail' | 'beforeReferences' | Tuning> {
   /** The durability of most writes. */
   readonly durability: Durability;
   /** Unsynced commits are fsynced within this many milliseconds (default 1000). */

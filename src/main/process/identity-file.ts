@@ -20,6 +20,7 @@ import { verifiedBody, withChecksum } from '../../base/checksummed-record.ts';
 import { CodedError } from '../../base/errors.ts';
 import { promised } from '../../http/promised.ts';
 import type { NodeOptions } from '../../node/api/options.ts';
+import type { Log } from '../../ports/log.ts';
 import type { Storage } from '../../ports/storage.ts';
 import { META_PREFIX } from '../../rows/key.ts';
 import type { Topology } from '../../topology/topology.ts';
@@ -31,9 +32,13 @@ import { VERSION } from '../version.ts';
  * writes something its predecessor would misread increments it, reads both formats, and stores the new number
  * before it writes anything of that kind. A directory with a later format is not opened.
  *
- * In format 1, rows are in a LevelDB database (`open-storage.ts` converts it).
+ * In format 1, rows are in a LevelDB database (`open-storage.ts` converts it). In format 4, the WAL may hold references
+ * (`src/engine/wal-format.ts`).
  */
-export const DATA_FORMAT = 3;
+export const DATA_FORMAT = 4;
+
+/** The format of 0.4.0. A directory keeps it until `raiseFormat`, even a new one, so that its node can go back. */
+export const LOG_FORMAT = 3;
 
 /** The format with a consensus record for each slot (`src/node/services/upgrade/` converts it). */
 export const SLOT_RECORDS_FORMAT = 2;
@@ -168,7 +173,7 @@ function placedBy({ members, sites }: NodeConfig): string[] {
 export function ensureIdentity(config: NodeConfig, topology: Topology | undefined, isNew = true): void {
   if (readIdentity(config) !== undefined) return;
   writeIdentity(config, {
-    format: isNew ? DATA_FORMAT : SLOT_RECORDS_FORMAT,
+    format: isNew ? LOG_FORMAT : SLOT_RECORDS_FORMAT,
     nodeId: config.nodeId,
     clusterName: config.clusterName,
     engine: config.storage.engine === 'disk' ? storedDiskEngine : config.storage.engine,
@@ -209,10 +214,23 @@ export function directorySealer(config: NodeConfig, storage: Storage): NodeOptio
   const identity = readIdentity(config);
   if (identity?.format !== SLOT_RECORDS_FORMAT) return undefined;
   const seal = async (): Promise<void> => {
-    writeIdentity(config, { ...identity, format: DATA_FORMAT });
+    writeIdentity(config, { ...identity, format: LOG_FORMAT });
     await copyIdentity(config, storage);
   };
   return (done) => void seal().then(() => done(), done);
+}
+
+/** Durably makes 0.4.0 refuse the directory. Call it before the first reference is written. @throws on a failed write */
+export async function raiseFormat(config: NodeConfig, storage: Storage, log: Log): Promise<void> {
+  const identity = readIdentity(config);
+  // Format 2 marks a directory that is still to be converted.
+  if (identity === undefined || identity.format < LOG_FORMAT)
+    throw new Error('identity.json is unreadable, or the directory is not converted');
+  if (identity.format < DATA_FORMAT) {
+    writeIdentity(config, { ...identity, format: DATA_FORMAT });
+    log.write('info', 'data-format-raised', { dataFormat: DATA_FORMAT });
+  }
+  await copyIdentity(config, storage);
 }
 
 /** The last known members. Advisory: the database is authoritative. */

@@ -28,7 +28,7 @@ import type { Random } from '../../ports/random.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { NodeConfig } from '../config/config.ts';
 import { EXIT } from '../exit-codes.ts';
-import { readIdentity, SLOT_RECORDS_FORMAT, writeIdentity } from './identity-file.ts';
+import { raiseFormat, readIdentity, SLOT_RECORDS_FORMAT, writeIdentity } from './identity-file.ts';
 import { StartError } from './start-error.ts';
 
 export interface OpenStorageOptions {
@@ -50,7 +50,7 @@ export async function openStorage(options: OpenStorageOptions): Promise<Storage>
   await convertIfEarlier(options);
   recordLossIfMissing(config);
   const { durability, syncIntervalMs, cacheBytes, writeBufferBytes, hotBytesMax } = config.storage;
-  const storage = new DiskStorage(config.dataDir, {
+  const storage: DiskStorage = new DiskStorage(config.dataDir, {
     random,
     log,
     durability,
@@ -59,6 +59,14 @@ export async function openStorage(options: OpenStorageOptions): Promise<Storage>
     logBytes: writeBufferBytes,
     space: { ...SPACE_POLICY_DEFAULT, amplification: config.storage.spaceAmplification },
     rowCacheBytes: hotBytesMax,
+    beforeReferences: (done) =>
+      void raiseFormat(config, storage, log).then(
+        () => done(),
+        (error: Error) => {
+          log.write('warn', 'data-format-not-raised', { reason: error.message });
+          done(error);
+        },
+      ),
     onFail,
   });
   const { loss } = storage;

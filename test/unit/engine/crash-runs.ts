@@ -8,10 +8,12 @@ import { type ByteString, byteString, bytesOf } from '../../../src/base/bytes.ts
 import type { CodedError } from '../../../src/base/errors.ts';
 import type { Prng } from '../../../src/base/prng.ts';
 import { parseFileName } from '../../../src/engine/file-output.ts';
-import type { Durability } from '../../../src/ports/storage.ts';
+import { type Durability, type StorageWrite, ValuePlace } from '../../../src/ports/storage.ts';
 import { EngineWorld } from './engine-world.ts';
 
 const keyCount = 60;
+/** Outside the range that is checked. */
+const aheadKey = '\xffahead';
 const logBytes = 4096;
 /** In every other run it becomes a large store, which keeps values in the order of their keys. */
 const largeBytes = 8192;
@@ -28,6 +30,8 @@ interface WrittenBatch {
 class BatchWriter {
   readonly batches: WrittenBatch[] = [];
   readonly #world: EngineWorld;
+  /** The value of the next batch, if the previous one has written it ahead, as a log entry does. */
+  #ahead: StorageWrite | undefined = undefined;
 
   constructor(world: EngineWorld) {
     this.#world = world;
@@ -41,8 +45,15 @@ class BatchWriter {
     const durability = prng.chance(alwaysShare) ? 'always' : 'interval';
     const batch: WrittenBatch = { keys, durability, state: 'open' };
     this.batches.push(batch);
-    const text = `${number},`.padEnd(prng.pick([10, 100, 400, 900]), 'v');
-    const rows = keys.map((key) => ({ key, value: bytesOf(text) }));
+    const valueFor = (of: number): Uint8Array =>
+      bytesOf(`${of},`.padEnd(prng.pick([10, 100, 400, 900]), 'v'));
+    const value = this.#ahead?.value ?? valueFor(number);
+    const source = this.#ahead && { source: { place: this.#ahead.place!, offset: 0 } };
+    const rows: StorageWrite[] = keys.map((key) => ({ key, value, ...source }));
+    this.#ahead = prng.chance(0.4)
+      ? { key: aheadKey, value: valueFor(number + 1), place: new ValuePlace() }
+      : undefined;
+    if (this.#ahead !== undefined) rows.push(this.#ahead);
     engine.write(rows, durability, (error?: CodedError) => {
       if (error === undefined) batch.state = 'done';
       else batch.state = error.outcome === 'fail' ? 'refused' : 'unknown';

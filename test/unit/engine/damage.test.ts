@@ -7,7 +7,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { type ByteString, byteString, bytesOf } from '../../../src/base/bytes.ts';
 import { CodedError } from '../../../src/base/errors.ts';
-import type { StorageEntry } from '../../../src/ports/storage.ts';
+import { type StorageEntry, type StorageWrite, ValuePlace } from '../../../src/ports/storage.ts';
 import { seed } from '../../support/seed.ts';
 import { EngineWorld } from './engine-world.ts';
 
@@ -29,7 +29,12 @@ function filled(): { world: EngineWorld; model: Map<ByteString, string> } {
       const text = `${key} ${i} `.padEnd(prng.pick([20, 100, 600]), String.fromCharCode(97 + prng.below(26)));
       return { key, text };
     });
-    assert.equal(world.write(batch.map(({ key, text }) => ({ key, value: bytesOf(text) }))), undefined);
+    const rows: StorageWrite[] = batch.map(({ key, text }) => ({ key, value: bytesOf(text) }));
+    // The first row refers to a value of the previous commit.
+    const place = new ValuePlace();
+    assert.equal(world.write([{ key: 'entry', value: rows[0]!.value, place }]), undefined);
+    rows[0] = { ...rows[0]!, source: { place, offset: 0 } };
+    assert.equal(world.write(rows), undefined);
     for (const { key, text } of batch) model.set(key, text);
     if (i % 10 === 0) world.advance(1);
   }

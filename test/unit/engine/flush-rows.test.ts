@@ -17,7 +17,7 @@ test('rows come in key order, and a large group is sorted in short steps', () =>
     const value = i % 5 === 0 ? undefined : new Uint8Array(i % 300).fill(i);
     const at = end + 8 + key.length;
     end = at + (value?.length ?? 0);
-    return { key, value, at };
+    return { key, keyEnd: at, value, at };
   });
   const memory = new Uint8Array(end);
   restoreWalRows(written, memory);
@@ -28,18 +28,19 @@ test('rows come in key order, and a large group is sorted in short steps', () =>
   const rows = run(
     FlushRows.of(memory, {
       offsets: Uint32Array.from(written, ({ at }) => at),
+      keyEnds: Uint32Array.from(written, ({ keyEnd }) => keyEnd),
       keyLengths: Uint32Array.from(written, ({ key }) => key.length),
       valueLengths: Int32Array.from(written, ({ value }) => value?.length ?? -1),
     }),
   );
   steps = 0;
-  const found: WalRow[] = [];
+  const found: Omit<WalRow, 'keyEnd'>[] = [];
   for (let batch = run(rows.nextBatch()); batch.length > 0; batch = run(rows.nextBatch()))
     for (const row of batch)
       found.push({ key: rows.keyOf(row), value: rows.valueOf(row), at: rows.walOffsetOf(row) });
   assert.deepEqual(
     found,
-    written.toSorted((a, b) => (a.key < b.key ? -1 : 1)),
+    written.map(({ key, value, at }) => ({ key, value, at })).toSorted((a, b) => (a.key < b.key ? -1 : 1)),
   );
   assert.ok(steps >= 10, `${steps} steps`);
 });

@@ -5,7 +5,7 @@ import { describe, it } from 'node:test';
 import { loadMutant } from '../../../sim/mutants/load.ts';
 import { type ByteString, byteString } from '../../../src/base/bytes.ts';
 import type { Prng } from '../../../src/base/prng.ts';
-import { VALUE_HEAD_BYTES } from '../../../src/ports/storage.ts';
+import { type StorageWrite, VALUE_HEAD_BYTES, ValuePlace } from '../../../src/ports/storage.ts';
 import { seed } from '../../support/seed.ts';
 import { keyOf, measureDiskUsage } from './disk-usage.ts';
 import { EngineWorld } from './engine-world.ts';
@@ -17,6 +17,18 @@ function randomValue(prng: Prng): Uint8Array {
   const value = new Uint8Array(prng.pick([0, 10, 100, 300, 300, 1000, 1000, 5000]));
   for (let i = prng.below(2) * (value.length / 2); i < value.length; i++) value[i] = prng.u32();
   return value;
+}
+
+/** Returns a write of a new value, or of a part of a recent one, which it names as its source. */
+function randomPut(prng: Prng, key: ByteString, recent: StorageWrite[]): StorageWrite {
+  if (recent.length > 0 && prng.chance(0.3)) {
+    const { value, place } = prng.pick(recent);
+    const offset = prng.below(1 + (value!.length >> 1));
+    return { key, value: value!.slice(offset), source: { place: place!, offset } };
+  }
+  const write = { key, value: randomValue(prng), place: new ValuePlace() };
+  if (recent.push(write) > 10) recent.shift();
+  return write;
 }
 
 function entriesOf(model: ReadonlyMap<ByteString, Uint8Array>): [ByteString, string][] {
@@ -32,11 +44,12 @@ function run(
   deletedShare: number,
 ): void {
   const { prng } = world;
+  const recent: StorageWrite[] = [];
   for (let round = 0; round < rounds; round++) {
-    const batch = Array.from({ length: prng.between(1, 12) }, () => ({
-      key: keyOf(prng.below(keys)),
-      value: prng.chance(deletedShare) ? undefined : randomValue(prng),
-    }));
+    const batch = Array.from({ length: prng.between(1, 12) }, () => {
+      const key = keyOf(prng.below(keys));
+      return prng.chance(deletedShare) ? { key, value: undefined } : randomPut(prng, key, recent);
+    });
     assert.equal(world.write(batch, prng.chance(0.1) ? 'always' : 'interval'), undefined);
     for (const { key, value } of batch) {
       if (value === undefined) model.delete(key);

@@ -7,7 +7,12 @@ import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { loadConfig, type NodeConfig } from '../../../src/main/config/config.ts';
 import { EXIT } from '../../../src/main/exit-codes.ts';
-import { DATA_FORMAT, dataFormat, ensureIdentity } from '../../../src/main/process/identity-file.ts';
+import {
+  DATA_FORMAT,
+  dataFormat,
+  ensureIdentity,
+  LOG_FORMAT,
+} from '../../../src/main/process/identity-file.ts';
 import { checkIdentity } from '../../../src/main/process/known-topology.ts';
 import { StartError } from '../../../src/main/process/start-error.ts';
 
@@ -21,11 +26,11 @@ function withFormat(format: unknown): void {
   writeFileSync(path, JSON.stringify({ ...JSON.parse(readFileSync(path, 'utf8')), format }));
 }
 
-test('a new directory has no format until its identity is written, and then that of this release', () => {
+test('a new directory has no format until its identity is written, and then that of 0.4.0', () => {
   assert.equal(dataFormat(config), undefined);
   checkIdentity(config);
   ensureIdentity(config, undefined);
-  assert.equal(dataFormat(config), DATA_FORMAT);
+  assert.equal(dataFormat(config), LOG_FORMAT);
   checkIdentity(config);
 });
 

@@ -107,10 +107,26 @@ export class GroupEntry implements Entry {
 export const decodeEntry: EntryDecoder<GroupEntry> = (position, isContinued, payload) =>
   new GroupEntry(position, isContinued, payload);
 
+/** The flags and the two lengths of a row. */
+const rowHeaderBytes = 7;
+
 export function bytesOfRows(rows: readonly LoggedRow[]): number {
   let bytes = 0;
-  for (const { rowKey, row, base } of rows) bytes += 7 + rowKey.length + row.length + (base?.length ?? 0);
+  for (const { rowKey, row, base } of rows)
+    bytes += rowHeaderBytes + rowKey.length + row.length + (base?.length ?? 0);
   return bytes;
+}
+
+/** Calls `visit` with each row of an entry whose payload holds its rows, and the row's offset in the payload. */
+export function forEachRowOffset(
+  { payload, content }: GroupEntry,
+  visit: (row: Row, offset: number) => void,
+): void {
+  let end = payload.length - bytesOfRows(content.rows);
+  for (const { rowKey, row, base } of content.rows) {
+    visit(row, end + rowHeaderBytes + rowKey.length);
+    end += rowHeaderBytes + rowKey.length + row.length + (base?.length ?? 0);
+  }
 }
 
 export function encodeContent({ time, changes, receipts, rows }: EntryContent): Uint8Array {

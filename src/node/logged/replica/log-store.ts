@@ -16,18 +16,21 @@ import { CodedError } from '../../../base/errors.ts';
 import { readEntry, readPosition, writeEntry, writePosition } from '../../../log/codec.ts';
 import type { Ballot, Position } from '../../../log/messages.ts';
 import type { Storage, StorageWrite } from '../../../ports/storage.ts';
-import { isPageFull } from '../../../ports/storage.ts';
+import { isPageFull, ValuePlace } from '../../../ports/storage.ts';
 import type { Replica } from '../../../replica/replica.ts';
+import type { WriteBatch } from '../../../replica/write-batch.ts';
 import { META_PREFIX } from '../../../rows/key.ts';
 import type { EntryContent, GroupEntry } from './entry.ts';
-import { decodeContent, decodeEntry, encodeContent } from './entry.ts';
+import { decodeContent, decodeEntry, encodeContent, forEachRowOffset } from './entry.ts';
 import { StoredReceipts } from './stored-receipts.ts';
 
 export const LOG_PREFIX: ByteString = `${META_PREFIX}group`;
 /** In a key, the group's number is followed by the kind of record: `h`, `c`, `e` or `r`. */
 const kindAt = LOG_PREFIX.length + 6;
+/** The offset of the payload in an entry's record. */
+const payloadAt = 13;
 /** The bytes of an entry's record besides its payload. */
-const entryOverheadBytes = 13 + CHECKSUM_BYTES;
+const entryOverheadBytes = payloadAt + CHECKSUM_BYTES;
 
 export interface LogHeader {
   readonly promised: Ballot;
@@ -95,12 +98,16 @@ export class LogStore {
   );
   /** Holds the entries' records of one write. It is reused, because new buffers start major garbage collections. */
   #records: ByteWriter | undefined = undefined;
+  readonly #referenceBytesMin: number;
+  /** Where the engine has written the records of the large entries in memory. */
+  readonly #places: WeakMap<GroupEntry, ValuePlace> = new WeakMap();
   /** The range of the stored entries. */
   #base = 0;
   #last = 0;
 
-  constructor(storage: Pick<Storage, 'get' | 'durable'>, group: number) {
+  constructor(storage: Pick<Storage, 'get' | 'durable' | 'referenceBytesMin'>, group: number) {
     this.#storage = storage;
+    this.#referenceBytesMin = storage.referenceBytesMin ?? Number.POSITIVE_INFINITY;
     this.#prefix = LOG_PREFIX + keyOfNumber(group);
     this.#headerKey = `${this.#prefix}h`;
     this.#volatile = storage.durable ? undefined : new Map();
@@ -186,8 +193,36 @@ export class LogStore {
       writeEntry(records, entry);
       records.u32(0);
       const record = fillChecksum(records.bytes.subarray(start, records.length));
-      writes.push({ key: this.#keyOf(entry.index), value: record });
+      const key = this.#keyOf(entry.index);
+      if (this.isLarge(entry)) writes.push({ key, value: record, place: this.#placeOf(entry) });
+      else writes.push({ key, value: record });
     }
+  }
+
+  /** Returns true if the entry may have a row that is worth storing as a reference. */
+  isLarge({ payload }: GroupEntry): boolean {
+    return payload.length >= this.#referenceBytesMin;
+  }
+
+  #placeOf(entry: GroupEntry): ValuePlace {
+    let place = this.#places.get(entry);
+    if (place === undefined) {
+      place = new ValuePlace();
+      this.#places.set(entry, place);
+    }
+    return place;
+  }
+
+  /**
+   * Names the entry's record as the source of its large rows, so that the engine need not write their bytes again. The batch
+   * finds a source by the row's identity, so a row that a merge has changed has none.
+   */
+  addSources(batch: WriteBatch, entry: GroupEntry): void {
+    forEachRowOffset(entry, (row, offset) => {
+      if (row.length < this.#referenceBytesMin) return;
+      batch.sources ??= new Map();
+      batch.sources.set(row, { place: this.#placeOf(entry), offset: payloadAt + offset });
+    });
   }
 
   /** Frees the buffer of the records. Call it from time to time, so that a burst does not cost memory for good. */

@@ -24,6 +24,8 @@ const retryMs = 100;
 const checkpointEveryMs = 1000;
 /** As `checkpointIndex`: no stored checkpoint counts, so the next write includes one. */
 const checkpointDue = -1;
+/** The protocol version of the first release that reads references in the WAL. */
+const referencesVersion = 9;
 
 /** What the writer needs from its replica. */
 export interface LogWriterHost {
@@ -152,7 +154,9 @@ export class LogWriter implements StoredWaiter {
     replica.deferring(() => {
       if (!this.#joinBatch()) return;
       while (this.#applied < target && this.#batchBytes < batchBytesMax) {
-        for (const { rowKey, row, base } of entries.at(this.#applied + 1).content.rows) {
+        const entry = entries.at(this.#applied + 1);
+        if (this.#store.isLarge(entry)) this.#addSources(entry);
+        for (const { rowKey, row, base } of entry.content.rows) {
           replica.merge(rowKey, row, replica.isInFlight(rowKey) ? this.#rowWaiter : undefined, 'log', base);
           this.#batchBytes += row.length;
         }
@@ -161,6 +165,15 @@ export class LogWriter implements StoredWaiter {
       }
     });
     if (this.#applied < target) replica.submitDeferred();
+  }
+
+  /**
+   * Lets the engine store the entry's rows as references into its record. The first reference raises the data format, so none is
+   * written during a rolling upgrade, when the node may have to go back. The entries of a group of one omit their rows.
+   */
+  #addSources(entry: GroupEntry): void {
+    if (this.#host.isSole || this.#context.links.lowestVersion < referencesVersion) return;
+    if (this.#batch !== undefined) this.#store.addSources(this.#batch, entry);
   }
 
   /**
