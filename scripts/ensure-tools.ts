@@ -1,7 +1,7 @@
 /**
  * Installs the third-party programs that the tests and benchmarks use, and exits with 1 if one is still missing.
  *
- * - Into a cache outside the checkout (`TOOLS_CACHE`), without root: Redis in the version that Dure announces, Helm,
+ * - Into a cache outside the checkout (`TOOLS_CACHE`), without root: Redis 7.2 and 8, Valkey 9, Helm,
  *   kube-apiserver, kubectl, etcd, SeaweedFS, Django, Go and Jedis from conda-forge (needs micromamba), and promtool,
  *   go-redis, redis-rb and Predis from Debian's packages.
  * - With apt-get, as root: redis-cli, redis-benchmark, python3-redis, python3-celery, Sidekiq, PHP with phpredis,
@@ -20,10 +20,12 @@ import {
   JEDIS_JARS,
   PYTHON_PACKAGES,
   pythonWithDjango,
+  REDIS_8_SERIES,
   REDIS_SERIES,
   type Reference,
   reference,
   TOOLS_CACHE,
+  VALKEY_SERIES,
 } from '../test/support/tools.ts';
 
 interface Tool {
@@ -180,6 +182,8 @@ function condaTool(name: Reference, packageSpec: string): CachedTool {
 
 const cachedTools: readonly CachedTool[] = [
   condaTool('redis-server', `redis-server=${REDIS_SERIES}`),
+  condaTool('redis-8', `redis-server=${REDIS_8_SERIES}`),
+  condaTool('valkey-server', `valkey-server=${VALKEY_SERIES}`),
   condaTool('helm', 'kubernetes-helm=3'),
   condaTool('kube-apiserver', 'kubernetes-server=1.34'),
   condaTool('kubectl', 'kubernetes-client=1.34'),

@@ -43,7 +43,9 @@ import { STREAMS_HANDLERS } from './streams/commands.ts';
 import { STREAM_GROUPS_HANDLERS } from './streams/consumer-groups.ts';
 import { STREAM_READS_HANDLERS } from './streams/reads.ts';
 import { getFastPath, STRINGS_HANDLERS, setFastPath } from './strings/commands.ts';
+import { STRING_CONDITION_HANDLERS } from './strings/conditions.ts';
 import { LCS_HANDLERS } from './strings/lcs.ts';
+import { MSETEX_HANDLERS } from './strings/msetex.ts';
 import { STRING_UPDATE_HANDLERS } from './strings/updates.ts';
 import type { FastPathHandler, Handler, HandlerTable } from './table/command.ts';
 import { TRANSACTIONS_HANDLERS } from './transactions/commands.ts';
@@ -51,6 +53,8 @@ import { TRANSACTIONS_HANDLERS } from './transactions/commands.ts';
 const families: readonly HandlerTable[] = [
   STRINGS_HANDLERS,
   STRING_UPDATE_HANDLERS,
+  STRING_CONDITION_HANDLERS,
+  MSETEX_HANDLERS,
   BITMAP_HANDLERS,
   HYPERLOGLOGS_HANDLERS,
   KEYS_HANDLERS,

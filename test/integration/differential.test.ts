@@ -18,3 +18,4 @@ import '../differential/streams.ts';
 import '../differential/hyperloglog.ts';
 import '../differential/dump.ts';
 import '../differential/users.ts';
+import '../differential/newer-strings.ts';

@@ -56,6 +56,7 @@ export const MULTI_KEY_SAMPLES: readonly (readonly [line: string, states: States
   ['mget {t}a {t}b', strings],
   ['mset {t}a 7 {t}b 8', strings],
   ['msetnx {t}c 7 {t}b 8', swapped],
+  ['msetex 2 {t}c 7 {t}b 8 nx', swapped],
   ['lcs {t}a {t}b', strings],
   ['bitop xor {t}c {t}a {t}b', strings],
   ['pfcount {t}a {t}b', counters],

@@ -1,6 +1,6 @@
 /**
- * A `redis-server` on loopback, in a temporary directory. It has the version that Dure announces, unless
- * `DURE_TEST_REDIS_SERVER` names another program.
+ * A `redis-server` on loopback, in a temporary directory. It is Redis 7.2, unless the test asks for a later
+ * server or `DURE_TEST_REDIS_SERVER` names another program.
  */
 
 import { mkdtemp, rm } from 'node:fs/promises';
@@ -9,6 +9,8 @@ import path from 'node:path';
 import { freePortBase } from './ports.ts';
 import { TestProcess } from './process.ts';
 import { reference } from './tools.ts';
+
+export type ServerName = 'redis-server' | 'redis-8' | 'valkey-server';
 
 export class RedisServer {
   readonly port: number;
@@ -22,14 +24,14 @@ export class RedisServer {
   }
 
   /** @param flags additional arguments. In cluster mode, the next port is its cluster bus */
-  static async start(flags: readonly string[] = []): Promise<RedisServer> {
+  static async start(flags: readonly string[] = [], name: ServerName = 'redis-server'): Promise<RedisServer> {
     const directory = await mkdtemp(path.join(tmpdir(), 'dure-redis-'));
     const port = await freePortBase(2);
     const common = ['--port', String(port), '--bind', '127.0.0.1', '--dir', directory];
     const isNode = flags.includes('--cluster-enabled');
     const bus = isNode ? ['--cluster-port', String(port + 1)] : [];
     const started = new TestProcess([
-      process.env.DURE_TEST_REDIS_SERVER ?? reference('redis-server'),
+      (name === 'redis-server' ? process.env.DURE_TEST_REDIS_SERVER : undefined) ?? reference(name),
       ...common,
       ...bus,
       '--save',

@@ -6,7 +6,6 @@
 import { spawnSync } from 'node:child_process';
 import { homedir } from 'node:os';
 import { join } from 'node:path';
-import { REDIS_VERSION } from '../../src/commands/server/versions.ts';
 
 /** Where `scripts/ensure-tools.ts` installs programs. It is outside the checkout, so it survives `npm ci` and clones share it. */
 export const TOOLS_CACHE: string =
@@ -35,12 +34,18 @@ export const CLIENT_ENV: Readonly<Record<string, string>> = {
 /** The command line of a PHP that finds the cached Predis. */
 export const PHP: readonly string[] = ['php', '-d', `include_path=${join(CLIENT_SOURCES, 'usr/share/php')}`];
 
-/** The major and minor version that Dure announces to clients. Other versions of Redis reply differently. */
-export const REDIS_SERIES: string = REDIS_VERSION.split('.').slice(0, 2).join('.');
+/** The reference for the commands of Redis 7.2. Other versions word some errors differently. */
+export const REDIS_SERIES = '7.2';
+
+/** The references for later commands. conda-forge has no Redis 8.4. */
+export const REDIS_8_SERIES = '8.8';
+export const VALKEY_SERIES = '9.1';
 
 /** The programs whose output the tests take as correct, and the Go compiler. */
 export type Reference =
   | 'redis-server'
+  | 'redis-8'
+  | 'valkey-server'
   | 'helm'
   | 'promtool'
   | 'kube-apiserver'
@@ -56,6 +61,16 @@ const references = {
     args: ['--version'],
     prints: `Redis server v=${REDIS_SERIES}.`,
   },
+  'redis-8': {
+    title: `redis-server ${REDIS_8_SERIES}`,
+    args: ['--version'],
+    prints: `Redis server v=${REDIS_8_SERIES}.`,
+  },
+  'valkey-server': {
+    title: `valkey-server ${VALKEY_SERIES}`,
+    args: ['--version'],
+    prints: `Valkey server v=${VALKEY_SERIES}.`,
+  },
   helm: { title: 'helm', args: ['version'], prints: 'Version:' },
   promtool: { title: 'promtool', args: ['--version'], prints: 'promtool, version' },
   'kube-apiserver': { title: 'kube-apiserver', args: ['--version'], prints: 'Kubernetes v' },
@@ -70,7 +85,8 @@ const referencePaths = new Map<Reference, string | undefined>();
 /** Looks for a suitable version of a reference program, first in the cache and then on the PATH. */
 export function findReference(name: Reference): string | undefined {
   const { args, prints } = references[name];
-  return [join(TOOLS_CACHE, name, 'bin', name), name].find((program) => {
+  const file = name === 'redis-8' ? 'redis-server' : name;
+  return [join(TOOLS_CACHE, name, 'bin', file), file].find((program) => {
     const { status, stdout, stderr } = spawnSync(program, args, { encoding: 'utf8', timeout: 60_000 });
     return status === 0 && (stdout + stderr).includes(prints);
   });

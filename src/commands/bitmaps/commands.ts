@@ -21,11 +21,11 @@ import { changeString, currentString, emit, updating } from '../execution/update
 import type { Call, HandlerTable } from '../table/command.ts';
 import { executeUpdate } from '../transactions/send.ts';
 import { applyOperation, bitAt, type FieldOperation, lengthNeeded } from './fields.ts';
+import { applyBitOperation, checkOperation, withoutDuplicates } from './operations.ts';
 
 const errorOffset = errorReply('ERR bit offset is not an integer or out of range');
 const errorBit = errorReply('ERR bit is not an integer or out of range');
 const errorBitArgument = errorReply('ERR The bit argument must be 1 or 0.');
-const errorNot = errorReply('ERR BITOP NOT must be called with a single source key.');
 const errorType = errorReply(
   'ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is.',
 );
@@ -175,42 +175,18 @@ function bitpos(call: Call): void {
   });
 }
 
-const operators: ReadonlyMap<string, (a: number, b: number) => number> = new Map([
-  ['AND', (a: number, b: number) => a & b],
-  ['OR', (a: number, b: number) => a | b],
-  ['XOR', (a: number, b: number) => a ^ b],
-]);
-
-/**
- * Removes duplicate keys, because each read may copy the value. A duplicate affects only XOR, where two
- * occurrences cancel out.
- */
-function withoutDuplicates(keys: readonly string[], isXor: boolean): string[] {
-  const isEven = new Map<string, boolean>();
-  for (const key of keys) isEven.set(key, isXor && isEven.get(key) === false);
-  return [...isEven].flatMap(([key, isTwice]) => (isTwice ? [key, key] : [key]));
-}
-
 function bitop(call: Call): void {
   const { keys, data, session } = call;
   const name = byteString(call.args[1]!).toUpperCase();
-  const operator = operators.get(name);
-  if (operator === undefined && name !== 'NOT') syntaxError();
-  if (name === 'NOT' && keys.length !== 2) refuse(errorNot);
+  checkOperation(name, keys.length - 1);
   const readKey: KeyRequest<Row | undefined> = (key, _, done) => data.read(key, call.requestOptions, done);
-  gather<Row | undefined>(call, withoutDuplicates(keys.slice(1), name === 'XOR'), readKey, (rows) => {
+  gather<Row | undefined>(call, withoutDuplicates(name, keys.slice(1)), readKey, (rows) => {
     if (rows.some((row) => row !== undefined && rowKind(row) !== KIND_STRING)) {
       call.reply(ERROR_WRONG_TYPE);
       return;
     }
     const values = rows.map((row) => (row === undefined ? BYTES_EMPTY : rowValue(row)));
-    const value = new Uint8Array(values.reduce((most, { length }) => Math.max(most, length), 0));
-    value.set(operator === undefined ? values[0]!.map((byte) => ~byte) : values[0]!);
-    for (const other of values.slice(1)) {
-      // Shorter strings count as padded with zeros, which affects only AND.
-      for (let at = 0; at < other.length; at++) value[at] = operator!(value[at]!, other[at]!);
-      if (name === 'AND') value.fill(0, other.length);
-    }
+    const value = applyBitOperation(name, values);
     if (value.length === 0) {
       writeKeyIf(call, keys[0]!, BODY_TOMBSTONE, 'present', (error) => {
         if (error !== undefined) call.fail(error);

@@ -65,7 +65,7 @@ export const BITMAP_COMMANDS: readonly CommandSpec[] = [
     since: '2.6.0',
     summary: 'Perform bitwise operations between strings',
     complexity: 'O(N)',
-    syntax: '(operation=AND|OR|XOR|NOT) destkey:key key...',
+    syntax: '(operation=AND|OR|XOR|NOT|DIFF|DIFF1|ANDOR|ONE) destkey:key key...',
     order: 'update',
   },
   {

@@ -86,17 +86,19 @@ function keySpecOf({ name, keys }: CommandSpec, flags: ReadonlySet<string>): Res
 }
 
 /** Keys that follow a numkeys argument (EVAL). */
-const keysCounted = new MapReply([
-  ['type', 'keynum'],
-  [
-    'spec',
-    new MapReply([
-      ['keynumidx', 0],
-      ['firstkey', 1],
-      ['keystep', 1],
-    ]),
-  ],
-]);
+function keysCounted(step: number): MapReply {
+  return new MapReply([
+    ['type', 'keynum'],
+    [
+      'spec',
+      new MapReply([
+        ['keynumidx', 0],
+        ['firstkey', 1],
+        ['keystep', step],
+      ]),
+    ],
+  ]);
+}
 
 function keysInRange(last: number, step: number, limit = 0): MapReply {
   const spec = new MapReply([
@@ -161,7 +163,7 @@ function keySpecsOf(keys: KeySpec): RespValue[] {
           ['spec', begin],
         ]),
       ],
-      ['find_keys', isCounted ? keysCounted : keysInRange(lastKey, step)],
+      ['find_keys', isCounted ? keysCounted(keys.countedStep ?? 1) : keysInRange(lastKey, step)],
     ]);
   });
 }

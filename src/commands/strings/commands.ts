@@ -16,15 +16,7 @@ import {
   rowKind,
   rowValue,
 } from '../../rows/row.ts';
-import {
-  clampedIntegerOf,
-  EXPIRE_UNITS,
-  type ExpireUnit,
-  isWord,
-  positiveExpireAt,
-  refuse,
-  syntaxError,
-} from '../arguments.ts';
+import { clampedIntegerOf, EXPIRE_UNITS, positiveExpireAt, refuse } from '../arguments.ts';
 import { arityError } from '../error-replies.ts';
 import {
   checkPairBytes,
@@ -40,6 +32,8 @@ import { currentString, emit, updating } from '../execution/updates.ts';
 import type { Session } from '../session/session.ts';
 import type { Call, CommandContext, HandlerTable } from '../table/command.ts';
 import { executeUpdate } from '../transactions/send.ts';
+import { meetsCondition, type ValueCondition } from './conditions.ts';
+import { setOptionsOf } from './set-options.ts';
 
 function get(call: Call): void {
   readString(call, (value) => call.reply(value ?? null));
@@ -81,53 +75,6 @@ function strlen(call: Call): void {
   readString(call, (value) => call.reply(value === undefined ? 0 : value.length));
 }
 
-/** The options of SET and GETEX. */
-interface SetOptions {
-  /** One letter each: `N` for NX, `X` for XX, `G` for GET, `K` for KEEPTTL and `P` for PERSIST. */
-  flags: string;
-  unit: ExpireUnit | undefined;
-  time: Uint8Array | undefined;
-}
-
-/**
- * Parses the options of SET (`allowedFlags` is `NXGK`) or GETEX (`P`), and rejects the combinations that
- * Redis rejects.
- */
-function setOptionsOf(args: readonly Uint8Array[], from: number, allowedFlags: string): SetOptions {
-  const options: SetOptions = { flags: '', unit: undefined, time: undefined };
-  for (let at = from; at < args.length; at++) {
-    const option = optionOf(args[at]!);
-    if (typeof option === 'string') {
-      if (!allowedFlags.includes(option) || !isFlagAllowed(option, options)) syntaxError();
-      options.flags += option;
-      continue;
-    }
-    const { flags, unit = option } = options;
-    if (unit !== option || flags.includes('K') || flags.includes('P') || at + 1 === args.length)
-      syntaxError();
-    options.unit = option;
-    options.time = args[++at]!;
-  }
-  return options;
-}
-
-/** The keywords of SET and GETEX, each with its flag or unit. */
-const keywords: readonly (readonly [string, string | ExpireUnit])[] = [
-  ...EXPIRE_UNITS,
-  ...Object.entries({ NX: 'N', XX: 'X', GET: 'G', KEEPTTL: 'K', PERSIST: 'P' }),
-];
-
-function optionOf(word: Uint8Array): string | ExpireUnit {
-  for (const keyword of keywords) if (isWord(word, keyword[0])) return keyword[1];
-  return syntaxError();
-}
-
-function isFlagAllowed(flag: string, { flags, unit }: SetOptions): boolean {
-  if (flag === 'N') return !flags.includes('X');
-  if (flag === 'X') return !flags.includes('N');
-  return flag === 'G' || unit === undefined;
-}
-
 function set(call: Call): void {
   const { args } = call;
   if (args.length === 3) {
@@ -135,7 +82,7 @@ function set(call: Call): void {
     return;
   }
   const { view } = call.data;
-  const { flags, time, unit } = setOptionsOf(args, 3, 'NXGK');
+  const { flags, time, unit, condition } = setOptionsOf(args, 3, 'NXGKC');
   if (flags !== '' && view === undefined) {
     executeUpdate(call);
     return;
@@ -145,15 +92,24 @@ function set(call: Call): void {
   // A SET with a past expiry time deletes the key, so it is not a blind write.
   if (flags === '' && expireAt > wall) writeBody(call, { kind: KIND_STRING, value: args[2]!, expireAt });
   else if (view === undefined) executeUpdate(call);
-  else call.reply(setInView(call, view, flags, expireAt));
+  else call.reply(setInView(call, view, flags, expireAt, condition));
 }
 
 /** Executes SET with `SetOptions.flags`, and returns its reply. */
-function setInView(call: Call, view: ValuesView, flags: string, expireAt: number): RespValue {
+function setInView(
+  call: Call,
+  view: ValuesView,
+  flags: string,
+  expireAt: number,
+  condition?: ValueCondition,
+): RespValue {
   const { key, args, data } = call;
   const isGet = flags.includes('G');
-  const current = isGet ? currentString(call, view) : view.get(key);
-  const isSet = !flags.includes(current === undefined ? 'X' : 'N');
+  const current = isGet || condition !== undefined ? currentString(call, view) : view.get(key);
+  const isSet =
+    condition !== undefined
+      ? meetsCondition(current?.value, condition)
+      : !flags.includes(current === undefined ? 'X' : 'N');
   const isPast = expireAt !== 0 && expireAt <= data.wall();
   if (isSet) {
     const keepsTtl = flags.includes('K');

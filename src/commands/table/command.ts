@@ -49,6 +49,8 @@ export interface KeySpec {
    * it.
    */
   readonly countAt?: number;
+  /** The distance between the keys after `numkeys`, if each has a value. */
+  readonly countedStep?: 2;
   /** Keywords that introduce a second key, such as STORE in GEORADIUS. The last occurrence counts. */
   readonly after?: { readonly words: readonly string[]; readonly from: number };
   /**

@@ -39,10 +39,12 @@ export function keyCountOf(args: readonly Uint8Array[], at: number, error?: Erro
  * Returns the keys after a `numkeys` argument, or none if the count is invalid, which the handler then
  * rejects.
  */
-function countedKeysOf(args: readonly Uint8Array[], countAt: number): readonly ByteString[] {
+function countedKeysOf(args: readonly Uint8Array[], countAt: number, step: number): readonly ByteString[] {
   const count = parseSafeInteger(args[countAt]!) ?? 0;
-  if (count <= 0 || count > args.length - countAt - 1) return noKeys;
-  return args.slice(countAt + 1, countAt + 1 + count).map((key) => byteString(key));
+  if (count <= 0 || count * step > args.length - countAt - 1) return noKeys;
+  const keys: ByteString[] = [];
+  for (let index = 0; index < count; index++) keys.push(byteString(args[countAt + 1 + index * step]!));
+  return keys;
 }
 
 /** Returns the first argument after the keys of a valid command whose `numkeys` is at `countAt`. */
@@ -61,7 +63,7 @@ export function keysOf(command: Pick<Command, 'spec'>, args: readonly Uint8Array
     return rest.slice(0, rest.length / 2).map((key) => byteString(key));
   }
   if (countAt !== undefined) {
-    const counted = countedKeysOf(args, countAt);
+    const counted = countedKeysOf(args, countAt, spec.countedStep ?? 1);
     return spec.first === 0 ? counted : [byteString(args[spec.first]!), ...counted];
   }
   if (after !== undefined) {
