@@ -440,7 +440,7 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
   { mutant: 'log-memory-reused', bias: { ...ENGINE, faultKinds: ['crash'] } },
   {
     mutant: 'reference-leaves-file',
-    bias: { ...ENGINE, nodes: [3], n: 3, r: 2, w: 2, faultKinds: ['crash'] },
+    bias: { ...STRICT, keys: 60, ops: 600, faultKinds: ['crash'] },
   },
   { mutant: 'cache-name-reused', bias: { ...ENGINE, faultKinds: ['crash'] } },
   { mutant: 'lent-slot-runs-updates', bias: TRANSFERS },
