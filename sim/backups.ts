@@ -4,7 +4,7 @@
  *
  * A snapshot must contain every transaction that was acknowledged before it began, and before any that it contains was
  * sent. It must contain none in part, and none that was sent after it was opened. In database 0, the keys are in
- * different slots.
+ * different slots, and some transactions put the string into another database, with SELECT or MOVE.
  */
 
 import { byteString } from '../src/base/bytes.ts';
@@ -39,8 +39,18 @@ const writeEveryUs = 100_000;
 
 interface Transaction {
   readonly database: number;
+  /** That of `item k`. */
+  readonly itemDatabase: number;
   readonly sentAt: Micros;
   acknowledgedAt: Micros;
+}
+
+/** A transaction that is split for lack of a majority would leave a moved key behind, so only the strict ones use MOVE. */
+function itemWritesOf(number: string, { database, itemDatabase }: Transaction, mayMove: boolean): string[][] {
+  const set = ['SET', `item ${number}`, number];
+  if (itemDatabase === database) return [set];
+  if (mayMove && Number(number) % 2 === 0) return [set, ['MOVE', `item ${number}`, String(itemDatabase)]];
+  return [['SELECT', String(itemDatabase)], set, ['SELECT', String(database)]];
 }
 
 /** What a snapshot holds of each transaction: the names of its keys, without the number. */
@@ -97,11 +107,12 @@ export class Backups {
     const machine = this.#random.pick(this.#cluster.present);
     if (!machine.ready) return;
     const database = this.#random.pick(this.#databases);
-    const transaction = { database, sentAt: this.#schedule.now, acknowledgedAt: Infinity };
+    const itemDatabase = database === 0 && this.#transactions.length % 3 === 0 ? 10 : database;
+    const transaction = { database, itemDatabase, sentAt: this.#schedule.now, acknowledgedAt: Infinity };
     const number = String(this.#transactions.push(transaction) - 1);
     const writes = [
       ['SADD', 'first', number],
-      ['SET', `item ${number}`, number],
+      ...itemWritesOf(number, transaction, isLinearizablePlan(this.#plan)),
       ['SADD', 'last', number],
     ];
     const commands = [['SELECT', String(database)], ['MULTI'], ...writes, ['EXEC']];
@@ -197,7 +208,8 @@ export class Backups {
     if (!this.#databases.includes(database) || !/^(first|last|item \d+)$/.test(key)) return;
     const numbers = content instanceof Uint8Array ? [byteString(content)] : content.names();
     for (const number of numbers.map(Number)) {
-      if (this.#transactions[number]?.database !== database)
+      const transaction = this.#transactions[number];
+      if ((key.startsWith('item') ? transaction?.itemDatabase : transaction?.database) !== database)
         this.#findings.push(
           `a snapshot has ${number} in ${key} of database ${database}, where it was never written`,
         );
@@ -246,9 +258,11 @@ export class Backups {
 
   /** Reads each key of the transactions at each node, one at a time, so that damaged rows are found and repaired. */
   readKeys(options: RequestOptions): void {
-    const keys = this.#transactions.flatMap(({ database }, number) =>
-      ['first', `item ${number}`, 'last'].map((name) => databasePrefix(database) + name),
-    );
+    const keys = this.#transactions.flatMap(({ database, itemDatabase }, number) => [
+      `${databasePrefix(database)}first`,
+      `${databasePrefix(itemDatabase)}item ${number}`,
+      `${databasePrefix(database)}last`,
+    ]);
     for (const key of new Set(keys)) {
       for (const machine of this.#cluster.present) {
         let isAnswered = false;

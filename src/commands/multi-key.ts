@@ -95,19 +95,25 @@ const partsInFlightMax = 16;
 export function atomically({ name, keys, group, flags }: CommandSpec, byKey: Handler): Handler {
   if (keys === undefined || !VALUE_GROUPS.has(group) || flags.includes('blocking') || keys.isIncomplete)
     return byKey;
-  if (keys.first === keys.last && keys.countAt === undefined && keys.after === undefined) return byKey;
+  const namesOneKey = keys.first === keys.last && keys.countAt === undefined && keys.after === undefined;
+  // MOVE accesses its key in two databases.
+  if (namesOneKey && name !== 'move') return byKey;
   const combine = divisible.get(name);
   const bySlot: Handler = (call) => {
     if (combine !== undefined) performDivided(call, byKey, combine);
-    else if (areInOneSlot(call.keys) && !mixesDatabases(call, call.keys)) performInSlot(call, byKey);
+    else if (isInOneSlot(call)) performInSlot(call, byKey);
     else byKey(call);
   };
   return (call) => {
     if (call.keys.length < 2 || call.isInTransaction) byKey(call);
-    else if (areInOneSlot(call.keys) || !isAtomicAcrossSlots(call, combine !== undefined)) bySlot(call);
+    else if (isInOneSlot(call) || !isAtomicAcrossSlots(call, combine !== undefined)) bySlot(call);
     else if (call.mode === 'read') readSnapshot(call, byKey);
-    else writeAcrossSlots(call, bySlot, combine !== undefined);
+    else writeAcrossSlots(call, bySlot, combine !== undefined || mixesDatabases(call, call.keys));
   };
+}
+
+function isInOneSlot(call: Call): boolean {
+  return areInOneSlot(call.keys) && !mixesDatabases(call, call.keys);
 }
 
 function isAtomicAcrossSlots(call: Call, canDivide: boolean): boolean {

@@ -73,6 +73,7 @@ import { CommandTable } from './table/command-lookup.ts';
 import { storedKeysOf } from './table/key-specs.ts';
 import {
   decodePlainCommand,
+  decodeSelect,
   decodeTransaction,
   EXEC_TRANSACTION,
   isWatched,
@@ -304,17 +305,19 @@ export function scriptsContext(engine: ScriptEngine<RespValue>, random: Random):
       };
       return runScript(engine, table, run, isLong, {
         mayCrossSlots: data.mayCrossSlots,
-        perform: (command, args, keys) => perform(execution, command, args, keys),
-        performKeyless(command, args, handler) {
-          if (!needsServer(command)) return perform(execution, command, args, [], handler);
+        perform: (command, args, keys, database) =>
+          perform(inDatabase(execution, database), command, args, keys),
+        performKeyless(command, args, handler, database) {
+          if (!needsServer(command))
+            return perform(inDatabase(execution, database), command, args, [], handler);
           if (scripts.server === undefined) return errorNoServer;
           const { node, server, statistics, users, masters } = scripts.server;
           const own = { node, server, statistics, users, masters, table, scripts, outbox: [] };
-          return perform({ ...execution, context: own }, command, args, [], handler);
+          return perform({ ...execution, database, context: own }, command, args, [], handler);
         },
-        list({ fullName }, args) {
+        list({ fullName }, args, database) {
           try {
-            return new Listings(data.keyspace!, run.database, account).reply(fullName, args);
+            return new Listings(data.keyspace!, database, account).reply(fullName, args);
           } catch (error) {
             return replyOfFailed(data, error);
           }
@@ -427,6 +430,24 @@ interface Step {
   readonly args: readonly Uint8Array[];
   readonly keys: readonly ByteString[];
   readonly record: IdempotencyRecord | undefined;
+  readonly database: number;
+}
+
+function stepsOf(transaction: SlotTransaction): readonly Step[] {
+  const steps: Step[] = [];
+  let { database } = transaction;
+  for (const sent of transaction.commands) {
+    const selected = decodeSelect(sent);
+    if (selected !== undefined) {
+      database = selected;
+      continue;
+    }
+    const record = recordOfStep(sent);
+    const args = record === undefined ? sent : sent.slice(2);
+    const command = commandOf(args);
+    steps.push({ command, args, record, database, keys: storedKeysOf(command, args, database) });
+  }
+  return steps;
 }
 
 /** Pipelined commands, or those of MULTI/EXEC. */
@@ -447,12 +468,7 @@ class CommandSequence implements PreparedTransaction {
     this.#transactions = transactions;
     this.#decoded = decoded;
     this.#inputs = new FixedInputs(scripts, decoded.seed);
-    this.#steps = decoded.commands.map((sent) => {
-      const record = recordOfStep(sent);
-      const args = record === undefined ? sent : sent.slice(2);
-      const command = commandOf(args);
-      return { command, args, record, keys: storedKeysOf(command, args, decoded.database) };
-    });
+    this.#steps = stepsOf(decoded);
     this.keys = keysOfAll(decoded.watched, this.#steps);
   }
 
@@ -491,13 +507,18 @@ class CommandSequence implements PreparedTransaction {
     } as const;
     const replies = new ReplyList(repliesBytesMax);
     for (let at = 0; at < steps.length; at++) {
-      const reply = performStep(view, execution, steps[at]!);
+      const step = steps[at]!;
+      const reply = performStep(view, inDatabase(execution, step.database), step);
       replies.add(isSteps(reply) ? yield* reply : reply);
       if (at % STEP_ITEMS === STEP_ITEMS - 1) yield;
     }
     for (const published of outbox) replies.add(encodeOutboxMessage(published));
     return replies.end();
   }
+}
+
+function inDatabase(execution: ExecutionContext, database: number): ExecutionContext {
+  return execution.database === database ? execution : { ...execution, database };
 }
 
 function performStep(view: KeysView, execution: ExecutionContext, step: Step): Stepwise<RespValue> {

@@ -87,7 +87,7 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = [
     syntax: 'index',
     order: 'barrier',
     differs:
-      'There are databases 0 to 15. Each of databases 1 to 15 is stored in a single slot: see [differences from Redis](../coding/redis-differences.md). The database cannot be changed inside `MULTI` or a script.',
+      'There are databases 0 to 15. Each of databases 1 to 15 is stored in a single slot: see [differences from Redis](../coding/redis-differences.md).',
   },
   {
     ...CONTAINER,

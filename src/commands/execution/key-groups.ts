@@ -1,7 +1,7 @@
 /**
  * Divides a command's keys into batches that one transaction can access: keys of one slot, with linearizable keys apart from
- * those under SIBLINGS, and in a cluster with sites from all others. In the mode `atomic`, one transaction can also access any keys of
- * database 0 (`maySpanSlots`).
+ * those under SIBLINGS, and in a cluster with sites from all others. In the mode `atomic`, one transaction can also access the keys of
+ * several slots and databases (`maySpanSlots`).
  */
 
 import type { ByteString } from '../../base/bytes.ts';
@@ -86,11 +86,20 @@ function areOfOneClass(call: Call, keys: readonly ByteString[]): boolean {
   return keys.every((key) => classOf(key) === first);
 }
 
-/** Returns true if a transaction over several slots may access these keys. Call it outside a transaction. */
+/** The first protocol version whose leaders run a transaction over several databases. */
+const SEVERAL_DATABASES_VERSION = 9;
+
+/**
+ * Returns true if a transaction over several slots may access these keys. It is false for those of one database other than 0,
+ * which has only one slot. Call it outside a transaction.
+ */
 export function maySpanSlots(call: Call, keys: readonly ByteString[] = call.keys): boolean {
   if (!call.node.mayCrossSlots) return false;
   if (call.node.topology.hasSites && !areOfOneClass(call, keys)) return false;
-  return keys.every((key) => databaseOf(key) === 0 && policyOf(call, key).conflicts !== 'siblings');
+  if (keys.some((key) => databaseOf(key) !== 0)) {
+    if (!mixesDatabases(call, keys) || call.node.clusterVersion < SEVERAL_DATABASES_VERSION) return false;
+  }
+  return keys.every((key) => policyOf(call, key).conflicts !== 'siblings');
 }
 
 /** Returns the options for a transaction of these commands, with `spansSlots` if it does. */
@@ -99,7 +108,7 @@ export function withSpan(options: RequestOptions, commands: readonly Pick<Call, 
   return areInOneSlot(commands.flatMap(({ keys }) => keys)) ? options : { ...options, spansSlots: true };
 }
 
-/** Returns true if keys of two databases must not share a transaction even in one slot, because one may be lent. */
+/** Returns true for keys of several databases in the mode `atomic`. Only `maySpanSlots` lets them share a transaction. */
 export function mixesDatabases({ data }: Call, keys: readonly ByteString[]): boolean {
   return data.mayCrossSlots && keys.some((key) => databaseOf(key) !== databaseOf(keys[0]!));
 }

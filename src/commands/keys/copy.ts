@@ -3,7 +3,7 @@
  *
  * They run atomically as one transaction (`src/commands/multi-key.ts`).
  *
- * Where no transaction can access both keys, as across databases, they run in steps: read the source, write the destination
+ * Where no transaction can access both keys, they run in steps: read the source, write the destination
  * with the source's expiry, and, for a rename, delete the source *if it is unchanged*. Between the steps
  * other clients can see both keys. If the source has changed it is kept, as if it had been written after the
  * rename. A crash between the steps loses nothing: at worst both keys remain.

@@ -248,7 +248,7 @@ export const KEYS_COMMANDS: readonly CommandSpec[] = [
     syntax: 'key db',
     order: 'update',
     differs:
-      'Not atomic: the key is copied and then deleted, so other clients can briefly see both, and both may remain after a crash.',
+      'Atomic wherever a [transaction can span slots](../coding/transactions.md). Otherwise the key is copied and then deleted.',
   },
   {
     name: 'copy',
@@ -263,7 +263,7 @@ export const KEYS_COMMANDS: readonly CommandSpec[] = [
     syntax: 'source destination [DB destination-db] [REPLACE]',
     order: 'update',
     differs:
-      'Atomic within one database. If the source has siblings, the value that `GET` returns is copied.',
+      'Atomic wherever a [transaction can span slots](../coding/transactions.md). If the source has siblings, the value that `GET` returns is copied.',
   },
   {
     name: 'scan',

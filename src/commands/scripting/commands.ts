@@ -236,7 +236,7 @@ function parseSha(name: Uint8Array): string | undefined {
  */
 export function inlineSources(
   { context, node }: Call,
-  queued: readonly QueuedCommand[],
+  queued: readonly Pick<QueuedCommand, 'index' | 'args'>[],
   then: (commands: readonly (readonly Uint8Array[])[]) => void,
 ): void {
   const commands = queued.map(({ args }) => args);

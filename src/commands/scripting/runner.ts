@@ -22,7 +22,7 @@ import {
   type Handler,
   matchesArity,
 } from '../table/command.ts';
-import { ERROR_RESERVED_KEY, parseDatabase, storedKeysOf } from '../table/key-specs.ts';
+import { ERROR_RESERVED_KEY, keysOf, parseDatabase, storedKeysOf } from '../table/key-specs.ts';
 import type { ScriptResult, ScriptRun } from './codec.ts';
 import { LISTING_COMMANDS, ListingNeeded } from './listings.ts';
 import { keylessHandlerOf } from './server-commands.ts';
@@ -32,11 +32,21 @@ export interface ScriptCommands {
   /** See `KeysApi`. */
   readonly mayCrossSlots: boolean;
   /** Executes a command on keys that passed all checks. */
-  perform(command: Command, args: readonly Uint8Array[], keys: readonly ByteString[]): Stepwise<RespValue>;
+  perform(
+    command: Command,
+    args: readonly Uint8Array[],
+    keys: readonly ByteString[],
+    database: number,
+  ): Stepwise<RespValue>;
   /** Executes a keyless command with the handler that it uses in scripts. */
-  performKeyless(command: Command, args: readonly Uint8Array[], handler: Handler): Stepwise<RespValue>;
+  performKeyless(
+    command: Command,
+    args: readonly Uint8Array[],
+    handler: Handler,
+    database: number,
+  ): Stepwise<RespValue>;
   /** Executes KEYS, SCAN or DBSIZE. @throws ListingNeeded */
-  list(command: Command, args: readonly Uint8Array[]): RespValue;
+  list(command: Command, args: readonly Uint8Array[], database: number): RespValue;
   /** Returns an error if the user may not run a command, and records the denial in ACL LOG. */
   permissionErrorOf(args: readonly Uint8Array[]): ErrorReply | undefined;
   /** Returns true if the user may run a command. Nothing is logged. */
@@ -47,7 +57,6 @@ const errorUnknown = errorReply('ERR Unknown Redis command called from script');
 const errorArity = errorReply('ERR Wrong number of args calling Redis command from script');
 const errorNotAllowed = errorReply('ERR This Redis command is not allowed from script');
 const errorReadOnly = errorReply('ERR Write commands are not allowed from read-only scripts.');
-const errorSelect = errorReply('ERR a script cannot change the database: SELECT it before EVAL');
 export const ERROR_SCRIPT_SLOT: ErrorReply = crossSlotError('a script', true);
 
 /**
@@ -58,7 +67,8 @@ const discoveryCallsMax = 1000;
 
 class CommandHost implements ScriptHost<RespValue> {
   readonly #table: CommandLookup;
-  readonly #database: number;
+  /** SELECT changes it for the rest of the script, but not for the caller's connection. */
+  #database: number;
   readonly #isReadOnly: boolean;
   readonly #commands: ScriptCommands;
   /**
@@ -96,7 +106,11 @@ class CommandHost implements ScriptHost<RespValue> {
     if (fullName === 'select') return this.#select(args[1]!);
     if (fullName === 'publish' || fullName === 'spublish') return this.#publish(fullName, args);
     if (spec.keys === undefined) return this.#callKeyless(command, args);
-    const stored = storedKeysOf(command, args, this.#database);
+    const named = keysOf(command, args);
+    // A name with the internal prefix of a database would reach a key of that database.
+    const mayBeStoredAsIs = this.#database === 0 || command.namesDatabase;
+    if (mayBeStoredAsIs && named.some((key) => databaseOf(key) !== 0)) return ERROR_SCRIPT_SLOT;
+    const stored = storedKeysOf(command, args, this.#database, named);
     for (const key of stored) {
       if (isIdempotencyRecordKey(key)) return ERROR_RESERVED_KEY;
       if (!this.#mayAccess(key)) return ERROR_SCRIPT_SLOT;
@@ -105,7 +119,7 @@ class CommandHost implements ScriptHost<RespValue> {
   }
 
   #mayAccess(key: ByteString): boolean {
-    if (this.#commands.mayCrossSlots) return databaseOf(key) === this.#database;
+    if (this.#commands.mayCrossSlots) return true;
     const slot = slotOf(key);
     this.#slot ??= slot;
     return slot === this.#slot;
@@ -114,12 +128,12 @@ class CommandHost implements ScriptHost<RespValue> {
   #callKeyless(command: Command, args: readonly Uint8Array[]): Stepwise<RespValue> {
     if (LISTING_COMMANDS.has(command.fullName)) {
       this.#countCall();
-      return this.#commands.list(command, args);
+      return this.#commands.list(command, args, this.#database);
     }
     const handler = keylessHandlerOf(command);
     if (handler === undefined) return refusalOf(command);
     this.#countCall();
-    return this.#commands.performKeyless(command, args, handler);
+    return this.#commands.performKeyless(command, args, handler, this.#database);
   }
 
   #countCall(): void {
@@ -129,7 +143,7 @@ class CommandHost implements ScriptHost<RespValue> {
   #execute(command: Command, args: readonly Uint8Array[], keys: readonly ByteString[]): Stepwise<RespValue> {
     this.#countCall();
     try {
-      const reply = this.#commands.perform(command, args, keys);
+      const reply = this.#commands.perform(command, args, keys, this.#database);
       return isSteps(reply) ? this.#finish(reply) : reply;
     } catch (error) {
       return this.#onThrown(error);
@@ -166,11 +180,11 @@ class CommandHost implements ScriptHost<RespValue> {
     return 0;
   }
 
-  /** Allows selecting only the current database, because other databases are in other slots. */
   #select(index: Uint8Array): RespValue {
     const database = parseDatabase(index);
     if (database === undefined) return ERROR_DB_INDEX;
-    return database === this.#database ? OK : errorSelect;
+    this.#database = database;
+    return OK;
   }
 }
 

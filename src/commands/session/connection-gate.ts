@@ -1,5 +1,5 @@
 /**
- * Holds back a connection's commands while SELECT or RESET is in flight. Their database is unknown until it
+ * Holds back a connection's commands while SELECT, RESET or an EXEC with a SELECT is in flight. Their database is unknown until it
  * completes, so their keys cannot be resolved before then.
  */
 

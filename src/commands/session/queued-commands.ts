@@ -10,6 +10,8 @@ export interface QueuedCommand {
   readonly index: number;
   readonly args: readonly Uint8Array[];
   readonly keys: readonly ByteString[];
+  /** The database in which it runs. */
+  readonly database: number;
 }
 
 /**
@@ -22,7 +24,13 @@ export class QueuedCommands {
   readonly list: QueuedCommand[] = [];
   /** A command was rejected, so EXEC will abort. */
   isAborted = false;
+  /** The database of the next command, and of the connection after EXEC. A queued SELECT changes it. */
+  database: number;
   #bytes = 0;
+
+  constructor(database: number) {
+    this.database = database;
+  }
 
   /** Queues a command. Returns false if the transaction would be too large. */
   add(queued: QueuedCommand): boolean {

@@ -305,7 +305,7 @@ export class Session {
   }
 
   beginTransaction(): void {
-    this.queued = new QueuedCommands();
+    this.queued = new QueuedCommands(this.database);
   }
 
   /** Discards the queued commands and the watched keys. */

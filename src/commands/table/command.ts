@@ -282,6 +282,8 @@ export class Call implements Footprint {
   /** The client disabled the reply with CLIENT REPLY. */
   muted = false;
   replied = false;
+  /** It may change the connection's database, so later commands wait at `Session.gate`. */
+  closesGate = false;
   /** A bug has ended the call, so the callbacks that remain are ignored. */
   isAborted = false;
   /** The handler has had the means to make a request. */

@@ -47,7 +47,7 @@ export interface WatchedKey {
 }
 
 export interface SlotTransaction {
-  /** The database of the commands. Watched keys carry their own database prefix. */
+  /** The database of the first command; see `encodeSelect`. Watched keys carry their own database prefix. */
   readonly database: number;
   readonly watched: readonly WatchedKey[];
   /**
@@ -63,6 +63,21 @@ export interface SlotTransaction {
   readonly seed?: number | undefined;
   /** Each command's name and arguments. */
   readonly commands: readonly (readonly Uint8Array[])[];
+}
+
+const selectName = bytesOf('select');
+
+/** Returns the entry of `SlotTransaction.commands` that changes the database of the later ones. It has no reply. */
+export function encodeSelect(database: number): readonly Uint8Array[] {
+  return [selectName, Uint8Array.of(database)];
+}
+
+/** Returns undefined for any other entry. @throws CodedError `protocol` */
+export function decodeSelect([name, index]: readonly Uint8Array[]): number | undefined {
+  if (!equalBytes(name!, selectName)) return undefined;
+  const database = index?.[0] ?? DATABASE_COUNT;
+  if (database >= DATABASE_COUNT) throw malformedError();
+  return database;
 }
 
 export function encodeTransaction(transaction: SlotTransaction): readonly Uint8Array[] {

@@ -15,7 +15,7 @@ import type { CodedError } from '../../base/errors.ts';
 import type { Versions } from '../../node/api/api.ts';
 import { flattened } from '../../resp/long-reply.ts';
 import { EncodedReply, NULL_ARRAY, OK, type RespValue } from '../../resp/value.ts';
-import { databaseOf } from '../../ring/databases.ts';
+import { databaseOf, databasePrefix } from '../../ring/databases.ts';
 import { slotOf, WIDE_SLOT } from '../../ring/slots.ts';
 import { permissionErrorInTransaction } from '../acl/authorization.ts';
 import { refuse } from '../arguments.ts';
@@ -32,9 +32,16 @@ import {
 import { gather } from '../execution/node-requests.ts';
 import { decodeOutboxMessage, publishAll } from '../execution/outbox.ts';
 import { callerPermissionsOf, inlineSources } from '../scripting/commands.ts';
-import type { QueuedCommand } from '../session/queued-commands.ts';
+import type { QueuedCommand, QueuedCommands } from '../session/queued-commands.ts';
+import type { CommandSpec } from '../table/command.ts';
 import { Call, type CallRunner, type HandlerTable } from '../table/command.ts';
-import { decodeReplies, EXEC_TRANSACTION, encodeTransaction, type WatchedKey } from './codec.ts';
+import {
+  decodeReplies,
+  EXEC_TRANSACTION,
+  encodeSelect,
+  encodeTransaction,
+  type WatchedKey,
+} from './codec.ts';
 import { isReadOnly, readErrorOf, readOnlyOptions } from './read-only.ts';
 import { routingKeyOf, seedToSend } from './send.ts';
 
@@ -92,7 +99,7 @@ function exec(call: Call): void {
   const watched = [...session.watched.values()];
   session.endTransaction();
   if (queued.isAborted) refuse(errorExecAbort);
-  new Execution(call, queued.list, watched).start();
+  new Execution(call, queued, watched).start();
 }
 
 /** Where a queued command runs: in the transaction of a slot, on its own, or on this node. */
@@ -104,10 +111,11 @@ class Execution {
   /** The queued commands as sent to leaders, with script sources inlined. */
   #commands: readonly (readonly Uint8Array[])[] = [];
   readonly #watched: readonly WatchedKey[];
+  readonly #databaseAfter: number;
   readonly #replies: RespValue[];
   #at = 0;
-  /** True while all keys count as one slot's, `WIDE_SLOT`. */
-  #spansSlots = false;
+  /** The keys that count as one slot's, `WIDE_SLOT`. */
+  #span: 'none' | 'database-0' | 'all' = 'none';
   /** For each slot, the queue indices of the commands to send next. */
   #bySlot: Map<number, number[]> = new Map();
   /** The queue indices of the commands that access no data. */
@@ -121,20 +129,17 @@ class Execution {
   #isAdvancing = false;
   #isWaiting = false;
 
-  constructor(call: Call, queued: readonly QueuedCommand[], watched: readonly WatchedKey[]) {
+  constructor(call: Call, { list: queued, database }: QueuedCommands, watched: readonly WatchedKey[]) {
     this.#call = call;
     this.#queued = queued;
+    this.#databaseAfter = database;
     this.#watched = watched;
     this.#replies = new Array(queued.length).fill(null);
   }
 
   start(): void {
-    const { session, node } = this.#call;
     const watched = this.#watched.map(({ key }) => key);
-    if (node.mayCrossSlots && session.database === 0) {
-      const own = this.#queued.flatMap(({ keys }) => keys).filter((key) => databaseOf(key) === 0);
-      this.#spansSlots = maySpanSlots(this.#call, [...watched, ...own]);
-    }
+    this.#chooseSpan(watched);
     if (watched.length > 0) {
       const slot = this.#slotOf(watched);
       const isOther = (queued: QueuedCommand): boolean => ![slot, 'here'].includes(this.#scopeOf(queued));
@@ -147,19 +152,40 @@ class Execution {
     });
   }
 
+  #chooseSpan(watched: readonly ByteString[]): void {
+    const call = this.#call;
+    const keys = [...watched];
+    for (const { index, keys: own, database } of this.#queued) {
+      for (const key of own) keys.push(key);
+      // A script without declared keys may access any of its database.
+      if (own.length === 0 && isScript(call.context.table.all[index]!.spec))
+        keys.push(databasePrefix(database));
+    }
+    if (mixesDatabases(call, keys) && maySpanSlots(call, keys)) this.#span = 'all';
+    else {
+      const spread = keys.filter((key) => databaseOf(key) === 0);
+      if (spread.length > 0 && maySpanSlots(call, spread)) this.#span = 'database-0';
+    }
+  }
+
+  #isSpanned(database: number): boolean {
+    return this.#span === 'all' || (this.#span === 'database-0' && database === 0);
+  }
+
   /** Returns the slot of the transaction that can access these keys, if there is one. */
   #slotOf(keys: readonly ByteString[]): number | undefined {
-    if (keys.length === 0 || mixesDatabases(this.#call, keys)) return undefined;
-    if (this.#spansSlots) return WIDE_SLOT;
+    if (keys.length === 0) return undefined;
+    if (this.#span === 'all') return WIDE_SLOT;
+    if (mixesDatabases(this.#call, keys)) return undefined;
+    if (this.#isSpanned(databaseOf(keys[0]!))) return WIDE_SLOT;
     return areInOneSlot(keys) ? slotOf(keys[0]!) : undefined;
   }
 
-  #scopeOf({ index, keys }: QueuedCommand): Scope {
+  #scopeOf({ index, keys, database }: QueuedCommand): Scope {
     const { takesPolicy, spec } = this.#call.context.table.all[index]!;
     if (!takesPolicy) return 'here';
     // A script without declared keys may access any.
-    if (this.#spansSlots && keys.length === 0 && spec.group === 'scripting' && spec.keys !== undefined)
-      return WIDE_SLOT;
+    if (keys.length === 0 && isScript(spec) && this.#isSpanned(database)) return WIDE_SLOT;
     return this.#slotOf(keys) ?? 'everywhere';
   }
 
@@ -203,6 +229,7 @@ class Execution {
 
   #end(): void {
     const { context, session } = this.#call;
+    session.database = this.#databaseAfter;
     for (const [at, { index, args }] of this.#queued.entries()) {
       context.audit?.logCommand(session.requester, context.table.all[index]!, args, this.#replies[at]);
     }
@@ -242,7 +269,7 @@ class Execution {
   }
 
   #maySplit(part: readonly number[], failure: CodedError): boolean {
-    if (!this.#spansSlots || this.#watched.length > 0) return false;
+    if (this.#span === 'none' || this.#watched.length > 0) return false;
     const keys = part.flatMap((at) => this.#queued[at]!.keys);
     const isInOneSlot = areInOneSlot(keys) && part.every((at) => this.#queued[at]!.keys.length > 0);
     return !isInOneSlot && (lacksMajority(this.#call, keys, failure) || isTooLarge(failure));
@@ -254,7 +281,7 @@ class Execution {
     const keys = part.flatMap((at) => this.#queued[at]!.keys);
     reportSplit(this.#call, keys, failure);
     while ((this.#local.at(-1) ?? -1) > from) this.#local.pop();
-    this.#spansSlots = false;
+    this.#span = 'none';
     this.#at = from;
     this.#resume();
   }
@@ -266,9 +293,10 @@ class Execution {
     done: (error: CodedError | undefined, isUnchanged: boolean) => void,
   ): void {
     const { context, data, requestOptions, session } = this.#call;
-    const commands = part.map((at) => this.#commands[at]!);
+    const database = this.#queued[part[0] ?? -1]?.database ?? session.database;
+    const commands = this.#commandsOf(part, database);
     for (const at of part) context.statistics.countCall(this.#queued[at]!.index);
-    const { database, protocol } = session;
+    const { protocol } = session;
     const { eventClasses } = data;
     const hasScript = part.some(
       (at) => context.table.all[this.#queued[at]!.index]!.spec.group === 'scripting',
@@ -280,7 +308,7 @@ class Execution {
       isReadOnly(context.table.all[this.#queued[at]!.index]!, this.#commands[at]!);
     const all = [{ keys: this.#watched.map(({ key }) => key) }, ...part.map((at) => this.#queued[at]!)];
     const own = part.every(isRead) ? readOnlyOptions(requestOptions) : requestOptions;
-    const options = this.#spansSlots ? withSpan(own, all) : own;
+    const options = this.#span === 'none' ? own : withSpan(own, all);
     data.update(key, EXEC_TRANSACTION, args, options, (error, reply, progress) => {
       if (progress !== undefined) session.recordWrite(progress);
       if (error !== undefined) {
@@ -299,10 +327,24 @@ class Execution {
     });
   }
 
+  /** Returns the commands of a transaction that begins in a database, with a SELECT wherever that changes. */
+  #commandsOf(part: readonly number[], first: number): readonly (readonly Uint8Array[])[] {
+    const commands: (readonly Uint8Array[])[] = [];
+    let current = first;
+    for (const at of part) {
+      const { database } = this.#queued[at]!;
+      if (database !== current) commands.push(encodeSelect(database));
+      current = database;
+      commands.push(this.#commands[at]!);
+    }
+    return commands;
+  }
+
   /** Executes one command on its own, outside any slot's transaction. */
   #runStandalone(at: number): void {
     const { context, data, session, requestOptions } = this.#call;
-    const { index, args, keys } = this.#queued[at]!;
+    const { index, args, keys, database } = this.#queued[at]!;
+    session.database = database;
     const command = context.table.all[index]!;
     this.#hasStarted = true;
     context.statistics.countCall(index);
@@ -315,6 +357,10 @@ class Execution {
     const call = new Call(runner, session, command, args, keys, requestOptions, () => {});
     call.runHandler(command.handler!);
   }
+}
+
+function isScript({ group, keys }: CommandSpec): boolean {
+  return group === 'scripting' && keys !== undefined;
 }
 
 export const TRANSACTIONS_HANDLERS: HandlerTable = { multi, exec, discard, watch, unwatch };

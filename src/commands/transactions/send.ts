@@ -71,7 +71,7 @@ export function sendTransaction(
     first.sent(stage);
   };
   if (hasScript) {
-    const queued = calls.map(({ command, args, keys }) => ({ index: command.index, args, keys }));
+    const queued = calls.map(({ command, args }) => ({ index: command.index, args }));
     inlineSources(first, queued, send);
   } else send(calls.map(({ args }) => args));
 }

@@ -65,7 +65,7 @@ export interface RequestOptions {
   readonly needsMajority?: boolean;
   /** A write will derive from the read, so under a logged policy it fails unless a replica of the key answers. */
   readonly needsReplica?: boolean;
-  /** The update accesses several slots of database 0. Without this hint, finding that out takes a round trip. */
+  /** The update accesses several slots. Without this hint, finding that out takes a round trip. */
   readonly spansSlots?: boolean;
   /** Requests with the same object, and with keys of one group, take effect in the order of their calls. */
   readonly order?: ConnectionOrder;
@@ -439,7 +439,7 @@ export interface KeysApi {
   /** Set inside a transaction; see `KeysView`. */
   exemptFromSizeLimit?(key: ByteString): void;
   readonly pairBytesMax: number;
-  /** True if one transaction may access any keys of database 0. Otherwise it is limited to one slot. */
+  /** True if one transaction may access any keys. Otherwise it is limited to one slot. */
   readonly mayCrossSlots: boolean;
   /** Wall time, milliseconds. */
   wall(): number;

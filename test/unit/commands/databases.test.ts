@@ -106,8 +106,10 @@ describe('a database', () => {
       get a → +QUEUED|
       exec → *2|+OK|$1|2|
       multi → +OK|
-      select 5 → -ERR a transaction cannot change the database: use SELECT before MULTI; EXEC will discard the transaction|
-      exec → -EXECABORT Transaction discarded because of previous errors.|
+      select 5 → +QUEUED|
+      get b → +QUEUED|
+      select 2 → +QUEUED|
+      exec → *3|+OK|$1|2|+OK|
       get a → $1|2|
       select 5 → +OK|
       get b → $1|2|`);

@@ -264,10 +264,8 @@ describe('a script in another database', () => {
     assert.equal(evaluate(client, script, '2', 'a', 'b'), '*2|$1|b|$-1|');
     assert.equal(evaluate(client, 'return redis.call("GET", "a")'), '$1|b|');
     assert.equal(evaluate(client, 'return redis.call("SELECT", 3)'), '+OK|');
-    assert.match(
-      evaluate(client, 'return redis.call("SELECT", 0)'),
-      /^-ERR a script cannot change the database/,
-    );
+    assert.equal(evaluate(client, 'redis.call("SELECT", 0) return redis.call("GET", "a")'), '$4|zero|');
+    assert.equal(client.ask('GET a'), '$1|b|');
     client.ask('SELECT 0');
     assert.equal(client.ask('GET a'), '$4|zero|');
   });

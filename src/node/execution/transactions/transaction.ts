@@ -16,7 +16,6 @@ import {
   isSiblingsPolicy,
 } from '../../../policy/policy.ts';
 import { policyText } from '../../../policy/policy-text.ts';
-import { databaseOf } from '../../../ring/databases.ts';
 import { isIdempotencyRecordKey } from '../../../ring/idempotency-record-keys.ts';
 import { slotOf } from '../../../ring/slots.ts';
 import type { PreparedTransaction, TransactionFunction, UpdateReply } from '../../api/api.ts';
@@ -53,7 +52,7 @@ export class Transaction implements KeyPolicies {
   /** Memoized, so that they stay fixed if policies change before it runs. */
   #policiesOfKeys: Map<ByteString, Policy> | undefined = undefined;
   readonly #override: Policy | undefined;
-  /** The usual case: all keys of database 0 have one policy, and any may be accessed. */
+  /** The usual case: all keys have one policy, and any may be accessed. */
   readonly #isUniform: boolean;
 
   /**
@@ -157,7 +156,7 @@ export class Transaction implements KeyPolicies {
     const operation = this.#operation;
     if (key === operation.key) return operation.policy;
     if (this.#policies.moving !== MovingKeys.NONE) this.#checkMoving(key);
-    if (this.#isUniform && databaseOf(key) === 0) return operation.policy;
+    if (this.#isUniform) return operation.policy;
     let policy = this.#policiesOfKeys?.get(key);
     if (policy === undefined) {
       policy = isIdempotencyRecordKey(key) ? operation.policy : this.#policies.of(key, this.#override);
@@ -184,7 +183,7 @@ export class Transaction implements KeyPolicies {
 
   #checkSlot(key: ByteString): void {
     const { key: first, policy } = this.#operation;
-    const mayCross = this.mayCrossSlots && databaseOf(key) === 0;
+    const mayCross = this.mayCrossSlots;
     if ((mayCross && this.isLogged) || slotOf(key) === slotOf(first)) return;
     if (!mayCross)
       throw invalid(

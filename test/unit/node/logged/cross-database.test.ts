@@ -1,0 +1,122 @@
+/** Transactions, scripts and MOVE over several databases. */
+
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { databasePrefix } from '../../../../src/ring/databases.ts';
+import { PumpedCluster, type PumpedOptions } from '../../../support/pumped-cluster.ts';
+import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
+import { OPERATIONS } from '../../../support/scripts.ts';
+
+function begin(options: PumpedOptions) {
+  const cluster = new PumpedCluster({ updates: OPERATIONS, crossSlot: 'atomic', ...options });
+  cluster.syncIntervalMs = 1;
+  cluster.advance(50);
+  return { cluster, at: (id: string) => new PumpedClient(cluster, id) };
+}
+
+const settings: readonly PumpedOptions[] = [
+  { nodes: 1 },
+  { nodes: 3 },
+  { nodes: 5 },
+  { nodes: 5, policy: 'PA/EL' },
+];
+
+for (const options of [...settings, { nodes: 5, crossSlot: 'split' } as const]) {
+  describe(`SELECT in a transaction, with ${JSON.stringify(options)}`, () => {
+    it('applies to the later commands, also to those that are pipelined behind EXEC', () => {
+      const { cluster, at } = begin(options);
+      const client = at('n1');
+      client.askAndWait('SET k zero');
+      const lines = [
+        'MULTI',
+        'SELECT 3',
+        'SET k three',
+        'SELECT 99',
+        'APPEND k !',
+        'SELECT 0',
+        'GET k',
+        'SELECT 3',
+        'EXEC',
+      ];
+      const exec = lines.map((line) => client.send(line)).at(-1)!;
+      assert.equal(client.askAndWait('GET k'), '$6|three!|');
+      assert.equal(shown(exec), '*7|+OK|+OK|-ERR DB index is out of range|:6|+OK|$4|zero|+OK|');
+      cluster.finish();
+    });
+
+    it('applies to commands on all keys', () => {
+      const client = begin(options).at('n1');
+      client.askAndWait('SET a 1', 'SELECT 3', 'SET b 1', 'SELECT 0');
+      assert.equal(
+        client.askAndWait('MULTI', 'SELECT 3', 'FLUSHDB', 'SELECT 0', 'KEYS *', 'EXEC'),
+        '*4|+OK|+OK|+OK|*1|$1|a|',
+      );
+      assert.equal(client.askAndWait('SELECT 3', 'GET b'), '$-1|');
+    });
+
+    it('has no effect if the transaction is discarded or aborted', () => {
+      const client = begin(options).at('n1');
+      client.askAndWait('SET k zero');
+      for (const end of [['DISCARD'], ['NONSENSE', 'EXEC'], ['EXEC now']])
+        assert.equal(client.askAndWait('MULTI', 'SELECT 3', ...end, 'GET k'), '$4|zero|');
+    });
+  });
+}
+
+for (const options of settings) {
+  describe(`several databases, with ${JSON.stringify(options)}`, () => {
+    it('are watched together', () => {
+      const { at } = begin(options);
+      const client = at('n1');
+      client.askAndWait('WATCH k');
+      at('n1').askAndWait('SET k changed');
+      assert.equal(client.askAndWait('MULTI', 'SELECT 3', 'SET k v', 'EXEC'), '*-1|');
+      assert.equal(client.askAndWait('GET k'), '$7|changed|');
+      assert.equal(client.askAndWait('WATCH k', 'MULTI', 'SELECT 3', 'SET k v', 'EXEC'), '*2|+OK|+OK|');
+    });
+
+    it('are reached by a script, which leaves the connection in its own', () => {
+      const client = begin(options).at('n1');
+      const script = `
+        redis.call('RPUSH', KEYS[1], 'a', 'b')
+        redis.call('MOVE', KEYS[1], 4)
+        redis.call('SELECT', 4)
+        return {redis.call('LLEN', KEYS[1]), redis.call('DBSIZE')}`;
+      assert.equal(client.askAndWait(['EVAL', script, '1', 'list']), '*2|:2|:1|');
+      assert.equal(client.askAndWait('EXISTS list'), ':0|');
+      assert.equal(client.askAndWait('SELECT 4', 'LLEN list'), ':2|');
+    });
+
+    it('are not reached through the internal prefix of a key', () => {
+      const client = begin(options).at('n1');
+      const name = `'\\255${databasePrefix(3).slice(1)}k'`;
+      for (const call of [`'GET', ${name}`, `'COPY', 'a', ${name}, 'DB', 0`])
+        assert.match(client.askAndWait(['EVAL', `return redis.call(${call})`, '0']), /^-/);
+    });
+  });
+}
+
+it('MOVE is atomic: no reader finds the key in both databases or in neither', () => {
+  const { cluster, at } = begin({ nodes: 5 });
+  const mover = at('n1');
+  const read = ['MULTI', 'SELECT 0', 'EXISTS k', 'SELECT 3', 'EXISTS k', 'EXEC'];
+  mover.askAndWait('SET k v');
+  for (let round = 0; round < 6; round++) {
+    const [from, to] = round % 2 === 0 ? [0, 3] : [3, 0];
+    mover.askAndWait(`SELECT ${from}`);
+    const moved = mover.send(`MOVE k ${to}`);
+    const answers = [];
+    for (let step = 0; step < 500 && moved.pending; step++) {
+      const reader = at(cluster.ids[step % 5]!);
+      answers.push(read.map((line) => reader.send(line)).at(-1)!);
+      cluster.endIterations();
+      for (const sender of cluster.ids)
+        for (const receiver of cluster.ids) if (sender !== receiver && cluster.waiting(sender, receiver).length > 0) cluster.deliver(sender, receiver);
+      if (step % 20 === 19) cluster.advance(5);
+    }
+    cluster.advance(500);
+    assert.equal(shown(moved), ':1|');
+    for (const answer of answers) assert.match(shown(answer), /^\*4\|\+OK\|(:0\|\+OK\|:1|:1\|\+OK\|:0)\|$/);
+  }
+  cluster.finish();
+});
