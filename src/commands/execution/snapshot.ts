@@ -76,7 +76,12 @@ function isUsualMget({ command, session, requestOptions, requestId, node, keys }
 /** The call is not reported as `sent`, because large values take a second request. */
 function sendMget(call: Call, byKey: Handler): void {
   const { keys, args, requestOptions } = call;
-  const options = { ...requestOptions, isReadOnly: true, spansSlots: !areInOneSlot(keys) };
+  const options: ReadOptions = {
+    ...requestOptions,
+    isReadOnly: true,
+    isSmallOnly: true,
+    spansSlots: !areInOneSlot(keys),
+  };
   call.readsAgain(true);
   call.data.update(
     keys[0]!,
@@ -84,7 +89,8 @@ function sendMget(call: Call, byKey: Handler): void {
     args.slice(1),
     options,
     call.guarded((error, values) => {
-      if (error === undefined && values === null) sendAsCommand(call, byKey);
+      const areLarge = error === undefined ? values === null : error.code === 'pair-too-large';
+      if (areLarge) sendAsCommand(call, byKey);
       else finishSnapshot(call, byKey, error, values as RespValue);
     }),
   );

@@ -94,7 +94,7 @@ export class DoubleCollect implements RowReceiver {
 
   #compare(): void {
     const failure = this.#failure;
-    if (failure !== undefined) this.#done(failure.code === 'pair-too-large' ? undefined : failure, undefined);
+    if (failure !== undefined) this.#done(failure, undefined);
     else if (this.#isSame) this.#run();
     else if (this.#count < collectsMax) this.collect();
     else this.#done(undefined, undefined);

@@ -215,7 +215,9 @@ export class Router implements Dispatcher {
     new DoubleCollect(lane, transaction, shared, readAlone, (error, reply) => {
       request.isMajorityDown = error instanceof MajorityDownError;
       if (request.isMajorityDown) lane.counters.crossSlotWithoutMajority++;
-      if (error === undefined && reply === undefined) this.#table.retry(request);
+      // Large values are read at the wide leader, unless the caller has another way.
+      const isLarge = error?.code === 'pair-too-large' && request.options.isSmallOnly !== true;
+      if (isLarge || (error === undefined && reply === undefined)) this.#table.retry(request);
       else this.#table.finish(request, error, reply);
     }).collect();
   }

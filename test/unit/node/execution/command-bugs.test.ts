@@ -7,6 +7,7 @@ import { bytesOf } from '../../../../src/base/bytes.ts';
 import { Dispatcher } from '../../../../src/commands/dispatcher.ts';
 import type { Command } from '../../../../src/commands/table/command.ts';
 import { TransactionKeys } from '../../../../src/commands/transactions/transaction-keys.ts';
+import { TransactionView } from '../../../../src/node/execution/transactions/transaction-view.ts';
 import { Collection } from '../../../../src/rows/collection.ts';
 import { rowKeyOf } from '../../../../src/rows/key.ts';
 import { PumpedCluster, type PumpedOptions } from '../../../support/pumped-cluster.ts';
@@ -105,8 +106,12 @@ for (const [path, policy] of [
     it('fails a read of several keys', (test) => {
       const { cluster, client } = begin({ policy });
       client.askAndWait('MSET {a}n 0 {a}bug 0');
-      breakMethod(test, TransactionKeys.prototype, 'read');
-      assert.match(client.askAndWait('MGET {a}n {a}bug'), /^-ERR the command failed with an internal error/);
+      breakMethod(test, TransactionView.prototype, 'get');
+      for (const name of ['MGET', 'EXISTS'])
+        assert.match(
+          client.askAndWait(`${name} {a}n {a}bug`),
+          /^-ERR the command failed with an internal error/,
+        );
       assert.equal(client.askAndWait('MGET {a}n {a}none'), '*2|$1|0|$-1|');
       cluster.finish();
     });

@@ -111,7 +111,9 @@ it('MOVE is atomic: no reader finds the key in both databases or in neither', ()
       answers.push(read.map((line) => reader.send(line)).at(-1)!);
       cluster.endIterations();
       for (const sender of cluster.ids)
-        for (const receiver of cluster.ids) if (sender !== receiver && cluster.waiting(sender, receiver).length > 0) cluster.deliver(sender, receiver);
+        for (const receiver of cluster.ids)
+          if (sender !== receiver && cluster.waiting(sender, receiver).length > 0)
+            cluster.deliver(sender, receiver);
       if (step % 20 === 19) cluster.advance(5);
     }
     cluster.advance(500);
