@@ -384,7 +384,8 @@ export class WriteAheadLog {
   #bufferFor(at: number, bytes: number): WalBuffer {
     const { base } = this.#buffer;
     if (at - base + bytes > this.#buffer.bytes.length) {
-      const least = Math.min(bufferBytes, this.#options.logBytes);
+      // The file ends with the commit that fills it, so its last buffer needs no room beyond that.
+      const least = Math.min(bufferBytes, this.#options.logBytes - at);
       this.#buffer = { bytes: new Uint8Array(Math.max(least, bytes)), base: at };
     }
     return this.#buffer;
