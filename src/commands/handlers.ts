@@ -41,6 +41,7 @@ import { SORTED_SETS_HANDLERS } from './sorted-sets/commands.ts';
 import { SORTED_SET_ALGEBRA_HANDLERS } from './sorted-sets/set-operations.ts';
 import { STREAMS_HANDLERS } from './streams/commands.ts';
 import { STREAM_GROUPS_HANDLERS } from './streams/consumer-groups.ts';
+import { STREAM_DELETIONS_HANDLERS } from './streams/deletions.ts';
 import { STREAM_READS_HANDLERS } from './streams/reads.ts';
 import { getFastPath, STRINGS_HANDLERS, setFastPath } from './strings/commands.ts';
 import { STRING_CONDITION_HANDLERS } from './strings/conditions.ts';
@@ -62,6 +63,7 @@ const families: readonly HandlerTable[] = [
   HASH_EXPIRY_HANDLERS,
   STREAMS_HANDLERS,
   STREAM_GROUPS_HANDLERS,
+  STREAM_DELETIONS_HANDLERS,
   STREAM_READS_HANDLERS,
   LISTS_HANDLERS,
   SETS_HANDLERS,

@@ -8,9 +8,7 @@ import { type Group, ID_MIN, READ_UNKNOWN, type Stream, type StreamId } from './
 /** Returns true if entries after an ID may have been deleted, so that they cannot be counted. */
 export function hasGaps(stream: Stream, from: StreamId): boolean {
   const { maxDeletedId } = stream.metadata;
-  return (
-    from <= maxDeletedId && maxDeletedId !== ID_MIN && stream.length > 0 && stream.firstId <= maxDeletedId
-  );
+  return from <= maxDeletedId && maxDeletedId !== ID_MIN && stream.length > 0;
 }
 
 /** Returns the number of entries ever added up to an ID, or `READ_UNKNOWN` if it cannot be determined. */
@@ -19,6 +17,7 @@ export function entriesUpTo(stream: Pick<Stream, 'metadata' | 'length' | 'firstI
   const { length, firstId } = stream;
   if (entriesAdded === 0) return 0;
   if (id === lastId || (length === 0 && id < lastId)) return entriesAdded;
+  if (id !== ID_MIN && id < maxDeletedId) return READ_UNKNOWN;
   if (id > lastId || (maxDeletedId !== ID_MIN && maxDeletedId >= firstId)) return READ_UNKNOWN;
   if (id < firstId) return entriesAdded - length;
   return id === firstId ? entriesAdded - length + 1 : READ_UNKNOWN;

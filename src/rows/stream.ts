@@ -171,6 +171,13 @@ function writerOf(name: ByteString): ByteString {
   return name.slice(1 + idBytes);
 }
 
+/** Returns true if a group has delivered an entry, or started after it. */
+export function isDelivered({ start, byWriter, gaps }: GroupProgress, { name, id }: Entry): boolean {
+  const writer = writerOf(name);
+  if (id > greater(start, byWriter.get(writer) ?? start)) return false;
+  return !gaps.some((gap) => gap.writer === writer && gap.after < id && id <= gap.upTo);
+}
+
 /** Groups the entries by their writer. Other records join the entries that have none. */
 const writers: Grouping = groupingBy((name) => (name[0] === 'e' ? writerOf(name) : ''));
 
@@ -379,6 +386,17 @@ export class Stream {
     const begin = this.#values.rankOf(`e${from}`);
     const end = this.#values.rankOf(`e${to}\xff\xff\xff\xff\xff\xff\xff`);
     return isReverse ? [Math.max(begin, end - countMax), end] : [begin, Math.min(end, begin + countMax)];
+  }
+
+  /** Lazily yields the entries, oldest first. The caller may remove them during the iteration. */
+  *entries(): Generator<Entry> {
+    for (let name = this.#nameFrom('e'); name.startsWith('e'); name = this.#nameFrom(`${name}\0`))
+      yield entryOfName(name);
+  }
+
+  /** Returns the first name that is not below `name`, or '' if there is none. */
+  #nameFrom(name: ByteString): ByteString {
+    return this.#values.nameAt(this.#values.rankOf(name)) ?? '';
   }
 
   /** Removes the oldest entries, up to the ID `to`. Returns their number. */
@@ -625,8 +643,7 @@ export class Stream {
    */
   *pendingFrom(group: ByteString, id: StreamId): Generator<PendingEntry> {
     const prefix = groupPrefix('p', group);
-    const firstFrom = (name: ByteString): ByteString => this.#values.nameAt(this.#values.rankOf(name)) ?? '';
-    for (let name = firstFrom(prefix + id); name.startsWith(prefix); name = firstFrom(`${name}\0`))
+    for (let name = this.#nameFrom(prefix + id); name.startsWith(prefix); name = this.#nameFrom(`${name}\0`))
       yield this.#pendingAt(name);
   }
 

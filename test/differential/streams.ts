@@ -1,5 +1,5 @@
 /**
- * Compares random commands on streams with `redis-server`, in both protocols. Each server has its own clock, so ids are
+ * Compares random commands on streams with Redis 8, in both protocols. Each server has its own clock, so ids are
  * explicit and times are ignored.
  */
 
@@ -14,14 +14,14 @@ import { comparableOfStream, streamCommand } from '../support/stream-commands.ts
 import { skipWithout } from '../support/tools.ts';
 import { seedsUpTo } from './seeds.ts';
 
-const skip = skipWithout('redis-server');
+const skip = skipWithout('redis-8');
 
 describe('stream commands get the replies of redis-server', { skip }, () => {
   let server: RedisServer;
   let redis: RedisClient;
 
   before(async () => {
-    server = await RedisServer.start();
+    server = await RedisServer.start([], 'redis-8');
     redis = new RedisClient(server.port);
   });
 

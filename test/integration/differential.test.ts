@@ -15,6 +15,7 @@ import '../differential/collections.ts';
 import '../differential/sort.ts';
 import '../differential/events.ts';
 import '../differential/streams.ts';
+import '../differential/stream-references.ts';
 import '../differential/hyperloglog.ts';
 import '../differential/dump.ts';
 import '../differential/users.ts';

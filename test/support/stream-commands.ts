@@ -91,13 +91,19 @@ export function streamCommand(prng: Prng, step: number): string[] {
   return prng.pick(forms)();
 }
 
-/** Fields that show times, or Redis's internal representation. */
+/** Fields that show times, Redis's internal representation, or the idempotent producers of Redis 8.6. */
 const ignoredFields = new Set([
   '"idle"',
   '"inactive"',
   '"radix-tree-keys"',
   '"radix-tree-nodes"',
   '"seen-time"',
+  '"idmp-duration"',
+  '"idmp-maxsize"',
+  '"pids-tracked"',
+  '"iids-tracked"',
+  '"iids-added"',
+  '"iids-duplicates"',
 ]);
 
 function withoutTimes(reply: RespValue): RespValue {

@@ -6,7 +6,7 @@
  */
 
 import { type ByteString, byteString } from '../../base/bytes.ts';
-import { type Steps, type Stepwise, thenInSteps } from '../../base/steps.ts';
+import { STEP_ITEMS, type Steps, type Stepwise, thenInSteps } from '../../base/steps.ts';
 import { fitsInteger64 } from '../../resp/number.ts';
 import { MapReply, NULL_ARRAY, OK, type RespValue } from '../../resp/value.ts';
 import type { Collection } from '../../rows/collection.ts';
@@ -41,8 +41,10 @@ import {
   ERROR_TIMEOUT_RANGE,
   errorReply,
 } from '../error-replies.ts';
+import { emit } from '../execution/updates.ts';
 import type { Call, Handler, HandlerTable } from '../table/command.ts';
 import { ERROR_STREAM_ID, idReply, rangeIdOf, strictIdOf } from './ids.ts';
+import { type ReferenceOption, References, referenceOptionOf } from './references.ts';
 
 const errorBothLimits = errorReply(
   'ERR syntax error, MAXLEN and MINID options at the same time are not compatible',
@@ -103,6 +105,7 @@ interface Trim {
   minId?: StreamId;
   /** The most entries to remove (LIMIT, which requires `~`). */
   limit: number;
+  references?: ReferenceOption | undefined;
 }
 
 interface AddOptions {
@@ -118,6 +121,7 @@ function addOptionsOf(args: readonly Uint8Array[], isAdd: boolean): AddOptions {
   let onlyIfExists = false;
   let limit: number | undefined;
   let isApproximate = false;
+  let references: ReferenceOption | undefined;
   let at = 2;
   for (; at < args.length; at++) {
     const arg = args[at]!;
@@ -140,6 +144,8 @@ function addOptionsOf(args: readonly Uint8Array[], isAdd: boolean): AddOptions {
       limit = clampedIntegerOf(args[++at]!);
       if (limit < 0) refuse(errorLimit);
     } else if (isAdd && isWord(arg, 'NOMKSTREAM')) onlyIfExists = true;
+    else if (references === undefined && referenceOptionOf(arg) !== undefined)
+      references = referenceOptionOf(arg);
     else if (isAdd) {
       if (parseId(byteString(arg).replace(/-\*$/, '-0')) === undefined) refuse(ERROR_STREAM_ID);
       break;
@@ -149,6 +155,7 @@ function addOptionsOf(args: readonly Uint8Array[], isAdd: boolean): AddOptions {
   if (!isAdd && trim === undefined) refuse(errorTrim);
   if (limit !== undefined && !isApproximate) refuse(errorLimitExact);
   if (trim !== undefined && limit !== undefined && limit > 0) trim.limit = limit;
+  if (trim !== undefined) trim.references = references;
   return { trim, onlyIfExists, idAt: at };
 }
 
@@ -156,12 +163,36 @@ function addOptionsOf(args: readonly Uint8Array[], isAdd: boolean): AddOptions {
  * Trims the oldest entries, and returns their number. `~` trims exactly too, because entries are not stored
  * in blocks.
  */
-function trimStream(stream: Stream, { maxLength, minId, limit }: Trim): Stepwise<number> {
+function trimStream(
+  stream: Stream,
+  { maxLength, minId, limit, references = 'KEEPREF' }: Trim,
+): Stepwise<number> {
   const before = minId === undefined ? undefined : idBefore(minId);
   const tooMany = maxLength === undefined ? Number.POSITIVE_INFINITY : stream.length - maxLength;
   const countMax = Math.min(limit, tooMany);
   if (countMax <= 0 || (minId !== undefined && before === undefined)) return 0;
-  return stream.trim(before ?? ID_MAX, countMax);
+  if (references === 'KEEPREF') return stream.trim(before ?? ID_MAX, countMax);
+  return trimReleased(stream, new References(stream, references), before ?? ID_MAX, countMax);
+}
+
+/** Like `Stream.trim`, under DELREF or ACKED. It continues after an entry that ACKED keeps. */
+function* trimReleased(
+  stream: Stream,
+  references: References,
+  to: StreamId,
+  countMax: number,
+): Steps<number> {
+  let count = 0;
+  let seen = 0;
+  for (const entry of stream.entries()) {
+    if (count === countMax || entry.id > to || references.keepsAllFrom(entry.id)) break;
+    if (references.release(entry.id, entry)) {
+      stream.remove(entry);
+      count++;
+    }
+    if (++seen % STEP_ITEMS === 0) yield;
+  }
+  return count;
 }
 
 /** Returns the ID for a new entry. */
@@ -190,9 +221,16 @@ function xadd(call: Call, values: Collection): Stepwise<RespValue> {
   const stream = streamToWrite(values);
   if (onlyIfExists && !stream.exists) return null;
   const id = nextId(stream, given, call.time());
+  const isNew = !stream.exists;
   stream.add(id, fields, true);
   const trimmed = trim === undefined ? 0 : trimStream(stream, trim);
-  return typeof trimmed === 'number' ? idReply(id) : thenInSteps(trimmed, () => idReply(id));
+  const finish = (trimmedCount: number): RespValue => {
+    if (isNew) emit(call, 'new');
+    emit(call, 'xadd');
+    if (trimmedCount > 0) emit(call, 'xtrim');
+    return idReply(id);
+  };
+  return typeof trimmed === 'number' ? finish(trimmed) : thenInSteps(trimmed, finish);
 }
 
 /** Parses a range bound. `(` makes it exclusive. */
@@ -265,6 +303,8 @@ function xsetid({ args }: Call, values: Collection): RespValue {
 }
 
 const errorNoGroup = errorReply('ERR Missing GROUP option for XREADGROUP');
+const errorMinIdle = errorReply('ERR min-idle-time is not an integer or out of range');
+const errorMinIdleNegative = errorReply('ERR min-idle-time must be a positive integer');
 const errorGroupOnly = errorReply(
   'ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.',
 );
@@ -273,6 +313,8 @@ const errorGroupOnly = errorReply(
 export interface ReadOptions {
   readonly count: number;
   readonly noAck: boolean;
+  /** CLAIM: entries that have been pending for this many milliseconds are delivered again, before new ones. */
+  readonly minIdleMs: number | undefined;
   /** The BLOCK timeout in milliseconds. 0 blocks forever. */
   readonly timeoutMs: number | undefined;
   /** The index of the group name, which the consumer name follows. 0 for XREAD. */
@@ -297,6 +339,7 @@ export function readOptionsOf({ args, command, data }: Call): ReadOptions {
   };
   let count = Number.POSITIVE_INFINITY;
   let noAck = false;
+  let minIdleMs: number | undefined;
   let timeoutMs: number | undefined;
   let groupAt = 0;
   let at = 1;
@@ -313,19 +356,31 @@ export function readOptionsOf({ args, command, data }: Call): ReadOptions {
     } else if (isWord(arg, 'NOACK')) {
       expectGroup('NOACK');
       noAck = true;
+    } else if (isWord(arg, 'CLAIM')) {
+      expectGroup('CLAIM');
+      minIdleMs = clampedIntegerOf(args[++at]!, errorMinIdle);
+      if (minIdleMs < 0) refuse(errorMinIdleNegative);
     } else syntaxError();
   }
   const streams = args.slice(at + 1);
   if (streams.length === 0) syntaxError();
   if (streams.length % 2 !== 0) {
-    const wanted = `for each stream key an ID or '${isGroup ? '>' : '$'}' must be specified.`;
+    const wanted = `for each stream key ${isGroup ? "an ID or '>'" : "an ID, '+', or '$'"} must be specified.`;
     refuse(errorReply(`ERR Unbalanced '${command.fullName}' list of streams: ${wanted}`));
   }
   if (isGroup && groupAt === 0) refuse(errorNoGroup);
   // Key extraction looks for the first STREAMS that can be the keyword, and would mistake a group or consumer
   // name this late for it.
   if (groupAt > 2 && args.slice(groupAt, groupAt + 2).some((name) => isWord(name, 'STREAMS'))) syntaxError();
-  return { count, noAck, timeoutMs, groupAt, streamsAt: at + 1, ids: streams.slice(streams.length / 2) };
+  return {
+    count,
+    noAck,
+    minIdleMs,
+    timeoutMs,
+    groupAt,
+    streamsAt: at + 1,
+    ids: streams.slice(streams.length / 2),
+  };
 }
 
 /** Returns the entries of each stream by key, or nil if there are none. */
@@ -340,6 +395,7 @@ function* xread(call: Call, all: readonly Collection[]): Steps<RespValue> {
     const stream = streamToRead(all[at]!);
     const text = byteString(id);
     if (text === '>') refuse(errorGroupOnly);
+    if (text === '+') return idBefore(stream.range(ID_MIN, ID_MAX, 1, true)[0]?.id ?? ID_MIN) ?? ID_MIN;
     return text === '$' ? stream.metadata.lastId : strictIdOf(id);
   });
   const found: (readonly [RespValue, RespValue])[] = [];

@@ -12,6 +12,7 @@ import type { Collection } from '../../rows/collection.ts';
 import { KIND_STREAM } from '../../rows/names.ts';
 import {
   type Entry,
+  entryOfName,
   ID_MAX,
   ID_MIN,
   type PendingEntry,
@@ -30,6 +31,7 @@ import {
   boundOf,
   entriesReply,
   entryReply,
+  type ReadOptions,
   readOptionsOf,
   streamsReply,
   streamToRead,
@@ -42,9 +44,6 @@ const errorNoStream = errorReply(
 );
 const errorBusy = errorReply('BUSYGROUP Consumer Group name already exists');
 const errorRead = errorReply('ERR value for ENTRIESREAD must be positive or -1');
-const errorMeaningless = errorReply(
-  'ERR The $ ID is meaningless in the context of XREADGROUP: you want to read the history of this consumer by specifying a proper ID, or use the > ID to get new messages. The $ ID would just return an empty result set.',
-);
 const errorIdle = errorReply('ERR Invalid min-idle-time argument for XCLAIM');
 const errorAutoIdle = errorReply('ERR Invalid min-idle-time argument for XAUTOCLAIM');
 const errorCount = errorReply('ERR COUNT must be > 0');
@@ -70,6 +69,14 @@ function noGroup(group: Uint8Array, key: Uint8Array, where = ''): never {
     );
   return refuse(
     ErrorReply.ofLine(`NOGROUP No such key '${keyText}' or consumer group '${groupText}'${where}`),
+  );
+}
+
+function refuseMeaningless(id: string): never {
+  return refuse(
+    errorReply(
+      `ERR The ${id} ID is meaningless in the context of XREADGROUP: you want to read the history of this consumer by specifying a proper ID, or use the > ID to get new messages. The ${id} ID would just return an empty result set.`,
+    ),
   );
 }
 
@@ -111,7 +118,7 @@ function create(call: Call, values: Collection): RespValue {
   const lastId = positionOf(stream, args[4]!, strictIdOf);
   if (!stream.exists) stream.metadata = { lastId: ID_MIN, maxDeletedId: ID_MIN, entriesAdded: 0 };
   if (stream.group(group) !== undefined) refuse(errorBusy);
-  stream.setGroup(group, { lastId, entriesRead });
+  stream.setGroup(group, { lastId, entriesRead: Math.min(entriesRead, stream.metadata.entriesAdded) });
   return OK;
 }
 
@@ -137,7 +144,10 @@ function setid(call: Call, values: Collection): RespValue {
   const stream = streamToWrite(values);
   const group = groupOf(call, stream);
   if (args.length > 7) refuseSubcommand(call);
-  stream.setGroup(group, { lastId: positionOf(stream, args[4]!, rangeIdOf), entriesRead });
+  stream.setGroup(group, {
+    lastId: positionOf(stream, args[4]!, rangeIdOf),
+    entriesRead: Math.min(entriesRead, stream.metadata.entriesAdded),
+  });
   return OK;
 }
 
@@ -173,6 +183,18 @@ function touchConsumer(
   stream.setConsumer(group, name, { seenAt: wall, activeAt: isActive ? wall : (known?.activeAt ?? 0) });
 }
 
+/** Emits the event of a consumer that the command is about to create implicitly. It must not fail afterwards. */
+function announceConsumer(
+  { data }: Call,
+  key: ByteString,
+  stream: Stream,
+  group: ByteString,
+  name: ByteString,
+): void {
+  if (data.eventClasses !== 0 && stream.consumer(group, name) === undefined)
+    data.notifyKeyspaceEvent(key, 'xgroup-createconsumer');
+}
+
 /** Delivers a group's new entries, and returns their names. */
 function* deliver(
   stream: Stream,
@@ -182,6 +204,7 @@ function* deliver(
 ): Steps<ByteString[]> {
   const known = stream.group(group)!;
   let { lastId, entriesRead, progress } = known;
+  const { firstId } = stream;
   const names: ByteString[] = [];
   for (let wanted = 0; names.length === wanted && wanted < count; ) {
     if (wanted > 0) yield;
@@ -189,7 +212,8 @@ function* deliver(
     const unread = yield* stream.unread(progress, wanted - names.length);
     ({ progress } = unread);
     for (const { name, id } of unread.entries) {
-      const isCounted = entriesRead !== READ_UNKNOWN && !hasGaps(stream, id);
+      // If the group's position lies before the first entry, a trim may have removed entries that it never read.
+      const isCounted = entriesRead !== READ_UNKNOWN && lastId >= firstId && !hasGaps(stream, lastId);
       entriesRead = isCounted ? entriesRead + 1 : entriesUpTo(stream, id);
       if (id > lastId) lastId = id;
       if (!noAck) stream.setPending(group, { id, consumer, deliveredAt: wall, deliveries: 1 });
@@ -241,6 +265,46 @@ function* history(
   );
 }
 
+/**
+ * Executes XREADGROUP with CLAIM on one stream: claims idle pending entries, longest idle first, and then delivers
+ * new ones. Each entry of the reply also has its idle time and its number of earlier deliveries.
+ */
+function* claimAndDeliver(
+  stream: Stream,
+  group: ByteString,
+  consumer: ByteString,
+  { count, noAck, minIdleMs = 0 }: ReadOptions,
+  wall: number,
+): Steps<RespValue[]> {
+  // Grouping by time leaves only the distinct times to sort, and keeps ID order among equal ones.
+  const idleByTime: Map<number, PendingEntry[]> = new Map();
+  yield* stream.forEachPending(group, (pending) => {
+    if (idleOf(pending, wall) < minIdleMs) return;
+    if (!idleByTime.has(pending.deliveredAt)) idleByTime.set(pending.deliveredAt, []);
+    idleByTime.get(pending.deliveredAt)!.push(pending);
+  });
+  const replies: RespValue[] = [];
+  const list = (entry: Entry, idleMs: number, deliveries: number): void => {
+    replies.push([idReply(entry.id), stream.fieldsOf(entry), idleMs, deliveries]);
+  };
+  let seen = 0;
+  const times = [...Float64Array.from(idleByTime.keys()).sort()];
+  for (const pending of times.flatMap((time) => idleByTime.get(time)!)) {
+    if (replies.length >= count) break;
+    const { id, deliveries } = pending;
+    // A deleted entry stays pending for its consumer.
+    const entries = stream.range(id, id);
+    if (entries.length > 0)
+      stream.setPending(group, { id, consumer, deliveredAt: wall, deliveries: deliveries + 1 });
+    for (const entry of entries) list(entry, idleOf(pending, wall), deliveries);
+    if (++seen % deliveredPerStep === 0) yield;
+  }
+  if (replies.length > 0) touchConsumer(stream, group, consumer, wall, true);
+  const names = yield* deliver(stream, group, consumer, { count: count - replies.length, noAck, wall });
+  yield* forEachInSteps(names, (name) => list(entryOfName(name), 0, 0));
+  return replies;
+}
+
 function* xreadgroup(call: Call, all: readonly Collection[]): Steps<RespValue> {
   const { args, data } = call;
   const options = readOptionsOf(call);
@@ -252,7 +316,7 @@ function* xreadgroup(call: Call, all: readonly Collection[]): Steps<RespValue> {
     if (stream.group(group) === undefined)
       noGroup(args[groupAt]!, args[streamsAt + at]!, ' in XREADGROUP with GROUP option');
     const text = byteString(id);
-    if (text === '$') refuse(errorMeaningless);
+    if (text === '$' || text === '+') refuseMeaningless(text);
     if (text !== '>') strictIdOf(id);
     return stream;
   });
@@ -260,7 +324,12 @@ function* xreadgroup(call: Call, all: readonly Collection[]): Steps<RespValue> {
   const found: (readonly [RespValue, RespValue])[] = [];
   for (const [at, stream] of streams.entries()) {
     const key = args[streamsAt + at]!;
-    if (byteString(ids[at]!) === '>') {
+    const isForNew = byteString(ids[at]!) === '>';
+    announceConsumer(call, call.keys[at]!, stream, group, consumer);
+    if (isForNew && options.minIdleMs !== undefined) {
+      const replies = yield* claimAndDeliver(stream, group, consumer, options, wall);
+      if (replies.length > 0) found.push([key, yield* listReply(replies, (reply) => reply)]);
+    } else if (isForNew) {
       const names = yield* deliver(stream, group, consumer, { ...options, wall });
       if (names.length > 0) found.push([key, yield* entriesReply(stream, names)]);
     } else {
@@ -414,7 +483,8 @@ function claim(
   return isJustId ? [idReply(id)] : entries.map((entry) => entryReply(stream, entry));
 }
 
-function xclaim({ args, data }: Call, stream: Stream): RespValue {
+function xclaim(call: Call, stream: Stream): RespValue {
+  const { args, data } = call;
   const group = byteString(args[2]!);
   const consumer = byteString(args[3]!);
   if (stream.group(group) === undefined) noGroup(args[2]!, args[1]!);
@@ -437,11 +507,13 @@ function xclaim({ args, data }: Call, stream: Stream): RespValue {
     const next = { id, consumer, deliveredAt: options.deliveredAt, deliveries };
     claimed.push(...claim(stream, group, next, options.isJustId));
   }
+  announceConsumer(call, call.key, stream, group, consumer);
   touchConsumer(stream, group, consumer, wall, claimed.length > 0);
   return claimed;
 }
 
-function* xautoclaim({ args, data }: Call, values: Collection): Steps<RespValue> {
+function* xautoclaim(call: Call, values: Collection): Steps<RespValue> {
+  const { args, data } = call;
   const minIdle = Math.max(0, clampedIntegerOf(args[4]!, errorAutoIdle));
   const from = boundOf(args[5]!, true);
   let count = claimedDefault;
@@ -478,6 +550,7 @@ function* xautoclaim({ args, data }: Call, values: Collection): Steps<RespValue>
     claimed.push(...replies);
     count--;
   }
+  announceConsumer(call, call.key, stream, group, consumer);
   touchConsumer(stream, group, consumer, wall, claimed.length > 0);
   return [idReply(cursor), yield* listReply(claimed, (reply) => reply), deleted];
 }

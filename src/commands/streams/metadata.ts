@@ -222,10 +222,11 @@ export const STREAMS_COMMANDS: readonly CommandSpec[] = [
     complexity:
       'For each stream mentioned: O(M) with M being the number of elements returned. If M is constant (e.g. always asking for the first 10 elements with COUNT), you can consider it O(1)',
     syntax:
-      '(group-block=GROUP group consumer) [COUNT count] [BLOCK milliseconds] [NOACK] (streams=STREAMS key... id...)',
+      '(group-block=GROUP group consumer) [COUNT count] [BLOCK milliseconds] [CLAIM min-idle-time:integer] [NOACK] (streams=STREAMS key... id...)',
     order: 'update',
     event: null,
-    differs: 'A group or consumer may be named `STREAMS` only if `GROUP` is the first option.',
+    differs:
+      'A group or consumer may be named `STREAMS` only if `GROUP` is the first option. `CLAIM` scans all pending entries of the group, and a blocked client finds an entry up to a second after it has become idle.',
   },
   {
     name: 'xrange',
@@ -253,9 +254,10 @@ export const STREAMS_COMMANDS: readonly CommandSpec[] = [
     summary: "Trims the stream to (approximately if '~' is passed) a certain size",
     complexity: 'O(N), with N being the number of evicted entries',
     syntax:
-      'key (trim=(strategy=MAXLEN|MINID) [operator=(equal==)|(approximately=~)] threshold [LIMIT count])',
+      'key (trim=(strategy=MAXLEN|MINID) [operator=(equal==)|(approximately=~)] threshold [LIMIT count] [condition=KEEPREF|DELREF|ACKED])',
     order: 'update',
-    differs: 'Trimming with `~` is exact, up to `LIMIT` entries.',
+    differs:
+      'Trimming with `~` is exact, up to `LIMIT` entries. With `MAXLEN` and `ACKED`, Redis may stop early, at the end of a block of entries.',
   },
   {
     name: 'xsetid',
@@ -284,9 +286,10 @@ export const STREAMS_COMMANDS: readonly CommandSpec[] = [
     complexity:
       'O(1) when adding a new entry, O(N) when trimming where N being the number of entries evicted',
     syntax:
-      'key [NOMKSTREAM] [trim=(strategy=MAXLEN|MINID) [operator=(equal==)|(approximately=~)] threshold [LIMIT count]] (id-selector=(auto-id=*)|id) (data=field value)...',
+      'key [NOMKSTREAM] [condition=KEEPREF|DELREF|ACKED] [trim=(strategy=MAXLEN|MINID) [operator=(equal==)|(approximately=~)] threshold [LIMIT count]] (id-selector=(auto-id=*)|id) (data=field value)...',
     order: 'update',
-    differs: 'Trimming with `~` is exact, up to `LIMIT` entries.',
+    event: null,
+    differs: 'It trims as `XTRIM` does. `IDMP` and `IDMPAUTO` (Redis 8.6) are unsupported.',
   },
   {
     name: 'xrevrange',
@@ -316,6 +319,35 @@ export const STREAMS_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(1) for each single item to delete in the stream, regardless of the stream size',
     syntax: 'key id...',
     order: 'update',
+  },
+  {
+    name: 'xdelex',
+    arity: -5,
+    flags: 'write fast',
+    keys: { first: 1, last: 1, step: 1, flags: 'RW delete' },
+    categories: 'write stream fast',
+    group: 'stream',
+    since: '8.2.0',
+    summary:
+      'Delete entries from a stream, and keep, remove or respect the references of consumer groups to them',
+    complexity: 'O(1) for each ID; with DELREF or ACKED, O(N) where N is the number of consumer groups',
+    syntax: 'key [condition=KEEPREF|DELREF|ACKED] (ids=IDS numids:integer id...)',
+    order: 'update',
+    event: null,
+  },
+  {
+    name: 'xackdel',
+    arity: -6,
+    flags: 'write fast',
+    keys: { first: 1, last: 1, step: 1, flags: 'RW update delete' },
+    categories: 'write stream fast',
+    group: 'stream',
+    since: '8.2.0',
+    summary: 'Acknowledge pending entries of a consumer group, and delete them from the stream',
+    complexity: 'O(1) for each ID; with DELREF or ACKED, O(N) where N is the number of consumer groups',
+    syntax: 'key group [condition=KEEPREF|DELREF|ACKED] (ids=IDS numids:integer id...)',
+    order: 'update',
+    event: null,
   },
   {
     name: 'xack',

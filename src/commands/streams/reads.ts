@@ -83,12 +83,13 @@ function readEach(call: Call): void {
 /** Returns the command without BLOCK and the IDs, with its options in canonical order. */
 function nonBlockingArgs(
   { args }: Call,
-  { count, noAck, groupAt, streamsAt, ids }: ReadOptions,
+  { count, noAck, minIdleMs, groupAt, streamsAt, ids }: ReadOptions,
 ): Uint8Array[] {
   return [
     args[0]!,
     ...(groupAt === 0 ? [] : args.slice(groupAt - 1, groupAt + 2)),
     ...(Number.isFinite(count) ? ['COUNT', String(count)].map(bytesOf) : []),
+    ...(minIdleMs === undefined ? [] : ['CLAIM', String(minIdleMs)].map(bytesOf)),
     ...(noAck ? [bytesOf('NOACK')] : []),
     ...args.slice(streamsAt - 1, -ids.length),
   ];
