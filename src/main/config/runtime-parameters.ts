@@ -113,14 +113,17 @@ function eventsSetting({ notifyKeyspaceEvents }: NodeConfig, node: NodeApi): Set
     name: EVENTS_METADATA_KEY,
     get: () => {
       const entry = node.metadata.get(EVENTS_METADATA_KEY);
-      return entry === undefined ? formatEventClasses(notifyKeyspaceEvents) : utf8Text(entry);
+      return formatEventClasses(
+        entry === undefined ? notifyKeyspaceEvents : (eventClassesOf(utf8Text(entry)) ?? 0),
+      );
     },
     problem: (value) =>
       eventClassesOf(value) === undefined
         ? "Invalid event class character. Use 'Ag$lshzxeKEtmdn'."
         : undefined,
     set: (value, done) => {
-      const entry = bytesOf(formatEventClasses(eventClassesOf(value)!));
+      // The entry is not the text that CONFIG GET shows, which omits `n` beside `A`.
+      const entry = bytesOf([...new Set(value)].join(''));
       node.setMetadata(new Map([[EVENTS_METADATA_KEY, entry]]), (error) => done(error?.message));
     },
   };
