@@ -17,6 +17,7 @@ import type { Argument, RespConnection } from '../../resp-connection.ts';
 import { type DatabaseKey, idOf } from '../database-key.ts';
 import { SourceTimeline } from '../live/source-timeline.ts';
 import { type Write, writesOf } from '../live/stream-writes.ts';
+import { simplified } from '../simple-commands.ts';
 import type { LoggedCommand } from './command-parser.ts';
 import { shifted, withExpiries, withShiftedExpiry } from './expiry-shift.ts';
 
@@ -80,7 +81,7 @@ export class Replayer {
   async addCommands(commands: readonly LoggedCommand[]): Promise<void> {
     await this.flush();
     const batch: LoggedCommand[] = [];
-    for (const command of commands) {
+    for (const command of commands.flatMap(simplified)) {
       const isBarrier = barriers.has(command.name);
       if (isBarrier || batch.length === batchCommandsMax) await this.#send(batch.splice(0));
       if (command.name === 'swapdb') this.#swap(command);

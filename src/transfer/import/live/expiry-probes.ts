@@ -123,6 +123,8 @@ function needsOldKey(option: Uint8Array): boolean {
 
 function fieldsReadBy(name: string, args: readonly Uint8Array[]): readonly Uint8Array[] {
   if (name === 'hincrby') return [args[2]!];
+  // `simplified` leaves HSETEX only as `HSETEX key KEEPTTL FIELDS count field value…`.
+  if (name === 'hsetex') return args.slice(5).filter((_, at) => at % 2 === 0);
   if (name !== 'hpexpireat' && name !== 'hpersist') return [];
   return args.slice(args.findIndex((arg, at) => at >= 2 && isWord(arg, 'FIELDS')) + 2);
 }

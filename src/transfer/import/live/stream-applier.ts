@@ -11,6 +11,7 @@ import { ProtocolError } from '../../../resp/parser.ts';
 import type { Cluster } from '../../cluster.ts';
 import { TransferError } from '../../errors.ts';
 import type { DatabaseKey } from '../database-key.ts';
+import { simplified } from '../simple-commands.ts';
 import { ExpiryProbes } from './expiry-probes.ts';
 import type { KeyCopier } from './key-copier.ts';
 import { KeyLedger } from './key-ledger.ts';
@@ -127,7 +128,7 @@ export class StreamApplier {
 
   #parse(chunk: Uint8Array): StreamCommand[] {
     try {
-      return this.#parser.push(chunk);
+      return this.#parser.push(chunk).flatMap(simplified);
     } catch (error) {
       if (!(error instanceof ProtocolError)) throw error;
       throw new TransferError(

@@ -36,11 +36,11 @@ export interface Write {
 const replayable: ReadonlySet<string> = new Set(
   `set setnx setex psetex getset append setrange incr decr incrby decrby setbit bitfield bitop
   expire pexpire expireat pexpireat persist rename renamenx copy
-  hset hmset hsetnx hdel hincrby hpexpireat hpersist
+  hset hsetex hmset hsetnx hdel hincrby hpexpireat hpersist
   lpush rpush lpushx rpushx lpop rpop linsert lset lrem ltrim lmove rpoplpush
   sadd srem smove sunionstore sinterstore sdiffstore
   zadd zincrby zrem zpopmin zpopmax zremrangebyrank zremrangebyscore zremrangebylex zrangestore zdiffstore
-  xadd xdel xtrim xsetid xack xclaim xgroup`.split(/\s+/),
+  xadd xdel xdelex xackdel xtrim xsetid xack xclaim xgroup`.split(/\s+/),
 );
 
 /** A relative expiry is replayed only if the time of its command is known this exactly. */
@@ -72,7 +72,7 @@ export function writesOf(command: StreamCommand, timeline: SourceTimeline): Writ
   if (name === 'move') keys.push({ database: numberOf(args[2]), key: keys[0]!.key });
   if (name === 'copy') keys[1] = { database: numberOf(optionOf(args, 3, 'DB'), database), key: keys[1]!.key };
   const canReplay = isSelectable && replayable.has(name) && keys.every((key) => key.database === database);
-  const replay = canReplay ? withAbsoluteExpiry(command, timeline) : undefined;
+  const replay = canReplay && !dependsOnBlocks(command) ? withAbsoluteExpiry(command, timeline) : undefined;
   const removal = keys.length === 2 && keys[0]!.key !== keys[1]!.key ? removalOf(command) : undefined;
   const written = writtenKeys(spec, keys);
   return [{ command, keys, written, replay, removal, isOpaque: !replayable.has(name) }];
@@ -99,6 +99,15 @@ function writtenKeys(spec: CommandSpec, keys: readonly DatabaseKey[]): readonly 
   if (spec.keys?.after !== undefined) return keys.slice(1);
   const flags = spec.keys!.flags.split('; ');
   return keys.filter((_, at) => !(flags[at] ?? flags.at(-1)!).startsWith('RO'));
+}
+
+/**
+ * Returns true for a trim with MAXLEN and ACKED. Redis stops at the end of a block of entries, although it has kept
+ * referenced entries and the stream is still too long. Dure has no blocks, and would delete more.
+ */
+function dependsOnBlocks({ name, args }: StreamCommand): boolean {
+  if (name !== 'xadd' && name !== 'xtrim') return false;
+  return ['MAXLEN', 'ACKED'].every((word) => args.some((arg, at) => at >= 2 && isWord(arg, word)));
 }
 
 /** A master replicates these commands only if they have moved something. */
