@@ -109,7 +109,7 @@ it('invalid arguments get the errors of Redis', () => {
     `unknown subcommand or wrong number of arguments for '${word}'. Try ${name} HELP.`;
   const groupOnly = 'option is only supported by XREADGROUP. You called XREAD instead.';
   const unbalanced = (name: string, id: string): string =>
-    `Unbalanced '${name}' list of streams: for each stream key an ID or '${id}' must be specified.`;
+    `Unbalanced '${name}' list of streams: for each stream key an ID${id === '$' ? ", '+'," : ''} or '${id}' must be specified.`;
   const cases: readonly (readonly [line: string, error: string])[] = [
     ['xread count 3 block', 'syntax error'],
     ['xreadgroup group crew ann count 3 block', 'syntax error'],
