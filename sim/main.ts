@@ -139,6 +139,7 @@ function describe(result: RunResult): string {
     (plan.longCommands === undefined ? '' : 'long commands, ') +
     (plan.largeValues === undefined ? '' : `large values (${plan.largeValues.pattern}), `) +
     (plan.policyChanges === undefined ? '' : 'policy changes, ') +
+    (plan.hasBlockedClients ? 'blocked clients, ' : '') +
     (plan.usesRequestIds ? 'request ids, ' : '') +
     (plan.churn === undefined ? '' : `${plan.churn.changes.length} topology changes, `) +
     `${result.opsOk} of ${result.ops} requests ok, ${result.events} events in ${Math.round(result.virtualMs)} ms ` +

@@ -67,6 +67,8 @@ export interface PlanBias {
   /** Makes the plan a liveness plan. */
   readonly liveness?: LivenessBias;
   readonly stress?: Stress;
+  /** If true, workers block on lists (`blocked-clients.ts`). */
+  readonly blockedClients?: boolean;
   /** If true, nodes beyond N share machines with others. */
   readonly processes?: boolean;
   /** If true, the run ends with an outage of some nodes (`partial-outage.ts`). */

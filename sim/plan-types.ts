@@ -278,6 +278,8 @@ export interface Plan {
   readonly largeValues?: LargeValuesPlan;
   /** The number of changes in the workload of `policy-changes.ts`. */
   readonly policyChanges?: number;
+  /** Adds the workload of `blocked-clients.ts`. */
+  readonly hasBlockedClients?: true;
   /** Present if logs drop fewer entries in each tick than by default. */
   readonly droppedEntriesMax?: number;
   /** Present if a leader whose disk stalls runs out of memory for entries sooner than by default. */

@@ -53,6 +53,7 @@ export function drawPlan(seed: number, bias: PlanBias = ordinaryBias(seed)): Pla
   if (bias.transfers) plan = withTransfers(advanced(new Prng(seed ^ 0x7a5f)), plan);
   if (sites !== undefined) plan = withSites(new Prng(seed ^ 0x517f), plan, sites);
   if (bias.processes) plan = withProcesses(new Prng(seed ^ 0x9c05), plan);
+  if (bias.blockedClients) plan = { ...plan, hasBlockedClients: true };
   // Requests that wait for a lost majority would otherwise leave no room for the others.
   if (bias.partialOutage) plan = { ...plan, hasPartialOutage: true, requestsMax: 20_000 };
   if (isVaried && plan.siblings === undefined) plan = { ...plan, hasOverwrites: true };

@@ -33,7 +33,7 @@ export type CommandLine = readonly string[];
 /** A reply as a RESP2 client library returns it: maps are flat lists, and doubles are text. */
 export type Reply = null | number | string | ErrorReply | readonly Reply[];
 
-const notSimulated = 'simulated clients never block, and do not ask about the process' as never;
+const notSimulated = 'simulated clients do not ask about the process' as never;
 
 /**
  * All nodes share one Lua state. Real time must not end a script, and the seed is fixed, so that SPOP draws the same
@@ -75,6 +75,21 @@ export interface CommandLayer {
 
 /** Created for a process's first client, unless the node's factory set one, as for an earlier release. */
 export const COMMAND_LAYERS: WeakMap<NodeApi, CommandLayer> = new WeakMap();
+
+/** The checks of `ServerContext.poll`. The workload of blocked clients runs them. */
+export const POLLS: WeakMap<NodeApi, Set<() => boolean>> = new WeakMap();
+
+export function commandLayerOf(node: NodeApi): CommandLayer {
+  let layer = COMMAND_LAYERS.get(node);
+  if (layer === undefined) {
+    const checks: Set<() => boolean> = new Set();
+    const server: ServerContext = { ...SERVER_CONTEXT, poll: (check) => void checks.add(check) };
+    layer = { dispatcher: new Dispatcher(node, server, SCRIPTS), Session };
+    POLLS.set(node, checks);
+    COMMAND_LAYERS.set(node, layer);
+  }
+  return layer;
+}
 
 /** What clients have sent and received. */
 export class Traffic {
@@ -123,11 +138,7 @@ export function sendPipeline(
   exchanges: readonly Exchange[],
   options: ConnectionOptions = {},
 ): void {
-  const layer = COMMAND_LAYERS.get(node) ?? {
-    dispatcher: new Dispatcher(node, SERVER_CONTEXT, SCRIPTS),
-    Session,
-  };
-  COMMAND_LAYERS.set(node, layer);
+  const layer = commandLayerOf(node);
   const session = openSession(layer, options);
   const traffic = TRAFFIC.get(node);
   let unsent = exchanges.reduce((sum, { commands }) => sum + commands.length, 0);
@@ -163,7 +174,7 @@ export function openSession(
 }
 
 /** Copies a reply: its bytes are valid only until the next command. */
-function replyOf(value: RespValue): Reply {
+export function replyOf(value: RespValue): Reply {
   if (value === null || typeof value === 'number' || typeof value === 'string') return value;
   if (typeof value !== 'object') return Number(value);
   if (value instanceof ErrorReply) return value;

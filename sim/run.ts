@@ -24,6 +24,7 @@ import { SLOT_COUNT } from '../src/ring/slots.ts';
 import type { Table } from '../src/ring/table.ts';
 import { Backups } from './backups.ts';
 import { checkBlackout, hasBlackout } from './blackout.ts';
+import { BlockedWorkers, WORKER_KEYS } from './blocked-clients.ts';
 import { Churn, zonesOf } from './churn.ts';
 import { Client } from './client.ts';
 import { Cluster, type ClusterConfig, type NodeFactory } from './cluster.ts';
@@ -238,6 +239,7 @@ class Run {
   readonly #longCommands: LongCommands | undefined;
   readonly #largeValues: LargeValues | undefined;
   readonly #policyChanges: PolicyChanges | undefined;
+  readonly #workers: BlockedWorkers | undefined;
   readonly #coverage = new Coverage();
   /** The number of register keys in use, and the keys of collections. */
   #keys: number;
@@ -292,6 +294,7 @@ class Run {
     this.#longCommands = plan.longCommands && new LongCommands(this.#client, plan);
     this.#largeValues = plan.largeValues && new LargeValues(this.#client, plan);
     this.#policyChanges = plan.policyChanges ? new PolicyChanges(this.#client, plan) : undefined;
+    this.#workers = plan.hasBlockedClients && new BlockedWorkers(this.#client, plan);
     this.#recovery = new Recovery(
       this.#schedule,
       this.#cluster,
@@ -322,6 +325,7 @@ class Run {
     this.#renewals?.begin(startMs);
     this.#longCommands?.begin(startMs);
     this.#policyChanges?.begin(startMs);
+    this.#workers?.begin(startMs);
     const largeValuesMs = this.#largeValues?.begin(startMs) ?? 0;
     this.#extension?.begin(this.#cluster, this.#schedule);
     const subscriber = plan.notifications?.subscriber;
@@ -354,6 +358,8 @@ class Run {
     // succeed.
     this.#cluster.network.ignoresQueueLimit = true;
     this.#eviction?.settle();
+    const workerFindings = this.#workers?.end() ?? [];
+    if (this.#workers !== undefined) leftovers.push(...this.#recovery.await(this.#schedule.now));
     this.#quiesce();
     const recovered = this.#states();
     if (this.#transfers !== undefined) {
@@ -385,6 +391,8 @@ class Run {
       ...(this.#longCommands?.check() ?? []),
       ...(this.#largeValues?.check(fallbacks) ?? []),
       ...(this.#policyChanges?.check(fallbacks) ?? []),
+      ...workerFindings,
+      ...(this.#workers?.check(fallbacks) ?? []),
       ...cost.check(),
     ];
     this.#smallKeys?.beforeKill();
@@ -531,6 +539,7 @@ class Run {
     this.#transfers?.readKeys(options);
     this.#eviction?.readKeys(options);
     if (this.#overwrites !== undefined) this.#client.readKeys(OVERWRITTEN_KEYS, options);
+    if (this.#workers !== undefined) this.#client.readKeys(WORKER_KEYS, options);
     if (this.#renewals !== undefined) this.#client.readKeys(RENEWED_KEYS, options);
     // Only a key's coordinator reads its parts. On other replicas, the background scan must find the damage.
     this.#advance(this.#plan.parts === undefined ? 6000 : 36_000);

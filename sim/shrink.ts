@@ -116,6 +116,7 @@ function simplifications(plan: Plan): ((plan: Plan) => Plan)[] {
     ({ longCommands: _, ...p }) => p,
     ({ largeValues: _, ...p }) => p,
     ({ policyChanges: _, ...p }) => p,
+    ({ hasBlockedClients: _, ...p }) => p,
     (p) => (p.churn === undefined ? p : { ...p, churn: { ...p.churn, zones: 1 } }),
     (p) => ({ ...p, ops: p.ops.map(({ padBytes: _, ...op }) => op) }),
   ];

@@ -195,6 +195,10 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
       collections: { families: ['set', 'list'], ops: 40, parts: smallParts(1, 60) },
     },
   },
+  {
+    mutant: 'wait-withdrawn-at-origin',
+    bias: { ...DEFAULT_POLICY, ops: 20, durationMs: 400, faultFree: true, blockedClients: true },
+  },
   { mutant: 'request-id-ignored', bias: failover({ faultKinds: ['crash'], requestIds: true }) },
   {
     mutant: 'request-id-reused-blindly',

@@ -12,6 +12,14 @@ const barriers = 'src/node/logged/origin/read-barriers.ts';
 
 export const GROUP_MUTANTS: readonly Mutant[] = [
   mutant(
+    'wait-withdrawn-at-origin',
+    'an origin ends a withdrawn wait without asking the leader, which may have served it',
+    'src/node/logged/origin/stream.ts',
+    '      this.parked.withdraw(number);',
+    `      this.#unpark(request);
+      this.#listener.onResult(request, { number, status: 'read', value: null }, undefined);`,
+  ),
+  mutant(
     'reply-before-commit',
     'a leader answers before the entry is committed',
     leader,

@@ -27,6 +27,7 @@ import { isPermittedInScript, permissionErrorInScript } from './acl/authorizatio
 import { DenialLog } from './acl/denial-log.ts';
 import type { UserRegistry } from './acl/user-registry.ts';
 import { isWord } from './arguments.ts';
+import { prepareWait, WAIT_TRANSACTION } from './blocking/leader-wait.ts';
 import type { SentinelMasters } from './cluster/sentinel-masters.ts';
 import { errorReply, replyOfThrown } from './error-replies.ts';
 import { encodeOutboxMessage, type OutboxMessage } from './execution/outbox.ts';
@@ -590,10 +591,12 @@ function scriptTransaction(scripts: ScriptsContext): TransactionFunction {
  */
 export function transactionFunctionsOf(scripts: ScriptsContext): ReadonlyMap<string, TransactionFunction> {
   const script = scriptTransaction(scripts);
+  const exec = execTransaction(scripts, script);
   const runner = commandRunner(scripts);
   const batch = conditionalBatchTransaction(runner);
   return new Map<string, TransactionFunction>([
-    [EXEC_TRANSACTION, execTransaction(scripts, script)],
+    [EXEC_TRANSACTION, exec],
+    [WAIT_TRANSACTION, transactionOf(prepareWait(exec))],
     [SCRIPT_TRANSACTION, script],
     [CONDITIONAL_BATCH_TRANSACTION, batch],
     [BATCH_ONCE_TRANSACTION, batchOnceTransaction(batch)],

@@ -112,7 +112,10 @@ export class UserRegistry {
       this.#accounts.set(name, account);
     }
     account.setRules(rules);
-    for (const session of this.#sessionsOf(account)) closeIfChannelRevoked(session);
+    for (const session of this.#sessionsOf(account)) {
+      closeIfChannelRevoked(session);
+      session.wait?.withdraw();
+    }
   }
 
   /** Returns the rules of all concurrent versions, or none if any version is a deletion. */

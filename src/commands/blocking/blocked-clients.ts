@@ -1,7 +1,8 @@
 /**
- * The clients that are blocked on keys (BLPOP, XREAD and similar), queued in order of arrival at this node.
+ * The clients that are blocked on keys (BLPOP, XREAD and similar). A client waits at the leader of its keys if it can
+ * (`leader-wait.ts`), and this node then only watches its timeout and its connection.
  *
- * Writers do not hand elements to blocked clients. Instead the client at the head of a queue retries its pop
+ * The others are queued in order of arrival at this node. The client at the head of a queue retries its pop
  * as a non-blocking command: on arrival, and whenever any node announces a change of the key. After a success
  * the next client tries, and each further success wakes two more. So a burst of elements is consumed in a few
  * round trips, and a single element causes no thundering herd. Notifications may be lost, so each key is also
@@ -13,6 +14,7 @@
 
 import type { ByteString } from '../../base/bytes.ts';
 import type { NodeApi } from '../../node/api/api.ts';
+import type { KeyWait } from '../../node/api/key-wait.ts';
 import { type Message, type Subscriber, TOPIC_NODES, topicOfKey } from '../../node/api/pubsub.ts';
 import type { ServerContext } from '../server/server-context.ts';
 import type { Session } from '../session/session.ts';
@@ -21,6 +23,8 @@ import type { Session } from '../session/session.ts';
 const retryMs = 1000;
 /** The most queues retried in one interval. With more queues, each is retried less often. */
 const retriesMax = 500;
+/** A client that its leader could not keep asks it again after so many milliseconds. */
+const leaderRetryMs = 3000;
 
 /** A blocked command. */
 export interface Waiter {
@@ -38,6 +42,12 @@ export interface Waiter {
    * found.
    */
   attempt(done: (answer: (() => void) | undefined) => void): void;
+  mayWaitAtLeader(): boolean;
+  /**
+   * Like `attempt`, but `done` is called only once the leader has served the command, or the wait has ended.
+   * @returns the wait, to withdraw it
+   */
+  waitAtLeader(done: (answer: (() => void) | undefined) => void): KeyWait;
   /**
    * Sends the timeout reply.
    * @param isError send an error instead, for CLIENT UNBLOCK … ERROR
@@ -50,6 +60,10 @@ interface WaitEntry {
   /** The topics on which changes of its keys are announced. */
   readonly topics: readonly ByteString[];
   isTrying: boolean;
+  /** Set while it waits at a leader. It is then trying, and in no queue. */
+  wait: KeyWait | undefined;
+  /** It does not move from the queues to a leader before this monotonic time. */
+  leaderAt: number;
   /** A notification arrived during the attempt, which may have missed that change. */
   isNotified: boolean;
   /** The attempt was triggered by the departure of the waiter ahead. */
@@ -89,22 +103,19 @@ export class BlockedClients implements Subscriber {
       waiter,
       topics,
       isTrying: false,
+      wait: undefined,
+      leaderAt: 0,
       isNotified: false,
       isSuccessor: false,
       end: undefined,
     };
-    const { session, deadline, queueKey } = waiter;
+    const { session, deadline } = waiter;
     session.blocked = true;
-    session.unblock = (isError) => this.#end(entry, isError ? 'error' : 'nothing');
+    session.unblock = (isError) => {
+      // A queued client that has disconnected leaves at its turn, so that it passes a notification on to the next.
+      if (!session.closed || entry.wait !== undefined) this.#end(entry, isError ? 'error' : 'nothing');
+    };
     this.#entries.add(entry);
-    let isFirst = false;
-    for (const name of topics) {
-      const waiters: KeyWaiters = this.#byTopic.get(name) ?? { queues: new Map(), subscribed: 'no' };
-      this.#byTopic.set(name, waiters);
-      const queue = waiters.queues.get(queueKey) ?? new Set();
-      waiters.queues.set(queueKey, queue.add(entry));
-      if (queue.size === 1) isFirst = true;
-    }
     this.#pollAt = Math.min(this.#pollAt, deadline);
     if (!this.#isPolling) {
       this.#isPolling = true;
@@ -113,7 +124,53 @@ export class BlockedClients implements Subscriber {
       this.#pollAt = Math.min(this.#retryAt, deadline);
       this.#server.poll(() => this.#poll());
     }
+    if (waiter.mayWaitAtLeader()) this.#waitAtLeader(entry);
+    else this.#enqueue(entry);
+  }
+
+  #enqueue(entry: WaitEntry): void {
+    const { queueKey } = entry.waiter;
+    let isFirst = false;
+    for (const name of entry.topics) {
+      const waiters: KeyWaiters = this.#byTopic.get(name) ?? { queues: new Map(), subscribed: 'no' };
+      this.#byTopic.set(name, waiters);
+      const queue = waiters.queues.get(queueKey) ?? new Set();
+      waiters.queues.set(queueKey, queue.add(entry));
+      if (queue.size === 1) isFirst = true;
+    }
     if (isFirst) this.#try(entry);
+  }
+
+  #dequeue(entry: WaitEntry): void {
+    const { queueKey } = entry.waiter;
+    for (const name of entry.topics) {
+      const queues = this.#byTopic.get(name)?.queues;
+      const queue = queues?.get(queueKey);
+      if (queue?.delete(entry) && queue.size === 0) queues!.delete(queueKey);
+    }
+  }
+
+  #waitAtLeader(entry: WaitEntry): void {
+    const { waiter } = entry;
+    let isOver = false;
+    entry.isTrying = true;
+    const wait = waiter.waitAtLeader((answer) => {
+      // If this node has withdrawn the wait, as for a change of policy, the leader may take it again at once.
+      const wasWithdrawn = entry.wait?.isWithdrawn === true;
+      isOver = true;
+      entry.isTrying = false;
+      entry.wait = undefined;
+      if (answer !== undefined) {
+        this.#remove(entry);
+        answer();
+      } else if (entry.end !== undefined) this.#end(entry, entry.end);
+      else if (wasWithdrawn && waiter.mayWaitAtLeader()) this.#waitAtLeader(entry);
+      else {
+        entry.leaderAt = this.#node.monotonic() + leaderRetryMs;
+        this.#enqueue(entry);
+      }
+    });
+    if (!isOver) entry.wait = wait;
   }
 
   /** Handles the notification that a key has changed. */
@@ -161,7 +218,7 @@ export class BlockedClients implements Subscriber {
   #try(entry: WaitEntry): void {
     const { waiter } = entry;
     // Waking another waiter may have removed this one.
-    if (!this.#entries.has(entry)) return;
+    if (!this.#entries.has(entry) || entry.wait !== undefined) return;
     if (waiter.session.closed) {
       this.#end(entry, 'nothing');
       this.#wakeNext(entry, 1);
@@ -202,21 +259,19 @@ export class BlockedClients implements Subscriber {
    */
   #end(entry: WaitEntry, end: 'nothing' | 'error'): void {
     entry.end = end;
+    entry.wait?.withdraw();
     if (entry.isTrying) return;
     this.#remove(entry);
     entry.waiter.giveUp(end === 'error');
   }
 
   #remove(entry: WaitEntry): void {
-    const { session, queueKey } = entry.waiter;
+    const { session } = entry.waiter;
     this.#entries.delete(entry);
     session.blocked = false;
     session.unblock = undefined;
-    for (const name of entry.topics) {
-      const queues = this.#byTopic.get(name)?.queues;
-      const queue = queues?.get(queueKey);
-      if (queue?.delete(entry) && queue.size === 0) queues!.delete(queueKey);
-    }
+    session.wait = undefined;
+    this.#dequeue(entry);
   }
 
   /** Ends expired waits and runs the periodic retry. Returns true when polling can stop. */
@@ -233,7 +288,7 @@ export class BlockedClients implements Subscriber {
     for (const { waiter, end } of this.#entries) {
       if (end === undefined) this.#pollAt = Math.min(this.#pollAt, waiter.deadline);
     }
-    this.#isPolling = this.#byTopic.size > 0;
+    this.#isPolling = this.#byTopic.size + this.#entries.size > 0;
     return !this.#isPolling;
   }
 
@@ -241,6 +296,11 @@ export class BlockedClients implements Subscriber {
   #retry(now: number): void {
     this.#retryAt = now + retryMs;
     this.#viewChanges = this.#node.pubsub.viewChanges;
+    for (const entry of this.#entries) {
+      if (entry.isTrying || now < entry.leaderAt || !entry.waiter.mayWaitAtLeader()) continue;
+      this.#dequeue(entry);
+      this.#waitAtLeader(entry);
+    }
     const topics: ByteString[] = [];
     let tries = 0;
     for (const [name, waiters] of this.#byTopic) {

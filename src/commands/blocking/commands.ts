@@ -1,15 +1,17 @@
 /**
  * Blocking commands on lists and sorted sets: BLPOP, BLMOVE, BZPOPMIN and their variants.
  *
- * Each retries a non-blocking command (LMPOP, LMOVE, ZMPOP) until that returns an element;
+ * Each retries a non-blocking command (LMPOP, LMOVE, ZMPOP) until that returns an element. The leader of its keys or
  * `src/commands/blocking/blocked-clients.ts` schedules the retries. Keys that no transaction can access together are tried
  * slot by slot, in argument order. As in Redis, a command in a transaction or script never blocks. Nor does a retry
  * with a request id, which only settles the outcome of the earlier attempt.
  */
 
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
+import type { CodedError } from '../../base/errors.ts';
 import { runToEnd } from '../../base/steps.ts';
 import type { CollectionDone } from '../../node/api/api.ts';
+import { KeyWait } from '../../node/api/key-wait.ts';
 import { decoded } from '../../resp/long-reply.ts';
 import { formatDouble, parseDouble } from '../../resp/number.ts';
 import { type DoubleReply, EncodedReply, ErrorReply, NULL_ARRAY, type RespValue } from '../../resp/value.ts';
@@ -27,6 +29,7 @@ import { performOnce } from '../once/perform.ts';
 import { popFirstMembers, popQueryOf } from '../sorted-sets/commands.ts';
 import type { Call, Handler, HandlerTable } from '../table/command.ts';
 import { storedKeysOf } from '../table/key-specs.ts';
+import { isNullReply, type LeaderAttempt, mayWaitAtLeader, waitAtLeader } from './leader-wait.ts';
 
 const errorTimeout = errorReply('ERR timeout is not a float or out of range');
 const errorUnblocked = new ErrorReply('UNBLOCKED', 'client unblocked via CLIENT UNBLOCK');
@@ -90,10 +93,6 @@ const passingOn: ReadonlySet<string> = new Set(['blmpop', 'bzmpop', 'xread', 'xr
 /** Like `perform`, for an attempt of the call itself. */
 function performAttempt(call: Call, args: Attempt, done: (reply: RespValue) => void): void {
   perform(call, args, done, passingOn.has(call.command.fullName));
-}
-
-function isNullReply(reply: RespValue): boolean {
-  return reply === null || reply === NULL_ARRAY;
 }
 
 /** Transient errors of an unavailable node or disk: nothing was applied, and a retry may succeed. */
@@ -177,36 +176,74 @@ export function block(call: Call, { attempts, keys, timeout, render, putBack }: 
     tryEach(call, attempts, answer);
     return;
   }
+  const { command } = call;
+  const queueKey = queueKeyOf(call, attempts);
   let isFirst = true;
+  const restore = (reply: RespValue): void => {
+    if (putBack === undefined || reply instanceof ErrorReply) return;
+    perform(call, putBack(reply instanceof EncodedReply ? runToEnd(decoded(reply)) : reply), () => {});
+  };
+  const answerOf = (reply: RespValue): (() => void) | undefined => {
+    if (isNullReply(reply)) return undefined;
+    return () => {
+      // With a request id, the client's retry receives the elements.
+      if (session.closed && call.requestId === undefined) restore(reply);
+      answer(reply);
+    };
+  };
+  /** The user's permissions may have changed while the client was blocked. */
+  const rejectionOf = (): (() => void) | undefined => {
+    const rejection = isFirst ? undefined : permissionError(call);
+    return rejection && (() => call.reply(rejection));
+  };
   blockedClients.enter({
     session,
     keys,
-    queueKey: queueKeyOf(call, attempts),
+    queueKey,
     deadline: timeoutMs === 0 ? Infinity : call.node.monotonic() + timeoutMs,
     attempt(done) {
-      // The user's permissions may have changed while the client was blocked.
-      const rejection = isFirst ? undefined : permissionError(call);
+      const rejection = rejectionOf();
       if (rejection !== undefined) {
-        done(() => call.reply(rejection));
+        done(rejection);
         return;
       }
       const awaited = isFirst ? undefined : keys;
       isFirst = false;
-      const tried = (reply: RespValue): void => {
-        const taken = (): void => {
-          // With a request id, the client's retry receives the elements.
-          const isLost = session.closed && call.requestId === undefined && !(reply instanceof ErrorReply);
-          if (isLost && putBack !== undefined)
-            perform(
-              call,
-              putBack(reply instanceof EncodedReply ? runToEnd(decoded(reply)) : reply),
-              () => {},
-            );
-          answer(reply);
-        };
-        done(isNullReply(reply) ? undefined : taken);
+      tryEach(call, attempts, (reply) => done(answerOf(reply)), awaited);
+    },
+    mayWaitAtLeader: () => attempts.length === 1 && mayWaitAtLeader(call),
+    waitAtLeader(done) {
+      const wait = new KeyWait(keys, queueKey, session.wait?.since ?? 0, !isFirst);
+      session.wait = wait;
+      const attempt: LeaderAttempt = {
+        args: attempts[0]!,
+        // XREADGROUP fails at once if its stream is deleted.
+        kind: command.fullName === 'xreadgroup' ? 0 : awaitedKinds.get(command.spec.group)!,
+        isPassedOn: passingOn.has(command.fullName),
       };
-      tryEach(call, attempts, tried, awaited);
+      const ended = (reply: RespValue, error: CodedError | undefined): void => {
+        // After an error without an effect the client stays blocked, unless its command has yet to run.
+        const isTransient =
+          error !== undefined &&
+          error.outcome !== 'unknown' &&
+          (wait.hasWaited || error.code === 'overloaded');
+        isFirst &&= isTransient && !wait.hasWaited;
+        const rejection = wait.hasWaited && error === undefined ? rejectionOf() : undefined;
+        if (rejection !== undefined && !isNullReply(reply)) restore(reply);
+        done(isTransient ? undefined : (rejection ?? answerOf(reply)));
+      };
+      const rejection = rejectionOf();
+      if (rejection !== undefined) done(rejection);
+      else if (isFirst && command.fullName === 'xreadgroup' && call.data.eventClasses !== 0) {
+        // The first run may create the consumer, and a run that is parked publishes no events.
+        tryEach(call, attempts, (reply) => {
+          isFirst = false;
+          wait.hasWaited = true;
+          if (isNullReply(reply)) waitAtLeader(call, attempt, wait, ended);
+          else done(answerOf(reply));
+        });
+      } else waitAtLeader(call, attempt, wait, ended);
+      return wait;
     },
     giveUp: (isError) => call.reply(isError ? errorUnblocked : NULL_ARRAY),
   });

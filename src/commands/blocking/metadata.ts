@@ -3,7 +3,7 @@
 import type { CommandSpec } from '../table/command.ts';
 
 const wakeUp =
-  'A blocked client is served shortly after the write that adds an element, not atomically with it, so the next command of the writer may still see that element. The timeout must be decimal, not hexadecimal.';
+  'With keys of several replica sets, leaderless keys, a request id or sites, a blocked client is served shortly after the write that adds an element, so the next command of the writer may still see that element. The timeout must be decimal, not hexadecimal.';
 
 export const BLOCKING_COMMANDS: readonly CommandSpec[] = [
   {

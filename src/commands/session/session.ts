@@ -8,6 +8,7 @@
 import type { ByteString } from '../../base/bytes.ts';
 import type { RequestOptions, WriteProgress } from '../../node/api/api.ts';
 import { ConnectionOrder } from '../../node/api/connection-order.ts';
+import type { KeyWait } from '../../node/api/key-wait.ts';
 import type { LogFields } from '../../ports/log.ts';
 import { type Account, OWNER } from '../../users/account.ts';
 import type { WatchedKey } from '../transactions/codec.ts';
@@ -128,6 +129,8 @@ export class Session {
   #isBlocked = false;
   /** Ends the blocked command as if it had timed out, or with an error. Undefined for WAIT. */
   unblock: ((isError: boolean) => void) | undefined = undefined;
+  /** The latest wait of the blocked command at a leader. If it is withdrawn, the command checks its permissions and waits again. */
+  wait: KeyWait | undefined = undefined;
   /** The reads that wait for a read barrier. It is created for the first. */
   barrierQueue: BarrierQueue | undefined = undefined;
   /** Decides which commands may run concurrently. */
@@ -199,6 +202,7 @@ export class Session {
   /** Releases the session's subscriptions after the connection has closed. */
   end(): void {
     this.closed = true;
+    this.unblock?.(false);
     this.#unsubscribeAll();
     this.stopTracking();
   }

@@ -21,6 +21,7 @@ import type { TopologyRequest } from '../../topology/request.ts';
 import type { Topology, TopologyMember } from '../../topology/topology.ts';
 import type { ConnectionOrder } from './connection-order.ts';
 import type { KeyAccess, SizeLimit } from './eviction.ts';
+import type { KeyWait } from './key-wait.ts';
 import type { PubSubApi } from './pubsub.ts';
 import type { ReadBarrier } from './read-barrier.ts';
 import type { RebalanceStats } from './rebalance-stats.ts';
@@ -71,6 +72,8 @@ export interface RequestOptions {
   readonly order?: ConnectionOrder;
   /** A barrier that has passed, and that `joinBarrier` returned for this very read. The read then needs no leader. */
   readonly barrier?: ReadBarrier;
+  /** The update waits at its leader for as long as it replies null. */
+  readonly wait?: KeyWait;
 }
 
 export const REQUEST_DEFAULTS: RequestOptions = {};
@@ -152,6 +155,8 @@ export class WouldBlock {}
  * writes.
  */
 export interface KeysView {
+  /** The transaction belongs to a blocked command that has found nothing before (`KeyWait`). */
+  readonly hasWaited?: boolean;
   /** Wall time in milliseconds, constant within a batch. */
   readonly wall: number;
   /** Maximum combined size of a key and its value, in bytes. */

@@ -154,7 +154,8 @@ export class KeyRequests {
       return;
     }
     if (isWrite) quorums.reads.copies.invalidate(key);
-    requests.updates.update(key, operation, args, options, false, isWrite ? this.#gate.counted(done) : done);
+    const counted = isWrite || options.wait !== undefined ? this.#gate.counted(done, options.wait) : done;
+    requests.updates.update(key, operation, args, options, false, counted);
   }
 
   get copiedKeys(): readonly ByteString[] {

@@ -255,9 +255,11 @@ export class Groups implements Environment, FamilyHandler {
 
   /** True if no request of this node is at a group that retires, whose receipts are deleted with its log. */
   get needsNoReceipts(): boolean {
-    const needsReceipts = ({ search, requests }: Stream): boolean =>
+    const needsReceipts = ({ search, requests, parked }: Stream): boolean =>
       !search.group.isOwner &&
-      [...requests.values()].some(({ operation }) => operation.operation !== 'deliver');
+      [...requests.values(), ...parked.requests.values()].some(
+        ({ operation }) => operation.operation !== 'deliver',
+      );
     return (
       this.context.topology.phase !== 'switch' || ![...this.#router.streams.values()].some(needsReceipts)
     );
@@ -380,11 +382,13 @@ export class Groups implements Environment, FamilyHandler {
     for (const { replica, leader } of this.members.values()) {
       if (replica.group.members.includes(id)) replica.log.forget(replica.group.members.indexOf(id));
       leader?.executor.loans.distrust(id);
+      leader?.dropWaitsOf(id);
     }
   }
 
   livenessChanged(link: Link): void {
     if (link.live) this.directory.sendTo(link);
+    else for (const { leader } of this.members.values()) leader?.dropWaitsOf(link.member.id);
     this.directory.invalidate();
     this.#slowTickAt = 0;
     this.#router.livenessChanged();
@@ -452,7 +456,7 @@ export class Groups implements Environment, FamilyHandler {
 
   /** True if this is the only member and its log is idle, so that a write may bypass the log. */
   get mayWriteLocally(): boolean {
-    return this.#router.count === 0 && this.context.topology.members.length === 1;
+    return this.#router.count === 0 && this.context.topology.members.length === 1 && !this.#router.hasParked;
   }
 
   /** Returns true if the slot's partition is lent, so that even updates of leaderless keys must take the log. */

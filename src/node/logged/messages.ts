@@ -4,8 +4,8 @@
  */
 
 import { assert } from '../../base/assert.ts';
-import type { ByteReader, ByteWriter } from '../../base/bytes.ts';
-import { BYTES_EMPTY, utf8Bytes, utf8Text } from '../../base/bytes.ts';
+import type { ByteReader, ByteString, ByteWriter } from '../../base/bytes.ts';
+import { BYTES_EMPTY, byteString, bytesOf, utf8Bytes, utf8Text } from '../../base/bytes.ts';
 import type { ErrorCode, Outcome } from '../../base/errors.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { HlcReading } from '../../causality/hlc.ts';
@@ -13,6 +13,7 @@ import type { Ballot } from '../../log/messages.ts';
 import type { Policy } from '../../policy/policy.ts';
 import { FAMILY_GROUPS, writeFamilyHeader } from '../../wire/messages.ts';
 import type { UpdateReply } from '../api/api.ts';
+import type { WaitTerms } from '../api/key-wait.ts';
 import type { Operation } from '../execution/operation.ts';
 import { readOperation, writeOperation } from '../execution/operation.ts';
 import {
@@ -66,6 +67,8 @@ export interface Attempt {
   readonly mayBorrow: boolean;
   readonly isExtensible: boolean;
   readonly isSmallOnly: boolean;
+  /** Set if the leader parks it while it replies null. On the wire, it follows all attempts. */
+  wait?: WaitTerms | undefined;
   /** Undefined at a leader that does not know a script which was named by its hash. */
   readonly operation: Operation | undefined;
 }
@@ -74,6 +77,14 @@ export interface Attempt {
 export interface Answered {
   readonly floor: number;
   readonly open: readonly number[];
+}
+
+/** The numbers of an origin's waits that have changed. `Answered` does not cover a wait at the leader that has admitted it. */
+export interface WaitChanges {
+  /** The leader refuses these, unless it has served them. */
+  readonly withdrawn: readonly number[];
+  /** The origin has their results, or has given up on them. */
+  readonly closed: readonly number[];
 }
 
 /** What an origin sends to a leader in one event-loop iteration. */
@@ -90,6 +101,7 @@ export interface RequestBatch extends Answered {
   readonly isConfirmation: boolean;
   readonly includesSources: boolean;
   readonly attempts: readonly Attempt[];
+  readonly waits?: WaitChanges | undefined;
 }
 
 /**
@@ -103,6 +115,7 @@ export interface RequestBatch extends Answered {
  * - `extended`: the request has so many more milliseconds.
  * - `position`: the value is the commit index for `readsUpTo`.
  * - `wrote-larger-w`: like `wrote`, but a key's W exceeds the request's and a majority. The origin waits for all live members.
+ * - `parked`: the request has found nothing, and waits. The value is `WaitTerms.since`. It is never logged.
  */
 const statuses = [
   'read',
@@ -115,6 +128,7 @@ const statuses = [
   'extended',
   'position',
   'wrote-larger-w',
+  'parked',
 ] as const;
 
 export type ResultStatus = (typeof statuses)[number];
@@ -177,6 +191,7 @@ const flag = {
   readOnly: 64,
   policy: 128,
   spansSlots: 256,
+  wait: 512,
 } as const;
 
 export function writeRequestBatch(writer: ByteWriter, batch: RequestBatch, scripts: ScriptRegistry): void {
@@ -195,6 +210,7 @@ export function writeRequestBatch(writer: ByteWriter, batch: RequestBatch, scrip
     writer.u16(
       kinds.indexOf(operation.kind) |
         (operation.spansSlots ? flag.spansSlots : 0) |
+        (attempt.wait === undefined ? 0 : flag.wait) |
         (attempt.hasReceipt ? flag.receipt : 0) |
         (attempt.mayBorrow ? flag.borrow : 0) |
         (attempt.isExtensible ? flag.extensible : 0) |
@@ -215,6 +231,42 @@ export function writeRequestBatch(writer: ByteWriter, batch: RequestBatch, scrip
       writer.blobEnd(at);
     }
   }
+  for (const { wait } of batch.attempts) if (wait !== undefined) writeWaitTerms(writer, wait);
+  if (batch.waits === undefined) return;
+  writeNumbers(writer, batch.waits.withdrawn);
+  writeNumbers(writer, batch.waits.closed);
+}
+
+function writeWaitTerms(writer: ByteWriter, wait: WaitTerms): void {
+  writer.u32(wait.keys.length);
+  for (const key of wait.keys) writer.text(key);
+  writer.blob(bytesOf(wait.queueKey));
+  writer.f64(wait.since);
+  writer.u8(Number(wait.hasWaited));
+  writer.u8(Number(wait.isWithdrawn));
+}
+
+function readWaitTerms(reader: ByteReader): WaitTerms {
+  const keys: ByteString[] = [];
+  for (let left = reader.u32(); left > 0; left--) keys.push(reader.text());
+  return {
+    keys,
+    queueKey: byteString(reader.blob()),
+    since: reader.f64(),
+    hasWaited: reader.u8() === 1,
+    isWithdrawn: reader.u8() === 1,
+  };
+}
+
+function writeNumbers(writer: ByteWriter, numbers: readonly number[]): void {
+  writer.u32(numbers.length);
+  for (const number of numbers) writer.u48(number);
+}
+
+function readNumbers(reader: ByteReader): readonly number[] {
+  const numbers: number[] = [];
+  for (let left = reader.u32(); left > 0; left--) numbers.push(reader.u48());
+  return numbers;
 }
 
 /** @throws CodedError `protocol` */
@@ -231,6 +283,7 @@ export function readRequestBatch(reader: ByteReader, scripts: ScriptRegistry): R
     includesSources: false,
     attempts,
   };
+  const waiting: Attempt[] = [];
   let policy: Policy | undefined;
   for (let left = reader.u32(); left > 0; left--) {
     const flags = reader.u16();
@@ -245,8 +298,11 @@ export function readRequestBatch(reader: ByteReader, scripts: ScriptRegistry): R
       isSmallOnly: (flags & flag.smallOnly) !== 0,
       operation: decodeOperation(reader, flags, policy, scripts),
     });
+    if ((flags & flag.wait) !== 0) waiting.push(attempts.at(-1)!);
   }
-  return batch;
+  for (const attempt of waiting) attempt.wait = readWaitTerms(reader);
+  if (reader.remaining === 0) return batch;
+  return { ...batch, waits: { withdrawn: readNumbers(reader), closed: readNumbers(reader) } };
 }
 
 function readUnits(reader: ByteReader): readonly number[] {

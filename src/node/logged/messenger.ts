@@ -91,7 +91,7 @@ export class Messenger implements GroupMessages {
 
   #onFragment(from: NodeId, id: number, reader: ByteReader): void {
     const stream = this.#router.streams.get(id);
-    const request = reader.u48() === stream?.origin ? stream.requests.get(reader.u48()) : undefined;
+    const request = reader.u48() === stream?.origin ? stream.find(reader.u48()) : undefined;
     const answer =
       request === undefined || from !== stream?.search.leader ? undefined : receiveFragment(request, reader);
     if (answer !== undefined) stream?.receive(from, answer);

@@ -9,6 +9,7 @@ import { MovingKeys } from '../../../policy/moving-keys.ts';
 import { readsThroughLog } from '../../../policy/policy.ts';
 import type { RequestOptions } from '../../api/api.ts';
 import type { ConnectionOrder } from '../../api/connection-order.ts';
+import type { KeyWait } from '../../api/key-wait.ts';
 import type { PoliciesContext } from './dependencies.ts';
 import type { Policies } from './policies.ts';
 
@@ -53,6 +54,8 @@ export class RequestGate {
   readonly #connections: Set<ConnectionOrder> = new Set();
   /** The numbers of unanswered writes: of those that began since the last `close`, and of those before. */
   #writes = { count: 0 };
+  /** The waits among the former. */
+  readonly #waits: Set<KeyWait> = new Set();
   #earlierWrites: readonly { readonly count: number }[] = [];
 
   constructor(context: GateContext, policies: Policies) {
@@ -73,14 +76,19 @@ export class RequestGate {
     this.#policies.moving = moving;
     this.#earlierWrites = [...this.#earlierWrites.filter(({ count }) => count > 0), this.#writes];
     this.#writes = { count: 0 };
+    // A parked request might never be answered. Its command sends it again, and it keeps its place in the queue.
+    for (const wait of this.#waits) wait.withdraw();
+    this.#waits.clear();
   }
 
   /** Returns the callback with which to start a write that is not held. */
-  counted<Result extends unknown[]>(done: Done<Result>): Done<Result> {
+  counted<Result extends unknown[]>(done: Done<Result>, wait?: KeyWait): Done<Result> {
     const writes = this.#writes;
     writes.count++;
+    if (wait !== undefined) this.#waits.add(wait);
     return (...result) => {
       writes.count--;
+      if (wait !== undefined) this.#waits.delete(wait);
       done(...result);
     };
   }

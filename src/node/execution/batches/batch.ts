@@ -27,7 +27,7 @@ import { KeyState, TransactionView } from '../transactions/transaction-view.ts';
 import { Guesses, isAsGuessed } from './guesses.ts';
 import type { BatchJob, BatchMode, Condition } from './job.ts';
 import { RESTARTS_MAX } from './job.ts';
-import type { BatchHandle, BatchOwner, Recheck, Write } from './ports.ts';
+import type { BatchHandle, BatchOwner, Recheck, Wakeups, Write } from './ports.ts';
 
 /**
  * - `running`: it executes jobs, or decides what comes next. It never waits in this phase.
@@ -71,6 +71,9 @@ type Results = 'valid' | 'incomplete' | 'stale';
  */
 type Obstacle = 'none' | 'wait' | 'next-batch';
 
+/** So many blocked clients run after a write even if the batch has no room, so that a full batch does not pass them over. */
+const wakeupsMin = 16;
+
 /** What became of a job in a run. */
 type Outcome = 'ended' | 'handed-back' | 'next-batch' | 'paused';
 
@@ -86,6 +89,7 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
   bytes = 0;
   /** True once it has been `paused` or `loading`, which may take longer than a request. */
   hasBegunLongWork = false;
+  wakeups: Wakeups<J> | undefined = undefined;
   readonly #owner: BatchOwner<J, L>;
   #results: Results = 'valid';
   /** The keys that have been loaded. */
@@ -129,9 +133,10 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
     const owner = this.#owner;
     let at = first;
     while (at < jobs.length && ((at === first && this.jobs.length === 0) || owner.hasRoom(this.bytes))) {
-      const outcome = this.#execute(jobs[at]!);
+      let outcome = this.#execute(jobs[at]!);
       if (outcome === 'next-batch') break;
       at++;
+      if (outcome === 'ended' && this.wakeups !== undefined) outcome = this.#runWakeups(this.wakeups);
       if (outcome === 'paused') {
         this.#unrun = jobs.slice(at);
         return jobs.length;
@@ -140,6 +145,34 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
     }
     this.#afterRun();
     return at;
+  }
+
+  /**
+   * Runs the blocked clients that the latest job may have served. A batch that keeps starting again leaves them to a later
+   * one, because a job whose rows cannot be built fails only when it is alone in its batch.
+   */
+  #runWakeups(wakeups: Wakeups<J>): 'ended' | 'paused' {
+    const mayRun = (this.jobs[0]?.restarts ?? 0) <= RESTARTS_MAX;
+    for (let count = 0; mayRun && (count < wakeupsMin || this.#owner.hasRoom(this.bytes)); count++) {
+      const job = wakeups.next();
+      if (job === undefined) break;
+      if (job.batch === this) this.jobs.splice(this.jobs.lastIndexOf(job), 1);
+      const outcome = this.#execute(job);
+      if (outcome === 'paused') return outcome;
+      if (outcome === 'next-batch') this.#handBack(job);
+    }
+    this.#deferWakeups();
+    return 'ended';
+  }
+
+  #deferWakeups(): void {
+    this.wakeups?.defer();
+    this.wakeups = undefined;
+  }
+
+  /** Returns the jobs of a discarded run, without the blocked clients that it woke. The next run wakes those again, in order. */
+  #withoutWakeups(jobs: readonly J[]): readonly J[] {
+    return jobs.filter((job) => this.#owner.parkAgain?.(job) !== true);
   }
 
   #execute(job: J): Outcome {
@@ -238,6 +271,10 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
     this.jobs.pop();
     const outcome = this.#endJob(job, view, thrown, reply);
     if (outcome === 'next-batch') this.#handBack(job);
+    if (outcome === 'ended' && this.wakeups !== undefined && this.#runWakeups(this.wakeups) === 'paused') {
+      this.#unrun = unrun;
+      return;
+    }
     let served = 0;
     if (outcome === 'ended') served = this.#runFrom(unrun, 0);
     else this.#afterRun();
@@ -386,6 +423,7 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
   // Between runs.
 
   #afterRun(): void {
+    this.#deferWakeups();
     if (this.jobs.length === 0) this.end();
     else if (!this.#guesses.isEmpty) this.#fetchGuesses();
     else if (this.#unopened.length > 0) this.#loadCollections();
@@ -437,7 +475,7 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
   }
 
   #runAgain(fetched: readonly KeyState[]): void {
-    const { jobs } = this;
+    const jobs = this.#withoutWakeups(this.jobs);
     this.#guesses.clear();
     this.#unopened = [];
     for (const state of this.#states.values()) state.reset();
@@ -607,7 +645,7 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
   /** Gives the batch up. Nothing was written. */
   #restart(): void {
     assert(this.phase !== 'writing', 'a batch does not start again once it writes');
-    for (const job of this.jobs) {
+    for (const job of this.#withoutWakeups(this.jobs)) {
       job.restarts++;
       this.#handBack(job);
     }

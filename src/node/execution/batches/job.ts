@@ -16,10 +16,11 @@ export type BatchMode = 'immediate' | 'fetching' | 'long';
 
 /**
  * - `pending`: it has had no effect, unless its batch is `writing`. Only a pending job runs.
+ * - `parked`: it has found nothing, and becomes pending again when one of its keys is written. Only a leader parks jobs.
  * - `executed`: its result is final, but may not be sent before it is committed.
  * - `answered`: its result has been sent, or it was refused or has timed out.
  */
-export type JobPhase = 'pending' | 'executed' | 'answered';
+export type JobPhase = 'pending' | 'parked' | 'executed' | 'answered';
 
 export interface BatchJob {
   /** Only its owner changes it. */

@@ -22,9 +22,20 @@ export interface BatchHandle<J extends BatchJob, L extends ExecutionLane> extend
   readonly deadline: number;
   readonly hasWaited: boolean;
   readonly isStale: boolean;
+  /** Its owner sets it in `record`. */
+  wakeups: Wakeups<J> | undefined;
   holds(key: ByteString): boolean;
   invalidate(): void;
   end(): void;
+}
+
+/** The jobs of blocked clients that the writes of a run may serve. The batch runs them before its next job. */
+export interface Wakeups<J extends BatchJob> {
+  add(key: ByteString): void;
+  /** Returns the next job, which is pending. It may have run in this batch before, and found nothing. */
+  next(): J | undefined;
+  /** Leaves the remaining jobs to a later batch. */
+  defer(): void;
 }
 
 /** Queues jobs, starts batches for them, and takes their results. */
@@ -46,6 +57,8 @@ export interface BatchOwner<J extends BatchJob, L extends ExecutionLane> {
   record(job: J, view: TransactionView, reply: UpdateReply, error: CodedError | undefined): void;
   /** Takes back a job that has had no effect, for another batch. */
   handBack(job: J): void;
+  /** Called for each job of a run that is discarded. Returns true if the job came from `Wakeups`, and waits again. */
+  parkAgain?(job: J): boolean;
 
   /** Calls `proceed` at the end of an iteration, or ends the batch if this node can no longer execute it. */
   later(batch: BatchHandle<J, L>, proceed: () => void): void;

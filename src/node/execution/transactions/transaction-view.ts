@@ -266,6 +266,7 @@ export interface KeyPolicies {
   policyOf(key: ByteString): Policy;
   /** See `KeysView`. */
   isLong?: boolean;
+  readonly hasWaited?: boolean;
   /** See `Keyspace`. */
   memo?: Map<string, unknown>;
   /** The declared keys. The transaction may access others. */
@@ -315,6 +316,10 @@ export class TransactionView implements KeysView {
 
   get isLong(): boolean {
     return this.#policies.isLong === true;
+  }
+
+  get hasWaited(): boolean {
+    return this.#policies.hasWaited === true;
   }
 
   get mayCrossSlots(): boolean {

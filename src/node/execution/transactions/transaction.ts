@@ -44,6 +44,8 @@ export class Transaction implements KeyPolicies {
   /** It does not read the keys that it writes. */
   readonly isBlind: boolean;
   isLong = false;
+  /** See `KeysView`. */
+  hasWaited = false;
   readonly #policies: Policies;
   readonly #operation: Operation;
   readonly #path: Path;

@@ -18,6 +18,7 @@ import type { GroupReplica } from '../replica/group-replica.ts';
 import { GroupState } from '../replica/group-state.ts';
 import type { Job, OriginSession } from './job.ts';
 import { DERIVED_BEFORE_WAIT, Overlay } from './overlay.ts';
+import { ParkedJobs } from './parked-jobs.ts';
 import { ReceiptBudget } from './receipt-budget.ts';
 import { receiptFragmentsOf, takeReceipts } from './receipt-codec.ts';
 
@@ -47,6 +48,7 @@ export class Draft {
   readonly state: GroupState;
   readonly overlay: Overlay = new Overlay();
   readonly receipts: ReceiptBudget;
+  readonly parked: ParkedJobs;
   /** The bytes of its rows and results. */
   bytes = 0;
   /** This iteration's results have seen the rows of the entries up to here, and must wait for their commit. */
@@ -66,6 +68,7 @@ export class Draft {
     this.environment = environment;
     this.replica = replica;
     this.receipts = new ReceiptBudget(environment.context.limits.groupReceiptBytesMax);
+    this.parked = new ParkedJobs(environment.context);
     this.state = new GroupState({ ...replica.state.checkpoint(), receipts: [] });
     this.#loggedTime = this.state.time;
     environment.context.identity.hlc.observe(this.state.time.time, this.state.time.logical);
@@ -90,6 +93,8 @@ export class Draft {
     this.state.change(change);
     this.#changes.push(change);
     if (change.type === 'epoch') this.overlay.clearDerivations();
+    if (change.type === 'epoch' || change.type === 'flush') this.parked.wakeUnits();
+    else if (change.type === 'lend') this.parked.wakeUnits(change.units);
   }
 
   /**

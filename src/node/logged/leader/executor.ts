@@ -19,6 +19,8 @@ import type { Draft } from './draft.ts';
 import type { Job, LeaderBatch } from './job.ts';
 import { LeaderSource } from './leader-source.ts';
 import { LogCommitter } from './log-committer.ts';
+import { hasFoundNothing } from './parked-jobs.ts';
+import { KeyWakeups } from './wakeups.ts';
 
 /** Nothing is executed while the entries that a majority has not applied exceed so many bytes. */
 const unstableBytesMaxDefault = 32 * 1024 * 1024;
@@ -27,6 +29,8 @@ export interface ExecutorListener {
   wake(): void;
   /** The job has its result. */
   executed(job: Job): void;
+  /** The job has found nothing, and waits for a write. */
+  park(job: Job): void;
   /** @param error undefined if the origin should just send it again */
   refuse(job: Job, error: CodedError | undefined): void;
 }
@@ -67,7 +71,8 @@ export class Executor implements BatchOwner<Job, LoggedLane> {
   }
 
   get pending(): readonly Job[] {
-    return [...[...this.running].flatMap(({ jobs }) => jobs), ...this.queue].filter(
+    const { woken } = this.draft.parked;
+    return [...[...this.running].flatMap(({ jobs }) => jobs), ...woken, ...this.queue].filter(
       ({ phase }) => phase === 'pending',
     );
   }
@@ -83,6 +88,7 @@ export class Executor implements BatchOwner<Job, LoggedLane> {
   /** True if `run` would execute a job. */
   get hasWork(): boolean {
     if (this.#continuations.some(({ isDue }) => isDue())) return true;
+    if (this.draft.parked.woken.length > 0) return true;
     return (
       this.queue.length > 0 &&
       this.#isOpen &&
@@ -96,6 +102,8 @@ export class Executor implements BatchOwner<Job, LoggedLane> {
   }
 
   run(): void {
+    const { woken } = this.draft.parked;
+    if (woken.length > 0) this.queue = woken.splice(0).concat(this.queue);
     if (this.queue.length + this.#continuations.length === 0) return;
     this.#limit.begin();
     for (const each of this.#continuations.splice(0)) {
@@ -159,6 +167,7 @@ export class Executor implements BatchOwner<Job, LoggedLane> {
     job.waitsFor = job.blockedBy = undefined;
     try {
       if (job.transaction?.lane !== lane) job.transaction = lane.transactions.prepare(operation, 'log');
+      if (job.wait?.hasWaited === true) job.transaction.hasWaited = true;
       return true;
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
@@ -197,10 +206,31 @@ export class Executor implements BatchOwner<Job, LoggedLane> {
     job.value = reply;
     if (error !== undefined) job.fail(error);
     this.loans.used(lane, job, view.touched);
+    if (hasFoundNothing(job)) this.draft.parked.add(job);
+    else if (!this.draft.parked.isEmpty) this.#noteWakeups(job, view);
+  }
+
+  /** A blocked client that is served may not have written, as with XREAD, and the clients behind it must run all the same. */
+  #noteWakeups({ batch, wait }: Job, { hasWritten, touched }: TransactionView): void {
+    const { parked } = this.draft;
+    const own = batch as LeaderBatch;
+    const written = hasWritten ? touched.filter((state) => state.written !== undefined) : [];
+    for (const key of [...written.map((state) => state.key), ...(wait?.isQueued === true ? wait.keys : [])]) {
+      if (!parked.has(key)) continue;
+      own.wakeups ??= new KeyWakeups(parked, own);
+      own.wakeups.add(key);
+    }
   }
 
   handBack(job: Job): void {
+    if (job.wait !== undefined) job.wait.isPulled = false;
     this.queue.push(job);
+  }
+
+  parkAgain(job: Job): boolean {
+    if (job.wait?.isPulled !== true || job.phase !== 'pending') return false;
+    this.#listener.park(job);
+    return true;
   }
 
   later(batch: LeaderBatch, proceed: () => void, isDue: Condition = () => true): void {
@@ -220,7 +250,8 @@ export class Executor implements BatchOwner<Job, LoggedLane> {
     if (batch.hasWaited) draft.dependsOn = draft.index;
     for (const job of batch.jobs) {
       if (error !== undefined) job.fail(error);
-      this.#listener.executed(job);
+      if (hasFoundNothing(job)) this.#listener.park(job);
+      else this.#listener.executed(job);
     }
   }
 

@@ -1,9 +1,11 @@
 /** A request at its leader, and the leader's record of the stream that it came in. */
 
 import { assert } from '../../../base/assert.ts';
+import type { ByteString } from '../../../base/bytes.ts';
 import type { CodedError } from '../../../base/errors.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { UpdateReply } from '../../api/api.ts';
+import type { WaitTerms } from '../../api/key-wait.ts';
 import type { BatchJob, BatchMode, Condition, JobPhase, RunningBatch } from '../../execution/batches/job.ts';
 import type { BatchHandle } from '../../execution/batches/ports.ts';
 import type { Operation } from '../../execution/operation.ts';
@@ -15,10 +17,35 @@ import { valueOfError } from '../messages.ts';
 
 export type LeaderBatch = BatchHandle<Job, LoggedLane>;
 
+/** The state of a job that may wait. */
+export class JobWait {
+  readonly keys: readonly ByteString[];
+  readonly queueKey: string;
+  since: number;
+  hasWaited: boolean;
+  isWithdrawn: boolean;
+  isQueued = false;
+  /** The leader has arranged to tell the origin that the job is parked. */
+  isAnnounced = false;
+  /** A write of the job's batch has taken it out of the phase `parked`. */
+  isPulled = false;
+  /** Its keys may have changed since its latest run, so it runs again before it is parked. */
+  isOutdated = false;
+
+  constructor(terms: WaitTerms) {
+    this.keys = terms.keys;
+    this.queueKey = terms.queueKey;
+    this.since = terms.since;
+    this.hasWaited = terms.hasWaited;
+    this.isWithdrawn = terms.isWithdrawn;
+  }
+}
+
 export class Job implements BatchJob, Result {
   readonly session: OriginSession;
   readonly number: number;
   readonly attempt: Attempt;
+  readonly wait: JobWait | undefined;
   status: ResultStatus = 'refused';
   value: UpdateReply = null;
   /** The request of its connection that runs first. */
@@ -40,6 +67,7 @@ export class Job implements BatchJob, Result {
     this.session = session;
     this.number = attempt.number;
     this.attempt = attempt;
+    this.wait = attempt.wait && new JobWait(attempt.wait);
     this.deadline = deadline;
   }
 
@@ -62,6 +90,10 @@ export class OriginSession implements Answered {
   floor = 0;
   open: readonly number[] = [];
   jobs: Map<number, Job> = new Map();
+  /** The jobs with a `wait`. They are not among `jobs`, and stay until the origin closes them, whatever its `floor`. */
+  readonly waits: Map<number, Job> = new Map();
+  /** The numbers of those that have a receipt. The log lists them as open, so that the replicas keep that. */
+  readonly served: Set<number> = new Set();
   /** The results that earlier leaders have logged. */
   readonly inherited: Map<number, Result> = new Map();
   /** The results for the next entry, and for the next ANSWER. */
@@ -74,7 +106,7 @@ export class OriginSession implements Answered {
   }
 
   isAnswered(number: number): boolean {
-    return number < this.floor && !this.open.includes(number);
+    return number < this.floor && !this.open.includes(number) && !this.served.has(number);
   }
 
   /** Forgets the results that the origin has received. */

@@ -17,7 +17,7 @@ import type { RunningBatch } from '../../execution/batches/job.ts';
 import { bytesOfReply } from '../../execution/remote/call-codec.ts';
 import { RETURN_REASONS, returnedFor } from '../../execution/remote/returned-request.ts';
 import type { Environment } from '../environment.ts';
-import type { Attempt, RequestBatch, Result, ResultStatus } from '../messages.ts';
+import type { Attempt, RequestBatch, Result, ResultStatus, WaitChanges } from '../messages.ts';
 import { valueOfError } from '../messages.ts';
 import type { GroupReplica } from '../replica/group-replica.ts';
 import { CANNOT_STORE, FITNESS_MASK } from '../replica/group-replica.ts';
@@ -34,6 +34,10 @@ import { resultsOf } from './receipt-codec.ts';
 /** The receipts of an origin are dropped after it has been silent for so many milliseconds. */
 export const RECEIPTS_KEPT_MS = 30_000;
 const tickEveryMs = 10;
+/** The parked jobs of an origin are dropped after it has been silent for so many milliseconds. It sends a heartbeat each second. */
+const parkedSilenceMsMax = 5000;
+/** An entry lists fewer than 2^16 open requests for an origin, and all its waits may be served at once. */
+const waitsMax = 60_000;
 /** One tick adds at most so many milliseconds to the silence of an origin. */
 const silencePerTickMsMax = 500;
 /**
@@ -47,6 +51,8 @@ interface Outstanding {
   readonly index: number;
   readonly round: number;
   readonly jobs: Job[];
+  /** The jobs whose origins then learn that they are parked. */
+  readonly parked: readonly Job[];
 }
 
 /** An origin's question for the commit index (Raft's ReadIndex). It is answered once `round` is confirmed. */
@@ -72,6 +78,8 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
   #controls: Job[] = [];
   /** The jobs whose results the next `run` makes outstanding. */
   #executed: Job[] = [];
+  /** The jobs that have been parked for the first time since the last `run`. */
+  #newlyParked: Job[] = [];
   #outstanding: Outstanding[] = [];
   #positions: ReadPosition[] = [];
   /** The sessions with unsent results. */
@@ -120,6 +128,7 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
     const { queue, running } = this.executor;
     return (
       queue.length + running.size + this.#controls.length + this.#outstanding.length > 0 ||
+      this.draft.parked.woken.length > 0 ||
       this.draft.state.needsLeader
     );
   }
@@ -131,6 +140,7 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
     const { self, now } = this.#environment.context;
     const session = this.#sessionOf(batch.origin);
     session.node = from;
+    if (batch.waits !== undefined) this.#changeWaits(session, batch.waits);
     session.advance(batch);
     if (this.draft.receipts.release(session) > LARGE_BYTES && this.#writeRefusal() === undefined)
       this.draft.addAcknowledgement(session);
@@ -153,7 +163,8 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
 
   #admit(session: OriginSession, attempt: Attempt, now: number, refusal: CodedError | undefined): void {
     const { number, after, operation } = attempt;
-    const known = session.jobs.get(number);
+    const jobs = attempt.wait === undefined ? session.jobs : session.waits;
+    const known = jobs.get(number);
     // A repeated request gets the result of its first run, under this leader or an earlier one. One without a receipt is a
     // read, and may simply run again.
     const result = known?.phase === 'answered' && attempt.hasReceipt ? known : session.inherited.get(number);
@@ -161,10 +172,11 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
       this.#send(session, result);
       return;
     }
+    if (known?.wait !== undefined) this.#repeatWait(known, attempt);
     // The first attempt is still in progress, and its answer serves this one too.
     if (known !== undefined && known.phase !== 'answered') return;
     const job = new Job(session, attempt, now + attempt.timeoutMs);
-    session.jobs.set(number, job);
+    jobs.set(number, job);
     if (after !== 0) job.previous = session.jobs.get(after);
     const inherited = after === 0 ? undefined : session.inherited.get(after);
     if (operation === undefined) {
@@ -181,6 +193,10 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
       attempt.hasReceipt || operation.operation === 'deliver' || operation.operation === 'lend';
     if (refusal !== undefined && needsEntry) {
       this.refuse(job, refusal);
+    } else if (job.wait !== undefined && (job.wait.isWithdrawn || jobs.size > waitsMax)) {
+      // The origin cannot tell whether an earlier attempt may still be served. The receipt of this null settles that.
+      job.status = 'read';
+      this.executed(job);
     } else if (inherited?.status === 'returned') {
       // An earlier leader returned the previous request, which will run elsewhere. This one must run after it.
       job.fail(returnedFor('out-of-order'));
@@ -190,6 +206,68 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
     } else {
       this.executor.queue.push(job);
     }
+  }
+
+  // Blocked clients. `parked-jobs.ts` has their queues.
+
+  #changeWaits(session: OriginSession, { withdrawn, closed }: WaitChanges): void {
+    for (const number of withdrawn) this.#withdraw(session.waits.get(number));
+    for (const number of closed) {
+      this.#withdraw(session.waits.get(number));
+      session.waits.delete(number);
+      session.served.delete(number);
+    }
+  }
+
+  /** The origin repeats a wait because a frame was lost, which may have held its withdrawal or the report that it is parked. */
+  #repeatWait(job: Job, { wait }: Attempt): void {
+    if (job.phase !== 'pending' && job.phase !== 'parked') return;
+    if (job.wait?.isAnnounced === true) this.#newlyParked.push(job);
+    if (wait?.isWithdrawn === true) this.#withdraw(job);
+  }
+
+  /** A job that is in a batch may yet be served. If it finds nothing, `park` refuses it. */
+  #withdraw(job: Job | undefined): void {
+    if (job?.wait === undefined) return;
+    job.wait.isWithdrawn = true;
+    if (job.phase === 'parked' || (job.phase === 'pending' && job.batch === undefined))
+      this.refuse(job, undefined);
+  }
+
+  park(job: Job): void {
+    const { wait, transaction } = job;
+    assert(job.phase === 'pending' && wait?.isQueued === true, 'a job is queued before it is parked');
+    assert(transaction !== undefined, 'a parked job can run without being prepared again');
+    job.batch = undefined;
+    wait.isPulled = false;
+    wait.hasWaited = transaction.hasWaited = true;
+    if (wait.isWithdrawn) {
+      this.refuse(job, undefined);
+      return;
+    }
+    if (!wait.isAnnounced) this.#newlyParked.push(job);
+    wait.isAnnounced = true;
+    if (wait.isOutdated) this.executor.queue.push(job);
+    else job.phase = 'parked';
+    wait.isOutdated = false;
+  }
+
+  /** Takes a job out of its queues. If it was woken and has not been served, the jobs behind it must run instead. */
+  #dequeue(job: Job, isServed: boolean): void {
+    const { parked } = this.draft;
+    if (job.wait?.isQueued !== true) return;
+    parked.remove(job);
+    if (job.phase === 'pending' && !isServed) for (const key of job.wait.keys) parked.wakeFirst(key);
+  }
+
+  /** Refuses the waits of a node's streams. If the node is still there, it sends them again. */
+  dropWaitsOf(node: NodeId): void {
+    for (const session of this.#sessions.values()) if (session.node === node) this.#dropWaits(session);
+    this.wake();
+  }
+
+  #dropWaits({ waits }: OriginSession): void {
+    for (const job of waits.values()) this.#withdraw(job);
   }
 
   /** Returns why no entry could be committed now. A refusal is better than an entry of unknown outcome. */
@@ -241,7 +319,7 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
     this.executor.run();
     if (this.#controls.length > 0) this.#controls = this.#controls.filter((job) => !this.#runControl(job));
     const isAppended = draft.seal();
-    if (this.#executed.length === 0) return;
+    if (this.#executed.length + this.#newlyParked.length === 0) return;
     // Some policies read a replica's stored rows without asking the leader. Replicas defer storing applied rows for up to
     // two ticks, and a client would miss even its own write for that long. So such a write is stored at once.
     const { n } = this.#environment.lane('site');
@@ -253,7 +331,8 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
     const index = isAppended ? log.entries.last.index : Math.max(draft.dependsOn, draft.changedAt);
     const round = isAppended ? 0 : log.confirm();
     draft.dependsOn = 0;
-    this.#outstanding.push({ index, round, jobs: this.#executed });
+    this.#outstanding.push({ index, round, jobs: this.#executed, parked: this.#newlyParked });
+    this.#newlyParked = [];
     this.#executed = [];
   }
 
@@ -293,6 +372,10 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
     if (attempt.isSmallOnly && value instanceof Uint8Array && value.length > LARGE_BYTES)
       job.fail(ERROR_LARGE_ROW);
     if (job.status === 'returned') this.transfers.recallSoon();
+    if (job.wait !== undefined) {
+      this.#dequeue(job, job.status !== 'failed' && job.status !== 'returned');
+      if (attempt.hasReceipt && job.session.waits.has(job.number)) job.session.served.add(job.number);
+    }
     job.phase = 'executed';
     job.previous = undefined;
     job.batch = undefined;
@@ -303,11 +386,12 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
   }
 
   refuse(job: Job, error: CodedError | undefined, status: ResultStatus = 'refused'): void {
-    assert(job.phase === 'pending', 'only a job that has had no effect is refused');
+    assert(job.phase === 'pending' || job.phase === 'parked', 'only a job that has had no effect is refused');
+    this.#dequeue(job, false);
     job.batch?.withdraw(job);
     job.phase = 'answered';
     job.status = 'refused';
-    job.session.jobs.delete(job.number);
+    (job.wait === undefined ? job.session.jobs : job.session.waits).delete(job.number);
     this.#send(job.session, {
       number: job.number,
       status,
@@ -325,13 +409,15 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
     const { log } = this.#replica;
     if (this.#outstanding.length + this.#positions.length > 0) {
       const { commit, confirmedRound } = log;
-      this.#outstanding = this.#outstanding.filter(({ index, round, jobs }) => {
+      this.#outstanding = this.#outstanding.filter(({ index, round, jobs, parked }) => {
         if (index > commit || round > confirmedRound) return true;
         for (const job of jobs) {
           assert(job.phase === 'executed', 'an outstanding job is executed, and is answered once');
           job.phase = 'answered';
           this.#send(job.session, job);
         }
+        for (const { session, number, phase, wait } of parked)
+          if (phase !== 'answered') this.#send(session, { number, status: 'parked', value: wait!.since });
         return false;
       });
       for (const { session, round, result } of this.#positions)
@@ -375,6 +461,8 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
     this.executor.loans.tick(now);
     for (const job of [...this.executor.pending, ...this.#controls]) this.#checkDeadline(job, now);
     this.#reportStorageFailure();
+    this.draft.parked.tick(now);
+    if (this.draft.parked.woken.length > 0) this.wake();
     const isRenewed = now >= this.#renewAt;
     if (isRenewed) {
       this.#renewAt = now + YOUNG_COPY_EVERY_MS;
@@ -385,6 +473,10 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
       // A pause of this process does not count as silence. The origin's repeated request may still be unread in a socket,
       // and it would run a second time if its receipt were dropped now.
       session.silentMs += Math.min(elapsedMs, silencePerTickMsMax);
+      if (session.silentMs > parkedSilenceMsMax && session.waits.size > session.served.size) {
+        this.#dropWaits(session);
+        if (session.unsent.length > 0) this.wake();
+      }
       if (session.silentMs < RECEIPTS_KEPT_MS) continue;
       this.#sessions.delete(session.origin);
       this.draft.receipts.forget(session);
@@ -437,6 +529,7 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
   }
 
   #refusePending(): void {
+    for (const session of this.#sessions.values()) this.#dropWaits(session);
     for (const job of [...this.executor.pending, ...this.#controls])
       if (job.phase === 'pending') this.refuse(job, undefined);
   }

@@ -20,7 +20,8 @@ const slab = new Slab();
 
 /** Removes a session's unlogged results, and returns their receipts. */
 export function takeReceipts(session: OriginSession): Receipts {
-  const { origin, floor, open, unlogged } = session;
+  const { origin, floor, served, unlogged } = session;
+  const open = served.size === 0 ? session.open : [...session.open, ...served];
   let lowest = unlogged[0]?.number ?? 0;
   let highest = lowest;
   resultWriter.clear();

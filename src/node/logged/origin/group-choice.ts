@@ -93,6 +93,7 @@ export class GroupChoice {
   modeOf(request: LogRequest, replica: GroupReplica | undefined): RequestMode {
     const { operation, previous, options, lane, slot, mayReadLocally } = request;
     if (!operation.isReadOnly) return 'logged';
+    if (options.wait !== undefined) return 'read';
     // A read behind an unanswered write of its connection follows that write to the leader, and leaves a receipt. The
     // connection's later writes need not wait for it: if the read is repeated, the receipt answers it, so it does not see
     // them.

@@ -27,7 +27,7 @@ export interface Dispatcher extends StreamListener {
 export class RequestTable implements Scheduled {
   readonly streams: Map<number, Stream> = new Map();
   isScheduled = false;
-  /** The number of unanswered requests. */
+  /** The number of unanswered requests, without the parked ones. */
   count = 0;
   readonly #environment: Environment;
   readonly #dispatcher: Dispatcher;
@@ -95,7 +95,7 @@ export class RequestTable implements Scheduled {
    */
   take(request: LogRequest, phase: Phase): void {
     if (request.isInStream || request.phase === 'returned')
-      this.streams.get(request.group!.id)?.requests.delete(request.number);
+      this.streams.get(request.group!.id)?.remove(request);
     request.moveTo(phase);
   }
 

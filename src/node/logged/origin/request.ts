@@ -39,6 +39,7 @@ export type RequestRole = 'client' | 'part' | 'control' | 'shared';
  * - `waiting`: for its connection's earlier requests, for `resumeAt`, or for the end of the iteration.
  * - `admitting`: for the budget of large values, or for a disk.
  * - `unsent`, `sent`: it is in a stream.
+ * - `parked`: its leader keeps it until one of its keys is written (`parked-requests.ts`).
  * - `returned`: it stays in its stream until the later requests of its connection are returned too.
  * - `collecting`: its parts read the keys of several groups.
  * - `leaderless`: it runs on plain quorums.
@@ -48,6 +49,7 @@ export type Phase =
   | 'admitting'
   | 'unsent'
   | 'sent'
+  | 'parked'
   | 'returned'
   | 'collecting'
   | 'leaderless'
@@ -63,7 +65,9 @@ function mayMove(from: Phase, to: Phase): boolean {
     case 'unsent':
       return from === 'waiting' || from === 'unsent' || from === 'sent';
     case 'sent':
-      return from === 'unsent';
+      return from === 'unsent' || from === 'parked';
+    case 'parked':
+      return from === 'sent';
     case 'returned':
       return from === 'unsent' || from === 'sent' || from === 'returned';
     case 'collecting':
@@ -100,6 +104,8 @@ export class LogRequest {
   deadline: number = Number.POSITIVE_INFINITY;
   startedAt = 0;
   enteredAt = 0;
+  /** Of a wait: when its latest attempt was sent. */
+  sentAt = 0;
   resumeAt = 0;
   /** `Replica.unloggedCount` when it entered its stream. */
   unloggedCount = 0;

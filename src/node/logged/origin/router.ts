@@ -11,6 +11,7 @@
  * | `stream.ts`, `leader-search.ts` | sending it to the leader, and again to the next one |
  * | `local-reads.ts`, `snapshot-reads.ts`, `double-collect.ts` | reads at the origin |
  * | `shared-requests.ts` | one request for many reads: `read-barriers.ts`, `shared-reads.ts` |
+ * | `parked-requests.ts` | blocked clients |
  * | `write-quorum.ts` | W above a majority |
  * | `evidence.ts`, `outages.ts` | what happens without a majority, and at the deadline |
  */
@@ -83,6 +84,11 @@ export class Router implements Dispatcher {
   /** The number of unanswered requests. */
   get count(): number {
     return this.#table.count;
+  }
+
+  get hasParked(): boolean {
+    for (const { parked } of this.streams.values()) if (parked.requests.size > 0) return true;
+    return false;
   }
 
   // Admission.
@@ -162,6 +168,11 @@ export class Router implements Dispatcher {
       request,
       group && operation.isReadOnly ? this.#replicaOf(group) : undefined,
     );
+    if (request.options.wait !== undefined && request.mayBorrow) {
+      // The wide leader would have to keep the loans for as long as the client waits.
+      this.#table.finish(request, undefined);
+      return;
+    }
     const isCollected = request.isReadAcrossGroups;
     const hasSiblings = request.returnReason === 'siblings';
     // Only one stream and mode keep an order. Any other request waits for the answer to its predecessor.
@@ -229,6 +240,24 @@ export class Router implements Dispatcher {
     return log?.isVoter === true && log.promised === ballot;
   }
 
+  /** A parked request is no load, so it does not count towards `limits.requestsMax` from then on. */
+  onParked(request: LogRequest, isParked: boolean): void {
+    this.#table.count += isParked ? -1 : 1;
+    if (request.isCounted) this.#context.inFlight.sharedCount--;
+    request.isCounted = false;
+    request.returns = 0;
+    request.returnReason = undefined;
+  }
+
+  /** Withdraws the parked requests of a node that drains. They count as in flight again, so that the node awaits their results. */
+  #withdrawParked({ parked }: Stream): void {
+    for (const request of parked.requests.values()) {
+      if (!request.isCounted) this.#context.inFlight.sharedCount++;
+      request.isCounted = true;
+      request.options.wait?.withdraw();
+    }
+  }
+
   onPosition(request: LogRequest, index: number): void {
     if (request.role === 'shared') this.#table.finish(request, undefined, index);
     else readLocally(this.#table, request, this.#replicaOf(request.group!), index);
@@ -238,6 +267,13 @@ export class Router implements Dispatcher {
     assert(request.isInStream, 'a result belongs to a request in its stream');
     const table = this.#table;
     if (status === 'extended') request.extend(value as number);
+    // A wait has no predecessor, so its reply was too large for a receipt now. Its command goes on without a leader's help.
+    else if (
+      status === 'returned' &&
+      request.options.wait !== undefined &&
+      RETURN_REASONS[value as number] === 'out-of-order'
+    )
+      table.finish(request, undefined);
     else if (status === 'refused' || status === 'script-unknown') this.#onRefused(request, value);
     else if (status === 'unkept' && request.needsReceipt) table.finish(request, errorUnkept);
     else {
@@ -260,6 +296,11 @@ export class Router implements Dispatcher {
 
   /** @param value an error, or null if the stream just sends the request again */
   #onRefused(request: LogRequest, value: UpdateReply): void {
+    const { wait } = request.options;
+    if (wait?.hasWaited === true && wait.isWithdrawn && !request.isInDoubt) {
+      this.#table.finish(request, undefined);
+      return;
+    }
     if (value === null) {
       // A leader refuses a request whose predecessor it does not know. If the predecessor has left the stream, it will not
       // arrive under the number that this request names, and every repetition would be refused. So this request is routed
@@ -269,6 +310,8 @@ export class Router implements Dispatcher {
     }
     const error = errorOfValue(value);
     request.refusal = error;
+    // An error would end a wait of an earlier leader with an unknown outcome, so the stream repeats it until its deadline.
+    if (wait !== undefined && request.isInDoubt) return;
     if (error.code === 'deadline-exceeded') this.#outages.expire(request, this.#context.now());
     // A refusal for a clock is not final: a leader that doubts its own clock is about to hand over. The stream repeats the
     // request, and the client gets this error only if the deadline passes.
@@ -282,6 +325,8 @@ export class Router implements Dispatcher {
     this.#outages.tick(now);
     for (const stream of this.streams.values()) {
       if (stream.isIdle) continue;
+      if (isClosed && stream.parked.requests.size > 0) stream.resend();
+      else if (this.#environment.lane('cluster').admission.isDrained) this.#withdrawParked(stream);
       stream.tick(now, this.#outages.resumedAt(now));
       for (const request of [...stream.requests.values()]) {
         if (stream.requests.get(request.number) !== request) continue;
@@ -317,6 +362,7 @@ export class Router implements Dispatcher {
   topologyChanged(): void {
     for (const [id, stream] of this.streams) {
       const group = this.#environment.layout.groups.get(id);
+      if (group === undefined && stream.parked.requests.size > 0) stream.resend();
       if (group === undefined) this.#table.streams.delete(id);
       else stream.search.group = group;
       stream.lent.clear();

@@ -8,6 +8,7 @@ import { Fifo } from '../../../base/fifo.ts';
 import { YOUNG_COPY_EVERY_MS, youngCopy } from '../../../base/young-map.ts';
 import type { Ballot } from '../../../log/messages.ts';
 import type { NodeId } from '../../../ports/transport.ts';
+import type { KeyWait, WaitTerms } from '../../api/key-wait.ts';
 import { LARGE_BYTES } from '../../api/large-values.ts';
 import { compareMarks } from '../../cluster/identity/identity.ts';
 import { clockSkewError, observeTime } from '../../cluster/identity/timestamps.ts';
@@ -20,6 +21,7 @@ import type { Answer, Attempt, Result } from '../messages.ts';
 import { valueOfError } from '../messages.ts';
 import { LeaderSearch } from './leader-search.ts';
 import { LogProgress } from './log-progress.ts';
+import { ParkedRequests } from './parked-requests.ts';
 import type { LogRequest } from './request.ts';
 
 /** How long a stream sends nothing after its current leader has refused a request, in milliseconds. */
@@ -37,6 +39,8 @@ export interface StreamListener {
   onResult(request: LogRequest, result: Result, progress: LogProgress): void;
   /** The request may read this node's rows if they include the entry. */
   onPosition(request: LogRequest, index: number): void;
+  /** The request has entered or left the phase `parked`. */
+  onParked(request: LogRequest, isParked: boolean): void;
   /** Returns true if this node's replica has promised nothing above the ballot. */
   confirms(group: Group, ballot: Ballot): boolean;
 }
@@ -46,6 +50,8 @@ export class Stream implements Scheduled {
   readonly origin: number;
   /** By number, ascending. */
   requests: Map<number, LogRequest> = new Map();
+  /** The requests that the current leader has parked. They are not among `requests`. */
+  readonly parked: ParkedRequests = new ParkedRequests();
   /** The units that the group has reported as lent. */
   readonly lent: Set<number> = new Set();
   isScheduled = false;
@@ -58,6 +64,8 @@ export class Stream implements Scheduled {
   /** The ballot that the sent requests went to. */
   #sentTo: Ballot = 0;
   #includesSources = false;
+  /** False from the return of a parked request to `requests` until `#collectUnsent`. */
+  #isSorted = true;
   /** The bytes of the logged replies since the last `#acknowledge`. */
   #receiptBytes = 0;
   #resumeAt = 0;
@@ -73,7 +81,47 @@ export class Stream implements Scheduled {
   }
 
   get isIdle(): boolean {
-    return this.requests.size === 0 && this.search.state !== 'searching';
+    return this.requests.size === 0 && this.parked.isEmpty && this.search.state !== 'searching';
+  }
+
+  find(number: number): LogRequest | undefined {
+    return this.requests.get(number) ?? this.parked.requests.get(number);
+  }
+
+  remove({ number, options }: LogRequest): void {
+    this.requests.delete(number);
+    if (options.wait !== undefined) this.parked.close(number);
+  }
+
+  #park(request: LogRequest, since: number): void {
+    const { number, options } = request;
+    const { wait } = options;
+    if (wait === undefined) return;
+    request.moveTo('parked');
+    request.enteredAt = request.sentAt;
+    this.requests.delete(number);
+    this.parked.add(request);
+    this.#listener.onParked(request, true);
+    wait.since = since;
+    wait.hasWaited = true;
+    wait.onWithdraw = () => {
+      this.parked.withdraw(number);
+      this.#environment.schedule(this);
+    };
+    if (wait.isWithdrawn) wait.onWithdraw();
+  }
+
+  /** Makes a parked request an ordinary one with a new timeout. Unless it leaves the stream at once, `requests` must be sorted. */
+  #unpark(request: LogRequest): void {
+    const now = this.#environment.context.now();
+    if (this.requests.size === 0) this.#waitingSince = now;
+    request.moveTo('sent');
+    request.startTimeout(now);
+    request.enteredAt = Math.max(request.enteredAt, this.parked.confirmedAt);
+    request.options.wait!.onWithdraw = undefined;
+    this.parked.requests.delete(request.number);
+    this.requests.set(request.number, request);
+    this.#listener.onParked(request, false);
   }
 
   add(request: LogRequest, now: number): void {
@@ -91,14 +139,22 @@ export class Stream implements Scheduled {
     this.#environment.schedule(this);
   }
 
-  /** Sends the unanswered requests again. */
+  /**
+   * Sends the unanswered requests again. The parked ones count for `floor` again from now on: the next leader knows of them
+   * only from its receipts, and would drop those if the stream reported them as answered.
+   */
   resend(): void {
+    this.#isSorted &&= this.parked.requests.size === 0;
+    for (const request of this.parked.requests.values()) this.#unpark(request);
+    this.parked.reset();
     for (const request of this.requests.values()) if (request.phase === 'sent') request.moveTo('unsent');
     this.#reads = new Fifo();
     this.#collectUnsent();
   }
 
   #collectUnsent(): void {
+    if (!this.#isSorted) this.requests = new Map([...this.requests].sort(([a], [b]) => a - b));
+    this.#isSorted = true;
     this.#unsent = [...this.requests.values()].filter(({ phase }) => phase === 'unsent');
     if (this.#unsent.length > 0) this.#environment.schedule(this);
   }
@@ -117,6 +173,10 @@ export class Stream implements Scheduled {
     this.#unsent = [];
     for (let at = 0; at < unsent.length; ) at = this.#sendBatch(unsent, at, now);
     this.#includesSources = false;
+    if (this.parked.isHeartbeatDue(now)) {
+      this.parked.beginHeartbeat(++this.#number, now);
+      this.#send([], this.#number, [], now);
+    } else if (this.parked.hasWithdrawals) this.#send([], 0, [], now);
   }
 
   /**
@@ -143,7 +203,7 @@ export class Stream implements Scheduled {
 
   /** Returns the position of the first request that did not fit. */
   #sendBatch(unsent: readonly LogRequest[], first: number, now: number): number {
-    const { leader, ballot, group } = this.search;
+    const { leader, group } = this.search;
     if (leader === undefined) return unsent.length;
     const attempts: Attempt[] = [];
     const readUnits: number[] = [];
@@ -164,13 +224,21 @@ export class Stream implements Scheduled {
         else if (this.#environment.layout.groups.size > 1) readUnits.push(unitOf(request.lane, request.slot));
       } else {
         request.attempts++;
+        if (request.options.wait !== undefined) request.sentAt = now;
         bytes += request.bytes;
         attempts.push(attemptOf(request, now));
       }
     }
-    if (attempts.length === 0 && readsUpTo === 0) return at;
+    if (attempts.length > 0 || readsUpTo > 0) this.#send(attempts, readsUpTo, readUnits, now);
+    return at;
+  }
+
+  #send(attempts: readonly Attempt[], readsUpTo: number, readUnits: readonly number[], now: number): void {
+    const { leader, ballot, group } = this.search;
+    if (leader === undefined) return;
+    assert(this.#isSorted, 'the floor is that of the lowest number');
     const open: number[] = [];
-    let floor = 0;
+    let floor = this.#number + 1;
     for (const { number, enteredAt } of this.requests.values()) {
       floor = number;
       if (now - enteredAt < lateMs || open.push(number) === lateRequestsMax) break;
@@ -188,8 +256,8 @@ export class Stream implements Scheduled {
       open,
       includesSources,
       attempts,
+      waits: this.parked.takeChanges(),
     });
-    return at;
   }
 
   receive(from: NodeId, answer: Answer): void {
@@ -206,8 +274,16 @@ export class Stream implements Scheduled {
     const { context } = this.#environment;
     const progress = new LogProgress(this.#environment, this.search, commit);
     let isAnyRepeated = false;
+    let mustPause = false;
     for (let result of results) {
-      const request = this.requests.get(result.number);
+      const request = this.find(result.number);
+      if (result.status === 'parked') {
+        if (request?.phase === 'sent' && ballot === this.#sentTo) this.#park(request, result.value as number);
+        continue;
+      }
+      const wasParked =
+        request?.phase === 'parked' && result.status !== 'position' && result.status !== 'extended';
+      if (wasParked) this.#unpark(request);
       if (result.status === 'position') this.#onPosition(result.number, result.value as number);
       if (result.status === 'position' || request?.isInStream !== true) continue;
       if (result.status === 'refused' || result.status === 'script-unknown') {
@@ -221,14 +297,19 @@ export class Stream implements Scheduled {
       }
       if (request.mode === 'logged') this.#receiptBytes += bytesOfReply(result.value);
       this.#listener.onResult(request, result, progress);
-      isAnyRepeated ||= request.phase === 'unsent';
+      if (request.phase !== 'unsent') continue;
+      isAnyRepeated = true;
+      mustPause ||= !wasParked;
+      this.#isSorted &&= !wasParked;
     }
     if (!isAnyRepeated) return;
-    if (ballot === this.#sentTo && !this.#includesSources) this.#resumeAt = context.now() + pauseMs;
+    if (mustPause && ballot === this.#sentTo && !this.#includesSources)
+      this.#resumeAt = context.now() + pauseMs;
     this.#collectUnsent();
   }
 
   #onPosition(readsUpTo: number, index: number): void {
+    this.parked.onPosition(readsUpTo);
     while ((this.#reads.peek() ?? Number.POSITIVE_INFINITY) <= readsUpTo) {
       const request = this.requests.get(this.#reads.shift()!);
       if (request?.phase === 'sent') this.#listener.onPosition(request, index);
@@ -247,12 +328,15 @@ export class Stream implements Scheduled {
 
   /** @param resumedAt when this process last resumed from a pause, during which it heard nobody */
   tick(now: number, resumedAt: number): void {
-    this.search.check(now, this.requests.size === 0 ? now : Math.max(this.#waitingSince, resumedAt));
+    const waitingSince = this.requests.size === 0 ? (this.parked.waitingSince ?? now) : this.#waitingSince;
+    this.search.check(now, Math.max(waitingSince, resumedAt));
+    if (this.parked.isOverdue(now)) this.resend();
     const oldest: LogRequest | undefined = this.requests.values().next().value;
     if (oldest !== undefined) this.search.waited(now - oldest.enteredAt, now);
     this.#followLeader();
     if (this.search.leader === undefined && !this.isIdle) this.search.find(now);
-    else if (this.#unsent.length > 0) this.#environment.schedule(this);
+    else if (this.#unsent.length > 0 || this.parked.hasWithdrawals || this.parked.isHeartbeatDue(now))
+      this.#environment.schedule(this);
     if (now < this.#renewAt) return;
     this.#renewAt = now + YOUNG_COPY_EVERY_MS;
     this.requests = youngCopy(this.requests);
@@ -277,6 +361,12 @@ function attemptOf(
     mayBorrow,
     isExtensible: options.timeoutMs === undefined,
     isSmallOnly: options.isSmallOnly === true,
+    wait: options.wait && termsOf(options.wait),
     operation,
   };
+}
+
+/** A command runs at least once, however short its timeout. So a withdrawal takes effect only after it has found nothing. */
+function termsOf({ keys, queueKey, since, hasWaited, isWithdrawn }: KeyWait): WaitTerms {
+  return { keys, queueKey, since, hasWaited, isWithdrawn: isWithdrawn && hasWaited };
 }

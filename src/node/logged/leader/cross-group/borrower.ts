@@ -259,12 +259,14 @@ export class Borrower {
     const isWanted = balance > 0 || loan.owner.id === replica.group.id;
     if (isWanted && this.#now - loan.usedAt < idleMs) return 'kept';
     if (isLocked || loan.phase !== 'held' || loan.jobs.length > 0) return 'busy';
+    this.#draft.parked.wakeUnits([unit]);
     this.#loans.delete(unit);
     return 'returned';
   }
 
   /** Borrows a member's partitions again before their next use. */
   distrust(member: NodeId): void {
+    this.#draft.parked.wakeUnits(this.#loans.keys());
     for (const [unit, { owner, phase }] of this.#loans)
       if (phase === 'held' && owner.members.includes(member)) this.#loans.delete(unit);
   }

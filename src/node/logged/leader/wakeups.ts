@@ -1,0 +1,43 @@
+/** The keys that the jobs of one batch have written, and whose parked jobs the batch has yet to run. */
+
+import type { ByteString } from '../../../base/bytes.ts';
+import type { RunningBatch } from '../../execution/batches/job.ts';
+import type { Wakeups } from '../../execution/batches/ports.ts';
+import type { Job } from './job.ts';
+import type { ParkedJobs } from './parked-jobs.ts';
+
+export class KeyWakeups implements Wakeups<Job> {
+  readonly #parked: ParkedJobs;
+  readonly #batch: RunningBatch;
+  readonly #keys: Set<ByteString> = new Set();
+  /** The key that is being served, which is no longer in `#keys`. A job that writes it adds it again. */
+  #current: { readonly key: ByteString; readonly waiters: Iterator<Job, void> } | undefined = undefined;
+
+  constructor(parked: ParkedJobs, batch: RunningBatch) {
+    this.#parked = parked;
+    this.#batch = batch;
+  }
+
+  add(key: ByteString): void {
+    this.#keys.add(key);
+  }
+
+  next(): Job | undefined {
+    for (;;) {
+      const step = this.#current?.waiters.next();
+      if (step?.done === false) return step.value;
+      this.#current = undefined;
+      const key: ByteString | undefined = this.#keys.values().next().value;
+      if (key === undefined) return undefined;
+      this.#keys.delete(key);
+      this.#current = { key, waiters: this.#parked.waitersOf(key, this.#batch) };
+    }
+  }
+
+  defer(): void {
+    if (this.#current !== undefined) this.#keys.add(this.#current.key);
+    for (const key of this.#keys) this.#parked.wakeFirst(key);
+    this.#keys.clear();
+    this.#current = undefined;
+  }
+}

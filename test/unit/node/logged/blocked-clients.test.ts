@@ -1,0 +1,144 @@
+/** Blocked clients that wait at a leader ("Blocked clients" in docs/internals/consensus.md). */
+
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import type { Answer } from '../../../support/fake-server.ts';
+import { PumpedCluster, type PumpedOptions } from '../../../support/pumped-cluster.ts';
+import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
+import { advanceUntil, deliverOne } from '../../../support/pumped-faults.ts';
+import { elect, leaderOf, replicaOf } from '../../../support/pumped-logs.ts';
+import { OPERATIONS } from '../../../support/scripts.ts';
+
+/** `n1` leads `key`, and `n4` is not its replica. In a command, `@` stands for a tag of that slot. */
+function begin(options: PumpedOptions = {}) {
+  const cluster = new PumpedCluster({ nodes: 4, updates: OPERATIONS, crossSlot: 'atomic', ...options });
+  const key = `{${cluster.keyOf('n1', 'n2', 'n3')}}`;
+  const named = (line: string): string => line.replaceAll('@', key);
+  const writer = new PumpedClient(cluster, 'n2');
+  const ask = (...lines: string[]): string => writer.askAndWait(...lines.map(named));
+  cluster.advance(50);
+  elect(cluster, 'n1', key);
+  const block = (id: string, line: string, client = new PumpedClient(cluster, id)): Answer => {
+    const answer = client.send(named(line));
+    cluster.advance(20);
+    assert.equal(answer.pending, true);
+    return answer;
+  };
+  const replyOf = (answer: Answer): string => {
+    advanceUntil(cluster, () => !answer.pending);
+    return shown(answer);
+  };
+  return { cluster, key, named, writer, ask, block, replyOf };
+}
+
+describe('a blocked client', () => {
+  for (const [wait, write, given] of [
+    ['BLPOP @other @ 0', 'RPUSH @ job'],
+    ['BLMOVE @ @other LEFT LEFT 0', 'RPUSH @ job'],
+    ['BZMPOP 0 1 @ MIN', 'ZADD @ 1 job'],
+    ['XREAD BLOCK 0 STREAMS @ $', 'XADD @ * job 1'],
+    ['XREADGROUP GROUP g c BLOCK 0 STREAMS @ >', 'XADD @ * job 1', 'XGROUP CREATE @ g $ MKSTREAM'],
+  ] as const) {
+    it(`${wait} is served before the next command of the writer`, () => {
+      const { cluster, ask, block, replyOf } = begin();
+      if (given !== undefined) ask(given);
+      const answer = block('n4', wait);
+      ask(write, 'DEL @');
+      assert.match(replyOf(answer), /job/);
+      cluster.finish();
+    });
+  }
+
+  it('is not served by a transaction that deletes its element again, or by a key of another type', () => {
+    const { ask, block, replyOf } = begin();
+    const answer = block('n4', 'BLPOP @ 0');
+    ask('MULTI', 'RPUSH @ gone', 'DEL @', 'EXEC');
+    ask('SET @ text');
+    assert.match(ask('BLPOP @ 0'), /^-WRONGTYPE/);
+    ask('DEL @', 'RPUSH @ job');
+    assert.match(replyOf(answer), /job/);
+  });
+
+  it('serves the next one with the element that it moves', () => {
+    const { ask, block, replyOf } = begin();
+    const answers = [block('n3', 'BLPOP @other 0'), block('n4', 'BLMOVE @ @other LEFT LEFT 0')];
+    assert.equal(ask('RPUSH @ job', 'EXISTS @ @other'), ':0|');
+    for (const answer of answers) assert.match(replyOf(answer), /job/);
+  });
+
+  for (const change of ['none', 'transfer', 'crash', 'loan'] as const) {
+    it(`keeps its place among those of all nodes (change: ${change})`, () => {
+      const { cluster, key, ask, block, replyOf } = begin();
+      const answers = ['n4', 'n2', 'n3', 'n4', 'n2', 'n3'].map((id) => block(id, 'BLPOP @ 0'));
+      if (change === 'transfer') elect(cluster, 'n3', key);
+      else if (change === 'crash') cluster.kill('n1');
+      else if (change === 'loan') ask(`MSET @other 1 ${cluster.keyOf('n4')} 1`);
+      cluster.advance(change === 'loan' ? 100 : 1000);
+      ask('RPUSH @ e0 e1 e2 e3 e4 e5', 'DEL @');
+      for (const [at, answer] of answers.entries()) assert.match(replyOf(answer), new RegExp(`e${at}`));
+    });
+  }
+
+  it('gets its element exactly once if the leader crashes at any step, even after later requests of its node', () => {
+    const { cluster, key, named, writer, ask, block, replyOf } = begin();
+    for (let frames = 0, isAnswered = false; !isAnswered; frames++) {
+      elect(cluster, 'n1', key);
+      const answer = block('n4', 'BLPOP @ 0');
+      const other = new PumpedClient(cluster, 'n4');
+      other.askAndWait(named('INCR @count'));
+      const push = writer.send(named('RPUSH @ first second'));
+      other.send(named('INCR @count'));
+      for (let left = frames; left > 0; left--) deliverOne(cluster);
+      isAnswered = !answer.pending;
+      cluster.kill('n1');
+      assert.match(replyOf(answer), /first/);
+      replyOf(push);
+      cluster.restart('n1');
+      assert.equal(ask('LPOP @ 5'), '*1|$6|second|');
+      cluster.advance(200);
+    }
+  });
+
+  it('is served promptly by a RENAME across groups', () => {
+    const cluster = new PumpedCluster({ nodes: 5, updates: OPERATIONS, crossSlot: 'atomic' });
+    for (let at = 0; at < 20; at++) {
+      const answer = new PumpedClient(cluster, cluster.ids[at % 5]!).send(`BLPOP to${at} 0`);
+      cluster.advance(200);
+      new PumpedClient(cluster, 'n2').askAndWait(`RPUSH from${at} job`, `RENAME from${at} to${at}`);
+      advanceUntil(cluster, () => !answer.pending, 100);
+      assert.match(shown(answer), /job/);
+    }
+  });
+
+  it('takes no element after it has disconnected, or after its node has died', () => {
+    const { cluster, ask, block } = begin();
+    const client = new PumpedClient(cluster, 'n3');
+    block('n3', 'BLMOVE @ @other LEFT LEFT 0', client);
+    block('n4', 'BLPOP @ 0');
+    client.client.session.end();
+    cluster.kill('n4');
+    cluster.advance(50);
+    assert.equal(ask('RPUSH @ job', 'LLEN @'), ':1|');
+  });
+
+  it('waits longer than receipts are kept, without an entry or a place among the requests, and survives a crash then', () => {
+    const { cluster, key, ask, block, replyOf } = begin({ limits: { requestsMax: 8 } });
+    const answers = Array.from({ length: 12 }, () => block('n4', 'BLPOP @ 0'));
+    const { index } = replicaOf(cluster, 'n1', key).log.entries.last;
+    cluster.advance(40_000, 50);
+    assert.equal(leaderOf(cluster, key), 'n1');
+    assert.equal(replicaOf(cluster, 'n1', key).log.entries.last.index, index);
+    cluster.kill('n1');
+    ask(`RPUSH @${' job'.repeat(answers.length)}`);
+    for (const answer of answers) assert.match(replyOf(answer), /job/);
+  });
+
+  it('does not hold up a change of policy, and is served under the new one', () => {
+    const { cluster, key, writer, ask, block, replyOf } = begin();
+    const answer = block('n4', 'BLPOP @ 0');
+    assert.match(writer.askAndWait(['DURE.POLICY', 'SET', key, 'PA/EC LEADERLESS']), /missed\|\*0/);
+    cluster.advance(500);
+    assert.equal(ask('RPUSH @ job'), ':1|');
+    assert.match(replyOf(answer), /job/);
+  });
+});
