@@ -20,3 +20,5 @@ import '../differential/hyperloglog.ts';
 import '../differential/dump.ts';
 import '../differential/users.ts';
 import '../differential/newer-strings.ts';
+import '../differential/newer-collections.ts';
+import '../differential/newer-connections.ts';

@@ -8,7 +8,8 @@ import { OK, VerbatimReply } from '../../resp/value.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from '../arguments.ts';
 import { errorReply, subcommandError } from '../error-replies.ts';
 import type { Session } from '../session/session.ts';
-import type { Call, CommandContext, HandlerTable } from '../table/command.ts';
+import type { Call, HandlerTable } from '../table/command.ts';
+import { ageOf, filterOf, flagsOf, idleTimeOf, isFilterWord } from './client-filters.ts';
 import { CLIENT_TRACKING_HANDLERS, trackingRedirectOf } from './client-tracking.ts';
 
 const errorName = errorReply('ERR Client names cannot contain spaces, newlines or special characters.');
@@ -19,7 +20,6 @@ const errorListLong = errorReply(
 );
 const errorNoClient = errorReply('ERR No such client');
 const errorClientId = errorReply('ERR Invalid client ID');
-const errorKillId = errorReply('ERR client-id should be greater than 0');
 const errorUnblock = errorReply('ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR');
 
 /** Returns true for printable ASCII without spaces, which keeps CLIENT LIST parseable. */
@@ -55,31 +55,16 @@ function setinfo(call: Call): void {
 
 /** Formats one line of CLIENT LIST. Fields that Dure does not track are omitted. */
 export function describeSession(session: Session, wall: number, monotonic: number): ByteString {
-  const age = Math.max(0, Math.floor((wall - session.createdAt) / 1000));
-  const idle = session.lastCommandAt === 0 ? age : Math.floor((monotonic - session.lastCommandAt) / 1000);
   const { link, subscriptions: listener } = session;
   const subscriptions = (kind: TopicKind): number => listener?.names[kind]?.size ?? 0;
-  const { tracking } = session;
-  const letters: readonly (readonly [string, boolean | undefined])[] = [
-    ['O', session.isMonitor],
-    ['P', isSubscriber(session)],
-    ['b', session.blocked],
-    ['t', tracking !== undefined],
-    ['R', tracking?.isRedirectBroken],
-    ['B', tracking?.options.isBroadcast],
-    ['r', session.readOnly],
-    ['e', session.noEvict],
-    ['T', session.noTouch],
-  ];
-  const flags = letters.map(([letter, isOn]) => (isOn === true ? letter : '')).join('');
   return [
     `id=${session.id}`,
     `addr=${session.address}`,
     `laddr=${session.localAddress}`,
     `name=${session.name}`,
-    `age=${age}`,
-    `idle=${idle}`,
-    `flags=${flags === '' ? 'N' : flags}`,
+    `age=${ageOf(session, wall)}`,
+    `idle=${idleTimeOf(session, wall, monotonic)}`,
+    `flags=${flagsOf(session)}`,
     `db=${session.database}`,
     `sub=${subscriptions(TOPIC_CHANNEL)}`,
     `psub=${subscriptions(TOPIC_PATTERN)}`,
@@ -104,33 +89,15 @@ function line(call: Call, session: Session): string {
   return `${describeSession(session, call.node.wall(), call.node.monotonic())}\n`;
 }
 
-function isSubscriber({ subscriptions }: Session): boolean {
-  return subscriptions !== undefined && subscriptions.size > 0;
-}
-
-/**
- * Returns the filter for a client type. Sessions with subscriptions are `pubsub`, and all others are
- * `normal`.
- */
-function filterOfType(type: Uint8Array): Filter {
-  if (isWord(type, 'NORMAL')) return (session) => !isSubscriber(session);
-  if (isWord(type, 'PUBSUB')) return isSubscriber;
-  for (const other of ['MASTER', 'SLAVE', 'REPLICA']) if (isWord(type, other)) return () => false;
-  return refuse(errorReply(`ERR Unknown client type '${utf8Text(type)}'`));
-}
-
 function list(call: Call): void {
   const { args } = call;
   const sessions = [...call.context.server.sessions()];
-  let selected: readonly Session[] = sessions;
-  if (args.length === 4 && isWord(args[2]!, 'TYPE')) {
-    selected = sessions.filter(filterOfType(args[3]!));
-  } else if (args.length > 3 && isWord(args[2]!, 'ID')) {
+  let selected: readonly Session[];
+  if (args.length > 3 && isWord(args[2]!, 'ID') && !args.slice(4).some(isFilterWord)) {
+    // Redis lists these in the order of the arguments.
     const byId = new Map(sessions.map((session) => [session.id, session]));
     selected = args.slice(3).flatMap((arg) => byId.get(parseSafeInteger(arg) ?? refuse(errorClientId)) ?? []);
-  } else if (args.length !== 2) {
-    syntaxError();
-  }
+  } else selected = sessions.filter(filterOf(call, false));
   const lines = selected.map(memoized((session: Session) => line(call, session)));
   if (lines.reduce((sum, { length }) => sum + length, 0) > listBytesMax) refuse(errorListLong);
   call.reply(new VerbatimReply(bytesOf(lines.join(''))));
@@ -164,8 +131,6 @@ function unblock(call: Call): void {
   call.reply(end === undefined ? 0 : 1);
 }
 
-type Filter = (session: Session) => boolean;
-
 function kill(call: Call): void {
   const { args, session } = call;
   const sessions = [...call.context.server.sessions()];
@@ -177,41 +142,9 @@ function kill(call: Call): void {
     close(found, session);
     return;
   }
-  const filters: Filter[] = [];
-  let skipsMe = true;
-  for (let at = 2; at < args.length; at += 2) {
-    const value = args[at + 1];
-    if (value === undefined) syntaxError();
-    if (isWord(args[at]!, 'SKIPME')) {
-      if (!isWord(value, 'YES') && !isWord(value, 'NO')) syntaxError();
-      skipsMe = isWord(value, 'YES');
-    } else {
-      filters.push(filterOf(call.context, args[at]!, value));
-    }
-  }
-  const victims = sessions.filter(
-    (candidate) => filters.every((filter) => filter(candidate)) && !(skipsMe && candidate === session),
-  );
+  const victims = sessions.filter(filterOf(call, true));
   call.reply(victims.length);
   for (const victim of victims) close(victim, session);
-}
-
-function filterOf({ users }: CommandContext, word: Uint8Array, value: Uint8Array): Filter {
-  const text = byteString(value);
-  if (isWord(word, 'ID')) {
-    const id = parseSafeInteger(value);
-    if (id === undefined || id < 1) refuse(errorKillId);
-    return (candidate) => candidate.id === id;
-  }
-  if (isWord(word, 'TYPE')) return filterOfType(value);
-  if (isWord(word, 'ADDR')) return (candidate) => candidate.address === text;
-  if (isWord(word, 'LADDR')) return (candidate) => candidate.localAddress === text;
-  if (isWord(word, 'USER')) {
-    const account = users.find(text);
-    if (account === undefined) refuse(errorReply(`ERR No such user '${utf8Text(value)}'`));
-    return (candidate) => candidate.authenticated && candidate.account === account;
-  }
-  return syntaxError();
 }
 
 /** Closes a connection. The caller's own connection is closed after its reply has been sent. */
@@ -233,6 +166,11 @@ export const CLIENT_HANDLERS: HandlerTable = {
     call.reply(OK);
   },
   'client|setinfo': setinfo,
+  'client|capa': (call) => {
+    if (call.args.slice(2).some((name) => isWord(name, 'REDIRECT')))
+      call.session.hasRedirectCapability = true;
+    call.reply(OK);
+  },
   'client|info': (call) => call.reply(new VerbatimReply(bytesOf(line(call, call.session)))),
   'client|list': list,
   'client|reply': reply,

@@ -9,6 +9,37 @@ import { UNSUPPORTED_CLIENT_SUBCOMMANDS } from '../server/unsupported-metadata.t
 import type { CommandSpec } from '../table/command.ts';
 import { CONTAINER, helpSubcommand } from '../table/containers.ts';
 
+/** The filters of CLIENT LIST and CLIENT KILL. */
+const clientFilters: readonly string[] = [
+  '[ID client-id...]',
+  '[client-type=TYPE NORMAL|MASTER|PRIMARY|SLAVE|REPLICA|PUBSUB]',
+  '[skipme=SKIPME YES|NO]',
+  '[MAXAGE maxage:integer]',
+  '[IDLE idle:integer]',
+  '[user=USER username]',
+  '[addr=ADDR ip-port]',
+  '[laddr=LADDR ip-port]',
+  '[name=NAME name]',
+  '[flags=FLAGS flags]',
+  '[lib-name=LIB-NAME lib-name]',
+  '[lib-ver=LIB-VER lib-ver]',
+  '[db=DB db:integer]',
+  '[capa=CAPA capa]',
+  '[ip=IP ip]',
+  '[NOT-ID not-client-id:integer...]',
+  '[not-client-type=NOT-TYPE NORMAL|MASTER|PRIMARY|SLAVE|REPLICA|PUBSUB]',
+  '[not-user=NOT-USER username]',
+  '[not-addr=NOT-ADDR ip-port]',
+  '[not-laddr=NOT-LADDR ip-port]',
+  '[not-name=NOT-NAME name]',
+  '[not-flags=NOT-FLAGS flags]',
+  '[not-lib-name=NOT-LIB-NAME lib-name]',
+  '[not-lib-ver=NOT-LIB-VER lib-ver]',
+  '[not-db=NOT-DB db:integer]',
+  '[not-capa=NOT-CAPA capa]',
+  '[not-ip=NOT-IP ip]',
+];
+
 export const CONNECTION_COMMANDS: readonly CommandSpec[] = [
   {
     name: 'hello',
@@ -147,6 +178,20 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = [
         order: 'barrier',
       },
       {
+        name: 'capa',
+        arity: -3,
+        flags: 'noscript loading stale',
+        categories: 'slow connection',
+        group: 'connection',
+        since: '8.0.0',
+        summary: 'Declare capabilities of the client',
+        complexity: 'O(1)',
+        syntax: 'capability...',
+        order: 'barrier',
+        differs:
+          'A command of Valkey. Only the `CAPA` filters of `CLIENT LIST` and `CLIENT KILL` use the capability.',
+      },
+      {
         name: 'info',
         arity: 2,
         flags: 'noscript loading stale',
@@ -170,7 +215,7 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = [
         since: '2.4.0',
         summary: 'Get the list of client connections',
         complexity: 'O(N) where N is the number of client connections',
-        syntax: '[client-type=TYPE NORMAL|MASTER|REPLICA|PUBSUB] [ID client-id...]',
+        syntax: clientFilters.join(' '),
         order: 'barrier',
         differs:
           'Fields that do not apply are omitted (`fd`, `events`, and the sizes of buffers that Dure does not have). A list larger than 128 MiB is rejected.',
@@ -286,10 +331,8 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = [
         since: '2.4.0',
         summary: 'Kill the connection of a client',
         complexity: 'O(N) where N is the number of client connections',
-        syntax:
-          '(filter=(old-format=ip-port)|(new-format=[ID client-id]|[client-type=TYPE NORMAL|MASTER|SLAVE|REPLICA|PUBSUB]|[USER username]|[addr=ADDR ip-port]|[laddr=LADDR ip-port]|[skipme=SKIPME YES|NO])...)',
+        syntax: `(filter=(old-format=ip-port)|(new-format=${clientFilters.join('|')})...)`,
         order: 'barrier',
-        differs: '`MAXAGE` is not supported.',
       },
       ...UNSUPPORTED_CLIENT_SUBCOMMANDS,
       helpSubcommand('connection', '5.0.0', 'slow connection'),

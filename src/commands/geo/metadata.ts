@@ -4,6 +4,7 @@ import type { CommandSpec, KeySpec } from '../table/command.ts';
 
 const order =
   'Without `ASC` or `DESC` members are returned in score order, and `ANY` returns the first matches in that order.';
+const polygon = '`BYPOLYGON` is as in Valkey, with at most 10,000 vertices.';
 
 /** Returns the key spec of a command with an optional STORE or STOREDIST key at or after argument `from`. */
 function storesAfter(from: number): KeySpec {
@@ -78,9 +79,9 @@ export const GEO_COMMANDS: readonly CommandSpec[] = [
     complexity:
       'O(N+log(M)) where N is the number of elements in the grid-aligned bounding box area around the shape provided as the filter and M is the number of items inside the shape',
     syntax:
-      'key (from=FROMMEMBER member|(fromlonlat=FROMLONLAT longitude:double latitude:double)) (by=(circle=(BYRADIUS radius:double) (unit=M|KM|FT|MI))|(box=(BYBOX width:double) height:double (unit=M|KM|FT|MI))) [order=ASC|DESC] [count-block=(COUNT count) [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]',
+      'key [from=FROMMEMBER member|(fromlonlat=FROMLONLAT longitude:double latitude:double)] (by=(circle=(BYRADIUS radius:double) (unit=M|KM|FT|MI))|(box=(BYBOX width:double) height:double (unit=M|KM|FT|MI))|(polygon=(BYPOLYGON num-vertices:integer) (vertices=longitude:double latitude:double)...)) [order=ASC|DESC] [count-block=(COUNT count) [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]',
     order: 'read',
-    differs: order,
+    differs: `${order} ${polygon}`,
   },
   {
     name: 'geosearchstore',
@@ -95,9 +96,9 @@ export const GEO_COMMANDS: readonly CommandSpec[] = [
     complexity:
       'O(N+log(M)) where N is the number of elements in the grid-aligned bounding box area around the shape provided as the filter and M is the number of items inside the shape',
     syntax:
-      'destination source (from=FROMMEMBER member|(fromlonlat=FROMLONLAT longitude:double latitude:double)) (by=(circle=(BYRADIUS radius:double) (unit=M|KM|FT|MI))|(box=(BYBOX width:double) height:double (unit=M|KM|FT|MI))) [order=ASC|DESC] [count-block=(COUNT count) [ANY]] [STOREDIST]',
+      'destination source [from=FROMMEMBER member|(fromlonlat=FROMLONLAT longitude:double latitude:double)] (by=(circle=(BYRADIUS radius:double) (unit=M|KM|FT|MI))|(box=(BYBOX width:double) height:double (unit=M|KM|FT|MI))|(polygon=(BYPOLYGON num-vertices:integer) (vertices=longitude:double latitude:double)...)) [order=ASC|DESC] [count-block=(COUNT count) [ANY]] [STOREDIST]',
     order: 'update',
-    differs: order,
+    differs: `${order} ${polygon}`,
   },
   {
     name: 'georadius',

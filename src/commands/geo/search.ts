@@ -20,6 +20,7 @@ import {
   positionOfScore,
   scoresAround,
 } from './geohash.ts';
+import { centroidOf, isInPolygon, scoresOfPolygon } from './polygon.ts';
 
 const errorUnit = errorReply('ERR unsupported unit provided. please use M, KM, FT, MI');
 const errorMember = errorReply('ERR could not decode requested zset member');
@@ -30,6 +31,11 @@ const errorNegativeRadius = errorReply('ERR radius cannot be negative');
 const errorNegativeBox = errorReply('ERR height or width cannot be negative');
 const errorCount = errorReply('ERR COUNT must be > 0');
 const errorAny = errorReply('ERR the ANY argument requires COUNT argument');
+const errorVertexCount = errorReply('ERR invalid number of vertices');
+const errorFewVertices = errorReply('ERR GEOSEARCH BYPOLYGON must have at least 3 vertices');
+/** Every candidate is tested against every edge, so this bounds the time of a step. */
+const verticesMax = 10_000;
+const errorManyVertices = errorReply(`ERR a polygon may have at most ${verticesMax} vertices`);
 
 const metres: ReadonlyMap<string, number> = new Map([
   ['M', 1],
@@ -89,10 +95,11 @@ class SearchParser {
   #at: number;
   #center: Position | undefined;
   #from: 'member' | 'place' | undefined;
-  #by: 'radius' | 'box' | undefined;
+  #by: 'radius' | 'box' | 'polygon' | undefined;
   #distanceWithin: DistanceWithin = () => undefined;
   /** The half-width and half-height of the bounding box, in metres. */
   #extent: readonly [across: number, up: number] = [0, 0];
+  #vertices: readonly Position[] | undefined;
   #unit = 1;
   #order = 0;
   #count = 0;
@@ -179,7 +186,7 @@ class SearchParser {
 
   /** Parses one FROM… or BY… clause of GEOSEARCH. */
   #area(): boolean {
-    if (this.#form.from !== 'words') return false;
+    if (this.#form.from !== 'words' || this.#by === 'polygon') return false;
     if (this.#from !== 'place' && this.#accept('FROMMEMBER', 1)) {
       const [member] = this.#take(1);
       if (this.#set.kind !== 0) this.#center = this.#memberPosition(member!);
@@ -194,7 +201,9 @@ class SearchParser {
     } else if (this.#by !== 'radius' && this.#accept('BYBOX', 3)) {
       const [width, height, unit] = this.#take(3);
       this.#box(width!, height!, unit!);
-    } else return false;
+    } else if (this.#from === undefined && this.#by === undefined && this.#accept('BYPOLYGON', 2))
+      this.#polygon();
+    else return false;
     return true;
   }
 
@@ -231,6 +240,21 @@ class SearchParser {
     };
   }
 
+  #polygon(): void {
+    const count = clampedIntegerOf(this.#take(1)[0]!, errorVertexCount);
+    if (count < 3 || count * 2 > this.#call.args.length - this.#at) refuse(errorFewVertices);
+    if (count > verticesMax) refuse(errorManyVertices);
+    const vertices = Array.from({ length: count }, () => {
+      const [longitude, latitude] = this.#take(2);
+      return positionOf(longitude!, latitude!);
+    });
+    this.#by = 'polygon';
+    this.#vertices = vertices;
+    this.#center = centroidOf(vertices);
+    this.#distanceWithin = (center, position) =>
+      isInPolygon(vertices, position) ? distanceBetween(center, position) : undefined;
+  }
+
   #check(): void {
     const { from, stores } = this.#form;
     const hasWithOption = ['WITHDIST', 'WITHHASH', 'WITHCOORD'].some((word) => this.#flags.has(word));
@@ -239,7 +263,7 @@ class SearchParser {
       refuse(errorReply(`ERR ${subject} is not compatible with WITHDIST, WITHHASH and WITHCOORD options`));
     }
     const name = this.#call.text(0);
-    if (from === 'words' && this.#from === undefined) {
+    if (from === 'words' && this.#from === undefined && this.#by !== 'polygon') {
       refuse(errorReply(`ERR exactly one of FROMMEMBER or FROMLONLAT can be specified for ${name}`));
     }
     if (from === 'words' && this.#by === undefined) {
@@ -270,7 +294,9 @@ class SearchParser {
   *#candidates(center: Position): Generator<ScoredMember> {
     const set = this.#set;
     const below = (end: number): number => countWhile(set, (score) => score < end);
-    for (const [from, to] of scoresAround(center, ...this.#extent)) {
+    const ranges =
+      this.#vertices === undefined ? scoresAround(center, ...this.#extent) : scoresOfPolygon(this.#vertices);
+    for (const [from, to] of ranges) {
       const end = to === undefined ? set.size : below(to);
       for (let at = below(from); at < end; at += set.stepItems)
         yield* scoredBetween(set, at, Math.min(at + set.stepItems, end));

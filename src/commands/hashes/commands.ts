@@ -8,7 +8,7 @@ import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
 import { afterEach, countWhere, type Steps, type Stepwise } from '../../base/steps.ts';
 import { LONG_REPLY_BYTES_MAX } from '../../resp/long-reply.ts';
 import { fitsInteger64, parseInteger64 } from '../../resp/number.ts';
-import { MapReply, OK, PackedMapReply, type RespValue } from '../../resp/value.ts';
+import { type ErrorReply, MapReply, OK, PackedMapReply, type RespValue } from '../../resp/value.ts';
 import type { Collection } from '../../rows/collection.ts';
 import { EncodedValues } from '../../rows/encoded-values.ts';
 import { KIND_HASH } from '../../rows/names.ts';
@@ -45,9 +45,9 @@ const errorNotInteger = errorReply('ERR hash value is not an integer');
 const errorNotFloat = errorReply('ERR hash value is not a float');
 const errorInfinite = errorReply('ERR value is NaN or Infinity');
 /** HMGET may repeat a field, so without a limit the reply for a small hash could exhaust memory. */
-const valuesBytesMax = 32 * 1024 * 1024;
-const errorTooMuch = errorReply(
-  `ERR the reply would be more than ${valuesBytesMax} bytes; request less data at a time`,
+export const VALUES_BYTES_MAX: number = 32 * 1024 * 1024;
+export const ERROR_TOO_MANY_VALUES: ErrorReply = errorReply(
+  `ERR the reply would be more than ${VALUES_BYTES_MAX} bytes; request less data at a time`,
 );
 
 /** Sets the field-value pairs that follow the key. @param reply by default, the number of new fields */
@@ -102,7 +102,7 @@ function hmget({ args }: Call, hash: Values): RespValue {
   for (let at = 2; at < args.length; at++) {
     const value = hash.get(byteString(args[at]!))?.value ?? null;
     bytes += value?.length ?? 0;
-    if (bytes > valuesBytesMax) return errorTooMuch;
+    if (bytes > VALUES_BYTES_MAX) return ERROR_TOO_MANY_VALUES;
     values.push(value);
   }
   return values;

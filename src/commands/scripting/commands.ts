@@ -39,6 +39,7 @@ import { readScript } from './shebang.ts';
 const errorNoScript = errorReply('NOSCRIPT No matching script. Please use EVAL.');
 const errorKeysNegative = errorReply("ERR Number of keys can't be negative");
 const errorNotBusy = errorReply('NOTBUSY No scripts in execution right now.');
+const errorNotCached = errorReply('NOSCRIPT No matching script.');
 const errorFlush = errorReply('ERR SCRIPT FLUSH only support SYNC|ASYNC option');
 const errorDebug = errorReply('ERR Use SCRIPT DEBUG YES/SYNC/NO');
 const errorNoDebugger = errorReply(
@@ -296,6 +297,12 @@ function exists(call: Call): void {
   );
 }
 
+function show(call: Call): void {
+  call.node.scripts.find(call.text(2).toLowerCase(), (script) =>
+    call.reply(script?.source ?? errorNotCached),
+  );
+}
+
 function flush(call: Call): void {
   const { args } = call;
   const isKnown = args.length === 2 || isWord(args[2]!, 'SYNC') || isWord(args[2]!, 'ASYNC');
@@ -321,6 +328,7 @@ export const SCRIPTING_HANDLERS: HandlerTable = {
   evalsha_ro: evaluateSha(false),
   'script|load': load,
   'script|exists': exists,
+  'script|show': show,
   'script|flush': flush,
   'script|kill': killScript,
   'script|debug': debug,

@@ -99,6 +99,17 @@ export const SCRIPTING_COMMANDS: readonly CommandSpec[] = [
       },
       {
         ...common,
+        name: 'show',
+        arity: 3,
+        flags: 'noscript',
+        since: '8.0.0',
+        summary: 'Get the source of a script in the script cache',
+        complexity: 'O(1)',
+        syntax: 'sha1',
+        differs: 'A command of Valkey.',
+      },
+      {
+        ...common,
         name: 'flush',
         arity: -2,
         flags: 'noscript',

@@ -99,6 +99,8 @@ export class Session {
   routingEvidence: { readonly slots: Set<number>; chance: number; commands: number } | undefined = undefined;
   noEvict = false;
   noTouch = false;
+  /** Set by CLIENT CAPA, for the filters of CLIENT LIST. */
+  hasRedirectCapability = false;
   /** Set by MONITOR. */
   isMonitor = false;
   /** Set by READONLY. It has no effect, because every node serves reads. */

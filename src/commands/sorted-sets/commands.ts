@@ -307,5 +307,5 @@ export const SORTED_SETS_HANDLERS: HandlerTable = {
   zpopmin: popHandler(false),
   zpopmax: popHandler(true),
   zrandmember: readingAny((call, set) => zrandmember(call, set!)),
-  zscan: scanHandler(KIND_SORTED_SET, (value) => bytesOf(formatDouble(scoreOfValue(value)))),
+  zscan: scanHandler(KIND_SORTED_SET, (value) => bytesOf(formatDouble(scoreOfValue(value))), 'NOSCORES'),
 };

@@ -463,7 +463,7 @@ export const SORTED_SETS_COMMANDS: readonly CommandSpec[] = [
     summary: 'Incrementally iterate sorted sets elements and associated scores',
     complexity:
       'O(1) for every call. O(N) for a complete iteration, including enough command calls for the cursor to return back to 0. N is the number of elements inside the collection.',
-    syntax: 'key cursor [MATCH pattern] [COUNT count]',
+    syntax: 'key cursor [MATCH pattern] [COUNT count] [NOSCORES]',
     order: 'read',
   },
 ];

@@ -79,9 +79,9 @@ it('a field has its own TTL', () => {
     hgetall h → *4|$1|b|$1|7|$1|c|$1|3|
     ttl h → :-1|
     hexpire h -1 fields 1 a → -ERR invalid expire time, must be >= 0|
-    hexpire h 5 1 a x y → -ERR Mandatory argument FIELDS is missing or not at the right position|
+    hexpire h 5 1 a x y → -ERR unknown argument: 1|
     hexpire h 5 fields 0 x → -ERR Parameter \`numFields\` should be greater than 0|
-    hexpire h 5 fields 2 x → -ERR The \`numfields\` parameter must match the number of arguments|
+    hexpire h 5 fields 2 x → -ERR wrong number of arguments|
     httl none fields 1 a → *1|:-2|
   `);
   node.now += 10_000;
