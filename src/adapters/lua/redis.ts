@@ -97,14 +97,17 @@ export class LuaRedis {
   /** Sets numeric constants and the version fields in the table on top of the stack. */
   #setConstants(version: string, numbers: readonly [string, number][]): void {
     const { api, main } = this.#lua;
-    // Valkey began as Redis 7.2.4, so one version stands for both.
-    const versionNumber = encodeVersion(version);
-    const versions = { REDIS_VERSION_NUM: versionNumber, VALKEY_VERSION_NUM: versionNumber };
+    // Valkey began as Redis 7.2.4. Its later versions are numbered independently of those of Redis.
+    const valkeyVersion = '7.2.4';
+    const versions = {
+      REDIS_VERSION_NUM: encodeVersion(version),
+      VALKEY_VERSION_NUM: encodeVersion(valkeyVersion),
+    };
     for (const [name, value] of [...numbers, ...Object.entries(versions)]) {
       api.lua_pushnumber(main, value);
       api.lua_setfield(main, -2, this.#lua.name(name));
     }
-    const texts = { REDIS_VERSION: version, VALKEY_VERSION: version, SERVER_NAME: 'dure' };
+    const texts = { REDIS_VERSION: version, VALKEY_VERSION: valkeyVersion, SERVER_NAME: 'dure' };
     for (const [name, text] of Object.entries(texts)) {
       this.#lua.pushText(main, text);
       api.lua_setfield(main, -2, this.#lua.name(name));

@@ -17,8 +17,7 @@ import {
   replyOrRefusal,
 } from '../error-replies.ts';
 import { isInSubscribedMode } from '../pubsub/commands.ts';
-import { REDIS_VERSION } from '../server/versions.ts';
-import type { Session } from '../session/session.ts';
+import { reportedRedisVersion } from '../server/versions.ts';
 import type { Call, HandlerTable } from '../table/command.ts';
 import { checkName, setName } from './client.ts';
 
@@ -108,17 +107,17 @@ function handshake(call: Call): MapReply {
   if (!session.authenticated) refuse(errorHelloAuth);
   if (name !== undefined) setName(session, name);
   session.protocol = version;
-  return helloReply(session);
+  return helloReply(call);
 }
 
 /**
  * Builds the HELLO reply. `mode` is `cluster` even for a single node, so that cluster clients work at any
  * cluster size.
  */
-function helloReply(session: Session): MapReply {
+function helloReply({ session, node }: Call): MapReply {
   return new MapReply([
     ['server', 'redis'],
-    ['version', REDIS_VERSION],
+    ['version', reportedRedisVersion(node.clusterVersion)],
     ['proto', session.protocol],
     ['id', session.id],
     ['mode', 'cluster'],

@@ -344,7 +344,7 @@ describe('commands without keys in a script', () => {
       'XINFO HELP',
     ])
       assert.equal(called(command), client.ask(command), command);
-    assert.match(called('INFO'), /redis_version:7\.2\.4/);
+    assert.match(called('INFO'), /redis_version:8\.4\.0/);
     assert.doesNotMatch(called('INFO everything'), /# Keyspace/);
     assert.equal(called('WAIT 1 0'), ':0|');
   });

@@ -12,11 +12,19 @@ function textOf(reply: string): string {
 }
 
 describe('connection and server commands', () => {
+  it('INFO and HELLO report Redis 7.2 while a member runs release 0.4.0, or an unknown one', () => {
+    for (const clusterVersion of [0, 8]) {
+      const { client } = fakeServer(Object.assign(new FakeNode(), { clusterVersion }));
+      assert.match(client.ask('hello 2'), /\|7\.2\.4\|/);
+      assert.match(client.ask('info server'), /redis_version:7\.2\.4/);
+    }
+  });
+
   it('HELLO returns the fields that clients expect', () => {
     const { client } = fakeServer(new FakeNode());
     assert.equal(
       client.ask('hello 3'),
-      '%7|$6|server|$5|redis|$7|version|$5|7.2.4|$5|proto|:3|$2|id|:1|$4|mode|$7|cluster|$4|role|$6|master|$7|modules|*0|',
+      '%7|$6|server|$5|redis|$7|version|$5|8.4.0|$5|proto|:3|$2|id|:1|$4|mode|$7|cluster|$4|role|$6|master|$7|modules|*0|',
     );
     assert.equal(client.ask('hello 4'), '-NOPROTO unsupported protocol version|');
     assert.equal(client.ask('hello x'), '-ERR Protocol version is not an integer or out of range|');
@@ -110,7 +118,7 @@ describe('connection and server commands', () => {
     client.ask('set a 1');
     const all = textOf(client.ask('info'));
     for (const field of [
-      'redis_version:7.2.4',
+      'redis_version:8.4.0',
       'connected_clients:1',
       'used_memory:1572864',
       'role:master',
