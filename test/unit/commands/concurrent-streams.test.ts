@@ -5,6 +5,7 @@ import { describe, it } from 'node:test';
 import { bytesOf } from '../../../src/base/bytes.ts';
 import { Prng } from '../../../src/base/prng.ts';
 import { runToEnd } from '../../../src/base/steps.ts';
+import { References } from '../../../src/commands/streams/references.ts';
 import { Collection } from '../../../src/rows/collection.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { mergeRows } from '../../../src/rows/merge.ts';
@@ -69,6 +70,16 @@ class Side {
     });
   }
 
+  /** Returns the time part of each id that ACKED would delete, if the group had read up to `lastTime`. */
+  released(lastTime: number): number[] {
+    return this.#change((stream) => {
+      stream.setGroup(group, { ...stream.group(group)!, lastId: idOf(BigInt(lastTime), 0n) });
+      const references = new References(stream, 'ACKED');
+      const entries = [...stream.entries()].filter((entry) => references.release(entry.id, entry));
+      return entries.map(({ id }) => id.charCodeAt(7));
+    });
+  }
+
   /** Acts like XSETID with the current last id. */
   setId(): void {
     this.#change((stream) => {
@@ -115,6 +126,21 @@ class Side {
     other.row = this.row;
   }
 }
+
+it('ACKED keeps an entry below the last delivered id until the group has delivered it', () => {
+  const left = new Side(1);
+  const right = new Side(2);
+  left.add(10);
+  left.createGroup();
+  right.row = left.row;
+  right.add(20);
+  left.add(30);
+  assert.deepEqual(left.read(9), [10, 30]);
+  left.mergeWith(right);
+  assert.deepEqual(left.released(30), [10, 30]);
+  assert.deepEqual(left.read(9), [20]);
+  assert.deepEqual(left.released(30), [10, 20, 30]);
+});
 
 describe('a stream whose last id was set', () => {
   it('delivers each earlier entry to its group once', () => {
