@@ -53,6 +53,8 @@ export interface BlockingRequest {
   readonly keys: readonly ByteString[];
   /** The unparsed argument in seconds, or a number of milliseconds. 0 blocks forever. */
   readonly timeout: Uint8Array | number;
+  /** An attempt can succeed as time passes (XREADGROUP with CLAIM). A leader would retry it only after a write. */
+  readonly needsPolling?: boolean;
   /** Converts the reply of a successful attempt to the client's reply. */
   readonly render?: (reply: RespValue) => RespValue;
   /** Returns the command that restores the popped elements if the client has disconnected. */
@@ -165,7 +167,8 @@ function queueKeyOf({ command }: Call, [attempt]: readonly Attempt[]): string {
 }
 
 /** Executes a blocking command. */
-export function block(call: Call, { attempts, keys, timeout, render, putBack }: BlockingRequest): void {
+export function block(call: Call, request: BlockingRequest): void {
+  const { attempts, keys, timeout, render, putBack, needsPolling } = request;
   const { blockedClients, session } = call;
   const timeoutMs = typeof timeout === 'number' ? timeout : timeoutOf(timeout, call.data.wall());
   const answer = (reply: RespValue): void => {
@@ -211,7 +214,7 @@ export function block(call: Call, { attempts, keys, timeout, render, putBack }: 
       isFirst = false;
       tryEach(call, attempts, (reply) => done(answerOf(reply)), awaited);
     },
-    mayWaitAtLeader: () => attempts.length === 1 && mayWaitAtLeader(call),
+    mayWaitAtLeader: () => attempts.length === 1 && needsPolling !== true && mayWaitAtLeader(call),
     waitAtLeader(done) {
       const wait = new KeyWait(keys, queueKey, session.wait?.since ?? 0, !isFirst);
       session.wait = wait;

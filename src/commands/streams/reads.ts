@@ -110,6 +110,7 @@ function blockingHandler(plain: Handler): Handler {
         attempts: [[...nonBlockingArgs(call, options), ...known]],
         keys: call.keys,
         timeout: timeoutMs,
+        needsPolling: options.minIdleMs !== undefined,
       });
     if (groupAt === 0) resolveIds(call, options, wait);
     else wait(ids);
