@@ -11,6 +11,8 @@ export type Words = readonly string[];
 
 /** If a command has more variants than this, a random sample is used. */
 const variantsMax = 24;
+/** The filters of CLIENT LIST have too many combinations to list them all before sampling. */
+const combinationsMax = 10_000;
 
 /** Values for the arguments, by name, that would reject `a` or `1`. */
 const validValues: Readonly<Record<string, Words>> = {
@@ -49,6 +51,7 @@ function sample(variants: readonly Words[], random: Prng): readonly Words[] {
 function variantsOfAll(parts: readonly Argument[], random: Prng): readonly Words[] {
   let variants: readonly Words[] = [[]];
   for (const part of parts) {
+    if (variants.length > combinationsMax) variants = sample(variants, random);
     const next = variantsOf(part, random);
     variants = variants.flatMap((before) => next.map((words) => [...before, ...words]));
   }
