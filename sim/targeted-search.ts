@@ -197,6 +197,7 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
   },
   {
     mutant: 'wait-withdrawn-at-origin',
+    oracle: 'exactly-once',
     bias: { ...DEFAULT_POLICY, ops: 20, durationMs: 400, faultFree: true, blockedClients: true },
   },
   { mutant: 'request-id-ignored', bias: failover({ faultKinds: ['crash'], requestIds: true }) },

@@ -259,8 +259,10 @@ export class BlockedClients implements Subscriber {
    */
   #end(entry: WaitEntry, end: 'nothing' | 'error'): void {
     entry.end = end;
-    entry.wait?.withdraw();
-    if (entry.isTrying) return;
+    if (entry.isTrying) {
+      entry.wait?.withdraw();
+      return;
+    }
     this.#remove(entry);
     entry.waiter.giveUp(end === 'error');
   }
