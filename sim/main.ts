@@ -137,6 +137,7 @@ function describe(result: RunResult): string {
     (plan.eviction === undefined ? '' : `${plan.eviction.limit.policy}, `) +
     (plan.backups === undefined ? '' : 'backups, ') +
     (plan.longCommands === undefined ? '' : 'long commands, ') +
+    (plan.largeStrings === undefined ? '' : 'large strings, ') +
     (plan.largeValues === undefined ? '' : `large values (${plan.largeValues.pattern}), `) +
     (plan.policyChanges === undefined ? '' : 'policy changes, ') +
     (plan.hasBlockedClients ? 'blocked clients, ' : '') +

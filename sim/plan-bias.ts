@@ -12,7 +12,13 @@ import type { Maintenance, OpKind } from './plan-types.ts';
 import type { SiteLayout } from './site-plan.ts';
 
 /** A variation of `stress-plan.ts`. A plan has at most one, since each is expensive or changes what the others measure. */
-export type Stress = 'long-outage' | 'long-commands' | 'large-values' | 'policy-changes' | 'slow-retention';
+export type Stress =
+  | 'long-outage'
+  | 'long-commands'
+  | 'large-values'
+  | 'large-strings'
+  | 'policy-changes'
+  | 'slow-retention';
 
 export interface PlanBias {
   readonly nodes?: readonly number[];

@@ -276,6 +276,8 @@ export interface Plan {
   /** The start and the duration of each script of `long-commands.ts`. */
   readonly longCommands?: readonly { readonly atMs: number; readonly forMs: number }[];
   readonly largeValues?: LargeValuesPlan;
+  /** Runs the workload of `large-strings.ts`. */
+  readonly largeStrings?: true;
   /** The number of changes in the workload of `policy-changes.ts`. */
   readonly policyChanges?: number;
   /** Adds the workload of `blocked-clients.ts`. */

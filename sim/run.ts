@@ -45,6 +45,7 @@ import {
   type KeyState,
 } from './inspection.ts';
 import { withIndexCheck } from './kept-indexes.ts';
+import { LargeStrings } from './large-strings.ts';
 import { LARGE_LIMITS, LargeValues } from './large-values.ts';
 import { PAUSE_MS_MAX } from './liveness-plan.ts';
 import { LongCommands } from './long-commands.ts';
@@ -237,6 +238,7 @@ class Run {
   readonly #renewals: Renewals | undefined;
   readonly #smallKeys: SmallCacheKeys | undefined;
   readonly #longCommands: LongCommands | undefined;
+  readonly #largeStrings: LargeStrings | undefined;
   readonly #largeValues: LargeValues | undefined;
   readonly #policyChanges: PolicyChanges | undefined;
   readonly #workers: BlockedWorkers | undefined;
@@ -292,6 +294,7 @@ class Run {
     this.#renewals = hasRenewals(plan) ? new Renewals(this.#client, plan) : undefined;
     this.#smallKeys = plan.eviction?.hasSmallKeys ? new SmallCacheKeys(this.#client, plan) : undefined;
     this.#longCommands = plan.longCommands && new LongCommands(this.#client, plan);
+    this.#largeStrings = plan.largeStrings && new LargeStrings(this.#client, plan);
     this.#largeValues = plan.largeValues && new LargeValues(this.#client, plan);
     this.#policyChanges = plan.policyChanges ? new PolicyChanges(this.#client, plan) : undefined;
     this.#workers = plan.hasBlockedClients && new BlockedWorkers(this.#client, plan);
@@ -326,6 +329,7 @@ class Run {
     this.#longCommands?.begin(startMs);
     this.#policyChanges?.begin(startMs);
     this.#workers?.begin(startMs);
+    const largeStringsMs = this.#largeStrings?.begin(startMs) ?? 0;
     const largeValuesMs = this.#largeValues?.begin(startMs) ?? 0;
     this.#extension?.begin(this.#cluster, this.#schedule);
     const subscriber = plan.notifications?.subscriber;
@@ -333,6 +337,7 @@ class Run {
     this.#watchBounds();
     const lastMs = Math.max(
       largeValuesMs,
+      largeStringsMs,
       plan.backups?.forMs ?? 0,
       plan.transfers?.forMs ?? 0,
       plan.eviction?.forMs ?? 0,
@@ -389,6 +394,7 @@ class Run {
     backupFindings.push(...(this.#backups?.checkUnderWrites() ?? []));
     const stressFindings = [
       ...(this.#longCommands?.check() ?? []),
+      ...(this.#largeStrings?.check() ?? []),
       ...(this.#largeValues?.check(fallbacks) ?? []),
       ...(this.#policyChanges?.check(fallbacks) ?? []),
       ...workerFindings,

@@ -115,6 +115,7 @@ function simplifications(plan: Plan): ((plan: Plan) => Plan)[] {
     ({ hasPartialOutage: _, ...p }) => p,
     ({ longCommands: _, ...p }) => p,
     ({ largeValues: _, ...p }) => p,
+    ({ largeStrings: _, ...p }) => p,
     ({ policyChanges: _, ...p }) => p,
     ({ hasBlockedClients: _, ...p }) => p,
     (p) => (p.churn === undefined ? p : { ...p, churn: { ...p.churn, zones: 1 } }),

@@ -1,6 +1,7 @@
 /** Variations that reach the limits of ordinary plans: long outages, long commands, large values, policy changes and long logs. */
 
 import type { Prng } from '../src/base/prng.ts';
+import { smallParts } from './collection-plan.ts';
 import type { FaultKind, PlanFault } from './faults.ts';
 import type { PlanBias, Stress } from './plan-bias.ts';
 import { type LargeValuesPlan, lastRequestMsOf, type Plan } from './plan-types.ts';
@@ -21,7 +22,11 @@ export const LONG_OUTAGE: PlanBias = {
 };
 
 export function withStress(prng: Prng, plan: Plan, stress: Stress): Plan {
-  if (stress === 'long-outage') return withLongOutage(prng, plan);
+  if (stress === 'long-outage') {
+    const outage = withLongOutage(prng, plan);
+    // The chunks of a string could mix only while updates fall back.
+    return plan.seed % 3 === 0 ? withStress(prng, outage, 'large-strings') : outage;
+  }
   // The workloads of the others do not read their keys at every node to find damaged rows.
   if (plan.faults.some(({ kind }) => kind === 'rot' || kind === 'decay')) return plan;
   switch (stress) {
@@ -29,6 +34,8 @@ export function withStress(prng: Prng, plan: Plan, stress: Stress): Plan {
       return withLongCommands(prng, plan);
     case 'large-values':
       return withLargeValues(prng, plan);
+    case 'large-strings':
+      return withLargeStrings(plan);
     case 'policy-changes':
       return { ...plan, policyChanges: prng.between(1, 3) };
     case 'slow-retention':
@@ -71,6 +78,11 @@ function withLongCommands(prng: Prng, plan: Plan): Plan {
   }));
   // No command may take half of the margin.
   return { ...plan, longCommands, maintenance: { ...plan.maintenance, horizonMarginMs: 30_000 } };
+}
+
+function withLargeStrings(plan: Plan): Plan {
+  const parts = { ...(plan.parts ?? smallParts(plan.seed, 100)), stringBytes: 200 };
+  return { ...plan, largeStrings: true, parts };
 }
 
 function withLargeValues(prng: Prng, plan: Plan): Plan {

@@ -513,6 +513,10 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
     oracle: 'from-nothing',
     bias: { ...DEFAULT_POLICY, ...LONG_OUTAGE, nodes: [5], keys: 12, faults: [0, 0] },
   },
+  {
+    mutant: 'string-chunks-mixed',
+    bias: { ...DEFAULT_POLICY, ...LONG_OUTAGE, stress: 'large-strings', nodes: [3], ops: 20, faultKinds: ['isolate'], faults: [3, 6], leaderless: true },
+  },
   { mutant: 'entries-retained-too-long', oracle: 'cost', bias: { ...DEFAULT_POLICY, faultFree: true } },
   { mutant: 'entries-stored-repeatedly', oracle: 'cost', bias: { ...DEFAULT_POLICY, faultFree: true } },
 ];

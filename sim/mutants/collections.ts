@@ -16,6 +16,18 @@ export const COLLECTION_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
+    name: 'string-chunks-mixed',
+    description:
+      'nodes without a leader write chunks of a string, which then merge with those of other versions',
+    patches: [
+      {
+        file: 'src/node/execution/transactions/transaction-view.ts',
+        original: 'return this.#policies.isLogged || topology.members.length === 1;',
+        mutated: 'return true;',
+      },
+    ],
+  },
+  {
     name: 'collection-removes-unseen',
     description: 'a change to a collection removes elements that it did not observe',
     patches: [

@@ -334,7 +334,7 @@ export function scriptsContext(engine: ScriptEngine<RespValue>, random: Random):
 }
 
 function isUnchanged(view: KeysView, { key, context: seen, exists }: WatchedKey): boolean {
-  const now = view.versions(key);
+  const now = view.versions(key, true);
   return now.versions.length > 0 === exists && isSameChange(now.context, seen);
 }
 

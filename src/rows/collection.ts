@@ -11,7 +11,7 @@
  */
 
 import { CommandAssertionError } from '../base/assert.ts';
-import { type ByteString, bytesOf } from '../base/bytes.ts';
+import { BYTES_EMPTY, type ByteString, bytesOf } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import { mapFor, type TextMap } from '../base/sharded-map.ts';
 import type { SortedList } from '../base/sorted-list.ts';
@@ -41,10 +41,12 @@ import type { RowKey } from './key.ts';
 import type { NameSet } from './layout.ts';
 import { type IsAlive, indexBytesOf, Layout } from './layout.ts';
 import {
+  ANCHOR_NAME,
   DELETED_NAME,
   EXPIRY_NAME,
   expiryValue,
   isSeriesName,
+  KIND_CHUNKED,
   KIND_SORTED_SET,
   kindOfName,
   letterOf,
@@ -207,6 +209,7 @@ export class Collection {
     this.#offsetMs = offsetMs;
     const series = seriesIn(siblings, kind);
     this.#layout = this.isCollection ? new Layout(limits, kind, siblings, series) : new Layout(limits, 0);
+    this.#layout.isAnchored = kind === KIND_CHUNKED;
     this.#limits = series.size === 0 ? '' : deletionFingerprintOf(set);
     const visible = this.#layout.head.entries.length;
     this.#isAllVisible = series.size === 0 && set.register === undefined && set.siblings.length === visible;
@@ -700,7 +703,9 @@ export class Collection {
     const changed = changedIn(head);
     const isAllKept = this.#isAllVisible && this.isCollection && !this.#isWholeKeyChange;
     const keeps = isAllKept ? keepsAllBut(letterOf(this.#kind), originals) : this.#keepPredicate(changed);
-    const metadata = [...this.#digests(seen, event), ...this.#markers(seen, event)];
+    // Any node may change the expiry of a chunked string, but only the writer of its chunks knows their digest.
+    const digests = this.#kind === KIND_CHUNKED && written.length === 0 ? [] : this.#digests(seen, event);
+    const metadata = [...digests, ...this.#markers(seen, event)];
     const next = inHead.map((entry) => this.#sibling(entry, event));
     let keepsInHead = keeps;
     if (metadata.length > 0) {
@@ -713,6 +718,7 @@ export class Collection {
     this.isBehind =
       current !== seen && current.siblings.some((sibling) => !covers(seen.vector, sibling.event));
     layout.recordWrite(head, inHead, changed);
+    layout.isAnchored = this.#kind === KIND_CHUNKED;
     if (!this.isCollection) this.#layout = new Layout(this.#partLimits, 0);
     this.#countHead();
     this.#endWrite();
@@ -785,6 +791,7 @@ export class Collection {
     return ({ name = '' }) => {
       if (name === EXPIRY_NAME) return !isWholeKeyChange;
       if (name === DELETED_NAME) return true;
+      if (name === ANCHOR_NAME) return layout.isAnchored;
       const own = name.slice(1);
       if (isSeriesName(name)) return name[0] === letterOfSeries && parts?.series.has(own) === true;
       if (letter === '' || name[0] !== letter) return false;
@@ -836,7 +843,7 @@ export class Collection {
     return metadata;
   }
 
-  /** Returns the expiry and deletion markers that changed, as head row entries. */
+  /** Returns the markers that changed, as head row entries. */
   #markers(seen: RowVersions, event: WriteEvent): Sibling<SiblingValue>[] {
     const metadata: Sibling<SiblingValue>[] = [];
     // An existing expiry marker is always rewritten, because the latest one wins.
@@ -850,6 +857,8 @@ export class Collection {
       const lifetime = { expireAt: this.#expireAt, begunAt: this.#begunAt, offsetMs: this.#offsetMs };
       metadata.push(this.#metadataSibling(EXPIRY_NAME, expiryValue(lifetime), event));
     }
+    if (this.#kind === KIND_CHUNKED && !this.#layout.isAnchored)
+      metadata.push(this.#metadataSibling(ANCHOR_NAME, BYTES_EMPTY, event));
     const declared = seen.siblings.filter(({ name = '' }) => isSeriesName(name));
     this.abandonedSeries = noSeries;
     if (declared.length === 0) return metadata;

@@ -7,7 +7,15 @@
 
 import { type ByteString, byteString, readU48 } from '../base/bytes.ts';
 import type { HlcReading } from '../causality/hlc.ts';
-import { EXPIRY_NAME, expiryOf, isCollectionKind, LIFETIME_NONE, type Lifetime, letterOf } from './names.ts';
+import {
+  EXPIRY_NAME,
+  expiryOf,
+  isCollectionKind,
+  KIND_CHUNKED,
+  LIFETIME_NONE,
+  type Lifetime,
+  letterOf,
+} from './names.ts';
 import type { Entry, NamedValue, Part } from './part.ts';
 import { type Row, rowKind, type Timestamp, timestampTime } from './row.ts';
 import { COUNTER_BIT, NAMED_VALUE, namedValuesOf, ORIGIN_BIT, ORIGIN_BYTES } from './siblings.ts';
@@ -43,7 +51,7 @@ export class EncodedValues {
    */
   static of(row: Row, wall: number, flushedUpTo: Timestamp): EncodedValues | undefined {
     const kind = rowKind(row);
-    const reader = isCollectionKind(kind) ? namedValuesOf(row) : undefined;
+    const reader = isCollectionKind(kind) && kind !== KIND_CHUNKED ? namedValuesOf(row) : undefined;
     if (reader === undefined) return undefined;
     const flushedAt = timestampTime(flushedUpTo);
     const letter = letterOf(kind).charCodeAt(0);

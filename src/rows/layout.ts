@@ -118,6 +118,8 @@ export class Layout {
   isClosed = false;
   /** True if the parts do not match the head row's digests, and the missing ones may be on unreachable replicas. */
   mayLackParts = false;
+  /** True if the head row has the anchor of this layout's chunks (`ANCHOR_NAME`). */
+  isAnchored = false;
   /** True if a loaded row has disappeared, because its write to storage failed. */
   isLost = false;
   /**

@@ -13,6 +13,8 @@ export const KIND_SET = 17;
 export const KIND_SORTED_SET = 18;
 export const KIND_LIST = 19;
 export const KIND_STREAM = 20;
+/** A string in chunks (`chunked-string.ts`). */
+export const KIND_CHUNKED = 21;
 /** The pseudo-kind of markers, which describe the whole collection. */
 const kindMarker = 15;
 
@@ -22,12 +24,15 @@ const letters: ReadonlyMap<number, string> = new Map([
   [KIND_SORTED_SET, 'z'],
   [KIND_LIST, 'l'],
   [KIND_STREAM, 'x'],
+  [KIND_CHUNKED, 'b'],
 ]);
 
 /** The name of the marker that holds the collection's expiry. */
 export const EXPIRY_NAME: ByteString = 't';
 /** The name of the marker that records which values in the parts were deleted (`parts.ts`). */
 export const DELETED_NAME: ByteString = 'd';
+/** The name of the marker that is written once, when a string becomes chunked. Without it, the chunks are dead. */
+export const ANCHOR_NAME: ByteString = 'a';
 /** The name of a string that is a counter (`counter.ts`). */
 export const COUNTER_NAME: ByteString = 'c';
 
@@ -38,6 +43,7 @@ const kinds: ReadonlyMap<string, number> = new Map([
   ]),
   [EXPIRY_NAME, kindMarker],
   [DELETED_NAME, kindMarker],
+  [ANCHOR_NAME, kindMarker],
 ]);
 
 /** The same, indexed by character code, because it is consulted for every value read. */
@@ -48,7 +54,7 @@ const kindsByCode = Uint8Array.from(
 
 /** Returns true if the name is that of a marker rather than a value. */
 export function isMarkerName(name: ByteString | undefined): boolean {
-  return name === EXPIRY_NAME || name === DELETED_NAME;
+  return name === EXPIRY_NAME || name === DELETED_NAME || name === ANCHOR_NAME;
 }
 
 export function isCollectionKind(kind: number): boolean {

@@ -38,6 +38,8 @@ export interface PartLimits {
    */
   readonly objectBytes?: number;
   readonly partBytes: number;
+  /** A longer string is chunked when it is changed in place (`chunked-string.ts`). If omitted, none is. */
+  readonly stringBytes?: number;
   /**
    * Larger collections are also cached by a standby replica, because loading them takes more than a few
    * milliseconds.
@@ -61,6 +63,7 @@ export const PART_LIMITS: PartLimits = {
   headBytes: 4096,
   objectBytes: 16 * 1024,
   partBytes: 4096,
+  stringBytes: 16 * 1024,
   standbyBytes: 256 * 1024,
 };
 

@@ -48,10 +48,12 @@ import { type CounterWrite, hasBaseFrom, joinCounters } from './counter.ts';
 import { isEvictionTombstone } from './eviction-tombstone.ts';
 import type { RowKey } from './key.ts';
 import {
+  ANCHOR_NAME,
   COUNTER_NAME,
   EXPIRY_NAME,
   expiryOf,
   isMarkerName,
+  KIND_CHUNKED,
   kindOfName,
   LIFETIME_NONE,
   type Lifetime,
@@ -131,10 +133,10 @@ export function isSiblingsRow(row: Row): boolean {
   return rowKind(row) >= KIND_SIBLINGS;
 }
 
-/** Returns the kind that readers see: unnamed siblings are strings. */
+/** Returns the kind that readers see: unnamed siblings and chunks are strings. */
 export function visibleKind(row: Row): number {
   const kind = rowKind(row);
-  return kind === KIND_SIBLINGS || kind === KIND_SIBLINGS_DEAD ? KIND_STRING : kind;
+  return kind === KIND_SIBLINGS || kind === KIND_SIBLINGS_DEAD || kind === KIND_CHUNKED ? KIND_STRING : kind;
 }
 
 /** Returns true if the timestamp is derived from a version set, in which case its order is meaningless. */
@@ -421,7 +423,7 @@ export function rowOfVersions(rowKey: RowKey, set: RowVersions): Row | undefined
       writeVersion(payload, value);
     }
   }
-  const visible = withJoinedCounter(set, TIMESTAMP_NONE);
+  const visible = withJoinedCounter(withoutLooseChunks(set, 0, TIMESTAMP_NONE), TIMESTAMP_NONE);
   const newest = newestOf(visible);
   const kind = newest === undefined ? KIND_SIBLINGS_DEAD : kindOfName(newest.name);
   const body: RowBody = {
@@ -719,6 +721,23 @@ function isFlushed(event: WriteEvent, flushedUpTo: Timestamp): boolean {
   );
 }
 
+/**
+ * Hides a chunked string whose anchor is gone. A concurrent SET, DEL or flush removes the chunks that were written before it,
+ * but not later ones, which alone would be fragments of a string. It also removes the anchor, which is as old as the oldest chunk.
+ */
+function withoutLooseChunks(set: RowVersions, wall: number, flushedUpTo: Timestamp): RowVersions {
+  if (!set.siblings.some(isOfChunks)) return set;
+  const { begunAt } = lifetimeAt(set.siblings, wall, flushedUpTo);
+  const isAnchor = ({ name, event }: Sibling<SiblingValue>): boolean =>
+    name === ANCHOR_NAME && event.time >= begunAt && !isFlushed(event, flushedUpTo);
+  if (set.siblings.some(isAnchor)) return set;
+  return { ...set, siblings: set.siblings.filter((sibling) => !isOfChunks(sibling)) };
+}
+
+function isOfChunks({ name }: Sibling<SiblingValue>): boolean {
+  return kindOfName(name) === KIND_CHUNKED;
+}
+
 /** If the string is a counter, replaces its concurrent values and the register by the plain value that they make. */
 function withJoinedCounter(set: RowVersions, flushedUpTo: Timestamp): RowVersions {
   const isCounter = ({ name }: Sibling<SiblingValue>): boolean => name === COUNTER_NAME;
@@ -763,7 +782,7 @@ function afterEviction(
 
 /** Returns what a reader sees of a version set: the values that are neither expired nor flushed. */
 export function liveSet(set: RowVersions, wall: number, flushedUpTo: Timestamp): LiveSet {
-  const { siblings, register } = withJoinedCounter(set, flushedUpTo);
+  const { siblings, register } = withJoinedCounter(withoutLooseChunks(set, wall, flushedUpTo), flushedUpTo);
   const { declared, isOver, begunAt } = lifetimeAt(siblings, wall, flushedUpTo);
   const isAlive = isAliveSince(begunAt, wall, flushedUpTo);
   const live = siblings.filter(isAlive);

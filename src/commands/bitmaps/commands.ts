@@ -4,23 +4,23 @@
  */
 
 import { BYTES_EMPTY, byteString } from '../../base/bytes.ts';
+import type { Steps } from '../../base/steps.ts';
+import { runToEnd } from '../../base/steps.ts';
 import type { ValuesView } from '../../node/api/api.ts';
 import { parseSafeInteger } from '../../resp/number.ts';
 import type { RespValue } from '../../resp/value.ts';
+import type { StringBytes } from '../../rows/chunked-string.ts';
+import { ChunkedString, STRING_STEP_BYTES } from '../../rows/chunked-string.ts';
 import { BODY_TOMBSTONE, KIND_STRING, type Row, rowKind, rowValue } from '../../rows/row.ts';
 import { clampedIntegerOf, integerOf, isWord, refuse, syntaxError } from '../arguments.ts';
+import { replyAfterSteps } from '../collections/long-commands.ts';
 import { errorReply, replyOrRefusal } from '../error-replies.ts';
-import {
-  ERROR_WRONG_TYPE,
-  gather,
-  type KeyRequest,
-  readString,
-  writeKeyIf,
-} from '../execution/node-requests.ts';
-import { changeString, currentString, emit, updating } from '../execution/updates.ts';
+import { ERROR_WRONG_TYPE, gather, type KeyRequest, writeKeyIf } from '../execution/node-requests.ts';
+import { emit, updating } from '../execution/updates.ts';
+import { changeRanges, readRanges, STRING_EMPTY } from '../strings/ranges.ts';
 import type { Call, HandlerTable } from '../table/command.ts';
 import { executeUpdate } from '../transactions/send.ts';
-import { applyOperation, bitAt, type FieldOperation, lengthNeeded } from './fields.ts';
+import { applyToString, bitAt, type FieldOperation, lengthNeeded } from './fields.ts';
 import { applyBitOperation, checkOperation, withoutDuplicates } from './operations.ts';
 
 const errorOffset = errorReply('ERR bit offset is not an integer or out of range');
@@ -52,14 +52,9 @@ function writeFields(
   view: ValuesView,
   operations: readonly FieldOperation[],
 ): readonly (bigint | null)[] {
-  const current = currentString(call, view);
-  const old = current?.value ?? BYTES_EMPTY;
-  // Allocate once for all operations. The result may be 512 MiB, which the pair limit then rejects; zeroed
-  // pages cost nothing until they are copied.
-  const value = new Uint8Array(Math.max(old.length, lengthNeeded(operations)));
-  value.set(old);
-  const results = operations.map((operation) => applyOperation(value, operation));
-  changeString(call, view, current, value);
+  const results = changeRanges(call, view, lengthNeeded(operations), (string) =>
+    operations.map((operation) => applyToString(string, operation)),
+  );
   if (operations.some((operation, at) => isWrite(operation) && results[at] !== null)) emit(call, 'setbit');
   return results;
 }
@@ -74,7 +69,8 @@ function setbit(call: Call, view: ValuesView): RespValue {
 
 function getbit(call: Call): void {
   const at = offsetOf(call.args[2]!);
-  readString(call, (value) => call.reply(bitAt(value ?? BYTES_EMPTY, at)));
+  const byte = Math.floor(at / 8);
+  readRanges(call, (string = STRING_EMPTY) => call.reply(bitAt(string.read(byte, byte + 1), at % 8)));
 }
 
 /**
@@ -120,11 +116,60 @@ function replyForRange(
   call: Call,
   parseRange: (args: readonly Uint8Array[]) => RangeArguments,
   none: number,
-  count: (value: Uint8Array, part: RangeArguments) => number,
+  count: (string: StringBytes, part: RangeArguments) => Steps<number>,
 ): void {
-  readString(call, (value) => {
-    call.reply(value === undefined ? none : replyOrRefusal(() => count(value, parseRange(call.args))));
+  function* counted(string: StringBytes): Steps<number> {
+    return yield* count(string, parseRange(call.args));
+  }
+  readRanges(call, (string) => {
+    if (string === undefined) call.reply(none);
+    else if (string instanceof ChunkedString) replyAfterSteps(call, counted(string));
+    else call.reply(replyOrRefusal(() => runToEnd(counted(string))));
   });
+}
+
+/** A piece of a string, and a half-open range of its bits. */
+interface Piece {
+  readonly bytes: Uint8Array;
+  /** The position of its first bit in the string. */
+  readonly base: number;
+  readonly from: number;
+  readonly to: number;
+}
+
+/** Reads the pieces that cover a half-open range of bits, as they are needed. Each is the work of at most one step. */
+function* piecesOf(string: StringBytes, from: number, to: number): Generator<Piece> {
+  const end = Math.ceil(to / 8);
+  // The pieces start small, because BITPOS often stops in the first.
+  let size = 1024;
+  for (let at = Math.floor(from / 8); at < end; size = Math.min(2 * size, STRING_STEP_BYTES)) {
+    const bytes = string.read(at, Math.min(at + size, end));
+    const base = at * 8;
+    yield { bytes, base, from: Math.max(from - base, 0), to: Math.min(to - base, bytes.length * 8) };
+    at += size;
+  }
+}
+
+function countOnes({ bytes, from, to }: Piece): number {
+  let count = 0;
+  let at = from;
+  while (at < to) {
+    if (at % 8 === 0 && to - at >= 8) {
+      count += ones[bytes[at / 8]!]!;
+      at += 8;
+    } else count += bitAt(bytes, at++);
+  }
+  return count;
+}
+
+/** Returns the position in the string of the piece's first bit with this value, if any. */
+function findBit({ bytes, base, from, to }: Piece, bit: number): number | undefined {
+  const skipped = bit === 0 ? 0xff : 0;
+  let at = from;
+  while (at < to && bitAt(bytes, at) !== bit) {
+    at += at % 8 === 0 && to - at >= 8 && bytes[at / 8] === skipped ? 8 : 1;
+  }
+  return at < to ? base + at : undefined;
 }
 
 function parseBitcountRange(args: readonly Uint8Array[]): RangeArguments {
@@ -134,16 +179,13 @@ function parseBitcountRange(args: readonly Uint8Array[]): RangeArguments {
 }
 
 function bitcount(call: Call): void {
-  replyForRange(call, parseBitcountRange, 0, (value, { start, end, isBits }) => {
+  replyForRange(call, parseBitcountRange, 0, function* (value, { start, end, isBits }) {
     const isBackwards = start < 0 && end < 0 && start > end;
     const [from, to] = isBackwards ? [0, 0] : rangeOf(value.length, start, end, isBits);
     let count = 0;
-    let at = from;
-    while (at < to) {
-      if (at % 8 === 0 && to - at >= 8) {
-        count += ones[value[at / 8]!]!;
-        at += 8;
-      } else count += bitAt(value, at++);
+    for (const piece of piecesOf(value, from, to)) {
+      if (piece.base > from) yield;
+      count += countOnes(piece);
     }
     return count;
   });
@@ -162,15 +204,14 @@ function bitpos(call: Call): void {
   if (parseSafeInteger(args[2]!) === undefined) clampedIntegerOf(args[2]!);
   if (wanted !== '0' && wanted !== '1') refuse(errorBitArgument);
   const bit = Number(wanted);
-  replyForRange(call, parseBitposRange, bit === 0 ? 0 : -1, (value, { start, end, isBits }) => {
+  replyForRange(call, parseBitposRange, bit === 0 ? 0 : -1, function* (value, { start, end, isBits }) {
     const [from, to] = rangeOf(value.length, start, end, isBits);
-    const skipped = bit === 0 ? 0xff : 0;
-    let at = from;
-    while (at < to && bitAt(value, at) !== bit) {
-      at += at % 8 === 0 && to - at >= 8 && value[at / 8] === skipped ? 8 : 1;
+    for (const piece of piecesOf(value, from, to)) {
+      if (piece.base > from) yield;
+      const found = findBit(piece, bit);
+      if (found !== undefined) return found;
     }
     // The string counts as padded with zeros, unless the client gave an end.
-    if (at < to) return at;
     return bit === 0 && args[4] === undefined && from < to ? value.length * 8 : -1;
   });
 }
@@ -237,8 +278,8 @@ function transactionFunctionsOf(args: readonly Uint8Array[], isReadOnly: boolean
 }
 
 function readFields(call: Call, operations: readonly FieldOperation[]): void {
-  readString(call, (value = BYTES_EMPTY) =>
-    call.reply(operations.map((operation) => applyOperation(value, operation))),
+  readRanges(call, (string = STRING_EMPTY) =>
+    call.reply(operations.map((operation) => applyToString(string, operation))),
   );
 }
 

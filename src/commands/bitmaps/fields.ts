@@ -1,5 +1,7 @@
 /** Reads and writes the bit fields of a string. Bit 0 is the most significant bit of the first byte. */
 
+import type { StringBytes } from '../../rows/chunked-string.ts';
+
 /** One operation of BITFIELD. */
 export interface FieldOperation {
   readonly name: 'GET' | 'SET' | 'INCRBY';
@@ -46,11 +48,21 @@ export function lengthNeeded(operations: readonly FieldOperation[]): number {
   return length;
 }
 
+/** Like `applyOperation`. It reads and writes only the bytes of the field. */
+export function applyToString(string: StringBytes, operation: FieldOperation): bigint | null {
+  const { name, type, at } = operation;
+  const from = Math.floor(at / 8);
+  const bytes = new Uint8Array(string.read(from, Math.ceil((at + Number(type.slice(1))) / 8)));
+  const result = applyOperation(bytes, { ...operation, at: at % 8 });
+  if (name !== 'GET') string.write(from, bytes);
+  return result;
+}
+
 /**
  * Executes an operation in place, and returns its result, or null if it overflowed in mode `FAIL`.
  * @param bytes at least `lengthNeeded` long
  */
-export function applyOperation(
+function applyOperation(
   bytes: Uint8Array,
   { name, type, at, operand, overflowMode }: FieldOperation,
 ): bigint | null {

@@ -17,6 +17,7 @@ import { LARGE_BYTES, type ReadOptions } from '../../node/api/large-values.ts';
 import { MajorityDownError } from '../../node/api/majority-down.ts';
 import { ErrorReply, type RespValue } from '../../resp/value.ts';
 import { slotOf } from '../../ring/slots.ts';
+import { withoutValue } from '../session/option-variants.ts';
 import { GET_VALUES_TRANSACTION, GET_VALUES_VERSION } from '../strings/get-values.ts';
 import type { Call, Handler } from '../table/command.ts';
 import { sendTransaction } from '../transactions/send.ts';
@@ -56,7 +57,8 @@ export function readSnapshot(call: Call, byKey: Handler): void {
   else {
     // A transaction does not report expiry times, and a client that caches the values must be notified when
     // they expire.
-    if (call.session.tracking !== undefined) for (const key of keys) node.read(key, silent(call), () => {});
+    if (call.session.tracking !== undefined)
+      for (const key of keys) node.read(key, withoutValue(silent(call)), () => {});
     if (isUsualMget(call)) sendMget(call, byKey);
     else sendAsCommand(call, byKey);
   }

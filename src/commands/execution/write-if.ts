@@ -76,7 +76,7 @@ function writeInView(
   const isDelete = body.kind === KIND_TOMBSTONE;
   let holds: boolean;
   try {
-    const exists = view.get(key) !== undefined;
+    const exists = view.peek(key) !== undefined;
     // Another replica may hold a key that is absent here.
     if (isDelete && !exists) view.put(key, BODY_DELETE_UNSEEN, false);
     if (typeof condition !== 'string') holds = isUnchanged(view, key, condition);

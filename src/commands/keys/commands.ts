@@ -9,6 +9,7 @@ import { type ExpireUnit, expireAtOf, refuse } from '../arguments.ts';
 import { errorReply } from '../error-replies.ts';
 import { gather, readRow, untouched, writeKeyIf } from '../execution/node-requests.ts';
 import { emit, updating } from '../execution/updates.ts';
+import { withoutValue } from '../session/option-variants.ts';
 import type { Call, Handler, HandlerTable } from '../table/command.ts';
 import { kindName } from './type-names.ts';
 
@@ -32,7 +33,7 @@ function del(call: Call): void {
 }
 
 const deleteOne = updating((call, view) => {
-  const exists = view.get(call.key) !== undefined;
+  const exists = view.peek(call.key) !== undefined;
   // Another replica may hold a key that is absent here.
   view.put(call.key, exists ? BODY_TOMBSTONE : BODY_DELETE_UNSEEN, false);
   if (exists) emit(call, 'del');
@@ -46,7 +47,7 @@ function exists(call: Call, options: RequestOptions): void {
     call.keys,
     // Do not retain the rows: together they could exceed the available memory.
     (key: ByteString, _, done) =>
-      call.data.read(key, options, (error, row) => done(error, row !== undefined)),
+      call.data.read(key, withoutValue(options), (error, row) => done(error, row !== undefined)),
     (results) => {
       const found = results.filter((isPresent) => isPresent).length;
       call.context.statistics.keyspaceHits += found;
@@ -61,7 +62,7 @@ function type(call: Call): void {
   readRow(
     call,
     (row) => call.reply(row === undefined ? typeNone : new SimpleString(kindName(rowKind(row)))),
-    untouched(call),
+    withoutValue(untouched(call)),
   );
 }
 
@@ -87,7 +88,7 @@ function expire(unit: ExpireUnit): Handler {
     const conditions = conditionsOf(call);
     const expireAt = expireAtOf(command.fullName, args[2]!, unit, data.wall());
     const isPast = expireAt <= data.wall();
-    const current = view.get(key);
+    const current = view.peek(key);
     if (current === undefined) {
       if (isPast && conditions.size === 0) view.put(key, BODY_DELETE_UNSEEN, false);
       return 0;
@@ -103,7 +104,7 @@ function expire(unit: ExpireUnit): Handler {
 }
 
 function persist(call: Call, view: ValuesView): RespValue {
-  const current = view.get(call.key);
+  const current = view.peek(call.key);
   if (current === undefined || current.expireAt === 0) return 0;
   view.put(call.key, { ...current, expireAt: 0 }, false);
   emit(call, 'persist');
@@ -119,7 +120,7 @@ function expiry(call: Call, render: (expireAt: number) => number): void {
       else if (rowExpireAt(row) === 0) call.reply(-1);
       else call.reply(render(rowExpireAt(row)));
     },
-    untouched(call),
+    withoutValue(untouched(call)),
   );
 }
 

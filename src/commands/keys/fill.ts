@@ -29,7 +29,7 @@ export const FILL: TransactionFunction = {
   keysOf: ([key]) => [byteString(key!)],
   *run(view, [key, options, content]) {
     const name = byteString(key!);
-    const before = view.get(name);
+    const before = view.peek(name);
     if (before !== undefined && options!.length > 0) return null;
     if (before !== undefined) view.put(name, BODY_TOMBSTONE, true);
     yield* deserializeInto(view.collection(name), content!);

@@ -7,6 +7,7 @@ import { ROW_HEADER_BYTES, type Row } from '../../rows/row.ts';
 import { clampedIntegerOf, isWord, syntaxError } from '../arguments.ts';
 import { errorReply } from '../error-replies.ts';
 import { readContent, readRow, untouched } from '../execution/node-requests.ts';
+import { withoutValue } from '../session/option-variants.ts';
 import type { Call, HandlerTable } from '../table/command.ts';
 import { executeBatch } from '../transactions/send.ts';
 import { encodingOf } from './encodings.ts';
@@ -34,7 +35,7 @@ function replyWithAccess(call: Call, render: (access: KeyAccess) => RespValue): 
         call.guarded((access) => call.reply(render(access))),
       );
   };
-  readRow(call, onRow, untouched(call));
+  readRow(call, onRow, withoutValue(untouched(call)));
 }
 
 /**
@@ -62,7 +63,7 @@ function memoryUsage(call: Call): void {
 export const OBJECT_HANDLERS: HandlerTable = {
   'object|encoding': (call) => describe(call, encodingOf),
   'object|refcount': (call) =>
-    readRow(call, (row) => call.reply(row === undefined ? null : 1), untouched(call)),
+    readRow(call, (row) => call.reply(row === undefined ? null : 1), withoutValue(untouched(call))),
   'object|freq': (call) => replyWithAccess(call, ({ frequency }) => frequency ?? errorNoFrequency),
   'object|idletime': (call) => replyWithAccess(call, ({ idleMs }) => Math.floor(idleMs / 1000)),
   'memory|usage': memoryUsage,

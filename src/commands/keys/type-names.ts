@@ -1,10 +1,18 @@
 /** The Redis type name of each row kind. */
 
-import { KIND_HASH, KIND_LIST, KIND_SET, KIND_SORTED_SET, KIND_STREAM } from '../../rows/names.ts';
+import {
+  KIND_CHUNKED,
+  KIND_HASH,
+  KIND_LIST,
+  KIND_SET,
+  KIND_SORTED_SET,
+  KIND_STREAM,
+} from '../../rows/names.ts';
 import { KIND_STRING } from '../../rows/row.ts';
 
 const names: ReadonlyMap<number, string> = new Map([
   [KIND_STRING, 'string'],
+  [KIND_CHUNKED, 'string'],
   [KIND_HASH, 'hash'],
   [KIND_SET, 'set'],
   [KIND_SORTED_SET, 'zset'],

@@ -9,6 +9,7 @@ import { DATABASE_COUNT, databasePrefix } from '../../ring/databases.ts';
 import { clampedIntegerOf, refuse } from '../arguments.ts';
 import { ERROR_DB_INDEX } from '../error-replies.ts';
 import { gather } from '../execution/node-requests.ts';
+import { withoutValue } from '../session/option-variants.ts';
 import type { Call, HandlerTable } from '../table/command.ts';
 
 function databaseArgument({ args }: Call): number {
@@ -32,7 +33,9 @@ function exists(call: Call): void {
     call,
     storedKeys(call),
     (key, _, done) =>
-      call.node.read(key, call.requestOptions, (error, row) => done(error, row === undefined ? 0 : 1)),
+      call.node.read(key, withoutValue(call.requestOptions), (error, row) =>
+        done(error, row === undefined ? 0 : 1),
+      ),
     (found) => call.reply(found),
   );
 }

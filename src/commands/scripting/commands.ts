@@ -60,7 +60,7 @@ function keyProbe(call: Call, inputs: FixedInputs, use: (key: ByteString) => voi
     throw new KeyNotLoaded();
   };
   return {
-    view: { get: found, versions: found, put: found },
+    view: { get: found, peek: found, chunks: found, chunksToChange: found, versions: found, put: found },
     keyspace: call.data.keyspace ?? {
       requests: call.node,
       memo: new Map(),

@@ -9,6 +9,7 @@ import { type NodeApi, REQUEST_DEFAULTS, type ScanDone } from '../../node/api/ap
 import { databaseSlot } from '../../ring/databases.ts';
 import { POSITIONS_PER_SLOT, SLOT_COUNT } from '../../ring/slots.ts';
 import { rowExpireAt } from '../../rows/row.ts';
+import { withoutValue } from '../session/option-variants.ts';
 import type { ServerContext } from './server-context.ts';
 
 /** The parts of the command context that counting needs. */
@@ -78,7 +79,7 @@ function readAll(
     });
   if (left === 0) end();
   for (const key of sample) {
-    node.read(key, REQUEST_DEFAULTS, (_, row) => {
+    node.read(key, withoutValue(REQUEST_DEFAULTS), (_, row) => {
       if (row !== undefined) {
         const expireAt = rowExpireAt(row);
         seen++;

@@ -17,3 +17,6 @@ export function variantWith(fields: ReadOptions): OptionVariant {
     return variant;
   };
 }
+
+/** Returns the options for a read that needs no value of a chunked string. */
+export const withoutValue: OptionVariant = variantWith({ isValueUnused: true });

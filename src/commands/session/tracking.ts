@@ -14,6 +14,7 @@ import { PushReply, type RespValue } from '../../resp/value.ts';
 import { keyInDatabase } from '../../ring/databases.ts';
 import { KIND_STRING, rowKind, rowValue } from '../../rows/row.ts';
 import type { Account } from '../../users/account.ts';
+import { withoutValue } from './option-variants.ts';
 import { OwnWrites, type TrackedCall } from './own-writes.ts';
 import type { QueuedCommands } from './queued-commands.ts';
 import { RecentReads } from './recent-reads.ts';
@@ -106,7 +107,7 @@ export class Tracking implements CachingClient {
     const node = this.#node;
     for (const key of keys) {
       this.#track(key);
-      node.read(key, options, (error) => {
+      node.read(key, withoutValue(options), (error) => {
         if (error !== undefined) this.invalidate(key);
       });
     }

@@ -7,6 +7,7 @@ import { BYTES_EMPTY, type ByteString } from '../../base/bytes.ts';
 import type { RequestOptions, ValuesView } from '../../node/api/api.ts';
 import { parseSafeInteger } from '../../resp/number.ts';
 import { OK, type RespValue } from '../../resp/value.ts';
+import type { StringBytes } from '../../rows/chunked-string.ts';
 import {
   BODY_DELETE_UNSEEN,
   BODY_TOMBSTONE,
@@ -33,6 +34,7 @@ import type { Session } from '../session/session.ts';
 import type { Call, CommandContext, HandlerTable } from '../table/command.ts';
 import { executeUpdate } from '../transactions/send.ts';
 import { meetsCondition, type ValueCondition } from './conditions.ts';
+import { readRanges, STRING_EMPTY } from './ranges.ts';
 import { setOptionsOf } from './set-options.ts';
 
 function get(call: Call): void {
@@ -72,7 +74,7 @@ export function setFastPath(
 }
 
 function strlen(call: Call): void {
-  readString(call, (value) => call.reply(value === undefined ? 0 : value.length));
+  readRanges(call, (string) => call.reply(string?.length ?? 0));
 }
 
 function set(call: Call): void {
@@ -105,7 +107,7 @@ function setInView(
 ): RespValue {
   const { key, args, data } = call;
   const isGet = flags.includes('G');
-  const current = isGet || condition !== undefined ? currentString(call, view) : view.get(key);
+  const current = isGet || condition !== undefined ? currentString(call, view) : view.peek(key);
   const isSet =
     condition !== undefined
       ? meetsCondition(current?.value, condition)
@@ -188,7 +190,7 @@ function mget(call: Call): void {
     },
     replyValuesBytesMax(call),
   );
-  if (isSent) call.sent();
+  if (isSent) call.sent('sent-tentatively');
 }
 
 /** Returns the key-value pairs, with the last value for a duplicate key. Throws if a pair is too large. */
@@ -275,15 +277,15 @@ function undo(call: Call, keys: readonly ByteString[], pairs: ReadonlyMap<ByteSt
 function getrange(call: Call): void {
   const from = clampedIntegerOf(call.args[2]!);
   const to = clampedIntegerOf(call.args[3]!);
-  readString(call, (value) => call.reply(value === undefined ? BYTES_EMPTY : rangeOf(value, from, to)));
+  readRanges(call, (string = STRING_EMPTY) => call.reply(rangeOf(string, from, to)));
 }
 
 /** Returns the bytes in `[from, to]`. Negative indices count from the end. */
-function rangeOf(value: Uint8Array, from: number, to: number): Uint8Array {
+function rangeOf(value: StringBytes, from: number, to: number): Uint8Array {
   if (from < 0 && to < 0 && from > to) return BYTES_EMPTY;
   const start = Math.max(0, from < 0 ? from + value.length : from);
   const end = Math.min(value.length - 1, Math.max(0, to < 0 ? to + value.length : to));
-  return start > end || value.length === 0 ? BYTES_EMPTY : value.subarray(start, end + 1);
+  return start > end || value.length === 0 ? BYTES_EMPTY : value.read(start, end + 1);
 }
 
 export const STRINGS_HANDLERS: HandlerTable = {

@@ -10,6 +10,7 @@ import { changeString, currentString, emit, updating } from '../execution/update
 import type { Call, Handler, HandlerTable } from '../table/command.ts';
 import { incremented } from './integer.ts';
 import { addLongDoubles, formatLongDouble, LONG_DOUBLE_ZERO, parseLongDouble } from './long-double.ts';
+import { changeRanges, currentLength } from './ranges.ts';
 
 /** Redis' `proto-max-bulk-len`. */
 const stringBytesMax = 512 * 1024 * 1024;
@@ -18,37 +19,28 @@ const errorOffset = errorReply('ERR offset is out of range');
 const errorDecrement = errorReply('ERR decrement would overflow');
 const integerMin = -(2n ** 63n);
 
-/** Returns a copy of `old` with `patch` at `offset`, padded with zeros. */
-function patched(old: Uint8Array | undefined, offset: number, patch: Uint8Array): Uint8Array {
-  const value = new Uint8Array(Math.max(old?.length ?? 0, offset + patch.length));
-  if (old !== undefined) value.set(old);
-  value.set(patch, offset);
-  return value;
-}
-
 function append(call: Call, view: ValuesView): RespValue {
-  const current = currentString(call, view);
+  const before = currentLength(call, view);
   const added = call.args[2]!;
-  const length = current?.value.length ?? 0;
-  if (current === undefined) changeString(call, view, current, added);
-  else if (added.length > 0) changeString(call, view, current, patched(current.value, length, added));
+  const length = (before ?? 0) + added.length;
+  if (before === undefined) changeString(call, view, undefined, added);
+  else if (added.length > 0) changeRanges(call, view, length, (string) => string.write(before, added));
   emit(call, 'append');
-  return length + added.length;
+  return length;
 }
 
 function setrange(call: Call, view: ValuesView): RespValue {
   const offset = clampedIntegerOf(call.args[2]!);
   if (offset < 0) refuse(errorOffset);
   const patch = call.args[3]!;
-  const current = currentString(call, view);
-  if (patch.length === 0) return current?.value.length ?? 0;
+  const before = currentLength(call, view) ?? 0;
+  if (patch.length === 0) return before;
   if (offset + patch.length > stringBytesMax) return errorTooLong;
   // Reject before the value is allocated.
   checkPairBytes(call, call.key.length + offset + patch.length);
-  const value = patched(current?.value, offset, patch);
-  changeString(call, view, current, value);
+  changeRanges(call, view, offset + patch.length, (string) => string.write(offset, patch));
   emit(call, 'setrange');
-  return value.length;
+  return Math.max(before, offset + patch.length);
 }
 
 function incrementing(deltaOf: (call: Call) => number | bigint): Handler {

@@ -32,6 +32,7 @@ import {
 import { gather } from '../execution/node-requests.ts';
 import { decodeOutboxMessage, publishAll } from '../execution/outbox.ts';
 import { callerPermissionsOf, inlineSources } from '../scripting/commands.ts';
+import { withoutValue } from '../session/option-variants.ts';
 import type { QueuedCommand, QueuedCommands } from '../session/queued-commands.ts';
 import type { CommandSpec } from '../table/command.ts';
 import { Call, type CallRunner, type HandlerTable } from '../table/command.ts';
@@ -74,7 +75,7 @@ function watch(call: Call): void {
   gather<Versions | undefined>(
     call,
     keys,
-    (key, _, done) => call.data.readVersions(key, call.requestOptions, done),
+    (key, _, done) => call.data.readVersions(key, withoutValue(call.requestOptions), done),
     (seen) => {
       for (const [index, key] of keys.entries()) {
         // A key that is already watched keeps the state recorded by the first WATCH.

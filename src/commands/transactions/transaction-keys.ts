@@ -24,6 +24,7 @@ import type {
   WriteDone,
 } from '../../node/api/api.ts';
 import { EVENTS_NEW, eventClassOf } from '../../node/api/events.ts';
+import type { ChunkedString } from '../../rows/chunked-string.ts';
 import { KIND_TOMBSTONE, type RowBody, rowOfBody } from '../../rows/row.ts';
 import { checkBitfield } from '../bitmaps/increments.ts';
 import { KEY_EVENT, type OutboxMessage } from '../execution/outbox.ts';
@@ -125,7 +126,7 @@ export class TransactionKeys implements KeysApi, ValuesView {
   #isNew(key: ByteString, body: RowBody): boolean {
     if ((this.eventClasses & EVENTS_NEW) === 0 || body.kind === KIND_TOMBSTONE) return false;
     return (
-      this.#try(() => this.#view.isUnknown?.(key) !== true && this.#view.get(key) === undefined) === true
+      this.#try(() => this.#view.isUnknown?.(key) !== true && this.#view.peek(key) === undefined) === true
     );
   }
 
@@ -165,9 +166,33 @@ export class TransactionKeys implements KeysApi, ValuesView {
     }
   }
 
-  versions(key: ByteString): Versions {
+  peek(key: ByteString): RowBody | undefined {
     try {
-      return this.#view.versions(key);
+      return this.#view.peek(key);
+    } catch (error) {
+      throw this.#record(error);
+    }
+  }
+
+  chunks(key: ByteString): ChunkedString {
+    try {
+      return this.#view.chunks(key);
+    } catch (error) {
+      throw this.#record(error);
+    }
+  }
+
+  chunksToChange(key: ByteString, length: number): ChunkedString | undefined {
+    try {
+      return this.#view.chunksToChange(key, length);
+    } catch (error) {
+      throw this.#record(error);
+    }
+  }
+
+  versions(key: ByteString, isValueUnused?: boolean): Versions {
+    try {
+      return this.#view.versions(key, isValueUnused);
     } catch (error) {
       throw this.#record(error);
     }
@@ -181,15 +206,15 @@ export class TransactionKeys implements KeysApi, ValuesView {
     }
   }
 
-  read(key: ByteString, { isSilent }: RequestOptions, done: ReadDone): void {
-    const body = this.#try(() => this.#view.get(key));
+  read(key: ByteString, { isSilent, isValueUnused }: RequestOptions, done: ReadDone): void {
+    const body = this.#try(() => (isValueUnused === true ? this.#view.peek(key) : this.#view.get(key)));
     if (body === undefined && isSilent !== true) this.notifyKeyspaceEvent(key, 'keymiss');
     if (body instanceof CodedError) done(new CodedError(body.code, 'none', body.message), undefined);
     else done(undefined, body === undefined ? undefined : rowOfBody(body));
   }
 
-  readVersions(key: ByteString, _options: RequestOptions, done: VersionsDone): void {
-    const versions = this.#try(() => this.#view.versions(key));
+  readVersions(key: ByteString, { isValueUnused }: RequestOptions, done: VersionsDone): void {
+    const versions = this.#try(() => this.#view.versions(key, isValueUnused));
     if (versions instanceof CodedError) done(versions, undefined);
     else done(undefined, versions);
   }

@@ -14,6 +14,7 @@ import type { Policy } from '../../policy/policy.ts';
 import type { StorageStats } from '../../ports/storage.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { Table } from '../../ring/table.ts';
+import type { ChunkedString } from '../../rows/chunked-string.ts';
 import type { Collection } from '../../rows/collection.ts';
 import type { Row, RowBody } from '../../rows/row.ts';
 import type { Values } from '../../rows/values.ts';
@@ -57,6 +58,8 @@ export interface RequestOptions {
   readonly isSilent?: boolean;
   /** The read does not count as an access, for eviction and OBJECT IDLETIME. */
   readonly isUntouched?: boolean;
+  /** The read may answer with `KIND_CHUNKED` and no value, instead of fetching all chunks of a string. */
+  readonly isValueUnused?: boolean;
   /** The update cannot write. It is retried freely, and its errors have the outcome `none`. */
   readonly isReadOnly?: boolean;
   /**
@@ -172,11 +175,21 @@ export interface KeysView {
    * failed
    */
   get(key: ByteString): RowBody | undefined;
+  /** Like `get`, but a chunked string is not read: it has `KIND_CHUNKED` and no value, like a collection. */
+  peek(key: ByteString): RowBody | undefined;
+  /** Opens a key of `KIND_CHUNKED` for reading. @throws CodedError if chunks are missing */
+  chunks(key: ByteString): ChunkedString;
+  /**
+   * Opens a string or a missing key for a change in place, and pads it to `length` bytes. Returns undefined, and changes
+   * nothing, if the caller must `put` the whole value instead.
+   */
+  chunksToChange(key: ByteString, length: number): ChunkedString | undefined;
   /**
    * Returns all versions of a key. A value written in this batch has as its context a unique empty array,
    * which no reader has received and which stays the same until the value changes.
+   * @param isValueUnused see `RequestOptions`
    */
-  versions(key: ByteString): Versions;
+  versions(key: ByteString, isValueUnused?: boolean): Versions;
   /**
    * Writes or deletes a key.
    * @param isNew the body replaces the old value: if it has no expiry, it gets the policy's
@@ -214,7 +227,7 @@ export interface Keyspace {
 }
 
 /** The part of a view that commands on whole values use. */
-export type ValuesView = Pick<KeysView, 'get' | 'versions' | 'put'>;
+export type ValuesView = Pick<KeysView, 'get' | 'peek' | 'chunks' | 'chunksToChange' | 'versions' | 'put'>;
 
 /**
  * A transaction: an atomic read-modify-write of keys in one slot, or in several if `KeysView.mayCrossSlots`. It is a pure function that runs on the

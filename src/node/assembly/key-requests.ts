@@ -50,10 +50,9 @@ export class KeyRequests {
     }
     const callback = this.#events.wrapRead(key, options, done);
     const { requests } = this.#lanes.laneOf(key, options);
-    requests.reads.read(
+    requests.reads.readWhole(
       key,
       options,
-      false,
       this.#tracking.hasClients ? this.#tracking.wrapRead(key, callback) : callback,
     );
   }
@@ -65,7 +64,7 @@ export class KeyRequests {
     }
     const tracking = this.#tracking;
     const { requests } = this.#lanes.laneOf(key, options);
-    requests.reads.readVersions(
+    requests.reads.readWholeVersions(
       key,
       options,
       tracking.hasClients ? tracking.wrapVersionsRead(key, done) : done,

@@ -1,11 +1,14 @@
 /** The reads of one key. Each fetches the stored row, and answers with its value, its versions or its collection. */
 
 import type { ByteString } from '../../base/bytes.ts';
+import { bytesOf } from '../../base/bytes.ts';
+import { CodedError } from '../../base/errors.ts';
 import type { Policy } from '../../policy/policy.ts';
 import { Collection } from '../../rows/collection.ts';
 import { makeRowKey, rowKeyOf } from '../../rows/key.ts';
+import { KIND_CHUNKED } from '../../rows/names.ts';
 import type { Row } from '../../rows/row.ts';
-import { isRowLive, rowExpireAt } from '../../rows/row.ts';
+import { isRowLive, liveBody, rowExpireAt, rowKind } from '../../rows/row.ts';
 import { isSiblingsRow, lazyVersionsOfRow } from '../../rows/siblings.ts';
 import { valuesOfRow } from '../../rows/values.ts';
 import type { CollectionDone, ReadDone, RequestOptions, ValuesDone, VersionsDone } from '../api/api.ts';
@@ -18,6 +21,7 @@ import {
   FETCH_COLLECTION_NAME,
   fetchCollectionArguments,
 } from '../execution/transactions/fetch-collection.ts';
+import { FETCH_STRING_NAME } from '../execution/transactions/fetch-string.ts';
 import { visibleFlushMark, visibleVersions } from '../execution/transactions/visible-value.ts';
 import type { ForwardedOptions } from '../leaderless/forwarding/forwarded-options.ts';
 import type { LeaderlessReads } from '../leaderless/reads.ts';
@@ -25,6 +29,9 @@ import { rowBehindBarrier } from '../logged/origin/read-barriers.ts';
 import type { RequestLane } from './dependencies.ts';
 import type { PathChoice } from './path-choice.ts';
 import type { Updates } from './updates.ts';
+
+/** See `ReadOptions.isSmallOnly`. */
+const errorChunked = new CodedError('pair-too-large', 'none', 'the string is large');
 
 export class Reads {
   readonly #lane: RequestLane;
@@ -141,6 +148,42 @@ export class Reads {
       else answerWith(done, () => visibleVersions(this.#lane, rowKey, row, policy));
     };
     this.read(key, options, false, onRow, true);
+  }
+
+  /** See `NodeApi.read`. Unlike `read`, it fetches the value of a chunked string. */
+  readWhole(key: ByteString, options: ReadOptions, done: ReadDone): void {
+    this.read(key, options, false, (error, row) => {
+      if (row === undefined || rowKind(row) !== KIND_CHUNKED || options.isValueUnused === true)
+        done(error, row);
+      else if (options.isSmallOnly === true) done(errorChunked, undefined);
+      else this.#fetchString(key, options, done);
+    });
+  }
+
+  /**
+   * Like `readWhole`, for `readVersions`. The value of a chunked string may be newer than the context. A write that
+   * requires this context then fails, as it would if the key had changed just after the read.
+   */
+  readWholeVersions(key: ByteString, options: RequestOptions, done: VersionsDone): void {
+    this.readVersions(key, options, (error, read) => {
+      const head = read?.versions[0];
+      if (read === undefined || head?.kind !== KIND_CHUNKED || options.isValueUnused === true) {
+        done(error, read);
+        return;
+      }
+      this.#fetchString(key, options, (failure, row) => {
+        const body = liveBody(row, 0);
+        const versions = body === undefined ? [] : [{ ...body, time: head.time }];
+        done(failure, failure === undefined ? { versions, context: read.context } : undefined);
+      });
+    });
+  }
+
+  #fetchString(key: ByteString, options: RequestOptions, done: ReadDone): void {
+    const readOnly = { ...options, isReadOnly: true };
+    this.#updates.update(key, FETCH_STRING_NAME, [bytesOf(key)], readOnly, false, (error, row) =>
+      done(error, (row ?? undefined) as Row | undefined),
+    );
   }
 
   /** See `NodeApi.readCollection`. */

@@ -31,7 +31,7 @@ export const EVICT_KEY: TransactionFunction = {
     const mayBeString = flags![1] === 1;
     assert(view instanceof TransactionView, 'an internal transaction runs in an update batch');
     if (condition === 'expired') return view.clearExpiredCollection(key) ? 1 : 0;
-    const current = view.get(key);
+    const current = view.peek(key);
     if (current === undefined || (condition === 'volatile' && current.expireAt === 0)) return 0;
     if (current.kind === KIND_STRING && view.removeCounter(key)) return 1;
     if (current.kind === KIND_STRING && !mayBeString) return 0;

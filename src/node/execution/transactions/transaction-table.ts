@@ -8,11 +8,13 @@ import type { ExecutionLane } from '../dependencies.ts';
 import type { Operation } from '../operation.ts';
 import { EVICT_KEY, EVICT_KEY_NAME } from './evict-key.ts';
 import { FETCH_COLLECTION, FETCH_COLLECTION_NAME } from './fetch-collection.ts';
+import { FETCH_STRING, FETCH_STRING_NAME } from './fetch-string.ts';
 import type { Path } from './transaction.ts';
 import { Transaction } from './transaction.ts';
 
 const internalTransactions: ReadonlyMap<string, TransactionFunction> = new Map([
   [FETCH_COLLECTION_NAME, FETCH_COLLECTION],
+  [FETCH_STRING_NAME, FETCH_STRING],
   [EVICT_KEY_NAME, EVICT_KEY],
 ]);
 

@@ -21,11 +21,19 @@ import {
 import { reachableNodes, reachableOthers } from '../../../quorum/plan.ts';
 import type { Replica } from '../../../replica/replica.ts';
 import { isIdempotencyRecordKey } from '../../../ring/idempotency-record-keys.ts';
+import {
+  CHUNKED_STRINGS_VERSION,
+  ChunkedString,
+  isWorthChunking,
+  missingChunksError,
+} from '../../../rows/chunked-string.ts';
 import { Collection, type NameReader, type WriterMark } from '../../../rows/collection.ts';
 import { isEvictionTombstone } from '../../../rows/eviction-tombstone.ts';
 import { type RowKey, rowKeySlot } from '../../../rows/key.ts';
+import { isLoadMark } from '../../../rows/load-mark.ts';
 import { mergeRows } from '../../../rows/merge.ts';
-import { COUNTER_NAME, isCollectionKind } from '../../../rows/names.ts';
+import { COUNTER_NAME, isCollectionKind, KIND_CHUNKED } from '../../../rows/names.ts';
+import { PART_LIMITS } from '../../../rows/parts.ts';
 import {
   BODY_DELETE_UNSEEN,
   BODY_TOMBSTONE,
@@ -445,7 +453,52 @@ export class TransactionView implements KeysView {
     return collection;
   }
 
+  /**
+   * See `KeysView`. Parts that differ from the head row's digests may belong to different writes, so they are not read.
+   * This happens if the replicas that answered lack a part, or if a node that is not the leader has received a later one.
+   */
+  chunks(key: ByteString): ChunkedString {
+    const collection = this.collection(key);
+    const state = this.#state(key);
+    const flushedUpTo = this.#lane.replica.flushes.of(state.rowKey);
+    if (collection.hasParts && !collection.hasAll(state.versions, this.wall, flushedUpTo))
+      throw missingChunksError();
+    return new ChunkedString(collection);
+  }
+
+  chunksToChange(key: ByteString, length: number): ChunkedString | undefined {
+    const { parts = PART_LIMITS, pairBytesMax } = this.#lane.limits;
+    if (!isWorthChunking(length, parts) || key.length + length > pairBytesMax) return undefined;
+    // The changes of a collection may take half of `indexBytesMax`, and each chunk needs memory beside its bytes.
+    if (!this.#isOnlyWriterOfChunks(key) || 4 * length > (parts.indexBytesMax ?? Infinity)) return undefined;
+    const current = this.peek(key);
+    if (current?.kind === KIND_CHUNKED) return this.chunks(key).extendedTo(length);
+    if (current !== undefined && isLoadMark(current.expireAt)) return undefined;
+    if (current !== undefined) this.put(key, BODY_TOMBSTONE, false);
+    const collection = this.collection(key);
+    const chunks = ChunkedString.create(collection, current?.value ?? noBytes, length, parts);
+    if (current !== undefined) collection.expireAt = current.expireAt;
+    return chunks;
+  }
+
+  /**
+   * Returns true if this transaction may write chunks. Concurrent writers would merge chunk by chunk, into a string that
+   * neither wrote. So only a site's log or a single node writes them, and only if there is no other site.
+   */
+  #isOnlyWriterOfChunks(key: ByteString): boolean {
+    const { links, sites, topology } = this.#lane;
+    if (sites?.hasOthers === true || links.lowestVersion < CHUNKED_STRINGS_VERSION) return false;
+    if (isSiblingsPolicy(this.#policies.policyOf(key))) return false;
+    return this.#policies.isLogged || topology.members.length === 1;
+  }
+
   get(key: ByteString): RowBody | undefined {
+    const body = this.peek(key);
+    if (body?.kind !== KIND_CHUNKED) return body;
+    return { kind: KIND_STRING, value: this.chunks(key).whole(), expireAt: body.expireAt };
+  }
+
+  peek(key: ByteString): RowBody | undefined {
     const state = this.#knownState(key);
     const written = this.#writtenOf(state);
     if (written?.collection !== undefined) return bodyOf(written.collection);
@@ -455,13 +508,21 @@ export class TransactionView implements KeysView {
     return liveBody(visible, this.wall);
   }
 
-  versions(key: ByteString): Versions {
+  versions(key: ByteString, isValueUnused = false): Versions {
+    const stored = this.#storedVersions(key);
+    const [newest] = stored.versions;
+    if (isValueUnused || newest?.kind !== KIND_CHUNKED) return stored;
+    const value = this.chunks(key).whole();
+    return { versions: [{ ...newest, kind: KIND_STRING, value }], context: stored.context };
+  }
+
+  #storedVersions(key: ByteString): Versions {
     const state = this.#knownState(key);
     const written = this.#writtenOf(state);
     if (written === undefined || written.collection?.differsSince(0) === false)
       return visibleVersions(this.#lane, state.rowKey, state.row, state.policy);
     const { context } = written;
-    const body = this.get(key);
+    const body = this.peek(key);
     return { versions: body === undefined ? [] : [{ ...body, time: this.wall }], context };
   }
 
@@ -493,7 +554,7 @@ export class TransactionView implements KeysView {
       throw new CodedError('invalid', 'fail', message);
     }
     if (this.#putCollection(key, newBody)) return;
-    const isFresh = isNew || this.get(key) === undefined;
+    const isFresh = isNew || this.peek(key) === undefined;
     const body = isFresh ? withDefaultExpiry(newBody, this.#policies.policyOf(key), this.wall) : newBody;
     const counter = isSum || !isNew ? this.#counterOf(state, body, isSum) : undefined;
     this.#close(state);
@@ -509,6 +570,7 @@ export class TransactionView implements KeysView {
     const site = this.#sharingSite;
     if (site === undefined && (isSum || !this.#mayMissWrites(state))) return undefined;
     if (body.kind !== KIND_STRING || isSiblingsPolicy(state.policy)) return undefined;
+    if (state.row !== undefined && rowKind(state.row) === KIND_CHUNKED) return undefined;
     const written = this.#writtenOf(state);
     // The batch assigns the string, and later increments become part of that value.
     if (written !== undefined && written.counter === undefined) return undefined;
@@ -566,7 +628,7 @@ export class TransactionView implements KeysView {
    */
   #putCollection(key: ByteString, { kind, expireAt }: RowBody): boolean {
     if (kind !== KIND_TOMBSTONE && !isCollectionKind(kind)) return false;
-    const current = this.#state(key, true).isBlind ? undefined : this.get(key);
+    const current = this.#state(key, true).isBlind ? undefined : this.peek(key);
     if (current === undefined || !isCollectionKind(current.kind)) return false;
     const collection = this.#collection(key);
     if (kind === KIND_TOMBSTONE) collection.clear();

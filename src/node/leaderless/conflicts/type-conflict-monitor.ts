@@ -21,7 +21,7 @@ import {
   rowTime,
   type Timestamp,
 } from '../../../rows/row.ts';
-import { isSiblingsRow, liveSet, versionsOfRow } from '../../../rows/siblings.ts';
+import { isSiblingsRow, liveSet, versionsOfRow, visibleKind } from '../../../rows/siblings.ts';
 import type { NodeCounters } from '../../api/counters.ts';
 import type { NodeLimits, NodePorts } from '../../api/options.ts';
 import { prefixOf } from '../../execution/versions/sibling-monitor.ts';
@@ -62,6 +62,7 @@ export class TypeConflictMonitor implements TypeWatcher {
     const one = rowKind(current);
     const other = rowKind(row);
     if (one === other || !(isCollectionKind(one) || isCollectionKind(other)) || !isHeadKey(rowKey)) return;
+    if (visibleKind(current) === visibleKind(row)) return;
     const wall = this.#clock.wall();
     if (!isRowLive(current, wall) || !isRowLive(row, wall) || compareRowTimestamp(current, flushedUpTo) <= 0)
       return;

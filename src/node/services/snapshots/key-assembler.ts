@@ -7,10 +7,12 @@ import { CodedError } from '../../../base/errors.ts';
 import type { FlushMarks } from '../../../replica/flush-marks.ts';
 import { databaseOf, keyInDatabase } from '../../../ring/databases.ts';
 import { isIdempotencyRecordKey } from '../../../ring/idempotency-record-keys.ts';
+import { ChunkedString } from '../../../rows/chunked-string.ts';
 import { Collection } from '../../../rows/collection.ts';
 import { isHeadKey, type RowKey, rowKeySlot, rowKeyUserKey } from '../../../rows/key.ts';
 import type { IsAlive } from '../../../rows/layout.ts';
 import { isLoadMark } from '../../../rows/load-mark.ts';
+import { KIND_CHUNKED } from '../../../rows/names.ts';
 import { isAliveInPart } from '../../../rows/parts.ts';
 import { isRowLive, KIND_STRING, type Row, rowExpireAt, rowTime, rowValue } from '../../../rows/row.ts';
 import { isSiblingsRow, liveVersions, versionsOfRow } from '../../../rows/siblings.ts';
@@ -91,7 +93,7 @@ export class KeyAssembler {
     const { rowKey, collection } = this.#large!;
     if (!collection.open()) return;
     this.#large = undefined;
-    if (collection.size > 0) keys.push(keyOf(rowKey, collection, collection.expireAt));
+    if (collection.size > 0) keys.push(keyOfCollection(rowKey, collection));
   }
 
   /** Takes the next row, and adds its key to `keys` if it is live and complete. @throws CodedError */
@@ -127,8 +129,13 @@ export class KeyAssembler {
         collection: new SortedCollection(versions, this.#wall, flushedUpTo, this.#parts),
         isAlive: isAliveInPart(versions, this.#wall, flushedUpTo),
       };
-    } else if (collection.size > 0) keys.push(keyOf(rowKey, collection, collection.expireAt));
+    } else if (collection.size > 0) keys.push(keyOfCollection(rowKey, collection));
   }
+}
+
+function keyOfCollection(rowKey: RowKey, collection: Collection): SnapshotKey {
+  const content = collection.kind === KIND_CHUNKED ? new ChunkedString(collection).whole() : collection;
+  return keyOf(rowKey, content, collection.expireAt);
 }
 
 function keyOf(position: RowKey, content: SnapshotKey['content'], expireAt: number): SnapshotKey {
