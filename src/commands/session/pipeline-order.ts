@@ -152,6 +152,17 @@ export class PipelineOrder {
     return false;
   }
 
+  /** Like `isBeforeWrite`, for a read that is `sent-tentatively`. Only writes to its own key would wait for it. */
+  isBeforeWriteTo(read: Footprint, key: ByteString): boolean {
+    if (read.group === GROUP_NONE || this.hasLargeRows) return false;
+    const end = Math.min(this.#queue.length, this.#queueAt + lookaheadMax);
+    for (let at = this.#queueAt; at < end; at++) {
+      const { mode, keys } = this.#queue[at]!;
+      if (mode !== 'read' && keys.includes(key)) return true;
+    }
+    return false;
+  }
+
   /** Returns true if a read should `defer` a large row, so that a pipeline does not hold many of them in memory. */
   shouldDefer(read: Footprint): boolean {
     return read.stage === 'started' && read !== this.#active[0] && !this.isBeforeWrite(read);

@@ -34,11 +34,11 @@ import type { Session } from '../session/session.ts';
 import type { Call, CommandContext, HandlerTable } from '../table/command.ts';
 import { executeUpdate } from '../transactions/send.ts';
 import { meetsCondition, type ValueCondition } from './conditions.ts';
-import { readRanges, STRING_EMPTY } from './ranges.ts';
+import { readRanges, STRING_EMPTY, sendIfBeforeWrite } from './ranges.ts';
 import { setOptionsOf } from './set-options.ts';
 
 function get(call: Call): void {
-  readString(call, (value) => call.reply(value ?? null));
+  if (!sendIfBeforeWrite(call)) readString(call, (value) => call.reply(value ?? null));
 }
 
 /**

@@ -34,11 +34,11 @@ function valueAt({ args }: Call, keyIndex: number): Uint8Array {
 /** Returns 1, or 0 if one of the keys fails NX or XX. @param flags see `SetOptions` */
 function setAll(call: Call, view: ValuesView, flags: string, expireAt: number): number {
   const { keys, data } = call;
-  if (keys.some((key) => flags.includes(view.get(key) === undefined ? 'X' : 'N'))) return 0;
+  if (keys.some((key) => flags.includes(view.peek(key) === undefined ? 'X' : 'N'))) return 0;
   const keepsTtl = flags.includes('K');
   const isPast = expireAt !== 0 && expireAt <= data.wall();
   for (const [at, key] of keys.entries()) {
-    const current = view.get(key);
+    const current = view.peek(key);
     const body = {
       kind: KIND_STRING,
       value: valueAt(call, at),
