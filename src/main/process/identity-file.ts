@@ -33,7 +33,7 @@ import { VERSION } from '../version.ts';
  * before it writes anything of that kind. A directory with a later format is not opened.
  *
  * In format 1, rows are in a LevelDB database (`open-storage.ts` converts it). In format 4, the WAL may hold references
- * (`src/engine/wal-format.ts`).
+ * (`src/engine/wal-format.ts`), and strings may be chunked (`src/rows/chunked-string.ts`).
  */
 export const DATA_FORMAT = 4;
 

@@ -1,7 +1,8 @@
 /** Passes each row that changes in the local replica to the parts that watch rows. It runs for every write: avoid allocation. */
 
 import type { RowKey } from '../../rows/key.ts';
-import { isTombstone, type Row } from '../../rows/row.ts';
+import { KIND_CHUNKED } from '../../rows/names.ts';
+import { isTombstone, type Row, rowKind } from '../../rows/row.ts';
 import type { Jobs } from './jobs.ts';
 import type { Lanes } from './lanes.ts';
 import type { SharedParts } from './shared-parts.ts';
@@ -10,11 +11,14 @@ export class RowChanges {
   readonly #shared: SharedParts;
   readonly #lanes: Lanes;
   readonly #jobs: Jobs;
+  /** See `NodeOptions`. Cleared once it has been called. */
+  #onFirstChunks: (() => void) | undefined;
 
-  constructor(shared: SharedParts, lanes: Lanes, jobs: Jobs) {
+  constructor(shared: SharedParts, lanes: Lanes, jobs: Jobs, onFirstChunks: (() => void) | undefined) {
     this.#shared = shared;
     this.#lanes = lanes;
     this.#jobs = jobs;
+    this.#onFirstChunks = onFirstChunks;
   }
 
   /** @param row undefined if the row was removed from storage */
@@ -26,6 +30,10 @@ export class RowChanges {
     const isDeleted = row === undefined;
     if (isDeleted) shared.counters.rowsRemoved++;
     if (isDeleted || isTombstone(row)) clusterLane.accesses.forget(rowKey);
+    else if (rowKind(row) === KIND_CHUNKED) {
+      this.#onFirstChunks?.();
+      this.#onFirstChunks = undefined;
+    }
     jobs.repairMarks.rowChanged(rowKey, row);
     jobs.replacedValues.rowChanged(rowKey, row);
     lanes.scans.rowChanged(rowKey);
