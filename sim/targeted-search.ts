@@ -515,7 +515,16 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
   },
   {
     mutant: 'string-chunks-mixed',
-    bias: { ...DEFAULT_POLICY, ...LONG_OUTAGE, stress: 'large-strings', nodes: [3], ops: 20, faultKinds: ['isolate'], faults: [3, 6], leaderless: true },
+    bias: {
+      ...DEFAULT_POLICY,
+      ...LONG_OUTAGE,
+      stress: 'large-strings',
+      nodes: [3],
+      ops: 20,
+      faultKinds: ['isolate'],
+      faults: [3, 6],
+      leaderless: true,
+    },
   },
   { mutant: 'entries-retained-too-long', oracle: 'cost', bias: { ...DEFAULT_POLICY, faultFree: true } },
   { mutant: 'entries-stored-repeatedly', oracle: 'cost', bias: { ...DEFAULT_POLICY, faultFree: true } },
