@@ -284,6 +284,21 @@ function oursOf(client: FakeClient, args: readonly string[]): RespValue {
   return reply;
 }
 
+/** The commands with options that Redis 7.2 lacks. `newer-keywords.ts` compares their keywords with later servers. */
+const extendedSince72: ReadonlySet<string> = new Set([
+  'set',
+  'bitop',
+  'hscan',
+  'zscan',
+  'xadd',
+  'xtrim',
+  'xreadgroup',
+  'geosearch',
+  'geosearchstore',
+  'client|list',
+  'client|kill',
+]);
+
 describe('random commands get the replies of redis-server', { skip }, () => {
   let server: RedisServer;
   let redis: RedisClient;
@@ -318,7 +333,8 @@ describe('random commands get the replies of redis-server', { skip }, () => {
       compareField(fullName, showInfo(ours!), showInfo(theirs));
       compareField(`tips of ${fullName}`, tipsOf(ours!), tipsOf(theirs));
       if (clusterWide.has(fullName)) assert.doesNotMatch(show(ours!), /request_policy/);
-      compareField(`arguments of ${fullName}`, shapeOf(oursOf(client, docs) as MapReply), theirArguments);
+      if (!extendedSince72.has(fullName))
+        compareField(`arguments of ${fullName}`, shapeOf(oursOf(client, docs) as MapReply), theirArguments);
       compared++;
     }
     assert.deepEqual(differences, []);

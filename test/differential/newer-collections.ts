@@ -66,6 +66,14 @@ compareWithServer('redis-8', 'commands on hash fields', function* (prng, count) 
   }
 });
 
+compareWithServer('valkey-server', 'NX and XX of HSETEX', function* (prng, count) {
+  for (let at = 0; at < count; at += 20) {
+    const conditions = [...someOptions(prng, ['NX', 'XX'], 1), ...someOptions(prng, ['FNX', 'FXX'], 1)];
+    yield ['HSETEX', 'a', ...conditions, 'FIELDS', '1', prng.pick(fields), String(at)];
+    yield [prng.pick(['DEL', 'HGETALL', 'HGETALL']), 'a'];
+  }
+});
+
 function otherCommand(prng: Prng): string[] {
   return prng.pick([
     ['SET', 's', prng.pick(['x', 'y']), prng.pick(['IFEQ', 'IFNE']), 'x'],

@@ -22,3 +22,4 @@ import '../differential/users.ts';
 import '../differential/newer-strings.ts';
 import '../differential/newer-collections.ts';
 import '../differential/newer-connections.ts';
+import '../differential/newer-keywords.ts';

@@ -92,6 +92,8 @@ function line(call: Call, session: Session): string {
 function list(call: Call): void {
   const { args } = call;
   const sessions = [...call.context.server.sessions()];
+  // Redis reports the surplus argument before an unknown type.
+  if (args.length === 5 && isWord(args[2]!, 'TYPE')) syntaxError();
   let selected: readonly Session[];
   if (args.length > 3 && isWord(args[2]!, 'ID') && !args.slice(4).some(isFilterWord)) {
     // Redis lists these in the order of the arguments.

@@ -11,6 +11,7 @@ import {
   integerOf,
   isWord,
   refuse,
+  syntaxError,
 } from '../arguments.ts';
 import { errorReply } from '../error-replies.ts';
 import type { Call } from '../table/command.ts';
@@ -100,6 +101,8 @@ export interface AccessArguments {
   /** Unix milliseconds, the keyword that takes no time, or undefined without an option. */
   readonly expiry: number | 'PERSIST' | 'KEEPTTL' | undefined;
   readonly existence: 'FNX' | 'FXX' | undefined;
+  /** Valkey's condition on the key. */
+  readonly keyExistence: 'NX' | 'XX' | undefined;
   /** The fields; for HSETEX, each is followed by its value. */
   readonly block: readonly Uint8Array[];
 }
@@ -110,6 +113,7 @@ export function accessArgumentsOf(call: Call, isSet: boolean): AccessArguments {
   const keyword = isSet ? 'KEEPTTL' : 'PERSIST';
   let expiry: AccessArguments['expiry'];
   let existence: AccessArguments['existence'];
+  let keyExistence: AccessArguments['keyExistence'];
   let block: Uint8Array[] | undefined;
   for (let at = 2; at < args.length; at++) {
     const word = args[at]!;
@@ -127,7 +131,10 @@ export function accessArgumentsOf(call: Call, isSet: boolean): AccessArguments {
     } else if (isSet && (name === 'FNX' || name === 'FXX')) {
       if (existence !== undefined) refuse(errorExistence);
       existence = name;
+    } else if (isSet && (name === 'NX' || name === 'XX')) {
+      if (keyExistence !== undefined && keyExistence !== name) syntaxError();
+      keyExistence = name;
     } else unknownArgument(word);
   }
-  return { expiry, existence, block: block ?? refuse(errorNoFields) };
+  return { expiry, existence, keyExistence, block: block ?? refuse(errorNoFields) };
 }

@@ -96,10 +96,11 @@ function hgetdel({ args }: Call, hash: Collection): Stepwise<RespValue> {
   return afterEach(trailingFieldsOf(args), takeField, () => values);
 }
 
-/** Replies with 1, or with 0 if a field fails FNX or FXX. No field is set then. */
+/** Replies with 1, or with 0 if the key fails NX or XX, or a field FNX or FXX. No field is set then. */
 function hsetex(call: Call, hash: Collection): Stepwise<RespValue> {
-  const { expiry, existence, block } = accessArgumentsOf(call, true);
+  const { expiry, existence, keyExistence, block } = accessArgumentsOf(call, true);
   expectWritable(hash, KIND_HASH);
+  if (keyExistence === (hash.kind === 0 ? 'XX' : 'NX')) return 0;
   const fields = block.filter((_, at) => at % 2 === 0).map((field) => byteString(field));
   if (
     existence !== undefined &&

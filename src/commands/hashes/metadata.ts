@@ -324,7 +324,7 @@ export const HASHES_COMMANDS: readonly CommandSpec[] = [
     summary: 'Set the values of fields, and optionally their expiration',
     complexity: 'O(N) where N is the number of specified fields',
     syntax:
-      'key [condition=FNX|FXX] [expiration=EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|KEEPTTL] (fields=FIELDS numfields:integer (data=field value)...)',
+      'key [key-condition=NX|XX] [condition=FNX|FXX] [expiration=EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|KEEPTTL] (fields=FIELDS numfields:integer (data=field value)...)',
     order: 'update',
     event: null,
   },
