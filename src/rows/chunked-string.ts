@@ -1,6 +1,6 @@
 /**
  * A large string that is changed in place, stored as a collection of `KIND_CHUNKED`. Each value is a chunk, named by its
- * offset. All chunks but the last have the same size, and there are at least two. See "Large strings" in
+ * offset. All chunks but the last have the same size, and there are at least two, all in part rows. See "Large strings" in
  * docs/internals/collections.md.
  */
 
@@ -48,8 +48,8 @@ export class PlainString implements StringBytes {
 }
 
 export function missingChunksError(): CodedError {
-  const message = 'the nodes that answered lack parts of the string; nothing was written; try again';
-  return new CodedError('unavailable', 'fail', message);
+  const message = 'the nodes that answered lack parts of the string; nothing was written';
+  return new CodedError('overloaded', 'fail', message);
 }
 
 /** Returns the size of new chunks. With its overhead, one chunk fills more than half a part, so it has the part to itself. */
@@ -59,7 +59,8 @@ function chunkBytesOf({ partBytes }: PartLimits): number {
 
 /** Returns true if a string of this length is stored in chunks when it is changed in place. */
 export function isWorthChunking(length: number, limits: PartLimits): boolean {
-  return limits.stringBytes !== undefined && length > Math.max(limits.stringBytes, chunkBytesOf(limits));
+  const { stringBytes, headBytes } = limits;
+  return stringBytes !== undefined && length > Math.max(stringBytes, headBytes, chunkBytesOf(limits));
 }
 
 function nameOfOffset(offset: number): ByteString {

@@ -53,6 +53,7 @@ import {
   EXPIRY_NAME,
   expiryOf,
   isMarkerName,
+  isSeriesName,
   KIND_CHUNKED,
   kindOfName,
   LIFETIME_NONE,
@@ -734,8 +735,9 @@ function withoutLooseChunks(set: RowVersions, wall: number, flushedUpTo: Timesta
   return { ...set, siblings: set.siblings.filter((sibling) => !isOfChunks(sibling)) };
 }
 
-function isOfChunks({ name }: Sibling<SiblingValue>): boolean {
-  return kindOfName(name) === KIND_CHUNKED;
+/** Only a head row has such digests. The chunks themselves are in part rows, which have no anchor. */
+function isOfChunks({ name = '' }: Sibling<SiblingValue>): boolean {
+  return kindOfName(name) === KIND_CHUNKED && isSeriesName(name);
 }
 
 /** If the string is a counter, replaces its concurrent values and the register by the plain value that they make. */

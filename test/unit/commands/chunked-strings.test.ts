@@ -133,6 +133,17 @@ describe('a chunked string', () => {
     });
   }
 
+  it('outlives the collection of tombstones, and is read and changed by the leaders of other groups', () => {
+    const limits = { parts: chunked, repairIntervalMs: 1000, horizonMarginMs: 10_000 };
+    const { cluster, clients } = begin(chunked, { nodes: 5, crossSlot: 'atomic', limits });
+    clients[0]!.askAndWait(['SET', 'k', 'v'.repeat(200)], 'APPEND k w');
+    cluster.advance(60_000, 200);
+    for (const [at, client] of clients.entries()) {
+      assert.equal(client.askAndWait(`MGET k absent${at}`), `*2|$201|${'v'.repeat(200)}w|$-1|`);
+      assert.equal(client.askAndWait('MULTI', `INCR n${at}`, 'SETRANGE k 0 v', 'EXEC'), '*2|:1|:201|');
+    }
+  });
+
   it('is whole in a snapshot', () => {
     const { cluster, clients } = begin(chunked);
     clients[0]!.askAndWait(['SET', 'k', 'v'.repeat(200)], 'APPEND k w', 'SETRANGE k 0 u');
