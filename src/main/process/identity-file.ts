@@ -222,14 +222,15 @@ export function directorySealer(config: NodeConfig, storage: Storage): NodeOptio
 
 /** Durably makes 0.4.0 refuse the directory. Call it before the first reference is written. @throws on a failed write */
 export async function raiseFormat(config: NodeConfig, storage: Storage, log: Log): Promise<void> {
+  if (!storage.durable) return;
   const identity = readIdentity(config);
   // Format 2 marks a directory that is still to be converted.
   if (identity === undefined || identity.format < LOG_FORMAT)
     throw new Error('identity.json is unreadable, or the directory is not converted');
-  if (identity.format < DATA_FORMAT) {
-    writeIdentity(config, { ...identity, format: DATA_FORMAT });
-    log.write('info', 'data-format-raised', { dataFormat: DATA_FORMAT });
-  }
+  // The file is written even if it shows the new format. An earlier call may have renamed it and then failed to fsync the
+  // directory, and a power loss would then restore format 3 beside a WAL with references.
+  writeIdentity(config, { ...identity, format: DATA_FORMAT });
+  if (identity.format < DATA_FORMAT) log.write('info', 'data-format-raised', { dataFormat: DATA_FORMAT });
   await copyIdentity(config, storage);
 }
 
