@@ -3,7 +3,13 @@
 import assert from 'node:assert/strict';
 import type { Dispatcher } from '../../src/commands/dispatcher.ts';
 import type { NodeApi } from '../../src/node/api/api.ts';
-import { type Answer, type FakeClient, fakeServer, showReply } from './fake-server.ts';
+import {
+  type Answer,
+  type FakeClient,
+  type FakeServerContext,
+  fakeServer,
+  showReply,
+} from './fake-server.ts';
 import type { PumpedCluster } from './pumped-cluster.ts';
 import { advanceUntil } from './pumped-faults.ts';
 
@@ -20,6 +26,8 @@ const requests: ReadonlySet<PropertyKey> = new Set([
 /** A client of one node. */
 export class PumpedClient {
   readonly client: FakeClient;
+  /** Blocked commands time out only in its `tick`. */
+  readonly server: FakeServerContext;
   /** The node as its dispatcher sees it. */
   readonly node: NodeApi;
   /** While set, the requests that its commands make of the node wait here until the test calls them. */
@@ -38,7 +46,9 @@ export class PumpedClient {
         };
       },
     });
-    this.client = fakeServer(this.node, dispatcherClass).client;
+    const { client, serverContext } = fakeServer(this.node, dispatcherClass);
+    this.client = client;
+    this.server = serverContext;
   }
 
   /** Sends a command, given as its arguments or as one string that separates them by spaces. */

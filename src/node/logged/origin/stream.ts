@@ -316,6 +316,19 @@ export class Stream implements Scheduled {
     }
   }
 
+  /**
+   * Restarts the timeouts of the waits that a lost leader may have served, for as long as they may be sent again. Only the next
+   * leader knows their outcome, so a timeout would give `UNKNOWN` to clients that are willing to wait.
+   */
+  #prolongWaits(now: number): void {
+    for (const request of this.requests.values()) {
+      const { wait } = request.options;
+      const isWaiting = wait?.hasWaited === true && !wait.isWithdrawn;
+      if (isWaiting && request.isInDoubt && now - request.enteredAt < RECEIPTS_KEPT_MS / 2)
+        request.startTimeout(now);
+    }
+  }
+
   #followLeader(): void {
     const { leader, ballot } = this.search;
     const current = leader === undefined ? 0 : ballot;
@@ -334,6 +347,7 @@ export class Stream implements Scheduled {
     const oldest: LogRequest | undefined = this.requests.values().next().value;
     if (oldest !== undefined) this.search.waited(now - oldest.enteredAt, now);
     this.#followLeader();
+    if (this.search.leader === undefined) this.#prolongWaits(now);
     if (this.search.leader === undefined && !this.isIdle) this.search.find(now);
     else if (this.#unsent.length > 0 || this.parked.hasWithdrawals || this.parked.isHeartbeatDue(now))
       this.#environment.schedule(this);

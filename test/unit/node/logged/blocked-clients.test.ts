@@ -133,6 +133,49 @@ describe('a blocked client', () => {
     for (const answer of answers) assert.match(replyOf(answer), /job/);
   });
 
+  it('outlasts the request timeout without a leader, and gets the element that the dead leader has popped', () => {
+    const { cluster, ask, block, replyOf } = begin();
+    const answers = [block('n4', 'BLPOP @ 0'), block('n4', 'BLPOP @ 0')];
+    cluster.hold('n1', 'n4');
+    ask('RPUSH @ first');
+    cluster.kill('n1');
+    cluster.kill('n3');
+    cluster.advance(10_000, 20);
+    for (const answer of answers) assert.equal(answer.pending, true);
+    cluster.restart('n3');
+    assert.match(replyOf(answers[0]!), /first/);
+    assert.equal(ask('RPUSH @ second third', 'LLEN @'), ':1|');
+    assert.match(replyOf(answers[1]!), /second/);
+  });
+
+  it('has an unknown outcome without a leader once it has timed out, or its receipt may be gone', () => {
+    const { cluster, block } = begin();
+    const client = new PumpedClient(cluster, 'n4');
+    const timed = block('n4', 'BLPOP @ 1', client);
+    const endless = block('n4', 'BLPOP @ 0');
+    cluster.kill('n1');
+    cluster.kill('n3');
+    cluster.advance(1000, 20);
+    client.server.tick();
+    cluster.advance(3100, 20);
+    assert.match(shown(timed), /^-UNKNOWN/);
+    cluster.advance(15_000, 50);
+    assert.match(shown(endless), /^-UNKNOWN/);
+  });
+
+  for (const end of ['timeout', 'CLIENT UNBLOCK'] as const) {
+    it(`ends by ${end} while its leader is replaced, and takes no element afterwards`, () => {
+      const { cluster, ask, block, replyOf } = begin();
+      const client = new PumpedClient(cluster, 'n4');
+      const answer = block('n4', 'BLPOP @ 0.01', client);
+      cluster.kill('n1');
+      if (end === 'timeout') client.server.tick();
+      else client.client.session.unblock?.(true);
+      assert.match(replyOf(answer), end === 'timeout' ? /^\*-1/ : /^-UNBLOCKED/);
+      assert.equal(ask('RPUSH @ job', 'LLEN @'), ':1|');
+    });
+  }
+
   it('does not hold up a change of policy, and is served under the new one', () => {
     const { cluster, key, writer, ask, block, replyOf } = begin();
     const answer = block('n4', 'BLPOP @ 0');
