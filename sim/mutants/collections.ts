@@ -25,6 +25,11 @@ export const COLLECTION_MUTANTS: readonly Mutant[] = [
         original: 'return this.#policies.isLogged || topology.members.length === 1;',
         mutated: 'return true;',
       },
+      {
+        file: 'src/node/execution/transactions/transaction-view.ts',
+        original: 'collection.hasParts && !collection.hasAll(',
+        mutated: 'false && !collection.hasAll(',
+      },
     ],
   },
   {
