@@ -12,7 +12,14 @@ import type { CodedError } from '../base/errors.ts';
 import { jsonTextOf, strictUtf8Text } from '../base/json.ts';
 import type { KeysApi, RequestOptions, Versions } from '../node/api/api.ts';
 import type { Collection } from '../rows/collection.ts';
-import { isCollectionKind, KIND_HASH, KIND_LIST, KIND_SET, KIND_SORTED_SET } from '../rows/names.ts';
+import {
+  isCollectionKind,
+  KIND_CHUNKED,
+  KIND_HASH,
+  KIND_LIST,
+  KIND_SET,
+  KIND_SORTED_SET,
+} from '../rows/names.ts';
 import { ID_MAX, ID_MIN, idText, Stream } from '../rows/stream.ts';
 import { scoreOf } from './sorted-sets/score-order.ts';
 
@@ -88,7 +95,8 @@ export function readVersionsAsJson(
     data.readCollection(key, options, (failure, collection) => {
       if (failure !== undefined) done(failure, undefined);
       // The key was replaced between the two reads.
-      else if (!isCollectionKind(collection!.kind)) readVersionsAsJson(data, key, options, done);
+      else if (!isCollectionKind(collection!.kind) || collection!.kind === KIND_CHUNKED)
+        readVersionsAsJson(data, key, options, done);
       else {
         const value = utf8Bytes(collectionJson(collection!));
         done(undefined, { ...read!, versions: [{ ...newest, value }] });

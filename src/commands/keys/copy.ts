@@ -15,6 +15,7 @@ import { CodedError } from '../../base/errors.ts';
 import type { UpdateReply } from '../../node/api/api.ts';
 import { ErrorReply, OK, type RespValue } from '../../resp/value.ts';
 import { DATABASE_COUNT } from '../../ring/databases.ts';
+import { KIND_CHUNKED } from '../../rows/names.ts';
 import {
   BODY_TOMBSTONE,
   KIND_STRING,
@@ -79,6 +80,14 @@ function copyCollection(call: Call, onlyIfNone: boolean, then: (copied: boolean)
     call.guarded((error, collection) => {
       if (error !== undefined) {
         call.fail(error);
+        return;
+      }
+      // The source was replaced after the first read. The destination's policy may not allow chunks, so copy the whole string.
+      if (collection!.kind === KIND_CHUNKED) {
+        readRow(call, (row) => {
+          if (row === undefined) copyCollection(call, onlyIfNone, then);
+          else copyTo(call, bodyOf(row), onlyIfNone, then);
+        });
         return;
       }
       const filled = (failure: CodedError | undefined, reply: UpdateReply): void => {
