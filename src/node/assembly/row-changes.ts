@@ -3,6 +3,7 @@
 import type { RowKey } from '../../rows/key.ts';
 import { KIND_CHUNKED } from '../../rows/names.ts';
 import { isTombstone, type Row, rowKind } from '../../rows/row.ts';
+import type { NodeOptions } from '../api/options.ts';
 import type { Jobs } from './jobs.ts';
 import type { Lanes } from './lanes.ts';
 import type { SharedParts } from './shared-parts.ts';
@@ -11,10 +12,10 @@ export class RowChanges {
   readonly #shared: SharedParts;
   readonly #lanes: Lanes;
   readonly #jobs: Jobs;
-  /** See `NodeOptions`. Cleared once it has been called. */
-  #onFirstChunks: (() => void) | undefined;
+  /** See `NodeOptions`. Undefined while a call is in progress, and after one has succeeded. */
+  #onFirstChunks: NodeOptions['onFirstChunks'];
 
-  constructor(shared: SharedParts, lanes: Lanes, jobs: Jobs, onFirstChunks: (() => void) | undefined) {
+  constructor(shared: SharedParts, lanes: Lanes, jobs: Jobs, onFirstChunks: NodeOptions['onFirstChunks']) {
     this.#shared = shared;
     this.#lanes = lanes;
     this.#jobs = jobs;
@@ -30,10 +31,7 @@ export class RowChanges {
     const isDeleted = row === undefined;
     if (isDeleted) shared.counters.rowsRemoved++;
     if (isDeleted || isTombstone(row)) clusterLane.accesses.forget(rowKey);
-    else if (rowKind(row) === KIND_CHUNKED) {
-      this.#onFirstChunks?.();
-      this.#onFirstChunks = undefined;
-    }
+    else if (rowKind(row) === KIND_CHUNKED) this.#reportChunks();
     jobs.repairMarks.rowChanged(rowKey, row);
     jobs.replacedValues.rowChanged(rowKey, row);
     lanes.scans.rowChanged(rowKey);
@@ -45,6 +43,14 @@ export class RowChanges {
     clusterLane.quorums.rowChanged(rowKey);
     siteLane?.quorums.rowChanged(rowKey);
     if (jobs.pubsub.hasNodeTopics) jobs.pubsub.rowChanged(rowKey);
+  }
+
+  #reportChunks(): void {
+    const report = this.#onFirstChunks;
+    this.#onFirstChunks = undefined;
+    report?.((error) => {
+      if (error !== undefined) this.#onFirstChunks = report;
+    });
   }
 
   /** See `RowWatcher.partChanged`. */

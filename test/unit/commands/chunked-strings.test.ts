@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { OPERATIONS } from '../../../sim/resp.ts';
 import { Prng } from '../../../src/base/prng.ts';
+import { Node } from '../../../src/node/node.ts';
 import { KIND_CHUNKED } from '../../../src/rows/names.ts';
 import type { PartLimits } from '../../../src/rows/parts.ts';
 import { KIND_STRING, rowKind } from '../../../src/rows/row.ts';
@@ -142,6 +143,60 @@ describe('a chunked string', () => {
       assert.equal(client.askAndWait(`MGET k absent${at}`), `*2|$201|${'v'.repeat(200)}w|$-1|`);
       assert.equal(client.askAndWait('MULTI', `INCR n${at}`, 'SETRANGE k 0 v', 'EXEC'), '*2|:1|:201|');
     }
+  });
+
+  /** Runs a command on a hash that becomes a chunked string after the command's first read. */
+  function raceWithHash(command: (key: string, other: string) => string) {
+    const { cluster, clients, kindOf } = begin(chunked, { nodes: 5 });
+    const [reader, writer] = clients as [PumpedClient, PumpedClient];
+    const key = cluster.keyNotAt('n1');
+    const other = cluster.keyOf('n1');
+    writer.askAndWait(`HSET ${key} field value`);
+    const held: (() => void)[] = [];
+    reader.held = held;
+    const answer = reader.send(command(key, other));
+    held.shift()!();
+    advanceUntil(cluster, () => held.length > 0);
+    writer.askAndWait(`DEL ${key}`, ['SETRANGE', key, '0', 'v'.repeat(200)]);
+    reader.held = undefined;
+    held.shift()!();
+    advanceUntil(cluster, () => !answer.pending);
+    return {
+      reply: shown(answer),
+      kindOfOther: kindOf(other),
+      valueOfOther: writer.askAndWait(`GET ${other}`),
+    };
+  }
+
+  it('is a string to a DURE.GET that first found a hash', () => {
+    assert.match(raceWithHash((key) => `DURE.GET ${key}`).reply, /\|\$200\|v{200}\|$/);
+  });
+
+  it('is copied as one row by a leaderless COPY that first found a hash', () => {
+    assert.deepEqual(
+      raceWithHash((key, other) => `DURE.WITH PA/EL DO COPY ${key} ${other}`),
+      { reply: ':1|', kindOfOther: KIND_STRING, valueOfOther: `$200|${'v'.repeat(200)}|` },
+    );
+  });
+
+  it('is reported again to `onFirstChunks` until that succeeds', () => {
+    const calls: ((error?: Error) => void)[] = [];
+    class ReportingNode extends Node {
+      constructor(...[options, ports]: ConstructorParameters<typeof Node>) {
+        super({ ...options, onFirstChunks: (done) => void calls.push(done) }, ports);
+      }
+    }
+    const { clients } = begin(chunked, { nodes: 1, nodeClass: ReportingNode });
+    const change = (): string => clients[0]!.askAndWait('SETRANGE k 200 x');
+    change();
+    change();
+    assert.equal(calls.length, 1);
+    calls[0]!(new Error('the disk is full'));
+    change();
+    assert.equal(calls.length, 2);
+    calls[1]!();
+    change();
+    assert.equal(calls.length, 2);
   });
 
   it('is whole in a snapshot', () => {
