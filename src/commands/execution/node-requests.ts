@@ -9,6 +9,7 @@ import type { CollectionDone, RequestOptions, UpdateReply } from '../../node/api
 import { LARGE_BYTES } from '../../node/api/large-values.ts';
 import { ErrorReply, OK, type RespValue } from '../../resp/value.ts';
 import type { Collection } from '../../rows/collection.ts';
+import { KIND_CHUNKED } from '../../rows/names.ts';
 import { KIND_STRING, type Row, type RowBody, rowKind, rowValue } from '../../rows/row.ts';
 import { CommandError, errorReply, replyOfError } from '../error-replies.ts';
 import { variantWith } from '../session/option-variants.ts';
@@ -100,7 +101,8 @@ export function readContent(
         if (failure !== undefined) call.fail(failure);
         else if (collection!.isClosed) onLarge!();
         // The key changed type between the two reads.
-        else if (!collection!.isCollection) readContent(call, then, key, onLarge, requestOptions);
+        else if (!collection!.isCollection || collection!.kind === KIND_CHUNKED)
+          readContent(call, then, key, onLarge, requestOptions);
         else {
           context.statistics.keyspaceHits++;
           proceed(call, then, collection);

@@ -172,6 +172,10 @@ describe('a chunked string', () => {
     assert.match(raceWithHash((key) => `DURE.GET ${key}`).reply, /\|\$200\|v{200}\|$/);
   });
 
+  it('is a string to a DEBUG OBJECT that first found a hash', () => {
+    assert.match(raceWithHash((key) => `DEBUG OBJECT ${key}`).reply, / encoding:raw /);
+  });
+
   it('is copied as one row by a leaderless COPY that first found a hash', () => {
     assert.deepEqual(
       raceWithHash((key, other) => `DURE.WITH PA/EL DO COPY ${key} ${other}`),
