@@ -154,7 +154,11 @@ try {
   } as const;
   const dure = await startDure({ ...common, directory: join(directory, 'dure') });
   const others = [await startRedis({ ...common, directory: join(directory, 'redis') })];
-  if (kvrocksVersion) others.push(await startKvrocks({ ...common, directory: join(directory, 'kvrocks') }));
+  if (kvrocksVersion) {
+    // Under this load, the replies of Kvrocks 2.14 to SET and WAIT arrive out of step. It therefore waits for no replica.
+    const kvrocks = await startKvrocks({ ...common, directory: join(directory, 'kvrocks') });
+    others.push({ ...kvrocks, waitReplicas: 0, label: 'Kvrocks, 2 replicas, no fsync, no WAIT' });
+  }
   console.log([dure, ...others].map(({ label }) => label).join('; '));
   console.log([version, kvrocksVersion ?? 'no kvrocks on the PATH'].join('; '));
   const warm = new Set<'reads' | 'writes'>();
