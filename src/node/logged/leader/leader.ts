@@ -262,8 +262,11 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
 
   /** Refuses the waits of a node's streams. If the node is still there, it sends them again. */
   dropWaitsOf(node: NodeId): void {
-    for (const session of this.#sessions.values()) if (session.node === node) this.#dropWaits(session);
-    this.wake();
+    for (const session of this.#sessions.values()) {
+      if (session.node !== node || session.waits.size === 0) continue;
+      this.#dropWaits(session);
+      this.wake();
+    }
   }
 
   #dropWaits({ waits }: OriginSession): void {
