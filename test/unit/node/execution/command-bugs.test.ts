@@ -107,6 +107,7 @@ for (const [path, policy] of [
       const { cluster, client } = begin({ policy });
       client.askAndWait('MSET {a}n 0 {a}bug 0');
       breakMethod(test, TransactionView.prototype, 'get');
+      breakMethod(test, TransactionView.prototype, 'peek');
       for (const name of ['MGET', 'EXISTS'])
         assert.match(
           client.askAndWait(`${name} {a}n {a}bug`),
@@ -132,6 +133,19 @@ for (const [path, policy] of [
     });
   });
 }
+
+it('fails a blocked client at its leader, and serves the next one with the same write', (test) => {
+  const { cluster, client } = begin();
+  const failed = new PumpedClient(cluster, 'n2').send('BLMOVE {a}jobs {a}bug LEFT LEFT 0');
+  cluster.advance(50);
+  const next = new PumpedClient(cluster, 'n3').send('BLPOP {a}jobs 0');
+  cluster.advance(50);
+  breakMethod(test, TransactionView.prototype, 'collection');
+  assert.equal(client.askAndWait('RPUSH {a}jobs job'), ':1|');
+  cluster.advance(50);
+  assert.match(shown(failed), nothingWritten);
+  assert.equal(shown(next), '*2|$7|{a}jobs|$3|job|');
+});
 
 it('reports a bug with a code that a node of 0.4.0 knows, while one is a member', (test) => {
   const { cluster } = begin();
@@ -212,7 +226,8 @@ describe('a bug in a command at its origin', () => {
   }
 
   it('fails a blocking command, and lets the next client of its key go on', () => {
-    const { cluster } = begin();
+    // Under a logged policy, the leader would run the command.
+    const { cluster } = begin({ policy: { r: 2, w: 2, strict: false, leaderless: true } });
     const client = clientWith(cluster, 'lmpop', { handler: fail });
     client.askAndWait('RPUSH jobs job');
     assert.match(client.askAndWait('BLMPOP 0 1 jobs LEFT'), nothingWritten);
