@@ -91,7 +91,7 @@ export const CROSS_SLOT_MUTANTS: readonly Mutant[] = [
     'groups-read-once',
     'a read across groups returns its first collect',
     'src/node/logged/origin/double-collect.ts',
-    'else if (this.#isSame)',
+    'else if (this.#isSnapshot)',
     'else if (true)',
   ),
   mutant(

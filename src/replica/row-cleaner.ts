@@ -81,6 +81,7 @@ export class RowCleaner {
       )
         continue;
       this.#pipeline.addBlindWrite(key, undefined);
+      this.#pipeline.changes.record(rowKeySlot(key));
       this.#horizons.dropped(rowKeySlot(key));
       dropped++;
     }

@@ -253,6 +253,7 @@ export class RowMerger {
     if (this.#reader.isFlushed(rowKey, row) || !this.#marks.raise(rowKeySlot(rowKey), row)) return false;
     this.#pipeline.size.beforeWrite(rowKey, row);
     storage.put(rowKey, row);
+    this.#pipeline.changes.record(rowKeySlot(rowKey));
     this.#pipeline.lookups.clear();
     watcher?.rowChanged(rowKey, row);
     return true;

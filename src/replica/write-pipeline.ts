@@ -11,7 +11,7 @@ import type { ByteString } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import type { StorageSnapshot, StorageWrite } from '../ports/storage.ts';
 import type { RowKey } from '../rows/key.ts';
-import { isHeadKey } from '../rows/key.ts';
+import { isHeadKey, rowKeySlot } from '../rows/key.ts';
 import type { Row, Timestamp } from '../rows/row.ts';
 import { DataSize } from './data-size.ts';
 import { FlushMarks } from './flush-marks.ts';
@@ -19,6 +19,7 @@ import { MetadataStore } from './metadata-store.ts';
 import { RecentLookups } from './recent-lookups.ts';
 import type { ReplicaOptions } from './replica-options.ts';
 import { SlotAdmission } from './slot-admission.ts';
+import { SlotChanges } from './slot-changes.ts';
 import type { StoredWaiter, WriteBatch } from './write-batch.ts';
 import { emptyBatch, isBatchEmpty, isBatchFull, toStorageWrites } from './write-batch.ts';
 import { WriteTime } from './write-time.ts';
@@ -37,6 +38,8 @@ export class WritePipeline {
   /** The flush marks. Raised only by `flushUpTo`. */
   readonly flushes: FlushMarks = new FlushMarks();
   readonly lookups: RecentLookups = new RecentLookups();
+  /** Removing a dead row is no change, because no reader sees it. */
+  readonly changes: SlotChanges = new SlotChanges();
   readonly size: DataSize;
   readonly writeTime: WriteTime;
   readonly metadata: MetadataStore;
@@ -103,6 +106,7 @@ export class WritePipeline {
 
   /** Adds a row to the open write batch. */
   stage(rowKey: RowKey, row: Row, waiter: StoredWaiter | undefined): void {
+    this.changes.record(rowKeySlot(rowKey));
     this.#open.rows.set(rowKey, row);
     this.#open.bytes += rowKey.length + row.length;
     if (!isHeadKey(rowKey)) this.#options.watcher?.partChanged?.(rowKey, row);
@@ -144,6 +148,7 @@ export class WritePipeline {
     if (this.flushes.raise(timestamp, database)) {
       this.#flushState = 'unwritten';
       this.lookups.clear();
+      this.changes.recordAll();
     }
     if (this.isFlushDurable) {
       waiter?.stored(undefined);

@@ -1,12 +1,16 @@
 /**
  * The control request `look-up`, with which an origin reads many keys of a group that it does not belong to.
  *
- *   request, for each key: u8 flags | text row key
- *   reply, for each key:   u8 status | blob row, if it was found
+ *   request: mark | for each key: u8 flags | text row key
+ *   reply:   mark | for each key: u8 status | blob row, if it was found
+ *   mark:    u16 member | u32 boot id | u48 count of changes
+ *
+ * The request repeats the mark of an earlier reply, and the status says whether the key's slot has changed since.
  */
 
 import { ByteReader, type ByteWriter, transientWriter } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
+import type { Member } from '../../log/messages.ts';
 import type { RowKey } from '../../rows/key.ts';
 import { isRowKey, rowKeySlot } from '../../rows/key.ts';
 import type { Row } from '../../rows/row.ts';
@@ -25,7 +29,35 @@ export const LOOK_UP_VERSION = 9;
 const replyBytesMax = 1024 * 1024;
 
 const flag = { headerOnly: 1, siteLane: 2 } as const;
-const status = { unknown: 0, absent: 1, found: 2 } as const;
+const status = { known: 1, found: 2, unchanged: 4 } as const;
+
+/** A moment in the process of a leader: its `SlotChanges.count`. Each process has a count of its own. */
+export interface ChangeMark {
+  readonly member: Member;
+  readonly bootId: number;
+  readonly count: number;
+}
+
+/** It names no member. */
+export const MARK_NONE: ChangeMark = { member: 0xffff, bootId: 0, count: 0 };
+
+export interface LookupReply {
+  readonly mark: ChangeMark;
+  /** As from `committedRowOf`. */
+  readonly rows: readonly (Row | null | undefined)[];
+  /** For each row, whether it is unchanged since the mark of the request. */
+  readonly areUnchanged: readonly boolean[];
+}
+
+export function writeMark(writer: ByteWriter, { member, bootId, count }: ChangeMark): void {
+  writer.u16(member);
+  writer.u32(bootId);
+  writer.u48(count);
+}
+
+function readMark(reader: ByteReader): ChangeMark {
+  return { member: reader.u16(), bootId: reader.u32(), count: reader.u48() };
+}
 
 export function writeLookup(
   writer: ByteWriter,
@@ -37,11 +69,23 @@ export function writeLookup(
   writer.text(rowKey);
 }
 
-/** Returns the next row of a reply, as `committedRowOf` does. @throws CodedError `protocol` */
-export function readLookup(reader: ByteReader): Row | null | undefined {
-  const found = reader.u8();
-  if (found === status.found) return readRowReply(reader);
-  return found === status.absent ? null : undefined;
+/** Returns undefined if the reply is malformed. */
+export function decodeLookupReply(reply: Uint8Array, count: number): LookupReply | undefined {
+  const reader = new ByteReader(reply);
+  const rows: (Row | null | undefined)[] = new Array(count);
+  const areUnchanged: boolean[] = new Array(count);
+  try {
+    const mark = readMark(reader);
+    for (let at = 0; at < count; at++) {
+      const bits = reader.u8();
+      if ((bits & status.known) !== 0) rows[at] = (bits & status.found) === 0 ? null : readRowReply(reader);
+      areUnchanged[at] = (bits & status.unchanged) !== 0;
+    }
+    return { mark, rows, areUnchanged };
+  } catch (error) {
+    if (!(error instanceof CodedError)) throw error;
+    return undefined;
+  }
 }
 
 /**
@@ -57,7 +101,12 @@ export function lookUpRows(
   onRead: (unit: number) => void,
 ): Uint8Array {
   const writer = transientWriter(4096);
-  for (const reader = new ByteReader(request); reader.remaining > 0; ) {
+  const { replica: rows, links } = environment.context;
+  const reader = new ByteReader(request);
+  const mark = readMark(reader);
+  const isOwnMark = mark.member === replica.self && mark.bootId === links.bootId;
+  writeMark(writer, { member: replica.self, bootId: links.bootId, count: rows.changes.count });
+  while (reader.remaining > 0) {
     const flags = reader.u8();
     const rowKey = reader.text();
     if (!isRowKey(rowKey)) throw new CodedError('protocol', 'none', 'a lookup of an invalid row key');
@@ -65,12 +114,15 @@ export function lookUpRows(
     const isHeaderEnough = (flags & flag.headerOnly) !== 0;
     const read = isHeaderEnough ? committedHeaderOf : committedRowOf;
     const row = writer.length < replyBytesMax ? read(lane, replica, rowKey) : undefined;
-    if (row === undefined || row === null) writer.u8(row === null ? status.absent : status.unknown);
-    else {
-      writer.u8(status.found);
-      writer.blob(isHeaderEnough ? row.subarray(0, ROW_HEADER_BYTES) : row);
+    if (row === undefined) {
+      writer.u8(0);
+      continue;
     }
-    if (row !== undefined && !isHeaderEnough) onRead(unitOf(lane, rowKeySlot(rowKey)));
+    const slot = rowKeySlot(rowKey);
+    const isUnchanged = isOwnMark && rows.changes.isUnchangedSince(slot, mark.count);
+    writer.u8(status.known | (row === null ? 0 : status.found) | (isUnchanged ? status.unchanged : 0));
+    if (row !== null) writer.blob(isHeaderEnough ? row.subarray(0, ROW_HEADER_BYTES) : row);
+    if (!isHeaderEnough) onRead(unitOf(lane, slot));
   }
   return writer.view();
 }

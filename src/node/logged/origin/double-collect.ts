@@ -1,6 +1,9 @@
 /**
- * Reads keys of several groups without loans. If two successive reads of all keys find the same versions, these existed
- * together (double collect: Afek et al. 1993).
+ * Reads keys of several groups without loans. A *collect* reads each key linearizably, so no row that it finds was replaced
+ * before the collect began. If each was also committed before then, all rows existed together at that moment.
+ *
+ * Usually the replica that has a row can tell that, from its count of changes. Otherwise the keys are collected again, and a
+ * version that the previous collect has found too is old enough (double collect: Afek et al. 1993).
  */
 
 import type { ByteString } from '../../../base/bytes.ts';
@@ -36,8 +39,8 @@ export class DoubleCollect implements RowReceiver {
   #count = 0;
   /** The latest version of each key, in their order. After a change it may be only a header, until the next collect. */
   readonly #rows: (Row | null)[];
-  /** The current collect has found only versions that the one before had. */
-  #isSame = false;
+  /** The current collect has found only rows that were committed before it began. */
+  #isSnapshot = false;
   #left = 0;
   #failure: CodedError | undefined = undefined;
 
@@ -66,20 +69,22 @@ export class DoubleCollect implements RowReceiver {
     const lane = this.#lane;
     const transaction = this.#transaction;
     const { keys } = transaction;
-    this.#isSame = ++this.#count > 1;
+    this.#count++;
+    this.#isSnapshot = true;
     this.#left = keys.length;
     const isHeaderEnough = this.#isHeaderEnough;
     for (let position = 0; position < keys.length; position++) {
       const key = keys[position]!;
       const wanted = { lane, rowKey: this.#rowKeys[position]!, isHeaderEnough, receiver: this, position };
-      if (!this.#shared?.add(wanted, key, transaction.policyOf(key))) this.receive(position, undefined);
+      if (!this.#shared?.add(wanted, key, transaction.policyOf(key)))
+        this.receive(position, undefined, false);
     }
   }
 
-  receive(position: number, row: Row | null | undefined): void {
+  receive(position: number, row: Row | null | undefined, isOld: boolean): void {
     if (row !== undefined) {
-      const isSame = isSameVersion(row, this.#rows[position]!);
-      this.#isSame &&= isSame;
+      const isSame = this.#count > 1 && isSameVersion(row, this.#rows[position]!);
+      this.#isSnapshot &&= isSame || (isOld && !this.#isHeaderEnough);
       // The engine reuses the memory of a header.
       if (!this.#isHeaderEnough) this.#rows[position] = row;
       else if (!isSame) this.#rows[position] = row && Uint8Array.from(row.subarray(0, ROW_HEADER_BYTES));
@@ -88,14 +93,14 @@ export class DoubleCollect implements RowReceiver {
     }
     this.#readAlone(this.#transaction.keys[position]!, (error, reply) => {
       this.#failure ??= error;
-      this.receive(position, reply as Row | null);
+      this.receive(position, reply as Row | null, false);
     });
   }
 
   #compare(): void {
     const failure = this.#failure;
     if (failure !== undefined) this.#done(failure, undefined);
-    else if (this.#isSame) this.#run();
+    else if (this.#isSnapshot) this.#run();
     else if (this.#count < collectsMax) this.collect();
     else this.#done(undefined, undefined);
   }

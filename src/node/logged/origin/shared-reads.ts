@@ -1,11 +1,10 @@
 /**
- * Fetches the rows of all reads across groups (`snapshot-reads.ts`) with one request for each group and iteration: a read
+ * Fetches the rows of all reads across groups (`double-collect.ts`) with one request for each group and iteration: a read
  * barrier if this node is a replica, and otherwise a `look-up` at the leader.
  */
 
 import type { ByteString } from '../../../base/bytes.ts';
-import { ByteReader, transientWriter } from '../../../base/bytes.ts';
-import { CodedError } from '../../../base/errors.ts';
+import { transientWriter } from '../../../base/bytes.ts';
 import type { Policy } from '../../../policy/policy.ts';
 import type { RowKey } from '../../../rows/key.ts';
 import { rowKeySlot } from '../../../rows/key.ts';
@@ -15,12 +14,16 @@ import { mayReadCommittedRow } from '../committed-rows.ts';
 import type { LoggedLane } from '../dependencies.ts';
 import type { Environment, Scheduled } from '../environment.ts';
 import type { Group } from '../layout.ts';
-import { LOOK_UP_VERSION, readLookup, writeLookup } from '../row-lookups.ts';
+import type { ChangeMark } from '../row-lookups.ts';
+import { decodeLookupReply, LOOK_UP_VERSION, MARK_NONE, writeLookup, writeMark } from '../row-lookups.ts';
 import type { GroupBarrier } from './read-barriers.ts';
 
-/** Receives a row as from `committedRowOf`. After undefined, the key needs a request of its own. */
 export interface RowReceiver {
-  receive(position: number, row: Row | null | undefined): void;
+  /**
+   * @param row as from `committedRowOf`. After undefined, the key needs a request of its own
+   * @param isOld the replica had this row before `SharedReads.add` was called for it
+   */
+  receive(position: number, row: Row | null | undefined, isOld: boolean): void;
 }
 
 /** The requests that this file needs. Each is abandoned unless a leader answers promptly. */
@@ -48,6 +51,12 @@ interface BarrierRows {
   readonly rows: WantedRow[];
 }
 
+interface Lookup {
+  /** From a reply that arrived before the first row was added. A later mark could cover writes after that row's read began. */
+  readonly mark: ChangeMark;
+  readonly rows: WantedRow[];
+}
+
 export class SharedReads implements Scheduled {
   isScheduled = false;
   readonly #environment: Environment;
@@ -55,7 +64,9 @@ export class SharedReads implements Scheduled {
   /** The rows that wait for a barrier. A long-lived map would keep them from being collected young (`young-map.ts`). */
   #local: BarrierRows[] = [];
   /** The rows that wait for this iteration's `look-up` of their group. */
-  #remote: Map<Group, WantedRow[]> = new Map();
+  #remote: Map<Group, Lookup> = new Map();
+  /** The mark of each group's last reply. */
+  readonly #marks: WeakMap<Group, ChangeMark> = new WeakMap();
 
   constructor(environment: Environment, sender: SharedSender) {
     this.#environment = environment;
@@ -73,14 +84,14 @@ export class SharedReads implements Scheduled {
     const barrier = this.#sender.joinBarrier(lane, group, slot);
     if (barrier !== undefined) this.#rowsOf(barrier).push(wanted);
     else {
-      let rows = this.#remote.get(group);
-      if (rows === undefined) {
+      let lookup = this.#remote.get(group);
+      if (lookup === undefined) {
         if (context.links.lowestVersion < LOOK_UP_VERSION || !this.#sender.isPrompt(group)) return false;
-        rows = [];
-        this.#remote.set(group, rows);
+        lookup = { mark: this.#marks.get(group) ?? MARK_NONE, rows: [] };
+        this.#remote.set(group, lookup);
         this.#environment.schedule(this);
       }
-      rows.push(wanted);
+      lookup.rows.push(wanted);
     }
     return true;
   }
@@ -88,12 +99,16 @@ export class SharedReads implements Scheduled {
   #rowsOf(barrier: GroupBarrier): WantedRow[] {
     for (const each of this.#local) if (each.barrier === barrier) return each.rows;
     const rows: WantedRow[] = [];
+    const { changes } = this.#environment.context.replica;
+    const { count } = changes;
     this.#local.push({ barrier, rows });
     barrier.addWaiter({
       barrierEnded: () => {
         this.#local = this.#local.filter((each) => each.barrier !== barrier);
-        for (const { lane, rowKey, isHeaderEnough, receiver, position } of rows)
-          receiver.receive(position, barrier.rowOf(lane, rowKey, isHeaderEnough));
+        for (const { lane, rowKey, isHeaderEnough, receiver, position } of rows) {
+          const isOld = changes.isUnchangedSince(rowKeySlot(rowKey), count);
+          receiver.receive(position, barrier.rowOf(lane, rowKey, isHeaderEnough), isOld);
+        }
       },
     });
     return rows;
@@ -102,30 +117,22 @@ export class SharedReads implements Scheduled {
   run(): void {
     const remote = this.#remote;
     this.#remote = new Map();
-    for (const [group, rows] of remote)
+    for (const [group, { mark, rows }] of remote)
       for (let at = 0; at < rows.length; at += lookupKeysMax)
-        this.#lookUp(group, rows.slice(at, at + lookupKeysMax));
+        this.#lookUp(group, mark, rows.slice(at, at + lookupKeysMax));
   }
 
-  #lookUp(group: Group, rows: readonly WantedRow[]): void {
-    const writer = transientWriter(32 * rows.length);
+  #lookUp(group: Group, mark: ChangeMark, rows: readonly WantedRow[]): void {
+    const writer = transientWriter(32 * (rows.length + 1));
+    writeMark(writer, mark);
     for (const { lane, rowKey, isHeaderEnough } of rows) writeLookup(writer, lane, rowKey, isHeaderEnough);
     this.#sender.lookUp(group, writer.view(), (reply) => {
-      const found = reply && rowsOfReply(reply, rows.length);
-      for (const [at, { receiver, position }] of rows.entries()) receiver.receive(position, found?.[at]);
+      const found = reply && decodeLookupReply(reply, rows.length);
+      if (found !== undefined) this.#marks.set(group, found.mark);
+      for (let at = 0; at < rows.length; at++) {
+        const { receiver, position } = rows[at]!;
+        receiver.receive(position, found?.rows[at], found?.areUnchanged[at] === true);
+      }
     });
-  }
-}
-
-/** Returns undefined if the reply is malformed. */
-function rowsOfReply(reply: Uint8Array, count: number): readonly (Row | null | undefined)[] | undefined {
-  const reader = new ByteReader(reply);
-  const rows: (Row | null | undefined)[] = [];
-  try {
-    while (rows.length < count) rows.push(readLookup(reader));
-    return rows;
-  } catch (error) {
-    if (!(error instanceof CodedError)) throw error;
-    return undefined;
   }
 }
