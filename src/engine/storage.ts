@@ -96,7 +96,7 @@ export interface EngineOptions {
    * thread.
    */
   readonly worker?: JobWorker;
-  /** See `Storage.referenceBytesMin` (default 4,000). */
+  /** See `Storage.referenceBytesMin` (default 64). */
   readonly referenceBytesMin?: number;
   /**
    * Durably makes the releases that cannot read references (`wal-format.ts`) refuse the store. It is called once a row could
@@ -231,7 +231,7 @@ export class EngineStorage implements Storage, Prefetcher, StorageInspector {
       onProgress: (cost, hasMore) => this.#workDone(cost, hasMore),
     });
     this.#unflushed = [...found.logs].reverse();
-    this.referenceBytesMin = options.referenceBytesMin ?? 4000;
+    this.referenceBytesMin = options.referenceBytesMin ?? 64;
     this.#beforeReferences = options.beforeReferences;
     this.#references = new WalReferences(options.beforeReferences === undefined ? 'allowed' : 'unused');
     this.#wal = new WriteAheadLog({
@@ -553,7 +553,7 @@ export class EngineStorage implements Storage, Prefetcher, StorageInspector {
       for (let i = 0; i < count; i++) {
         const { key, value } = rows[first + i]!;
         at += WAL_ROW_HEADER_BYTES + key.length;
-        const reference = references?.get(first + i);
+        const reference = references?.[first + i];
         // Only rows of the tree are cached, so a key of the memtable is not.
         if (memtable.put(key, memory, at, value?.length ?? -1, reference, hashes[i]!))
           this.#rowCache.delete(key, hashes[i]!);

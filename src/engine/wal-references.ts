@@ -16,7 +16,7 @@ export type ReferenceState = 'unused' | 'wanted' | 'requested' | 'allowed';
 export interface CommitLayout {
   readonly payloadBytes: number;
   /** For each row that is a reference, by its index, the file offset of its value. */
-  readonly references: ReadonlyMap<number, number> | undefined;
+  readonly references: readonly (number | undefined)[] | undefined;
 }
 
 export class WalReferences {
@@ -31,15 +31,15 @@ export class WalReferences {
    * @param start the file offset of the first row
    */
   layOut(rows: readonly StorageWrite[], file: DiskFile, start: number): CommitLayout {
-    let references: Map<number, number> | undefined;
+    let references: (number | undefined)[] | undefined;
     let at = start;
     for (let i = 0; i < rows.length; i++) {
       const { key, value, place, source } = rows[i]!;
       at += WAL_ROW_HEADER_BYTES + key.length;
       if (source !== undefined && source.place.file === file) {
         if (this.state === 'allowed') {
-          references ??= new Map();
-          references.set(i, source.place.at + source.offset);
+          references ??= new Array(rows.length);
+          references[i] = source.place.at + source.offset;
           at += WAL_REFERENCE_BYTES;
           continue;
         }

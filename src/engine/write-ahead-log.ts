@@ -97,7 +97,7 @@ function writeRows(
   let at = start;
   for (let i = 0; i < rows.length; i++) {
     const row = rows[i]!;
-    const reference = references?.get(i);
+    const reference = references?.[i];
     if (reference === undefined) at = writeWalRow(bytes, at, row);
     else {
       assert(row.value !== undefined, 'a deletion has no source');

@@ -32,7 +32,7 @@ export interface StorageWrite {
    * States that the value equals a part of one that was submitted earlier, possibly in this batch. The engine may then store a
    * reference instead of a copy. It makes no difference whether the earlier write has failed, or its key has changed since.
    */
-  readonly source?: ValueSource;
+  readonly source?: ValueSource | undefined;
 }
 
 /** Where an engine has written a value. Only the engine uses the fields. */

@@ -20,7 +20,7 @@ import {
 import type { Horizons } from './horizons.ts';
 import type { RowReader } from './row-reader.ts';
 import { peekStored } from './stored-bytes.ts';
-import type { StoredWaiter } from './write-batch.ts';
+import { putRow, type StoredWaiter } from './write-batch.ts';
 import type { WritePipeline } from './write-pipeline.ts';
 
 export class RowCleaner {
@@ -51,7 +51,7 @@ export class RowCleaner {
       const current = peekStored(this.#storage, key);
       if (current === undefined || !isRowIntact(key, current) || compareRowTimestamps(current, value) !== 0)
         continue;
-      if (!dead) this.#pipeline.open.rows.set(key, tombstoneOf(key, value));
+      if (!dead) putRow(this.#pipeline.open, key, tombstoneOf(key, value));
       else if (this.#reader.isFlushed(key, value) || this.#horizons.mayCollect(rowKeySlot(key), value)) {
         this.#pipeline.addBlindWrite(key, undefined);
       } else continue;

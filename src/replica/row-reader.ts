@@ -30,9 +30,7 @@ export class RowReader {
    * @throws CodedError if storage has failed or the row is damaged
    */
   latest(rowKey: RowKey): Row | undefined {
-    return (
-      this.#pipeline.open.rows.get(rowKey) ?? this.#pipeline.inFlight?.rows.get(rowKey) ?? this.stored(rowKey)
-    );
+    return this.#pipeline.pendingRow(rowKey) ?? this.stored(rowKey);
   }
 
   /**
@@ -78,7 +76,7 @@ export class RowReader {
   currentHeader(rowKey: RowKey): Row | undefined {
     const { storage } = this.#options;
     const peek = storage.head === undefined ? peekStored : peekHeader;
-    const current = this.#pipeline.batchOf(rowKey)?.rows.get(rowKey) ?? peek(storage, rowKey);
+    const current = this.#pipeline.pendingRow(rowKey) ?? peek(storage, rowKey);
     return current !== undefined && current.length >= ROW_HEADER_BYTES ? current : undefined;
   }
 

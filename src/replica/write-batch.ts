@@ -19,10 +19,14 @@ export interface StoredWaiter {
   stored(error: CodedError | undefined): void;
 }
 
+export interface RowWrite extends StorageWrite {
+  readonly value: Uint8Array;
+  /** Set if the record of a log entry also holds the row's bytes. */
+  source: ValueSource | undefined;
+}
+
 export interface WriteBatch {
-  rows: Map<ByteString, Uint8Array>;
-  /** For rows whose bytes a log entry's record also holds, where that is. Allocated on first use. */
-  sources: Map<Uint8Array, ValueSource> | undefined;
+  rows: Map<ByteString, RowWrite>;
   /** Changes made through `metadata-store.ts`, readable by key; undefined deletes. Allocated on first use. */
   metadata: Map<ByteString, Uint8Array | undefined> | undefined;
   /** Writes that are not read back from the batch: node metadata and row deletions. */
@@ -44,7 +48,6 @@ export interface WriteBatch {
 export function emptyBatch(): WriteBatch {
   return {
     rows: new Map(),
-    sources: undefined,
     metadata: undefined,
     blindWrites: [],
     journals: [],
@@ -55,6 +58,11 @@ export function emptyBatch(): WriteBatch {
     hasSkippedTick: false,
     failure: undefined,
   };
+}
+
+/** Adds a row, or replaces the batch's earlier version of it. */
+export function putRow(writeBatch: WriteBatch, key: ByteString, value: Uint8Array): void {
+  writeBatch.rows.set(key, { key, value, source: undefined });
 }
 
 /** Returns true if the batch has no changes and no waiters. */
@@ -79,9 +87,6 @@ export function toStorageWrites(writeBatch: WriteBatch): StorageWrite[] {
     for (const [key, value] of writeBatch.metadata) batch.push({ key, value });
   for (const addWrites of writeBatch.journals) addWrites(batch);
   // The rows follow the journals, because an entry's record in this batch may be their source.
-  for (const [key, value] of writeBatch.rows) {
-    const source = writeBatch.sources?.get(value);
-    batch.push(source === undefined ? { key, value } : { key, value, source });
-  }
+  for (const write of writeBatch.rows.values()) batch.push(write);
   return batch;
 }

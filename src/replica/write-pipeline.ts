@@ -21,7 +21,7 @@ import type { ReplicaOptions } from './replica-options.ts';
 import { SlotAdmission } from './slot-admission.ts';
 import { SlotChanges } from './slot-changes.ts';
 import type { StoredWaiter, WriteBatch } from './write-batch.ts';
-import { emptyBatch, isBatchEmpty, isBatchFull, toStorageWrites } from './write-batch.ts';
+import { emptyBatch, isBatchEmpty, isBatchFull, putRow, toStorageWrites } from './write-batch.ts';
 import { WriteTime } from './write-time.ts';
 
 /**
@@ -92,6 +92,13 @@ export class WritePipeline {
     return this.#inFlight?.rows.has(rowKey) ? this.#inFlight : undefined;
   }
 
+  /** Returns the latest version of the row, unless that version is in storage. */
+  pendingRow(rowKey: RowKey): Row | undefined {
+    const { rows } = this.#open;
+    // A lookup hashes the key even in an empty map.
+    return ((rows.size > 0 ? rows.get(rowKey) : undefined) ?? this.#inFlight?.rows.get(rowKey))?.value;
+  }
+
   // Adding changes.
 
   /** True if storage has fallen so far behind that the write batches are at their limit. */
@@ -107,7 +114,7 @@ export class WritePipeline {
   /** Adds a row to the open write batch. */
   stage(rowKey: RowKey, row: Row, waiter: StoredWaiter | undefined): void {
     this.changes.record(rowKeySlot(rowKey));
-    this.#open.rows.set(rowKey, row);
+    putRow(this.#open, rowKey, row);
     this.#open.bytes += rowKey.length + row.length;
     if (!isHeadKey(rowKey)) this.#options.watcher?.partChanged?.(rowKey, row);
     this.waitFor(this.#open, waiter);

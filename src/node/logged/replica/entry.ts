@@ -11,6 +11,7 @@ import { CodedError } from '../../../base/errors.ts';
 import type { HlcReading } from '../../../causality/hlc.ts';
 import type { EntryDecoder } from '../../../log/codec.ts';
 import type { Ballot, Entry, Position } from '../../../log/messages.ts';
+import type { ValuePlace } from '../../../ports/storage.ts';
 import type { RowKey } from '../../../rows/key.ts';
 import type { Row, Timestamp } from '../../../rows/row.ts';
 import { rowLogical, rowTime, TIMESTAMP_BYTES, timestampLogical, timestampTime } from '../../../rows/row.ts';
@@ -78,6 +79,8 @@ export class GroupEntry implements Entry {
   readonly ballot: Ballot;
   readonly isContinued: boolean;
   readonly payload: Uint8Array;
+  /** Where this node's engine has written its record, if rows may refer to that. See `LogStore.addSources`. */
+  place: ValuePlace | undefined = undefined;
   #content: EntryContent | undefined;
 
   constructor(
@@ -120,11 +123,11 @@ export function bytesOfRows(rows: readonly LoggedRow[]): number {
 /** Calls `visit` with each row of an entry whose payload holds its rows, and the row's offset in the payload. */
 export function forEachRowOffset(
   { payload, content }: GroupEntry,
-  visit: (row: Row, offset: number) => void,
+  visit: (rowKey: RowKey, row: Row, offset: number) => void,
 ): void {
   let end = payload.length - bytesOfRows(content.rows);
   for (const { rowKey, row, base } of content.rows) {
-    visit(row, end + rowHeaderBytes + rowKey.length);
+    visit(rowKey, row, end + rowHeaderBytes + rowKey.length);
     end += rowHeaderBytes + rowKey.length + row.length + (base?.length ?? 0);
   }
 }

@@ -99,8 +99,6 @@ export class LogStore {
   /** Holds the entries' records of one write. It is reused, because new buffers start major garbage collections. */
   #records: ByteWriter | undefined = undefined;
   readonly #referenceBytesMin: number;
-  /** Where the engine has written the records of the large entries in memory. */
-  readonly #places: WeakMap<GroupEntry, ValuePlace> = new WeakMap();
   /** The range of the stored entries. */
   #base = 0;
   #last = 0;
@@ -194,34 +192,20 @@ export class LogStore {
       records.u32(0);
       const record = fillChecksum(records.bytes.subarray(start, records.length));
       const key = this.#keyOf(entry.index);
-      if (this.isLarge(entry)) writes.push({ key, value: record, place: this.#placeOf(entry) });
-      else writes.push({ key, value: record });
+      writes.push({ key, value: record, place: placeOf(entry) });
     }
-  }
-
-  /** Returns true if the entry may have a row that is worth storing as a reference. */
-  isLarge({ payload }: GroupEntry): boolean {
-    return payload.length >= this.#referenceBytesMin;
-  }
-
-  #placeOf(entry: GroupEntry): ValuePlace {
-    let place = this.#places.get(entry);
-    if (place === undefined) {
-      place = new ValuePlace();
-      this.#places.set(entry, place);
-    }
-    return place;
   }
 
   /**
-   * Names the entry's record as the source of its large rows, so that the engine need not write their bytes again. The batch
-   * finds a source by the row's identity, so a row that a merge has changed has none.
+   * Names an entry's record as the source of its rows in the batch, so that the engine need not write their bytes again. A row
+   * that its merge has changed gets none.
    */
   addSources(batch: WriteBatch, entry: GroupEntry): void {
-    forEachRowOffset(entry, (row, offset) => {
-      if (row.length < this.#referenceBytesMin) return;
-      batch.sources ??= new Map();
-      batch.sources.set(row, { place: this.#placeOf(entry), offset: payloadAt + offset });
+    if (entry.payload.length < this.#referenceBytesMin) return;
+    const place = placeOf(entry);
+    forEachRowOffset(entry, (rowKey, row, offset) => {
+      const write = row.length < this.#referenceBytesMin ? undefined : batch.rows.get(rowKey);
+      if (write?.value === row) write.source = { place, offset: payloadAt + offset };
     });
   }
 
@@ -260,6 +244,11 @@ export class LogStore {
     this.#last = last;
     this.#receipts.written();
   }
+}
+
+function placeOf(entry: GroupEntry): ValuePlace {
+  entry.place ??= new ValuePlace();
+  return entry.place;
 }
 
 function encodeHeader(header: LogHeader): Uint8Array {

@@ -155,12 +155,12 @@ export class LogWriter implements StoredWaiter {
       if (!this.#joinBatch()) return;
       while (this.#applied < target && this.#batchBytes < batchBytesMax) {
         const entry = entries.at(this.#applied + 1);
-        if (this.#store.isLarge(entry)) this.#addSources(entry);
         for (const { rowKey, row, base } of entry.content.rows) {
           replica.merge(rowKey, row, replica.isInFlight(rowKey) ? this.#rowWaiter : undefined, 'log', base);
           this.#batchBytes += row.length;
         }
         if (this.#batch?.failure !== undefined) return;
+        this.#addSources(entry);
         this.#applied++;
       }
     });
