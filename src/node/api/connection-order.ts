@@ -6,9 +6,14 @@ export class ConnectionOrder {
   readonly latest: (object | undefined)[] = [];
   /** The epoch whose groups index `latest`. */
   epoch = 0;
-  /** The requests that wait until those of that epoch are answered. */
+  /** The requests that wait until all earlier ones are answered, because those are of an earlier epoch or are shared. */
   later: object[] = [];
   /** The number of unanswered requests, without `later`, and of the writes among them. */
   requests = 0;
   writes = 0;
+  /** How many of those writes share a request with others (`logged/origin/shared-writes.ts`), and the round that they joined. */
+  sharedWrites = 0;
+  sharedRound = 0;
+  /** Until this monotonic time, each of its writes gets a request of its own. */
+  aloneUntil = 0;
 }

@@ -7,6 +7,7 @@ import type { ByteReader } from '../../base/bytes.ts';
 import type { Ballot } from '../../log/messages.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { Link } from '../cluster/peers/link.ts';
+import { sharedWriteCountOf } from '../execution/transactions/write-many.ts';
 import type { GroupsContext } from './context.ts';
 import type { GroupMessages } from './environment.ts';
 import type { GroupMember } from './group-member.ts';
@@ -75,7 +76,9 @@ export class Messenger implements GroupMessages {
     const { self, counters } = this.#groups.context;
     // A forwarded request counts at both nodes, so that a node's load is its requests less its forwards.
     for (const { operation } of from === self ? [] : batch.attempts) {
-      if (operation?.kind === 'read') counters.reads++;
+      const sharedWrites = sharedWriteCountOf(operation);
+      if (sharedWrites > 0) counters.writes += sharedWrites;
+      else if (operation?.kind === 'read') counters.reads++;
       else if (operation?.kind === 'write') counters.writes++;
       else if (operation?.kind !== 'control') counters.updates++;
     }
@@ -113,7 +116,8 @@ export class Messenger implements GroupMessages {
       this.#onRequests(to, id, batch);
       return;
     }
-    for (const { operation } of batch.attempts) if (operation?.kind !== 'control') counters.forwards++;
+    for (const { operation } of batch.attempts)
+      if (operation?.kind !== 'control') counters.forwards += Math.max(1, sharedWriteCountOf(operation));
     sendMessage(links.writerTo(to), REQUESTS, id, (writer) => writeRequestBatch(writer, batch, scripts));
   }
 

@@ -11,11 +11,13 @@ import { FETCH_COLLECTION, FETCH_COLLECTION_NAME } from './fetch-collection.ts';
 import { FETCH_STRING, FETCH_STRING_NAME } from './fetch-string.ts';
 import type { Path } from './transaction.ts';
 import { Transaction } from './transaction.ts';
+import { WRITE_MANY, WRITE_MANY_NAME } from './write-many.ts';
 
 const internalTransactions: ReadonlyMap<string, TransactionFunction> = new Map([
   [FETCH_COLLECTION_NAME, FETCH_COLLECTION],
   [FETCH_STRING_NAME, FETCH_STRING],
   [EVICT_KEY_NAME, EVICT_KEY],
+  [WRITE_MANY_NAME, WRITE_MANY],
 ]);
 
 /** The transaction functions, by the names that nodes use to forward them. */

@@ -12,6 +12,7 @@ import { RunLimit } from '../../execution/batches/limits.ts';
 import type { BatchOwner } from '../../execution/batches/ports.ts';
 import { returnedFor } from '../../execution/remote/returned-request.ts';
 import type { TransactionView } from '../../execution/transactions/transaction-view.ts';
+import { sharedWriteCountOf } from '../../execution/transactions/write-many.ts';
 import type { LoggedLane } from '../dependencies.ts';
 import { AwaitedLoans } from './cross-group/awaited-loans.ts';
 import { Borrower } from './cross-group/borrower.ts';
@@ -143,7 +144,11 @@ export class Executor implements BatchOwner<Job, LoggedLane> {
       if (job.phase !== 'pending') continue;
       if (previous?.phase === 'answered' && previous.status === 'refused')
         this.#listener.refuse(job, undefined);
-      else {
+      else if (!isReady(job) && sharedWriteCountOf(job.operation) > 0) {
+        // Its writes are of many clients, which must not all wait for the lock on one key. The origin sends each by itself.
+        job.fail(returnedFor('out-of-order'));
+        this.#listener.executed(job);
+      } else {
         const follows = mode === 'fetching' && job.mode === 'immediate' && previous?.phase === 'pending';
         if ((job.mode !== mode && !follows) || !isReady(job)) this.queue.push(job);
         else if (this.#prepare(job)) {

@@ -4,13 +4,18 @@
  */
 
 import type { CodedError } from '../../../base/errors.ts';
-import type { UpdateReply, WriteProgress } from '../../api/api.ts';
+import type { UpdateDone, UpdateReply, WriteProgress } from '../../api/api.ts';
+import type { ConnectionOrder } from '../../api/connection-order.ts';
+import type { ReadOptions } from '../../api/large-values.ts';
 import { MajorityDownError } from '../../api/majority-down.ts';
+import type { Operation } from '../../execution/operation.ts';
 import { withOutcome } from '../../runtime/request-errors.ts';
+import type { LoggedLane } from '../dependencies.ts';
 import type { Environment, Scheduled } from '../environment.ts';
 import type { Group } from '../layout.ts';
 import { leaveConnection, takeLater } from './connection-queue.ts';
-import type { LogRequest, Phase } from './request.ts';
+import type { Phase, RequestRole } from './request.ts';
+import { LogRequest } from './request.ts';
 import type { StreamListener } from './stream.ts';
 import { Stream } from './stream.ts';
 
@@ -18,7 +23,7 @@ import { Stream } from './stream.ts';
 const holdBackMs = 10;
 
 export interface Dispatcher extends StreamListener {
-  /** Gives a request that has waited for a new epoch its place among those of its connection. */
+  /** Gives a request its place among those of its connection. */
   place(request: LogRequest): void;
   /** Adds a waiting request to its stream, unless it must go on waiting. */
   dispatch(request: LogRequest): void;
@@ -48,6 +53,39 @@ export class RequestTable implements Scheduled {
       this.streams.set(group.id, stream);
     }
     return stream;
+  }
+
+  /** Returns a new request. @param deadline set if its timeout has already begun */
+  create(
+    role: RequestRole,
+    lane: LoggedLane,
+    operation: Operation,
+    options: ReadOptions,
+    done: UpdateDone,
+    deadline?: number,
+  ): LogRequest {
+    const { inFlight, now } = this.#environment.context;
+    const request = new LogRequest(role, lane, operation, options, done);
+    this.count++;
+    request.isCounted = role === 'client';
+    if (request.isCounted) inFlight.sharedCount++;
+    if ((deadline ?? options.timeoutMs) !== undefined) request.startTimeout(now());
+    request.deadline = deadline ?? request.deadline;
+    return request;
+  }
+
+  /** Makes a request of a write that was shared. It is dispatched at the end of the iteration, as those of `resumeLater` are. */
+  resubmit(
+    lane: LoggedLane,
+    operation: Operation,
+    options: ReadOptions,
+    done: UpdateDone,
+    deadline?: number,
+  ): void {
+    const request = this.create('client', lane, operation, options, done, deadline);
+    this.#dispatcher.place(request);
+    this.retry(request);
+    if (deadline !== undefined) this.watch(request);
   }
 
   /** Dispatches a request at the end of the iteration. */
@@ -140,10 +178,11 @@ export class RequestTable implements Scheduled {
     }
   }
 
-  /** Ends a `shared` request without a result. Returns false for any other. */
+  /** Ends a `shared` request without a result. Returns false for any other, and for writes that may have been executed. */
   abandon(request: LogRequest): boolean {
-    if (request.role === 'shared') this.finish(request, undefined);
-    return request.role === 'shared';
+    if (request.role !== 'shared' || request.needsReceipt) return false;
+    this.finish(request, undefined);
+    return true;
   }
 
   finish(
@@ -153,7 +192,7 @@ export class RequestTable implements Scheduled {
     progress?: WriteProgress,
   ): void {
     const { previous, next } = request;
-    const { counters, inFlight, topology } = this.#environment.context;
+    const { counters, inFlight } = this.#environment.context;
     this.take(request, 'done');
     this.count--;
     if (request.isCounted) inFlight.sharedCount--;
@@ -161,15 +200,19 @@ export class RequestTable implements Scheduled {
     const order = leaveConnection(request);
     if (previous?.phase === 'returned') this.reroute(previous);
     if (next?.phase === 'waiting') this.retry(next);
-    if (order?.requests === 0 && order.later.length > 0) {
-      // Dispatch these at the end of the iteration. If one failed here, its callback could submit a new request that
-      // overtakes the others.
-      for (const later of takeLater(order, topology.epoch)) {
-        this.#dispatcher.place(later);
-        this.retry(later);
-      }
-    }
+    if (order !== undefined) this.resumeLater(order);
     request.done(error && errorOf(request, error), reply, progress);
+  }
+
+  /** Dispatches the requests in `order.later`, if their connection has no others left. */
+  resumeLater(order: ConnectionOrder): void {
+    if (order.requests > 0 || order.later.length === 0) return;
+    // Dispatch these at the end of the iteration. If one failed here, its callback could submit a new request that
+    // overtakes the others.
+    for (const later of takeLater(order, this.#environment.context.topology.epoch)) {
+      this.#dispatcher.place(later);
+      this.retry(later);
+    }
   }
 }
 

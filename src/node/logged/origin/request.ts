@@ -30,8 +30,8 @@ export type RequestMode = 'local' | 'read' | 'logged';
  * - `client`: a command, transaction or script.
  * - `part`: the read of one key, for a client's read of several groups.
  * - `control`: a `Control` request to one group.
- * - `shared`: it serves many reads at once. It is abandoned unless a known leader answers promptly, and those reads then
- *   become requests of their own, which search for a leader, fall back or fail.
+ * - `shared`: it serves many reads, or many writes. It is abandoned as soon as anything is wrong, unless it may have written.
+ *   Those then become requests of their own, which search for a leader, fall back or fail.
  */
 export type RequestRole = 'client' | 'part' | 'control' | 'shared';
 

@@ -10,7 +10,7 @@
  * | `flow-control.ts` | large values and slow disks |
  * | `stream.ts`, `leader-search.ts` | sending it to the leader, and again to the next one |
  * | `local-reads.ts`, `snapshot-reads.ts`, `double-collect.ts` | reads at the origin |
- * | `shared-requests.ts` | one request for many reads: `read-barriers.ts`, `shared-reads.ts` |
+ * | `shared-requests.ts` | one request for many: `read-barriers.ts`, `shared-reads.ts`, `shared-writes.ts` |
  * | `parked-requests.ts` | blocked clients |
  * | `write-quorum.ts` | W above a majority |
  * | `evidence.ts`, `outages.ts` | what happens without a majority, and at the deadline |
@@ -39,15 +39,15 @@ import type { Group } from '../layout.ts';
 import type { Result } from '../messages.ts';
 import { errorOfValue } from '../messages.ts';
 import type { GroupReplica } from '../replica/group-replica.ts';
-import { waitsForEpoch } from './connection-queue.ts';
+import { waitsForEarlier } from './connection-queue.ts';
 import { DoubleCollect } from './double-collect.ts';
 import { admitLarge } from './flow-control.ts';
 import { GroupChoice } from './group-choice.ts';
 import { readLocally } from './local-reads.ts';
 import type { LogProgress } from './log-progress.ts';
 import { Outages } from './outages.ts';
-import type { RequestRole } from './request.ts';
-import { controlOperation, LogRequest } from './request.ts';
+import type { LogRequest } from './request.ts';
+import { controlOperation } from './request.ts';
 import type { Dispatcher } from './request-table.ts';
 import { RequestTable } from './request-table.ts';
 import { SharedRequests } from './shared-requests.ts';
@@ -104,10 +104,9 @@ export class Router implements Dispatcher {
     // A request that comes from the leaderless path may hold the budget for large values. Here it could wait behind an
     // earlier request of its connection that needs the same budget, and neither would proceed.
     options.releaseBudget?.();
-    const request = this.#newRequest('client', lane, operation, options, done, deadline);
-    this.#context.inFlight.sharedCount++;
-    request.isCounted = true;
-    if (!waitsForEpoch(request, this.#context.topology.epoch)) {
+    if (this.#shared.writes.add(lane, operation, options, done)) return;
+    const request = this.#table.create('client', lane, operation, options, done, deadline);
+    if (!waitsForEarlier(request, this.#context.topology.epoch)) {
       this.place(request);
       this.dispatch(request);
     }
@@ -125,26 +124,17 @@ export class Router implements Dispatcher {
 
   control(group: Group, control: Control, done: UpdateDone, options: ControlOptions = {}): void {
     const operation = controlOperation(control, options.rows);
-    const request = this.#newRequest('control', this.#environment.lane('cluster'), operation, options, done);
+    const request = this.#table.create(
+      'control',
+      this.#environment.lane('cluster'),
+      operation,
+      options,
+      done,
+    );
     request.group = group;
     request.mayReadLocally = false;
     request.isAdmitted = true;
     this.#table.retry(request);
-  }
-
-  #newRequest(
-    role: RequestRole,
-    lane: LoggedLane,
-    operation: Operation,
-    options: ReadOptions,
-    done: UpdateDone,
-    deadline?: number,
-  ): LogRequest {
-    const request = new LogRequest(role, lane, operation, options, done);
-    this.#table.count++;
-    if ((deadline ?? options.timeoutMs) !== undefined) request.startTimeout(this.#context.now());
-    request.deadline = deadline ?? request.deadline;
-    return request;
   }
 
   // Dispatch.
@@ -216,7 +206,7 @@ export class Router implements Dispatcher {
         done(...result);
       };
       const operation = readOperation(key, transaction.policyOf(key));
-      const part = this.#newRequest('part', lane, operation, options, onRow, request.deadline);
+      const part = this.#table.create('part', lane, operation, options, onRow, request.deadline);
       this.dispatch(part);
     };
     request.moveTo('collecting');

@@ -1,6 +1,7 @@
-/** Sends the requests that serve many reads at once; see the role `shared` in `request.ts`. */
+/** Sends the requests that serve many reads or writes at once; see the role `shared` in `request.ts`. */
 
 import type { UpdateDone } from '../../api/api.ts';
+import { REQUEST_DEFAULTS } from '../../api/api.ts';
 import type { Operation } from '../../execution/operation.ts';
 import { readOperation } from '../../execution/operation.ts';
 import type { LoggedLane } from '../dependencies.ts';
@@ -12,19 +13,23 @@ import type { GroupReplica } from '../replica/group-replica.ts';
 import type { Outages } from './outages.ts';
 import type { BarrierSender, GroupBarrier } from './read-barriers.ts';
 import { ReadBarriers } from './read-barriers.ts';
-import { controlOperation, LogRequest } from './request.ts';
+import type { LogRequest } from './request.ts';
+import { controlOperation } from './request.ts';
 import type { RequestTable } from './request-table.ts';
 import type { SharedSender } from './shared-reads.ts';
 import { SharedReads } from './shared-reads.ts';
+import type { WriteSender } from './shared-writes.ts';
+import { SharedWrites } from './shared-writes.ts';
 
-/** A shared request is abandoned after this share of the request timeout, which its reads then still have in full. */
+/** A shared read is abandoned after this share of the request timeout, which its reads then still have in full. */
 const timeoutShare = 1 / 8;
 
 /** A barrier's request is never sent as an attempt. Its stream only asks for the commit index. */
 const barrierOperation = readOperation('', { r: 1, w: 1, strict: true });
 
-export class SharedRequests implements BarrierSender, SharedSender {
+export class SharedRequests implements BarrierSender, SharedSender, WriteSender {
   readonly reads: SharedReads;
+  readonly writes: SharedWrites;
   readonly #environment: Environment;
   readonly #table: RequestTable;
   readonly #outages: Outages;
@@ -43,6 +48,7 @@ export class SharedRequests implements BarrierSender, SharedSender {
     this.#replicaOf = replicaOf;
     this.#barriers = new ReadBarriers(environment, this);
     this.reads = new SharedReads(environment, this);
+    this.writes = new SharedWrites(environment, table, this);
   }
 
   /** A round trip to another site could outlast the short timeout. */
@@ -66,7 +72,7 @@ export class SharedRequests implements BarrierSender, SharedSender {
   }
 
   askPosition(group: Group, units: readonly number[], done: (index: number | undefined) => void): void {
-    const request = this.#newRequest(group, barrierOperation, (_, reply) =>
+    const request = this.#newRead(barrierOperation, (_, reply) =>
       done(typeof reply === 'number' ? reply : undefined),
     );
     request.mode = 'local';
@@ -76,24 +82,33 @@ export class SharedRequests implements BarrierSender, SharedSender {
 
   lookUp(group: Group, keys: Uint8Array, done: (reply: Uint8Array | undefined) => void): void {
     const operation = controlOperation({ type: 'look-up' }, keys);
-    const request = this.#newRequest(group, operation, (_, reply) =>
+    const request = this.#newRead(operation, (_, reply) =>
       done(reply instanceof Uint8Array ? reply : undefined),
     );
     request.mode = 'read';
     this.#send(request, group);
   }
 
-  #newRequest(group: Group, operation: Operation, done: UpdateDone): LogRequest {
-    const { limits, now } = this.#environment.context;
-    const options = { timeoutMs: timeoutShare * limits.requestTimeoutMs };
-    const request = new LogRequest('shared', this.#environment.lane('cluster'), operation, options, done);
-    this.#table.count++;
-    request.group = group;
-    request.startTimeout(now());
-    return request;
+  sendWrites(group: Group, operation: Operation, done: UpdateDone): number {
+    const request = this.#table.create(
+      'shared',
+      this.#environment.lane('cluster'),
+      operation,
+      REQUEST_DEFAULTS,
+      done,
+    );
+    request.startTimeout(this.#environment.context.now());
+    this.#send(request, group);
+    return request.deadline;
+  }
+
+  #newRead(operation: Operation, done: UpdateDone): LogRequest {
+    const timeoutMs = timeoutShare * this.#environment.context.limits.requestTimeoutMs;
+    return this.#table.create('shared', this.#environment.lane('cluster'), operation, { timeoutMs }, done);
   }
 
   #send(request: LogRequest, group: Group): void {
+    request.group = group;
     if (this.isPrompt(group) && this.#outages.isLive(request))
       this.#table.streamOf(group).add(request, request.startedAt);
     else this.#table.abandon(request);
@@ -103,5 +118,6 @@ export class SharedRequests implements BarrierSender, SharedSender {
   stop(): void {
     this.#barriers.run();
     this.reads.run();
+    this.writes.run();
   }
 }
