@@ -8,10 +8,8 @@
 import { assert } from './assert.ts';
 import type { ByteString } from './bytes.ts';
 
-/**
- * Slicing-by-4 lookup tables: the contribution of a byte that is followed by zero, one, two or three more.
- */
-const table = new Int32Array(4 * 256);
+/** Slicing-by-8 lookup tables: the contribution of a byte that is followed by zero to seven more. */
+const table = new Int32Array(8 * 256);
 for (let n = 0; n < 256; n++) {
   let c = n;
   for (let k = 0; k < 8; k++) c = c & 1 ? 0xedb88320 ^ (c >>> 1) : c >>> 1;
@@ -51,12 +49,16 @@ export function crc32Of(bytes: Uint8Array, start: number, end: number, seed = 0)
 export function crc32Short(bytes: Uint8Array, start: number, end: number, seed: number): number {
   let c = ~seed;
   let i = start;
-  for (; i + 4 <= end; i += 4) {
+  for (; i + 8 <= end; i += 8) {
     c =
-      table[768 + ((c ^ bytes[i]!) & 0xff)]! ^
-      table[512 + (((c >>> 8) ^ bytes[i + 1]!) & 0xff)]! ^
-      table[256 + (((c >>> 16) ^ bytes[i + 2]!) & 0xff)]! ^
-      table[(c >>> 24) ^ bytes[i + 3]!]!;
+      table[768 + bytes[i + 4]!]! ^
+      table[512 + bytes[i + 5]!]! ^
+      table[256 + bytes[i + 6]!]! ^
+      table[bytes[i + 7]!]! ^
+      table[1792 + ((c ^ bytes[i]!) & 0xff)]! ^
+      table[1536 + (((c >>> 8) ^ bytes[i + 1]!) & 0xff)]! ^
+      table[1280 + (((c >>> 16) ^ bytes[i + 2]!) & 0xff)]! ^
+      table[1024 + ((c >>> 24) ^ bytes[i + 3]!)]!;
   }
   for (; i < end; i++) c = table[(c ^ bytes[i]!) & 0xff]! ^ (c >>> 8);
   return ~c >>> 0;

@@ -10,7 +10,8 @@
 
 import type { Socket } from 'node:net';
 import { performance } from 'node:perf_hooks';
-import { type ByteWriter, WriterFull } from '../base/bytes.ts';
+import type { ByteString } from '../base/bytes.ts';
+import { type ByteWriter, byteString, isTextAt, WriterFull } from '../base/bytes.ts';
 import { isWord } from '../commands/arguments.ts';
 import { Session, type SessionLink, type SessionOptions } from '../commands/session/session.ts';
 import type { Log, LogFields, LogLevel } from '../ports/log.ts';
@@ -76,6 +77,9 @@ export type RetirePoint = 'idle' | 'between-commands' | 'now';
 /** Output above this size is written out before the iteration ends. */
 const writeBytes = 256 * 1024;
 
+/** A longer transaction's own cost exceeds that of a second write by far. */
+const heldBytesMax = 512;
+
 /** Maximum length of the reply queue for a callback to be queued behind it. */
 const queuedRepliesMax = 32_768;
 
@@ -93,6 +97,8 @@ export class Connection implements SessionLink, ReplySink, ControlledConnection 
   readonly #flow: Flow = new Flow(() => this.regulate());
   readonly #control: FlowControl;
   #writer: ByteWriter | undefined;
+  /** Output that precedes the writer's; see `awaitExec`. It is a string, so that a waiting connection keeps no writer. */
+  #held: ByteString = '';
   /**
    * This iteration's push messages that are not yet in the writer. They are copied late, because thousands of
    * clients may share one.
@@ -467,6 +473,17 @@ export class Connection implements SessionLink, ReplySink, ControlledConnection 
     else this.disconnectForOutput('client-invalidations-over-limit');
   }
 
+  /** Holds the output back if it is exactly the replies to MULTI and the queued commands. No client waits for those alone. */
+  awaitExec(queuedCount: number): void {
+    const writer = this.#writer;
+    const length = '+OK\r\n'.length + queuedCount * '+QUEUED\r\n'.length;
+    if (writer?.length !== length || length > heldBytesMax || !isTextAt(writer.bytes, 0, '+OK')) return;
+    this.#held = byteString(writer.bytes, 0, length);
+    this.#writer = undefined;
+    writer.clear();
+    this.#host.releaseWriter(writer);
+  }
+
   whenWritable(callback: () => void): void {
     if (this.session.closed) return;
     if (this.#control.hasRoom()) callback();
@@ -477,9 +494,11 @@ export class Connection implements SessionLink, ReplySink, ControlledConnection 
     }
   }
 
-  /** Returns this iteration's writer, after appending any earlier push messages to it. */
+  /** Returns this iteration's writer, after appending any held output and earlier push messages to it. */
   #openWriter(): ByteWriter {
     this.#writer ??= this.#host.acquireWriter();
+    if (this.#held !== '') this.#writer.rawText(this.#held);
+    this.#held = '';
     if (this.#messageBytes === 0) return this.#writer;
     for (const message of this.#messages) this.#writer.raw(message);
     this.#messages.length = 0;
@@ -514,7 +533,7 @@ export class Connection implements SessionLink, ReplySink, ControlledConnection 
     this.#dirty = false;
     if (this.session.closed) return;
     this.#host.scheduler.update(this.#flow, this.#replies.length);
-    this.#write();
+    if (this.#hasNewOutput || this.#replies.length === 0) this.#write();
     if (this.session.closed) return;
     if (this.#isDone()) this.#end();
     this.regulate();
@@ -528,8 +547,12 @@ export class Connection implements SessionLink, ReplySink, ControlledConnection 
     return this.#closing || (this.#inputEnded && !this.#control.isPaused);
   }
 
+  get #hasNewOutput(): boolean {
+    return this.#writer !== undefined || this.#messageBytes > 0;
+  }
+
   #write(): void {
-    if (this.session.closed || (this.#writer === undefined && this.#messageBytes === 0)) return;
+    if (this.session.closed || (!this.#hasNewOutput && this.#held === '')) return;
     const writer = this.#openWriter();
     this.#countOutput(writer.length);
     this.#output.send(writer);

@@ -4,6 +4,7 @@
  */
 
 import type { ByteString } from '../../base/bytes.ts';
+import { copyArguments } from '../../resp/feed.ts';
 
 export interface QueuedCommand {
   /** `Command.index`. */
@@ -27,6 +28,8 @@ export class QueuedCommands {
   /** The database of the next command, and of the connection after EXEC. A queued SELECT changes it. */
   database: number;
   #bytes = 0;
+  /** The number of commands whose arguments have a buffer of their own. */
+  #detached = 0;
 
   constructor(database: number) {
     this.database = database;
@@ -38,5 +41,16 @@ export class QueuedCommands {
     if (this.#bytes > TRANSACTION_BYTES_MAX) return false;
     this.list.push(queued);
     return true;
+  }
+
+  /**
+   * Copies the arguments out of their slab. Call it when the connection's input ends before EXEC, which may then take any time.
+   * A slow client could otherwise retain a whole slab for each command.
+   */
+  detach(): void {
+    for (; this.#detached < this.list.length; this.#detached++) {
+      const queued = this.list[this.#detached]!;
+      this.list[this.#detached] = { ...queued, args: copyArguments(queued.args) };
+    }
   }
 }

@@ -54,6 +54,8 @@ export interface SessionLink {
   onBlocked?(): void;
   /** Counts a command that was rejected because of `overfull`. */
   countRejected(): void;
+  /** Reports that EXEC has started, so that the replies to its transaction so far may leave in one write with its own. */
+  awaitExec?(queuedCount: number): void;
 }
 
 /** `skip-next` is set by CLIENT REPLY SKIP: it silences the command after it. */
@@ -222,6 +224,7 @@ export class Session {
   /** Starts the held commands once all buffered input has been dispatched. */
   inputEnded(): void {
     this.hasMoreInput = false;
+    this.queued?.detach();
     for (let call = this.held.shift(); call !== undefined; call = this.held.shift()) call.start();
   }
 

@@ -100,6 +100,7 @@ function exec(call: Call): void {
   const watched = [...session.watched.values()];
   session.endTransaction();
   if (queued.isAborted) refuse(errorExecAbort);
+  session.link.awaitExec?.(queued.list.length);
   new Execution(call, queued, watched).start();
 }
 
