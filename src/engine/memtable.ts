@@ -14,6 +14,7 @@ import type { Cursor } from './cursor.ts';
 import { type IsBefore, mergeRowsInto, sortRows } from './ordered-keys.ts';
 import { PackedRows } from './packed-rows.ts';
 import { prefixOf } from './prefix.ts';
+import { GROUP_KEYS_MAX, preloadBytes } from './preload.ts';
 import type { RowLocations, WalRow } from './worker-port.ts';
 
 /** A buffer that holds part of a WAL file. */
@@ -46,8 +47,6 @@ const sortedMin = 32;
 /** One new key in so many, chosen by its hash, has its group sorted if that has as many unsorted rows. */
 const sortEvery = 256;
 
-/** The most keys for one `Memtable.preload`. A processor tracks about so many cache misses at a time. */
-export const GROUP_KEYS_MAX = 16;
 /** Receives what `preload` reads, so that the compiler cannot omit the reads. */
 const preloaded = { rows: new Int32Array(GROUP_KEYS_MAX), ends: new Int32Array(GROUP_KEYS_MAX) };
 
@@ -107,15 +106,27 @@ export class Memtable {
     return undefined;
   }
 
-  /**
-   * Reads the memory that `find` needs for some keys. One lookup is three dependent cache misses, and this overlaps those
-   * of different keys (group prefetching: Chen et al. 2004).
-   */
+  /** Reads the memory that `find` needs for a group of keys; see `preload.ts`. */
   preload(hashes: Int32Array, count: number): void {
     const { rows, ends } = preloaded;
     for (let i = 0; i < count; i++) rows[i] = this.#index.find(hashes[i]!) - 1;
     for (let i = 0; i < count; i++) ends[i] = rows[i]! < 0 ? 0 : this.#rows.get(rows[i]!, AT);
     for (let i = 0; i < count; i++) if (ends[i]! > 0) ends[i] = this.#bytesOf(rows[i]!)[ends[i]! - 1]!;
+  }
+
+  /** Like `preload`, and also for `valueOf`. */
+  preloadValues(hashes: Int32Array, count: number): void {
+    this.preload(hashes, count);
+    for (let i = 0; i < count; i++) {
+      const row = preloaded.rows[i]!;
+      if (row < 0) continue;
+      const buffer = this.#valueBufferOf(row);
+      preloadBytes(
+        this.#buffers[buffer]!,
+        this.walOffsetOf(row) - this.#bases[buffer]!,
+        this.#rows.get(row, LENGTH),
+      );
+    }
   }
 
   keyOf(row: number): ByteString {
@@ -151,14 +162,17 @@ export class Memtable {
   valueOf(row: number): Uint8Array | undefined {
     const length = this.#rows.get(row, LENGTH) - 1;
     if (length < 0) return undefined;
-    let buffer = this.#rows.get(row, BUFFER);
-    let at = this.#rows.get(row, AT);
-    const reference = this.#rows.get(row, REFERENCE);
-    if (reference !== 0) {
-      while (this.#bases[buffer]! > reference) buffer--;
-      at = reference - this.#bases[buffer]!;
-    }
+    const buffer = this.#valueBufferOf(row);
+    const at = this.walOffsetOf(row) - this.#bases[buffer]!;
     return this.#buffers[buffer]!.subarray(at, at + length);
+  }
+
+  /** Returns the number of the buffer that holds the row's value. */
+  #valueBufferOf(row: number): number {
+    let buffer = this.#rows.get(row, BUFFER);
+    const reference = this.#rows.get(row, REFERENCE);
+    if (reference !== 0) while (this.#bases[buffer]! > reference) buffer--;
+    return buffer;
   }
 
   /** Returns where the rows lie in the WAL file, for the flush. */

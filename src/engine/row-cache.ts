@@ -11,6 +11,7 @@ import { type ByteString, isTextAt, readU32, writeU32 } from '../base/bytes.ts';
 import type { PackedKey } from '../base/packed-key.ts';
 import { RowIndex } from '../base/row-index.ts';
 import { AdmissionFilter } from './cache.ts';
+import { GROUP_KEYS_MAX, preloadBytes } from './preload.ts';
 
 /** An entry is key length, value length, key and value, aligned to 8 bytes. */
 const entryHeaderBytes = 8;
@@ -18,6 +19,9 @@ const pageBytesMax = 256 * 1024;
 /** An entry id is its 1-based page number, followed by this many bits of offset (in units of 8 bytes). */
 const offsetBits = 15;
 const pagesMax = 2 ** (31 - offsetBits) - 1;
+/** The length of an entry is unknown until its first cache line has arrived. */
+const preloadedEntryBytes = 160;
+const preloaded = new Int32Array(GROUP_KEYS_MAX);
 
 class Generation {
   readonly #index: RowIndex = new RowIndex();
@@ -48,6 +52,15 @@ class Generation {
       if (readU32(page, at) === key.length && isTextAt(page, at + entryHeaderBytes, key)) return entry;
     }
     return 0;
+  }
+
+  preload(hashes: Int32Array, count: number): void {
+    if (this.#index.count === 0) return;
+    for (let i = 0; i < count; i++) preloaded[i] = this.#index.find(hashes[i]!);
+    for (let i = 0; i < count; i++) {
+      const entry = preloaded[i]!;
+      if (entry !== 0) preloadBytes(this.#pageOf(entry), offsetOf(entry), preloadedEntryBytes);
+    }
   }
 
   valueOf(entry: number): Uint8Array {
@@ -118,6 +131,11 @@ export class RowCache {
     if (recent !== 0) return this.#recent.valueOf(recent);
     const old = this.#old.find(key, hash);
     return old === 0 ? undefined : this.#add(key, hash, this.#old.valueOf(old));
+  }
+
+  /** Reads the memory that `get` usually needs for a group of keys; see `preload.ts`. */
+  preload(hashes: Int32Array, count: number): void {
+    this.#recent.preload(hashes, count);
   }
 
   /**

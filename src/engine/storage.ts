@@ -44,8 +44,9 @@ import { fileName } from './file-output.ts';
 import type { IsCounted } from './flush.ts';
 import { type Job, JobRunner } from './job.ts';
 import type { LsmTree } from './lsm-tree.ts';
-import { GROUP_KEYS_MAX, Memtable, type WalBuffer } from './memtable.ts';
+import { Memtable, type WalBuffer } from './memtable.ts';
 import { coldRangeOf, prefetchAll } from './prefetch.ts';
+import { GROUP_KEYS_MAX } from './preload.ts';
 import { readEntries } from './range-reader.ts';
 import { openStore, type UnflushedWal } from './recovery.ts';
 import { RowCache } from './row-cache.ts';
@@ -274,6 +275,16 @@ export class EngineStorage implements Storage, Prefetcher, StorageInspector {
 
   head(key: ByteString): Uint8Array | undefined {
     return this.#get(key, true);
+  }
+
+  preload(keys: readonly ByteString[]): void {
+    const hashes = this.#groupHashes;
+    for (let first = 0; first < keys.length; first += GROUP_KEYS_MAX) {
+      const count = Math.min(GROUP_KEYS_MAX, keys.length - first);
+      for (let i = 0; i < count; i++) hashes[i] = this.#keys.hashOf(keys[first + i]!);
+      this.#rowCache.preload(hashes, count);
+      this.#active?.memtable.preloadValues(hashes, count);
+    }
   }
 
   sizeOf(key: ByteString): number {

@@ -218,6 +218,8 @@ export interface Storage {
    * Implemented only where it is cheaper than `get`.
    */
   head?(key: ByteString): Uint8Array | undefined;
+  /** A hint that these keys are about to be read. The engine loads its memory for them into the processor's cache, all at once. */
+  preload?(keys: readonly ByteString[]): void;
   /**
    * Notes a time, a 32-bit integer, with a stored key. Returns false if there is no such key. Implemented only where it
    * costs next to nothing after `get`.

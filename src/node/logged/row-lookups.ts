@@ -106,9 +106,16 @@ export function lookUpRows(
   const mark = readMark(reader);
   const isOwnMark = mark.member === replica.self && mark.bootId === links.bootId;
   writeMark(writer, { member: replica.self, bootId: links.bootId, count: rows.changes.count });
+  const allFlags: number[] = [];
+  const rowKeys: RowKey[] = [];
   while (reader.remaining > 0) {
-    const flags = reader.u8();
-    const rowKey = reader.text();
+    allFlags.push(reader.u8());
+    rowKeys.push(reader.text());
+  }
+  rows.preload(rowKeys);
+  for (let at = 0; at < rowKeys.length; at++) {
+    const flags = allFlags[at]!;
+    const rowKey = rowKeys[at]!;
     if (!isRowKey(rowKey)) throw new CodedError('protocol', 'none', 'a lookup of an invalid row key');
     const lane = environment.lane((flags & flag.siteLane) === 0 ? 'cluster' : 'site');
     const isHeaderEnough = (flags & flag.headerOnly) !== 0;

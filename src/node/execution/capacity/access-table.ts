@@ -9,6 +9,7 @@
 const segmentCount = 256;
 /** An entry is two words: the low 24 bits of the hash above the frequency, and the time, which is never 0. */
 const bucketWords = 16;
+const queuedMax = 32;
 /** Times are 32-bit ticks, which wrap after two years. */
 export const ACCESS_TICK_MS = 16;
 
@@ -23,16 +24,40 @@ export class AccessTable {
   bytesMax = 0;
   readonly #segments: (Int32Array | undefined)[] = new Array(segmentCount).fill(undefined);
   readonly #sizes: Int32Array = new Int32Array(segmentCount);
+  /** The arguments of the calls of `setSoon` that have not taken effect. */
+  readonly #queued = { count: 0, hashes: new Int32Array(queuedMax), now: 0, frequency: 0, sink: 0 };
 
   /** @param now in milliseconds, on the scale that `set` was given */
   get(hash: number, now: number): Access | undefined {
+    this.#setQueued();
     const words = this.#segments[hash >>> 24];
     const at = words === undefined ? -1 : indexOf(words, hash);
     if (at < 0) return undefined;
     return { ageMs: ageOf(words![at + 1]!, now), frequency: words![at]! & 0xff };
   }
 
+  /** Like `set`, but collects many keys first, so that the cache misses for their buckets overlap. */
+  setSoon(hash: number, now: number, frequency: number): void {
+    const queued = this.#queued;
+    if (queued.count === queuedMax || queued.now !== now || queued.frequency !== frequency) this.#setQueued();
+    queued.now = now;
+    queued.frequency = frequency;
+    queued.hashes[queued.count++] = hash;
+  }
+
+  #setQueued(): void {
+    const queued = this.#queued;
+    const { count, hashes, now, frequency } = queued;
+    queued.count = 0;
+    for (let i = 0; i < count; i++) {
+      const words = this.#segments[hashes[i]! >>> 24];
+      if (words !== undefined) queued.sink = words[bucketOf(words, hashes[i]!)]! & 1;
+    }
+    for (let i = 0; i < count; i++) this.set(hashes[i]!, now, frequency);
+  }
+
   set(hash: number, now: number, frequency: number): void {
+    if (this.#queued.count > 0) this.#setQueued();
     const segment = hash >>> 24;
     const ticks = ticksOf(now);
     let words = this.#segments[segment] ?? this.#grow(segment);
@@ -48,6 +73,7 @@ export class AccessTable {
   }
 
   delete(hash: number): void {
+    this.#setQueued();
     const words = this.#segments[hash >>> 24];
     const at = words === undefined ? -1 : indexOf(words, hash);
     if (at < 0) return;

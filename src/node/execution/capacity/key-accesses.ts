@@ -65,7 +65,7 @@ export class KeyAccesses {
     if (this.isShared) this.#record(rowKey, true);
     // Every read passes here. A signed hash is never boxed.
     else if (!this.#storage.touch?.(rowKey, this.#ticks))
-      this.#table.set(murmur3(rowKey) | 0, this.now, frequencyInitial);
+      this.#table.setSoon(murmur3(rowKey) | 0, this.now, frequencyInitial);
   }
 
   /**

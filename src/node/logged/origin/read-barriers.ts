@@ -7,6 +7,7 @@
 import { assert } from '../../../base/assert.ts';
 import type { Policy } from '../../../policy/policy.ts';
 import type { RowKey } from '../../../rows/key.ts';
+import { rowKeySlot } from '../../../rows/key.ts';
 import type { Row } from '../../../rows/row.ts';
 import type { RequestOptions } from '../../api/api.ts';
 import type { BarrierWaiter, ReadBarrier } from '../../api/read-barrier.ts';
@@ -16,6 +17,9 @@ import type { Environment, Scheduled } from '../environment.ts';
 import type { Group } from '../layout.ts';
 import { unitOf } from '../layout.ts';
 import type { GroupReplica } from '../replica/group-replica.ts';
+
+/** More rows would leave the processor's cache again before they are read. */
+const preloadedRowsMax = 512;
 
 /** Sends the question of a barrier. */
 export interface BarrierSender {
@@ -29,6 +33,8 @@ export class GroupBarrier implements ReadBarrier {
   readonly replica: GroupReplica;
   /** With several groups, the unit of each read; see `RequestBatch.readUnits`. */
   readonly units: number[] = [];
+  /** The rows that its first reads will want; see `Replica.preload`. */
+  readonly rowKeys: RowKey[] = [];
   #index = 0;
   #waiters: BarrierWaiter[] = [];
 
@@ -72,9 +78,10 @@ export class ReadBarriers implements Scheduled {
   }
 
   /** Returns the open barrier of a replica, for one more read. */
-  join(lane: LoggedLane, replica: GroupReplica, slot: number): GroupBarrier {
+  join(lane: LoggedLane, replica: GroupReplica, rowKey: RowKey): GroupBarrier {
     const barrier = this.#openBarrierOf(replica);
-    if (this.#environment.layout.groups.size > 1) barrier.units.push(unitOf(lane, slot));
+    if (this.#environment.layout.groups.size > 1) barrier.units.push(unitOf(lane, rowKeySlot(rowKey)));
+    if (barrier.rowKeys.length < preloadedRowsMax) barrier.rowKeys.push(rowKey);
     return barrier;
   }
 
@@ -94,13 +101,14 @@ export class ReadBarriers implements Scheduled {
    * to this one may predate a write that was acknowledged before that read began.
    */
   run(): void {
-    const { inFlight } = this.#environment.context;
+    const { inFlight, replica } = this.#environment.context;
     const barriers = this.#open;
     this.#open = [];
     for (const barrier of barriers) barrier.state = 'asked';
     for (const barrier of barriers) {
       this.#sender.askPosition(barrier.replica.group, barrier.units, (index) => {
         inFlight.sharedCount--;
+        if (index !== undefined) replica.preload(barrier.rowKeys);
         barrier.end(index);
       });
     }

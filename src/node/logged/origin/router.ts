@@ -21,7 +21,7 @@ import type { ByteString } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import type { Ballot } from '../../../log/messages.ts';
 import type { Policy } from '../../../policy/policy.ts';
-import { slotOf } from '../../../ring/slots.ts';
+import { makeRowKey, rowKeySlot } from '../../../rows/key.ts';
 import type { UpdateDone, UpdateReply } from '../../api/api.ts';
 import type { ReadOptions } from '../../api/large-values.ts';
 import { LARGE_BYTES } from '../../api/large-values.ts';
@@ -117,9 +117,9 @@ export class Router implements Dispatcher {
   /** See `NodeApi.joinBarrier`. */
   joinBarrier(lane: LoggedLane, key: ByteString, policy: Policy): ReadBarrier | undefined {
     if (!mayReadCommittedRow(lane, policy) || isHomeElsewhere(lane, key, policy)) return undefined;
-    const slot = slotOf(key);
-    const group = this.#environment.layout.ownerOf(lane.plans.of(slot));
-    return group && this.#shared.joinBarrier(lane, group, slot);
+    const rowKey = makeRowKey(key);
+    const group = this.#environment.layout.ownerOf(lane.plans.of(rowKeySlot(rowKey)));
+    return group && this.#shared.joinBarrier(lane, group, rowKey);
   }
 
   control(group: Group, control: Control, done: UpdateDone, options: ControlOptions = {}): void {

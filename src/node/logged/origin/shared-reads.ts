@@ -28,8 +28,8 @@ export interface RowReceiver {
 
 /** The requests that this file needs. Each is abandoned unless a leader answers promptly. */
 export interface SharedSender {
-  /** Returns the open barrier that can serve a read of the slot, if there is one. */
-  joinBarrier(lane: LoggedLane, group: Group, slot: number): GroupBarrier | undefined;
+  /** Returns the open barrier that can serve a read of the row, if there is one. */
+  joinBarrier(lane: LoggedLane, group: Group, rowKey: RowKey): GroupBarrier | undefined;
   /** Returns true if a group has a known leader nearby. */
   isPrompt(group: Group): boolean;
   lookUp(group: Group, request: Uint8Array, done: (reply: Uint8Array | undefined) => void): void;
@@ -81,7 +81,7 @@ export class SharedReads implements Scheduled {
     const group = layout.ownerOf(lane.plans.of(slot));
     if (group === undefined || !mayReadCommittedRow(lane, policy) || isHomeElsewhere(lane, key, policy))
       return false;
-    const barrier = this.#sender.joinBarrier(lane, group, slot);
+    const barrier = this.#sender.joinBarrier(lane, group, rowKey);
     if (barrier !== undefined) this.#rowsOf(barrier).push(wanted);
     else {
       let lookup = this.#remote.get(group);

@@ -1,5 +1,7 @@
 /** Sends the requests that serve many reads or writes at once; see the role `shared` in `request.ts`. */
 
+import type { RowKey } from '../../../rows/key.ts';
+import { rowKeySlot } from '../../../rows/key.ts';
 import type { UpdateDone } from '../../api/api.ts';
 import { REQUEST_DEFAULTS } from '../../api/api.ts';
 import type { Operation } from '../../execution/operation.ts';
@@ -62,13 +64,14 @@ export class SharedRequests implements BarrierSender, SharedSender, WriteSender 
     );
   }
 
-  joinBarrier(lane: LoggedLane, group: Group, slot: number): GroupBarrier | undefined {
+  joinBarrier(lane: LoggedLane, group: Group, rowKey: RowKey): GroupBarrier | undefined {
+    const slot = rowKeySlot(rowKey);
     const replica = this.#replicaOf(group);
     if (replica === undefined || !this.isPrompt(group) || !replica.serves(lane, slot)) return undefined;
     // No leader will return this read to say that a loan has ended, so the origin learns it from its own replica.
     const { lent } = this.#table.streamOf(group);
     if (lent.size > 0) lent.delete(unitOf(lane, slot));
-    return this.#barriers.join(lane, replica, slot);
+    return this.#barriers.join(lane, replica, rowKey);
   }
 
   askPosition(group: Group, units: readonly number[], done: (index: number | undefined) => void): void {
