@@ -17,6 +17,8 @@ export const SHARES_MIN = {
   'exactly-once': 0.75,
   serializable: 0.75,
   overwrites: 0.6,
+  // The order of a connection, which only a log keeps.
+  connections: 0.4,
   availability: 0.2,
   counters: 0.8,
   sessions: 0.8,

@@ -75,6 +75,8 @@ export interface PlanBias {
   readonly stress?: Stress;
   /** If true, workers block on lists (`blocked-clients.ts`). */
   readonly blockedClients?: boolean;
+  /** If true, the workload of `connections.ts` runs, as it does in most varied plans. */
+  readonly connections?: boolean;
   /** If true, nodes beyond N share machines with others. */
   readonly processes?: boolean;
   /** If true, the run ends with an outage of some nodes (`partial-outage.ts`). */

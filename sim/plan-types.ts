@@ -273,6 +273,8 @@ export interface Plan {
   readonly sites?: SitesPlan;
   /** If true, the workload of `overwrites.ts` runs. */
   readonly hasOverwrites?: boolean;
+  /** Runs the workload of `connections.ts`. */
+  readonly hasConnections?: true;
   /** The start and the duration of each script of `long-commands.ts`. */
   readonly longCommands?: readonly { readonly atMs: number; readonly forMs: number }[];
   readonly largeValues?: LargeValuesPlan;

@@ -57,6 +57,7 @@ export function drawPlan(seed: number, bias: PlanBias = ordinaryBias(seed)): Pla
   // Requests that wait for a lost majority would otherwise leave no room for the others.
   if (bias.partialOutage) plan = { ...plan, hasPartialOutage: true, requestsMax: 20_000 };
   if (isVaried && plan.siblings === undefined) plan = { ...plan, hasOverwrites: true };
+  if (plan.hasOverwrites === true || bias.connections === true) plan = { ...plan, hasConnections: true };
   return withAffordableFragments(plan);
 }
 

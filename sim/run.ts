@@ -29,6 +29,7 @@ import { Churn, zonesOf } from './churn.ts';
 import { Client } from './client.ts';
 import { Cluster, type ClusterConfig, type NodeFactory } from './cluster.ts';
 import { collectionKey, collectionRead } from './collection-plan.ts';
+import { Connections } from './connections.ts';
 import { Coverage, type KeyCounts } from './coverage.ts';
 import { CACHE_PREFIX, Eviction } from './eviction.ts';
 import { checkExpiryRestart, hasExpiryRestart } from './expiry-restart.ts';
@@ -235,6 +236,7 @@ class Run {
   readonly #eviction: Eviction | undefined;
   readonly #client: Client;
   readonly #overwrites: Overwrites | undefined;
+  readonly #connections: Connections | undefined;
   readonly #renewals: Renewals | undefined;
   readonly #smallKeys: SmallCacheKeys | undefined;
   readonly #longCommands: LongCommands | undefined;
@@ -291,6 +293,7 @@ class Run {
     this.#eviction = plan.eviction && new Eviction(this.#schedule, this.#trace, this.#cluster, plan);
     this.#client = new Client(this.#schedule, this.#trace, this.#cluster);
     this.#overwrites = plan.hasOverwrites ? new Overwrites(this.#client, plan) : undefined;
+    this.#connections = plan.hasConnections && new Connections(this.#client, plan);
     this.#renewals = hasRenewals(plan) ? new Renewals(this.#client, plan) : undefined;
     this.#smallKeys = plan.eviction?.hasSmallKeys ? new SmallCacheKeys(this.#client, plan) : undefined;
     this.#longCommands = plan.longCommands && new LongCommands(this.#client, plan);
@@ -325,6 +328,7 @@ class Run {
     this.#transfers?.begin(startMs);
     this.#eviction?.begin(startMs);
     this.#overwrites?.begin(startMs);
+    this.#connections?.begin(startMs);
     this.#renewals?.begin(startMs);
     this.#longCommands?.begin(startMs);
     this.#policyChanges?.begin(startMs);
@@ -401,6 +405,7 @@ class Run {
       ...(this.#workers?.check(fallbacks) ?? []),
       ...cost.check(),
     ];
+    this.#connections?.checkReplies();
     this.#smallKeys?.beforeKill();
     for (const machine of this.#cluster.present) this.#cluster.crash(machine.index);
     this.#advance(10);
@@ -410,6 +415,7 @@ class Run {
     this.#readAll('restart');
     this.#transfers?.audit();
     this.#overwrites?.readAll();
+    this.#connections?.readAll();
     this.#rewrite();
     this.#quiesce();
     this.#awaitSameEpoch();
@@ -450,6 +456,7 @@ class Run {
       leftovers: [...leftovers, ...this.#leftovers(), ...this.#limitViolations],
     };
     const findings = [...ORACLES.flatMap((oracle) => oracle(record)), ...backupFindings, ...evictionFindings];
+    findings.push(...(this.#connections?.check(record) ?? []));
     findings.push(...stressFindings, ...this.#indexFindings, ...this.#lastPhase());
     findings.push(...checkFallbacks({ fallbacks: fallbacks.slice(record.fallbacks.length) }));
     return {
@@ -545,6 +552,7 @@ class Run {
     this.#transfers?.readKeys(options);
     this.#eviction?.readKeys(options);
     if (this.#overwrites !== undefined) this.#client.readKeys(OVERWRITTEN_KEYS, options);
+    this.#client.readKeys(this.#connections?.keys ?? [], options);
     if (this.#workers !== undefined) this.#client.readKeys(WORKER_KEYS, options);
     if (this.#renewals !== undefined) this.#client.readKeys(RENEWED_KEYS, options);
     // Only a key's coordinator reads its parts. On other replicas, the background scan must find the damage.

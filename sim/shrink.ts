@@ -112,6 +112,7 @@ function simplifications(plan: Plan): ((plan: Plan) => Plan)[] {
     ({ backups: _, ...p }) => p,
     ({ transfers: _, ...p }) => p,
     ({ hasOverwrites: _, ...p }) => p,
+    ({ hasConnections: _, ...p }) => p,
     ({ hasPartialOutage: _, ...p }) => p,
     ({ longCommands: _, ...p }) => p,
     ({ largeValues: _, ...p }) => p,

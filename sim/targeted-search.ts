@@ -450,6 +450,8 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
   { mutant: 'cache-name-reused', bias: { ...ENGINE, faultKinds: ['crash'] } },
   { mutant: 'lent-slot-runs-updates', bias: TRANSFERS },
   { mutant: 'read-without-loan', bias: TRANSFERS },
+  { mutant: 'shared-write-overtaken', bias: { ...TRANSFERS, connections: true } },
+  { mutant: 'returned-shared-write-acknowledged', bias: { ...TRANSFERS, connections: true } },
   { mutant: 'rerun-sees-later-time', bias: { ...TRANSFERS, ops: 20 }, oracle: 'machine' },
   { mutant: 'handler-throws', bias: { ...STRICT, ops: 20, opKinds: { incr: 1 } }, oracle: 'machine' },
   { mutant: 'logs-not-synced', bias: { ...TRANSFERS, durability: 'interval', ops: 20 }, oracle: 'P9' },

@@ -95,6 +95,13 @@ export const CROSS_SLOT_MUTANTS: readonly Mutant[] = [
     'else if (true)',
   ),
   mutant(
+    'changed-slot-read-once',
+    'a read across groups takes a row that has changed since it began for an old one',
+    'src/replica/slot-changes.ts',
+    'this.#last[slot] = ++this.count;',
+    '',
+  ),
+  mutant(
     'loan-not-synced',
     'a loan is granted although a power loss could undo it',
     control,

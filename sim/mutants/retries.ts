@@ -8,6 +8,20 @@ const routedRequest = 'src/node/leaderless/forwarding/routed-request.ts';
 
 export const RETRY_MUTANTS: readonly Mutant[] = [
   mutant(
+    'shared-write-overtaken',
+    'a request does not wait for the shared write before it on its connection',
+    'src/node/logged/origin/connection-queue.ts',
+    'order.sharedWrites === 0 && ',
+    '',
+  ),
+  mutant(
+    'returned-shared-write-acknowledged',
+    'the writes of a shared request are acknowledged although the leader has returned it',
+    'src/node/logged/origin/shared-writes.ts',
+    "progress !== undefined || error?.outcome === 'unknown'",
+    'true',
+  ),
+  mutant(
     'receipts-not-inherited',
     'a new leader executes a retry although the log has its receipt',
     leader,
