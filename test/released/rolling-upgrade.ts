@@ -95,7 +95,7 @@ export function testRollingUpgrade(release: Release, count: number): void {
     for (const { stdout, stderr } of nodes.processes.values()) assert.doesNotMatch(stdout + stderr, DAMAGE);
   });
 
-  it('raises the data format for large values, after which the release refuses the directory', async () => {
+  it('raises the data format, after which the release refuses the directory', async () => {
     await until(() => writeLargeValues().then(() => formatOf('n1') === 4), 'n1 has format 4', 30_000);
     await writeLargeValues();
     await nodes.stop('n1');

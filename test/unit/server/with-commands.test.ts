@@ -217,6 +217,40 @@ test('WAIT delays later commands until it completes', () =>
     await client.expect(':2\r\n$5\r\nafter\r\n');
   }));
 
+test('the replies to a transaction that arrives whole leave with that of EXEC, and no others wait', () =>
+  withServer(undefined, async ({ connect, node }) => {
+    const client = await connect();
+    const queued = command('MULTI') + command('INCR', 'a') + command('INCR', 'a');
+    const acknowledgements = '+OK\r\n+QUEUED\r\n+QUEUED\r\n';
+    const exec = async (sent: string, early: string, late: string): Promise<void> => {
+      client.send(sent + command('EXEC'));
+      await until(() => node.held.length > 0, 'EXEC has started');
+      await client.expect(early);
+      await delay(30);
+      assert.equal(client.received, '');
+      node.held.shift()!();
+      await client.expect(late);
+    };
+    node.holdsReplies = true;
+    await exec(queued, '', `${acknowledgements}*2\r\n:1\r\n:2\r\n`);
+    await exec(command('PING') + queued, `+PONG\r\n${acknowledgements}`, '*2\r\n:3\r\n:4\r\n');
+    client.send(queued);
+    await client.expect(acknowledgements);
+    await exec('', '', '*2\r\n:5\r\n:6\r\n');
+  }));
+
+test('a transaction that waits for more input retains no more than its arguments', () =>
+  withServer(undefined, async ({ connect, server }) => {
+    const client = await connect();
+    client.send(`${command('MULTI')}${command('SET', 'a', '1')}${command('SET', 'b', '2')}*1\r\n`);
+    await client.expect('+OK\r\n+QUEUED\r\n+QUEUED\r\n');
+    const [session] = server.sessions();
+    assert.deepEqual(
+      session!.queued!.list.map(({ args }) => args[0]!.buffer.byteLength),
+      [5, 5],
+    );
+  }));
+
 test('a client that disconnects during WAIT leaves no session behind', () =>
   withServer(undefined, async ({ connect, node, server }) => {
     const client = await connect();

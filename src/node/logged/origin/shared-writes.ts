@@ -171,6 +171,10 @@ export class SharedWrites implements Scheduled {
     error: CodedError | undefined,
     progress: WriteProgress | undefined,
   ): void {
+    // The failure has been counted once.
+    const { counters } = this.#environment.context;
+    if (error?.code === 'deadline-exceeded') counters.failuresDeadline += writes.length - 1;
+    else if (error?.code === 'quorum-unreachable') counters.failuresQuorum += writes.length - 1;
     // A callback may submit the next write of its connection, which can share again only if all earlier ones are gone.
     for (const { order } of writes) {
       this.#count(order, -1);

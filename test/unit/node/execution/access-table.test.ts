@@ -34,3 +34,20 @@ it('a full access table keeps the latest entries', () => {
   assert.equal(kept(hashes), 8192);
   assert.equal(kept(hashes.slice(-1000)), 1000);
 });
+
+it('queued accesses take effect in order with the other calls', () => {
+  const [queued, direct] = [new AccessTable(), new AccessTable()];
+  const random = new Prng(2);
+  const hashes = Array.from({ length: 200 }, () => random.u32() | 0);
+  let now = start;
+  for (let step = 0; step < 20_000; step++) {
+    const hash = random.pick(hashes);
+    if (random.chance(0.02)) now += 16;
+    if (random.chance(0.97)) {
+      queued.setSoon(hash, now, 5);
+      direct.set(hash, now, 5);
+    } else if (random.chance(0.3)) for (const table of [queued, direct]) table.delete(hash);
+    else if (random.chance(0.4)) for (const table of [queued, direct]) table.set(hash, now, 9);
+    else assert.deepEqual(queued.get(hash, now), direct.get(hash, now));
+  }
+});

@@ -2,14 +2,24 @@
 
 import assert from 'node:assert/strict';
 import { describe, it, type TestContext } from 'node:test';
-import { bytesOf } from '../../../../src/base/bytes.ts';
+import { ByteWriter, bytesOf } from '../../../../src/base/bytes.ts';
 import { GET_VALUES_TRANSACTION } from '../../../../src/commands/strings/get-values.ts';
 import { LARGE_BYTES } from '../../../../src/node/api/large-values.ts';
 import { Stream } from '../../../../src/node/logged/origin/stream.ts';
+import {
+  type ChangeMark,
+  decodeLookupReply,
+  lookUpRows,
+  MARK_NONE,
+  writeLookup,
+  writeMark,
+} from '../../../../src/node/logged/row-lookups.ts';
+import { slotOf } from '../../../../src/ring/slots.ts';
+import { rowKeyOf } from '../../../../src/rows/key.ts';
 import { PumpedCluster, type PumpedOptions } from '../../../support/pumped-cluster.ts';
 import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
 import { advanceUntil, freeze } from '../../../support/pumped-faults.ts';
-import { leaderOf } from '../../../support/pumped-logs.ts';
+import { leaderOf, replicaOf } from '../../../support/pumped-logs.ts';
 import { OPERATIONS } from '../../../support/scripts.ts';
 
 function begin(options: PumpedOptions = {}) {
@@ -118,7 +128,7 @@ describe('a read barrier', () => {
 });
 
 describe('reads across groups', () => {
-  it('share two requests for each group', (t) => {
+  it('share the requests of each round', (t) => {
     const { cluster, at, keys } = begin({ nodes: 5 });
     const requests = countRequests(t);
     const lists = [0, 10, 20, 30].map((first) => [...keys.slice(first, first + 10), 'absent']);
@@ -133,6 +143,60 @@ describe('reads across groups', () => {
     assert.equal(cluster.node('n1').stats().wideUpdates, 4);
     assert.equal(Math.max(...cluster.ids.map((id) => cluster.node(id).stats().loans)), 0);
     cluster.finish();
+  });
+
+  it('take one round if no slot has changed since their origin last heard of it', (t) => {
+    const { cluster, at, keys } = begin({ nodes: 5 });
+    const { size } = cluster.node('n1').groups.layout.groups;
+    at('n1').askAndWait(['MGET', ...keys]);
+    at('n2').askAndWait('SET unrelated new');
+    const requests = countRequests(t);
+    assert.equal(at('n1').ask(['MGET', ...keys]), `*40|${keys.map(bulk).join('')}`);
+    assert.equal(requests(), size);
+    cluster.finish();
+  });
+
+  it('see no write without one that was acknowledged before it', () => {
+    for (const isReplica of [true, false]) {
+      const { cluster, at, keys } = begin({ nodes: 5 });
+      const holds = (key: string) => cluster.node('n1').table.isReplica(slotOf(key), 'n1');
+      const late = keys.find((key) => holds(key) === isReplica && leaderOf(cluster, key) !== 'n1')!;
+      const leader = leaderOf(cluster, late)!;
+      const early = keys.find((key) => !holds(key) && leaderOf(cluster, key) !== leader)!;
+      at('n1').askAndWait(['MGET', early, late]);
+      cluster.hold('n1', leader);
+      const answer = at('n1').send(['MGET', early, late]);
+      cluster.pump();
+      for (const key of [early, late]) assert.equal(at(leader).ask(['SET', key, 'new']), '+OK|');
+      cluster.releaseAll();
+      cluster.pump();
+      assert.equal(shown(answer), `*2|${bulk('new')}${bulk('new')}`);
+    }
+  });
+
+  it("do not compare one process's count of changes with another's", () => {
+    const { cluster, at, keys } = begin({ nodes: 5 });
+    const key = keys.find((each) => !cluster.node('n1').table.isReplica(slotOf(each), 'n1'))!;
+    const leader = leaderOf(cluster, key)!;
+    at(leader).askAndWait(['SET', key, 'new']);
+    const { groups } = cluster.node(leader);
+    const lookUp = (mark: ChangeMark) => {
+      const writer = new ByteWriter();
+      writeMark(writer, mark);
+      writeLookup(writer, groups.lane('cluster'), rowKeyOf(key), false);
+      return decodeLookupReply(
+        lookUpRows(groups, replicaOf(cluster, leader, key), writer.view(), () => {}),
+        1,
+      )!;
+    };
+    const { mark } = lookUp(MARK_NONE);
+    const marks = [mark, { ...mark, bootId: mark.bootId + 1 }, { ...mark, member: mark.member + 1 }];
+    assert.deepEqual(
+      marks.map((each) => lookUp(each).areUnchanged[0]),
+      [true, false, false],
+    );
+    at(leader).askAndWait('FLUSHALL');
+    assert.equal(lookUp(mark).areUnchanged[0], false);
   });
 
   it('do not count each key towards limits.requestsMax', () => {
