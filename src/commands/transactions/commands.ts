@@ -304,8 +304,9 @@ class Execution {
       (at) => context.table.all[this.#queued[at]!.index]!.spec.group === 'scripting',
     );
     const seed = hasScript ? seedToSend(this.#call) : undefined;
-    const rest = { protocol, eventClasses, permissions: callerPermissionsOf(session), seed, commands };
-    const args = encodeTransaction({ database, watched: this.#watched, ...rest });
+    const permissions = callerPermissionsOf(session);
+    const watched = this.#watched;
+    const args = encodeTransaction({ database, watched, protocol, eventClasses, permissions, seed, commands });
     const isRead = (at: number): boolean =>
       isReadOnly(context.table.all[this.#queued[at]!.index]!, this.#commands[at]!);
     const all = [{ keys: this.#watched.map(({ key }) => key) }, ...part.map((at) => this.#queued[at]!)];

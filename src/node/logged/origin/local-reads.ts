@@ -2,7 +2,7 @@
 
 import { assert } from '../../../base/assert.ts';
 import { CodedError } from '../../../base/errors.ts';
-import { rowKeyOf } from '../../../rows/key.ts';
+import { makeRowKey, rowKeyOf } from '../../../rows/key.ts';
 import type { UpdateReply } from '../../api/api.ts';
 import { LARGE_BYTES } from '../../api/large-values.ts';
 import { ERROR_LARGE_ROW } from '../../execution/admission/large-requests.ts';
@@ -31,9 +31,10 @@ export function readLocally(
     return;
   }
   if (replica === undefined || replica.applied < index) reply = undefined;
-  else if (transaction !== undefined)
+  else if (transaction !== undefined) {
+    lane.replica.preload(transaction.keys.map(makeRowKey));
     reply = runOnSnapshot(transaction, committedRows(replica, lane, request.unloggedCount));
-  else if (!request.isAdmitted && large.isActive && lane.replica.sizeOf(rowKey) > LARGE_BYTES) {
+  } else if (!request.isAdmitted && large.isActive && lane.replica.sizeOf(rowKey) > LARGE_BYTES) {
     if (options.isSmallOnly === true) table.finish(request, ERROR_LARGE_ROW);
     else admitLarge(table, request, lane.replica.sizeOf(rowKey));
     return;
