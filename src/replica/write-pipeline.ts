@@ -38,7 +38,7 @@ export class WritePipeline {
   /** The flush marks. Raised only by `flushUpTo`. */
   readonly flushes: FlushMarks = new FlushMarks();
   readonly lookups: RecentLookups = new RecentLookups();
-  /** Removing a dead row is no change, because no reader sees it. */
+  /** It omits the clean-up of dead, expired and damaged rows, which no reader has been given. */
   readonly changes: SlotChanges = new SlotChanges();
   readonly size: DataSize;
   readonly writeTime: WriteTime;

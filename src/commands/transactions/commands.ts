@@ -306,7 +306,15 @@ class Execution {
     const seed = hasScript ? seedToSend(this.#call) : undefined;
     const permissions = callerPermissionsOf(session);
     const watched = this.#watched;
-    const args = encodeTransaction({ database, watched, protocol, eventClasses, permissions, seed, commands });
+    const args = encodeTransaction({
+      database,
+      watched,
+      protocol,
+      eventClasses,
+      permissions,
+      seed,
+      commands,
+    });
     const isRead = (at: number): boolean =>
       isReadOnly(context.table.all[this.#queued[at]!.index]!, this.#commands[at]!);
     const all = [{ keys: this.#watched.map(({ key }) => key) }, ...part.map((at) => this.#queued[at]!)];

@@ -1,11 +1,11 @@
 /**
  * The control request `look-up`, with which an origin reads many keys of a group that it does not belong to.
  *
- *   request: mark | for each key: u8 flags | text row key
- *   reply:   mark | for each key: u8 status | blob row, if it was found
- *   mark:    u16 member | u32 boot id | u48 count of changes
+ *   request: change count | for each key: u8 flags | text row key
+ *   reply:   change count | for each key: u8 status | blob row, if it was found
+ *   change count: u16 member | u32 boot id | u48 count
  *
- * The request repeats the mark of an earlier reply, and the status says whether the key's slot has changed since.
+ * The request repeats the change count of an earlier reply, and the status says whether the key's slot has changed since.
  */
 
 import { ByteReader, type ByteWriter, transientWriter } from '../../base/bytes.ts';
@@ -32,30 +32,30 @@ const flag = { headerOnly: 1, siteLane: 2 } as const;
 const status = { known: 1, found: 2, unchanged: 4 } as const;
 
 /** A moment in the process of a leader: its `SlotChanges.count`. Each process has a count of its own. */
-export interface ChangeMark {
+export interface ChangeCount {
   readonly member: Member;
   readonly bootId: number;
   readonly count: number;
 }
 
 /** It names no member. */
-export const MARK_NONE: ChangeMark = { member: 0xffff, bootId: 0, count: 0 };
+export const CHANGES_NONE: ChangeCount = { member: 0xffff, bootId: 0, count: 0 };
 
 export interface LookupReply {
-  readonly mark: ChangeMark;
+  readonly changes: ChangeCount;
   /** As from `committedRowOf`. */
   readonly rows: readonly (Row | null | undefined)[];
-  /** For each row, whether it is unchanged since the mark of the request. */
+  /** For each row, whether it is unchanged since the change count of the request. */
   readonly areUnchanged: readonly boolean[];
 }
 
-export function writeMark(writer: ByteWriter, { member, bootId, count }: ChangeMark): void {
+export function writeChangeCount(writer: ByteWriter, { member, bootId, count }: ChangeCount): void {
   writer.u16(member);
   writer.u32(bootId);
   writer.u48(count);
 }
 
-function readMark(reader: ByteReader): ChangeMark {
+function readChangeCount(reader: ByteReader): ChangeCount {
   return { member: reader.u16(), bootId: reader.u32(), count: reader.u48() };
 }
 
@@ -75,13 +75,13 @@ export function decodeLookupReply(reply: Uint8Array, count: number): LookupReply
   const rows: (Row | null | undefined)[] = new Array(count);
   const areUnchanged: boolean[] = new Array(count);
   try {
-    const mark = readMark(reader);
+    const changes = readChangeCount(reader);
     for (let at = 0; at < count; at++) {
       const bits = reader.u8();
       if ((bits & status.known) !== 0) rows[at] = (bits & status.found) === 0 ? null : readRowReply(reader);
       areUnchanged[at] = (bits & status.unchanged) !== 0;
     }
-    return { mark, rows, areUnchanged };
+    return { changes, rows, areUnchanged };
   } catch (error) {
     if (!(error instanceof CodedError)) throw error;
     return undefined;
@@ -103,9 +103,9 @@ export function lookUpRows(
   const writer = transientWriter(4096);
   const { replica: rows, links } = environment.context;
   const reader = new ByteReader(request);
-  const mark = readMark(reader);
-  const isOwnMark = mark.member === replica.self && mark.bootId === links.bootId;
-  writeMark(writer, { member: replica.self, bootId: links.bootId, count: rows.changes.count });
+  const changes = readChangeCount(reader);
+  const isOwnCount = changes.member === replica.self && changes.bootId === links.bootId;
+  writeChangeCount(writer, { member: replica.self, bootId: links.bootId, count: rows.changes.count });
   const allFlags: number[] = [];
   const rowKeys: RowKey[] = [];
   while (reader.remaining > 0) {
@@ -126,7 +126,7 @@ export function lookUpRows(
       continue;
     }
     const slot = rowKeySlot(rowKey);
-    const isUnchanged = isOwnMark && rows.changes.isUnchangedSince(slot, mark.count);
+    const isUnchanged = isOwnCount && rows.changes.isUnchangedSince(slot, changes.count);
     writer.u8(status.known | (row === null ? 0 : status.found) | (isUnchanged ? status.unchanged : 0));
     if (row !== null) writer.blob(isHeaderEnough ? row.subarray(0, ROW_HEADER_BYTES) : row);
     if (!isHeaderEnough) onRead(unitOf(lane, slot));

@@ -3,7 +3,11 @@
  * before the collect began. If each was also committed before then, all rows existed together at that moment.
  *
  * Usually the replica that has a row can tell that, from its count of changes. Otherwise the keys are collected again, and a
- * version that the previous collect has found too is old enough (double collect: Afek et al. 1993).
+ * version that the previous collect has found too is old enough (double collect: Afek et al. 1993). A group of one counts a
+ * change before its commit, but serves no read of the earlier version from then on.
+ *
+ * An absent row has no version: the key may have been written and flushed between two collects. A third one rules that out,
+ * because it would no longer find the other rows after a flush.
  */
 
 import type { ByteString } from '../../../base/bytes.ts';
@@ -41,6 +45,12 @@ export class DoubleCollect implements RowReceiver {
   readonly #rows: (Row | null)[];
   /** The current collect has found only rows that were committed before it began. */
   #isSnapshot = false;
+  /** The current collect has found what the one before had, and that one what its predecessor had. */
+  #isSame = false;
+  #wasSame = false;
+  /** The wall-clock times at which the current collect and the one before began. Rows expire as of their snapshot. */
+  #wall = 0;
+  #previousWall = 0;
   #left = 0;
   #failure: CodedError | undefined = undefined;
 
@@ -60,16 +70,19 @@ export class DoubleCollect implements RowReceiver {
     this.#done = done;
   }
 
-  /** The second collect usually confirms the first, so it needs only timestamps. */
+  /** A collect that usually confirms the one before needs only timestamps. */
   get #isHeaderEnough(): boolean {
-    return this.#count === 2;
+    return this.#count === 2 || this.#wasSame;
   }
 
   collect(): void {
     const lane = this.#lane;
     const transaction = this.#transaction;
     const { keys } = transaction;
-    this.#count++;
+    this.#wasSame = this.#isSame;
+    this.#isSame = ++this.#count > 1;
+    this.#previousWall = this.#wall;
+    this.#wall = lane.wall();
     this.#isSnapshot = true;
     this.#left = keys.length;
     const isHeaderEnough = this.#isHeaderEnough;
@@ -84,7 +97,8 @@ export class DoubleCollect implements RowReceiver {
   receive(position: number, row: Row | null | undefined, isOld: boolean): void {
     if (row !== undefined) {
       const isSame = this.#count > 1 && isSameVersion(row, this.#rows[position]!);
-      this.#isSnapshot &&= isSame || (isOld && !this.#isHeaderEnough);
+      this.#isSame &&= isSame;
+      this.#isSnapshot &&= isSame ? isOld || row !== null : isOld && !this.#isHeaderEnough;
       // The engine reuses the memory of a header.
       if (!this.#isHeaderEnough) this.#rows[position] = row;
       else if (!isSame) this.#rows[position] = row && Uint8Array.from(row.subarray(0, ROW_HEADER_BYTES));
@@ -100,12 +114,13 @@ export class DoubleCollect implements RowReceiver {
   #compare(): void {
     const failure = this.#failure;
     if (failure !== undefined) this.#done(failure, undefined);
-    else if (this.#isSnapshot) this.#run();
+    else if (this.#isSnapshot) this.#run(this.#wall);
+    else if (this.#isSame && this.#wasSame) this.#run(this.#previousWall);
     else if (this.#count < collectsMax) this.collect();
     else this.#done(undefined, undefined);
   }
 
-  #run(): void {
+  #run(wall: number): void {
     const rows = this.#rows;
     const { keys } = this.#transaction;
     // A command usually asks for its keys in their order.
@@ -116,7 +131,7 @@ export class DoubleCollect implements RowReceiver {
       positions ??= new Map(keys.map((each, at) => [each, at]));
       return positions.get(key);
     };
-    const result = runOnSnapshot(this.#transaction, ({ key }) => {
+    const result = runOnSnapshot(this.#transaction, wall, ({ key }) => {
       const position = positionOf(key);
       return position === undefined ? 'unknown' : (rows[position] ?? undefined);
     });

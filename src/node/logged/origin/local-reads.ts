@@ -33,7 +33,7 @@ export function readLocally(
   if (replica === undefined || replica.applied < index) reply = undefined;
   else if (transaction !== undefined) {
     lane.replica.preload(transaction.keys.map(makeRowKey));
-    reply = runOnSnapshot(transaction, committedRows(replica, lane, request.unloggedCount));
+    reply = runOnSnapshot(transaction, lane.wall(), committedRows(replica, lane, request.unloggedCount));
   } else if (!request.isAdmitted && large.isActive && lane.replica.sizeOf(rowKey) > LARGE_BYTES) {
     if (options.isSmallOnly === true) table.finish(request, ERROR_LARGE_ROW);
     else admitLarge(table, request, lane.replica.sizeOf(rowKey));

@@ -14,8 +14,14 @@ import { mayReadCommittedRow } from '../committed-rows.ts';
 import type { LoggedLane } from '../dependencies.ts';
 import type { Environment, Scheduled } from '../environment.ts';
 import type { Group } from '../layout.ts';
-import type { ChangeMark } from '../row-lookups.ts';
-import { decodeLookupReply, LOOK_UP_VERSION, MARK_NONE, writeLookup, writeMark } from '../row-lookups.ts';
+import type { ChangeCount } from '../row-lookups.ts';
+import {
+  CHANGES_NONE,
+  decodeLookupReply,
+  LOOK_UP_VERSION,
+  writeChangeCount,
+  writeLookup,
+} from '../row-lookups.ts';
 import type { GroupBarrier } from './read-barriers.ts';
 
 export interface RowReceiver {
@@ -52,8 +58,8 @@ interface BarrierRows {
 }
 
 interface Lookup {
-  /** From a reply that arrived before the first row was added. A later mark could cover writes after that row's read began. */
-  readonly mark: ChangeMark;
+  /** From a reply that arrived before the first row was added. A later change count could cover writes after that row's read began. */
+  readonly changes: ChangeCount;
   readonly rows: WantedRow[];
 }
 
@@ -65,8 +71,8 @@ export class SharedReads implements Scheduled {
   #local: BarrierRows[] = [];
   /** The rows that wait for this iteration's `look-up` of their group. */
   #remote: Map<Group, Lookup> = new Map();
-  /** The mark of each group's last reply. */
-  readonly #marks: WeakMap<Group, ChangeMark> = new WeakMap();
+  /** The change count of each group's last reply. */
+  readonly #counts: WeakMap<Group, ChangeCount> = new WeakMap();
 
   constructor(environment: Environment, sender: SharedSender) {
     this.#environment = environment;
@@ -87,7 +93,7 @@ export class SharedReads implements Scheduled {
       let lookup = this.#remote.get(group);
       if (lookup === undefined) {
         if (context.links.lowestVersion < LOOK_UP_VERSION || !this.#sender.isPrompt(group)) return false;
-        lookup = { mark: this.#marks.get(group) ?? MARK_NONE, rows: [] };
+        lookup = { changes: this.#counts.get(group) ?? CHANGES_NONE, rows: [] };
         this.#remote.set(group, lookup);
         this.#environment.schedule(this);
       }
@@ -117,18 +123,18 @@ export class SharedReads implements Scheduled {
   run(): void {
     const remote = this.#remote;
     this.#remote = new Map();
-    for (const [group, { mark, rows }] of remote)
+    for (const [group, { changes, rows }] of remote)
       for (let at = 0; at < rows.length; at += lookupKeysMax)
-        this.#lookUp(group, mark, rows.slice(at, at + lookupKeysMax));
+        this.#lookUp(group, changes, rows.slice(at, at + lookupKeysMax));
   }
 
-  #lookUp(group: Group, mark: ChangeMark, rows: readonly WantedRow[]): void {
+  #lookUp(group: Group, changes: ChangeCount, rows: readonly WantedRow[]): void {
     const writer = transientWriter(32 * (rows.length + 1));
-    writeMark(writer, mark);
+    writeChangeCount(writer, changes);
     for (const { lane, rowKey, isHeaderEnough } of rows) writeLookup(writer, lane, rowKey, isHeaderEnough);
     this.#sender.lookUp(group, writer.view(), (reply) => {
       const found = reply && decodeLookupReply(reply, rows.length);
-      if (found !== undefined) this.#marks.set(group, found.mark);
+      if (found !== undefined) this.#counts.set(group, found.changes);
       for (let at = 0; at < rows.length; at++) {
         const { receiver, position } = rows[at]!;
         receiver.receive(position, found?.rows[at], found?.areUnchanged[at] === true);

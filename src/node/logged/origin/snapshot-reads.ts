@@ -27,8 +27,8 @@ class SnapshotKeys implements BatchKeys {
   readonly #rowOf: RowSource;
   readonly #states: Map<ByteString, KeyState> = new Map();
 
-  constructor(lane: ExecutionLane, rowOf: RowSource) {
-    this.wall = lane.wall();
+  constructor(lane: ExecutionLane, wall: number, rowOf: RowSource) {
+    this.wall = wall;
     this.listings = lane.listings;
     this.#lane = lane;
     this.#rowOf = rowOf;
@@ -54,13 +54,15 @@ class SnapshotKeys implements BatchKeys {
 /**
  * Returns the reply, or undefined if a leader must run the transaction: it needs other rows, takes long, or fails. Returns the
  * error of a bug in its handler, which the leader would only meet again.
+ * @param wall the time of the snapshot. At a later one, a key whose expiry has since been removed would read as expired
  */
 export function runOnSnapshot(
   transaction: Transaction,
+  wall: number,
   rowOf: RowSource,
 ): UpdateReply | CodedError | undefined {
   const lane = transaction.lane;
-  const view = new TransactionView(lane, new SnapshotKeys(lane, rowOf), transaction);
+  const view = new TransactionView(lane, new SnapshotKeys(lane, wall, rowOf), transaction);
   try {
     let work = transaction.run(view);
     if (isSteps(work)) {

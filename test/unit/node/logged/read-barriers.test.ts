@@ -7,12 +7,12 @@ import { GET_VALUES_TRANSACTION } from '../../../../src/commands/strings/get-val
 import { LARGE_BYTES } from '../../../../src/node/api/large-values.ts';
 import { Stream } from '../../../../src/node/logged/origin/stream.ts';
 import {
-  type ChangeMark,
+  CHANGES_NONE,
+  type ChangeCount,
   decodeLookupReply,
   lookUpRows,
-  MARK_NONE,
+  writeChangeCount,
   writeLookup,
-  writeMark,
 } from '../../../../src/node/logged/row-lookups.ts';
 import { slotOf } from '../../../../src/ring/slots.ts';
 import { rowKeyOf } from '../../../../src/rows/key.ts';
@@ -180,23 +180,27 @@ describe('reads across groups', () => {
     const leader = leaderOf(cluster, key)!;
     at(leader).askAndWait(['SET', key, 'new']);
     const { groups } = cluster.node(leader);
-    const lookUp = (mark: ChangeMark) => {
+    const lookUp = (changes: ChangeCount) => {
       const writer = new ByteWriter();
-      writeMark(writer, mark);
+      writeChangeCount(writer, changes);
       writeLookup(writer, groups.lane('cluster'), rowKeyOf(key), false);
       return decodeLookupReply(
         lookUpRows(groups, replicaOf(cluster, leader, key), writer.view(), () => {}),
         1,
       )!;
     };
-    const { mark } = lookUp(MARK_NONE);
-    const marks = [mark, { ...mark, bootId: mark.bootId + 1 }, { ...mark, member: mark.member + 1 }];
+    const { changes } = lookUp(CHANGES_NONE);
+    const counts = [
+      changes,
+      { ...changes, bootId: changes.bootId + 1 },
+      { ...changes, member: changes.member + 1 },
+    ];
     assert.deepEqual(
-      marks.map((each) => lookUp(each).areUnchanged[0]),
+      counts.map((each) => lookUp(each).areUnchanged[0]),
       [true, false, false],
     );
     at(leader).askAndWait('FLUSHALL');
-    assert.equal(lookUp(mark).areUnchanged[0], false);
+    assert.equal(lookUp(changes).areUnchanged[0], false);
   });
 
   it('do not count each key towards limits.requestsMax', () => {
