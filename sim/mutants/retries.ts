@@ -10,8 +10,8 @@ export const RETRY_MUTANTS: readonly Mutant[] = [
   mutant(
     'shared-write-overtaken',
     'a request does not wait for the shared write before it on its connection',
-    'src/node/logged/origin/connection-queue.ts',
-    'order.sharedWrites === 0 && ',
+    'src/node/logged/origin/shared-writes.ts',
+    'if (order.sharedWrites > 0) this.#placeWritesOf(order);',
     '',
   ),
   mutant(

@@ -366,7 +366,7 @@ export class Connection implements SessionLink, ReplySink, ControlledConnection 
     this.#commandAt = arrivedAt;
     this.#host.statistics.commands += count;
     if (done > 0) this.#host.statistics.recordReplies(arrivedAt, done);
-    if (this.#closing || this.#writer !== undefined) this.#markDirty();
+    if (this.#closing || this.#writer !== undefined || this.#held !== '') this.#markDirty();
   }
 
   /** Executes one command. Returns true if it completed synchronously. */
@@ -473,7 +473,10 @@ export class Connection implements SessionLink, ReplySink, ControlledConnection 
     else this.disconnectForOutput('client-invalidations-over-limit');
   }
 
-  /** Holds the output back if it is exactly the replies to MULTI and the queued commands. No client waits for those alone. */
+  /**
+   * Holds the output back until EXEC has ended, if it begins like the replies to MULTI and the queued commands, and has their
+   * length. Any earlier output would make it longer, unless CLIENT REPLY has suppressed some of them.
+   */
   awaitExec(queuedCount: number): void {
     const writer = this.#writer;
     const length = '+OK\r\n'.length + queuedCount * '+QUEUED\r\n'.length;

@@ -253,6 +253,8 @@ export interface PreparedTransaction {
   readonly isBlind?: boolean;
   /** A hint that it accesses no keys besides `keys`. */
   readonly declaresAllKeys?: boolean;
+  /** Its writes are those of separate requests. All have the request's policy, and each must fit the size limit by itself. */
+  readonly areWritesIndependent?: boolean;
   run(view: KeysView): Stepwise<UpdateReply>;
 }
 

@@ -6,12 +6,12 @@ export class ConnectionOrder {
   readonly latest: (object | undefined)[] = [];
   /** The epoch whose groups index `latest`. */
   epoch = 0;
-  /** The requests that wait until all earlier ones are answered, because those are of an earlier epoch or are shared. */
+  /** The requests that wait until those of that epoch are answered. */
   later: object[] = [];
   /** The number of unanswered requests, without `later`, and of the writes among them. */
   requests = 0;
   writes = 0;
-  /** How many of those writes share a request with others (`logged/origin/shared-writes.ts`), and the round that they joined. */
+  /** How many of those writes are shared and not in `latest` (`logged/origin/shared-writes.ts`), and the round that they joined. */
   sharedWrites = 0;
   sharedRound = 0;
   /** Until this monotonic time, each of its writes gets a request of its own. */

@@ -239,6 +239,15 @@ test('the replies to a transaction that arrives whole leave with that of EXEC, a
     await exec('', '', '*2\r\n:5\r\n:6\r\n');
   }));
 
+test('a reply that looks like that to MULTI is sent although EXEC has none', () =>
+  withServer(undefined, async ({ connect }) => {
+    const client = await connect();
+    client.send(
+      command('SET', 'a', '1') + command('CLIENT', 'REPLY', 'OFF') + command('MULTI') + command('EXEC'),
+    );
+    await client.expect('+OK\r\n');
+  }));
+
 test('a transaction that waits for more input retains no more than its arguments', () =>
   withServer(undefined, async ({ connect, server }) => {
     const client = await connect();

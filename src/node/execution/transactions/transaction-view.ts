@@ -285,6 +285,8 @@ export interface KeyPolicies {
   /** Its origin records the access, unless the command does not count as one. */
   readonly isPlainRead?: boolean;
   readonly isReadOnly?: boolean;
+  /** See `PreparedTransaction`. */
+  readonly areWritesIndependent?: boolean;
 }
 
 export class TransactionView implements KeysView {
@@ -686,7 +688,9 @@ export class TransactionView implements KeysView {
   #checkCapacity(): void {
     const { capacity, plans } = this.#lane;
     const growths = this.touched.map((state) => this.#growthOf(state));
-    let total = growths.reduce((sum, bytes) => sum + bytes, 0);
+    let total = this.#policies.areWritesIndependent
+      ? Infinity
+      : growths.reduce((sum, bytes) => sum + bytes, 0);
     for (const [at, growth] of growths.entries()) {
       const bytes = Math.min(growth, total);
       if (bytes <= 0) continue;

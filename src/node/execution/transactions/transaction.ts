@@ -43,6 +43,8 @@ export class Transaction implements KeyPolicies {
   readonly keys: readonly ByteString[];
   /** It does not read the keys that it writes. */
   readonly isBlind: boolean;
+  /** See `PreparedTransaction`. */
+  readonly areWritesIndependent: boolean;
   isLong = false;
   /** See `KeysView`. */
   hasWaited = false;
@@ -80,6 +82,7 @@ export class Transaction implements KeyPolicies {
     this.lane = lane;
     this.keys = declared.length === 0 || declared.includes(key) ? declared : [key, ...declared];
     this.isBlind = kind === 'write' || prepared?.isBlind === true;
+    this.areWritesIndependent = prepared?.areWritesIndependent === true;
     this.#policies = policies;
     this.#operation = operation;
     this.#path = path;
@@ -156,7 +159,7 @@ export class Transaction implements KeyPolicies {
    */
   policyOf(key: ByteString): Policy {
     const operation = this.#operation;
-    if (key === operation.key) return operation.policy;
+    if (this.areWritesIndependent || key === operation.key) return operation.policy;
     if (this.#policies.moving !== MovingKeys.NONE) this.#checkMoving(key);
     if (this.#isUniform) return operation.policy;
     let policy = this.#policiesOfKeys?.get(key);

@@ -57,6 +57,7 @@ function prepare([encoded = BYTES_EMPTY]: readonly Uint8Array[]): PreparedTransa
     keys,
     isBlind: true,
     declaresAllKeys: true,
+    areWritesIndependent: true,
     run(view) {
       for (let at = 0; at < keys.length; at++) view.put(keys[at]!, bodies[at]!, true);
       return null;

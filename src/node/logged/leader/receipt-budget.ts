@@ -12,6 +12,7 @@
  */
 
 import { assert } from '../../../base/assert.ts';
+import { sharedWriteCountOf } from '../../execution/transactions/write-many.ts';
 import type { Job, OriginSession } from './job.ts';
 
 /** Smaller replies are not counted, because `limits.requestsMax` bounds them. */
@@ -82,6 +83,7 @@ export class ReceiptBudget {
         phase === 'pending' &&
         attempt.hasReceipt &&
         attempt.operation?.kind !== 'write' &&
+        sharedWriteCountOf(attempt.operation) === 0 &&
         number > (limits.get(session) ?? number),
     );
   }

@@ -1,26 +1,24 @@
 /**
  * The order of a connection's requests. Those for one group form a linked list, and each names its predecessor to the leader.
- * Groups are numbered by epoch, so the requests of a later epoch wait until all earlier ones are answered. So do those behind
- * a shared write, which is in no list.
+ * Groups are numbered by epoch, so the requests of a later epoch wait until all earlier ones are answered.
  */
 
 import { assert } from '../../../base/assert.ts';
 import type { ConnectionOrder } from '../../api/connection-order.ts';
 import type { LogRequest } from './request.ts';
 
-/** Returns true if a request must wait until all earlier ones are answered. `takeLater` then returns it. */
-export function waitsForEarlier(request: LogRequest, epoch: number): boolean {
+/** Returns true if a request must wait for the requests of an earlier epoch. `takeLater` then returns it. */
+export function waitsForEpoch(request: LogRequest, epoch: number): boolean {
   const { order } = request.options;
-  if (order === undefined) return false;
-  if (order.requests === 0) order.epoch = epoch;
-  if (order.epoch === epoch && order.sharedWrites === 0 && order.later.length === 0) return false;
+  if (order?.requests === 0) order.epoch = epoch;
+  if (order === undefined || order.epoch === epoch) return false;
   order.later.push(request);
   return true;
 }
 
-/** Returns the requests that have waited for the earlier ones, and have not expired meanwhile. */
+/** Returns the requests that have waited for a new epoch, and have not expired meanwhile. */
 export function takeLater(order: ConnectionOrder, epoch: number): readonly LogRequest[] {
-  assert(order.requests === 0, 'all earlier requests are answered');
+  assert(order.requests === 0, 'all requests of the earlier epoch are answered');
   order.epoch = epoch;
   return (order.later.splice(0) as LogRequest[]).filter(({ phase }) => phase === 'waiting');
 }

@@ -74,18 +74,9 @@ export class RequestTable implements Scheduled {
     return request;
   }
 
-  /** Makes a request of a write that was shared. It is dispatched at the end of the iteration, as those of `resumeLater` are. */
-  resubmit(
-    lane: LoggedLane,
-    operation: Operation,
-    options: ReadOptions,
-    done: UpdateDone,
-    deadline?: number,
-  ): void {
-    const request = this.create('client', lane, operation, options, done, deadline);
+  /** See `Dispatcher.place`. */
+  place(request: LogRequest): void {
     this.#dispatcher.place(request);
-    this.retry(request);
-    if (deadline !== undefined) this.watch(request);
   }
 
   /** Dispatches a request at the end of the iteration. */
@@ -196,16 +187,16 @@ export class RequestTable implements Scheduled {
     this.take(request, 'done');
     this.count--;
     if (request.isCounted) inFlight.sharedCount--;
-    if (request.mayBorrow) counters.wideUpdates++;
+    if (request.mayBorrow && request.role !== 'shared') counters.wideUpdates++;
     const order = leaveConnection(request);
     if (previous?.phase === 'returned') this.reroute(previous);
     if (next?.phase === 'waiting') this.retry(next);
-    if (order !== undefined) this.resumeLater(order);
+    if (order !== undefined) this.#resumeLater(order);
     request.done(error && errorOf(request, error), reply, progress);
   }
 
   /** Dispatches the requests in `order.later`, if their connection has no others left. */
-  resumeLater(order: ConnectionOrder): void {
+  #resumeLater(order: ConnectionOrder): void {
     if (order.requests > 0 || order.later.length === 0) return;
     // Dispatch these at the end of the iteration. If one failed here, its callback could submit a new request that
     // overtakes the others.

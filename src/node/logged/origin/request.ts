@@ -40,6 +40,7 @@ export type RequestRole = 'client' | 'part' | 'control' | 'shared';
  * - `admitting`: for the budget of large values, or for a disk.
  * - `unsent`, `sent`: it is in a stream.
  * - `parked`: its leader keeps it until one of its keys is written (`parked-requests.ts`).
+ * - `shared`: its write has been sent in a shared request, and this one only holds its place in its connection.
  * - `returned`: it stays in its stream until the later requests of its connection are returned too.
  * - `collecting`: its parts read the keys of several groups.
  * - `leaderless`: it runs on plain quorums.
@@ -50,6 +51,7 @@ export type Phase =
   | 'unsent'
   | 'sent'
   | 'parked'
+  | 'shared'
   | 'returned'
   | 'collecting'
   | 'leaderless'
@@ -70,6 +72,7 @@ function mayMove(from: Phase, to: Phase): boolean {
       return from === 'sent';
     case 'returned':
       return from === 'unsent' || from === 'sent' || from === 'returned';
+    case 'shared':
     case 'collecting':
       return from === 'waiting';
     case 'leaderless':

@@ -39,7 +39,7 @@ import type { Group } from '../layout.ts';
 import type { Result } from '../messages.ts';
 import { errorOfValue } from '../messages.ts';
 import type { GroupReplica } from '../replica/group-replica.ts';
-import { waitsForEarlier } from './connection-queue.ts';
+import { waitsForEpoch } from './connection-queue.ts';
 import { DoubleCollect } from './double-collect.ts';
 import { admitLarge } from './flow-control.ts';
 import { GroupChoice } from './group-choice.ts';
@@ -106,7 +106,7 @@ export class Router implements Dispatcher {
     options.releaseBudget?.();
     if (this.#shared.writes.add(lane, operation, options, done)) return;
     const request = this.#table.create('client', lane, operation, options, done, deadline);
-    if (!waitsForEarlier(request, this.#context.topology.epoch)) {
+    if (!waitsForEpoch(request, this.#context.topology.epoch)) {
       this.place(request);
       this.dispatch(request);
     }

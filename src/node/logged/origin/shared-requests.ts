@@ -3,7 +3,6 @@
 import type { RowKey } from '../../../rows/key.ts';
 import { rowKeySlot } from '../../../rows/key.ts';
 import type { UpdateDone } from '../../api/api.ts';
-import { REQUEST_DEFAULTS } from '../../api/api.ts';
 import type { Operation } from '../../execution/operation.ts';
 import { readOperation } from '../../execution/operation.ts';
 import type { LoggedLane } from '../dependencies.ts';
@@ -80,7 +79,7 @@ export class SharedRequests implements BarrierSender, SharedSender, WriteSender 
     );
     request.mode = 'local';
     request.readUnits = units;
-    this.#send(request, group);
+    this.send(request, group);
   }
 
   lookUp(group: Group, keys: Uint8Array, done: (reply: Uint8Array | undefined) => void): void {
@@ -89,20 +88,7 @@ export class SharedRequests implements BarrierSender, SharedSender, WriteSender 
       done(reply instanceof Uint8Array ? reply : undefined),
     );
     request.mode = 'read';
-    this.#send(request, group);
-  }
-
-  sendWrites(group: Group, operation: Operation, done: UpdateDone): number {
-    const request = this.#table.create(
-      'shared',
-      this.#environment.lane('cluster'),
-      operation,
-      REQUEST_DEFAULTS,
-      done,
-    );
-    request.startTimeout(this.#environment.context.now());
-    this.#send(request, group);
-    return request.deadline;
+    this.send(request, group);
   }
 
   #newRead(operation: Operation, done: UpdateDone): LogRequest {
@@ -110,7 +96,7 @@ export class SharedRequests implements BarrierSender, SharedSender, WriteSender 
     return this.#table.create('shared', this.#environment.lane('cluster'), operation, { timeoutMs }, done);
   }
 
-  #send(request: LogRequest, group: Group): void {
+  send(request: LogRequest, group: Group): void {
     request.group = group;
     if (this.isPrompt(group) && this.#outages.isLive(request))
       this.#table.streamOf(group).add(request, request.startedAt);

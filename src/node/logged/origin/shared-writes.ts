@@ -9,6 +9,7 @@ import type { CodedError } from '../../../base/errors.ts';
 import { slotOf } from '../../../ring/slots.ts';
 import { KIND_STRING } from '../../../rows/row.ts';
 import type { UpdateDone, WriteProgress } from '../../api/api.ts';
+import { REQUEST_DEFAULTS } from '../../api/api.ts';
 import type { ConnectionOrder } from '../../api/connection-order.ts';
 import type { ReadOptions } from '../../api/large-values.ts';
 import { LARGE_BYTES } from '../../api/large-values.ts';
@@ -22,6 +23,7 @@ import type { LoggedLane } from '../dependencies.ts';
 import type { Environment, Scheduled } from '../environment.ts';
 import type { Group } from '../layout.ts';
 import { unitOf } from '../layout.ts';
+import type { LogRequest } from './request.ts';
 import type { RequestTable } from './request-table.ts';
 
 /** Copying a larger write once more would cost what sharing saves. */
@@ -29,20 +31,22 @@ const writeBytesMax = 2048;
 /** A connection that has sent another request behind a shared write shares none for so many milliseconds. */
 const aloneMs = 1000;
 
-export interface SharedWrite {
+interface SharedWrite {
   readonly lane: LoggedLane;
   readonly operation: WriteOperation;
   readonly options: ReadOptions;
   readonly order: ConnectionOrder;
   readonly done: UpdateDone;
+  /** Set once it needs a request of its own, or a place in the lists of its connection. It then counts as that request. */
+  request: LogRequest | undefined;
 }
 
 /** The requests that this file needs. */
 export interface WriteSender {
   /** Returns true if a group has a known leader nearby. */
   isPrompt(group: Group): boolean;
-  /** `done` gets neither an error nor a progress if the request is abandoned. Returns its deadline. */
-  sendWrites(group: Group, operation: Operation, done: UpdateDone): number;
+  /** Adds a shared request to the stream of a group, or abandons it. */
+  send(request: LogRequest, group: Group): void;
 }
 
 /** The writes of this iteration for one group. They have one policy. */
@@ -60,6 +64,8 @@ export class SharedWrites implements Scheduled {
   readonly #sender: WriteSender;
   /** At most one for each group. They are few, so a search is faster than a map. */
   #open: OpenBatch[] = [];
+  /** The writes of each unanswered request. */
+  readonly #sent: (readonly SharedWrite[])[] = [];
   /** Counts the calls of `run`. See `ConnectionOrder.sharedRound`. */
   #round = 1;
 
@@ -69,7 +75,7 @@ export class SharedWrites implements Scheduled {
     this.#sender = sender;
   }
 
-  /** Returns false if the operation needs a request of its own. The connection's unsent writes then get theirs first. */
+  /** Returns false if the operation needs a request of its own. That may then join its connection's lists. */
   add(lane: LoggedLane, operation: Operation, options: ReadOptions, done: UpdateDone): boolean {
     const { order } = options;
     if (order === undefined) return false;
@@ -77,10 +83,10 @@ export class SharedWrites implements Scheduled {
     const batch =
       isPlainWrite(operation, options) && this.#mayJoin(order) ? this.#batchFor(lane, write) : undefined;
     if (batch === undefined) {
-      if (order.sharedWrites > 0) this.#withdraw(order);
+      if (order.sharedWrites > 0) this.#placeWritesOf(order);
       return false;
     }
-    batch.writes.push({ lane, operation: write, options, order, done });
+    batch.writes.push({ lane, operation: write, options, order, done, request: undefined });
     batch.bytes += bytesOfWrite(write);
     order.epoch = lane.topology.epoch;
     order.sharedRound = this.#round;
@@ -112,6 +118,8 @@ export class SharedWrites implements Scheduled {
       if (batch.group !== group) continue;
       return batch.policy === write.policy && batch.bytes + writeBytesMax < LARGE_BYTES ? batch : undefined;
     }
+    // With a larger W the replies come after the commit, and later requests of these connections would wait for them.
+    if (write.policy.w > group.quorum) return undefined;
     if (context.links.lowestVersion < WRITE_MANY_VERSION || !this.#sender.isPrompt(group)) return undefined;
     const batch: OpenBatch = { group, writes: [], policy: write.policy, bytes: 0 };
     this.#open.push(batch);
@@ -127,24 +135,49 @@ export class SharedWrites implements Scheduled {
   }
 
   /**
-   * Prepares for a request behind the shared writes of a connection. If those have been sent, the request waits for their answer
-   * (`connection-queue.ts`). A client that multiplexes its connection would often lose a round trip, so it stops sharing.
+   * Gives the shared writes of a connection their places in its lists, because another request follows them. Those that are
+   * unsent leave their batch. The others cannot, so a later request for their group waits until they are answered. A client
+   * that multiplexes its connection would often lose that round trip, so the connection stops sharing for a while.
    */
-  #withdraw(order: ConnectionOrder): void {
+  #placeWritesOf(order: ConnectionOrder): void {
     order.aloneUntil = this.#environment.context.now() + aloneMs;
-    if (order.sharedRound !== this.#round) return;
-    for (const batch of this.#open) {
-      this.#separate(batch.writes.filter((write) => write.order === order));
-      batch.writes = batch.writes.filter((write) => write.order !== order);
+    const isOwn = (write: SharedWrite): boolean => write.order === order && write.request === undefined;
+    if (order.sharedRound === this.#round) {
+      for (const batch of this.#open) {
+        const own = batch.writes.filter(isOwn);
+        if (own.length > 0) batch.writes = batch.writes.filter((write) => !isOwn(write));
+        this.#separate(own);
+      }
+    } else {
+      for (const writes of this.#sent)
+        for (const write of writes) if (isOwn(write)) this.#requestOf(write).moveTo('shared');
     }
-    assert(order.sharedWrites === 0, 'the shared writes of a connection are of one iteration');
+    assert(order.sharedWrites === 0, 'every shared write is in a batch');
   }
 
-  /** Gives each write a request of its own, ahead of those that wait for it. */
-  #separate(writes: readonly SharedWrite[], deadline?: number): void {
-    for (const { lane, operation, options, order, done } of writes) {
+  #requestOf(write: SharedWrite): LogRequest {
+    if (write.request === undefined) {
+      const { lane, operation, options, order, done } = write;
       this.#count(order, -1);
-      this.#table.resubmit(lane, operation, options, done, deadline);
+      write.request = this.#table.create('client', lane, operation, options, done);
+      this.#table.place(write.request);
+    }
+    return write.request;
+  }
+
+  /**
+   * Has each write dispatched by itself, at the end of the iteration. If one failed here, its callback could submit a new
+   * request that overtakes the others.
+   * @param sent the shared request, whose timeout they continue
+   */
+  #separate(writes: readonly SharedWrite[], sent?: LogRequest): void {
+    for (const write of writes) {
+      const request = this.#requestOf(write);
+      this.#table.retry(request);
+      if (sent === undefined) continue;
+      request.startedAt = sent.startedAt;
+      request.deadline = sent.deadline;
+      this.#table.watch(request);
     }
   }
 
@@ -159,11 +192,17 @@ export class SharedWrites implements Scheduled {
   }
 
   #send(group: Group, writes: readonly SharedWrite[]): void {
-    let deadline: number | undefined;
-    deadline = this.#sender.sendWrites(group, writeManyOperation(writes), (error, _, progress) => {
+    const operation = writeManyOperation(writes);
+    // An abandoned request has neither an error nor a progress.
+    const done: UpdateDone = (error, _, progress) => {
+      this.#sent.splice(this.#sent.indexOf(writes), 1);
       if (progress !== undefined || error?.outcome === 'unknown') this.#answer(writes, error, progress);
-      else this.#separate(writes, deadline);
-    });
+      else this.#separate(writes, request);
+    };
+    const request = this.#table.create('shared', writes[0]!.lane, operation, REQUEST_DEFAULTS, done);
+    request.startTimeout(this.#environment.context.now());
+    this.#sent.push(writes);
+    this.#sender.send(request, group);
   }
 
   #answer(
@@ -175,12 +214,12 @@ export class SharedWrites implements Scheduled {
     const { counters } = this.#environment.context;
     if (error?.code === 'deadline-exceeded') counters.failuresDeadline += writes.length - 1;
     else if (error?.code === 'quorum-unreachable') counters.failuresQuorum += writes.length - 1;
-    // A callback may submit the next write of its connection, which can share again only if all earlier ones are gone.
-    for (const { order } of writes) {
-      this.#count(order, -1);
-      this.#table.resumeLater(order);
+    // A callback may submit the next write of its connection, which can be shared only if all earlier ones are gone.
+    for (const { order, request } of writes) if (request === undefined) this.#count(order, -1);
+    for (const { request, done } of writes) {
+      if (request === undefined) done(error, null, progress);
+      else this.#table.finish(request, error, null, progress);
     }
-    for (const { done } of writes) done(error, null, progress);
   }
 }
 
