@@ -9,6 +9,8 @@ const borrower = 'src/node/logged/leader/cross-group/borrower.ts';
 const committer = 'src/node/logged/leader/log-committer.ts';
 const state = 'src/node/logged/replica/group-state.ts';
 const ownerRows = 'src/node/logged/leader/cross-group/owner-rows.ts';
+const lender = 'src/node/logged/leader/cross-group/lender.ts';
+const lendRequest = 'src/node/logged/leader/cross-group/lend-request.ts';
 const latestRows = 'src/node/logged/leader/latest-rows.ts';
 
 export const CROSS_SLOT_MUTANTS: readonly Mutant[] = [
@@ -51,8 +53,8 @@ export const CROSS_SLOT_MUTANTS: readonly Mutant[] = [
     'loan-used-after-return',
     'the wide leader goes on using a loan that it has returned',
     borrower,
-    "this.#loans.delete(unit);\n    return 'returned';",
-    "return 'returned';",
+    'this.#loans.delete(unit);\n    this.#unwanted',
+    'this.#unwanted',
   ),
   mutant(
     'loan-returned-before-delivery',
@@ -60,6 +62,34 @@ export const CROSS_SLOT_MUTANTS: readonly Mutant[] = [
     control,
     'yield* delivered(draft, draft.index, control.owner);',
     ';',
+  ),
+  mutant(
+    'delivery-returns-later-loan',
+    'a deposed wide leader returns a loan that its successor uses',
+    lender,
+    'this.#soleLoans.delete(unit);',
+    ';',
+  ),
+  mutant(
+    'loan-returned-before-commit',
+    'a delivery returns a loan that an uncommitted transaction has read',
+    borrower,
+    ' && loan.usedIndex <= upTo',
+    '',
+  ),
+  mutant(
+    'returned-row-overwrites',
+    "the wide leader takes its undelivered row for the latest after it has returned the row's loan",
+    transfers,
+    'overlay.clearDerivationsOf(rows);',
+    ';',
+  ),
+  mutant(
+    'loan-without-undelivered-rows',
+    'the wide leader misses a row that is delivered while it borrows the key again',
+    lendRequest,
+    'undelivered[at]',
+    'undefined',
   ),
   mutant('loan-never-recalled', 'an owner never recalls a loan', transfers, 'this.#recall();', ';'),
   mutant(

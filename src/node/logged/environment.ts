@@ -7,7 +7,7 @@ import type { Random } from '../../ports/random.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { LaneScope } from '../../wire/messages.ts';
-import type { UpdateDone } from '../api/api.ts';
+import type { UpdateDone, UpdateReply } from '../api/api.ts';
 import type { Operation } from '../execution/operation.ts';
 import type { GroupsContext } from './context.ts';
 import type { LoggedLane } from './dependencies.ts';
@@ -22,6 +22,14 @@ import type { FallbackRecord } from './origin/fallback-record.ts';
  */
 export type LoanReport = readonly [unit: number, epoch: number, requests: number, unloggedChange: number];
 
+/** The index of the loans' entry, the owner's recent requests for each unit, and the reply of a `fetch`. */
+export type LendReply = readonly [index: number, requests: readonly number[], rows: UpdateReply];
+
+/** A loan that the wide leader has stopped using, and whose last rows are in this delivery. */
+export type ReturnedLoan = readonly [unit: number, id: number];
+
+type KnownFlushes = readonly { readonly database?: number | undefined; readonly mark: ByteString }[];
+
 /** The requests that groups and origins send to a leader. `leader/control.ts` executes them. */
 export type Control =
   /** Waits until `count` members have applied the entry, or the last one. Replies how many have. */
@@ -33,8 +41,17 @@ export type Control =
       /** It also waits for all live members that can store and are not slow, but for no owner that cannot commit. */
       readonly awaitsPromptMembers?: boolean;
     }
-  /** Replies with the index of its entry, as `deliver` does. */
-  | { readonly type: 'lend'; readonly units: readonly number[]; readonly to: number; readonly epoch: number }
+  /** Replies with the index of its entry, as `deliver` does. With an `id`, it replies with a `LendReply`. */
+  | {
+      readonly type: 'lend';
+      readonly units: readonly number[];
+      readonly to: number;
+      readonly epoch: number;
+      /** A random number, by which a delivery can return these loans. */
+      readonly id?: number | undefined;
+      /** As for `fetch`, whose work it then also does. */
+      readonly flushes?: KnownFlushes | undefined;
+    }
   /** Replies with one of `RECALLED` for each loan. */
   | {
       readonly type: 'recall';
@@ -42,13 +59,17 @@ export type Control =
       readonly owner: number;
       readonly epoch: number;
     }
-  | { readonly type: 'deliver'; readonly isCopy: boolean }
+  | {
+      readonly type: 'deliver';
+      readonly isCopy: boolean;
+      readonly returned?: readonly ReturnedLoan[] | undefined;
+    }
   /** Replies with the rows of lent keys, if the leader has applied `index` and knows no flush beyond `flushes`. */
   | {
       readonly type: 'fetch';
       readonly index: number;
       readonly epoch: number;
-      readonly flushes: readonly { readonly database?: number | undefined; readonly mark: ByteString }[];
+      readonly flushes: KnownFlushes;
     }
   /** Waits until the group has stopped serving the partitions that go to another, and has delivered their rows. */
   | { readonly type: 'release'; readonly to: number; readonly epoch: number }
@@ -69,7 +90,7 @@ export type Control =
 
 export interface ControlOptions {
   readonly timeoutMs?: number;
-  /** The rows of `deliver`, or the keys of `fetch`. */
+  /** The rows of `deliver`, or the keys of `fetch` and `lend`. */
   readonly rows?: Uint8Array;
 }
 

@@ -16,9 +16,8 @@ import { compareMarks } from '../../cluster/identity/identity.ts';
 import { nextTimestamp, observeTime, observeTimestamp } from '../../cluster/identity/timestamps.ts';
 import type { Condition } from '../../execution/batches/job.ts';
 import type { GroupsContext } from '../context.ts';
-import type { Control, Environment } from '../environment.ts';
+import type { Control, Environment, LendReply } from '../environment.ts';
 import { liveCountOf, mayCommit } from '../environment.ts';
-import { unitOf } from '../layout.ts';
 import type { Delivery } from '../replica/entry.ts';
 import { parseObject, readRows, timeOfMark, timeOfRow } from '../replica/entry.ts';
 import type { GroupState } from '../replica/group-state.ts';
@@ -56,12 +55,9 @@ export function* runControl(
     case 'settle':
       return yield* settle(draft, control);
     case 'lend':
-      return yield* lend(leader, control);
+      return yield* lend(leader, control, rows);
     case 'recall': {
-      // A stale batch commits nothing, so it does not count as a user of a loan. Its script may be listing keys, and waiting
-      // for a handover that needs this recall. If the batch kept the loan, each would wait for the other.
-      const current = [...leader.executor.running].filter(({ isStale }) => !isStale);
-      const used = unitsUsedBy(leader.executor, current);
+      const used = leader.executor.lockedUnits();
       const answers = control.loans.map((report) =>
         leader.executor.loans.recall(report, used.has(report[0])),
       );
@@ -72,6 +68,8 @@ export function* runControl(
       const received = readRows(new ByteReader(rows));
       for (const { row } of received) observe(context, timeOfRow(row));
       draft.write(received, control.isCopy ? 'copied' : 'delivered');
+      const units = leader.executor.loans.lender.unitsReturnedBy(control.returned ?? []);
+      if (units.length > 0) draft.change({ type: 'reclaim', units });
       // The sender forgets the rows after this reply. If a power loss then took this group's entry, no log would have them.
       return yield* durable(leader, draft.index);
     }
@@ -183,7 +181,11 @@ function* settle(draft: Draft, request: Extract<Control, { type: 'settle' }>): C
   return log.holdersOf(end);
 }
 
-function* lend(leader: ControlledLeader, loan: Extract<Control, { type: 'lend' }>): ControlSteps {
+function* lend(
+  leader: ControlledLeader,
+  { id, flushes = [], ...loan }: Extract<Control, { type: 'lend' }>,
+  keys: Uint8Array,
+): ControlSteps {
   const { draft, executor } = leader;
   const { state, replica, environment } = draft;
   const { context } = environment;
@@ -203,7 +205,7 @@ function* lend(leader: ControlledLeader, loan: Extract<Control, { type: 'lend' }
     loan.to === replica.group.id
       ? []
       : [...executor.running].filter((batch) => {
-          const used = unitsUsedBy(executor, [batch]);
+          const used = executor.unitsUsedBy([batch]);
           return loan.units.some((unit) => used.has(unit));
         });
   yield () =>
@@ -211,7 +213,7 @@ function* lend(leader: ControlledLeader, loan: Extract<Control, { type: 'lend' }
     !(loan.units.some(isAwaited) || usersOf().some(({ mode }) => mode === 'long'));
   requireEpoch(state, loan.epoch);
   for (const batch of usersOf()) batch.invalidate();
-  for (const unit of loan.units) executor.loans.lender.recalled.delete(unit);
+  const requests = loan.units.map((unit) => executor.loans.lender.grant(unit, id));
   draft.coverLocalRows();
   draft.change(loan);
   // The borrower reads the lent keys from a majority, so a majority must have stored all earlier rows. The loan must also
@@ -223,11 +225,7 @@ function* lend(leader: ControlledLeader, loan: Extract<Control, { type: 'lend' }
   const responsiveCount = (): number =>
     replica.group.candidates.filter((id) => isResponsive(environment, id)).length;
   yield () => context.now() >= until || replica.log.appliedBy(responsiveCount()) >= end;
-  return end;
-}
-
-function unitsUsedBy({ awaitedLoans }: Executor, batches: readonly LeaderBatch[]): ReadonlySet<number> {
-  return new Set(
-    batches.flatMap((batch) => awaitedLoans.slotsUsedBy(batch).map((slot) => unitOf(batch.lane, slot))),
-  );
+  if (id === undefined) return end;
+  const rows = answerFetch(draft, { index: end, epoch: loan.epoch, flushes }, new ByteReader(keys));
+  return [end, requests, rows] satisfies LendReply;
 }

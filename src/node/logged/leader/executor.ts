@@ -14,6 +14,7 @@ import { returnedFor } from '../../execution/remote/returned-request.ts';
 import type { TransactionView } from '../../execution/transactions/transaction-view.ts';
 import { sharedWriteCountOf } from '../../execution/transactions/write-many.ts';
 import type { LoggedLane } from '../dependencies.ts';
+import { unitOf } from '../layout.ts';
 import { AwaitedLoans } from './cross-group/awaited-loans.ts';
 import { Borrower } from './cross-group/borrower.ts';
 import type { Draft } from './draft.ts';
@@ -252,12 +253,31 @@ export class Executor implements BatchOwner<Job, LoggedLane> {
     const { draft } = this;
     draft.bytes = Math.max(draft.bytes, batch.bytes);
     // It may have read the overlay in an earlier iteration, whose `dependsOn` has been reset.
-    if (batch.hasWaited) draft.dependsOn = draft.index;
+    if (batch.hasWaited) {
+      draft.dependsOn = draft.index;
+      this.loans.finished(batch);
+    }
     for (const job of batch.jobs) {
       if (error !== undefined) job.fail(error);
       if (hasFoundNothing(job)) this.#listener.park(job);
       else this.#listener.executed(job);
     }
+  }
+
+  /**
+   * Returns the units whose loans must not end now. A stale batch commits nothing, so it does not count. Its script may be listing
+   * keys, and waiting for a handover that needs the loan to end. If the batch kept the loan, each would wait for the other.
+   */
+  lockedUnits(): ReadonlySet<number> {
+    return this.unitsUsedBy([...this.running].filter(({ isStale }) => !isStale));
+  }
+
+  unitsUsedBy(batches: readonly LeaderBatch[]): ReadonlySet<number> {
+    return new Set(
+      batches.flatMap((batch) =>
+        this.awaitedLoans.slotsUsedBy(batch).map((slot) => unitOf(batch.lane, slot)),
+      ),
+    );
   }
 
   /** Makes the running batches start again. */

@@ -85,6 +85,14 @@ export class Overlay implements PendingRows {
     for (const known of this.#rows.values()) known.derivedAt = undefined;
   }
 
+  /** Call it when another group may write the keys of these rows. */
+  clearDerivationsOf(rows: readonly LoggedRow[]): void {
+    for (const { rowKey } of rows) {
+      const known = this.#rows.get(rowKey);
+      if (known !== undefined) known.derivedAt = undefined;
+    }
+  }
+
   /** See `young-map.ts`. */
   renew(): void {
     this.#rows = youngCopy(this.#rows);

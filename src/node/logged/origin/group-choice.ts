@@ -113,7 +113,8 @@ export class GroupChoice {
     const unit = unitOf(request.lane, request.slot);
     if (reason === 'out-of-order') return;
     request.returnReason = reason;
-    if (reason === 'moved') this.#borrowed.delete(unit);
+    // If one of those loans has ended, the others are probably brief too.
+    if (reason === 'moved' && this.#borrowed.has(unit)) this.#borrowed.clear();
     if (reason === 'lent') lent?.add(unit);
     else if (reason === 'moved') lent?.delete(unit);
     else if (reason === 'cross-group') request.mayBorrow = true;

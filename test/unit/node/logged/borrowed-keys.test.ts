@@ -46,7 +46,12 @@ function begin(options: PumpedOptions = {}) {
   const at = (id: string) => new PumpedClient(cluster, id);
   /** Returns a transaction that increments `near` and some other keys. */
   const increments = (...keys: string[]) => ['MULTI', ...[near, ...keys].map((key) => `INCR ${key}`), 'EXEC'];
-  return { cluster, wide, near, stored, far, at, increments, ownerOf };
+  /** Makes the wide leader keep the partition of `far`. It changes no other key of that partition than `{far}kept`. */
+  const keepLoan = (): void => {
+    for (let count = 0; count < 4; count++) at(wide).askAndWait(`MSET {${near}}kept 1 {${far}}kept 1`);
+    cluster.advance(50);
+  };
+  return { cluster, wide, near, stored, far, at, increments, keepLoan, ownerOf };
 }
 
 /** Tests the result of a scenario, and that a mutant changes it. */
@@ -120,8 +125,9 @@ describe("a borrowed key that the wide leader's node stores", () => {
 
 describe('borrowed keys of other nodes', () => {
   it('are fetched in one request', (t) => {
-    const { cluster, wide, far, at, increments } = begin();
+    const { cluster, wide, far, at, increments, keepLoan } = begin();
     at(wide).askAndWait(`SET {${far}}a 10`, `SET {${far}}b 20`);
+    keepLoan();
     const fetches = t.mock.method(OwnerRows.prototype, 'fetch');
     const quorumReads = t.mock.method(QuorumRead.prototype, 'start');
     assert.equal(at(wide).askAndWait(...increments(`{${far}}a`, far, `{${far}}b`)), '*4|:1|:11|:1|:21|');
@@ -131,9 +137,9 @@ describe('borrowed keys of other nodes', () => {
   });
 
   it("are read from a majority if their owner's leader does not answer", () => {
-    const { cluster, wide, far, at, increments } = begin();
+    const { cluster, wide, far, at, increments, keepLoan } = begin();
     at(wide).askAndWait(`SET {${far}}a 10`, ...increments(far));
-    cluster.advance(50);
+    keepLoan();
     const thaw = freeze(cluster, leaderOf(cluster, far)!);
     const client = at(wide);
     const answer = increments(`{${far}}a`)
@@ -149,9 +155,9 @@ describe('borrowed keys of other nodes', () => {
     'include a row that leaves the overlay during their fetch',
     'overlay-read-after-fetch',
     '*2|:1|:6|',
-    ({ cluster, wide, near, far, at, increments, ownerOf }, t) => {
-      at(wide).askAndWait(`SET ${far} 1`, ...increments(`{${far}}a`));
-      cluster.advance(50);
+    ({ cluster, wide, near, far, at, increments, keepLoan, ownerOf }, t) => {
+      at(wide).askAndWait(`SET ${far} 1`);
+      keepLoan();
       const { overlay, executor } = cluster.node(wide).groups.members.get(ownerOf(WIDE_SLOT).id)!.leader!;
       const old = cluster
         .node(leaderOf(cluster, far)!)

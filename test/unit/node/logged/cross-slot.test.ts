@@ -462,14 +462,14 @@ describe('a transaction over several slots', () => {
     cluster.finish();
   });
 
-  it('fetches a borrowed key once, and again after a write around the log', (t) => {
+  it('fetches a borrowed key only with its loan, and again after a write around the log', (t) => {
     const { cluster, wide, lender, far, at, both } = begin({ policy: 'PA/EC' });
     const fetches = t.mock.method(OwnerRows.prototype, 'fetch');
     for (let count = 1; count <= 6; count++) {
       assert.equal(at(wide).askAndWait(...both), `*2|:${count}|:${count}|`);
       cluster.advance(100, 20);
     }
-    assert.equal(fetches.mock.callCount(), 1);
+    assert.equal(fetches.mock.callCount(), 0);
     assert.equal(at(lender).askAndWait(`DURE.WITH PA/EC LEADERLESS DO SET ${far} 10`), '+OK|');
     cluster.advance(300, 50);
     assert.equal(at(wide).askAndWait(...both), '*2|:7|:11|');

@@ -15,18 +15,20 @@ import type { ExecutionLane } from '../../../execution/dependencies.ts';
 import { returnedFor } from '../../../execution/remote/returned-request.ts';
 import type { KeyState } from '../../../execution/transactions/transaction-view.ts';
 import type { LoggedLane } from '../../dependencies.ts';
-import type { LoanReport } from '../../environment.ts';
+import type { LoanReport, ReturnedLoan } from '../../environment.ts';
 import { liveCountOf, roundTripMsOf } from '../../environment.ts';
 import type { Group } from '../../layout.ts';
 import { unitOf } from '../../layout.ts';
 import { bytesOfRows } from '../../replica/entry.ts';
 import type { Draft } from '../draft.ts';
-import type { Job } from '../job.ts';
+import type { Job, LeaderBatch } from '../job.ts';
 import type { CacheBudget } from './borrowed-rows.ts';
 import { BorrowedRows } from './borrowed-rows.ts';
+import type { GrantedLoans } from './lend-request.ts';
+import { requestLoans } from './lend-request.ts';
 import { BALANCE_MAX, Lender } from './lender.ts';
 import type { Grant } from './owner-rows.ts';
-import { indexOfReply, OwnerRows } from './owner-rows.ts';
+import { OwnerRows } from './owner-rows.ts';
 
 /** A loan that no request across groups has used for so many milliseconds is given up when its owner asks. */
 const idleMsByMode = { atomic: 10_000, split: 1000 };
@@ -44,7 +46,13 @@ type Recalled = (typeof RECALLED)[number];
 interface Loan extends Grant {
   index: number;
   phase: 'wanted' | 'requested' | 'held' | 'refused';
+  /** See `GrantedLoans`. */
+  id: number | undefined;
   usedAt: number;
+  /** The entry of the last job that has used it; 0 before the first. */
+  usedIndex: number;
+  /** The keys whose rows are to come with it. */
+  readonly rowKeys: RowKey[];
   /** The jobs that have waited for it. It stays until they have run, or two loans could take turns for ever. */
   jobs: Job[];
   cache: BorrowedRows | undefined;
@@ -61,6 +69,8 @@ export class Borrower {
   /** By unit: its recent requests that spanned groups, less the others. */
   readonly #balances: Map<number, number> = new Map();
   #wanted: number[] = [];
+  /** The units whose balance was not positive after their last use. */
+  readonly #unwanted: Set<number> = new Set();
   /** The units whose loans have been refused. They may be requested again after the next full tick. */
   readonly #refused: Set<number> = new Set();
   /** The groups that take their rows too slowly. */
@@ -101,7 +111,11 @@ export class Borrower {
     const unit = unitOf(lane, slot);
     if (owner === group) {
       const access = state.accessTo(lane, slot, group, layout);
-      if (access === 'lent') throw returnedFor(isRouted ? 'lent' : 'cross-group');
+      if (access === 'lent') {
+        const hasEnded = this.lender.endOfBriefLoan(unit);
+        if (hasEnded === undefined) throw returnedFor(isRouted ? 'lent' : 'cross-group');
+        return hasEnded;
+      }
       if (access === 'awaited') return () => state.accessTo(lane, slot, group, layout) !== 'awaited';
       // Updates of a leaderless key stay away only from a lent partition, so the group borrows it from itself.
       if (isLoggedPolicy(policy, lane.n) || job.operation.isReadOnly) return 'own';
@@ -117,7 +131,10 @@ export class Borrower {
         owner,
         index: Number.POSITIVE_INFINITY,
         phase: 'wanted',
+        id: undefined,
         usedAt: this.#now,
+        usedIndex: 0,
+        rowKeys: [],
         jobs: [],
         cache: undefined,
         unloggedChange: 0,
@@ -126,6 +143,8 @@ export class Borrower {
       this.#wanted.push(unit);
     }
     const awaited = loan;
+    const isFetched = !job.transaction!.isBlind && !loan.owner.members.includes(lane.self);
+    if (loan.phase === 'wanted' && isFetched) loan.rowKeys.push(rowKey);
     if (loan.jobs.at(-1) !== job) loan.jobs.push(job);
     return () => awaited.phase === 'held' || awaited.phase === 'refused';
   }
@@ -179,10 +198,28 @@ export class Borrower {
     for (const { rowKey } of keys) {
       const unit = unitOf(lane, rowKeySlot(rowKey));
       const loan = this.#loans.get(unit);
-      if (loan === undefined) this.lender.count(unit);
-      else this.#addToBalance(unit, spansGroups ? 1 : -1);
-      if (loan !== undefined && spansGroups) loan.usedAt = this.#now;
+      if (loan === undefined) {
+        this.lender.count(unit);
+        continue;
+      }
+      loan.usedIndex = this.#nextIndex;
+      if (spansGroups) loan.usedAt = this.#now;
+      if (this.#addToBalance(unit, spansGroups ? 1 : -1) <= 0) this.#unwanted.add(unit);
+      else if (this.#unwanted.size > 0) this.#unwanted.delete(unit);
     }
+  }
+
+  /** Call it when a batch that has waited ends. Its rows and results are in a later entry than `used` has noted. */
+  finished(batch: LeaderBatch): void {
+    if (this.#unwanted.size === 0) return;
+    for (const { rowKey } of batch.states) {
+      const loan = this.#heldLoanOf(batch.lane, rowKey);
+      if (loan !== undefined) loan.usedIndex = this.#nextIndex;
+    }
+  }
+
+  get #nextIndex(): number {
+    return this.#draft.replica.log.entries.last.index + 1;
   }
 
   #haveSeveralOwners(lane: ExecutionLane, keys: readonly KeyState[]): boolean {
@@ -216,26 +253,67 @@ export class Borrower {
   /** Asks for the loans that jobs have wanted in this iteration. */
   request(wake: () => void): void {
     if (this.#wanted.length === 0) return;
-    const { environment, replica, state } = this.#draft;
     for (const [owner, units] of Map.groupBy(this.#wanted, (unit) => this.#loans.get(unit)!.owner)) {
       const loans = units.map((unit) => this.#loans.get(unit)!);
       for (const loan of loans) loan.phase = 'requested';
-      environment.control(
+      requestLoans(
+        this.#draft,
         owner,
-        { type: 'lend', units, to: replica.group.id, epoch: state.epoch },
-        (error, reply) => {
-          for (const loan of loans) {
-            loan.index = indexOfReply(reply);
-            loan.phase = error === undefined ? 'held' : 'refused';
+        units,
+        loans.flatMap(({ rowKeys }) => rowKeys),
+        (granted) => {
+          for (const [at, loan] of loans.entries()) {
+            loan.phase = granted === undefined ? 'refused' : 'held';
             loan.usedAt = this.#now;
+            if (granted === undefined) this.#refused.add(units[at]!);
+            else this.#onGranted(units[at]!, loan, granted, granted.requests[at] ?? 0);
           }
-          if (error === undefined) environment.context.counters.loans += units.length;
-          else for (const unit of units) this.#refused.add(unit);
           wake();
         },
       );
     }
     this.#wanted = [];
+  }
+
+  #onGranted(unit: number, loan: Loan, { index, id, rows }: GrantedLoans, requests: number): void {
+    loan.index = index;
+    loan.id = id;
+    this.#draft.environment.context.counters.loans++;
+    this.#addToBalance(unit, -requests);
+    for (const rowKey of loan.rowKeys.splice(0)) {
+      if (!rows.has(rowKey)) continue;
+      loan.cache ??= new BorrowedRows(this.#cacheBudget);
+      loan.cache.set(rowKey, rows.get(rowKey));
+    }
+  }
+
+  /**
+   * Gives up those loans of an owner that most requests do not need, so that a delivery returns them.
+   * @param upTo a loan stays if a later entry has used it
+   * @param lockedUnits see `Executor.lockedUnits`
+   */
+  giveUpUnwanted(owner: number, upTo: number, lockedUnits: () => ReadonlySet<number>): ReturnedLoan[] {
+    const returned: ReturnedLoan[] = [];
+    let locked: ReadonlySet<number> | undefined;
+    for (const unit of this.#unwanted) {
+      const loan = this.#loans.get(unit);
+      // A loan that has not been used yet is not the one that was unwanted.
+      if (loan?.id === undefined || loan.usedIndex === 0) this.#unwanted.delete(unit);
+      else if (loan.owner.id === owner && loan.usedIndex <= upTo) {
+        locked ??= lockedUnits();
+        if (this.#giveUp(unit, loan, locked.has(unit))) returned.push([unit, loan.id]);
+      }
+    }
+    return returned;
+  }
+
+  /** Returns false if the loan is still in use. */
+  #giveUp(unit: number, loan: Loan, isLocked: boolean): boolean {
+    if (isLocked || loan.phase !== 'held' || loan.jobs.some(({ phase }) => phase === 'pending')) return false;
+    this.#draft.parked.wakeUnits([unit]);
+    this.#loans.delete(unit);
+    this.#unwanted.delete(unit);
+    return true;
   }
 
   /**
@@ -258,10 +336,7 @@ export class Borrower {
     // A loan from this group itself moves no request to another leader.
     const isWanted = balance > 0 || loan.owner.id === replica.group.id;
     if (isWanted && this.#now - loan.usedAt < idleMs) return 'kept';
-    if (isLocked || loan.phase !== 'held' || loan.jobs.length > 0) return 'busy';
-    this.#draft.parked.wakeUnits([unit]);
-    this.#loans.delete(unit);
-    return 'returned';
+    return this.#giveUp(unit, loan, isLocked) ? 'returned' : 'busy';
   }
 
   /** Borrows a member's partitions again before their next use. */

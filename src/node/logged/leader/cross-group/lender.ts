@@ -1,13 +1,21 @@
 /**
  * A leader's record of its own partitions for their loans (docs/internals/cross-slot.md). It counts their requests, by which
- * the wide leader decides whether to keep a loan.
+ * the wide leader decides whether to keep a loan, and knows which loans may end with a delivery.
  */
 
-import type { LoanReport } from '../../environment.ts';
+import type { Condition } from '../../../execution/batches/job.ts';
+import type { LoanReport, ReturnedLoan } from '../../environment.ts';
 import type { Draft } from '../draft.ts';
 
 /** The most that the recent requests for a partition count, in either direction. */
 export const BALANCE_MAX = 16;
+
+/** A loan that this leader has granted while the partition was its own, and that has not been asked for again. */
+interface SoleLoan {
+  readonly id: number;
+  /** Until this monotonic time, it is expected to end with its first delivery. */
+  briefUntil: number;
+}
 
 export class Lender {
   /** The units whose recall is in flight. Lending one again removes it, which voids the reply. */
@@ -15,6 +23,10 @@ export class Lender {
   readonly #draft: Draft;
   /** By unit: the requests since its last recall. */
   readonly #requests: Uint8Array;
+  /** By unit. An entry outlasts its loan, until the unit is lent again. */
+  readonly #soleLoans: Map<number, SoleLoan> = new Map();
+  /** The brief loans for whose end a job waits. */
+  readonly #awaited: Set<number> = new Set();
 
   constructor(draft: Draft) {
     this.#draft = draft;
@@ -23,6 +35,62 @@ export class Lender {
 
   count(unit: number): void {
     if (this.#requests[unit]! < BALANCE_MAX) this.#requests[unit]!++;
+  }
+
+  /**
+   * Call it just before a loan is logged. Returns the unit's requests since its last report.
+   *
+   * A delivery returns a loan without a confirmation of the sender's ballot. So it may do that only if nobody has asked for the
+   * unit since: a deposed wide leader could otherwise return a loan that its successor is using.
+   */
+  grant(unit: number, id: number | undefined): number {
+    const { state, replica, environment } = this.#draft;
+    const requests = this.#requests[unit]!;
+    this.recalled.delete(unit);
+    if (id !== undefined) this.#requests[unit] = 0;
+    if (id !== undefined && !state.loans.has(unit)) {
+      const isBrief = requests > 0 && !environment.context.topology.hasSites;
+      this.#soleLoans.set(unit, {
+        id,
+        briefUntil: isBrief ? environment.context.now() + replica.retryMs : 0,
+      });
+    } else if (this.#soleLoans.get(unit)?.id !== id) this.#soleLoans.delete(unit);
+    return requests;
+  }
+
+  /** Returns the units that a delivery gives back. The other loans end by a recall. */
+  unitsReturnedBy(returned: readonly ReturnedLoan[]): number[] {
+    const { loans } = this.#draft.state;
+    return returned
+      .filter(([unit, id]) => loans.has(unit) && this.#soleLoans.get(unit)?.id === id)
+      .map(([unit]) => unit);
+  }
+
+  /**
+   * Returns what a request for a lent unit waits for, if the loan is likely to end soon. Returning the request instead would cost
+   * an entry, and another when its origin next sends one for that unit to the wide leader.
+   */
+  endOfBriefLoan(unit: number): Condition | undefined {
+    if (!this.#isBrief(unit)) return undefined;
+    this.#awaited.add(unit);
+    return () => !this.#isBrief(unit);
+  }
+
+  #isBrief(unit: number): boolean {
+    const { state, environment } = this.#draft;
+    return state.loans.has(unit) && environment.context.now() < (this.#soleLoans.get(unit)?.briefUntil ?? 0);
+  }
+
+  /** True if a job waits for a loan. One without a delivery ends only by a recall. */
+  get hasAwaitedLoans(): boolean {
+    for (const unit of this.#awaited) if (!this.#isBrief(unit)) this.#awaited.delete(unit);
+    return this.#awaited.size > 0;
+  }
+
+  /** The wide leader has answered a recall by keeping the loan. */
+  kept(unit: number): void {
+    const loan = this.#soleLoans.get(unit);
+    if (loan !== undefined) loan.briefUntil = 0;
   }
 
   /** Begins the recall of a loan. */

@@ -8,6 +8,7 @@ import { ByteWriter, bytesOf } from '../../../../base/bytes.ts';
 import { FlushMarks } from '../../../../replica/flush-marks.ts';
 import type { RowKey } from '../../../../rows/key.ts';
 import type { Row } from '../../../../rows/row.ts';
+import type { UpdateReply } from '../../../api/api.ts';
 import { LARGE_BYTES } from '../../../api/large-values.ts';
 import type { GroupsContext } from '../../context.ts';
 import type { Control, ReplicaProgress } from '../../environment.ts';
@@ -90,8 +91,6 @@ export class OwnerRows {
     const { environment, replica, state } = this.#draft;
     const { context } = environment;
     const { owner } = grant;
-    const writer = new ByteWriter();
-    for (const rowKey of rowKeys) writer.text(rowKey);
     const control: Control = {
       type: 'fetch',
       index: this.#indexFor(grant),
@@ -104,18 +103,30 @@ export class OwnerRows {
       control,
       (error, reply) => {
         if (error !== undefined) this.#avoidedUntil.set(owner.id, context.now() + avoidMs);
-        const rows = error === undefined && Array.isArray(reply) ? reply : [];
-        done(rows.map((row) => (row === null || row instanceof Uint8Array ? row : undefined)));
+        done(rowsOfFetch(error === undefined ? reply : null));
       },
-      { rows: writer.view(), timeoutMs },
+      { rows: encodeKeys(rowKeys), timeoutMs },
     );
   }
+}
+
+export function encodeKeys(rowKeys: readonly RowKey[]): Uint8Array {
+  const writer = new ByteWriter();
+  for (const rowKey of rowKeys) writer.text(rowKey);
+  return writer.view();
+}
+
+/** Decodes the reply of `answerFetch`. */
+export function rowsOfFetch(reply: UpdateReply): readonly OwnerRow[] {
+  return Array.isArray(reply)
+    ? reply.map((row) => (row === null || row instanceof Uint8Array ? row : undefined))
+    : [];
 }
 
 /** Executes a `fetch` at the owner. The reply may end before the last key. */
 export function answerFetch(
   { replica, environment: { context } }: Draft,
-  { index, epoch, flushes }: Extract<Control, { type: 'fetch' }>,
+  { index, epoch, flushes }: Omit<Extract<Control, { type: 'fetch' }>, 'type'>,
   keys: ByteReader,
 ): readonly (Row | null | typeof unread)[] {
   const known = new FlushMarks();

@@ -8,7 +8,7 @@ import { assert } from '../../../../base/assert.ts';
 import { ByteWriter, bytesOf } from '../../../../base/bytes.ts';
 import type { CodedError } from '../../../../base/errors.ts';
 import type { UpdateReply } from '../../../api/api.ts';
-import type { Control } from '../../environment.ts';
+import type { Control, ReturnedLoan } from '../../environment.ts';
 import type { Delivery } from '../../replica/entry.ts';
 import { timeOfMark, writeRows } from '../../replica/entry.ts';
 import { flushesBeyond } from '../../replica/group-state.ts';
@@ -135,7 +135,28 @@ export class Transfers {
       this.#executor.loans.ownerRows.delivered(to, indexOfReply(reply));
       if (!isCopy) for (const { rows } of sent) draft.overlay.remove(rows);
     };
-    this.#ask(to, { type: 'deliver', isCopy }, delivered, writer.view());
+    const returned = isCopy ? undefined : this.#returnLoans(to, sent, queue[sent.length]);
+    this.#ask(to, { type: 'deliver', isCopy, returned }, delivered, writer.view());
+  }
+
+  /**
+   * Gives up the unwanted loans of an owner that these deliveries complete. All that has used such a loan must be committed, even
+   * if it only read. Its writes to other keys could otherwise become visible after the owner's next write, which it did not see.
+   * @param next the first delivery that stays behind
+   */
+  #returnLoans(
+    to: number,
+    sent: readonly Delivery[],
+    next: Delivery | undefined,
+  ): readonly ReturnedLoan[] | undefined {
+    const { replica, overlay } = this.#draft;
+    const executor = this.#executor;
+    const upTo = Math.min(replica.log.commit, (next?.index ?? Number.POSITIVE_INFINITY) - 1);
+    const returned = executor.loans.giveUpUnwanted(to, upTo, () => executor.lockedUnits());
+    if (returned.length === 0) return undefined;
+    // The owner may write these keys as soon as it has the rows, while its reply is lost or late.
+    for (const { rows } of sent) overlay.clearDerivationsOf(rows);
+    return returned;
   }
 
   #recall(): void {
@@ -143,7 +164,7 @@ export class Transfers {
     const { lender } = this.#executor.loans;
     const { loans, epoch } = draft.state;
     const now = draft.environment.context.now();
-    const intervalMs = this.#isRecallDue ? retryMs : recallEveryMs;
+    const intervalMs = this.#isRecallDue || lender.hasAwaitedLoans ? retryMs : recallEveryMs;
     if (now < this.#recalledAt + intervalMs) return;
     for (const [to, lent] of Map.groupBy(loans, ([, loan]) => loan.to)) {
       if (!this.#isDue('recall', to)) continue;
@@ -157,6 +178,7 @@ export class Transfers {
           if (loans.get(unit)?.to !== to || !lender.recalled.delete(unit)) continue;
           const answer = reply === null ? 'returned' : RECALLED[(reply as readonly number[])[at]!];
           if (answer === 'returned') returned.push(unit);
+          else if (answer === 'kept') lender.kept(unit);
         }
         if (returned.length > 0) draft.change({ type: 'reclaim', units: returned });
       });

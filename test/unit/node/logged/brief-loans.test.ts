@@ -1,0 +1,218 @@
+/** Loans that bring their rows, and end with a delivery; see "Loans" in docs/internals/cross-slot.md. */
+
+import assert from 'node:assert/strict';
+import { describe, it, type TestContext } from 'node:test';
+import { Lender } from '../../../../src/node/logged/leader/cross-group/lender.ts';
+import { OwnerRows } from '../../../../src/node/logged/leader/cross-group/owner-rows.ts';
+import { Leader } from '../../../../src/node/logged/leader/leader.ts';
+import { slotOf, WIDE_SLOT } from '../../../../src/ring/slots.ts';
+import { nodesWithMutant } from '../../../support/mutant-nodes.ts';
+import { PumpedCluster, type PumpedOptions } from '../../../support/pumped-cluster.ts';
+import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
+import { advanceUntil, deliverOne } from '../../../support/pumped-faults.ts';
+import { replicaOf } from '../../../support/pumped-logs.ts';
+import { OPERATIONS } from '../../../support/scripts.ts';
+
+const names = Array.from({ length: 1000 }, (_, number) => `key${number}`);
+
+/**
+ * Five nodes. `near` is a key of the wide group. The wide leader's node has no replica of `far`, whose leader `owner` is no
+ * member of the wide group. Most requests for `far` have been for that key alone, and its value is 8.
+ */
+function begin(options: PumpedOptions = {}) {
+  const cluster = new PumpedCluster({
+    ...{ nodes: 5, policy: 'PC/EC', updates: OPERATIONS, crossSlot: 'atomic' },
+    ...options,
+  });
+  cluster.advance(50, 50);
+  const { layout, lane } = cluster.node('n1').groups;
+  const groupOf = (slot: number) => layout.ownerOf(lane('cluster').plans.of(slot))!;
+  const wideGroup = groupOf(WIDE_SLOT);
+  const wide = wideGroup.candidates[0]!;
+  const near = names.find((key) => groupOf(slotOf(key)) === wideGroup)!;
+  const far = names.find((key) => {
+    const { members, candidates } = groupOf(slotOf(key));
+    return !members.includes(wide) && !wideGroup.members.includes(candidates[0]!);
+  })!;
+  const ownerGroup = groupOf(slotOf(far));
+  const owner = ownerGroup.candidates[0]!;
+  const at = (id: string) => new PumpedClient(cluster, id);
+  for (let count = 0; count < 8; count++) at(owner).askAndWait(`INCR ${far}`);
+  cluster.advance(50);
+  const send = (id: string, ...commands: string[]) => {
+    const client = at(id);
+    return ['MULTI', ...commands, 'EXEC'].map((line) => client.send(line)).at(-1)!;
+  };
+  const wait = (answer: ReturnType<typeof send>) => {
+    advanceUntil(cluster, () => !answer.pending);
+    return shown(answer);
+  };
+  const sendBoth = (id = wide) => send(id, `INCR ${near}`, `INCR ${far}`);
+  const isLent = () => replicaOf(cluster, owner, far).state.loans.size > 0;
+  const leaderAt = (id: string, group: { id: number }) =>
+    cluster.node(id).groups.members.get(group.id)!.leader!;
+  return {
+    cluster,
+    wide,
+    wideGroup,
+    owner,
+    ownerGroup,
+    near,
+    far,
+    at,
+    send,
+    sendBoth,
+    wait,
+    isLent,
+    leaderAt,
+  };
+}
+
+/** Tests the result of a scenario, and that a mutant changes it. */
+function itGives(
+  name: string,
+  mutant: string,
+  expected: unknown,
+  run: (fixture: ReturnType<typeof begin>, t: TestContext) => unknown,
+): void {
+  it(name, (t) => assert.deepEqual(run(begin(), t), expected));
+  it(`fails with the mutant ${mutant}`, async (t) =>
+    assert.notDeepEqual(run(begin(await nodesWithMutant(mutant)), t), expected));
+}
+
+describe('a loan that most requests do not need', () => {
+  it('takes neither a fetch nor a recall', (t) => {
+    const { cluster, owner, far, at, sendBoth, wait, isLent } = begin();
+    const fetches = t.mock.method(OwnerRows.prototype, 'fetch');
+    const returns = t.mock.method(Lender.prototype, 'unitsReturnedBy');
+    assert.equal(wait(sendBoth()), '*2|:1|:9|');
+    assert.ok(advanceUntil(cluster, () => !isLent()) <= 10);
+    assert.equal(returns.mock.calls[0]!.result!.length, 1);
+    assert.equal(fetches.mock.callCount(), 0);
+    assert.equal(at(owner).askAndWait(`INCR ${far}`), ':10|');
+    cluster.finish();
+  });
+
+  it("delays its owner's requests instead of returning them", (t) => {
+    const { cluster, owner, far, at, sendBoth, wait, isLent } = begin();
+    const executed = t.mock.method(Leader.prototype, 'executed');
+    const transaction = sendBoth();
+    while (!isLent()) assert.ok(deliverOne(cluster));
+    const update = at(owner).send(`INCR ${far}`);
+    assert.deepEqual([wait(transaction), wait(update)], ['*2|:1|:9|', ':10|']);
+    assert.ok(executed.mock.calls.every((call) => call.arguments[0].status !== 'returned'));
+    cluster.finish();
+  });
+
+  it('is recalled soon if it has no delivery', () => {
+    const { cluster, wide, owner, near, far, at, send, wait, isLent } = begin();
+    const transaction = send(wide, `INCR ${near}`, `GET ${far}`);
+    while (!isLent()) assert.ok(deliverOne(cluster));
+    const update = at(owner).send(`INCR ${far}`);
+    assert.ok(advanceUntil(cluster, () => !update.pending) <= 50);
+    assert.deepEqual([wait(transaction), shown(update)], ['*2|:1|$1|8|', ':9|']);
+    cluster.finish();
+  });
+
+  it('takes a fetch and a recall while a member runs 0.4.0', (t) => {
+    const { cluster, wide, sendBoth, wait, isLent } = begin();
+    Object.defineProperty(cluster.node(wide).groups.context.links, 'lowestVersion', { get: () => 8 });
+    const fetches = t.mock.method(OwnerRows.prototype, 'fetch');
+    const returns = t.mock.method(Lender.prototype, 'unitsReturnedBy');
+    assert.equal(wait(sendBoth()), '*2|:1|:9|');
+    advanceUntil(cluster, () => !isLent());
+    assert.equal(fetches.mock.callCount(), 1);
+    assert.ok(returns.mock.calls.every((call) => call.arguments[0].length === 0));
+    cluster.finish();
+  });
+
+  itGives(
+    'is not returned by an old delivery once it has been granted again',
+    'delivery-returns-later-loan',
+    [[], [], [1]],
+    ({ cluster, owner, ownerGroup, sendBoth, isLent, leaderAt }) => {
+      sendBoth();
+      while (!isLent()) assert.ok(deliverOne(cluster));
+      const { draft, executor } = leaderAt(owner, ownerGroup);
+      const { lender } = executor.loans;
+      const [unit] = draft.state.loans.keys();
+      const loan = draft.state.loans.get(unit!)!;
+      const grantAnew = (id: number) => {
+        draft.state.loans.delete(unit!);
+        lender.grant(unit!, id);
+        draft.state.loans.set(unit!, loan);
+      };
+      const returnedBy = (id: number) => lender.unitsReturnedBy([[unit!, id]]).map(() => 1);
+      grantAnew(1);
+      // The successor of a deposed wide leader asks for the same unit.
+      lender.grant(unit!, 2);
+      const results = [returnedBy(1), returnedBy(2)];
+      grantAnew(3);
+      return [...results, returnedBy(3)];
+    },
+  );
+
+  itGives(
+    "shows its owner's next write although the delivery has not been confirmed",
+    'returned-row-overwrites',
+    '*2|:2|:21|',
+    ({ cluster, wide, wideGroup, owner, far, at, sendBoth, wait, isLent, leaderAt }, t) => {
+      const { draft } = leaderAt(wide, wideGroup);
+      const control = draft.environment.control.bind(draft.environment);
+      t.mock.method(draft.environment, 'control', ((group, request, done, options) =>
+        control(group, request, request.type === 'deliver' ? () => {} : done, options)) as typeof control);
+      wait(sendBoth());
+      advanceUntil(cluster, () => !isLent());
+      at(owner).askAndWait(`SET ${far} 20`);
+      return wait(sendBoth());
+    },
+  );
+
+  itGives(
+    'stays while a transaction that has read it is uncommitted',
+    'loan-returned-before-commit',
+    true,
+    ({ cluster, wide, wideGroup, near, far, send, sendBoth, isLent, leaderAt }, t) => {
+      const { executor, draft, transfers } = leaderAt(wide, wideGroup);
+      const delayed = t.mock.method(transfers, 'send', () => {});
+      const first = sendBoth();
+      advanceUntil(cluster, () => !first.pending);
+      for (const id of wideGroup.members) if (id !== wide) cluster.hold(wide, id);
+      send(wide, `INCR ${near}`, `GET ${far}`);
+      cluster.pump();
+      assert.ok(
+        executor.loans.count === 1 && draft.replica.log.commit < draft.replica.log.entries.last.index,
+      );
+      delayed.mock.restore();
+      cluster.advance(30);
+      return isLent();
+    },
+  );
+
+  itGives(
+    'includes the undelivered rows of the loan before it',
+    'loan-without-undelivered-rows',
+    '*2|:2|:10|',
+    ({ cluster, wide, wideGroup, sendBoth, wait, leaderAt }, t) => {
+      const { draft } = leaderAt(wide, wideGroup);
+      const control = draft.environment.control.bind(draft.environment);
+      const delayed: (() => void)[] = [];
+      t.mock.method(draft.environment, 'control', ((group, request, done, options) => {
+        if (request.type === 'deliver') delayed.push(() => control(group, request, done, options));
+        else control(group, request, (...reply) => delayed.push(() => done(...reply)), options);
+      }) as typeof control);
+      const resume = () => {
+        cluster.advance(20);
+        delayed.shift()!();
+        cluster.advance(20);
+      };
+      sendBoth();
+      resume();
+      const second = sendBoth();
+      // The owner reads the key, and then receives the delivery. Its two replies arrive in the other order.
+      resume();
+      resume();
+      return wait(second);
+    },
+  );
+});
