@@ -174,7 +174,7 @@ class BarrierRead implements WaitingRead {
         undefined,
         this.#complete,
       );
-      call.optionsWithBarrier = options;
+      call.optionsAfterBarrier = options ?? { ...session.requestOptions, waitingSince: openedAt };
       call.waitingSince = openedAt;
       session.pipeline.enter(call);
     }

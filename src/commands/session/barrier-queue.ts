@@ -54,7 +54,7 @@ export class BarrierQueue implements BarrierWaiter {
 
   #optionsWith(barrier: ReadBarrier): RequestOptions {
     if (this.#optionsWithBarrier.barrier !== barrier)
-      this.#optionsWithBarrier = { ...this.#options, barrier };
+      this.#optionsWithBarrier = { ...this.#options, barrier, waitingSince: barrier.openedAt };
     return this.#optionsWithBarrier;
   }
 

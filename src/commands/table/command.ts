@@ -292,8 +292,8 @@ export class Call implements Footprint {
   group: number = GROUP_NONE;
   #overlaps: boolean | undefined;
   requestId: RequestId | undefined;
-  /** The connection's options with the read barrier that the call has waited for. */
-  optionsWithBarrier: RequestOptions | undefined = undefined;
+  /** The connection's options, and what the call has gained and spent by waiting for a read barrier. */
+  optionsAfterBarrier: RequestOptions | undefined = undefined;
 
   constructor(
     runner: CallRunner,
@@ -398,7 +398,7 @@ export class Call implements Footprint {
 
   /** The request options from `DURE.WITH`, or else those of the connection. */
   get requestOptions(): RequestOptions {
-    const options = this.#override ?? this.optionsWithBarrier ?? this.session.requestOptions;
+    const options = this.#override ?? this.optionsAfterBarrier ?? this.session.requestOptions;
     return this.mode === 'update' ? optionsOfUpdate(options) : options;
   }
 

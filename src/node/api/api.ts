@@ -75,6 +75,8 @@ export interface RequestOptions {
   readonly order?: ConnectionOrder;
   /** A barrier that has passed, and that `joinBarrier` returned for this very read. The read then needs no leader. */
   readonly barrier?: ReadBarrier;
+  /** When the read began to wait for a barrier, in monotonic milliseconds. That wait counts towards its timeout. */
+  readonly waitingSince?: number;
   /** The update waits at its leader for as long as it replies null. */
   readonly wait?: KeyWait;
 }

@@ -19,6 +19,9 @@ import type { Control } from '../environment.ts';
 import type { ResultTransfer } from '../large-results.ts';
 import type { Group } from '../layout.ts';
 
+/** A shared read is abandoned after this share of the request timeout. Its reads have the rest. */
+export const SHARED_TIMEOUT_SHARE: number = 1 / 8;
+
 /**
  * - `local`: a read of this node's rows, once the leader has named its commit index.
  * - `read`: a read at the leader.
@@ -159,8 +162,12 @@ export class LogRequest {
   }
 
   startTimeout(now: number): void {
+    const { options } = this;
+    const timeoutMs = this.lane.admission.timeoutMs(options, this.bytes, this.operation.args.length);
+    // Any longer wait was for earlier commands of its connection, which does not count.
+    const waitedMs = Math.min(now - (options.waitingSince ?? now), SHARED_TIMEOUT_SHARE * timeoutMs);
     this.startedAt = now;
-    this.deadline = now + this.lane.admission.timeoutMs(this.options, this.bytes, this.operation.args.length);
+    this.deadline = now + timeoutMs - waitedMs;
   }
 
   /** Gives it at least so many more milliseconds. */

@@ -15,15 +15,12 @@ import type { Outages } from './outages.ts';
 import type { BarrierSender, GroupBarrier } from './read-barriers.ts';
 import { ReadBarriers } from './read-barriers.ts';
 import type { LogRequest } from './request.ts';
-import { controlOperation } from './request.ts';
+import { controlOperation, SHARED_TIMEOUT_SHARE } from './request.ts';
 import type { RequestTable } from './request-table.ts';
 import type { SharedSender } from './shared-reads.ts';
 import { SharedReads } from './shared-reads.ts';
 import type { WriteSender } from './shared-writes.ts';
 import { SharedWrites } from './shared-writes.ts';
-
-/** A shared read is abandoned after this share of the request timeout, which its reads then still have in full. */
-const timeoutShare = 1 / 8;
 
 /** A barrier's request is never sent as an attempt. Its stream only asks for the commit index. */
 const barrierOperation = readOperation('', { r: 1, w: 1, strict: true });
@@ -92,7 +89,7 @@ export class SharedRequests implements BarrierSender, SharedSender, WriteSender 
   }
 
   #newRead(operation: Operation, done: UpdateDone): LogRequest {
-    const timeoutMs = timeoutShare * this.#environment.context.limits.requestTimeoutMs;
+    const timeoutMs = SHARED_TIMEOUT_SHARE * this.#environment.context.limits.requestTimeoutMs;
     return this.#table.create('shared', this.#environment.lane('cluster'), operation, { timeoutMs }, done);
   }
 

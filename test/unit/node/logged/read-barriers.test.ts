@@ -42,6 +42,15 @@ function countRequests(t: TestContext): () => number {
 const bulk = (text: string) => `$${text.length}|${text}|`;
 
 describe('a read barrier', () => {
+  it('does not add its wait to the timeout of its reads', (t) => {
+    const { cluster, at, follower } = begin({ limits: { requestTimeoutMs: 800 } });
+    t.mock.method(Stream.prototype, 'run', () => {});
+    const answer = at(follower).send('GET key0');
+    const elapsedMs = advanceUntil(cluster, () => !answer.pending);
+    assert.match(shown(answer), /^-TRYAGAIN/);
+    assert.ok(elapsedMs >= 800 && elapsedMs <= 840, `${elapsedMs} ms`);
+  });
+
   it('is the only request of all reads of an iteration', (t) => {
     const { cluster, at, keys, follower } = begin();
     at(follower).askAndWait('HSET hash field value');
