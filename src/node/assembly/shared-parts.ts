@@ -108,7 +108,15 @@ export function makeSharedParts(
     partitionCount: topology.partitionCount,
   });
   const detours: Detours = new Detours(
-    { self: options.id, members: topology.members, transport, limits, log, now: () => clock.monotonic() },
+    {
+      self: options.id,
+      members: topology.members,
+      transport,
+      limits,
+      log,
+      now: () => clock.monotonic(),
+      roundTripMsOf: (peer): number => links.roundTripMsOf(peer),
+    },
     {
       peerUp: (peer, version) => links.peerUp(peer, clock.monotonic(), version),
       peerDown: (peer, reason) => {

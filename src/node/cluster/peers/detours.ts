@@ -53,6 +53,8 @@ export interface DetoursOptions {
   readonly log: Log;
   /** Monotonic milliseconds. */
   readonly now: () => number;
+  /** In milliseconds; 0 if it is unknown. */
+  readonly roundTripMsOf: (peer: NodeId) => number;
 }
 
 export class Detours implements Transport, TransportHandler {
@@ -61,6 +63,7 @@ export class Detours implements Transport, TransportHandler {
   readonly #limits: NodeLimits;
   readonly #log: Log;
   readonly #now: () => number;
+  readonly #roundTripMsOf: DetoursOptions['roundTripMsOf'];
   readonly #listener: DetourListener;
   #routes: Map<NodeId, Route> = new Map();
   #nextRound = 1;
@@ -72,6 +75,7 @@ export class Detours implements Transport, TransportHandler {
     this.#limits = options.limits;
     this.#log = options.log;
     this.#now = options.now;
+    this.#roundTripMsOf = options.roundTripMsOf;
     this.#listener = listener;
     this.#setRoutes(options.members);
   }
@@ -406,7 +410,7 @@ export class Detours implements Transport, TransportHandler {
    */
   #lose(route: Route, reason: string): void {
     const now = this.#now();
-    route.searchUntil = now + this.#limits.silenceMaxMs / 4;
+    route.searchUntil = now + this.#limits.silenceMaxMs / 4 + this.#roundTripMsOf(route.peer);
     this.#beginRound(route, now);
     this.#listener.peerDown(route.peer, reason);
     this.#checkRound(route, now);

@@ -265,6 +265,11 @@ export class Links implements Liveness, MembershipActions {
     return Math.max(0, ...[...this.all()].map(({ clock }) => clock.roundTripMinMs ?? 0));
   }
 
+  /** Returns the least round trip to a peer in milliseconds, or 0 if it is unknown. */
+  roundTripMsOf(id: NodeId): number {
+    return Math.min(this.#links.get(id)?.clock.roundTripMinMs ?? 0, INTER_SITE_ROUND_TRIP_MS_MAX);
+  }
+
   isLive(id: NodeId): boolean {
     return id === this.#self.id || this.#links.get(id)?.live === true;
   }

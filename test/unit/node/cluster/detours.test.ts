@@ -170,7 +170,7 @@ describe('a detour', () => {
 
 describe('the search for a detour', () => {
   /** The node has connections to `lost` and to the members m0, m1 and so on. The test answers its probes. */
-  function beginSearch(count: number) {
+  function beginSearch(count: number, roundTripMs = 0) {
     const members = Array.from({ length: count }, (_, at) => `m${at}`);
     const probed: string[] = [];
     const full = new Set<string>();
@@ -189,6 +189,7 @@ describe('the search for a detour', () => {
         limits: NODE_LIMITS_DEFAULT,
         log: { write: ignore },
         now: () => clock.now,
+        roundTripMsOf: () => roundTripMs,
       },
       {
         peerUp: ignore,
@@ -253,6 +254,15 @@ describe('the search for a detour', () => {
     full.add('m0');
     detours.peerDown('lost', 'closed');
     advance(250);
+    assert.ok(!detours.isSearching('lost'));
+  });
+
+  it('lasts a round trip longer for a peer in another site', () => {
+    const { detours, advance } = beginSearch(1, 150);
+    detours.peerDown('lost', 'closed');
+    advance(390);
+    assert.ok(detours.isSearching('lost'));
+    advance(10);
     assert.ok(!detours.isSearching('lost'));
   });
 
