@@ -53,8 +53,8 @@ export const CROSS_SLOT_MUTANTS: readonly Mutant[] = [
     'loan-used-after-return',
     'the wide leader goes on using a loan that it has returned',
     borrower,
-    'this.#loans.delete(unit);\n    this.#unwanted',
-    'this.#unwanted',
+    'this.#loans.delete(unit);\n    this.#dispensable',
+    'this.#dispensable',
   ),
   mutant(
     'loan-returned-before-delivery',
@@ -67,7 +67,7 @@ export const CROSS_SLOT_MUTANTS: readonly Mutant[] = [
     'delivery-returns-later-loan',
     'a deposed wide leader returns a loan that its successor uses',
     lender,
-    'this.#soleLoans.delete(unit);',
+    'this.#returnable.delete(unit);',
     ';',
   ),
   mutant(
@@ -90,6 +90,20 @@ export const CROSS_SLOT_MUTANTS: readonly Mutant[] = [
     lendRequest,
     'undelivered[at]',
     'undefined',
+  ),
+  mutant(
+    'delivery-returns-leaderless-loan',
+    'a loan ends before a majority has applied its rows of leaderless keys',
+    borrower,
+    'loan.id = undefined;',
+    ';',
+  ),
+  mutant(
+    'update-spans-loan',
+    'a leaderless update commits although a loan has begun and ended since its read',
+    'src/node/leaderless/updates/slot-queue.ts',
+    'lane.groups.lastLoanEndOf(lane, this.#slot) !== this.#loanEnd',
+    'false',
   ),
   mutant('loan-never-recalled', 'an owner never recalls a loan', transfers, 'this.#recall();', ';'),
   mutant(

@@ -16,6 +16,7 @@ import type { SiblingComposer } from './versions/sibling-composer.ts';
 /** `logged/groups.ts` implements and describes it. */
 export interface Loans {
   isLent(lane: Lane, slot: number): boolean;
+  lastLoanEndOf(lane: Lane, slot: number): number;
 }
 
 export interface ExecutionLane extends Lane, TimestampContext {

@@ -464,6 +464,11 @@ export class Groups implements Environment, FamilyHandler {
     return this.#replicaOf(lane, slot)?.state.loans.has(unitOf(lane, slot)) === true;
   }
 
+  /** Returns a number that changes whenever a loan of the slot's partition ends. */
+  lastLoanEndOf(lane: Lane, slot: number): number {
+    return this.#replicaOf(lane, slot)?.lastLoanEndOf(unitOf(lane, slot)) ?? 0;
+  }
+
   /** Returns the live replicas that lead the slot's group or would do so next, in that order. */
   leadersOf(scope: LaneScope, slot: number): readonly NodeId[] {
     const replica = this.#replicaOf(this.lane(scope), slot);

@@ -48,6 +48,8 @@ export class SlotQueue implements BatchOwner<QueuedUpdate, LeaderlessLane>, Dead
   #batch: Batch<QueuedUpdate, LeaderlessLane> | undefined = undefined;
   /** The slot's flush marks when that batch began. */
   #flushes: readonly FlushMark[] = [];
+  /** `Loans.lastLoanEndOf` at that time. */
+  #loanEnd = 0;
 
   constructor(host: QueueHost, slot: number) {
     this.#host = host;
@@ -83,6 +85,7 @@ export class SlotQueue implements BatchOwner<QueuedUpdate, LeaderlessLane>, Dead
       return;
     }
     this.#flushes = lane.replica.flushes.ofSlot(this.#slot);
+    this.#loanEnd = lane.groups.lastLoanEndOf(lane, this.#slot);
     // The whole slot waits for any batch, so a faster kind would gain nothing.
     this.#batch = new Batch<QueuedUpdate, LeaderlessLane>(this, lane, 'long');
     this.#limit.begin();
@@ -150,13 +153,15 @@ export class SlotQueue implements BatchOwner<QueuedUpdate, LeaderlessLane>, Dead
   }
 
   /**
-   * After a flush, some keys were read before it and others possibly after. After a loan, a leader may change the keys, and
-   * the updates must go to it instead.
+   * After a flush, some keys were read before it and others possibly after. During a loan, a leader may change the keys, and
+   * the updates must go to it instead. If a whole loan has passed since the reads, the writes would undo that leader's.
    */
   isCurrent({ jobs }: UpdateBatch): boolean {
+    const lane = this.#lane;
+    if (lane.groups.lastLoanEndOf(lane, this.#slot) !== this.#loanEnd) return false;
     const isLent = ({ result, transaction }: QueuedUpdate): boolean =>
       result?.error === undefined && transaction.loanRefusal() !== undefined;
-    return !this.#lane.replica.flushes.isAbove(this.#slot, this.#flushes) && !jobs.some(isLent);
+    return !lane.replica.flushes.isAbove(this.#slot, this.#flushes) && !jobs.some(isLent);
   }
 
   finish({ jobs }: UpdateBatch, error: CodedError | undefined): void {

@@ -42,13 +42,27 @@ export class LeaderSource implements RowSource<Job, LoggedLane> {
 
   fetch(batch: LeaderBatch, states: readonly KeyState[], done: () => void): void {
     this.#awaitedLoans.wait(batch, (areHeld) => {
-      if (areHeld)
-        fetchRows({ draft: this.#draft, loans: this.#loans }, batch.lane, states, () => batch.deadline, done);
-      else {
+      if (areHeld) {
+        const lacking = states.filter((state) => !this.#readBorrowed(batch.lane, state));
+        fetchRows(
+          { draft: this.#draft, loans: this.#loans },
+          batch.lane,
+          lacking,
+          () => batch.deadline,
+          done,
+        );
+      } else {
         batch.invalidate();
         done();
       }
     });
+  }
+
+  /** A loan that a batch has awaited may have brought the row, or lets this node's replica answer. */
+  #readBorrowed(lane: LoggedLane, state: KeyState): boolean {
+    return (
+      this.#loans.isHeld(lane, state.rowKey) && readAtOnce(this.#draft, lane, state, false, true, this.#loans)
+    );
   }
 
   checkCollection({ lane }: LeaderBatch, job: Job, { rowKey }: KeyState): void {

@@ -103,6 +103,10 @@ export class GroupReplica implements LogHost<GroupEntry>, LogWriterHost {
   readonly #trust: LeaderTrust;
   /** The last entry that `state` includes. After a checkpoint it may be above `log.commit`. */
   #statePosition: Position = POSITION_NONE;
+  /** The index of the checkpoint from which `state` began. */
+  #stateStart = 0;
+  /** By unit: the last entry since then that has ended a loan of it. */
+  readonly #loanEnds: Map<number, number> = new Map();
   /** Set while the replica is incomplete. */
   #completion: Completion | undefined = undefined;
   /** The last entries from a leader were too far ahead of this node's clock. */
@@ -177,6 +181,11 @@ export class GroupReplica implements LogHost<GroupEntry>, LogWriterHost {
 
   get stateIndex(): number {
     return this.#statePosition.index;
+  }
+
+  /** Returns an index at or above that of the entry that has ended the unit's last loan. It changes whenever one ends. */
+  lastLoanEndOf(unit: number): number {
+    return this.#loanEnds.get(unit) ?? this.#stateStart;
   }
 
   /** Why the last write failed. */
@@ -400,8 +409,12 @@ export class GroupReplica implements LogHost<GroupEntry>, LogWriterHost {
     if (entry.index > this.#statePosition.index) {
       this.#statePosition = { index: entry.index, ballot: entry.ballot };
       this.state.apply(content);
-      if (content.changes.some(({ type }) => type === 'epoch')) this.epochIndex = entry.index;
-      if (content.changes.some(({ type }) => type === 'flush')) this.#raiseFlushMarks();
+      for (const change of content.changes) {
+        if (change.type === 'epoch') this.epochIndex = entry.index;
+        else if (change.type === 'flush') this.#raiseFlushMarks();
+        else if (change.type === 'reclaim')
+          for (const unit of change.units) this.#loanEnds.set(unit, entry.index);
+      }
     }
     if (this.log.role !== 'leader' || !this.#context.topology.hasSites) return;
     const { sites } = this.#environment.lane('site');
@@ -437,6 +450,8 @@ export class GroupReplica implements LogHost<GroupEntry>, LogWriterHost {
   #adopt({ position, content }: Checkpoint): void {
     this.state = new GroupState(content);
     this.#statePosition = position;
+    this.#stateStart = position.index;
+    this.#loanEnds.clear();
     this.epochIndex = position.index;
     this.#raiseFlushMarks();
   }

@@ -5,84 +5,26 @@ import { describe, it, type TestContext } from 'node:test';
 import { Lender } from '../../../../src/node/logged/leader/cross-group/lender.ts';
 import { OwnerRows } from '../../../../src/node/logged/leader/cross-group/owner-rows.ts';
 import { Leader } from '../../../../src/node/logged/leader/leader.ts';
-import { slotOf, WIDE_SLOT } from '../../../../src/ring/slots.ts';
+import { beginLoans, type LoanFixture } from '../../../support/loans.ts';
 import { nodesWithMutant } from '../../../support/mutant-nodes.ts';
-import { PumpedCluster, type PumpedOptions } from '../../../support/pumped-cluster.ts';
-import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
+import { shown } from '../../../support/pumped-commands.ts';
 import { advanceUntil, deliverOne } from '../../../support/pumped-faults.ts';
-import { replicaOf } from '../../../support/pumped-logs.ts';
-import { OPERATIONS } from '../../../support/scripts.ts';
-
-const names = Array.from({ length: 1000 }, (_, number) => `key${number}`);
-
-/**
- * Five nodes. `near` is a key of the wide group. The wide leader's node has no replica of `far`, whose leader `owner` is no
- * member of the wide group. Most requests for `far` have been for that key alone, and its value is 8.
- */
-function begin(options: PumpedOptions = {}) {
-  const cluster = new PumpedCluster({
-    ...{ nodes: 5, policy: 'PC/EC', updates: OPERATIONS, crossSlot: 'atomic' },
-    ...options,
-  });
-  cluster.advance(50, 50);
-  const { layout, lane } = cluster.node('n1').groups;
-  const groupOf = (slot: number) => layout.ownerOf(lane('cluster').plans.of(slot))!;
-  const wideGroup = groupOf(WIDE_SLOT);
-  const wide = wideGroup.candidates[0]!;
-  const near = names.find((key) => groupOf(slotOf(key)) === wideGroup)!;
-  const far = names.find((key) => {
-    const { members, candidates } = groupOf(slotOf(key));
-    return !members.includes(wide) && !wideGroup.members.includes(candidates[0]!);
-  })!;
-  const ownerGroup = groupOf(slotOf(far));
-  const owner = ownerGroup.candidates[0]!;
-  const at = (id: string) => new PumpedClient(cluster, id);
-  for (let count = 0; count < 8; count++) at(owner).askAndWait(`INCR ${far}`);
-  cluster.advance(50);
-  const send = (id: string, ...commands: string[]) => {
-    const client = at(id);
-    return ['MULTI', ...commands, 'EXEC'].map((line) => client.send(line)).at(-1)!;
-  };
-  const wait = (answer: ReturnType<typeof send>) => {
-    advanceUntil(cluster, () => !answer.pending);
-    return shown(answer);
-  };
-  const sendBoth = (id = wide) => send(id, `INCR ${near}`, `INCR ${far}`);
-  const isLent = () => replicaOf(cluster, owner, far).state.loans.size > 0;
-  const leaderAt = (id: string, group: { id: number }) =>
-    cluster.node(id).groups.members.get(group.id)!.leader!;
-  return {
-    cluster,
-    wide,
-    wideGroup,
-    owner,
-    ownerGroup,
-    near,
-    far,
-    at,
-    send,
-    sendBoth,
-    wait,
-    isLent,
-    leaderAt,
-  };
-}
 
 /** Tests the result of a scenario, and that a mutant changes it. */
 function itGives(
   name: string,
   mutant: string,
   expected: unknown,
-  run: (fixture: ReturnType<typeof begin>, t: TestContext) => unknown,
+  run: (fixture: LoanFixture, t: TestContext) => unknown,
 ): void {
-  it(name, (t) => assert.deepEqual(run(begin(), t), expected));
+  it(name, (t) => assert.deepEqual(run(beginLoans(), t), expected));
   it(`fails with the mutant ${mutant}`, async (t) =>
-    assert.notDeepEqual(run(begin(await nodesWithMutant(mutant)), t), expected));
+    assert.notDeepEqual(run(beginLoans(await nodesWithMutant(mutant)), t), expected));
 }
 
 describe('a loan that most requests do not need', () => {
   it('takes neither a fetch nor a recall', (t) => {
-    const { cluster, owner, far, at, sendBoth, wait, isLent } = begin();
+    const { cluster, owner, far, at, sendBoth, wait, isLent } = beginLoans();
     const fetches = t.mock.method(OwnerRows.prototype, 'fetch');
     const returns = t.mock.method(Lender.prototype, 'unitsReturnedBy');
     assert.equal(wait(sendBoth()), '*2|:1|:9|');
@@ -94,7 +36,7 @@ describe('a loan that most requests do not need', () => {
   });
 
   it("delays its owner's requests instead of returning them", (t) => {
-    const { cluster, owner, far, at, sendBoth, wait, isLent } = begin();
+    const { cluster, owner, far, at, sendBoth, wait, isLent } = beginLoans();
     const executed = t.mock.method(Leader.prototype, 'executed');
     const transaction = sendBoth();
     while (!isLent()) assert.ok(deliverOne(cluster));
@@ -105,7 +47,7 @@ describe('a loan that most requests do not need', () => {
   });
 
   it('is recalled soon if it has no delivery', () => {
-    const { cluster, wide, owner, near, far, at, send, wait, isLent } = begin();
+    const { cluster, wide, owner, near, far, at, send, wait, isLent } = beginLoans();
     const transaction = send(wide, `INCR ${near}`, `GET ${far}`);
     while (!isLent()) assert.ok(deliverOne(cluster));
     const update = at(owner).send(`INCR ${far}`);
@@ -115,7 +57,7 @@ describe('a loan that most requests do not need', () => {
   });
 
   it('takes a fetch and a recall while a member runs 0.4.0', (t) => {
-    const { cluster, wide, sendBoth, wait, isLent } = begin();
+    const { cluster, wide, sendBoth, wait, isLent } = beginLoans();
     Object.defineProperty(cluster.node(wide).groups.context.links, 'lowestVersion', { get: () => 8 });
     const fetches = t.mock.method(OwnerRows.prototype, 'fetch');
     const returns = t.mock.method(Lender.prototype, 'unitsReturnedBy');
@@ -215,4 +157,67 @@ describe('a loan that most requests do not need', () => {
       return wait(second);
     },
   );
+});
+
+describe('the wait for a brief loan', () => {
+  it('ends for a request over two partitions whose loans overlap', (t) => {
+    const { cluster, wide, wideGroup, owner, ownerGroup, near, far, at, send, leaderAt, beside, unitOfKey } =
+      beginLoans();
+    const { draft } = leaderAt(wide, wideGroup);
+    const { loans } = leaderAt(owner, ownerGroup).draft.state;
+    // A delivery takes 10 ms.
+    const control = draft.environment.control.bind(draft.environment);
+    const delayed: (() => void)[] = [];
+    t.mock.method(draft.environment, 'control', ((group, request, done, options) => {
+      if (request.type === 'deliver') delayed.push(() => control(group, request, done, options));
+      else control(group, request, done, options);
+    }) as typeof control);
+    const borrow = (key: string) => {
+      for (let count = 0; count < 2; count++) at(owner).send(`INCR ${key}`);
+      cluster.pump();
+      send(wide, `INCR ${near}`, `INCR ${key}`);
+      cluster.pump();
+      assert.ok(loans.has(unitOfKey(key)));
+    };
+    borrow(far);
+    const both = send(owner, `INCR ${far}`, `INCR ${beside}`);
+    let elapsedMs = 0;
+    for (let round = 0; both.pending && elapsedMs < 10_000; round++) {
+      borrow(round % 2 === 0 ? beside : far);
+      cluster.advance(10);
+      elapsedMs += 10;
+      delayed.shift()?.();
+      cluster.pump();
+    }
+    assert.ok(elapsedMs <= 200, `${shown(both)} after ${elapsedMs} ms`);
+    assert.match(shown(both), /^\*2\|:/);
+  });
+});
+
+describe('the rows that come with a loan', () => {
+  it('include each key once', (t) => {
+    const { cluster, wide, owner, near, far, at, send, wait } = beginLoans();
+    const [large, small] = [`{${far}}large`, `{${far}}small`];
+    at(owner).askAndWait(`SET ${large} ${'x'.repeat(10_000)}`);
+    const fetches = t.mock.method(OwnerRows.prototype, 'fetch');
+    const answers = Array.from({ length: 30 }, () => send(wide, `INCR ${near}`, `STRLEN ${large}`));
+    answers.push(send(wide, `INCR ${near}`, `INCR ${small}`));
+    for (const answer of answers) wait(answer);
+    assert.equal(fetches.mock.callCount(), 0);
+    cluster.finish();
+  });
+
+  it('spare a script the fetch of an undeclared key', (t) => {
+    const { wide, wideGroup, ownerGroup, near, far, local, at, wait, leaderAt } = beginLoans();
+    const control = t.mock.method(leaderAt(wide, wideGroup).draft.environment, 'control');
+    const script = "return redis.call('INCR', ARGV[1])";
+    assert.equal(wait(at(wide).send(['EVAL', script, '2', near, local, far])), ':9|');
+    const requests = control.mock.calls
+      .filter(({ arguments: [group, { type }] }) => group.id === ownerGroup.id && type !== 'deliver')
+      .map(
+        ({ arguments: [, { type }, , options] }) =>
+          `${type}, ${options?.rows?.length ? 'with' : 'without'} keys`,
+      );
+    assert.deepEqual(requests, ['lend, with keys']);
+  });
 });

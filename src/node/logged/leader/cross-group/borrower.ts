@@ -52,7 +52,7 @@ interface Loan extends Grant {
   /** The entry of the last job that has used it; 0 before the first. */
   usedIndex: number;
   /** The keys whose rows are to come with it. */
-  readonly rowKeys: RowKey[];
+  readonly rowKeys: Set<RowKey>;
   /** The jobs that have waited for it. It stays until they have run, or two loans could take turns for ever. */
   jobs: Job[];
   cache: BorrowedRows | undefined;
@@ -69,8 +69,8 @@ export class Borrower {
   /** By unit: its recent requests that spanned groups, less the others. */
   readonly #balances: Map<number, number> = new Map();
   #wanted: number[] = [];
-  /** The units whose balance was not positive after their last use. */
-  readonly #unwanted: Set<number> = new Set();
+  /** The units whose balance was not positive after their last use, so that their next delivery may return them. */
+  readonly #dispensable: Set<number> = new Set();
   /** The units whose loans have been refused. They may be requested again after the next full tick. */
   readonly #refused: Set<number> = new Set();
   /** The groups that take their rows too slowly. */
@@ -111,14 +111,15 @@ export class Borrower {
     const unit = unitOf(lane, slot);
     if (owner === group) {
       const access = state.accessTo(lane, slot, group, layout);
+      // Updates of a leaderless key stay away only from a lent partition, so the group borrows it from itself.
+      const needsLoan = !(isLoggedPolicy(policy, lane.n) || job.operation.isReadOnly);
       if (access === 'lent') {
-        const hasEnded = this.lender.endOfBriefLoan(unit);
+        const hasEnded = needsLoan ? undefined : this.lender.endOfBriefLoan(unit, job);
         if (hasEnded === undefined) throw returnedFor(isRouted ? 'lent' : 'cross-group');
         return hasEnded;
       }
       if (access === 'awaited') return () => state.accessTo(lane, slot, group, layout) !== 'awaited';
-      // Updates of a leaderless key stay away only from a lent partition, so the group borrows it from itself.
-      if (isLoggedPolicy(policy, lane.n) || job.operation.isReadOnly) return 'own';
+      if (!needsLoan) return 'own';
     }
     let loan = this.#loans.get(unit);
     if (loan?.phase === 'held') return owner === group ? 'own' : 'borrowed';
@@ -134,7 +135,7 @@ export class Borrower {
         id: undefined,
         usedAt: this.#now,
         usedIndex: 0,
-        rowKeys: [],
+        rowKeys: new Set(),
         jobs: [],
         cache: undefined,
         unloggedChange: 0,
@@ -144,7 +145,7 @@ export class Borrower {
     }
     const awaited = loan;
     const isFetched = !job.transaction!.isBlind && !loan.owner.members.includes(lane.self);
-    if (loan.phase === 'wanted' && isFetched) loan.rowKeys.push(rowKey);
+    if (loan.phase === 'wanted' && isFetched) loan.rowKeys.add(rowKey);
     if (loan.jobs.at(-1) !== job) loan.jobs.push(job);
     return () => awaited.phase === 'held' || awaited.phase === 'refused';
   }
@@ -195,23 +196,29 @@ export class Borrower {
       return;
     }
     const spansGroups = attempt.mayBorrow || this.#haveSeveralOwners(lane, keys);
-    for (const { rowKey } of keys) {
+    for (const { rowKey, policy } of keys) {
       const unit = unitOf(lane, rowKeySlot(rowKey));
       const loan = this.#loans.get(unit);
       if (loan === undefined) {
         this.lender.count(unit);
         continue;
       }
+      // A coordinator resumes its leaderless updates as soon as it learns that the loan has ended, and its quorum read must then
+      // find the borrower's rows. A delivery would end the loan before a majority has applied them, so only a recall may.
+      if (!isLoggedPolicy(policy, lane.n)) loan.id = undefined;
       loan.usedIndex = this.#nextIndex;
       if (spansGroups) loan.usedAt = this.#now;
-      if (this.#addToBalance(unit, spansGroups ? 1 : -1) <= 0) this.#unwanted.add(unit);
-      else if (this.#unwanted.size > 0) this.#unwanted.delete(unit);
+      if (this.#addToBalance(unit, spansGroups ? 1 : -1) <= 0) this.#dispensable.add(unit);
+      else if (this.#dispensable.size > 0) this.#dispensable.delete(unit);
     }
   }
 
-  /** Call it when a batch that has waited ends. Its rows and results are in a later entry than `used` has noted. */
+  /**
+   * Call it when a batch that has waited ends. Its rows and results are in a later entry than `used` has noted. That matters
+   * only for a dispensable loan, and `used` notes the entry again whenever a loan becomes one.
+   */
   finished(batch: LeaderBatch): void {
-    if (this.#unwanted.size === 0) return;
+    if (this.#dispensable.size === 0) return;
     for (const { rowKey } of batch.states) {
       const loan = this.#heldLoanOf(batch.lane, rowKey);
       if (loan !== undefined) loan.usedIndex = this.#nextIndex;
@@ -260,7 +267,7 @@ export class Borrower {
         this.#draft,
         owner,
         units,
-        loans.flatMap(({ rowKeys }) => rowKeys),
+        loans.flatMap(({ rowKeys }) => [...rowKeys]),
         (granted) => {
           for (const [at, loan] of loans.entries()) {
             loan.phase = granted === undefined ? 'refused' : 'held';
@@ -280,11 +287,12 @@ export class Borrower {
     loan.id = id;
     this.#draft.environment.context.counters.loans++;
     this.#addToBalance(unit, -requests);
-    for (const rowKey of loan.rowKeys.splice(0)) {
+    for (const rowKey of loan.rowKeys) {
       if (!rows.has(rowKey)) continue;
       loan.cache ??= new BorrowedRows(this.#cacheBudget);
       loan.cache.set(rowKey, rows.get(rowKey));
     }
+    loan.rowKeys.clear();
   }
 
   /**
@@ -292,13 +300,13 @@ export class Borrower {
    * @param upTo a loan stays if a later entry has used it
    * @param lockedUnits see `Executor.lockedUnits`
    */
-  giveUpUnwanted(owner: number, upTo: number, lockedUnits: () => ReadonlySet<number>): ReturnedLoan[] {
+  giveUpDispensable(owner: number, upTo: number, lockedUnits: () => ReadonlySet<number>): ReturnedLoan[] {
     const returned: ReturnedLoan[] = [];
     let locked: ReadonlySet<number> | undefined;
-    for (const unit of this.#unwanted) {
+    for (const unit of this.#dispensable) {
       const loan = this.#loans.get(unit);
-      // A loan that has not been used yet is not the one that was unwanted.
-      if (loan?.id === undefined || loan.usedIndex === 0) this.#unwanted.delete(unit);
+      // A loan that has not been used yet is not the one that was dispensable.
+      if (loan?.id === undefined || loan.usedIndex === 0) this.#dispensable.delete(unit);
       else if (loan.owner.id === owner && loan.usedIndex <= upTo) {
         locked ??= lockedUnits();
         if (this.#giveUp(unit, loan, locked.has(unit))) returned.push([unit, loan.id]);
@@ -312,7 +320,7 @@ export class Borrower {
     if (isLocked || loan.phase !== 'held' || loan.jobs.some(({ phase }) => phase === 'pending')) return false;
     this.#draft.parked.wakeUnits([unit]);
     this.#loans.delete(unit);
-    this.#unwanted.delete(unit);
+    this.#dispensable.delete(unit);
     return true;
   }
 

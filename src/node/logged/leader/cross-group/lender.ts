@@ -4,14 +4,16 @@
  */
 
 import type { Condition } from '../../../execution/batches/job.ts';
+import { returnedFor } from '../../../execution/remote/returned-request.ts';
 import type { LoanReport, ReturnedLoan } from '../../environment.ts';
 import type { Draft } from '../draft.ts';
+import type { Job } from '../job.ts';
 
 /** The most that the recent requests for a partition count, in either direction. */
 export const BALANCE_MAX = 16;
 
 /** A loan that this leader has granted while the partition was its own, and that has not been asked for again. */
-interface SoleLoan {
+interface ReturnableLoan {
   readonly id: number;
   /** Until this monotonic time, it is expected to end with its first delivery. */
   briefUntil: number;
@@ -24,7 +26,7 @@ export class Lender {
   /** By unit: the requests since its last recall. */
   readonly #requests: Uint8Array;
   /** By unit. An entry outlasts its loan, until the unit is lent again. */
-  readonly #soleLoans: Map<number, SoleLoan> = new Map();
+  readonly #returnable: Map<number, ReturnableLoan> = new Map();
   /** The brief loans for whose end a job waits. */
   readonly #awaited: Set<number> = new Set();
 
@@ -50,11 +52,11 @@ export class Lender {
     if (id !== undefined) this.#requests[unit] = 0;
     if (id !== undefined && !state.loans.has(unit)) {
       const isBrief = requests > 0 && !environment.context.topology.hasSites;
-      this.#soleLoans.set(unit, {
+      this.#returnable.set(unit, {
         id,
         briefUntil: isBrief ? environment.context.now() + replica.retryMs : 0,
       });
-    } else if (this.#soleLoans.get(unit)?.id !== id) this.#soleLoans.delete(unit);
+    } else if (this.#returnable.get(unit)?.id !== id) this.#returnable.delete(unit);
     return requests;
   }
 
@@ -62,23 +64,29 @@ export class Lender {
   unitsReturnedBy(returned: readonly ReturnedLoan[]): number[] {
     const { loans } = this.#draft.state;
     return returned
-      .filter(([unit, id]) => loans.has(unit) && this.#soleLoans.get(unit)?.id === id)
+      .filter(([unit, id]) => loans.has(unit) && this.#returnable.get(unit)?.id === id)
       .map(([unit]) => unit);
   }
 
   /**
    * Returns what a request for a lent unit waits for, if the loan is likely to end soon. Returning the request instead would cost
    * an entry, and another when its origin next sends one for that unit to the wide leader.
+   * @throws ReturnedRequest if the job has waited too long. The loans of its partitions may overlap for ever, so it must run at
+   *   the wide leader.
    */
-  endOfBriefLoan(unit: number): Condition | undefined {
+  endOfBriefLoan(unit: number, job: Job): Condition | undefined {
     if (!this.#isBrief(unit)) return undefined;
+    const { replica, environment } = this.#draft;
+    const now = environment.context.now();
+    job.awaitsLoansUntil ??= now + replica.retryMs;
+    if (now >= job.awaitsLoansUntil) throw returnedFor('cross-group');
     this.#awaited.add(unit);
     return () => !this.#isBrief(unit);
   }
 
   #isBrief(unit: number): boolean {
     const { state, environment } = this.#draft;
-    return state.loans.has(unit) && environment.context.now() < (this.#soleLoans.get(unit)?.briefUntil ?? 0);
+    return state.loans.has(unit) && environment.context.now() < (this.#returnable.get(unit)?.briefUntil ?? 0);
   }
 
   /** True if a job waits for a loan. One without a delivery ends only by a recall. */
@@ -89,7 +97,7 @@ export class Lender {
 
   /** The wide leader has answered a recall by keeping the loan. */
   kept(unit: number): void {
-    const loan = this.#soleLoans.get(unit);
+    const loan = this.#returnable.get(unit);
     if (loan !== undefined) loan.briefUntil = 0;
   }
 

@@ -140,7 +140,7 @@ export class Transfers {
   }
 
   /**
-   * Gives up the unwanted loans of an owner that these deliveries complete. All that has used such a loan must be committed, even
+   * Gives up the dispensable loans of an owner that these deliveries complete. All that has used such a loan must be committed, even
    * if it only read. Its writes to other keys could otherwise become visible after the owner's next write, which it did not see.
    * @param next the first delivery that stays behind
    */
@@ -152,7 +152,7 @@ export class Transfers {
     const { replica, overlay } = this.#draft;
     const executor = this.#executor;
     const upTo = Math.min(replica.log.commit, (next?.index ?? Number.POSITIVE_INFINITY) - 1);
-    const returned = executor.loans.giveUpUnwanted(to, upTo, () => executor.lockedUnits());
+    const returned = executor.loans.giveUpDispensable(to, upTo, () => executor.lockedUnits());
     if (returned.length === 0) return undefined;
     // The owner may write these keys as soon as it has the rows, while its reply is lost or late.
     for (const { rows } of sent) overlay.clearDerivationsOf(rows);

@@ -1,0 +1,101 @@
+/** A pumped cluster for tests of loans. */
+
+import { type Group, unitOf } from '../../src/node/logged/layout.ts';
+import type { Leader } from '../../src/node/logged/leader/leader.ts';
+import { slotOf, WIDE_SLOT } from '../../src/ring/slots.ts';
+import { PumpedCluster, type PumpedOptions } from './pumped-cluster.ts';
+import { PumpedClient, shown } from './pumped-commands.ts';
+import { advanceUntil } from './pumped-faults.ts';
+import { replicaOf } from './pumped-logs.ts';
+import { OPERATIONS } from './scripts.ts';
+
+const names = Array.from({ length: 1000 }, (_, number) => `key${number}`);
+
+type Answer = ReturnType<PumpedClient['send']>;
+
+export interface LoanFixture {
+  readonly cluster: PumpedCluster;
+  /** The wide leader's node. */
+  readonly wide: string;
+  readonly wideGroup: Group;
+  /** The leader of `far`. It is no member of the wide group. */
+  readonly owner: string;
+  readonly ownerGroup: Group;
+  /** A key of the wide group. */
+  readonly near: string;
+  /** A key of which `wide` has no replica. Most requests for it have been for that key alone, and its value is 8. */
+  readonly far: string;
+  /** A key of the owner in another partition. */
+  readonly beside: string;
+  /** A key of a third group, of which `wide` has a replica. */
+  readonly local: string;
+  unitOfKey(key: string): number;
+  at(id: string): PumpedClient;
+  /** Sends the commands as a transaction. */
+  send(id: string, ...commands: string[]): Answer;
+  /** Sends a transaction that increments `near` and `far`. */
+  sendBoth(id?: string): Answer;
+  wait(answer: Answer): string;
+  /** Returns true if `owner` knows of a committed loan. */
+  isLent(): boolean;
+  leaderAt(id: string, group: Group): Leader;
+}
+
+/** Starts five nodes. */
+export function beginLoans(options: PumpedOptions = {}): LoanFixture {
+  const cluster = new PumpedCluster({
+    ...{ nodes: 5, policy: 'PC/EC', updates: OPERATIONS, crossSlot: 'atomic' },
+    ...options,
+  });
+  cluster.advance(50, 50);
+  const { layout, lane } = cluster.node('n1').groups;
+  const groupOf = (slot: number) => layout.ownerOf(lane('cluster').plans.of(slot))!;
+  const wideGroup = groupOf(WIDE_SLOT);
+  const wide = wideGroup.candidates[0]!;
+  const near = names.find((key) => groupOf(slotOf(key)) === wideGroup)!;
+  const far = names.find((key) => {
+    const { members, candidates } = groupOf(slotOf(key));
+    return !members.includes(wide) && !wideGroup.members.includes(candidates[0]!);
+  })!;
+  const ownerGroup = groupOf(slotOf(far));
+  const owner = ownerGroup.candidates[0]!;
+  const unitOfKey = (key: string) => unitOf(lane('cluster'), slotOf(key));
+  const beside = names.find(
+    (key) => groupOf(slotOf(key)) === ownerGroup && unitOfKey(key) !== unitOfKey(far),
+  )!;
+  const local = names.find(
+    (key) => groupOf(slotOf(key)) !== wideGroup && groupOf(slotOf(key)).members.includes(wide),
+  )!;
+  const at = (id: string) => new PumpedClient(cluster, id);
+  for (let count = 0; count < 8; count++) at(owner).askAndWait(`INCR ${far}`);
+  cluster.advance(50);
+  const send = (id: string, ...commands: string[]) => {
+    const client = at(id);
+    return ['MULTI', ...commands, 'EXEC'].map((line) => client.send(line)).at(-1)!;
+  };
+  const wait = (answer: Answer) => {
+    advanceUntil(cluster, () => !answer.pending);
+    return shown(answer);
+  };
+  const sendBoth = (id = wide) => send(id, `INCR ${near}`, `INCR ${far}`);
+  const isLent = () => replicaOf(cluster, owner, far).state.loans.size > 0;
+  const leaderAt = (id: string, group: Group) => cluster.node(id).groups.members.get(group.id)!.leader!;
+  return {
+    cluster,
+    wide,
+    wideGroup,
+    owner,
+    ownerGroup,
+    near,
+    far,
+    beside,
+    local,
+    unitOfKey,
+    at,
+    send,
+    sendBoth,
+    wait,
+    isLent,
+    leaderAt,
+  };
+}
