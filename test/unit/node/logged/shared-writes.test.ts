@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { describe, it, type TestContext } from 'node:test';
 import type { TransactionFunction } from '../../../../src/node/api/api.ts';
 import { sharedWriteCountOf } from '../../../../src/node/execution/transactions/write-many.ts';
+import { Borrower } from '../../../../src/node/logged/leader/cross-group/borrower.ts';
 import { Stream } from '../../../../src/node/logged/origin/stream.ts';
 import { PumpedCluster, type PumpedOptions, textBody } from '../../../support/pumped-cluster.ts';
 import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
@@ -163,6 +164,8 @@ describe('the writes of an iteration', () => {
     const { cluster, at } = begin({ nodes: 5 });
     const names = Array.from({ length: 40 }, (_, index) => `key${index}`);
     for (const name of names) at('n2').askAndWait(['SET', name, 'old']);
+    // The loans outlast their deliveries.
+    t.mock.method(Borrower.prototype, 'giveUpDispensable', () => []);
     at('n1').askAndWait(['MSET', ...names.slice(0, 10).flatMap((name) => [name, 'lent'])]);
     const writes = watchWrites(t);
     const answers = names.map((name) => at('n2').send(['SET', name, 'new']));

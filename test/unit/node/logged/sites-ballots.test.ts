@@ -91,9 +91,10 @@ describe('a request for a large collection whose partition stays lent', () => {
       const tag = keyWhere(cluster, (replicas) => !replicas.includes(wide));
       const elements = Array.from({ length: 2000 }, (_, at) => `element-${at}`).join(' ');
       assert.equal(cluster.ask(origin, `RPUSH ${prefix}{${tag}}list ${elements}`), ':2000');
-      assert.equal(cluster.ask(origin, `MSETNX ${prefix}{${tag}}a 1 ${prefix}{${wideKey}}b 2`), ':1');
       // The loan never ends, as if other transactions kept using the partition.
       t.mock.method(Borrower.prototype, 'recall', () => 'kept');
+      t.mock.method(Borrower.prototype, 'giveUpDispensable', () => []);
+      assert.equal(cluster.ask(origin, `MSETNX ${prefix}{${tag}}a 1 ${prefix}{${wideKey}}b 2`), ':1');
       const loading = t.mock.method(Borrower.prototype, 'beforeLoading');
       assert.equal(cluster.ask(origin, `RPUSH ${prefix}{${tag}}list last`), ':2001');
       const returns = loading.mock.calls.filter(({ error }) => error !== undefined).length;
