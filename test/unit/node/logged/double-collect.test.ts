@@ -1,16 +1,17 @@
-/** Interleavings of a read across groups with expiry and flushes. It must return a state that has existed. */
+/** Interleavings of a read across groups with writes, expiry and flushes. It must return a state that has existed. */
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { slotOf } from '../../../../src/ring/slots.ts';
-import { PumpedCluster } from '../../../support/pumped-cluster.ts';
+import { nodesWithMutant } from '../../../support/mutant-nodes.ts';
+import { PumpedCluster, type PumpedOptions } from '../../../support/pumped-cluster.ts';
 import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
 import { leaderOf } from '../../../support/pumped-logs.ts';
 import { OPERATIONS } from '../../../support/scripts.ts';
 
 /** Returns two keys that n1 does not store and that have different leaders, and a client of a third node. */
-function begin() {
-  const cluster = new PumpedCluster({ updates: OPERATIONS, crossSlot: 'atomic', nodes: 5 });
+function begin(options: PumpedOptions = {}) {
+  const cluster = new PumpedCluster({ updates: OPERATIONS, crossSlot: 'atomic', nodes: 5, ...options });
   const at = (id: string) => new PumpedClient(cluster, id);
   const keys = Array.from({ length: 40 }, (_, index) => `key${index}`);
   for (const id of cluster.ids) for (const key of keys) at(id).askAndWait(`SET ${key} old`);
@@ -23,6 +24,24 @@ function begin() {
   const other = at(cluster.ids.find((id) => !['n1', leaderA, leaderB].includes(id))!);
   return { cluster, origin: at('n1'), other, a, b, leaderA, leaderB };
 }
+
+/** Returns the reply to a read whose first collect reads `a` before two writes, and `b` after them. */
+function readAroundWrites(options?: PumpedOptions): string {
+  const { cluster, origin, other, a, b, leaderB } = begin(options);
+  origin.askAndWait(['MGET', a, b]);
+  cluster.hold('n1', leaderB);
+  const answer = origin.send(['MGET', a, b]);
+  cluster.pump();
+  for (const key of [a, b]) assert.equal(other.ask(['SET', key, 'new']), '+OK|');
+  cluster.releaseAll();
+  cluster.advance(20);
+  return shown(answer);
+}
+
+it('a read that sees a write also sees the one before it', async () => {
+  assert.equal(readAroundWrites(), '*2|$3|new|$3|new|');
+  assert.equal(readAroundWrites(await nodesWithMutant('changed-slot-read-once')), '*2|$3|old|$3|new|');
+});
 
 it('a key whose expiry is removed during the first collect is not missing', () => {
   const { cluster, origin, other, a, b, leaderB } = begin();
