@@ -1,5 +1,7 @@
 /** A pumped cluster for tests of loans. */
 
+import assert from 'node:assert/strict';
+import type { TestContext } from 'node:test';
 import { type Group, unitOf } from '../../src/node/logged/layout.ts';
 import type { Leader } from '../../src/node/logged/leader/leader.ts';
 import { slotOf, WIDE_SLOT } from '../../src/ring/slots.ts';
@@ -36,6 +38,10 @@ export interface LoanFixture {
   /** Sends a transaction that increments `near` and `far`. */
   sendBoth(id?: string): Answer;
   wait(answer: Answer): string;
+  /** Lends the partition of `far` until the delivery of `sendBoth`, without advancing the time. */
+  lendBriefly(): void;
+  /** Holds back the wide leader's deliveries, until the returned function is called. */
+  holdDeliveries(t: TestContext): () => void;
   /** Returns true if `owner` knows of a committed loan. */
   isLent(): boolean;
   leaderAt(id: string, group: Group): Leader;
@@ -80,7 +86,27 @@ export function beginLoans(options: PumpedOptions = {}): LoanFixture {
   const sendBoth = (id = wide) => send(id, `INCR ${near}`, `INCR ${far}`);
   const isLent = () => replicaOf(cluster, owner, far).state.loans.size > 0;
   const leaderAt = (id: string, group: Group) => cluster.node(id).groups.members.get(group.id)!.leader!;
+  const lendBriefly = () => {
+    for (let count = 0; count < 4; count++) at(owner).askAndWait(`INCR ${far}`);
+    assert.match(wait(sendBoth()), /^\*2\|:/);
+    cluster.pump();
+  };
+  const holdDeliveries = (t: TestContext) => {
+    const { environment } = leaderAt(wide, wideGroup).draft;
+    const control = environment.control.bind(environment);
+    const held: (() => void)[] = [];
+    const mock = t.mock.method(environment, 'control', ((group, request, done, options) => {
+      if (request.type === 'deliver') held.push(() => control(group, request, done, options));
+      else control(group, request, done, options);
+    }) as typeof control);
+    return () => {
+      mock.mock.restore();
+      for (const deliver of held) deliver();
+    };
+  };
   return {
+    lendBriefly,
+    holdDeliveries,
     cluster,
     wide,
     wideGroup,

@@ -116,6 +116,8 @@ export interface RequestBatch extends Answered {
  * - `position`: the value is the commit index for `readsUpTo`.
  * - `wrote-larger-w`: like `wrote`, but a key's W exceeds the request's and a majority. The origin waits for all live members.
  * - `parked`: the request has found nothing, and waits. The value is `WaitTerms.since`. It is never logged.
+ * - `wrote-mixed`: like `wrote`, but it has used a key of another policy, whose reads bypass the log. The origin waits until the
+ *   rows are at their owners. Needs `WROTE_MIXED_VERSION`.
  */
 const statuses = [
   'read',
@@ -129,7 +131,10 @@ const statuses = [
   'position',
   'wrote-larger-w',
   'parked',
+  'wrote-mixed',
 ] as const;
+
+export const WROTE_MIXED_VERSION = 9;
 
 export type ResultStatus = (typeof statuses)[number];
 

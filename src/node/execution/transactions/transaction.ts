@@ -146,10 +146,13 @@ export class Transaction implements KeyPolicies {
    */
   loanRefusal(): CodedError | undefined {
     const { lane } = this;
-    const { key, policy } = this.#operation;
-    const isLent =
-      this.#path === 'leaderless' && !isSiblingsPolicy(policy) && lane.groups.isLent(lane, slotOf(key));
+    const isLent = this.respectsLoans && lane.groups.isLent(lane, slotOf(this.#operation.key));
     return isLent ? returnedFor('needs-log') : undefined;
+  }
+
+  /** False for siblings and after a fallback, where the transaction cannot take the log. */
+  get respectsLoans(): boolean {
+    return this.#path === 'leaderless' && !isSiblingsPolicy(this.#operation.policy);
   }
 
   /**

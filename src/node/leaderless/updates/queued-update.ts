@@ -26,6 +26,8 @@ export class QueuedUpdate implements BatchJob {
   readonly done: UpdateDone;
   phase: 'pending' | 'answered' = 'pending';
   result: UpdateResult | undefined = undefined;
+  /** Its partition was lent during one of its runs, so it must take the log. */
+  hasOverlappedLoan = false;
 
   // See `BatchJob`.
   deadline: number;

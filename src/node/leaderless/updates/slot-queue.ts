@@ -12,6 +12,7 @@ import { Batch } from '../../execution/batches/batch.ts';
 import { checkDeadline, type DeadlineOwner } from '../../execution/batches/deadlines.ts';
 import { RunLimit } from '../../execution/batches/limits.ts';
 import type { BatchOwner } from '../../execution/batches/ports.ts';
+import { returnedFor } from '../../execution/remote/returned-request.ts';
 import type { TransactionView } from '../../execution/transactions/transaction-view.ts';
 import { deadlineError } from '../../runtime/request-errors.ts';
 import type { LeaderlessLane } from '../dependencies.ts';
@@ -117,6 +118,7 @@ export class SlotQueue implements BatchOwner<QueuedUpdate, LeaderlessLane>, Dead
 
   admit(update: QueuedUpdate): 'run' | CodedError {
     update.result = undefined;
+    if (update.hasOverlappedLoan) return returnedFor('needs-log');
     return update.transaction.loanRefusal() ?? 'run';
   }
 
@@ -154,14 +156,20 @@ export class SlotQueue implements BatchOwner<QueuedUpdate, LeaderlessLane>, Dead
 
   /**
    * After a flush, some keys were read before it and others possibly after. During a loan, a leader may change the keys, and
-   * the updates must go to it instead. If a whole loan has passed since the reads, the writes would undo that leader's.
+   * the updates must go to it instead. So they must if a whole loan has passed since the reads: their writes would undo that
+   * leader's, and another loan could pass during each further run.
    */
   isCurrent({ jobs }: UpdateBatch): boolean {
     const lane = this.#lane;
-    if (lane.groups.lastLoanEndOf(lane, this.#slot) !== this.#loanEnd) return false;
-    const isLent = ({ result, transaction }: QueuedUpdate): boolean =>
-      result?.error === undefined && transaction.loanRefusal() !== undefined;
-    return !lane.replica.flushes.isAbove(this.#slot, this.#flushes) && !jobs.some(isLent);
+    const slot = this.#slot;
+    if (lane.groups.isLent(lane, slot) || lane.groups.lastLoanEndOf(lane, slot) !== this.#loanEnd) {
+      const affected = jobs.filter(
+        ({ result, transaction }) => result?.error === undefined && transaction.respectsLoans,
+      );
+      for (const update of affected) update.hasOverlappedLoan = true;
+      if (affected.length > 0) return false;
+    }
+    return !lane.replica.flushes.isAbove(slot, this.#flushes);
   }
 
   finish({ jobs }: UpdateBatch, error: CodedError | undefined): void {

@@ -50,7 +50,7 @@ export class Job implements BatchJob, Result {
   value: UpdateReply = null;
   /** The request of its connection that runs first. */
   previous: Job | undefined = undefined;
-  /** After this monotonic time, it begins no further wait for the end of a loan. */
+  /** After this monotonic time, it begins no further wait for the end of a loan. Parking resets it. */
   awaitsLoansUntil: number | undefined = undefined;
   /** Of a control request. */
   steps: Generator<Condition, UpdateReply, void> | undefined = undefined;

@@ -239,6 +239,7 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
     assert(job.phase === 'pending' && wait?.isQueued === true, 'a job is queued before it is parked');
     assert(transaction !== undefined, 'a parked job can run without being prepared again');
     job.batch = undefined;
+    job.awaitsLoansUntil = undefined;
     wait.isPulled = false;
     wait.hasWaited = transaction.hasWaited = true;
     if (wait.isWithdrawn) {
@@ -326,8 +327,9 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
     // Some policies read a replica's stored rows without asking the leader. Replicas defer storing applied rows for up to
     // two ticks, and a client would miss even its own write for that long. So such a write is stored at once.
     const { n } = this.#environment.lane('site');
-    if (this.#executed.some((job) => job.status === 'wrote' && !readsThroughLog(job.operation.policy, n)))
-      log.expedite();
+    const isReadLocally = (job: Job): boolean =>
+      job.status === 'wrote-mixed' || (job.status === 'wrote' && !readsThroughLog(job.operation.policy, n));
+    if (this.#executed.some(isReadLocally)) log.expedite();
     // The commit of a new entry also proves that a majority still follows this ballot. Without an entry, the results wait
     // for the entries that they have seen, and for a round of confirmations. A deposed leader could otherwise answer from
     // rows that its successor has overwritten (invariant 4).

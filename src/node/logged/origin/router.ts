@@ -268,9 +268,9 @@ export class Router implements Dispatcher {
     else if (status === 'unkept' && request.needsReceipt) table.finish(request, errorUnkept);
     else {
       request.attempts = 0;
-      if (status === 'wrote' || status === 'wrote-larger-w') {
+      if (status === 'wrote' || status === 'wrote-larger-w' || status === 'wrote-mixed') {
         const isAtOwner = !request.mayBorrow && this.#choice.homeOf(request) === request.group;
-        awaitWriteQuorum(request, { reply: value, progress, hasLargerW: status !== 'wrote', isAtOwner });
+        awaitWriteQuorum(request, { reply: value, progress, status, isAtOwner });
         table.finish(request, undefined, value, progress);
       } else if (status === 'returned') {
         this.#choice.returned(request, RETURN_REASONS[value as number]);

@@ -4,14 +4,14 @@ import { quorumOf, readsThroughLog } from '../../../policy/policy.ts';
 import type { UpdateReply } from '../../api/api.ts';
 import { quorumError } from '../../runtime/request-errors.ts';
 import { liveCountOf } from '../environment.ts';
+import type { ResultStatus } from '../messages.ts';
 import type { LogProgress } from './log-progress.ts';
 import type { LogRequest } from './request.ts';
 
 export interface CommittedWrite {
   readonly reply: UpdateReply;
   readonly progress: LogProgress;
-  /** A key's W exceeds the request's and a majority. */
-  readonly hasLargerW: boolean;
+  readonly status: Extract<ResultStatus, `wrote${string}`>;
   /** The group that ran it owns all its keys. */
   readonly isAtOwner: boolean;
 }
@@ -22,14 +22,18 @@ export interface CommittedWrite {
  */
 export function awaitWriteQuorum(
   request: LogRequest,
-  { reply, progress, hasLargerW, isAtOwner }: CommittedWrite,
+  { reply, progress, status, isAtOwner }: CommittedWrite,
 ): void {
   const { lane, operation, deadline, done } = request;
   const { policy } = operation;
   const group = request.group!;
-  const w = hasLargerW ? Math.max(policy.w + 1, group.quorum + 1, liveCountOf(lane, group)) : policy.w;
+  const w =
+    status === 'wrote-larger-w'
+      ? Math.max(policy.w + 1, group.quorum + 1, liveCountOf(lane, group))
+      : policy.w;
   const needed = quorumOf(w, group.members.length);
-  if (needed <= progress.acknowledgements && (isAtOwner || readsThroughLog(policy, lane.n))) return;
+  const isReadable = isAtOwner || (status === 'wrote' && readsThroughLog(policy, lane.n));
+  if (needed <= progress.acknowledgements && isReadable) return;
   // It stays in flight, so that a node that stops or leaves waits for it.
   lane.inFlight.sharedCount++;
   request.done = () =>

@@ -194,6 +194,25 @@ describe('the wait for a brief loan', () => {
   });
 });
 
+describe('a blocked client', () => {
+  it('keeps its place during brief loans of its partition', () => {
+    const { cluster, owner, far, at, isLent, lendBriefly } = beginLoans();
+    const list = `{${far}}list`;
+    const first = at(owner).send(`BLPOP ${list} 0`);
+    cluster.advance(20);
+    for (let count = 0; count < 2; count++) {
+      lendBriefly();
+      cluster.advance(500);
+    }
+    assert.ok(!isLent());
+    const second = at(owner).send(`BLPOP ${list} 0`);
+    cluster.advance(20);
+    at(owner).askAndWait(`RPUSH ${list} x`);
+    cluster.advance(100);
+    assert.deepEqual([first.pending, second.pending], [false, true]);
+  });
+});
+
 describe('the rows that come with a loan', () => {
   it('include each key once', (t) => {
     const { cluster, wide, owner, near, far, at, send, wait } = beginLoans();

@@ -2,16 +2,20 @@
 
 import assert from 'node:assert/strict';
 import { describe, it, type TestContext } from 'node:test';
+import type { TransactionFunction } from '../../../../src/node/api/api.ts';
+import type { Policy } from '../../../../src/policy/policy.ts';
 import { slotOf } from '../../../../src/ring/slots.ts';
 import { beginLoans } from '../../../support/loans.ts';
 import { nodesWithMutant } from '../../../support/mutant-nodes.ts';
-import type { PumpedOptions } from '../../../support/pumped-cluster.ts';
+import { type PumpedOptions, textBody } from '../../../support/pumped-cluster.ts';
 import { advanceUntil } from '../../../support/pumped-faults.ts';
 import { elect, replicaOf } from '../../../support/pumped-logs.ts';
+import { OPERATIONS } from '../../../support/scripts.ts';
+
+const leaderless: Policy = { r: 2, w: 2, strict: true, leaderless: true };
 
 /** `key` is leaderless, has the value `a`, and shares its partition with `far`. Its coordinator reads it from itself and `peer`. */
-function begin(options: PumpedOptions = {}) {
-  const policy = { r: 2, w: 2, strict: true, leaderless: true };
+function begin(options: PumpedOptions = {}, policy: Policy = leaderless) {
   const fixture = beginLoans({ rules: [{ prefix: 'l:', policy }], ...options });
   const { cluster, owner, far, at, wait } = fixture;
   const key = `l:{${far}}`;
@@ -34,6 +38,45 @@ function itKeepsBoth(
   it(name, (t) => assert.equal(run(begin(), t), '$3|atu|'));
   it(`fails with the mutant ${mutant}`, async (t) =>
     assert.equal(run(begin(await nodesWithMutant(mutant)), t), '$2|au|'));
+}
+
+/** Appends `u` at the coordinator, when it knows that the delivery of a transaction is committed, but has not applied it. */
+function appendBeforeApplying(
+  fixture: ReturnType<typeof begin>,
+  t: TestContext,
+  sendTransaction: () => void,
+): string {
+  const { cluster, ownerGroup, far, beside, key, coordinator, peer, leader } = fixture;
+  const { at, wait, leaderAt, value, holdDeliveries } = fixture;
+  const release = holdDeliveries(t);
+  sendTransaction();
+  cluster.advance(20);
+
+  // The coordinator's disk stalls, and its open write batch fills up.
+  const { storage } = cluster.machine(coordinator);
+  storage.automatic = false;
+  for (let count = 0; count < 12; count++) at(leader).askAndWait(['SET', beside, 'x'.repeat(200_000)]);
+
+  // The peer stores the delivery's entry, but does not learn that it is committed.
+  cluster.hold(leader, peer);
+  release();
+  cluster.pump();
+  const { log } = leaderAt(leader, ownerGroup).draft.replica;
+  const { index } = log.entries.last;
+  while (log.commit < index) {
+    cluster.deliver(leader, peer);
+    cluster.pump();
+  }
+  const replica = replicaOf(cluster, coordinator, far);
+  assert.ok(replica.log.commit === index && replica.applied < index);
+
+  const update = at(coordinator).send(`APPEND ${key} u`);
+  cluster.pump();
+  cluster.releaseAll();
+  storage.automatic = true;
+  while (storage.pending.length > 0) storage.complete();
+  assert.doesNotMatch(wait(update), /^-/);
+  return value();
 }
 
 describe('an update of a leaderless key', () => {
@@ -62,45 +105,64 @@ describe('an update of a leaderless key', () => {
   itKeepsBoth(
     'sees a delivery that its coordinator has committed but not applied',
     'delivery-returns-leaderless-loan',
-    (fixture, t) => {
-      const { cluster, wide, wideGroup, ownerGroup, near, far, beside, key, coordinator, peer, leader } =
-        fixture;
-      const { at, send, wait, leaderAt, value } = fixture;
-      const { environment } = leaderAt(wide, wideGroup).draft;
-      const control = environment.control.bind(environment);
-      const delayed: (() => void)[] = [];
-      const mock = t.mock.method(environment, 'control', ((group, request, done, options) => {
-        if (request.type === 'deliver') delayed.push(() => control(group, request, done, options));
-        else control(group, request, done, options);
-      }) as typeof control);
-      assert.equal(wait(send(wide, `INCR ${near}`, `APPEND ${key} t`)), '*2|:1|:2|');
-      mock.mock.restore();
+    (fixture, t) =>
+      appendBeforeApplying(fixture, t, () =>
+        fixture.send(fixture.wide, `INCR ${fixture.near}`, `APPEND ${fixture.key} t`),
+      ),
+  );
 
-      // The coordinator's disk stalls, and its open write batch fills up.
-      const { storage } = cluster.machine(coordinator);
-      storage.automatic = false;
-      for (let count = 0; count < 12; count++) at(leader).askAndWait(['SET', beside, 'x'.repeat(200_000)]);
+  it('sees such a delivery of a script that has guessed the key to be absent', (t) => {
+    const fixture = begin();
+    const { cluster, wide, near, local, key, coordinator, at, lendBriefly } = fixture;
+    const absent = `${key}absent`;
+    // The wide leader learns that most requests for the partition do not need it.
+    lendBriefly();
+    cluster.advance(20);
+    const script = "return redis.call('APPEND', ARGV[1], 't')";
+    appendBeforeApplying({ ...fixture, key: absent }, t, () =>
+      at(wide).send(['EVAL', script, '2', near, local, absent]),
+    );
+    assert.equal(at(coordinator).askAndWait(`GET ${absent}`), '$2|tu|');
+  });
 
-      // The peer stores the delivery's entry, but does not learn that it is committed.
-      cluster.hold(leader, peer);
-      delayed.shift()!();
+  const siblings: Policy = { r: 2, w: 2, strict: false, conflicts: 'siblings' };
+  for (const [name, policy] of Object.entries({ leaderless, siblings }))
+    it(`of 100 ms succeeds beside a brief loan every 50 ms (${name})`, () => {
+      let runs = 0;
+      let round = 0;
+      const paused: Map<() => void, number> = new Map();
+      const slow: TransactionFunction = {
+        keysOf: (_, key) => [key],
+        *run(view, _, key) {
+          runs++;
+          yield (resume) => void paused.set(resume, round + 2);
+          view.put(key, textBody('new'), false);
+          return 1;
+        },
+      };
+      const fixture = begin({ updates: new Map([...OPERATIONS, ['slow', slow]]) }, policy);
+      const { cluster, key, coordinator, lendBriefly } = fixture;
+      const call = cluster.update(coordinator, key, 'slow');
       cluster.pump();
-      const { log } = leaderAt(leader, ownerGroup).draft.replica;
-      const { index } = log.entries.last;
-      while (log.commit < index) {
-        cluster.deliver(leader, peer);
+      while (!call.isDone && round < 200) {
+        lendBriefly();
+        cluster.advance(50);
+        round++;
+        for (const [resume, due] of paused) if (due <= round && paused.delete(resume)) resume();
         cluster.pump();
       }
-      const replica = replicaOf(cluster, coordinator, far);
-      assert.ok(replica.log.commit === index && replica.applied < index);
+      assert.ok(call.isDone && call.error === undefined, `${call.error?.message} after ${runs} runs`);
+    });
+});
 
-      const update = at(coordinator).send(`APPEND ${key} u`);
-      cluster.pump();
-      cluster.releaseAll();
-      storage.automatic = true;
-      while (storage.pending.length > 0) storage.complete();
-      assert.doesNotMatch(wait(update), /^-/);
-      return value();
-    },
-  );
+describe('a transaction whose first key is logged', () => {
+  it('is answered only once a quorum read finds its leaderless key', (t) => {
+    const { cluster, wide, near, key, send, wait, value, holdDeliveries } = begin();
+    const release = holdDeliveries(t);
+    const transaction = send(wide, `INCR ${near}`, `APPEND ${key} t`);
+    cluster.advance(50);
+    assert.ok(transaction.pending);
+    release();
+    assert.deepEqual([wait(transaction), value()], ['*2|:1|:2|', '$2|at|']);
+  });
 });

@@ -48,6 +48,12 @@ interface Loan extends Grant {
   phase: 'wanted' | 'requested' | 'held' | 'refused';
   /** See `GrantedLoans`. */
   id: number | undefined;
+  /**
+   * A job has used a leaderless key, possibly by a guess before the grant. A coordinator resumes its updates as soon as it learns
+   * that the loan has ended, and its quorum read must then find the borrower's rows. A delivery would end the loan before a
+   * majority has applied them.
+   */
+  needsRecall: boolean;
   usedAt: number;
   /** The entry of the last job that has used it; 0 before the first. */
   usedIndex: number;
@@ -133,6 +139,7 @@ export class Borrower {
         index: Number.POSITIVE_INFINITY,
         phase: 'wanted',
         id: undefined,
+        needsRecall: false,
         usedAt: this.#now,
         usedIndex: 0,
         rowKeys: new Set(),
@@ -203,9 +210,7 @@ export class Borrower {
         this.lender.count(unit);
         continue;
       }
-      // A coordinator resumes its leaderless updates as soon as it learns that the loan has ended, and its quorum read must then
-      // find the borrower's rows. A delivery would end the loan before a majority has applied them, so only a recall may.
-      if (!isLoggedPolicy(policy, lane.n)) loan.id = undefined;
+      if (!isLoggedPolicy(policy, lane.n)) loan.needsRecall = true;
       loan.usedIndex = this.#nextIndex;
       if (spansGroups) loan.usedAt = this.#now;
       if (this.#addToBalance(unit, spansGroups ? 1 : -1) <= 0) this.#dispensable.add(unit);
@@ -306,7 +311,7 @@ export class Borrower {
     for (const unit of this.#dispensable) {
       const loan = this.#loans.get(unit);
       // A loan that has not been used yet is not the one that was dispensable.
-      if (loan?.id === undefined || loan.usedIndex === 0) this.#dispensable.delete(unit);
+      if (loan?.id === undefined || loan.needsRecall || loan.usedIndex === 0) this.#dispensable.delete(unit);
       else if (loan.owner.id === owner && loan.usedIndex <= upTo) {
         locked ??= lockedUnits();
         if (this.#giveUp(unit, loan, locked.has(unit))) returned.push([unit, loan.id]);
