@@ -103,11 +103,8 @@ export class Borrower {
    * @throws CodedError if the job must run elsewhere, or not at all
    */
   access(lane: LoggedLane, job: Job, { key, rowKey, policy }: KeyState): 'own' | 'borrowed' | Condition {
-    const {
-      environment: { layout },
-      replica: { group },
-      state,
-    } = this.#draft;
+    const { layout } = this.#draft.environment;
+    const { group } = this.#draft.replica;
     const slot = rowKeySlot(rowKey);
     const plan = lane.plans.of(slot);
     const owner = layout.ownerOf(plan);
@@ -116,7 +113,7 @@ export class Borrower {
     const isRouted = key === job.operation.key;
     const unit = unitOf(lane, slot);
     if (owner === group) {
-      const access = state.accessTo(lane, slot, group, layout);
+      const access = this.#draft.state.accessTo(lane, slot, group, layout);
       // Updates of a leaderless key stay away only from a lent partition, so the group borrows it from itself.
       const needsLoan = !(isLoggedPolicy(policy, lane.n) || job.operation.isReadOnly);
       if (access === 'lent') {
@@ -124,37 +121,44 @@ export class Borrower {
         if (hasEnded === undefined) throw returnedFor(isRouted ? 'lent' : 'cross-group');
         return hasEnded;
       }
-      if (access === 'awaited') return () => state.accessTo(lane, slot, group, layout) !== 'awaited';
+      if (access === 'awaited') return this.#endOfHandover(lane, slot);
       if (!needsLoan) return 'own';
     }
-    let loan = this.#loans.get(unit);
+    const loan = this.#loans.get(unit);
     if (loan?.phase === 'held') return owner === group ? 'own' : 'borrowed';
     if (loan?.phase === 'refused') throw returnedFor('unavailable');
-    if (loan === undefined) {
-      const isWide = layout.ownerOf(lane.plans.of(WIDE_SLOT)) === group;
-      if (owner === undefined || !isWide || !job.attempt.mayBorrow)
-        throw returnedFor(isRouted && owner !== group ? 'moved' : 'cross-group');
-      loan = {
-        owner,
-        index: Number.POSITIVE_INFINITY,
-        phase: 'wanted',
-        id: undefined,
-        needsRecall: false,
-        usedAt: this.#now,
-        usedIndex: 0,
-        rowKeys: new Set(),
-        jobs: [],
-        cache: undefined,
-        unloggedChange: 0,
-      };
-      this.#loans.set(unit, loan);
-      this.#wanted.push(unit);
-    }
-    const awaited = loan;
-    const isFetched = !job.transaction!.isBlind && !loan.owner.members.includes(lane.self);
-    if (loan.phase === 'wanted' && isFetched) loan.rowKeys.add(rowKey);
-    if (loan.jobs.at(-1) !== job) loan.jobs.push(job);
-    return () => awaited.phase === 'held' || awaited.phase === 'refused';
+    if (loan !== undefined) return awaitLoan(lane, loan, job, rowKey);
+    const isWide = layout.ownerOf(lane.plans.of(WIDE_SLOT)) === group;
+    if (owner === undefined || !isWide || !job.attempt.mayBorrow)
+      throw returnedFor(isRouted && owner !== group ? 'moved' : 'cross-group');
+    return awaitLoan(lane, this.#want(unit, owner), job, rowKey);
+  }
+
+  #endOfHandover(lane: LoggedLane, slot: number): Condition {
+    const { state, replica, environment } = this.#draft;
+    const { group } = replica;
+    const { layout } = environment;
+    return () => state.accessTo(lane, slot, group, layout) !== 'awaited';
+  }
+
+  /** Adds a loan to those that this iteration asks for. */
+  #want(unit: number, owner: Group): Loan {
+    const loan: Loan = {
+      owner,
+      index: Number.POSITIVE_INFINITY,
+      phase: 'wanted',
+      id: undefined,
+      needsRecall: false,
+      usedAt: this.#now,
+      usedIndex: 0,
+      rowKeys: new Set(),
+      jobs: [],
+      cache: undefined,
+      unloggedChange: 0,
+    };
+    this.#loans.set(unit, loan);
+    this.#wanted.push(unit);
+    return loan;
   }
 
   /** Returns true if a row's partition has been requested from another group, and that has a live majority. */
@@ -387,4 +391,12 @@ export class Borrower {
       .filter(({ bytes }) => bytes > backlogBytesMax / queues.length)
       .map(({ to }) => to);
   }
+}
+
+/** Notes that a job needs a key of a loan, and returns the condition that the owner has answered. */
+function awaitLoan({ self }: LoggedLane, loan: Loan, job: Job, rowKey: RowKey): Condition {
+  const isFetched = !job.transaction!.isBlind && !loan.owner.members.includes(self);
+  if (loan.phase === 'wanted' && isFetched) loan.rowKeys.add(rowKey);
+  if (loan.jobs.at(-1) !== job) loan.jobs.push(job);
+  return () => loan.phase === 'held' || loan.phase === 'refused';
 }

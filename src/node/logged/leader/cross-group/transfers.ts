@@ -166,8 +166,11 @@ export class Transfers {
     const now = draft.environment.context.now();
     const intervalMs = this.#isRecallDue || lender.hasAwaitedLoans ? retryMs : recallEveryMs;
     if (now < this.#recalledAt + intervalMs) return;
-    for (const [to, lent] of Map.groupBy(loans, ([, loan]) => loan.to)) {
+    const borrowers: Set<number> = new Set();
+    for (const { to } of loans.values()) borrowers.add(to);
+    for (const to of borrowers) {
       if (!this.#isDue('recall', to)) continue;
+      const lent = [...loans].filter(([, loan]) => loan.to === to);
       this.#recalledAt = now;
       this.#isRecallDue = [...loans.values()].some((loan) => loan.epoch < epoch);
       const units = lent.map(([unit]) => unit);
