@@ -116,8 +116,8 @@ export interface RequestBatch extends Answered {
  * - `position`: the value is the commit index for `readsUpTo`.
  * - `wrote-larger-w`: like `wrote`, but a key's W exceeds the request's and a majority. The origin waits for all live members.
  * - `parked`: the request has found nothing, and waits. The value is `WaitTerms.since`. It is never logged.
- * - `wrote-mixed`: like `wrote`, but it has used a key of another policy, whose reads bypass the log. The origin waits until the
- *   rows are at their owners. Needs `WROTE_MIXED_VERSION`.
+ * - `wrote-unlogged-reads`: like `wrote`, but the reads of a key bypass the log, and that key is borrowed or has another policy
+ *   than the request. The origin waits until the rows are at their owners. Needs `UNLOGGED_READS_VERSION`.
  */
 const statuses = [
   'read',
@@ -131,10 +131,10 @@ const statuses = [
   'position',
   'wrote-larger-w',
   'parked',
-  'wrote-mixed',
+  'wrote-unlogged-reads',
 ] as const;
 
-export const WROTE_MIXED_VERSION = 9;
+export const UNLOGGED_READS_VERSION = 9;
 
 export type ResultStatus = (typeof statuses)[number];
 

@@ -140,17 +140,7 @@ export class Transaction implements KeyPolicies {
     }
   }
 
-  /**
-   * Returns a `ReturnedRequest` if a leaderless transaction must take the log. While its partition is lent, the wide leader may
-   * change the same keys, and one of the two updates could be lost.
-   */
-  loanRefusal(): CodedError | undefined {
-    const { lane } = this;
-    const isLent = this.respectsLoans && lane.groups.isLent(lane, slotOf(this.#operation.key));
-    return isLent ? returnedFor('needs-log') : undefined;
-  }
-
-  /** False for siblings and after a fallback, where the transaction cannot take the log. */
+  /** True if it must take the log while its partition is lent. One on siblings, or after a fallback, cannot. */
   get respectsLoans(): boolean {
     return this.#path === 'leaderless' && !isSiblingsPolicy(this.#operation.policy);
   }

@@ -118,8 +118,19 @@ export class SlotQueue implements BatchOwner<QueuedUpdate, LeaderlessLane>, Dead
 
   admit(update: QueuedUpdate): 'run' | CodedError {
     update.result = undefined;
-    if (update.hasOverlappedLoan) return returnedFor('needs-log');
-    return update.transaction.loanRefusal() ?? 'run';
+    return this.#needsLog(update) ? returnedFor('needs-log') : 'run';
+  }
+
+  /**
+   * Returns true if the partition has been lent at any time since the batch began. The wide leader may then have changed the
+   * keys, and the update's writes would undo that. Reading again is no remedy, since another loan could pass during each run.
+   */
+  #needsLog(update: QueuedUpdate): boolean {
+    const lane = this.#lane;
+    const slot = this.#slot;
+    const wasLent = lane.groups.isLent(lane, slot) || lane.groups.lastLoanEndOf(lane, slot) !== this.#loanEnd;
+    if (wasLent && update.transaction.respectsLoans) update.hasOverlappedLoan = true;
+    return update.hasOverlappedLoan;
   }
 
   record(
@@ -154,22 +165,10 @@ export class SlotQueue implements BatchOwner<QueuedUpdate, LeaderlessLane>, Dead
     batch.end();
   }
 
-  /**
-   * After a flush, some keys were read before it and others possibly after. During a loan, a leader may change the keys, and
-   * the updates must go to it instead. So they must if a whole loan has passed since the reads: their writes would undo that
-   * leader's, and another loan could pass during each further run.
-   */
+  /** After a flush, some keys were read before it and others possibly after. An update that has failed writes nothing. */
   isCurrent({ jobs }: UpdateBatch): boolean {
-    const lane = this.#lane;
-    const slot = this.#slot;
-    if (lane.groups.isLent(lane, slot) || lane.groups.lastLoanEndOf(lane, slot) !== this.#loanEnd) {
-      const affected = jobs.filter(
-        ({ result, transaction }) => result?.error === undefined && transaction.respectsLoans,
-      );
-      for (const update of affected) update.hasOverlappedLoan = true;
-      if (affected.length > 0) return false;
-    }
-    return !lane.replica.flushes.isAbove(slot, this.#flushes);
+    const overlapping = jobs.filter((update) => update.result?.error === undefined && this.#needsLog(update));
+    return overlapping.length === 0 && !this.#lane.replica.flushes.isAbove(this.#slot, this.#flushes);
   }
 
   finish({ jobs }: UpdateBatch, error: CodedError | undefined): void {

@@ -53,10 +53,11 @@ export class LeaderlessUpdates {
         release?.();
         done(error, reply, progress);
       };
-      this.route(operation, left, deadline, 'leaderless', (error, reply, progress) => {
-        if (error instanceof ReturnedRequest) toLog(left, deadline, finish);
+      const routed = this.#requestOf(operation, left, deadline, 'leaderless', (error, reply, progress) => {
+        if (error instanceof ReturnedRequest) toLog(left, routed.deadline, finish);
         else finish(error, reply, progress);
       });
+      routed.start();
     };
     if (bytes <= LARGE_BYTES && !large.holdsWriteOf(key)) start(options);
     else
@@ -72,6 +73,16 @@ export class LeaderlessUpdates {
 
   /** Finds the coordinator of an update. It ends with a `ReturnedRequest` if it must take the log. */
   route(operation: Operation, options: RequestOptions, deadline: number, path: Path, done: UpdateDone): void {
+    this.#requestOf(operation, options, deadline, path, done).start();
+  }
+
+  #requestOf(
+    operation: Operation,
+    options: RequestOptions,
+    deadline: number,
+    path: Path,
+    done: UpdateDone,
+  ): RoutedRequest {
     const lane = this.#lane;
     const { key, policy, isReadOnly } = operation;
     const request: Routable = {
@@ -85,7 +96,7 @@ export class LeaderlessUpdates {
       writeBody: (writer, includeSources) => writeUpdateCall(writer, operation, lane.scripts, includeSources),
       runHere: (until, requester, onDone) => this.#enqueue(operation, path, until, requester, onDone),
     };
-    new RoutedRequest(lane, request, done).start();
+    return new RoutedRequest(lane, request, done);
   }
 
   #enqueue(

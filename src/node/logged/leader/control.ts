@@ -152,10 +152,21 @@ function* durable({ draft, transfers }: ControlledLeader, index: number): Contro
   return end;
 }
 
-/** Waits until the rows up to an entry have reached a group, or the owners of all borrowed partitions. */
-function* delivered({ state }: Draft, index: number, to?: number): ControlSteps<void> {
-  const isAwaited = (delivery: Delivery): boolean =>
-    delivery.index <= index && (to === undefined ? !delivery.isCopy : delivery.to === to);
+/** Waits until the rows up to an entry have reached a group. */
+function* delivered({ state }: Draft, index: number, to: number): ControlSteps<void> {
+  yield () => state.deliveries.get(to)?.some((delivery) => delivery.index <= index) !== true;
+}
+
+/**
+ * Waits until the borrowed rows up to an entry have reached their owners. It omits an owner that cannot commit, whose queue
+ * would delay the transactions of all others.
+ */
+function* deliveredToOwners({ state, environment }: Draft, index: number): ControlSteps<void> {
+  const isAwaited = (delivery: Delivery): boolean => {
+    if (delivery.index > index || delivery.isCopy) return false;
+    const owner = environment.layout.groups.get(delivery.to);
+    return owner === undefined || mayCommit(environment, owner);
+  };
   yield () => ![...state.deliveries.values()].some((queue) => queue.some(isAwaited));
 }
 
@@ -176,7 +187,7 @@ function* settle(draft: Draft, request: Extract<Control, { type: 'settle' }>): C
     for (const owner of environment.layout.groups.values())
       if (mayCommit(environment, owner)) yield* delivered(draft, end, owner.id);
     yield () => log.appliedBy(Math.max(1, group.candidates.filter(canApplyPromptly).length)) >= end;
-  } else yield* delivered(draft, end);
+  } else yield* deliveredToOwners(draft, end);
   yield () => log.appliedBy(Math.min(count, liveCountOf(environment.context, replica.group))) >= end;
   return log.holdersOf(end);
 }

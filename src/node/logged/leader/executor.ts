@@ -4,7 +4,6 @@
  */
 
 import { CodedError } from '../../../base/errors.ts';
-import type { Policy } from '../../../policy/policy.ts';
 import { readsThroughLog } from '../../../policy/policy.ts';
 import type { UpdateReply } from '../../api/api.ts';
 import { scopeOf } from '../../cluster/sites/lane.ts';
@@ -12,13 +11,12 @@ import { Batch } from '../../execution/batches/batch.ts';
 import type { BatchMode, Condition } from '../../execution/batches/job.ts';
 import { RunLimit } from '../../execution/batches/limits.ts';
 import type { BatchOwner } from '../../execution/batches/ports.ts';
-import type { ExecutionLane } from '../../execution/dependencies.ts';
 import { returnedFor } from '../../execution/remote/returned-request.ts';
 import type { TransactionView } from '../../execution/transactions/transaction-view.ts';
 import { sharedWriteCountOf } from '../../execution/transactions/write-many.ts';
 import type { LoggedLane } from '../dependencies.ts';
 import { unitOf } from '../layout.ts';
-import { WROTE_MIXED_VERSION } from '../messages.ts';
+import { UNLOGGED_READS_VERSION } from '../messages.ts';
 import { AwaitedLoans } from './cross-group/awaited-loans.ts';
 import { Borrower } from './cross-group/borrower.ts';
 import type { Draft } from './draft.ts';
@@ -213,13 +211,23 @@ export class Executor implements BatchOwner<Job, LoggedLane> {
     const { lane } = job.transaction!;
     job.status = view.hasWritten ? 'wrote' : 'read';
     if (view.largestW > Math.max(job.operation.policy.w, (lane.n >> 1) + 1)) job.status = 'wrote-larger-w';
-    else if (view.hasWritten && hasUnloggedReaders(lane, job.operation.policy, view))
-      job.status = 'wrote-mixed';
+    else if (view.hasWritten && this.#hasUnloggedReads(job, view)) job.status = 'wrote-unlogged-reads';
     job.value = reply;
     if (error !== undefined) job.fail(error);
     this.loans.used(lane, job, view.touched);
     if (hasFoundNothing(job)) this.draft.parked.add(job);
     else if (!this.draft.parked.isEmpty) this.#noteWakeups(job, view);
+  }
+
+  /** See the status `wrote-unlogged-reads`. An origin knows neither the undeclared keys of a script, nor which keys are borrowed. */
+  #hasUnloggedReads({ operation, transaction }: Job, { touched }: TransactionView): boolean {
+    const lane = this.draft.environment.lane(transaction!.lane.scope);
+    for (const { policy, rowKey } of touched) {
+      if (readsThroughLog(policy, lane.n)) continue;
+      if (policy !== operation.policy || this.loans.isHeld(lane, rowKey))
+        return lane.links.lowestVersion >= UNLOGGED_READS_VERSION;
+    }
+    return false;
   }
 
   /** A blocked client that is served may not have written, as with XREAD, and the clients behind it must run all the same. */
@@ -300,15 +308,4 @@ export class Executor implements BatchOwner<Job, LoggedLane> {
 
 function isReady({ waitsFor }: Job): boolean {
   return waitsFor === undefined || waitsFor();
-}
-
-/** Returns true if the reads of a transaction's key bypass the log, under another policy than the one that its origin knows. */
-function hasUnloggedReaders(
-  { n, links }: ExecutionLane,
-  known: Policy,
-  { touched }: TransactionView,
-): boolean {
-  for (const { policy } of touched)
-    if (policy !== known && !readsThroughLog(policy, n)) return links.lowestVersion >= WROTE_MIXED_VERSION;
-  return false;
 }

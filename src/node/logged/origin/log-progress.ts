@@ -32,11 +32,14 @@ export class LogProgress implements WriteProgress {
     });
   }
 
-  /** Calls `done` once `count` members have applied the entry, or fewer are live, and its rows have reached their owners. */
-  waitFor(count: number, options: ControlOptions, done: () => void): void {
+  /**
+   * Calls `done` once `count` members have applied the entry, or fewer are live, and its rows have reached the owners that can
+   * commit. It gets false if the leader has not confirmed that in time.
+   */
+  waitFor(count: number, options: ControlOptions, done: (isSettled: boolean) => void): void {
     const onReply: UpdateDone = (error, reply) => {
       if (error === undefined) this.acknowledgements = Math.max(this.acknowledgements, reply as number);
-      done();
+      done(error === undefined);
     };
     this.#environment.control(
       this.source.group,

@@ -268,7 +268,7 @@ export class Router implements Dispatcher {
     else if (status === 'unkept' && request.needsReceipt) table.finish(request, errorUnkept);
     else {
       request.attempts = 0;
-      if (status === 'wrote' || status === 'wrote-larger-w' || status === 'wrote-mixed') {
+      if (status === 'wrote' || status === 'wrote-larger-w' || status === 'wrote-unlogged-reads') {
         const isAtOwner = !request.mayBorrow && this.#choice.homeOf(request) === request.group;
         awaitWriteQuorum(request, { reply: value, progress, status, isAtOwner });
         table.finish(request, undefined, value, progress);

@@ -2,7 +2,7 @@
 
 import { quorumOf, readsThroughLog } from '../../../policy/policy.ts';
 import type { UpdateReply } from '../../api/api.ts';
-import { quorumError } from '../../runtime/request-errors.ts';
+import { deadlineError, quorumError } from '../../runtime/request-errors.ts';
 import { liveCountOf } from '../environment.ts';
 import type { ResultStatus } from '../messages.ts';
 import type { LogProgress } from './log-progress.ts';
@@ -32,14 +32,18 @@ export function awaitWriteQuorum(
       ? Math.max(policy.w + 1, group.quorum + 1, liveCountOf(lane, group))
       : policy.w;
   const needed = quorumOf(w, group.members.length);
-  const isReadable = isAtOwner || (status === 'wrote' && readsThroughLog(policy, lane.n));
+  const isReadable = status === 'wrote' && (isAtOwner || readsThroughLog(policy, lane.n));
   if (needed <= progress.acknowledgements && isReadable) return;
+  // With R+W≤N, a read may miss an acknowledged write anyway.
+  const needsDelivery = !isReadable && policy.r + policy.w > lane.n;
   // It stays in flight, so that a node that stops or leaves waits for it.
   lane.inFlight.sharedCount++;
   request.done = () =>
-    progress.waitFor(needed, { timeoutMs: Math.max(0, deadline - lane.now()) }, () => {
+    progress.waitFor(needed, { timeoutMs: Math.max(0, deadline - lane.now()) }, (isSettled) => {
       lane.inFlight.sharedCount--;
-      if (progress.acknowledgements >= needed) done(undefined, reply, progress);
-      else done(quorumError(lane, 'write', progress.acknowledgements, needed, 'unknown'), null, undefined);
+      if (progress.acknowledgements < needed)
+        done(quorumError(lane, 'write', progress.acknowledgements, needed, 'unknown'), null, undefined);
+      else if (isSettled || !needsDelivery) done(undefined, reply, progress);
+      else done(deadlineError(lane, 'write', 'unknown'), null, undefined);
     });
 }

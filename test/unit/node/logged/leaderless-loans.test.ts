@@ -8,6 +8,7 @@ import { slotOf } from '../../../../src/ring/slots.ts';
 import { beginLoans } from '../../../support/loans.ts';
 import { nodesWithMutant } from '../../../support/mutant-nodes.ts';
 import { type PumpedOptions, textBody } from '../../../support/pumped-cluster.ts';
+import { shown } from '../../../support/pumped-commands.ts';
 import { advanceUntil } from '../../../support/pumped-faults.ts';
 import { elect, replicaOf } from '../../../support/pumped-logs.ts';
 import { OPERATIONS } from '../../../support/scripts.ts';
@@ -19,14 +20,15 @@ function begin(options: PumpedOptions = {}, policy: Policy = leaderless) {
   const fixture = beginLoans({ rules: [{ prefix: 'l:', policy }], ...options });
   const { cluster, owner, far, at, wait } = fixture;
   const key = `l:{${far}}`;
-  const { replicas } = cluster.node(owner).groups.lane('cluster').plans.of(slotOf(key));
-  const [coordinator, peer, leader] = replicas as [string, string, string];
+  const replicasOf = (name: string) =>
+    cluster.node(owner).groups.lane('cluster').plans.of(slotOf(name)).replicas;
+  const [coordinator, peer, leader] = replicasOf(key) as [string, string, string];
   elect(cluster, leader, far);
   for (let count = 0; count < 8; count++) at(leader).askAndWait(`INCR ${far}`);
   at(coordinator).askAndWait(`SET ${key} a`);
   cluster.advance(20);
   const value = () => wait(at(coordinator).send(`GET ${key}`));
-  return { ...fixture, key, coordinator, peer, leader, value };
+  return { ...fixture, key, coordinator, peer, leader, value, replicasOf };
 }
 
 /** Tests that the update follows the transaction, and that a mutant loses the transaction's write. */
@@ -125,6 +127,54 @@ describe('an update of a leaderless key', () => {
     assert.equal(at(coordinator).askAndWait(`GET ${absent}`), '$2|tu|');
   });
 
+  it('does not undo a transaction after a run that failed on a wrong guess', (t) => {
+    const { cluster, wide, near, far, key, coordinator, leader, at, send, wait, value } = begin();
+    const { replica } = cluster.node(coordinator).groups.lane('cluster');
+    const wouldBlock = t.mock.method(replica, 'wouldBlock', (rowKey: string) => rowKey.includes('cold'));
+    const prefetch = t.mock.method(replica, 'prefetch', () => undefined);
+    // While `key` is guessed to be absent, the script reads a logged key, and that run ends with `needs-log`.
+    const script = `
+      if redis.call('EXISTS', ARGV[1], ARGV[2]) == 0 then return redis.call('GET', ARGV[3]) end
+      return redis.call('APPEND', ARGV[1], 'u')`;
+    const update = at(coordinator).send(['EVAL', script, '1', `${key}first`, key, `${key}cold`, far]);
+    cluster.pump();
+    assert.equal(wait(send(wide, `INCR ${near}`, `APPEND ${key} t`)), '*2|:1|:2|');
+    wait(at(leader).send(`INCR ${far}`));
+    advanceUntil(cluster, () => replicaOf(cluster, coordinator, far).state.loans.size === 0);
+    assert.equal(value(), '$2|at|');
+    assert.ok(update.pending);
+    wouldBlock.mock.restore();
+    prefetch.mock.calls[0]!.arguments[2]!();
+    assert.doesNotMatch(wait(update), /^-/);
+    assert.equal(value(), '$3|atu|');
+  });
+
+  for (const origin of ['coordinator', 'wide'] as const)
+    it(`keeps its extended deadline in the log (sent to ${origin})`, () => {
+      let resume: (() => void) | undefined;
+      const slow: TransactionFunction = {
+        keysOf: (_, key) => [key],
+        *run(view, _, key) {
+          if (resume === undefined)
+            yield (proceed) => {
+              resume = proceed;
+            };
+          view.put(key, textBody('new'), false);
+          return 1;
+        },
+      };
+      const fixture = begin({ updates: new Map([...OPERATIONS, ['slow', slow]]) });
+      const { cluster, key, far, coordinator, lendBriefly } = fixture;
+      const call = cluster.update(fixture[origin], key, 'slow');
+      cluster.pump();
+      lendBriefly();
+      cluster.advance(3500, 25);
+      assert.ok(!call.isDone && replicaOf(cluster, coordinator, far).state.loans.size === 0);
+      resume!();
+      advanceUntil(cluster, () => call.isDone);
+      assert.equal(call.error?.message, undefined);
+    });
+
   const siblings: Policy = { r: 2, w: 2, strict: false, conflicts: 'siblings' };
   for (const [name, policy] of Object.entries({ leaderless, siblings }))
     it(`of 100 ms succeeds beside a brief loan every 50 ms (${name})`, () => {
@@ -164,5 +214,50 @@ describe('a transaction whose first key is logged', () => {
     assert.ok(transaction.pending);
     release();
     assert.deepEqual([wait(transaction), value()], ['*2|:1|:2|', '$2|at|']);
+  });
+
+  it('does not wait for the delivery of another transaction to an owner that is down', (t) => {
+    const { cluster, wide, near, key, send, wait, holdDeliveries, replicasOf } = begin();
+    const names = Array.from({ length: 200 }, (_, number) => `other${number}`);
+    const pairs = cluster.ids.flatMap((one) =>
+      cluster.ids.filter((two) => one < two).map((two) => [one, two]),
+    );
+    const stops = (pair: string[], name: string) => pair.every((id) => replicasOf(name).includes(id));
+    const down = pairs.find(
+      (pair) =>
+        !pair.includes(wide) &&
+        !stops(pair, near) &&
+        !stops(pair, key) &&
+        names.some((name) => stops(pair, name)),
+    )!;
+    const unrelated = names.find((name) => stops(down, name))!;
+    const release = holdDeliveries(t);
+    assert.equal(wait(send(wide, `INCR ${near}`, `INCR ${unrelated}`)), '*2|:1|:1|');
+    for (const id of down) cluster.kill(id);
+    release();
+    cluster.advance(2000, 25);
+    const transaction = send(wide, `INCR ${near}`, `APPEND ${key} t`);
+    const elapsedMs = advanceUntil(cluster, () => !transaction.pending);
+    assert.equal(shown(transaction), '*2|:2|:2|');
+    assert.ok(elapsedMs < 500, `answered after ${elapsedMs} ms`);
+  });
+
+  it('is not reported as successful if its delivery takes longer than the timeout', (t) => {
+    const { wide, near, key, send, wait, holdDeliveries } = begin();
+    holdDeliveries(t);
+    assert.match(wait(send(wide, `INCR ${near}`, `APPEND ${key} t`)), /^-UNKNOWN/);
+  });
+
+  it('waits for the delivery of an undeclared key whose partition is already borrowed', (t) => {
+    const { cluster, wide, near, key, at, wait, sendBoth, value, holdDeliveries, isLent } = begin();
+    for (let count = 0; count < 40; count++) wait(sendBoth());
+    cluster.advance(20);
+    assert.ok(isLent());
+    const release = holdDeliveries(t);
+    const script = at(wide).send(['EVAL', "return redis.call('APPEND', ARGV[1], 't')", '1', near, key]);
+    cluster.advance(50);
+    assert.ok(script.pending);
+    release();
+    assert.deepEqual([wait(script), value()], [':2|', '$2|at|']);
   });
 });
