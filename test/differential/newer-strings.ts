@@ -45,14 +45,12 @@ compareWithServer('redis-8', 'conditional writes of strings', function* (prng, c
     // Redis ignores a condition before NX or XX. Dure rejects the combination in either order.
     const first = someOptions(prng, ['NX', 'XX', 'GET', 'GET', 'GET'], 1);
     const operation = prng.pick(['AND', 'OR', 'XOR', 'NOT', 'DIFF', 'diff1', 'ANDOR', 'ONE', 'TWO']);
+    const options = someOptions(prng, [...conditions, ...conditions, ...expiries], 2);
+    // With GET and a digest of the wrong length, Redis 8.8 sends two replies: the old value and an error. Every later
+    // reply of the connection would then be out of step. Dure sends only the error, as the unit tests check.
+    const hasTwoReplies = first.includes('GET') && options.includes('short');
     yield prng.pick([
-      [
-        'SET',
-        key,
-        prng.pick(values),
-        ...first,
-        ...someOptions(prng, [...conditions, ...conditions, ...expiries], 2),
-      ],
+      ['SET', key, prng.pick(values), ...(hasTwoReplies ? [] : first), ...options],
       ['DELEX', key, ...someOptions(prng, [...conditions, 'IFEQ', 'IF x'], 2)],
       ['DIGEST', key],
       msetex(prng),

@@ -18,6 +18,14 @@ function assertTranscript(script: string, node: FakeNode = new FakeNode()): void
 }
 
 describe('string commands', () => {
+  it('SET with GET rejects a digest of the wrong length with one reply', () => {
+    assertTranscript(`
+      set a 1 → +OK|
+      set a 2 get ifdne short → -ERR must be exactly 16 hexadecimal characters|
+      get a → $1|1|
+    `);
+  });
+
   it('SET and its variants obey their options', () => {
     assertTranscript(`
       set a 1 → +OK|
