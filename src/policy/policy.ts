@@ -156,6 +156,11 @@ export function readsThroughLog(policy: Policy, n: number): boolean {
   return policy.r + policy.w > n && isLoggedPolicy(policy, n);
 }
 
+/** Returns true if a read must find every acknowledged write, and looks for it among the replicas' rows instead of the log. */
+export function hasUnloggedQuorumReads(policy: Policy, n: number): boolean {
+  return policy.r + policy.w > n && !isLoggedPolicy(policy, n);
+}
+
 /** A prefix and its policy. The empty prefix is the default. */
 export interface PolicyRule {
   readonly prefix: ByteString;

@@ -459,9 +459,15 @@ export class Groups implements Environment, FamilyHandler {
     return this.#router.count === 0 && this.context.topology.members.length === 1 && !this.#router.hasParked;
   }
 
-  /** Returns true if the slot's partition is lent, so that even updates of leaderless keys must take the log. */
+  /**
+   * Returns true if the slot's partition is lent, so that even updates of leaderless keys must take the log. A loan lasts until
+   * this node has applied its end, because an update under R=1 would otherwise read a row from before the borrower's writes.
+   */
   isLent(lane: Lane, slot: number): boolean {
-    return this.#replicaOf(lane, slot)?.state.loans.has(unitOf(lane, slot)) === true;
+    const replica = this.#replicaOf(lane, slot);
+    if (replica === undefined) return false;
+    const unit = unitOf(lane, slot);
+    return replica.state.loans.has(unit) || replica.applied < replica.lastLoanEndOf(unit);
   }
 
   /** Returns a number that changes whenever a loan of the slot's partition ends. */

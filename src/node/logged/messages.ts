@@ -116,8 +116,9 @@ export interface RequestBatch extends Answered {
  * - `position`: the value is the commit index for `readsUpTo`.
  * - `wrote-larger-w`: like `wrote`, but a key's W exceeds the request's and a majority. The origin waits for all live members.
  * - `parked`: the request has found nothing, and waits. The value is `WaitTerms.since`. It is never logged.
- * - `wrote-unlogged-reads`: like `wrote`, but the reads of a key bypass the log, and that key is borrowed or has another policy
- *   than the request. The origin waits until the rows are at their owners. Needs `UNLOGGED_READS_VERSION`.
+ * - `wrote-unlogged`: like `wrote`, but a declared key has quorum reads that bypass the log. The origin waits until the rows of
+ *   the declared keys are at their owners. Needs `UNLOGGED_READS_VERSION`.
+ * - `wrote-unlogged-undeclared`: likewise for an undeclared key. The origin does not know its owner, and waits for all.
  */
 const statuses = [
   'read',
@@ -131,12 +132,18 @@ const statuses = [
   'position',
   'wrote-larger-w',
   'parked',
-  'wrote-unlogged-reads',
+  'wrote-unlogged',
+  'wrote-unlogged-undeclared',
 ] as const;
 
 export const UNLOGGED_READS_VERSION = 9;
 
 export type ResultStatus = (typeof statuses)[number];
+export type WriteStatus = Extract<ResultStatus, `wrote${string}`>;
+
+export function isWriteStatus(status: ResultStatus): status is WriteStatus {
+  return status.startsWith('wrote');
+}
 
 export interface Result {
   readonly number: number;

@@ -648,13 +648,15 @@ export class TransactionView implements KeysView {
   }
 
   /**
-   * Each key is written with its own quorum. If the quorums differ, some keys might be written and others rejected.
+   * Each key is written with its own quorum. If the quorums differ, some keys might be written and others rejected. The policy in a
+   * key's state does not count, since it may be that of an earlier transaction of the batch.
    * @throws CodedError if one of them is unreachable
    */
   #checkWriteQuorums(): void {
     let first: Policy | undefined;
     let isMixed = false;
-    for (const { policy } of this.touched) {
+    for (const { key } of this.touched) {
+      const policy = this.#policies.policyOf(key);
       first ??= policy;
       isMixed ||= policy.w !== first.w || policy.strict !== first.strict;
     }
@@ -662,7 +664,7 @@ export class TransactionView implements KeysView {
     for (const state of this.touched) {
       const { opened, uncommitted } = state;
       if (uncommitted === undefined && (opened === undefined || !isChanged(opened))) continue;
-      const { w, strict } = state.policy;
+      const { w, strict } = this.#policies.policyOf(state.key);
       const plan = this.#lane.plans.of(rowKeySlot(state.rowKey));
       this.largestW = Math.max(this.largestW, w);
       if (this.#policies.isLogged) {

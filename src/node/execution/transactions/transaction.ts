@@ -166,6 +166,11 @@ export class Transaction implements KeyPolicies {
     return policy;
   }
 
+  /** Returns what `policyOf` has returned for a key. It never throws. */
+  usedPolicyOf(key: ByteString): Policy {
+    return this.#policiesOfKeys?.get(key) ?? this.#operation.policy;
+  }
+
   /**
    * Fails the transaction if it accesses an undeclared key whose policy is being changed. An origin holds back requests for
    * such keys until the change is over, but it knows only their declared keys. This transaction was therefore not held back,

@@ -9,6 +9,7 @@ import { BYTES_EMPTY, ByteReader, byteString, bytesOf } from '../../../base/byte
 import { CodedError } from '../../../base/errors.ts';
 import type { HlcReading } from '../../../causality/hlc.ts';
 import type { NodeId } from '../../../ports/transport.ts';
+import { rowKeySlot } from '../../../rows/key.ts';
 import type { Timestamp } from '../../../rows/row.ts';
 import { encodeTimestamp } from '../../../rows/row.ts';
 import type { UpdateReply } from '../../api/api.ts';
@@ -157,17 +158,17 @@ function* delivered({ state }: Draft, index: number, to: number): ControlSteps<v
   yield () => state.deliveries.get(to)?.some((delivery) => delivery.index <= index) !== true;
 }
 
-/**
- * Waits until the borrowed rows up to an entry have reached their owners. It omits an owner that cannot commit, whose queue
- * would delay the transactions of all others.
- */
-function* deliveredToOwners({ state, environment }: Draft, index: number): ControlSteps<void> {
-  const isAwaited = (delivery: Delivery): boolean => {
-    if (delivery.index > index || delivery.isCopy) return false;
-    const owner = environment.layout.groups.get(delivery.to);
-    return owner === undefined || mayCommit(environment, owner);
-  };
-  yield () => ![...state.deliveries.values()].some((queue) => queue.some(isAwaited));
+/** Waits until the borrowed rows up to an entry have reached their owners: those of some slots, or all. */
+function* deliveredToOwners(draft: Draft, index: number, slots?: readonly number[]): ControlSteps<void> {
+  const wanted = slots && new Set(slots);
+  const isAwaited = (delivery: Delivery): boolean =>
+    delivery.index <= index &&
+    !delivery.isCopy &&
+    (wanted === undefined || delivery.rows.some(({ rowKey }) => wanted.has(rowKeySlot(rowKey))));
+  for (const [to, queue] of [...draft.state.deliveries]) {
+    const last = queue.findLast(isAwaited);
+    if (last !== undefined) yield* delivered(draft, last.index, to);
+  }
 }
 
 /** Returns true if a member is live and not slow. It may still be unable to store anything. */
@@ -177,7 +178,7 @@ function isResponsive(environment: Environment, id: NodeId): boolean {
 }
 
 function* settle(draft: Draft, request: Extract<Control, { type: 'settle' }>): ControlSteps {
-  const { index = Number.POSITIVE_INFINITY, count, awaitsPromptMembers = false } = request;
+  const { index = Number.POSITIVE_INFINITY, count, slots, awaitsPromptMembers = false } = request;
   const { replica, environment } = draft;
   const { log, group } = replica;
   const canApplyPromptly = (id: NodeId): boolean =>
@@ -187,7 +188,7 @@ function* settle(draft: Draft, request: Extract<Control, { type: 'settle' }>): C
     for (const owner of environment.layout.groups.values())
       if (mayCommit(environment, owner)) yield* delivered(draft, end, owner.id);
     yield () => log.appliedBy(Math.max(1, group.candidates.filter(canApplyPromptly).length)) >= end;
-  } else yield* deliveredToOwners(draft, end);
+  } else yield* deliveredToOwners(draft, end, slots);
   yield () => log.appliedBy(Math.min(count, liveCountOf(environment.context, replica.group))) >= end;
   return log.holdersOf(end);
 }

@@ -4,7 +4,6 @@
  */
 
 import { CodedError } from '../../../base/errors.ts';
-import { readsThroughLog } from '../../../policy/policy.ts';
 import type { UpdateReply } from '../../api/api.ts';
 import { scopeOf } from '../../cluster/sites/lane.ts';
 import { Batch } from '../../execution/batches/batch.ts';
@@ -16,7 +15,6 @@ import type { TransactionView } from '../../execution/transactions/transaction-v
 import { sharedWriteCountOf } from '../../execution/transactions/write-many.ts';
 import type { LoggedLane } from '../dependencies.ts';
 import { unitOf } from '../layout.ts';
-import { UNLOGGED_READS_VERSION } from '../messages.ts';
 import { AwaitedLoans } from './cross-group/awaited-loans.ts';
 import { Borrower } from './cross-group/borrower.ts';
 import type { Draft } from './draft.ts';
@@ -24,6 +22,7 @@ import type { Job, LeaderBatch } from './job.ts';
 import { LeaderSource } from './leader-source.ts';
 import { LogCommitter } from './log-committer.ts';
 import { hasFoundNothing } from './parked-jobs.ts';
+import { statusOf } from './result-status.ts';
 import { KeyWakeups } from './wakeups.ts';
 
 /** Nothing is executed while the entries that a majority has not applied exceed so many bytes. */
@@ -209,25 +208,12 @@ export class Executor implements BatchOwner<Job, LoggedLane> {
 
   record(job: Job, view: TransactionView, reply: UpdateReply, error: CodedError | undefined): void {
     const { lane } = job.transaction!;
-    job.status = view.hasWritten ? 'wrote' : 'read';
-    if (view.largestW > Math.max(job.operation.policy.w, (lane.n >> 1) + 1)) job.status = 'wrote-larger-w';
-    else if (view.hasWritten && this.#hasUnloggedReads(job, view)) job.status = 'wrote-unlogged-reads';
+    job.status = statusOf(job, view);
     job.value = reply;
     if (error !== undefined) job.fail(error);
     this.loans.used(lane, job, view.touched);
     if (hasFoundNothing(job)) this.draft.parked.add(job);
     else if (!this.draft.parked.isEmpty) this.#noteWakeups(job, view);
-  }
-
-  /** See the status `wrote-unlogged-reads`. An origin knows neither the undeclared keys of a script, nor which keys are borrowed. */
-  #hasUnloggedReads({ operation, transaction }: Job, { touched }: TransactionView): boolean {
-    const lane = this.draft.environment.lane(transaction!.lane.scope);
-    for (const { policy, rowKey } of touched) {
-      if (readsThroughLog(policy, lane.n)) continue;
-      if (policy !== operation.policy || this.loans.isHeld(lane, rowKey))
-        return lane.links.lowestVersion >= UNLOGGED_READS_VERSION;
-    }
-    return false;
   }
 
   /** A blocked client that is served may not have written, as with XREAD, and the clients behind it must run all the same. */

@@ -18,7 +18,7 @@ import { bytesOfReply } from '../../execution/remote/call-codec.ts';
 import { RETURN_REASONS, returnedFor } from '../../execution/remote/returned-request.ts';
 import type { Environment } from '../environment.ts';
 import type { Attempt, RequestBatch, Result, ResultStatus, WaitChanges } from '../messages.ts';
-import { valueOfError } from '../messages.ts';
+import { isWriteStatus, valueOfError } from '../messages.ts';
 import type { GroupReplica } from '../replica/group-replica.ts';
 import { CANNOT_STORE, FITNESS_MASK } from '../replica/group-replica.ts';
 import type { ControlledLeader } from './control.ts';
@@ -328,8 +328,7 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
     // two ticks, and a client would miss even its own write for that long. So such a write is stored at once.
     const { n } = this.#environment.lane('site');
     const isReadLocally = (job: Job): boolean =>
-      job.status === 'wrote-unlogged-reads' ||
-      (job.status === 'wrote' && !readsThroughLog(job.operation.policy, n));
+      job.status === 'wrote' ? !readsThroughLog(job.operation.policy, n) : isWriteStatus(job.status);
     if (this.#executed.some(isReadLocally)) log.expedite();
     // The commit of a new entry also proves that a majority still follows this ballot. Without an entry, the results wait
     // for the entries that they have seen, and for a round of confirmations. A deposed leader could otherwise answer from
@@ -374,7 +373,7 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
   executed(job: Job): void {
     assert(job.phase === 'pending', 'a job is executed once');
     const { attempt, value } = job;
-    assert(attempt.hasReceipt || !job.status.startsWith('wrote'), 'a write has a receipt');
+    assert(attempt.hasReceipt || !isWriteStatus(job.status), 'a write has a receipt');
     if (attempt.isSmallOnly && value instanceof Uint8Array && value.length > LARGE_BYTES)
       job.fail(ERROR_LARGE_ROW);
     if (job.status === 'returned') this.transfers.recallSoon();

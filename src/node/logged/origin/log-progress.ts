@@ -24,7 +24,7 @@ export class LogProgress implements WriteProgress {
     if (this.#isExpedited || this.settled) return;
     const wanted = this.acknowledgements + 1;
     this.#isExpedited = true;
-    this.waitFor(wanted, {}, () => {
+    this.waitFor(wanted, undefined, {}, () => {
       this.#isExpedited = false;
       this.settled =
         this.acknowledgements < wanted || this.acknowledgements === this.source.group.members.length;
@@ -33,17 +33,23 @@ export class LogProgress implements WriteProgress {
   }
 
   /**
-   * Calls `done` once `count` members have applied the entry, or fewer are live, and its rows have reached the owners that can
-   * commit. It gets false if the leader has not confirmed that in time.
+   * Calls `done` once `count` members have applied the entry, or fewer are live, and the borrowed rows up to it have reached
+   * their owners. It gets false if the leader has not confirmed that in time.
+   * @param slots the rows that count; by default all
    */
-  waitFor(count: number, options: ControlOptions, done: (isSettled: boolean) => void): void {
+  waitFor(
+    count: number,
+    slots: readonly number[] | undefined,
+    options: ControlOptions,
+    done: (isSettled: boolean) => void,
+  ): void {
     const onReply: UpdateDone = (error, reply) => {
       if (error === undefined) this.acknowledgements = Math.max(this.acknowledgements, reply as number);
       done(error === undefined);
     };
     this.#environment.control(
       this.source.group,
-      { type: 'settle', index: this.#index, count },
+      { type: 'settle', index: this.#index, count, slots },
       onReply,
       options,
     );

@@ -37,7 +37,7 @@ import type { LoggedLane } from '../dependencies.ts';
 import type { Control, ControlOptions, Environment } from '../environment.ts';
 import type { Group } from '../layout.ts';
 import type { Result } from '../messages.ts';
-import { errorOfValue } from '../messages.ts';
+import { errorOfValue, isWriteStatus } from '../messages.ts';
 import type { GroupReplica } from '../replica/group-replica.ts';
 import { waitsForEpoch } from './connection-queue.ts';
 import { DoubleCollect } from './double-collect.ts';
@@ -268,9 +268,9 @@ export class Router implements Dispatcher {
     else if (status === 'unkept' && request.needsReceipt) table.finish(request, errorUnkept);
     else {
       request.attempts = 0;
-      if (status === 'wrote' || status === 'wrote-larger-w' || status === 'wrote-unlogged-reads') {
+      if (isWriteStatus(status)) {
         const isAtOwner = !request.mayBorrow && this.#choice.homeOf(request) === request.group;
-        awaitWriteQuorum(request, { reply: value, progress, status, isAtOwner });
+        awaitWriteQuorum(this.#environment, request, { reply: value, progress, status, isAtOwner });
         table.finish(request, undefined, value, progress);
       } else if (status === 'returned') {
         this.#choice.returned(request, RETURN_REASONS[value as number]);

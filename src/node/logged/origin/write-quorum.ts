@@ -1,17 +1,20 @@
 /** Delays the reply to a committed write until W members have applied it, and until its rows have reached their owners. */
 
-import { quorumOf, readsThroughLog } from '../../../policy/policy.ts';
+import { hasUnloggedQuorumReads, quorumOf, readsThroughLog } from '../../../policy/policy.ts';
+import { slotOf } from '../../../ring/slots.ts';
 import type { UpdateReply } from '../../api/api.ts';
 import { deadlineError, quorumError } from '../../runtime/request-errors.ts';
+import type { Environment } from '../environment.ts';
 import { liveCountOf } from '../environment.ts';
-import type { ResultStatus } from '../messages.ts';
+import type { Group } from '../layout.ts';
+import type { WriteStatus } from '../messages.ts';
 import type { LogProgress } from './log-progress.ts';
 import type { LogRequest } from './request.ts';
 
 export interface CommittedWrite {
   readonly reply: UpdateReply;
   readonly progress: LogProgress;
-  readonly status: Extract<ResultStatus, `wrote${string}`>;
+  readonly status: WriteStatus;
   /** The group that ran it owns all its keys. */
   readonly isAtOwner: boolean;
 }
@@ -21,6 +24,7 @@ export interface CommittedWrite {
  * their owners.
  */
 export function awaitWriteQuorum(
+  environment: Environment,
   request: LogRequest,
   { reply, progress, status, isAtOwner }: CommittedWrite,
 ): void {
@@ -34,16 +38,52 @@ export function awaitWriteQuorum(
   const needed = quorumOf(w, group.members.length);
   const isReadable = status === 'wrote' && (isAtOwner || readsThroughLog(policy, lane.n));
   if (needed <= progress.acknowledgements && isReadable) return;
-  // With R+W≤N, a read may miss an acknowledged write anyway.
-  const needsDelivery = !isReadable && policy.r + policy.w > lane.n;
+  // With R+W≤N, a read may miss an acknowledged write anyway, so a late delivery is no error.
+  const needsDelivery = status !== 'wrote' || (!isReadable && hasUnloggedQuorumReads(policy, lane.n));
+  // Deliveries to other owners may be stuck. They are awaited only if the transaction may have keys that this node does not know.
+  const slots = status === 'wrote' || status === 'wrote-unlogged' ? declaredSlotsOf(request) : undefined;
+  const owners = isReadable || needed <= group.quorum ? [] : ownersWithLargeW(environment, request);
+  const timeoutMs = (): number => Math.max(0, deadline - lane.now());
+  const finish = (acknowledgements: number, isDelivered: boolean): void => {
+    lane.inFlight.sharedCount--;
+    if (acknowledgements < needed)
+      done(quorumError(lane, 'write', acknowledgements, needed, 'unknown'), null, undefined);
+    else if (isDelivered || !needsDelivery) done(undefined, reply, progress);
+    else done(deadlineError(lane, 'write', 'unknown'), null, undefined);
+  };
+  /** A delivery needs only a majority of its owner, so each owner is then asked for W. */
+  const awaitOwners = ([owner, ...others]: readonly Group[], acknowledgements: number): void => {
+    if (owner === undefined || acknowledgements < needed) finish(acknowledgements, true);
+    else
+      environment.control(
+        owner,
+        { type: 'settle', count: needed, slots: [] },
+        (error, count) => awaitOwners(others, error === undefined ? (count as number) : owner.quorum),
+        { timeoutMs: timeoutMs() },
+      );
+  };
   // It stays in flight, so that a node that stops or leaves waits for it.
   lane.inFlight.sharedCount++;
   request.done = () =>
-    progress.waitFor(needed, { timeoutMs: Math.max(0, deadline - lane.now()) }, (isSettled) => {
-      lane.inFlight.sharedCount--;
-      if (progress.acknowledgements < needed)
-        done(quorumError(lane, 'write', progress.acknowledgements, needed, 'unknown'), null, undefined);
-      else if (isSettled || !needsDelivery) done(undefined, reply, progress);
-      else done(deadlineError(lane, 'write', 'unknown'), null, undefined);
+    progress.waitFor(needed, slots, { timeoutMs: timeoutMs() }, (isDelivered) => {
+      if (isDelivered) awaitOwners(owners, progress.acknowledgements);
+      else finish(progress.acknowledgements, false);
     });
+}
+
+/** An origin prepares a transaction only if its keys may span slots and groups. */
+function declaredSlotsOf({ transaction, slot }: LogRequest): readonly number[] {
+  return transaction === undefined ? [slot] : [...new Set(transaction.keys.map((key) => slotOf(key)))];
+}
+
+/** Returns the other groups that own a declared key whose W exceeds a majority. */
+function ownersWithLargeW({ layout }: Environment, request: LogRequest): readonly Group[] {
+  const { transaction, operation, plans, group } = request;
+  const owners: Set<Group> = new Set();
+  for (const key of transaction?.keys ?? [operation.key]) {
+    const owner = layout.ownerOf(plans.of(slotOf(key)));
+    if (owner === undefined || owner === group) continue;
+    if (transaction === undefined || transaction.usedPolicyOf(key).w > owner.quorum) owners.add(owner);
+  }
+  return [...owners];
 }

@@ -42,14 +42,14 @@ function itKeepsBoth(
     assert.equal(run(begin(await nodesWithMutant(mutant)), t), '$2|au|'));
 }
 
-/** Appends `u` at the coordinator, when it knows that the delivery of a transaction is committed, but has not applied it. */
-function appendBeforeApplying(
+/** Commits the delivery of a transaction. The coordinator knows that, but only the leader applies it. */
+function commitDelivery(
   fixture: ReturnType<typeof begin>,
   t: TestContext,
   sendTransaction: () => void,
-): string {
-  const { cluster, ownerGroup, far, beside, key, coordinator, peer, leader } = fixture;
-  const { at, wait, leaderAt, value, holdDeliveries } = fixture;
+): void {
+  const { cluster, ownerGroup, far, beside, coordinator, peer, leader } = fixture;
+  const { at, leaderAt, holdDeliveries } = fixture;
   const release = holdDeliveries(t);
   sendTransaction();
   cluster.advance(20);
@@ -71,7 +71,17 @@ function appendBeforeApplying(
   }
   const replica = replicaOf(cluster, coordinator, far);
   assert.ok(replica.log.commit === index && replica.applied < index);
+}
 
+/** Appends `u` at the coordinator after `commitDelivery`, and returns the final value. */
+function appendBeforeApplying(
+  fixture: ReturnType<typeof begin>,
+  t: TestContext,
+  sendTransaction: () => void,
+): string {
+  const { cluster, key, coordinator, at, wait, value } = fixture;
+  const { storage } = cluster.machine(coordinator);
+  commitDelivery(fixture, t, sendTransaction);
   const update = at(coordinator).send(`APPEND ${key} u`);
   cluster.pump();
   cluster.releaseAll();
@@ -104,14 +114,28 @@ describe('an update of a leaderless key', () => {
     },
   );
 
-  itKeepsBoth(
-    'sees a delivery that its coordinator has committed but not applied',
-    'delivery-returns-leaderless-loan',
-    (fixture, t) =>
-      appendBeforeApplying(fixture, t, () =>
-        fixture.send(fixture.wide, `INCR ${fixture.near}`, `APPEND ${fixture.key} t`),
-      ),
-  );
+  const sendTransaction = ({ send, wide, near, key }: ReturnType<typeof begin>) =>
+    send(wide, `INCR ${near}`, `APPEND ${key} t`);
+
+  it('sees a delivery that its coordinator has committed but not applied', (t) => {
+    const fixture = begin();
+    assert.equal(
+      appendBeforeApplying(fixture, t, () => sendTransaction(fixture)),
+      '$3|atu|',
+    );
+  });
+
+  /** A coordinator's quorum read need not include its own replica, so a majority must have the rows when the loan ends. */
+  function isLentAfterCommit(fixture: ReturnType<typeof begin>, t: TestContext): boolean {
+    commitDelivery(fixture, t, () => sendTransaction(fixture));
+    return replicaOf(fixture.cluster, fixture.leader, fixture.far).state.loans.size > 0;
+  }
+
+  it('takes the log until a majority has applied the delivery', (t) =>
+    assert.ok(isLentAfterCommit(begin(), t)));
+
+  it('fails with the mutant delivery-returns-leaderless-loan', async (t) =>
+    assert.ok(!isLentAfterCommit(begin(await nodesWithMutant('delivery-returns-leaderless-loan')), t)));
 
   it('sees such a delivery of a script that has guessed the key to be absent', (t) => {
     const fixture = begin();
