@@ -467,7 +467,9 @@ export class Groups implements Environment, FamilyHandler {
     const replica = this.#replicaOf(lane, slot);
     if (replica === undefined) return false;
     const unit = unitOf(lane, slot);
-    return replica.state.loans.has(unit) || replica.applied < replica.lastLoanEndOf(unit);
+    // After a restart, the end is only known to precede the checkpoint, which a node without a majority may never apply.
+    const end = Math.min(replica.lastLoanEndOf(unit), replica.log.commit);
+    return replica.state.loans.has(unit) || replica.applied < end;
   }
 
   /** Returns a number that changes whenever a loan of the slot's partition ends. */

@@ -158,14 +158,21 @@ function* delivered({ state }: Draft, index: number, to: number): ControlSteps<v
   yield () => state.deliveries.get(to)?.some((delivery) => delivery.index <= index) !== true;
 }
 
-/** Waits until the borrowed rows up to an entry have reached their owners: those of some slots, or all. */
+/**
+ * Waits until the borrowed rows up to an entry have reached their owners. Without `slots`, it omits the earlier entries' rows
+ * for an owner that cannot commit, whose queue would delay the transactions of all others.
+ */
 function* deliveredToOwners(draft: Draft, index: number, slots?: readonly number[]): ControlSteps<void> {
+  const { state, environment } = draft;
   const wanted = slots && new Set(slots);
-  const isAwaited = (delivery: Delivery): boolean =>
-    delivery.index <= index &&
-    !delivery.isCopy &&
-    (wanted === undefined || delivery.rows.some(({ rowKey }) => wanted.has(rowKeySlot(rowKey))));
-  for (const [to, queue] of [...draft.state.deliveries]) {
+  for (const [to, queue] of [...state.deliveries]) {
+    const owner = environment.layout.groups.get(to);
+    const isStuck = owner !== undefined && !mayCommit(environment, owner);
+    const isAwaited = (delivery: Delivery): boolean => {
+      if (delivery.index > index || delivery.isCopy) return false;
+      if (wanted === undefined) return !isStuck || delivery.index === index;
+      return delivery.rows.some(({ rowKey }) => wanted.has(rowKeySlot(rowKey)));
+    };
     const last = queue.findLast(isAwaited);
     if (last !== undefined) yield* delivered(draft, last.index, to);
   }

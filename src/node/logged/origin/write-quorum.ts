@@ -2,7 +2,7 @@
 
 import { hasUnloggedQuorumReads, quorumOf, readsThroughLog } from '../../../policy/policy.ts';
 import { slotOf } from '../../../ring/slots.ts';
-import type { UpdateReply } from '../../api/api.ts';
+import type { UpdateDone, UpdateReply } from '../../api/api.ts';
 import { deadlineError, quorumError } from '../../runtime/request-errors.ts';
 import type { Environment } from '../environment.ts';
 import { liveCountOf } from '../environment.ts';
@@ -41,7 +41,9 @@ export function awaitWriteQuorum(
   // With R+W≤N, a read may miss an acknowledged write anyway, so a late delivery is no error.
   const needsDelivery = status !== 'wrote' || (!isReadable && hasUnloggedQuorumReads(policy, lane.n));
   // Deliveries to other owners may be stuck. They are awaited only if the transaction may have keys that this node does not know.
-  const slots = status === 'wrote' || status === 'wrote-unlogged' ? declaredSlotsOf(request) : undefined;
+  // A leader that has to assume a member of 0.4.0 reports `wrote` for those too.
+  const areKeysKnown = status === 'wrote-unlogged' || !needsDelivery;
+  const slots = areKeysKnown ? declaredSlotsOf(request) : undefined;
   const owners = isReadable || needed <= group.quorum ? [] : ownersWithLargeW(environment, request);
   const timeoutMs = (): number => Math.max(0, deadline - lane.now());
   const finish = (acknowledgements: number, isDelivered: boolean): void => {
@@ -51,22 +53,30 @@ export function awaitWriteQuorum(
     else if (isDelivered || !needsDelivery) done(undefined, reply, progress);
     else done(deadlineError(lane, 'write', 'unknown'), null, undefined);
   };
-  /** A delivery needs only a majority of its owner, so each owner is then asked for W. */
-  const awaitOwners = ([owner, ...others]: readonly Group[], acknowledgements: number): void => {
-    if (owner === undefined || acknowledgements < needed) finish(acknowledgements, true);
-    else
-      environment.control(
-        owner,
-        { type: 'settle', count: needed, slots: [] },
-        (error, count) => awaitOwners(others, error === undefined ? (count as number) : owner.quorum),
-        { timeoutMs: timeoutMs() },
-      );
+  /**
+   * A delivery needs only a majority of its owner, so each owner is then asked for W. An owner with fewer live members does not
+   * fail the write: the leader has refused a strict policy before the commit, and a sloppy one accepts fewer replicas.
+   */
+  const awaitOwners = ([owner, ...others]: readonly Group[]): void => {
+    if (owner === undefined || progress.acknowledgements < needed) {
+      finish(progress.acknowledgements, true);
+      return;
+    }
+    const settled: UpdateDone = (error, reply) => {
+      const count = error === undefined ? (reply as number) : owner.quorum;
+      const isRemoved = !environment.layout.groups.has(owner.id);
+      if (isRemoved || count >= Math.min(needed, liveCountOf(lane, owner))) awaitOwners(others);
+      else finish(count, true);
+    };
+    environment.control(owner, { type: 'settle', count: needed, slots: [] }, settled, {
+      timeoutMs: timeoutMs(),
+    });
   };
   // It stays in flight, so that a node that stops or leaves waits for it.
   lane.inFlight.sharedCount++;
   request.done = () =>
     progress.waitFor(needed, slots, { timeoutMs: timeoutMs() }, (isDelivered) => {
-      if (isDelivered) awaitOwners(owners, progress.acknowledgements);
+      if (isDelivered) awaitOwners(owners);
       else finish(progress.acknowledgements, false);
     });
 }
