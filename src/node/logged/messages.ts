@@ -116,9 +116,8 @@ export interface RequestBatch extends Answered {
  * - `position`: the value is the commit index for `readsUpTo`.
  * - `wrote-larger-w`: like `wrote`, but a key's W exceeds the request's and a majority. The origin waits for all live members.
  * - `parked`: the request has found nothing, and waits. The value is `WaitTerms.since`. It is never logged.
- * - `wrote-unlogged`: like `wrote`, but a declared key has quorum reads that bypass the log. The origin waits until the rows of
- *   the declared keys are at their owners. Needs `UNLOGGED_READS_VERSION`.
- * - `wrote-unlogged-undeclared`: likewise for an undeclared key. The origin does not know its owner, and waits for all.
+ * - `wrote-with-conditions`: like `wrote`, but the result has `ReplyConditions`. It replaces `wrote-larger-w` once all members
+ *   know `REPLY_CONDITIONS_VERSION`.
  */
 const statuses = [
   'read',
@@ -132,23 +131,30 @@ const statuses = [
   'position',
   'wrote-larger-w',
   'parked',
-  'wrote-unlogged',
-  'wrote-unlogged-undeclared',
+  'wrote-with-conditions',
 ] as const;
 
-export const UNLOGGED_READS_VERSION = 9;
+export const REPLY_CONDITIONS_VERSION = 9;
 
 export type ResultStatus = (typeof statuses)[number];
-export type WriteStatus = Extract<ResultStatus, `wrote${string}`>;
 
-export function isWriteStatus(status: ResultStatus): status is WriteStatus {
+export function isWriteStatus(status: ResultStatus): boolean {
   return status.startsWith('wrote');
 }
+
+/**
+ * What the reply to a committed write must wait for: `w` members of its group must have applied it, and each of `owners` must
+ * have applied its borrowed rows at so many members.
+ */
+export type ReplyConditions = readonly [w: number, owners: readonly OwnerQuorum[]];
+export type OwnerQuorum = readonly [group: number, w: number];
 
 export interface Result {
   readonly number: number;
   readonly status: ResultStatus;
   readonly value: UpdateReply;
+  /** Valid only with the status `wrote-with-conditions`. */
+  readonly conditions?: ReplyConditions | undefined;
 }
 
 export interface Answer {
@@ -372,17 +378,21 @@ function decodeOperation(
 /** @param aheadBytesMin see `writeReply` */
 export function writeResult(
   writer: ByteWriter,
-  { number, status, value }: Result,
+  { number, status, value, conditions }: Result,
   aheadBytesMin?: number,
 ): void {
   writer.u48(number);
   writer.u8(statuses.indexOf(status));
-  writeReply(writer, value, aheadBytesMin);
+  writeReply(writer, status === 'wrote-with-conditions' ? [value, conditions!] : value, aheadBytesMin);
 }
 
 export function readResult(reader: ByteReader, ahead?: Uint8Array[]): Result {
   const number = reader.u48();
-  return { number, status: statuses[reader.u8()] ?? 'unkept', value: readReply(reader, ahead) };
+  const status = statuses[reader.u8()] ?? 'unkept';
+  if (status !== 'wrote-with-conditions') return { number, status, value: readReply(reader, ahead) };
+  // The pair does not count towards the depth of the reply.
+  const [value, conditions] = readReply(reader, ahead, -1) as readonly [UpdateReply, ReplyConditions];
+  return { number, status, value, conditions };
 }
 
 export function writeAnswer(writer: ByteWriter, answer: Answer, aheadBytesMin?: number): void {

@@ -9,7 +9,6 @@ import { BYTES_EMPTY, ByteReader, byteString, bytesOf } from '../../../base/byte
 import { CodedError } from '../../../base/errors.ts';
 import type { HlcReading } from '../../../causality/hlc.ts';
 import type { NodeId } from '../../../ports/transport.ts';
-import { rowKeySlot } from '../../../rows/key.ts';
 import type { Timestamp } from '../../../rows/row.ts';
 import { encodeTimestamp } from '../../../rows/row.ts';
 import type { UpdateReply } from '../../api/api.ts';
@@ -159,23 +158,21 @@ function* delivered({ state }: Draft, index: number, to: number): ControlSteps<v
 }
 
 /**
- * Waits until the borrowed rows up to an entry have reached their owners. Without `slots`, it omits the earlier entries' rows
- * for an owner that cannot commit, whose queue would delay the transactions of all others.
+ * Waits until the borrowed rows up to an entry have reached some owners. By default it omits only those that cannot commit,
+ * whose queues would delay the transactions of all others.
  */
-function* deliveredToOwners(draft: Draft, index: number, slots?: readonly number[]): ControlSteps<void> {
-  const { state, environment } = draft;
-  const wanted = slots && new Set(slots);
-  for (const [to, queue] of [...state.deliveries]) {
-    const owner = environment.layout.groups.get(to);
-    const isStuck = owner !== undefined && !mayCommit(environment, owner);
-    const isAwaited = (delivery: Delivery): boolean => {
-      if (delivery.index > index || delivery.isCopy) return false;
-      if (wanted === undefined) return !isStuck || delivery.index === index;
-      return delivery.rows.some(({ rowKey }) => wanted.has(rowKeySlot(rowKey)));
-    };
-    const last = queue.findLast(isAwaited);
-    if (last !== undefined) yield* delivered(draft, last.index, to);
-  }
+function* deliveredToOwners(
+  { state, environment }: Draft,
+  index: number,
+  owners: readonly number[] | undefined,
+): ControlSteps<void> {
+  const isAwaited = (id: number): boolean => {
+    if (owners !== undefined) return owners.includes(id);
+    const owner = environment.layout.groups.get(id);
+    return owner === undefined || mayCommit(environment, owner);
+  };
+  const isPending = (delivery: Delivery): boolean => delivery.index <= index && !delivery.isCopy;
+  yield () => ![...state.deliveries].some(([to, queue]) => queue.some(isPending) && isAwaited(to));
 }
 
 /** Returns true if a member is live and not slow. It may still be unable to store anything. */
@@ -185,7 +182,7 @@ function isResponsive(environment: Environment, id: NodeId): boolean {
 }
 
 function* settle(draft: Draft, request: Extract<Control, { type: 'settle' }>): ControlSteps {
-  const { index = Number.POSITIVE_INFINITY, count, slots, awaitsPromptMembers = false } = request;
+  const { index = Number.POSITIVE_INFINITY, count, owners, awaitsPromptMembers = false } = request;
   const { replica, environment } = draft;
   const { log, group } = replica;
   const canApplyPromptly = (id: NodeId): boolean =>
@@ -195,7 +192,7 @@ function* settle(draft: Draft, request: Extract<Control, { type: 'settle' }>): C
     for (const owner of environment.layout.groups.values())
       if (mayCommit(environment, owner)) yield* delivered(draft, end, owner.id);
     yield () => log.appliedBy(Math.max(1, group.candidates.filter(canApplyPromptly).length)) >= end;
-  } else yield* deliveredToOwners(draft, end, slots);
+  } else yield* deliveredToOwners(draft, end, owners);
   yield () => log.appliedBy(Math.min(count, liveCountOf(environment.context, replica.group))) >= end;
   return log.holdersOf(end);
 }

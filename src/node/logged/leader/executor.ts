@@ -22,7 +22,7 @@ import type { Job, LeaderBatch } from './job.ts';
 import { LeaderSource } from './leader-source.ts';
 import { LogCommitter } from './log-committer.ts';
 import { hasFoundNothing } from './parked-jobs.ts';
-import { statusOf } from './result-status.ts';
+import { setStatus } from './reply-conditions.ts';
 import { KeyWakeups } from './wakeups.ts';
 
 /** Nothing is executed while the entries that a majority has not applied exceed so many bytes. */
@@ -208,7 +208,7 @@ export class Executor implements BatchOwner<Job, LoggedLane> {
 
   record(job: Job, view: TransactionView, reply: UpdateReply, error: CodedError | undefined): void {
     const { lane } = job.transaction!;
-    job.status = statusOf(job, view);
+    setStatus(this.draft, job, view);
     job.value = reply;
     if (error !== undefined) job.fail(error);
     this.loans.used(lane, job, view.touched);

@@ -12,7 +12,7 @@ import type { Operation } from '../../execution/operation.ts';
 import { RETURN_REASONS, ReturnedRequest } from '../../execution/remote/returned-request.ts';
 import type { Transaction } from '../../execution/transactions/transaction.ts';
 import type { LoggedLane } from '../dependencies.ts';
-import type { Answered, Attempt, Result, ResultStatus } from '../messages.ts';
+import type { Answered, Attempt, ReplyConditions, Result, ResultStatus } from '../messages.ts';
 import { valueOfError } from '../messages.ts';
 
 export type LeaderBatch = BatchHandle<Job, LoggedLane>;
@@ -48,6 +48,7 @@ export class Job implements BatchJob, Result {
   readonly wait: JobWait | undefined;
   status: ResultStatus = 'refused';
   value: UpdateReply = null;
+  conditions: ReplyConditions | undefined = undefined;
   /** The request of its connection that runs first. */
   previous: Job | undefined = undefined;
   /** After this monotonic time, it begins no further wait for the end of a loan. Parking resets it. */

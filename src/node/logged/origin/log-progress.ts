@@ -35,11 +35,11 @@ export class LogProgress implements WriteProgress {
   /**
    * Calls `done` once `count` members have applied the entry, or fewer are live, and the borrowed rows up to it have reached
    * their owners. It gets false if the leader has not confirmed that in time.
-   * @param slots the rows that count; by default all
+   * @param owners the ids of the groups that count; by default all that can commit
    */
   waitFor(
     count: number,
-    slots: readonly number[] | undefined,
+    owners: readonly number[] | undefined,
     options: ControlOptions,
     done: (isSettled: boolean) => void,
   ): void {
@@ -49,7 +49,7 @@ export class LogProgress implements WriteProgress {
     };
     this.#environment.control(
       this.source.group,
-      { type: 'settle', index: this.#index, count, slots },
+      { type: 'settle', index: this.#index, count, owners },
       onReply,
       options,
     );

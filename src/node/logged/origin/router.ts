@@ -253,8 +253,9 @@ export class Router implements Dispatcher {
     else readLocally(this.#table, request, this.#replicaOf(request.group!), index);
   }
 
-  onResult(request: LogRequest, { status, value }: Result, progress: LogProgress): void {
+  onResult(request: LogRequest, result: Result, progress: LogProgress): void {
     assert(request.isInStream, 'a result belongs to a request in its stream');
+    const { status, value } = result;
     const table = this.#table;
     if (status === 'extended') request.extend(value as number);
     // A wait has no predecessor, so its reply was too large for a receipt now. Its command goes on without a leader's help.
@@ -270,7 +271,7 @@ export class Router implements Dispatcher {
       request.attempts = 0;
       if (isWriteStatus(status)) {
         const isAtOwner = !request.mayBorrow && this.#choice.homeOf(request) === request.group;
-        awaitWriteQuorum(this.#environment, request, { reply: value, progress, status, isAtOwner });
+        awaitWriteQuorum(this.#environment, request, result, progress, isAtOwner);
         table.finish(request, undefined, value, progress);
       } else if (status === 'returned') {
         this.#choice.returned(request, RETURN_REASONS[value as number]);
