@@ -116,8 +116,8 @@ export interface RequestBatch extends Answered {
  * - `position`: the value is the commit index for `readsUpTo`.
  * - `wrote-larger-w`: like `wrote`, but a key's W exceeds the request's and a majority. The origin waits for all live members.
  * - `parked`: the request has found nothing, and waits. The value is `WaitTerms.since`. It is never logged.
- * - `wrote-with-conditions`: like `wrote`, but the result has `ReplyConditions`. It replaces `wrote-larger-w` once all members
- *   know `REPLY_CONDITIONS_VERSION`.
+ * - `wrote-with-conditions`: like `wrote`, but a key has quorum reads that bypass the log, and the result has `ReplyConditions`.
+ *   Needs `REPLY_CONDITIONS_VERSION`.
  */
 const statuses = [
   'read',
@@ -144,10 +144,11 @@ export function isWriteStatus(status: ResultStatus): boolean {
 
 /**
  * What the reply to a committed write must wait for: `w` members of its group must have applied it, and each of `owners` must
- * have applied its borrowed rows at so many members.
+ * have applied the borrowed rows.
  */
 export type ReplyConditions = readonly [w: number, owners: readonly OwnerQuorum[]];
-export type OwnerQuorum = readonly [group: number, w: number];
+/** A delivery has no fallback nodes, so a sloppy quorum waits for `wanted` members, but does not require them. */
+export type OwnerQuorum = readonly [group: number, wanted: number, required: number];
 
 export interface Result {
   readonly number: number;

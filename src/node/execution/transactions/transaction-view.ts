@@ -303,10 +303,8 @@ export class TransactionView implements KeysView {
   touched: KeyState[] = [];
   /** Bytes of keys and values written, including those overwritten within the transaction. */
   bytesWritten = 0;
-  /** Valid after `commit`. */
-  hasWritten = false;
-  /** The largest W of the written keys if their quorums differ, or else 0. Valid after `commit`. */
-  largestW = 0;
+  /** Keys that the transaction wrote. Valid after `commit`. */
+  changed: KeyState[] = [];
   /** See `KeysView`. */
   additionKey: ByteString | undefined = undefined;
 
@@ -666,7 +664,6 @@ export class TransactionView implements KeysView {
       if (uncommitted === undefined && (opened === undefined || !isChanged(opened))) continue;
       const { w, strict } = this.#policies.policyOf(state.key);
       const plan = this.#lane.plans.of(rowKeySlot(state.rowKey));
-      this.largestW = Math.max(this.largestW, w);
       if (this.#policies.isLogged) {
         if (reachableNodes(plan, false) < quorumOf(w, plan.replicas.length)) throw returnedFor('unavailable');
         continue;
@@ -734,9 +731,10 @@ export class TransactionView implements KeysView {
       state.uncommitted = state.opened = undefined;
       const exists = state.row !== undefined && !isTombstone(state.row);
       if (uncommitted === undefined && exists && !this.#policies.isPlainRead) accesses.touch(state.rowKey);
+      if (uncommitted !== undefined || (opened !== undefined && isChanged(opened)))
+        this.changed = appended(this.changed, state);
       if (uncommitted !== undefined) {
         accesses.written(state.rowKey, exists);
-        this.hasWritten = true;
         state.written = uncommitted;
       }
       if (opened === undefined) continue;
@@ -744,10 +742,14 @@ export class TransactionView implements KeysView {
       // The transaction has finished, so it can no longer be restarted.
       collection.onLost = undefined;
       if (!isChanged(opened)) continue;
-      this.hasWritten = true;
       this.bytesWritten += collection.bytesToWrite;
       state.written = { collection, context: collection.state };
     }
+  }
+
+  /** Valid after `commit`. */
+  get hasWritten(): boolean {
+    return this.changed.length > 0;
   }
 
   /** Rolls back a failed transaction. */

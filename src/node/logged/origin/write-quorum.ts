@@ -47,18 +47,20 @@ export function awaitWriteQuorum(
       finish(undefined, result.value, progress);
       return;
     }
-    const [id, w] = next;
+    const [id, wanted, required] = next;
     const owner = environment.layout.groups.get(id);
-    if (owner === undefined || w <= owner.quorum) {
+    if (owner === undefined || wanted <= owner.quorum) {
       awaitOwners(others);
       return;
     }
     const settled: UpdateDone = (error, reply) => {
       const count = error === undefined ? (reply as number) : owner.quorum;
-      if (count >= w || !environment.layout.groups.has(id)) awaitOwners(others);
-      else lackQuorum(count, w);
+      if (count >= required || !environment.layout.groups.has(id)) awaitOwners(others);
+      else lackQuorum(count, required);
     };
-    environment.control(owner, { type: 'settle', count: w, owners: [] }, settled, { timeoutMs: timeoutMs() });
+    environment.control(owner, { type: 'settle', count: wanted, owners: [] }, settled, {
+      timeoutMs: timeoutMs(),
+    });
   };
   const ids = owners?.map(([id]) => id);
   // It stays in flight, so that a node that stops or leaves waits for it.
@@ -89,7 +91,7 @@ function waitOf(
   const needed = quorumOf(w, members.length);
   if (hasUnloggedQuorumReads(policy, lane.n)) {
     // The leader must assume a member of 0.4.0, and has sent no conditions. Any group may own a key of a script.
-    const owners = isAtOwner ? [] : Array.from(layout.groups.keys(), (id): OwnerQuorum => [id, 1]);
+    const owners = isAtOwner ? [] : Array.from(layout.groups.keys(), (id): OwnerQuorum => [id, 1, 1]);
     return { needed, owners, needsDelivery: true };
   }
   if (status === 'wrote' && (isAtOwner || readsThroughLog(policy, lane.n)))

@@ -6,7 +6,7 @@ import { ByteReader, ByteWriter } from '../../../../src/base/bytes.ts';
 import { type Result, readResult, writeResult } from '../../../../src/node/logged/messages.ts';
 import type { Policy } from '../../../../src/policy/policy.ts';
 import { beginLoans, type LoanFixture } from '../../../support/loans.ts';
-import { cutBetween, deliverAll } from '../../../support/pumped-faults.ts';
+import { cutBetween, deliverAll, freeze } from '../../../support/pumped-faults.ts';
 
 const leaderlessQuorum: Policy = { r: 2, w: 2, strict: true, leaderless: true };
 const writeAll: Policy = { r: 2, w: 3, strict: true };
@@ -140,8 +140,131 @@ describe('a borrowed leaderless key with a strict R=1 W=3', () => {
   });
 });
 
+describe("a script that does not access its first key, and writes a leaderless R=1 W=3 key of the leader's group", () => {
+  it('is readable at every replica once it is acknowledged', () => {
+    const rules = [{ prefix: 'l:', policy: { r: 1, w: 3, strict: true, leaderless: true } }];
+    const { cluster, wide, wideGroup, near, at, wait } = beginLoans({ rules });
+    const key = `l:{${near}}`;
+    const script = ['EVAL', "return redis.call('INCR', KEYS[2])", '2', near, key];
+    assert.equal(wait(at(wide).send(script)), ':1|');
+    cluster.advance(50);
+    const late = wideGroup.members.find((id) => id !== wide)!;
+    cluster.hold(wide, late);
+    const answer = at(wide).send(script);
+    cluster.advance(20);
+    if (answer.pending) cluster.releaseAll();
+    assert.equal(wait(answer), ':2|');
+    assert.equal(wait(at(late).send(`GET ${key}`)), '$1|2|');
+  });
+});
+
+describe('an MSET across groups succeeds under a sloppy leaderless W=3', () => {
+  function begin() {
+    const rules = [{ prefix: 'l:', policy: { r: 1, w: 3, strict: false, leaderless: true } }];
+    const fixture = beginLoans({ rules });
+    const { wide, near, far, at, wait } = fixture;
+    const mset = (value: string) => at(wide).send(`MSET l:{${near}} ${value} l:{${far}} ${value}`);
+    assert.equal(wait(mset('a')), '+OK|');
+    return { ...fixture, mset, victim: outsiders(fixture)[0]! };
+  }
+
+  it('if a replica of the owner crashes between the commit and the delivery', (t) => {
+    const { cluster, mset, victim, wait, holdDeliveries } = begin();
+    const release = holdDeliveries(t);
+    const answer = mset('b');
+    cluster.advance(10);
+    cluster.kill(victim);
+    release();
+    assert.equal(wait(answer), '+OK|');
+  });
+
+  it('if a replica of the owner is frozen, and is not yet marked down', () => {
+    const { cluster, mset, victim, wait } = begin();
+    freeze(cluster, victim);
+    assert.equal(wait(mset('b')), '+OK|');
+  });
+});
+
+describe('a write that changes nothing because of an undelivered row is readable once it is acknowledged', () => {
+  for (const write of ['DEL', 'SREM'])
+    it(write, (t) => {
+      const { cluster, wide, near, far, at, send, wait, holdDeliveries } = beginLoans({
+        policy: leaderlessQuorum,
+      });
+      const key = `{${far}}set`;
+      const command = write === 'DEL' ? `DEL ${key}` : `SREM ${key} a`;
+      assert.equal(wait(send(wide, `INCR ${near}`, `SADD ${key} a`)), '*2|:1|:1|');
+      const release = holdDeliveries(t);
+      send(wide, `INCR ${near}`, command);
+      cluster.advance(20);
+      const second = send(wide, `INCR ${near}`, command);
+      cluster.advance(50);
+      if (second.pending) release();
+      assert.equal(wait(second), '*2|:3|:0|');
+      assert.equal(wait(at(wide).send(`SCARD ${key}`)), ':0|');
+    });
+
+  it('a transaction that changes no key at all', (t) => {
+    const { cluster, wide, near, far, at, send, wait, holdDeliveries } = beginLoans({
+      policy: leaderlessQuorum,
+    });
+    const release = holdDeliveries(t);
+    send(wide, `INCR ${near}`, `DEL ${far}`);
+    cluster.advance(20);
+    const second = send(wide, `EXISTS ${near}`, `SET ${far} x XX`);
+    cluster.advance(50);
+    if (second.pending) release();
+    assert.equal(wait(second), '*2|:1|$-1|');
+    assert.equal(wait(at(wide).send(`EXISTS ${far}`)), ':0|');
+  });
+});
+
+describe('with five replicas, and a member of only the wide group down', () => {
+  it('a transaction succeeds whose borrowed leaderless key has W=5', () => {
+    const rules = [{ prefix: 'l:', policy: { r: 1, w: 5, strict: true, leaderless: true } }];
+    const fixture = beginLoans({ nodes: 8, replicas: 5, policy: { r: 3, w: 3, strict: true }, rules });
+    const { cluster, wide, wideGroup, ownerGroup, near, far, at, send, wait } = fixture;
+    cluster.kill(wideGroup.members.find((id) => id !== wide && !ownerGroup.members.includes(id))!);
+    cluster.advance(8000, 25);
+    assert.equal(wait(at(wide).send(`INCR l:{${far}}`)), ':1|');
+    assert.equal(wait(send(wide, `INCR ${near}`, `INCR l:{${far}}`)), '*2|:1|:2|');
+    for (const id of ownerGroup.members) assert.equal(wait(at(id).send(`GET l:{${far}}`)), '$1|2|');
+  });
+});
+
+describe('a borrowed first key with R+W≤N delays the reply until its delivery', () => {
+  it('if a second, logged key has W=3', (t) => {
+    const rules = [
+      { prefix: 'e:', policy: { r: 1, w: 2, strict: true } },
+      { prefix: 'w:', policy: { r: 2, w: 3, strict: true } },
+    ];
+    const { cluster, wide, near, far, at, send, wait, holdDeliveries } = beginLoans({ rules });
+    const run = () => send(wide, `INCR e:{${far}}`, `INCR w:{${near}}`);
+    assert.equal(wait(run()), '*2|:1|:1|');
+    cluster.advance(20);
+    const release = holdDeliveries(t);
+    const answer = run();
+    cluster.advance(50);
+    if (answer.pending) release();
+    assert.equal(wait(answer), '*2|:2|:2|');
+    assert.equal(wait(at(wide).send(`GET e:{${far}}`)), '$1|2|');
+  });
+});
+
+describe('with one hung disk at the owner of a leaderless R=1 W=3 key', () => {
+  it('a transaction that only reads the key succeeds, although its batch also has a write to it', () => {
+    const rules = [{ prefix: 'l:', policy: { r: 1, w: 3, strict: true, leaderless: true } }];
+    const fixture = beginLoans({ rules });
+    const { cluster, wide, near, far, send, wait } = fixture;
+    wait(send(wide, `INCR ${near}`, `INCR l:{${far}}`));
+    cluster.machine(outsiders(fixture)[0]!).storage.automatic = false;
+    send(wide, `INCR ${near}`, `INCR l:{${far}}`);
+    assert.equal(wait(send(wide, `INCR ${near}`, `EXISTS l:{${far}}`)), '*2|:3|:1|');
+  });
+});
+
 describe('the conditions of a reply', () => {
-  const conditions = [2, [[2 ** 47 + 1, 3]]] as const;
+  const conditions = [2, [[2 ** 47 + 1, 3, 1]]] as const;
 
   it('are part of its receipt, whatever the depth of the reply', () => {
     const value = [[[[[[[[1]]]]]]]];
