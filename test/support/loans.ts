@@ -125,3 +125,9 @@ export function beginLoans(options: PumpedOptions = {}): LoanFixture {
     leaderAt,
   };
 }
+
+/** Returns the members of the owner of `far` that are not in the wide group, with its leader last. */
+export function outsiders({ ownerGroup, wideGroup, owner }: LoanFixture): string[] {
+  const outside = ownerGroup.members.filter((id) => !wideGroup.members.includes(id));
+  return outside.toSorted((a, b) => Number(a === owner) - Number(b === owner));
+}

@@ -147,7 +147,7 @@ export function isWriteStatus(status: ResultStatus): boolean {
  * have applied the borrowed rows.
  */
 export type ReplyConditions = readonly [w: number, owners: readonly OwnerQuorum[]];
-/** A delivery has no fallback nodes, so a sloppy quorum waits for `wanted` members, but does not require them. */
+/** The origin waits briefly for `wanted` members, and fails the request without `required` ones. */
 export type OwnerQuorum = readonly [group: number, wanted: number, required: number];
 
 export interface Result {

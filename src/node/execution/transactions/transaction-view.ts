@@ -270,6 +270,8 @@ export interface BatchKeys {
 }
 
 export interface KeyPolicies {
+  /** The policy of the request, whose write quorum its origin has found reachable. */
+  readonly policy: Policy;
   /** Returns the policy under which a transaction reads and writes a key. @throws CodedError if it must not */
   policyOf(key: ByteString): Policy;
   /** See `KeysView`. */
@@ -651,12 +653,11 @@ export class TransactionView implements KeysView {
    * @throws CodedError if one of them is unreachable
    */
   #checkWriteQuorums(): void {
-    let first: Policy | undefined;
+    const checked = this.#policies.policy;
     let isMixed = false;
     for (const { key } of this.touched) {
-      const policy = this.#policies.policyOf(key);
-      first ??= policy;
-      isMixed ||= policy.w !== first.w || policy.strict !== first.strict;
+      const { w, strict } = this.#policies.policyOf(key);
+      isMixed ||= w !== checked.w || strict !== checked.strict;
     }
     if (!isMixed) return;
     for (const state of this.touched) {
@@ -722,7 +723,7 @@ export class TransactionView implements KeysView {
    */
   commit(): void {
     const { capacity, accesses } = this.#lane;
-    if (this.touched.length > 1) this.#checkWriteQuorums();
+    this.#checkWriteQuorums();
     if (capacity.isLimited) this.#checkCapacity();
     if (this.deletedUnseen !== undefined)
       for (const state of this.deletedUnseen) state.isDeletedUnseen = true;

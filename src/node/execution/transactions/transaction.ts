@@ -93,6 +93,10 @@ export class Transaction implements KeyPolicies {
     for (const each of this.keys) this.policyOf(each);
   }
 
+  get policy(): Policy {
+    return this.#operation.policy;
+  }
+
   get isLogged(): boolean {
     return this.#path === 'log';
   }

@@ -5,7 +5,7 @@
 
 import { hasUnloggedQuorumReads, quorumOf } from '../../../policy/policy.ts';
 import { rowKeySlot } from '../../../rows/key.ts';
-import type { TransactionView } from '../../execution/transactions/transaction-view.ts';
+import type { KeyState, TransactionView } from '../../execution/transactions/transaction-view.ts';
 import type { OwnerQuorum, ReplyConditions } from '../messages.ts';
 import { REPLY_CONDITIONS_VERSION } from '../messages.ts';
 import type { Draft } from './draft.ts';
@@ -21,34 +21,46 @@ export function setStatus(draft: Draft, job: Job, view: TransactionView): void {
   // The policy in a key's state may be that of an earlier job of the batch.
   for (const { key } of view.changed)
     if (transaction.usedPolicyOf(key).w > Math.max(policy.w, (n >> 1) + 1)) job.status = 'wrote-larger-w';
-  let hasConditions = hasUnloggedQuorumReads(policy, n);
-  for (const { key } of view.touched)
-    hasConditions ||= hasUnloggedQuorumReads(transaction.usedPolicyOf(key), n);
-  if (!hasConditions || links.lowestVersion < REPLY_CONDITIONS_VERSION) return;
+  if (links.lowestVersion < REPLY_CONDITIONS_VERSION) return;
+  let hasConditions = view.hasWritten && hasUnloggedQuorumReads(policy, n);
+  for (const state of view.touched)
+    hasConditions ||=
+      hasUnloggedQuorumReads(transaction.usedPolicyOf(state.key), n) && isPending(draft, state);
+  if (!hasConditions) return;
   job.status = 'wrote-with-conditions';
   job.conditions = conditionsOf(draft, job, view);
 }
 
+/** Returns true if this job or an earlier one has written a key, and a majority of its replicas may still lack the row. */
+function isPending({ overlay }: Draft, { rowKey, written }: KeyState): boolean {
+  return written !== undefined || overlay.get(rowKey) !== undefined;
+}
+
 /**
- * The owner of an unchanged key is named too, with a W of 1. A DEL may have found the key absent only because of a tombstone
- * that is not yet delivered, and a quorum read after the reply would then find the key.
+ * A key that the job has not changed counts too, if its row is pending. A DEL may have found the key absent only because of a
+ * tombstone that is not yet delivered, and a quorum read after the reply would then find the key. The W of such a key is not
+ * required, because the job may just have read it.
  */
-function conditionsOf({ environment, replica }: Draft, job: Job, view: TransactionView): ReplyConditions {
+function conditionsOf(draft: Draft, job: Job, view: TransactionView): ReplyConditions {
+  const { environment, replica } = draft;
   const transaction = job.transaction!;
   const { lane } = transaction;
   const changed = new Set(view.changed);
   const owners: Map<number, OwnerQuorum> = new Map();
-  let ownW = view.hasWritten ? job.operation.policy.w : 1;
+  let ownW = 1;
   for (const state of view.touched) {
+    if (!isPending(draft, state)) continue;
     const policy = transaction.usedPolicyOf(state.key);
     const owner = environment.layout.ownerOf(lane.plans.of(rowKeySlot(state.rowKey))) ?? replica.group;
-    const w = changed.has(state) ? quorumOf(policy.w, owner.members.length) : 1;
-    if (owner === replica.group || !hasUnloggedQuorumReads(policy, lane.n)) {
-      ownW = Math.max(ownW, w);
-      continue;
+    const w = quorumOf(policy.w, owner.members.length);
+    const isChanged = changed.has(state);
+    const isUnlogged = hasUnloggedQuorumReads(policy, lane.n);
+    if (isChanged && (owner === replica.group || !isUnlogged)) ownW = Math.max(ownW, w);
+    else if (isUnlogged) {
+      const [, wanted = 1, required = 1] = owners.get(owner.id) ?? [];
+      const least = isChanged && policy.strict ? w : 1;
+      owners.set(owner.id, [owner.id, Math.max(wanted, w), Math.max(required, least)]);
     }
-    const [, wanted = 0, required = 0] = owners.get(owner.id) ?? [];
-    owners.set(owner.id, [owner.id, Math.max(wanted, w), Math.max(required, policy.strict ? w : 1)]);
   }
   return [ownW, [...owners.values()]];
 }

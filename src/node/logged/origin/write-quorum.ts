@@ -1,10 +1,12 @@
 /** Delays the reply to a committed write until W members have applied it, and until its rows have reached their owners. */
 
+import type { CodedError } from '../../../base/errors.ts';
 import { hasUnloggedQuorumReads, quorumOf, readsThroughLog } from '../../../policy/policy.ts';
 import type { UpdateDone } from '../../api/api.ts';
 import { deadlineError, quorumError } from '../../runtime/request-errors.ts';
-import type { Environment } from '../environment.ts';
-import { liveCountOf } from '../environment.ts';
+import type { ControlOptions, Environment } from '../environment.ts';
+import { liveCountOf, roundTripMsOf } from '../environment.ts';
+import type { Group } from '../layout.ts';
 import type { OwnerQuorum, Result } from '../messages.ts';
 import type { LogProgress } from './log-progress.ts';
 import type { LogRequest } from './request.ts';
@@ -12,11 +14,15 @@ import type { LogRequest } from './request.ts';
 interface Wait {
   /** So many members of the group that ran the write must have applied it. */
   readonly needed: number;
-  /** The groups whose deliveries are awaited. Undefined stands for all that can commit. */
+  /** The groups whose deliveries are required. Undefined stands for those of all groups that can commit, which are optional. */
   readonly owners: readonly OwnerQuorum[] | undefined;
-  /** False if the reply is sent even after a timeout of the deliveries. */
-  readonly needsDelivery: boolean;
 }
+
+/** A question to a leader. Its callback gets an error if the write must not be acknowledged. */
+type Check = (done: (error: CodedError | undefined) => void) => void;
+
+/** A question to a leader, and its wait for a follower. */
+const roundTripsOfCheck = 2;
 
 /**
  * Replaces `request.done` if the reply must wait. W may exceed a majority, and reads that take no log must find the rows at
@@ -32,44 +38,69 @@ export function awaitWriteQuorum(
 ): void {
   const wait = waitOf(environment, request, result, progress, isAtOwner);
   if (wait === undefined) return;
-  const { needed, owners, needsDelivery } = wait;
+  const { needed, owners } = wait;
+  const { context, layout } = environment;
   const { lane, deadline, done } = request;
-  const timeoutMs = (): number => Math.max(0, deadline - lane.now());
-  const finish: UpdateDone = (...outcome) => {
-    lane.inFlight.sharedCount--;
-    done(...outcome);
+  const group = request.group!;
+  const required = (): ControlOptions => ({ timeoutMs: Math.max(0, deadline - lane.now()) });
+  /** One stalled member must not delay a reply for long that does not require it. */
+  const optional = (asked: Group): ControlOptions => {
+    const limitMs = context.limits.silenceMaxMs + roundTripsOfCheck * roundTripMsOf(context, asked);
+    return { timeoutMs: Math.max(0, Math.min(limitMs, deadline - lane.now())) };
   };
-  const lackQuorum = (count: number, w: number): void =>
-    finish(quorumError(lane, 'write', count, w, 'unknown'), null, undefined);
+  const lackOf = (count: number, w: number): CodedError | undefined =>
+    count < w ? quorumError(lane, 'write', count, w, 'unknown') : undefined;
   /** A delivery needs only a majority of its owner, so an owner with a larger W is then asked for that. */
-  const awaitOwners = ([next, ...others]: readonly OwnerQuorum[]): void => {
-    if (next === undefined) {
-      finish(undefined, result.value, progress);
+  const ownerChecks = ([id, wanted, least]: OwnerQuorum): Check[] => {
+    const owner = layout.groups.get(id);
+    if (owner === undefined) return [];
+    return [...new Set([least, wanted])]
+      .filter((count) => count > owner.quorum)
+      .map((count) => (next) => {
+        const isRequired = count === least;
+        const onReply: UpdateDone = (error, reply) => {
+          const holders = error === undefined ? (reply as number) : owner.quorum;
+          next(isRequired && layout.groups.has(id) ? lackOf(holders, count) : undefined);
+        };
+        const options = isRequired ? required() : optional(owner);
+        environment.control(owner, { type: 'settle', count, owners: [] }, onReply, options);
+      });
+  };
+  const members: Check = (next) =>
+    progress.waitFor(needed, [], required(), () => next(lackOf(progress.acknowledgements, needed)));
+  const deliveries: Check = (next) => {
+    if (owners === undefined) {
+      progress.waitFor(1, undefined, optional(group), () => next(undefined));
       return;
     }
-    const [id, wanted, required] = next;
-    const owner = environment.layout.groups.get(id);
-    if (owner === undefined || wanted <= owner.quorum) {
-      awaitOwners(others);
-      return;
-    }
-    const settled: UpdateDone = (error, reply) => {
-      const count = error === undefined ? (reply as number) : owner.quorum;
-      if (count >= required || !environment.layout.groups.has(id)) awaitOwners(others);
-      else lackQuorum(count, required);
-    };
-    environment.control(owner, { type: 'settle', count: wanted, owners: [] }, settled, {
-      timeoutMs: timeoutMs(),
+    const ids = owners.map(([id]) => id);
+    progress.waitFor(1, ids, required(), (isDelivered) => {
+      if (isDelivered) checkAll(owners.flatMap(ownerChecks), next);
+      else next(deadlineError(lane, 'write', 'unknown'));
     });
   };
-  const ids = owners?.map(([id]) => id);
+  const checks = needed > progress.acknowledgements ? [members] : [];
+  // A leader answers either question only once a majority has applied the entry. So without owners, one is enough.
+  if (checks.length === 0 || owners?.length !== 0) checks.push(deliveries);
   // It stays in flight, so that a node that stops or leaves waits for it.
   lane.inFlight.sharedCount++;
   request.done = () =>
-    progress.waitFor(needed, ids, { timeoutMs: timeoutMs() }, (isDelivered) => {
-      if (progress.acknowledgements < needed) lackQuorum(progress.acknowledgements, needed);
-      else if (isDelivered || !needsDelivery) awaitOwners(owners ?? []);
-      else finish(deadlineError(lane, 'write', 'unknown'), null, undefined);
+    checkAll(checks, (error) => {
+      lane.inFlight.sharedCount--;
+      if (error === undefined) done(undefined, result.value, progress);
+      else done(error, null, undefined);
+    });
+}
+
+/** Runs checks concurrently, so that a slow one takes no time from the others. Reports the first error. */
+function checkAll(checks: readonly Check[], done: (error: CodedError | undefined) => void): void {
+  let pending = checks.length;
+  if (pending === 0) done(undefined);
+  for (const check of checks)
+    check((error) => {
+      if (pending === 0) return;
+      pending = error === undefined ? pending - 1 : 0;
+      if (pending === 0) done(error);
     });
 }
 
@@ -84,7 +115,7 @@ function waitOf(
   const { members, quorum } = group!;
   if (status === 'wrote-with-conditions') {
     const [w, owners] = conditions!;
-    return { needed: quorumOf(w, members.length), owners, needsDelivery: true };
+    return { needed: quorumOf(w, members.length), owners };
   }
   const w =
     status === 'wrote-larger-w' ? Math.max(policy.w + 1, quorum + 1, liveCountOf(lane, group!)) : policy.w;
@@ -92,10 +123,10 @@ function waitOf(
   if (hasUnloggedQuorumReads(policy, lane.n)) {
     // The leader must assume a member of 0.4.0, and has sent no conditions. Any group may own a key of a script.
     const owners = isAtOwner ? [] : Array.from(layout.groups.keys(), (id): OwnerQuorum => [id, 1, 1]);
-    return { needed, owners, needsDelivery: true };
+    return { needed, owners };
   }
-  if (status === 'wrote' && (isAtOwner || readsThroughLog(policy, lane.n)))
-    return needed <= progress.acknowledgements ? undefined : { needed, owners: [], needsDelivery: false };
+  if (isAtOwner || readsThroughLog(policy, lane.n))
+    return needed <= progress.acknowledgements ? undefined : { needed, owners: [] };
   // With R+W≤N, a read may miss an acknowledged write anyway, so a late delivery is no error.
-  return { needed, owners: undefined, needsDelivery: false };
+  return { needed, owners: undefined };
 }

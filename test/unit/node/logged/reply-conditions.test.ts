@@ -5,7 +5,7 @@ import { describe, it, type TestContext } from 'node:test';
 import { ByteReader, ByteWriter } from '../../../../src/base/bytes.ts';
 import { type Result, readResult, writeResult } from '../../../../src/node/logged/messages.ts';
 import type { Policy } from '../../../../src/policy/policy.ts';
-import { beginLoans, type LoanFixture } from '../../../support/loans.ts';
+import { beginLoans, type LoanFixture, outsiders } from '../../../support/loans.ts';
 import { cutBetween, deliverAll, freeze } from '../../../support/pumped-faults.ts';
 
 const leaderlessQuorum: Policy = { r: 2, w: 2, strict: true, leaderless: true };
@@ -14,12 +14,6 @@ const rules = [
   { prefix: 'l:', policy: leaderlessQuorum },
   { prefix: 'w:', policy: writeAll },
 ];
-
-/** Returns the members of the owner of `far` that are not in the wide group, with its leader last. */
-function outsiders({ ownerGroup, wideGroup, owner }: LoanFixture): string[] {
-  const outside = ownerGroup.members.filter((id) => !wideGroup.members.includes(id));
-  return outside.toSorted((a, b) => Number(a === owner) - Number(b === owner));
-}
 
 describe("a script's acknowledged write to an undeclared leaderless key, whose owner the wide leader cannot reach", () => {
   /** The script commits after the wide leader has lost its links to the owner's majority. */
