@@ -31,8 +31,13 @@ const AT = 2;
 /** The value length plus one, or 0 for a deletion. */
 const LENGTH = 3;
 const KEY_LENGTH = 4;
-/** The row's effect on the row count (-1, 0 or 1) plus two, or 0 if that is not known yet. */
+/**
+ * The low two bits are the row's effect on the row count (-1, 0 or 1) plus two. The next two are the count of its key before this
+ * memtable (0 or 1) plus one, which stays valid when the row is replaced. Each pair is 0 while its value is not known.
+ */
 const COUNTED = 5;
+const DELTA_MASK = 3;
+const EARLIER_SHIFT = 2;
 /** For a reference (`wal-format.ts`), the value's offset in the WAL file. Otherwise 0. */
 const REFERENCE = 6;
 
@@ -211,7 +216,13 @@ export class Memtable {
   }
 
   isCounted(row: number): boolean {
-    return this.#rows.get(row, COUNTED) !== 0;
+    return (this.#rows.get(row, COUNTED) & DELTA_MASK) !== 0;
+  }
+
+  /** Returns the count of a row's key before this memtable, if the key has been counted. */
+  earlierCountOf(row: number): number | undefined {
+    const earlier = this.#rows.get(row, COUNTED) >> EARLIER_SHIFT;
+    return earlier === 0 ? undefined : earlier - 1;
   }
 
   /**
@@ -237,9 +248,9 @@ export class Memtable {
       this.#count(prefixOf(key), 1, 0);
     } else {
       const counted = rows.get(row, COUNTED);
-      if (counted !== 0) {
-        this.#count(prefixOf(key), 1, 2 - counted);
-        rows.set(row, COUNTED, 0);
+      if ((counted & DELTA_MASK) !== 0) {
+        this.#count(prefixOf(key), 1, 2 - (counted & DELTA_MASK));
+        rows.set(row, COUNTED, counted & ~DELTA_MASK);
       }
     }
     if (this.#lastBuffer !== buffer) {
@@ -253,10 +264,10 @@ export class Memtable {
     return isNew;
   }
 
-  /** Records the row's effect on the row count. */
-  setCountDelta(row: number, counted: number): void {
-    this.#rows.set(row, COUNTED, counted + 2);
-    this.#count(this.prefixOf(row), -1, counted);
+  /** Records the count of a row, and that of its key before this memtable. Each is 0 or 1. */
+  setCounts(row: number, count: number, earlier: number): void {
+    this.#rows.set(row, COUNTED, ((earlier + 1) << EARLIER_SHIFT) | (count - earlier + 2));
+    this.#count(this.prefixOf(row), -1, count - earlier);
   }
 
   uncountedOf(prefix: number): number {

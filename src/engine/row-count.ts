@@ -3,6 +3,7 @@
  * writes are idle or at their flush, and is estimated until then.
  */
 
+import type { ByteString } from '../base/bytes.ts';
 import type { RowCount } from '../ports/storage.ts';
 import type { IsCounted } from './flush.ts';
 import { type Job, READ_COST } from './job.ts';
@@ -44,12 +45,15 @@ export function countRows(
   const readsMax = sampleReads / memtables.length;
   for (const [i, memtable] of memtables.entries()) {
     let left = Math.min(uncountedByMemtable[i]!, Math.ceil(sampleRows / memtables.length));
+    const older = memtables.slice(i + 1);
     const reads = tree.fileReads;
     for (let row = 0; row < memtable.size && left > 0 && tree.fileReads - reads < readsMax; row++) {
       if (memtable.isCounted(row) || !isIn(ranges, memtable.prefixOf(row))) continue;
       left--;
       sampled++;
-      added += countDeltaOf(row, memtables.slice(i), tree, isCounted);
+      const key = memtable.keyOf(row);
+      const earlier = memtable.earlierCountOf(row) ?? lookUpCount(key, older, tree, isCounted);
+      added += countOf(memtable, row, key, isCounted) - earlier;
     }
   }
   // The mean effect of the sampled rows stands for all. So a load of new keys is counted exactly.
@@ -61,38 +65,38 @@ function isIn(ranges: readonly number[], prefix: number): boolean {
   return false;
 }
 
-/**
- * Returns the effect of a row of the first memtable on the count: 1, 0 or -1. The other memtables are older.
- */
-function countDeltaOf(
-  row: number,
-  [newest, ...older]: readonly Memtable[],
+/** Returns 1 if a row of a memtable counts, and otherwise 0. */
+function countOf(memtable: Memtable, row: number, key: ByteString, isCounted: IsCounted): number {
+  const value = memtable.valueOf(row);
+  return value !== undefined && isCounted(key, value) ? 1 : 0;
+}
+
+/** Looks up the count of a key in older memtables, newest first, and in the tree. */
+function lookUpCount(
+  key: ByteString,
+  older: readonly Memtable[],
   tree: LsmTree,
   isCounted: IsCounted,
 ): number {
-  const key = newest!.keyOf(row);
-  const countIn = (table: Memtable, at: number): number => {
-    const value = table.valueOf(at);
-    return value !== undefined && isCounted(key, value) ? 1 : 0;
-  };
-  const count = countIn(newest!, row);
-  for (const table of older) {
-    const before = table.find(key);
-    if (before !== undefined) return count - countIn(table, before);
+  for (const memtable of older) {
+    const row = memtable.find(key);
+    if (row !== undefined) return countOf(memtable, row, key, isCounted);
   }
-  return count - (tree.find(key)?.counted ?? 0);
+  return tree.find(key)?.counted ?? 0;
 }
 
 /** Determines the effect of every memtable row on the counts. @param memtables newest first */
 export function* countMemtableRows(memtables: readonly Memtable[], tree: LsmTree, isCounted: IsCounted): Job {
   for (const [i, memtable] of memtables.entries()) {
     if (memtable.uncounted === 0) continue;
-    const tables = memtables.slice(i);
+    const older = memtables.slice(i + 1);
     let cost = 0;
     for (let row = 0; row < memtable.size; row++) {
       if (memtable.isCounted(row)) continue;
       const reads = tree.fileReads;
-      memtable.setCountDelta(row, countDeltaOf(row, tables, tree, isCounted));
+      const key = memtable.keyOf(row);
+      const earlier = memtable.earlierCountOf(row) ?? lookUpCount(key, older, tree, isCounted);
+      memtable.setCounts(row, countOf(memtable, row, key, isCounted), earlier);
       cost += 4 + (tree.fileReads - reads) * READ_COST;
       if (cost < 50) continue;
       yield cost;
