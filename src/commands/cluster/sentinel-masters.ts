@@ -67,7 +67,8 @@ export class SentinelMasters {
 
   /** Returns the master to name to the application of a connection. */
   masterFor(session: Session, usesReplicas = false): MasterAnswer {
-    const view = this.#freshView();
+    this.#advertised = undefined;
+    const view = this.members.view();
     const application = this.#applicationNamed(sentinelApplicationOf(session));
     if (usesReplicas) application.traits = { ...application.traits, usesReplicas };
     // Without an assignment, this node names itself: it still serves the keys whose policy needs no other node.
@@ -91,15 +92,13 @@ export class SentinelMasters {
   }
 
   tick(): void {
-    const view = this.#freshView();
+    this.#advertised = undefined;
+    this.members.observe();
     if (this.#node.monotonic() >= this.#sweepAt) this.#sweep();
+    if (this.#applications.size === 0) return;
+    const view = this.members.view();
     for (const application of this.#applications.values())
       this.#name(application, this.#resolve(application, view));
-  }
-
-  #freshView(): SentinelView {
-    this.#advertised = undefined;
-    return this.members.view();
   }
 
   get #assignments(): ReadonlyMap<string, Assignment> {

@@ -77,6 +77,8 @@ export class SentinelMembers {
   #serving: Advertisement | undefined = undefined;
   #drained: Advertisement | undefined = undefined;
   readonly #outages: Map<NodeId, Outage> = new Map();
+  /** `pubsub.viewChanges` when `#outages` was last updated. */
+  #viewChanges = -1;
   #observedAt: number = Number.NEGATIVE_INFINITY;
   /** Until then, after a start or a pause, links to live peers may be down and their advertisements missing. */
   #staleUntil = 0;
@@ -102,13 +104,20 @@ export class SentinelMembers {
     return this.#drained.isConfirmed && this.view().stateOf(machineOf(this.#node.id)) !== 'retiring';
   }
 
-  /** Must be called at least every `SENTINEL_TICK_MS`, since it also measures how long members have been down. */
+  /** Measures how long members have been down. It or `view` must be called at least every `SENTINEL_TICK_MS`. */
+  observe(): void {
+    const areAllLive = this.#outages.size === 0 && this.#viewChanges === this.#node.pubsub.viewChanges;
+    if (areAllLive) this.#notePause(this.#node.monotonic());
+    else this.view();
+  }
+
   view(): SentinelView {
     const { id: self, topology } = this.#node;
     const site = topology.siteOf(self);
     const members = this.#node.members().filter((each) => each.respPort > 0 && each.site === site);
     const now = this.#node.monotonic();
-    this.#observe(members, now);
+    this.#notePause(now);
+    this.#noteOutages(members, now);
     const isStale = now < this.#staleUntil;
     const serving = this.#advertisers(servingTopic, this.#serving);
     const drained = this.#advertisers(drainedTopic, this.#drained);
@@ -149,9 +158,13 @@ export class SentinelMembers {
     };
   }
 
-  #observe(members: readonly MemberView[], now: number): void {
+  #notePause(now: number): void {
     if (now - this.#observedAt > pauseMsMin) this.#staleUntil = now + silentMs;
     this.#observedAt = now;
+  }
+
+  #noteOutages(members: readonly MemberView[], now: number): void {
+    this.#viewChanges = this.#node.pubsub.viewChanges;
     const down = members.filter(({ live }) => !live);
     for (const [id, { advertisement }] of this.#outages) {
       if (down.some((each) => each.id === id)) continue;
