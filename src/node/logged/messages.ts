@@ -115,8 +115,9 @@ export interface RequestBatch extends Answered {
  * - `extended`: the request has so many more milliseconds.
  * - `position`: the value is the commit index for `readsUpTo`.
  * - `wrote-larger-w`: like `wrote`, but a key's W exceeds the request's and a majority. The origin waits for all live members.
+ *   It is sent only while a member may run 0.4.0.
  * - `parked`: the request has found nothing, and waits. The value is `WaitTerms.since`. It is never logged.
- * - `wrote-with-conditions`: like `wrote`, but a key has quorum reads that bypass the log, and the result has `ReplyConditions`.
+ * - `wrote-with-conditions`: like `wrote`, but a key has such a W, or quorum reads that bypass the log. The result has `ReplyConditions`.
  *   Needs `REPLY_CONDITIONS_VERSION`.
  */
 const statuses = [

@@ -300,7 +300,7 @@ export class TransactionView implements KeysView {
   #nameReader: NameReader | undefined = undefined;
   #exemptKeys: readonly ByteString[] | undefined = undefined;
   /** Keys that the transaction deleted and found absent. */
-  deletedUnseen: KeyState[] | undefined = undefined;
+  deletedUnseen: Set<KeyState> | undefined = undefined;
   /** Keys that the transaction read or wrote. */
   touched: KeyState[] = [];
   /** Bytes of keys and values written, including those overwritten within the transaction. */
@@ -607,8 +607,8 @@ export class TransactionView implements KeysView {
    */
   #deleteAbsent(key: ByteString, state: KeyState): void {
     const { row } = state;
-    this.deletedUnseen ??= [];
-    this.deletedUnseen.push(state);
+    this.deletedUnseen ??= new Set();
+    this.deletedUnseen.add(state);
     if (row === undefined || this.#writtenOf(state) !== undefined || this.clearExpiredCollection(key)) return;
     if (isEvictionTombstone(row) || !(isTombstone(row) || isRowLive(row, this.wall)))
       this.put(key, { ...BODY_TOMBSTONE, expireAt: rowExpireAt(row) }, false);

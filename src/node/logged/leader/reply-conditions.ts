@@ -22,18 +22,26 @@ export function setStatus(draft: Draft, job: Job, view: TransactionView): void {
   for (const { key } of view.changed)
     if (transaction.usedPolicyOf(key).w > Math.max(policy.w, (n >> 1) + 1)) job.status = 'wrote-larger-w';
   if (links.lowestVersion < REPLY_CONDITIONS_VERSION) return;
-  let hasConditions = view.hasWritten && hasUnloggedQuorumReads(policy, n);
+  let hasConditions =
+    job.status === 'wrote-larger-w' || (view.hasWritten && hasUnloggedQuorumReads(policy, n));
   for (const state of view.touched)
     hasConditions ||=
-      hasUnloggedQuorumReads(transaction.usedPolicyOf(state.key), n) && isPending(draft, state);
+      hasUnloggedQuorumReads(transaction.usedPolicyOf(state.key), n) && isPending(draft, view, state);
   if (!hasConditions) return;
   job.status = 'wrote-with-conditions';
   job.conditions = conditionsOf(draft, job, view);
 }
 
-/** Returns true if this job or an earlier one has written a key, and a majority of its replicas may still lack the row. */
-function isPending({ overlay }: Draft, { rowKey, written }: KeyState): boolean {
-  return written !== undefined || overlay.get(rowKey) !== undefined;
+/**
+ * Returns true if some of a key's replicas may lack a row on which the job's reply depends. A row leaves the overlay once a
+ * majority has it, so a DEL that finds nothing counts too: a larger W may still lack the tombstone.
+ */
+function isPending({ overlay }: Draft, { deletedUnseen }: TransactionView, state: KeyState): boolean {
+  return (
+    state.written !== undefined ||
+    overlay.get(state.rowKey) !== undefined ||
+    deletedUnseen?.has(state) === true
+  );
 }
 
 /**
@@ -49,7 +57,7 @@ function conditionsOf(draft: Draft, job: Job, view: TransactionView): ReplyCondi
   const owners: Map<number, OwnerQuorum> = new Map();
   let ownW = 1;
   for (const state of view.touched) {
-    if (!isPending(draft, state)) continue;
+    if (!isPending(draft, view, state)) continue;
     const policy = transaction.usedPolicyOf(state.key);
     const owner = environment.layout.ownerOf(lane.plans.of(rowKeySlot(state.rowKey))) ?? replica.group;
     const w = quorumOf(policy.w, owner.members.length);

@@ -1,7 +1,7 @@
 /** Delays the reply to a committed write until W members have applied it, and until its rows have reached their owners. */
 
 import type { CodedError } from '../../../base/errors.ts';
-import { hasUnloggedQuorumReads, quorumOf, readsThroughLog } from '../../../policy/policy.ts';
+import { hasUnloggedQuorumReads, quorumOf } from '../../../policy/policy.ts';
 import type { UpdateDone } from '../../api/api.ts';
 import { deadlineError, quorumError } from '../../runtime/request-errors.ts';
 import type { ControlOptions, Environment } from '../environment.ts';
@@ -14,8 +14,10 @@ import type { LogRequest } from './request.ts';
 interface Wait {
   /** So many members of the group that ran the write must have applied it. */
   readonly needed: number;
-  /** The groups whose deliveries are required. Undefined stands for those of all groups that can commit, which are optional. */
+  /** The groups whose deliveries are required. Undefined if the entry need not even be applied. */
   readonly owners: readonly OwnerQuorum[] | undefined;
+  /** The deliveries to all groups that can commit are awaited too, but not required. */
+  readonly awaitsAllOwners: boolean;
 }
 
 /** A question to a leader. Its callback gets an error if the write must not be acknowledged. */
@@ -38,8 +40,8 @@ export function awaitWriteQuorum(
 ): void {
   const wait = waitOf(environment, request, result, progress, isAtOwner);
   if (wait === undefined) return;
-  const { needed, owners } = wait;
-  const { context, layout } = environment;
+  const { needed, owners, awaitsAllOwners } = wait;
+  const { context } = environment;
   const { lane, deadline, done } = request;
   const group = request.group!;
   const required = (): ControlOptions => ({ timeoutMs: Math.max(0, deadline - lane.now()) });
@@ -52,7 +54,7 @@ export function awaitWriteQuorum(
     count < w ? quorumError(lane, 'write', count, w, 'unknown') : undefined;
   /** A delivery needs only a majority of its owner, so an owner with a larger W is then asked for that. */
   const ownerChecks = ([id, wanted, least]: OwnerQuorum): Check[] => {
-    const owner = layout.groups.get(id);
+    const owner = environment.layout.groups.get(id);
     if (owner === undefined) return [];
     return [...new Set([least, wanted])]
       .filter((count) => count > owner.quorum)
@@ -60,28 +62,28 @@ export function awaitWriteQuorum(
         const isRequired = count === least;
         const onReply: UpdateDone = (error, reply) => {
           const holders = error === undefined ? (reply as number) : owner.quorum;
-          next(isRequired && layout.groups.has(id) ? lackOf(holders, count) : undefined);
+          next(isRequired && environment.layout.groups.has(id) ? lackOf(holders, count) : undefined);
         };
         const options = isRequired ? required() : optional(owner);
         environment.control(owner, { type: 'settle', count, owners: [] }, onReply, options);
       });
   };
-  const members: Check = (next) =>
-    progress.waitFor(needed, [], required(), () => next(lackOf(progress.acknowledgements, needed)));
-  const deliveries: Check = (next) => {
-    if (owners === undefined) {
-      progress.waitFor(1, undefined, optional(group), () => next(undefined));
-      return;
-    }
-    const ids = owners.map(([id]) => id);
-    progress.waitFor(1, ids, required(), (isDelivered) => {
-      if (isDelivered) checkAll(owners.flatMap(ownerChecks), next);
-      else next(deadlineError(lane, 'write', 'unknown'));
-    });
-  };
-  const checks = needed > progress.acknowledgements ? [members] : [];
+  const checks: Check[] = [];
+  if (needed > progress.acknowledgements)
+    checks.push((next) =>
+      progress.waitFor(needed, [], required(), () => next(lackOf(progress.acknowledgements, needed))),
+    );
   // A leader answers either question only once a majority has applied the entry. So without owners, one is enough.
-  if (checks.length === 0 || owners?.length !== 0) checks.push(deliveries);
+  if (owners !== undefined && (owners.length > 0 || checks.length === 0))
+    checks.push((next) => {
+      const ids = owners.map(([id]) => id);
+      progress.waitFor(1, ids, required(), (isDelivered) => {
+        if (isDelivered) checkAll(owners.flatMap(ownerChecks), next);
+        else next(deadlineError(lane, 'write', 'unknown'));
+      });
+    });
+  if (awaitsAllOwners)
+    checks.push((next) => progress.waitFor(1, undefined, optional(group), () => next(undefined)));
   // It stays in flight, so that a node that stops or leaves waits for it.
   lane.inFlight.sharedCount++;
   request.done = () =>
@@ -113,9 +115,11 @@ function waitOf(
   isAtOwner: boolean,
 ): Wait | undefined {
   const { members, quorum } = group!;
+  // With R+W≤N, a read may miss an acknowledged write anyway, so a late delivery is no error.
+  const awaitsAllOwners = !isAtOwner && policy.r + policy.w <= lane.n;
   if (status === 'wrote-with-conditions') {
     const [w, owners] = conditions!;
-    return { needed: quorumOf(w, members.length), owners };
+    return { needed: quorumOf(w, members.length), owners, awaitsAllOwners };
   }
   const w =
     status === 'wrote-larger-w' ? Math.max(policy.w + 1, quorum + 1, liveCountOf(lane, group!)) : policy.w;
@@ -123,10 +127,8 @@ function waitOf(
   if (hasUnloggedQuorumReads(policy, lane.n)) {
     // The leader must assume a member of 0.4.0, and has sent no conditions. Any group may own a key of a script.
     const owners = isAtOwner ? [] : Array.from(layout.groups.keys(), (id): OwnerQuorum => [id, 1, 1]);
-    return { needed, owners };
+    return { needed, owners, awaitsAllOwners };
   }
-  if (isAtOwner || readsThroughLog(policy, lane.n))
-    return needed <= progress.acknowledgements ? undefined : { needed, owners: [] };
-  // With R+W≤N, a read may miss an acknowledged write anyway, so a late delivery is no error.
-  return { needed, owners: undefined };
+  if (needed <= progress.acknowledgements && !awaitsAllOwners) return undefined;
+  return { needed, owners: undefined, awaitsAllOwners };
 }

@@ -142,3 +142,80 @@ describe("with another key's delivery queued for an owner whose disks hang", () 
     assert.equal(read(), ':1|');
   });
 });
+
+describe('with five replicas, a transaction waits for the exact W of its second key', () => {
+  function begin(w: number) {
+    const rules = [{ prefix: 'w:', policy: { r: 3, w, strict: true } }];
+    const fixture = beginLoans({ nodes: 8, replicas: 5, policy: { r: 3, w: 3, strict: true }, rules });
+    const { wide, wideGroup, near, send, wait } = fixture;
+    const run = () => send(wide, `INCR ${near}`, `INCR w:{${near}}`);
+    assert.equal(wait(run()), '*2|:1|:1|');
+    return { ...fixture, run, victim: wideGroup.members.find((id) => id !== wide)! };
+  }
+
+  it('W=4 succeeds with one hung disk', () => {
+    const { cluster, run, victim, wait } = begin(4);
+    cluster.machine(victim).storage.automatic = false;
+    assert.equal(wait(run()), '*2|:2|:2|');
+  });
+
+  it('W=5 is not acknowledged if a member crashes before it has the entry', () => {
+    const { cluster, wide, wideGroup, run, victim, wait } = begin(5);
+    // The entry commits after the origin has marked the victim down.
+    const followers = wideGroup.members.filter((id) => id !== wide);
+    for (const id of followers) cluster.hold(wide, id);
+    const answer = run();
+    cluster.advance(10);
+    cluster.kill(victim);
+    cluster.advance(100);
+    cluster.releaseAll();
+    assert.match(wait(answer), /^-UNKNOWN.*4 of 5/);
+  });
+});
+
+describe('an acknowledged DEL that finds a tombstone which only a majority has, under a strict R=1 W=3', () => {
+  it("is visible at every replica of the wide group's own first key", () => {
+    const { cluster, wide, wideGroup, near, at, send, wait } = beginLoans({
+      rules: [{ prefix: 'l:', policy: strictWriteAll }],
+    });
+    const key = `l:{${near}}`;
+    assert.equal(wait(send(wide, `SET ${key} a`, `INCR ${near}`)), '*2|+OK|:1|');
+    cluster.advance(50);
+    const late = wideGroup.members.find((id) => id !== wide)!;
+    cluster.hold(wide, late);
+    send(wide, `DEL ${key}`, `INCR ${near}`);
+    cluster.advance(50);
+    const second = send(wide, `DEL ${key}`, `INCR ${near}`);
+    cluster.advance(50);
+    if (second.pending) cluster.releaseAll();
+    assert.equal(wait(second), '*2|:0|:3|');
+    assert.equal(wait(at(late).send(`GET ${key}`)), '$-1|');
+  });
+});
+
+describe('a write to a borrowed strict W=3 key, whose owner is replaced while the origin waits', () => {
+  it('is acknowledged', (t) => {
+    const fixture = beginLoans({ rules: [{ prefix: 'l:', policy: strictWriteAll }] });
+    const { cluster, wide, wideGroup, owner, ownerGroup, near, far, at, send, wait } = fixture;
+    const key = `l:{${far}}`;
+    const run = () => send(wide, `INCR ${near}`, `INCR ${key}`);
+    assert.equal(wait(run()), '*2|:1|:1|');
+    const leaver = ownerGroup.members.find((id) => id !== owner && !wideGroup.members.includes(id))!;
+    // The question to the owner is late, and is sent only after the change.
+    const { groups } = cluster.node(wide);
+    const control = groups.control.bind(groups);
+    const held: (() => void)[] = [];
+    t.mock.method(groups, 'control', ((group, request, done, options) => {
+      const ask = () => control(group, request, done, options);
+      if (request.type === 'settle' && request.count === 3 && group.id === ownerGroup.id) held.push(ask);
+      else ask();
+    }) as typeof control);
+    const answer = run();
+    advanceUntil(cluster, () => held.length > 0);
+    cluster.node(wide).changeTopology({ kind: 'leave', id: leaver }, assert.ifError);
+    advanceUntil(cluster, () => !groups.layout.groups.has(ownerGroup.id), 60_000);
+    for (const ask of held) ask();
+    assert.equal(wait(answer), '*2|:2|:2|');
+    assert.equal(wait(at(owner).send(`GET ${key}`)), '$1|2|');
+  });
+});
