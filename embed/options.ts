@@ -105,7 +105,7 @@ export interface NodeOptions<T> {
   readonly replicas?: number;
   /** The number of ring partitions: a power of two, fixed when the cluster is created. Default 1024. */
   readonly partitions?: number;
-  /** The policy of keys that match no rule in `policies`. Default `PA/EC`. */
+  /** The policy of keys that match no rule in `policies`. Default `PC/EC`. */
   readonly policy?: PolicyOption;
   /** Policies for key prefixes. */
   readonly policies?: readonly PolicyRuleOption[];

@@ -45,7 +45,7 @@ export interface Policy {
 export type PolicyPreset = 'PA/EL' | 'PA/EC' | 'PC/EL' | 'PC/EC';
 
 /**
- * The presets of docs/concepts/guarantees.md, for N = 3. `PA/EC` is the default.
+ * The presets of docs/concepts/guarantees.md, for N = 3. `PC/EC` is the default.
  *
  * R and W state what a request is promised, not how it runs. If W is a majority, as in all presets but `PA/EL`, requests take the
  * replicated log while a majority is up (`isLoggedPolicy`), and plain quorums only as a fallback.

@@ -109,7 +109,7 @@ function reader<T>(read: (value: unknown) => ParseResult<T>): z.ZodType<T> {
     });
 }
 
-const policy = reader<PolicySpec>((value) => readPolicy(value ?? 'PA/EC'));
+const policy = reader<PolicySpec>((value) => readPolicy(value ?? 'PC/EC'));
 const rule = reader(readRule);
 
 const memberFields = z.strictObject({
@@ -161,7 +161,7 @@ const storage = z.strictObject({
   ),
   durability: setting(
     choice(['always', 'interval']),
-    'interval',
+    'always',
     'always: fsync before a write is acknowledged; interval: within storage.syncIntervalMs',
   ),
   syncIntervalMs: setting(duration(10, 60_000), 1000, 'with interval durability, the time between fsyncs'),
@@ -482,7 +482,7 @@ const tree: { readonly [K in keyof RawConfig]: z.ZodType<RawConfig[K]> } = {
     expected: POLICY_FIELDS,
     text: false,
     schema: policySchema,
-    defaultText: 'PA/EC',
+    defaultText: 'PC/EC',
   }),
   policies: list(rule, {
     description: 'policies by key prefix; the longest matching prefix applies',
