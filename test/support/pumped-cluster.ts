@@ -147,7 +147,7 @@ export class PumpedCluster extends PumpedNetwork {
       })),
     });
     const n = Math.min(replicaCount, count);
-    const policy = options.policy ?? 'PA/EC';
+    const policy = options.policy ?? 'PC/EC';
     const fallback = typeof policy === 'string' ? policyFor(policy, n) : policy;
     this.#policies = new PolicyTable(fallback, options.rules ?? [], n);
     const topology = options.topology?.(Topology.bootstrap(this.#members, this.table));
@@ -199,7 +199,7 @@ export class PumpedCluster extends PumpedNetwork {
         table: this.table,
         ...(machine.topology === undefined ? {} : { topology: machine.topology }),
         policies: this.#policies,
-        crossSlot: this.#options.crossSlot ?? 'split',
+        crossSlot: this.#options.crossSlot ?? 'auto',
         sizeLimit: this.#options.sizeLimit ?? NO_SIZE_LIMIT,
         isUpgraded: this.#options.upgraded?.includes(id) === true,
         durability: this.#options.durability ?? 'always',

@@ -152,7 +152,7 @@ export class NodeLane implements RequestLane, LeaderlessLane {
     this.sites = site?.sites;
     this.topology = topology;
     this.n = clusterLane?.n ?? topology.read.siteListLength;
-    this.crossSlot = clusterLane?.crossSlot ?? 'split';
+    this.crossSlot = clusterLane?.crossSlot ?? 'atomic';
     this.nearPlans = plans;
     this.collections = new OpenCollections(
       () => this,

@@ -27,7 +27,7 @@ export class CrossSlotSetting {
     this.#context = context;
     this.#policies = policies;
     this.#handler = handler;
-    this.#configured = options.crossSlot ?? 'split';
+    this.#configured = options.crossSlot ?? 'auto';
     this.#isUpgraded = options.isUpgraded === true;
     policies.onMetadata(() => this.#update());
   }
