@@ -23,10 +23,10 @@ import { CodedError } from '../base/errors.ts';
  * Incremented when an encoding changes or a message is added. A connection uses the latest version that both
  * ends speak (`handshake.ts`), and senders check it where encodings differ.
  */
-export const PROTOCOL_VERSION = 9;
+export const PROTOCOL_VERSION = 10;
 
 /** The oldest supported version. A rolling upgrade needs it to be at most the previous release's latest. */
-export const PROTOCOL_VERSION_MIN = 8;
+export const PROTOCOL_VERSION_MIN = 9;
 
 const versionAt = 8;
 const bootIdAt = 9;
