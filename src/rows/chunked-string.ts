@@ -12,9 +12,6 @@ import type { Collection } from './collection.ts';
 import { KIND_CHUNKED } from './names.ts';
 import type { PartLimits } from './parts.ts';
 
-/** The first protocol version whose nodes can read such rows. */
-export const CHUNKED_STRINGS_VERSION = 9;
-
 /** About so many bytes of a chunked string are read in one step. */
 export const STRING_STEP_BYTES: number = 64 * 1024;
 

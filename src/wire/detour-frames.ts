@@ -15,10 +15,14 @@
 import { ByteReader, ByteWriter, byteString } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import type { NodeId } from '../ports/transport.ts';
-import { FRAME_HEADER_BYTES, frameSequence, openFrame, PROTOCOL_VERSION, sealFrame } from './frame.ts';
-
-/** The first protocol version with these frames. They are written in it, because they cross several connections. */
-export const DETOUR_VERSION = 9;
+import {
+  FRAME_HEADER_BYTES,
+  frameSequence,
+  openFrame,
+  PROTOCOL_VERSION,
+  PROTOCOL_VERSION_MIN,
+  sealFrame,
+} from './frame.ts';
 
 const idBytesMax = 255;
 
@@ -43,7 +47,8 @@ export function encodeDetourFrame(
   bootId: number,
 ): Uint8Array {
   const writer = new ByteWriter(FRAME_HEADER_BYTES + 16 + source.length + target.length + body.length);
-  openFrame(writer, DETOUR_VERSION);
+  // The frame crosses several connections, so it has the version that every member speaks.
+  openFrame(writer, PROTOCOL_VERSION_MIN);
   writer.u8(types.indexOf(type));
   writer.text(source);
   writer.text(target);

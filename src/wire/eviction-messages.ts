@@ -2,7 +2,7 @@
  * Messages about the size limit and eviction (`src/node/services/eviction/`).
  *
  *   EVICT         text row key, the 20-byte timestamp of the evicted string; no reply
- *   FULL          u8 reason, an index into `FULL_REASONS`, or 0 if the sender has room again. From protocol 9, also
+ *   FULL          u8 reason, an index into `FULL_REASONS`, or 0 if the sender has room again; then
  *                 the u48 bytes by which its data exceeds the limit; no reply
  *   ACCESSES      u16 count, then each: u32 hash of the row key, u8 frequency; no reply
  *   ACCESS_QUERY  text row key; answered by ACCESS_REPLY
@@ -16,8 +16,5 @@ export const FULL: number = FAMILY_EVICTION * 10 + 1;
 export const ACCESSES: number = FAMILY_EVICTION * 10 + 2;
 export const ACCESS_QUERY: number = FAMILY_EVICTION * 10 + 3;
 export const ACCESS_REPLY: number = FAMILY_EVICTION * 10 + 4;
-
-/** The first protocol version whose FULL has the excess. */
-export const FULL_EXCESS_VERSION = 9;
 
 export const FULL_REASONS = [undefined, 'data', 'tombstones'] as const;

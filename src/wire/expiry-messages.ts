@@ -1,5 +1,5 @@
 /**
- * Messages about `expired` events (`src/node/services/events/expiry-backlog.ts`), from `EXPIRY_VERSION` on. None has an id or a reply.
+ * Messages about `expired` events (`src/node/services/events/expiry-backlog.ts`). None has an id or a reply.
  *
  *   REPORTED   u32 count, then each key: text row key, f64 expiry. Their events have been published
  *   OWED       the same list. The sender does not know that their events have been published
@@ -13,7 +13,6 @@ import { FAMILY_EXPIRY, writeFamilyHeader } from './messages.ts';
 export const EXPIRY_REPORTED: number = FAMILY_EXPIRY * 10;
 export const EXPIRY_OWED: number = FAMILY_EXPIRY * 10 + 1;
 export const EXPIRY_WORKING: number = FAMILY_EXPIRY * 10 + 2;
-export const EXPIRY_VERSION = 9;
 
 export interface Expiry {
   readonly rowKey: ByteString;

@@ -6,7 +6,7 @@
  *
  *   PROBE   text member id; answered by HEARD if that member replies
  *   HEARD   text member id
- *   DELAYS  u32 storage | u32 busy, in milliseconds; precedes each PONG, from `DELAYS_VERSION` on
+ *   DELAYS  u32 storage | u32 busy, in milliseconds; precedes each PONG
  */
 
 import type { ByteReader, ByteWriter } from '../base/bytes.ts';
@@ -16,7 +16,6 @@ import { writeFamilyHeader } from './messages.ts';
 export const GOSSIP_PROBE = 20;
 export const GOSSIP_HEARD = 21;
 export const GOSSIP_DELAYS = 22;
-export const DELAYS_VERSION = 9;
 
 /** What a node reports about its own speed, in milliseconds. */
 export interface OwnDelays {

@@ -15,10 +15,9 @@ export const LIST_REPLY = 141;
 /** The head row's key. It has no id and no reply. */
 export const CACHED = 142;
 
-/** The head row's key, without an id. Both exist from `PREPARE_VERSION` on. */
+/** The head row's key, without an id. */
 export const PREPARE = 143;
 export const PREPARED = 144;
-export const PREPARE_VERSION = 9;
 
 export function writeHeadKey(
   writer: ByteWriter,

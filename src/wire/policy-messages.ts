@@ -32,9 +32,6 @@ export const POLICY_RULES: number = FAMILY_POLICY * 10 + 4;
 export const POLICY_SWITCH: number = FAMILY_POLICY * 10 + 5;
 export const POLICY_SWITCHED: number = FAMILY_POLICY * 10 + 6;
 
-/** The first protocol version that has SWITCH. */
-export const POLICY_SWITCH_VERSION = 9;
-
 /**
  * What SWITCH asks about the receiver's earlier writes. The index is part of the protocol.
  *

@@ -7,7 +7,7 @@ import { BYTES_EMPTY, type ByteString } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
 import { isSteps, thenInSteps } from '../../base/steps.ts';
 import type { PreparedTransaction, TransactionFunction, UpdateReply } from '../../node/api/api.ts';
-import { KEY_WAIT_VERSION, type KeyWait } from '../../node/api/key-wait.ts';
+import type { KeyWait } from '../../node/api/key-wait.ts';
 import { NULL_ARRAY, type RespValue } from '../../resp/value.ts';
 import { areInOneSlot, groupOfCall, isOneGroup, maySpanSlots, withSpan } from '../execution/key-groups.ts';
 import { performWith } from '../execution/node-requests.ts';
@@ -55,7 +55,7 @@ export function prepareWait(exec: TransactionFunction): NonNullable<TransactionF
 export function mayWaitAtLeader(call: Call): boolean {
   const { node, keys, requestId, requestOptions } = call;
   if (requestId !== undefined || node.groupOf(keys[0]!, requestOptions) < 0) return false;
-  if (node.clusterVersion < KEY_WAIT_VERSION || node.topology.hasSites) return false;
+  if (node.topology.hasSites) return false;
   if (groupOfCall(call) !== node.groupOf(keys[0]!, requestOptions)) return false;
   return areInOneSlot(keys) ? isOneGroup(call) : maySpanSlots(call);
 }

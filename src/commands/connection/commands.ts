@@ -17,7 +17,7 @@ import {
   replyOrRefusal,
 } from '../error-replies.ts';
 import { isInSubscribedMode } from '../pubsub/commands.ts';
-import { reportedRedisVersion } from '../server/versions.ts';
+import { REDIS_VERSION } from '../server/versions.ts';
 import type { Call, HandlerTable } from '../table/command.ts';
 import { checkName, setName } from './client.ts';
 
@@ -114,10 +114,10 @@ function handshake(call: Call): MapReply {
  * Builds the HELLO reply. `mode` is `cluster` even for a single node, so that cluster clients work at any
  * cluster size.
  */
-function helloReply({ session, node }: Call): MapReply {
+function helloReply({ session }: Call): MapReply {
   return new MapReply([
     ['server', 'redis'],
-    ['version', reportedRedisVersion(node.clusterVersion)],
+    ['version', REDIS_VERSION],
     ['proto', session.protocol],
     ['id', session.id],
     ['mode', 'cluster'],

@@ -86,9 +86,6 @@ function areOfOneClass(call: Call, keys: readonly ByteString[]): boolean {
   return keys.every((key) => classOf(key) === first);
 }
 
-/** The first protocol version whose leaders run a transaction over several databases. */
-const SEVERAL_DATABASES_VERSION = 9;
-
 /**
  * Returns true if a transaction over several slots may access these keys. It is false for those of one database other than 0,
  * which has only one slot. Call it outside a transaction.
@@ -96,9 +93,7 @@ const SEVERAL_DATABASES_VERSION = 9;
 export function maySpanSlots(call: Call, keys: readonly ByteString[] = call.keys): boolean {
   if (!call.node.mayCrossSlots) return false;
   if (call.node.topology.hasSites && !areOfOneClass(call, keys)) return false;
-  if (keys.some((key) => databaseOf(key) !== 0)) {
-    if (!mixesDatabases(call, keys) || call.node.clusterVersion < SEVERAL_DATABASES_VERSION) return false;
-  }
+  if (keys.some((key) => databaseOf(key) !== 0) && !mixesDatabases(call, keys)) return false;
   return keys.every((key) => policyOf(call, key).conflicts !== 'siblings');
 }
 

@@ -18,7 +18,7 @@ import { MajorityDownError } from '../../node/api/majority-down.ts';
 import { ErrorReply, type RespValue } from '../../resp/value.ts';
 import { slotOf } from '../../ring/slots.ts';
 import { withoutValue } from '../session/option-variants.ts';
-import { GET_VALUES_TRANSACTION, GET_VALUES_VERSION } from '../strings/get-values.ts';
+import { GET_VALUES_TRANSACTION } from '../strings/get-values.ts';
 import type { Call, Handler } from '../table/command.ts';
 import { sendTransaction } from '../transactions/send.ts';
 import {
@@ -71,8 +71,7 @@ function sendAsCommand(call: Call, byKey: Handler): void {
 /** Returns true for an MGET whose arguments are its stored keys, and that needs no events and no override of a policy. */
 function isUsualMget({ command, session, requestOptions, requestId, node, keys }: Call): boolean {
   if (command.fullName !== 'mget' || session.database !== 0 || keys.length > usualKeysMax) return false;
-  const isPlain = requestOptions.policy === undefined && requestId === undefined && node.eventClasses === 0;
-  return isPlain && node.clusterVersion >= GET_VALUES_VERSION;
+  return requestOptions.policy === undefined && requestId === undefined && node.eventClasses === 0;
 }
 
 /** The call is not reported as `sent`, because large values take a second request. */

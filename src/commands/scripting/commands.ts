@@ -22,7 +22,7 @@ import { type QueuedCommand, TRANSACTION_BYTES_MAX } from '../session/queued-com
 import type { Session } from '../session/session.ts';
 import type { Call, HandlerTable } from '../table/command.ts';
 import { keyCountOf, keysOf } from '../table/key-specs.ts';
-import { FIXED_INPUTS_VERSION, FixedInputs } from '../transactions/fixed-inputs.ts';
+import { FixedInputs } from '../transactions/fixed-inputs.ts';
 import { readOnlyOptions } from '../transactions/read-only.ts';
 import type { CallerPermissions } from './caller.ts';
 import {
@@ -131,8 +131,7 @@ export function runScriptOf(call: Call, callable: Pick<ScriptRun, 'script' | 'na
  * leader's clock is better, because the scripts of a key then see their times in order.
  */
 function timeToSend(call: Call, { time }: FixedInputs): number | undefined {
-  if (call.isInTransaction) return time;
-  return !call.data.mayCrossSlots && call.node.clusterVersion >= FIXED_INPUTS_VERSION ? time : undefined;
+  return call.isInTransaction || !call.data.mayCrossSlots ? time : undefined;
 }
 
 /** Runs a script on this node. Returns its result, or the first key that it accessed. */

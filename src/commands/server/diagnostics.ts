@@ -14,7 +14,7 @@ import { readContent } from '../execution/node-requests.ts';
 import { encodingOf } from '../keys/encodings.ts';
 import { type Call, type HandlerTable, replying } from '../table/command.ts';
 import { validateKey } from '../table/key-specs.ts';
-import { reportedRedisVersion } from './versions.ts';
+import { REDIS_VERSION } from './versions.ts';
 
 const errorDebug = errorReply('ERR DEBUG command not allowed. Only DEBUG OBJECT is supported');
 const errorKeyDenied = errorReply('NOPERM No permissions to access a key');
@@ -81,8 +81,6 @@ export const DIAGNOSTICS_HANDLERS: HandlerTable = {
   debug,
   lolwut: replying(
     ({ context }) =>
-      new VerbatimReply(
-        `Redis ver. ${reportedRedisVersion(context.node.clusterVersion)}, as implemented by Dure ${context.server.version}\n`,
-      ),
+      new VerbatimReply(`Redis ver. ${REDIS_VERSION}, as implemented by Dure ${context.server.version}\n`),
   ),
 };

@@ -27,7 +27,7 @@ import {
 } from './info-status.ts';
 import type { KeyStats } from './key-sample.ts';
 import type { ServerStats } from './server-context.ts';
-import { reportedRedisVersion } from './versions.ts';
+import { REDIS_VERSION } from './versions.ts';
 
 /**
  * Statistics shared by several sections, computed lazily and once per call, because reconnecting clients all
@@ -69,7 +69,7 @@ function server(
 ): readonly Field[] {
   const uptime = Math.max(0, Math.floor((node.wall() - values.startedAt) / 1000));
   return [
-    ['redis_version', reportedRedisVersion(node.clusterVersion)],
+    ['redis_version', REDIS_VERSION],
     ['redis_mode', 'cluster'],
     ['dure_version', serverContext.version],
     ['dure_runtime', values.runtime],

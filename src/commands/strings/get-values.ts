@@ -9,8 +9,6 @@ import type { KeysView, TransactionFunction, UpdateReply } from '../../node/api/
 import { KIND_STRING } from '../../rows/row.ts';
 
 export const GET_VALUES_TRANSACTION = 'values';
-/** The first protocol version whose nodes know it. */
-export const GET_VALUES_VERSION = 9;
 
 /** With more bytes of values it replies null. The caller then sends MGET as a command, whose reply is built in steps. */
 const valueBytesMax = 1024 * 1024;

@@ -44,7 +44,7 @@ import {
   type WatchedKey,
 } from './codec.ts';
 import { isReadOnly, readErrorOf, readOnlyOptions } from './read-only.ts';
-import { routingKeyOf, seedToSend } from './send.ts';
+import { routingKeyOf } from './send.ts';
 
 const errorNested = errorReply('ERR MULTI calls can not be nested');
 const errorWatchInside = errorReply('ERR WATCH inside MULTI is not allowed');
@@ -303,7 +303,7 @@ class Execution {
     const hasScript = part.some(
       (at) => context.table.all[this.#queued[at]!.index]!.spec.group === 'scripting',
     );
-    const seed = hasScript ? seedToSend(this.#call) : undefined;
+    const seed = hasScript ? this.#call.seed() : undefined;
     const permissions = callerPermissionsOf(session);
     const watched = this.#watched;
     const args = encodeTransaction({

@@ -5,9 +5,6 @@
 
 import type { ScriptsContext } from '../scripting/scripts-context.ts';
 
-/** The first protocol version whose transactions carry a seed, and whose scripts carry a time. */
-export const FIXED_INPUTS_VERSION = 9;
-
 /** An input that the request does not carry is chosen at its first use. */
 export class FixedInputs {
   /** Wall-clock milliseconds. */

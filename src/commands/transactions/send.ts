@@ -16,7 +16,6 @@ import { callerPermissionsOf, inlineSources } from '../scripting/commands.ts';
 import type { SentStage } from '../session/pipeline-order.ts';
 import type { Call } from '../table/command.ts';
 import { decodeReplies, EXEC_TRANSACTION, encodePlainCommand, encodeTransaction } from './codec.ts';
-import { FIXED_INPUTS_VERSION } from './fixed-inputs.ts';
 import { isReadOnly, readErrorOf, readOnlyOptions } from './read-only.ts';
 
 /**
@@ -43,7 +42,7 @@ export function sendTransaction(
       protocol,
       eventClasses,
       permissions,
-      seed: hasScript ? seedToSend(first) : undefined,
+      seed: hasScript ? first.seed() : undefined,
       commands: steps,
     });
     const isRead = ({ command, requestId }: Call, at: number): boolean =>
@@ -74,11 +73,6 @@ export function sendTransaction(
     const queued = calls.map(({ command, args }) => ({ index: command.index, args }));
     inlineSources(first, queued, send);
   } else send(calls.map(({ args }) => args));
-}
-
-/** Returns the seed of a transaction with scripts. Without one, each node that runs the transaction draws its own. */
-export function seedToSend(call: Call): number | undefined {
-  return call.node.clusterVersion >= FIXED_INPUTS_VERSION ? call.seed() : undefined;
 }
 
 /** Returns true for scripts and SORT, which find keys as they run, so the leader checks permissions. */

@@ -523,8 +523,6 @@ export interface NodeApi extends KeysApi {
   readonly replicas: number;
   /** The network round-trip time to the farthest connected peer, in milliseconds. */
   readonly roundTripMs: number;
-  /** The lowest protocol version of any member; 0 while that of one is unknown. */
-  readonly clusterVersion: number;
   /** Set until the data of an earlier release is converted: the members that are down, or still run that release. */
   readonly upgradeWaitsFor?: readonly NodeId[] | undefined;
   /** The number of groups in which this node has yet to fetch committed writes from live members. */

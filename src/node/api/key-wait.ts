@@ -2,9 +2,6 @@
 
 import type { ByteString } from '../../base/bytes.ts';
 
-/** The protocol version from which leaders park requests. */
-export const KEY_WAIT_VERSION = 9;
-
 /** What a leader knows of a wait. */
 export interface WaitTerms {
   /** A write to one of these keys makes the update run again. They must be among its declared keys. */

@@ -6,18 +6,10 @@
 import { isFatal } from '../../base/assert.ts';
 import { CodedError, INTERNAL_ERROR_MESSAGE } from '../../base/errors.ts';
 import { KeyNotLoaded, WouldBlock } from '../api/api.ts';
-import type { Links } from '../cluster/peers/links.ts';
 import type { NodeContext } from '../runtime/context.ts';
 
-export interface FailureContext extends NodeContext {
-  readonly links: Links;
-}
-
-/** A node of an earlier protocol version has no reply for the code `internal`. */
-const internalCodeVersion = 9;
-
 /** Raises the alarm for an unexpected exception. @throws that exception if it `isFatal` */
-export function reportCommandFailure({ log }: FailureContext, command: string, thrown: unknown): void {
+export function reportCommandFailure({ log }: NodeContext, command: string, thrown: unknown): void {
   if (isFatal(thrown)) throw thrown;
   log.write('alarm', 'command-failed', {
     command,
@@ -31,7 +23,7 @@ export function reportCommandFailure({ log }: FailureContext, command: string, t
  * @throws that exception if it `isFatal`
  */
 export function failureOf(
-  context: FailureContext,
+  context: NodeContext,
   command: string,
   thrown: unknown,
 ): CodedError | KeyNotLoaded | WouldBlock {
@@ -41,11 +33,8 @@ export function failureOf(
 }
 
 /** Reports an unexpected exception, and returns the error for its request. @throws that exception if it `isFatal` */
-export function internalErrorOf(context: FailureContext, command: string, thrown: unknown): CodedError {
+export function internalErrorOf(context: NodeContext, command: string, thrown: unknown): CodedError {
   reportCommandFailure(context, command, thrown);
-  const hasOldPeer = [...context.links.all()].some(
-    ({ version }) => version > 0 && version < internalCodeVersion,
-  );
   const message = `${INTERNAL_ERROR_MESSAGE} on ${context.self}; nothing was written`;
-  return new CodedError(hasOldPeer ? 'protocol' : 'internal', 'fail', message);
+  return new CodedError('internal', 'fail', message);
 }

@@ -115,10 +115,9 @@ export interface RequestBatch extends Answered {
  * - `extended`: the request has so many more milliseconds.
  * - `position`: the value is the commit index for `readsUpTo`.
  * - `wrote-larger-w`: like `wrote`, but a key's W exceeds the request's and a majority. The origin waits for all live members.
- *   It is sent only while a member may run 0.4.0.
+ *   Only a leader of 0.5.0 sends it.
  * - `parked`: the request has found nothing, and waits. The value is `WaitTerms.since`. It is never logged.
  * - `wrote-with-conditions`: like `wrote`, but a key has such a W, or quorum reads that bypass the log. The result has `ReplyConditions`.
- *   Needs `REPLY_CONDITIONS_VERSION`.
  */
 const statuses = [
   'read',
@@ -134,8 +133,6 @@ const statuses = [
   'parked',
   'wrote-with-conditions',
 ] as const;
-
-export const REPLY_CONDITIONS_VERSION = 9;
 
 export type ResultStatus = (typeof statuses)[number];
 

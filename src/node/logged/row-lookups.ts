@@ -22,9 +22,6 @@ import type { Environment } from './environment.ts';
 import { unitOf } from './layout.ts';
 import type { GroupReplica } from './replica/group-replica.ts';
 
-/** The first protocol version whose leaders know the request. */
-export const LOOK_UP_VERSION = 9;
-
 /** Once a reply has so many bytes, its remaining keys are unknown. */
 const replyBytesMax = 1024 * 1024;
 

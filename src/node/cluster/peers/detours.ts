@@ -16,7 +16,6 @@ import type { Log } from '../../../ports/log.ts';
 import type { NodeId, PeerAddress, Transport, TransportHandler } from '../../../ports/transport.ts';
 import type { DetourFrame, Echo } from '../../../wire/detour-frames.ts';
 import {
-  DETOUR_VERSION,
   decodeDetourFrame,
   decodeEcho,
   encodeDetourFrame,
@@ -163,10 +162,6 @@ export class Detours implements Transport, TransportHandler {
   peerUp(peer: NodeId, version: number = PROTOCOL_VERSION): void {
     const route = this.#routes.get(peer);
     if (route === undefined) return;
-    if (version < DETOUR_VERSION) {
-      route.process.downgraded();
-      if (route.detour !== undefined) this.#endDetour(route, 'the peer runs an earlier release');
-    }
     route.directOpened(version, this.#now());
     // This peer can now be an intermediate node, so the routes that have no path should probe again soon.
     for (const other of this.#routes.values()) other.probeSoon(this.#now());
@@ -230,7 +225,7 @@ export class Detours implements Transport, TransportHandler {
   #forward(frame: Uint8Array, { source, target, type }: DetourFrame, from: NodeId): void {
     const isFirst = from === source;
     const next = (isFirst ? this.viaOf(target) : undefined) ?? target;
-    if (next !== source && this.#speaksDetours(next) && this.#transport.send(next, frame)) return;
+    if (next !== source && this.#isConnected(next) && this.#transport.send(next, frame)) return;
     if (isFirst && (type === 'probe' || type === 'envelope'))
       this.#sendOn(source, {
         type: 'unreachable',
@@ -241,13 +236,13 @@ export class Detours implements Transport, TransportHandler {
       });
   }
 
-  #speaksDetours(peer: NodeId): boolean {
-    return (this.#routes.get(peer)?.directVersion ?? 0) >= DETOUR_VERSION;
+  #isConnected(peer: NodeId): boolean {
+    return (this.#routes.get(peer)?.directVersion ?? 0) > 0;
   }
 
   /** Sends a frame on the direct connection to `hop`. Returns false if there is none. */
   #sendOn(hop: NodeId, message: DetourFrame): boolean {
-    return this.#speaksDetours(hop) && this.#transport.send(hop, encodeDetourFrame(message, this.bootId));
+    return this.#isConnected(hop) && this.#transport.send(hop, encodeDetourFrame(message, this.bootId));
   }
 
   // Probing.
@@ -280,9 +275,9 @@ export class Detours implements Transport, TransportHandler {
   }
 
   /** Returns the members that could forward frames to a peer. */
-  #candidatesFor({ peer, directVersion }: Route): readonly NodeId[] {
-    if (this.#limits.hasDetours === false || (directVersion > 0 && directVersion < DETOUR_VERSION)) return [];
-    return [...this.#routes.keys()].filter((id) => id !== peer && this.#speaksDetours(id));
+  #candidatesFor({ peer }: Route): readonly NodeId[] {
+    if (this.#limits.hasDetours === false) return [];
+    return [...this.#routes.keys()].filter((id) => id !== peer && this.#isConnected(id));
   }
 
   #intermediatesFor(route: Route): readonly NodeId[] {
@@ -362,7 +357,7 @@ export class Detours implements Transport, TransportHandler {
     if (!isFound && wasSearching && this.#widenSearch(route, round)) return;
     const hop = route.end(round, now);
     if (hop === peer) this.#endDetour(route, 'the direct link works again');
-    else if (hop !== undefined && this.#speaksDetours(hop)) this.#takeDetour(route, hop);
+    else if (hop !== undefined && this.#isConnected(hop)) this.#takeDetour(route, hop);
     else if (wasSearching) this.#listener.searchFailed();
     // `Links` resets a stalled connection only if its peer is not live, and the detour keeps this peer live. So reset
     // the direct connection here, or it could stay stalled after the link has healed.

@@ -27,12 +27,7 @@ import { machineCountOf, machineOf } from '../../../ring/machines.ts';
 import { writeTimestampOffset } from '../../../wire/clock-messages.ts';
 import { isFrameEmpty, openFrame, PROTOCOL_VERSION, sealFrameInPlace } from '../../../wire/frame.ts';
 import type { OwnDelays } from '../../../wire/gossip-messages.ts';
-import {
-  DELAYS_VERSION,
-  writeDelays,
-  writeGossipHeard,
-  writeGossipProbe,
-} from '../../../wire/gossip-messages.ts';
+import { writeDelays, writeGossipHeard, writeGossipProbe } from '../../../wire/gossip-messages.ts';
 import { writeFlushedUpTo, writePingHeader, writePongHeader } from '../../../wire/messages.ts';
 import type { Member, NodeLimits } from '../../api/options.ts';
 import { ClockMajority } from './clock-majority.ts';
@@ -251,13 +246,6 @@ export class Links implements Liveness, MembershipActions {
 
   all(): IterableIterator<Link> {
     return this.#links.values();
-  }
-
-  /** The lowest protocol version of this node and its peers. */
-  get lowestVersion(): number {
-    let lowest = PROTOCOL_VERSION;
-    for (const { version } of this.all()) lowest = Math.min(lowest, version);
-    return lowest;
   }
 
   /** The least round trip to the farthest peer, in milliseconds. */
@@ -577,7 +565,7 @@ export class Links implements Liveness, MembershipActions {
     this.#membership.readGossip(gossip, link.number, now);
     const writer = this.#writer(link);
     if (writer === undefined) return;
-    if (link.version >= DELAYS_VERSION) writeDelays(writer, this.slow.own);
+    writeDelays(writer, this.slow.own);
     const at = writePongHeader(writer, sequence, wall);
     this.#writeGossip(writer, link);
     writer.blobEnd(at);

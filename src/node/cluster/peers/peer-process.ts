@@ -41,9 +41,4 @@ export class PeerProcess {
   echoed(bootId: number, round: number): void {
     if (round >= this.#roundMin) this.#provenBootId = bootId;
   }
-
-  /** The peer now runs a release without detours. It echoes no probe, and all its frames are direct. */
-  downgraded(): void {
-    this.#isKnownToTransport = true;
-  }
 }

@@ -9,7 +9,7 @@
  * 3. the rows that were written without a log, or in another site, have reached their replicas.
  *
  * No node leads the switch, and a member keeps nothing but the latest question of each peer, so any node may restart at
- * any moment. No step ends by a timeout. All pass over a member that is marked down or runs 0.4.0, and steps 2 and 3 do not
+ * any moment. No step ends by a timeout. All pass over a member that is marked down, and steps 2 and 3 do not
  * wait for the rows of one that is slow or has a full disk.
  */
 
@@ -20,7 +20,6 @@ import type { Random } from '../../../ports/random.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { SwitchQuestion, WireRule } from '../../../wire/policy-messages.ts';
 import {
-  POLICY_SWITCH_VERSION,
   readPolicySwitch,
   readRules,
   writePolicySwitch,
@@ -242,7 +241,7 @@ export class PolicySwitch {
       const link = links.get(member);
       const { attempts, repeatAt } = asked.get(member) ?? { attempts: 0, repeatAt: now() };
       if (link === undefined) unanswered.delete(member);
-      else if (links.isDown(member) || (link.live && link.version < POLICY_SWITCH_VERSION)) {
+      else if (links.isDown(member)) {
         unanswered.delete(member);
         this.#missed.add(member);
       } else if (link.live && now() >= repeatAt) {

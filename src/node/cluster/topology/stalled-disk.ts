@@ -5,7 +5,6 @@
 
 import { hasStrictQuorumOverlap, isLoggedPolicy, type Policy } from '../../../policy/policy.ts';
 import type { Topology } from '../../../topology/topology.ts';
-import { DELAYS_VERSION } from '../../../wire/gossip-messages.ts';
 import type { TopologyContext } from './dependencies.ts';
 import { hasStalledDisk } from './known-epoch.ts';
 
@@ -23,17 +22,13 @@ export function isNoReplicaEssential({ n, topology }: TopologyContext, policies:
 
 /** Returns true if this node may install and settle an epoch of a change without waiting for its own disk. */
 export function mayPassOwnDisk(context: TopologyContext, topology: Topology): boolean {
-  const { self, links, readiness } = context;
+  const { self, readiness } = context;
   const { change, read, next } = topology;
   if (!hasStalledDisk(context, self) || change === undefined) return false;
   // A member that is declared gone may come back with an earlier epoch, and so may this node. Together they could be
   // the majority of a former replica set. A node that joins must store its rows, and one that leaves must deliver its
   // hints.
   if (change.gone.length > 0 || !read.has(self) || !next.has(self)) return false;
-  // At most one member may pass its disk, which the proposer checks with `doAllUseEpoch`. A proposer of an earlier
-  // release lacks that check, and would advance the change with two such members.
-  return (
-    readiness.reason !== 'new' &&
-    [...links.all()].every(({ version }) => version === 0 || version >= DELAYS_VERSION)
-  );
+  // At most one member may pass its disk, which the proposer checks with `doAllUseEpoch`.
+  return readiness.reason !== 'new';
 }

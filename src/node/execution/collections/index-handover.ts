@@ -5,14 +5,14 @@
  * settles the epoch only then. A successor first copies the partition, and then loads a standby copy (`standby-collections.ts`).
  *
  * This only avoids a pause, so nothing here may block the change. A successor tries once, and replies also if it has no
- * room or the load fails. One that is down, has a stalled disk or runs an earlier release is not awaited. Nor is a collection
+ * room or the load fails. One that is down or has a stalled disk is not awaited. Nor is a collection
  * that comes into use during the phase, since there may always be another.
  */
 
 import type { NodeId } from '../../../ports/transport.ts';
 import { type RowKey, rowKeySlot } from '../../../rows/key.ts';
 import { markLane } from '../../../wire/messages.ts';
-import { PREPARE, PREPARE_VERSION, PREPARED, writeHeadKey } from '../../../wire/part-messages.ts';
+import { PREPARE, PREPARED, writeHeadKey } from '../../../wire/part-messages.ts';
 import type { Link } from '../../cluster/peers/links.ts';
 import { hasStalledDisk } from '../../cluster/topology/known-epoch.ts';
 import type { CachedCollection, CollectionCache } from './collection-cache.ts';
@@ -56,8 +56,7 @@ export class IndexHandover {
     const successors = [...ordered].filter((id) => links.isLive(id)).slice(0, 2);
     return successors
       .filter((id) => this.#prepared.get(rowKey)?.has(id) !== true)
-      .flatMap((id) => links.get(id) ?? [])
-      .filter(({ version }) => version >= PREPARE_VERSION);
+      .flatMap((id) => links.get(id) ?? []);
   }
 
   isDone(): boolean {

@@ -21,12 +21,7 @@ import {
 import { reachableNodes, reachableOthers } from '../../../quorum/plan.ts';
 import type { Replica } from '../../../replica/replica.ts';
 import { isIdempotencyRecordKey } from '../../../ring/idempotency-record-keys.ts';
-import {
-  CHUNKED_STRINGS_VERSION,
-  ChunkedString,
-  isWorthChunking,
-  missingChunksError,
-} from '../../../rows/chunked-string.ts';
+import { ChunkedString, isWorthChunking, missingChunksError } from '../../../rows/chunked-string.ts';
 import { Collection, type NameReader, type WriterMark } from '../../../rows/collection.ts';
 import { isEvictionTombstone } from '../../../rows/eviction-tombstone.ts';
 import { type RowKey, rowKeySlot } from '../../../rows/key.ts';
@@ -488,8 +483,8 @@ export class TransactionView implements KeysView {
    * neither wrote. So only a site's log or a single node writes them, and only if there is no other site.
    */
   #isOnlyWriterOfChunks(key: ByteString): boolean {
-    const { links, sites, topology } = this.#lane;
-    if (sites?.hasOthers === true || links.lowestVersion < CHUNKED_STRINGS_VERSION) return false;
+    const { sites, topology } = this.#lane;
+    if (sites?.hasOthers === true) return false;
     if (isSiblingsPolicy(this.#policies.policyOf(key))) return false;
     return this.#policies.isLogged || topology.members.length === 1;
   }

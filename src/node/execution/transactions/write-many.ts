@@ -15,8 +15,6 @@ import { updateOperation } from '../operation.ts';
 
 /** Reserved: it must not collide with the update names of embedding applications. */
 export const WRITE_MANY_NAME = '@writes';
-/** The first protocol version whose nodes know it. */
-export const WRITE_MANY_VERSION = 9;
 
 /** Returns the bytes that a write adds to the argument. */
 export function bytesOfWrite({ key, body }: WriteOperation): number {

@@ -7,7 +7,6 @@ import { hasUnloggedQuorumReads, quorumOf } from '../../../policy/policy.ts';
 import { rowKeySlot } from '../../../rows/key.ts';
 import type { KeyState, TransactionView } from '../../execution/transactions/transaction-view.ts';
 import type { OwnerQuorum, ReplyConditions } from '../messages.ts';
-import { REPLY_CONDITIONS_VERSION } from '../messages.ts';
 import type { Draft } from './draft.ts';
 import type { Job } from './job.ts';
 
@@ -16,14 +15,12 @@ export function setStatus(draft: Draft, job: Job, view: TransactionView): void {
   job.status = view.hasWritten ? 'wrote' : 'read';
   if (job.operation.isReadOnly) return;
   const transaction = job.transaction!;
-  const { n, links } = transaction.lane;
+  const { n } = transaction.lane;
   const { policy } = job.operation;
+  const wMax = Math.max(policy.w, (n >> 1) + 1);
+  let hasConditions = view.hasWritten && hasUnloggedQuorumReads(policy, n);
   // The policy in a key's state may be that of an earlier job of the batch.
-  for (const { key } of view.changed)
-    if (transaction.usedPolicyOf(key).w > Math.max(policy.w, (n >> 1) + 1)) job.status = 'wrote-larger-w';
-  if (links.lowestVersion < REPLY_CONDITIONS_VERSION) return;
-  let hasConditions =
-    job.status === 'wrote-larger-w' || (view.hasWritten && hasUnloggedQuorumReads(policy, n));
+  for (const { key } of view.changed) hasConditions ||= transaction.usedPolicyOf(key).w > wMax;
   for (const state of view.touched)
     hasConditions ||=
       hasUnloggedQuorumReads(transaction.usedPolicyOf(state.key), n) && isPending(draft, view, state);

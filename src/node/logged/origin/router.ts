@@ -370,7 +370,7 @@ export class Router implements Dispatcher {
   }
 }
 
-/** Such a receipt comes from a leader of 0.4.0, or has lost its record (`stored-receipts.ts`). */
+/** Such a receipt has lost its record (`stored-receipts.ts`). */
 const errorUnkept = new CodedError(
   'deadline-exceeded',
   'unknown',

@@ -15,13 +15,7 @@ import type { LoggedLane } from '../dependencies.ts';
 import type { Environment, Scheduled } from '../environment.ts';
 import type { Group } from '../layout.ts';
 import type { ChangeCount } from '../row-lookups.ts';
-import {
-  CHANGES_NONE,
-  decodeLookupReply,
-  LOOK_UP_VERSION,
-  writeChangeCount,
-  writeLookup,
-} from '../row-lookups.ts';
+import { CHANGES_NONE, decodeLookupReply, writeChangeCount, writeLookup } from '../row-lookups.ts';
 import type { GroupBarrier } from './read-barriers.ts';
 
 export interface RowReceiver {
@@ -82,7 +76,7 @@ export class SharedReads implements Scheduled {
   /** Returns false if the key needs a request of its own. Otherwise the receiver is called later. */
   add(wanted: WantedRow, key: ByteString, policy: Policy): boolean {
     const { lane, rowKey } = wanted;
-    const { layout, context } = this.#environment;
+    const { layout } = this.#environment;
     const slot = rowKeySlot(rowKey);
     const group = layout.ownerOf(lane.plans.of(slot));
     if (group === undefined || !mayReadCommittedRow(lane, policy) || isHomeElsewhere(lane, key, policy))
@@ -92,7 +86,7 @@ export class SharedReads implements Scheduled {
     else {
       let lookup = this.#remote.get(group);
       if (lookup === undefined) {
-        if (context.links.lowestVersion < LOOK_UP_VERSION || !this.#sender.isPrompt(group)) return false;
+        if (!this.#sender.isPrompt(group)) return false;
         lookup = { changes: this.#counts.get(group) ?? CHANGES_NONE, rows: [] };
         this.#remote.set(group, lookup);
         this.#environment.schedule(this);

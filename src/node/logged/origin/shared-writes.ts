@@ -14,11 +14,7 @@ import type { ConnectionOrder } from '../../api/connection-order.ts';
 import type { ReadOptions } from '../../api/large-values.ts';
 import { LARGE_BYTES } from '../../api/large-values.ts';
 import type { Operation, WriteOperation } from '../../execution/operation.ts';
-import {
-  bytesOfWrite,
-  WRITE_MANY_VERSION,
-  writeManyOperation,
-} from '../../execution/transactions/write-many.ts';
+import { bytesOfWrite, writeManyOperation } from '../../execution/transactions/write-many.ts';
 import type { LoggedLane } from '../dependencies.ts';
 import type { Environment, Scheduled } from '../environment.ts';
 import type { Group } from '../layout.ts';
@@ -120,7 +116,7 @@ export class SharedWrites implements Scheduled {
     }
     // With a larger W the replies come after the commit, and later requests of these connections would wait for them.
     if (write.policy.w > group.quorum) return undefined;
-    if (context.links.lowestVersion < WRITE_MANY_VERSION || !this.#sender.isPrompt(group)) return undefined;
+    if (!this.#sender.isPrompt(group)) return undefined;
     const batch: OpenBatch = { group, writes: [], policy: write.policy, bytes: 0 };
     this.#open.push(batch);
     this.#environment.schedule(this);

@@ -125,7 +125,7 @@ function waitOf(
     status === 'wrote-larger-w' ? Math.max(policy.w + 1, quorum + 1, liveCountOf(lane, group!)) : policy.w;
   const needed = quorumOf(w, members.length);
   if (hasUnloggedQuorumReads(policy, lane.n)) {
-    // The leader must assume a member of 0.4.0, and has sent no conditions. Any group may own a key of a script.
+    // A leader of 0.5.0 may send no conditions. Any group may own a key of a script.
     const owners = isAtOwner ? [] : Array.from(layout.groups.keys(), (id): OwnerQuorum => [id, 1, 1]);
     return { needed, owners, awaitsAllOwners };
   }

@@ -24,8 +24,6 @@ const retryMs = 100;
 const checkpointEveryMs = 1000;
 /** As `checkpointIndex`: no stored checkpoint counts, so the next write includes one. */
 const checkpointDue = -1;
-/** The protocol version of the first release that reads references in the WAL. */
-const referencesVersion = 9;
 
 /** What the writer needs from its replica. */
 export interface LogWriterHost {
@@ -167,12 +165,9 @@ export class LogWriter implements StoredWaiter {
     if (this.#applied < target) replica.submitDeferred();
   }
 
-  /**
-   * Lets the engine store the entry's rows as references into its record. The first reference raises the data format, so none is
-   * written during a rolling upgrade, when the node may have to go back. The entries of a group of one omit their rows.
-   */
+  /** Lets the engine store the entry's rows as references into its record. The entries of a group of one omit their rows. */
   #addSources(entry: GroupEntry): void {
-    if (this.#host.isSole || this.#context.links.lowestVersion < referencesVersion) return;
+    if (this.#host.isSole) return;
     if (this.#batch !== undefined) this.#store.addSources(this.#batch, entry);
   }
 

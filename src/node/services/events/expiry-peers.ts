@@ -2,12 +2,7 @@
 
 import type { NodeId } from '../../../ports/transport.ts';
 import { rowKeySlot } from '../../../rows/key.ts';
-import {
-  EXPIRY_VERSION,
-  type Expiry,
-  type ExpiryMessage,
-  writeExpiryMessage,
-} from '../../../wire/expiry-messages.ts';
+import { type Expiry, type ExpiryMessage, writeExpiryMessage } from '../../../wire/expiry-messages.ts';
 import type { EventsContext } from './dependencies.ts';
 
 /** A peer's WORKING counts for this many milliseconds. */
@@ -77,8 +72,7 @@ export class ExpiryPeers {
   #sendTo(peer: NodeId, message: ExpiryMessage): void {
     const { links } = this.#context;
     const link = links.get(peer);
-    const writer =
-      link !== undefined && link.version >= EXPIRY_VERSION ? links.oneWayWriter(link) : undefined;
+    const writer = link && links.oneWayWriter(link);
     if (writer !== undefined) writeExpiryMessage(writer, message);
   }
 

@@ -17,7 +17,6 @@ import {
   ACCESSES,
   EVICT,
   FULL,
-  FULL_EXCESS_VERSION,
   FULL_REASONS,
 } from '../../../wire/eviction-messages.ts';
 import { FAMILY_EVICTION, writeFamilyHeader } from '../../../wire/messages.ts';
@@ -296,7 +295,7 @@ export class Evictor implements FamilyHandler {
       if (writer === undefined) continue;
       writeFamilyHeader(writer, FULL, 0);
       writer.u8(FULL_REASONS.indexOf(reason));
-      if (link.version >= FULL_EXCESS_VERSION) writer.u48(Math.max(0, capacity.excessBytes));
+      writer.u48(Math.max(0, capacity.excessBytes));
     }
   }
 
@@ -304,9 +303,9 @@ export class Evictor implements FamilyHandler {
     for (const [peer, endsAt] of this.#leases) if (now >= endsAt) this.#setFull(peer, undefined);
   }
 
-  #onFull({ member, version }: Link, reader: ByteReader): void {
+  #onFull({ member }: Link, reader: ByteReader): void {
     const reason = FULL_REASONS[reader.u8()];
-    const excessBytes = version >= FULL_EXCESS_VERSION ? reader.u48() : Number.POSITIVE_INFINITY;
+    const excessBytes = reader.u48();
     this.#setFull(member.id, reason && { reason, excessBytes });
   }
 

@@ -10,8 +10,6 @@ import { flushesBeyond } from '../../replica/group-state.ts';
 import type { Draft } from '../draft.ts';
 import { encodeKeys, indexOfReply, rowsOfFetch } from './owner-rows.ts';
 
-/** The first protocol version whose leaders know the `id` of a loan. */
-const loanIdVersion = 9;
 /** Further keys are fetched afterwards. */
 const keysMax = 256;
 
@@ -35,7 +33,7 @@ export function requestLoans(
   done: (granted: GrantedLoans | undefined) => void,
 ): void {
   const { context, random } = environment;
-  const hasId = owner.id !== replica.group.id && context.links.lowestVersion >= loanIdVersion;
+  const hasId = owner.id !== replica.group.id;
   const id = hasId ? (random.u32() & 0xffff) * 2 ** 32 + random.u32() : undefined;
   const rowKeys = hasId ? wantedKeys.slice(0, keysMax) : [];
   const flushes = rowKeys.length > 0 ? flushesBeyond(state.flushes, new FlushMarks()) : undefined;
@@ -49,7 +47,7 @@ export function requestLoans(
         done(undefined);
         return;
       }
-      // A leader of 0.4.0 ignores the id.
+      // The reply to a request without an id is only the index.
       const [index, requests, fetched] = Array.isArray(reply)
         ? (reply as unknown as LendReply)
         : [reply, [], null];

@@ -18,8 +18,6 @@ import type { Group } from '../../layout.ts';
 import { flushesBeyond } from '../../replica/group-state.ts';
 import type { Draft } from '../draft.ts';
 
-/** The protocol version that knows the control request `fetch`. */
-const fetchVersion = 9;
 /** After a failed `fetch`, the keys of that owner are read from a majority for so many milliseconds. */
 const avoidMs = 1000;
 /** In the reply to a `fetch`: the key must be read from a majority. */
@@ -35,7 +33,7 @@ export interface Grant {
   readonly index: number;
 }
 
-/** Returns the index in the reply to `lend` or `deliver`. A leader of 0.4.0 names none, so no replica is known to have it. */
+/** Returns the index in the reply to `lend` or `deliver`. Without one, no replica is known to have the entry. */
 export function indexOfReply(reply: unknown): number {
   return typeof reply === 'number' ? reply : Number.POSITIVE_INFINITY;
 }
@@ -76,11 +74,7 @@ export class OwnerRows {
     const { id, candidates } = grant.owner;
     if (this.#indexFor(grant) === Number.POSITIVE_INFINITY) return false;
     if (now() < (this.#avoidedUntil.get(id) ?? 0)) return false;
-    return candidates.every(
-      (member) =>
-        member === self ||
-        (links.isLive(member) && !links.isSlow(member) && (links.get(member)?.version ?? 0) >= fetchVersion),
-    );
+    return candidates.every((member) => member === self || (links.isLive(member) && !links.isSlow(member)));
   }
 
   /**
