@@ -53,7 +53,13 @@ import { availabilityOf } from '../../src/node/services/status/availability.ts';
 import { nodeStatus, type StatusSources } from '../../src/node/services/status/node-status.ts';
 import { TrackingHandler } from '../../src/node/services/tracking/tracking-handler.ts';
 import { versionsOf, writeRegister } from '../../src/policy/multi-value-register.ts';
-import { POLICY_PRESETS, type Policy, PolicyTable } from '../../src/policy/policy.ts';
+import {
+  isLoggedPolicy,
+  POLICY_PRESETS,
+  type Policy,
+  PolicyTable,
+  readsThroughLog,
+} from '../../src/policy/policy.ts';
 import { SCRIPT_ENTRY_PREFIX, SCRIPT_FLUSH_ENTRY } from '../../src/policy/script-entries.ts';
 import { databaseOf } from '../../src/ring/databases.ts';
 import { place } from '../../src/ring/placement.ts';
@@ -74,7 +80,6 @@ import {
 } from '../../src/rows/row.ts';
 import { isSiblingsRow, liveVersions, versionsOfRow, visibleKind } from '../../src/rows/siblings.ts';
 import { Topology } from '../../src/topology/topology.ts';
-import { PROTOCOL_VERSION } from '../../src/wire/frame.ts';
 import { openFrom } from './parts.ts';
 import { OPERATIONS } from './scripts.ts';
 
@@ -88,14 +93,13 @@ export interface FakeProgress extends WriteProgress {
 export class FakeNode implements NodeApi {
   groupsCatchingUp = 0;
   awaitedPeers: readonly string[] = [];
-  readonly mayCrossSlots = false;
+  mayCrossSlots = true;
   readonly id = 'n1';
   readonly idHex: string = nodeIdHex('n1');
   readonly clusterName = 'fake';
   topology: Topology;
   readonly replicas: number;
   readonly roundTripMs = 0;
-  readonly clusterVersion: number = PROTOCOL_VERSION;
   readonly pairBytesMax: number;
   /** Delivers messages among this node's clients. There are no peers. */
   readonly pubsub: PubSubHandler;
@@ -116,7 +120,7 @@ export class FakeNode implements NodeApi {
   hasLostData = false;
   /** Returns the progress of each write. By default, all replicas have acknowledged it. */
   progress: () => FakeProgress;
-  policy: Policy = POLICY_PRESETS['PA/EC'];
+  policy: Policy = POLICY_PRESETS['PC/EC'];
   /** If true, requests wait in `held` until `release` completes them. */
   holdsReplies = false;
   readonly held: (() => void)[] = [];
@@ -358,8 +362,9 @@ export class FakeNode implements NodeApi {
 
   onRoutesChanged(): void {}
 
-  groupOf(): number {
-    return -1;
+  /** One log orders all keys under a logged policy. */
+  groupOf(_key: ByteString, { policy }: RequestOptions): number {
+    return readsThroughLog({ ...this.policy, ...policy }, 3) ? 0 : -1;
   }
 
   write(key: ByteString, body: RowBody, _options: RequestOptions, done: WriteDone): void {
@@ -396,13 +401,14 @@ export class FakeNode implements NodeApi {
     runToEnd(steps);
   }
 
-  /** Executes a transaction as a leaderless update batch does, with the local map in place of a quorum read. */
+  /** Executes a transaction as a batch does, with the local map as its source of rows. */
   #run(run: (view: TransactionView) => UpdateReply, key: ByteString, done: UpdateDone): void {
     const states: Map<ByteString, KeyState> = new Map();
     const context = {
       limits: { ...NODE_LIMITS_DEFAULT, pairBytesMax: this.pairBytesMax },
       topology: { members: [{}] },
       n: 1,
+      crossSlot: this.mayCrossSlots ? 'atomic' : 'split',
       replica: { flushes: { of: () => TIMESTAMP_NONE }, current: () => undefined, isFlushed: () => false },
       siblings: { monitor: { read: () => {} } },
       identity: { hlc: this.#hlc, actor: this.actor, offset: new TimestampOffset() },
@@ -439,7 +445,12 @@ export class FakeNode implements NodeApi {
     };
     const table = new Policies(new PolicyTable(this.policy, [], 3));
     const operation = updateOperation(key, this.policy, '', [], {});
-    const policies = new Transaction(context, table, operation, 'leaderless');
+    const policies = new Transaction(
+      context,
+      table,
+      operation,
+      isLoggedPolicy(this.policy, 3) ? 'log' : 'leaderless',
+    );
     let reply: UpdateReply | undefined;
     while (reply === undefined) {
       this.transactionRuns++;

@@ -64,7 +64,7 @@ export class FakeServerContext implements ServerContext {
       outputBytes: 200,
       storageEngine: 'memory',
       storageDurable: false,
-      storageDurability: 'interval',
+      storageDurability: 'always',
     };
   }
 
