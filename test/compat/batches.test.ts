@@ -4,12 +4,12 @@
  */
 
 import assert from 'node:assert/strict';
-import { after, before, describe, it } from 'node:test';
+import { after, before, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { createKeyv } from '@keyv/redis';
 import type { Keyv } from 'keyv';
-import { createClient } from 'redis';
 import { TestCluster } from '../support/cluster.ts';
+import { describeOnEachSize } from '../support/cluster-sizes.ts';
 import { Link } from '../support/link.ts';
 import { TestProcess } from '../support/process.ts';
 import { type Python, pythonWithDjango } from '../support/tools.ts';
@@ -102,7 +102,7 @@ class PythonBatches implements Workload {
   }
 }
 
-describe('batches and transactions of libraries, when a node is killed', () => {
+describeOnEachSize('batches and transactions of libraries', (nodeCount) => {
   const python = pythonWithDjango();
   const skip = python === undefined && 'SKIPPED: Django is not installed (node scripts/ensure-tools.ts)';
   let cluster: TestCluster;
@@ -112,13 +112,9 @@ describe('batches and transactions of libraries, when a node is killed', () => {
   let django: PythonBatches;
 
   before(async () => {
-    cluster = await TestCluster.start({ flags: ['--partitions', '64'] });
+    cluster = await TestCluster.start({ nodes: nodeCount, flags: ['--partitions', '64'] });
     balancer = await Link.open(cluster.respPort(0));
     const { port } = balancer;
-    const admin = createClient({ url: `redis://127.0.0.1:${cluster.respPort(1)}` });
-    await admin.connect();
-    await admin.sendCommand(['DURE.POLICY', 'SET', 'strict:', 'PC/EC']);
-    admin.destroy();
 
     keyv = new KeyvBatches(`redis://127.0.0.1:${port}`);
     const workloads: Workload[] = [keyv];

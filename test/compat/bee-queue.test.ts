@@ -4,19 +4,21 @@
  */
 
 import assert from 'node:assert/strict';
-import { after, before, describe, it } from 'node:test';
+import { after, before, it } from 'node:test';
 import BeeQueue from 'bee-queue';
 import { TestCluster } from '../support/cluster.ts';
+import { describeOnEachSize } from '../support/cluster-sizes.ts';
 import { RedisClient, show } from '../support/redis-client.ts';
 import { until } from '../support/wait.ts';
 
-describe('bee-queue', () => {
+describeOnEachSize('bee-queue', (nodeCount) => {
   let cluster: TestCluster;
   let queue: BeeQueue<number>;
+  const indices = Array.from({ length: nodeCount }, (_, index) => index);
   const processed = new Set<number>();
 
   before(async () => {
-    cluster = await TestCluster.start({ hasLongTimeouts: true });
+    cluster = await TestCluster.start({ nodes: nodeCount, hasLongTimeouts: true });
     queue = new BeeQueue('jobs', { redis: { host: '127.0.0.1', port: cluster.respPort(0) } });
     queue.on('error', () => {});
     queue.process(async ({ data }) => void processed.add(data));
@@ -45,7 +47,7 @@ describe('bee-queue', () => {
 
   // It has run no script before, so no node has had a reason to fetch one.
   it('works after a rolling restart', async () => {
-    for (const index of [2, 1, 0]) {
+    for (const index of indices.toReversed()) {
       await cluster.kill(index, 'SIGTERM');
       await cluster.restart(index);
       await until(() => serves(index), `node ${index} serves`);
@@ -54,8 +56,8 @@ describe('bee-queue', () => {
   });
 
   it('works after all nodes have crashed', async () => {
-    for (const index of [0, 1, 2]) await cluster.kill(index);
-    await Promise.all([0, 1, 2].map((index) => cluster.restart(index)));
+    for (const index of indices) await cluster.kill(index);
+    await Promise.all(indices.map((index) => cluster.restart(index)));
     await until(() => serves(0), 'the cluster serves');
     await runJob(2);
     assert.deepEqual([...processed], [1, 2]);

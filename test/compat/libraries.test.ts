@@ -11,7 +11,7 @@ import { once } from 'node:events';
 import { createServer, type Server } from 'node:http';
 import { createRequire } from 'node:module';
 import type { AddressInfo } from 'node:net';
-import { after, before, describe, it } from 'node:test';
+import { after, before, it } from 'node:test';
 import createRedisHandler from '@fortedigital/nextjs-cache-handler/redis-strings';
 import KeyvRedis, { createCluster, createKeyv } from '@keyv/redis';
 import { type Cache, createCache } from 'cache-manager';
@@ -21,6 +21,7 @@ import { createClient } from 'redis';
 import { createStorage, type Storage } from 'unstorage';
 import redisDriver from 'unstorage/drivers/redis';
 import { TestCluster } from '../support/cluster.ts';
+import { describeOnEachSize } from '../support/cluster-sizes.ts';
 import { Link } from '../support/link.ts';
 import { until } from '../support/wait.ts';
 
@@ -87,7 +88,7 @@ async function useKeyv(keyv: Keyv<unknown>): Promise<void> {
   assert.deepEqual([...found], ['kept=x']);
 }
 
-describe('libraries for sessions and caches', () => {
+describeOnEachSize('libraries for sessions and caches', (nodeCount) => {
   let cluster: TestCluster;
   let balancer: Link;
   let plain: ReturnType<typeof createClient>;
@@ -99,7 +100,11 @@ describe('libraries for sessions and caches', () => {
   const closers: (() => unknown)[] = [];
 
   before(async () => {
-    cluster = await TestCluster.start({ flags: ['--partitions', '64'], hasLongTimeouts: true });
+    cluster = await TestCluster.start({
+      nodes: nodeCount,
+      flags: ['--partitions', '64'],
+      hasLongTimeouts: true,
+    });
     balancer = await Link.open(cluster.respPort(0));
     const url = `redis://${host}:${balancer.port}`;
     const ports = [0, 1, 2].map((index) => cluster.respPort(index));

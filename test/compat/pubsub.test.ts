@@ -8,7 +8,7 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import { after, before, describe, it } from 'node:test';
+import { after, before, it } from 'node:test';
 import { createAdapter, createShardedAdapter } from '@socket.io/redis-adapter';
 import { buildSchema, parse, subscribe } from 'graphql';
 import { RedisPubSub } from 'graphql-redis-subscriptions';
@@ -17,6 +17,7 @@ import { createClient, createCluster } from 'redis';
 import { Server } from 'socket.io';
 import { io, type Socket } from 'socket.io-client';
 import { TestCluster } from '../support/cluster.ts';
+import { describeOnEachSize } from '../support/cluster-sizes.ts';
 import { Link } from '../support/link.ts';
 import { untilUnreachable } from '../support/reachability.ts';
 import { delay, until } from '../support/wait.ts';
@@ -91,7 +92,7 @@ async function untilSubscribed(chats: readonly Chat[]): Promise<void> {
   await until(isSeen, 'every server sees the sockets of all servers', 30_000);
 }
 
-describe('libraries for publish and subscribe', () => {
+describeOnEachSize('libraries for publish and subscribe', (nodeCount) => {
   let cluster: TestCluster;
   let balancer: Link;
   let nodes: { host: string; port: number }[];
@@ -103,7 +104,11 @@ describe('libraries for publish and subscribe', () => {
   };
 
   before(async () => {
-    cluster = await TestCluster.start({ flags: ['--partitions', '64'], hasLongTimeouts: true });
+    cluster = await TestCluster.start({
+      nodes: nodeCount,
+      flags: ['--partitions', '64'],
+      hasLongTimeouts: true,
+    });
     balancer = await Link.open(cluster.respPort(0));
     nodes = [0, 1, 2].map((index) => ({ host, port: cluster.respPort(index) }));
   });

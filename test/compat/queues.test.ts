@@ -6,12 +6,13 @@
 import assert from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { after, before, describe, it } from 'node:test';
+import { after, before, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import Bull from 'bull';
 import { Queue, Worker } from 'bullmq';
 import { Redis } from 'ioredis';
 import { TestCluster } from '../support/cluster.ts';
+import { describeOnEachSize } from '../support/cluster-sizes.ts';
 import { Jobs } from '../support/jobs.ts';
 import { Link } from '../support/link.ts';
 import { TestProcess } from '../support/process.ts';
@@ -91,7 +92,7 @@ class Celery {
   }
 }
 
-describe('libraries for queues', () => {
+describeOnEachSize('libraries for queues', (nodeCount) => {
   let cluster: TestCluster;
   let balancer: Link;
   let celery: Celery | undefined;
@@ -142,11 +143,8 @@ describe('libraries for queues', () => {
 
   before(async () => {
     const flags = ['--partitions', '64', '--limits-script-time-ms', '30s'];
-    cluster = await TestCluster.start({ flags, hasLongTimeouts: true });
+    cluster = await TestCluster.start({ nodes: nodeCount, flags, hasLongTimeouts: true });
     balancer = await Link.open(cluster.respPort(0));
-    const client = new Redis(`redis://${host}:${cluster.respPort(1)}/1`);
-    await client.call('DURE.POLICY', 'SET', '', 'PC/EC');
-    client.disconnect();
     all.push(startBullMq(balancer.port), startBull(balancer.port));
     if (python !== undefined) celery = new Celery(python, balancer.port, cluster.directory);
   });

@@ -8,7 +8,7 @@ import { once } from 'node:events';
 import { createServer, type Server } from 'node:http';
 import { createRequire } from 'node:module';
 import type { AddressInfo } from 'node:net';
-import { after, before, describe, it } from 'node:test';
+import { after, before, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { rateLimit } from 'express-rate-limit';
 import { Cluster } from 'ioredis';
@@ -16,6 +16,7 @@ import { type RedisReply, RedisStore } from 'rate-limit-redis';
 import { RateLimiterRedis, RateLimiterRes } from 'rate-limiter-flexible';
 import { Mutex } from 'redis-semaphore';
 import { TestCluster } from '../support/cluster.ts';
+import { describeOnEachSize } from '../support/cluster-sizes.ts';
 import { Link } from '../support/link.ts';
 import { TestProcess } from '../support/process.ts';
 import { pythonWithRedis } from '../support/tools.ts';
@@ -91,7 +92,7 @@ function limiterWorkload(closed: () => number, ask: (key: string) => Promise<boo
   });
 }
 
-describe('script-based libraries', () => {
+describeOnEachSize('script-based libraries', (nodeCount) => {
   let cluster: TestCluster;
   let client: Cluster;
   let server: Server;
@@ -100,7 +101,7 @@ describe('script-based libraries', () => {
   const workloads: Record<string, Workload> = {};
 
   before(async () => {
-    cluster = await TestCluster.start({ flags: ['--partitions', '64', '--policy', 'PC/EC'] });
+    cluster = await TestCluster.start({ nodes: nodeCount, flags: ['--partitions', '64'] });
     client = new Cluster([0, 1, 2].map((index) => ({ host, port: cluster.respPort(index) })));
     client.on('error', () => {});
     let closedCount = 0;

@@ -1,6 +1,6 @@
 /**
  * Celery, Sidekiq, BullMQ, a rate limiter and PHP sessions, unmodified and in database 0, stay connected to one node while
- * the other two are killed ten times and a fourth joins. The cluster has the default policy and timeouts.
+ * the others are killed ten times and another joins. The cluster has the default policy and timeouts.
  *
  * The programs are in `workers/`. Each reads its address from REDIS_URL, and appends a line to RUNS_FILE for every job
  * that it runs. A producer adds jobs until its input ends, and then prints `added COUNT`.
@@ -9,9 +9,10 @@
 import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { after, before, describe, it } from 'node:test';
+import { after, before, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { TestCluster } from '../support/cluster.ts';
+import { describeOnEachSize } from '../support/cluster-sizes.ts';
 import { leaderOf } from '../support/leader.ts';
 import { IS_LEVEL_ALL } from '../support/level.ts';
 import { freePortBase } from '../support/ports.ts';
@@ -21,7 +22,7 @@ import { hasPhpRedis, hasSidekiq, pythonWithCelery } from '../support/tools.ts';
 import { steadyTopology } from '../support/topology-polling.ts';
 import { delay, until } from '../support/wait.ts';
 
-/** Four kills cover both victims, with and without a freeze. */
+/** Four kills cover both victims of three nodes with and without a freeze, and each victim of five. */
 const kills = IS_LEVEL_ALL ? 10 : 4;
 /** The jobs that each application must run while a node is dead, and again after it has returned. */
 const jobsPerStep = 5;
@@ -132,10 +133,10 @@ class Application {
 const oneTo = (count: number): number[] => Array.from({ length: count }, (_, at) => at + 1);
 const sorted = (numbers: readonly string[]): number[] => numbers.map(Number).sort((a, b) => a - b);
 
-describe('applications connected to a node that survives', { skip }, () => {
+function survivingApplications(nodeCount: number): void {
   let cluster: TestCluster;
   let joined: TestProcess | undefined;
-  /** The indices of the nodes that are killed. The first leads at the start. */
+  /** The indices of the nodes that are killed. At the start, the first leads the group that `leaderOf` asks. */
   let victims: readonly number[] = [];
   const applications = new Map<string, Application>();
 
@@ -147,10 +148,10 @@ describe('applications connected to a node that survives', { skip }, () => {
 
   before(async () => {
     // Few partitions, because every restart compares them all.
-    cluster = await TestCluster.start({ flags: ['--partitions', '64'] });
+    cluster = await TestCluster.start({ nodes: nodeCount, flags: ['--partitions', '64'] });
     const leader = await leaderOf(cluster.file().nodes);
-    const survivor = (leader + 2) % 3;
-    victims = [leader, (leader + 1) % 3];
+    victims = oneTo(nodeCount - 1).map((place) => (leader + place - 1) % nodeCount);
+    const survivor = (leader + nodeCount - 1) % nodeCount;
     const url = `redis://127.0.0.1:${cluster.respPort(survivor)}`;
     for (const [name, programs] of Object.entries({ PHP: sessions, ...queues }))
       applications.set(name, new Application(name, programs, url, cluster.directory));
@@ -166,7 +167,7 @@ describe('applications connected to a node that survives', { skip }, () => {
   it(`neither end nor log an error through ${kills} kills of the other nodes`, async (test) => {
     const pids = cluster.file().nodes.map(({ pid }) => pid);
     for (let kill = 0; kill < kills; kill++) {
-      const victim = victims[kill % 2]!;
+      const victim = victims[kill % victims.length]!;
       const role = victim === (await leaderOf(cluster.file().nodes)) ? 'the leader' : 'a follower';
       test.diagnostic(`kill ${kill + 1}: ${role}`);
       if (kill % 4 < 2) {
@@ -183,14 +184,15 @@ describe('applications connected to a node that survives', { skip }, () => {
 
   it('keep running jobs while a node joins', async () => {
     const port = await freePortBase(1);
+    const ids = oneTo(nodeCount + 1).map((number) => `n${number}`);
     const httpPorts = cluster.file().nodes.map(({ httpPort }) => httpPort);
     joined = new TestProcess([
-      ...[...DURE, 'start', '--node-id', 'n4', '--data-dir', join(cluster.directory, 'joined')],
+      ...[...DURE, 'start', '--node-id', ids.at(-1)!, '--data-dir', join(cluster.directory, 'joined')],
       ...['--ports-resp', `${port}`, '--ports-peer', `${port + 1000}`, '--ports-http', `${port + 2000}`],
       ...['--join', `http://127.0.0.1:${httpPorts[0]}`],
     ]);
     await joined.waitForOutput(/node-ready/);
-    await steadyTopology([...httpPorts, port + 2000], ['n1', 'n2', 'n3', 'n4']);
+    await steadyTopology([...httpPorts, port + 2000], ids);
     await progress();
   });
 
@@ -213,4 +215,6 @@ describe('applications connected to a node that survives', { skip }, () => {
     }
     test.diagnostic(`${added} requests`);
   });
-});
+}
+
+describeOnEachSize('applications connected to a node that survives', survivingApplications, { skip });

@@ -32,7 +32,6 @@ describe('the shopping cart', () => {
       directory,
       smallDisks: [],
       links: true,
-      strictPolicy: 'PC/EC',
       settings: {
         policy: 'PA/EL',
         policies: [{ prefix: 'cart:', policy: 'PA/EL SIBLINGS' }],

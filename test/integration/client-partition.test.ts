@@ -19,8 +19,8 @@ describe('the client while a node is isolated from its peers', () => {
   let cluster: NemesisCluster;
 
   before(async () => {
-    const settings = { policies: [], limits: { requestTimeoutMs: 10_000 } };
-    const options = { nodes: 3, directory, smallDisks: [], links: true, strictPolicy: 'PC/EC', settings };
+    const settings = { limits: { requestTimeoutMs: 10_000 } };
+    const options = { nodes: 3, directory, smallDisks: [], links: true, settings };
     cluster = await NemesisCluster.start(options);
   });
 

@@ -99,8 +99,7 @@ describe('strict keys through the client', () => {
   let nodes: string[];
 
   before(async () => {
-    const policies = [{ prefix: 'register:', policy: 'PC/EC' }];
-    cluster = await TestCluster.start({ flags: ['--policies', JSON.stringify(policies)] });
+    cluster = await TestCluster.start();
     nodes = [0, 1, 2].map((index) => `127.0.0.1:${cluster.respPort(index)}`);
   });
 

@@ -48,9 +48,9 @@ class Load {
 it("kill -9 of the client's node fails no call with request ids, and fails some without", async () => {
   const options = { nodes, deadlineMs: 60_000, silenceMsMax: 60_000, retryBudget: { attemptsMax: 100 } };
   await using client = await connect(options);
-  await using strict = await connect({ ...options, consistency: 'PC/EC' });
+  await using available = await connect({ ...options, consistency: 'PA/EC' });
   await using bare = await connect({ ...options, requestIds: false });
-  const loads = [new Load(client, 'default'), new Load(strict, 'strict')];
+  const loads = [new Load(client, 'default'), new Load(available, 'available')];
   const control = new Load(bare, 'control');
   const progress = async (): Promise<void> => {
     const goals = loads.map(({ rounds }) => rounds + 2 * workers);
@@ -73,6 +73,6 @@ it("kill -9 of the client's node fails no call with request ids, and fails some 
     loads.flatMap(({ problems }) => problems),
     [],
   );
-  assert.ok(client.metrics().retries > 0 && strict.metrics().retries > 0, 'the kills caused retries');
+  assert.ok(client.metrics().retries > 0 && available.metrics().retries > 0, 'the kills caused retries');
   assert.ok(failuresWithoutIds > 0, 'calls fail without request ids');
 });

@@ -173,12 +173,12 @@ describe('the client and a cluster of three', async () => {
     try {
       await cluster.kill(0);
       await cluster.kill(1);
-      const put = client.put('k', 1, { consistency: 'PC/EC', deadlineMs: 700 });
+      const put = client.put('k', 1, { deadlineMs: 700 });
       // Race against a timer rather than the clock: if this process stalls, both timers are late but keep their order.
       await assert.rejects(Promise.race([put, delay(1000)]), (error) => error instanceof DureError);
       const controller = new AbortController();
       setTimeout(() => controller.abort(), 30);
-      const aborted = client.get('k', { signal: controller.signal, consistency: 'PC/EC' });
+      const aborted = client.get('k', { signal: controller.signal });
       await assert.rejects(aborted, (error) => error instanceof DureError);
     } finally {
       await client.close();

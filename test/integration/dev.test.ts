@@ -37,11 +37,11 @@ describe('dure dev', () => {
   }
 
   it('records its nodes in cluster.json, with the configuration and command to start each alone', async () => {
-    process.env.DURE_STORAGE_DURABILITY = 'always';
+    process.env.DURE_STORAGE_DURABILITY = 'interval';
     ends.push(() => delete process.env.DURE_STORAGE_DURABILITY);
-    const { dev, ...rest } = await cluster(3, ['--policy', 'PC/EC', '--storage-cache-bytes', '8MiB']);
+    const { dev, ...rest } = await cluster(3, ['--policy', 'PA/EC', '--storage-cache-bytes', '8MiB']);
     delete process.env.DURE_STORAGE_DURABILITY;
-    assert.match(dev.stdout, /3 nodes, N=3 R=2 W=2 strict/);
+    assert.match(dev.stdout, /3 nodes, N=3 R=2 W=2 sloppy/);
     const { port, directory } = rest;
     assert.match(
       dev.stdout,
@@ -69,9 +69,9 @@ describe('dure dev', () => {
       assert.ok(dev.stdout.includes(`127.0.0.1:${port + i}`));
       const config = parse(readFileSync(node.config as string, 'utf8'));
       assert.equal(config.nodeId, node.id);
-      assert.equal(config.policy, 'PC/EC');
+      assert.equal(config.policy, 'PA/EC');
       assert.equal(config.storage.cacheBytes, '8MiB');
-      assert.equal(config.storage.durability, 'always', 'from the environment');
+      assert.equal(config.storage.durability, 'interval', 'from the environment');
       assert.deepEqual((node.argv as string[]).slice(-3), ['start', '--config', node.config]);
     });
   });

@@ -119,7 +119,7 @@ describe('lost and damaged disks', () => {
   const node = 2;
 
   before(async () => {
-    const flags = ['--durability', 'always', '--policy', 'PC/EC', '--partitions', '64'];
+    const flags = ['--partitions', '64'];
     cluster = await TestCluster.start({ flags, hasLongTimeouts: true });
     load = new Load(cluster);
     await load.fill(2000);

@@ -16,7 +16,7 @@ describe('counters, locks and queues', () => {
   let fixture: FaultFreeCluster;
   let victim: NemesisNode;
   const load = new ExactLoad([
-    ...['{a}', '{b}', '{c}', 'strict:{a}', 'strict:{b}'].map((prefix) => ({ database: 0, prefix })),
+    ...['{a}', '{b}', '{c}', 'available:{a}', 'available:{b}'].map((prefix) => ({ database: 0, prefix })),
     { database: 1, prefix: '' },
   ]);
   const httpPorts = (except?: NemesisNode): number[] =>
@@ -24,7 +24,8 @@ describe('counters, locks and queues', () => {
 
   before(async () => {
     // A busy machine may stall a node for a second, which would be a second fault.
-    const settings = { partitions: 64, limits: { requestTimeoutMs: '10s', silenceMaxMs: '3s' } };
+    const limits = { requestTimeoutMs: '10s', silenceMaxMs: '3s' };
+    const settings = { partitions: 64, limits, policies: [{ prefix: 'available:', policy: 'PA/EC' }] };
     fixture = await FaultFreeCluster.open({ name: 'failover', nodes: 3, spares: 1, settings });
     await untilConnected(httpPorts());
     for (const port of fixture.ports) load.attach(port);

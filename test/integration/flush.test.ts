@@ -36,7 +36,7 @@ describe('a flush during increments', () => {
     let isComplete = true;
     const count = async (client: RedisClient) => {
       const invoke = step++;
-      const result = await client.ask(['DURE.WITH', 'PC/EC', 'DO', 'INCR', `counter${round}`]);
+      const result = await client.ask(['INCR', `counter${round}`]);
       if (typeof result !== 'number') isComplete = false;
       else operations.push({ invoke, return: step++, action: { kind: 'increment', by: 1, result } });
     };

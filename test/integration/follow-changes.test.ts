@@ -168,7 +168,6 @@ describe('a live import', { skip: skipWithout('redis-server') }, () => {
   before(async () => {
     cluster = await TestCluster.start({ hasLongTimeouts: true });
     dure = await connectTo(cluster.respPort(0));
-    await ask(dure, 'DURE.CONSISTENCY', 'PC/EC');
     await ask(dure, 'ACL', 'SETUSER', 'writer', ...login, ...dureRules);
     await atEachNode(async (node) => String(await ask(node, 'ACL', 'USERS')).includes('writer'), true);
   });

@@ -64,7 +64,6 @@ describe('following Redis', { skip: skipWithout('redis-server') }, () => {
   before(async () => {
     cluster = await TestCluster.start({ hasLongTimeouts: true });
     dure = await connectTo(cluster.respPort(0));
-    await ask(dure, 'DURE.CONSISTENCY', 'PC/EC');
   });
 
   beforeEach(async () => {

@@ -65,8 +65,8 @@ describe("the client's collections on three processes", () => {
     const done = (): Set<string> =>
       new Set(workerEvents().flatMap(({ what, id }) => (what === 'ends' ? [id] : [])));
     try {
-      await using strict = await connect({ nodes, consistency: 'PC/EC' });
-      const queue = new JobQueue(strict, 'jobs');
+      await using producer = await connect({ nodes });
+      const queue = new JobQueue(producer, 'jobs');
       const ids = Array.from({ length: 90 }, (_, i) => `job ${i}`);
       // A producer retries an add of unknown outcome. The job may then be queued twice, and run by two workers at once.
       const addedAgain = new Set<string>();

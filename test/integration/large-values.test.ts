@@ -46,7 +46,7 @@ describe('values of 8 MiB', () => {
     },
   });
   const clients: Redis[] = [];
-  const keys = ['a', 'b', 'strict:a', 'strict:b'];
+  const keys = ['a', 'b', 'available:a', 'available:b'];
 
   function client(name: string, db = 0): Redis {
     clients.push(new Redis(nodes.redisPort(name), '127.0.0.1', { db, retryStrategy: () => null }));
@@ -70,7 +70,7 @@ describe('values of 8 MiB', () => {
     await nodes.choosePorts();
     await Promise.all(bootstrapNodes.map(start));
     await nodes.settled();
-    assert.match(await nodes.ask('n1', 'DURE.POLICY', 'SET', 'strict:', 'PC/EC'), /missed, \[]/);
+    assert.match(await nodes.ask('n1', 'DURE.POLICY', 'SET', 'available:', 'PA/EC'), /missed, \[]/);
     assert.match(await nodes.ask('n1', 'DURE.POLICY', 'SET', 'cart:', 'PA/EC', 'SIBLINGS'), /missed, \[]/);
     await nodes.settled();
   });
@@ -80,7 +80,7 @@ describe('values of 8 MiB', () => {
     rmSync(directory, { recursive: true, force: true, maxRetries: 3 });
   });
 
-  for (const prefix of ['{k}', 'strict:{k}']) {
+  for (const prefix of ['{k}', 'available:{k}']) {
     it(`work in commands, transactions and scripts on ${prefix}*`, async () => {
       const redis = client('n2');
       const [one, two, hash, list] = ['1', '2', 'h', 'l'].map((name) => prefix + name) as [
@@ -190,7 +190,7 @@ describe('values of 8 MiB', () => {
   it('pass through pipelines of 100 SETs and GETs, local and forwarded, in bounded memory', async () => {
     const running = [...nodes.processes.values()];
     const logged = running.map(({ stdout }) => stdout.length);
-    const names = Array.from({ length: 100 }, (_, i) => `${i % 10 === 0 ? 'strict:' : ''}page:${i}`);
+    const names = Array.from({ length: 100 }, (_, i) => `${i % 10 === 0 ? 'available:' : ''}page:${i}`);
     const redis = client('n4');
     // The client sends the same buffer 100 times instead of holding 800 MiB.
     const value = largeValue('page');

@@ -52,8 +52,7 @@ describe('an unanswered deletion', () => {
 
   it('of keys is retried, and has no effect later', async (t) => {
     const { target, deliver } = await stalledTarget(t);
-    const inDatabase = (...commands: (string | number)[][]) =>
-      ask(dure, ['DURE.CONSISTENCY', 'PC/EC'], ['SELECT', 1], ...commands);
+    const inDatabase = (...commands: (string | number)[][]) => ask(dure, ['SELECT', 1], ...commands);
     await inDatabase(['SET', 'string', 'old'], ['RPUSH', 'list', 'old']);
     await target.delete(1, ['string', 'list', 'absent']);
     assert.equal(await inDatabase(['EXISTS', 'string', 'list', 'absent']), '0');

@@ -79,9 +79,9 @@ describe('loading keys', { skip: skipWithout('redis-server') }, () => {
     for (const key of keys) await assertSame(key, key);
   });
 
-  it('loads every key correctly although the primary of a list is killed, under PA/EC and PC/EC', async () => {
-    assert.ok(!((await cluster.call(['DURE.POLICY', 'SET', 'strict', 'PC/EC'])) instanceof ErrorReply));
-    const lists = ['default{list}', 'strict{list}'];
+  it('loads every key correctly although the primary of a list is killed, by default and under PA/EC', async () => {
+    assert.ok(!((await cluster.call(['DURE.POLICY', 'SET', 'available', 'PA/EC'])) instanceof ErrorReply));
+    const lists = ['default{list}', 'available{list}'];
     const elements = numbered(60_000);
     const strings = numbered(3000, 'text');
     const skipped: SkippedKey[] = [];

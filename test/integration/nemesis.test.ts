@@ -34,7 +34,7 @@ it(`a chaos test of ${minutes * 60} s violates no guarantee`, async (test) => {
   assert.ok(statistics.requests > 20_000 * share, `${statistics.requests} requests`);
   assert.ok(statistics.acknowledged > statistics.requests / 2, `${statistics.acknowledged} acknowledged`);
   assert.ok(statistics.faults.length >= Math.floor(8 * share), `${statistics.faults.length} faults`);
-  assert.equal(registers.strictKeys, 20);
+  assert.ok(registers.strictKeys > 1000 * share, `${registers.strictKeys} strict keys`);
   assert.ok(registers.strictOperations > 5000 * share, `${registers.strictOperations} strict operations`);
   assert.ok(updates.strict.increments > 200 * share, `${updates.strict.increments} strict increments`);
   assert.ok(updates.strict.holds > 40 * share, `${updates.strict.holds} strict locks`);

@@ -1,6 +1,6 @@
 /**
  * Three nodes with default settings are offered ten times their capacity. No command may fail, and another client must
- * be served. `DURE_OVERLOAD_SECONDS=60` runs every workload under both policies, and prints the measurements.
+ * be served. `DURE_OVERLOAD_SECONDS=60` runs every workload by default and under PA/EC, and prints the measurements.
  */
 
 import assert from 'node:assert/strict';
@@ -35,7 +35,7 @@ describe('an overloaded cluster', () => {
     cluster = await TestCluster.start();
     ports = [0, 1, 2].map((at) => cluster.respPort(at));
     quiet = new Redis(ports[0]!, '127.0.0.1');
-    await quiet.call('DURE.POLICY', 'SET', 'strict:', 'PC/EC');
+    await quiet.call('DURE.POLICY', 'SET', 'available:', 'PA/EC');
   });
   after(async () => {
     quiet.disconnect();
@@ -79,7 +79,7 @@ describe('an overloaded cluster', () => {
   });
 
   for (const [name, wordsOf] of Object.entries(workloads)) {
-    for (const prefix of ['', 'strict:']) {
+    for (const prefix of ['', 'available:']) {
       it(`answers ${prefix}${name} without an error, and serves another client`, async (test) => {
         // A push costs more as its list grows. So the reference and the flood have their own lists, for equal times.
         const isGrowing = name === 'LPUSH';

@@ -397,6 +397,8 @@ describe('the status page of a cluster with several groups', { skip: skipWithout
 
   test('names the leader, and after its death the successor, the reason and the lag', async () => {
     const client = new RedisClient(cluster.respPort(0));
+    // A later test needs updates that continue without a majority.
+    await client.ask(['DURE.POLICY', 'SET', 'stock:', 'PA/EC']);
     await client.ask(['SET', key, '0']);
     const slot = Number(await client.ask(['CLUSTER', 'KEYSLOT', key]));
     client.end();

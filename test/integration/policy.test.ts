@@ -122,47 +122,47 @@ describe('policies at run time', () => {
     );
     const url = `http://127.0.0.1:${cluster.node(1).httpPort}/v1/policies`;
     const headers = { 'content-type': 'application/json' };
-    const put = await fetch(`${url}/lock:`, { method: 'PUT', headers, body: '{"policy": "PC/EC"}' });
+    const put = await fetch(`${url}/item:`, { method: 'PUT', headers, body: '{"policy": "PC/EL"}' });
     assert.deepEqual(await put.json(), {
-      prefix: 'lock:',
-      policy: 'PC/EC',
+      prefix: 'item:',
+      policy: 'PC/EL',
       acknowledged: ['n1', 'n2', 'n3'],
       missed: [],
     });
     const list = dure('policy', 'list');
-    assert.match(list.stdout, /cart: +PA\/EC SIBLINGS .*run-time, .* ago\nlock: +PC\/EC .* strict /);
+    assert.match(list.stdout, /cart: +PA\/EC SIBLINGS .*run-time, .* ago\nitem: +PC\/EL .* strict /);
     const view = JSON.parse(dure('policy', 'list', '--json').stdout);
     assert.equal(view.agreed, true);
     assert.deepEqual(
       view.policies.map(({ prefix }: { prefix: string }) => prefix),
-      ['', 'cart:', 'lock:', 'short:'],
+      ['', 'cart:', 'item:', 'short:'],
     );
     await assert.rejects(
       at(2).config('SET', 'dure-policy', 'PC/EC'),
       /can't set immutable config: DURE\.POLICY SET changes it$/,
     );
     const [, words] = (await at(2).config('GET', 'dure-policies')) as string[];
-    assert.equal(words, 'cart: PA/EC SIBLINGS; lock: PC/EC; short: PA/EC TTL=90s');
-    assert.equal((await fetch(`${url}/lock:`, { method: 'DELETE' })).status, 200);
-    assert.equal(await policyAt(0, 'lock:'), 'PA/EC');
+    assert.equal(words, 'cart: PA/EC SIBLINGS; item: PC/EL; short: PA/EC TTL=90s');
+    assert.equal((await fetch(`${url}/item:`, { method: 'DELETE' })).status, 200);
+    assert.equal(await policyAt(0, 'item:'), 'PC/EC');
   });
 
   it('converge after concurrent changes at different nodes', async () => {
     const rounds = 20;
     for (let round = 0; round < rounds; round++) {
-      const both = ['PA/EL', 'PC/EL', 'PC/EC'].map((words, index) => set(index, 'race:', words));
+      const both = ['PA/EL', 'PC/EL', 'PA/EC'].map((words, index) => set(index, 'race:', words));
       const own = [0, 1, 2].map((index) => set(index, `own${index}:`, 'PC/EC', `TTL=${round + 1}s`));
       await Promise.all([...both, ...own]);
     }
     await until(agree, 'all nodes have the same policies');
     const winner = await policyAt(0, 'race:');
-    assert.ok(['PA/EL', 'PC/EL', 'PC/EC'].includes(winner), winner);
+    assert.ok(['PA/EL', 'PC/EL', 'PA/EC'].includes(winner), winner);
     for (const index of [0, 1, 2]) assert.equal(await policyAt(1, `own${index}:`), `PC/EC TTL=${rounds}s`);
     await at(2).call('DURE.POLICY', 'UNSET', 'race:');
     assert.deepEqual(await Promise.all([0, 1, 2].map((index) => policyAt(index, 'race:'))), [
-      'PA/EC',
-      'PA/EC',
-      'PA/EC',
+      'PC/EC',
+      'PC/EC',
+      'PC/EC',
     ]);
   });
 

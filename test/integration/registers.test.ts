@@ -1,7 +1,7 @@
 /**
  * Histories of keys on real processes, checked for linearizability (`sim/linearizability`). With a strict quorum and
  * R+W>N, no read is stale or goes backwards under any fault. With a sloppy quorum of the same sizes, a stale read can
- * be produced on purpose.
+ * be produced on purpose. With default settings, the same network partition causes errors instead.
  */
 
 import assert from 'node:assert/strict';
@@ -79,7 +79,7 @@ describe('registers on real processes', () => {
     test.after(() => rmSync(directory, { recursive: true, force: true, maxRetries: 3 }));
     const policies = Object.entries({ ...strict, ...weak }).map(([prefix, policy]) => ({ prefix, policy }));
     const cluster = await NemesisCluster.start({
-      ...{ nodes: 3, directory, smallDisks: [], links: true, strictPolicy: 'PC/EC' },
+      ...{ nodes: 3, directory, smallDisks: [], links: true },
       settings: { clusterName: 'registers', policies },
     });
     test.after(() => cluster.close());
@@ -169,6 +169,41 @@ describe('registers on real processes', () => {
         ['a strict read went backwards', 'a strict key is not linearizable'],
       );
       assert.deepEqual(checkHistory(byKey(other), []).violations, []);
+    });
+  });
+
+  it('by default, the small side of five nodes refuses what it cannot know, and nothing is lost', async () => {
+    await Experiment.run({ nodes: 5, print: () => {} }, async (experiment) => {
+      /** Returns the code of an error, or else the reply. */
+      const ask = async (node: number, command: string): Promise<string> => {
+        const { code, text } = await experiment.ask(node, ...command.split(' '));
+        return code || text;
+      };
+      // The small side has no replica of `user`, and one replica of each key with the tag.
+      const large = await experiment.replicasOf('user');
+      const small = [1, 2, 3, 4, 5].filter((node) => !large.includes(node));
+      const replicasOnSmallSide = async (key: string): Promise<number> =>
+        (await experiment.replicasOf(key)).filter((node) => small.includes(node)).length;
+      let tag = 0;
+      while ((await replicasOnSmallSide(`{${tag}}`)) !== 1) assert.ok(++tag < 1000, 'no such slot');
+      const [lock, counter, session] = ['lock', 'counter', 'session'].map((name) => `{${tag}}${name}`);
+      const [near, far] = [large[0]!, small[0]!];
+      for (const command of [`SET ${counter} 100`, `SET ${session} ann`, 'SET user bob'])
+        assert.equal(await ask(near, command), 'OK');
+
+      await experiment.partition(large, small);
+      const updates = [`SET ${lock} holder NX`, `INCR ${counter}`, `DEL ${session}`];
+      const served: string[] = [];
+      for (const command of updates) served.push(await ask(near, command));
+      assert.deepEqual(served, ['OK', '101', '1']);
+      for (const command of [...updates, `GET ${session}`, 'GET user'])
+        assert.equal(await ask(far, command), 'TRYAGAIN', command);
+
+      await experiment.heal();
+      const reads = [`GET ${lock}`, `GET ${counter}`, `EXISTS ${session}`, 'GET user'];
+      const seen: string[] = [];
+      for (const command of reads) seen.push(await ask(far, command));
+      assert.deepEqual(seen, ['holder', '101', '0', 'bob']);
     });
   });
 });

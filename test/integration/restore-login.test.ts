@@ -139,14 +139,14 @@ describe('backup and restore of a cluster with a password and TLS', () => {
       metadataRules.flatMap(([reading]) => reading!),
     );
     await askAll(client, [
-      ['DURE.POLICY', 'SET', 'lock:', 'PC/EC'],
+      ['DURE.POLICY', 'SET', 'cache:', 'PA/EL'],
       ['FUNCTION', 'LOAD', "#!lua name=shop\nredis.register_function('f', function() return 7 end)"],
     ]);
     const users = await ask(client, 'ACL', 'LIST');
     assert.doesNotMatch((await succeeds('saver', 'backup', 'all')).stderr, /left out/);
 
     await askAll(client, [
-      ['DURE.POLICY', 'UNSET', 'lock:'],
+      ['DURE.POLICY', 'UNSET', 'cache:'],
       ['FUNCTION', 'FLUSH'],
       ['ACL', 'DELUSER', 'saver'],
       ['ACL', 'SETUSER', 'default', '-lolwut', '(+get ~a)'],
@@ -161,6 +161,6 @@ describe('backup and restore of a cluster with a password and TLS', () => {
       ]),
       [users, 7],
     );
-    assert.match(JSON.stringify(await ask(client, 'DURE.POLICY', 'GET', 'lock:')), /PC\/E/);
+    assert.match(JSON.stringify(await ask(client, 'DURE.POLICY', 'GET', 'cache:')), /PA\/EL/);
   });
 });

@@ -20,7 +20,7 @@ interface Bank {
   readonly usesScript: boolean;
 }
 
-const banks: Bank[] = ['plain', 'exact'].flatMap((policy) =>
+const banks: Bank[] = ['plain', 'loose'].flatMap((policy) =>
   [0, 1].flatMap((database) =>
     [false, true].map((usesScript) => {
       const name = `${policy}:${usesScript ? 'script' : 'multi'}`;
@@ -35,8 +35,8 @@ const banks: Bank[] = ['plain', 'exact'].flatMap((policy) =>
 const transferScript = "for at, key in ipairs(KEYS) do redis.call('INCRBY', key, ARGV[at]) end";
 
 /**
- * Returns a transaction that keeps the bank's total. It changes every account, so the total holds even if a failover under the
- * default policy loses a whole transaction.
+ * Returns a transaction that keeps the bank's total. It changes every account, so the total holds even if a failover under
+ * PA/EC loses a whole transaction.
  */
 function transfer({ accounts, usesScript }: Bank, round: number): Argument[][] {
   const amounts = accounts.map((_, at) => (at === round % accounts.length ? 1 - accounts.length : 1) * round);
@@ -57,7 +57,7 @@ test('a backup under load, with kill -9 of a node, restores the correct totals a
   for (const database of [1, 0])
     await askAll(admin, [
       ['SELECT', database],
-      ['DURE.POLICY', 'SET', 'exact:', 'PC/EC'],
+      ['DURE.POLICY', 'SET', 'loose:', 'PA/EC'],
     ]);
   const fillers = Array.from({ length: 1000 }, (_, at) => `filler:${at}`);
   await askAll(

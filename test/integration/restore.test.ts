@@ -75,7 +75,7 @@ describe('dure restore', () => {
       ['PEXPIREAT', 'jobs', expireAt + 2],
       ['SET', 'user:0', 'in database 1'],
       ['SELECT', 0],
-      ['DURE.POLICY', 'SET', 'lock:', 'PC/EC'],
+      ['DURE.POLICY', 'SET', 'item:', 'PC/EL'],
       ['FUNCTION', 'LOAD', library(1)],
       ['ACL', 'SETUSER', 'shop', 'on', '>s3cret', '~shop:*', '+get', '(~other:* +set)'],
     ]);
@@ -90,13 +90,13 @@ describe('dure restore', () => {
   });
 
   it('refuses to write anything if one key exists', async () => {
-    await askAll(client, [['FLUSHALL'], ['DURE.POLICY', 'UNSET', 'lock:'], ['SET', binaryKey, 'new']]);
+    await askAll(client, [['FLUSHALL'], ['DURE.POLICY', 'UNSET', 'item:'], ['SET', binaryKey, 'new']]);
     const { code, stderr } = await runDure(cluster, ['restore', backups, '--policies']);
     assert.equal(code, 1);
     assert.ok(stderr.includes('\n  "k\\x00\\xfe\\x1b\\""\n'), stderr);
     assert.match(stderr, /Nothing was written.*--skip-existing.*--replace/s);
     assert.equal(await ask(client, 'DBSIZE'), 1);
-    assert.ok(!JSON.stringify(await ask(client, 'DURE.POLICY', 'LIST')).includes('lock:'));
+    assert.ok(!JSON.stringify(await ask(client, 'DURE.POLICY', 'LIST')).includes('item:'));
   });
 
   it('restores one database or prefix beside other keys', async () => {
@@ -161,12 +161,12 @@ describe('dure restore', () => {
     const flags = ['--no-keys', '--policies', '--functions', '--users'];
     const user = await ask(client, 'ACL', 'GETUSER', 'shop');
     const readState = async (): Promise<PlainReply[]> => [
-      ((await ask(client, 'DURE.POLICY', 'GET', 'lock:')) as string[])[3]!,
+      ((await ask(client, 'DURE.POLICY', 'GET', 'item:')) as string[])[3]!,
       await ask(client, 'FCALL', 'f', 0),
       await ask(client, 'ACL', 'GETUSER', 'shop'),
     ];
     await askAll(client, [
-      ['DURE.POLICY', 'SET', 'lock:', 'PA/EL'],
+      ['DURE.POLICY', 'SET', 'item:', 'PA/EL'],
       ['FUNCTION', 'LOAD', 'REPLACE', library(2)],
       ['ACL', 'SETUSER', 'shop', '>other', '+del'],
     ]);
@@ -175,11 +175,11 @@ describe('dure restore', () => {
     assert.equal(code, 1);
     assert.deepEqual(
       Object.values(sections).flatMap(({ kept }) => kept),
-      ['policy of "lock:"', 'library "shop"', 'user "shop"'],
+      ['policy of "item:"', 'library "shop"', 'user "shop"'],
     );
     assert.deepEqual(await readState(), changed);
     assert.equal((await restore(backups, ...flags, '--replace')).code, 0);
-    assert.deepEqual(await readState(), ['PC/EC', 1, user]);
+    assert.deepEqual(await readState(), ['PC/EL', 1, user]);
   });
 
   it('leaves out a key with siblings until its policy keeps them', async () => {

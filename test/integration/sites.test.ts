@@ -1,4 +1,7 @@
-/** Sites on real processes: the loss of a whole site under load, and growth from one site to two and a witness. */
+/**
+ * Sites on real processes: two sites that share locks and queues by default, the loss of a whole site under load, and
+ * growth from one site to two and a witness.
+ */
 
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
@@ -36,7 +39,51 @@ async function sitesAt(httpPort: number): Promise<SiteView[]> {
   return JSON.parse((await dure(httpPort, 'site', 'list', '--json')).stdout).sites;
 }
 
-describe('dure dev --sites 3', () => {
+describe('two sites with default settings', () => {
+  const rounds = 100;
+  let cluster: TestCluster;
+
+  before(async () => {
+    const flags = ['--sites', '2', '--delay', '5ms', '--partitions', '64'];
+    cluster = await TestCluster.start({ nodes: 6, hasLongTimeouts: true, flags });
+  });
+  after(() => cluster?.close());
+
+  /** Runs `use` with a client in each site. */
+  const withBoth = (use: (clients: readonly [Redis, Redis]) => Promise<void>): Promise<void> => {
+    assert.notEqual(cluster.node(0).site, cluster.node(3).site);
+    return withRedis(cluster.respPort(0), (a) => withRedis(cluster.respPort(3), (b) => use([a, b])));
+  };
+
+  it('grant each lock, hand out each job and draw each id once', () =>
+    withBoth(async (clients) => {
+      const numbers = Array.from({ length: 2 * rounds }, (_, at) => at + 1);
+      await clients[0].rpush('jobs', ...numbers);
+      const [jobs, ids]: [number[], number[]] = [[], []];
+      for (let round = 0; round < rounds; round++) {
+        const grants = await Promise.all(clients.map((client) => client.set(`lock:${round}`, 'mine', 'NX')));
+        assert.equal(grants.filter((grant) => grant === 'OK').length, 1, `the holders of lock ${round}`);
+        jobs.push(...(await Promise.all(clients.map((client) => client.lpop('jobs')))).map(Number));
+        ids.push(...(await Promise.all(clients.map((client) => client.incr('id')))));
+      }
+      const ascending = (a: number, b: number): number => a - b;
+      assert.deepEqual(
+        { jobs: jobs.sort(ascending), ids: ids.sort(ascending) },
+        { jobs: numbers, ids: numbers },
+      );
+    }));
+
+  it('show a write of one site to the next read in the other', () =>
+    withBoth(async (clients) => {
+      for (let round = 0; round < rounds; round++) {
+        const [writer, reader] = round % 2 === 0 ? clients : clients.toReversed();
+        await writer!.set('latest', round);
+        assert.equal(await reader!.get('latest'), String(round));
+      }
+    }));
+});
+
+describe('dure dev --sites 3 --policy PA/EC', () => {
   const [a, b, c] = [0, 3, 6];
   const load = new ExactLoad([
     { database: 0, prefix: 'lock:' },
@@ -67,7 +114,7 @@ describe('dure dev --sites 3', () => {
 
   before(async () => {
     const policies = '[{prefix: "lock:", policy: PC/EC}, {prefix: "job:", policy: PA/EC HOME=b}]';
-    const flags = ['--sites', '3', '--delay', '10ms', '--policies', policies];
+    const flags = ['--sites', '3', '--delay', '10ms', '--policy', 'PA/EC', '--policies', policies];
     cluster = await TestCluster.start({ nodes: 9, hasLongTimeouts: true, flags });
     const [nodes, ...fallbackSites] = [a, c, b].map((site) => addressesOf(site).slice(0, 1));
     client = await connect({ nodes: nodes!, fallbackSites, deadlineMs: 60_000, silenceMsMax: 30_000 });
@@ -192,8 +239,7 @@ describe('a cluster without sites', () => {
   async function start(index: number, settings: object): Promise<void> {
     const [nodeId, file] = [`n${index + 1}`, join(directory, `${index}.json`)];
     const limits = { requestTimeoutMs: '20s', silenceMaxMs: '20s' };
-    const policies = [{ prefix: 'lock:', policy: 'PC/EC' }];
-    const common = { nodeId, dataDir: join(directory, nodeId), partitions: 64, limits, policies };
+    const common = { nodeId, dataDir: join(directory, nodeId), partitions: 64, limits };
     writeFileSync(file, JSON.stringify({ ...common, log: { format: 'json' }, ...settings }));
     processes[index] = new TestProcess([...DURE, 'start', '--config', file]);
     await processes[index].waitForOutput(/node-ready/);

@@ -140,7 +140,7 @@ describe('dure start', () => {
   });
 
   it('exits with code 3 if its storage has lost durable writes, until the loss is accepted', async () => {
-    const { path, port, data } = await config('storage: {durability: always}\n', 'lossy');
+    const { path, port, data } = await config('', 'lossy');
     const first = await start(path);
     await withClient(port, async (client) => {
       for (let i = 0; i < 20; i++) await client.set(`k${i}`, 'v');

@@ -106,12 +106,13 @@ describe('dure status', () => {
     );
   });
 
-  it('recommends PC/EC for locks, and for counters without a leader, until they have it', async () => {
+  it('recommends PC/EC for locks under PA/EC, and for counters without a leader, until they have it', async () => {
     const client = new Redis({ host: '127.0.0.1', port: cluster.respPort(1) });
     const advice = /^Locks and unique numbers need policy PC\/EC/m;
     try {
+      for (const prefix of ['plain:', 'lock:', 'cart:'])
+        await client.call('DURE.POLICY', 'SET', prefix, 'PA/EC');
       await client.set('plain:1', 'x', 'PX', 60_000);
-      await client.call('DURE.POLICY', 'SET', 'safe:', 'PC/EC');
       await client.set('safe:lock', 'x', 'NX');
       await client.multi().set('plain:2', 'x').exec();
       await client.incr('plain:3');

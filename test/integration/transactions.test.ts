@@ -95,7 +95,7 @@ describe('transactions over HTTP and through the client', () => {
   after(() => cluster.close());
 
   async function transact(index: number, operations: readonly object[]): Promise<readonly number[]> {
-    const url = `http://127.0.0.1:${cluster.port + 2000 + index}/v1/transactions?consistency=PC/EC`;
+    const url = `http://127.0.0.1:${cluster.port + 2000 + index}/v1/transactions`;
     const headers = { 'content-type': 'application/json' };
     const response = await fetch(url, { method: 'POST', headers, body: JSON.stringify({ operations }) });
     const text = await response.text();
@@ -106,7 +106,7 @@ describe('transactions over HTTP and through the client', () => {
   it('move money atomically, so that every reader sees the same total', async () => {
     const nodes = [`127.0.0.1:${cluster.respPort(0)}`];
     // A long deadline, because conflicts may cause many retries on a busy machine.
-    await using client = await connect({ nodes, consistency: 'PC/EC', deadlineMs: 60_000 });
+    await using client = await connect({ nodes, deadlineMs: 60_000 });
     await client.transaction(accounts.map((put) => ({ put, value: deposit })));
     const rounds = Array.from({ length: 40 }, (_, round) => round);
     const byHttp = async (index: number): Promise<void> => {

@@ -31,8 +31,6 @@ export interface ClusterOptions {
   readonly smallDisks: readonly number[];
   /** If true, nodes connect through proxies, so that links can be cut. */
   readonly links: boolean;
-  /** The policy of `strict:` keys: `PC/EC`, or a weaker one as a control that must fail. */
-  readonly strictPolicy: string;
   /** Settings of every node, which override those of this class. */
   readonly settings?: Readonly<Record<string, unknown>>;
   /** Called before the processes start, so that a signal handler can end them. */
@@ -127,7 +125,6 @@ export class NemesisCluster {
       clusterName: 'nemesis',
       dataDir: join(node.dataDirectory, 'data'),
       members,
-      policies: [{ prefix: 'strict:', policy: options.strictPolicy }],
       storage: { writeBufferBytes: '4MiB' },
       log: { level: 'info', format: 'json' },
       ...options.settings,
@@ -148,7 +145,6 @@ export class NemesisCluster {
       host: '127.0.0.1',
       ports: { resp: respPort, peer: peerPort, http: httpPort },
       join: through.map((each) => `http://127.0.0.1:${each.httpPort}`),
-      policies: [{ prefix: 'strict:', policy: this.#options.strictPolicy }],
       storage: { writeBufferBytes: '4MiB' },
       log: { level: 'info', format: 'json' },
       ...this.#options.settings,

@@ -25,7 +25,7 @@ import { type Answer, replyShown, replyText, Terminal } from './terminal.ts';
 export interface ExperimentOptions {
   /** 3 by default. N is always 3. */
   readonly nodes?: number;
-  /** Policies by key prefix, as in the configuration: `{'cart:': 'PA/EC SIBLINGS'}`. */
+  /** Policies by key prefix, as in the configuration: `{'cart:': 'PA/EL SIBLINGS'}`. */
   readonly policies?: Readonly<Record<string, string>>;
   /**
    * The interval of anti-entropy. It is 5 s by default instead of 10 minutes, so that replicas converge soon after
@@ -79,7 +79,6 @@ export class Experiment {
         directory,
         smallDisks: [],
         links: true,
-        strictPolicy: 'PC/EC',
         settings: {
           clusterName: 'lab',
           policies,

@@ -46,7 +46,7 @@ export class FaultFreeCluster {
       if (directory === undefined) rmSync(own, { recursive: true, force: true, maxRetries: 3 });
     };
     try {
-      const options = { smallDisks: [], links: false, strictPolicy: 'PC/EC', settings } as const;
+      const options = { smallDisks: [], links: false, settings } as const;
       return new FaultFreeCluster(
         await NemesisCluster.start({ nodes, spares, directory: own, ...options }),
         cleanUp,

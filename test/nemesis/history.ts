@@ -3,17 +3,20 @@
  * identifies its write.
  */
 
-/** The classes of keys, by policy and usage. */
+/**
+ * The classes of keys, by the checks that apply to them. The chaos test gives keys with the prefix `loose:` the policy
+ * `PA/EC`; those with `strict:` have the default policy.
+ */
 export type Group =
-  /** Policy PC/EC: each key is a linearizable register. */
+  /** `strict:` keys without a TTL. Each is a linearizable register. */
   | 'strict'
-  /** Policy PA/EC: keys that are overwritten often. */
+  /** `loose:` keys that are overwritten often. */
   | 'loose'
-  /** Policy PA/EC: keys that are written once. */
+  /** `loose:` keys that are written once. */
   | 'once'
-  /** Policy PA/EC: keys that are written once and then deleted. */
+  /** `loose:` keys that are written once and then deleted. */
   | 'gone'
-  /** Policy PA/EC: keys that expire. */
+  /** Keys that expire, with either prefix. */
   | 'ttl';
 
 export type OpKind = 'read' | 'write' | 'delete';

@@ -17,8 +17,8 @@ export interface NemesisOptions {
   /** The files for the report page and the JSON result. */
   readonly html: string | undefined;
   readonly json: string | undefined;
-  /** The policy of the keys that are checked for linearizability. */
-  readonly strictPolicy: string;
+  /** The policy of the keys that are checked for linearizability; undefined for the default policy. */
+  readonly strictPolicy: string | undefined;
   readonly quiet: boolean;
   /** If true, the nodes' data and logs are kept. */
   readonly keep: boolean;
@@ -35,8 +35,8 @@ Starts a cluster of real processes, injects faults under load, heals the cluster
   --rate R          requests per second (default 300)
   --html FILE       write the report page
   --json FILE       write the result as JSON
-  --strict-policy P policy of the keys that are checked for linearizability (default PC/EC; with PA/EL
-                    the check must fail)
+  --strict-policy P policy of the keys that are checked for linearizability (default: none is
+                    named, so the product's default applies; with PA/EL the check must fail)
   --keep            keep data and logs of the nodes
   --quiet           print only the verdict
 
@@ -97,7 +97,7 @@ export function readOptions(argv: readonly string[]): NemesisOptions | 'help' {
     rate: number('rate', values.rate, 300, 10, 20_000),
     html: values.html,
     json: values.json,
-    strictPolicy: values['strict-policy'] ?? 'PC/EC',
+    strictPolicy: values['strict-policy'],
     quiet: values.quiet,
     keep: values.keep,
   };

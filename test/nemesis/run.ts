@@ -91,12 +91,15 @@ export async function runNemesis(options: NemesisOptions, context: RunContext): 
   });
   log(`${options.nodes} nodes start; seed ${options.seed}, ${plan.faults.length} faults`);
   const { nodes, strictPolicy } = options;
+  // No rule matches the `strict:` keys, so the checks are those of an application that sets nothing.
+  const policies = [{ prefix: 'loose:', policy: 'PA/EC' }];
+  if (strictPolicy !== undefined) policies.push({ prefix: 'strict:', policy: strictPolicy });
   const cluster = await NemesisCluster.start({
     nodes,
     directory: context.directory,
     smallDisks,
     links: true,
-    strictPolicy,
+    settings: { policies },
     onCreated: context.onCluster,
   });
   const ports = cluster.nodes.map(({ respPort }) => respPort);

@@ -1,5 +1,5 @@
 /**
- * Checks the guarantees of `PC/EC` for counters, transactions and locks. For keys under the default policy, which may
+ * Checks the guarantees of the default policy for counters, transactions and locks. For keys under `PA/EC`, which may
  * fall back to sloppy quorums, the same anomalies are only counted.
  *
  * | Guarantee | Check |

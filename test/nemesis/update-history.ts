@@ -6,7 +6,7 @@
  * whose values always sum to 0.
  */
 
-/** Anomalies are violations on `strict:` keys. On `loose:` keys, which have the default policy, they are only counted. */
+/** Anomalies are violations on `strict:` keys, which have the default policy. On `loose:` keys they are only counted. */
 export type KeyPolicy = 'strict' | 'loose';
 
 /** An increment or a read of a counter. */

@@ -9,6 +9,7 @@
 import { Prng } from '../../src/base/prng.ts';
 import type { Answer, Client } from './clients.ts';
 import type { Group, Op, OpKind } from './history.ts';
+import type { KeyPolicy } from './update-history.ts';
 
 export interface WorkloadOptions {
   readonly seed: number;
@@ -19,7 +20,7 @@ export interface WorkloadOptions {
   readonly deadlineMs: number;
 }
 
-/** The number of keys in each of the groups `strict` and `loose`. */
+/** The number of keys with each prefix that are overwritten often. */
 const hotKeys = 20;
 const valueBytes = 100;
 /** Beyond this many requests in flight, further ones fail without being sent. */
@@ -50,8 +51,8 @@ export class Workload {
   readonly #prng: Prng;
   readonly #clients: readonly ClientState[];
   readonly #origin = performance.now();
-  readonly #once: string[] = [];
-  readonly #gone: string[] = [];
+  readonly #once: Record<KeyPolicy, string[]> = { strict: [], loose: [] };
+  readonly #gone: Record<KeyPolicy, string[]> = { strict: [], loose: [] };
   /** The scheduled deletes, in no order. */
   #deletes: ScheduledDelete[] = [];
   #timer: ReturnType<typeof setInterval> | undefined = undefined;
@@ -105,14 +106,15 @@ export class Workload {
 
   #draw(): void {
     const draw = this.#prng.unit();
+    const policy = this.#prng.chance(0.5) ? 'strict' : 'loose';
     if (draw < 0.4) this.#drawHot('strict');
     else if (draw < 0.65) this.#drawHot('loose');
-    else if (draw < 0.9) this.#drawOnce();
-    else if (draw < 0.96) this.#drawGone();
-    else this.#drawTtl();
+    else if (draw < 0.9) this.#drawOnce(policy);
+    else if (draw < 0.96) this.#drawGone(policy);
+    else this.#drawTtl(policy);
   }
 
-  #drawHot(group: 'strict' | 'loose'): void {
+  #drawHot(group: KeyPolicy): void {
     const index = this.#prng.below(hotKeys);
     const key = group === 'strict' ? `strict:${index}` : `loose:hot:${index}`;
     const draw = this.#prng.unit();
@@ -121,37 +123,47 @@ export class Workload {
     else this.#send(group, key, 'write');
   }
 
-  #drawOnce(): void {
-    if (this.#once.length > 0 && this.#prng.chance(0.4)) {
-      this.#send('once', this.#prng.pick(this.#once), 'read');
+  #drawOnce(policy: KeyPolicy): void {
+    const group = policy === 'strict' ? 'strict' : 'once';
+    const written = this.#once[policy];
+    if (written.length > 0 && this.#prng.chance(0.4)) {
+      this.#send(group, this.#prng.pick(written), 'read');
       return;
     }
-    const key = `loose:once:${this.history.length}`;
-    this.#send('once', key, 'write', (op) => {
-      if (op.outcome === 'ok') this.#once.push(key);
+    const key = `${policy}:once:${this.history.length}`;
+    this.#send(group, key, 'write', (op) => {
+      if (op.outcome === 'ok') written.push(key);
     });
   }
 
-  #drawGone(): void {
-    if (this.#gone.length > 0 && this.#prng.chance(0.4)) {
-      this.#send('gone', this.#prng.pick(this.#gone), 'read');
+  #drawGone(policy: KeyPolicy): void {
+    const group = policy === 'strict' ? 'strict' : 'gone';
+    const deleted = this.#gone[policy];
+    if (deleted.length > 0 && this.#prng.chance(0.4)) {
+      this.#send(group, this.#prng.pick(deleted), 'read');
       return;
     }
-    const key = `loose:gone:${this.history.length}`;
-    this.#send('gone', key, 'write', (op) => {
+    const key = `${policy}:gone:${this.history.length}`;
+    this.#send(group, key, 'write', (op) => {
       if (op.outcome !== 'ok') return;
       const at = this.now() + this.#prng.between(200, 3000);
       const run = (): void => {
-        this.#send('gone', key, 'delete', (removal) => {
-          if (removal.outcome === 'ok') this.#gone.push(key);
+        this.#send(group, key, 'delete', (removal) => {
+          if (removal.outcome === 'ok') deleted.push(key);
         });
       };
       this.#deletes.push({ at, run });
     });
   }
 
-  #drawTtl(): void {
-    this.#send('ttl', `loose:ttl:${this.history.length}`, 'write', undefined, this.#prng.between(500, 5000));
+  #drawTtl(policy: KeyPolicy): void {
+    this.#send(
+      'ttl',
+      `${policy}:ttl:${this.history.length}`,
+      'write',
+      undefined,
+      this.#prng.between(500, 5000),
+    );
   }
 
   /** Returns a client that is due for a probe; otherwise a healthy one; otherwise any that is connected. */

@@ -8,7 +8,7 @@ import { connect } from '../../client/index.ts';
 import { JobQueue } from '../../examples/jobs.ts';
 
 const [name = '', ...nodes] = process.argv.slice(2);
-const client = await connect({ nodes, consistency: 'PC/EC' });
+const client = await connect({ nodes });
 const report = (what: string, id: string): void =>
   console.log(JSON.stringify({ what, id, worker: name, at: Date.now() }));
 await new JobQueue(client, 'jobs').work(

@@ -1,4 +1,4 @@
-/** Finds the leader of a cluster of three nodes, which has one log. */
+/** Finds the leader of a cluster of three nodes, which has one log. In a larger one, it finds the leader of one fixed key. */
 
 import { RedisClient } from './redis-client.ts';
 import { until } from './wait.ts';

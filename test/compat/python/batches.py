@@ -54,7 +54,7 @@ def expect(name, found, wanted):
 
 def run_redis(port):
     client = redis.Redis(host=HOST, port=port, decode_responses=True)
-    client.set("strict:{stock}left", STOCK)
+    client.set("{stock}left", STOCK)
     tickets = []
     unknown = []
 
@@ -72,8 +72,8 @@ def run_redis(port):
 
     def transfer(number):
         with client.pipeline() as move:
-            move.decrby("strict:{account}from", number)
-            move.incrby("strict:{account}to", number)
+            move.decrby("{account}from", number)
+            move.incrby("{account}to", number)
             expect("transfer", sum(move.execute()), 0)
 
     def sell(_):
@@ -81,10 +81,10 @@ def run_redis(port):
         with client.pipeline() as sale:
             while True:
                 try:
-                    sale.watch("strict:{stock}left")
-                    left = int(sale.get("strict:{stock}left"))
+                    sale.watch("{stock}left")
+                    left = int(sale.get("{stock}left"))
                     sale.multi()
-                    sale.set("strict:{stock}left", left - 1)
+                    sale.set("{stock}left", left - 1)
                     sale.execute()
                     tickets.append(left)
                     return
@@ -100,7 +100,7 @@ def run_redis(port):
 
     def guard(_):
         """redis-py's own lock, which a script releases. Its holder relies on it until its lease ends."""
-        lock = client.lock("strict:guard", timeout=LEASE_SECONDS)
+        lock = client.lock("guard", timeout=LEASE_SECONDS)
         while True:
             asked = time.monotonic()
             if lock.acquire(blocking=False):
@@ -121,7 +121,7 @@ def run_redis(port):
     work = [("pipeline", pipeline), ("transfer", transfer), *[("sell", sell), ("guard", guard)] * SELLERS]
 
     def result():
-        left = int(client.get("strict:{stock}left"))
+        left = int(client.get("{stock}left"))
         expect("lock", overlaps(), 0)
         return {"sold": len(tickets), "numbers": len(set(tickets)), "gone": STOCK - left, "unknown": len(unknown)}
 
@@ -135,7 +135,7 @@ def run_django(port):
         "BACKEND": "django.core.cache.backends.redis.RedisCache",
         "LOCATION": f"redis://{HOST}:{port}",
     }
-    settings.configure(CACHES={"default": backend, "locks": {**backend, "KEY_PREFIX": "strict"}})
+    settings.configure(CACHES={"default": backend, "locks": {**backend, "KEY_PREFIX": "locks"}})
     from django.core.cache import cache, caches
 
     winners = []
