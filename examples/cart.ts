@@ -15,8 +15,9 @@
  * - Merging is idempotent and commutative, so retrying a write is harmless.
  *
  * The cluster keeps concurrent carts as siblings until a client merges them. Here the client requests that
- * itself. In your own cluster, configure it once for the prefix:
- * `policies: [{prefix: 'cart:', policy: 'PA/EC SIBLINGS TTL=30d'}]`.
+ * itself, with `PA/EL`, so that a cart stays writable on a single node. The default policy would refuse the
+ * write there. In your own cluster, configure it once for the prefix:
+ * `policies: [{prefix: 'cart:', policy: 'PA/EL SIBLINGS TTL=30d'}]`.
  */
 
 import { randomBytes } from 'node:crypto';

@@ -10,7 +10,7 @@
  *   others requeue its jobs.
  * - Jobs therefore run at least once: a job runs again if its worker dies before removing it. It never runs
  *   on two workers at once, provided that the handler stops when its signal is aborted.
- * - Every request uses `PC/EC`, so these guarantees hold during node failures.
+ * - The default policy is linearizable, so these guarantees hold during node failures and network partitions.
  */
 
 import { setTimeout as delay } from 'node:timers/promises';
@@ -128,7 +128,7 @@ export class JobQueue {
 
 async function main([what, ...words]: readonly string[]): Promise<void> {
   const nodes = [1, 2, 3].map((n) => `127.0.0.1:637${n}`);
-  await using client = await connect({ nodes, consistency: 'PC/EC' });
+  await using client = await connect({ nodes });
   const queue = new JobQueue(client, 'jobs');
   if (what === 'add') {
     for (const word of words) await queue.add({ id: crypto.randomUUID(), what: word });

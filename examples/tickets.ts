@@ -9,8 +9,7 @@
  *   conflict with another process it runs again. The keys share the hash tag `{SHOW}`, so they are in one
  *   slot.
  * - The revenue is totalled under a lock. Later processes find that it is already done.
- * - Every request uses `PC/EC`, so these guarantees hold during node failures. In your own cluster, configure
- *   it once: `policies: [{prefix: 'show:', policy: 'PC/EC'}]`.
+ * - The default policy is linearizable, so these guarantees hold during node failures and network partitions.
  */
 
 // In your own project, import from 'dure/client'.
@@ -43,7 +42,7 @@ export async function count(client: Client<unknown>, show: string): Promise<bool
 }
 
 async function main(show: string, nodes: readonly string[]): Promise<void> {
-  await using client = await connect({ nodes, consistency: 'PC/EC' });
+  await using client = await connect({ nodes });
   const sold: number[] = [];
   for (;;) {
     const seat = await sell(client, show, `process ${process.pid}`);

@@ -1,7 +1,4 @@
-/**
- * The replicated logs: the leader of each group, how far its followers lag, and when and why the leader last changed.
- * Nodes of 0.4.0 report no groups.
- */
+/** The replicated logs: the leader of each group, how far its followers lag, and when and why the leader last changed. */
 
 import { html } from 'htm/preact';
 import type { VNode } from 'preact';

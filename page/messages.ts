@@ -72,8 +72,8 @@ const messages = {
   ],
   trial: ['Fault injection', '망가뜨려 보기'],
   trialWords: [
-    'Kill or freeze a node and watch the others react. Gossip marks it down, and if it was the leader, they elect another. When it returns, it catches up from the replicated log. Hinted handoff takes over only without a majority, or under a leaderless policy. These nodes run on your machine, under "dure dev".',
-    '노드를 죽이거나 얼리고 나머지가 어떻게 하는지 보세요. 가십 프로토콜이 장애를 감지하고, 그 노드가 리더였다면 새 리더를 선출합니다. 돌아온 노드는 복제 로그로 따라잡습니다. 단서 후 임시 위탁(힌트)은 과반수가 없거나 리더 없는 정책일 때만 쓰입니다. 이 노드들은 이 컴퓨터에서 "dure dev"로 실행됩니다.',
+    'Kill or freeze a node and watch the others react. Gossip marks it down, and if it was the leader, they elect another. When it returns, it catches up from the replicated log. Without a majority, the default policy rejects requests. Hinted handoff serves only keys that you give an available (PA) or leaderless policy. These nodes run on your machine, under "dure dev".',
+    '노드를 죽이거나 얼리고 나머지가 어떻게 하는지 보세요. 가십 프로토콜이 장애를 감지하고, 그 노드가 리더였다면 새 리더를 선출합니다. 돌아온 노드는 복제 로그로 따라잡습니다. 과반수가 없으면 기본 정책은 요청을 거부합니다. 단서 후 임시 위탁(힌트)은 가용성 우선(PA) 정책이나 리더 없는 정책을 지정한 키에만 쓰입니다. 이 노드들은 이 컴퓨터에서 "dure dev"로 실행됩니다.',
   ],
   tours: ['Guided tours', '안내 실험'],
   toursNeed: ['They need {0} nodes.', '노드 {0}개가 필요합니다.'],
@@ -150,8 +150,8 @@ const messages = {
   prefixesHidden: ['shown to administrators only', '관리자에게만 보임'],
   morePrefixes: ['and others', '그 외'],
   withoutMajorityDo: [
-    'check the values under those prefixes; give keys that must stay exact the policy PC/EC',
-    '이 접두사의 값을 확인하세요. 정확해야 하는 키에는 PC/EC 정책을 쓰세요.',
+    'check the values under those prefixes; give keys that must stay exact the default policy, PC/EC',
+    '이 접두사의 값을 확인하세요. 정확해야 하는 키에는 기본 정책인 PC/EC를 쓰세요.',
   ],
   withoutMajorityMeans: [
     'they fell back to a sloppy quorum and were not ordered with updates on the other side of the outage, so an increment may be lost or a lock granted twice; this notice stays for 24 hours',

@@ -101,7 +101,7 @@ function NodeCard({
   </li>`;
 }
 
-/** Says whether a machine leads. Shows nothing if no node reports its groups, as those of 0.4.0 do not. */
+/** Says whether a machine leads. Shows nothing if it is a member of no reported group. */
 function Role({
   machine,
   overview,

@@ -23,7 +23,7 @@ interface Draft {
   readonly policy: string | undefined;
 }
 
-const presets = ['PA/EL', 'PA/EC', 'PC/EL', 'PC/EC', 'PA/EC LEADERLESS', 'PA/EC SIBLINGS', 'PA/EC TTL=15m'];
+const presets = ['PC/EC', 'PC/EL', 'PA/EC', 'PA/EL', 'PA/EC LEADERLESS', 'PA/EL SIBLINGS', 'PC/EC TTL=15m'];
 
 export function Policies({ say }: { readonly say: Say }): VNode {
   const [answer, setAnswer] = useState<PoliciesResponse | undefined>(undefined);
@@ -67,7 +67,7 @@ export function Policies({ say }: { readonly say: Say }): VNode {
       </tbody>
     </table>
     <p class="buttons">
-      <button class="plain" onClick=${() => setDraft({ prefix: 'cart:', db: 0, policy: 'PA/EC SIBLINGS' })}>
+      <button class="plain" onClick=${() => setDraft({ prefix: 'cart:', db: 0, policy: 'PA/EL SIBLINGS' })}>
         ${say('newPolicy')}
       </button>
     </p>

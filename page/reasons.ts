@@ -251,6 +251,6 @@ export function detailsInKorean({
 export function adviceInKorean(advice: string): string {
   return advice.replace(
     /^Locks and unique numbers need policy PC\/EC \((.+?)\); the keys of (.+) have a different policy, .*$/,
-    '잠금과 고유 번호에는 PC/EC 정책이 필요합니다($1). 지금은 $2 키의 정책이 달라 두 클라이언트가 모두 성공할 수 있습니다. 기본 정책에서는 네트워크 분할 때, 리더 없는 정책에서는 장애 조치 때마다 그럴 수 있습니다.',
+    '잠금과 고유 번호에는 PC/EC 정책이 필요합니다($1). 지금은 $2 키의 정책이 달라 두 클라이언트가 모두 성공할 수 있습니다. PA/EC에서는 네트워크 분할 때, 리더 없는 정책에서는 장애 조치 때마다 그럴 수 있습니다.',
   );
 }

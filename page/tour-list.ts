@@ -119,8 +119,8 @@ export const TOURS: readonly Tour[] = [
     steps: [
       {
         description: [
-          'Write a value, isolate {1}, and change the value on the majority side.',
-          '값을 쓰고 {1} 연결을 끊은 뒤, 반대쪽에서 값을 바꿉니다.',
+          'Write a value, isolate {1}, and change the value on the majority side under the default policy, PC/EC.',
+          '값을 쓰고 {1} 연결을 끊은 뒤, 반대쪽에서 기본 정책인 PC/EC로 값을 바꿉니다.',
         ],
         actions: [
           at(0, allReplicas, 'SET seat free', 'ok'),
@@ -137,8 +137,8 @@ export const TOURS: readonly Tour[] = [
       },
       {
         description: [
-          'Read from a single replica instead. It answers immediately, with a stale value.',
-          '아무 복제본이나 달라고 합니다. 바로 답하지만 옛 값입니다.',
+          'Ask for PA/EL instead, which reads a single replica. It answers immediately, with a stale value.',
+          '대신 PA/EL을 지정해 복제본 하나만 읽습니다. 바로 답하지만 옛 값입니다.',
         ],
         actions: [at(1, 'PA/EL', 'GET seat', 'ok')],
       },
@@ -289,8 +289,8 @@ export const TOURS: readonly Tour[] = [
     steps: [
       {
         description: [
-          'Isolate {1}. Each side writes a name, counts a visit and takes a lock, and every command succeeds.',
-          '{1} 연결을 끊습니다. 양쪽에서 이름을 쓰고, 방문을 세고, 잠금을 얻습니다. 모두 되었다고 답합니다.',
+          'Isolate {1}. Under PA/EL, each side writes a name, counts a visit and takes a lock, and every command succeeds.',
+          '{1} 연결을 끊습니다. PA/EL을 지정해 양쪽에서 이름을 쓰고, 방문을 세고, 잠금을 얻습니다. 모두 되었다고 답합니다.',
         ],
         actions: [
           isolate(1),
@@ -305,8 +305,8 @@ export const TOURS: readonly Tour[] = [
       {
         description: [
           'Restore the links. The later write wins: one name is lost, two visits count as one, and both ' +
-            'sides held the lock. Siblings would keep both values, and PC/EC would have rejected one side.',
-          '연결을 복구합니다. 나중 쓰기가 이겼습니다. 이름 하나가 사라졌고, 방문 둘이 하나가 되었고, 잠금은 둘 다 가졌습니다. 동시 값(SIBLINGS)은 둘 다 남기고, PC/EC는 한쪽을 거부했을 것입니다.',
+            'sides held the lock. Siblings would keep both values, and the default, PC/EC, would have rejected one side.',
+          '연결을 복구합니다. 나중 쓰기가 이겼습니다. 이름 하나가 사라졌고, 방문 둘이 하나가 되었고, 잠금은 둘 다 가졌습니다. 동시 값(SIBLINGS)은 둘 다 남기고, 기본 정책인 PC/EC는 한쪽을 거부했을 것입니다.',
         ],
         actions: [
           heal(1),
@@ -325,8 +325,8 @@ export const TOURS: readonly Tour[] = [
     steps: [
       {
         description: [
-          'Write a key, isolate {1}, and delete the key. {1} has not received the delete, and still returns the value.',
-          '키를 쓰고 {1} 연결을 끊은 뒤 삭제합니다. {1} 노드는 듣지 못해 아직 보여 줍니다.',
+          'Write a key, isolate {1}, and delete the key under PA/EL. {1} has not received the delete, and still returns the value.',
+          '키를 쓰고 {1} 연결을 끊은 뒤 PA/EL로 삭제합니다. {1} 노드는 듣지 못해 아직 보여 줍니다.',
         ],
         actions: [
           at(0, allReplicas, 'SET item old', 'ok'),
@@ -365,15 +365,15 @@ export const TOURS: readonly Tour[] = [
       },
       {
         description: [
-          'Isolate {0} and {1} separately, and write on {2}. {3} is not a replica but acts as a fallback node, so two nodes acknowledge (W=2).',
-          '{0}, {1} 연결을 각각 끊고 {2}에 씁니다. 복제본이 없는 {3} 노드가 대신 맡아, 둘이 저장했다고 답합니다(W=2).',
+          'Isolate {0} and {1} separately, and write on {2} under PA/EC. {3} is not a replica but acts as a fallback node, so two nodes acknowledge (W=2).',
+          '{0}, {1} 연결을 각각 끊고 {2}에 PA/EC로 씁니다. 복제본이 없는 {3} 노드가 대신 맡아, 둘이 저장했다고 답합니다(W=2).',
         ],
         actions: [isolate(0, 2), at(2, 'PA/EC', 'SET name second', 'ok')],
       },
       {
         description: [
-          'Now the others are isolated, and {0} and {1} reconnect. Two replicas agree (R=2) on the old value: R+W>N does not prevent stale reads with a sloppy quorum.',
-          '이번에는 나머지를 끊고 {0}, {1} 노드를 다시 잇습니다. 복제본 둘이 같은 답을 하지만(R=2) 옛 값입니다. 다른 노드가 대신 맡으면 R+W>N도 소용없습니다.',
+          'Now the others are isolated, and {0} and {1} reconnect. Two replicas agree (R=2) on the old value: R+W>N does not prevent stale reads with a sloppy quorum. The default, PC/EC, would have rejected the write.',
+          '이번에는 나머지를 끊고 {0}, {1} 노드를 다시 잇습니다. 복제본 둘이 같은 답을 하지만(R=2) 옛 값입니다. 다른 노드가 대신 맡으면 R+W>N도 소용없습니다. 기본 정책인 PC/EC는 그 쓰기를 거부했을 것입니다.',
         ],
         actions: [isolate(2, Number.POSITIVE_INFINITY), heal(0, 2), at(0, 'PA/EC', 'GET name', 'ok')],
       },

@@ -1,13 +1,13 @@
 /**
  * CAP: in a network partition, a side that cannot reach a quorum must either answer and diverge, or reject the
- * request. The key's policy decides: PA answers, PC rejects.
+ * request. The key's policy decides: PA answers, PC rejects. No rule matches `seat:`, so it has the default, PC/EC.
  *
  * `npx node examples/consistency/02-partition.ts`
  */
 
 import { Experiment } from '../../test/nemesis/experiment.ts';
 
-const policies = { 'cache:': 'PA/EL', 'session:': 'PA/EC', 'item:': 'PC/EL', 'seat:': 'PC/EC' };
+const policies = { 'cache:': 'PA/EL', 'session:': 'PA/EC', 'item:': 'PC/EL' };
 
 await Experiment.run({ policies }, async (experiment) => {
   const write = (node: number, key: string, value: string): Promise<unknown> =>
@@ -18,7 +18,9 @@ await Experiment.run({ policies }, async (experiment) => {
   for (const key of ['cache:a', 'session:a', 'item:a', 'seat:a']) await write(1, key, 'before');
 
   await experiment.partition([1, 2], [3]);
-  experiment.explain('PC/EC: the majority side continues, and the minority side rejects requests.');
+  experiment.explain(
+    'PC/EC, the default: the majority side continues, and the minority side rejects requests.',
+  );
   await write(1, 'seat:a', 'ann');
   await read(2, 'seat:a');
   await write(3, 'seat:a', 'bob');

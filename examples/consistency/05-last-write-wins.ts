@@ -7,13 +7,13 @@
 
 import { Experiment } from '../../test/nemesis/experiment.ts';
 
-const policies = { 'lww:': 'PA/EL', 'set:': 'PA/EL SIBLINGS', 'strict:': 'PC/EC' };
+const policies = { 'lww:': 'PA/EL', 'set:': 'PA/EL SIBLINGS' };
 
 await Experiment.run({ policies }, async (experiment) => {
   const type = (node: number, command: string): Promise<unknown> =>
     experiment.type(node, ...command.split(' '));
 
-  experiment.explain('lww: is PA/EL, set: is PA/EL SIBLINGS, strict: is PC/EC.');
+  experiment.explain('lww: is PA/EL, set: is PA/EL SIBLINGS, strict: has the default, PC/EC.');
   for (const prefix of ['lww', 'set', 'strict']) await type(1, `SET ${prefix}:name unknown`);
   await type(1, 'SET lww:counter 10');
   const seen = await experiment.typeGet(1, 'set:name');

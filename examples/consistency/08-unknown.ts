@@ -7,13 +7,15 @@
 
 import { Experiment } from '../../test/nemesis/experiment.ts';
 
-const policies = { 'session:': 'PA/EC LEADERLESS', 'item:': 'PC/EL LEADERLESS', 'seat:': 'PC/EC' };
+const policies = { 'session:': 'PA/EC LEADERLESS', 'item:': 'PC/EL LEADERLESS' };
 const keys = ['session:a', 'item:a', 'seat:a'];
 
 await Experiment.run({ policies }, async (experiment) => {
   const read = (node: number, key: string): Promise<unknown> => experiment.type(node, 'GET', key);
 
-  experiment.explain('session: is PA/EC LEADERLESS, item: is PC/EL LEADERLESS, seat: is PC/EC.');
+  experiment.explain(
+    'session: is PA/EC LEADERLESS, item: is PC/EL LEADERLESS, seat: has the default, PC/EC.',
+  );
   for (const key of keys) await experiment.type(1, 'SET', key, 'before');
 
   await experiment.partitionSilently([1, 2], [3]);

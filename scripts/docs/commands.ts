@@ -40,14 +40,13 @@ returns Redis's unknown-command error.
 
 - Modules (JSON, search, time series, probabilistic types), vector sets and the administration of a Redis Cluster are not supported. Nor are
   the additions of Redis 8.6 and later, and Valkey's \`CLIENT IMPORT-SOURCE\` and \`BITCOUNT\` without an end.
-- \`INFO\` and \`HELLO\` report version ${REDIS_VERSION}, or 7.2.4 until every member is known to run Dure 0.5 or later.
+- \`INFO\` and \`HELLO\` report version ${REDIS_VERSION}.
 - The commands that Redis 7.2 has keep its replies, errors and keyspace events. The event classes \`o\` and \`c\` of Redis 8.2 do not exist.
 - Any node accepts any command for any key.
-- A multi-key command is atomic, unless it is [split by slot](../coding/transactions.md#transactions-across-slots). It can then partly fail, or be
-  rejected with CROSSSLOT.
-- Commands of one connection on the same key take effect in the order sent, even when pipelined, and by default so do
-  [those within a group](../coding/transactions.md#pipelines). Keyless commands keep their
-  order relative to the commands around them wherever it is observable.
+- By default, a multi-key command is atomic, or is refused and writes nothing. A weaker policy or the mode \`split\` can
+  [split it by slot](../coding/transactions.md#transactions-across-slots). It can then partly fail, or be rejected with CROSSSLOT.
+- By default, the commands of one connection take effect in the order sent, [even when pipelined](../coding/transactions.md#pipelines). Those on
+  the same key do so under every setting. Keyless commands keep their order relative to the commands around them wherever it is observable.
 
 Each command on keys is marked with its path:
 
@@ -55,7 +54,7 @@ Each command on keys is marked with its path:
 |---|---|
 | *Read* | Reads the committed state of the key's log, or R replicas under a [leaderless policy](../concepts/policies.md#logged-and-leaderless-policies). |
 | *Blind write* | Writes through the log, or to W replicas, without reading the old value. |
-| *Read-modify-write* | Runs serially at the leader of the key's group. Under \`PC/EC\` this holds through every failure. Under the default policy, only a network partition can break that order, and under a leaderless policy also a failover: an increment can be lost, or two \`SET NX\` can both succeed. Use \`PC/EC\` for locks ([guarantees](../concepts/guarantees.md)). |
+| *Read-modify-write* | Runs serially at the leader of the key's group. Under the default policy, \`PC/EC\`, this holds through every failure. Under \`PA/EC\` a network partition can break that order, and under a leaderless policy also a failover: an increment can be lost, or two \`SET NX\` can both succeed ([guarantees](../concepts/guarantees.md)). |
 
 ## Errors
 
