@@ -4,6 +4,7 @@
  * All processes share this machine's cores, so throughput cannot grow here. *Capacity* is the throughput that a core for each
  * process would allow: the inverse of the busiest process's CPU time for each operation of the cluster. The clusters run one
  * after the other. Connections, keys, warm-up and measured time are the same for each process, whatever the size.
+ * Dure runs with `durability: interval`, to match `appendfsync everysec`.
  */
 
 import { mkdirSync, writeFileSync } from 'node:fs';

@@ -23,7 +23,7 @@ export interface Suite {
   readonly name: string;
   /** A description for `--help`. */
   readonly summary: string;
-  /** `interval` if omitted. */
+  /** `interval` if omitted, which matches `appendfsync everysec`. Dure's own default is `always`. */
   readonly durability?: Durability;
   /** The stores that Dure is compared with; Redis and Kvrocks if omitted. */
   readonly against?: readonly SystemName[];
@@ -48,10 +48,10 @@ function spreadAndHot(name: string, operation: Operation): Workload[] {
 }
 
 export const SUITES: readonly Suite[] = [
-  { name: 'set', summary: 'SET with default settings', workloads: [set] },
+  { name: 'set', summary: 'SET with an fsync every second', workloads: [set] },
   {
     name: 'fsync',
-    summary: 'SET with an fsync before the reply, also beside etcd',
+    summary: 'SET with an fsync before the reply, as by default, also beside etcd',
     durability: 'always',
     against: ['redis', 'kvrocks', 'etcd'],
     workloads: [set],
@@ -98,7 +98,7 @@ export const SUITES: readonly Suite[] = [
   },
   {
     name: 'commands',
-    summary: 'GET, SET, INCR, HSET, MGET and MULTI, also pipelined ("GET x16"); SET PC/EC; EVAL; SET 10 KB',
+    summary: 'GET, SET, INCR, HSET, MGET and MULTI, also pipelined ("GET x16"); SET PA/EC; EVAL; SET 10 KB',
     // Each write has its own keys, so it finds none that another workload has created or cached. Reads come first, before
     // any compaction is pending. `schedule.ts` runs the workloads that span slots last.
     workloads: [
@@ -106,7 +106,7 @@ export const SUITES: readonly Suite[] = [
       { name: 'GET x16', operation: 'get', pipeline: 16 },
       { name: 'SET', operation: 'set', pipeline: 1, keyRange: 1, warmUpFactor: 10 },
       { name: 'SET x16', operation: 'set', pipeline: 16, keyRange: 2 },
-      { name: 'SET PC/EC', operation: 'set', pipeline: 1, keyRange: 3, policy: 'PC/EC' },
+      { name: 'SET PA/EC', operation: 'set', pipeline: 1, keyRange: 3, policy: 'PA/EC' },
       { name: 'INCR', operation: 'incr', pipeline: 1, keyRange: 4, warmUpFactor: 6 },
       { name: 'INCR x16', operation: 'incr', pipeline: 16, keyRange: 5 },
       { name: 'HSET', operation: 'hset', pipeline: 1, keyRange: 6, warmUpFactor: 4 },

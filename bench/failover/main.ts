@@ -4,7 +4,7 @@
  */
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import { listOf, positive, readFlags, whole } from '../support/flags.ts';
+import { listOf, oneOf, positive, readFlags, whole } from '../support/flags.ts';
 import { publish } from '../support/publish.ts';
 import { scratchDirectory } from '../support/scratch.ts';
 import { requireRunnable } from '../systems/dure-nodes.ts';
@@ -31,6 +31,7 @@ Redis or Valkey is the redis-server on the PATH.
       link      the link to one other machine drops all packets (needs Linux and root)
       restart   kill, and then a run in which the server starts again
   --systems dure,redis
+  --durability interval  of both systems: an fsync every second; or always, which is Dure's default
   --rounds 1             each takes about four minutes with the default rows
   --rate 500             requests per second
   --seconds 10           of each run; twice that for the restart, and with a fault at least --down-after-ms + 7 s
@@ -46,6 +47,7 @@ Redis or Valkey is the redis-server on the PATH.
 const flags = readFlags(usage, {
   rows: { type: 'string', default: 'none,kill,freeze,disk,starve,link' },
   systems: { type: 'string', default: 'dure,redis' },
+  durability: { type: 'string', default: 'interval' },
   rounds: { type: 'string', default: '1' },
   rate: { type: 'string', default: '500' },
   seconds: { type: 'string', default: '10' },
@@ -62,6 +64,7 @@ const rows = listOf(flags, 'rows', ['none', 'reads', ...Object.keys(FAULTS), 're
 const faultOf = (row: string): Fault | undefined => FAULTS[row === 'restart' ? 'kill' : row];
 const needsTestbed = rows.some((row) => faultOf(row)?.needsTestbed);
 const systems = listOf(flags, 'systems', ['dure', 'redis']);
+const durability = oneOf(flags, 'durability', ['interval', 'always']);
 const rounds = whole(flags, 'rounds');
 const rate = positive(flags, 'rate');
 const seconds = positive(flags, 'seconds');
@@ -130,7 +133,7 @@ async function measure(
 async function runRow(row: string, name: (typeof systems)[number]): Promise<void> {
   const testbed = needsTestbed ? new Testbed() : undefined;
   const machines = testbed?.machines ?? [THIS_MACHINE, THIS_MACHINE, THIS_MACHINE];
-  const setup: Setup = { directory: scratchDirectory(), machines, connections, timeoutMs };
+  const setup: Setup = { directory: scratchDirectory(), machines, connections, timeoutMs, durability };
   const isDure = name === 'dure';
   const system = await (isDure
     ? startDure(setup, flags.built, flags.checkout)

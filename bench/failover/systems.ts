@@ -8,6 +8,7 @@ import { startNodes } from '../systems/dure-nodes.ts';
 import { type Machine, startOn } from '../systems/machine.ts';
 import { ask, freePort, loopback, type Started, until } from '../systems/processes.ts';
 import { isReplicated, redisVersion, startReplicated } from '../systems/redis.ts';
+import type { Durability } from '../systems/system.ts';
 import type { Clients } from './workload.ts';
 
 export interface Setup {
@@ -17,6 +18,8 @@ export interface Setup {
   readonly connections: number;
   /** A request fails, and a silent connection is closed, after this time. */
   readonly timeoutMs: number;
+  /** Of both systems: `interval` is `appendfsync everysec`. */
+  readonly durability: Exclude<Durability, 'memory'>;
 }
 
 export interface FailoverSystem extends Clients {
@@ -49,12 +52,12 @@ function connect(
 
 /** Three nodes. Connections are spread over them, and a broken one goes to the next, as behind a load balancer. */
 export async function startDure(
-  { directory, machines, connections, timeoutMs }: Setup,
+  { directory, machines, connections, timeoutMs, durability }: Setup,
   isBuilt: boolean,
   source: string | undefined,
 ): Promise<FailoverSystem> {
   // The other addresses are those of a testbed, which nothing else reaches.
-  const settings = machines[0]!.host === loopback ? {} : { insecure: true };
+  const settings = { storage: { durability }, ...(machines[0]!.host === loopback ? {} : { insecure: true }) };
   const options = { count: 3, directory, machines, settings, isBuilt, source };
   const { respPorts, httpPorts, processes } = await startNodes(options);
   const nodes = machines.map(({ host }, at) => ({ host, port: respPorts[at]! }));
@@ -69,7 +72,7 @@ export async function startDure(
   const isReady = async ({ host }: Target, at: number): Promise<boolean> =>
     (await fetch(`http://${host}:${httpPorts[at]}/health/ready`)).ok;
   return {
-    label: 'Dure',
+    label: `Dure, ${durability}`,
     connections: clients,
     waitReplicas: 0,
     machineOf: (connection) => connection % 3,
@@ -101,10 +104,10 @@ export async function startDure(
 
 /** A master and two replicas, each with a Sentinel on its machine. The Sentinels' files are not on the data disks. */
 export async function startSentinel(
-  { directory, machines, connections, timeoutMs }: Setup,
+  { directory, machines, connections, timeoutMs, durability }: Setup,
   downAfterMs: number,
 ): Promise<FailoverSystem> {
-  const redis = await startReplicated({ directory, durability: 'interval' }, machines);
+  const redis = await startReplicated({ directory, durability }, machines);
   const first = redis.targets[0]!;
   const sentinels: Target[] = [];
   const processes: Started[] = [];

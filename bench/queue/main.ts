@@ -112,23 +112,26 @@ async function measure({ port, db, processes, usesWait }: System, ms: number): P
   return { perSecond: done / seconds, serverUs: (serverMs * 1000) / done };
 }
 
+/** Both systems fsync every second. */
+const durability = 'interval';
+
 /** @param source another checkout */
 async function startDure(directory: string, source?: string): Promise<System> {
   const { respPorts, processes } = await startNodes({
     count: whole(flags, 'nodes'),
     directory,
     // On a busy machine, requests should be slow rather than fail.
-    settings: { policy: flags.policy, limits: { requestTimeoutMs: 20_000 } },
+    settings: { policy: flags.policy, storage: { durability }, limits: { requestTimeoutMs: 20_000 } },
     isBuilt: flags.built,
     isProfiled: flags.profile,
     source,
   });
-  const name = `${source === undefined ? 'Dure' : 'before'}, ${flags.policy}`;
+  const name = `${source === undefined ? 'Dure' : 'before'}, ${flags.policy}, ${durability}`;
   return { name, port: respPorts[0]!, db: 1, processes, usesWait: false };
 }
 
 const directory = scratchDirectory(flags.profile);
-const redis = await startRedis({ directory, durability: 'interval' });
+const redis = await startRedis({ directory, durability });
 const dure = await startDure(directory);
 const systems: readonly System[] = [
   { name: redis.label, port: redis.targets[0]!.port, db: 1, processes: redis.processes, usesWait: true },

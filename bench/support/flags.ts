@@ -28,6 +28,17 @@ export function whole<Name extends string>(flags: Flags<Name>, name: Name): numb
   throw new Error(`--${name} takes a whole number from 1, not ${flags[name]}`);
 }
 
+/** @throws unless the flag is among `choices` */
+export function oneOf<Name extends string, Choice extends string>(
+  flags: Flags<Name>,
+  name: Name,
+  choices: readonly Choice[],
+): Choice {
+  const choice = choices.find((each) => each === flags[name]);
+  if (choice === undefined) throw new Error(`--${name} takes ${choices.join(' or ')}, not ${flags[name]}`);
+  return choice;
+}
+
 /** Splits a flag at its commas. @throws if an element is not among `choices` */
 export function listOf<Name extends string, Choice extends string>(
   flags: Flags<Name>,

@@ -1,4 +1,4 @@
-/** Dure as a measured system: a cluster with default settings, or one node with the memory engine. */
+/** Dure as a measured system: a cluster with the given durability, or one node with the memory engine. */
 
 import { startNodes } from './dure-nodes.ts';
 import { ask } from './processes.ts';

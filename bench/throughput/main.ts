@@ -1,6 +1,6 @@
 /**
  * Sustained throughput: each workload runs on each system without a break, long enough for many memtable flushes, and
- * every figure is taken over that whole time.
+ * every figure is taken over that whole time. Dure runs with `durability: interval`, to match `appendfsync everysec`.
  */
 
 import { spawnSync } from 'node:child_process';
@@ -176,6 +176,6 @@ try {
   rmSync(directory, { recursive: true, force: true });
 }
 const otherNames = [version.split(' ')[0]!, ...(kvrocksVersion ? ['Kvrocks'] : [])];
-const head = ['Request', 'Dure, per second', ...otherNames, 'Ratio', 'p99 latency, ms', 'CPU, µs'];
+const head = ['Request', 'Dure (interval), per second', ...otherNames, 'Ratio', 'p99 latency, ms', 'CPU, µs'];
 console.log(`\n${table(head, lines, 1)}`);
 if (flags.publish) publish('throughput', table(head, lines, 1));
