@@ -11,6 +11,7 @@ import { LONG_OUTAGE } from './stress-plan.ts';
 
 /** The probability of each feature, before exclusions. Sites make a run two to three times as expensive. */
 export const FEATURE_SHARES = {
+  defaults: 0.5,
   sites: 0.12,
   eviction: 0.25,
   transfers: 0.33,
@@ -20,10 +21,11 @@ export const FEATURE_SHARES = {
   parts: 0.22,
   failover: 0.2,
   partialOutage: 0.15,
-  siblings: 0.4,
+  siblings: 0.6,
   flushes: 0.3,
-  leaderless: 0.2,
+  leaderless: 0.35,
   processes: 0.4,
+  split: 0.5,
 } as const;
 
 export type Feature = keyof typeof FEATURE_SHARES;
@@ -32,6 +34,10 @@ export const FEATURES = Object.keys(FEATURE_SHARES) as readonly Feature[];
 
 /** The pairs that no plan has. If a seed draws both features, it keeps the first. */
 export const EXCLUSIONS: readonly (readonly [kept: Feature, dropped: Feature, reason: string])[] = [
+  ['defaults', 'siblings', 'the default policy is `PC/EC`'],
+  ['defaults', 'leaderless', 'the default policy is `PC/EC`'],
+  ['defaults', 'split', 'the default mode is `atomic`'],
+  ['transfers', 'split', 'P14 needs the mode `atomic`'],
   ['transfers', 'siblings', 'a transaction with such a key is split by slot, so P14 does not apply'],
   ['failover', 'siblings', 'P13 applies only where the last write wins'],
   ['failover', 'flushes', 'P13 allows a flush to end as UNKNOWN'],
@@ -51,14 +57,16 @@ export function drawFeatures(seed: number, forced: readonly Feature[] = []): Rea
 }
 
 /** The features that a liveness plan can have. */
-export const LIVENESS_FEATURES: readonly Feature[] = ['churn', 'transfers'];
+export const LIVENESS_FEATURES: readonly Feature[] = ['defaults', 'churn', 'transfers'];
 
 /** Returns the bias of a liveness plan. Most have transactions and scripts across groups. */
 export function livenessBias(seed: number, forced: readonly Feature[] = []): PlanBias {
   const prng = new Prng(seed ^ 0x6a11);
   const churn = prng.chance(0.25) || forced.includes('churn');
   const transfers = prng.chance(0.7) || forced.includes('transfers');
-  return { liveness: { churn }, transfers, ops: 0, faultFree: true };
+  const defaults = prng.chance(FEATURE_SHARES.defaults) || forced.includes('defaults');
+  const split = !defaults && !transfers && prng.chance(FEATURE_SHARES.split);
+  return { liveness: { churn }, defaults, split, transfers, ops: 0, faultFree: true };
 }
 
 /** Returns the bias that gives a seed its ordinary plan. Every third is a liveness plan, unless a forced feature excludes that. */
@@ -75,6 +83,8 @@ export function ordinaryBias(seed: number, forced: readonly Feature[] = []): Pla
   const isBusy = (['sites', 'eviction', 'transfers', 'backups'] as const).some((name) => features.has(name));
   return {
     isVaried: true,
+    defaults: features.has('defaults'),
+    split: features.has('split'),
     // These bound the cost of a run. Ticks are half of the events of one with sites.
     ...(isBusy ? { ops: prng.pick([60, 100, 200]) } : {}),
     ...(features.has('sites') ? { tickMs: 20 } : {}),

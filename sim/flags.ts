@@ -14,13 +14,14 @@ export const USAGE = `npm run sim -- [options]
   --seed 17 --print-plan      print the seed's plan
   --seed 17 --check-determinism
                               check that a second process produces the same trace hash
+  --defaults                  the product's default settings in every plan
   --churn                     topology changes in every plan
   --failover                  only failover plans (sim/failover-plan.ts)
-  --liveness                  only liveness plans (sim/liveness-plan.ts); combines with --churn and --transfers
+  --liveness                  only liveness plans (sim/liveness-plan.ts); combines with --defaults, --churn and --transfers
   --transfers                 transactions over several slots in every plan
   --sites                     sites in every plan
   --eviction                  a cache beside protected keys in every plan
-                              (the other five combine with each other and with the options above)
+                              (the other six combine with each other and with the options above)
   --seed 17 --mutant NAME        run a mutant (sim/mutants/) on a plan of its search
   --mutants [--mutant NAME]         search for every mutant, or for one, and record the seed that catches it
   --seeds 500 --ci            a sweep, and some of its seeds again in a second process
@@ -39,6 +40,7 @@ export interface Flags {
   readonly plan?: string;
   readonly 'print-plan': boolean;
   readonly trace: boolean;
+  readonly defaults: boolean;
   readonly churn: boolean;
   readonly failover: boolean;
   readonly liveness: boolean;
@@ -69,6 +71,7 @@ export function readFlags(argv: readonly string[]): Flags {
         from: { type: 'string', default: '1' },
         plan: { type: 'string' },
         'print-plan': { type: 'boolean', default: false },
+        defaults: { type: 'boolean', default: false },
         churn: { type: 'boolean', default: false },
         failover: { type: 'boolean', default: false },
         liveness: { type: 'boolean', default: false },

@@ -6,7 +6,7 @@
 
 import type { Prng } from '../src/base/prng.ts';
 import { NODE_LIMITS_DEFAULT } from '../src/node/api/options.ts';
-import { policyFor } from '../src/policy/policy.ts';
+import { type PolicyPreset, policyFor } from '../src/policy/policy.ts';
 import { smallParts } from './collection-plan.ts';
 import { drawJoinsAndLeaves, drawRequests } from './failover-plan.ts';
 import type { GrayFault, GrayFaultKind, LivenessMode, Plan } from './plan-types.ts';
@@ -14,6 +14,7 @@ import type { GrayFault, GrayFaultKind, LivenessMode, Plan } from './plan-types.
 /** Constraints on a liveness plan. */
 export interface LivenessBias {
   readonly mode?: LivenessMode;
+  readonly preset?: PolicyPreset;
   readonly nodes?: number;
   readonly kinds?: readonly GrayFaultKind[];
   readonly target?: GrayFault['target'];
@@ -63,7 +64,10 @@ export function asLivenessPlan(prng: Prng, base: Plan, bias: LivenessBias): Plan
   const mode = bias.mode ?? (bias.churn ? 'member' : prng.pick(modes));
   const nodes = bias.nodes ?? prng.pick([3, 3, 3, 4, 4, 5, 5, 6]);
   const n = nodes >= 5 && prng.chance(0.3) ? 5 : 3;
-  const { r, w, strict } = policyFor(prng.pick(['PA/EC', 'PA/EC', 'PA/EC', 'PC/EC'] as const), n);
+  const { r, w, strict } = policyFor(
+    bias.preset ?? prng.pick(['PA/EC', 'PA/EC', 'PA/EC', 'PC/EC'] as const),
+    n,
+  );
   const faults = drawFaults(prng.fork(), mode, n, bias);
   const firstMs = faults[0]!.atMs;
   const last = faults.at(-1)!;

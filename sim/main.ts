@@ -22,7 +22,7 @@ import {
   runMutantSearch,
 } from './mutant-search.ts';
 import { mutantNamed } from './mutants/load.ts';
-import { drawPlan, type Plan, readPlan, writePlan } from './plan.ts';
+import { drawPlan, hasDefaultSettings, type Plan, readPlan, writePlan } from './plan.ts';
 import { type RunResult, runPlan } from './run.ts';
 import { shrinkPlan } from './shrink.ts';
 import { type SeedOutcome, SweepStats, sweepInWorkers } from './sweep.ts';
@@ -76,7 +76,7 @@ function seedRange(from: number, count: number, stride = 1): number[] {
 }
 
 /** The features that flags force on. */
-const forced = (['churn', 'failover', 'transfers', 'sites', 'eviction'] as const).filter(
+const forced = (['defaults', 'churn', 'failover', 'transfers', 'sites', 'eviction'] as const).filter(
   (name) => flags[name],
 );
 
@@ -129,6 +129,8 @@ function describe(result: RunResult): string {
   const quorum = `N=${plan.n} R=${plan.r} W=${plan.w}${plan.strict ? ' strict' : ''}${plan.leaderless ? ' leaderless' : ''}`;
   return (
     `seed ${plan.seed}: ${plan.nodes} nodes, ${quorum}, ${plan.durability}, ${(plan.liveness ?? plan).faults.length} faults, ` +
+    (hasDefaultSettings(plan) ? 'default settings, ' : '') +
+    (plan.isSplit ? 'split, ' : '') +
     (plan.failover === undefined ? '' : `failover (${plan.failover}), `) +
     (plan.liveness === undefined ? '' : `liveness (${plan.liveness.mode}), `) +
     (plan.sites === undefined ? '' : `${describeSites(plan.sites)}, `) +
@@ -169,8 +171,8 @@ async function sweep(from: number, count: number, workers: number): Promise<Swee
     const script = flags.mutant === undefined ? await bundleSimulator() : import.meta.filename;
     await sweepInWorkers([script, ...planFlags], from, count, workers, stats);
   }
-  // Most oracles do not apply to the narrow plans of a mutant, or to failover and liveness plans. Transfers exclude siblings.
-  if (flags.mutant === undefined && !flags.failover && !flags.liveness && !flags.transfers)
+  // Most oracles do not apply to the narrow plans of a mutant, or to failover and liveness plans. Transfers and defaults exclude siblings.
+  if (flags.mutant === undefined && !flags.failover && !flags.liveness && !flags.transfers && !flags.defaults)
     stats.checkCoverage();
   stats.end(count);
   return stats;

@@ -21,6 +21,10 @@ export type Stress =
   | 'slow-retention';
 
 export interface PlanBias {
+  /** If true, the policy, the durability, the mode and the ring are the product's defaults, whatever else the bias says. */
+  readonly defaults?: boolean;
+  /** If true, the mode is `split`. The bias must exclude transfers. */
+  readonly split?: boolean;
   readonly nodes?: readonly number[];
   readonly n?: number;
   readonly r?: number;

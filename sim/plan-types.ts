@@ -266,7 +266,9 @@ export interface Plan {
   readonly notifications?: NotificationsPlan;
   /** Present if snapshots are taken. */
   readonly backups?: BackupsPlan;
-  /** Present if the cluster is in the mode `atomic`. */
+  /** Present if the cluster is in the mode `split`, and not in the default mode `atomic`. */
+  readonly isSplit?: true;
+  /** Present if transactions span slots. */
   readonly transfers?: TransfersPlan;
   /** Present if there is a size limit. */
   readonly eviction?: EvictionPlan;

@@ -8,7 +8,7 @@
  */
 
 import { Prng } from '../src/base/prng.ts';
-import type { Policy } from '../src/policy/policy.ts';
+import { type Policy, policyFor } from '../src/policy/policy.ts';
 import { withBackups } from './backup-plan.ts';
 import { type ChurnPlan, drawChurn, type PlanChange } from './churn-plan.ts';
 import { withWrongDate } from './clock-plan.ts';
@@ -21,6 +21,7 @@ import {
   withToken,
   withTwins,
 } from './command-plan.ts';
+import { withDefaultSettings, withPowerLosses } from './default-plan.ts';
 import type { DiskProfile } from './disk.ts';
 import { withEviction } from './eviction-plan.ts';
 import { asFailoverPlan, type FailoverBias } from './failover-plan.ts';
@@ -40,13 +41,15 @@ import { withTransfers } from './transfer-plan.ts';
 export type { Maintenance, OpKind, Plan, PlanBias, PlanOp, SiblingsPlan };
 
 /** Generates the plan of a seed. Each step has its own random numbers, so that it does not affect the others. */
-export function drawPlan(seed: number, bias: PlanBias = ordinaryBias(seed)): Plan {
+export function drawPlan(seed: number, given: PlanBias = ordinaryBias(seed)): Plan {
+  const bias = given.defaults ? withDefaultSettings(given) : given;
   const { failover, liveness, sites, isVaried = false } = bias;
   let plan = drawBasePlan(seed, bias);
   if (liveness !== undefined) plan = asLivenessPlan(new Prng(seed ^ 0x11fe), plan, liveness);
   else if (failover !== undefined) plan = withFailover(plan, failover);
   else if (isVaried) plan = withVariations(plan);
   if (bias.stress !== undefined) plan = withStress(new Prng(seed ^ 0x57e5), plan, bias.stress);
+  if (bias.defaults && isVaried) plan = withPowerLosses(new Prng(seed ^ 0x90e4), plan);
   if (bias.expiry) plan = withExpiry(new Prng(seed ^ 0xe891), plan);
   if (bias.backups) plan = withBackups(new Prng(seed ^ 0xbac5), plan);
   if (bias.eviction) plan = withEviction(new Prng(seed ^ 0xe71c), plan, bias);
@@ -58,6 +61,9 @@ export function drawPlan(seed: number, bias: PlanBias = ordinaryBias(seed)): Pla
   if (bias.partialOutage) plan = { ...plan, hasPartialOutage: true, requestsMax: 20_000 };
   if (isVaried && plan.siblings === undefined) plan = { ...plan, hasOverwrites: true };
   if (plan.hasOverwrites === true || bias.connections === true) plan = { ...plan, hasConnections: true };
+  if (bias.split) plan = { ...plan, isSplit: true };
+  if (bias.defaults && plan.churn !== undefined)
+    plan = { ...plan, churn: { ...plan.churn, isScattered: false } };
   return withAffordableFragments(plan);
 }
 
@@ -218,7 +224,7 @@ function lossyNodesMax(nodes: number, churn: ChurnPlan | undefined): number {
 function drawQuorum(prng: Prng, n: number, strict: boolean, bias: PlanBias): [number, number] {
   if (bias.r !== undefined && bias.w !== undefined) return [Math.min(n, bias.r), Math.min(n, bias.w)];
   const majority = Math.floor(n / 2) + 1;
-  if (prng.chance(0.6)) return [majority, majority];
+  if (bias.defaults || prng.chance(0.6)) return [majority, majority];
   const r = prng.between(1, n);
   const w = prng.between(strict ? n + 1 - r : 1, n);
   return [r, w];
@@ -333,6 +339,14 @@ export function policyOfPlan({ r, w, strict, siblings, leaderless }: Plan): Poli
 /** Returns true if the plan's keys must be linearizable. */
 export function isLinearizablePlan({ strict, r, w, n, siblings, leaderless }: Plan): boolean {
   return strict && r + w > n && siblings === undefined && !leaderless;
+}
+
+/** Returns true if the policy is `PC/EC`, the durability `always`, the mode `atomic` and the ring compact. */
+export function hasDefaultSettings(plan: Plan): boolean {
+  const { n, r, w, durability, isSplit, churn } = plan;
+  const preset = policyFor('PC/EC', n);
+  const isPreset = isLinearizablePlan(plan) && r === preset.r && w === preset.w;
+  return isPreset && durability === 'always' && !isSplit && !churn?.isScattered;
 }
 
 /** Returns true if writes go through a log. With sites, each may have its own. */

@@ -192,7 +192,7 @@ export function simOptions(plan: Plan, index: number): NodeOptions {
       clockOffsetMaxMs: CLOCK_OFFSET_MAX_MS,
     },
     updates: OPERATIONS,
-    crossSlot: plan.transfers === undefined ? 'split' : 'atomic',
+    crossSlot: plan.isSplit ? 'split' : 'atomic',
     writeAsUpdate,
     events: eventClassesOf((plan.notifications?.events ?? '') + (hasEvictedEvents ? 'Ee' : ''))!,
   };

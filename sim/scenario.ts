@@ -3,8 +3,10 @@
  * tests of etcd-io/raft. They run on the simulated cluster, so they are deterministic.
  *
  * ```
- * nodes 3                         # settings come first: nodes, n, r, w, strict,
- * w 2                             # durability always, timeout 500, clock b -200, hints off,
+ * nodes 3                         # settings come first: nodes, n, r, w,
+ * w 2                             # strict, sloppy (the only kind of quorum that the scenario is for),
+ *                                 # ring released (the placement of 0.3.0, instead of the compact one),
+ *                                 # durability interval, timeout 500, clock b -200, hints off,
  *                                 # repair 500ms, horizon 300ms (both hourly by default),
  *                                 # tolerance 10s (maximum clock offset; default 500ms),
  *                                 # spares 2 (machines that may join), zones 3 (round-robin),
@@ -61,6 +63,7 @@ import { type Member, NODE_LIMITS_DEFAULT } from '../src/node/api/options.ts';
 import { hintKey } from '../src/node/leaderless/handoff/hint-keys.ts';
 import { Node } from '../src/node/node.ts';
 import { PolicyTable } from '../src/policy/policy.ts';
+import type { PlacementOptions } from '../src/ring/placement.ts';
 import { slotOf } from '../src/ring/slots.ts';
 import type { Table } from '../src/ring/table.ts';
 import { rowKeyOf } from '../src/rows/key.ts';
@@ -87,21 +90,37 @@ import { Trace, type TraceSink } from './trace.ts';
 
 export { ScenarioError } from './scenario-syntax.ts';
 
-/** Whether requests use the log where their policy allows it, or all have the word `LEADERLESS`. */
-export type ScenarioPath = 'log' | 'leaderless';
+/** The policy of one run of a scenario. */
+export interface ScenarioVariant {
+  /** Whether requests use the log where their policy allows it, or all have the word `LEADERLESS`. */
+  readonly path: 'log' | 'leaderless';
+  readonly quorum: 'strict' | 'sloppy';
+}
 
-/** Returns the paths on which a scenario must hold: both, unless it names one. */
-export function pathsOf(text: string): readonly ScenarioPath[] {
-  const named = /^path (log|leaderless)$/m.exec(text)?.[1] as ScenarioPath | undefined;
-  return named === undefined ? ['log', 'leaderless'] : [named];
+/**
+ * Returns the variants in which a scenario must hold: both paths and both kinds of quorum, unless it names one. The first is the
+ * product's default policy, unless the scenario excludes that.
+ */
+export function variantsOf(text: string): readonly ScenarioVariant[] {
+  const allowed = <T extends string>(prefix: string, all: readonly T[]): readonly T[] => {
+    const named = all.filter((word) => new RegExp(`^${prefix}${word}\\b`, 'm').test(text));
+    return named.length === 0 ? all : named;
+  };
+  return allowed('path ', ['log', 'leaderless']).flatMap((path) =>
+    allowed('', ['strict', 'sloppy']).map((quorum) => ({ path, quorum })),
+  );
 }
 
 /**
  * Runs a scenario.
  * @throws ScenarioError that names the failing line
  */
-export function runScenario(text: string, path: ScenarioPath = pathsOf(text)[0]!, sink?: TraceSink): void {
-  const scenario = new Scenario(path, sink);
+export function runScenario(
+  text: string,
+  variant: ScenarioVariant = variantsOf(text)[0]!,
+  sink?: TraceSink,
+): void {
+  const scenario = new Scenario(variant, sink);
   text.split('\n').forEach((raw, index) => {
     const line = raw.replace(/#.*$/, '').trim();
     if (line === '') return;
@@ -127,11 +146,16 @@ interface Layout {
   readonly table: Table;
 }
 
-/** Scenarios name the replicas of their keys, so they start from the table that never changes. */
-function inZones(nodes: number, spares: number, n: number, zones: number): Layout {
+function inZones(
+  nodes: number,
+  spares: number,
+  n: number,
+  zones: number,
+  style: PlacementOptions['style'],
+): Layout {
   return {
     members: simMembers(nodes + spares, zones),
-    table: simTable(simMembers(nodes, zones), { replicaCount: n, style: 'released' }),
+    table: simTable(simMembers(nodes, zones), { replicaCount: n, style }),
   };
 }
 
@@ -143,7 +167,7 @@ function inSites(nodes: number): Layout {
 }
 
 class Scenario {
-  readonly #path: ScenarioPath;
+  readonly #variant: ScenarioVariant;
   readonly #sink: TraceSink | undefined;
   readonly #schedule = new Schedule();
   #mayCompare = true;
@@ -155,8 +179,8 @@ class Scenario {
     n: 0,
     r: 0,
     w: 0,
-    strict: false,
-    durability: 'interval',
+    style: undefined as PlacementOptions['style'],
+    durability: 'always',
     timeout: 1000,
     queue: 10_000,
     /** The round trip between sites; 0 without sites. */
@@ -179,8 +203,8 @@ class Scenario {
   #cluster: Cluster | undefined;
   #members: ScenarioMembers | undefined;
 
-  constructor(path: ScenarioPath, sink: TraceSink | undefined) {
-    this.#path = path;
+  constructor(variant: ScenarioVariant, sink: TraceSink | undefined) {
+    this.#variant = variant;
     this.#sink = sink;
   }
 
@@ -208,10 +232,11 @@ class Scenario {
   /** Applies a cluster setting. Returns false if the line is not a setting. */
   #setUp(line: string): boolean {
     const [name, value, more] = line.split(/\s+/);
-    if (name === 'path') return value === this.#path;
+    if (name === 'path') return value === this.#variant.path;
+    if (name === 'strict' || name === 'sloppy') return name === this.#variant.quorum;
     if (line === 'retention off') this.#limits.logBytesMax = 0;
     else if (line === 'detours') this.#limits.hasDetours = true;
-    else if (name === 'strict') this.#settings.strict = true;
+    else if (line === 'ring released') this.#settings.style = 'released';
     else if (name === 'fetch-topology') this.#settings.fetchesTopology = true;
     else if (name === 'durability') this.#settings.durability = value!;
     else if (name === 'hints') this.#limits.hintBytesMax = value === 'off' ? 1 : Number(value);
@@ -230,17 +255,17 @@ class Scenario {
   }
 
   #bootstrap(): Cluster {
-    const { nodes, spares, zones, fetchesTopology, strict, timeout, durability, queue, roundTripMs } =
+    const { nodes, spares, zones, fetchesTopology, style, timeout, durability, queue, roundTripMs } =
       this.#settings;
     const n = roundTripMs > 0 ? 1 : this.#settings.n || Math.min(nodes, 3);
     const majority = Math.floor(n / 2) + 1;
     const policy = {
       r: this.#settings.r || majority,
       w: this.#settings.w || majority,
-      strict,
-      leaderless: this.#path === 'leaderless',
+      strict: this.#variant.quorum === 'strict',
+      leaderless: this.#variant.path === 'leaderless',
     };
-    const { members, table } = roundTripMs > 0 ? inSites(nodes) : inZones(nodes, spares, n, zones);
+    const { members, table } = roundTripMs > 0 ? inSites(nodes) : inZones(nodes, spares, n, zones, style);
     const interSite = { ofNode: members.map(({ site }) => site ?? ''), delayUs: 500 * roundTripMs };
     const config: ClusterConfig = {
       seed: 1,

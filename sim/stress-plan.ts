@@ -6,7 +6,7 @@ import type { FaultKind, PlanFault } from './faults.ts';
 import type { PlanBias, Stress } from './plan-bias.ts';
 import { type LargeValuesPlan, lastRequestMsOf, type Plan } from './plan-types.ts';
 
-/** The default policy, and requests that outlast the outage. */
+/** `PA/EC` unless the plan has default settings, and requests that outlast the outage. */
 export const LONG_OUTAGE: PlanBias = {
   stress: 'long-outage',
   nodes: [3, 4, 5, 5, 5, 6],
@@ -44,7 +44,7 @@ export function withStress(prng: Prng, plan: Plan, stress: Stress): Plan {
   }
 }
 
-/** Takes several nodes away, one after another, until the others have declared them down. Updates then fall back. */
+/** Takes several nodes away, one after another, until the others have declared them down. Under `PA/EC`, updates then fall back. */
 function withLongOutage(prng: Prng, plan: Plan): Plan {
   const kinds: readonly FaultKind[] = ['crash', 'stop', 'freeze', 'isolate'];
   const first = prng.below(plan.nodes);

@@ -29,7 +29,8 @@ const STRICT: PlanBias = {
   ops: 300,
   opKinds: REGISTERS,
 };
-const DEFAULT_POLICY: PlanBias = { ...STRICT, strict: false, ops: 100, durationMs: 1500 };
+/** `PA/EC`. */
+const AVAILABLE: PlanBias = { ...STRICT, strict: false, ops: 100, durationMs: 1500 };
 /** The same keys on plain quorums, which the log would otherwise bypass. */
 const QUORUM: PlanBias = { ...STRICT, leaderless: true };
 const SLOPPY: PlanBias = { ...QUORUM, strict: false, keys: 4 };
@@ -172,7 +173,7 @@ const EVICTION_AT_SITES: PlanBias = {
 
 const evictsOnlyVolatile = ({ eviction }: Plan): boolean => eviction!.limit.policy.startsWith('volatile');
 
-/** Returns a bias for failover plans of three nodes under the default policy, with overlapping faults. */
+/** Returns a bias for failover plans of three nodes under `PA/EC`, with overlapping faults. */
 function failover(bias: FailoverBias): PlanBias {
   return {
     failover: { mode: 'overlapping', preset: 'PA/EC', nodes: 3, churn: false, requestIds: false, ...bias },
@@ -198,7 +199,7 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
   {
     mutant: 'wait-withdrawn-at-origin',
     oracle: 'exactly-once',
-    bias: { ...DEFAULT_POLICY, ops: 20, durationMs: 400, faultFree: true, blockedClients: true },
+    bias: { ...AVAILABLE, ops: 20, durationMs: 400, faultFree: true, blockedClients: true },
   },
   { mutant: 'request-id-ignored', bias: failover({ faultKinds: ['crash'], requestIds: true }) },
   {
@@ -373,7 +374,7 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
     mutant: 'epoch-drops-indexes',
     oracle: 'indexes',
     bias: {
-      ...DEFAULT_POLICY,
+      ...AVAILABLE,
       ops: 10,
       faultFree: true,
       churn: true,
@@ -503,7 +504,7 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
   {
     mutant: 'election-causes-fallback',
     oracle: 'fallback',
-    bias: { ...DEFAULT_POLICY, faultKinds: ['crash'], faults: [1, 1] },
+    bias: { ...AVAILABLE, faultKinds: ['crash'], faults: [1, 1] },
   },
   {
     mutant: 'timeout-causes-split',
@@ -513,12 +514,12 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
   {
     mutant: 'update-from-nothing',
     oracle: 'from-nothing',
-    bias: { ...DEFAULT_POLICY, ...LONG_OUTAGE, nodes: [5], keys: 12, faults: [0, 0] },
+    bias: { ...AVAILABLE, ...LONG_OUTAGE, nodes: [5], keys: 12, faults: [0, 0] },
   },
   {
     mutant: 'string-chunks-mixed',
     bias: {
-      ...DEFAULT_POLICY,
+      ...AVAILABLE,
       ...LONG_OUTAGE,
       stress: 'large-strings',
       nodes: [3],
@@ -528,6 +529,6 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
       leaderless: true,
     },
   },
-  { mutant: 'entries-retained-too-long', oracle: 'cost', bias: { ...DEFAULT_POLICY, faultFree: true } },
-  { mutant: 'entries-stored-repeatedly', oracle: 'cost', bias: { ...DEFAULT_POLICY, faultFree: true } },
+  { mutant: 'entries-retained-too-long', oracle: 'cost', bias: { ...AVAILABLE, faultFree: true } },
+  { mutant: 'entries-stored-repeatedly', oracle: 'cost', bias: { ...AVAILABLE, faultFree: true } },
 ];

@@ -1,4 +1,4 @@
-/** The variation of a plan that runs in the mode `atomic`, and adds transactions over several slots (`transfers.ts`). */
+/** The variation of a plan that adds transactions over several slots (`transfers.ts`). */
 
 import type { Prng } from '../src/base/prng.ts';
 import { isFaultFree } from './oracles/fault-free.ts';

@@ -65,7 +65,7 @@ function checkRequests(run: Run, key: string, requests: readonly Overwrite[]): F
   // In the mode `split`, an MSET is a plain SET of each key.
   return (
     violationIn(ofUpdates, 'exactly-once', ['set', 'mset']) ??
-    (plan.transfers === undefined ? undefined : violationIn(ofUpdates, 'P14', ['set']))
+    (plan.isSplit ? undefined : violationIn(ofUpdates, 'P14', ['set']))
   );
 }
 

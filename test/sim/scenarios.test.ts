@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { readdirSync, readFileSync } from 'node:fs';
 import { describe, it } from 'node:test';
 import { loadMutant } from '../../sim/mutants/load.ts';
-import { pathsOf, runScenario, ScenarioError } from '../../sim/scenario.ts';
+import { runScenario, ScenarioError, variantsOf } from '../../sim/scenario.ts';
 
 const folder = new URL('../scenarios/', import.meta.url);
 
@@ -13,8 +13,9 @@ describe('scenarios', () => {
   assert.ok(names.length >= 8);
   for (const name of names) {
     const text = readFileSync(new URL(name, folder), 'utf8');
-    for (const path of pathsOf(text))
-      it(`${name.replace('.txt', '')} (${path})`, () => runScenario(text, path));
+    for (const variant of variantsOf(text))
+      it(`${name.replace('.txt', '')} (${variant.path}, ${variant.quorum})`, () =>
+        runScenario(text, variant));
   }
 
   it('fail if an expected result does not occur', () => {
@@ -133,7 +134,7 @@ describe('scenarios', () => {
       const mutated = await loadMutant<typeof import('../../sim/scenario.ts')>(mutant, 'sim/scenario.ts');
       const text = readFileSync(new URL(`${name}.txt`, folder), 'utf8');
       assert.throws(() => {
-        for (const path of pathsOf(text)) mutated.runScenario(text, path);
+        for (const variant of variantsOf(text)) mutated.runScenario(text, variant);
       }, mutated.ScenarioError);
     });
   }

@@ -3,10 +3,12 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { drawFeatures, EXCLUSIONS, FEATURES, type Feature, ordinaryBias } from '../../../sim/features.ts';
-import { drawPlan, type Plan } from '../../../sim/plan.ts';
+import { drawPlan, hasDefaultSettings, type Plan } from '../../../sim/plan.ts';
 
 /** Recognises each feature in the finished plan, so that a step which drops one is noticed. */
 const isIn: Readonly<Record<Feature, (plan: Plan) => boolean>> = {
+  defaults: hasDefaultSettings,
+  split: ({ isSplit }) => isSplit === true,
   sites: ({ sites }) => sites !== undefined,
   eviction: ({ eviction }) => eviction !== undefined,
   transfers: ({ transfers }) => transfers !== undefined,
@@ -33,6 +35,18 @@ describe('ordinary plans', () => {
         assert.equal(occurs, !isExcluded, `${one} and ${other}`);
       }
     }
+  });
+
+  it('have default settings in about half of the seeds: on three nodes, on more, with sites, and with a power loss of all', () => {
+    const defaults = plans.filter(hasDefaultSettings);
+    assert.ok(defaults.length > 170 && defaults.length < 250, `${defaults.length} of 400`);
+    const count = (test: (plan: Plan) => boolean): number => defaults.filter(test).length;
+    assert.ok(count(({ nodes }) => nodes === 3) >= 40);
+    assert.ok(count(({ nodes, n }) => nodes >= 5 && n === 3) >= 40);
+    assert.ok(count(({ sites }) => sites !== undefined) >= 10);
+    const losesAll = ({ nodes, faults }: Plan): boolean =>
+      nodes >= 3 && new Set(faults.flatMap(({ kind, node }) => (kind === 'power' ? node : []))).size >= nodes;
+    assert.ok(count(losesAll) >= 5);
   });
 
   it('have every eviction policy, faults of whole sites, homes, and snapshots that are abandoned', () => {

@@ -1,0 +1,40 @@
+/** Plans with the product's default settings: `PC/EC`, the durability `always`, the mode `atomic` and the compact ring. */
+
+import type { Prng } from '../src/base/prng.ts';
+import type { PlanFault } from './faults.ts';
+import type { PlanBias } from './plan-bias.ts';
+import { lastRequestMsOf, type Plan } from './plan-types.ts';
+
+/** Keeps the features of a bias, and replaces its settings. N is 3, unless the layout of sites or a liveness plan has another. */
+export function withDefaultSettings(bias: PlanBias): PlanBias {
+  const { r: _r, w: _w, failover, liveness, ...kept } = bias;
+  const n = bias.n ?? 3;
+  return {
+    nodes: [1, 2, 3, 3, 3, 3, 4, 5, 5, 5, 5, 7],
+    ...kept,
+    ...{ n, strict: true, durability: 'always', split: false, siblings: false, leaderless: false },
+    ...(failover === undefined ? {} : { failover: { n, ...failover, preset: 'PC/EC' } }),
+    ...(liveness === undefined ? {} : { liveness: { ...liveness, preset: 'PC/EC' } }),
+  };
+}
+
+/** In half of the plans with unrestricted faults, several nodes or all lose power at once. They return one by one. */
+export function withPowerLosses(prng: Prng, plan: Plan): Plan {
+  if (plan.faults.length === 0 || plan.failover !== undefined || prng.chance(0.5)) return plan;
+  const machines = plan.clocks.length;
+  const count = prng.chance(0.5) ? machines : prng.between(Math.min(2, machines), machines);
+  const first = prng.below(machines);
+  const atMs = prng.below(Math.ceil(lastRequestMsOf(plan)) + 1);
+  const losses = Array.from({ length: count }, (_, at): PlanFault => {
+    const node = (first + at) % machines;
+    return {
+      atMs,
+      forMs: prng.between(1, prng.pick([50, 1000])),
+      kind: 'power',
+      node,
+      peer: node,
+      amount: 0,
+    };
+  });
+  return { ...plan, faults: [...plan.faults, ...losses].sort((a, b) => a.atMs - b.atMs) };
+}
