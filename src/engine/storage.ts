@@ -57,7 +57,7 @@ import { TaskDispatcher } from './task-dispatcher.ts';
 import { traceLookup } from './trace.ts';
 import type { Compression } from './value-log-file.ts';
 import { WAL_REFERENCE_BYTES, WAL_ROW_HEADER_BYTES, type WalEnd } from './wal-format.ts';
-import { type CommitLayout, WalReferences } from './wal-references.ts';
+import type { CommitLayout } from './wal-references.ts';
 import { LocalWorker } from './worker.ts';
 import type { JobSpec, JobWorker } from './worker-port.ts';
 import { WriteAheadLog } from './write-ahead-log.ts';
@@ -99,11 +99,6 @@ export interface EngineOptions {
   readonly worker?: JobWorker;
   /** See `Storage.referenceBytesMin` (default 64). */
   readonly referenceBytesMin?: number;
-  /**
-   * Durably makes the releases that cannot read references (`wal-format.ts`) refuse the store. It is called once a row could
-   * have been one, and again after an error. Values are copied until it succeeds. If omitted, references are allowed at once.
-   */
-  readonly beforeReferences?: (done: (error?: Error) => void) => void;
   /** Called with the reason when the engine fails permanently. */
   readonly onFail?: (failure: string) => void;
 }
@@ -141,8 +136,6 @@ export class EngineStorage implements Storage, Prefetcher, StorageInspector {
   readonly #isCounted: IsCounted;
   readonly #tree: LsmTree;
   readonly #wal: WriteAheadLog;
-  readonly #references: WalReferences;
-  readonly #beforeReferences: EngineOptions['beforeReferences'];
   readonly #jobs: JobRunner;
   readonly #dispatcher: TaskDispatcher;
   /** Rows read from the tree lately. */
@@ -233,14 +226,11 @@ export class EngineStorage implements Storage, Prefetcher, StorageInspector {
     });
     this.#unflushed = [...found.logs].reverse();
     this.referenceBytesMin = options.referenceBytesMin ?? 64;
-    this.#beforeReferences = options.beforeReferences;
-    this.#references = new WalReferences(options.beforeReferences === undefined ? 'allowed' : 'unused');
     this.#wal = new WriteAheadLog({
       disk,
       store: found.tree.store,
       durable: found.durable,
       logBytes: this.#walBytes,
-      references: this.#references,
       end: found.end,
       commit: found.commit,
       fileNumber: found.fileNumber,
@@ -431,19 +421,10 @@ export class EngineStorage implements Storage, Prefetcher, StorageInspector {
         new CodedError('storage-full', 'none', 'the disk is full, so the snapshot was given up'),
       );
     this.#probeForSpace();
-    if (this.#references.state === 'wanted') this.#requestReferences();
     this.#isIdle = this.#rowsOfTick === 0;
     this.#rowsOfTick = 0;
     this.#isOutOfSpace = false;
     this.#wake();
-  }
-
-  #requestReferences(): void {
-    assert(this.#beforeReferences !== undefined, 'references are otherwise allowed from the start');
-    this.#references.state = 'requested';
-    this.#beforeReferences((error) => {
-      this.#references.state = error === undefined ? 'allowed' : 'unused';
-    });
   }
 
   #probeForSpace(): void {

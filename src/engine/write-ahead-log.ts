@@ -27,7 +27,7 @@ import {
   writeWalReference,
   writeWalRow,
 } from './wal-format.ts';
-import type { CommitLayout, WalReferences } from './wal-references.ts';
+import { type CommitLayout, forgetPlaces, layOutCommit } from './wal-references.ts';
 
 type Done = (error?: CodedError) => void;
 
@@ -50,7 +50,6 @@ export interface WriteAheadLogOptions {
   readonly durable: DurableWatermark;
   /** The size at which a WAL file is rotated. */
   readonly logBytes: number;
-  readonly references: WalReferences;
   /** The end of the last existing WAL file. */
   readonly end: WalEnd;
   /** The highest commit number ever used. All existing commits must be durable before the first write. */
@@ -304,7 +303,7 @@ export class WriteAheadLog {
     const at = isFirst ? 0 : this.#end.bytes;
     const headerBytes = isFirst ? WAL_FIRST_COMMIT_OFFSET : 0;
     const file = this.#file!;
-    const layout = this.#options.references.layOut(rows, file, at + headerBytes + FRAME_HEADER_BYTES);
+    const layout = layOutCommit(rows, file, at + headerBytes + FRAME_HEADER_BYTES);
     const { payloadBytes } = layout;
     const buffer = this.#bufferFor(at, headerBytes + frameBytes(payloadBytes));
     const start = at - buffer.base;
@@ -328,7 +327,7 @@ export class WriteAheadLog {
     file.write(at, written, (error) => {
       if (this.#failure !== undefined || error !== undefined) {
         this.#isWriting = false;
-        this.#options.references.forget(rows);
+        forgetPlaces(rows);
         if (this.#failure !== undefined) this.#reject(batches, this.#failure);
         else this.#onWriteError(batches, at, error!);
       } else {

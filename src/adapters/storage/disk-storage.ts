@@ -18,8 +18,7 @@ import { ThreadWorker } from './thread-worker.ts';
 
 type Tuning = 'logBytes' | 'space' | 'blockCacheBytes' | 'rowCacheBytes';
 
-export interface DiskStorageOptions
-  extends Pick<EngineOptions, 'random' | 'log' | 'onFail' | 'beforeReferences' | Tuning> {
+export interface DiskStorageOptions extends Pick<EngineOptions, 'random' | 'log' | 'onFail' | Tuning> {
   /** The durability of most writes. */
   readonly durability: Durability;
   /** Unsynced commits are fsynced within this many milliseconds (default 1000). */

@@ -28,7 +28,7 @@ import type { Random } from '../../ports/random.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { NodeConfig } from '../config/config.ts';
 import { EXIT } from '../exit-codes.ts';
-import { raiseFormat, readIdentity, SLOT_RECORDS_FORMAT, writeIdentity } from './identity-file.ts';
+import { readIdentity, SLOT_RECORDS_FORMAT, writeIdentity } from './identity-file.ts';
 import { StartError } from './start-error.ts';
 
 export interface OpenStorageOptions {
@@ -59,14 +59,6 @@ export async function openStorage(options: OpenStorageOptions): Promise<Storage>
     logBytes: writeBufferBytes,
     space: { ...SPACE_POLICY_DEFAULT, amplification: config.storage.spaceAmplification },
     rowCacheBytes: hotBytesMax,
-    beforeReferences: (done) =>
-      void raiseFormat(config, storage, log).then(
-        () => done(),
-        (error: Error) => {
-          log.write('warn', 'data-format-not-raised', { reason: error.message });
-          done(error);
-        },
-      ),
     onFail,
   });
   const { loss } = storage;

@@ -1,9 +1,7 @@
 /** Passes each row that changes in the local replica to the parts that watch rows. It runs for every write: avoid allocation. */
 
 import type { RowKey } from '../../rows/key.ts';
-import { KIND_CHUNKED } from '../../rows/names.ts';
-import { isTombstone, type Row, rowKind } from '../../rows/row.ts';
-import type { NodeOptions } from '../api/options.ts';
+import { isTombstone, type Row } from '../../rows/row.ts';
 import type { Jobs } from './jobs.ts';
 import type { Lanes } from './lanes.ts';
 import type { SharedParts } from './shared-parts.ts';
@@ -12,14 +10,11 @@ export class RowChanges {
   readonly #shared: SharedParts;
   readonly #lanes: Lanes;
   readonly #jobs: Jobs;
-  /** See `NodeOptions`. Undefined while a call is in progress, and after one has succeeded. */
-  #onFirstChunks: NodeOptions['onFirstChunks'];
 
-  constructor(shared: SharedParts, lanes: Lanes, jobs: Jobs, onFirstChunks: NodeOptions['onFirstChunks']) {
+  constructor(shared: SharedParts, lanes: Lanes, jobs: Jobs) {
     this.#shared = shared;
     this.#lanes = lanes;
     this.#jobs = jobs;
-    this.#onFirstChunks = onFirstChunks;
   }
 
   /** @param row undefined if the row was removed from storage */
@@ -31,7 +26,6 @@ export class RowChanges {
     const isDeleted = row === undefined;
     if (isDeleted) shared.counters.rowsRemoved++;
     if (isDeleted || isTombstone(row)) clusterLane.accesses.forget(rowKey);
-    else if (rowKind(row) === KIND_CHUNKED) this.#reportChunks();
     jobs.repairMarks.rowChanged(rowKey, row);
     jobs.replacedValues.rowChanged(rowKey, row);
     lanes.scans.rowChanged(rowKey);
@@ -43,14 +37,6 @@ export class RowChanges {
     clusterLane.quorums.rowChanged(rowKey);
     siteLane?.quorums.rowChanged(rowKey);
     if (jobs.pubsub.hasNodeTopics) jobs.pubsub.rowChanged(rowKey);
-  }
-
-  #reportChunks(): void {
-    const report = this.#onFirstChunks;
-    this.#onFirstChunks = undefined;
-    report?.((error) => {
-      if (error !== undefined) this.#onFirstChunks = report;
-    });
   }
 
   /** See `RowWatcher.partChanged`. */

@@ -47,7 +47,7 @@ const closed = (transport: TcpTransport): Promise<void> =>
   new Promise((resolve) => transport.close(() => resolve()));
 
 /** The refusal that an older node sends to a newer one, which recognizes it by this text. */
-const versionRefusal = 'wrong protocol version: "b" speaks 9, "a" speaks 8; run the same release on both';
+const versionRefusal = 'wrong protocol version: "b" speaks 10, "a" speaks 9; run the same release on both';
 
 /** A port that was free a moment ago. */
 async function freePort(): Promise<number> {
@@ -296,10 +296,10 @@ describe('TcpTransport', () => {
 
   it('falls back to the previous protocol version with an older peer, in both directions', async () => {
     const members = [member('a', await freePort()), member('b', await freePort())];
-    const a = await endpoint('a', { members, protocolVersion: 8 });
+    const a = await endpoint('a', { members, protocolVersion: 9 });
     const b = await endpoint('b', { members });
     await until(() => a.handler.count('up b') === 1 && b.handler.count('up a') === 1, 'both are up');
-    assert.deepEqual([a.handler.versions, b.handler.versions], [[8], [8]]);
+    assert.deepEqual([a.handler.versions, b.handler.versions], [[9], [9]]);
     assert.equal(b.log.lines.filter((line) => line.level !== 'debug').length, 0);
     assert.equal(a.log.find('peer-refused')?.reason, versionRefusal);
     await closed(a.transport);
@@ -309,22 +309,31 @@ describe('TcpTransport', () => {
       () => later.handler.count('up b') === 1 && b.handler.count('up a') === 2,
       'both are up again',
     );
-    assert.deepEqual([later.handler.versions, b.handler.versions], [[9], [8, 9]]);
+    assert.deepEqual([later.handler.versions, b.handler.versions], [[10], [9, 10]]);
   });
 
-  it('refuses a peer of protocol 7 in both directions, and logs the upgrade path', async () => {
-    const members = [member('a', await freePort()), member('b', await freePort())];
-    const a = await endpoint('a', { members, protocolVersion: 7, protocolVersionLeast: 6 });
-    const b = await endpoint('b', { members });
-    const warnings = () =>
-      b.log.lines.filter(({ event, level }) => event === 'peer-refused' && level === 'warn');
-    await until(() => warnings().length === 2, 'b refuses a, and is refused by it');
-    await until(() => a.log.lines.filter(({ event }) => event === 'peer-older').length > 1, 'a tries again');
-    assert.equal(warnings().length, 2);
-    for (const { fields } of warnings())
-      assert.match(String(fields.reason), /"a" runs release 0\.3\.0 or earlier.*stop all nodes/);
-    assert.deepEqual([a.handler.versions, b.handler.versions], [[], []]);
-  });
+  for (const [protocolVersion, protocolVersionLeast, advice] of [
+    [7, 6, /"a" runs release 0\.3\.0 or earlier, [^;]*; stop all nodes/],
+    [8, 8, /"a" runs release 0\.4\.0, [^;]*; upgrade all nodes to 0\.5\.0 first, or stop all nodes/],
+  ] as const) {
+    it(`refuses a peer of protocol ${protocolVersion} in both directions, and logs the upgrade step`, async () => {
+      const members = [member('a', await freePort()), member('b', await freePort())];
+      const times = { redialRefusedMs: 20 };
+      const a = await endpoint('a', { members, protocolVersion, protocolVersionLeast, times });
+      const b = await endpoint('b', { members, times });
+      const refusals = (log: RecordingLog) => log.lines.filter(({ event }) => event === 'peer-refused');
+      await until(() => refusals(b.log).length > 10, 'both try again');
+      const warnings = () => refusals(b.log).filter(({ level }) => level === 'warn');
+      await until(() => warnings().length >= 2, 'b refuses a, and is refused by it');
+      assert.equal(warnings().length, 2);
+      for (const { fields } of warnings()) assert.match(String(fields.reason), advice);
+      await until(
+        () => refusals(a.log).some(({ fields }) => advice.test(String(fields.reason))),
+        'the older node logs the step too',
+      );
+      assert.deepEqual([a.handler.versions, b.handler.versions], [[], []]);
+    });
+  }
 
   it('refuses a non-member with the list of members, and warns only once', async () => {
     const members = [member('a', await freePort()), member('b', await freePort())];

@@ -12,9 +12,12 @@ import {
   dataFormat,
   ensureIdentity,
   LOG_FORMAT,
+  raiseFormat,
+  SLOT_RECORDS_FORMAT,
 } from '../../../src/main/process/identity-file.ts';
 import { checkIdentity } from '../../../src/main/process/known-topology.ts';
 import { StartError } from '../../../src/main/process/start-error.ts';
+import { LOG_SILENT } from '../../../src/ports/log.ts';
 
 const dataDir = mkdtempSync(join(tmpdir(), 'dure-format-'));
 after(() => rmSync(dataDir, { recursive: true }));
@@ -26,12 +29,23 @@ function withFormat(format: unknown): void {
   writeFileSync(path, JSON.stringify({ ...JSON.parse(readFileSync(path, 'utf8')), format }));
 }
 
-test('a new directory has no format until its identity is written, and then that of 0.4.0', () => {
+test('a new directory has no format until its identity is written, and then the present one', () => {
   assert.equal(dataFormat(config), undefined);
   checkIdentity(config);
   ensureIdentity(config, undefined);
-  assert.equal(dataFormat(config), LOG_FORMAT);
+  assert.equal(dataFormat(config), DATA_FORMAT);
   checkIdentity(config);
+});
+
+test('the format of 0.4.0 is raised, but not one whose data is still to be converted', () => {
+  for (const [before, after] of [
+    [SLOT_RECORDS_FORMAT, SLOT_RECORDS_FORMAT],
+    [LOG_FORMAT, DATA_FORMAT],
+  ]) {
+    withFormat(before);
+    raiseFormat(config, LOG_SILENT);
+    assert.equal(dataFormat(config), after);
+  }
 });
 
 test('a directory of a later release is refused with the remedy, and is not changed', () => {
