@@ -11,8 +11,6 @@ x-settings: &settings
   DURE_PASSWORD_FILE: /run/secrets/password
   DURE_PEERS_AUTHORITY_FILE: /run/secrets/authority.crt
   DURE_PEERS_AUTHORITY_KEY_FILE: /run/secrets/authority.key
-  # The nodes share a host, so one power failure stops them all: fsync before acknowledging.
-  DURE_STORAGE_DURABILITY: always
 
 x-node: &node
   build: { context: ../.., dockerfile: deploy/Dockerfile }

@@ -282,7 +282,7 @@ function configCommand(): Command {
     'validate a configuration and report every problem, without starting a node',
   );
   addSettings(check.addOption(configOption()), nodeSettings);
-  check.action((options: { config?: string }) => {
+  check.action(async (options: { config?: string }) => {
     const sources = { file: options.config, flags: flagsOf(check, nodeSettings), environment: process.env };
     const { config, problems, warnings } = loadConfig(sources);
     const all = [...unknownArguments(check), ...problems];
@@ -291,12 +291,19 @@ function configCommand(): Command {
       process.exitCode = fail(formatProblems(all), EXIT.config);
       return;
     }
+    const { previewDefaultPolicy } = await import('./process/default-policy.ts');
+    const { problem, note } = await previewDefaultPolicy(config);
+    if (problem !== undefined) {
+      process.exitCode = fail(problem, EXIT.config);
+      return;
+    }
     const { nodeId, clusterName, members, storage, dataDir, processes } = config;
     const count = members.length === 1 ? '1 member' : `${members.length} members`;
     process.stdout.write(
       `The configuration is valid: node ${nodeId}${processes > 1 ? ` with ${processes} processes` : ''} of cluster ${clusterName}, ${count}, ${storage.engine} ` +
         `in ${dataDir}.\n`,
     );
+    if (note !== undefined) process.stdout.write(`\n${note}\n`);
   });
   const schema = new Command('schema')
     .description('print the JSON Schema of the YAML file, for completion and validation in editors')

@@ -32,6 +32,7 @@ import {
   waitAdvice,
 } from './node-view.ts';
 import { ProgressLine } from './progress-line.ts';
+import { defaultPolicyForSites } from './site-default.ts';
 
 export interface NodeCommandOptions extends SeedOptions {
   readonly json: boolean;
@@ -67,6 +68,15 @@ export async function runNodeChange(command: NodeCommand, options: NodeCommandOp
   const { snapshot, login, seeds } = found;
   const resolved = command.kind === 'lost-site' ? removalOf(command, snapshot) : command;
   if (typeof resolved === 'string') return printProblems([resolved]);
+  if (command.kind === 'site' && command.role !== 'new') {
+    const { problem, lines } = await defaultPolicyForSites(
+      addressesOf(snapshot),
+      login,
+      snapshot.answers[0]!.replicas,
+    );
+    if (problem !== undefined) return printProblems([problem]);
+    (options.json ? process.stderr : process.stdout).write(lines.map((line) => `${line}\n`).join(''));
+  }
   const call = callOf(resolved);
   if (options.plan) return printPlan(addressesOf(snapshot), call, login, options.json);
   const result = await callWithFailover<TopologyResponse>(addressesOf(snapshot), call, login);

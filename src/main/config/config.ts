@@ -11,6 +11,7 @@ import { dirname, resolve } from 'node:path';
 import { type JoinToken, readToken } from '../../adapters/pki/join-token.ts';
 import { formatAddress } from '../../base/address.ts';
 import { type ByteString, utf8ByteString } from '../../base/bytes.ts';
+import { CodedError } from '../../base/errors.ts';
 import { eventClassesOf } from '../../node/api/events.ts';
 import { type Policy, PolicyTable } from '../../policy/policy.ts';
 import { type PolicySpec, resolvePolicy } from '../../policy/policy-text.ts';
@@ -64,6 +65,8 @@ export interface NodeConfig {
   /** The sites at bootstrap. Empty if the members name none. */
   readonly sites: readonly Site[];
   readonly policy: Policy;
+  /** False if `policy` is the built-in default. */
+  readonly isPolicyNamed: boolean;
   /** The policies as written, before N is applied; see `policyTableOf`. */
   readonly policySpec: PolicySpec;
   readonly policyRuleSpecs: readonly PolicyRuleConfig[];
@@ -316,6 +319,13 @@ function checkPolicies(
         );
       }
     }
+    if ((spec.r ?? 1) > n || (spec.w ?? 1) > n) return;
+    try {
+      resolvePolicy(spec, n);
+    } catch (error) {
+      if (!(error instanceof CodedError)) throw error;
+      problems.push({ where: merged.whereOf(path), message: error.message });
+    }
   };
   if (values.policy !== undefined) check(values.policy, ['policy']);
   const prefixes = new Set<string>();
@@ -426,6 +436,9 @@ function complete(
     notifyKeyspaceEvents: eventClassesOf(values.notifyKeyspaceEvents)!,
     crossSlot: values.crossSlot,
     policy: resolvePolicy(values.policy, values.replicas),
+    isPolicyNamed:
+      (merged.tree.policy ?? undefined) !== undefined ||
+      values.policies.some((rule) => storedPrefix(rule) === ''),
     policySpec: values.policy,
     policyRuleSpecs: values.policies,
     memoryBudgetBytes,

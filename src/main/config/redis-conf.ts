@@ -42,6 +42,10 @@ const address: Convert = (word) => {
 
 const levels = { debug: 'debug', verbose: 'debug', notice: 'info', warning: 'warn', nothing: 'silent' };
 
+/** `everysec` is in the file that Redis ships, so it does not show that the user chose to risk writes. */
+const alwaysInstead =
+  'always  # interval is like appendfsync everysec: faster, but a power loss can lose writes';
+
 const equivalents: ReadonlyMap<string, readonly [setting: string, convert: Convert]> = new Map([
   ['bind', ['bind', address]],
   ['port', ['ports.resp', count]],
@@ -51,7 +55,10 @@ const equivalents: ReadonlyMap<string, readonly [setting: string, convert: Conve
   ['maxmemory', ['storage.memoryBytesMax', size]],
   ['maxmemory-policy', ['storage.evictionPolicy', (word) => EVICTION_POLICIES.find((name) => name === word)]],
   ['appendonly', ['storage.engine', among({ yes: 'disk' })]],
-  ['appendfsync', ['storage.durability', among({ always: 'always', everysec: 'interval', no: 'interval' })]],
+  [
+    'appendfsync',
+    ['storage.durability', among({ always: 'always', everysec: alwaysInstead, no: alwaysInstead })],
+  ],
   ['maxclients', ['limits.clientsMax', count]],
   ['timeout', ['limits.idleTimeoutMs', withUnit('s')]],
   ['lua-time-limit', ['limits.scriptTimeMs', withUnit('ms')]],

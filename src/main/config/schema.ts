@@ -162,7 +162,7 @@ const storage = z.strictObject({
   durability: setting(
     choice(['always', 'interval']),
     'always',
-    'always: fsync before a write is acknowledged; interval: within storage.syncIntervalMs',
+    'disk engine: always fsyncs a write before it is acknowledged; interval within storage.syncIntervalMs, which is faster, but a power loss can lose acknowledged writes',
   ),
   syncIntervalMs: setting(duration(10, 60_000), 1000, 'with interval durability, the time between fsyncs'),
   cacheBytes: setting(bytes(MiB), 64 * MiB, 'disk engine: size of the block cache'),
@@ -503,7 +503,7 @@ const tree: { readonly [K in keyof RawConfig]: z.ZodType<RawConfig[K]> } = {
   crossSlot: setting(
     choice(['auto', 'atomic', 'split']),
     'auto',
-    'commands over several slots, until changed by CONFIG SET cross-slot: atomic, or split by slot; auto is atomic unless the cluster was created by a release that always split them',
+    'commands over several slots, until changed by CONFIG SET cross-slot: atomic, or split by slot; auto is atomic',
   ),
   storage,
   limits,

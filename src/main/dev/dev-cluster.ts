@@ -16,6 +16,7 @@ import { AUTOSCALE_SETTINGS } from '../config/autoscale.ts';
 import { formatProblems, loadConfig, type NodeConfig } from '../config/config.ts';
 import type { MemberConfig } from '../config/schema.ts';
 import { SETTINGS } from '../config/schema.ts';
+import { costWithSites } from '../config/site-policy.ts';
 import { type ConfigProblem, mergeSources } from '../config/sources.ts';
 import { EXIT } from '../exit-codes.ts';
 import { VERSION } from '../version.ts';
@@ -352,6 +353,9 @@ function welcome({ dataDir, plan, config }: Cluster, supervisor: Supervisor): st
     '',
     ...table.map((line) => `  ${line}`),
     '',
+    ...(children.some(({ node }) => node.site !== undefined)
+      ? [...costWithSites(policy, replicas).map((line) => `  ${line}`), '']
+      : []),
     `  Try:   redis-cli -p ${first}${auth} SET greeting hello`,
     `         redis-cli -p ${last}${auth} GET greeting`,
     ...(http.api

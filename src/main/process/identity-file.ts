@@ -37,7 +37,7 @@ import { VERSION } from '../version.ts';
  */
 export const DATA_FORMAT = 4;
 
-/** The format of 0.4.0. A directory keeps it until `raiseFormat`, even a new one, so that its node can go back. */
+/** The format of 0.4.0. It needs no conversion, because format 4 only adds to it. */
 export const LOG_FORMAT = 3;
 
 /** The format with a consensus record for each slot (`src/node/services/upgrade/` converts it). */
@@ -173,7 +173,7 @@ function placedBy({ members, sites }: NodeConfig): string[] {
 export function ensureIdentity(config: NodeConfig, topology: Topology | undefined, isNew = true): void {
   if (readIdentity(config) !== undefined) return;
   writeIdentity(config, {
-    format: isNew ? LOG_FORMAT : SLOT_RECORDS_FORMAT,
+    format: isNew ? DATA_FORMAT : SLOT_RECORDS_FORMAT,
     nodeId: config.nodeId,
     clusterName: config.clusterName,
     engine: config.storage.engine === 'disk' ? storedDiskEngine : config.storage.engine,
@@ -214,29 +214,25 @@ export function directorySealer(config: NodeConfig, storage: Storage): NodeOptio
   const identity = readIdentity(config);
   if (identity?.format !== SLOT_RECORDS_FORMAT) return undefined;
   const seal = async (): Promise<void> => {
-    writeIdentity(config, { ...identity, format: LOG_FORMAT });
+    writeIdentity(config, { ...identity, format: DATA_FORMAT });
     await copyIdentity(config, storage);
   };
   return (done) => void seal().then(() => done(), done);
 }
 
-/** Durably makes 0.4.0 refuse the directory. Call it before the first reference is written. @throws on a failed write */
-export async function raiseFormat(config: NodeConfig, storage: Storage, log: Log): Promise<void> {
-  if (!storage.durable) return;
+/** Makes 0.4.0 refuse a directory of its format. Call it before the node writes a row. @throws on a failed write */
+export function raiseFormat(config: NodeConfig, log: Log): void {
   const identity = readIdentity(config);
-  // Format 2 marks a directory that is still to be converted.
-  if (identity === undefined || identity.format < LOG_FORMAT)
-    throw new Error('identity.json is unreadable, or the directory is not converted');
-  // The file is written even if it shows the new format. An earlier call may have renamed it and then failed to fsync the
-  // directory, and a power loss would then restore format 3 beside a WAL with references.
+  if (identity?.format !== LOG_FORMAT) return;
   writeIdentity(config, { ...identity, format: DATA_FORMAT });
-  if (identity.format < DATA_FORMAT) log.write('info', 'data-format-raised', { dataFormat: DATA_FORMAT });
-  await copyIdentity(config, storage);
+  log.write('info', 'data-format-raised', { dataFormat: DATA_FORMAT });
 }
 
 /** The last known members. Advisory: the database is authoritative. */
 export interface MembersFile {
   readonly format: 1;
+  /** The release that last ran on the directory. Absent before 0.6.0; see `default-policy.ts`. */
+  readonly writtenBy?: string;
   readonly epoch: number;
   /** The number of replicas of each row. */
   readonly replicas: number;
@@ -247,6 +243,7 @@ export interface MembersFile {
 export function writeMembersFile({ dataDir }: NodeConfig, { epoch, read, members }: Topology): void {
   const file: MembersFile = {
     format: 1,
+    writtenBy: VERSION,
     epoch,
     replicas: read.siteListLength,
     members: members.map(({ id, host, httpPort }) => ({

@@ -15,7 +15,7 @@ import { PEERS_HEADER } from '../../http/api/join-tokens.ts';
 import type { ProblemBody } from '../../http/api/problem.ts';
 import type { TopologyResponse } from '../../http/api/topology-json.ts';
 import { type CallTls, callTlsOf } from '../../http/client/call-tls.ts';
-import { describeCallError, httpCall, readBodyText } from '../../http/client/http-call.ts';
+import { describeCallError, httpCall, type Login, readBodyText } from '../../http/client/http-call.ts';
 import type { Log } from '../../ports/log.ts';
 import { machineCountOf, machineOf } from '../../ring/machines.ts';
 import { decodeTopology } from '../../topology/codec.ts';
@@ -88,6 +88,13 @@ export interface JoinConfig extends NodeConfig {
 
 export interface JoinOptions extends JoinTimes {
   readonly tlsMode?: PeerTlsMode;
+  /** Called with the topology of the member that is about to be asked. @throws StartError if the node must not join it */
+  readonly checkCluster?: (topology: Topology, address: string) => Promise<void>;
+}
+
+/** Returns the credentials with which a node calls the HTTP API of a member. */
+export function loginOf(config: JoinConfig): Login {
+  return { password: config.password, tls: { ...callTlsOf(config.tls), dialPeer: config.dialPeer } };
 }
 
 /** The result of querying members for their topology. */
@@ -193,7 +200,7 @@ export async function joinCluster(config: JoinConfig, log: Log, times: JoinOptio
     // Addresses that are added during the loop are tried in the same pass.
     for (const address of addresses) {
       try {
-        const topology = await requestJoin(config, address, times.tlsMode);
+        const topology = await requestJoin(config, address, times);
         log.write('info', 'joined', {
           through: address,
           epoch: topology.epoch,
@@ -262,9 +269,14 @@ class JoinDeferredError extends Error {
  *
  * @throws JoinDeferredError if it should be retried; StartError if that is pointless; or a system error
  */
-async function requestJoin(config: JoinConfig, address: string, tlsMode: PeerTlsMode): Promise<Topology> {
+async function requestJoin(
+  config: JoinConfig,
+  address: string,
+  { tlsMode, checkCluster }: JoinOptions,
+): Promise<Topology> {
   const { id, host, respPort, peerPort, httpPort } = config.self;
   const before = await topologyOf(config, address);
+  await checkCluster?.(before, address);
   if (!before.has(id)) {
     const machine = machineOf(id);
     if (machine !== id) checkTurn(config, before);
@@ -273,8 +285,7 @@ async function requestJoin(config: JoinConfig, address: string, tlsMode: PeerTls
     const body = { id, host, respPort, peerPort, httpPort, zone, site, weight, cluster: config.clusterName };
     await config.beforeJoin?.();
     const headers = tlsMode === undefined ? {} : { [PEERS_HEADER]: tlsMode };
-    const login = { password: config.password, tls: { ...callTlsOf(config.tls), dialPeer: config.dialPeer } };
-    const call = { method: 'POST', body, headers, login, timeoutMs: joinTimeoutMs } as const;
+    const call = { method: 'POST', body, headers, login: loginOf(config), timeoutMs: joinTimeoutMs } as const;
     const answer = await httpCall(address, '/v1/nodes', call);
     const text = await readBodyText(answer);
     if (answer.status !== 200) {

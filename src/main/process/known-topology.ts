@@ -27,6 +27,7 @@ import type { NodeConfig } from '../config/config.ts';
 import { EXIT } from '../exit-codes.ts';
 import { VERSION } from '../version.ts';
 import { isBootstrapNode, knownAddresses, mustBootstrapAgain } from './bootstrap-again.ts';
+import { checkDefaultPolicy } from './default-policy.ts';
 import {
   bootstrapMismatches,
   copiedIdentity,
@@ -34,6 +35,7 @@ import {
   DATA_FORMAT,
   ensureIdentity,
   identityMismatches,
+  raiseFormat,
   readIdentity,
   readMembersFile,
   SLOT_RECORDS_FORMAT,
@@ -68,7 +70,8 @@ export interface FindTopologyOptions {
 /**
  * Returns the topology to start with, or undefined for the bootstrap topology of the configuration.
  *
- * @throws StartError if the node is no longer a member, is registered at another address, or cannot join
+ * @throws StartError if the node is no longer a member, is registered at another address, cannot join, or fails
+ *   `checkDefaultPolicy`
  */
 export async function findTopology({
   config,
@@ -83,13 +86,16 @@ export async function findTopology({
   if (stored !== undefined && !stored.has(config.nodeId)) throw notMember(config, stored);
   let known: Topology | undefined;
   const saved = hasDirectory ? readMembersFile(config) : undefined;
+  const checkPolicy = (topology: Topology | undefined, addresses: readonly string[]): Promise<void> =>
+    checkDefaultPolicy({ config, storage, hasDirectory, topology, addresses });
   if (stored === undefined && config.join.length > 0) {
     const mayBootstrap = saved !== undefined && isBootstrapNode(config, saved);
     if (!mayBootstrap || !(await mustBootstrapAgain(config, saved, log, times))) {
       // The member that has prevented a bootstrap need not be in `join`.
       const join = mayBootstrap ? knownAddresses(config, saved) : config.join;
-      known = await joinCluster({ ...config, join }, log, { ...times, tlsMode });
-    }
+      const checkCluster = (topology: Topology, address: string) => checkPolicy(topology, [address]);
+      known = await joinCluster({ ...config, join }, log, { ...times, tlsMode, checkCluster });
+    } else await checkPolicy(undefined, []);
     if (hasDirectory) ensureIdentity(config, known);
   } else {
     // Skip the check if the topology was lost with a quarantined database: the rows are gone too.
@@ -108,8 +114,12 @@ export async function findTopology({
       const isEphemeral = config.storage.engine === 'memory';
       known = await recoverTopology(config, dialled, saved!.epoch, isEphemeral, log, times);
     } else known = (await queryTopology(config, dialled, stored?.epoch ?? 1)).latest ?? stored;
+    await checkPolicy(known, dialled);
   }
-  if (hasDirectory) await copyIdentity(config, storage).catch((error: unknown) => logCopyFailure(error, log));
+  if (hasDirectory) {
+    raiseFormat(config, log);
+    await copyIdentity(config, storage).catch((error: unknown) => logCopyFailure(error, log));
+  }
   if (known === undefined) return undefined;
   if (!known.has(config.nodeId)) throw notMember(config, known);
   checkAddress(config, known);

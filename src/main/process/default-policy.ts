@@ -1,0 +1,145 @@
+/**
+ * Keeps a cluster with sites on one default policy while the built-in default changes, from PA/EC up to release 0.5.0 to
+ * PC/EC. Without sites both use the same log, so nodes may mix them. With sites, PA/EC uses the log of a site and PC/EC that
+ * of the cluster, and neither log sees the other's writes.
+ *
+ * The check applies until the node has run with this default, which `members.json` records:
+ * - A node with data of an earlier release needs a default policy from its configuration or from `dure policy set`.
+ * - Any node, also a new or emptied one, must agree with the members that it can ask over HTTP.
+ */
+
+import { httpAddresses } from '../../base/address.ts';
+import type { PoliciesResponse } from '../../http/api/policies.ts';
+import { callNode } from '../../http/client/api-call.ts';
+import { identityKey } from '../../node/cluster/identity/identity.ts';
+import { policiesKey } from '../../node/cluster/policies/policy-store.ts';
+import { isLinearizablePolicy } from '../../policy/policy.ts';
+import { PolicyDocument } from '../../policy/policy-document.ts';
+import { policyFromText, policyText } from '../../policy/policy-text.ts';
+import type { Storage } from '../../ports/storage.ts';
+import { readMetadata } from '../../replica/stored-bytes.ts';
+import type { Topology } from '../../topology/topology.ts';
+import { type NodeConfig, policyTableOf } from '../config/config.ts';
+import { DEFAULT_POLICY_CHOICES } from '../config/site-policy.ts';
+import { EXIT } from '../exit-codes.ts';
+import { readIdentity, readMembersFile } from './identity-file.ts';
+import { type JoinConfig, loginOf, queryTopology } from './joining.ts';
+import { StartError } from './start-error.ts';
+
+/** The values of `IdentityFile.createdBy` of the releases whose default was PA/EC. */
+const earlierCreators: readonly (string | undefined)[] = [undefined, '0.3.0', '0.4.0', '0.5.0'];
+
+const unnamedProblem = 'this cluster has sites, and names no default policy.';
+
+/** What a member with sites has reported about its default policy. */
+interface MemberDefault {
+  readonly node: string;
+  readonly text: string;
+  readonly isLinearizable: boolean;
+  /** Such a policy overrides the configuration of every node. */
+  readonly isSetAtRunTime: boolean;
+}
+
+/** Returns the kind of release that last ran on the directory, or undefined if none has. */
+function lastRelease(config: NodeConfig): 'earlier' | 'present' | undefined {
+  const saved = readMembersFile(config);
+  // An earlier release rewrites this file without the field, so a rollback counts.
+  if (saved !== undefined) return saved.writtenBy === undefined ? 'earlier' : 'present';
+  const identity = readIdentity(config);
+  return identity !== undefined && earlierCreators.includes(identity.createdBy) ? 'earlier' : undefined;
+}
+
+function hasStoredDefault(storage: Storage): boolean {
+  const bytes = readMetadata(storage, policiesKey);
+  return bytes !== undefined && PolicyDocument.decode(bytes)?.get('')?.policy !== undefined;
+}
+
+/** Returns the defaults of the members that answer, if their cluster has sites. */
+async function askMembers(config: JoinConfig, addresses: readonly string[]): Promise<MemberDefault[]> {
+  const ask = async (address: string): Promise<MemberDefault[]> => {
+    // This also shows that the address belongs to a member, before the password is sent to it.
+    const { latest } = await queryTopology(config, [address], 0);
+    if (latest?.hasSites !== true) return [];
+    const call = { path: '/v1/policies', method: 'GET' } as const;
+    const reply = await callNode<PoliciesResponse>({ id: address, address }, call, loginOf(config));
+    if (!('body' in reply)) return [];
+    const { policy: text, origin } = reply.body.policies[0]!;
+    const n = latest.read.replicaCount;
+    const isLinearizable = isLinearizablePolicy(policyFromText(text, n), n);
+    return [{ node: reply.body.node, text, isLinearizable, isSetAtRunTime: origin === 'run-time' }];
+  };
+  return (await Promise.all([...new Set(addresses)].map(ask))).flat();
+}
+
+/** Returns the lines that describe a member whose default takes another path than the configured one, if there is one. */
+function disagreement(config: NodeConfig, members: readonly MemberDefault[]): string[] | undefined {
+  if (members.some(({ isSetAtRunTime }) => isSetAtRunTime)) return undefined;
+  const own = policyTableOf(config, config.replicas).defaultPolicy;
+  const isLinearizable = isLinearizablePolicy(own, config.replicas);
+  const other = members.find((member) => member.isLinearizable !== isLinearizable);
+  if (other === undefined) return undefined;
+  return [
+    `this cluster has sites, and the default policy is ${other.text} on ${other.node} but ${policyText(own, config.replicas)} here.`,
+    'The two order the writes of a key in different logs, so nodes that mix them would lose updates.',
+    `Set "policy: ${other.text}" in this node's configuration. To change the default of the whole cluster, run this while`,
+    `all its nodes are up, with 0.5.0 or later: dure policy set "" "${policyText(own, config.replicas)}"`,
+  ];
+}
+
+export interface DefaultPolicyCheck {
+  readonly config: JoinConfig;
+  readonly storage: Storage;
+  readonly hasDirectory: boolean;
+  /** Undefined for the bootstrap topology of the configuration. */
+  readonly topology: Topology | undefined;
+  /** The HTTP addresses of the members to ask. */
+  readonly addresses: readonly string[];
+}
+
+/**
+ * Call it before the node joins, and before it writes anything that the previous release would not read.
+ *
+ * @throws StartError if the node might run the default policy on another path than its peers
+ */
+export async function checkDefaultPolicy(check: DefaultPolicyCheck): Promise<void> {
+  const { config, storage, hasDirectory, topology, addresses } = check;
+  if (!(topology?.hasSites ?? config.sites.length > 0)) return;
+  const last = hasDirectory ? lastRelease(config) : undefined;
+  if (last === 'present' || hasStoredDefault(storage)) return;
+  // Without a database, as with the memory engine, only the members know of a policy that was set at run time.
+  const isUnnamed = last === 'earlier' && !config.isPolicyNamed && storage.get(identityKey) !== undefined;
+  const problem = isUnnamed
+    ? [unnamedProblem, ...DEFAULT_POLICY_CHOICES]
+    : disagreement(config, await askMembers(config, addresses));
+  if (problem === undefined) return;
+  const outcome = 'The node was not started, and its data is unchanged: the previous release still opens it.';
+  throw new StartError(EXIT.config, [...problem, outcome].join('\n'));
+}
+
+/**
+ * Predicts `checkDefaultPolicy` for `dure config check`. The previous release may still run and hold the database, so the
+ * members are asked instead.
+ *
+ * @returns why the node would not start, or a note that applies only if the cluster is being upgraded
+ */
+export async function previewDefaultPolicy(
+  config: NodeConfig,
+): Promise<{ readonly problem?: string; readonly note?: string }> {
+  const last = lastRelease(config);
+  if (last === 'present') return {};
+  // A configuration without a data directory may describe another machine, so its members are not contacted.
+  const saved = readMembersFile(config)?.members.map(({ http }) => http) ?? httpAddresses(config.members);
+  const addresses = last === undefined ? [] : saved.filter((address) => address !== '');
+  // `queryTopology` skips this node's own address, at which the previous release may answer.
+  const members = await askMembers({ ...config, self: { ...config.self, httpPort: 0 } }, addresses);
+  if (members.some(({ isSetAtRunTime }) => isSetAtRunTime)) return {};
+  if (config.isPolicyNamed) {
+    const lines = disagreement(config, members);
+    return lines === undefined ? {} : { problem: lines.join('\n') };
+  }
+  if (members.length === 0 && config.sites.length === 0) return {};
+  if (last === 'earlier') return { problem: [unnamedProblem, ...DEFAULT_POLICY_CHOICES].join('\n') };
+  const lead =
+    'A new cluster needs no default policy. One with sites that is upgraded from 0.5.0 or earlier must name it.';
+  return { note: [lead, ...DEFAULT_POLICY_CHOICES].join('\n') };
+}
