@@ -27,6 +27,7 @@ import { type Directories, type Manifest, readManifest } from '../test/released/
 import {
   FIRST_RELEASE,
   fixtureOf,
+  hasChunksAndReferences,
   hasReplicatedLogs,
   installReleased,
   releaseNamed,
@@ -36,6 +37,13 @@ import {
 import { until } from '../test/support/wait.ts';
 import { pack } from './released/archive.ts';
 import { writeBackups } from './released/backup.ts';
+import {
+  CHUNK_READS,
+  CHUNK_UPDATES,
+  changeChunkedStrings,
+  writeChunkedStrings,
+  writeReferences,
+} from './released/chunks-and-references.ts';
 import {
   type Command,
   UPDATES,
@@ -57,6 +65,7 @@ const hasCollections = release !== FIRST_RELEASE;
 const hasRedoRecords = release === SECOND_RELEASE;
 const hasJournal = release === THIRD_RELEASE;
 const hasLogs = hasReplicatedLogs(release);
+const hasFormat4 = hasChunksAndReferences(release);
 const root = join(import.meta.dirname, '..');
 const scratch = mkdtempSync(join(tmpdir(), 'dure-released-'));
 /** So that the directories hold SSTables and value logs beside the write-ahead log. */
@@ -149,7 +158,14 @@ async function reopened(nodes: Writer, reads: readonly Command[]): Promise<Direc
   await nodes.begin();
   const [name] = found.nodes as [string];
   await until(() => nodes.attempt(name, 'DBSIZE'), 'the nodes serve all partitions', 60_000);
-  return { ...found, reads: await nodes.record(name, reads), updates: await nodes.record(name, UPDATES) };
+  // The order matters: `reads` ends logged in as a restricted user, and `backup.ts` takes the reads at the end of the updates.
+  const [allReads, updates] = hasFormat4
+    ? [
+        [...CHUNK_READS, ...reads],
+        [...CHUNK_UPDATES, ...UPDATES, ...CHUNK_READS],
+      ]
+    : [reads, UPDATES];
+  return { ...found, reads: await nodes.record(name, allReads), updates: await nodes.record(name, updates) };
 }
 
 async function writeLone(command: readonly string[]): Promise<Directories> {
@@ -173,6 +189,7 @@ async function writeLone(command: readonly string[]): Promise<Directories> {
     delete nodes.policies['gone:'];
     await writeStrings(nodes, lone);
     await nodes.siblings(['lone'], 'cart:1', ['milk', 'rice', 'tea']);
+    if (hasFormat4) await writeChunkedStrings(nodes, lone);
     const reads = hasCollections ? await writeCollections(nodes, lone) : [];
     // What is in the log becomes a table when the node starts again.
     await nodes.end('lone', 'SIGTERM');
@@ -182,6 +199,7 @@ async function writeLone(command: readonly string[]): Promise<Directories> {
     await nodes.siblings(['lone'], 'cart:2', ['eggs', 'bread']);
     await change(nodes, lone);
     if (hasCollections) await writeWhileAway(nodes, lone);
+    if (hasFormat4) await changeChunkedStrings(nodes, lone);
     await nodes.end('lone', 'SIGKILL');
     nodes.pack(fixtureOf(release, 'lone.tar.br'));
     return await reopened(nodes, reads);
@@ -209,6 +227,7 @@ async function writeCluster(command: readonly string[]): Promise<Directories> {
     await nodes.policy('n3', 'cart:', 'PA/EC SIBLINGS');
     await writeStrings(nodes, anywhere);
     for (let i = 0; i < 6; i++) await nodes.siblings(names, `cart:${i}`, ['milk', 'rice', 'tea']);
+    if (hasFormat4) await writeChunkedStrings(nodes, anywhere);
     const reads = hasCollections ? await writeCollections(nodes, anywhere) : [];
     await nodes.end('n3', 'SIGTERM');
     // From here on there are hints for n3, and its own directory is behind.
@@ -223,6 +242,10 @@ async function writeCluster(command: readonly string[]): Promise<Directories> {
       nodes.note(`cart:${i}`, 'figs', { siblings, context: context! });
     }
     if (hasCollections) await writeWhileAway(nodes, left);
+    if (hasFormat4) {
+      await changeChunkedStrings(nodes, left);
+      await writeReferences(nodes, left);
+    }
     const unapplied = hasRedoRecords ? { unapplied: await writeUnapplied(nodes, 'n1') } : {};
     await nodes.crash(['n1', 'n2']);
     nodes.pack(fixtureOf(release, 'cluster.tar.br'));

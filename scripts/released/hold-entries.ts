@@ -1,5 +1,5 @@
 /**
- * Preloaded into nodes of release 0.4.0. While the file named by the URL parameter `flag` exists, a node applies no entry
+ * Preloaded into nodes of releases from 0.4.0 on. While the file named by the URL parameter `flag` exists, a node applies no entry
  * of its logs. It still stores and commits entries and acknowledges their writes, so a kill leaves what a crash leaves
  * between a commit and its application. Every byte is still written by the release.
  *

@@ -232,7 +232,7 @@ export const AREAS: readonly Area[] = [
     paths: under('src/node', 'cluster/sites leaderless/relay'),
     tests: [
       'integration/sites',
-      'released/sites',
+      ...under('released', 'default-policy sites'),
       ...under('unit/node/leaderless', 'site-counters sites'),
       ...under('sim', 'scale scenarios'),
     ],
@@ -315,7 +315,7 @@ export const AREAS: readonly Area[] = [
         'bin cold-start completion dev drain grow machines private-files sentinel start status supervisor',
       ),
       'compat/failover',
-      'released/*-release',
+      ...under('released', '*-release default-policy'),
     ],
   },
   {

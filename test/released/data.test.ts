@@ -12,7 +12,7 @@ import { before, describe, it } from 'node:test';
 import { DURE } from '../support/process.ts';
 import { until } from '../support/wait.ts';
 import { type Directories, type Entry, keyBytes, readManifest } from './manifest.ts';
-import { crossesSlots, RELEASES, type Release } from './package.ts';
+import { RELEASES, type Release } from './package.ts';
 import {
   checkKeyListing,
   checkPolicies,
@@ -111,9 +111,8 @@ function testCluster(release: Release, stored: Directories): void {
 
   if (updates) it('gives the same replies to updates as the release', () => replay(nodes, 'n3', updates));
 
-  const [mode, reply] = crossesSlots(release) ? ['atomic', /^\(nil\)$/] : ['split', /CROSSSLOT/];
-  it(`keeps the cross-slot mode ${mode}`, async () => {
-    for (const name of names) assert.match(await nodes.ask(name, 'LMOVE', 'a', 'b', 'LEFT', 'LEFT'), reply);
+  it('runs commands across slots', async () => {
+    for (const name of names) assert.equal(await nodes.ask(name, 'LMOVE', 'a', 'b', 'LEFT', 'LEFT'), '(nil)');
   });
 }
 

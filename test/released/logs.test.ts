@@ -1,32 +1,28 @@
 /**
- * Five nodes of 0.4.0 that were killed under load, opened by the present code. Some acknowledged writes are only in
+ * Five nodes of a release that were killed under load, opened by the present code. Some acknowledged writes are only in
  * their replicated logs: updates of strings and collections, and transactions across groups, whose loans are outstanding
  * and whose rows are undelivered.
  *
- * The second suite validates the fixtures of that release: it reads their logs with the release's own modules.
+ * The second suite of each release validates its fixtures: it reads them with the release's own modules.
  */
 
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
+import { readIdentity } from '../../src/main/process/identity-file.ts';
 import { testKilledCluster } from './killed-cluster.ts';
-import { type LogContents, logContentsOf } from './log-contents.ts';
-import { type Probe, readManifest } from './manifest.ts';
-import { FOURTH_RELEASE, installReleased, unpack } from './package.ts';
+import { format4CountsOf, type LogContents, logContentsOf } from './log-contents.ts';
+import { type Probe, readManifest, releasesWith } from './manifest.ts';
+import { hasChunksAndReferences, installReleased, type Release, unpack } from './package.ts';
 import { temporaryNodes } from './stored.ts';
 
-const { logs, multiSite } = readManifest(FOURTH_RELEASE);
-
-describe('the data of five nodes of 0.4.0, killed under load', () => {
-  testKilledCluster(FOURTH_RELEASE, 'logs.tar.br', logs!);
-});
-
-describe('the stored logs of 0.4.0', () => {
+function testStoredLogs(release: Release): void {
+  const { cluster, logs, multiSite } = readManifest(release);
   const { directory } = temporaryNodes(logs!);
-  const installed = installReleased(FOURTH_RELEASE, join(directory, 'program'));
+  const installed = installReleased(release, join(directory, 'program'));
 
   async function contentsOf(archive: string, names: readonly string[]): Promise<LogContents[]> {
-    unpack(FOURTH_RELEASE, archive, directory);
+    unpack(release, archive, directory);
     return Promise.all(names.map((name) => logContentsOf(installed, join(directory, name))));
   }
 
@@ -52,4 +48,23 @@ describe('the stored logs of 0.4.0', () => {
   it('have unapplied entries in both sites', async () => {
     assertUnapplied(await contentsOf('sites.tar.br', multiSite!.nodes), multiSite!.journaled);
   });
-});
+
+  if (!hasChunksAndReferences(release)) return;
+  it('have data format 4, with WAL references and chunked strings', async () => {
+    const folder = join(directory, 'cluster');
+    unpack(release, 'cluster.tar.br', folder);
+    // The third node was stopped before the last writes.
+    for (const name of cluster.nodes.slice(0, 2)) {
+      const dataDir = join(folder, name);
+      assert.equal(readIdentity({ dataDir })?.format, 4);
+      const counts = await format4CountsOf(installed, dataDir);
+      assert.ok(counts.references > 0 && counts.chunkedRows > 0, `${name}: ${JSON.stringify(counts)}`);
+    }
+  });
+}
+
+for (const release of releasesWith('logs')) {
+  describe(`the data of five nodes of ${release.version}, killed under load`, () =>
+    testKilledCluster(release, 'logs.tar.br', readManifest(release).logs!));
+  describe(`the stored logs of ${release.version}`, () => testStoredLogs(release));
+}

@@ -42,7 +42,19 @@ export const FOURTH_RELEASE: Release = {
   protocol: 8,
   guides: { client: 'docs/coding/typescript-client.md', embedding: 'docs/coding/embedding.md' },
 };
-export const RELEASES: readonly Release[] = [FIRST_RELEASE, SECOND_RELEASE, THIRD_RELEASE, FOURTH_RELEASE];
+export const FIFTH_RELEASE: Release = {
+  version: '0.5.0',
+  commit: '1761135a',
+  protocol: 9,
+  guides: { client: 'docs/coding/typescript-client.md', embedding: 'docs/coding/embedding.md' },
+};
+export const RELEASES: readonly Release[] = [
+  FIRST_RELEASE,
+  SECOND_RELEASE,
+  THIRD_RELEASE,
+  FOURTH_RELEASE,
+  FIFTH_RELEASE,
+];
 
 /** Returns true if new clusters of the release run transactions across slots, which came with peer protocol 7. */
 export function crossesSlots({ protocol }: Release): boolean {
@@ -52,6 +64,11 @@ export function crossesSlots({ protocol }: Release): boolean {
 /** Returns true if the release keeps a replicated log for each replica set, which came with peer protocol 8. */
 export function hasReplicatedLogs({ protocol }: Release): boolean {
   return protocol >= 8;
+}
+
+/** Returns true if the release writes chunked strings and WAL references (data format 4), which came with peer protocol 9. */
+export function hasChunksAndReferences({ protocol }: Release): boolean {
+  return protocol >= 9;
 }
 
 export function releaseNamed(commit: string | undefined): Release {

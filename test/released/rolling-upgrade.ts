@@ -7,9 +7,9 @@
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { after, before, it } from 'node:test';
-import { readIdentity } from '../../src/main/process/identity-file.ts';
+import type { PoliciesResponse } from '../../src/http/api/policies.ts';
 import { ExactLoad } from '../support/exact-load.ts';
-import { DURE } from '../support/process.ts';
+import { DURE, run } from '../support/process.ts';
 import { delay, until } from '../support/wait.ts';
 import { installReleased, type Release } from './package.ts';
 import { DAMAGE } from './stop-all-upgrade.ts';
@@ -52,13 +52,24 @@ export function testRollingUpgrade(release: Release, count: number): void {
     await attachWhenReady(name);
   }
 
-  const formatOf = (name: string): number | undefined =>
-    readIdentity({ dataDir: nodes.dataOf(name) })?.format;
+  /** Changes a chunked string through each node, which must see the changes of the others. */
+  async function useChunks(key: string): Promise<void> {
+    for (const [at, name] of names.entries()) {
+      assert.equal(await nodes.ask(name, 'SETBIT', key, `${400_000 - 50_000 * at}`, '1'), '(integer) 0');
+      assert.equal(await nodes.ask(name, 'BITCOUNT', key), `(integer) ${at + 1}`);
+    }
+  }
 
-  /** Writes values that a replica may store as references. */
-  async function writeLargeValues(): Promise<void> {
-    for (let i = 0; i < 20; i++)
-      await nodes.terminals.get('n1')!.ask('SET', `large:${i}`, 'v'.repeat(10_000));
+  /** Returns the default policy of each node. */
+  function defaults(): Promise<string[]> {
+    return Promise.all(
+      names.map(async (name) => {
+        const { policies } = (await (
+          await fetch(nodes.url(name, '/v1/policies'))
+        ).json()) as PoliciesResponse;
+        return policies[0]!.policy;
+      }),
+    );
   }
 
   before(async () => {
@@ -68,18 +79,17 @@ export function testRollingUpgrade(release: Release, count: number): void {
     await load.progress();
   });
 
-  it('serves with one upgraded node', async () => {
+  it('serves with one upgraded node, although its default policy differs', async () => {
     await restart('n1', DURE);
+    assert.deepEqual(await defaults(), ['PC/EC', ...names.slice(1).map(() => 'PA/EC')]);
     await load.progress();
-    await writeLargeValues();
-    // A node raises its format at its engine's next tick.
-    await delay(1500);
-    assert.equal(formatOf('n1'), 3);
+    await useChunks('chunks:mixed');
   });
 
   it('lets that node roll back on the same data', async () => {
     await restart('n1', released);
     await load.progress();
+    assert.equal(await nodes.ask('n1', 'BITCOUNT', 'chunks:mixed'), `(integer) ${count}`);
   });
 
   it('serves while each node is upgraded in turn', async () => {
@@ -95,14 +105,10 @@ export function testRollingUpgrade(release: Release, count: number): void {
     for (const { stdout, stderr } of nodes.processes.values()) assert.doesNotMatch(stdout + stderr, DAMAGE);
   });
 
-  it('raises the data format, after which the release refuses the directory', async () => {
-    await until(() => writeLargeValues().then(() => formatOf('n1') === 4), 'n1 has format 4', 30_000);
-    await writeLargeValues();
-    await nodes.stop('n1');
-    const { code, stdout, stderr } = await nodes.spawn('n1', released).finished(60_000);
-    assert.equal(code, 1);
-    assert.match(stdout + stderr, /has format 4, and this release/);
-    await nodes.start(['n1'], DURE);
-    assert.doesNotMatch(nodes.processes.get('n1')!.stdout, DAMAGE);
+  it('ends with the present default on every node, and nothing outstanding', async () => {
+    assert.deepEqual(new Set(await defaults()), new Set(['PC/EC']));
+    const { code, stdout } = await run([...DURE, 'status', '--node', `127.0.0.1:${nodes.httpPort('n1')}`]);
+    assert.equal(code, 0, stdout);
+    assert.doesNotMatch(stdout, /different .*policies/);
   });
 }

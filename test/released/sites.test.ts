@@ -6,8 +6,10 @@
  */
 
 import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
+import { DURE } from '../support/process.ts';
 import { deleteRecords } from './journal-entries.ts';
 import { type Probe, readManifest, releasesWith } from './manifest.ts';
 import { installReleased, type Release, THIRD_RELEASE, unpack } from './package.ts';
@@ -17,7 +19,10 @@ import { compareSurface, readSurface } from './surface.ts';
 function testSites(release: Release): void {
   const stored = readManifest(release).multiSite!;
   const { nodes: names, policies, reads, journaled } = stored;
-  const nodes = nodesOnArchive(release, 'sites.tar.br', stored);
+  const nodes = nodesOnArchive(release, 'sites.tar.br', {
+    ...stored,
+    settings: { ...stored.settings, policy: 'PA/EC' },
+  });
 
   it('has the linearizable writes in both sites, from the first reply on', async () => {
     const strict = [...journaled, ...reads].filter(({ words }) => words[1]!.startsWith('strict:'));
@@ -48,8 +53,25 @@ function testSites(release: Release): void {
   });
 }
 
-for (const release of releasesWith('multiSite'))
+function testUnnamedDefault(release: Release): void {
+  const { directory, nodes } = temporaryNodes(readManifest(release).multiSite!);
+
+  it('is refused, and keeps its format', async () => {
+    unpack(release, 'sites.tar.br', directory);
+    await nodes.choosePorts();
+    const identity = (): string => readFileSync(join(nodes.dataOf('eu1'), 'identity.json'), 'utf8');
+    const before = identity();
+    const { code, stderr } = await nodes.spawn('eu1', DURE).finished(60_000);
+    assert.equal(code, 2, stderr);
+    assert.match(stderr, /has sites, and names no default policy/);
+    assert.equal(identity(), before);
+  });
+}
+
+for (const release of releasesWith('multiSite')) {
   describe(`the data of two sites and a witness of ${release.version}`, () => testSites(release));
+  describe('the same without a named default policy', () => testUnnamedDefault(release));
+}
 
 describe('the sites of 0.3.0 without their consensus records', () => {
   const stored = readManifest(THIRD_RELEASE).multiSite!;
