@@ -5,8 +5,12 @@
  * keys: the command is sent as a single-command transaction to their leader or coordinator, or to the wide leader,
  * and the same handler runs there on a view.
  *
- * Where no transaction can span slots, the handler runs here, key by key. MGET, MSET, EXISTS and DEL treat each key
- * independently, so they are first divided into the groups of `src/commands/execution/key-groups.ts`.
+ * A command on a linearizable key is never divided: it is refused if it is too large, or if another of its keys cannot join
+ * the transaction. Only MGET, MSET, EXISTS and DEL, which treat each key independently, then run once for their linearizable
+ * keys and once for the others.
+ *
+ * In the mode `split` and under weaker policies, a command that one transaction cannot run is divided. Those four are divided
+ * into the groups of `src/commands/execution/key-groups.ts`, and the handler of any other runs here, key by key.
  */
 
 import type { ByteString } from '../base/bytes.ts';
@@ -14,12 +18,16 @@ import { ErrorReply, OK, type RespValue } from '../resp/value.ts';
 import { mayNeedSteps } from './dump/restore-steps.ts';
 import {
   areInOneSlot,
-  GROUP_KEYS_MAX,
+  COMMAND_KEYS_MAX,
+  ERROR_MANY_KEYS,
+  hasLinearizablePolicy,
+  isIndivisible,
   isOneGroup,
   isTooLarge,
   keyBatchesOf,
   lacksMajority,
   maySpanSlots,
+  mixedKeysErrorOf,
   mixesDatabases,
   needsAtomicity,
   policyOf,
@@ -80,10 +88,19 @@ export function isDivisible({ fullName }: Command): boolean {
   return divisible.has(fullName);
 }
 
-/**
- * The most keys that DEL passes to one transaction. It writes no values, so it may exceed `GROUP_KEYS_MAX`.
- */
-const deletedKeysMax = 20_000;
+/** Returns the refusal of a command that must be atomic, and cannot be. */
+export function atomicityErrorOf(call: Call): ErrorReply | undefined {
+  const { keys, command } = call;
+  if (keys.length < 2 || !isSentWhole(command)) return undefined;
+  if (keys.length > COMMAND_KEYS_MAX && isIndivisible(call)) return ERROR_MANY_KEYS;
+  // A read of mixed keys is still a snapshot of the linearizable ones.
+  const isRead = command.flags.has('readonly') && command.spec.group !== 'scripting';
+  return isRead || isDivisible(command) ? undefined : mixedKeysErrorOf(call);
+}
+
+function isSentWhole({ spec: { group } }: Command): boolean {
+  return VALUE_GROUPS.has(group) || group === 'scripting';
+}
 
 /** The most parts of one command in flight. Each reply may be up to 32 MiB. */
 const partsInFlightMax = 16;
@@ -104,12 +121,25 @@ export function atomically({ name, keys, group, flags }: CommandSpec, byKey: Han
     else if (isInOneSlot(call)) performInSlot(call, byKey);
     else byKey(call);
   };
-  return (call) => {
+  const handler: Handler = (call) => {
     if (call.keys.length < 2 || call.isInTransaction) byKey(call);
-    else if (isInOneSlot(call) || !isAtomicAcrossSlots(call, combine !== undefined)) bySlot(call);
+    else if (isIndivisible(call)) {
+      if (combine !== undefined && mixedKeysErrorOf(call) !== undefined)
+        performEachKind(call, handler, byKey, combine);
+      else if (call.mode === 'read') readSnapshot(call, byKey);
+      else executeBatch([call]);
+    } else if (isInOneSlot(call) || !isAtomicAcrossSlots(call, combine !== undefined)) bySlot(call);
     else if (call.mode === 'read') readSnapshot(call, byKey);
     else writeAcrossSlots(call, bySlot, combine !== undefined || mixesDatabases(call, call.keys));
   };
+  return handler;
+}
+
+/** Runs a command once for its linearizable keys, and once for the others. */
+function performEachKind(call: Call, handler: Handler, byKey: Handler, combine: Combine): void {
+  const kinds = Map.groupBy(call.keys.keys(), (at) => hasLinearizablePolicy(call, call.keys[at]!));
+  if (isBlind(call) && !arePairsValid(call)) byKey(call);
+  else performParts(call, [...kinds.values()], () => handler, combine);
 }
 
 function isInOneSlot(call: Call): boolean {
@@ -117,9 +147,9 @@ function isInOneSlot(call: Call): boolean {
 }
 
 function isAtomicAcrossSlots(call: Call, canDivide: boolean): boolean {
-  if (call.mode === 'read') return call.keys.length <= GROUP_KEYS_MAX && readsSnapshotOfSlots(call);
-  if (canDivide && call.keys.length > (isBlind(call) ? GROUP_KEYS_MAX : deletedKeysMax)) return false;
-  return maySpanSlots(call);
+  const isTooLong = call.keys.length > COMMAND_KEYS_MAX;
+  if (call.mode === 'read') return !isTooLong && readsSnapshotOfSlots(call);
+  return !(canDivide && isTooLong) && maySpanSlots(call);
 }
 
 function writeAcrossSlots(call: Call, bySlot: Handler, canDivide: boolean): void {
@@ -181,12 +211,8 @@ function performDivided(call: Call, byKey: Handler, combine: Combine): void {
     byKey(call);
     return;
   }
-  if (keys.length > GROUP_KEYS_MAX) {
-    const isDelete = call.mode === 'update' && !isBlind(call);
-    const isAtomic = isDelete
-      ? keys.length <= deletedKeysMax && isOneGroup(call)
-      : call.mode === 'read' && areInOneSlot(keys);
-    if (isAtomic) performInSlot(call, byKey);
+  if (keys.length > COMMAND_KEYS_MAX) {
+    if (call.mode === 'read' && areInOneSlot(keys)) performInSlot(call, byKey);
     else byKey(call);
     return;
   }
@@ -195,7 +221,11 @@ function performDivided(call: Call, byKey: Handler, combine: Combine): void {
   const { groups, singles } = keyBatchesOf(call, isBlind(call) ? keepsSiblings : undefined);
   if (groups.length === 0) byKey(call);
   else if (groups[0]!.length === keys.length) performInSlot(call, byKey);
-  else performParts(call, singles.length === 0 ? groups : [singles, ...groups], singles, byKey, combine);
+  else {
+    const inSlot: Handler = (group) => performInSlot(group, byKey);
+    const parts = singles.length === 0 ? groups : [singles, ...groups];
+    performParts(call, parts, (part) => (part === singles ? byKey : inSlot), combine);
+  }
 }
 
 /**
@@ -209,12 +239,11 @@ function arePairsValid({ args, keys, data }: Call): boolean {
   );
 }
 
-/** Runs the command once for each part. @param singles the part whose keys are not grouped */
+/** Runs the command once for each part. */
 function performParts(
   call: Call,
   parts: readonly (readonly number[])[],
-  singles: readonly number[],
-  byKey: Handler,
+  handlerOf: (part: readonly number[]) => Handler,
   combine: Combine,
 ): void {
   const { args, keys, command } = call;
@@ -231,7 +260,7 @@ function performParts(
       bytes += replyBytes(reply);
       done(bytes > bytesMax ? tooManyValuesError(bytesMax) : undefined, reply);
     };
-    performWith(call, part === singles ? byKey : (group) => performInSlot(group, byKey), answered, own);
+    performWith(call, handlerOf(part), answered, own);
   };
   const firstKeys = parts.map(([first]) => keys[first!]!);
   const answer = (replies: readonly RespValue[]): void =>

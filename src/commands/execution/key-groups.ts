@@ -1,24 +1,32 @@
 /**
- * Divides a command's keys into batches that one transaction can access: keys of one slot, with linearizable keys apart from
- * those under SIBLINGS, and in a cluster with sites from all others. In the mode `atomic`, one transaction can also access the keys of
- * several slots and databases (`maySpanSlots`).
+ * Decides which keys one transaction can access, and whether a request may be divided if it cannot access them all.
+ *
+ * A transaction can access keys of one slot, with linearizable keys apart from those under SIBLINGS, and in a cluster with sites
+ * from all others. In the mode `atomic`, it can also access the keys of several slots and databases (`maySpanSlots`), and a
+ * request on a linearizable key is never divided (`isIndivisible`).
  */
 
 import type { ByteString } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
 import type { RequestOptions } from '../../node/api/api.ts';
 import { MajorityDownError } from '../../node/api/majority-down.ts';
+import { mixedKeysError, type PolicyOfKey } from '../../node/api/mixed-keys.ts';
 import { isLinearizablePolicy, type Policy } from '../../policy/policy.ts';
+import type { ErrorReply } from '../../resp/value.ts';
 import { databaseOf } from '../../ring/databases.ts';
 import { SLOT_COUNT, slotOf } from '../../ring/slots.ts';
+import { errorReply, replyOfError } from '../error-replies.ts';
 import { GROUP_MIXED, GROUP_NONE, GROUP_SPLIT, GROUP_WIDE } from '../session/pipeline-order.ts';
 import type { Call } from '../table/command.ts';
 
 /**
- * The most keys that MGET, MSET and similar commands pass to one transaction. A node is single-threaded, so a
- * transaction delays all other requests.
+ * The most keys that one command passes to a transaction. A node is single-threaded, so a transaction delays all other
+ * requests.
  */
-export const GROUP_KEYS_MAX = 5000;
+export const COMMAND_KEYS_MAX = 20_000;
+export const ERROR_MANY_KEYS: ErrorReply = errorReply(
+  `ERR a command may name at most ${COMMAND_KEYS_MAX} keys; nothing was done; send them in several commands`,
+);
 
 export function areInOneSlot(keys: readonly ByteString[]): boolean {
   if (keys.length < 2) return true;
@@ -32,8 +40,13 @@ export function policyOf({ node, requestOptions: { policy } }: Call, key: ByteSt
   return policy === undefined ? own : { ...own, ...policy };
 }
 
-function hasLinearizablePolicy(call: Call, key: ByteString): boolean {
+export function hasLinearizablePolicy(call: Call, key: ByteString): boolean {
   return isLinearizablePolicy(policyOf(call, key), call.node.table.siteListLength);
+}
+
+/** Returns true if a request on these keys must be one transaction, or be refused. */
+export function isIndivisible(call: Call, keys: readonly ByteString[] = call.keys): boolean {
+  return call.node.mayCrossSlots && keys.some((key) => hasLinearizablePolicy(call, key));
 }
 
 /** Returns true if a log orders all reads and writes of the key, at least while it has a majority. */
@@ -131,6 +144,23 @@ export function isTooLarge({ code, outcome }: CodedError): boolean {
 /** Returns true if one transaction in one slot can access all keys of a call. */
 export function isOneGroup(call: Call): boolean {
   return areInOneSlot(call.keys) && areOfOneClass(call, call.keys);
+}
+
+/** Returns the refusal of a request that `isIndivisible`, if one transaction cannot access all its keys. */
+export function mixedKeysErrorOf(
+  call: Call,
+  keys: readonly ByteString[] = call.keys,
+): ErrorReply | undefined {
+  if (keys.length < 2 || !isIndivisible(call, keys)) return undefined;
+  const { hasSites } = call.node.topology;
+  const other = keys.find((key) =>
+    hasSites ? !hasLinearizablePolicy(call, key) : policyOf(call, key).conflicts === 'siblings',
+  );
+  if (other === undefined || (areInOneSlot(keys) && areOfOneClass(call, keys))) return undefined;
+  const [first, second] = [keys.find((key) => hasLinearizablePolicy(call, key))!, other].map(
+    (key): PolicyOfKey => ({ key, policy: policyOf(call, key) }),
+  );
+  return replyOfError(mixedKeysError(first!, second!, call.node.replicas));
 }
 
 /** Positions in `Call.keys`, ascending. */

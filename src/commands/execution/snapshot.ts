@@ -23,7 +23,8 @@ import type { Call, Handler } from '../table/command.ts';
 import { sendTransaction } from '../transactions/send.ts';
 import {
   areInOneSlot,
-  GROUP_KEYS_MAX,
+  COMMAND_KEYS_MAX,
+  isIndivisible,
   isOneGroup,
   isOrdered,
   isTooLarge,
@@ -39,20 +40,20 @@ const attemptsMax = 4;
 const errorChanging = new CodedError(
   'overloaded',
   'none',
-  `the keys kept changing while they were read one by one, so there is no snapshot of them; name at most ${GROUP_KEYS_MAX} keys of one policy`,
+  `the keys kept changing while they were read one by one, so there is no snapshot of them; name at most ${COMMAND_KEYS_MAX} keys of one policy`,
 );
 
 /** A longer MGET runs as a command, in steps. */
 const usualKeysMax = 1024;
 
 /**
- * Executes a read-only call whose keys are in one slot, or satisfy `maySpanSlots`.
+ * Executes a read-only call with several keys.
  * @param byKey the command's handler, which reads each key separately
  */
 export function readSnapshot(call: Call, byKey: Handler): void {
   const { keys, node } = call;
   if (isLocalRead(call, keys)) byKey(call);
-  else if (keys.length > GROUP_KEYS_MAX || (areInOneSlot(keys) && !isOneGroup(call)))
+  else if (keys.length > COMMAND_KEYS_MAX || !(isOneGroup(call) || maySpanSlots(call)))
     readValidated(call, byKey);
   else {
     // A transaction does not report expiry times, and a client that caches the values must be notified when
@@ -109,7 +110,7 @@ function finishSnapshot(call: Call, byKey: Handler, error: CodedError | undefine
 
 /** Returns true if a read of several slots is a snapshot. With R=1, the user has chosen the nearest rows instead. */
 export function readsSnapshotOfSlots(call: Call): boolean {
-  if (!maySpanSlots(call)) return false;
+  if (!maySpanSlots(call)) return isIndivisible(call);
   const isAlone = call.node.table.members.length === 1;
   const needsQuorum = (key: ByteString): boolean =>
     isAlone || call.node.replicas === 1 || policyOf(call, key).r > 1 || isOrdered(call, key);

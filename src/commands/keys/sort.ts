@@ -19,7 +19,7 @@ import { mayReadAll } from '../acl/authorization.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from '../arguments.ts';
 import { afterSteps, listReply, replyAfterSteps } from '../collections/long-commands.ts';
 import { errorReply } from '../error-replies.ts';
-import { areInOneSlot, GROUP_KEYS_MAX, maySpanSlots, needsAtomicity } from '../execution/key-groups.ts';
+import { areInOneSlot, COMMAND_KEYS_MAX, maySpanSlots, needsAtomicity } from '../execution/key-groups.ts';
 import { ERROR_WRONG_TYPE, gatherValues, type KeyRequest, updateKey } from '../execution/node-requests.ts';
 import { replaceAll } from '../sets/commands.ts';
 import type { Call, HandlerTable } from '../table/command.ts';
@@ -256,7 +256,7 @@ function sort(call: Call): void {
     });
   const counted: CollectionDone = (error, collection) => {
     if (error !== undefined) call.fail(error);
-    else if (collection!.isClosed || collection!.size * Math.max(1, patterns.length) > GROUP_KEYS_MAX)
+    else if (collection!.isClosed || collection!.size * Math.max(1, patterns.length) > COMMAND_KEYS_MAX)
       sortByKey(call, options);
     else runAsTransaction();
   };

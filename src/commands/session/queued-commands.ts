@@ -27,6 +27,8 @@ export class QueuedCommands {
   isAborted = false;
   /** The database of the next command, and of the connection after EXEC. A queued SELECT changes it. */
   database: number;
+  /** The session's database changes while EXEC runs, even if it is the same afterwards. */
+  hasSelect = false;
   #bytes = 0;
   /** The number of commands whose arguments have a buffer of their own. */
   #detached = 0;

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { LocalCommands } from '../../../embed/local-commands.ts';
-import { GROUP_KEYS_MAX } from '../../../src/commands/execution/key-groups.ts';
+import { COMMAND_KEYS_MAX } from '../../../src/commands/execution/key-groups.ts';
 import { POLICY_PRESETS } from '../../../src/policy/policy.ts';
 import { showReply } from '../../support/fake-server.ts';
 import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
@@ -191,7 +191,7 @@ describe('large commands', () => {
   for (const policy of ['PA/EC', 'PC/EC'] as const) {
     it(`work with more keys than fit one transaction, under ${policy}`, () => {
       const { client } = setUp({ policy });
-      const keys = Array.from({ length: GROUP_KEYS_MAX + 1 }, (_, at) => `k${at}`);
+      const keys = Array.from({ length: COMMAND_KEYS_MAX + 1 }, (_, at) => `k${at}`);
       assert.equal(client.ask('select 1', ['mset', ...keys.flatMap((key) => [key, 'v'])]), '+OK|');
       assert.ok(client.ask(['mget', ...keys]) === `*${keys.length}|${'$1|v|'.repeat(keys.length)}`);
       assert.equal(client.ask(['del', ...keys]), `:${keys.length}|`);

@@ -15,10 +15,10 @@ import {
   isSamePolicy,
   isSiblingsPolicy,
 } from '../../../policy/policy.ts';
-import { policyText } from '../../../policy/policy-text.ts';
 import { isIdempotencyRecordKey } from '../../../ring/idempotency-record-keys.ts';
 import { slotOf } from '../../../ring/slots.ts';
 import type { PreparedTransaction, TransactionFunction, UpdateReply } from '../../api/api.ts';
+import { mixedKeysError } from '../../api/mixed-keys.ts';
 import type { Policies } from '../../cluster/policies/policies.ts';
 import { failureOf } from '../command-failure.ts';
 import type { ExecutionLane } from '../dependencies.ts';
@@ -210,12 +210,8 @@ export class Transaction implements KeyPolicies {
     if (own === policy) return;
     const hasSiblings = this.#path === 'siblings' || isSiblingsPolicy(own) || isSiblingsPolicy(policy);
     const isMixed = isLinearizablePolicy(own, n) !== isLinearizablePolicy(policy, n);
-    if (isMixed && (scope === 'site' || topology.hasSites || (hasSiblings && topology.members.length > 1))) {
-      const [one, two] = [policy, own].map((each) => policyText(each, n));
-      throw invalid(
-        `a transaction cannot mix linearizable and other keys: one is under ${one}, another under ${two}: set one policy for both (DURE.POLICY SET); nothing was written`,
-      );
-    }
+    if (isMixed && (scope === 'site' || topology.hasSites || (hasSiblings && topology.members.length > 1)))
+      throw mixedKeysError({ key: first, policy }, { key, policy: own }, n);
     if (this.isLogged && hasSiblings) throw returnedFor('siblings');
     const needsLog = this.#path === 'fallback' ? own.strict : this.#path === 'leaderless';
     if (needsLog && !hasSiblings && isLoggedPolicy(own, n)) throw returnedFor('needs-log');
