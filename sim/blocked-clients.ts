@@ -17,7 +17,7 @@ import type { Fallback } from './fallbacks.ts';
 import { hasDataLoss, hasLargeClockJumps } from './faults.ts';
 import { isAlwaysExact } from './oracles/fallbacks.ts';
 import type { Finding } from './oracles/oracle.ts';
-import { policyOfPlan } from './plan.ts';
+import { hasDefaultSettings, policyOfPlan } from './plan.ts';
 import { lastRequestMsOf, type Plan } from './plan-types.ts';
 import { commandLayerOf, openSession, POLLS, type Reply, replyOf } from './resp.ts';
 
@@ -177,7 +177,8 @@ export class BlockedWorkers {
           outcome === 'ok' && !found.includes(element) && !restored.includes(element),
       )
       .map(([element]) => element);
-    if (lost.length <= unknown) return [];
+    const isFlushed = this.#plan.ops.some(({ kind }) => kind === 'flush');
+    if (lost.length <= unknown || isFlushed) return [];
     const text = `the elements ${lost.join(', ')} are lost, and only ${unknown} blocking pops have an unknown outcome`;
     return [{ oracle: 'exactly-once', text }];
   }
@@ -185,6 +186,7 @@ export class BlockedWorkers {
   /** True if one log orders all commands on a list, and no fault may undo them. */
   get #isOrdered(): boolean {
     const plan = this.#plan;
+    if (hasDefaultSettings(plan)) return true;
     const losesNode = plan.churn?.changes.some(({ kind }) =>
       ['remove', 'replace', 'remove-site'].includes(kind),
     );

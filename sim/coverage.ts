@@ -37,9 +37,17 @@ export type CoveredOracle = keyof typeof SHARES_MIN;
 /** The counts of one run, as plain JSON. */
 export type KeyCounts = Partial<Record<CoveredOracle, { checked: number; skipped: number }>>;
 
+/** How often a run had each kind of plan or request. */
+export type Tallies = Record<string, number>;
+
 /** The oracles of one run count their keys here. */
 export class Coverage {
   readonly counts: KeyCounts = {};
+  readonly tallies: Tallies = {};
+
+  tally(name: string, count = 1): void {
+    this.tallies[name] = (this.tallies[name] ?? 0) + count;
+  }
 
   /** Counts keys as checked or skipped. A key whose history was only partly checked counts as skipped. */
   count(oracle: CoveredOracle, isChecked: boolean, keys = 1): void {

@@ -4,6 +4,7 @@ import type { Prng } from '../src/base/prng.ts';
 import type { PlanFault } from './faults.ts';
 import type { PlanBias } from './plan-bias.ts';
 import { lastRequestMsOf, type Plan } from './plan-types.ts';
+import { withRoomForLoans } from './transfer-plan.ts';
 
 /** Keeps the features of a bias, and replaces its settings. N is 3, unless the layout of sites or a liveness plan has another. */
 export function withDefaultSettings(bias: PlanBias): PlanBias {
@@ -37,4 +38,10 @@ export function withPowerLosses(prng: Prng, plan: Plan): Plan {
     };
   });
   return { ...plan, faults: [...plan.faults, ...losses].sort((a, b) => a.atMs - b.atMs) };
+}
+
+/** Adds the workload of `pipelines.ts`. Where collections have parts, its strings have chunks. */
+export function withPipelineClients(plan: Plan): Plan {
+  const parts = plan.parts === undefined ? {} : { parts: { ...plan.parts, stringBytes: 200 } };
+  return { ...withRoomForLoans(plan), ...parts, hasPipelines: true };
 }

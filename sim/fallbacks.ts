@@ -10,6 +10,8 @@
  *   lost data counts too, because it may not vote before it has polled that one.
  *
  * For a read, a replica with a full or failed disk counts as well, since reads must go on while no leader can be elected.
+ *
+ * Under default settings nothing justifies either, unless the key's prefix has a weaker policy.
  */
 
 import { equalBytes } from '../src/base/bytes.ts';
@@ -23,6 +25,7 @@ import { slotOf, WIDE_SLOT } from '../src/ring/slots.ts';
 import { rowKeyOf } from '../src/rows/key.ts';
 import type { Cluster, Machine, SimulatedNode } from './cluster.ts';
 import { groupsOf } from './leaders.ts';
+import { hasDefaultSettings } from './plan.ts';
 import type { Plan } from './plan-types.ts';
 import type { Reachability } from './reachability.ts';
 import type { Micros, Schedule } from './schedule.ts';
@@ -65,6 +68,7 @@ export class FallbackMonitor {
   readonly #reachability: Reachability;
   /** Messages between sites take longer. */
   readonly #lagUs: Micros;
+  readonly #hasDefaults: boolean;
   /** The number of fallbacks that each process has reported, without splits. */
   readonly #reported: Map<SimulatedNode, number> = new Map();
   readonly #unsettled: Set<Unsettled> = new Set();
@@ -75,6 +79,7 @@ export class FallbackMonitor {
     this.#trace = trace;
     this.#cluster = cluster;
     this.#reachability = reachability;
+    this.#hasDefaults = hasDefaultSettings(plan);
     this.#lagUs = 4000 * (plan.sites?.roundTripMs ?? 0);
     cluster.startListeners.push((machine, node) => this.#attach(machine, node));
     cluster.beforeEnd = (machine) => this.#compareCounters(machine);
@@ -124,9 +129,11 @@ export class FallbackMonitor {
     if ((isSplit && spansSlots(keys)) || this.#isLent(context, keys))
       replicaSets.push(plansOf(keys[0] ?? '').of(WIDE_SLOT).replicas);
     const missing = replicaSets.map((replicas) => this.#missingOf(origin, replicas, kind));
-    const isJustified = replicaSets.some(
-      ({ length }, index) => length - missing[index]!.length < neededOf(kind, policy, length),
-    );
+    const isJustified =
+      !(this.#hasDefaults && policy.strict) &&
+      replicaSets.some(
+        ({ length }, index) => length - missing[index]!.length < neededOf(kind, policy, length),
+      );
     const lacked = [...new Set(missing.flat())].join(' ') || 'none';
     const text =
       `${origin.id} ${isSplit ? 'split' : 'fell back with'} ${kind === 'update' ? 'an' : 'a'} ${kind} of ` +

@@ -66,7 +66,7 @@ export function livenessBias(seed: number, forced: readonly Feature[] = []): Pla
   const transfers = prng.chance(0.7) || forced.includes('transfers');
   const defaults = prng.chance(FEATURE_SHARES.defaults) || forced.includes('defaults');
   const split = !defaults && !transfers && prng.chance(FEATURE_SHARES.split);
-  return { liveness: { churn }, defaults, split, transfers, ops: 0, faultFree: true };
+  return { liveness: { churn }, defaults, split, transfers, pipelines: true, ops: 0, faultFree: true };
 }
 
 /** Returns the bias that gives a seed its ordinary plan. Every third is a liveness plan, unless a forced feature excludes that. */
@@ -83,6 +83,7 @@ export function ordinaryBias(seed: number, forced: readonly Feature[] = []): Pla
   const isBusy = (['sites', 'eviction', 'transfers', 'backups'] as const).some((name) => features.has(name));
   return {
     isVaried: true,
+    pipelines: true,
     defaults: features.has('defaults'),
     split: features.has('split'),
     // These bound the cost of a run. Ticks are half of the events of one with sites.

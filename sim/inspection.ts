@@ -2,6 +2,7 @@
 
 import { type ByteString, equalBytes, readU48 } from '../src/base/bytes.ts';
 import { Identity } from '../src/node/cluster/identity/identity.ts';
+import { databaseOf } from '../src/ring/databases.ts';
 import type { Table } from '../src/ring/table.ts';
 import { isRowKey, META_PREFIX, type RowKey, rowKeyOf, rowKeySlot, rowKeyUserKey } from '../src/rows/key.ts';
 import { mergeRows } from '../src/rows/merge.ts';
@@ -61,13 +62,22 @@ export function inspectKeys(cluster: Cluster, table: Table, keys: number): KeySt
   const copies = intactCopies(cluster, wantedKeys(keys));
   const offsetMs = Math.max(0, ...cluster.present.map(inspectOffset));
   const states: KeyState[] = [];
+  // The oracles know only the flush mark of database 0.
+  const isFlushedElsewhere = (rowKey: RowKey, row: Row): boolean => {
+    const database = databaseOf(rowKeyUserKey(rowKey));
+    return (
+      database !== 0 &&
+      cluster.present.some(({ disk }) => compareRowTimestamp(row, flushMarkOn(disk, database)) <= 0)
+    );
+  };
   const inspect = (kind: KeyState['kind'], key: number, rowKey: RowKey): void => {
     const slot = rowKeySlot(rowKey);
     const replicas = table.preferenceList(slot).map((node) => {
       // A replica that is permanently lost but not yet removed holds nothing.
       const row = cluster.present.find((machine) => machine.id === node)?.disk.peek(rowKey);
       const damaged = row !== undefined && !isRowIntact(rowKey, row);
-      return { node, row: damaged ? undefined : row, damaged };
+      const isFlushed = row !== undefined && !damaged && isFlushedElsewhere(rowKey, row);
+      return { node, row: damaged || isFlushed ? undefined : row, damaged };
     });
     const horizonMs = horizonOf(cluster, table.partitionOfSlot(slot));
     const name = rowKeyUserKey(rowKey);
@@ -197,9 +207,15 @@ export function inspectFlushMarks(cluster: Cluster): { node: string; flushMark: 
   return cluster.present.map(({ id, disk }) => ({ node: id, flushMark: flushMarkOn(disk) }));
 }
 
-/** Returns the flush mark of database 0, which holds all keys of a run. */
-export function flushMarkOn(disk: { peek(key: ByteString): Uint8Array | undefined }): Timestamp {
-  const records = [disk.peek(FLUSH_MARK_KEY), disk.peek(FLUSH_MARKS_KEY)];
+/** Returns the flush mark of a database. Database 0 holds the keys of the main workload. */
+export function flushMarkOn(
+  disk: { peek(key: ByteString): Uint8Array | undefined },
+  database = 0,
+): Timestamp {
+  const records = [
+    disk.peek(FLUSH_MARK_KEY),
+    disk.peek(FLUSH_MARKS_KEY)?.subarray(database * TIMESTAMP_BYTES),
+  ];
   return greatestFlushMark(
     records.map((metadata) => ({ flushMark: metadata?.subarray(0, TIMESTAMP_BYTES) ?? TIMESTAMP_NONE })),
   );

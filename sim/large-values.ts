@@ -22,7 +22,7 @@ import { hasDataLoss } from './faults.ts';
 import { isAlwaysExact } from './oracles/fallbacks.ts';
 import { isFaultFree } from './oracles/fault-free.ts';
 import type { Finding } from './oracles/oracle.ts';
-import { hasLoggedWrites } from './plan.ts';
+import { hasDefaultSettings, hasLoggedWrites } from './plan.ts';
 import { lastRequestMsOf, type Plan, raceWindowMsOf, startMsOf } from './plan-types.ts';
 import type { CommandLine } from './resp.ts';
 
@@ -131,7 +131,9 @@ export class LargeValues {
     const plan = this.#plan;
     const findings: Finding[] = [];
     const swapped: Set<unknown> = new Set();
-    const isExact = hasLoggedWrites(plan) && !hasDataLoss(plan) && isAlwaysExact({ fallbacks }, [key]);
+    const isExact =
+      hasDefaultSettings(plan) ||
+      (hasLoggedWrites(plan) && !hasDataLoss(plan) && isAlwaysExact({ fallbacks }, [key]));
     const returned = new Set(this.#requests.flatMap(({ call }) => call.replies));
     for (const request of this.#requests) {
       const { commands, call } = request;

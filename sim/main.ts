@@ -179,8 +179,8 @@ async function sweep(from: number, count: number, workers: number): Promise<Swee
 }
 
 function outcomeOf(seed: number): SeedOutcome {
-  const { hash, events, findings, coverage } = run(planOf(seed));
-  return { seed, hash, events, findings, coverage };
+  const { hash, events, findings, coverage, tallies } = run(planOf(seed));
+  return { seed, hash, events, findings, coverage, tallies };
 }
 
 /**

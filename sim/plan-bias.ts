@@ -81,6 +81,8 @@ export interface PlanBias {
   readonly blockedClients?: boolean;
   /** If true, the workload of `connections.ts` runs, as it does in most varied plans. */
   readonly connections?: boolean;
+  /** If true, and the plan has default settings, the workload of `pipelines.ts` runs instead. */
+  readonly pipelines?: boolean;
   /** If true, nodes beyond N share machines with others. */
   readonly processes?: boolean;
   /** If true, the run ends with an outage of some nodes (`partial-outage.ts`). */

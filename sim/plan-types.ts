@@ -277,6 +277,8 @@ export interface Plan {
   readonly hasOverwrites?: boolean;
   /** Runs the workload of `connections.ts`. */
   readonly hasConnections?: true;
+  /** Runs the workload of `pipelines.ts`. */
+  readonly hasPipelines?: true;
   /** The start and the duration of each script of `long-commands.ts`. */
   readonly longCommands?: readonly { readonly atMs: number; readonly forMs: number }[];
   readonly largeValues?: LargeValuesPlan;

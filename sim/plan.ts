@@ -21,7 +21,7 @@ import {
   withToken,
   withTwins,
 } from './command-plan.ts';
-import { withDefaultSettings, withPowerLosses } from './default-plan.ts';
+import { withDefaultSettings, withPipelineClients, withPowerLosses } from './default-plan.ts';
 import type { DiskProfile } from './disk.ts';
 import { withEviction } from './eviction-plan.ts';
 import { asFailoverPlan, type FailoverBias } from './failover-plan.ts';
@@ -60,10 +60,11 @@ export function drawPlan(seed: number, given: PlanBias = ordinaryBias(seed)): Pl
   // Requests that wait for a lost majority would otherwise leave no room for the others.
   if (bias.partialOutage) plan = { ...plan, hasPartialOutage: true, requestsMax: 20_000 };
   if (isVaried && plan.siblings === undefined) plan = { ...plan, hasOverwrites: true };
-  if (plan.hasOverwrites === true || bias.connections === true) plan = { ...plan, hasConnections: true };
   if (bias.split) plan = { ...plan, isSplit: true };
   if (bias.defaults && plan.churn !== undefined)
     plan = { ...plan, churn: { ...plan.churn, isScattered: false } };
+  if (bias.pipelines && hasDefaultSettings(plan)) plan = withPipelineClients(plan);
+  else if (plan.hasOverwrites === true || bias.connections === true) plan = { ...plan, hasConnections: true };
   return withAffordableFragments(plan);
 }
 

@@ -138,8 +138,12 @@ export function sendPipeline(
   exchanges: readonly Exchange[],
   options: ConnectionOptions = {},
 ): void {
+  sendOnSession(node, openSession(commandLayerOf(node), options), exchanges);
+}
+
+/** Like `sendPipeline`, on a connection that is open. */
+export function sendOnSession(node: NodeApi, session: Session, exchanges: readonly Exchange[]): void {
   const layer = commandLayerOf(node);
-  const session = openSession(layer, options);
   const traffic = TRAFFIC.get(node);
   let unsent = exchanges.reduce((sum, { commands }) => sum + commands.length, 0);
   for (const exchange of exchanges) {

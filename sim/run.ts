@@ -5,7 +5,7 @@
  * 2. Clients send requests while faults occur. Only safety is required, except in failover and liveness plans.
  * 3. All faults are healed, and the cluster must recover within a time limit (`recovery.ts`).
  * 4. Every key is read at R from every node, then at R=N, and all keys are listed.
- * 5. All processes are killed, and every key is read again.
+ * 5. All processes are killed, under default settings by a power loss, and every key is read again.
  * 6. The oracles check the history and the disks.
  * 7. In some plans, a node then restarts while keys expire (`expiry-restart.ts`), a few nodes fail for good while requests
  *    go on (`partial-outage.ts`), counters fill the cache, or all machines lose power (`blackout.ts`).
@@ -30,7 +30,7 @@ import { Client } from './client.ts';
 import { Cluster, type ClusterConfig, type NodeFactory } from './cluster.ts';
 import { collectionKey, collectionRead } from './collection-plan.ts';
 import { Connections } from './connections.ts';
-import { Coverage, type KeyCounts } from './coverage.ts';
+import { Coverage, type KeyCounts, type Tallies } from './coverage.ts';
 import { CACHE_PREFIX, Eviction } from './eviction.ts';
 import { checkExpiryRestart, hasExpiryRestart } from './expiry-restart.ts';
 import { FallbackMonitor } from './fallbacks.ts';
@@ -58,7 +58,9 @@ import { CLOCK_UNCERTAINTY_MS, type Finding, type RunRecord } from './oracles/or
 import { checkOverfill } from './overfill.ts';
 import { OVERWRITTEN_KEYS, Overwrites } from './overwrites.ts';
 import { checkPartialOutage } from './partial-outage.ts';
-import { type Plan, type PlanOp, policyOfPlan } from './plan.ts';
+import { PIPELINE_STORED_KEYS, SMALL_PAIR_BYTES_MAX } from './pipeline-commands.ts';
+import { Pipelines } from './pipelines.ts';
+import { hasDefaultSettings, type Plan, type PlanOp, policyOfPlan } from './plan.ts';
 import { CLOCK_OFFSET_MAX_MS, finalTimeoutMsOf, startMsOf } from './plan-types.ts';
 import { PolicyChanges } from './policy-changes.ts';
 import { idOfNode } from './process-plan.ts';
@@ -102,6 +104,7 @@ export interface RunResult {
   readonly findings: readonly Finding[];
   /** The keys that each oracle checked and skipped. */
   readonly coverage: KeyCounts;
+  readonly tallies: Tallies;
   readonly hash: string;
   /** Full-stack events: delivered frames, storage completions, requests, ticks. */
   readonly events: number;
@@ -185,6 +188,7 @@ export function simOptions(plan: Plan, index: number): NodeOptions {
       unstableBytesMax: plan.unstableBytesMax,
       droppedEntriesMax: plan.droppedEntriesMax,
       ...(plan.largeValues === undefined ? {} : LARGE_LIMITS),
+      ...(plan.hasPipelines && plan.largeValues === undefined ? { pairBytesMax: SMALL_PAIR_BYTES_MAX } : {}),
       loanIdleMs: plan.transfers?.loanIdleMs,
       vectorEntriesKept: 2,
       ...maintenance,
@@ -237,6 +241,7 @@ class Run {
   readonly #client: Client;
   readonly #overwrites: Overwrites | undefined;
   readonly #connections: Connections | undefined;
+  readonly #pipelines: Pipelines | undefined;
   readonly #renewals: Renewals | undefined;
   readonly #smallKeys: SmallCacheKeys | undefined;
   readonly #longCommands: LongCommands | undefined;
@@ -294,6 +299,7 @@ class Run {
     this.#client = new Client(this.#schedule, this.#trace, this.#cluster);
     this.#overwrites = plan.hasOverwrites ? new Overwrites(this.#client, plan) : undefined;
     this.#connections = plan.hasConnections && new Connections(this.#client, plan);
+    this.#pipelines = plan.hasPipelines && new Pipelines(this.#client, this.#trace, this.#workload, plan);
     this.#renewals = hasRenewals(plan) ? new Renewals(this.#client, plan) : undefined;
     this.#smallKeys = plan.eviction?.hasSmallKeys ? new SmallCacheKeys(this.#client, plan) : undefined;
     this.#longCommands = plan.longCommands && new LongCommands(this.#client, plan);
@@ -329,6 +335,7 @@ class Run {
     this.#eviction?.begin(startMs);
     this.#overwrites?.begin(startMs);
     this.#connections?.begin(startMs);
+    this.#pipelines?.begin(startMs);
     this.#renewals?.begin(startMs);
     this.#longCommands?.begin(startMs);
     this.#policyChanges?.begin(startMs);
@@ -358,6 +365,7 @@ class Run {
     cost.calmSince = Math.min(cost.calmSince, chaosEndedAt + SETTLING_US);
     this.#churn.healed();
     this.#transfers?.settle();
+    this.#pipelines?.settle();
     this.#client.settle();
     const leftovers = this.#recovery.await(this.#schedule.now);
     this.#advance(plan.maintenance.lingerMs);
@@ -407,7 +415,10 @@ class Run {
     ];
     this.#connections?.checkReplies();
     this.#smallKeys?.beforeKill();
-    for (const machine of this.#cluster.present) this.#cluster.crash(machine.index);
+    for (const { index } of this.#cluster.present) {
+      if (hasDefaultSettings(plan)) this.#cluster.losePower(index);
+      else this.#cluster.crash(index);
+    }
     this.#advance(10);
     this.#cluster.network.ignoresQueueLimit = false;
     leftovers.push(...this.#recovery.await(this.#schedule.now));
@@ -416,6 +427,8 @@ class Run {
     this.#transfers?.audit();
     this.#overwrites?.readAll();
     this.#connections?.readAll();
+    this.#pipelines?.readAll();
+    leftovers.push(...(this.#pipelines?.faults ?? []));
     this.#rewrite();
     this.#quiesce();
     this.#awaitSameEpoch();
@@ -424,6 +437,7 @@ class Run {
       history: this.#workload.history,
       transfers: this.#transfers?.history ?? [],
       overwrites: this.#overwrites?.history ?? [],
+      pipelines: this.#pipelines?.history ?? [],
       diskMonitor: this.#diskMonitor,
       expiryEvents,
       fallbacks: [...fallbacks],
@@ -463,6 +477,7 @@ class Run {
       plan,
       findings,
       coverage: record.coverage.counts,
+      tallies: record.coverage.tallies,
       hash: this.#trace.hash,
       events: this.#trace.events,
       ops: record.history.length,
@@ -553,6 +568,7 @@ class Run {
     this.#eviction?.readKeys(options);
     if (this.#overwrites !== undefined) this.#client.readKeys(OVERWRITTEN_KEYS, options);
     this.#client.readKeys(this.#connections?.keys ?? [], options);
+    if (this.#pipelines !== undefined) this.#client.readKeys(PIPELINE_STORED_KEYS, options);
     if (this.#workers !== undefined) this.#client.readKeys(WORKER_KEYS, options);
     if (this.#renewals !== undefined) this.#client.readKeys(RENEWED_KEYS, options);
     // Only a key's coordinator reads its parts. On other replicas, the background scan must find the damage.

@@ -7,7 +7,7 @@
 
 import { spawn } from 'node:child_process';
 import { createInterface } from 'node:readline';
-import { type KeyCounts, SweepCoverage } from './coverage.ts';
+import { Coverage, type KeyCounts, SweepCoverage, type Tallies } from './coverage.ts';
 import type { Finding } from './oracles/oracle.ts';
 
 /** The result of one seed. */
@@ -17,6 +17,7 @@ export interface SeedOutcome {
   readonly events: number;
   readonly findings: readonly Finding[];
   readonly coverage: KeyCounts;
+  readonly tallies: Tallies;
 }
 
 export class SweepStats {
@@ -25,6 +26,7 @@ export class SweepStats {
   events = 0;
   readonly hashOf: Map<number, string> = new Map();
   readonly #coverage = new SweepCoverage();
+  readonly #totals = new Coverage();
   readonly #report: (outcome: SeedOutcome, how: string) => void;
   readonly #startedAt = performance.now();
   #printedAt = performance.now();
@@ -37,6 +39,7 @@ export class SweepStats {
     this.done++;
     this.events += outcome.events;
     this.#coverage.add(outcome.coverage);
+    for (const [name, count] of Object.entries(outcome.tallies)) this.#totals.tally(name, count);
     this.hashOf.set(outcome.seed, outcome.hash);
     if (outcome.findings.length > 0) {
       this.failed++;
@@ -61,6 +64,8 @@ export class SweepStats {
 
   /** Prints the summary. Seeds that were not run count as failures. */
   end(wanted: number): void {
+    for (const [name, count] of Object.entries(this.#totals.tallies).sort())
+      process.stdout.write(`${String(count).padStart(8)} ${name}\n`);
     if (this.done < wanted) {
       process.stdout.write(`FAILED: ${wanted - this.done} seeds were not run: a worker died\n`);
       this.failed += wanted - this.done;

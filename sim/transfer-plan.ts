@@ -13,6 +13,11 @@ export function withTransfers(prng: Prng, plan: Plan): Plan {
     // A loan must outlast a batch, or the wide leader would spend its time borrowing the same slots.
     loanIdleMs: Math.max(prng.pick([30, 300, 60_000]), (25 * plan.disk.delayMeanUs) / 1000),
   };
+  return { ...withRoomForLoans(plan), transfers };
+}
+
+/** Raises the limits that requests across groups would exceed. */
+export function withRoomForLoans(plan: Plan): Plan {
   // Each epoch restarts the wide leader's batch, and it fetches the collections of lent slots one tiny part at a time. If
   // every request must succeed nevertheless, it gets the product's default timeout.
   const isSlow = isFaultFree(plan) && (plan.churn ?? plan.backups ?? plan.parts) !== undefined;
@@ -22,5 +27,5 @@ export function withTransfers(prng: Prng, plan: Plan): Plan {
   const requestTimeoutMs = Math.max(plan.requestTimeoutMs, contendedMs, isSlow ? 3000 : 0);
   // The loans and reads of one transfer are several requests, and so are the returns that follow it.
   const requestsMax = Math.max(plan.requestsMax, 16);
-  return { ...plan, requestTimeoutMs, requestsMax, transfers };
+  return { ...plan, requestTimeoutMs, requestsMax };
 }

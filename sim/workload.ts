@@ -17,7 +17,7 @@ import { deadlinesOf, type Observation, requestOf, resultOf, wireCommands } from
 import { formatResult, type OpRecord, type Phase, requestText } from './history.ts';
 import { keyOf } from './keys.ts';
 import { type Plan, type PlanOp, policyOfPlan } from './plan.ts';
-import { type Exchange, sendPipeline } from './resp.ts';
+import { type Exchange, type Reply, sendPipeline } from './resp.ts';
 import { RetryingClient } from './retrying-client.ts';
 import type { Micros, Schedule } from './schedule.ts';
 import { EVENT, type Trace } from './trace.ts';
@@ -113,6 +113,15 @@ export class Workload {
    */
   invoke(op: PlanOp, options: InvokeOptions = {}): OpRecord | undefined {
     return this.#invokeAll([op], options)[0];
+  }
+
+  /** Records a flush of this workload's keys that another workload sends. Call the result with the reply. */
+  recordForeignFlush(machine: Machine): (reply: Reply) => void {
+    const op = { atMs: 0, node: machine.index, kind: 'flush', key: 0 } as const;
+    const record = this.#record(machine, op, 1, {});
+    // It waits for the earlier commands of its connection, so no deadline applies.
+    record.isForeign = record.disturbed = true;
+    return (reply) => this.#answered(op, record, reply instanceof ErrorReply ? reply : {});
   }
 
   /** Like `invoke`, for a pipeline. */

@@ -14,6 +14,7 @@ import { checkUpdatesHaveReplica } from './from-nothing.ts';
 import { checkLinearizable } from './linearizable.ts';
 import { checkListing } from './listing.ts';
 import { checkLiveness } from './liveness.ts';
+import { checkOneRedis } from './one-redis.ts';
 import type { Oracle } from './oracle.ts';
 import { checkOrder } from './order.ts';
 import { checkOutcomes } from './outcomes.ts';
@@ -30,6 +31,7 @@ import { checkUpdatesSeeWrites } from './updates.ts';
 export const ORACLES: readonly Oracle[] = [
   checkLiveness,
   checkFallbacks,
+  checkOneRedis,
   checkSnapshots,
   checkLinearizable,
   checkSerializable,

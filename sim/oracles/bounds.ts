@@ -112,7 +112,8 @@ function checkFaultFree(run: RunRecord): Finding[] {
   for (const op of run.history) {
     // Even without faults, the sibling limit applies, and a joining or leaving node rejects requests.
     const isJoiningOrLeaving = run.plan.churn !== undefined && (op.code === 'LOADING' || op.code === 'MOVED');
-    const isExcused = op.code === 'SIBLINGS' || isJoiningOrLeaving || isFlushWaiting(run.plan, op);
+    const isExcused =
+      op.code === 'SIBLINGS' || op.isForeign || isJoiningOrLeaving || isFlushWaiting(run.plan, op);
     if (op.outcome !== 'ok' && !isExcused) {
       findings.push({
         oracle: 'fault-free',

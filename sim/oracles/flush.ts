@@ -13,13 +13,13 @@ import {
 } from '../../src/rows/row.ts';
 import { hasLargeClockJumps } from '../faults.ts';
 import { idOf } from '../history.ts';
-import { hasQuorumOverlap } from '../plan.ts';
+import { hasDefaultSettings, hasQuorumOverlap } from '../plan.ts';
 import { describeOp, type Finding, type RunRecord } from './oracle.ts';
 
 export function checkFlush(run: RunRecord): Finding[] {
   // Timestamps do not order writes under policy `siblings`; see `siblings.ts`.
   if (run.plan.siblings !== undefined) return [];
-  if (hasLargeClockJumps(run.plan)) return [];
+  if (hasLargeClockJumps(run.plan) && !hasDefaultSettings(run.plan)) return [];
   const flushes = run.history.filter((op) => op.kind === 'flush' && op.outcome === 'ok');
   const last = flushes.reduce((latest, op) => Math.max(latest, op.invokeOrder), -1);
   if (last < 0) return [];

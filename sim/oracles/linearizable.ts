@@ -19,8 +19,8 @@
  *   nil.
  * - A value expires by the clock of the node that reads it. A nil read is therefore omitted if an expired
  *   value may have been current, and no value may be read long after its expiry.
- * - A successful flush deletes every key. A flush of unknown outcome may take effect partly, so only the
- *   history before it is checked.
+ * - A successful flush deletes every key. Under default settings, one of unknown outcome does so at one instant or never.
+ *   Otherwise it may take effect partly, so only the history before it is checked.
  * - Keys that would take too long to search are skipped and counted (`coverage.ts`).
  */
 
@@ -38,7 +38,7 @@ import {
   type UpdateAction,
 } from '../linearizability/model.ts';
 import { type Operation, SEARCH_LIMITS_DEFAULT } from '../linearizability/search.ts';
-import { hasLoggedReads, hasQuorumOverlap, isLinearizablePlan } from '../plan.ts';
+import { hasDefaultSettings, hasLoggedReads, hasQuorumOverlap, isLinearizablePlan } from '../plan.ts';
 import { isReadOnly } from '../workload.ts';
 import {
   asUnknown,
@@ -232,8 +232,12 @@ function checkLeaderless(run: RunRecord): Finding[] {
     .flatMap(([name, ops]) => checkKeyOfRun(run, name, ops, []) ?? []);
 }
 
-/** Returns the history up to the first flush of unknown outcome, without the reads that may have fallen back. */
+/**
+ * Returns the whole history under default settings. Otherwise it ends at the first flush of unknown outcome, and lacks the reads
+ * that may have fallen back.
+ */
 export function orderedHistory(run: RunRecord): { ops: readonly OpRecord[]; isWhole: boolean } {
+  if (hasDefaultSettings(run.plan)) return { ops: run.history, isWhole: true };
   const flush = run.history.find(({ kind, outcome }) => kind === 'flush' && isUnknown(outcome));
   const ops = historyBefore(run.history, flush?.invokeOrder);
   return { ops: run.plan.strict ? ops : withoutStaleReads(run, ops), isWhole: flush === undefined };

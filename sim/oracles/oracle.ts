@@ -13,6 +13,7 @@ import type { DiskMonitor, OpRecord } from '../history.ts';
 import type { KeyState } from '../inspection.ts';
 import { keyOf } from '../keys.ts';
 import type { Overwrite } from '../overwrites.ts';
+import type { ConnectionRecord } from '../pipelines.ts';
 import type { Plan } from '../plan.ts';
 import type { Micros } from '../schedule.ts';
 import type { ExpiryEvent } from '../subscriber.ts';
@@ -35,6 +36,8 @@ export interface RunRecord {
   readonly transfers: readonly TransferRecord[];
   /** The requests of `../overwrites.ts`, ending with a read of each key. */
   readonly overwrites: readonly Overwrite[];
+  /** The connections of `../pipelines.ts`. The last reads every key. */
+  readonly pipelines: readonly ConnectionRecord[];
   readonly diskMonitor: DiskMonitor;
   /** The `expired` events that the subscriber received. */
   readonly expiryEvents: readonly ExpiryEvent[];

@@ -7,18 +7,19 @@
  * 3. Where a log orders the writes, all are linearizable, except while a write of that key that fell back affects it
  *    (`fallbacks.ts`). If only SETs fall back, updates remain so (P13), as does an MSET that is atomic across slots (P14).
  *
- * Checks 2 and 3 skip runs with a flush and, where clocks order the writes, runs with wrong clocks.
+ * Unless the settings are the defaults, checks 2 and 3 skip runs with a flush and, where clocks order the writes, runs with wrong clocks.
  */
 
 import { type Call, describeCall } from '../client.ts';
 import { hasLargeClockJumps } from '../faults.ts';
+import type { OpRecord } from '../history.ts';
 import { checkKey } from '../linearizability/checker.ts';
 import { UPDATES, type UpdateAction } from '../linearizability/model.ts';
 import { type Operation, SEARCH_LIMITS_DEFAULT } from '../linearizability/search.ts';
 import { OVERWRITTEN_KEYS, type Overwrite } from '../overwrites.ts';
-import { hasLoggedWrites, isLinearizablePlan } from '../plan.ts';
+import { hasDefaultSettings, hasLoggedWrites, isLinearizablePlan } from '../plan.ts';
 import { exactPeriods, isAlwaysExact, type Period } from './fallbacks.ts';
-import { CLOCK_UNCERTAINTY_MS, type Finding, type RunRecord } from './oracle.ts';
+import { CLOCK_UNCERTAINTY_MS, type Finding, mayHaveApplied, type RunRecord } from './oracle.ts';
 
 type Run = Pick<RunRecord, 'plan' | 'overwrites' | 'history' | 'fallbacks' | 'coverage'>;
 type Kind = Overwrite['kind'];
@@ -42,11 +43,12 @@ function checkRequests(run: Run, key: string, requests: readonly Overwrite[]): F
   if (invented !== undefined)
     return { oracle: 'P2', text: `${describeRead(invented)}, which no earlier request can have written` };
   const isLinearizable = isLinearizablePlan(plan) || (hasLoggedWrites(plan) && isAlwaysExact(run, [key]));
+  const flushes = history.filter(({ kind }) => kind === 'flush');
   const isChecked =
-    !history.some(({ kind }) => kind === 'flush') && (isLinearizable || !hasLargeClockJumps(plan));
+    hasDefaultSettings(plan) || (flushes.length === 0 && (isLinearizable || !hasLargeClockJumps(plan)));
   coverage.count('overwrites', isChecked);
   if (!isChecked) return undefined;
-  if (isLinearizable) return orderViolation('P6', requests, []);
+  if (isLinearizable) return orderViolation('P6', requests, [], flushes.filter(mayHaveApplied));
   const violationIn = (
     periods: readonly Period[],
     oracle: string,
@@ -105,6 +107,7 @@ function orderViolation(
   oracle: string,
   requests: readonly Overwrite[],
   exempt: readonly Kind[],
+  flushes: readonly OpRecord[] = [],
 ): Finding | undefined {
   const seen = new Set(requests.filter(hasRead).map(({ call }) => call.reply));
   const operations = requests.flatMap((request): Operation<UpdateAction>[] => {
@@ -116,6 +119,12 @@ function orderViolation(
       { invoke: call.sentAt, return: isOptional ? Infinity : call.answeredAt, action: actionOf(request) },
     ];
   });
+  for (const { invokedAt, returnedAt, outcome } of flushes)
+    operations.push({
+      invoke: invokedAt,
+      return: outcome === 'ok' ? returnedAt : Infinity,
+      action: { kind: 'delete' },
+    });
   const { verdict, text } = checkKey(
     '',
     UPDATES,

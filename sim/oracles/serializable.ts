@@ -7,16 +7,28 @@
  * Alvaro 2020).
  *
  * Under an available policy with a majority as W, that holds for the accounts of which no write fell back or was split, and
- * for the reads that did not (`fallbacks.ts`). Single-key reads are exempt if R+W≤N. Runs with a flush are skipped, because it empties the ledgers.
+ * for the reads that did not (`fallbacks.ts`). Single-key reads are exempt if R+W≤N.
+ *
+ * A flush empties the ledgers. Under default settings, `../linearizability/serial-order.ts` then searches for the order. Other runs with
+ * a flush are skipped.
  */
 
 import { hasDataLoss } from '../faults.ts';
-import { hasLoggedReads, hasLoggedWrites, isLinearizablePlan, type Plan } from '../plan.ts';
+import type { Step } from '../linearizability/redis-model.ts';
+import { type Request, serialOrderViolation } from '../linearizability/serial-order.ts';
+import {
+  hasDefaultSettings,
+  hasLoggedReads,
+  hasLoggedWrites,
+  isLinearizablePlan,
+  type Plan,
+} from '../plan.ts';
 import { startMsOf } from '../plan-types.ts';
 import type { Micros } from '../schedule.ts';
 import { type Access, accountKeyOf, PAIR_KEYS, type TransferRecord } from '../transfers.ts';
 import { exactPeriods, hasReadFallenBack } from './fallbacks.ts';
 import { isFaultFree } from './fault-free.ts';
+import { flushRequestsOf } from './one-redis.ts';
 import type { Finding, RunRecord } from './oracle.ts';
 
 /** The final entries of each account; undefined for one that is not checked. */
@@ -30,7 +42,10 @@ export function checkSerializable(run: RunRecord): Finding[] {
   if (hasExactTransactions(plan) && final.outcome === 'ok') {
     const isFlushed = run.history.some(({ kind }) => kind === 'flush');
     const exactUntil = final.accesses.map(({ account }) => exactUntilOf(run, [accountKeyOf(account)]));
-    for (const until of exactUntil) coverage.count('serializable', !isFlushed && until === Infinity);
+    const isSearched = isFlushed && hasDefaultSettings(plan);
+    for (const until of exactUntil)
+      coverage.count('serializable', (isSearched || !isFlushed) && until === Infinity);
+    if (isSearched) texts.push(...violationsAmongFlushes(run));
     const isExact = ({ account }: Access): boolean => exactUntil[account] === Infinity;
     const ledgers = final.accesses.map((access) => (isExact(access) ? access.entries : undefined));
     const ordered = transfers.filter((record) => isOrdered(run, record));
@@ -38,6 +53,27 @@ export function checkSerializable(run: RunRecord): Finding[] {
     if (!isFlushed) texts.push(...safetyViolations(exact, ledgers), ...earlyViolations(ordered, exactUntil));
   }
   return texts.map((text) => ({ oracle: 'P14', text }));
+}
+
+function violationsAmongFlushes({ plan, transfers, history }: RunRecord): string[] {
+  const requests = transfers
+    .filter(({ outcome, accesses }) => outcome !== 'fail' && outcome !== 'aborted' && accesses.length > 0)
+    .map((record): Request => {
+      const isOk = record.outcome === 'ok';
+      const steps = record.accesses.flatMap(({ account, entry, length, entries }): Step[] => {
+        const key = accountKeyOf(account);
+        if (entry !== undefined) return [{ database: 0, words: ['RPUSH', key, `${entry};`], reply: length }];
+        return entries === undefined
+          ? []
+          : [{ database: 0, words: ['LRANGE', key], reply: entries.map((each) => `${each};`) }];
+      });
+      const times = { invoke: record.sentAt, return: isOk ? record.answeredAt : Infinity };
+      return { sender: describeTransfer(record), ...times, previous: undefined, steps };
+    });
+  const torn = transfers
+    .filter(({ isTorn }) => isTorn)
+    .map((record) => `${describeTransfer(record)} found half of an MSET`);
+  return [...torn, ...[serialOrderViolation([...requests, ...flushRequestsOf(plan, history)]) ?? []].flat()];
 }
 
 /** Returns when a write of one of the keys first fell back or was split; infinity if none did. */
