@@ -15,9 +15,10 @@
  * - Merging is idempotent and commutative, so retrying a write is harmless.
  *
  * The cluster keeps concurrent carts as siblings until a client merges them. Here the client requests that
- * itself, with `PA/EL`, so that a cart stays writable on a single node. The default policy would refuse the
- * write there. In your own cluster, configure it once for the prefix:
- * `policies: [{prefix: 'cart:', policy: 'PA/EL SIBLINGS TTL=30d'}]`.
+ * itself. In your own cluster, configure it once for the prefix:
+ * `policies: [{prefix: 'cart:', policy: 'PA/EL SIBLINGS TTL=30d'}]`. Under `PA/EL` a cart stays writable on a
+ * single node, where the default policy refuses the write, but a read may miss the other device's latest change.
+ * This program prints each cart right after changing it, so it uses `PA/EC`, which needs any two nodes.
  */
 
 import { randomBytes } from 'node:crypto';
