@@ -127,6 +127,9 @@ export class ExactLoad {
   /** The running clients, by the port of their node. */
   readonly #clients: Map<number, Promise<void>[]> = new Map();
   readonly #failures: string[] = [];
+  /** Both omit BRPOP, which waits by design. */
+  #requests = 0;
+  #waitMaxMs = 0;
 
   constructor(groups: readonly KeyGroup[]) {
     this.#ledgers = groups.map((group) => new Ledger(group));
@@ -140,11 +143,22 @@ export class ExactLoad {
       for (const step of ['produce', 'consume'] as const) {
         const { database } = ledger.group;
         const client = connected(port, database, async (ask) => {
-          for (; this.#clients.has(port); await delay(pauseMs)) await ledger[step](ask);
+          for (; this.#clients.has(port); await delay(pauseMs)) await ledger[step](this.#timed(ask));
         });
         clients.push(client.catch((error) => void this.#failures.push(`${port}/${database}: ${error}`)));
       }
     }
+  }
+
+  #timed(ask: Ask): Ask {
+    return async (...words) => {
+      if (words[0] === 'BRPOP') return ask(...words);
+      const began = performance.now();
+      const reply = await ask(...words);
+      this.#requests++;
+      this.#waitMaxMs = Math.max(this.#waitMaxMs, performance.now() - began);
+      return reply;
+    };
   }
 
   /** Lets the clients of a node finish their steps, and closes them. */
@@ -177,6 +191,7 @@ export class ExactLoad {
     for (const ledger of this.#ledgers)
       await connected(port, ledger.group.database, (ask) => ledger.verify(ask));
     const total = (at: number): number => this.#ledgers.reduce((sum, { counts }) => sum + counts[at]!, 0);
-    return `${total(0)} increments, ${total(1)} pops, ${total(2)} locks`;
+    const waits = `${this.#requests} requests, longest wait ${Math.round(this.#waitMaxMs)} ms`;
+    return `${total(0)} increments, ${total(1)} pops, ${total(2)} locks, ${waits}`;
   }
 }
