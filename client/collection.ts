@@ -131,17 +131,11 @@ export abstract class Collection<V> {
   }
 
   /**
-   * Executes a blocking command.
-   * @param retryOnUnknown keep waiting after an attempt with an unknown outcome; an element that it popped is
-   *   lost
+   * Executes a blocking command. A repeatable one keeps waiting after an attempt with an unknown outcome.
    * @returns null on timeout
    * @internal
    */
-  protected async wait(
-    command: Omit<BlockingCommand, 'key'>,
-    options: WaitOptions,
-    retryOnUnknown: boolean,
-  ): Promise<RespValue> {
+  protected async wait(command: Omit<BlockingCommand, 'key'>, options: WaitOptions): Promise<RespValue> {
     const { store, requestPolicy } = this.#binding;
     const { waitMs = store.deadlineMs, signal } = options;
     if (!(waitMs >= 0)) throw invalid('waitMs must be a number of milliseconds, or Infinity');
@@ -154,11 +148,22 @@ export abstract class Collection<V> {
           store.wait(requestPolicy.consistencyOf(options), keyedCommand, leftMs, signal),
         );
       } catch (error) {
-        if (!retryOnUnknown || !(error instanceof DureError) || error.outcome !== 'unknown') throw error;
+        if (!command.isRepeatable || !(error instanceof DureError) || error.outcome !== 'unknown')
+          throw error;
       } finally {
         if (command.isWrite) this.forget();
       }
     }
+  }
+
+  /**
+   * Executes a blocking pop. Popping again after an unknown outcome could drop an element unnoticed, which only a sloppy
+   * quorum permits.
+   * @internal
+   */
+  protected waitAndPop(argsFor: BlockingCommand['argsFor'], options: WaitOptions): Promise<RespValue> {
+    const isRepeatable = !this.#binding.requestPolicy.isStrictFor(this.key, options.consistency);
+    return this.wait({ isWrite: true, isRepeatable, argsFor }, options);
   }
 
   /**

@@ -9,7 +9,7 @@ import { CONSISTENCY_NAMES, checkOptionNames } from './option-names.ts';
 
 /**
  * A PACELC preset. `PA` or `PC` chooses availability or consistency during a network partition, and `EL` or
- * `EC` chooses latency or consistency otherwise. `PC/EC` is linearizable. See docs/concepts/policies.md.
+ * `EC` chooses latency or consistency otherwise. `PC/EC`, the default, is linearizable. See docs/concepts/policies.md.
  */
 export type ConsistencyPreset = 'PA/EL' | 'PA/EC' | 'PC/EL' | 'PC/EC';
 
@@ -20,7 +20,10 @@ export interface ConsistencyNumbers {
   readonly r?: number | undefined;
   /** Write quorum: the number of replicas that must acknowledge a write, from 1 to N. */
   readonly w?: number | undefined;
-  /** `strict` counts only the key's replicas toward a quorum. `sloppy` also counts fallback nodes. */
+  /**
+   * `strict` counts only the key's replicas toward a quorum. `sloppy` also counts fallback nodes. Default: that of
+   * `preset`, and `sloppy` without one.
+   */
   readonly quorum?: 'strict' | 'sloppy' | undefined;
   /** True for plain quorums instead of the replicated log. Otherwise the policy of the key's prefix decides. */
   readonly leaderless?: true | undefined;

@@ -125,7 +125,7 @@ export class Dispatcher implements CallHost {
   }
 
   isStrict(key: string): boolean {
-    return this.#directory.policies?.isStrict(key) === true;
+    return this.#directory.policies?.isStrict(key) ?? true;
   }
 
   /**
@@ -420,11 +420,14 @@ export class Dispatcher implements CallHost {
   ): Promise<RespValue> {
     this.counters.requests += 1;
     const slot = slotOfText(command.key);
+    const endsAt = now() + waitMs;
+    const keepsAsking = (): boolean =>
+      !command.isRepeatable && !this.#closed && signal?.aborted !== true && now() < endsAt;
     try {
       return await this.#blocking.wait(command, waitMs, signal, ({ argsFor, isWrite }, ms, handle) => {
         const args = withConsistency(prefix, argsFor(ms));
         const operation = { args, slot, isWrite, isRepeatable: !isWrite, read: nullIfEmpty };
-        return this.#block(operation, isWrite ? this.#acquireId(slot) : undefined, handle);
+        return this.#block(operation, isWrite ? this.#acquireId(slot) : undefined, handle, keepsAsking);
       });
     } catch (error) {
       this.counters.failures += 1;
@@ -432,14 +435,17 @@ export class Dispatcher implements CallHost {
     }
   }
 
-  /** Makes one attempt of a blocking command, and releases `id`. */
+  /**
+   * Makes one attempt of a blocking command, and releases `id`.
+   * @param keepsAsking returns true while a lost reply should be asked for again
+   */
   async #block(
     operation: Operation<RespValue>,
     id: RequestId | undefined,
     handle: WaitHandle,
+    keepsAsking: () => boolean,
   ): Promise<RespValue> {
     const link = this.#linkFor(this.#options.slot ?? operation.slot);
-    let unreleased = id;
     try {
       if (link === undefined) throw this.#unreachable('no node could be reached');
       return await blockOn(link, withRequestId(id, false, operation.args), operation.isWrite, handle);
@@ -448,36 +454,34 @@ export class Dispatcher implements CallHost {
       if (RETRYABLE_CODES.has(error.code)) this.#coolDown(link.address);
       if (id === undefined) throw error;
       if (error.outcome === 'unknown') {
-        unreleased = undefined;
-        return await this.#settleDoubt(operation, id, link.address, error);
+        for (let round = 0; ; round++) {
+          const reply = await this.#recoverReply(operation, id, link.address);
+          if (!(reply instanceof DureError)) return reply;
+          if (!reply.retryable || !keepsAsking()) throw error;
+          await handle.pause(retryDelayMs(round, this.#options.random));
+        }
       }
       if (!isIdRejection({ code: error.code, text: error.message })) throw error;
       this.#ids.suspend();
-      return await this.#block(operation, undefined, handle);
+      return await this.#block(operation, undefined, handle, keepsAsking);
     } finally {
-      if (unreleased !== undefined) this.#ids.release(unreleased);
+      if (id !== undefined) this.#ids.release(id);
     }
   }
 
   /**
-   * Finds the reply to a blocking attempt whose outcome is unknown, and releases `id`. A retry does not block, so
-   * it runs as an ordinary call. It ignores the signal, because it may return an element that was already popped.
+   * Asks for the reply to a blocking attempt whose outcome is unknown. A retry does not block, and its id makes it as safe to
+   * repeat as a read, so it runs as one. It ignores the signal, because it may return an element that was already popped.
+   * @param node the node of the attempt, which is tried last
    */
-  #settleDoubt(
-    operation: Operation<RespValue>,
-    id: RequestId,
-    node: string,
-    error: DureError,
-  ): Promise<RespValue> {
-    return new Promise((resolve, reject) => {
+  #recoverReply(attempt: Operation<RespValue>, id: RequestId, node: string): Promise<RespValue | DureError> {
+    return new Promise((resolve) => {
+      const operation = { ...attempt, args: withRequestId(id, true, attempt.args), isWrite: false };
       const startedAt = now();
       const times = { startedAt, deadlineAt: startedAt + this.#options.deadlineMs };
-      const call = new Call(operation, times, undefined, this, resolve, () => reject(error));
-      call.id = id;
-      call.mayBeApplied = true;
-      call.doubt = error;
+      const call = new Call<RespValue>(operation, times, undefined, this, resolve, resolve);
       call.tried.push(node);
-      if (this.#isShutDown) call.failWith(error);
+      if (this.#isShutDown) call.fail('closed', false, 'the client was closed');
       else {
         this.counters.retries += 1;
         this.#start(call as Call<unknown>);

@@ -133,6 +133,9 @@ export class Link {
     this.#connect({
       ready: (readyConnection) => {
         this.#failures = 0;
+        // The nodes recognize this client by its library name too, since an application may rename its connections.
+        // The reply is ignored, because the user may lack the permission.
+        readyConnection.send(new InternalRequest(['CLIENT', 'SETINFO', 'LIB-NAME', 'dure-client'], () => {}));
         // Enable tracking before any read. The reply is ignored, because older releases do not know the
         // command.
         if (this.#options.isTracking)

@@ -95,15 +95,16 @@ export class List<T> extends Collection<T> {
    * in the cluster.
    *
    * A client recovers a lost reply by its request id. Delivery is still at most once: the value is lost if
-   * this process dies, or if a reply is lost and no request id applies, as under a leaderless policy. Use
-   * `move` if that is not acceptable.
+   * this process dies, or if a lost reply cannot be recovered. Use `move` if that is not acceptable.
    * @returns undefined on timeout
+   * @throws DureError with outcome `unknown` if a lost reply cannot be recovered before the wait ends. Under a sloppy quorum,
+   *   the wait continues instead.
    */
   async take(options: TakeOptions = {}): Promise<T | undefined> {
     checkOptionNames(options, TAKE_NAMES);
     const name = sideOf(options.from ?? 'start') === 'LEFT' ? 'BLPOP' : 'BRPOP';
     const argsFor = (ms: number): readonly Argument[] => [name, this.key, formatSeconds(ms)];
-    const reply = await this.wait({ isWrite: true, argsFor }, options, true);
+    const reply = await this.waitAndPop(argsFor, options);
     return this.decodeTaken(listOf(reply)[1]);
   }
 
@@ -125,7 +126,9 @@ export class List<T> extends Collection<T> {
     try {
       if (waitMs === 0) return this.decode(await this.change(['LMOVE', ...args], false, rest));
       const argsFor = (ms: number): readonly Argument[] => ['BLMOVE', ...args, formatSeconds(ms)];
-      return this.decode(await this.wait({ isWrite: true, argsFor }, { ...rest, waitMs }, false));
+      return this.decode(
+        await this.wait({ isWrite: true, isRepeatable: false, argsFor }, { ...rest, waitMs }),
+      );
     } finally {
       other.forget();
     }

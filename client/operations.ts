@@ -184,6 +184,8 @@ export function commandOperation(consistency: ConsistencyArgs, command: RawComma
 export interface BlockingCommand {
   readonly key: string;
   readonly isWrite: boolean;
+  /** True if the caller sends it again after an unknown outcome, and so accepts a lost reply. */
+  readonly isRepeatable: boolean;
   /** Returns the command's arguments for a timeout, which is a positive integer of milliseconds. */
   argsFor(timeoutMs: number): readonly Argument[];
 }

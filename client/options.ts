@@ -53,7 +53,7 @@ export interface ConnectOptions<T> {
   readonly consistency?: Consistency | undefined;
   /**
    * Whether an idempotent write, such as a put, may be applied twice by a retry. If not, it is retried only with a
-   * request id. Default: true, except under a strict quorum.
+   * request id. Default: false, except under a sloppy quorum (`PA/EC`, `PA/EL`).
    */
   readonly repeatWrites?: boolean | undefined;
   /**
@@ -65,7 +65,10 @@ export interface ConnectOptions<T> {
   readonly deadlineMs?: number | undefined;
   /** Limits the number of retries. */
   readonly retryBudget?: RetryBudgetOptions | undefined;
-  /** Enables an in-process cache for `get`. Default: disabled. */
+  /**
+   * Enables an in-process cache for `get`. It serves only keys under a sloppy quorum (`PA/EC`, `PA/EL`), which their
+   * policy or `consistency` must name, because a cached value may be stale. Default: disabled.
+   */
   readonly nearCache?: NearCacheOptions | undefined;
   /**
    * `replicas` sends writes to the leader of their key, and spreads reads over its replicas. `any` picks a random

@@ -2,8 +2,8 @@
  * The client's copy of the cluster's policies, reduced to the preset of each prefix and whether it is strict. For strict keys,
  * a write with an unknown outcome is retried only with a request id, and reads bypass the near cache.
  *
- * Policies are refreshed with the slot map. If the nodes lack or deny the command, no prefix is considered
- * strict.
+ * Policies are refreshed with the slot map. A key whose policy is unknown, for example because the user may not list the
+ * policies, is treated as strict: that is the default, and it is safe under any policy.
  */
 
 import { MapReply, type RespValue } from '../src/resp/value.ts';
@@ -21,17 +21,14 @@ const rulesMax = 65_536;
 export class Policies {
   /** Sorted by prefix length, longest first. */
   readonly #rules: readonly Rule[];
-  readonly #hasStrict: boolean;
 
   constructor(rules: readonly Rule[]) {
     this.#rules = rules.toSorted((a, b) => b.prefix.length - a.prefix.length);
-    this.#hasStrict = rules.some(({ isStrict }) => isStrict);
   }
 
-  /** Returns true if the key's policy uses a strict quorum. */
+  /** Returns true unless the key's policy is known to use a sloppy quorum. */
   isStrict(key: string): boolean {
-    if (!this.#hasStrict) return false;
-    return this.#rules.find(({ prefix }) => key.startsWith(prefix))?.isStrict === true;
+    return this.#rules.find(({ prefix }) => key.startsWith(prefix))?.isStrict ?? true;
   }
 
   /** Returns the first word of the key's policy, which is its preset if it has one. */
@@ -40,7 +37,7 @@ export class Policies {
   }
 }
 
-/** Parses the reply to `DURE.POLICY LIST`. Anything unrecognized counts as not strict. */
+/** Parses the reply to `DURE.POLICY LIST`. Anything unrecognized counts as strict. */
 export function readPolicies(reply: RespValue): Policies {
   if (!Array.isArray(reply) || reply.length > rulesMax) return new Policies([]);
   const rules: Rule[] = [];
@@ -49,8 +46,8 @@ export function readPolicies(reply: RespValue): Policies {
     const fields = new Map(entry.pairs.map(([name, value]) => [textOf(name), textOf(value)]));
     const prefix = fields.get('prefix');
     const policy = fields.get('policy') ?? '';
-    // Matches `PC/EC` or `R=1 W=3 STRICT`, for example.
-    const isStrict = /^PC\/|\bSTRICT\b/.test(policy);
+    // Matches `PA/EC` or `R=1 W=3 SLOPPY`, for example.
+    const isStrict = !/^PA\/|\bSLOPPY\b/.test(policy);
     if (prefix !== undefined) rules.push({ prefix, isStrict, preset: policy.split(' ')[0] });
   }
   return new Policies(rules);

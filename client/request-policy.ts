@@ -47,9 +47,9 @@ export class RequestPolicy {
     return options?.repeat ?? this.#repeatWrites ?? !this.isStrictFor(key, options?.consistency);
   }
 
-  /** Returns true if the operation is known to use a strict quorum. */
+  /** Returns true unless the operation is known to use a sloppy quorum. */
   isStrictFor(key: string, consistency: Consistency | undefined): boolean {
     if (consistency !== undefined) return isStrict(consistency);
-    return this.#isStrict ?? this.#store.isStrict?.(key) ?? false;
+    return this.#isStrict ?? this.#store.isStrict(key);
   }
 }

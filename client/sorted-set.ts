@@ -170,7 +170,7 @@ export class SortedSet<T> extends Collection<T> {
     checkOptionNames(options, TAKE_RANKED_NAMES);
     const name = isHighest(options.order) ? 'BZPOPMAX' : 'BZPOPMIN';
     const argsFor = (ms: number): readonly Argument[] => [name, this.key, formatSeconds(ms)];
-    const [, ...pair] = listOf(await this.wait({ isWrite: true, argsFor }, options, true));
+    const [, ...pair] = listOf(await this.waitAndPop(argsFor, options));
     return pair.length === 0 ? undefined : this.#decodePopped(pair);
   }
 

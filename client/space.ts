@@ -49,7 +49,7 @@ export interface SpaceOptions<T> {
    */
   readonly ttlMs?: number | undefined;
   /**
-   * Whether a retry may apply a put or delete twice. Default: true, except under a strict quorum
+   * Whether a retry may apply a put or delete twice. Default: false, except under a sloppy quorum
    * (docs/internals/client.md).
    */
   readonly repeatWrites?: boolean | undefined;

@@ -34,8 +34,8 @@ export interface Store {
   /** Default deadline of a call. */
   readonly deadlineMs: number;
   readonly counters: SpaceCounters;
-  /** Returns true if the key's policy is known to use a strict quorum. */
-  isStrict?(key: string): boolean;
+  /** Returns true unless the key's policy is known to use a sloppy quorum. */
+  isStrict(key: string): boolean;
   /** Returns true if this process holds a replica of the key, which makes caching it pointless. */
   isLocal?(key: string): boolean;
   /**

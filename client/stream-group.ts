@@ -48,11 +48,7 @@ export interface StreamCalls<F> {
     isIdempotent: boolean,
     options: ChangeOptions | undefined,
   ): Promise<RespValue>;
-  wait(
-    command: Omit<BlockingCommand, 'key'>,
-    options: WaitOptions,
-    retryOnUnknown: boolean,
-  ): Promise<RespValue>;
+  wait(command: Omit<BlockingCommand, 'key'>, options: WaitOptions): Promise<RespValue>;
   entriesOf(reply: RespValue | undefined): StreamEntry<F>[];
   entriesRead(reply: RespValue): StreamEntry<F>[];
 }
@@ -181,7 +177,9 @@ export class StreamGroup<F> {
       '>',
     ];
     // If the reply is lost, the entry stays pending and is claimed later.
-    return this.#stream.entriesRead(await this.#stream.wait({ isWrite: true, argsFor }, options, true))[0];
+    return this.#stream.entriesRead(
+      await this.#stream.wait({ isWrite: true, isRepeatable: true, argsFor }, options),
+    )[0];
   }
 }
 

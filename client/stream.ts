@@ -116,9 +116,8 @@ export class Stream<F extends object> extends Collection<F[FieldOf<F>]> {
         last!,
       ];
       const reply = await this.wait(
-        { isWrite: false, argsFor },
+        { isWrite: false, isRepeatable: true, argsFor },
         { waitMs: Infinity, signal, consistency },
-        true,
       );
       return this.#entriesRead(reply);
     };
@@ -140,7 +139,7 @@ export class Stream<F extends object> extends Collection<F[FieldOf<F>]> {
         key: this.key,
         read: (args, options) => this.read(args, options),
         change: (args, isIdempotent, options) => this.change(args, isIdempotent, options),
-        wait: (command, options, retryOnUnknown) => this.wait(command, options, retryOnUnknown),
+        wait: (command, options) => this.wait(command, options),
         entriesOf: (reply) => this.#entriesOf(reply),
         entriesRead: (reply) => this.#entriesRead(reply),
       },

@@ -1,8 +1,8 @@
 /**
  * Fake RESP3 servers on loopback that share one map of values, for tests of the client.
  *
- * A script decides how a node responds to each command. By default it behaves like Dure, including siblings: a blind
- * `SET` of a key in `siblingKeys` adds a value, and a `SET` with a context replaces the values that the context covers.
+ * A script decides how a node responds to each command. By default it behaves like Dure, including request ids and siblings:
+ * a blind `SET` of a key in `siblingKeys` adds a value, and a `SET` with a context replaces the values that the context covers.
  */
 
 import { createServer, type Server, type Socket } from 'node:net';
@@ -11,15 +11,27 @@ import { encodeReply } from '../../src/resp/encoder.ts';
 import { RequestParser } from '../../src/resp/parser.ts';
 import { ErrorReply, MapReply, OK, PONG, type RespValue } from '../../src/resp/value.ts';
 
-/** A reply, or an action: reply as Dure would, close the connection, never reply, or reply after a delay. */
+/**
+ * A reply, or an action: reply as Dure would, close the connection, execute the command and then close the connection,
+ * never reply, or reply after a delay.
+ */
 export type ScriptedReply =
   | RespValue
   | 'default'
   | 'close'
+  | 'lose-reply'
   | 'silence'
   | { readonly afterMs: number; readonly reply?: RespValue };
 
-export type Script = (words: readonly string[], node: ScriptedNode) => ScriptedReply;
+/** The arguments of `DURE.ONCE`. */
+export interface ScriptedId {
+  /** The name and the time. */
+  readonly request: string;
+  readonly attempt: string;
+}
+
+/** @param words the command without its request id */
+export type Script = (words: readonly string[], node: ScriptedNode, id?: ScriptedId) => ScriptedReply;
 
 interface Version {
   readonly id: number;
@@ -32,12 +44,17 @@ export class ScriptedCluster {
   readonly values: Map<string, Version[]> = new Map();
   /** The keys whose blind writes create siblings. */
   readonly siblingKeys: Set<string> = new Set();
+  /** The recorded replies, by `ScriptedId.request`. */
+  readonly records: Map<string, RespValue> = new Map();
+  /** The policy of all keys. */
+  readonly policy: string;
   script: Script = () => 'default';
   /** Ranges of slots, and the indices of the nodes that serve them. */
   slots: { from: number; to: number; nodes: number[] }[];
   #id = 0;
 
-  private constructor(count: number) {
+  private constructor(count: number, policy: string) {
+    this.policy = policy;
     const share = 16384 / count;
     this.slots = Array.from({ length: count }, (_, i) => ({
       from: Math.ceil(i * share),
@@ -46,8 +63,8 @@ export class ScriptedCluster {
     }));
   }
 
-  static async start(count: number): Promise<ScriptedCluster> {
-    const cluster = new ScriptedCluster(count);
+  static async start(count: number, policy = 'PC/EC'): Promise<ScriptedCluster> {
+    const cluster = new ScriptedCluster(count, policy);
     for (let i = 0; i < count; i++) {
       const node = new ScriptedNode(cluster, i);
       cluster.nodes.push(node);
@@ -85,7 +102,7 @@ export class ScriptedCluster {
 export class ScriptedNode {
   readonly index: number;
   port = 0;
-  /** All commands so far. */
+  /** All commands so far, without their request ids. */
   readonly received: string[][] = [];
   /** The number of chunks read, which approximates the number of the client's socket writes. */
   chunks = 0;
@@ -150,36 +167,41 @@ export class ScriptedNode {
       this.chunks += 1;
       parser.push(chunk);
       for (let args = parser.next(); args !== undefined; args = parser.next()) {
-        const copies = args.map((arg) => arg.slice());
+        const [prefix, name, time, attempt] = args.slice(0, 4).map((arg) => byteString(arg));
+        const id = prefix === 'DURE.ONCE' ? { request: `${name} ${time}`, attempt: attempt! } : undefined;
+        const copies = args.slice(id === undefined ? 0 : 4).map((arg) => arg.slice());
         const words = copies.map((arg) => byteString(arg));
         this.received.push(words);
-        const answer = this.#cluster.script(words, this);
+        const answer = this.#cluster.script(words, this, id);
         // Replies keep their order, even if some are delayed.
-        queue = queue.then(() => this.#answer(socket, words, copies, answer));
+        queue = queue.then(() => this.#answer(socket, answer, () => this.#once(id, words, copies)));
       }
     });
   }
 
-  async #answer(
-    socket: Socket,
-    words: string[],
-    args: readonly Uint8Array[],
-    answer: ScriptedReply,
-  ): Promise<void> {
+  async #answer(socket: Socket, answer: ScriptedReply, execute: () => RespValue): Promise<void> {
     // The client would take a later reply, such as a slot map, for this one.
     if (answer === 'silence') await new Promise(() => {});
-    if (answer === 'close') {
+    if (answer === 'lose-reply') execute();
+    if (answer === 'close' || answer === 'lose-reply') {
       socket.destroy();
       return;
     }
     let reply = answer as RespValue;
     if (answer !== null && typeof answer === 'object' && 'afterMs' in answer) {
       await new Promise((resolve) => setTimeout(resolve, answer.afterMs));
-      reply = answer.reply ?? this.#default(words, args);
-    } else if (answer === 'default') reply = this.#default(words, args);
+      reply = answer.reply ?? execute();
+    } else if (answer === 'default') reply = execute();
     const writer = new ByteWriter();
     encodeReply(writer, reply, 3);
     socket.write(writer.take());
+  }
+
+  #once(id: ScriptedId | undefined, words: string[], args: readonly Uint8Array[]): RespValue {
+    if (id === undefined) return this.#default(words, args);
+    const { records } = this.#cluster;
+    if (!records.has(id.request)) records.set(id.request, this.#default(words, args));
+    return records.get(id.request)!;
   }
 
   #default(words: string[], args: readonly Uint8Array[]): RespValue {
@@ -196,6 +218,13 @@ export class ScriptedNode {
         return PONG;
       case 'DURE.CONSISTENCY':
         return OK;
+      case 'DURE.POLICY':
+        return [
+          new MapReply([
+            ['prefix', ''],
+            ['policy', this.#cluster.policy],
+          ]),
+        ];
       case 'CLUSTER':
         return this.#cluster.slots.map(({ from, to, nodes }) => [
           from,

@@ -78,16 +78,16 @@ test('a refused call is retried on another node, within the retry budget and the
   });
 });
 
-test('a write is retried after UNKNOWN only if that is allowed, and otherwise reports an unknown outcome', async () => {
-  await withClient(2, {}, async (client, nodes) => {
+test('a write without an id is retried after UNKNOWN only if that is allowed, and otherwise reports an unknown outcome', async () => {
+  await withClient(2, { requestIds: false }, async (client, nodes) => {
     let unknowns = 1;
     nodes.script = (args) =>
       args[0] === 'SET' && unknowns-- > 0 ? new ErrorReply('UNKNOWN', 'half written') : 'default';
-    await client.put('a', 1);
+    await client.put('a', 1, { repeat: true });
     assert.equal(nodes.count('SET'), 2);
 
     unknowns = 1;
-    const error = await failure(client.put('a', 2, { repeat: false }));
+    const error = await failure(client.put('a', 2));
     assert.deepEqual([error.code, error.outcome, error.retryable], ['UNKNOWN', 'unknown', false]);
     assert.equal(nodes.count('SET'), 3);
 
@@ -98,12 +98,13 @@ test('a write is retried after UNKNOWN only if that is allowed, and otherwise re
       attempt += 1;
       return attempt === 1 ? new ErrorReply('UNKNOWN', 'half') : new ErrorReply('ERR', 'pair too large');
     };
-    assert.equal((await failure(client.put('a', 3))).outcome, 'unknown');
+    assert.equal((await failure(client.put('a', 3, { repeat: true }))).outcome, 'unknown');
+    assert.equal(attempt, 2);
   });
 });
 
-test('reads and repeatable writes are retried after a lost connection, and other writes have an unknown outcome', async () => {
-  await withClient(2, {}, async (client, nodes) => {
+test('reads and repeatable writes are retried after a lost connection, and other writes without an id have an unknown outcome', async () => {
+  await withClient(2, { requestIds: false }, async (client, nodes) => {
     let closes = 0;
     nodes.script = (args) => {
       const isClosed = closes > 0 && ['GET', 'SET'].includes(args[0]!);
@@ -111,14 +112,28 @@ test('reads and repeatable writes are retried after a lost connection, and other
       return isClosed ? 'close' : 'default';
     };
     closes = 1;
-    await client.put('a', 1);
+    await client.put('a', 1, { repeat: true });
     closes = 1;
     assert.equal(await client.get('a'), 1);
     await until(() => client.metrics().connectionsMade === 4, 'the client reconnects');
     closes = 1;
-    const error = await failure(client.put('a', 2, { repeat: false }));
+    const error = await failure(client.put('a', 2));
     assert.deepEqual([error.code, error.outcome], ['connection-lost', 'unknown']);
   });
+});
+
+test('each connection names the library, whatever its own name, and works if the node refuses that', async () => {
+  const refuse = (nodes: ScriptedCluster): void => {
+    nodes.script = ([name]) => (name === 'CLIENT' ? new ErrorReply('NOPERM', 'denied') : 'default');
+  };
+  const run = async (client: Client<unknown>, { nodes }: ScriptedCluster): Promise<void> => {
+    await until(() => nodes.every(({ received }) => received.length > 1), 'the handshakes have arrived');
+    for (const { received } of nodes)
+      assert.equal(received[1]!.join(' '), 'CLIENT SETINFO LIB-NAME dure-client');
+    await client.put('a', 1);
+    assert.equal(client.metrics().connectionsLost, 0);
+  };
+  await withClient(2, { clientName: 'shop' }, run, refuse);
 });
 
 test('calls avoid a stopped node without failing, and use it again when it returns', async () => {

@@ -206,9 +206,10 @@ test('an invalid deadline is refused, and a call with an expired one sends nothi
   });
 });
 
-test('a write with an unknown outcome is retried unless its consistency is strict, and options override this', async () => {
+test('a write without an id is retried after an unknown outcome only if its consistency is sloppy, and options override this', async () => {
   const cases: [Partial<ConnectOptions<unknown>>, object, object, boolean][] = [
-    [{}, {}, {}, true],
+    [{}, {}, {}, false],
+    [{ consistency: 'PA/EC' }, {}, {}, true],
     [{}, {}, { consistency: 'PA/EC' }, true],
     [{}, {}, { consistency: 'PC/EC' }, false],
     [{}, {}, { consistency: { r: 2, w: 2, quorum: 'strict' } }, false],
@@ -219,12 +220,12 @@ test('a write with an unknown outcome is retried unless its consistency is stric
     [{ consistency: 'PC/EC' }, { consistency: 'PA/EC' }, {}, true],
     [{ consistency: 'PC/EC' }, {}, { repeat: true }, true],
     [{ consistency: 'PC/EC', repeatWrites: true }, {}, {}, true],
-    [{ repeatWrites: false }, {}, {}, false],
+    [{ consistency: 'PA/EC', repeatWrites: false }, {}, {}, false],
     [{ repeatWrites: false }, { repeatWrites: true }, {}, true],
     [{}, { repeatWrites: true }, { repeat: false }, false],
   ];
   for (const [clientOptions, spaceOptions, callOptions, isRepeated] of cases) {
-    await withClient(clientOptions, async (client, nodes) => {
+    await withClient({ ...clientOptions, requestIds: false }, async (client, nodes) => {
       let unknowns = 1;
       nodes.script = (args) =>
         args.includes('SET') && unknowns-- > 0 ? new ErrorReply('UNKNOWN', 'half written') : 'default';
@@ -294,7 +295,7 @@ test("the cluster's policies decide which keys are strict, and are refreshed", a
   };
   const nearCacheOptions = { entriesMax: 100, bytesMax: 100_000, ttlMs: 60_000 };
   const options = { retryBudget: { attemptsMax: 2 }, topologyRefreshMs: 20, nearCache: nearCacheOptions };
-  const client = await connect({ nodes: nodes.addresses, ...options });
+  const client = await connect({ nodes: nodes.addresses, requestIds: false, ...options });
   const isRepeated = async (key: string): Promise<boolean> => {
     const before = nodes.count('SET');
     assert.equal((await failure(client.put(key, 1))).outcome, 'unknown');
@@ -315,7 +316,10 @@ test("the cluster's policies decide which keys are strict, and are refreshed", a
       assert.equal(await isRepeated(key), !isStrict, key);
       assert.equal(await isCached(key), !isStrict, key);
     }
-    policies = [['loose:', 'PC/EL']];
+    policies = [
+      ['', 'PA/EC'],
+      ['loose:', 'PC/EL'],
+    ];
     await until(async () => !(await isRepeated('loose:a')), 'the client has the new policies');
     assert.ok(await isRepeated('any'));
   } finally {
@@ -324,26 +328,30 @@ test("the cluster's policies decide which keys are strict, and are refreshed", a
   }
 });
 
-test('a retried write can overwrite a later one while its call is in flight, and an unretried one cannot', async () => {
-  for (const repeat of [true, false]) {
-    await withClient({}, async (client, nodes) => {
-      const other = await connect<number>({ nodes: nodes.addresses });
-      let isFirst = true;
-      nodes.script = (args) => {
-        if (args[0] !== 'SET' || args[2] !== '1' || !isFirst) return 'default';
-        // The write is applied, and its reply is lost.
-        isFirst = false;
-        nodes.set('a', bytesOf('1'), () => true);
-        return 'silence';
-      };
-      const put = client.put('a', 1, { repeat });
-      await until(async () => (await other.get('a')) === 1, 'the write is applied');
-      await other.put('a', 2);
-      for (const node of nodes.nodes) node.dropConnections();
-      if (repeat) await put;
-      else assert.equal((await failure(put)).outcome, 'unknown');
-      assert.equal(await other.get('a'), repeat ? 1 : 2);
-      await other.close();
-    });
+test('a retried write overwrites a later one only under a sloppy quorum, also if the policies are unknown', async () => {
+  const cases = [
+    { mayList: true, survivor: 'later' },
+    { mayList: false, survivor: 'later' },
+    { policy: 'PA/EC', mayList: true, survivor: 'retried' },
+  ];
+  for (const { policy, mayList, survivor } of cases) {
+    const nodes = await ScriptedCluster.start(2, policy);
+    let attempts = 0;
+    nodes.script = ([name]) => {
+      if (name === 'DURE.POLICY' && !mayList) return new ErrorReply('NOPERM', 'denied');
+      if (name !== 'SET') return 'default';
+      if (++attempts === 1) return 'lose-reply';
+      // Another client writes between the attempts.
+      nodes.set('a', bytesOf('"later"'), () => true);
+      return 'default';
+    };
+    const client = await connect({ nodes: nodes.addresses });
+    try {
+      await client.put('a', 'retried');
+      assert.deepEqual([attempts, await client.get('a')], [2, survivor], `${policy} ${mayList}`);
+    } finally {
+      await client.close({ graceMs: 0 });
+      await nodes.close();
+    }
   }
 });

@@ -60,7 +60,7 @@ test('a read that overlaps a write is not cached, and the least recently used en
 });
 
 test('a client serves hits, shares concurrent gets of a key, sees its own writes and expires entries', async () => {
-  const nodes = await ScriptedCluster.start(1);
+  const nodes = await ScriptedCluster.start(1, 'PA/EC');
   nodes.script = (args) => (args[0] === 'GET' ? { afterMs: 20 } : 'default');
   const near = { entriesMax: 100, bytesMax: 100_000, ttlMs: 150 };
   const client = await connect<number>({ nodes: nodes.addresses, nearCache: near });
@@ -92,7 +92,7 @@ test('a client serves hits, shares concurrent gets of a key, sees its own writes
 });
 
 test('every kind of write invalidates its key, whether it succeeds or fails', async () => {
-  const nodes = await ScriptedCluster.start(1);
+  const nodes = await ScriptedCluster.start(1, 'PA/EC');
   const near = { entriesMax: 100, bytesMax: 100_000, ttlMs: 60_000 };
   const client = await connect<number>({ nodes: nodes.addresses, nearCache: near });
   try {
@@ -135,14 +135,14 @@ test('every kind of write invalidates its key, whether it succeeds or fails', as
   }
 });
 
-test('a get with strict consistency bypasses the near cache', async () => {
+test('a get with strict consistency, which is the default, bypasses the near cache', async () => {
   const nodes = await ScriptedCluster.start(1);
   const near = { entriesMax: 100, bytesMax: 100_000, ttlMs: 60_000 };
   const client = await connect<number>({ nodes: nodes.addresses, nearCache: near });
   try {
     const strict = client.space<number>('', { consistency: 'PC/EC' });
     const sloppy = client.space<number>('', { consistency: 'PA/EL' });
-    for (const space of [client, sloppy, strict, strict]) await space.get('a');
+    for (const space of [sloppy, sloppy, client, strict]) await space.get('a');
     await client.get('a', { consistency: 'PA/EC' });
     const getCount = nodes.nodes[0]!.received.filter((args) => args.includes('GET'));
     assert.equal(getCount.length, 1 + 2 + 1);

@@ -8,7 +8,7 @@ import { bytesOf } from '../../../src/base/bytes.ts';
 import { noIdError } from '../../../src/commands/once/idempotency-records.ts';
 import { ErrorReply, OK } from '../../../src/resp/value.ts';
 import { failure } from '../../support/failure.ts';
-import { ScriptedCluster, type ScriptedReply } from '../../support/scripted-cluster.ts';
+import { ScriptedCluster, type ScriptedId, type ScriptedReply } from '../../support/scripted-cluster.ts';
 import { until } from '../../support/wait.ts';
 
 const setupCommands = ['HELLO', 'CLUSTER', 'DURE.POLICY', 'PING', 'CLIENT'];
@@ -23,8 +23,9 @@ async function sentBy(
   options: Partial<ConnectOptions<unknown>> = {},
 ): Promise<string[]> {
   const nodes = await ScriptedCluster.start(2);
-  const sent: (readonly string[])[] = [];
-  nodes.script = (args) => (setupCommands.includes(args[0]!) ? 'default' : replies[sent.push(args) - 1]!);
+  const sent: { readonly name: string; readonly id: ScriptedId | undefined }[] = [];
+  nodes.script = ([name = ''], _node, id) =>
+    setupCommands.includes(name) ? 'default' : replies[sent.push({ name, id }) - 1]!;
   const client = await connect({ nodes: nodes.addresses, topologyRefreshMs: 600_000, ...options });
   try {
     await until(() => client.metrics().connectionsMade >= 2, 'both nodes are connected');
@@ -33,15 +34,16 @@ async function sentBy(
     await client.close({ graceMs: 0 });
     await nodes.close();
   }
-  return sent.map((args, at) => {
-    if (args[3] === 'RETRY') assert.deepEqual(args.slice(0, 3), sent[at - 1]!.slice(0, 3));
-    return args[0] === 'DURE.ONCE' ? args.slice(3, 5).join(' ') : args[0]!;
+  return sent.map(({ name, id }, at) => {
+    if (id?.attempt === 'RETRY') assert.equal(id.request, sent[at - 1]!.id?.request);
+    return id === undefined ? name : `${id.attempt} ${name}`;
   });
 }
 
 const push = async (client: Client<unknown>): Promise<void> =>
   assert.equal(await client.list('l').push(1), 7);
 const noId = noIdError('a reason');
+const unknownCommand = new ErrorReply('ERR', "unknown command 'DURE.ONCE'");
 
 test('a write is retried with its id, which says whether an attempt may have run', async () => {
   const replies = [new ErrorReply('TRYAGAIN', ''), 'close', new ErrorReply('UNKNOWN', ''), 7];
@@ -50,26 +52,28 @@ test('a write is retried with its id, which says whether an attempt may have run
 
 test('a rejected first attempt and the writes after it go without ids', async () => {
   const full = new ErrorReply('OOM', 'memory is full; nothing was written');
-  for (const rejection of [noId, full, 'default']) {
+  for (const rejection of [noId, full, unknownCommand]) {
     const sent = await sentBy([rejection, 7, 7], (client) => push(client).then(() => push(client)));
     assert.deepEqual(sent, ['FIRST RPUSH', 'RPUSH', 'RPUSH']);
   }
 });
 
-test('after a rejected retry, only an idempotent write is sent again', async () => {
-  const sent = await sentBy(['close', noId, 'close', noId, 1], async (client) => {
+test('after a rejected retry, only an idempotent write under a sloppy quorum is sent again', async () => {
+  const sent = await sentBy(['close', noId, 'close', noId, 'close', noId, 1], async (client) => {
     const { code, outcome, message } = await failure(push(client));
     assert.deepEqual([code, outcome], ['connection-lost', 'unknown']);
     assert.match(message, /connection to \S+:\d+ lost: .*: the retry was rejected: NOID/);
-    await client.set('s').add(1);
+    assert.equal((await failure(client.set('s').add(1))).outcome, 'unknown');
+    await client.space('', { consistency: 'PA/EC' }).set('s').add(1);
   });
-  assert.deepEqual(sent, ['FIRST RPUSH', 'RETRY RPUSH', 'FIRST SADD', 'RETRY SADD', 'SADD']);
+  const sloppy = ['FIRST DURE.WITH', 'RETRY DURE.WITH', 'DURE.WITH'];
+  assert.deepEqual(sent, ['FIRST RPUSH', 'RETRY RPUSH', 'FIRST SADD', 'RETRY SADD', ...sloppy]);
 });
 
-test('a put has an id only if it must not be applied twice, and nothing has one if ids are off', async () => {
+test('a put has an id unless it may be applied twice, and nothing has one if ids are off', async () => {
   const run = async (client: Client<unknown>): Promise<void> => {
+    await client.put('k', 1, { repeat: true });
     await client.put('k', 1);
-    await client.put('k', 1, { repeat: false });
     await client.delete('k');
   };
   assert.deepEqual(await sentBy([OK, OK, 1], run), ['SET', 'FIRST SET', 'FIRST DEL']);
@@ -81,7 +85,7 @@ test('a blocking pop recovers its lost reply, even after its time is up', async 
   const take = async (client: Client<unknown>): Promise<void> =>
     assert.equal(await client.list('l').take({ waitMs: 0 }), 7);
   assert.deepEqual(await sentBy(['close', element], take), ['FIRST BLPOP', 'RETRY BLPOP']);
-  assert.deepEqual(await sentBy(['default', element], take), ['FIRST BLPOP', 'BLPOP']);
+  assert.deepEqual(await sentBy([noId, element], take), ['FIRST BLPOP', 'BLPOP']);
 });
 
 test('concurrent requests of a slot have different ids, which later ones reuse with later times', (t) => {

@@ -199,9 +199,9 @@ testBoth('an invalid transaction is refused with the reason', async (space) => {
   }
 });
 
-test('a transaction with an unknown outcome is retried only if it is read-only', async () => {
+test('a transaction with an unknown outcome is retried without an id only if it is read-only', async () => {
   const nodes = await ScriptedCluster.start(2);
-  const client = await connect({ nodes: nodes.addresses });
+  const client = await connect({ nodes: nodes.addresses, requestIds: false });
   try {
     nodes.script = ([name]) => (name === 'DURE.TRANSACT' ? 'close' : 'default');
     const error = await failure(client.transaction([{ put: 'a', value: 1 }]));
@@ -221,10 +221,12 @@ test('a transaction invalidates its keys in the near cache', () =>
     const [address] = node.members().map(({ host, respPort }) => `${host}:${respPort}`);
     const near = await connect({
       nodes: [address!],
+      consistency: 'PA/EC',
       nearCache: { entriesMax: 10, bytesMax: 10_000, ttlMs: 60_000 },
     });
     try {
       assert.equal(await near.get('a'), 1);
+      assert.equal(near.metrics().nearEntries, 1);
       await near.transaction([{ increment: 'a' }]);
       assert.equal(await near.get('a'), 2);
     } finally {
