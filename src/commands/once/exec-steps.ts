@@ -29,7 +29,7 @@ export function idempotencyRecordOf(call: Call): IdempotencyRecord {
   const { name, time, isPoll = false } = call.requestId!;
   const user = session.account.name;
   const scoped = `${user.length}:${user}${name}`;
-  return { key: recordKeyFor(key, policyOf(call, key), node.table.replicaCount, scoped), time, isPoll };
+  return { key: recordKeyFor(node, key, policyOf(call, key), scoped), time, isPoll };
 }
 
 /** Returns the options for a transaction of calls. A retry needs a majority, to find the earlier attempt's record. */

@@ -8,7 +8,7 @@
  */
 
 import { ByteReader, type ByteString, byteString, bytesOf, transientWriter } from '../../base/bytes.ts';
-import type { KeysView } from '../../node/api/api.ts';
+import type { KeysView, NodeApi } from '../../node/api/api.ts';
 import { isLinearizablePolicy, isLoggedPolicy, type Policy } from '../../policy/policy.ts';
 import { ErrorReply } from '../../resp/value.ts';
 import { idempotencyRecordKeyOf } from '../../ring/idempotency-record-keys.ts';
@@ -68,11 +68,34 @@ export function supportsRequestIds(policy: Policy, { members, replicaCount: n }:
 /**
  * Returns the key of a request's record. With sites, linearizable keys have other replicas than the rest,
  * so the two never share a row.
- * @param key a stored key of the request, and `policy` its policy
+ *
+ * Without sites, the default policy always uses the row of the rest. Each node has its own default, which differs between
+ * releases, and a retry must find the record of an attempt that another node received.
+ * @param key a stored key of the request
+ * @param policy the result of `node.policyOf(key)` itself, unless the request overrides it
  * @param name unique to the user and the id
  */
-export function recordKeyFor(key: ByteString, policy: Policy, n: number, name: ByteString): ByteString {
-  return idempotencyRecordKeyOf(key, (isLinearizablePolicy(policy, n) ? 'C' : 'A') + name);
+export function recordKeyFor(
+  node: Pick<NodeApi, 'table' | 'policyOf'>,
+  key: ByteString,
+  policy: Policy,
+  name: ByteString,
+): ByteString {
+  const { sites, replicaCount } = node.table;
+  const isDefault = sites.length === 0 && policy === node.policyOf('');
+  return keyOfKind(key, !isDefault && isLinearizablePolicy(policy, replicaCount), name);
+}
+
+/**
+ * Returns the key of the row that binds an HTTP idempotency key to one request. Without sites, all policies share it.
+ * @param name unique to the user and the idempotency key; it also selects the slot
+ */
+export function claimKeyFor({ sites }: Table, isLinearizable: boolean, name: ByteString): ByteString {
+  return keyOfKind(name, isLinearizable && sites.length > 0, `c${name}`);
+}
+
+function keyOfKind(beside: ByteString, isLinearizable: boolean, name: ByteString): ByteString {
+  return idempotencyRecordKeyOf(beside, (isLinearizable ? 'C' : 'A') + name);
 }
 
 /** Returns the recorded reply, an error if the request must not run, or undefined if it has not run yet. */

@@ -11,8 +11,8 @@ import { createHash } from 'node:crypto';
 import type { FastifyRequest } from 'fastify';
 import { BYTES_EMPTY, type ByteString, equalBytes } from '../../base/bytes.ts';
 import {
+  claimKeyFor,
   encodeRecord,
-  type IdempotencyRecord,
   recordKeyFor,
   supportsRequestIds,
   UNTIMED,
@@ -20,7 +20,7 @@ import {
 import { CLAIM_TRANSACTION, transactOnce } from '../../commands/once/transactions.ts';
 import type { Step, TransactResult } from '../../commands/transactions/conditional-batch.ts';
 import { type NodeApi, type RequestOptions, UpdateError } from '../../node/api/api.ts';
-import { type Policy, policyFor } from '../../policy/policy.ts';
+import { isLinearizablePolicy, type Policy, policyFor } from '../../policy/policy.ts';
 import { ErrorReply } from '../../resp/value.ts';
 import { Problem } from './problem.ts';
 
@@ -76,18 +76,23 @@ export class IdempotentRequest {
    */
   async transact(index: number, steps: readonly Step[], options: RequestOptions): Promise<TransactResult> {
     const node = this.#node;
-    const policyOf = (key: ByteString): Policy => ({ ...node.policyOf(key), ...options.policy });
+    const policyOf = (key: ByteString): Policy => {
+      const own = node.policyOf(key);
+      return options.policy === undefined || options.policy === own ? own : { ...own, ...options.policy };
+    };
     if (!steps.every(({ key }) => supportsRequestIds(policyOf(key), node.table))) {
       const detail =
         'Idempotency-Key needs a last-write-wins policy whose W is a majority; nothing was written';
       throw new Problem('invalid', detail, 'fail');
     }
-    this.#claimed ??= this.#claim(options);
-    await this.#claimed;
     const { key } = steps[0]!;
+    const policy = policyOf(key);
+    this.#claimed ??= this.#claim(isLinearizablePolicy(policy, node.replicas), options);
+    await this.#claimed;
     // The fingerprint is part of the name, so a request never receives another's result, even if the claim is lost.
     const name = digestOf([this.#name, index], this.#fingerprint).toString('base64url');
-    const record = this.#idempotencyRecordOf(key, policyOf(key), `w${name}`);
+    // The name begins with a letter, unlike the names of `DURE.ONCE`.
+    const record = { key: recordKeyFor(node, key, policy, `w${name}`), time: UNTIMED, isPoll: false };
     return new Promise((resolve, reject) => {
       // Any attempt may be a retry, so none runs without a majority.
       transactOnce(node, record, steps, { ...options, needsMajority: true }, (error, result) => {
@@ -97,19 +102,15 @@ export class IdempotentRequest {
     });
   }
 
-  /** @param name begins with a letter, unlike the names of `DURE.ONCE` */
-  #idempotencyRecordOf(key: ByteString, policy: Policy, name: ByteString): IdempotencyRecord {
-    return {
-      key: recordKeyFor(key, policy, this.#node.table.replicaCount, name),
-      time: UNTIMED,
-      isPoll: false,
-    };
-  }
-
-  /** @throws Problem `idempotency-key-reused` if the key was claimed for a different request */
-  #claim({ timeoutMs }: RequestOptions): Promise<void> {
-    const policy = policyFor('PA/EC', this.#node.replicas);
-    const record = this.#idempotencyRecordOf(this.#name, policy, `c${this.#name}`);
+  /**
+   * Claims the key with the guarantee of the request's first write. With sites, a linearizable claim holds in all of them,
+   * and the claim of an available write needs no other site, like the write itself.
+   * @throws Problem `idempotency-key-reused` if the key was claimed for a different request
+   */
+  #claim(isLinearizable: boolean, { timeoutMs }: RequestOptions): Promise<void> {
+    const { table, replicas } = this.#node;
+    const policy = policyFor(isLinearizable ? 'PC/EC' : 'PA/EC', replicas);
+    const record = { key: claimKeyFor(table, isLinearizable, this.#name), time: UNTIMED, isPoll: false };
     const args = [encodeRecord(record), this.#fingerprint];
     const options = { policy, needsMajority: true, ...(timeoutMs === undefined ? {} : { timeoutMs }) };
     return new Promise((resolve, reject) => {

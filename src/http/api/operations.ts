@@ -68,10 +68,11 @@ function isSiblings({ policy }: ResolvedRequestOptions): boolean {
 
 /**
  * Returns true if the write can safely be applied twice. A repeated conditional write would fail on its own
- * first attempt, and under `siblings` it would add a second sibling.
+ * first attempt, and under `siblings` it would add a second sibling. Any write could overwrite a later one of another client,
+ * which only a sloppy quorum permits.
  */
 export function isIdempotent(condition: Precondition, options: ResolvedRequestOptions): boolean {
-  return condition.kind === 'any' && !isSiblings(options);
+  return condition.kind === 'any' && !isSiblings(options) && !options.policy.strict;
 }
 
 function preconditionFailed(reason: string): Problem {

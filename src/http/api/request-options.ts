@@ -26,18 +26,22 @@ export function expireAtOf(node: UserNode, ttl: string | undefined): number {
 
 /**
  * Returns the policy override in the query, or undefined if there is none. R, W and the quorum type default
- * to those of `key`. Conflict resolution and TTL stay unset unless the query specifies them.
+ * to the strongest among `keys`, so that no key is weakened in a way that the query does not name. Conflict resolution and TTL stay unset unless the query specifies them.
  * @throws CodedError `invalid`
  */
-function overrideOf(node: UserNode, key: ByteString, query: ConsistencyQuery): Policy | undefined {
+function overrideOf(
+  node: UserNode,
+  keys: readonly ByteString[],
+  query: ConsistencyQuery,
+): Policy | undefined {
   const { consistency, quorum } = query;
   if ([consistency, query.r, query.w, quorum].every((each) => each === undefined)) return undefined;
-  const { r, w, strict } = node.policyOf(key);
+  const policies = keys.map((key) => node.policyOf(key));
   const named = consistency === undefined ? {} : requestPolicyFromText(consistency, node.replicas);
   const policy: Policy = {
-    r,
-    w,
-    strict,
+    r: policies.reduce((most, { r }) => Math.max(most, r), 1),
+    w: policies.reduce((most, { w }) => Math.max(most, w), 1),
+    strict: policies.some(({ strict }) => strict),
     ...named,
     ...(query.r === undefined ? {} : { r: query.r }),
     ...(query.w === undefined ? {} : { w: query.w }),
@@ -50,7 +54,7 @@ function overrideOf(node: UserNode, key: ByteString, query: ConsistencyQuery): P
 /** Returns the key's policy with the query's overrides applied. @throws CodedError `invalid` */
 function policyOf(node: UserNode, key: ByteString, query: ConsistencyQuery): Policy {
   const own = node.policyOf(key);
-  const override = overrideOf(node, key, query);
+  const override = overrideOf(node, [key], query);
   return override === undefined ? own : { ...own, ...override };
 }
 
@@ -78,7 +82,11 @@ export function optionsOf(
  * Returns the options for a multi-key request. Without an override in the query, each key uses its own
  * policy.
  */
-export function sharedOptionsOf(node: UserNode, first: ByteString, query: ConsistencyQuery): RequestOptions {
-  const policy = overrideOf(node, first, query);
+export function sharedOptionsOf(
+  node: UserNode,
+  keys: readonly ByteString[],
+  query: ConsistencyQuery,
+): RequestOptions {
+  const policy = overrideOf(node, keys, query);
   return { ...(policy === undefined ? {} : { policy }), ...timeoutOf(query) };
 }

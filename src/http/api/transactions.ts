@@ -60,7 +60,11 @@ async function run(node: UserNode, request: FastifyRequest, reply: FastifyReply)
   const isRead = operations.every(({ op }) => op === 'get' || op === 'check');
   if (isRead) markIdempotent(request);
   const once = isRead ? undefined : node.onceFor(request);
-  const options = sharedOptionsOf(node, steps[0]!.key, query);
+  const options = sharedOptionsOf(
+    node,
+    steps.map(({ key }) => key),
+    query,
+  );
   const { failed, results } = await (once?.(0, steps, options) ?? execute(node, steps, options));
   if (failed.length > 0) throw problemOfSteps(failed.map((stepIndex) => steps[stepIndex]!));
   const resultTexts = operations.map((operation, at) => {

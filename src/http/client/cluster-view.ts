@@ -143,8 +143,8 @@ function adviceOf(answers: readonly StatusResponse[]): string {
   const uses = [...found].map(([family, prefix]) => `${commandOfFamily[family]} (${prefix})`);
   return (
     `Locks and unique numbers need policy PC/EC (npx dure policy set ${argument} PC/EC); the keys of ` +
-    `${uses.sort().join(', ')} have a different policy, and two clients may both succeed: under the ` +
-    'default in a network partition, under a leaderless policy in any failover.'
+    `${uses.sort().join(', ')} have a different policy, and two clients may both succeed: under ` +
+    'PA/EC in a network partition, under a leaderless policy in any failover.'
   );
 }
 
@@ -239,8 +239,8 @@ function mergeMutual(reasons: readonly SharedReason[]): readonly SharedReason[] 
 
 /** Returns reasons for nodes whose policies differ from the others'. */
 function policyFindings(answers: readonly StatusResponse[]): readonly SharedReason[] {
-  const reports = answers.flatMap(({ node, policies }) =>
-    policies === undefined ? [] : [{ node, known: policies }],
+  const reports = answers.flatMap(({ node, policies, version }) =>
+    policies === undefined ? [] : [{ node, known: policies, version }],
   );
   return differencesOf(reports).map(({ node, what, action }) => ({
     code: 'policies-differ',

@@ -6,7 +6,7 @@ import { isKey } from '../../../src/adapters/storage/counted-rows.ts';
 import { bytesOf } from '../../../src/base/bytes.ts';
 import { EVENTS_METADATA_KEY } from '../../../src/node/api/events.ts';
 import { KeyAssembler, MemoryPartStore } from '../../../src/node/services/snapshots/key-assembler.ts';
-import { policyFor } from '../../../src/policy/policy.ts';
+import { POLICY_PRESETS, policyFor } from '../../../src/policy/policy.ts';
 import { FlushMarks } from '../../../src/replica/flush-marks.ts';
 import { idempotencyRecordKeyOf, isIdempotencyRecordKey } from '../../../src/ring/idempotency-record-keys.ts';
 import { SLOT_COUNT, slotOf } from '../../../src/ring/slots.ts';
@@ -34,7 +34,7 @@ function once(attempt: 'FIRST' | 'RETRY', command: Words, id = 'a', time = start
 
 /** A cluster, and clients of the three replicas of `{t}`, the leader first. */
 function setUp(options: PumpedOptions = {}) {
-  const cluster = new PumpedCluster({ updates: OPERATIONS, policy: 'PC/EC', ...options });
+  const cluster = new PumpedCluster({ updates: OPERATIONS, ...options });
   const replicas = cluster.table.preferenceList(slotOf('{t}'));
   const groups = [...cluster.node('n1').groups.layout.groups.values()];
   const ids = groups.find(({ members }) => members.every((id) => replicas.includes(id)))!.candidates;
@@ -96,6 +96,13 @@ describe('a request id', () => {
       }
     });
   }
+
+  it('finds the record of an attempt at a node whose default policy is PA/EC, as in a rolling upgrade', () => {
+    const { ask, second, third, cluster, ids } = setUp();
+    Object.assign(cluster.node(ids[1]!), { policyOf: () => POLICY_PRESETS['PA/EC'] });
+    assert.equal(ask(second, once('FIRST', 'INCR {t}n')), ':1|');
+    assert.equal(ask(third, once('RETRY', 'INCR {t}n')), ':1|');
+  });
 
   it("runs a command once, wherever the leader dies in it as the client's node", () => {
     const outcomes = new Set<string>();

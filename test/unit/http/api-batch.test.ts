@@ -151,7 +151,7 @@ test('an error of the node is reported for its operation, with its outcome', () 
       return [status, outcome, retryable];
     });
     assert.deepEqual(seen, [
-      [504, 'unknown', true],
+      [504, 'unknown', false],
       [504, 'unknown', false],
       [204, undefined, undefined],
     ]);

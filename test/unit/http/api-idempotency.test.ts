@@ -2,6 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
+import { CLAIM_TRANSACTION } from '../../../src/commands/once/transactions.ts';
+import { POLICY_PRESETS } from '../../../src/policy/policy.ts';
 import { isIdempotencyRecordKey } from '../../../src/ring/idempotency-record-keys.ts';
 import { type HttpApi, withHttpApi } from '../../support/http-api.ts';
 
@@ -91,6 +93,32 @@ describe('Idempotency-Key', () => {
         ['k'],
       );
       assert.equal(await read(api, 'k'), '1');
+    }));
+
+  test('finds the claim and the result that a node with the default PA/EC has recorded', () =>
+    withHttpApi(async (api) => {
+      const { policy } = api.node;
+      api.node.policy = POLICY_PRESETS['PA/EC'];
+      assert.equal(await send(api, 'POST transactions', 'a', increment), sum(1));
+      assert.equal(await send(api, 'PUT keys/k', 'b', 'old'), '204');
+      await overwrite(api, 'k');
+      api.node.policy = policy;
+      assert.equal(await send(api, 'POST transactions', 'a', increment), sum(1));
+      assert.equal(await send(api, 'PUT keys/k', 'b', 'old'), '204');
+      assert.equal(await read(api, 'k'), 'new');
+      assert.equal(await send(api, 'PUT keys/k', 'a', 1), '422 idempotency-key-reused');
+    }));
+
+  test('is claimed linearizably, unless the write has a weaker policy', (t) =>
+    withHttpApi(async (api) => {
+      const update = t.mock.method(api.node, 'update');
+      await send(api, 'PUT keys/k', 'a', 1);
+      await send(api, 'PUT keys/k?consistency=PA/EC', 'b', 1);
+      const claims = update.mock.calls.filter((call) => call.arguments[1] === CLAIM_TRANSACTION);
+      assert.deepEqual(
+        claims.map((call) => call.arguments[3].policy),
+        [POLICY_PRESETS['PC/EC'], POLICY_PRESETS['PA/EC']],
+      );
     }));
 
   test('keeps users apart, and stores nothing for a forbidden request', () =>

@@ -8,6 +8,7 @@ import { describe, test } from 'node:test';
 import { CodedError, type ErrorCode, type Outcome } from '../../../src/base/errors.ts';
 import { PROBLEM_KINDS, type ProblemCode } from '../../../src/http/api/problem.ts';
 import type { VersionsDone, WriteDone } from '../../../src/node/api/api.ts';
+import { POLICY_PRESETS } from '../../../src/policy/policy.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 import { fakeServer } from '../../support/fake-server.ts';
 import { type HttpApi, type HttpApiOptions, withHttpApi } from '../../support/http-api.ts';
@@ -263,6 +264,12 @@ describe('errors of the node', () => {
         headers: { [name]: value },
       });
       const DELETE: RawRequest = { method: 'DELETE' };
+      for (const write of [PUT, DELETE]) {
+        // A retry could overwrite the later write of another client.
+        assert.equal((await ask('/v1/keys/a', write)).retryable, false);
+        assert.equal((await ask('/v1/keys/a', write, 'fail')).retryable, true);
+      }
+      api.node.policy = POLICY_PRESETS['PA/EC'];
       assert.equal((await ask('/v1/keys/a', PUT)).retryable, true);
       assert.equal((await ask('/v1/keys/a', DELETE)).retryable, true);
       // If the first attempt took effect, a retry would fail its condition.

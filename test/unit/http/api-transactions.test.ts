@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
+import { POLICY_PRESETS } from '../../../src/policy/policy.ts';
 import { rowValue } from '../../../src/rows/row.ts';
 import { type HttpApi, putSiblings, withHttpApi } from '../../support/http-api.ts';
 
@@ -253,8 +254,19 @@ describe('the validation of a transaction', () => {
       assert.deepEqual(seen, [
         { isReadOnly: true },
         { isReadOnly: true, policy: { r: 2, w: 2, strict: true }, timeoutMs: 2000 },
-        { isReadOnly: true, policy: { r: 2, w: 3, strict: false } },
+        { isReadOnly: true, policy: { r: 2, w: 3, strict: true } },
       ]);
+    }));
+
+  test('completes a partial override from the strongest policy among its keys', (t) =>
+    withHttpApi(async (api) => {
+      const { policy } = api.node;
+      t.mock.method(api.node, 'policyOf', (key: string) =>
+        key === 'fast' ? POLICY_PRESETS['PA/EL'] : policy,
+      );
+      const update = t.mock.method(api.node, 'update');
+      await send(api, '{"operations":[{"op":"get","key":"fast"},{"op":"get","key":"a"}]}', '?w=3');
+      assert.deepEqual(update.mock.calls[0]!.arguments[3].policy, { r: 2, w: 3, strict: true });
     }));
 });
 
