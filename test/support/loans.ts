@@ -50,7 +50,8 @@ export interface LoanFixture {
 /** Starts five nodes. */
 export function beginLoans(options: PumpedOptions = {}): LoanFixture {
   const cluster = new PumpedCluster({
-    ...{ nodes: 5, policy: 'PC/EC', updates: OPERATIONS, crossSlot: 'atomic' },
+    nodes: 5,
+    updates: OPERATIONS,
     ...options,
   });
   cluster.advance(50, 50);

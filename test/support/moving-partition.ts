@@ -75,7 +75,6 @@ export class MovingPartitionCluster extends PumpedCluster {
     const epochs = epochsOf(owners);
     const topology = epochs[epoch - 1]!;
     super({
-      policy: 'PC/EC',
       ...options,
       nodes: topology.members.length,
       partitionCount: 1,

@@ -100,8 +100,6 @@ export interface PumpedOptions {
   readonly durability?: Durability;
   readonly sizeLimit?: SizeLimit;
   readonly crossSlot?: NodeOptions['crossSlot'];
-  /** The nodes whose data directories an earlier release created. */
-  readonly upgraded?: readonly NodeId[];
   /** Gives the nodes the Redis ports 6371, 6372 and so on. */
   readonly hasRespPorts?: boolean;
   /** Zone of each node. */
@@ -201,7 +199,6 @@ export class PumpedCluster extends PumpedNetwork {
         policies: this.#policies,
         crossSlot: this.#options.crossSlot ?? 'auto',
         sizeLimit: this.#options.sizeLimit ?? NO_SIZE_LIMIT,
-        isUpgraded: this.#options.upgraded?.includes(id) === true,
         durability: this.#options.durability ?? 'always',
         limits: { ...NODE_LIMITS_DEFAULT, hasDetours: this.#hasDetours, ...this.#options.limits },
         updates: asTransactions(this.#options.updates ?? updatesForTests),

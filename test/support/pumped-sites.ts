@@ -69,3 +69,10 @@ export class MultiSiteCluster extends PumpedCluster {
     return views.find(({ name }) => name === from)!.to.find(({ site }) => site === to)!.lagMs;
   }
 }
+
+/** Sites whose default policy is `PA/EC`, under which each site serves its own clients. */
+export class AvailableSites extends MultiSiteCluster {
+  constructor(sites?: string, options: PumpedOptions = {}) {
+    super(sites, { policy: 'PA/EC', ...options });
+  }
+}

@@ -4,7 +4,6 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { OPERATIONS } from '../../../sim/resp.ts';
 import { Prng } from '../../../src/base/prng.ts';
-import { Node } from '../../../src/node/node.ts';
 import { KIND_CHUNKED } from '../../../src/rows/names.ts';
 import type { PartLimits } from '../../../src/rows/parts.ts';
 import { KIND_STRING, rowKind } from '../../../src/rows/row.ts';
@@ -136,7 +135,7 @@ describe('a chunked string', () => {
 
   it('outlives the collection of tombstones, and is read and changed by the leaders of other groups', () => {
     const limits = { parts: chunked, repairIntervalMs: 1000, horizonMarginMs: 10_000 };
-    const { cluster, clients } = begin(chunked, { nodes: 5, crossSlot: 'atomic', limits });
+    const { cluster, clients } = begin(chunked, { nodes: 5, limits });
     clients[0]!.askAndWait(['SET', 'k', 'v'.repeat(200)], 'APPEND k w');
     cluster.advance(60_000, 200);
     for (const [at, client] of clients.entries()) {
@@ -181,26 +180,6 @@ describe('a chunked string', () => {
       raceWithHash((key, other) => `DURE.WITH PA/EL DO COPY ${key} ${other}`),
       { reply: ':1|', kindOfOther: KIND_STRING, valueOfOther: `$200|${'v'.repeat(200)}|` },
     );
-  });
-
-  it('is reported again to `onFirstChunks` until that succeeds', () => {
-    const calls: ((error?: Error) => void)[] = [];
-    class ReportingNode extends Node {
-      constructor(...[options, ports]: ConstructorParameters<typeof Node>) {
-        super({ ...options, onFirstChunks: (done) => void calls.push(done) }, ports);
-      }
-    }
-    const { clients } = begin(chunked, { nodes: 1, nodeClass: ReportingNode });
-    const change = (): string => clients[0]!.askAndWait('SETRANGE k 200 x');
-    change();
-    change();
-    assert.equal(calls.length, 1);
-    calls[0]!(new Error('the disk is full'));
-    change();
-    assert.equal(calls.length, 2);
-    calls[1]!();
-    change();
-    assert.equal(calls.length, 2);
   });
 
   it('is whole in a snapshot', () => {

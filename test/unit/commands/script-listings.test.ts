@@ -19,7 +19,7 @@ until at == '0'
 return n`;
 
 function setUp(database = 0, count = 20) {
-  const cluster = new PumpedCluster({ nodes: 5, updates: OPERATIONS, crossSlot: 'atomic' });
+  const cluster = new PumpedCluster({ nodes: 5, updates: OPERATIONS });
   const client = new PumpedClient(cluster, 'n2');
   client.askAndWait(`SELECT ${database}`, 'SET other 1');
   const pairs = Array.from({ length: count }, (_, at) => [`page:${at}`, 'x']);

@@ -12,14 +12,6 @@ function textOf(reply: string): string {
 }
 
 describe('connection and server commands', () => {
-  it('INFO and HELLO report Redis 7.2 while a member runs release 0.4.0, or an unknown one', () => {
-    for (const clusterVersion of [0, 8]) {
-      const { client } = fakeServer(Object.assign(new FakeNode(), { clusterVersion }));
-      assert.match(client.ask('hello 2'), /\|7\.2\.4\|/);
-      assert.match(client.ask('info server'), /redis_version:7\.2\.4/);
-    }
-  });
-
   it('HELLO returns the fields that clients expect', () => {
     const { client } = fakeServer(new FakeNode());
     assert.equal(

@@ -73,25 +73,6 @@ test('a value is copied if the write of its source has failed', () => {
   assert.ok(!isWrittenAsReference(world, row));
 });
 
-test('values are copied until `beforeReferences` has succeeded, which only a possible reference calls', () => {
-  const calls: ((error?: Error) => void)[] = [];
-  const world = new EngineWorld(4, { logBytes: 1024 * 1024, beforeReferences: (done) => calls.push(done) });
-  world.open();
-  const { entry, row } = pairOf('a', 1);
-  world.write([entry]);
-  world.advance(1000);
-  assert.equal(calls.length, 0);
-  for (const result of [new Error('the disk is full'), undefined]) {
-    for (let i = 0; i < 2; i++) {
-      assert.ok(!isWrittenAsReference(world, row));
-      world.advance(1000);
-    }
-    assert.equal(calls.length, 1);
-    calls.pop()!(result);
-  }
-  assert.ok(isWrittenAsReference(world, row));
-});
-
 /** Writes an entry, a commit with its row, and another commit. Then it flips a bit at `offset` in the entry's value. */
 function damaged(offset: number): { world: EngineWorld; row: StorageWrite } {
   const world = new EngineWorld(5);

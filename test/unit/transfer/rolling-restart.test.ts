@@ -19,7 +19,7 @@ class RollingWorld extends PumpedLoad {
   onRefresh = (): void => {};
 
   constructor(nodes: number) {
-    super({ nodes, partitionCount: 16, crossSlot: 'atomic' });
+    super({ nodes, partitionCount: 16 });
     assert.equal(this.ask('MSET', ...unchanged.flatMap((key) => [key, key])), 'OK');
     this.writeTwins();
   }

@@ -10,7 +10,7 @@ import { OPERATIONS } from '../../../support/scripts.ts';
 /** Machine `a` has most of the members. */
 function begin() {
   const ids = ['a', 'a~2', 'a~3', 'a~4', 'b', 'b~2', 'c'];
-  const cluster = new PumpedCluster({ ids, updates: OPERATIONS, crossSlot: 'atomic' });
+  const cluster = new PumpedCluster({ ids, updates: OPERATIONS });
   cluster.advance(50, 50);
   const membersOf = (machine: string) => ids.filter((id) => machineOf(id) === machine);
   return { cluster, membersOf, at: (id: string) => new PumpedClient(cluster, id) };

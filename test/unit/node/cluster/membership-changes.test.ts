@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { NodeStatus } from '../../../../src/node/api/status.ts';
+import { policyFor } from '../../../../src/policy/policy.ts';
 import { place } from '../../../../src/ring/placement.ts';
 import { slotOf } from '../../../../src/ring/slots.ts';
 import { META_PREFIX } from '../../../../src/rows/key.ts';
@@ -325,7 +326,8 @@ describe('a member that leaves', () => {
     cluster.restart('n1');
     cluster.restart('n2');
     cluster.advance(5000);
-    assert.equal(outcomeOf(cluster, cluster.write('n1', 'key', 'value')), 'ok');
+    const sloppy = { policy: policyFor('PA/EC', 3) };
+    assert.equal(outcomeOf(cluster, cluster.write('n1', 'key', 'value', sloppy)), 'ok');
     const refused = cluster.read('n1', 'key', strict);
     cluster.advance(2000);
     assert.equal(refused.error?.code, 'quorum-unreachable', 'n3 might have disk records');

@@ -193,7 +193,7 @@ describe('liveness', () => {
   });
 
   test('a node that was paused does not treat its peers as dead', () => {
-    const cluster = new PumpedCluster({ policy: 'PC/EC' });
+    const cluster = new PumpedCluster();
     cluster.advance(50);
     const machine = cluster.machine('n1');
     for (const { clock } of cluster.machines.values()) {
@@ -221,7 +221,7 @@ describe('liveness', () => {
   });
 
   test('each request gets exactly one reply while connections flap', () => {
-    const cluster = new PumpedCluster({ nodes: 5, policy: 'PC/EC' });
+    const cluster = new PumpedCluster({ nodes: 5 });
     for (let round = 0; round < 60; round++) {
       const id = cluster.ids[round % 5]!;
       cluster.write(id, `key ${round % 7}`, `v${round}`);

@@ -22,10 +22,10 @@ import { PumpedCluster } from '../../../support/pumped-cluster.ts';
 import { elect } from '../../../support/pumped-logs.ts';
 
 const ids = ['n1', 'n2', 'n3'] as const;
-const strict: Policy = { r: 2, w: 2, strict: true };
+const strict: Policy = { r: 2, w: 3, strict: true };
 const fast: Policy = { r: 1, w: 1, strict: false };
 const siblings: Policy = { r: 2, w: 2, strict: false, conflicts: 'siblings' };
-const defaultPolicy: Policy = { r: 2, w: 2, strict: false };
+const defaultPolicy: Policy = { r: 2, w: 2, strict: true };
 
 interface Result {
   readonly error: CodedError | undefined;

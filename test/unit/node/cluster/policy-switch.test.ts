@@ -310,7 +310,7 @@ describe('a switch', () => {
   }
 
   it('ends although borrowed rows cannot be delivered to their owner', () => {
-    const cluster = new Changing('PC/EC', { nodes: 5, crossSlot: 'atomic' });
+    const cluster = new Changing('PC/EC', { nodes: 5 });
     const mset = `MSET ${Array.from({ length: 30 }, (_, at) => `other${at} v`).join(' ')}`;
     const wide = cluster.table.preferenceList(WIDE_SLOT);
     const key = Array.from({ length: 100 }, (_, at) => `m${at}`).find(

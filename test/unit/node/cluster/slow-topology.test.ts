@@ -88,7 +88,7 @@ describe('a join', () => {
   }
 
   it('leaves no stale row to a passed member that starts with the latest epoch, as it does after asking over HTTP', () => {
-    const cluster = new Cluster({ nodes: 5, partitionCount: 16, policy: 'PC/EC' });
+    const cluster = new Cluster({ nodes: 5, partitionCount: 16 });
     cluster.increment();
     cluster.advance(500, 50);
     cluster.impair('n1', 'a hung disk');

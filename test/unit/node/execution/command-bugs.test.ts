@@ -147,18 +147,6 @@ it('fails a blocked client at its leader, and serves the next one with the same 
   assert.equal(shown(next), '*2|$7|{a}jobs|$3|job|');
 });
 
-it('reports a bug with a code that a node of 0.4.0 knows, while one is a member', (test) => {
-  const { cluster } = begin();
-  breakMethod(test, TransactionKeys.prototype, 'put');
-  const codes = [9, 8].map((version) => {
-    cluster.node('n1').groups.context.links.get('n2')!.version = version;
-    const call = cluster.update('n2', 'bug', 'incr', ['1']);
-    cluster.pump();
-    return call.error?.code;
-  });
-  assert.deepEqual(codes, ['internal', 'protocol']);
-});
-
 describe('a bug in a command at its origin', () => {
   /** Returns a client whose node has other code for a command. */
   function clientWith(cluster: PumpedCluster, name: string, code: Partial<Command>): PumpedClient {

@@ -94,8 +94,10 @@ it('XREAD of streams in several slots returns a map in RESP3', () => {
 it('a consumer that waits for entries does not wake itself', () => {
   assert.equal(ask('XGROUP CREATE quiet g $ MKSTREAM'.split(' ')), '+OK|');
   cluster.advance(20);
+  const initial = String(cluster.stored('n1', 'quiet'));
   const answer = client.send('XREADGROUP GROUP g c BLOCK 0 STREAMS quiet >'.split(' '));
-  const stored: Set<string> = new Set();
+  // The only change is the creation of the consumer.
+  const stored = new Set([initial]);
   for (let ms = 0; ms < 500; ms++) {
     // Time passes between any two steps.
     for (const id of cluster.ids) cluster.machine(id).clock.wallMs++;

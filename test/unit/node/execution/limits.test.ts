@@ -79,7 +79,7 @@ describe('limits', () => {
   });
 
   test('stop fails all requests in flight, and refuses new ones', () => {
-    const cluster = new PumpedCluster({ policy: 'PC/EC', nodes: 5 });
+    const cluster = new PumpedCluster({ nodes: 5 });
     const keys = Array.from({ length: 20 }, (_, i) => `key ${i}`);
     for (const other of ['n2', 'n3', 'n4', 'n5']) cluster.hold(other, 'n1');
     const calls = keys.flatMap((key) => [
@@ -102,7 +102,7 @@ describe('limits', () => {
   });
 
   test('a callback can issue the next request synchronously', () => {
-    const cluster = new PumpedCluster({ policy: 'PC/EC' });
+    const cluster = new PumpedCluster();
     let left = 50;
     const again = (): void => {
       if (left-- === 0) return;

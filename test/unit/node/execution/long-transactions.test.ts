@@ -62,7 +62,7 @@ function largeBytes(length: number): Uint8Array {
 
 const setups: Record<string, PumpedOptions> = {
   'the default policy': {},
-  'PC/EC': { policy: 'PC/EC' },
+  'PA/EC': { policy: 'PA/EC' },
   LEADERLESS: { policy: SLOPPY_QUORUMS },
   'a single node': { nodes: 1 },
 };

@@ -6,7 +6,6 @@ import { LuaScripts } from '../../../../src/adapters/lua/scripts.ts';
 import { Prng } from '../../../../src/base/prng.ts';
 import { REDIS_VERSION } from '../../../../src/commands/server/versions.ts';
 import { scriptsContext, transactionFunctionsOf } from '../../../../src/commands/transaction-functions.ts';
-import { decodeTransaction } from '../../../../src/commands/transactions/codec.ts';
 import { SCRIPT_LIMITS_DEFAULT } from '../../../../src/ports/scripts.ts';
 import { slotOf, WIDE_SLOT } from '../../../../src/ring/slots.ts';
 import { PumpedCluster, type PumpedOptions } from '../../../support/pumped-cluster.ts';
@@ -38,7 +37,6 @@ function begin(options: PumpedOptions = {}): { cluster: SteppedCluster; client: 
     limits: { loanIdleMs: 100 },
     nodes: 5,
     partitionCount: 32,
-    crossSlot: 'atomic',
     updates,
     ...options,
   });
@@ -110,18 +108,6 @@ describe('a script whose keys follow from random numbers', () => {
       }
     });
   }
-
-  it('sends no seed with a transaction while a node of 0.4.0 is a member', (test) => {
-    const { cluster, client } = begin({ nodes: 3 });
-    const node = cluster.node('n2');
-    const update = test.mock.method(node, 'update');
-    for (const version of [9, 8]) {
-      node.groups.context.links.get('n3')!.version = version;
-      assert.equal(client.askAndWait('MULTI', ['EVAL', 'return 1', '1', 'k'], 'EXEC'), '*1|:1|');
-    }
-    const seeds = update.mock.calls.map(({ arguments: [, , args] }) => typeof decodeTransaction(args).seed);
-    assert.deepEqual(seeds, ['number', 'undefined']);
-  });
 
   it('draws anew for each command and each script of one transaction', () => {
     const { client } = begin({ nodes: 3 });

@@ -5,7 +5,12 @@ import { describe, it } from 'node:test';
 import { byteString, bytesOf } from '../../../../src/base/bytes.ts';
 import { KeyNotLoaded, type KeysView, type TransactionFunction } from '../../../../src/node/api/api.ts';
 import { KIND_HASH } from '../../../../src/rows/names.ts';
-import { PumpedCluster, textBody, updatesForTests } from '../../../support/pumped-cluster.ts';
+import {
+  PumpedCluster,
+  type PumpedOptions,
+  textBody,
+  updatesForTests,
+} from '../../../support/pumped-cluster.ts';
 import { deliverAll, holdAll, replyOf } from '../../../support/pumped-faults.ts';
 import { elect } from '../../../support/pumped-logs.ts';
 import type { UpdateFunction } from '../../../support/update-functions.ts';
@@ -88,8 +93,11 @@ const updates = new Map<string, UpdateFunction | TransactionFunction>([
   ['store-hash', storeHash],
 ]);
 
-function withCluster(run: (cluster: PumpedCluster, a: string, b: string) => void): void {
-  const cluster = new PumpedCluster({ updates, durability: 'interval' });
+function withCluster(
+  run: (cluster: PumpedCluster, a: string, b: string) => void,
+  options: PumpedOptions = {},
+): void {
+  const cluster = new PumpedCluster({ updates, durability: 'interval', ...options });
   const tag = cluster.keyOf('n1');
   run(cluster, `{${tag}}a`, `{${tag}}b`);
   cluster.finish();
@@ -164,14 +172,17 @@ describe('a transaction', () => {
   });
 
   it('writes nothing if it fails, and does not affect the others of its batch', () =>
-    withCluster((cluster, a, b) => {
-      const failed = cluster.update('n1', a, 'move', [a, b, 'and more']);
-      const sum = cluster.update('n1', a, 'incr');
-      cluster.pump();
-      assert.deepEqual([failed.error?.code, failed.error?.outcome], ['invalid', 'fail']);
-      assert.match(failed.error!.message, /limited to one slot.*common \{tag\}/);
-      assert.deepEqual([sum.reply, cluster.mustRead('n2', b)], [1, undefined]);
-    }));
+    withCluster(
+      (cluster, a, b) => {
+        const failed = cluster.update('n1', a, 'move', [a, b, 'and more']);
+        const sum = cluster.update('n1', a, 'incr');
+        cluster.pump();
+        assert.deepEqual([failed.error?.code, failed.error?.outcome], ['invalid', 'fail']);
+        assert.match(failed.error!.message, /limited to one slot.*common \{tag\}/);
+        assert.deepEqual([sum.reply, cluster.mustRead('n2', b)], [1, undefined]);
+      },
+      { crossSlot: 'split' },
+    ));
 
   it('may read undeclared keys', () =>
     withCluster((cluster, a, b) => {

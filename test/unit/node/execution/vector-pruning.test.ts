@@ -62,7 +62,7 @@ describe('version vectors of a key whose leader repeatedly loses its disk', () =
   for (const [kind, options] of [
     ['a hash', {}],
     ['a hash in parts', { limits: { parts } }],
-    ['a linearizable hash', { policy: 'PC/EC' }],
+    ['an available hash', { policy: 'PA/EC' }],
   ] as const) {
     it(`stay short in ${kind}, which keeps its oldest field`, () => {
       const cluster = new DiskChurnCluster(options);

@@ -91,7 +91,7 @@ describe('with one node down', () => {
   }
 
   test('a read with R=2 returns the latest value at any node after the stale node returns', () => {
-    const cluster = new PumpedCluster({ policy: 'PC/EC' });
+    const cluster = new PumpedCluster();
     cluster.mustWrite('n1', 'plum', 'blue');
     cluster.kill('n3');
     cluster.mustWrite('n1', 'plum', 'green');
@@ -226,7 +226,7 @@ describe('the outcome of a write', () => {
 
   for (const leader of ['n1', 'n2']) {
     test(`is ok if only the origin's disk fails, and that node then refuses all requests (leader ${leader})`, () => {
-      const cluster = new PumpedCluster({ policy: 'PC/EC' });
+      const cluster = new PumpedCluster();
       elect(cluster, leader, 'plum');
       cluster.machine('n1').storage.writeError = new CodedError('storage-failed', 'unknown', 'fsync failed');
       const write = cluster.write('n1', 'plum', 'blue');
@@ -418,7 +418,7 @@ describe('late and duplicate messages', () => {
 
 describe('clocks', () => {
   test('under a strict policy, the later write wins although its node is 400 ms behind', () => {
-    const cluster = new PumpedCluster({ policy: 'PC/EC' });
+    const cluster = new PumpedCluster();
     cluster.machine('n2').clock.wallMs -= 400;
     const key = cluster.keyOf('n1', 'n3', 'n2');
     cluster.hold('n1', 'n2');

@@ -12,13 +12,13 @@ import { evictionTombstone } from '../../../../src/rows/eviction-tombstone.ts';
 import { rowKeyOf } from '../../../../src/rows/key.ts';
 import { rowTime, rowTimestamp } from '../../../../src/rows/row.ts';
 import { writeWrite } from '../../../../src/wire/messages.ts';
-import { eu, MultiSiteCluster, us } from '../../../support/pumped-sites.ts';
+import { AvailableSites, eu, us } from '../../../support/pumped-sites.ts';
 
 const { DURE_TEST_RUNS: runs = '6' } = process.env;
 const limits = { repairIntervalMs: 1e9, horizonIntervalMs: 1e9 };
 
 /** Returns a reply without the markup of RESP. */
-function ask(cluster: MultiSiteCluster, at: string, command: string): string {
+function ask(cluster: AvailableSites, at: string, command: string): string {
   const reply = cluster.ask(at, command);
   assert.doesNotMatch(reply, /^-/, command);
   return reply
@@ -28,12 +28,12 @@ function ask(cluster: MultiSiteCluster, at: string, command: string): string {
     .join(' ');
 }
 
-function reconnect(cluster: MultiSiteCluster): void {
+function reconnect(cluster: AvailableSites): void {
   cluster.healAll();
   cluster.advance(12_000, 50);
 }
 
-function assertEverywhere(cluster: MultiSiteCluster, answers: Record<string, string | RegExp>): void {
+function assertEverywhere(cluster: AvailableSites, answers: Record<string, string | RegExp>): void {
   for (const at of [eu[1]!, us[1]!]) {
     for (const [command, expected] of Object.entries(answers)) {
       const reply = ask(cluster, at, command);
@@ -45,7 +45,7 @@ function assertEverywhere(cluster: MultiSiteCluster, answers: Record<string, str
 
 /** Runs commands in the two sites during a network partition between them. A number is a pause in milliseconds. */
 function runPartitioned(
-  cluster: MultiSiteCluster,
+  cluster: AvailableSites,
   ...steps: (readonly [site: readonly string[], command: string] | number)[]
 ): void {
   cluster.advance(100);
@@ -58,7 +58,7 @@ function runPartitioned(
 }
 
 /** Merges a row into each replica of a site. */
-function deliver(cluster: MultiSiteCluster, site: readonly string[], rowKey: string, row: Uint8Array): void {
+function deliver(cluster: AvailableSites, site: readonly string[], rowKey: string, row: Uint8Array): void {
   for (const [at, id] of site.entries()) {
     const sender = site[(at + 1) % site.length]!;
     cluster.node(id).frame(
@@ -89,7 +89,7 @@ describe('the documented table of counters', () => {
         [eu, us],
         [us, eu],
       ] as const) {
-        const cluster = new MultiSiteCluster();
+        const cluster = new AvailableSites();
         for (const command of ['SET n 10', 'HSET h a 1 b 1', 'ZADD z 1 a 2 b']) ask(cluster, 'n1', command);
         runPartitioned(
           cluster,
@@ -109,7 +109,7 @@ describe('the documented table of counters', () => {
 
 describe('a counter', () => {
   it('behaves like any other string', () => {
-    const cluster = new MultiSiteCluster();
+    const cluster = new AvailableSites();
     runPartitioned(cluster, [eu, 'INCRBY {a}n 20'], [us, 'INCRBY {a}n 22']);
     assertEverywhere(cluster, {
       'TYPE {a}n': 'string',
@@ -124,20 +124,20 @@ describe('a counter', () => {
   });
 
   it('is exact beyond 2^53', () => {
-    const cluster = new MultiSiteCluster();
+    const cluster = new AvailableSites();
     runPartitioned(cluster, [eu, 'INCRBY n 4000000000000000001'], [us, 'INCRBY n 4000000000000000002']);
     assertEverywhere(cluster, { 'GET n': '8000000000000000003' });
   });
 
   it('adds up although its home was unreachable', () => {
-    const cluster = new MultiSiteCluster();
+    const cluster = new AvailableSites();
     ask(cluster, 'n1', 'INCR job:n');
     runPartitioned(cluster, [us, 'INCR job:n'], [eu, 'INCR job:n']);
     assertEverywhere(cluster, { 'GET job:n': '3' });
   });
 
   it('adds up under PA/EL, and in a script', () => {
-    const cluster = new MultiSiteCluster(undefined, { policy: 'PA/EL' });
+    const cluster = new AvailableSites(undefined, { policy: 'PA/EL' });
     runPartitioned(
       cluster,
       [eu, 'INCR n'],
@@ -148,7 +148,7 @@ describe('a counter', () => {
   });
 
   it('stays deleted although a site that had added to it keeps incrementing', () => {
-    const cluster = new MultiSiteCluster();
+    const cluster = new AvailableSites();
     ask(cluster, 'n4', 'INCRBY n 5');
     runPartitioned(cluster, [eu, 'DEL n'], [us, 'INCR n']);
     assertEverywhere(cluster, { 'EXISTS n': '0', DBSIZE: '0' });
@@ -156,7 +156,7 @@ describe('a counter', () => {
   });
 
   it('expires with the value that another site has assigned, so that a rate limit always ends', () => {
-    const cluster = new MultiSiteCluster();
+    const cluster = new AvailableSites();
     runPartitioned(cluster, [us, 'INCR n'], [eu, 'SET n 0 EX 20'], [us, 'INCR n']);
     assertEverywhere(cluster, { 'GET n': '0' });
     cluster.advance(10_000, 100);
@@ -164,14 +164,14 @@ describe('a counter', () => {
   });
 
   it('begins again at each site after its expiry', () => {
-    const cluster = new MultiSiteCluster();
+    const cluster = new AvailableSites();
     for (const command of ['INCRBY n 50', 'EXPIRE n 3']) ask(cluster, 'n1', command);
     runPartitioned(cluster, [us, 'INCRBY n 9'], 3000, [eu, 'INCR n'], [us, 'INCR n']);
     assertEverywhere(cluster, { 'GET n': '2', 'TTL n': '-1' });
   });
 
   it('that has expired does not affect one that another site creates later', () => {
-    const cluster = new MultiSiteCluster();
+    const cluster = new AvailableSites();
     runPartitioned(
       cluster,
       [eu, 'INCRBY n 50'],
@@ -185,7 +185,7 @@ describe('a counter', () => {
   });
 
   it('in a field keeps the expiry that another site has set', () => {
-    const cluster = new MultiSiteCluster();
+    const cluster = new AvailableSites();
     runPartitioned(cluster, [eu, 'HINCRBY h f 1'], [eu, 'HEXPIRE h 100 FIELDS 1 f'], [us, 'HINCRBY h f 1']);
     ask(cluster, 'n4', 'HINCRBY h f 1');
     cluster.advance(100);
@@ -193,7 +193,7 @@ describe('a counter', () => {
   });
 
   it('of distinct elements (PFADD) is replaced by a SET, and reset by a DEL', () => {
-    const cluster = new MultiSiteCluster();
+    const cluster = new AvailableSites();
     for (const command of ['PFADD p a', 'PFADD q a']) ask(cluster, 'n4', command);
     runPartitioned(
       cluster,
@@ -209,7 +209,7 @@ describe('a counter', () => {
 
 describe('a counter that another site evicts', () => {
   /** Evicts a key in the site us, as if its value were recent, or behind a fence that lies after it. */
-  function evict(cluster: MultiSiteCluster, key: string, age: 'recent' | 'old'): void {
+  function evict(cluster: AvailableSites, key: string, age: 'recent' | 'old'): void {
     const row = cluster.stored('n4', key)!;
     const tombstone = evictionTombstone(
       rowKeyOf(key),
@@ -221,8 +221,8 @@ describe('a counter that another site evicts', () => {
   }
 
   /** Returns a cluster in which `n` is 100 with a TTL in both sites, which are then partitioned from each other. */
-  function withQuota(): MultiSiteCluster {
-    const cluster = new MultiSiteCluster('eu eu eu us us us');
+  function withQuota(): AvailableSites {
+    const cluster = new AvailableSites('eu eu eu us us us');
     ask(cluster, 'n1', 'SET n 100 EX 3600');
     cluster.advance(100);
     cluster.isolateSite(us);
@@ -272,7 +272,7 @@ describe('a counter that another site evicts', () => {
 });
 
 it('a counter with an expiry in two rows of a hash loses no increment if the rows arrive separately', () => {
-  const cluster = new MultiSiteCluster('eu eu eu us us us', {
+  const cluster = new AvailableSites('eu eu eu us us us', {
     limits: { ...limits, parts: smallParts(3, 200) },
   });
   ask(
@@ -323,7 +323,7 @@ describe('random increments in three sites, with outages', () => {
     it(`add up exactly, in collections of ${seed % 3 === 0 ? 'one row' : 'many rows'}, with seed ${seed}`, () => {
       const prng = new Prng(seed);
       const parts = seed % 3 === 0 ? undefined : smallParts(seed, 200);
-      const cluster = new MultiSiteCluster('eu eu eu us us us ap ap ap', { limits: { ...limits, parts } });
+      const cluster = new AvailableSites('eu eu eu us us us ap ap ap', { limits: { ...limits, parts } });
       const sites = [eu, us, ['n7', 'n8', 'n9']];
       const names = Array.from({ length: 12 }, (_, at) => `f${at}`.padEnd(at % 4 === 0 ? 600 : 0, '.'));
       const totals = new Map<string, number>();

@@ -11,12 +11,12 @@ import { PumpedCluster, textOf } from '../../../support/pumped-cluster.ts';
 import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
 import { advanceUntil, cutBetween, deliverOne } from '../../../support/pumped-faults.ts';
 import { elect, siteLeaderOf } from '../../../support/pumped-logs.ts';
-import { eu, MultiSiteCluster, us } from '../../../support/pumped-sites.ts';
+import { AvailableSites, eu, MultiSiteCluster, us } from '../../../support/pumped-sites.ts';
 import { OPERATIONS } from '../../../support/scripts.ts';
 
 describe('an available key', () => {
   it('is read, written and updated without a message from another site, and then reaches all replicas', () => {
-    const cluster = new MultiSiteCluster();
+    const cluster = new AvailableSites();
     cluster.holdFrom(us);
     const client = new PumpedClient(cluster, 'n5');
     const replies = ['SET k v', 'GET k', 'HSET h f v', 'HGET h f', 'DBSIZE'].map((command) =>
@@ -34,7 +34,7 @@ describe('an available key', () => {
   });
 
   it('crosses the inter-site link once for each site', () => {
-    const cluster = new MultiSiteCluster();
+    const cluster = new AvailableSites();
     const client = new PumpedClient(cluster, 'n1');
     const keys = Array.from({ length: 200 }, (_, at) => `key:${at}`);
     const value = 'v'.repeat(200);
@@ -55,7 +55,7 @@ describe('an available key', () => {
     ['a non-replica', 'eu eu eu us us us w eu', false],
   ] as const) {
     it(`that ${name} wrote during an outage causes no hint, shows as lag, and is caught up`, () => {
-      const cluster = new MultiSiteCluster(sites, isLogged ? {} : { policy: SLOPPY_QUORUMS });
+      const cluster = new AvailableSites(sites, isLogged ? {} : { policy: SLOPPY_QUORUMS });
       cluster.disableDetours();
       const writer = isLogged ? siteLeaderOf(cluster, eu, 'k') : 'n8';
       const key = isLogged ? 'k' : cluster.keyNotAt(writer);
@@ -74,7 +74,7 @@ describe('an available key', () => {
   }
 
   it('reaches the other sites if its writer dies before it has relayed it', () => {
-    const cluster = new MultiSiteCluster();
+    const cluster = new AvailableSites();
     const writer = siteLeaderOf(cluster, us, 'k');
     for (const to of cluster.outside(us)) cluster.hold(writer, to);
     assert.equal(new PumpedClient(cluster, writer).ask('SET k v'), '+OK|');
@@ -88,7 +88,7 @@ describe('an available key', () => {
 
   it('is left to anti-entropy if its relay would take the capacity of the clients in another site', () => {
     const limits = { repairIntervalMs: 1e9, horizonIntervalMs: 1e9, requestsMax: 8 };
-    const cluster = new MultiSiteCluster('eu eu eu us us us', { limits });
+    const cluster = new AvailableSites('eu eu eu us us us', { limits });
     const keys = Array.from({ length: 150 }, (_, at) => `key:${at}`);
     // The receivers wait for a replica that is silent.
     for (const id of ['n4', 'n5']) cluster.hold('n6', id);
@@ -102,7 +102,7 @@ describe('an available key', () => {
   });
 
   it('goes to the next replica of a site if the first dies', () => {
-    const cluster = new MultiSiteCluster();
+    const cluster = new AvailableSites();
     const key = cluster.keyOf('n1');
     cluster.hold(siteLeaderOf(cluster, us, key), 'n1');
     new PumpedClient(cluster, 'n5').ask(`SET ${key} v`);
@@ -112,7 +112,7 @@ describe('an available key', () => {
   });
 
   it('accepts writes on both sides of a network partition, and collections merge', () => {
-    const cluster = new MultiSiteCluster();
+    const cluster = new AvailableSites();
     cluster.isolateSite(us);
     assert.deepEqual([cluster.ask('n1', 'SADD s a'), cluster.ask('n4', 'SADD s b')], [':1', ':1']);
     assert.match(cluster.ask('n1', 'FLUSHALL'), /^-TRYAGAIN .*nothing was flushed/);
@@ -121,7 +121,7 @@ describe('an available key', () => {
   });
 
   it('is served by another site if its own has no quorum, and for the clients of a witness', () => {
-    const cluster = new MultiSiteCluster();
+    const cluster = new AvailableSites();
     cluster.kill('n5');
     cluster.kill('n6');
     for (const at of ['n4', 'n7']) {
@@ -135,17 +135,17 @@ describe('an available key', () => {
   });
 
   it('refuses increments of bit fields, which would overwrite each other', () => {
-    const cluster = new MultiSiteCluster();
+    const cluster = new AvailableSites();
     const command = 'BITFIELD b INCRBY u8 0 1';
     assert.match(cluster.ask('n4', command), /^-ERR increments .* HOME=site or PC\/EC/);
     assert.equal(cluster.ask('n4', 'BITFIELD b SET u8 0 1'), '*1|:0');
-    assert.equal(new MultiSiteCluster('eu eu eu w').ask('n1', command), '*1|:1');
+    assert.equal(new AvailableSites('eu eu eu w').ask('n1', command), '*1|:1');
   });
 });
 
 describe('a key with a home', () => {
   it('is updated there for every site, exactly once although its leader dies', () => {
-    const cluster = new MultiSiteCluster();
+    const cluster = new AvailableSites();
     assert.deepEqual(
       ['n1', 'n4', 'n7'].map((at) => cluster.ask(at, 'INCR job:n')),
       [':1', ':2', ':3'],
@@ -160,7 +160,7 @@ describe('a key with a home', () => {
   });
 
   it('is taken over by the local site during an outage, unless its quorum is strict', () => {
-    const cluster = new MultiSiteCluster();
+    const cluster = new AvailableSites();
     cluster.ask('n1', 'INCR job:n');
     cluster.advance(20);
     cluster.isolateSite(us);
@@ -171,7 +171,7 @@ describe('a key with a home', () => {
   });
 
   it('counts a read in the local site as a fallback, also with one replica in each site', () => {
-    const cluster = new MultiSiteCluster('eu us', { replicas: 1, rules: [] });
+    const cluster = new AvailableSites('eu us', { replicas: 1, rules: [] });
     cluster.ask('n1', 'DURE.POLICY SET job: PA/EC HOME=us');
     cluster.ask('n1', 'SET job:n 1');
     // The group of the site eu has a leader, and could serve the read at once.
@@ -183,7 +183,7 @@ describe('a key with a home', () => {
   });
 
   it('is reported as expired by a replica in another site', () => {
-    const cluster = new MultiSiteCluster();
+    const cluster = new AvailableSites();
     cluster.node('n1').setMetadata(new Map([[EVENTS_METADATA_KEY, bytesOf('Ex')]]), assert.ifError);
     cluster.advance(100);
     const expired: string[] = [];
@@ -195,7 +195,7 @@ describe('a key with a home', () => {
   });
 
   it('fails a WATCH in another site only if it has changed, also after a delete', () => {
-    const cluster = new MultiSiteCluster();
+    const cluster = new AvailableSites();
     const client = new PumpedClient(cluster, 'n1');
     const exec = () => client.askAndWait('MULTI', 'SET only:k v', 'EXEC');
     for (const command of ['SET only:k v', 'DEL only:k', 'WATCH only:k']) client.askAndWait(command);
@@ -206,7 +206,7 @@ describe('a key with a home', () => {
   });
 
   it('shares no transaction with other keys, and MSET and MGET are split', () => {
-    const cluster = new MultiSiteCluster(undefined, { crossSlot: 'atomic' });
+    const cluster = new AvailableSites();
     assert.equal(cluster.ask('n1', 'MSET job:a 1 lock:b 2 c 3'), '+OK');
     assert.equal(cluster.ask('n1', 'MGET job:a lock:b c'), '*3|$1|1|$1|2|$1|3');
     const client = new PumpedClient(cluster, 'n1');
@@ -215,7 +215,7 @@ describe('a key with a home', () => {
   });
 
   it('must name a site, and cannot be linearizable', () => {
-    const cluster = new MultiSiteCluster();
+    const cluster = new AvailableSites();
     assert.match(
       cluster.ask('n1', 'DURE.POLICY SET x: PA/EC HOME=ap'),
       /there is no site ap: the cluster has eu, us, w/,
@@ -260,7 +260,7 @@ describe('a linearizable key', () => {
 });
 
 it('wrong clocks in the first site stop no write in the others', () => {
-  const cluster = new MultiSiteCluster('eu eu eu us us us ap ap ap');
+  const cluster = new AvailableSites('eu eu eu us us us ap ap ap');
   for (const id of eu) cluster.machine(id).clock.wallMs += 2000;
   cluster.advance(3000, 50);
   assert.deepEqual(
@@ -272,7 +272,7 @@ it('wrong clocks in the first site stop no write in the others', () => {
 });
 
 it('CLUSTER NODES lists only the local site, and PUBLISH does not wait for another', () => {
-  const cluster = new MultiSiteCluster();
+  const cluster = new AvailableSites();
   const listed = (at: string) => cluster.ask(at, 'CLUSTER NODES').match(/ master /g)?.length ?? 0;
   assert.ok(listed('n4') <= 3);
   assert.match(cluster.ask('n4', 'CLUSTER INFO'), /cluster_known_nodes:3/);
@@ -303,7 +303,7 @@ it('a cluster loses no increment while it becomes the first site', () => {
 });
 
 it('a script that is in flight while the first site is named runs once', () => {
-  const cluster = new PumpedCluster({ updates: OPERATIONS, crossSlot: 'atomic' });
+  const cluster = new PumpedCluster({ updates: OPERATIONS });
   elect(cluster, 'n1', 'k');
   const script = "redis.call('INCR', KEYS[1]) return redis.call('INCR', 'undeclared')";
   cluster.hold('n3', 'n1');

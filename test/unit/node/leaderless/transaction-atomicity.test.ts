@@ -171,7 +171,7 @@ describe('a transaction that writes a key whose timestamp is too far ahead', () 
 
 describe('MSET of linearizable keys on a single node', () => {
   it('is not repeated key by key after it has timed out', () => {
-    const cluster = newCluster({ nodes: 1, policy: 'PC/EC', storageAutomatic: false });
+    const cluster = newCluster({ nodes: 1, storageAutomatic: false });
     const { storage } = cluster.machine('n1');
     // This update keeps the slot busy, because its write does not complete.
     new PumpedClient(cluster, 'n1').send('INCR {t}2');

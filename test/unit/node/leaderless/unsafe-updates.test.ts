@@ -9,7 +9,7 @@ import { policyFromText } from '../../../../src/policy/policy-text.ts';
 
 const n = 3;
 const policies: Readonly<Record<string, string>> = {
-  default: 'PA/EC',
+  available: 'PA/EC',
   strict: 'PC/EC',
   leaderless: 'PA/EC LEADERLESS',
   fast: 'PA/EL',
@@ -26,16 +26,16 @@ function reportAfter(family: UpdateFamily, ...keys: readonly string[]): readonly
   return updates.status(policyOf, n).flatMap(({ count, prefix }) => [count, prefix]);
 }
 
-it('a counter is counted under the default policy, but gets advice only without a leader', () => {
-  assert.deepEqual(reportAfter('counter', 'default:1', 'default:2'), [2, '']);
+it('a counter is counted under PA/EC, but gets advice only without a leader', () => {
+  assert.deepEqual(reportAfter('counter', 'available:1', 'available:2'), [2, '']);
   assert.deepEqual(reportAfter('counter', 'leaderless:1'), [1, 'leaderless:']);
-  assert.deepEqual(reportAfter('counter', 'default:1', 'fast:1', 'default:2'), [3, 'fast:']);
+  assert.deepEqual(reportAfter('counter', 'available:1', 'fast:1', 'available:2'), [3, 'fast:']);
   assert.deepEqual(reportAfter('counter', 'strict:1'), []);
 });
 
 it('locks and WATCH get advice unless their key is linearizable', () => {
   for (const family of ['lock', 'watch'] as const) {
-    assert.deepEqual(reportAfter(family, 'fast:1', 'default:1'), [2, 'default:']);
+    assert.deepEqual(reportAfter(family, 'fast:1', 'available:1'), [2, 'available:']);
     assert.deepEqual(reportAfter(family, 'strict:1'), []);
   }
 });

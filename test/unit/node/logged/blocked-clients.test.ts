@@ -11,7 +11,7 @@ import { OPERATIONS } from '../../../support/scripts.ts';
 
 /** `n1` leads `key`, and `n4` is not its replica. In a command, `@` stands for a tag of that slot. */
 function begin(options: PumpedOptions = {}) {
-  const cluster = new PumpedCluster({ nodes: 4, updates: OPERATIONS, crossSlot: 'atomic', ...options });
+  const cluster = new PumpedCluster({ nodes: 4, updates: OPERATIONS, ...options });
   const key = `{${cluster.keyOf('n1', 'n2', 'n3')}}`;
   const named = (line: string): string => line.replaceAll('@', key);
   const writer = new PumpedClient(cluster, 'n2');
@@ -100,7 +100,7 @@ describe('a blocked client', () => {
   });
 
   it('is served promptly by a RENAME across groups', () => {
-    const cluster = new PumpedCluster({ nodes: 5, updates: OPERATIONS, crossSlot: 'atomic' });
+    const cluster = new PumpedCluster({ nodes: 5, updates: OPERATIONS });
     for (let at = 0; at < 20; at++) {
       const answer = new PumpedClient(cluster, cluster.ids[at % 5]!).send(`BLPOP to${at} 0`);
       cluster.advance(200);

@@ -28,9 +28,7 @@ const names = Array.from({ length: 1000 }, (_, number) => `key${number}`);
 function begin(options: PumpedOptions = {}) {
   const cluster = new PumpedCluster({
     nodes: 5,
-    policy: 'PC/EC',
     updates: OPERATIONS,
-    crossSlot: 'atomic',
     ...options,
   });
   cluster.advance(50, 50);

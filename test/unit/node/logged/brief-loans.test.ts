@@ -56,18 +56,6 @@ describe('a loan that most requests do not need', () => {
     cluster.finish();
   });
 
-  it('takes a fetch and a recall while a member runs 0.4.0', (t) => {
-    const { cluster, wide, sendBoth, wait, isLent } = beginLoans();
-    Object.defineProperty(cluster.node(wide).groups.context.links, 'lowestVersion', { get: () => 8 });
-    const fetches = t.mock.method(OwnerRows.prototype, 'fetch');
-    const returns = t.mock.method(Lender.prototype, 'unitsReturnedBy');
-    assert.equal(wait(sendBoth()), '*2|:1|:9|');
-    advanceUntil(cluster, () => !isLent());
-    assert.equal(fetches.mock.callCount(), 1);
-    assert.ok(returns.mock.calls.every((call) => call.arguments[0].length === 0));
-    cluster.finish();
-  });
-
   itGives(
     'is not returned by an old delivery once it has been granted again',
     'delivery-returns-later-loan',

@@ -23,7 +23,7 @@ class Returning {
 
   constructor(options: PumpedOptions = {}) {
     const limits = { repairIntervalMs: 1e9 };
-    this.cluster = new PumpedCluster({ policy: 'PC/EC', partitionCount: 8, limits, ...options });
+    this.cluster = new PumpedCluster({ partitionCount: 8, limits, ...options });
     elect(this.cluster, 'n1', 'counter');
     this.cluster.advance(1000, 50);
   }

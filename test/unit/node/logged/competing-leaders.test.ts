@@ -124,7 +124,7 @@ for (const policy of ['PA/EC', 'PC/EC'] as const) {
 
 describe('two candidates that start at the same time', () => {
   it('agree on a leader, which serves both', () =>
-    assertExact({ policy: 'PC/EC' }, (cluster, increment) => {
+    assertExact({}, (cluster, increment) => {
       holdAll(cluster);
       for (const id of ['n2', 'n3']) {
         for (const member of cluster.node(id).groups.members.values())

@@ -8,7 +8,7 @@ import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
 import { OPERATIONS } from '../../../support/scripts.ts';
 
 function begin(options: PumpedOptions) {
-  const cluster = new PumpedCluster({ updates: OPERATIONS, crossSlot: 'atomic', ...options });
+  const cluster = new PumpedCluster({ updates: OPERATIONS, ...options });
   cluster.syncIntervalMs = 1;
   cluster.advance(50);
   return { cluster, at: (id: string) => new PumpedClient(cluster, id) };
@@ -121,4 +121,32 @@ it('MOVE is atomic: no reader finds the key in both databases or in neither', ()
     for (const answer of answers) assert.match(shown(answer), /^\*4\|\+OK\|(:0\|\+OK\|:1|:1\|\+OK\|:0)\|$/);
   }
   cluster.finish();
+});
+
+describe('a node that restarts while a member is down', () => {
+  function restarted() {
+    const { cluster, at } = begin({ nodes: 5 });
+    const versionOf = (id: string) => /redis_version:[\d.]+/.exec(at(id).askAndWait('INFO server'))![0];
+    const version = versionOf('n2');
+    cluster.kill('n3');
+    cluster.kill('n2');
+    cluster.restart('n2');
+    cluster.advance(8000, 50);
+    return { cluster, at, version, versionOf };
+  }
+
+  it('runs a MULTI over two databases as one transaction', (t) => {
+    const { cluster, at } = restarted();
+    const update = t.mock.method(cluster.node('n2'), 'update');
+    const both = ['MULTI', 'INCR a', 'SELECT 1', 'INCR a', 'SELECT 0', 'EXEC'];
+    assert.equal(at('n2').askAndWait(...both), '*4|:1|+OK|:1|+OK|');
+    assert.equal(update.mock.callCount(), 1);
+    // A transaction that is divided cannot watch a key.
+    assert.equal(at('n2').askAndWait('WATCH a', ...both), '*4|:2|+OK|:2|+OK|');
+  });
+
+  it('reports the same Redis version as before', () => {
+    const { version, versionOf } = restarted();
+    assert.equal(versionOf('n2'), version);
+  });
 });

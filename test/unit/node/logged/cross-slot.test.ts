@@ -20,7 +20,8 @@ const names = Array.from({ length: 1000 }, (_, number) => `key${number}`);
 /** Five nodes. `near` has the replicas of the wide leader. `far` is led by the two other nodes, and `shared` has it too. */
 function begin(options: PumpedOptions = {}) {
   const cluster = new PumpedCluster({
-    ...{ nodes: 5, policy: 'PC/EC', updates: OPERATIONS, crossSlot: 'atomic' },
+    nodes: 5,
+    updates: OPERATIONS,
     ...options,
   });
   const { layout, lane } = cluster.node('n1').groups;
@@ -628,7 +629,7 @@ describe('without a majority of the wide leader', () => {
   }
 
   it('a read waits for a replica that restarts, and is not split', () => {
-    const cluster = new PumpedCluster({ updates: OPERATIONS, crossSlot: 'atomic' });
+    const cluster = new PumpedCluster({ updates: OPERATIONS, policy: 'PA/EC' });
     const client = new PumpedClient(cluster, 'n1');
     client.askAndWait('MSET a 1 b 2');
     cluster.kill('n2');
@@ -669,13 +670,14 @@ describe('the cross-slot mode', () => {
     at(lender).askAndWait(`LPUSH ${near} job`, `LMOVE ${near} ${far} LEFT LEFT`);
 
   it('is atomic in a new cluster', () => {
-    const fixture = begin({ crossSlot: 'auto' });
+    const fixture = begin();
     fixture.cluster.advance(200);
     assert.equal(move(fixture), '$3|job|');
   });
 
-  it('is split on all nodes if one was upgraded, until it is switched', () => {
-    const fixture = begin({ crossSlot: 'auto', upgraded: ['n2'] });
+  it('refuses a command across slots while it is split, until it is switched', () => {
+    const fixture = begin();
+    choose(fixture.cluster, 'split');
     fixture.cluster.advance(1500);
     assert.deepEqual(modes(fixture), new Set([false]));
     assert.match(move(fixture), /^-CROSSSLOT .*database 1.*CONFIG SET cross-slot atomic/);

@@ -1,4 +1,4 @@
-/** Replies that wait for deliveries while members are down or run 0.4.0; see docs/internals/cross-slot.md. */
+/** Replies that wait for deliveries while members are down; see docs/internals/cross-slot.md. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -48,20 +48,6 @@ describe('with one member of an owner down', () => {
     killOutsideWideGroup(fixture, 1);
     assert.equal(at(wide).askAndWait(`INCR w:{${far}}`), ':1|');
     assert.equal(wait(send(wide, `INCR ${near}`, `INCR w:{${far}}`)), '*2|:1|:2|');
-  });
-});
-
-describe('while the wide leader must assume that a member runs 0.4.0', () => {
-  it("a quorum read finds a script's acknowledged write to an undeclared leaderless key", (t) => {
-    const { cluster, wide, near, far, at, holdDeliveries } = beginLoans({ policy: leaderlessQuorum });
-    Object.defineProperty(cluster.node(wide).groups.context.links, 'lowestVersion', { get: () => 8 });
-    const release = holdDeliveries(t);
-    const script = at(wide).send(['EVAL', "return redis.call('INCR', ARGV[1])", '1', near, far]);
-    cluster.advance(200);
-    if (script.pending) release();
-    advanceUntil(cluster, () => !script.pending);
-    assert.equal(shown(script), ':9|');
-    assert.equal(at(wide).askAndWait(`GET ${far}`), '$1|9|');
   });
 });
 
@@ -124,7 +110,7 @@ describe('with an owner that fills up after the commit', () => {
 describe('a node that restarts alone, with a checkpoint ahead of its applied entries and no loan', () => {
   function restartAlone(policy: Policy): PumpedCluster {
     const rules = [{ prefix: 'l:', policy }];
-    const cluster = new PumpedCluster({ policy: 'PC/EC', rules, updates: OPERATIONS, crossSlot: 'atomic' });
+    const cluster = new PumpedCluster({ rules, updates: OPERATIONS });
     cluster.advance(50);
     elect(cluster, 'n1', 'big');
     const writer = new PumpedClient(cluster, 'n1');

@@ -11,7 +11,7 @@ import { OPERATIONS } from '../../../support/scripts.ts';
 
 /** Returns two keys that n1 does not store and that have different leaders, and a client of a third node. */
 function begin(options: PumpedOptions = {}) {
-  const cluster = new PumpedCluster({ updates: OPERATIONS, crossSlot: 'atomic', nodes: 5, ...options });
+  const cluster = new PumpedCluster({ updates: OPERATIONS, nodes: 5, ...options });
   const at = (id: string) => new PumpedClient(cluster, id);
   const keys = Array.from({ length: 40 }, (_, index) => `key${index}`);
   for (const id of cluster.ids) for (const key of keys) at(id).askAndWait(`SET ${key} old`);

@@ -7,7 +7,7 @@ import { nodesWithMutant } from '../../../support/mutant-nodes.ts';
 import { PumpedCluster } from '../../../support/pumped-cluster.ts';
 import { PumpedClient } from '../../../support/pumped-commands.ts';
 import { cutBetween } from '../../../support/pumped-faults.ts';
-import { MultiSiteCluster, us } from '../../../support/pumped-sites.ts';
+import { AvailableSites, us } from '../../../support/pumped-sites.ts';
 import { OPERATIONS } from '../../../support/scripts.ts';
 
 const renewals = ['EXPIRE % 500', 'PEXPIRE % 500000', 'PERSIST %', 'GETEX % EX 500', 'GETEX % PERSIST'];
@@ -70,7 +70,7 @@ function heal(cluster: PumpedCluster, milliseconds = 12_000): void {
 
 describe('between sites', () => {
   it('a change of the value wins over a later change of the expiry', () => {
-    const cluster = new MultiSiteCluster();
+    const cluster = new AvailableSites();
     const { run, assertChanged } = prepare(cluster);
     cluster.isolateSite(us);
     run('n1', ({ change }) => change);
@@ -80,7 +80,7 @@ describe('between sites', () => {
   });
 
   it('the later of two expiries wins, and an increment of an older number does not change a string', () => {
-    const cluster = new MultiSiteCluster();
+    const cluster = new AvailableSites();
     for (const command of ['SET a text EX 100', 'SET b 5']) cluster.ask('n1', command);
     cluster.advance(100);
     cluster.isolateSite(us);
@@ -97,7 +97,7 @@ describe('between sites', () => {
   });
 
   it('EXPIRE of a collection does not undo its deletion', () => {
-    const cluster = new MultiSiteCluster();
+    const cluster = new AvailableSites();
     cluster.ask('n1', 'HSET h f v');
     cluster.advance(100);
     cluster.isolateSite(us);
@@ -113,6 +113,7 @@ describe('in one site with a network partition', () => {
   function partitioned(options: ConstructorParameters<typeof PumpedCluster>[0] = {}) {
     const limits = { horizonMarginMs: 8000 };
     const cluster = new PumpedCluster({
+      policy: 'PA/EC',
       nodes: 5,
       partitionCount: 8,
       updates: OPERATIONS,

@@ -20,7 +20,7 @@ import { elect, leaderOf } from '../../../support/pumped-logs.ts';
 import { OPERATIONS } from '../../../support/scripts.ts';
 import { beginCopy } from '../../../support/topologies.ts';
 
-const options = { policy: 'PC/EC', updates: OPERATIONS, crossSlot: 'atomic' } as const;
+const options = { updates: OPERATIONS } as const;
 const names = Array.from({ length: 1000 }, (_, number) => `key${number}`);
 
 /** Five nodes in `copy`. Each key is listed with its group, and with the one that it moves to. */

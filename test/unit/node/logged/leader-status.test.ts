@@ -2,7 +2,6 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { ByteReader, ByteWriter } from '../../../../src/base/bytes.ts';
 import { CodedError } from '../../../../src/base/errors.ts';
 import { groupsFields } from '../../../../src/commands/server/info-status.ts';
 import type { LeaderChangeReason } from '../../../../src/node/api/leader-changes.ts';
@@ -116,7 +115,7 @@ describe('the last change of leader', () => {
     assert.deepEqual([groupAt('n2').leader, groupAt('n2').lastChange?.reason], ['n3', 'silent']);
   });
 
-  it('is "unknown" if a leader hands over without a cause, as release 0.4.0 does, whatever was suspected before', () => {
+  it('is "unknown" if a leader hands over without a cause, whatever was suspected before', () => {
     const { cluster, increment, groupAt } = begin();
     replicaOf(cluster, 'n2', key).succession.note(0, 'silent');
     increment('n2');
@@ -153,16 +152,6 @@ describe('the last change of leader', () => {
     const { leader, ballot, followers } = groupAt('n2');
     assert.deepEqual([leader, ballot, followers, groupAt('n2').lastChange], ['', 0, undefined, lastChange]);
     assert.equal(cluster.node('n2').leaderOf(cluster.ids), undefined);
-  });
-
-  it('is absent under a leader of release 0.4.0, whose roles end early', () => {
-    const { cluster, groupAt } = begin();
-    const roles = new ByteWriter(32);
-    roles.u32(1);
-    roles.u48(replicaOf(cluster, 'n2', key).group.id);
-    roles.f64(groupAt('n2').ballot + 66);
-    cluster.node('n2').groups.directory.receive('n3', new ByteReader(roles.view()));
-    assert.deepEqual([groupAt('n2').leader, groupAt('n2').lastChange], ['n3', undefined]);
   });
 });
 

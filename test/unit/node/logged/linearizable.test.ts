@@ -231,7 +231,7 @@ describe('flush', () => {
 
   test('a node that missed a flush learns its mark from a read, or from a heartbeat', () => {
     for (const way of ['read', 'heartbeat'] as const) {
-      const cluster = new PumpedCluster({ policy: 'PC/EC' });
+      const cluster = new PumpedCluster();
       cluster.mustWrite('n1', 'plum', 'old');
       cluster.advance(20);
       cluster.isolate('n3');
@@ -265,7 +265,7 @@ describe('flush', () => {
   });
 
   test('a flush without a quorum fails, and flushes nothing', () => {
-    const cluster = new PumpedCluster({ policy: 'PC/EC' });
+    const cluster = new PumpedCluster();
     cluster.mustWrite('n1', 'plum', 'v');
     cluster.isolate('n1');
     const flush = cluster.flush('n1');
@@ -314,7 +314,7 @@ describe('flush', () => {
 
 describe('damaged rows', () => {
   test('a coordinator whose row is damaged returns the row of the other replicas', () => {
-    const cluster = new PumpedCluster({ policy: 'PC/EC' });
+    const cluster = new PumpedCluster();
     cluster.mustWrite('n1', 'plum', 'blue');
     const damaged = new Uint8Array(cluster.stored('n1', 'plum')!);
     damaged[34]! ^= 4;

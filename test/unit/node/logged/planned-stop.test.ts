@@ -7,7 +7,7 @@ import { advanceUntil, freeze, replyOf } from '../../../support/pumped-faults.ts
 import { elect, leaderOf } from '../../../support/pumped-logs.ts';
 
 function begin(nodes = 3) {
-  const cluster = new PumpedCluster({ nodes, policy: 'PC/EC' });
+  const cluster = new PumpedCluster({ nodes });
   const key = cluster.keyOf('n1');
   cluster.advance(200, 50);
   elect(cluster, 'n1', key);

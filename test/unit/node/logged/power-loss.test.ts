@@ -46,7 +46,6 @@ function afterPowerLoss(syncs: readonly string[], base: typeof Node = Node): str
     ids,
     partitionCount: 8,
     updates: OPERATIONS,
-    crossSlot: 'atomic',
     durability: 'interval',
     nodeClass: losingOnlyTails(base),
   });
@@ -101,7 +100,6 @@ it('keeps all of a transaction in continued entries, whose first fsync began bef
     nodes: 5,
     partitionCount: 8,
     updates: OPERATIONS,
-    crossSlot: 'atomic',
     durability: 'interval',
     nodeClass: losingOnlyTails(Node),
   });

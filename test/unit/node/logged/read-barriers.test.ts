@@ -23,7 +23,7 @@ import { leaderOf, replicaOf } from '../../../support/pumped-logs.ts';
 import { OPERATIONS } from '../../../support/scripts.ts';
 
 function begin(options: PumpedOptions = {}) {
-  const cluster = new PumpedCluster({ updates: OPERATIONS, crossSlot: 'atomic', ...options });
+  const cluster = new PumpedCluster({ updates: OPERATIONS, ...options });
   const at = (id: string) => new PumpedClient(cluster, id);
   const keys = Array.from({ length: 40 }, (_, index) => `key${index}`);
   for (const id of cluster.ids) for (const key of keys) at(id).askAndWait(`SET ${key} ${key}`);

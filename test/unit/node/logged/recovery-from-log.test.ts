@@ -26,7 +26,7 @@ class NodeAfterPowerLoss extends Node {
 
 /** Three nodes with linearizable counters, led by n1. */
 function begin(options: PumpedOptions = {}) {
-  const cluster = new PumpedCluster({ policy: 'PC/EC', partitionCount: 8, limits, ...options });
+  const cluster = new PumpedCluster({ partitionCount: 8, limits, ...options });
   elect(cluster, 'n1', key);
   const state = { count: 0 };
   const increment = (origin: string): void => {

@@ -44,7 +44,7 @@ describe('a retry of a committed request', () => {
   });
 
   it('does not restore the value of a linearizable SET', () => {
-    const { cluster, key, unanswered } = begin({ policy: 'PC/EC' });
+    const { cluster, key, unanswered } = begin();
     const first = unanswered(cluster.write('n4', key, 'first'));
     assert.equal(cluster.mustRead('n2', key), 'first');
     cluster.mustWrite('n2', key, 'second');

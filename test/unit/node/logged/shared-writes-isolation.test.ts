@@ -14,7 +14,7 @@ type Answer = ReturnType<PumpedClient['send']>;
 const codeOf = (answer: Answer) => (answer.pending ? 'pending' : shown(answer).split(/[ |]/)[0]);
 
 function begin(options: PumpedOptions = {}) {
-  const cluster = new PumpedCluster({ updates: OPERATIONS, crossSlot: 'atomic', ...options });
+  const cluster = new PumpedCluster({ updates: OPERATIONS, ...options });
   const at = (id: string) => new PumpedClient(cluster, id);
   for (const id of cluster.ids) at(id).askAndWait('SET {a}0 old');
   cluster.advance(100);

@@ -17,7 +17,7 @@ const allOk = keys.map(() => '+OK|');
 const bulk = (text: string) => `$${text.length}|${text}|`;
 
 function begin(options: PumpedOptions = {}) {
-  const cluster = new PumpedCluster({ updates: OPERATIONS, crossSlot: 'atomic', ...options });
+  const cluster = new PumpedCluster({ updates: OPERATIONS, ...options });
   const at = (id: string) => new PumpedClient(cluster, id);
   for (const id of cluster.ids) at(id).askAndWait('SET {a}0 old');
   cluster.advance(100);
@@ -62,16 +62,6 @@ describe('the writes of an iteration', () => {
     );
     assert.equal(clients[1]!.client.session.writeAcknowledgements(), 2);
     cluster.finish();
-  });
-
-  it('share none while a member runs 0.4.0', (t) => {
-    const { cluster, origin, third, setAll } = begin();
-    cluster.node(origin).groups.context.links.get(third)!.version = 8;
-    const writes = watchWrites(t);
-    const answers = setAll('new');
-    cluster.pump();
-    assert.deepEqual(answers.map(shown), allOk);
-    assert.deepEqual(writes(), [1, 1, 1, 1]);
   });
 
   it('leave out a connection that sends another command, which need not wait for their reply', (t) => {

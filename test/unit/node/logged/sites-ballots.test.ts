@@ -81,7 +81,7 @@ describe('a request for a large collection whose partition stays lent', () => {
   ] as const) {
     it(`runs at the wide leader ${name}`, (t) => {
       t.mock.getter(Links.prototype, 'interSiteRoundTripMs', () => roundTripMs);
-      const cluster = new MultiSiteCluster('eu eu eu us us us w us eu', { crossSlot: 'atomic' });
+      const cluster = new MultiSiteCluster('eu eu eu us us us w us eu');
       const wideKey = keyWhere(
         cluster,
         (replicas) => `${replicas}` === `${cluster.table.preferenceList(WIDE_SLOT)}`,

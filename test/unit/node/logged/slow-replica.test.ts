@@ -17,7 +17,6 @@ function begin(isWideLeaderReplica: boolean) {
     nodes: 5,
     partitionCount: 16,
     updates: OPERATIONS,
-    crossSlot: 'atomic',
     limits: { hedgeShareMax: 0, parts: { headBytes: 150, partBytes: 200, standbyBytes: 100_000 } },
   });
   cluster.advance(50, 50);

@@ -60,7 +60,7 @@ function expect<T>(
 describe('an acknowledged write that the first replica has not received', () => {
   for (const lines of [['SET FIRST 1'], ['MSETNX FIRST 1 OTHER 1', 'DEL OTHER']]) {
     it(`is counted by DBSIZE: ${lines[0]}`, () => {
-      const cluster = new PumpedCluster({ crossSlot: 'atomic', updates: OPERATIONS });
+      const cluster = new PumpedCluster({ updates: OPERATIONS });
       const [writer, , first] = cluster.table.preferenceList(WIDE_SLOT) as [string, string, string];
       const keys = { FIRST: cluster.keyOf(first), OTHER: cluster.keyOf(writer) };
       const named = (line: string) => line.replace(/FIRST|OTHER/g, (name) => keys[name as 'FIRST']);
@@ -221,7 +221,7 @@ describe('an unapplied entry of a key under `siblings`', () => {
 
 describe('a row that arrives ahead of its entry', () => {
   it('is applied from the log if the write batch that holds it fails', () => {
-    const cluster = new PumpedCluster({ policy: 'PC/EC' });
+    const cluster = new PumpedCluster();
     elect(cluster, 'n1', 'key');
     cluster.mustWrite('n1', 'key', 'old');
     cluster.advance(50);
@@ -249,7 +249,7 @@ describe('a row that arrives ahead of its entry', () => {
 describe('an entry whose row cannot be merged, because the stored one is unreadable', () => {
   for (const code of ['unavailable', 'storage-failed'] as const)
     it(`does not count as applied after the error ${code}`, () => {
-      const cluster = new PumpedCluster({ policy: 'PC/EC', updates: OPERATIONS });
+      const cluster = new PumpedCluster({ updates: OPERATIONS });
       elect(cluster, 'n1', 'key');
       const [writer, reader] = [new PumpedClient(cluster, 'n1'), new PumpedClient(cluster, 'n2')];
       writer.askAndWait('HSET key a 1');

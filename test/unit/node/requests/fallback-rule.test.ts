@@ -57,7 +57,7 @@ describe('while no majority is down, requests fail instead of leaving the log', 
   /** Five nodes. `near` belongs to the wide group, and `far` to a group of which `origin` is no member. */
   function begin() {
     const updates = new Map([...OPERATIONS, ['endless', endless]]);
-    const cluster = new PumpedCluster({ nodes: 5, partitionCount: 16, crossSlot: 'atomic', updates });
+    const cluster = new PumpedCluster({ nodes: 5, partitionCount: 16, policy: 'PA/EC', updates });
     cluster.advance(1000, 50);
     const { layout, lane } = cluster.node('n1').groups;
     const groupOf = (slot: number) => layout.ownerOf(lane('cluster').plans.of(slot))!;

@@ -13,7 +13,7 @@ import { nodesWithMutant } from '../../../support/mutant-nodes.ts';
 import { PumpedCluster, type PumpedOptions } from '../../../support/pumped-cluster.ts';
 import { PumpedClient } from '../../../support/pumped-commands.ts';
 import { advanceUntil, outcomeOf } from '../../../support/pumped-faults.ts';
-import { MultiSiteCluster } from '../../../support/pumped-sites.ts';
+import { AvailableSites } from '../../../support/pumped-sites.ts';
 import { OPERATIONS } from '../../../support/scripts.ts';
 
 const refused = /^-TRYAGAIN this command depends on the value of a key .*; nothing was written; try again/;
@@ -40,7 +40,13 @@ class Outage {
   readonly #client: PumpedClient;
 
   constructor(options: PumpedOptions = {}) {
-    this.cluster = new PumpedCluster({ nodes: 5, partitionCount: 16, updates: OPERATIONS, ...options });
+    this.cluster = new PumpedCluster({
+      nodes: 5,
+      partitionCount: 16,
+      policy: 'PA/EC',
+      updates: OPERATIONS,
+      ...options,
+    });
     this.replicas = this.cluster.table.preferenceList(slotOf('t'));
     this.origin = this.cluster.ids.find((id) => !this.replicas.includes(id))!;
     this.#client = new PumpedClient(this.cluster, this.origin);
@@ -162,7 +168,7 @@ describe('with all replicas of a key down', () => {
   });
 
   it('a command that is split by slot derives no other key from it', () => {
-    const outage = new Outage({ crossSlot: 'atomic' });
+    const outage = new Outage();
     const other = outage.cluster.keyOf(outage.origin);
     outage.ask(`SET ${other} kept`);
     outage.stop();
@@ -221,7 +227,7 @@ describe('an update without a majority', () => {
   });
 
   it('runs in another site if its own has only fallback nodes left', () => {
-    const cluster = new MultiSiteCluster('eu eu eu eu eu us us us');
+    const cluster = new AvailableSites('eu eu eu eu eu us us us');
     const site = cluster.ids.slice(0, 5);
     assert.equal(cluster.ask('n1', 'INCRBY k 1000'), ':1000');
     cluster.advance(500, 50);

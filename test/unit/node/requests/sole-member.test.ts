@@ -101,7 +101,7 @@ describe('a read-only transaction at a sole member', () => {
 
 describe('a read at a sole member', () => {
   it('is answered while a full disk blocks a flush', () => {
-    const cluster = new PumpedCluster({ nodes: 1, updates: OPERATIONS, policy: 'PC/EC' });
+    const cluster = new PumpedCluster({ nodes: 1, updates: OPERATIONS });
     const client = () => new PumpedClient(cluster, 'n1');
     assert.equal(client().askAndWait('INCR a'), ':1|');
     cluster.machine('n1').storage.writeError = new CodedError('storage-full', 'unknown', 'no space left');

@@ -16,7 +16,7 @@ const { silenceMaxMs } = NODE_LIMITS_DEFAULT;
 
 /** Five nodes, with a counter at 1 on n2, n1 and n3, of which n2 leads. */
 function begin(options: PumpedOptions = {}) {
-  const cluster = new PumpedCluster({ nodes: 5, style: 'released', ...options });
+  const cluster = new PumpedCluster({ nodes: 5, style: 'released', policy: 'PA/EC', ...options });
   const key = cluster.keyOf('n2', 'n1', 'n3');
   elect(cluster, 'n2', key);
   const increment = (id: string) => cluster.update(id, key, 'incr');

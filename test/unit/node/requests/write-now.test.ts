@@ -66,11 +66,10 @@ describe('a write on a single node', () => {
     cluster.finish();
   });
 
-  it('takes the general path for siblings, strict policies, several nodes, size limits and draining', () => {
+  it('takes the general path for siblings, several nodes, size limits and draining', () => {
     const siblings = instant({ policy: { r: 1, w: 1, strict: false, conflicts: 'siblings' } });
-    const strict = instant({ policy: 'PC/EC' });
     const two = instant({ nodes: 2 });
-    for (const cluster of [siblings, strict, two]) {
+    for (const cluster of [siblings, two]) {
       assert.equal(writeNow(cluster, 'k', 'v'), undefined);
       cluster.mustWrite('n1', 'k', 'v');
       assert.equal(cluster.mustRead('n1', 'k'), 'v');

@@ -20,7 +20,7 @@ function flushOf(cluster: PumpedCluster, id: string, database: number): void {
 
 describe('a flush of one database', () => {
   test('leaves the other databases, also on a node that was isolated and then restarts', () => {
-    const cluster = new PumpedCluster({ policy: 'PC/EC' });
+    const cluster = new PumpedCluster();
     for (const key of ['key', first, second]) cluster.mustWrite('n1', key, 'old');
     cluster.isolate('n3');
     flushOf(cluster, 'n1', 1);

@@ -69,7 +69,7 @@ describe('scans', () => {
   });
 
   test('a scan returns no flushed key, even at a replica that missed the flush', () => {
-    const cluster = new PumpedCluster({ policy: 'PC/EC' });
+    const cluster = new PumpedCluster();
     for (let i = 0; i < 20; i++) cluster.mustWrite('n1', `key ${i}`, 'v');
     cluster.isolate('n3');
     const flush = cluster.flush('n1');

@@ -140,7 +140,7 @@ describe('a snapshot during a command that replaces a large collection', () => {
     [['RESTORE', 'key', '0', payload, 'REPLACE'], 10_001, 9],
   ] as const) {
     it(`has the old or the new value at every point of ${command[0]}`, () => {
-      const world = newWorld({ crossSlot: 'atomic', limits });
+      const world = newWorld({ limits });
       const { cluster } = world;
       world.ask('SADD', 'key', ...numbered(500, 'old'));
       world.ask('SADD', 'source', ...numbered(600, 'new'));

@@ -168,7 +168,7 @@ describe('a snapshot', () => {
     'snapshot-without-records',
     ['new'],
     async (mutant) => {
-      const cluster = newCluster({ policy: 'PC/EC' });
+      const cluster = newCluster();
       const key = cluster.keyOf('n1');
       elect(cluster, 'n1', key);
       cluster.mustWrite('n1', key, 'old');

@@ -13,7 +13,9 @@ import { OPERATIONS } from '../../../support/scripts.ts';
  */
 function evictAfter(command: string) {
   const cluster = new PumpedCluster({
-    ...{ nodes: 1, partitionCount: 16, updates: OPERATIONS, crossSlot: 'atomic' },
+    nodes: 1,
+    partitionCount: 16,
+    updates: OPERATIONS,
     sizeLimit: { bytesMax: 100_000, policy: 'volatile-lru' },
   });
   const ask = (line: string) => new PumpedClient(cluster, 'n1').askAndWait(line);
