@@ -11,9 +11,9 @@ export const COMMAND_MUTANTS: readonly Mutant[] = [
       'MGET and the other reads of several keys of a slot read each key on its own, and can see half a transaction',
     patches: [
       {
-        file,
-        original: "void {\n  if (call.mode === 'read') readSnapshot(call, byKey);",
-        mutated: "void {\n  if (call.mode === 'read') byKey(call);",
+        file: 'src/commands/execution/snapshot.ts',
+        original: 'if (isLocalRead(call, keys)) byKey(call);',
+        mutated: 'if (areInOneSlot(keys) || isLocalRead(call, keys)) byKey(call);',
       },
     ],
   },
@@ -23,9 +23,9 @@ export const COMMAND_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file,
-        original: 'else if (isBlind(call)) writeTogether(call, byKey);',
+        original: 'if (call.keys.length < 2 || call.isInTransaction) byKey(call);',
         mutated:
-          'else if (call.isOverridden) byKey(call); else if (isBlind(call)) writeTogether(call, byKey);',
+          "if (call.keys.length < 2 || call.isInTransaction || (call.isOverridden && call.mode !== 'read')) byKey(call);",
       },
     ],
   },

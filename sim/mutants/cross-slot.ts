@@ -225,8 +225,8 @@ export const CROSS_SLOT_MUTANTS: readonly Mutant[] = [
   mutant(
     'slots-read-one-by-one',
     'MGET reads the keys of several slots separately',
-    'src/commands/multi-key.ts',
-    'readSnapshot(call, byKey);\n    else writeAcrossSlots',
-    'byKey(call);\n    else writeAcrossSlots',
+    'src/commands/execution/snapshot.ts',
+    'if (isLocalRead(call, keys)) byKey(call);',
+    'if (!areInOneSlot(keys) || isLocalRead(call, keys)) byKey(call);',
   ),
 ];

@@ -188,21 +188,38 @@ describe('MSET in a pipeline', () => {
 });
 
 describe('large commands', () => {
-  for (const policy of ['PA/EC', 'PC/EC'] as const) {
-    it(`work with more keys than fit one transaction, under ${policy}`, () => {
-      const { client } = setUp({ policy });
-      const keys = Array.from({ length: COMMAND_KEYS_MAX + 1 }, (_, at) => `k${at}`);
-      assert.equal(client.ask('select 1', ['mset', ...keys.flatMap((key) => [key, 'v'])]), '+OK|');
-      assert.ok(client.ask(['mget', ...keys]) === `*${keys.length}|${'$1|v|'.repeat(keys.length)}`);
-      assert.equal(client.ask(['del', ...keys]), `:${keys.length}|`);
-    });
+  const manyKeys = Array.from({ length: COMMAND_KEYS_MAX + 1 }, (_, at) => `k${at}`);
+  const largeKeys = Array.from({ length: 102 }, (_, at) => `k${at}{t}`);
+  const msetOf = (keys: readonly string[], value: string) => ['mset', ...keys.flatMap((key) => [key, value])];
 
-    it(`work with more bytes than fit one transaction, under ${policy}`, () => {
+  it('run key by key with more keys than fit one transaction, under PA/EC', () => {
+    const { client } = setUp({ policy: 'PA/EC' });
+    assert.equal(client.ask('select 1', msetOf(manyKeys, 'v')), '+OK|');
+    assert.ok(client.ask(['mget', ...manyKeys]) === `*${manyKeys.length}|${'$1|v|'.repeat(manyKeys.length)}`);
+    assert.equal(client.ask(['del', ...manyKeys]), `:${manyKeys.length}|`);
+  });
+
+  it('run key by key with more bytes than fit one transaction, under PA/EC', () => {
+    const { client } = setUp({ policy: 'PA/EC' });
+    assert.equal(client.ask(msetOf(largeKeys, 'v'.repeat(250_000))), '+OK|');
+    assert.equal(client.ask(['exists', ...largeKeys]), ':102|');
+  });
+
+  it('are refused beyond the limits by default, and write nothing', () => {
+    const { client } = setUp();
+    client.ask('set k0 old');
+    for (const command of [msetOf(manyKeys, 'v'), ['mget', ...manyKeys], ['del', ...manyKeys]])
+      assert.match(client.ask(command), /^-ERR a command may name at most 20000 keys; nothing was done/);
+    assert.match(client.ask(msetOf(largeKeys, 'v'.repeat(250_000))), /^-ERR .* limit .*nothing was written/);
+    assert.equal(client.ask('mget k0 k1 k0{t}'), '*3|$3|old|$-1|$-1|');
+  });
+
+  for (const policy of ['PA/EC', 'PC/EC'] as const) {
+    it(`read more bytes than fit one reply of a leader, under ${policy}`, () => {
       const { cluster, client } = setUp({ policy });
-      const keys = Array.from({ length: 102 }, (_, at) => `k${at}{t}`);
-      const value = 'v'.repeat(250_000);
-      assert.equal(client.ask(['mset', ...keys.flatMap((key) => [key, value])]), '+OK|');
-      const answer = client.send(['mget', ...keys, ...keys.slice(0, 42)]);
+      const keys = largeKeys.slice(0, 72);
+      assert.equal(client.ask(msetOf(keys, 'v'.repeat(250_000))), '+OK|');
+      const answer = client.send(['mget', ...keys, ...keys]);
       cluster.pump();
       assert.deepEqual(
         (answer.reply as Uint8Array[]).map(({ length }) => length),

@@ -13,6 +13,8 @@ function repliesTo(client: FakeClient, ...lines: string[]): string[] {
   return lines.map((line) => client.ask(line));
 }
 
+const inModeSplit = (): FakeNode => Object.assign(new FakeNode(), { mayCrossSlots: false });
+
 describe('a transaction', () => {
   it('is executed by EXEC, with the replies in order', () => {
     const node = new FakeNode();
@@ -31,7 +33,7 @@ describe('a transaction', () => {
       ['+OK|', '+OK|', ...new Array(5).fill('+QUEUED|')],
     );
     assert.equal(client.ask('exec'), '*5|:6|:3|$1|6|:-1|$-1|');
-    assert.deepEqual(node.log, ['write {a}n', 'exec {a}n', 'exec other'], 'one request for each slot');
+    assert.deepEqual(node.log, ['write {a}n', 'exec {a}n'], 'one request for all slots');
     assert.deepEqual(repliesTo(client, 'exec', 'discard'), [
       '-ERR EXEC without MULTI|',
       '-ERR DISCARD without MULTI|',
@@ -107,8 +109,8 @@ describe('a transaction', () => {
     assert.deepEqual(replies, ['+OK|', '+OK|', '+QUEUED|', '+QUEUED|', '*2|:6|:7|', ':8|', '$1|8|']);
   });
 
-  it('runs commands that span slots separately, in their order', () => {
-    const node = new FakeNode();
+  it('runs commands that span slots separately, in their order, in the mode split', () => {
+    const node = inModeSplit();
     const { client } = fakeServer(node);
     repliesTo(
       client,
@@ -126,15 +128,15 @@ describe('a transaction', () => {
     assert.equal(client.ask('exec'), '*9|+OK|+OK|:3|:4|:2|*2|$1|3|$1|4|+PONG|+OK|$-1|');
   });
 
-  it('handles 20,000 commands that complete synchronously', () => {
-    const { client } = fakeServer(new FakeNode());
+  it('handles 20,000 commands that complete synchronously in the mode split', () => {
+    const { client } = fakeServer(inModeSplit());
     client.ask('multi');
     for (let i = 0; i < 20_000; i++) client.ask(i % 2 === 0 ? 'mget a b' : 'ping');
     assert.match(client.ask('exec'), /^\*20000\|/);
   });
 
-  it('reports a failure for each command of a failed slot, or as a whole if it has one slot', () => {
-    const node = new FakeNode();
+  it('reports a failure for each command of a failed slot, or as a whole if it has one slot, in the mode split', () => {
+    const node = inModeSplit();
     const { client } = fakeServer(node);
     const lost = new CodedError('quorum-unreachable', 'fail', '1 of 2 replicas reached');
     node.failures.push(undefined, lost);
@@ -214,8 +216,8 @@ describe('WATCH', () => {
     assert.equal(repliesTo(client, 'multi', 'set k 2', 'exec').at(-1), '*-1|');
   });
 
-  it('is limited to one slot, and its error suggests a hash tag', () => {
-    const { client } = fakeServer(new FakeNode());
+  it('is limited to one slot in the mode split, and its error suggests a hash tag', () => {
+    const { client } = fakeServer(inModeSplit());
     assert.match(client.ask('watch a b'), /^-CROSSSLOT .*give them a common \{tag\}/);
     for (const other of ['set b 1', 'mset a 1 b 1', 'flushall']) {
       assert.equal(client.ask('watch a'), '+OK|');

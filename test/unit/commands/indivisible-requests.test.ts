@@ -1,0 +1,104 @@
+/** A command or transaction on a linearizable key is atomic, or is refused and writes nothing. */
+
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { COMMAND_KEYS_MAX } from '../../../src/commands/execution/key-groups.ts';
+import { POLICY_PRESETS } from '../../../src/policy/policy.ts';
+import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
+import { PumpedClient, shown } from '../../support/pumped-commands.ts';
+import { OPERATIONS } from '../../support/scripts.ts';
+
+const carts = { prefix: 'cart', policy: { ...POLICY_PRESETS['PA/EL'], conflicts: 'siblings' } } as const;
+const cache = { prefix: 'cart', policy: POLICY_PRESETS['PA/EC'] };
+
+function start(options: PumpedOptions) {
+  const cluster = new PumpedCluster({ updates: OPERATIONS, ...options });
+  cluster.advance(50);
+  return { cluster, client: new PumpedClient(cluster, 'n1') };
+}
+
+/** Returns the reply to a command, and the number of requests that it has made. */
+function run({ cluster, client }: ReturnType<typeof start>, command: readonly string[]) {
+  client.held = [];
+  const answer = client.send(command);
+  let requests = 0;
+  for (let rounds = 0; answer.pending && rounds < 1000; rounds++) {
+    requests += client.held.length;
+    for (const request of client.held.splice(0)) request();
+    cluster.advance(10);
+  }
+  client.held = undefined;
+  return { reply: shown(answer).slice(0, 12), requests };
+}
+
+describe('a large request', () => {
+  it('of the most keys that a command may name is one transaction', () => {
+    const world = start({ nodes: 5 });
+    const keys = Array.from({ length: COMMAND_KEYS_MAX }, (_, at) => `k${at}`);
+    const commands = [
+      ['mset', ...keys.flatMap((key) => [key, 'v'])],
+      ['mget', ...keys],
+      ['del', ...keys],
+    ];
+    assert.deepEqual(
+      commands.map((command) => run(world, command)),
+      ['+OK|', '*20000|$1|v|', ':20000|'].map((reply) => ({ reply, requests: 1 })),
+    );
+  });
+
+  it('that writes more than a transaction may is refused as a whole', () => {
+    const { client } = start({ nodes: 3 });
+    client.askAndWait(['set', 'source', 'v'.repeat(8_000_000)]);
+    const copies = ['a', 'b', 'c', 'd'].map((key) => `copy source ${key}`);
+    assert.match(client.askAndWait('multi', ...copies, 'exec'), /^-ERR .*at most.*nothing was written/);
+    assert.equal(client.askAndWait('exists a b c d'), ':0|');
+  });
+});
+
+for (const [name, options] of [
+  ['siblings', { rules: [carts] }],
+  ['siblings on one node', { nodes: 1, rules: [carts] }],
+  ['available keys with sites', { nodes: 6, sites: ['a', 'a', 'a', 'b', 'b', 'b'], rules: [cache] }],
+] as const) {
+  describe(`a request that mixes a linearizable key with ${name}`, () => {
+    const namesBoth =
+      /^-(ERR|EXECABORT) .*"order" is under .*, and "cart" is under PA\/E.*nothing was written/;
+
+    it('is refused with both keys named', () => {
+      const { client } = start(options);
+      client.askAndWait('set cart tea', 'set order 7');
+      for (const lines of [
+        ['multi', 'incr order', 'del cart', 'exec'],
+        ['watch cart', 'multi', 'incr order', 'exec'],
+        ['rename cart order'],
+        ['copy order cart replace'],
+        ['msetnx order 1 cart 1'],
+        ['blpop order cart 0'],
+        [['eval', "redis.call('del', KEYS[1], KEYS[2])", '2', 'cart', 'order']],
+      ])
+        assert.match(client.askAndWait(...lines), namesBoth, String(lines));
+      assert.equal(client.askAndWait('mget cart order'), '*2|$3|tea|$1|7|');
+    });
+
+    it('runs MSET, MGET and DEL once for the linearizable keys, and once for the others', () => {
+      const world = start(options);
+      const { reply, requests } = run(world, 'mset a 1 cart 2 b 3 c 4'.split(' '));
+      assert.deepEqual({ reply, requests }, { reply: '+OK|', requests: 2 });
+      assert.equal(world.client.askAndWait('mget a cart b none'), '*4|$1|1|$1|2|$1|3|$-1|');
+      assert.deepEqual(run(world, 'del a cart b c'.split(' ')), { reply: ':4|', requests: 2 });
+    });
+  });
+}
+
+describe('a command behind a transaction that visits another database', () => {
+  for (const crossSlot of ['atomic', 'split'] as const) {
+    it(`stays in the database of its connection, in the mode ${crossSlot}`, () => {
+      const { cluster, client } = start({ crossSlot });
+      for (const visit of ['dbsize', 'flushdb', 'keys *'])
+        client.askAndWait('multi', 'select 1', visit, 'select 0', 'exec', 'incr k');
+      const other = new PumpedClient(cluster, 'n2');
+      const found = { 0: other.askAndWait('get k'), 1: other.askAndWait('select 1', 'get k') };
+      assert.deepEqual(found, { 0: '$1|3|', 1: '$-1|' });
+    });
+  }
+});
