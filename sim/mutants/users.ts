@@ -31,10 +31,9 @@ export const USER_MUTANTS: readonly Mutant[] = [
     description: 'pipelined commands that are batched with an earlier one skip the permission check',
     patches: [
       {
-        file: 'src/commands/dispatcher.ts',
-        original:
-          'if ((!isUpdate(next) && !isPlainRead(next) && !isScript(next)) || !isPermitted(next)) return false;',
-        mutated: 'if (!isUpdate(next) && !isPlainRead(next) && !isScript(next)) return false;',
+        file: 'src/commands/pipeline-batches.ts',
+        original: 'return isPermitted(next) && isAlike(next)',
+        mutated: 'return isAlike(next)',
       },
     ],
   },

@@ -92,6 +92,7 @@ export function readVersionsAsJson(
       done(error, read);
       return;
     }
+    options.order?.onSecondRequest();
     data.readCollection(key, options, (failure, collection) => {
       if (failure !== undefined) done(failure, undefined);
       // The key was replaced between the two reads.

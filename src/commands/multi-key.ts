@@ -153,13 +153,17 @@ function isAtomicAcrossSlots(call: Call, canDivide: boolean): boolean {
 }
 
 function writeAcrossSlots(call: Call, bySlot: Handler, canDivide: boolean): void {
-  sendTransaction([call], (error, replies) => {
-    const isSplit =
-      error !== undefined && (lacksMajority(call, call.keys, error) || (canDivide && isTooLarge(error)));
-    if (isSplit) reportSplit(call, call.keys, error);
-    if (isSplit) performWith(call, bySlot, (reply) => call.reply(reply));
-    else call.reply(replies[0]!);
-  });
+  sendTransaction(
+    [call],
+    (error, replies) => {
+      const isSplit =
+        error !== undefined && (lacksMajority(call, call.keys, error) || (canDivide && isTooLarge(error)));
+      if (isSplit) reportSplit(call, call.keys, error);
+      if (isSplit) performWith(call, bySlot, (reply) => call.reply(reply));
+      else call.reply(replies[0]!);
+    },
+    'sent-tentatively',
+  );
 }
 
 /**
@@ -191,18 +195,22 @@ function performInSlot(call: Call, byKey: Handler): void {
  * next write.
  */
 function writeTogether(call: Call, byKey: Handler): void {
-  sendTransaction([call], (error, replies) => {
-    if (error === undefined) call.reply(replies[0]!);
-    else if (
-      error.outcome === 'unknown' ||
-      (call.keys.some((key) => needsAtomicity(call, key, error)) && error.code !== 'pair-too-large')
-    )
-      call.fail(error);
-    else {
-      reportSplit(call, call.keys, error);
-      performWith(call, byKey, (reply) => call.reply(reply));
-    }
-  });
+  sendTransaction(
+    [call],
+    (error, replies) => {
+      if (error === undefined) call.reply(replies[0]!);
+      else if (
+        error.outcome === 'unknown' ||
+        (call.keys.some((key) => needsAtomicity(call, key, error)) && error.code !== 'pair-too-large')
+      )
+        call.fail(error);
+      else {
+        reportSplit(call, call.keys, error);
+        performWith(call, byKey, (reply) => call.reply(reply));
+      }
+    },
+    'sent-tentatively',
+  );
 }
 
 function performDivided(call: Call, byKey: Handler, combine: Combine): void {

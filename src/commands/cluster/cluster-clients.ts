@@ -7,9 +7,10 @@
  * master. A connection that has shown neither is treated as plain, and is closed when the node drains.
  */
 
-import { ByteWriter, bytesOf } from '../../base/bytes.ts';
+import { type ByteString, ByteWriter, bytesOf } from '../../base/bytes.ts';
 import { encodeReply } from '../../resp/encoder.ts';
 import { PushReply } from '../../resp/value.ts';
+import { slotOf } from '../../ring/slots.ts';
 import { DURE_CLIENT_NAME, type Session } from '../session/session.ts';
 import type { CommandContext } from '../table/command.ts';
 import { isClusterApplication } from './cluster-applications.ts';
@@ -50,6 +51,20 @@ export function observeSlot(context: CommandContext, session: Session, slot: num
     else if (evidence.chance < mistakenShareMax) session.routing = 'cluster';
   }
   if (session.routing !== 'unknown') session.routingEvidence = undefined;
+}
+
+/**
+ * Returns true if a command on this key takes effect in order with its connection's commands for other groups.
+ *
+ * A client that routes its commands sends them over several connections, so it has no such order to lose. `dure/client` does that
+ * for all keys. Any other client counts only for the keys that it has sent to their leader, because it may have been mistaken for
+ * a cluster client.
+ */
+export function keepsOrderAcrossGroups({ node }: CommandContext, session: Session, key: ByteString): boolean {
+  if (!node.mayCrossSlots || session.isDureClient) return false;
+  if (session.routing !== 'cluster') return true;
+  const { table } = node;
+  return node.routesOf(table)[table.partitionOfSlot(slotOf(key))]?.[0] !== node.id;
 }
 
 /** Pushes `slots-changed` to the connections of `dure/client` that have fetched the map. Its earlier releases ignore that. */

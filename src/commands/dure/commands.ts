@@ -55,8 +55,9 @@ function getVersions(call: Call): void {
       ]),
     );
   });
-  // Only a collection needs a second read.
-  call.sent('sent-tentatively');
+  // A collection or a chunked string needs a second read. `dure/client` shares its connections among unrelated calls, and needs
+  // only the order of each key.
+  if (call.session.isDureClient) call.sent('sent-tentatively');
 }
 
 /** Decodes a context returned by DURE.GET. @throws CodedError `invalid` */

@@ -13,7 +13,6 @@ import { KIND_CHUNKED } from '../../rows/names.ts';
 import { KIND_STRING, type Row, type RowBody, rowKind, rowValue } from '../../rows/row.ts';
 import { CommandError, errorReply, replyOfError } from '../error-replies.ts';
 import { variantWith } from '../session/option-variants.ts';
-import type { SentStage } from '../session/pipeline-order.ts';
 import { Call, type CallRunner, type Handler } from '../table/command.ts';
 import { type WriteCondition, writeIf } from './write-if.ts';
 
@@ -36,13 +35,13 @@ function proceed<T>(call: Call, then: (result: T) => void, result: T): void {
 /**
  * Reads the first key and passes its live row, or undefined, to `then`. Replies itself on an error. Large rows
  * of a pipeline are read one at a time (`pipeline-order.ts`).
- * @param stage `sent` only if no second request can follow, as one does for a chunked string
+ * @param isLast no second request can follow, as one does for the value of a chunked string
  */
 export function readRow(
   call: Call,
   then: (row: Row | undefined) => void,
   options: RequestOptions = call.requestOptions,
-  stage: SentStage = options.isValueUnused === true ? 'sent' : 'sent-tentatively',
+  isLast: boolean = options.isValueUnused === true,
 ): void {
   const { statistics } = call.context;
   const { pipeline } = call.session;
@@ -51,7 +50,7 @@ export function readRow(
     const isLarge = error?.code === 'pair-too-large' || (row !== undefined && row.length > LARGE_BYTES);
     if (isLarge && call.stage !== 'waiting') pipeline.hasLargeRows = true;
     if (isLarge && mayDefer) {
-      pipeline.defer(call, () => readRow(call, then, options, stage));
+      pipeline.defer(call, () => readRow(call, then, options, isLast));
       return;
     }
     if (error !== undefined) {
@@ -62,7 +61,7 @@ export function readRow(
     else statistics.keyspaceHits++;
     proceed(call, then, row);
   });
-  if (!mayDefer && call.mode === 'read') call.sent(stage);
+  if (isLast && !mayDefer && call.mode === 'read') call.sent();
 }
 
 /** Like `readRow`, for a string value. Replies WRONGTYPE for a key of another type. */

@@ -40,7 +40,7 @@ const attemptsMax = 4;
 const errorChanging = new CodedError(
   'overloaded',
   'none',
-  `the keys kept changing while they were read one by one, so there is no snapshot of them; name at most ${COMMAND_KEYS_MAX} keys of one policy`,
+  `the keys kept changing while they were read one by one, so there is no snapshot of them; name fewer keys, all of one policy`,
 );
 
 /** A longer MGET runs as a command, in steps. */
@@ -51,18 +51,21 @@ const usualKeysMax = 1024;
  * @param byKey the command's handler, which reads each key separately
  */
 export function readSnapshot(call: Call, byKey: Handler): void {
-  const { keys, node } = call;
+  const { keys } = call;
   if (isLocalRead(call, keys)) byKey(call);
   else if (keys.length > COMMAND_KEYS_MAX || !(isOneGroup(call) || maySpanSlots(call)))
     readValidated(call, byKey);
   else {
-    // A transaction does not report expiry times, and a client that caches the values must be notified when
-    // they expire.
-    if (call.session.tracking !== undefined)
-      for (const key of keys) node.read(key, withoutValue(silent(call)), () => {});
+    trackExpiry(call);
     if (isUsualMget(call)) sendMget(call, byKey);
     else sendAsCommand(call, byKey);
   }
+}
+
+/** Call it for a read that runs as a transaction, which reports no expiry times. A client that caches the values needs them. */
+export function trackExpiry(call: Call): void {
+  if (call.session.tracking === undefined) return;
+  for (const key of call.keys) call.node.read(key, withoutValue(silent(call)), () => {});
 }
 
 function sendAsCommand(call: Call, byKey: Handler): void {
@@ -135,15 +138,26 @@ function isLocalRead(call: Call, keys: readonly ByteString[]): boolean {
   });
 }
 
-/** Updates the keyspace statistics, which a transaction does not keep, from the reply of MGET or EXISTS. */
-function countLookups({ command, context: { statistics }, keys }: Call, reply: RespValue): void {
+/** Updates the keyspace statistics, which a transaction does not keep, from the reply of GET, MGET or EXISTS. */
+export function countLookups({ command, context: { statistics }, keys }: Call, reply: RespValue): void {
   let hits: number;
   if (command.fullName === 'mget' && Array.isArray(reply))
     hits = reply.filter((value) => value !== null).length;
-  else if (command.spec.group === 'generic' && typeof reply === 'number') hits = reply;
+  else if (command.fullName === 'get' && !(reply instanceof ErrorReply)) hits = reply === null ? 0 : 1;
+  else if (['exists', 'touch'].includes(command.fullName) && typeof reply === 'number') hits = reply;
   else return;
   statistics.keyspaceHits += hits;
   statistics.keyspaceMisses += keys.length - hits;
+}
+
+/** A key that expires keeps its context. */
+interface KeyState {
+  readonly context: Uint8Array;
+  readonly exists: boolean;
+}
+
+function isSameState(a: KeyState, b: KeyState): boolean {
+  return a.exists === b.exists && equalBytes(a.context, b.context);
 }
 
 /** Reads key by key, and retries until no key that `needsAtomicity` changed during the read. */
@@ -154,25 +168,25 @@ function readValidated(call: Call, byKey: Handler, failure?: CodedError): void {
     performWith(call, byKey, (reply) => call.reply(reply), { isPassedOn: true });
     return;
   }
-  const collect = (then: (contexts: readonly Uint8Array[]) => void): void => {
-    gather<Uint8Array>(
+  const collect = (then: (states: readonly KeyState[]) => void): void => {
+    gather<KeyState>(
       call,
       validated,
       (key, _, done) =>
-        call.data.readVersions(key, call.requestOptions, (error, read) =>
-          done(error, read?.context as Uint8Array),
+        call.data.readVersions(key, withoutValue(call.requestOptions), (error, read) =>
+          done(error, { context: read?.context as Uint8Array, exists: read?.versions.length !== 0 }),
         ),
       then,
     );
   };
-  const attempt = (before: readonly Uint8Array[], attemptsLeft: number): void =>
+  const attempt = (before: readonly KeyState[], attemptsLeft: number): void =>
     performWith(call, byKey, (reply) => {
       if (reply instanceof ErrorReply) {
         call.reply(reply);
         return;
       }
       collect((after) => {
-        if (after.every((context, at) => equalBytes(context, before[at]!))) call.reply(reply);
+        if (after.every((state, at) => isSameState(state, before[at]!))) call.reply(reply);
         else if (attemptsLeft > 1) attempt(after, attemptsLeft - 1);
         else call.fail(errorChanging);
       });

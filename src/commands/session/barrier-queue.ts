@@ -2,8 +2,8 @@
  * The reads of one connection that wait for a read barrier (`src/node/api/read-barrier.ts`). They wait here, ahead of the
  * pipeline, and then mostly complete at once, as reads of local rows.
  *
- * The queue holds reads only while the pipeline is empty, and is released before any other command enters that. So it needs no
- * rules of order beyond being a queue.
+ * The queue holds reads only while the pipeline is empty, and is released before any other command enters that. Its reads are
+ * of one group if they must keep their order, so it needs no rules beyond being a queue.
  */
 
 import { Fifo } from '../../base/fifo.ts';
@@ -29,6 +29,14 @@ export class BarrierQueue implements BarrierWaiter {
 
   get isEmpty(): boolean {
     return this.#reads.length === 0;
+  }
+
+  /**
+   * Returns true if the reads that wait are of another group. Each replica applies its own log at its own pace, so a later read
+   * could then see an earlier state than they do.
+   */
+  hasOtherGroup(barrier: ReadBarrier): boolean {
+    return barrier !== this.#latest && !this.isEmpty && barrier.group !== this.#latest?.group;
   }
 
   add(read: WaitingRead, options: RequestOptions): void {

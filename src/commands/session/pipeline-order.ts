@@ -11,7 +11,10 @@
  * start beside it anyway, but their replies wait. If the second request comes, they have overtaken it, and run again.
  * A write cannot run again, so it waits.
  *
- * **Across groups, and for leaderless keys**, only two orders are kept. Commands on one key run serially, except for reads, and
+ * **Across groups**, a command waits until the earlier ones are done, because no node orders the requests of two logs. Commands
+ * that would take turns in this way run as one batch instead (`pipeline-batches.ts`).
+ *
+ * **For leaderless keys**, and across groups for commands without `keepsOrder`, only two orders are kept. Commands on one key run serially, except for reads, and
  * for blind writes whose order the node preserves. And a write waits for the earlier writes of a lower rank, so that a queue
  * or an index never names data that cannot be read yet. Unrelated commands pass it meanwhile.
  */
@@ -40,7 +43,9 @@ export type Stage =
   | 'started'
   /** A read that has overtaken an earlier one, and must run again. */
   | 'stale'
-  /** It makes further requests only as an exception, as when its transaction is split. They keep the order of each key. */
+  /** It waits for more input that may join it, or runs in a batch. Later commands on logged keys wait for it. */
+  | 'batched'
+  /** It makes further requests only as an exception, as a divided write does. They keep only the order of each key. */
   | 'sent-tentatively'
   /** It has made its last request. */
   | 'sent'
@@ -60,6 +65,8 @@ export interface Footprint {
   readonly overlaps: boolean;
   /** True for a read without side effects. */
   readonly isRepeatable: boolean;
+  /** True if it takes effect in order with the commands of other groups. */
+  readonly keepsOrder: boolean;
   /** Ignored for a read. */
   readonly rank: WriteRank;
   /** `PipelineOrder` sets these two. */
@@ -89,8 +96,8 @@ export class PipelineOrder {
   /** The commands that have left the queue and are not done, in pipeline order. */
   readonly #active: Footprint[] = [];
   #isBarrierActive = false;
-  /** Active writes that have not started, in pipeline order. */
-  readonly #postponed = new Map<Footprint, Obstacle>();
+  /** Active commands that have not started. */
+  readonly #postponed = new Map<Footprint, Obstacle | undefined>();
   /** Reads whose replies wait for earlier reads; see `confirm`. */
   readonly #unconfirmed = new Map<Footprint, () => void>();
   /** Reads that wait to fetch a large row; see `defer`. */
@@ -152,17 +159,6 @@ export class PipelineOrder {
     return false;
   }
 
-  /** Like `isBeforeWrite`, for a read that is `sent-tentatively`. Only writes to its own key would wait for it. */
-  isBeforeWriteTo(read: Footprint, key: ByteString): boolean {
-    if (read.group === GROUP_NONE || this.hasLargeRows) return false;
-    const end = Math.min(this.#queue.length, this.#queueAt + lookaheadMax);
-    for (let at = this.#queueAt; at < end; at++) {
-      const { mode, keys } = this.#queue[at]!;
-      if (mode !== 'read' && keys.includes(key)) return true;
-    }
-    return false;
-  }
-
   /** Returns true if a read should `defer` a large row, so that a pipeline does not hold many of them in memory. */
   shouldDefer(read: Footprint): boolean {
     return read.stage === 'started' && read !== this.#active[0] && !this.isBeforeWrite(read);
@@ -185,6 +181,16 @@ export class PipelineOrder {
     for (let at = active.length - 1; active[at] !== read; at--) {
       const later = active[at]!;
       if (later.group === read.group && later.stage !== 'waiting') later.stage = 'stale';
+    }
+  }
+
+  /** Like `readsAgain`, for a second request that the node has made by itself, for a read that it does not name. */
+  someReadsAgain(): void {
+    const groups: Set<number> = new Set();
+    for (const command of this.#active) {
+      if (command.mode !== 'read' || command.group === GROUP_NONE || !isRunningAlone(command)) continue;
+      if (groups.has(command.group)) command.stage = 'stale';
+      else if (command.stage !== 'sent') groups.add(command.group);
     }
   }
 
@@ -253,6 +259,38 @@ export class PipelineOrder {
     return taken.concat(this.takeNext(mayJoin));
   }
 
+  /**
+   * Returns the queued commands that `joins` accepts in a row. It returns none if another command than `first` is running on
+   * keys, because a batch across groups could overtake that.
+   */
+  peekAfter(first: Footprint, joins: (next: Footprint) => boolean): Footprint[] {
+    const found: Footprint[] = [];
+    if (this.#active.some((other) => other !== first && other.keys.length > 0)) return found;
+    for (let at = this.#queueAt; at < this.#queue.length; at++) {
+      const next = this.#queue[at]!;
+      next.group = next.findGroup();
+      if (!joins(next)) break;
+      found.push(next);
+    }
+    return found;
+  }
+
+  /** Starts a command that has waited for more input. */
+  resume(command: Footprint): void {
+    start(command);
+    this.#advance();
+  }
+
+  /** Starts the commands of a batch again, each in its turn. The batch must have had no effect. */
+  restart(batch: readonly Footprint[]): void {
+    for (const command of batch) {
+      assert(command.stage === 'batched', 'only the commands of a batch start again');
+      command.stage = 'waiting';
+      this.#postponed.set(command, undefined);
+    }
+    this.#advance();
+  }
+
   // Starting commands.
 
   /** Lets all commands proceed that can. It does not recurse, however many complete synchronously. */
@@ -316,6 +354,8 @@ export class PipelineOrder {
     this.#headObstacle = this.#isBarrierActive ? undefined : obstacleOf(command, active, active.length);
     if (this.#headObstacle === undefined) return true;
     const { earlier } = this.#headObstacle;
+    // No command on logged keys could pass it, and it may join a batch while it is in the queue.
+    if (command.group !== GROUP_NONE && command.keepsOrder) return false;
     return command.mode !== 'read' && (earlier.stage === 'waiting' || outranks(command, earlier));
   }
 
@@ -344,6 +384,10 @@ function start(command: Footprint): void {
   command.start();
 }
 
+function isRunningAlone({ stage }: Footprint): boolean {
+  return stage !== 'waiting' && stage !== 'batched';
+}
+
 function holds(obstacle: Obstacle | undefined): boolean {
   return obstacle !== undefined && obstacle.earlier.stage === obstacle.stage;
 }
@@ -365,8 +409,11 @@ function mustWait(
   earlier: Footprint,
   manyKeys: ReadonlySet<ByteString> | undefined,
 ): boolean {
-  if (mayShareGroup(later.group, earlier.group)) {
-    if (earlier.stage === 'waiting' || !isOrderedByNode(later.group, earlier.group)) return true;
+  const areLogged = later.group !== GROUP_NONE && earlier.group !== GROUP_NONE;
+  const areInOneLog = later.group === earlier.group && later.group !== GROUP_SPLIT;
+  if (areLogged && !areInOneLog && (later.keepsOrder || earlier.keepsOrder)) return true;
+  if (areLogged && mayShareGroup(later.group, earlier.group)) {
+    if (!isRunningAlone(earlier) || !isOrderedByNode(later.group, earlier.group)) return true;
     if (earlier.stage === 'sent') return false;
     if (earlier.stage !== 'sent-tentatively')
       return !(later.group === earlier.group && later.isRepeatable && earlier.isRepeatable);
@@ -382,7 +429,7 @@ function mustWait(
 }
 
 function mayShareGroup(a: number, b: number): boolean {
-  return a !== GROUP_NONE && b !== GROUP_NONE && (a === b || a < 0 || b < 0);
+  return a === b || a < 0 || b < 0;
 }
 
 function isOrderedByNode(a: number, b: number): boolean {

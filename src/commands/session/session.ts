@@ -78,7 +78,7 @@ export interface SessionOptions {
 /** The most writes tracked individually for WAIT. Older ones are folded into a minimum. */
 const trackedWritesMax = 64;
 
-/** The connection name of `dure/client` in every release, unless the application sets another. */
+/** The library name of `dure/client`, and its connection name unless the application sets another. */
 export const DURE_CLIENT_NAME = 'dure-client';
 
 export class Session {
@@ -119,7 +119,7 @@ export class Session {
   commandCount = 0;
   /** Set by `end` when the socket closes. Replies are then dropped, and blocked commands end. */
   closed = false;
-  readonly #order = new ConnectionOrder();
+  readonly #order = new ConnectionOrder(() => this.pipeline.someReadsAgain());
   #requestOptions: RequestOptions = { order: this.#order };
   #withOrder: OptionVariant | undefined;
   /** The commands since MULTI, or undefined outside a transaction. */
@@ -143,8 +143,7 @@ export class Session {
     else this.link.whenWritable(callback);
   });
   /**
-   * True if more input follows the current command. It may hold commands on the same slot that can be batched
-   * with it.
+   * True if more input follows the current command. It may hold commands that can be batched with it.
    */
   hasMoreInput = false;
   /** Commands that are ready to run, but wait for the rest of the input so that they can be batched. */
@@ -195,7 +194,11 @@ export class Session {
 
   /** True if the client has shown that it follows `MOVED` and `ASK`. */
   get followsRedirections(): boolean {
-    return this.routing === 'cluster' || this.name === DURE_CLIENT_NAME;
+    return this.routing === 'cluster' || this.isDureClient;
+  }
+
+  get isDureClient(): boolean {
+    return this.name === DURE_CLIENT_NAME || this.libraryName === DURE_CLIENT_NAME;
   }
 
   /** The user and address, for the audit log. */
@@ -225,7 +228,8 @@ export class Session {
   inputEnded(): void {
     this.hasMoreInput = false;
     this.queued?.detach();
-    for (let call = this.held.shift(); call !== undefined; call = this.held.shift()) call.start();
+    for (let call = this.held.shift(); call !== undefined; call = this.held.shift())
+      this.pipeline.resume(call);
   }
 
   /** Records a write for WAIT. */

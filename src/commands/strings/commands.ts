@@ -175,7 +175,7 @@ function getdel(call: Call, view: ValuesView): RespValue {
 
 function mget(call: Call): void {
   const { statistics } = call.context;
-  const isSent = gatherValues<Row | undefined>(
+  gatherValues<Row | undefined>(
     call,
     call.keys,
     (key, _, done) => call.data.read(key, call.requestOptions, done),
@@ -190,7 +190,6 @@ function mget(call: Call): void {
     },
     replyValuesBytesMax(call),
   );
-  if (isSent) call.sent('sent-tentatively');
 }
 
 /** Returns the key-value pairs, with the last value for a duplicate key. Throws if a pair is too large. */

@@ -15,11 +15,11 @@ import { executeBatch } from '../transactions/send.ts';
 export const STRING_EMPTY: StringBytes = new PlainString(BYTES_EMPTY);
 
 /**
- * Sends a read as a transaction if a write to its key is queued, and returns true in that case. The write would otherwise
+ * Sends a read as a transaction if a write is queued, and returns true in that case. The write would otherwise
  * wait for the reply, because a chunked string takes a second request.
  */
 export function sendIfBeforeWrite(call: Call): boolean {
-  if (!call.session.pipeline.isBeforeWriteTo(call, call.key)) return false;
+  if (!call.session.pipeline.isBeforeWrite(call)) return false;
   executeBatch([call]);
   return true;
 }
@@ -34,7 +34,7 @@ export function readRanges(call: Call, then: (string: StringBytes | undefined) =
     else if (view === undefined) executeBatch([call]);
     else then(view.chunks(call.key));
   };
-  if (!sendIfBeforeWrite(call)) readRow(call, onRow, withoutValue(call.requestOptions), 'sent-tentatively');
+  if (!sendIfBeforeWrite(call)) readRow(call, onRow, withoutValue(call.requestOptions), false);
 }
 
 /** Returns the length of the string at the call's key, or undefined if there is none. Throws WRONGTYPE for another type. */

@@ -232,6 +232,7 @@ export interface CallRunner {
   run(call: Call): void;
   /** See `Footprint`. Omitted if the calls are not in a pipeline. */
   findGroup?(call: Call): number;
+  keepsOrder?(call: Call): boolean;
   /** The call on whose behalf the calls run. */
   readonly outer?: Call;
   /** Omitted where commands must not block, as in a transaction. */
@@ -291,6 +292,9 @@ export class Call implements Footprint {
   stage: Stage = 'waiting';
   group: number = GROUP_NONE;
   #overlaps: boolean | undefined;
+  #keepsOrder: boolean | undefined;
+  /** The dispatcher has admitted and counted it. It starts a second time if its batch fails. */
+  isAdmitted = false;
   requestId: RequestId | undefined;
   /** The connection's options, and what the call has gained and spent by waiting for a read barrier. */
   optionsAfterBarrier: RequestOptions | undefined = undefined;
@@ -347,6 +351,11 @@ export class Call implements Footprint {
   /** A read-only script may still publish. */
   get isRepeatable(): boolean {
     return this.mode === 'read' && this.command.spec.group !== 'scripting';
+  }
+
+  get keepsOrder(): boolean {
+    this.#keepsOrder ??= this.#runner.keepsOrder?.(this) ?? false;
+    return this.#keepsOrder;
   }
 
   findGroup(): number {

@@ -21,12 +21,12 @@ import { isReadOnly, readErrorOf, readOnlyOptions } from './read-only.ts';
 /**
  * Sends calls to the leader of their keys as one transaction. `done` receives one reply per
  * call, which describes the error if the transaction failed.
- * @param stage `sent` if `done` makes no further request
+ * @param stage the stage of the first call from then on; none if `done` may make further requests that must keep their order
  */
 export function sendTransaction(
   calls: readonly Call[],
   done: (error: CodedError | undefined, replies: readonly RespValue[]) => void,
-  stage: SentStage = 'sent-tentatively',
+  stage?: SentStage,
 ): void {
   const [first] = calls as [Call];
   const { data, requestOptions, session } = first;
@@ -47,10 +47,10 @@ export function sendTransaction(
     });
     const isRead = ({ command, requestId }: Call, at: number): boolean =>
       requestId === undefined && isReadOnly(command, commands[at]!);
-    // Calls share a transaction only if each is in the same slot, or each spans slots.
-    const options = withSpan(calls.every(isRead) ? readOnlyOptions(requestOptions) : optionsOfSteps(calls), [
-      first,
-    ]);
+    const options = withSpan(
+      calls.every(isRead) ? readOnlyOptions(requestOptions) : optionsOfSteps(calls),
+      calls,
+    );
     first.readsAgain(true);
     data.update(routingKeyOf(first, calls), EXEC_TRANSACTION, args, options, (error, reply, progress) => {
       if (progress !== undefined) session.recordWrite(progress);
@@ -67,7 +67,7 @@ export function sendTransaction(
         for (const call of unanswered.length > 0 ? unanswered : [first]) call.abort(thrown);
       }
     });
-    first.sent(stage);
+    if (stage !== undefined) first.sent(stage);
   };
   if (hasScript) {
     const queued = calls.map(({ command, args }) => ({ index: command.index, args }));

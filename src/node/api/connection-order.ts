@@ -16,4 +16,10 @@ export class ConnectionOrder {
   sharedRound = 0;
   /** Until this monotonic time, each of its writes gets a request of its own. */
   aloneUntil = 0;
+  /** Called before the node makes a second request for a read, to fetch a large value. Later requests have overtaken that one. */
+  readonly onSecondRequest: () => void;
+
+  constructor(onSecondRequest: () => void = () => {}) {
+    this.onSecondRequest = onSecondRequest;
+  }
 }

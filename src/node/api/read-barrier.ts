@@ -16,6 +16,8 @@ export interface ReadBarrier {
    * - `failed`: no leader has answered promptly. Its reads run as ordinary requests, which find out why.
    */
   readonly state: 'open' | 'asked' | 'passed' | 'failed';
+  /** The number of its group, as from `NodeApi.groupOf`. */
+  readonly group: number;
   /** When its first read arrived, in monotonic milliseconds. */
   readonly openedAt: number;
   /** Call it only while the barrier is open. */

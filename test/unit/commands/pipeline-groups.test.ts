@@ -6,15 +6,14 @@ import { LARGE_BYTES } from '../../../src/node/api/large-values.ts';
 import { type Answer, fakeServer } from '../../support/fake-server.ts';
 import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
 import { PumpedClient, shown } from '../../support/pumped-commands.ts';
-import { advanceUntil, cutBetween, deliverOne } from '../../support/pumped-faults.ts';
+import { advanceUntil, cutBetween, deliverAll, deliverOne } from '../../support/pumped-faults.ts';
+import { elect } from '../../support/pumped-logs.ts';
 import { OPERATIONS } from '../../support/scripts.ts';
 
 type Line = string | readonly string[];
 
 function start(options: PumpedOptions = {}): PumpedCluster {
   const cluster = new PumpedCluster({
-    policy: 'PA/EC',
-    crossSlot: 'atomic',
     updates: OPERATIONS,
     ...options,
   });
@@ -119,6 +118,42 @@ describe('a pipeline within a group', () => {
     });
   }
 
+  describe('with a chunked string', () => {
+    function begin() {
+      const cluster = start();
+      elect(cluster, 'n1', '{t}big');
+      const [writer, client] = [new PumpedClient(cluster, 'n1'), new PumpedClient(cluster, 'n2')];
+      writer.askAndWait('setrange {t}big 19999 x');
+      cluster.advance(50);
+      return { cluster, writer, client };
+    }
+    const missing = '$-1|';
+
+    for (const read of ['get', 'strlen', 'dump', 'digest', 'dure.get']) {
+      it(`${read} does not see a later script of its connection`, () => {
+        const { cluster, client } = begin();
+        const expected = client.askAndWait(`${read} {t}big`);
+        const script = ['eval', "return redis.call('del', KEYS[1] .. 'big')", '1', '{t}'];
+        const [reply] = repliesOf(cluster, pipeline(client, [`${read} {t}big`, script]));
+        assert.ok(reply === expected, reply!.slice(0, 40));
+      });
+    }
+
+    for (const read of ['get', 'dump', 'digest']) {
+      it(`a read behind ${read} does not go back in time`, () => {
+        const { cluster, writer, client } = begin();
+        cluster.hold('n2', 'n1');
+        const answers = pipeline(client, [`${read} {t}big`, 'exists {t}big', 'incr {t}n']);
+        // The key is deleted between the first requests of both reads and the second of the first.
+        deliverAll(cluster, 'n2', 'n1');
+        cluster.pump();
+        writer.askAndWait('del {t}big');
+        cluster.release('n2', 'n1');
+        assert.deepEqual(repliesOf(cluster, answers), [missing, ':0|', ':1|']);
+      });
+    }
+  });
+
   for (const [lines, roundTripsMax] of [
     [['incr n'], 1],
     [['hset job a 1', 'rpush queue job'], 1],
@@ -143,7 +178,7 @@ describe('a pipeline within a group', () => {
   }
 
   it('keeps the order of each key when it falls back', () => {
-    const cluster = start({ nodes: 5 });
+    const cluster = start({ nodes: 5, policy: 'PA/EC' });
     for (const id of ['n4', 'n5']) cutBetween(cluster, id, 'n1', 'n2', 'n3');
     cluster.advance(3000);
     const client = new PumpedClient(cluster, 'n4');

@@ -11,6 +11,7 @@ import {
 } from '../../../src/commands/session/pipeline-order.ts';
 
 class FakeCommand implements Footprint {
+  keepsOrder = false;
   started = false;
   isFinished = false;
   readonly name: string;

@@ -43,6 +43,10 @@ export class GroupBarrier implements ReadBarrier {
     this.replica = replica;
   }
 
+  get group(): number {
+    return this.replica.group.number;
+  }
+
   addWaiter(waiter: BarrierWaiter): void {
     assert(this.state === 'open', 'a read joins a barrier only before its question is sent');
     this.#waiters.push(waiter);

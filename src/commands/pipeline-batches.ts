@@ -1,0 +1,175 @@
+/**
+ * Runs consecutive commands of a pipeline as one transaction, where each would otherwise wait a round trip for the one before.
+ * Each command succeeds or fails alone, as in EXEC. There are two such cases:
+ *
+ * - Commands on logged keys of several groups, which `session/pipeline-order.ts` keeps in order.
+ * - Updates of leaderless keys in one slot, and scripts on such keys over several slots.
+ */
+
+import type { CodedError, ErrorCode } from '../base/errors.ts';
+import { slotOf } from '../ring/slots.ts';
+import { isPermitted } from './acl/authorization.ts';
+import { mayNeedSteps } from './dump/restore-steps.ts';
+import { areInOneSlot, maySpanSlots } from './execution/key-groups.ts';
+import { countLookups, trackExpiry } from './execution/snapshot.ts';
+import { mayShareTransaction, VALUE_GROUPS } from './multi-key.ts';
+import { admitToBatch } from './once/commands.ts';
+import { type Footprint, GROUP_NONE, GROUP_WIDE } from './session/pipeline-order.ts';
+import { TRANSACTION_BYTES_MAX } from './session/queued-commands.ts';
+import { Call } from './table/command.ts';
+import { executeBatch, sendTransaction } from './transactions/send.ts';
+
+/** The most scripts in one batch. Each may block the node until it moves to a thread. */
+const scriptsMax = 16;
+/** The limits of a batch across groups. One node runs all such batches, and a larger one would delay the others. */
+const keysMax = 256;
+const bytesMax = 1024 * 1024;
+/**
+ * Commands that write, and change their group less often than this, take turns instead. Borrowing their partitions would take
+ * as many round trips, and would draw the requests of other clients to the wide leader.
+ */
+const groupChangesMin = 3;
+
+/** Each command of a batch would meet these errors too, after another wait. */
+const sharedErrors: ReadonlySet<ErrorCode> = new Set(['deadline-exceeded', 'overloaded', 'unavailable']);
+
+/** Counts and logs a call that has joined the batch of `first`. */
+export type AdmitCall = (call: Call, first: Call) => void;
+
+/** Lets a call wait for the rest of the buffered input if that may join its batch, and returns true in that case. */
+export function holdForInput(call: Call): boolean {
+  const { hasMoreInput, replyMode, queued, subscriptions, held, pipeline } = call.session;
+  if (!hasMoreInput || replyMode !== 'on' || queued !== undefined) return false;
+  // A subscriber's commands must start in order; see `src/commands/session/message-order.ts`.
+  if (subscriptions !== undefined && subscriptions.size > 0) return false;
+  if (pipeline.pending === 1 && mayLeadAcrossGroups(call)) call.stage = 'batched';
+  else if (!mayLeadLeaderless(call)) return false;
+  held.push(call);
+  return true;
+}
+
+/** Runs a call together with commands that are queued behind it. Returns false if there is nothing to batch. */
+export function runInBatch(first: Call, admit: AdmitCall): boolean {
+  if (first.session.pipeline.waiting === 0) return false;
+  const isLeaderless = first.group === GROUP_NONE;
+  const others = isLeaderless ? takeLeaderless(first) : takeAcrossGroups(first);
+  if (others.length === 0) return false;
+  for (const other of others) admit(other, first);
+  if (isLeaderless) executeBatch([first, ...others]);
+  else executeAcrossGroups([first, ...others]);
+  return true;
+}
+
+// Across groups.
+
+function mayLeadAcrossGroups(call: Call): boolean {
+  if (call.group === GROUP_NONE) return false;
+  const { members, replicaCount } = call.node.table;
+  return members.length > replicaCount && mayRunAcrossGroups(call);
+}
+
+function mayRunAcrossGroups(call: Call): boolean {
+  if (!(call.group >= 0 || call.group === GROUP_WIDE) || !call.keepsOrder) return false;
+  return call.requestId === undefined && (isScript(call) || isValueCommand(call)) && !mayNeedSteps(call);
+}
+
+function takeAcrossGroups(first: Call): readonly Call[] {
+  if (!mayLeadAcrossGroups(first)) return [];
+  const { session, node } = first;
+  const fits = sizeLimitOf(first, bytesMax);
+  let keyCount = first.keys.length;
+  const joins = (next: Footprint): boolean => {
+    if (!(next instanceof Call) || !mayRunAcrossGroups(next) || !isPermitted(next)) return false;
+    if (node.topology.hasSites && !maySpanSlots(first, [first.key, ...next.keys])) return false;
+    keyCount += next.keys.length;
+    return keyCount <= keysMax && fits(next);
+  };
+  const others = session.pipeline.peekAfter(first, joins) as Call[];
+  const calls = [first, ...others];
+  const changes = others.filter(({ group }, at) => group !== calls[at]!.group).length;
+  const isReadOnly = calls.every(({ mode }) => mode === 'read');
+  if (changes < (isReadOnly ? 1 : groupChangesMin)) return [];
+  let left = others.length;
+  session.pipeline.takeNext(() => left-- > 0);
+  for (const call of calls) call.stage = 'batched';
+  return others;
+}
+
+/** If the batch fails without an effect, each command runs alone, so that one key or command does not fail the others. */
+function executeAcrossGroups(calls: readonly Call[]): void {
+  const { session } = calls[0]!;
+  for (const call of calls) if (call.mode === 'read') trackExpiry(call);
+  sendTransaction(calls, (error, replies) => {
+    if (error !== undefined && mayRunAlone(error)) {
+      session.pipeline.restart(calls);
+      return;
+    }
+    for (const [at, call] of calls.entries()) {
+      if (call.mode === 'read') countLookups(call, replies[at]!);
+      call.reply(replies[at]!);
+    }
+  });
+}
+
+function mayRunAlone({ code, outcome }: CodedError): boolean {
+  return outcome !== 'unknown' && !sharedErrors.has(code);
+}
+
+// On leaderless keys.
+
+/** Returns true if later commands on its key would otherwise wait a round trip each. In a log, they overlap. */
+function mayLeadLeaderless(call: Call): boolean {
+  return call.group === GROUP_NONE && ((call.mode === 'update' && isValueCommand(call)) || isScript(call));
+}
+
+function takeLeaderless(first: Call): readonly Call[] {
+  const { session } = first;
+  // Batched reads would bypass client-side caching tracking.
+  if (!mayLeadLeaderless(first) || session.tracking !== undefined) return [];
+  const slot = slotOf(first.key);
+  const isAlike = isInSlot(first, slot)
+    ? (each: Call): boolean => isInSlot(each, slot) && mayShareTransaction(each)
+    : isScriptAcrossSlots;
+  if (!isAlike(first)) return [];
+  const fits = sizeLimitOf(first, TRANSACTION_BYTES_MAX);
+  const joins = (next: Footprint): boolean => {
+    if (!(next instanceof Call) || !(isScript(next) || (isValueCommand(next) && next.mode !== 'write')))
+      return false;
+    return isPermitted(next) && isAlike(next) && admitToBatch(first, next) && fits(next);
+  };
+  return session.pipeline.takeBatch(first, joins) as Call[];
+}
+
+function isScriptAcrossSlots(call: Call): boolean {
+  return isScript(call) && !areInOneSlot(call.keys) && maySpanSlots(call);
+}
+
+function isInSlot({ keys }: Call, slot: number): boolean {
+  return keys.every((key) => slotOf(key) === slot);
+}
+
+// The commands that any batch may hold. A transaction has one policy, so `DURE.WITH` keeps a command out.
+
+/** Returns true if a call only accesses the values or row metadata of its keys. */
+function isValueCommand({ command, keys, mode, barrier, isOverridden }: Call): boolean {
+  if (keys.length === 0 || barrier || isOverridden || !VALUE_GROUPS.has(command.spec.group)) return false;
+  return mode !== 'read' || !command.fullName.includes('|');
+}
+
+/** Returns true if a call runs a script or function with declared keys. */
+function isScript({ command, keys, isOverridden }: Call): boolean {
+  return command.spec.group === 'scripting' && keys.length > 0 && !isOverridden;
+}
+
+/** Returns a function that adds a call to the batch of `first`, and returns false once that is too large. */
+function sizeLimitOf(first: Call, argumentBytesMax: number): (next: Call) => boolean {
+  let bytes = 0;
+  let scripts = 0;
+  const fits = (next: Call): boolean => {
+    for (const { length } of next.args) bytes += length + 4;
+    if (isScript(next)) scripts++;
+    return bytes <= argumentBytesMax && scripts <= scriptsMax;
+  };
+  fits(first);
+  return fits;
+}

@@ -1,0 +1,206 @@
+/** A pipeline takes effect in order across groups, and its commands share their round trips. */
+
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { Prng } from '../../../src/base/prng.ts';
+import { slotOf } from '../../../src/ring/slots.ts';
+import type { Answer } from '../../support/fake-server.ts';
+import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
+import { PumpedClient, shown } from '../../support/pumped-commands.ts';
+import { advanceUntil, deliverAll, directionsOf, holdAll } from '../../support/pumped-faults.ts';
+import { leaderOf } from '../../support/pumped-logs.ts';
+import { OPERATIONS } from '../../support/scripts.ts';
+
+type Line = string | readonly string[];
+
+/** Starts five nodes. `keys` has one key of each group. */
+function start(options: PumpedOptions = {}) {
+  const cluster = new PumpedCluster({ nodes: 5, updates: OPERATIONS, ...options });
+  const names = Array.from({ length: 100 }, (_, at) => `k${at}`);
+  const groups = Map.groupBy(names, (key) => cluster.node('n1').groupOf(key, {}));
+  const keys = [...groups.values()].map(([key]) => key!);
+  const client = new PumpedClient(cluster, 'n1');
+  for (const key of keys) client.askAndWait(`set ${key} 0`);
+  return { cluster, client, keys };
+}
+
+/** Sends the commands as one chunk of input. */
+function pipeline(client: PumpedClient, lines: readonly Line[]): Answer[] {
+  client.client.session.hasMoreInput = true;
+  const answers = lines.map((line) => client.send(line));
+  client.client.session.inputEnded();
+  return answers;
+}
+
+const areAnswered = (answers: readonly Answer[]): boolean => answers.every(({ pending }) => !pending);
+
+function repliesOf(cluster: PumpedCluster, answers: readonly Answer[]): string[] {
+  advanceUntil(cluster, () => areAnswered(answers), 30_000);
+  return answers.map(shown);
+}
+
+/** Returns the numbers of requests that a pipeline makes in each of its round trips. */
+function requestsOf(cluster: PumpedCluster, client: PumpedClient, lines: readonly Line[]): number[] {
+  client.held = [];
+  const answers = pipeline(client, lines);
+  const counts: number[] = [];
+  for (let rounds = 0; !areAnswered(answers) && rounds < 1000; rounds++) {
+    if (client.held.length > 0) counts.push(client.held.length);
+    for (const request of client.held.splice(0)) request();
+    cluster.advance(20);
+  }
+  client.held = undefined;
+  for (const answer of answers) assert.doesNotMatch(shown(answer), /^-/);
+  return counts;
+}
+
+/**
+ * A writer sets some keys to ever higher numbers, and readers read them in reverse, all in pipelines, while frames arrive in a
+ * random order. Returns how many readers found a key behind one that was written after it.
+ */
+function reorderedReads(options: PumpedOptions, keyCount: number, seed: number): number {
+  const { cluster, client, keys: all } = start(options);
+  const keys = all.slice(0, keyCount);
+  const readers = cluster.ids.slice(1).map((id) => new PumpedClient(cluster, id));
+  const prng = new Prng(seed);
+  const directions = directionsOf(cluster);
+  const reads: Answer[][] = [];
+  const latest: Answer[][] = readers.map(() => []);
+  let writes: Answer[] = [];
+  holdAll(cluster);
+  for (let step = 0, value = 0; value < 12; step++) {
+    assert.ok(step < 100_000, 'the writer proceeds');
+    if (areAnswered(writes)) {
+      value++;
+      writes = pipeline(
+        client,
+        keys.map((key) => `set ${key} ${value}`),
+      );
+    }
+    for (const [at, reader] of readers.entries()) {
+      if (!areAnswered(latest[at]!)) continue;
+      latest[at] = pipeline(
+        reader,
+        keys.toReversed().map((key) => `get ${key}`),
+      );
+      reads.push(latest[at]);
+    }
+    deliverAll(cluster, ...directions[prng.u32() % directions.length]!);
+    if (step % 50 === 0) cluster.advance(1, 1);
+  }
+  cluster.releaseAll();
+  return reads.filter((answers) => {
+    const values = repliesOf(cluster, answers).map((reply) => Number(reply.split('|')[1]));
+    assert.ok(values.every(Number.isInteger));
+    return values.some((value, at) => at > 0 && value < values[at - 1]!);
+  }).length;
+}
+
+describe('a pipeline across groups', () => {
+  for (const keyCount of [2, 5]) {
+    it(`of ${keyCount} commands takes effect in order, also if it only reads`, () => {
+      for (const seed of [1, 2]) assert.equal(reorderedReads({}, keyCount, seed), 0);
+    });
+  }
+
+  it('is reordered in the mode split', () => {
+    assert.ok(reorderedReads({ crossSlot: 'split' }, 5, 1) > 0);
+  });
+
+  for (const name of ['set # 1', 'get #', 'incr #', 'hset h# f v', 'rpush l# v']) {
+    it(`makes one request for 40 times ${name}`, () => {
+      const { cluster, client } = start();
+      const lines = Array.from({ length: 40 }, (_, at) => name.replace('#', `key${at}`));
+      assert.deepEqual(requestsOf(cluster, client, lines), [1]);
+    });
+  }
+
+  it('borrows nothing for two writes', () => {
+    const { cluster, client, keys } = start();
+    assert.deepEqual(requestsOf(cluster, client, [`incr ${keys[0]}`, `incr ${keys[1]}`]), [1, 1]);
+    for (const id of cluster.ids) assert.equal(cluster.node(id).groups.context.counters.loans, 0);
+  });
+
+  it('lets each command succeed or fail alone', () => {
+    const { cluster, client, keys } = start();
+    const [a, b, c, d] = keys;
+    const lines = [`incr ${a}`, `lpush ${b} x`, `set ${c} 1 ex 0`, `incr ${d}`, `get ${a}`, `del ${b}`];
+    const codes = repliesOf(cluster, pipeline(client, lines)).map((reply) => reply.split(' ')[0]);
+    assert.deepEqual(codes, [':1|', '-WRONGTYPE', '-ERR', ':1|', '$1|1|', ':1|']);
+  });
+
+  it('checks the permissions of each command', () => {
+    const { cluster, client, keys } = start();
+    client.askAndWait('acl setuser reader on >secret ~k* +@all', 'auth reader secret');
+    const lines = [...keys, 'other', ...keys].map((key) => `incr ${key}`);
+    const codes = repliesOf(cluster, pipeline(client, lines)).map((reply) => reply.split(' ')[0]);
+    assert.deepEqual(codes, [...keys.map(() => ':1|'), '-NOPERM', ...keys.map(() => ':2|')]);
+  });
+
+  it('serves the groups that have a majority if another has none', () => {
+    const { cluster, client, keys } = start();
+    const down = ['n4', 'n5'];
+    const isServed = (key: string): boolean =>
+      !down.every((id) => cluster.table.preferenceList(slotOf(key)).includes(id));
+    assert.ok(keys.some(isServed) && !keys.every(isServed));
+    for (const id of down) cluster.kill(id);
+    cluster.advance(10_000, 50);
+    const replies = repliesOf(
+      cluster,
+      pipeline(
+        client,
+        [...keys, ...keys].map((key) => `incr ${key}`),
+      ),
+    );
+    const expected = [1, 2].flatMap((n) => keys.map((key) => (isServed(key) ? `:${n}|` : '-TRYAGAIN')));
+    assert.deepEqual(
+      replies.map((reply) => reply.split(' ')[0]),
+      expected,
+    );
+  });
+
+  it('returns more than fits one reply of a leader, in order', () => {
+    const { cluster, client, keys } = start();
+    for (const key of keys) client.askAndWait(['set', key, 'v'.repeat(4_000_000)]);
+    const lines = [...[...keys, ...keys].map((key) => `get ${key}`), ...keys.map((key) => `del ${key}`)];
+    const answers = pipeline(client, lines);
+    advanceUntil(cluster, () => areAnswered(answers), 30_000);
+    const sizes = answers.map(({ reply }) => (reply instanceof Uint8Array ? reply.length : reply));
+    assert.deepEqual(sizes, [...[...keys, ...keys].map(() => 4_000_000), ...keys.map(() => 1)]);
+  });
+
+  it('of dure/client sends each command to its group at once', () => {
+    const { cluster, client, keys } = start();
+    client.askAndWait('client setinfo lib-name dure-client');
+    assert.deepEqual(
+      requestsOf(
+        cluster,
+        client,
+        keys.map((key) => `incr ${key}`),
+      ),
+      [keys.length],
+    );
+  });
+
+  it('of a cluster client does so too, but only for the keys that its node leads', () => {
+    const { cluster, keys } = start();
+    cluster.kill('n5');
+    cluster.advance(10_000, 50);
+    for (const key of keys) new PumpedClient(cluster, 'n1').askAndWait(`incr ${key}`);
+    cluster.advance(3000, 50);
+    const byLeader = Map.groupBy(keys, (key) => leaderOf(cluster, key)!);
+    const [leader, led] = [...byLeader].find(([, own]) => own.length > 1)!;
+    const client = new PumpedClient(cluster, leader);
+    client.askAndWait('cluster slots');
+    assert.deepEqual(
+      requestsOf(
+        cluster,
+        client,
+        led.map((key) => `incr ${key}`),
+      ),
+      [led.length],
+    );
+    const other = keys.find((key) => !led.includes(key));
+    assert.deepEqual(requestsOf(cluster, client, [`incr ${led[0]}`, `incr ${other}`]), [1, 1]);
+  });
+});
