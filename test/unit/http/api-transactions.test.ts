@@ -213,12 +213,6 @@ describe('a transaction over HTTP', () => {
 
 describe('the validation of a transaction', () => {
   const refusals: readonly (readonly [message: RegExp, status: number, ...operations: readonly Json[]])[] = [
-    [
-      /'a' and 'b' are not: give them a common \{tag\}/,
-      400,
-      { op: 'get', key: 'a' },
-      { op: 'get', key: 'b' },
-    ],
     [/expected one of value \(JSON\), text and base64/, 400, { op: 'check', key: 'a' }],
     [/expected one of value/, 400, { op: 'put', key: 'a' }],
     [/mutually exclusive/, 400, { op: 'check', key: 'a', ifMatch: '*', ifNoneMatch: '*' }],
@@ -238,6 +232,18 @@ describe('the validation of a transaction', () => {
         assert.deepEqual(api.node.log, []);
       }));
   }
+
+  test('refuses keys of several slots only in the mode split', () =>
+    withHttpApi(async (api) => {
+      const run = () => transact(api, { op: 'put', key: 'a', text: '' }, { op: 'get', key: 'b' });
+      api.node.mayCrossSlots = false;
+      const { status, body } = await run();
+      assert.equal(status, 400);
+      assert.match(body.detail as string, /'a' and 'b' are not: give them a common \{tag\}.*nothing was written/);
+      assert.deepEqual(api.node.log, []);
+      api.node.mayCrossSlots = true;
+      assert.equal((await run()).status, 200);
+    }));
 
   test('passes the consistency and timeout of the query to the node', () =>
     withHttpApi(async (api) => {
