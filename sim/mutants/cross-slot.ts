@@ -95,8 +95,8 @@ export const CROSS_SLOT_MUTANTS: readonly Mutant[] = [
     'delivery-returns-leaderless-loan',
     'a loan ends before a majority has applied its rows of leaderless keys',
     borrower,
-    'loan.needsRecall = true;',
-    ';',
+    'lane.n)) loan.needsRecall = true;',
+    'lane.n));',
   ),
   mutant(
     'update-spans-loan',

@@ -19,7 +19,7 @@ import type { UpdateFamily } from '../node/api/status.ts';
 import type { Random } from '../ports/random.ts';
 import type { ScriptEngine } from '../ports/scripts.ts';
 import type { RespValue } from '../resp/value.ts';
-import { databasePrefix } from '../ring/databases.ts';
+import { databasePrefix, NO_DATABASES } from '../ring/databases.ts';
 import { isSameChange } from '../rows/causal-context.ts';
 import { Account, OWNER } from '../users/account.ts';
 import { Permissions } from '../users/permissions.ts';
@@ -92,6 +92,7 @@ import {
 } from './transactions/conditional-batch.ts';
 import { FixedInputs } from './transactions/fixed-inputs.ts';
 import { TransactionKeys } from './transactions/transaction-keys.ts';
+import { accessesAllKeys, databasesOf, performOnAllKeys } from './transactions/whole-database-steps.ts';
 
 /** The transaction functions that individual commands use, also inside MULTI/EXEC or a script. */
 const commandTransactions: ReadonlyMap<string, TransactionFunction> = new Map([
@@ -174,8 +175,8 @@ function sessionOf(permissions: CallerPermissions, database: number): Session {
 
 function commandOf(args: readonly Uint8Array[]): Command {
   const command = findCommand(table, args);
-  if (command?.handler !== undefined && command.spec.keys !== undefined && matchesArity(command, args))
-    return command;
+  const isOnData = command !== undefined && (command.spec.keys !== undefined || accessesAllKeys(command));
+  if (isOnData && command.handler !== undefined && matchesArity(command, args)) return command;
   const message = 'this node does not know a command of the transaction; nothing was written';
   throw new CodedError('unsupported', 'fail', message);
 }
@@ -375,7 +376,8 @@ const repliesBytesMax = 32 * 1024 * 1024;
 
 /** Returns true if a command always has exactly one key, which its transaction is therefore routed by. */
 function hasOneKey({ spec: { keys }, namesDatabase }: Command): boolean {
-  const { first, last, countAt, after, halfAfter, isIncomplete } = keys!;
+  if (keys === undefined) return false;
+  const { first, last, countAt, after, halfAfter, isIncomplete } = keys;
   return (
     first > 0 &&
     first === last &&
@@ -454,6 +456,7 @@ function stepsOf(transaction: SlotTransaction): readonly Step[] {
 /** Pipelined commands, or those of MULTI/EXEC. */
 class CommandSequence implements PreparedTransaction {
   readonly keys: readonly ByteString[];
+  readonly databases: ReadonlySet<number> = NO_DATABASES;
   readonly #scripts: ScriptsContext;
   readonly #transactions: ReadonlyMap<string, TransactionFunction>;
   readonly #decoded: SlotTransaction;
@@ -471,6 +474,9 @@ class CommandSequence implements PreparedTransaction {
     this.#inputs = new FixedInputs(scripts, decoded.seed);
     this.#steps = stepsOf(decoded);
     this.keys = keysOfAll(decoded.watched, this.#steps);
+    for (const { command, database } of this.#steps)
+      if (command.spec.keys === undefined)
+        this.databases = new Set([...this.databases, ...databasesOf(command, database)]);
   }
 
   get isBlind(): boolean {
@@ -509,7 +515,10 @@ class CommandSequence implements PreparedTransaction {
     const replies = new ReplyList(repliesBytesMax);
     for (let at = 0; at < steps.length; at++) {
       const step = steps[at]!;
-      const reply = performStep(view, inDatabase(execution, step.database), step);
+      const reply =
+        step.command.spec.keys === undefined
+          ? performOnAllKeys(data, execution.account, step.database, step.command, step.args)
+          : performStep(view, inDatabase(execution, step.database), step);
       replies.add(isSteps(reply) ? yield* reply : reply);
       if (at % STEP_ITEMS === STEP_ITEMS - 1) yield;
     }

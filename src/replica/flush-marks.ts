@@ -52,6 +52,11 @@ export function isLaterFlush({ database, timestamp }: FlushMark, others: readonl
   return true;
 }
 
+/** Returns the `database` arguments of the marks that flush these databases. Undefined stands for all. */
+export function scopesOfFlush(databases: readonly number[]): readonly (number | undefined)[] {
+  return databases.length === DATABASE_COUNT ? [undefined] : databases;
+}
+
 export class FlushMarks {
   readonly #timestamps: Timestamp[] = new Array(DATABASE_COUNT).fill(TIMESTAMP_NONE);
   /** The lowest mark: all databases are flushed up to here. */
@@ -78,6 +83,10 @@ export class FlushMarks {
   /** Returns the mark of the row's database. */
   of(rowKey: RowKey): Timestamp {
     return this.#timestamps[databaseOf(rowKey, 2)]!;
+  }
+
+  ofDatabase(database: number): Timestamp {
+    return this.#timestamps[database]!;
   }
 
   /**

@@ -11,6 +11,8 @@ import type { ByteString } from '../base/bytes.ts';
 import { SLOT_COUNT, slotOf } from './slots.ts';
 
 export const DATABASE_COUNT = 16;
+export const ALL_DATABASES: readonly number[] = Array.from({ length: DATABASE_COUNT }, (_, at) => at);
+export const NO_DATABASES: ReadonlySet<number> = new Set();
 
 const first = 0xff;
 const zero = 0x30;

@@ -12,10 +12,11 @@ import { runToEnd, type Steps, stepsOf } from '../../base/steps.ts';
 import { KeyNotLoaded, type KeysApi, WouldBlock } from '../../node/api/api.ts';
 import type { Script } from '../../ports/scripts.ts';
 import { ErrorReply, OK } from '../../resp/value.ts';
+import { databasePrefix } from '../../ring/databases.ts';
 import { isWord, refuse } from '../arguments.ts';
 import { afterSteps } from '../collections/long-commands.ts';
 import { ERROR_TOO_FEW_KEYS, errorReply } from '../error-replies.ts';
-import { areInOneSlot, maySpanSlots, withSpan } from '../execution/key-groups.ts';
+import { areInOneSlot, isIndivisible, maySpanSlots, withSpan } from '../execution/key-groups.ts';
 import { gather } from '../execution/node-requests.ts';
 import { publishAll } from '../execution/outbox.ts';
 import { type QueuedCommand, TRANSACTION_BYTES_MAX } from '../session/queued-commands.ts';
@@ -61,8 +62,18 @@ function keyProbe(call: Call, inputs: FixedInputs, use: (key: ByteString) => voi
   };
   return {
     view: { get: found, peek: found, chunks: found, chunksToChange: found, versions: found, put: found },
-    keyspace: call.data.keyspace ?? {
-      requests: call.node,
+    keyspace: {
+      // Only a leader can lock a database. Its empty key takes the script there.
+      lock: (database) => {
+        const key = databasePrefix(database);
+        if (call.isInTransaction || isIndivisible(call, [key])) found(key);
+      },
+      flush: (database) => found(databasePrefix(database)),
+      flushed: undefined,
+      countChange: () => 0,
+      get requests() {
+        return call.node;
+      },
       memo: new Map(),
       writtenKeys: () => [],
       writtenKind: () => undefined,

@@ -1,8 +1,9 @@
 /**
- * KEYS, SCAN and DBSIZE in scripts.
+ * KEYS, SCAN, DBSIZE and RANDOMKEY in transactions and scripts.
  *
  * A script cannot wait for other nodes. When it needs a listing, its run is discarded, the cluster is scanned, and it
- * runs again. The listing is kept for all later runs, and overlaid with the writes that are not committed yet.
+ * runs again. The listing is kept for the later runs, and overlaid with the writes that are not committed yet. Under a
+ * linearizable policy the database is locked meanwhile (`Keyspace.lock`).
  */
 
 import { type ByteString, bytesOf } from '../../base/bytes.ts';
@@ -10,8 +11,9 @@ import { CodedError } from '../../base/errors.ts';
 import type { Steps } from '../../base/steps.ts';
 import { KeyNotLoaded, type Keyspace, type RequestOptions, type ScanEntry } from '../../node/api/api.ts';
 import type { RespValue } from '../../resp/value.ts';
-import { databaseOf, keyInDatabase } from '../../ring/databases.ts';
+import { databaseOf, databaseSlot, keyInDatabase } from '../../ring/databases.ts';
 import { isIdempotencyRecordKey } from '../../ring/idempotency-record-keys.ts';
+import { POSITIONS_PER_SLOT, SLOT_COUNT } from '../../ring/slots.ts';
 import { KIND_TOMBSTONE } from '../../rows/row.ts';
 import type { Account } from '../../users/account.ts';
 import { type KeyFilter, matchesFilter, patternOf, scanRequestOf } from '../keys/scan.ts';
@@ -20,11 +22,13 @@ export const LISTING_COMMANDS: ReadonlySet<string> = new Set(['keys', 'scan', 'd
 
 /** Pages are scanned one after another, so a small COUNT is raised. Lua's `unpack` takes 8,000 values. */
 const pageKeysMin = 1000;
+const countPageKeys = 4000;
+const anyKey: KeyFilter = { pattern: '*', type: undefined };
 /** The most matching keys that one transaction may list. */
 const keysMax = 100_000;
 /** A script whose pattern or cursor differs in each run would otherwise never end. */
 const restartsMax = 100;
-/** Other updates of its keys wait for the listings of a transaction, at most for this many milliseconds. */
+/** Other requests wait for the listings of a transaction, at most for this many milliseconds. */
 const listingMsMax = 5000;
 
 interface Page {
@@ -55,7 +59,7 @@ export class ListingNeeded {
 }
 
 function limitError(limit: string): CodedError {
-  const message = `a script may ${limit}; nothing was written; run one script for each page of SCAN instead`;
+  const message = `a transaction or script may ${limit}; nothing was written; use one for each page of SCAN instead`;
   return new CodedError('invalid', 'fail', message);
 }
 
@@ -79,7 +83,7 @@ function* resultOf<T>(request: (done: (error: CodedError | undefined, result: T)
   if (error === undefined) return result;
   // If this node drains, the origin tries another. For `quorum-unreachable`, it would try them all in vain.
   const code = error.code === 'unavailable' ? error.code : 'overloaded';
-  throw new CodedError(code, 'fail', `the script could not list the keys: ${error.message}`);
+  throw new CodedError(code, 'fail', `the transaction or script could not list the keys: ${error.message}`);
 }
 
 export class Listings {
@@ -95,10 +99,11 @@ export class Listings {
 
   /**
    * Executes one of `LISTING_COMMANDS`.
-   * @throws ListingNeeded
+   * @throws ListingNeeded, KeyNotLoaded
    * @throws CommandError for invalid arguments
    */
   reply(name: string, args: readonly Uint8Array[]): RespValue {
+    this.#keyspace.lock(this.#database);
     if (name === 'dbsize') return this.#size();
     if (name === 'keys') return this.#named(this.#all({ pattern: patternOf(args[1]!), type: undefined }));
     const { cursor, count, ...filter } = scanRequestOf(args);
@@ -106,17 +111,45 @@ export class Listings {
     return [String(page.cursor), this.#named(this.#overlaid(page.entries, filter, cursor === 0))];
   }
 
+  /**
+   * Returns a key near a random ring position, or null.
+   * @param random returns 32 bits, and the same ones in each run
+   */
+  randomKey(random: () => number): RespValue {
+    const database = this.#database;
+    this.#keyspace.lock(database);
+    const slot = database === 0 ? random() % SLOT_COUNT : databaseSlot(database);
+    const starts = [slot * POSITIONS_PER_SLOT + random(), 0];
+    const choice = random();
+    for (let cursor of starts) {
+      do {
+        const page = this.#page(anyKey, pageKeysMin, cursor, false);
+        const keys = this.#named(this.#overlaid(page.entries, anyKey, true));
+        if (keys.length > 0) return keys[choice % keys.length]!;
+        cursor = page.cursor;
+      } while (cursor !== 0);
+    }
+    return null;
+  }
+
+  /** After a flush, the database has only the keys that the transaction has written since. */
+  get #isFlushed(): boolean {
+    return this.#keyspace.flushed?.databases.includes(this.#database) === true;
+  }
+
   #named(entries: readonly ScanEntry[]): RespValue[] {
     const keys = entries.map(({ key }) => keyInDatabase(key));
     return keys.filter((key) => this.#account.canSeeKey(key)).map(bytesOf);
   }
 
-  /** A count cannot tell which of the written keys it includes. */
+  /** Without a lock, a count cannot tell which of the written keys it includes. */
   #size(): number {
-    const { memo } = this.#keyspace;
-    if (this.#keyspace.writtenKeys().length > 0) return this.#all({ pattern: '*', type: undefined }).length;
+    const keyspace = this.#keyspace;
+    const { memo, requests } = keyspace;
+    const isLocked = requests.countDatabase === undefined;
+    if (this.#isFlushed || (!isLocked && keyspace.writtenKeys().length > 0)) return this.#all(anyKey).length;
     const name = `count ${this.#database}`;
-    if (memo.has(name)) return memo.get(name) as number;
+    if (memo.has(name)) return (memo.get(name) as number) + keyspace.countChange(this.#database);
     throw new ListingNeeded(this.#keyspace, this.#count(name));
   }
 
@@ -132,8 +165,31 @@ export class Listings {
 
   *#count(name: string): Steps<void> {
     const { memo, requests } = this.#keyspace;
+    if (requests.countDatabase !== undefined) {
+      const options = this.#timeLeft();
+      memo.set(
+        name,
+        yield* resultOf<number>((done) => requests.countDatabase?.(this.#database, options, done)),
+      );
+      return;
+    }
+    let count = 0;
+    let cursor = 0;
+    do {
+      const page = yield* this.#scan(cursor, countPageKeys);
+      count += page.entries.length;
+      cursor = page.cursor;
+      yield;
+    } while (cursor !== 0);
+    memo.set(name, count);
+  }
+
+  *#scan(cursor: number, count: number): Steps<Page> {
+    const { requests } = this.#keyspace;
     const options = this.#timeLeft();
-    memo.set(name, yield* resultOf<number>((done) => requests.countDatabase(this.#database, options, done)));
+    return (yield* resultOf<Page | undefined>((done) =>
+      requests.scan(cursor, count, options, done, this.#database),
+    ))!;
   }
 
   #all(filter: KeyFilter): readonly ScanEntry[] {
@@ -165,6 +221,7 @@ export class Listings {
 
   /** Unless `isWhole`, each miss doubles the number of pages, so that a loop over them restarts only a few times. */
   #page(filter: KeyFilter, count: number, cursor: number, isWhole: boolean): Page {
+    if (this.#isFlushed) return { cursor: 0, entries: [] };
     const { memo } = this.#keyspace;
     const name = JSON.stringify([this.#database, count, filter.type, filter.pattern]);
     const scan = (memo.get(name) as Scan | undefined) ?? { pages: new Map(), keyCount: 0 };
@@ -176,12 +233,8 @@ export class Listings {
   }
 
   *#load(scan: Scan, filter: KeyFilter, count: number, from: number, pageCount: number): Steps<void> {
-    const { requests } = this.#keyspace;
     for (let [cursor, left] = [from, pageCount]; left > 0; left--) {
-      const options = this.#timeLeft();
-      const page = (yield* resultOf<Page | undefined>((done) =>
-        requests.scan(cursor, count, options, done, this.#database),
-      ))!;
+      const page = yield* this.#scan(cursor, count);
       const entries = page.entries.filter(({ key, kind }) => matchesFilter(filter, key, kind));
       scan.pages.set(cursor, { cursor: page.cursor, entries });
       scan.keyCount += entries.length;

@@ -33,14 +33,18 @@ function role(call: Call): void {
   );
 }
 
+/** @throws CommandError */
+export function checkFlushArguments(args: readonly Uint8Array[]): void {
+  if (args.length > 2) syntaxError();
+  if (args.length === 2 && !isWord(args[1]!, 'ASYNC') && !isWord(args[1]!, 'SYNC')) syntaxError();
+}
+
 /**
  * Deletes all keys of one database, or of all, across the cluster. ASYNC and SYNC are equivalent: the flush
  * mark is a timestamp that immediately hides older rows, and their space is reclaimed later.
  */
 function flush(call: Call, database: number | undefined): void {
-  const { args } = call;
-  if (args.length > 2) syntaxError();
-  if (args.length === 2 && !isWord(args[1]!, 'ASYNC') && !isWord(args[1]!, 'SYNC')) syntaxError();
+  checkFlushArguments(call.args);
   call.node.flush(
     call.requestOptions,
     (error) => {

@@ -24,7 +24,8 @@ import {
 import { abortedBy } from '../session/admission.ts';
 import type { QueuedCommand } from '../session/queued-commands.ts';
 import type { Call, Command } from '../table/command.ts';
-import { accessesAllKeys, wholeDatabaseErrorOf } from './whole-database.ts';
+import { runsAlone, wholeDatabaseErrorOf } from './whole-database.ts';
+import { accessesAllKeys } from './whole-database-steps.ts';
 
 export const ERROR_WATCH_SLOTS: ErrorReply = crossSlotError('a transaction with WATCH');
 
@@ -92,12 +93,12 @@ export class Division {
   #whole(): Step[] {
     const call = this.#call;
     const positions = this.#positions;
-    // A single command is as atomic on its own as in a transaction.
     const isSole = positions.length === 1 && this.#watched.length === 0;
-    if (isSole && accessesAllKeys(this.#commandAt(positions[0]!))) return [...positions];
+    if (isSole && runsAlone(call, this.#queued[positions[0]!]!)) return [...positions];
     const commands = positions.map((at) => this.#queued[at]!);
-    const refusal = mixedKeysErrorOf(call, this.#keys) ?? wholeDatabaseErrorOf(call, commands);
-    if (refusal !== undefined) refuse(abortedBy(refusal));
+    const mixed = mixedKeysErrorOf(call, this.#keys);
+    const refusal = mixed === undefined ? wholeDatabaseErrorOf(call, commands) : abortedBy(mixed);
+    if (refusal !== undefined) refuse(refusal);
     this.#span = 'all';
     return [[positions]];
   }

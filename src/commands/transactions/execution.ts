@@ -28,7 +28,8 @@ import {
 import { Division, type Part, type Step } from './division.ts';
 import { isReadOnly, readErrorOf, readOnlyOptions } from './read-only.ts';
 import { routingKeyOf } from './send.ts';
-import { accessesAllKeys } from './whole-database.ts';
+import { forgetCounts, withWholeDatabases } from './whole-database.ts';
+import { accessesAllKeys } from './whole-database-steps.ts';
 
 export class Execution {
   readonly #call: Call;
@@ -179,11 +180,16 @@ export class Execution {
     });
     const isRead = (at: number): boolean =>
       isReadOnly(context.table.all[this.#queued[at]!.index]!, this.#commands[at]!);
-    const all = [{ keys: this.#watched.map(({ key }) => key) }, ...part.map((at) => this.#queued[at]!)];
+    const queued = part.map((at) => this.#queued[at]!);
+    const all = [{ keys: this.#watched.map(({ key }) => key) }, ...queued];
     const own = part.every(isRead) ? readOnlyOptions(requestOptions) : requestOptions;
-    const options = this.#division.spansSlots ? withSpan(own, all) : own;
+    const options = this.#division.spansSlots
+      ? withWholeDatabases(this.#call, withSpan(own, all), queued)
+      : own;
     data.update(key, EXEC_TRANSACTION, args, options, (error, reply, progress) => {
       if (progress !== undefined) session.recordWrite(progress);
+      if (error === undefined ? reply !== null : error.outcome === 'unknown')
+        forgetCounts(this.#call, options);
       if (error !== undefined) {
         for (const at of part) this.#replies[at] = replyOfError(isRead(at) ? readErrorOf(error) : error);
         done(error, true);

@@ -16,7 +16,7 @@ import type { NodeId } from '../../ports/transport.ts';
 import type { Table } from '../../ring/table.ts';
 import type { ChunkedString } from '../../rows/chunked-string.ts';
 import type { Collection } from '../../rows/collection.ts';
-import type { Row, RowBody } from '../../rows/row.ts';
+import type { Row, RowBody, Timestamp } from '../../rows/row.ts';
 import type { Values } from '../../rows/values.ts';
 import type { TopologyRequest } from '../../topology/request.ts';
 import type { Topology, TopologyMember } from '../../topology/topology.ts';
@@ -79,6 +79,8 @@ export interface RequestOptions {
   readonly waitingSince?: number;
   /** The update waits at its leader for as long as it replies null. */
   readonly wait?: KeyWait;
+  /** The databases that the update may flush (`Keyspace.flush`). It needs `spansSlots` too. */
+  readonly flushes?: readonly number[];
 }
 
 export const REQUEST_DEFAULTS: RequestOptions = {};
@@ -214,10 +216,32 @@ export interface KeysView {
   readonly keyspace: Keyspace;
 }
 
-export type ListingRequests = Pick<NodeApi, 'scan' | 'countDatabase' | 'monotonic'>;
+/** Under a lock there is no `countDatabase`, because its counts come from one replica, and large ones are estimates. */
+export type ListingRequests = Pick<NodeApi, 'scan' | 'monotonic'> & Partial<Pick<NodeApi, 'countDatabase'>>;
 
-/** What a transaction needs to list keys. A listing is not part of its read set. */
+/** The flushes of one transaction, which share a mark. */
+export interface Flush {
+  readonly mark: Timestamp;
+  readonly databases: readonly number[];
+}
+
+/** What a transaction needs to list or flush a database. */
 export interface Keyspace {
+  /**
+   * Call it before listing a database. No other transaction can then access the database until this one ends, so listings are
+   * exact. Under a policy that is not linearizable it has no effect, and a listing is not part of the read set.
+   * @throws KeyNotLoaded if the transaction must run again with the lock
+   */
+  lock(database: number): void;
+  /**
+   * Deletes all keys of a database, which must be among `RequestOptions.flushes`.
+   * @throws CodedError `clock-offset`
+   */
+  flush(database: number): void;
+  /** The flushes so far. */
+  readonly flushed: Flush | undefined;
+  /** Returns how many keys of a database the writes of `writtenKeys` have created, less those that they have deleted. */
+  countChange(database: number): number;
   /** They see only committed writes. */
   readonly requests: ListingRequests;
   /** Holds the results when the transaction runs again. */
@@ -251,6 +275,9 @@ export interface TransactionFunction {
 
 export interface PreparedTransaction {
   readonly keys: readonly ByteString[];
+  /** The databases that it lists or flushes. Its leader locks them as a whole before it runs. */
+  readonly databases?: ReadonlySet<number>;
+  readonly mayFlush?: boolean;
   /** A hint that it writes its keys without reading them. */
   readonly isBlind?: boolean;
   /** A hint that it accesses no keys besides `keys`. */
@@ -523,6 +550,8 @@ export interface NodeApi extends KeysApi {
   readonly replicas: number;
   /** The network round-trip time to the farthest connected peer, in milliseconds. */
   readonly roundTripMs: number;
+  /** True while a live member is known to run the previous release. */
+  readonly hasOlderMember?: boolean;
   /** Set until the data of an earlier release is converted: the members that are down, or still run that release. */
   readonly upgradeWaitsFor?: readonly NodeId[] | undefined;
   /** The number of groups in which this node has yet to fetch committed writes from live members. */

@@ -292,7 +292,7 @@ export class Jobs {
       configured: sizeLimit,
       mayEvict: () => clusterLane.admission.isServing && !this.policyHandler.isCatchingUp,
       notify: (key) => this.events.publish(key, 'evicted'),
-      flush: (done) => clusterLane.keyspace.flush({}, done, undefined),
+      flush: (done) => clusterLane.keyspace.flushes.flush({}, done, undefined),
       onSwept: (entries) => this.cleaner.onScanned(entries),
       wake,
     });

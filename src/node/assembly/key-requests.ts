@@ -138,7 +138,7 @@ export class KeyRequests {
     options: RequestOptions,
     done: UpdateDone,
   ): void {
-    const { quorums, requests, transactions } = this.#lanes.laneOf(key, options);
+    const { quorums, requests, transactions, keyspace } = this.#lanes.laneOf(key, options);
     const isWrite = options.isReadOnly !== true;
     if (!this.#gate.isOpen && this.#gate.holdsAny(transactions.keysOf(key, operation, args), options)) {
       this.#gate.hold(
@@ -154,7 +154,8 @@ export class KeyRequests {
     }
     if (isWrite) quorums.reads.copies.invalidate(key);
     const counted = isWrite || options.wait !== undefined ? this.#gate.counted(done, options.wait) : done;
-    requests.updates.update(key, operation, args, options, false, counted);
+    if (options.flushes === undefined) requests.updates.update(key, operation, args, options, false, counted);
+    else keyspace.flushes.update(key, operation, args, options, counted);
   }
 
   get copiedKeys(): readonly ByteString[] {

@@ -168,7 +168,7 @@ export class NodeLane implements RequestLane, LeaderlessLane {
     this.admission = new Admission(this, shared.policies, this.quorums);
     this.fallback = new PathChoice(this, this.quorums);
     this.requests = new Requests(this, this.fallback, this.quorums);
-    this.keyspace = new KeyspaceRequests(this, this.requests.reads, scans);
+    this.keyspace = new KeyspaceRequests(this, this.requests, scans);
   }
 
   tick(now: number): void {

@@ -22,8 +22,13 @@ import type { FallbackRecord } from './origin/fallback-record.ts';
  */
 export type LoanReport = readonly [unit: number, epoch: number, requests: number, unloggedChange: number];
 
-/** The index of the loans' entry, the owner's recent requests for each unit, and the reply of a `fetch`. */
-export type LendReply = readonly [index: number, requests: readonly number[], rows: UpdateReply];
+/** The index of the loans' entry, the owner's recent requests for each unit, the reply of a `fetch`, and the owner's flush marks. */
+export type LendReply = readonly [
+  index: number,
+  requests: readonly number[],
+  rows: UpdateReply,
+  flushes: UpdateReply,
+];
 
 /** A loan that the wide leader has stopped using, and whose last rows are in this delivery. */
 export type ReturnedLoan = readonly [unit: number, id: number];
@@ -65,6 +70,8 @@ export type Control =
       readonly type: 'deliver';
       readonly isCopy: boolean;
       readonly returned?: readonly ReturnedLoan[] | undefined;
+      /** The sender's marks, if it has flushed a partition of the recipient. */
+      readonly flushes?: KnownFlushes | undefined;
     }
   /** Replies with the rows of lent keys, if the leader has applied `index` and knows no flush beyond `flushes`. */
   | {
@@ -73,10 +80,11 @@ export type Control =
       readonly epoch: number;
       readonly flushes: KnownFlushes;
     }
-  /** Waits until the group has stopped serving the partitions that go to another, and has delivered their rows. */
+  /** Waits until the group has stopped serving the partitions that go to another, and has delivered their rows. Replies with its flush marks. */
   | { readonly type: 'release'; readonly to: number; readonly epoch: number }
   /** See `row-lookups.ts`. */
   | { readonly type: 'look-up' }
+  // The other requests order a flush that is not a transaction (`origin/flush.ts`).
   /** Waits until the group is not paused, so that overlapping flushes cannot starve its requests. */
   | { readonly type: 'await-resume' }
   | { readonly type: 'pause'; readonly id: number; readonly timeoutMs: number }

@@ -29,6 +29,7 @@ import type { GroupsContext } from './context.ts';
 import type { LoggedLane } from './dependencies.ts';
 import { Elections } from './elections.ts';
 import type { Control, ControlOptions, Environment, Inability, Scheduled } from './environment.ts';
+import { mayCommit } from './environment.ts';
 import { GroupMember } from './group-member.ts';
 import { groupStatusOf } from './group-status.ts';
 import type { Group } from './layout.ts';
@@ -36,7 +37,7 @@ import { GroupLayout, unitOf } from './layout.ts';
 import { LeaderDirectory } from './leader-directory.ts';
 import { Messenger } from './messenger.ts';
 import { FallbackRecord } from './origin/fallback-record.ts';
-import { flushGroups } from './origin/flush.ts';
+import { type CommitFlush, flushGroups } from './origin/flush.ts';
 import { Router } from './origin/router.ts';
 import { settleGroups } from './origin/settle.ts';
 import type { Stream } from './origin/stream.ts';
@@ -421,16 +422,18 @@ export class Groups implements Environment, FamilyHandler {
   }
 
   /**
-   * Chooses a flush mark and logs it in every group that has a majority.
+   * Pauses every group that has a majority, and logs a flush mark in it.
    * @param onMark called before `done`, unless the flush fails first
+   * @param commit it chooses the mark, and flushes the groups of the cluster lane, which are then not paused
    */
   flush(
     database: number | undefined,
     deadline: number,
     onMark: (mark: Timestamp) => void,
     done: FlushDone,
+    commit?: CommitFlush,
   ): void {
-    flushGroups(this, database, deadline, onMark, done);
+    flushGroups(this, database, deadline, onMark, done, commit);
   }
 
   /** Returns true if the local row of a key includes every acknowledged write, without asking a leader. */
@@ -440,8 +443,8 @@ export class Groups implements Environment, FamilyHandler {
     // The read must not overtake its connection's requests in the log.
     if ((order?.requests ?? 0) > 0) return false;
     if (isHomeElsewhere(lane, key, policy)) return false;
-    // A single node has every acknowledged write. `serves` would reject all its reads while a full disk blocks a flush.
-    if (this.context.topology.members.length === 1 && this.layout.groups.size === 1) return true;
+    // A single node has every acknowledged write.
+    if (this.context.topology.members.length === 1 && this.layout.groups.size === 1) return !this.#isFlushing;
     const slot = slotOf(key);
     const replica = this.#replicaOf(lane, slot);
     if (replica === undefined || (strict && !replica.isSole)) return false;
@@ -452,6 +455,21 @@ export class Groups implements Environment, FamilyHandler {
     return (
       (group.members.length !== 2 || log.commit === log.entries.last.index) && replica.serves(lane, slot)
     );
+  }
+
+  /**
+   * True while a single node commits a flush. It has applied the rows of that transaction by then, but not the mark. If a full
+   * disk blocks the commit, it has neither, and reads go on.
+   */
+  get #isFlushing(): boolean {
+    for (const { leader, replica } of this.members.values())
+      if (leader?.executor.mayExecute === false && replica.canStore) return true;
+    return false;
+  }
+
+  /** True if every group has enough members to commit. */
+  get mayAllCommit(): boolean {
+    return [...this.layout.groups.values()].every((group) => mayCommit(this, group));
   }
 
   /** True if this is the only member and its log is idle, so that a write may bypass the log. */
@@ -534,6 +552,10 @@ export class Groups implements Environment, FamilyHandler {
       group: replica.group.id,
       last: replica.log.entries.last,
       rows: [...replica.tail.flatMap(({ content }) => content.rows), ...undeliveredRowsOf(replica)],
+      // A reader of 0.5.0 would take a mark for a row. No transaction has both while such a member is live.
+      flushes: this.context.links.hasOlderMember
+        ? []
+        : replica.tail.flatMap(({ content }) => content.changes.filter((change) => change.type === 'flush')),
     }));
   }
 

@@ -5,6 +5,7 @@ import { murmur3 } from '../../base/murmur3.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { Plan } from '../../quorum/plan.ts';
 import { secondReplicaSetOf } from '../../quorum/plan.ts';
+import { databaseSlot } from '../../ring/databases.ts';
 import type { Table } from '../../ring/table.ts';
 import type { Topology } from '../../topology/topology.ts';
 import type { Lane } from '../cluster/sites/lane.ts';
@@ -28,6 +29,8 @@ export class Group {
   readonly primaries: Set<NodeId> = new Set();
   isOwner = false;
   isMirror = false;
+  /** False if it is only a replica set of one site, and so has no linearizable keys. */
+  isInClusterLane = false;
 
   constructor(list: readonly NodeId[], number: number, topology: Topology) {
     this.members = list.toSorted();
@@ -62,6 +65,7 @@ export class GroupLayout {
         const owner = this.#add(each.read, partition);
         const mirror = each.other === undefined ? owner : this.#add(each.other, partition);
         owner.isOwner = true;
+        if (each === topology) owner.isInClusterLane = mirror.isInClusterLane = true;
         if (mirror === owner) continue;
         owner.mirrors.add(mirror);
         mirror.isMirror = true;
@@ -125,4 +129,10 @@ function nameOf(list: readonly NodeId[]): string {
 /** Returns the unit of a loan: a partition in one lane. */
 export function unitOf({ topology, scope }: Lane, slot: number): number {
   return 2 * topology.read.partitionOfSlot(slot) + Number(scope === 'site');
+}
+
+/** Returns a slot of each partition that can hold keys of these databases. */
+export function slotsOfDatabases({ topology: { read } }: Lane, databases: ReadonlySet<number>): number[] {
+  if (!databases.has(0)) return [...databases].map(databaseSlot);
+  return Array.from({ length: read.partitionCount }, (_, partition) => read.firstSlotOf(partition));
 }

@@ -9,7 +9,7 @@ import type { Row } from '../../rows/row.ts';
 import { rowTime } from '../../rows/row.ts';
 import type { Environment } from './environment.ts';
 import { liveCountOf } from './environment.ts';
-import type { LoggedRow } from './replica/entry.ts';
+import type { Change, LoggedRow } from './replica/entry.ts';
 import type { GroupReplica } from './replica/group-replica.ts';
 
 interface Wait {
@@ -107,4 +107,6 @@ export interface LogTail {
   readonly group: number;
   readonly last: Position;
   readonly rows: readonly { readonly rowKey: RowKey; readonly row: Row }[];
+  /** The flushes in those entries. The rows of a transaction must not appear without its flush. */
+  readonly flushes: readonly Extract<Change, { type: 'flush' }>[];
 }

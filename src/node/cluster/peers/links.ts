@@ -248,6 +248,14 @@ export class Links implements Liveness, MembershipActions {
     return this.#links.values();
   }
 
+  /**
+   * True while a live member is known to run the previous release. One that is down does not count, whatever it last ran, and
+   * neither does one whose version is unknown.
+   */
+  get hasOlderMember(): boolean {
+    return [...this.all()].some(({ live, version }) => live && version > 0 && version < PROTOCOL_VERSION);
+  }
+
   /** The least round trip to the farthest peer, in milliseconds. */
   get farthestRoundTripMs(): number {
     return Math.max(0, ...[...this.all()].map(({ clock }) => clock.roundTripMinMs ?? 0));

@@ -9,7 +9,7 @@ import type { ByteString } from '../../../base/bytes.ts';
 import { murmur3 } from '../../../base/murmur3.ts';
 import { MovingKeys } from '../../../policy/moving-keys.ts';
 import type { Policy, PolicyRule } from '../../../policy/policy.ts';
-import { hasStrictQuorumOverlap, PolicyTable } from '../../../policy/policy.ts';
+import { hasStrictQuorumOverlap, isLinearizablePolicy, PolicyTable } from '../../../policy/policy.ts';
 import { isPolicyRule, PolicyDocument } from '../../../policy/policy-document.ts';
 import { policyText } from '../../../policy/policy-text.ts';
 import type { PolicyDigest } from '../../../wire/policy-messages.ts';
@@ -29,6 +29,8 @@ export class Policies {
    * replicas.
    */
   flushWLeast = 1;
+  /** Whether none, some or all of the policies in effect are linearizable. */
+  linearizable: 'none' | 'some' | 'all' = 'none';
   /** True if some prefix is under NOEVICT. */
   hasProtectedPrefix = false;
   /** The keys whose old path may still be in use; see `src/node/cluster/policies/policy-switch.ts`. */
@@ -138,6 +140,9 @@ export class Policies {
     this.hasProtectedPrefix = [{ policy: defaultPolicy }, ...rules].some(
       ({ policy }) => policy.evict === false,
     );
+    const all = [defaultPolicy, ...rules.map(({ policy }) => policy)];
+    const { length } = all.filter((policy) => isLinearizablePolicy(policy, n));
+    this.linearizable = length === 0 ? 'none' : length < all.length ? 'some' : 'all';
     this.flushW = flushWOf(defaultPolicy, n);
     this.flushWLeast = defaultPolicy.w;
     for (const { prefix, policy } of rules) {

@@ -5,6 +5,9 @@
  *
  * A batch that has to wait locks its keys. A job that meets a lock, or needs a slower kind of batch, is rolled back and handed
  * back to its owner. So no job waits for a lock while it holds one.
+ *
+ * The exception is a job that lists or flushes a database. Its batch locks the whole database first, and then waits for the
+ * batches that already hold keys of it. Those wait for no lock, and so end.
  */
 
 import { assert } from '../../../base/assert.ts';
@@ -13,6 +16,7 @@ import { CodedError } from '../../../base/errors.ts';
 import type { Steps, Wait } from '../../../base/steps.ts';
 import { isSteps } from '../../../base/steps.ts';
 import type { Policy } from '../../../policy/policy.ts';
+import { databaseOf } from '../../../ring/databases.ts';
 import { rowKeyOf, rowKeySlot } from '../../../rows/key.ts';
 import type { ListingRequests, UpdateReply } from '../../api/api.ts';
 import { KeyNotLoaded, WouldBlock } from '../../api/api.ts';
@@ -22,7 +26,7 @@ import type { ExecutionLane } from '../dependencies.ts';
 import { bytesOfReply } from '../remote/call-codec.ts';
 import { ReturnedRequest } from '../remote/returned-request.ts';
 import type { Transaction } from '../transactions/transaction.ts';
-import type { BatchKeys } from '../transactions/transaction-view.ts';
+import type { BatchKeys, DatabaseLock } from '../transactions/transaction-view.ts';
 import { KeyState, TransactionView } from '../transactions/transaction-view.ts';
 import { Guesses, isAsGuessed } from './guesses.ts';
 import type { BatchJob, BatchMode, Condition } from './job.ts';
@@ -32,7 +36,7 @@ import type { BatchHandle, BatchOwner, Recheck, Wakeups, Write } from './ports.t
 /**
  * - `running`: it executes jobs, or decides what comes next. It never waits in this phase.
  * - `paused`: its latest job continues in steps.
- * - `fetching`: it waits for rows.
+ * - `fetching`: it waits for rows, or for the earlier users of the databases that it has locked.
  * - `loading`: it waits for the parts of large collections.
  * - `building`: it turns the changed keys into rows, in steps if they are many.
  * - `writing`: other nodes may hold its rows, so it can no longer start again.
@@ -90,6 +94,9 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
   /** True once it has been `paused` or `loading`, which may take longer than a request. */
   hasBegunLongWork = false;
   wakeups: Wakeups<J> | undefined = undefined;
+  lock: DatabaseLock | undefined = undefined;
+  /** The batches that held keys of those databases when it locked them, until they have ended. */
+  #earlierUsers: readonly BatchHandle<J, L>[] | undefined = undefined;
   readonly #owner: BatchOwner<J, L>;
   #results: Results = 'valid';
   /** The keys that have been loaded. */
@@ -205,6 +212,10 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
   /** Loads the declared keys. They are not worth a guess, since they are known without a run. @throws KeyNotLoaded */
   #declare(transaction: Transaction): void {
     const guesses = this.#guesses;
+    if (transaction.databases.size > 0 && transaction.databases !== this.lock?.databases) {
+      this.#lockDatabases(transaction);
+      if (this.#obstacle !== 'none' || this.#earlierUsers !== undefined) throw new KeyNotLoaded();
+    }
     for (const key of transaction.keys) {
       const policy = transaction.policyOf(key);
       const known = this.#states.get(key) ?? guesses.get(key);
@@ -217,6 +228,35 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
       (!guesses.isEmpty && transaction.keys.some((key) => guesses.get(key) !== undefined))
     )
       throw new KeyNotLoaded();
+  }
+
+  /** Only a batch that holds nothing yet takes this lock. Two batches could otherwise wait for each other's keys. */
+  #lockDatabases({ databases, keys, mayFlush }: Transaction): void {
+    const { source, running } = this.#owner;
+    assert(source.claimDatabases !== undefined, 'only a leader locks databases');
+    if (this.mode !== 'long' || this.hasWaited || this.lock !== undefined || this.jobs.length > 0) {
+      this.#require('long');
+      return;
+    }
+    const rival = [...running].find(({ lock }) => lock?.databases.isDisjointFrom(databases) === false);
+    if (rival !== undefined) {
+      this.#awaitEndOf(rival);
+      return;
+    }
+    const isClaimed = source.claimDatabases(this, this.#job!);
+    if (isClaimed !== undefined) {
+      this.#await(isClaimed);
+      return;
+    }
+    this.lock = { databases, memo: new Map() };
+    const users = [...running].filter(({ states }) =>
+      states.some(({ key }) => databases.has(databaseOf(key))),
+    );
+    // A flush does not wait for a long command, which runs again afterwards. A stale batch commits nothing, so only its keys
+    // could be in the way.
+    if (mayFlush) for (const user of users) if (user.mode === 'long') user.invalidate();
+    const awaited = users.filter(({ isStale }) => !isStale || keys.length > 0);
+    if (awaited.length > 0) this.#earlierUsers = awaited;
   }
 
   #mayShare(known: KeyState, { isPlainRead }: Transaction, policy: Policy): boolean {
@@ -316,8 +356,10 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
       // Another node must run the job, so it would wait here in vain.
       this.#obstacle = 'none';
     } else if (thrown instanceof KeyNotLoaded && this.#obstacle === 'none') {
-      // If the batch has nothing to fetch, a script has loaded a listing, and must run again with it.
-      if (this.#guesses.isEmpty && this.#unopened.length === 0) this.#require('long');
+      // If the batch has nothing to fetch, a script has loaded a listing, and must run again with it. A listing that was made
+      // under a lock is exact only in this batch.
+      if (this.#guesses.isEmpty && this.#unopened.length === 0 && this.lock === undefined)
+        this.#require('long');
     }
   }
 
@@ -354,8 +396,9 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
     return this.#owner.source.listings(this);
   }
 
-  /** Returns true if the batch has accessed a key. */
+  /** Returns true if the batch has accessed a key, or has locked its database. */
   holds(key: ByteString): boolean {
+    if (this.lock?.databases.has(databaseOf(key)) === true) return true;
     return this.#states.has(key) || this.#guesses.get(key) !== undefined;
   }
 
@@ -425,6 +468,7 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
   #afterRun(): void {
     this.#deferWakeups();
     if (this.jobs.length === 0) this.end();
+    else if (this.#earlierUsers !== undefined) this.#awaitEarlierUsers(this.#earlierUsers);
     else if (!this.#guesses.isEmpty) this.#fetchGuesses();
     else if (this.#unopened.length > 0) this.#loadCollections();
     else if (this.#results === 'incomplete') this.#runAgain([]);
@@ -433,6 +477,17 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
       if (recheck === undefined) this.#build();
       else this.#recheck(recheck);
     }
+  }
+
+  #awaitEarlierUsers(users: readonly BatchHandle<J, L>[]): void {
+    const { running } = this.#owner;
+    this.#moveTo('fetching');
+    this.#lock();
+    const proceed = (): void => {
+      this.#earlierUsers = undefined;
+      this.#resume([]);
+    };
+    this.#owner.later(this, proceed, () => this.isStale || users.every((user) => !running.has(user)));
   }
 
   #fetchGuesses(): void {
@@ -539,6 +594,7 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
     // Tombstone collection assumes that no request is older than the margin.
     if (now() - this.#lockedAt > limits.horizonMarginMs / 2) return false;
     if ((this.jobs[0]?.restarts ?? 0) > RESTARTS_MAX) return false;
+    if (this.#earlierUsers !== undefined) return this.#earlierUsers.some((user) => user.isProgressing);
     if (this.phase === 'loading') return this.#unopened.some(({ rowKey }) => collections.isLoading(rowKey));
     return this.phase === 'paused' || this.phase === 'building';
   }

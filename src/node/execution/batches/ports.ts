@@ -9,7 +9,7 @@ import type { Stepwise } from '../../../base/steps.ts';
 import type { Policy } from '../../../policy/policy.ts';
 import type { ListingRequests, UpdateReply } from '../../api/api.ts';
 import type { ExecutionLane } from '../dependencies.ts';
-import type { KeyState, TransactionView } from '../transactions/transaction-view.ts';
+import type { DatabaseLock, KeyState, TransactionView } from '../transactions/transaction-view.ts';
 import type { BatchJob, BatchMode, Condition, RunningBatch } from './job.ts';
 
 /** A batch, as its path sees it. `batch.ts` describes the members. */
@@ -22,6 +22,7 @@ export interface BatchHandle<J extends BatchJob, L extends ExecutionLane> extend
   readonly deadline: number;
   readonly hasWaited: boolean;
   readonly isStale: boolean;
+  readonly lock: DatabaseLock | undefined;
   /** Its owner sets it in `record`. */
   wakeups: Wakeups<J> | undefined;
   holds(key: ByteString): boolean;
@@ -60,8 +61,11 @@ export interface BatchOwner<J extends BatchJob, L extends ExecutionLane> {
   /** Called for each job of a run that is discarded. Returns true if the job came from `Wakeups`, and waits again. */
   parkAgain?(job: J): boolean;
 
-  /** Calls `proceed` at the end of an iteration, or ends the batch if this node can no longer execute it. */
-  later(batch: BatchHandle<J, L>, proceed: () => void): void;
+  /**
+   * Calls `proceed` at the end of an iteration, or ends the batch if this node can no longer execute it.
+   * @param isDue it waits for this too; given only by a batch that locks databases
+   */
+  later(batch: BatchHandle<J, L>, proceed: () => void, isDue?: Condition): void;
   /** Asked after each wait. Returns false if the batch must start again, because its keys may have changed hands or been flushed. */
   isCurrent(batch: BatchHandle<J, L>): boolean;
   /**
@@ -88,6 +92,12 @@ export interface RowSource<J extends BatchJob, L extends ExecutionLane> {
    * @throws CodedError if the job must not access the key here
    */
   lookUp(batch: BatchHandle<J, L>, job: J, state: KeyState, isDeclared: boolean): Lookup;
+  /**
+   * Returns what a job must wait for, unless this node alone may execute requests for all keys of its databases. Only a
+   * leader has this method.
+   * @throws CodedError if the job must run elsewhere
+   */
+  claimDatabases?(batch: BatchHandle<J, L>, job: J): Condition | undefined;
   /** Returns true if a key that the batch reads and writes under one policy also satisfies another. */
   satisfies(used: Policy, wanted: Policy): boolean;
   /** Loads the keys that were `remote`. */

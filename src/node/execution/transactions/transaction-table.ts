@@ -9,6 +9,7 @@ import type { Operation } from '../operation.ts';
 import { EVICT_KEY, EVICT_KEY_NAME } from './evict-key.ts';
 import { FETCH_COLLECTION, FETCH_COLLECTION_NAME } from './fetch-collection.ts';
 import { FETCH_STRING, FETCH_STRING_NAME } from './fetch-string.ts';
+import { FLUSHING_PREFIX, flushing } from './flushing.ts';
 import type { Path } from './transaction.ts';
 import { Transaction } from './transaction.ts';
 import { WRITE_MANY, WRITE_MANY_NAME } from './write-many.ts';
@@ -39,10 +40,17 @@ export class TransactionTable {
     const lane = this.#lane;
     const policies = this.#policies;
     if (operation.kind !== 'update') return new Transaction(lane, policies, operation, path);
-    const known = this.#table.get(operation.operation) ?? internalTransactions.get(operation.operation);
+    const known = this.#find(operation.operation);
     if (known !== undefined) return new Transaction(lane, policies, operation, path, known);
     const message = `this node does not know the update '${operation.operation}'; nothing was written`;
     throw new CodedError('unsupported', 'fail', message);
+  }
+
+  #find(name: string): TransactionFunction | undefined {
+    const known = this.#table.get(name) ?? internalTransactions.get(name);
+    if (known !== undefined || !name.startsWith(FLUSHING_PREFIX)) return known;
+    const inner = this.#table.get(name.slice(FLUSHING_PREFIX.length));
+    return inner === undefined && name !== FLUSHING_PREFIX ? undefined : flushing(this.#lane, inner);
   }
 
   /** Returns the declared keys of an update. */
@@ -59,6 +67,6 @@ export class TransactionTable {
 
   /** Returns an update's own limit on the size of its arguments, if it has one. */
   argumentBytesMaxOf(name: string): number | undefined {
-    return this.#table.get(name)?.argumentBytesMax;
+    return this.#find(name)?.argumentBytesMax;
   }
 }

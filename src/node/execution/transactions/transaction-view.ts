@@ -6,7 +6,7 @@
  * failed transaction leaves nothing behind. Collections are changed in place, and rolled back on failure.
  */
 
-import { AssertionError } from '../../../base/assert.ts';
+import { AssertionError, assertInCommand } from '../../../base/assert.ts';
 import type { ByteString } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import { appended } from '../../../base/short-list.ts';
@@ -20,6 +20,7 @@ import {
 } from '../../../policy/policy.ts';
 import { reachableNodes, reachableOthers } from '../../../quorum/plan.ts';
 import type { Replica } from '../../../replica/replica.ts';
+import { databaseOf } from '../../../ring/databases.ts';
 import { isIdempotencyRecordKey } from '../../../ring/idempotency-record-keys.ts';
 import { ChunkedString, isWorthChunking, missingChunksError } from '../../../rows/chunked-string.ts';
 import { Collection, type NameReader, type WriterMark } from '../../../rows/collection.ts';
@@ -34,6 +35,7 @@ import {
   BODY_TOMBSTONE,
   compareRowTimestamp,
   compareRowTimestamps,
+  encodeTimestamp,
   isRowLive,
   isTombstone,
   KIND_STRING,
@@ -48,7 +50,7 @@ import {
   type Timestamp,
 } from '../../../rows/row.ts';
 import { lazyVersionsOfRow, type RowVersions, versionsOfBody } from '../../../rows/siblings.ts';
-import type { ListingRequests } from '../../api/api.ts';
+import type { Flush, ListingRequests } from '../../api/api.ts';
 import {
   KeyNotLoaded,
   type Keyspace,
@@ -56,7 +58,7 @@ import {
   type Versions,
   type WriteProgress,
 } from '../../api/api.ts';
-import { isTooFarAhead } from '../../cluster/identity/timestamps.ts';
+import { isTooFarAhead, nextTimestamp } from '../../cluster/identity/timestamps.ts';
 import { quorumError } from '../../runtime/request-errors.ts';
 import { pairError } from '../admission/size-limit.ts';
 import { newestOf, type PendingRows } from '../collections/collections.ts';
@@ -251,9 +253,18 @@ export class KeyState {
   }
 }
 
+/** A batch's exclusive access to whole databases. */
+export interface DatabaseLock {
+  readonly databases: ReadonlySet<number>;
+  /** See `Keyspace`. A listing is exact only for as long as the lock under which it was made. */
+  readonly memo: Map<string, unknown>;
+}
+
 /** The state that all views of one batch share. */
 export interface BatchKeys {
   readonly listings: ListingRequests;
+  /** Set while the batch has locked whole databases. */
+  readonly lock?: DatabaseLock | undefined;
   readonly wall: number;
   /** Returns the state of a key that the batch has accessed. */
   find(key: ByteString): KeyState | undefined;
@@ -274,6 +285,8 @@ export interface KeyPolicies {
   readonly hasWaited?: boolean;
   /** See `Keyspace`. */
   memo?: Map<string, unknown>;
+  /** Returns true if the transaction may list a database only while its batch locks that. */
+  requireLock?(database: number): boolean;
   /** The declared keys. The transaction may access others. */
   readonly keys: readonly ByteString[];
   readonly mayCrossSlots: boolean;
@@ -304,6 +317,8 @@ export class TransactionView implements KeysView {
   changed: KeyState[] = [];
   /** See `KeysView`. */
   additionKey: ByteString | undefined = undefined;
+  /** The transaction's flushes. Its leader logs them in the entry of its rows. */
+  flushed: Flush | undefined = undefined;
 
   constructor(lane: ExecutionLane, keys: BatchKeys, policies: KeyPolicies) {
     this.#lane = lane;
@@ -347,13 +362,55 @@ export class TransactionView implements KeysView {
       return written?.collection === undefined ? written?.body?.kind : written.collection.kind;
     };
     this.#policies.memo ??= new Map();
+    const flushed = (): Flush | undefined => this.flushed;
     return {
+      lock: (database) => this.#lock(database),
+      flush: (database) => this.#flush(database),
+      get flushed() {
+        return flushed();
+      },
+      countChange: (database) => this.#countChange(database),
       requests: this.#keys.listings,
-      memo: this.#policies.memo,
+      memo: this.#keys.lock?.memo ?? this.#policies.memo,
       writtenKeys: () =>
         this.#keys.states.filter((state) => kindOf(state) !== undefined).map(({ key }) => key),
       writtenKind: (key) => kindOf(this.#keys.find(key)),
     };
+  }
+
+  #lock(database: number): void {
+    if (this.#policies.requireLock?.(database) !== true) return;
+    if (this.#keys.lock?.databases.has(database) !== true) throw new KeyNotLoaded();
+  }
+
+  /**
+   * The mark deletes the keys that the transaction never accesses. Its rows are all later than the mark, so it deletes the
+   * others itself: now those that it has accessed, and each further one at its first access.
+   */
+  #flush(database: number): void {
+    assertInCommand(this.#keys.lock?.databases.has(database) === true, 'a flush has locked its database');
+    const mark = this.flushed?.mark ?? encodeTimestamp(nextTimestamp(this.#lane, 'flushed'));
+    this.flushed = { mark, databases: [...new Set([...(this.flushed?.databases ?? []), database])] };
+    for (const { key } of this.touched) if (databaseOf(key) === database) this.#deleteFlushed(key);
+  }
+
+  /** The idempotency record of an earlier command must stay, or a retry would run that command again. */
+  #deleteFlushed(key: ByteString): void {
+    if (isIdempotencyRecordKey(key) || this.clearExpiredCollection(key)) return;
+    if (this.peek(key) !== undefined) this.put(key, BODY_TOMBSTONE, true);
+  }
+
+  #countChange(database: number): number {
+    let change = 0;
+    for (const state of this.#keys.states) {
+      const { key, rowKey, row } = state;
+      const written = this.#writtenOf(state);
+      if (written === undefined || databaseOf(key) !== database || isIdempotencyRecordKey(key)) continue;
+      if ((written.collection ?? written.body)?.kind !== KIND_TOMBSTONE) change++;
+      if (row !== undefined && isRowLive(row, this.wall) && !this.#lane.replica.isFlushed(rowKey, row))
+        change--;
+    }
+    return change;
   }
 
   #state(key: ByteString, isWrite = false): KeyState {
@@ -363,10 +420,12 @@ export class TransactionView implements KeysView {
     const isUnread = state?.isBlind === true && !isWrite && this.#writtenOf(state) === undefined;
     if (state === undefined || isUnread) state = this.#read(key);
     if (state === undefined) throw new KeyNotLoaded();
-    if (state.lastView !== this) this.touched = appended(this.touched, state);
+    const isFirstAccess = state.lastView !== this;
+    if (isFirstAccess) this.touched = appended(this.touched, state);
     state.lastView = this;
     this.#latest = state;
     if (state.error !== undefined) throw state.error;
+    if (isFirstAccess && this.flushed?.databases.includes(databaseOf(key))) this.#deleteFlushed(key);
     return state;
   }
 
@@ -745,11 +804,12 @@ export class TransactionView implements KeysView {
 
   /** Valid after `commit`. */
   get hasWritten(): boolean {
-    return this.changed.length > 0;
+    return this.changed.length > 0 || this.flushed !== undefined;
   }
 
   /** Rolls back a failed transaction. */
   rollBack(): void {
+    this.flushed = undefined;
     for (const state of this.touched) {
       state.uncommitted = undefined;
       this.#close(state);

@@ -15,6 +15,8 @@ import {
   isSamePolicy,
   isSiblingsPolicy,
 } from '../../../policy/policy.ts';
+import { policyText } from '../../../policy/policy-text.ts';
+import { NO_DATABASES } from '../../../ring/databases.ts';
 import { isIdempotencyRecordKey } from '../../../ring/idempotency-record-keys.ts';
 import { slotOf } from '../../../ring/slots.ts';
 import type { PreparedTransaction, TransactionFunction, UpdateReply } from '../../api/api.ts';
@@ -41,6 +43,8 @@ export type Path = (typeof PATHS)[number];
 export class Transaction implements KeyPolicies {
   readonly lane: ExecutionLane;
   readonly keys: readonly ByteString[];
+  /** The databases that its batch must lock as a whole. A script adds those that it turns out to list. */
+  databases: ReadonlySet<number>;
   /** It does not read the keys that it writes. */
   readonly isBlind: boolean;
   /** See `PreparedTransaction`. */
@@ -90,7 +94,31 @@ export class Transaction implements KeyPolicies {
     this.#prepared = prepared;
     this.#override = known && overrideOf(policy, policies.policyOf(key));
     this.#isUniform = path === 'log' && this.mayCrossSlots && !policies.hasPrefixes;
+    this.databases = prepared?.databases ?? NO_DATABASES;
     for (const each of this.keys) this.policyOf(each);
+    if (this.databases.size > 0) this.#checkLock();
+  }
+
+  /** Only a leader can lock a database, and with sites only a leader of linearizable keys. */
+  #checkLock(): void {
+    if (this.lane.scope === 'site' || this.#path === 'siblings' || isSiblingsPolicy(this.policy))
+      throw invalid(
+        `a transaction cannot mix a command on all keys with a key under ${policyText(this.policy, this.lane.n)}: send that command separately; nothing was written`,
+      );
+    if (!this.isLogged) throw returnedFor('needs-log');
+  }
+
+  /** Returns false if the transaction lists keys without a lock, because its user has chosen a weaker guarantee. */
+  requireLock(database: number): boolean {
+    if (this.databases.has(database)) return true;
+    const isStrict = this.isLogged && this.mayCrossSlots && isLinearizablePolicy(this.policy, this.lane.n);
+    if (!isStrict && this.databases.size === 0) return false;
+    this.databases = new Set([...this.databases, database]);
+    return true;
+  }
+
+  get mayFlush(): boolean {
+    return this.#prepared?.mayFlush === true;
   }
 
   get policy(): Policy {

@@ -5,7 +5,7 @@
  */
 
 import { assert } from '../../../base/assert.ts';
-import { BYTES_EMPTY, ByteReader, byteString, bytesOf } from '../../../base/bytes.ts';
+import { BYTES_EMPTY, ByteReader, bytesOf } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import type { HlcReading } from '../../../causality/hlc.ts';
 import type { NodeId } from '../../../ports/transport.ts';
@@ -23,6 +23,7 @@ import { parseObject, readRows, timeOfMark, timeOfRow } from '../replica/entry.t
 import type { GroupState } from '../replica/group-state.ts';
 import { lookUpRows } from '../row-lookups.ts';
 import { RECALLED } from './cross-group/borrower.ts';
+import { carriedFlushesOf } from './cross-group/carried-flushes.ts';
 import { answerFetch } from './cross-group/owner-rows.ts';
 import type { Transfers } from './cross-group/transfers.ts';
 import type { Draft } from './draft.ts';
@@ -67,6 +68,8 @@ export function* runControl(
     case 'deliver': {
       const received = readRows(new ByteReader(rows));
       for (const { row } of received) observe(context, timeOfRow(row));
+      for (const { mark, database } of control.flushes ?? [])
+        if (state.flushes.wouldRaise(bytesOf(mark), database)) logFlush(leader, bytesOf(mark), database);
       draft.write(received, control.isCopy ? 'copied' : 'delivered');
       const units = leader.executor.loans.lender.unitsReturnedBy(control.returned ?? []);
       if (units.length > 0) draft.change({ type: 'reclaim', units });
@@ -83,7 +86,7 @@ export function* runControl(
         state.pauses.size === 0 && [...state.loans.values()].every(({ epoch }) => epoch >= control.epoch);
       draft.coverLocalRows();
       yield* delivered(draft, draft.index, control.to);
-      return null;
+      return carriedFlushesOf(state);
     case 'look-up':
       return lookUpRows(draft.environment, replica, rows, (unit) => leader.executor.loans.lender.count(unit));
     case 'await-resume':
@@ -128,8 +131,7 @@ function logFlush(
 ): HlcReading {
   const time = timeOfMark(mark);
   observe(draft.environment.context, time);
-  draft.state.advanceTo(time);
-  draft.change({ type: 'flush', database, mark: byteString(mark) });
+  draft.flush(mark, database);
   executor.invalidate();
   return time;
 }
@@ -243,5 +245,5 @@ function* lend(
   yield () => context.now() >= until || replica.log.appliedBy(responsiveCount()) >= end;
   if (id === undefined) return end;
   const rows = answerFetch(draft, { index: end, epoch: loan.epoch, flushes }, new ByteReader(keys));
-  return [end, requests, rows] satisfies LendReply;
+  return [end, requests, rows, carriedFlushesOf(state)] satisfies LendReply;
 }

@@ -1,10 +1,11 @@
 /** A leader's next entry, and the group state and the rows as they will be once that is committed. */
 
 import { assert } from '../../../base/assert.ts';
+import { byteString } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import type { HlcReading } from '../../../causality/hlc.ts';
 import { isHeadKey, rowKeySlot } from '../../../rows/key.ts';
-import type { Row } from '../../../rows/row.ts';
+import type { Row, Timestamp } from '../../../rows/row.ts';
 import { compareRowTimestamps } from '../../../rows/row.ts';
 import type { UpdateReply } from '../../api/api.ts';
 import { clockSetBackMs } from '../../cluster/identity/timestamps.ts';
@@ -13,7 +14,14 @@ import { returnedFor } from '../../execution/remote/returned-request.ts';
 import type { Environment } from '../environment.ts';
 import type { Group } from '../layout.ts';
 import type { Change, EntryContent, LoggedRow, Receipts } from '../replica/entry.ts';
-import { bytesOfRows, CONTENT_NONE, encodeContent, GroupEntry, timeOfRow } from '../replica/entry.ts';
+import {
+  bytesOfRows,
+  CONTENT_NONE,
+  encodeContent,
+  GroupEntry,
+  timeOfMark,
+  timeOfRow,
+} from '../replica/entry.ts';
 import type { GroupReplica } from '../replica/group-replica.ts';
 import { GroupState } from '../replica/group-state.ts';
 import type { Job, OriginSession } from './job.ts';
@@ -95,6 +103,18 @@ export class Draft {
     if (change.type === 'epoch') this.overlay.clearDerivations();
     if (change.type === 'epoch' || change.type === 'flush') this.parked.wakeUnits();
     else if (change.type === 'lend') this.parked.wakeUnits(change.units);
+  }
+
+  /** Logs a flush mark. The leader then executes nothing until that is committed, and its node has the mark. */
+  flush(mark: Timestamp, database: number | undefined): void {
+    this.state.advanceTo(timeOfMark(mark));
+    this.change({ type: 'flush', database, mark: byteString(mark) });
+  }
+
+  /** Queues a delivery without rows, which takes the flush marks to a group. Its loans end only after that. */
+  sendFlushes({ id }: Group): void {
+    const index = this.replica.log.entries.last.index + 1;
+    this.change({ type: 'send', to: id, index, epoch: this.state.epoch, isCopy: false, rows: [] });
   }
 
   /**

@@ -14,7 +14,7 @@ import { returnedFor } from '../../execution/remote/returned-request.ts';
 import type { TransactionView } from '../../execution/transactions/transaction-view.ts';
 import { sharedWriteCountOf } from '../../execution/transactions/write-many.ts';
 import type { LoggedLane } from '../dependencies.ts';
-import { unitOf } from '../layout.ts';
+import { slotsOfDatabases, unitOf } from '../layout.ts';
 import { AwaitedLoans } from './cross-group/awaited-loans.ts';
 import { Borrower } from './cross-group/borrower.ts';
 import type { Draft } from './draft.ts';
@@ -124,7 +124,8 @@ export class Executor implements BatchOwner<Job, LoggedLane> {
   #runBatches(mode: BatchMode): void {
     const jobs = this.#take(mode);
     let at = 0;
-    while (at < jobs.length && (at === 0 || this.hasRoom(0))) {
+    // A flush stops the execution until it is committed.
+    while (at < jobs.length && (at === 0 || this.hasRoom(0)) && this.mayExecute) {
       const batch = new Batch<Job, LoggedLane>(
         this,
         this.draft.environment.lane(jobs[at]!.transaction!.lane.scope),
@@ -210,10 +211,12 @@ export class Executor implements BatchOwner<Job, LoggedLane> {
     const { lane } = job.transaction!;
     setStatus(this.draft, job, view);
     job.value = reply;
+    job.flush = view.flushed;
     if (error !== undefined) job.fail(error);
     this.loans.used(lane, job, view.touched);
     if (hasFoundNothing(job)) this.draft.parked.add(job);
-    else if (!this.draft.parked.isEmpty) this.#noteWakeups(job, view);
+    // A flush wakes all blocked clients, for a later batch. In this one they would see the flushed keys.
+    else if (!this.draft.parked.isEmpty && job.flush === undefined) this.#noteWakeups(job, view);
   }
 
   /** A blocked client that is served may not have written, as with XREAD, and the clients behind it must run all the same. */
@@ -259,6 +262,7 @@ export class Executor implements BatchOwner<Job, LoggedLane> {
     }
     for (const job of batch.jobs) {
       if (error !== undefined) job.fail(error);
+      else if (job.flush !== undefined) this.invalidate();
       if (hasFoundNothing(job)) this.#listener.park(job);
       else this.#listener.executed(job);
     }
@@ -275,7 +279,10 @@ export class Executor implements BatchOwner<Job, LoggedLane> {
   unitsUsedBy(batches: readonly LeaderBatch[]): ReadonlySet<number> {
     return new Set(
       batches.flatMap((batch) =>
-        this.awaitedLoans.slotsUsedBy(batch).map((slot) => unitOf(batch.lane, slot)),
+        [
+          ...this.awaitedLoans.slotsUsedBy(batch),
+          ...(batch.lock === undefined ? [] : slotsOfDatabases(batch.lane, batch.lock.databases)),
+        ].map((slot) => unitOf(batch.lane, slot)),
       ),
     );
   }

@@ -4,7 +4,7 @@ import { assert } from '../../../base/assert.ts';
 import type { ByteString } from '../../../base/bytes.ts';
 import type { CodedError } from '../../../base/errors.ts';
 import type { NodeId } from '../../../ports/transport.ts';
-import type { UpdateReply } from '../../api/api.ts';
+import type { Flush, UpdateReply } from '../../api/api.ts';
 import type { WaitTerms } from '../../api/key-wait.ts';
 import type { BatchJob, BatchMode, Condition, JobPhase, RunningBatch } from '../../execution/batches/job.ts';
 import type { BatchHandle } from '../../execution/batches/ports.ts';
@@ -49,6 +49,8 @@ export class Job implements BatchJob, Result {
   status: ResultStatus = 'refused';
   value: UpdateReply = null;
   conditions: ReplyConditions | undefined = undefined;
+  /** The flushes of its latest run. */
+  flush: Flush | undefined = undefined;
   /** The request of its connection that runs first. */
   previous: Job | undefined = undefined;
   /** After this monotonic time, it begins no further wait for the end of a loan. Parking resets it. */

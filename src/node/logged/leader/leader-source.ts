@@ -2,6 +2,7 @@
 
 import type { Policy } from '../../../policy/policy.ts';
 import type { ListingRequests } from '../../api/api.ts';
+import type { Condition } from '../../execution/batches/job.ts';
 import type { Lookup, RowSource } from '../../execution/batches/ports.ts';
 import type { KeyState } from '../../execution/transactions/transaction-view.ts';
 import type { LoggedLane } from '../dependencies.ts';
@@ -10,6 +11,7 @@ import type { Borrower } from './cross-group/borrower.ts';
 import type { Draft } from './draft.ts';
 import type { Job, LeaderBatch } from './job.ts';
 import { fetchRows, loadCollection, readAtOnce } from './latest-rows.ts';
+import { lockedListings } from './locked-listings.ts';
 
 export class LeaderSource implements RowSource<Job, LoggedLane> {
   readonly #draft: Draft;
@@ -33,6 +35,10 @@ export class LeaderSource implements RowSource<Job, LoggedLane> {
     return readAtOnce(this.#draft, lane, state, access === 'own', isDeclared, this.#loans)
       ? 'loaded'
       : 'remote';
+  }
+
+  claimDatabases({ lane }: LeaderBatch, job: Job): Condition | undefined {
+    return this.#loans.claim(lane, job, job.transaction!.databases);
   }
 
   /** A larger R needs more replicas. The origin of a job waits for its W. */
@@ -74,14 +80,16 @@ export class LeaderSource implements RowSource<Job, LoggedLane> {
   }
 
   /** A script's listing must include the earlier writes of its connection, which may not be committed yet. */
-  listings({ lane: { listings } }: LeaderBatch): ListingRequests {
+  listings({ lane, lock }: LeaderBatch): ListingRequests {
+    if (lock !== undefined) return lockedListings(this.#draft, lane, lock);
+    const { listings } = lane;
     const { environment, replica } = this.#draft;
     const settle = (proceed: () => void): void =>
       environment.control(replica.group, { type: 'settle', count: 1 }, proceed);
     return {
       monotonic: () => listings.monotonic(),
       scan: (...args) => settle(() => listings.scan(...args)),
-      countDatabase: (...args) => settle(() => listings.countDatabase(...args)),
+      countDatabase: (...args) => settle(() => listings.countDatabase?.(...args)),
     };
   }
 }

@@ -2,12 +2,15 @@
 
 import { CodedError } from '../../../base/errors.ts';
 import type { Steps } from '../../../base/steps.ts';
+import { scopesOfFlush } from '../../../replica/flush-marks.ts';
 import { isHeadKey } from '../../../rows/key.ts';
+import type { Flush } from '../../api/api.ts';
 import { RESTARTS_MAX } from '../../execution/batches/job.ts';
 import type { Committer, Write } from '../../execution/batches/ports.ts';
 import { internalErrorOf } from '../../execution/command-failure.ts';
 import type { KeyState } from '../../execution/transactions/transaction-view.ts';
 import type { LoggedLane } from '../dependencies.ts';
+import { slotsOfDatabases } from '../layout.ts';
 import type { Borrower } from './cross-group/borrower.ts';
 import type { Draft } from './draft.ts';
 import type { Job, LeaderBatch } from './job.ts';
@@ -36,6 +39,7 @@ export class LogCommitter implements Committer<Job, LoggedLane> {
     try {
       const rows = yield* rowsOfWrites(lane, states, () => batch.deadline);
       return (done) => {
+        if (batch.lock !== undefined) this.#logFlush(lane, batch.jobs[0]?.flush);
         this.#draft.write(rows, batch.hasWaited ? 'executed' : 'fresh');
         for (const { rowKey, row } of rows)
           if (isHeadKey(rowKey)) this.#loans.cacheOf(lane, rowKey)?.set(rowKey, row);
@@ -51,6 +55,17 @@ export class LogCommitter implements Committer<Job, LoggedLane> {
       for (const job of batch.jobs) job.mode = 'long';
       return undefined;
     }
+  }
+
+  /** The commit of this entry is the flush. The other owners have lent their partitions, and get them back only with the mark. */
+  #logFlush(lane: LoggedLane, flush: Flush | undefined): void {
+    if (flush === undefined) return;
+    const draft = this.#draft;
+    const { layout } = draft.environment;
+    for (const database of scopesOfFlush(flush.databases)) draft.flush(flush.mark, database);
+    const slots = slotsOfDatabases(lane, new Set(flush.databases));
+    for (const owner of new Set(slots.map((slot) => layout.ownerOf(lane.plans.of(slot)))))
+      if (owner !== undefined && owner !== draft.replica.group) draft.sendFlushes(owner);
   }
 }
 

@@ -1,9 +1,9 @@
 /**
- * Orders a flush in the logs. A flush mark applies to all rows of a database on a node, so it must lie above everything that
- * any group wrote before the flush, and below everything after it.
+ * Orders a flush in the logs of groups that take no part in its transaction. See "Flushes" in docs/internals/consensus.md.
  *
- * If one group has the whole database, its leader chooses the mark like the timestamp of any write. Otherwise all groups
- * log a pause, the origin chooses a mark above their times, and each group resumes by logging that.
+ * A flush mark must lie above everything that a group wrote before the flush, and below everything after it. So the groups log
+ * a pause, the mark is chosen above their times, and each group resumes by logging that. If there is no transaction and one
+ * group has the whole database, its leader chooses the mark like the timestamp of any write.
  */
 
 import { byteString } from '../../../base/bytes.ts';
@@ -21,6 +21,9 @@ import type { Group } from '../layout.ts';
 
 type Replies = ReadonlyMap<Group, UpdateReply | CodedError>;
 
+/** Commits a flush as a transaction of the cluster lane. */
+export type CommitFlush = (done: (mark: Timestamp | CodedError) => void) => void;
+
 /** See `Groups.flush`. */
 export function flushGroups(
   environment: Environment,
@@ -28,6 +31,7 @@ export function flushGroups(
   deadline: number,
   onMark: (mark: Timestamp) => void,
   done: FlushDone,
+  commit: CommitFlush | undefined,
 ): void {
   const { context, layout, random } = environment;
   const askAll = (
@@ -61,11 +65,10 @@ export function flushGroups(
     const timeoutMs = Math.ceil(
       Math.min(silenceMaxMs, requestTimeoutMs) + INTER_SITE_TRIPS * context.interSiteRoundTripMs,
     );
-    askAll(groups, { type: 'pause', id, timeoutMs }, (paused) => {
-      const mark = [...paused.values()].find((reply) => reply instanceof CodedError) ?? chooseMark(context);
+    const resume = (mark: Timestamp | CodedError): void => {
       if (mark instanceof CodedError) {
         askAll(groups, { type: 'resume', id }, () => {}, timeoutMs);
-        done(new CodedError(mark.code, 'fail', mark.message));
+        done(mark);
         return;
       }
       onMark(mark);
@@ -76,6 +79,12 @@ export function flushGroups(
             : errorInterrupted,
         ),
       );
+    };
+    askAll(groups, { type: 'pause', id, timeoutMs }, (paused) => {
+      const error = [...paused.values()].find((reply) => reply instanceof CodedError);
+      if (error !== undefined) resume(new CodedError(error.code, 'fail', error.message));
+      else if (commit === undefined) resume(chooseMark(context));
+      else commit(resume);
     });
   };
 
@@ -89,6 +98,7 @@ export function flushGroups(
   const groups = [...layout.groups.values()].filter(
     (group) =>
       liveCountOf(context, group) >= group.quorum &&
+      (commit === undefined || !group.isInClusterLane) &&
       (partition === undefined || group.partitions.has(partition) || group.partitions.has(0)),
   );
   // Find all leaders first, so that no group stays paused while another holds an election. This also waits for the pauses of
@@ -98,7 +108,7 @@ export function flushGroups(
     const led = groups.filter(
       (group) => (replies.get(group) as CodedError | undefined)?.code !== 'quorum-unreachable',
     );
-    if (led.length === 1) inOneGroup(led[0]!);
+    if (led.length === 1 && commit === undefined) inOneGroup(led[0]!);
     else inSeveralGroups(led);
   });
 }

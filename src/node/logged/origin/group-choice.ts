@@ -1,12 +1,13 @@
 /** Chooses the group that runs a request and the mode in which it runs, and learns from the requests that leaders return. */
 
 import { CodedError } from '../../../base/errors.ts';
+import { NO_DATABASES } from '../../../ring/databases.ts';
 import { slotOf, WIDE_SLOT } from '../../../ring/slots.ts';
 import type { ReturnReason } from '../../execution/remote/returned-request.ts';
 import type { Environment } from '../environment.ts';
 import { roundTripMsOf } from '../environment.ts';
 import type { Group } from '../layout.ts';
-import { unitOf } from '../layout.ts';
+import { slotsOfDatabases, unitOf } from '../layout.ts';
 import { comparesReplicas } from '../leader/latest-rows.ts';
 import type { GroupReplica } from '../replica/group-replica.ts';
 import { joinConnection } from './connection-queue.ts';
@@ -56,11 +57,16 @@ export class GroupChoice {
       }
       const keys = request.transaction?.keys ?? [];
       request.mayBorrow = maySpan && keys.some((key) => this.#ownerOf(request, slotOf(key)) !== home);
+      const databases = request.transaction?.databases ?? NO_DATABASES;
       if (request.mayBorrow && !operation.isReadOnly)
         for (const key of keys) this.#borrowed.add(unitOf(lane, slotOf(key)));
       // A read-only transaction of one key goes to the leader. It may be the read of a large collection, whose index only the
       // leader has.
-      request.mayReadLocally = keys.length > 1 && keys.length <= snapshotKeysMax;
+      request.mayReadLocally = keys.length > 1 && keys.length <= snapshotKeysMax && databases.size === 0;
+      if (maySpan && databases.size > 0)
+        request.mayBorrow ||= slotsOfDatabases(lane, databases).some(
+          (slot) => this.#ownerOf(request, slot) !== home,
+        );
     }
     joinConnection(request, request.mayBorrow ? 0 : (home?.number ?? 0));
   }

@@ -16,6 +16,7 @@ import type { GroupsContext } from '../context.ts';
 import type { Environment } from '../environment.ts';
 import { liveCountOf } from '../environment.ts';
 import type { Group } from '../layout.ts';
+import { slotsOfDatabases } from '../layout.ts';
 import { classOf, evidenceOf, exitOf, isStorageFull } from './evidence.ts';
 import type { LogRequest } from './request.ts';
 import type { RequestTable } from './request-table.ts';
@@ -112,7 +113,11 @@ export class Outages {
     const { group, returnReason, plans } = request;
     assert(group !== undefined, 'a request in a stream has a group');
     if (returnReason !== 'unavailable') return [group];
-    const slots = request.transaction?.keys.map(slotOf) ?? [request.slot];
+    const { transaction, lane } = request;
+    const slots =
+      transaction === undefined
+        ? [request.slot]
+        : [...transaction.keys.map(slotOf), ...slotsOfDatabases(lane, transaction.databases)];
     return [
       ...new Set([group, ...slots.flatMap((slot) => this.#environment.layout.ownerOf(plans.of(slot)) ?? [])]),
     ];

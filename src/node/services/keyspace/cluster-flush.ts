@@ -4,7 +4,7 @@
  * A flush is one timestamp, the flush mark. Every row of the database at or below it is dead, wherever and
  * whenever it appears. There are two phases:
  *
- * 1. Collect the members' clocks, and pick a mark above all of them. Otherwise a coordinator with a slow
+ * 1. Collect the members' clocks, so that the mark lies above all of them. Otherwise a node with a slow
  *    clock could pick a mark below a row that it has never seen. If so many members are down that they alone
  *    may hold an acknowledged write, first wait out the clock offset, as Spanner's commit wait does.
  * 2. Send the mark. The flush succeeds when all but N-W members hold it durably, so that every read quorum
@@ -13,22 +13,25 @@
  *
  * These counts are of machines, since no replica set has two members on one. A machine counts once all its members do.
  *
- * Between the phases, the groups order the flush in their logs (`src/node/logged/origin/flush.ts`).
+ * Between the phases, the logs choose the mark (`flush-requests.ts`). Its commit there is the whole flush for linearizable keys.
+ * The phases serve the other keys, and the scans and counts, which do not go through a log.
  *
  * A node whose clock disagrees with most peers, or was set back, refuses to flush. Its peers would reject a
  * mark that is too far ahead, while it would treat all their writes as dead until their clocks caught up.
  */
 
+import type { ByteWriter } from '../../../base/bytes.ts';
 import type { CodedError, ErrorCode } from '../../../base/errors.ts';
 import { CodedError as Coded } from '../../../base/errors.ts';
 import { quorumOf } from '../../../policy/policy.ts';
 import type { NodeId } from '../../../ports/transport.ts';
+import { scopesOfFlush } from '../../../replica/flush-marks.ts';
 import type { StoredWaiter } from '../../../replica/replica.ts';
 import { machineCountOf } from '../../../ring/machines.ts';
 import type { Timestamp } from '../../../rows/row.ts';
 import { TIMESTAMP_NONE } from '../../../rows/row.ts';
 import { writeFlushedUpTo } from '../../../wire/messages.ts';
-import type { FlushDone } from '../../api/api.ts';
+import type { Flush, FlushDone } from '../../api/api.ts';
 import { clockSkewError, observeTimestamp } from '../../cluster/identity/timestamps.ts';
 import { hasWaitedForSlow } from '../../cluster/peers/slow-waits.ts';
 import { InFlightRequest } from '../../runtime/in-flight-requests.ts';
@@ -46,6 +49,12 @@ function machinesAmong({ topology: { members } }: KeyspaceLane, ids: readonly No
   return machineCountOf(members) - machineCountOf(members.filter(({ id }) => !ids.includes(id)));
 }
 
+/**
+ * Logs a flush. It ends by itself, with an error that says whether the flush may take effect.
+ * @param onFlush called before `done`, unless nothing is known to be flushed
+ */
+export type LogFlush = (deadline: number, onFlush: (flush: Flush) => void, done: FlushDone) => void;
+
 export class ClusterFlush extends InFlightRequest implements StoredWaiter {
   readonly #lane: KeyspaceLane;
   /** The number of machines that must hold the mark. */
@@ -60,8 +69,8 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
   #hasQuorum = false;
   readonly #wMost: number;
   readonly #wLeast: number;
-  #timestamp: Timestamp = TIMESTAMP_NONE;
-  readonly #database: number | undefined;
+  readonly #log: LogFlush;
+  #flush: Flush | undefined = undefined;
   /** True in phase 1. */
   #isCollectingClocks = true;
   /** The members whose clocks have been collected, including this one. */
@@ -77,14 +86,13 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
   #markSentAt = 0;
 
   /**
-   * @param database undefined to flush all databases
    * @param wMost the greatest W among the policies
    * @param wLeast the smallest W among the policies
    * @param deadline is extended by the clock offset if the flush has to wait for that
    */
   constructor(
     lane: KeyspaceLane,
-    database: number | undefined,
+    log: LogFlush,
     wMost: number,
     wLeast: number,
     deadline: number,
@@ -93,7 +101,7 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
     const { clockOffsetMaxMs } = lane.limits;
     super(deadline + (mayMissWrites(lane, wLeast) ? clockOffsetMaxMs : 0));
     this.#offsetPassedAt = lane.now() + clockOffsetMaxMs;
-    this.#database = database;
+    this.#log = log;
     this.#lane = lane;
     this.#wMost = wMost;
     this.#wLeast = wLeast;
@@ -144,7 +152,7 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
     const have = machinesAmong(lane, [lane.self, ...live.map(({ member }) => member.id)]);
     if (have < this.#needed) {
       const message = `only ${have} of ${machines} nodes can be reached and a flush needs ${this.#needed}; nothing was flushed`;
-      this.#refuse(new Coded('quorum-unreachable', 'fail', message));
+      this.#end(new Coded('quorum-unreachable', 'fail', message));
       return;
     }
     this.#isAwaitingOffset = lane.now() < this.#offsetPassedAt && mayMissWrites(lane, this.#wLeast);
@@ -157,7 +165,7 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
       const writer = lane.links.writer(link);
       if (writer === undefined) continue;
       this.#waiting.push(link.member.id);
-      writeFlushedUpTo(writer, this.id, TIMESTAMP_NONE);
+      this.#writeRequest(writer);
     }
     this.#advanceCollection();
   }
@@ -173,14 +181,14 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
       return;
     }
     this.#needed = this.#neededNow();
-    if (this.#timestamp === TIMESTAMP_NONE) return;
+    if (this.#flush === undefined) return;
     this.#storedBy = this.#storedBy.filter((id) => topology.has(id));
     const waited = this.#waiting.filter((id) => topology.has(id));
     this.#waiting = [];
     for (const { id } of topology.members) {
       if (id === lane.self || this.#storedBy.includes(id)) continue;
       const writer = links.isLive(id) && !waited.includes(id) ? links.writerTo(id) : undefined;
-      if (writer !== undefined) writeFlushedUpTo(writer, this.id, this.#timestamp, this.#database);
+      if (writer !== undefined) this.#writeRequest(writer);
       if (writer !== undefined || waited.includes(id)) this.#waiting.push(id);
     }
     this.#advance();
@@ -199,16 +207,7 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
     if (machinesAmong(this.#lane, this.#clocksOf) >= this.#clocksNeeded) {
       this.#isCollectingClocks = false;
       this.#waiting = [];
-      this.#lane.groups.flush(
-        this.#database,
-        this.deadline,
-        (mark) => this.#sendMark(mark),
-        (error) => {
-          this.#isLogged = true;
-          if (error === undefined) this.#advance();
-          else this.#refuse(error);
-        },
-      );
+      this.#logFlush();
     } else if (machinesAmong(this.#lane, [...this.#clocksOf, ...this.#waiting]) < this.#clocksNeeded) {
       const { links, topology } = this.#lane;
       const live = topology.members.map(({ id }) => id).filter((id) => links.isLive(id));
@@ -221,27 +220,59 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
       }
       const message =
         'too many nodes became unreachable while the flush was reading their clocks; nothing was flushed';
-      this.#refuse(new Coded('quorum-unreachable', 'fail', message));
+      this.#end(new Coded('quorum-unreachable', 'fail', message));
     }
   }
 
-  #refuse(error: CodedError): void {
+  /** The time in the logs does not count, because a transaction may take long, and has a deadline of its own. */
+  #logFlush(): void {
+    const { deadline } = this;
+    const lane = this.#lane;
+    const leftMs = deadline - lane.now();
+    this.deadline = Number.POSITIVE_INFINITY;
+    const onFlush = (flush: Flush): void => {
+      if (this.answered) return;
+      this.deadline = lane.now() + leftMs;
+      this.#sendMark(flush);
+    };
+    this.#log(deadline, onFlush, (error) => {
+      if (error !== undefined || this.#flush === undefined) this.#end(error);
+      else {
+        this.#isLogged = true;
+        // No key depends on the second phase then, so its failure must not hide that the flush has taken effect.
+        this.#hasQuorum = lane.policies.linearizable === 'all' && !lane.links.hasOlderMember;
+        this.#advance();
+      }
+    });
+  }
+
+  #end(error: CodedError | undefined): void {
     this.#answer(error);
     this.#lane.inFlight.remove(this);
   }
 
-  #sendMark(timestamp: Timestamp): void {
+  #sendMark(flush: Flush): void {
     const lane = this.#lane;
-    lane.identity.observe(timestamp);
-    this.#timestamp = timestamp;
+    lane.identity.observe(flush.mark);
+    this.#flush = flush;
     this.#markSentAt = lane.now();
     for (const link of lane.links.all()) {
       const writer = link.live ? lane.links.writer(link) : undefined;
       if (writer === undefined) continue;
       this.#waiting.push(link.member.id);
-      writeFlushedUpTo(writer, this.id, timestamp, this.#database);
+      this.#writeRequest(writer);
     }
-    lane.replica.flushUpTo(timestamp, this, this.#database);
+    const scopes = scopesOfFlush(flush.databases);
+    for (const [at, database] of scopes.entries())
+      lane.replica.flushUpTo(flush.mark, at === scopes.length - 1 ? this : undefined, database);
+  }
+
+  /** Writes the current phase's request. A member stores all its marks together, so it acknowledges only the last. */
+  #writeRequest(writer: ByteWriter): void {
+    const mark = this.#flush?.mark ?? TIMESTAMP_NONE;
+    const scopes = this.#flush === undefined ? [undefined] : scopesOfFlush(this.#flush.databases);
+    for (const [at, database] of scopes.entries())
+      writeFlushedUpTo(writer, at === scopes.length - 1 ? this.id : 0, mark, database);
   }
 
   stored(error: CodedError | undefined): void {
@@ -264,7 +295,7 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
     const writer = links.isLive(peer) ? links.writerTo(peer) : undefined;
     this.#waiting.push(peer);
     if (writer === undefined) this.peerLost(peer);
-    else writeFlushedUpTo(writer, this.id, this.#timestamp, this.#database);
+    else this.#writeRequest(writer);
   }
 
   /** Repeats the current phase's message, because its reply may have been lost. */
@@ -272,7 +303,7 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
     if (!this.#waiting.includes(peer)) return;
     const writer = this.#lane.links.writerTo(peer);
     if (writer === undefined) this.peerLost(peer);
-    else writeFlushedUpTo(writer, this.id, this.#timestamp, this.#database);
+    else this.#writeRequest(writer);
   }
 
   override refusedBy(peer: NodeId, _code: ErrorCode): void {
@@ -302,7 +333,7 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
     // Wait for the other live members too: one that lacks the mark may timestamp a write below it, unless the
     // write takes the log.
     if (this.#hasQuorum && this.#waiting.length === 0) this.#answer(undefined);
-    else if (machinesAmong(lane, [...holders, ...awaited]) < this.#needed) {
+    else if (!this.#hasQuorum && machinesAmong(lane, [...holders, ...awaited]) < this.#needed) {
       const message =
         'too many nodes became unreachable or timed out during the flush; it may take effect, possibly in part; flush again';
       this.#answer(new Coded('quorum-unreachable', 'unknown', message));

@@ -52,9 +52,15 @@ function isDisputed(one: ScanRow, other: ScanRow): boolean {
   );
 }
 
+function hasDiverged({ timestamp: one }: ScanRow, { timestamp: other }: ScanRow): boolean {
+  return (isDerivedTimestamp(one) || isDerivedTimestamp(other)) && compareTimestamps(one, other) !== 0;
+}
+
 export class ClusterScan extends InFlightRequest {
   /** Keys that one replica lists as live and another as dead, where only the merged row can decide. */
   readonly disputed: Set<ByteString> = new Set();
+  /** Keys of the database whose rows differ and must be merged, so that their type and expiry are uncertain too. */
+  readonly diverged: Set<ByteString> = new Set();
   readonly #lane: KeyspaceLane;
   readonly #local: LocalScans;
   readonly #count: number;
@@ -220,6 +226,7 @@ export class ClusterScan extends InFlightRequest {
     let reach = Number.POSITIVE_INFINITY;
     for (const page of this.#pages) reach = Math.min(reach, page.cursorNext);
     assert(reach > this.#cursor, 'a scan makes progress');
+    const { flushes } = this.#lane.replica;
     const newest: Map<ByteString, ScanRow> = new Map();
     for (const page of this.#pages) {
       for (const row of page.rows) {
@@ -227,10 +234,18 @@ export class ClusterScan extends InFlightRequest {
         const known = newest.get(row.key);
         if (known === undefined || takesPrecedence(row, known)) newest.set(row.key, row);
         if (known !== undefined && isDisputed(row, known)) this.disputed.add(row.key);
+        if (known !== undefined && hasDiverged(row, known) && this.#isListed(row.key))
+          this.diverged.add(row.key);
       }
     }
     for (const row of newest.values()) {
-      if (!row.live || databaseOf(row.key) !== (this.#database ?? databaseOf(row.key))) continue;
+      if (!row.live || !this.#isListed(row.key)) continue;
+      // The replica may not know of a flush that this node does.
+      if (
+        flushes.changes > 0 &&
+        compareTimestamps(row.timestamp, flushes.ofDatabase(databaseOf(row.key))) <= 0
+      )
+        continue;
       this.#entries.push({ key: row.key, kind: row.kind });
       this.#keyBytes += row.key.length;
     }
@@ -246,6 +261,10 @@ export class ClusterScan extends InFlightRequest {
     } else {
       this.#askRun();
     }
+  }
+
+  #isListed(key: ByteString): boolean {
+    return this.#database === undefined || databaseOf(key) === this.#database;
   }
 
   #finishAll(): void {

@@ -5,6 +5,7 @@ import type { TimestampContext } from '../../cluster/identity/timestamps.ts';
 import type { Policies } from '../../cluster/policies/policies.ts';
 import type { Lane } from '../../cluster/sites/lane.ts';
 import type { Admission } from '../../execution/admission/admission.ts';
+import type { Quorums } from '../../logged/dependencies.ts';
 import type { Groups } from '../../logged/groups.ts';
 import type { InFlightRequests } from '../../runtime/in-flight-requests.ts';
 
@@ -13,5 +14,6 @@ export interface KeyspaceLane extends Lane, TimestampContext {
   readonly inFlight: InFlightRequests;
   readonly policies: Policies;
   readonly admission: Admission;
-  readonly groups: Pick<Groups, 'flush' | 'afterApplied'>;
+  readonly groups: Pick<Groups, 'flush' | 'afterApplied' | 'mayAllCommit'>;
+  readonly quorums: Pick<Quorums, 'readRow'>;
 }

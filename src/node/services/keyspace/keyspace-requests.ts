@@ -6,14 +6,18 @@
 import type { ByteString } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import type { Policy } from '../../../policy/policy.ts';
+import { policyFor } from '../../../policy/policy.ts';
 import { SLOT_COUNT } from '../../../ring/slots.ts';
-import type { CountDone, FlushDone, RequestOptions, ScanDone } from '../../api/api.ts';
-import { flushWOf } from '../../cluster/policies/policies.ts';
+import { makeRowKey, rowKeySlot } from '../../../rows/key.ts';
+import { isRowLive } from '../../../rows/row.ts';
+import { visibleKind } from '../../../rows/siblings.ts';
+import type { CountDone, RequestOptions, ScanDone, ScanPage } from '../../api/api.ts';
 import type { Reads } from '../../requests/reads.ts';
+import type { Requests } from '../../requests/requests.ts';
 import { backgroundConcurrency } from '../../runtime/in-flight-requests.ts';
-import { ClusterFlush } from './cluster-flush.ts';
 import { ClusterCount, ClusterScan } from './cluster-scan.ts';
 import type { KeyspaceLane } from './dependencies.ts';
+import { FlushRequests } from './flush-requests.ts';
 import type { LocalScans } from './local-scans.ts';
 import { HASH_SPAN } from './slot-order.ts';
 
@@ -22,11 +26,13 @@ const scanTimeoutMs = 30_000;
 const readsInFlightMax = 128;
 
 export class KeyspaceRequests {
+  readonly flushes: FlushRequests;
   readonly #lane: KeyspaceLane;
   readonly #reads: Reads;
   readonly #scans: LocalScans;
 
-  constructor(lane: KeyspaceLane, reads: Reads, scans: LocalScans) {
+  constructor(lane: KeyspaceLane, { reads, updates }: Requests, scans: LocalScans) {
+    this.flushes = new FlushRequests(lane, updates, () => this.#refusal());
     this.#lane = lane;
     this.#reads = reads;
     this.#scans = scans;
@@ -56,6 +62,56 @@ export class KeyspaceRequests {
     };
     const scan = new ClusterScan(this.#lane, this.#scans, cursor, bounded, r, deadline, scanned, database);
     scan.start();
+  }
+
+  /**
+   * Like `scan`, for a leader that has locked the database. It lists the keys whose rows are live when those of a majority are
+   * merged. It sends no request through a log, where that would wait for the lock.
+   */
+  scanMajority(
+    cursor: number,
+    count: number,
+    options: RequestOptions,
+    done: ScanDone,
+    database?: number,
+  ): void {
+    const lane = this.#lane;
+    if (!(cursor < SLOT_COUNT * HASH_SPAN)) {
+      done(undefined, { cursor: 0, entries: [] });
+      return;
+    }
+    const policy = policyFor('PC/EC', lane.n);
+    const deadline = this.#deadline(options);
+    const scanned: ScanDone = (error, page) => {
+      if (page === undefined) done(error, page);
+      else this.#mergeRows(page, [...scan.diverged], policy, deadline, done);
+    };
+    const scan = new ClusterScan(lane, this.#scans, cursor, count, policy.r, deadline, scanned, database);
+    scan.start();
+  }
+
+  /** Replaces a page's entries for some keys by what a majority read finds. */
+  #mergeRows(page: ScanPage, keys: ByteString[], policy: Policy, deadline: number, done: ScanDone): void {
+    const lane = this.#lane;
+    const unsure = new Set(keys);
+    const entries = page.entries.filter(({ key }) => !unsure.has(key));
+    let failure: CodedError | undefined;
+    const readNext = (): void => {
+      const next = failure === undefined ? keys.splice(0, readsInFlightMax) : [];
+      let left = next.length;
+      if (left === 0) done(failure, failure === undefined ? { ...page, entries } : undefined);
+      for (const key of next) {
+        const rowKey = makeRowKey(key);
+        const plan = lane.plans.of(rowKeySlot(rowKey));
+        lane.quorums.readRow({ rowKey, plan, policy, deadline }, (error, row) => {
+          failure ??= error;
+          if (row !== undefined && isRowLive(row, lane.wall()) && !lane.replica.isFlushed(rowKey, row))
+            entries.push({ key, kind: visibleKind(row) });
+          if (--left === 0) readNext();
+        });
+      }
+    };
+    readNext();
   }
 
   /** Reads the keys, which also repairs them. After a failure, the keys that are left count as live. */
@@ -93,20 +149,6 @@ export class KeyspaceRequests {
     const deadline = this.#deadline({ timeoutMs: scanTimeoutMs, ...options });
     const ranges = [slotFrom, slotTo];
     new ClusterCount(this.#lane, this.#scans, ranges, [], deadline, done).start();
-  }
-
-  /** See `NodeApi.flush`. */
-  flush(options: RequestOptions, done: FlushDone, database?: number): void {
-    const refusal = this.#refusal();
-    if (refusal !== undefined) {
-      done(new CodedError(refusal.code, 'fail', refusal.message));
-      return;
-    }
-    const { flushW, flushWLeast } = this.#lane.policies;
-    const { policy } = options;
-    const [most, least] =
-      policy === undefined ? [flushW, flushWLeast] : [flushWOf(policy, this.#lane.n), policy.w];
-    new ClusterFlush(this.#lane, database, most, least, this.#deadline(options), done).start();
   }
 
   #deadline(options: RequestOptions): number {

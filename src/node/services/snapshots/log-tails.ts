@@ -4,6 +4,8 @@
  *
  *   key:   0 | u32 number of the entry
  *   value: u48 group | position of the log's end | optionally a row key and its row
+ *
+ * A flush mark takes the place of a row, under a metadata key that ends with its database, or with none for all.
  */
 
 import type { ByteString } from '../../../base/bytes.ts';
@@ -12,16 +14,26 @@ import { readPosition, writePosition } from '../../../log/codec.ts';
 import type { Position } from '../../../log/messages.ts';
 import { comparePositions, POSITION_NONE } from '../../../log/messages.ts';
 import type { StorageEntry, StorageSnapshot } from '../../../ports/storage.ts';
+import type { FlushMarks } from '../../../replica/flush-marks.ts';
 import { META_PREFIX } from '../../../rows/key.ts';
 import { mergeRows } from '../../../rows/merge.ts';
 import type { Row } from '../../../rows/row.ts';
 import type { LogTail } from '../../logged/unapplied.ts';
 
 export const LOG_TAILS_PREFIX: ByteString = `${META_PREFIX}tails`;
+const flushPrefix: ByteString = `${META_PREFIX}flush`;
+
+function rowsOfTail({ rows, flushes }: LogTail): LogTail['rows'] {
+  const marks = flushes.map(({ mark, database }) => ({
+    rowKey: flushPrefix + (database ?? ''),
+    row: bytesOf(mark),
+  }));
+  return [...rows, ...marks];
+}
 
 /** Returns a function like `StorageSnapshot.range`. */
 export function rangeOfTails(tails: readonly LogTail[]): StorageSnapshot['range'] {
-  const items = tails.flatMap((tail) => [undefined, ...tail.rows].map((logged) => ({ tail, logged })));
+  const items = tails.flatMap((tail) => [undefined, ...rowsOfTail(tail)].map((logged) => ({ tail, logged })));
   const keyOf = (at: number): ByteString =>
     LOG_TAILS_PREFIX + String.fromCharCode(0, at >>> 24, (at >> 16) & 255, (at >> 8) & 255, at & 255);
   return ({ from, limit, bytesMax = Number.POSITIVE_INFINITY }) => {
@@ -57,12 +69,21 @@ export class HighestTails {
       this.#groups.get(group)?.rows.push({ key: reader.text(), value: reader.rest() });
   }
 
+  /** Raises `marks` to the flushes in those logs. */
+  addFlushesTo(marks: FlushMarks): void {
+    for (const group of this.#groups.values())
+      for (const { key, value } of group.rows)
+        if (key.startsWith(flushPrefix))
+          marks.raise(value, key === flushPrefix ? undefined : Number(key.slice(flushPrefix.length)));
+  }
+
   /** In key order. */
   get rows(): readonly StorageEntry[] {
     const rows: Map<ByteString, Row> = new Map();
     for (const group of this.#groups.values())
       for (const { key, value } of group.rows)
-        rows.set(key, rows.has(key) ? mergeRows(key, rows.get(key)!, value) : value);
+        if (!key.startsWith(flushPrefix))
+          rows.set(key, rows.has(key) ? mergeRows(key, rows.get(key)!, value) : value);
     return [...rows].map(([key, value]) => ({ key, value })).sort((a, b) => (a.key < b.key ? -1 : 1));
   }
 }

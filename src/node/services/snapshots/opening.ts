@@ -106,8 +106,9 @@ function describe(participants: Participants, views: ReadonlyMap<NodeId, NodeVie
         // Use a node's log tails only if all their pages have arrived. A transaction's rows may span two pages, and the
         // snapshot would otherwise contain only some of them.
         if (page !== undefined) for (const { value } of read.get(node)!) tails.add(value);
-        if (--left === 0)
-          done(undefined, { participants, views, replicas, wall, flushes, pendingRows: tails.rows });
+        if (--left > 0) return;
+        tails.addFlushesTo(flushes);
+        done(undefined, { participants, views, replicas, wall, flushes, pendingRows: tails.rows });
       },
     );
   const read = new Map(nodes.map((node): [NodeId, StorageEntry[]] => [node, []]));

@@ -18,7 +18,7 @@ import type { LoggedLane } from '../../dependencies.ts';
 import type { LoanReport, ReturnedLoan } from '../../environment.ts';
 import { liveCountOf, roundTripMsOf } from '../../environment.ts';
 import type { Group } from '../../layout.ts';
-import { unitOf } from '../../layout.ts';
+import { slotsOfDatabases, unitOf } from '../../layout.ts';
 import { bytesOfRows } from '../../replica/entry.ts';
 import type { Draft } from '../draft.ts';
 import type { Job, LeaderBatch } from '../job.ts';
@@ -51,7 +51,7 @@ interface Loan extends Grant {
   /**
    * A job has used a leaderless key, possibly by a guess before the grant. A coordinator resumes its updates as soon as it learns
    * that the loan has ended, and its quorum read must then find the borrower's rows. A delivery would end the loan before a
-   * majority has applied them.
+   * majority has applied them. It is also set once a job has locked the partition's database, which `used` does not count.
    */
   needsRecall: boolean;
   usedAt: number;
@@ -102,20 +102,52 @@ export class Borrower {
    * Returns where a key's row is, or what the job must wait for.
    * @throws CodedError if the job must run elsewhere, or not at all
    */
-  access(lane: LoggedLane, job: Job, { key, rowKey, policy }: KeyState): 'own' | 'borrowed' | Condition {
+  access(lane: LoggedLane, job: Job, state: KeyState): 'own' | 'borrowed' | Condition {
+    return this.#access(lane, job, rowKeySlot(state.rowKey), state);
+  }
+
+  /**
+   * Returns what a job must wait for until this leader serves all partitions of its databases. The job keeps each loan that it
+   * has found, or their owners would recall some while it waits for others.
+   * @throws CodedError as `access`
+   */
+  claim(lane: LoggedLane, job: Job, databases: ReadonlySet<number>): Condition | undefined {
+    const awaited: Condition[] = [];
+    for (const slot of slotsOfDatabases(lane, databases)) {
+      const access = this.#access(lane, job, slot, undefined);
+      if (typeof access === 'function') awaited.push(access);
+      const loan = this.#loans.get(unitOf(lane, slot));
+      if (loan === undefined) continue;
+      loan.needsRecall = true;
+      if (!loan.jobs.includes(job)) loan.jobs.push(job);
+    }
+    return awaited.length === 0 ? undefined : () => awaited.every((isOver) => isOver());
+  }
+
+  /** @param state undefined for all keys of the slot's partition */
+  #access(
+    lane: LoggedLane,
+    job: Job,
+    slot: number,
+    state: KeyState | undefined,
+  ): 'own' | 'borrowed' | Condition {
     const { layout } = this.#draft.environment;
     const { group } = this.#draft.replica;
-    const slot = rowKeySlot(rowKey);
     const plan = lane.plans.of(slot);
     const owner = layout.ownerOf(plan);
     if (this.#congested.length > 0 && !job.operation.isReadOnly)
       this.#checkBacklog(owner === group ? layout.mirrorOf(plan) : owner);
-    const isRouted = key === job.operation.key;
+    const isRouted =
+      state === undefined ? slot === slotOf(job.operation.key) : state.key === job.operation.key;
     const unit = unitOf(lane, slot);
     if (owner === group) {
       const access = this.#draft.state.accessTo(lane, slot, group, layout);
       // Updates of a leaderless key stay away only from a lent partition, so the group borrows it from itself.
-      const needsLoan = !(isLoggedPolicy(policy, lane.n) || job.operation.isReadOnly);
+      const needsLoan = !(
+        state === undefined ||
+        isLoggedPolicy(state.policy, lane.n) ||
+        job.operation.isReadOnly
+      );
       if (access === 'lent') {
         const hasEnded = needsLoan ? undefined : this.lender.endOfBriefLoan(unit, job);
         if (hasEnded === undefined) throw returnedFor(isRouted ? 'lent' : 'cross-group');
@@ -127,11 +159,11 @@ export class Borrower {
     const loan = this.#loans.get(unit);
     if (loan?.phase === 'held') return owner === group ? 'own' : 'borrowed';
     if (loan?.phase === 'refused') throw returnedFor('unavailable');
-    if (loan !== undefined) return awaitLoan(lane, loan, job, rowKey);
+    if (loan !== undefined) return awaitLoan(lane, loan, job, state?.rowKey);
     const isWide = layout.ownerOf(lane.plans.of(WIDE_SLOT)) === group;
     if (owner === undefined || !isWide || !job.attempt.mayBorrow)
       throw returnedFor(isRouted && owner !== group ? 'moved' : 'cross-group');
-    return awaitLoan(lane, this.#want(unit, owner), job, rowKey);
+    return awaitLoan(lane, this.#want(unit, owner), job, state?.rowKey);
   }
 
   #endOfHandover(lane: LoggedLane, slot: number): Condition {
@@ -394,8 +426,8 @@ export class Borrower {
 }
 
 /** Notes that a job needs a key of a loan, and returns the condition that the owner has answered. */
-function awaitLoan({ self }: LoggedLane, loan: Loan, job: Job, rowKey: RowKey): Condition {
-  const isFetched = !job.transaction!.isBlind && !loan.owner.members.includes(self);
+function awaitLoan({ self }: LoggedLane, loan: Loan, job: Job, rowKey: RowKey | undefined): Condition {
+  const isFetched = rowKey !== undefined && !job.transaction!.isBlind && !loan.owner.members.includes(self);
   if (loan.phase === 'wanted' && isFetched) loan.rowKeys.add(rowKey);
   if (loan.jobs.at(-1) !== job) loan.jobs.push(job);
   return () => loan.phase === 'held' || loan.phase === 'refused';

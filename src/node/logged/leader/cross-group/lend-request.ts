@@ -8,6 +8,7 @@ import type { LendReply } from '../../environment.ts';
 import type { Group } from '../../layout.ts';
 import { flushesBeyond } from '../../replica/group-state.ts';
 import type { Draft } from '../draft.ts';
+import { adoptFlushes } from './carried-flushes.ts';
 import { encodeKeys, indexOfReply, rowsOfFetch } from './owner-rows.ts';
 
 /** Further keys are fetched afterwards. */
@@ -48,9 +49,13 @@ export function requestLoans(
         return;
       }
       // The reply to a request without an id is only the index.
-      const [index, requests, fetched] = Array.isArray(reply)
+      const [index, requests, fetched, marks] = Array.isArray(reply)
         ? (reply as unknown as LendReply)
-        : [reply, [], null];
+        : [reply, [], null, null];
+      if (!adoptFlushes(context, marks)) {
+        done(undefined);
+        return;
+      }
       const rows: Map<RowKey, Row | undefined> = new Map();
       for (const [at, row] of rowsOfFetch(fetched).slice(0, rowKeys.length).entries()) {
         const rowKey = rowKeys[at]!;

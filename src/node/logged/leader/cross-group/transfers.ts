@@ -7,15 +7,17 @@
 import { assert } from '../../../../base/assert.ts';
 import { ByteWriter, bytesOf } from '../../../../base/bytes.ts';
 import type { CodedError } from '../../../../base/errors.ts';
+import { FlushMarks } from '../../../../replica/flush-marks.ts';
 import type { UpdateReply } from '../../../api/api.ts';
 import type { Control, ReturnedLoan } from '../../environment.ts';
 import type { Delivery } from '../../replica/entry.ts';
-import { timeOfMark, writeRows } from '../../replica/entry.ts';
+import { writeRows } from '../../replica/entry.ts';
 import { flushesBeyond } from '../../replica/group-state.ts';
 import type { Draft } from '../draft.ts';
 import type { Executor } from '../executor.ts';
 import { LogSync } from '../log-sync.ts';
 import { RECALLED } from './borrower.ts';
+import { adoptFlushes } from './carried-flushes.ts';
 import { indexOfReply } from './owner-rows.ts';
 
 const recallEveryMs = 250;
@@ -58,10 +60,8 @@ export class Transfers {
     if (state.isCurrentAt(context)) return;
     this.#executor.invalidate();
     if (state.epoch < context.topology.epoch) this.#logEpoch();
-    for (const flush of flushesBeyond(context.replica.flushes, state.flushes)) {
-      state.advanceTo(timeOfMark(bytesOf(flush.mark)));
-      draft.change(flush);
-    }
+    for (const { mark, database } of flushesBeyond(context.replica.flushes, state.flushes))
+      draft.flush(bytesOf(mark), database);
     for (const id of this.#pausedAt.keys()) if (!state.pauses.has(id)) this.#pausedAt.delete(id);
     for (const { id, timeoutMs } of state.pauses.values()) {
       const pausedAt = this.#pausedAt.get(id) ?? context.now();
@@ -98,7 +98,8 @@ export class Transfers {
     if (!state.needsLeader || epoch !== replica.epoch) return;
     for (const from of state.awaited) {
       if (!this.#isDue('release', from)) continue;
-      this.#ask(from, { type: 'release', to: replica.group.id, epoch }, () => {
+      this.#ask(from, { type: 'release', to: replica.group.id, epoch }, (marks) => {
+        if (!adoptFlushes(draft.environment.context, marks)) return;
         draft.coverLocalRows();
         if (state.epoch === epoch) draft.change({ type: 'acquire', from });
       });
@@ -136,7 +137,11 @@ export class Transfers {
       if (!isCopy) for (const { rows } of sent) draft.overlay.remove(rows);
     };
     const returned = isCopy ? undefined : this.#returnLoans(to, sent, queue[sent.length]);
-    this.#ask(to, { type: 'deliver', isCopy, returned }, delivered, writer.view());
+    // See `Draft.sendFlushes`. The node's marks are committed, which those of the draft's state may not be.
+    const flushes = sent.some(({ rows }) => rows.length === 0)
+      ? flushesBeyond(draft.environment.context.replica.flushes, new FlushMarks())
+      : undefined;
+    this.#ask(to, { type: 'deliver', isCopy, returned, flushes }, delivered, writer.view());
   }
 
   /**
