@@ -17,6 +17,7 @@ import type { ReadDone, RequestOptions } from '../api/api.ts';
 import { REQUEST_DEFAULTS } from '../api/api.ts';
 import { LARGE_BYTES, type ReadOptions } from '../api/large-values.ts';
 import { isHomeElsewhere, plansFor } from '../cluster/sites/site-choice.ts';
+import { isSoleMember } from '../cluster/topology/sole-member.ts';
 import { ERROR_LARGE_ROW } from '../execution/admission/large-requests.ts';
 import { Prefetch } from '../execution/admission/prefetch.ts';
 import { replyingWithRow, touch } from '../execution/read-replies.ts';
@@ -237,8 +238,8 @@ export class LeaderlessReads {
     const lane = this.#lane;
     const { length } = plan.replicas;
     if (!plan.selfIsReplica || (policy.r > 1 && length > 1)) return undefined;
-    if (hasStrictQuorumOverlap(policy, Math.min(length, lane.n)) || lane.replica.hasUnpersistedChange(rowKey))
-      return undefined;
+    if (hasStrictQuorumOverlap(policy, Math.min(length, lane.n)) && !isSoleMember(lane)) return undefined;
+    if (lane.replica.hasUnpersistedChange(rowKey)) return undefined;
     const { readiness } = lane;
     if (!readiness.mayServeRead(rowKeySlot(rowKey), false)) return undefined;
     let row: Row | undefined;

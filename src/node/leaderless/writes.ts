@@ -17,6 +17,7 @@ import { encodeRowTransient, KIND_TOMBSTONE, ROW_HEADER_BYTES } from '../../rows
 import type { RequestOptions, WriteDone, WriteProgress } from '../api/api.ts';
 import { nextTimestamp } from '../cluster/identity/timestamps.ts';
 import { plansFor } from '../cluster/sites/site-choice.ts';
+import { isSoleMember } from '../cluster/topology/sole-member.ts';
 import { writeWriteCall } from '../execution/remote/call-codec.ts';
 import type { LeaderlessLane } from './dependencies.ts';
 import { notAReplica } from './forwarding/forwarded-options.ts';
@@ -56,7 +57,8 @@ export class LeaderlessWrites {
   tryWriteLocal(rowKey: RowKey, body: RowBody, plan: Plan, policy: Policy): WriteProgress | undefined {
     const lane = this.#lane;
     if (plan.targets.length > 1 || !plan.selfIsReplica || lane.scope === 'site') return undefined;
-    if (isSiblingsPolicy(policy) || hasStrictQuorumOverlap(policy, lane.n)) return undefined;
+    if (isSiblingsPolicy(policy)) return undefined;
+    if (hasStrictQuorumOverlap(policy, lane.n) && !isSoleMember(lane)) return undefined;
     const { replica } = lane;
     // Eviction runs between iterations of the event loop. An embedding caller that writes in a synchronous loop would keep it
     // from running, so the write takes the asynchronous path while eviction is overdue.
