@@ -20,13 +20,8 @@ import { replaceAll } from '../sets/commands.ts';
 import type { Call, HandlerTable } from '../table/command.ts';
 import { executeBatch } from '../transactions/send.ts';
 import { dumpOf } from './payload.ts';
-import {
-  ERROR_BUSY_KEY,
-  ERROR_DATA_FORMAT,
-  mayNeedSteps,
-  type RestoreRequest,
-  restoreInSteps,
-} from './restore-steps.ts';
+import { ERROR_BUSY_KEY, ERROR_DATA_FORMAT, type RestoreRequest } from './restore-request.ts';
+import { mayNeedSteps, restoreInSteps } from './restore-steps.ts';
 
 const errorTtl = errorReply('ERR Invalid TTL value, must be >= 0');
 const errorIdleTime = errorReply('ERR Invalid IDLETIME value, must be >= 0');

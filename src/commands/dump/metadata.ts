@@ -55,7 +55,7 @@ export const DUMP_COMMANDS: readonly CommandSpec[] = [
     since: '2.6.0',
     summary: 'Create a key from a DUMP payload of Dure or Redis',
     differs:
-      'Accepts payloads from Redis 5 to 8.12 and Valkey up to 9.2, except module values and types that Dure lacks. `IDLETIME` and `FREQ` are validated and ignored. Outside MULTI and scripts, a collection of more than 10,000 elements or 4 MiB is validated and then written in steps. Until the last step, other clients see it incomplete, with an expiry in the year 10889. After a failure the incomplete key is deleted; if that fails too, the reply is `UNKNOWN`. `REPLACE` deletes the old value with the first step.',
+      'Accepts payloads from Redis 5 to 8.12 and Valkey up to 9.2, except module values and types that Dure lacks. `IDLETIME` and `FREQ` are validated and ignored. A linearizable key, as under the default policy, is restored atomically, or the command is refused. The limit is 64 MiB of uncompressed names and values, counting 12 more bytes for each element (34 in a list), and about 250,000 short elements for each GiB of the memory budget; `dure import` has neither limit. Under other policies, outside MULTI and scripts, a collection of more than 10,000 elements or 4 MiB is validated and then written in steps. Until the last step, other clients see it incomplete, with an expiry in the year 10889. After a failure the incomplete key is deleted; if that fails too, the reply is `UNKNOWN`. `REPLACE` deletes the old value with the first step.',
   },
   {
     ...restore,

@@ -1,14 +1,16 @@
 /**
- * RESTORE of a large collection. One transaction would block the key's leader beyond its deadline, so the node
- * validates the payload in slices, and then writes it in load steps (`src/commands/load/transaction.ts`).
+ * RESTORE of a collection that is too large to decode at once. A linearizable key gets it in one transaction
+ * (`restore-whole.ts`). Under other policies there may be no leader to do that in steps, so the node validates the payload in
+ * slices, and then writes it in load steps (`src/commands/load/transaction.ts`), which other clients can observe.
  */
 
 import { CodedError } from '../../base/errors.ts';
 import { TYPE } from '../../rdb/codes.ts';
-import { type DumpPayload, RdbError } from '../../rdb/rdb.ts';
+import { RdbError } from '../../rdb/rdb.ts';
 import { ErrorReply, OK } from '../../resp/value.ts';
 import { keyInDatabase } from '../../ring/databases.ts';
 import { errorReply, replyOfError, replyOrRefusal } from '../error-replies.ts';
+import { hasLinearizablePolicy } from '../execution/key-groups.ts';
 import { performWith } from '../execution/node-requests.ts';
 import { loadLimitsOf, notifyRestored, sendSteps } from '../load/commands.ts';
 import {
@@ -21,20 +23,14 @@ import {
 } from '../load/step.ts';
 import { type EncodedStep, type LoadLimits, StepEncoder } from '../load/step-encoder.ts';
 import type { Call, Handler } from '../table/command.ts';
+import { ERROR_BUSY_KEY, ERROR_DATA_FORMAT, type RestoreRequest, reject } from './restore-request.ts';
+import { restoreWhole } from './restore-whole.ts';
 
-export const ERROR_BUSY_KEY: ErrorReply = errorReply('BUSYKEY Target key name already exists.');
-export const ERROR_DATA_FORMAT: ErrorReply = errorReply('ERR Bad data format');
 const errorChanged = errorReply(
   'UNKNOWN another client deleted, replaced or expired the key while it was being restored; read the key to check',
 );
 
-export interface RestoreRequest extends DumpPayload {
-  readonly replace: boolean;
-  /** Unix milliseconds; 0 for never. */
-  readonly expireAt: number;
-}
-
-/** A collection within both limits is restored by one transaction. This much is also validated at a time. */
+/** A collection within both limits is decoded at once by its leader. This much is also validated at a time. */
 const atomicElementsMax = 10_000;
 const atomicBytesMax = 4 * 1024 * 1024;
 /** A payload of this size has few elements, even if it is compressed. */
@@ -61,14 +57,6 @@ export function restoreInSteps(call: Call, parse: () => RestoreRequest, atomical
   const request = replyOrRefusal(parse);
   if (request instanceof ErrorReply) reject(call, request);
   else new SteppedRestore(call, request).validate(atomically);
-}
-
-/** Replies with an error in the arguments, unless the key is busy: Redis checks that first. */
-function reject(call: Call, reply: ErrorReply): void {
-  const withoutPayload = call.args.with(3, new Uint8Array(0));
-  const answer = (first: unknown): void =>
-    call.reply(first instanceof ErrorReply && first.code === ERROR_BUSY_KEY.code ? first : reply);
-  performWith(call, call.command.handler!, answer, { args: withoutPayload });
 }
 
 class SteppedRestore {
@@ -101,7 +89,7 @@ class SteppedRestore {
     yield* encoder.steps({ version, payload: content, isLast: true });
   }
 
-  /** Decodes the whole payload without writing, a slice per tick, and then starts to write. */
+  /** Decodes the payload without writing, a slice per tick, and then starts to write. The first slice shows whether it is large. */
   validate(atomically: Handler): void {
     const call = this.#call;
     const steps = this.#stepsOf(this.#newEncoder());
@@ -123,7 +111,9 @@ class SteppedRestore {
       } else this.#writeNext(this.#stepsOf(this.#encoder));
       return true;
     };
-    if (!validateSlice()) call.context.server.poll(validateSlice);
+    if (validateSlice()) return;
+    if (hasLinearizablePolicy(call, call.key)) restoreWhole(call, this.#request);
+    else call.context.server.poll(validateSlice);
   }
 
   #writeNext(steps: Iterator<EncodedStep>): void {

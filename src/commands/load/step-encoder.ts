@@ -106,7 +106,7 @@ export class StepEncoder {
     this.#next ??= new Map();
     const next = this.#next;
     for (const element of elements) {
-      this.#checkSizes(element);
+      checkElementSizes(element, this.#limits);
       const bytes = bytesOfElement(element);
       const isFull = next.size === STEP_ELEMENTS_MAX || this.#nextBytes + bytes > stepBytesMax;
       if (isFull && next.size > 0) yield this.#takeNext(next, 0);
@@ -118,12 +118,6 @@ export class StepEncoder {
     if (isLast) yield this.#takeNext(next, STEP_LAST);
     // The caller may reuse the memory of the piece.
     else for (const [name, held] of next) next.set(name, { ...held, value: new Uint8Array(held.value) });
-  }
-
-  #checkSizes({ name, value }: Element): void {
-    const bytes = bytesOfEntry({ name, value: { value, expireAt: 0 }, part: undefined });
-    checkSize('a field or member is', name.length, nameBytesMax);
-    checkSize('an element is', bytes, this.#limits.elementBytesMax);
   }
 
   #takeNext(next: Map<ByteString, Element>, flags: number): EncodedStep {
@@ -162,6 +156,13 @@ export class StepEncoder {
 /** Fits an expiry time into 48 bits. A negative one is in the past. */
 function clamped(expireAt: number): number {
   return expireAt < 0 ? 1 : Math.min(expireAt, EXPIRE_AT_MAX);
+}
+
+/** @throws CodedError `pair-too-large` if no collection can hold the element */
+export function checkElementSizes({ name, value }: Element, { elementBytesMax }: LoadLimits): void {
+  const bytes = bytesOfEntry({ name, value: { value, expireAt: 0 }, part: undefined });
+  checkSize('a field or member is', name.length, nameBytesMax);
+  checkSize('an element is', bytes, elementBytesMax);
 }
 
 function checkSize(subject: string, bytes: number, bytesMax: number): void {
