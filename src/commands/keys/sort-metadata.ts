@@ -5,7 +5,7 @@ import type { CommandSpec } from '../table/command.ts';
 const complexity =
   'O(N+M*log(M)) where N is the number of elements and M the number returned, plus one read for each key that a pattern refers to';
 const differs =
-  'The keys that `BY` and `GET` refer to may be in any slot, except in a transaction or script. `ALPHA` compares bytes and ignores the locale. Unsorted results keep their stored order, which is byte order for sets. With several `GET` options, elements times patterns is limited to 1,000,000. The values read by `BY` or `GET` are limited to 512 MiB in total.';
+  'The keys that `BY` and `GET` refer to may be in any slot, except in a transaction or script that is confined to one slot. `ALPHA` compares bytes and ignores the locale. Unsorted results keep their stored order, which is byte order for sets. With several `GET` options, elements times patterns is limited to 1,000,000. The values read by `BY` or `GET` are limited to 512 MiB in total. In the mode `atomic`, a SORT that accesses a linearizable key is atomic or is refused: its keys must be able to share a transaction, and `BY` and `GET` together may read 250,000 keys, or fewer with a memory budget below 1.3 GiB. That limit also applies inside MULTI and scripts. Any other SORT is atomic if one transaction can access its keys, the collection is small, and elements times patterns is at most 5,000. Otherwise its keys are read one by one.';
 
 export const SORT_COMMANDS: readonly CommandSpec[] = [
   {
@@ -28,7 +28,7 @@ export const SORT_COMMANDS: readonly CommandSpec[] = [
     syntax:
       'key [by-pattern=BY pattern] [limit=LIMIT offset count] [get-pattern=GET pattern]... [order=ASC|DESC] [sorting=ALPHA] [STORE destination]',
     order: 'update',
-    differs: `${differs} Atomic if all keys are in one slot (the hash tag of each pattern precedes its asterisk) and elements times patterns is at most 5,000. Otherwise the keys are read one by one, and the result is stored afterwards.`,
+    differs: `${differs} The result is then stored afterwards.`,
   },
   {
     name: 'sort_ro',

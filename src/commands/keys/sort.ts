@@ -2,25 +2,42 @@
  * SORT and SORT_RO: sort the elements of a list, set or sorted set by their own values or by other keys (BY),
  * optionally returning the values of other keys (GET). Those keys may be in any slot, except inside a
  * transaction or script that is confined to one slot.
+ *
+ * A SORT that accesses a linearizable key is one transaction, or is refused (`isIndivisible`). Any other runs key by key
+ * where a transaction is impossible or would be large.
  */
 
 import { type ByteString, byteString, bytesOf, transientBytesOf } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
-import { forEachInSteps, mapInSteps, type Steps, sortInSteps } from '../../base/steps.ts';
+import { forEachInSteps, mapInSteps, STEP_ITEMS, type Steps, sortInSteps } from '../../base/steps.ts';
 import { type CollectionDone, KeyNotLoaded, type TransactionFunction } from '../../node/api/api.ts';
+import { LARGE_BYTES } from '../../node/api/large-values.ts';
 import { parseDouble } from '../../resp/number.ts';
 import { databasePrefix } from '../../ring/databases.ts';
 import { slotOf } from '../../ring/slots.ts';
 import type { Collection } from '../../rows/collection.ts';
 import { push } from '../../rows/list-positions.ts';
 import { KIND_HASH, KIND_LIST, KIND_SET, KIND_SORTED_SET } from '../../rows/names.ts';
+import { MORE_MEMORY } from '../../rows/parts.ts';
 import { KIND_STRING, rowKind, rowValue } from '../../rows/row.ts';
 import { mayReadAll } from '../acl/authorization.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from '../arguments.ts';
 import { afterSteps, listReply, replyAfterSteps } from '../collections/long-commands.ts';
-import { errorReply } from '../error-replies.ts';
-import { areInOneSlot, COMMAND_KEYS_MAX, maySpanSlots, needsAtomicity } from '../execution/key-groups.ts';
-import { ERROR_WRONG_TYPE, gatherValues, type KeyRequest, updateKey } from '../execution/node-requests.ts';
+import { errorReply, replyOfError } from '../error-replies.ts';
+import {
+  areInOneSlot,
+  isIndivisible,
+  maySpanSlots,
+  mixedKeysErrorOf,
+  needsAtomicity,
+} from '../execution/key-groups.ts';
+import {
+  ERROR_WRONG_TYPE,
+  gatherValues,
+  type KeyRequest,
+  tooManyValuesError,
+  updateKey,
+} from '../execution/node-requests.ts';
 import { replaceAll } from '../sets/commands.ts';
 import type { Call, HandlerTable } from '../table/command.ts';
 import { validateKey } from '../table/key-specs.ts';
@@ -34,6 +51,17 @@ const valuesMax = 1_000_000;
 const errorManyValues = errorReply(
   `ERR SORT with several GET options may return at most ${valuesMax} values; use LIMIT`,
 );
+
+/** The most keys that BY and GET may read in a transaction. Its leader visits them all without a pause when it commits. */
+const lookupsMax = 250_000;
+/** The heap that a transaction holds for each key that it has read. */
+const lookupBytes = 640;
+/** A run requests up to so many missing keys before it ends. Otherwise a transaction would run again for each large hash. */
+const unloadedKeysMax = 256;
+/** With more lookups, a SORT that may be divided runs key by key, so that it locks no keys. */
+const divisibleLookupsMax = 5000;
+/** Limits the values of BY, and those of GET. */
+const valuesBytesMax = 512 * 1024 * 1024;
 
 /** As a string, a short value takes a fifth of the heap that its bytes would. */
 type Value = ByteString | undefined;
@@ -131,6 +159,32 @@ function referenceOf(
   return { key, field: isField ? pattern.slice(arrow + 2) : undefined };
 }
 
+/** Reads the value of a pattern for an element. In a transaction, `done` is called at once. */
+function readValue(
+  { data, requestOptions, session }: Call,
+  pattern: ByteString,
+  element: ByteString,
+  done: (error: CodedError | undefined, value: Uint8Array | undefined) => void,
+): void {
+  const reference = referenceOf(pattern, element);
+  if (reference === undefined) {
+    done(undefined, pattern === '#' ? bytesOf(element) : undefined);
+    return;
+  }
+  const { field } = reference;
+  const key = databasePrefix(session.database) + reference.key;
+  if (field === undefined) {
+    data.read(key, requestOptions, (error, row) =>
+      done(error, row !== undefined && rowKind(row) === KIND_STRING ? rowValue(row) : undefined),
+    );
+  } else {
+    data.readCollection(key, requestOptions, (error, hash) => {
+      if (hash?.kind === 0) data.notifyKeyspaceEvent(key, 'keymiss');
+      done(error, hash?.kind === KIND_HASH ? hash.get(field)?.value : undefined);
+    });
+  }
+}
+
 /** Reads the value of each pattern for each element. Results are ordered by element, then by pattern. */
 function lookUp(
   call: Call,
@@ -138,52 +192,85 @@ function lookUp(
   elements: readonly ByteString[],
   then: (values: readonly Value[]) => void,
 ): void {
-  const { data, requestOptions, session } = call;
-  const prefix = databasePrefix(session.database);
-  const readValue = (
-    element: ByteString,
-    pattern: ByteString,
-    done: (error: CodedError | undefined, value: Uint8Array | undefined) => void,
-  ): void => {
-    const reference = referenceOf(pattern, element);
-    if (pattern === '#' || reference === undefined) {
-      done(undefined, pattern === '#' ? bytesOf(element) : undefined);
-      return;
+  if (call.isInTransaction) {
+    afterSteps(call, valuesInTransaction(call, patterns, elements), then);
+    return;
+  }
+  // A policy may cover only some keys of a pattern, so the elements decide. Nothing has been written yet.
+  afterSteps(call, findIndivisibleKey(call, patterns, elements), (key) => {
+    if (key === undefined) lookUpByKey(call, patterns, elements, then);
+    else sortAtomically(call, [...call.keys, key]);
+  });
+}
+
+/** Returns a key that a pattern yields, and that only a transaction may read. */
+function* findIndivisibleKey(
+  call: Call,
+  patterns: readonly ByteString[],
+  elements: readonly ByteString[],
+): Steps<ByteString | undefined> {
+  const prefix = databasePrefix(call.session.database);
+  let count = 0;
+  for (const element of elements) {
+    for (const pattern of patterns) {
+      const key = referenceOf(pattern, element)?.key;
+      if (key !== undefined && isIndivisible(call, [prefix + key])) return prefix + key;
+      if (++count % STEP_ITEMS === 0) yield;
     }
-    const { field } = reference;
-    const key = prefix + reference.key;
-    if (field === undefined) {
-      data.read(key, requestOptions, (error, row) =>
-        done(error, row !== undefined && rowKind(row) === KIND_STRING ? rowValue(row) : undefined),
-      );
-    } else {
-      data.readCollection(key, requestOptions, (error, hash) => {
-        if (hash?.kind === 0) data.notifyKeyspaceEvent(key, 'keymiss');
-        done(error, hash?.kind === KIND_HASH ? hash.get(field)?.value : undefined);
-      });
-    }
-  };
-  // In a transaction, request all missing keys before the retry. Otherwise it would be retried once per key.
-  let unknown: KeyNotLoaded | undefined;
-  const readOrDefer: KeyRequest<Uint8Array | undefined> = (pattern, at, done) => {
-    try {
-      readValue(elements[Math.floor(at / patterns.length)]!, pattern, done);
-    } catch (error) {
-      if (!(error instanceof KeyNotLoaded)) throw error;
-      unknown = error;
-      done(undefined, undefined);
-    }
-  };
+  }
+  return undefined;
+}
+
+function lookUpByKey(
+  call: Call,
+  patterns: readonly ByteString[],
+  elements: readonly ByteString[],
+  then: (values: readonly Value[]) => void,
+): void {
+  const read: KeyRequest<Uint8Array | undefined> = (pattern, at, done) =>
+    readValue(call, pattern, elements[Math.floor(at / patterns.length)]!, done);
   const wanted: ByteString[] = new Array(elements.length * patterns.length);
   for (let at = 0; at < wanted.length; at++) wanted[at] = patterns[at % patterns.length]!;
-  gatherValues(call, wanted, readOrDefer, (values) => {
-    if (unknown !== undefined) throw unknown;
+  const onValues = (values: readonly (Uint8Array | undefined)[]): void =>
     afterSteps(
       call,
       mapInSteps(values, (value) => value && byteString(value)),
       then,
     );
-  });
+  gatherValues(call, wanted, read, onValues, valuesBytesMax);
+}
+
+/** @throws KeyNotLoaded, after which the transaction runs again */
+function* valuesInTransaction(
+  call: Call,
+  patterns: readonly ByteString[],
+  elements: readonly ByteString[],
+): Steps<Value[]> {
+  const values: Value[] = [];
+  let bytes = 0;
+  let unloaded: KeyNotLoaded | undefined;
+  let unloadedCount = 0;
+  const add = (error: CodedError | undefined, value: Uint8Array | undefined): void => {
+    bytes += value?.length ?? 0;
+    const failure = bytes > valuesBytesMax ? tooManyValuesError(valuesBytesMax) : error;
+    if (failure !== undefined) refuse(replyOfError(failure));
+    values.push(value && byteString(value));
+  };
+  for (const element of elements) {
+    for (const pattern of patterns) {
+      const stepEnd = bytes - (bytes % LARGE_BYTES) + LARGE_BYTES;
+      try {
+        readValue(call, pattern, element, add);
+      } catch (error) {
+        if (!(error instanceof KeyNotLoaded) || ++unloadedCount === unloadedKeysMax) throw error;
+        unloaded = error;
+        values.push(undefined);
+      }
+      if (values.length % STEP_ITEMS === 0 || bytes >= stepEnd) yield;
+    }
+  }
+  if (unloaded !== undefined) throw unloaded;
+  return values;
 }
 
 /** Parses a number as C does, up to the first NUL byte. A missing or empty value is 0. */
@@ -223,7 +310,11 @@ function* sorted(
 
 /** Returns the patterns that refer to other keys. */
 function patternsOf({ by, isUnsorted, gets }: Options): readonly ByteString[] {
-  return (by === undefined || isUnsorted ? gets : [by, ...gets]).filter((pattern) => pattern.includes('*'));
+  return (by === undefined || isUnsorted ? gets : [by, ...gets]).filter(refersToKeys);
+}
+
+function refersToKeys(pattern: ByteString): boolean {
+  return pattern.includes('*');
 }
 
 /**
@@ -235,17 +326,27 @@ function staysInSlot({ key, session }: Call, pattern: ByteString): boolean {
   return /^[^{]*\{[^}]+\}/.test(fixed) && slotOf(fixed) === slotOf(key);
 }
 
-/**
- * Runs as one transaction if it touches several keys that one can access, within the key limit. Otherwise
- * reads key by key.
- */
 function sort(call: Call): void {
-  const { keys, key, data, requestOptions } = call;
   const options = optionsOf(call);
+  const isSingleKey = call.keys.length + patternsOf(options).length === 1;
+  if (call.isInTransaction || isSingleKey) sortByKey(call, options);
+  else if (isIndivisible(call)) sortAtomically(call, call.keys);
+  else sortDivisibly(call, options);
+}
+
+/** @param keys those known to be accessed. The leader refuses any other key that cannot join them */
+function sortAtomically(call: Call, keys: readonly ByteString[]): void {
+  const refusal = mixedKeysErrorOf(call, keys);
+  if (refusal === undefined) executeBatch([call]);
+  else call.reply(refusal);
+}
+
+/** Runs as one transaction if one can access all keys, and they are few. Otherwise reads key by key. */
+function sortDivisibly(call: Call, options: Options): void {
+  const { keys, key, data, requestOptions } = call;
   const patterns = patternsOf(options);
   const isSingleSlot = areInOneSlot(keys) && patterns.every((pattern) => staysInSlot(call, pattern));
-  const isSingleKey = keys.length + patterns.length === 1;
-  if (call.isInTransaction || isSingleKey || !(isSingleSlot || maySpanSlots(call))) {
+  if (!isSingleSlot && !maySpanSlots(call)) {
     sortByKey(call, options);
     return;
   }
@@ -256,7 +357,7 @@ function sort(call: Call): void {
     });
   const counted: CollectionDone = (error, collection) => {
     if (error !== undefined) call.fail(error);
-    else if (collection!.isClosed || collection!.size * Math.max(1, patterns.length) > COMMAND_KEYS_MAX)
+    else if (collection!.isClosed || collection!.size * Math.max(1, patterns.length) > divisibleLookupsMax)
       sortByKey(call, options);
     else runAsTransaction();
   };
@@ -272,6 +373,21 @@ function mayFallBack(call: Call, { store }: Options, error: CodedError): boolean
   return error.code === 'invalid' || !needsAtomicity(call, call.key, error);
 }
 
+/** Refuses a SORT that would read more keys than its transaction can hold. */
+function checkLookups(source: Collection, { by, isUnsorted, gets, offset, count }: Options): void {
+  const returned = Math.max(0, Math.min(source.size - offset, count < 0 ? Infinity : count));
+  const lookups =
+    (by === undefined || isUnsorted ? 0 : source.size) + returned * gets.filter(refersToKeys).length;
+  const limit = Math.min(lookupsMax, Math.floor(source.temporaryBytesMax / lookupBytes));
+  if (lookups <= limit) return;
+  const memory = limit < lookupsMax ? `, or ${MORE_MEMORY}` : '';
+  refuse(
+    errorReply(
+      `ERR SORT would read ${lookups} keys, and the limit in one transaction is ${limit}; nothing was written; use LIMIT with GET, or DURE.WITH PA/EC SORT, which is not atomic${memory}`,
+    ),
+  );
+}
+
 function sortByKey(call: Call, options: Options): void {
   const { by, gets, offset, count } = options;
   const finish = (elements: readonly ByteString[]): void => {
@@ -280,7 +396,8 @@ function sortByKey(call: Call, options: Options): void {
     else if (gets.length > 1 && gets.length * limited.length > valuesMax) call.reply(errorManyValues);
     else lookUp(call, gets, limited, (values) => replyOrStore(call, options, values));
   };
-  const onElements = (elements: ByteString[] | undefined): void => {
+  const onElements = (source: Collection, elements: ByteString[] | undefined): void => {
+    if (elements !== undefined && call.isInTransaction) checkLookups(source, options);
     if (elements === undefined) call.reply(ERROR_WRONG_TYPE);
     else if (options.isUnsorted) finish(options.isDescending ? elements.reverse() : elements);
     else if (by === undefined) afterSteps(call, sorted(elements, elements, options), finish);
@@ -291,7 +408,7 @@ function sortByKey(call: Call, options: Options): void {
     if (collection?.kind === 0) call.data.notifyKeyspaceEvent(call.key, 'keymiss');
     if (error !== undefined) call.fail(error);
     else if (collection!.isClosed) executeBatch([call]);
-    else afterSteps(call, elementsOf(collection!), onElements);
+    else afterSteps(call, elementsOf(collection!), (elements) => onElements(collection!, elements));
   };
   // A large collection is sorted at its leader, unless other keys must be read or written elsewhere.
   const isSelfContained =
