@@ -150,7 +150,10 @@ export interface NodeOptions<T> {
   readonly deadlineMs?: number;
   /** Limits the number of retries. */
   readonly retryBudget?: RetryBudgetOptions;
-  /** Enables an in-process cache for keys that have no replica on this node. Default: disabled. */
+  /**
+   * Enables an in-process cache for keys that have no replica on this node. Keys with a strict quorum, as under the default
+   * policy, bypass it. Default: disabled.
+   */
   readonly nearCache?: NearCacheOptions;
   /** Maximum number of calls in flight or waiting for their turn. Further calls fail with `overloaded`. Default 16,384. */
   readonly callsMax?: number;

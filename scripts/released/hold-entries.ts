@@ -12,8 +12,10 @@ const flag = new URL(import.meta.url).searchParams.get('flag')!;
 
 const patch = `{
   const { existsSync } = process.getBuiltinModule('node:fs');
-  const { apply } = GroupReplica.prototype;
-  GroupReplica.prototype.apply = function () {
+  // In 0.4.0, the replica applies entries itself.
+  const { prototype } = 'apply' in GroupReplica.prototype ? GroupReplica : LogWriter;
+  const { apply } = prototype;
+  prototype.apply = function () {
     if (!existsSync(${JSON.stringify(flag)})) apply.call(this);
   };
 }`;

@@ -95,6 +95,8 @@ export async function writeSites(scratch: string, hold: RowHold, archive: string
     await Promise.all(['us1', 'us2'].map((name) => nodes.end(name, 'SIGTERM')));
     await writeAndCrash(['eu1', 'eu2', 'witness'], 1, heldInEurope);
     await nodes.begin(['us1', 'us2']);
+    for (const name of ['us1', 'us2'])
+      await until(() => nodes.attempt(name, 'GET', 'sum'), `${name} serves without a majority`, 60_000);
     assert.equal(await nodes.ask('us1', 'GET', 'sum'), '10', 'us lacks the writes of eu');
     await writeAndCrash(['us1', 'us2'], 2, heldInAmerica);
     nodes.pack(archive);

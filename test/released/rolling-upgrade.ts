@@ -8,6 +8,7 @@ import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { after, before, it } from 'node:test';
 import type { PoliciesResponse } from '../../src/http/api/policies.ts';
+import { Terminal } from '../nemesis/terminal.ts';
 import { ExactLoad } from '../support/exact-load.ts';
 import { DURE, run } from '../support/process.ts';
 import { delay, until } from '../support/wait.ts';
@@ -60,6 +61,32 @@ export function testRollingUpgrade(release: Release, count: number): void {
     }
   }
 
+  /** Fills a database through each node, by a pipeline and an MSET across groups, and flushes it again. */
+  async function fillAndFlush(): Promise<void> {
+    const keys = Array.from({ length: 24 }, (_, at) => `key:${at}`);
+    for (const name of names) {
+      const terminal = await Terminal.open(nodes.redisPort(name));
+      const pipeline: readonly (readonly [words: readonly string[], reply: string])[] = [
+        [['SELECT', '2'], 'OK'],
+        [['MSET', ...keys.flatMap((key) => [key, '1'])], 'OK'],
+        ...keys.map((key) => [['INCR', key], '(integer) 2'] as const),
+        ...keys.map((key) => [['GET', key], '2'] as const),
+        [['FLUSHDB'], 'OK'],
+        [['EXISTS', ...keys], '(integer) 0'],
+      ];
+      try {
+        const answers = await Promise.all(pipeline.map(([words]) => terminal.ask(...words)));
+        assert.deepEqual(
+          answers.map(({ text }) => text),
+          pipeline.map(([, reply]) => reply),
+          name,
+        );
+      } finally {
+        terminal.close();
+      }
+    }
+  }
+
   /** Returns the default policy of each node. */
   function defaults(): Promise<string[]> {
     return Promise.all(
@@ -84,6 +111,7 @@ export function testRollingUpgrade(release: Release, count: number): void {
     assert.deepEqual(await defaults(), ['PC/EC', ...names.slice(1).map(() => 'PA/EC')]);
     await load.progress();
     await useChunks('chunks:mixed');
+    await fillAndFlush();
   });
 
   it('lets that node roll back on the same data', async () => {
@@ -93,7 +121,11 @@ export function testRollingUpgrade(release: Release, count: number): void {
   });
 
   it('serves while each node is upgraded in turn', async () => {
-    for (const name of names) await restart(name, DURE);
+    for (const name of names) {
+      await restart(name, DURE);
+      // The last node of the release then has only upgraded peers.
+      if (name === names.at(-2)) await fillAndFlush();
+    }
     await load.progress();
   });
 

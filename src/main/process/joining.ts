@@ -157,14 +157,14 @@ export async function recoverTopology(
     // A cluster that was bootstrapped again stays in epoch 1 until all its bootstrap nodes have started.
     const isBootstrappedAgain = answers > 0 && latest === undefined && config.members.length > 1;
     if (canBootstrap && (answers + silent.length === 0 || isBootstrappedAgain)) return undefined;
-    if (performance.now() > endAt)
-      throw new StartError(EXIT.failed, topologyLostMessage(config, addresses, epochMin));
     if (isFirst)
       log.write('warn', 'topology-lost', {
         epoch: epochMin,
         meaning: lostMeaning,
         action: NEW_CLUSTER_ADVICE,
       });
+    if (performance.now() > endAt)
+      throw new StartError(EXIT.failed, topologyLostMessage(config, addresses, epochMin));
     await delay(times.pauseMsMax ?? pauseMsMax);
   }
 }
@@ -220,9 +220,6 @@ export async function joinCluster(config: JoinConfig, log: Log, times: JoinOptio
       }
     }
     const now = performance.now();
-    if (now - answeredAt > (times.noResponseMsMax ?? noResponseMsMax) || now - beganAt > busyMsMax) {
-      throw new StartError(EXIT.failed, joinFailedMessage(config, problems, wrongCluster));
-    }
     const message = problems.join('; ');
     // Ignore elapsed times when comparing messages.
     const summary = message.replaceAll(/started \S+ ago/g, '');
@@ -237,6 +234,9 @@ export async function joinCluster(config: JoinConfig, log: Log, times: JoinOptio
       else log.write('warn', 'joining', { ...fields, action });
       lastSummary = summary;
       logAt = now + logIntervalMs;
+    }
+    if (now - answeredAt > (times.noResponseMsMax ?? noResponseMsMax) || now - beganAt > busyMsMax) {
+      throw new StartError(EXIT.failed, joinFailedMessage(config, problems, wrongCluster));
     }
     await delay(pauseMs);
     pauseMs = Math.min(pauseMs * 1.6, times.pauseMsMax ?? (isFurther ? processPauseMsMax : pauseMsMax));

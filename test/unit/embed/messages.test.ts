@@ -33,7 +33,8 @@ async function withTwo(
 test('a near cache holds a remote key until another node writes it', async () => {
   const base = await freePortBase(2);
   const members = [0, 1].map((at) => ({ id: `m${at}`, peerPort: base + at }));
-  const options = { clusterName: 'near', members, memory: true, replicas: 1 } as const;
+  // Reads of linearizable keys bypass the cache.
+  const options = { clusterName: 'near', members, memory: true, replicas: 1, policy: 'PA/EC' } as const;
   const nearCache = { entriesMax: 100, bytesMax: 100_000 };
   const [one, two] = await Promise.all([
     createNode<number>({ ...options, nodeId: 'm0', nearCache }),

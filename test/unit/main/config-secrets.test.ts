@@ -70,6 +70,13 @@ hz 10
     );
   });
 
+  it('keeps the default durability for appendfsync everysec, and names the weaker one', () => {
+    const message = messagesOf({ file: file('port 6380\nappendfsync everysec\n') });
+    assert.match(message, /# interval is like appendfsync everysec/);
+    const yaml = message.split('\n').filter((line) => line.startsWith('      '));
+    assert.equal(loadConfig({ file: file(yaml.join('\n')) }).config!.storage.durability, 'always');
+  });
+
   it('is not confused with YAML that has a space before each colon', () => {
     assert.deepEqual(loadConfig({ file: file('bind : 127.0.0.1\nnodeId : n2\n') }).problems, []);
   });

@@ -58,9 +58,37 @@ describe('configuration', () => {
       weight: 1,
     });
     assert.deepEqual(config.members, [config.self]);
-    assert.deepEqual(config.policy, { r: 2, w: 2, strict: false });
+    assert.deepEqual(config.policy, { r: 2, w: 2, strict: true });
     assert.equal(config.storage.engine, 'disk');
+    assert.equal(config.storage.durability, 'always');
     assert.equal(config.bind, '127.0.0.1');
+  });
+
+  it('knows whether the default policy was named, even as the built-in one', () => {
+    const named: Sources[] = [
+      { file: file('policy: PC/EC') },
+      { flags: new Map([['policy', 'PA/EC']]) },
+      { environment: { DURE_POLICY: 'PA/EC' } },
+      { values: { policies: [{ prefix: '', policy: 'PA/EC' }] } },
+    ];
+    for (const sources of named) assert.equal(validConfig(sources).isPolicyNamed, true);
+    const unnamed: Sources[] = [
+      {},
+      { file: file('policy:') },
+      { values: { policies: [{ prefix: 'cart:', policy: 'PA/EC' }] } },
+      { values: { policies: [{ database: 1, prefix: '', policy: 'PA/EC' }] } },
+    ];
+    for (const sources of unnamed) assert.equal(validConfig(sources).isPolicyNamed, false);
+  });
+
+  it('reports a HOME for linearizable keys, with its place', () => {
+    const policy = 'PC/EC HOME=eu';
+    const { problems } = loadConfig({ values: { policy, policies: [{ prefix: 'job:', policy }] } });
+    assert.deepEqual(
+      problems.map(({ where }) => where),
+      ['policy', 'policies[0]'],
+    );
+    for (const { message } of problems) assert.match(message, /linearizable keys cannot have a HOME/);
   });
 
   it('accepts classic-level as an alias of the disk engine, from every source', () => {
@@ -401,7 +429,7 @@ limits: {silenceMaxMs: 210, outputBytesSoft: 256MiB, horizonMarginMs: 1s, horizo
     });
     const { id, host, peerPort, zone, weight } = single.self;
     assert.deepEqual([id, host, peerPort, zone, weight], ['n4', '10.0.0.4', 7371, 'b', 2]);
-    assert.deepEqual(single.policy, { r: 2, w: 2, strict: false }, 'the policy is not reduced to one node');
+    assert.deepEqual(single.policy, { r: 2, w: 2, strict: true }, 'the policy is not reduced to one node');
     assert.deepEqual(validConfig({ values: { join: null } }).join, []);
     const flags = (...pairs: readonly [string, string][]): Sources => ({ flags: new Map(pairs) });
     for (const address of ['n1', 'https://n1:1', 'n1:0', 'n1:70000', 'n1:1/v1', '']) {
