@@ -1,6 +1,7 @@
 /** The commands of `pipelines.ts`: few keys in three databases, with values that are tokens of `linearizability/redis-model.ts`. */
 
 import type { Prng } from '../src/base/prng.ts';
+import { COMMAND_KEYS_MAX } from '../src/commands/execution/key-groups.ts';
 import { databasePrefix } from '../src/ring/databases.ts';
 import { transaction } from './client.ts';
 import type { CommandLine } from './resp.ts';
@@ -31,7 +32,7 @@ export interface Allowance {
   sharedFlushes: number;
   /** Commands with a value above `SMALL_PAIR_BYTES_MAX`. */
   oversizedValues: number;
-  /** Commands with `WIDE_COMMAND_KEYS` keys. They name the same few again and again, which keeps the run short. */
+  /** Commands with `WIDE_COMMAND_KEYS` keys, or more than a command may have. They name the same few again and again, which keeps the run short. */
   wideCommands: number;
 }
 
@@ -61,10 +62,17 @@ export class PipelineCommands {
     return transaction(...databases.flatMap((database) => [['SELECT', String(database)], ...reads]));
   }
 
-  /** Half of the pipelines begin with only SETs or only GETs, which take paths of their own. */
+  /** Some pipelines change their group often enough to run as a batch. Others begin with only SETs or only GETs, which take paths of their own. */
   pipeline(): Item[] {
     const random = this.#random;
     const plain = (command: CommandLine): Item => ({ commands: [command], flushesShared: false });
+    if (random.chance(0.2)) {
+      const commands = Array.from(
+        { length: random.between(5, 8) },
+        () => this.#oversized(0.02) ?? this.#command(),
+      );
+      return [['SELECT', '0'], ...commands].map(plain);
+    }
     const opening = random.pick(['SET', 'GET', '', '']);
     const first =
       opening === ''
@@ -134,10 +142,8 @@ export class PipelineCommands {
     if (!this.#takes('wideCommands', chance)) return undefined;
     const name = random.pick(['MSET', 'MSET', 'MGET', 'DEL']);
     const token = this.#token();
-    const many = Array.from(
-      { length: WIDE_COMMAND_KEYS },
-      (_, at) => strings[Math.floor((at * strings.length) / WIDE_COMMAND_KEYS)]!,
-    );
+    const length = random.pick([WIDE_COMMAND_KEYS, COMMAND_KEYS_MAX + 1]);
+    const many = Array.from({ length }, (_, at) => strings[Math.floor((at * strings.length) / length)]!);
     return [name, ...(name === 'MSET' ? many.flatMap((key) => [key, token]) : many)];
   }
 

@@ -79,7 +79,7 @@ export interface PlanBias {
   readonly stress?: Stress;
   /** If true, workers block on lists (`blocked-clients.ts`). */
   readonly blockedClients?: boolean;
-  /** If true, the workload of `connections.ts` runs, as it does in most varied plans. */
+  /** If true, the workload of `connections.ts` runs, as it does in most varied plans with other than default settings. */
   readonly connections?: boolean;
   /** If true, and the plan has default settings, the workload of `pipelines.ts` runs instead. */
   readonly pipelines?: boolean;

@@ -171,6 +171,17 @@ const EVICTION_AT_SITES: PlanBias = {
   isVaried: true,
 };
 
+/** The connections of `pipelines.ts`, nearly alone on five healthy nodes. */
+const PIPELINES: PlanBias = {
+  defaults: true,
+  pipelines: true,
+  nodes: [5],
+  ops: 10,
+  opKinds: REGISTERS,
+  durationMs: 500,
+  faultFree: true,
+};
+
 const evictsOnlyVolatile = ({ eviction }: Plan): boolean => eviction!.limit.policy.startsWith('volatile');
 
 /** Returns a bias for failover plans of three nodes under `PA/EC`, with overlapping faults. */
@@ -449,6 +460,9 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
     bias: { ...STRICT, keys: 60, ops: 600, faultKinds: ['crash'] },
   },
   { mutant: 'cache-name-reused', bias: { ...ENGINE, faultKinds: ['crash'] } },
+  { mutant: 'groups-overtake', oracle: 'one-redis', bias: PIPELINES },
+  { mutant: 'barrier-reads-overtake', oracle: 'one-redis', bias: PIPELINES },
+  { mutant: 'transaction-divided', oracle: 'one-redis', bias: PIPELINES },
   { mutant: 'lent-slot-runs-updates', bias: TRANSFERS },
   { mutant: 'read-without-loan', bias: TRANSFERS },
   { mutant: 'shared-write-overtaken', bias: { ...TRANSFERS, connections: true } },

@@ -1,6 +1,6 @@
-/** Mutants of multi-key commands (`src/commands/multi-key.ts`). */
+/** Mutants of multi-key commands, transactions and the order of a connection's commands. */
 
-import type { Mutant } from './mutant.ts';
+import { type Mutant, mutant } from './mutant.ts';
 
 const file = 'src/commands/multi-key.ts';
 
@@ -41,4 +41,25 @@ export const COMMAND_MUTANTS: readonly Mutant[] = [
       },
     ],
   },
+  mutant(
+    'groups-overtake',
+    'a command starts while an earlier one of its connection runs in another group',
+    'src/commands/session/pipeline-order.ts',
+    '(later.keepsOrder || earlier.keepsOrder)',
+    'false',
+  ),
+  mutant(
+    'barrier-reads-overtake',
+    'pipelined GETs of several groups each wait only for their own barrier',
+    'src/commands/shortcuts.ts',
+    'session.barrierQueue.hasOtherGroup(barrier)',
+    'false',
+  ),
+  mutant(
+    'transaction-divided',
+    'a flush or a listing divides a transaction on linearizable keys',
+    'src/commands/transactions/division.ts',
+    'if (this.isIndivisible) return this.#whole();',
+    '',
+  ),
 ];

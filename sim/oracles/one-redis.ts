@@ -7,10 +7,11 @@
  * - A request that got an error has no effect, and its SELECTs have none either.
  * - One that got `UNKNOWN`, or no reply, has all of its effect at one instant, or none. That instant may follow later requests of
  *   its connection.
- * - Inside a transaction, only a command with an oversized value may fail, and it then writes none of its keys.
- * - Without faults, only an oversized request may be refused, or a transaction that flushes or lists keys of several groups.
+ * - Inside a transaction, only an oversized command may fail, and it then writes none of its keys.
+ * - Without faults, every request succeeds, unless it has an oversized command.
  */
 
+import { COMMAND_KEYS_MAX } from '../../src/commands/execution/key-groups.ts';
 import { ErrorReply } from '../../src/resp/value.ts';
 import type { OpRecord } from '../history.ts';
 import type { Step } from '../linearizability/redis-model.ts';
@@ -83,7 +84,7 @@ function requestsOf(run: Run, connection: ConnectionRecord, findings: Finding[])
     const { commands, sentAt, answeredAt, reply } = unit;
     const isFailed = reply instanceof ErrorReply && reply.code !== 'UNKNOWN';
     const isOk = reply !== undefined && !(reply instanceof ErrorReply);
-    const mayBeRefused = isRefusable(run.plan, unit, databases[0]!);
+    const mayBeRefused = commands.some(isOversized);
     count(run, unit, isOk, isFailed && mayBeRefused);
     if (reply instanceof ErrorReply && connection.mustSucceed && !(isFailed && mayBeRefused)) {
       const text = `${commands.map(formatReply).join(', ')} of ${connection.name} (${sentAt / 1000} ms)`;
@@ -119,28 +120,21 @@ function stepsOf(
   return commands.flatMap((words, at) => {
     const reply = replies && (at < replies.length ? replies[at]! : new ErrorReply('ERR', 'no reply'));
     if (words[0] === 'SELECT') database = Number(words[1]);
-    const fails = hasOversizedValue(words) && (reply === undefined || isDefiniteError(reply));
+    const fails = isOversized(words) && (reply === undefined || isDefiniteError(reply));
     return words[0] === 'SELECT' || fails ? [] : [{ database, words, reply }];
   });
 }
 
 const isDefiniteError = (reply: Reply): boolean => reply instanceof ErrorReply && reply.code !== 'UNKNOWN';
 
-const hasOversizedValue = (words: CommandLine): boolean =>
-  words.some(({ length }) => length > SMALL_PAIR_BYTES_MAX);
+function isOversized(words: CommandLine): boolean {
+  const keys = (words.length - 1) / (words[0] === 'MSET' ? 2 : 1);
+  return keys > COMMAND_KEYS_MAX || words.some(({ length }) => length > SMALL_PAIR_BYTES_MAX);
+}
 
 const isFlush = ([name]: CommandLine): boolean => name === 'FLUSHDB' || name === 'FLUSHALL';
 
 const isListing = ([name]: CommandLine): boolean => name === 'DBSIZE' || name === 'KEYS';
-
-/** One group holds all keys of a cluster with N nodes, and all keys of each database but 0. */
-function isRefusable(plan: Plan, { commands, isTransaction }: Unit, database: number): boolean {
-  if (commands.some(hasOversizedValue)) return true;
-  if (!isTransaction || !commands.some((words) => isFlush(words) || isListing(words))) return false;
-  const used = new Set(stepsOf(commands, database, undefined).map((step) => step.database));
-  const isInOneSlot = used.size === 1 && !used.has(0) && !commands.some(([name]) => name === 'FLUSHALL');
-  return !isInOneSlot && (plan.nodes > plan.n || plan.churn !== undefined);
-}
 
 function count(
   { coverage }: Run,
@@ -155,8 +149,9 @@ function count(
       reply !== undefined && isDefiniteError(reply) ? 'failed requests' : 'requests of unknown outcome',
     );
   if (!isOk) return;
-  if (commands.some((words) => words.length > WIDE_COMMAND_KEYS || hasOversizedValue(words)))
-    coverage.tally('answered requests with an oversized command');
+  if (commands.some(isOversized)) coverage.tally('oversized commands that failed alone in their transaction');
+  else if (commands.some(({ length }) => length > WIDE_COMMAND_KEYS))
+    coverage.tally('commands with thousands of keys');
   if (!isTransaction) return;
   coverage.tally('committed transactions');
   if (commands.some(isFlush)) coverage.tally('committed transactions with a flush');

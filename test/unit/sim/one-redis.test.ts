@@ -27,7 +27,7 @@ function multi(commands: string, reply: Reply | undefined): Sent[] {
 }
 
 /** Returns the first oracle that fails. The connections of one phase overlap, and those of the next follow them. */
-function verdictOf(phases: readonly (readonly Sent[])[][], { nodes = 5, mustSucceed = false } = {}): string {
+function verdictOf(phases: readonly (readonly Sent[])[][], mustSucceed = false): string {
   const pipelines = phases.flatMap((connections, phase) =>
     connections.map((sent) => ({
       name: 'a connection',
@@ -40,7 +40,7 @@ function verdictOf(phases: readonly (readonly Sent[])[][], { nodes = 5, mustSucc
       })),
     })),
   );
-  const plan = drawPlan(1, { defaults: true, nodes: [nodes], ops: 0 });
+  const plan = drawPlan(1, { defaults: true, ops: 0 });
   return checkOneRedis({ plan, history: [], pipelines, coverage: new Coverage() })[0]?.oracle ?? 'passes';
 }
 
@@ -142,17 +142,10 @@ describe('the answers of one Redis', () => {
     assert.equal(verdictOf([[failing], [[['GET k', '1;']]]]), 'passes');
   });
 
-  it('are refused without faults only where a listing spans groups', () => {
-    const mustSucceed = true;
-    assert.equal(verdictOf([[multi('DBSIZE, SET k 1;', refused)]], { mustSucceed }), 'passes');
-    assert.equal(
-      verdictOf([[multi('DBSIZE, SET k 1;', refused)]], { nodes: 3, mustSucceed }),
-      'availability',
-    );
-    assert.equal(
-      verdictOf([[multi('SELECT 1, FLUSHDB, SET k 1;', refused)]], { mustSucceed }),
-      'availability',
-    );
+  it('are refused without faults only for an oversized command', () => {
+    const oversized = `SET k ${'_'.repeat(SMALL_PAIR_BYTES_MAX)};`;
+    assert.equal(verdictOf([[multi(oversized, refused)]], true), 'passes');
+    assert.equal(verdictOf([[multi('FLUSHALL, SET k 1;', refused)]], true), 'availability');
   });
 });
 
