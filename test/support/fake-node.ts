@@ -682,3 +682,15 @@ export class FakeNode implements NodeApi {
 
   readonly sizeLimit: SizeLimit = NO_SIZE_LIMIT;
 }
+
+/** Puts a node in the cross-slot mode `split`. */
+export function inSplitMode<T extends FakeNode>(node: T): T {
+  node.mayCrossSlots = false;
+  return node;
+}
+
+/** Gives all keys a leaderless policy, under which the pipeline orders and batches the commands on a key itself. */
+export function withoutLog<T extends FakeNode>(node: T): T {
+  node.policy = { ...POLICY_PRESETS['PA/EC'], leaderless: true };
+  return node;
+}

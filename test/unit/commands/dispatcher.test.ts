@@ -4,7 +4,7 @@ import { utf8Bytes, utf8Text } from '../../../src/base/bytes.ts';
 import { CodedError } from '../../../src/base/errors.ts';
 import { POLICY_PRESETS } from '../../../src/policy/policy.ts';
 import { slotOf } from '../../../src/ring/slots.ts';
-import { FakeNode } from '../../support/fake-node.ts';
+import { FakeNode, inSplitMode, withoutLog } from '../../support/fake-node.ts';
 import { FakeClient, fakeServer, showReply } from '../../support/fake-server.ts';
 
 const unreachable = new CodedError('quorum-unreachable', 'fail', '1 of 2 replicas reached');
@@ -80,8 +80,8 @@ describe('the dispatcher', () => {
     assert.equal(client.ask('get a'), '-TRYAGAIN 0 of 2 replicas reached; try again|');
   });
 
-  it('never reports "nothing was written" for a partly applied command', () => {
-    const node = new FakeNode();
+  it('in the mode split, never reports "nothing was written" for a partly applied command', () => {
+    const node = inSplitMode(new FakeNode());
     const { client } = fakeServer(node);
     node.failures.push(undefined, unreachable);
     assert.match(
@@ -104,8 +104,8 @@ describe('the dispatcher', () => {
     );
   });
 
-  it('keeps at most 256 requests of a multi-key command in flight', () => {
-    const node = new FakeNode();
+  it('in the mode split, keeps at most 256 requests of a multi-key command in flight', () => {
+    const node = inSplitMode(new FakeNode());
     const { client } = fakeServer(node);
     const keys = Array.from({ length: 10_000 }, (_, index) => `k${index}`);
     assert.equal(client.askArgs(['mset', ...keys.flatMap((key) => [key, key])]), '+OK|');
@@ -116,8 +116,8 @@ describe('the dispatcher', () => {
     assert.deepEqual((mget.reply as Uint8Array[]).map(utf8Text), keys);
   });
 
-  it('starts no further request of a command after an error', () => {
-    const node = new FakeNode();
+  it('in the mode split, starts no further request of a command after an error', () => {
+    const node = inSplitMode(new FakeNode());
     const { client } = fakeServer(node);
     node.failures.push(undefined, unreachable);
     assert.match(client.ask('mset a 1 b 2 c 3 d 4'), /^-UNKNOWN 1 of 4/);
@@ -200,8 +200,8 @@ describe('a refused SELECT', () => {
 });
 
 describe('a pipeline', () => {
-  it('reads its own writes, in whatever order the requests complete', () => {
-    const node = new FakeNode();
+  it('reads its own writes without a log, in whatever order the requests complete', () => {
+    const node = withoutLog(new FakeNode());
     const { client } = fakeServer(node);
     node.holdsReplies = true;
     const set = client.send(['set', 'a', '1']);
@@ -217,8 +217,8 @@ describe('a pipeline', () => {
     assert.equal(showReply(get.reply), '$1|1|');
   });
 
-  it('overlaps two writes of one key only if this node assigns their timestamps', () => {
-    const node = new FakeNode(6);
+  it('overlaps two leaderless writes of one key only if this node assigns their timestamps', () => {
+    const node = withoutLog(new FakeNode(6));
     node.holdsReplies = true;
     const keyOf = (isReplica: boolean): string =>
       ['a', 'b', 'c', 'd', 'e', 'f', 'g'].find(
@@ -234,7 +234,7 @@ describe('a pipeline', () => {
     assert.equal(sent(keyOf(true), []), 2);
     assert.equal(sent(keyOf(false), []), 1);
     assert.equal(sent(keyOf(true), ['NX']), 1, 'SET NX reads the current value');
-    node.policy = POLICY_PRESETS['PC/EC'];
+    node.policy = { ...POLICY_PRESETS['PC/EC'], leaderless: true };
     assert.equal(sent(keyOf(true), []), 1);
   });
 

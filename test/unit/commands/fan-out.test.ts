@@ -7,13 +7,13 @@ import { FakeClient, fakeServer, showReply } from '../../support/fake-server.ts'
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
 import { advanceUntil } from '../../support/pumped-faults.ts';
 
-describe('transactions over many slots', () => {
+describe('in the mode split, transactions over many slots', () => {
   for (const [clientCount, keyCount, inFlightMax] of [
     [1, 1500, 256],
     [30, 100, 512 + 30 * 4],
   ] as const) {
     it(`${clientCount} of ${keyCount} keys have at most ${inFlightMax} requests in flight`, (test) => {
-      const cluster = new PumpedCluster({ updates: OPERATIONS });
+      const cluster = new PumpedCluster({ updates: OPERATIONS, crossSlot: 'split' });
       const node = cluster.node('n1');
       let [inFlight, peak] = [0, 0];
       const update = node.update.bind(node);

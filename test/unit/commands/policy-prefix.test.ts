@@ -18,7 +18,7 @@ import type {
 import type { Policy } from '../../../src/policy/policy.ts';
 import { ErrorReply, type RespValue } from '../../../src/resp/value.ts';
 import type { Row, RowBody } from '../../../src/rows/row.ts';
-import { FakeNode } from '../../support/fake-node.ts';
+import { FakeNode, inSplitMode, withoutLog } from '../../support/fake-node.ts';
 import { FakeClient, fakeServer } from '../../support/fake-server.ts';
 
 /** Records the policy of each request. */
@@ -71,7 +71,8 @@ const strict = { r: 2, w: 2, strict: true };
 
 describe('DURE.WITH', () => {
   it('applies its policy to all requests of one command, and to no others', () => {
-    const node = new PolicyNode();
+    // In the mode split, MSET and MGET make a request for each key.
+    const node = inSplitMode(new PolicyNode());
     const { client } = fakeServer(node);
     assert.equal(client.ask('DURE.WITH PC/EC DO SET k v'), '+OK|');
     assert.equal(client.ask('get k'), '$1|v|');
@@ -238,7 +239,7 @@ describe('DURE.WITH', () => {
   });
 
   it('keeps the pipeline order of the command that it wraps', () => {
-    const node = new PolicyNode();
+    const node = withoutLog(new PolicyNode());
     const { client } = fakeServer(node);
     node.holdsReplies = true;
     const replies: RespValue[] = [];

@@ -14,7 +14,7 @@ describe('DURE.POLICY', () => {
   it('LIST and GET show a policy from SET until UNSET', () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
-    assert.equal(client.ask('dure.policy list'), `*1|${entry('', 'PA/EC', 'default', 0)}`);
+    assert.equal(client.ask('dure.policy list'), `*1|${entry('', 'PC/EC', 'default', 0)}`);
     const changed = '*4|$12|acknowledged|*3|$2|n1|$2|n2|$2|n3|$6|missed|*0|';
     assert.equal(client.ask('DURE.POLICY SET cart: PA/EC siblings ttl=15m'), changed);
     assert.deepEqual(node.runtimePolicies.get('cart:'), {
@@ -25,16 +25,16 @@ describe('DURE.POLICY', () => {
       ttlMs: 900_000,
     });
     const cart = entry('cart:', 'PA/EC SIBLINGS TTL=15m', 'run-time', node.now);
-    assert.equal(client.ask('dure.policy list'), `*2|${entry('', 'PA/EC', 'default', 0)}${cart}`);
+    assert.equal(client.ask('dure.policy list'), `*2|${entry('', 'PC/EC', 'default', 0)}${cart}`);
     assert.equal(client.ask('dure.policy get cart:'), cart);
     assert.equal(client.ask('dure.policy get cart:17'), cart, 'GET returns the rule that applies to a key');
-    assert.equal(client.ask('dure.policy get car'), entry('', 'PA/EC', 'default', 0));
+    assert.equal(client.ask('dure.policy get car'), entry('', 'PC/EC', 'default', 0));
     client.ask('dure.policy set cart:vip: PC/EC');
     assert.match(client.ask('dure.policy get cart:vip:1'), /cart:vip:.*PC\/EC/);
     assert.equal(client.ask('dure.policy get cart:1'), cart);
     assert.equal(client.ask('dure.policy unset cart:'), changed);
     assert.equal(node.runtimePolicies.has('cart:'), false);
-    assert.equal(client.ask('dure.policy get cart:'), entry('', 'PA/EC', 'default', 0));
+    assert.equal(client.ask('dure.policy get cart:'), entry('', 'PC/EC', 'default', 0));
   });
 
   it('the default has the empty prefix, and a prefix may be any bytes', () => {

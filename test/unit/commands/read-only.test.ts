@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { CodedError } from '../../../src/base/errors.ts';
 import type { RequestOptions, UpdateDone } from '../../../src/node/api/api.ts';
-import { FakeNode } from '../../support/fake-node.ts';
+import { FakeNode, withoutLog, inSplitMode } from '../../support/fake-node.ts';
 import { fakeServer, showReply } from '../../support/fake-server.ts';
 
 /** Records whether each update is read-only. */
@@ -66,7 +66,7 @@ describe('a read that shares a transaction with a write whose outcome is unknown
   const readFailed = /^-TRYAGAIN (?!.*writ)/;
 
   it('fails as a read in a pipeline', () => {
-    const node = new FakeNode();
+    const node = withoutLog(new FakeNode());
     const { client } = fakeServer(node);
     node.failures.push(unknown);
     client.session.hasMoreInput = true;
@@ -76,8 +76,8 @@ describe('a read that shares a transaction with a write whose outcome is unknown
     assert.match(showReply(read.reply), readFailed);
   });
 
-  it('fails as a read in a MULTI across slots', () => {
-    const node = new FakeNode();
+  it('fails as a read in a MULTI that the mode split divides', () => {
+    const node = inSplitMode(new FakeNode());
     const { client } = fakeServer(node);
     for (const line of ['multi', 'incr a', 'get a', 'incr b']) client.ask(line);
     node.failures.push(unknown);

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { byteString } from '../../../src/base/bytes.ts';
 import { CodedError } from '../../../src/base/errors.ts';
-import { FakeNode } from '../../support/fake-node.ts';
+import { FakeNode, inSplitMode, withoutLog } from '../../support/fake-node.ts';
 import { encoded, FakeClient, fakeServer, showReply } from '../../support/fake-server.ts';
 
 const crossSlot = /^-CROSSSLOT the keys of a script must be in one slot; give them a common \{tag\}/;
@@ -47,8 +47,8 @@ describe('a script', () => {
     assert.equal(evaluate(client, endless, '1', '{a}'), ':1|');
   });
 
-  it('is limited to keys of one slot', () => {
-    const { client } = fakeServer(new FakeNode());
+  it('is limited to keys of one slot in the mode split', () => {
+    const { client } = fakeServer(inSplitMode(new FakeNode()));
     assert.match(evaluate(client, 'return 1', '2', 'a', 'b'), crossSlot);
     assert.match(evaluate(client, 'return redis.call("MGET", "a", "b")'), crossSlot);
     assert.match(evaluate(client, 'return redis.call("GET", "b")', '1', 'a'), crossSlot);
@@ -92,7 +92,7 @@ describe('a script', () => {
     ];
 
     it('is batched in order with all waiting commands of its slot', () => {
-      const node = new FakeNode();
+      const node = withoutLog(new FakeNode());
       const { replies } = sent(node, [...scripts, ['GET', 'elsewhere']]);
       const [one, two, three, four, five, unknown, wrong, elsewhere] = replies();
       assert.deepEqual(
@@ -105,7 +105,7 @@ describe('a script', () => {
     });
 
     it('runs alone if its batch is refused', () => {
-      const node = new FakeNode();
+      const node = withoutLog(new FakeNode());
       const { replies } = sent(node, scripts.slice(0, 4));
       node.failures.push(new CodedError('invalid', 'fail', 'not these together'));
       assert.deepEqual(replies(), [':1|', ':3|', ':6|', ':7|']);
@@ -113,7 +113,7 @@ describe('a script', () => {
     });
 
     it('is batched with at most 16 scripts, to bound the time that the node is blocked', () => {
-      const node = new FakeNode();
+      const node = withoutLog(new FakeNode());
       const { replies } = sent(node, Array(40).fill(scripts[0]));
       assert.equal(replies().at(-1), ':40|');
       assert.equal(node.log.length, 4, '1, then up to 16 at a time');
@@ -168,7 +168,7 @@ describe('a script', () => {
     client.askArgs(['EVAL', 'return redis.call("INCR", KEYS[1])', '1', 'a']);
     client.askArgs(['EVAL', 'return redis.call("INCR", "a")', '0']);
     client.askArgs(['EVAL', 'return redis.call("GET", "b")', '1', 'a']);
-    assert.match(client.ask('EXEC'), /^\*5\|\+OK\|\$1\|5\|:6\|:7\|-CROSSSLOT/);
+    assert.match(client.ask('EXEC'), /^\*5\|\+OK\|\$1\|5\|:6\|:7\|\$-1\|$/);
   });
 
   it('fails with TRYAGAIN if the quorum of its keys is unreachable', () => {

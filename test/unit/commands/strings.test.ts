@@ -5,7 +5,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { FakeNode } from '../../support/fake-node.ts';
+import { FakeNode, inSplitMode } from '../../support/fake-node.ts';
 import { fakeServer } from '../../support/fake-server.ts';
 
 /** Each line is a command, ` → ` and its reply. */
@@ -119,8 +119,8 @@ describe('string commands', () => {
       del a a c → :2|`);
   });
 
-  it('MSETNX that loses a race undoes its writes', () => {
-    const node = new FakeNode();
+  it('in the mode split, MSETNX that loses a race undoes its writes', () => {
+    const node = inSplitMode(new FakeNode());
     const { client } = fakeServer(node);
     node.holdsReplies = true;
     const answer = client.send(['msetnx', 'a', '1', 'b', '2']);
@@ -142,7 +142,7 @@ describe('string commands', () => {
       client.askArgs(['mset', 'a', '1', 'b', 'x'.repeat(100)]),
       /^-ERR key and value together are 101 bytes, the limit is 100/,
     );
-    assert.deepEqual(node.log, []);
+    assert.equal(node.rows.size, 0);
     assert.match(client.ask('setrange a 200 x'), /^-ERR key and value together/);
     assert.equal(node.rows.size, 0);
   });
@@ -204,8 +204,8 @@ describe('key commands', () => {
       copy a c db 16 → -ERR DB index is out of range|`);
   });
 
-  it('RENAME keeps a source that changed meanwhile', () => {
-    const node = new FakeNode();
+  it('in the mode split, RENAME keeps a source that changed meanwhile', () => {
+    const node = inSplitMode(new FakeNode());
     const { client } = fakeServer(node);
     client.ask('set a old');
     node.holdsReplies = true;
@@ -219,8 +219,8 @@ describe('key commands', () => {
     assert.equal(client.ask('mget a b'), '*2|$3|new|$3|old|');
   });
 
-  it('RENAME keeps a source that was rewritten meanwhile, even with the same value', () => {
-    const node = new FakeNode();
+  it('in the mode split, RENAME keeps a source that was rewritten meanwhile, even with the same value', () => {
+    const node = inSplitMode(new FakeNode());
     const { client } = fakeServer(node);
     client.ask('set a same');
     node.holdsReplies = true;

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { rowValue } from '../../../src/rows/row.ts';
-import { FakeNode } from '../../support/fake-node.ts';
+import { FakeNode, inSplitMode } from '../../support/fake-node.ts';
 import { type FakeClient, fakeServer } from '../../support/fake-server.ts';
 
 /** Sends steps, and returns the encoded `failed` and `results`, separated by a space. */
@@ -108,7 +108,7 @@ describe('steps', () => {
 
 describe('an invalid transaction', () => {
   it('is refused before any request to the node', () => {
-    const node = new FakeNode();
+    const node = inSplitMode(new FakeNode());
     const { client } = fakeServer(node);
     for (const steps of [
       ['k', 'set', 'v', 'k'],

@@ -8,7 +8,7 @@ import { describe, it } from 'node:test';
 import { loadMutant } from '../../../sim/mutants/load.ts';
 import { CodedError } from '../../../src/base/errors.ts';
 import type { Dispatcher } from '../../../src/commands/dispatcher.ts';
-import { FakeNode } from '../../support/fake-node.ts';
+import { FakeNode, withoutLog } from '../../support/fake-node.ts';
 import { FakeClient, fakeServer } from '../../support/fake-server.ts';
 
 const file = 'src/commands/dispatcher.ts';
@@ -88,7 +88,7 @@ describe('a user with keys of one prefix', () => {
       const mutated =
         mutant && (await loadMutant<typeof import('../../../src/commands/dispatcher.ts')>(mutant, file));
       const { node, bob, admin } = setUp(mutated ? mutated.Dispatcher : undefined);
-      node.holdsReplies = true;
+      withoutLog(node).holdsReplies = true;
       const [first, ...others] = [
         ['incr', 'app:2'],
         ['incrby', 'app:2', '5'],

@@ -107,5 +107,8 @@ it('a consumer that waits for entries does not wake itself', () => {
         if (from !== to && cluster.waiting(from, to).length > 0) cluster.deliver(from, to);
     stored.add(String(cluster.stored('n1', 'quiet')));
   }
+  // The last committed entry is applied at a tick.
+  cluster.advance(50);
+  stored.add(String(cluster.stored('n1', 'quiet')));
   assert.deepEqual([answer.pending, stored.size], [true, 2]);
 });
