@@ -127,7 +127,7 @@ describe('Helm against an API server', { skip: skipWithoutApiServer() }, () => {
     );
   });
 
-  for (const commit of ['3f7f19d8', '83cbe0ae', 'cfb33fa1', '37bd41f']) {
+  for (const commit of ['3f7f19d8', '83cbe0ae', 'cfb33fa1', '37bd41f', '1761135a']) {
     test(`a release of ${commit} is upgraded, with its old values and with the new defaults`, async () => {
       const name = `from-${commit}`;
       await install(name, releasedChart(commit));

@@ -294,6 +294,7 @@ describe('a cluster without sites', () => {
     await joinIn('ap', 6);
     const { stdout, stderr } = await change(0, 'add', 'us', '--plan');
     assert.match(stdout + stderr, /Increments of such keys are\s+refused/);
+    assert.match(stdout + stderr, /The default policy is PC\/EC\. With several sites:/);
     assert.equal((await sitesAt(http(0))).find(({ name }) => name === 'us')?.role, 'new');
     await change(0, 'add', 'us');
     await change(0, 'add', 'ap', '--witness');
