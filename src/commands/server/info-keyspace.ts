@@ -1,7 +1,7 @@
 /** The `keyspace` section of INFO: one line for each non-empty database. */
 
 import { DATABASE_COUNT } from '../../ring/databases.ts';
-import { type KeySources, type KeyStats, sampleKeys } from './key-sample.ts';
+import { type KeySources, type KeyStats, sampleKeys, statisticsOptions } from './key-sample.ts';
 
 /** How long INFO waits for a count from an unresponsive node. */
 const countTimeoutMs = 250;
@@ -90,7 +90,7 @@ function countDatabases(sources: KeySources, done: KeyspaceCallback): void {
     if (--left === 0) done(found);
   };
   for (let database = 1; database < DATABASE_COUNT; database++) {
-    node.countDatabase(database, { timeoutMs: countTimeoutMs }, (error, keys) => {
+    node.countDatabase(database, { ...statisticsOptions(node), timeoutMs: countTimeoutMs }, (error, keys) => {
       if (error !== undefined || keys === 0) end();
       else {
         const sampled = (stats: KeyStats): void => {

@@ -25,7 +25,7 @@ import {
   replicationFields,
   siblingsFields,
 } from './info-status.ts';
-import type { KeyStats } from './key-sample.ts';
+import { type KeyStats, statisticsOptions } from './key-sample.ts';
 import type { ServerStats } from './server-context.ts';
 import { REDIS_VERSION } from './versions.ts';
 
@@ -354,7 +354,7 @@ function findKeyspace(call: Call, isNamed: boolean, reply: (keyspace?: Keyspace)
       endIfComplete();
     }
   };
-  if (isNamed) keyCount.stats(context, call.requestOptions, counted);
+  if (isNamed) keyCount.stats(context, statisticsOptions(context.node), counted);
   else keyCount.estimate(context, counted);
 }
 

@@ -10,9 +10,9 @@
  */
 
 import type { CodedError } from '../../base/errors.ts';
-import { type CountDone, REQUEST_DEFAULTS, type RequestOptions } from '../../node/api/api.ts';
+import type { CountDone, RequestOptions } from '../../node/api/api.ts';
 import { SLOT_COUNT } from '../../ring/slots.ts';
-import { type KeySources, type KeyStats, sampleKeys } from './key-sample.ts';
+import { type KeySources, type KeyStats, sampleKeys, statisticsOptions } from './key-sample.ts';
 
 /** INFO counts up to this many keys without pausing. */
 const quickKeysMax = 10_000;
@@ -153,7 +153,7 @@ export class KeyCount {
     const slots = Math.max(1, Math.floor((keysPerChunk * slot) / Math.max(1, before)));
     // Clients wait for INFO when they connect. If the first chunk is nearly empty, the rest is one more.
     const end = Math.min(SLOT_COUNT, slot === 0 ? firstChunkSlots : slot + slots);
-    node.count(slot, end, REQUEST_DEFAULTS, (error, found) => {
+    node.count(slot, end, statisticsOptions(node), (error, found) => {
       const keys = before + found;
       if (error !== undefined) this.#end(sources, this.#stats);
       else if (end === SLOT_COUNT) {

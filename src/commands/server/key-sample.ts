@@ -5,7 +5,7 @@
  */
 
 import type { ByteString } from '../../base/bytes.ts';
-import { type NodeApi, REQUEST_DEFAULTS, type ScanDone } from '../../node/api/api.ts';
+import type { NodeApi, RequestOptions, ScanDone } from '../../node/api/api.ts';
 import { databaseSlot } from '../../ring/databases.ts';
 import { POSITIONS_PER_SLOT, SLOT_COUNT } from '../../ring/slots.ts';
 import { rowExpireAt } from '../../rows/row.ts';
@@ -16,6 +16,12 @@ import type { ServerContext } from './server-context.ts';
 export interface KeySources {
   readonly node: NodeApi;
   readonly server: ServerContext;
+}
+
+/** Returns the options of INFO's requests. Statistics need no majority, and must not wait for another site. */
+export function statisticsOptions(node: NodeApi): RequestOptions {
+  const { r, w } = node.policyOf('');
+  return { policy: { r, w, strict: false } };
 }
 
 /** The values of one line of INFO keyspace. */
@@ -50,7 +56,7 @@ export function sampleKeys(
       if (error !== undefined || isEnough) readAll(sources, keys, [...found], done);
       else scanFrom(isExact ? page!.cursor : randomCursor());
     };
-    node.scan(cursor, isExact ? keysMax : keysPerPosition, REQUEST_DEFAULTS, onPage, database);
+    node.scan(cursor, isExact ? keysMax : keysPerPosition, statisticsOptions(node), onPage, database);
   };
   const randomCursor = (): number => {
     const part = server.random.u32();
@@ -79,7 +85,7 @@ function readAll(
     });
   if (left === 0) end();
   for (const key of sample) {
-    node.read(key, withoutValue(REQUEST_DEFAULTS), (_, row) => {
+    node.read(key, withoutValue(statisticsOptions(node)), (_, row) => {
       if (row !== undefined) {
         const expireAt = rowExpireAt(row);
         seen++;

@@ -60,7 +60,7 @@ export class Lanes {
     this.#host = host;
     this.scans = new LocalScans(storage, shared.replica, shared.wall, wake, {
       afterApplied: (...wait) => this.clusterLane.groups.afterApplied(...wait),
-      afterBarrier: (proceed) => new WriteBarrier(this.listingLane, proceed).start(),
+      afterBarrier: (proceed) => new WriteBarrier(this.listingLane(), proceed).start(),
       hasFlushedRows: host.hasFlushedRows,
     });
     this.#dependencies = {
@@ -142,11 +142,11 @@ export class Lanes {
     return scopeOf(clusterLane, policy) === 'site' ? siteLane : clusterLane;
   }
 
-  /** The lane whose replicas list and count keys. */
-  get listingLane(): NodeLane {
+  /** Returns the lane whose replicas list and count keys: that of the default policy, unless the request names another. */
+  listingLane({ policy }: RequestOptions = {}): NodeLane {
     const { clusterLane, siteLane, sites } = this;
-    const isSiteServing = sites?.plans.isServing === true && clusterLane.topology.hasSites;
-    return isSiteServing && siteLane !== undefined ? siteLane : clusterLane;
+    if (siteLane === undefined || sites?.plans.isServing !== true) return clusterLane;
+    return scopeOf(clusterLane, clusterLane.policies.of('', policy)) === 'site' ? siteLane : clusterLane;
   }
 
   /** The number of unanswered requests in the busier lane. */

@@ -13,9 +13,10 @@
 
 import { assert } from '../../../base/assert.ts';
 import type { ByteString } from '../../../base/bytes.ts';
-import type { CodedError, ErrorCode } from '../../../base/errors.ts';
-import { quorumOf } from '../../../policy/policy.ts';
+import { CodedError, type ErrorCode } from '../../../base/errors.ts';
+import { isLinearizablePolicy, type Policy, quorumOf, readQuorumOf } from '../../../policy/policy.ts';
 import type { NodeId } from '../../../ports/transport.ts';
+import { policyIn } from '../../../quorum/plan.ts';
 import { mayListAll } from '../../../replica/partition-readiness.ts';
 import { databaseOf, databaseSlot, slotOfCountPosition } from '../../../ring/databases.ts';
 import { SLOT_COUNT } from '../../../ring/slots.ts';
@@ -35,6 +36,13 @@ import { HASH_SPAN } from './slot-order.ts';
 const runsMax = 64;
 /** A page ends after this many bytes of keys. */
 const pageKeyBytesMax = 4 * 1024 * 1024;
+
+/** Returns how many replicas of a slot a read needs. With sites, those of a linearizable key are a majority of all sites'. */
+function readQuorumAt({ plans, n }: KeyspaceLane, policy: Policy, slot: number): number {
+  const plan = plans.of(slot);
+  const { length } = plan.replicas;
+  return quorumOf(readQuorumOf(policyIn(plan, policy, length), n), length);
+}
 
 /** Returns true if one replica's entry for a key takes precedence over another's. */
 function takesPrecedence(row: ScanRow, known: ScanRow): boolean {
@@ -64,7 +72,7 @@ export class ClusterScan extends InFlightRequest {
   readonly #lane: KeyspaceLane;
   readonly #local: LocalScans;
   readonly #count: number;
-  readonly #rRequested: number;
+  readonly #policy: Policy;
   #r = 1;
   readonly #done: ScanDone;
   /** The database to list; undefined for all. */
@@ -86,13 +94,13 @@ export class ClusterScan extends InFlightRequest {
   /** Counts the runs requested, so that late local results for an earlier run are discarded. */
   #runsAsked = 0;
 
-  /** @param r the number of replicas to merge per page, capped at the size of the replica set */
+  /** @param policy its read quorum is the number of replicas to merge for each page */
   constructor(
     lane: KeyspaceLane,
     local: LocalScans,
     cursor: number,
     count: number,
-    r: number,
+    policy: Policy,
     deadline: number,
     done: ScanDone,
     database: number | undefined,
@@ -105,7 +113,7 @@ export class ClusterScan extends InFlightRequest {
     this.#cursor = slot === undefined ? cursor : Math.max(cursor, slot * HASH_SPAN);
     this.#end = (slot === undefined ? SLOT_COUNT : slot + 1) * HASH_SPAN;
     this.#count = count;
-    this.#rRequested = r;
+    this.#policy = policy;
     this.#done = done;
   }
 
@@ -120,7 +128,7 @@ export class ClusterScan extends InFlightRequest {
     const slot = Math.floor(this.#cursor / HASH_SPAN);
     const replicas = this.#table.preferenceList(slot);
     this.#slotEnd = this.#runEnd(slot, replicas);
-    this.#r = quorumOf(this.#rRequested, replicas.length);
+    this.#r = readQuorumAt(this.#lane, this.#policy, slot);
     this.#runsAsked++;
     this.#pages = [];
     this.#asked = [];
@@ -304,12 +312,14 @@ export class ClusterScan extends InFlightRequest {
 
 /**
  * Counts the live keys of slots or databases (`slotOfCountPosition`). Each partition is counted by its first live
- * replica. If that is lost or refuses, a nested count asks the next.
+ * replica. If that is lost or refuses, a nested count asks the next. Under a linearizable policy a count fails without a live
+ * read quorum, because the other replicas may have gone on without those that it reaches.
  */
 export class ClusterCount extends InFlightRequest {
   readonly #lane: KeyspaceLane;
   readonly #local: LocalScans;
   #ranges: readonly number[];
+  readonly #policy: Policy;
   readonly #excluded: readonly NodeId[];
   readonly #done: CountDone;
   /** The outstanding slot ranges, by the replica that counts them. */
@@ -328,6 +338,7 @@ export class ClusterCount extends InFlightRequest {
     lane: KeyspaceLane,
     local: LocalScans,
     ranges: readonly number[],
+    policy: Policy,
     excluded: readonly NodeId[],
     deadline: number,
     done: CountDone,
@@ -336,6 +347,7 @@ export class ClusterCount extends InFlightRequest {
     this.#lane = lane;
     this.#local = local;
     this.#ranges = ranges;
+    this.#policy = policy;
     this.#excluded = excluded;
     this.#done = done;
   }
@@ -359,10 +371,8 @@ export class ClusterCount extends InFlightRequest {
     const lane = this.#lane;
     const asked = ++this.#timesAsked;
     const shares = this.#divide(this.#ranges);
-    if (shares === undefined) {
-      // An excluded node that is still live must have refused.
-      const refusing = this.#excluded.filter((id) => lane.links.isLive(id)).length;
-      this.#finish(quorumError(lane, 'read', 0, 1, 'none', refusing));
+    if (shares instanceof CodedError) {
+      this.#finish(shares);
       return;
     }
     this.#shares = shares;
@@ -392,9 +402,11 @@ export class ClusterCount extends InFlightRequest {
     if (!this.#finished && share !== undefined) this.#askPeer(peer, share);
   }
 
-  /** Assigns each range of slots to its first live replica that is not slow, if any. Returns undefined if one has no replica. */
-  #divide(ranges: readonly number[]): Map<NodeId, number[]> | undefined {
-    const { topology, links } = this.#lane;
+  /** Assigns each range of slots to its first live replica that is not slow, if any. Returns an error if one has too few. */
+  #divide(ranges: readonly number[]): Map<NodeId, number[]> | CodedError {
+    const lane = this.#lane;
+    const { topology, links } = lane;
+    const needsQuorum = isLinearizablePolicy(this.#policy, lane.n);
     const { read } = topology;
     const shares: Map<NodeId, number[]> = new Map();
     const step = SLOT_COUNT / read.partitionCount;
@@ -402,11 +414,13 @@ export class ClusterCount extends InFlightRequest {
       const slotTo = ranges[i + 1]!;
       for (let slot = ranges[i]!; slot < slotTo; ) {
         const end = slot < SLOT_COUNT ? Math.min(slotTo, Math.floor(slot / step) * step + step) : slot + 1;
-        const usable = read
-          .preferenceList(slotOfCountPosition(slot))
-          .filter((id) => links.isLive(id) && !this.#excluded.includes(id));
+        const live = read.preferenceList(slotOfCountPosition(slot)).filter((id) => links.isLive(id));
+        const needed = needsQuorum ? readQuorumAt(lane, this.#policy, slotOfCountPosition(slot)) : 0;
+        if (live.length < needed) return quorumError(lane, 'read', live.length, needed, 'none');
+        const usable = live.filter((id) => !this.#excluded.includes(id));
         const counter = usable.find((id) => !links.isSlow(id)) ?? usable[0];
-        if (counter === undefined) return undefined;
+        // An excluded node that is still live must have refused.
+        if (counter === undefined) return quorumError(lane, 'read', 0, 1, 'none', live.length);
         let share = shares.get(counter);
         if (share === undefined) {
           share = [];
@@ -425,7 +439,7 @@ export class ClusterCount extends InFlightRequest {
     const { links } = this.#lane;
     for (const [peer, share] of this.#shares) {
       const counters = links.isSlow(peer) ? this.#divide(share) : undefined;
-      if (counters !== undefined && !counters.has(peer)) this.#countAgain(peer, share, this.#excluded);
+      if (counters instanceof Map && !counters.has(peer)) this.#countAgain(peer, share, this.#excluded);
     }
   }
 
@@ -457,7 +471,7 @@ export class ClusterCount extends InFlightRequest {
       else this.#checkDone();
     };
     const { deadline } = this;
-    new ClusterCount(this.#lane, this.#local, share, excluded, deadline, counted).start();
+    new ClusterCount(this.#lane, this.#local, share, this.#policy, excluded, deadline, counted).start();
   }
 
   #checkDone(): void {

@@ -49,7 +49,8 @@ export class KeyspaceRequests {
       done(undefined, { cursor: 0, entries: [] });
       return;
     }
-    const { r, w } = options.policy ?? this.#lane.policies.defaultPolicy;
+    const policy = this.#lane.policies.of('', options.policy);
+    const { r, w } = policy;
     const bounded = Math.max(1, Math.min(10_000, count));
     const deadline = this.#deadline({ timeoutMs: scanTimeoutMs, ...options });
     const scanned: ScanDone = (error, page) => {
@@ -60,7 +61,16 @@ export class KeyspaceRequests {
         );
       }
     };
-    const scan = new ClusterScan(this.#lane, this.#scans, cursor, bounded, r, deadline, scanned, database);
+    const scan = new ClusterScan(
+      this.#lane,
+      this.#scans,
+      cursor,
+      bounded,
+      policy,
+      deadline,
+      scanned,
+      database,
+    );
     scan.start();
   }
 
@@ -86,7 +96,7 @@ export class KeyspaceRequests {
       if (page === undefined) done(error, page);
       else this.#mergeRows(page, [...scan.diverged], policy, deadline, done);
     };
-    const scan = new ClusterScan(lane, this.#scans, cursor, count, policy.r, deadline, scanned, database);
+    const scan = new ClusterScan(lane, this.#scans, cursor, count, policy, deadline, scanned, database);
     scan.start();
   }
 
@@ -148,7 +158,8 @@ export class KeyspaceRequests {
     }
     const deadline = this.#deadline({ timeoutMs: scanTimeoutMs, ...options });
     const ranges = [slotFrom, slotTo];
-    new ClusterCount(this.#lane, this.#scans, ranges, [], deadline, done).start();
+    const policy = this.#lane.policies.of('', options.policy);
+    new ClusterCount(this.#lane, this.#scans, ranges, policy, [], deadline, done).start();
   }
 
   #deadline(options: RequestOptions): number {
