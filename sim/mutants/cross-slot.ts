@@ -225,8 +225,8 @@ export const CROSS_SLOT_MUTANTS: readonly Mutant[] = [
   mutant(
     'slots-read-one-by-one',
     'MGET reads the keys of several slots separately',
-    'src/commands/execution/snapshot.ts',
-    'if (isLocalRead(call, keys)) byKey(call);',
-    'if (!areInOneSlot(keys) || isLocalRead(call, keys)) byKey(call);',
+    'src/commands/multi-key.ts',
+    'readSnapshot(call, byKey);\n      else executeBatch([call]);',
+    'byKey(call);\n      else executeBatch([call]);',
   ),
 ];

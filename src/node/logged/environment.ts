@@ -43,7 +43,7 @@ export type Control =
       readonly index?: number;
       readonly count: number;
       readonly epoch?: number;
-      /** It waits for the deliveries to these groups. By default it waits for all that can commit, and in 0.4.0 for all. */
+      /** It waits for the deliveries to these groups. By default it waits for all that can commit. */
       readonly owners?: readonly number[] | undefined;
       /** It also waits for all live members that can store and are not slow, but for no owner that cannot commit. */
       readonly awaitsPromptMembers?: boolean;

@@ -51,9 +51,10 @@ function machinesAmong({ topology: { members } }: KeyspaceLane, ids: readonly No
 
 /**
  * Logs a flush. It ends by itself, with an error that says whether the flush may take effect.
- * @param onFlush called before `done`, unless nothing is known to be flushed
+ * @param onFlush called before `done`, unless nothing is known to be flushed. `isComplete` says that no key depends on the second
+ *   phase, whose failure must then not hide that the flush has taken effect.
  */
-export type LogFlush = (deadline: number, onFlush: (flush: Flush) => void, done: FlushDone) => void;
+export type LogFlush = (deadline: number, onFlush: (flush: Flush, isComplete: boolean) => void, done: FlushDone) => void;
 
 export class ClusterFlush extends InFlightRequest implements StoredWaiter {
   readonly #lane: KeyspaceLane;
@@ -230,8 +231,9 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
     const lane = this.#lane;
     const leftMs = deadline - lane.now();
     this.deadline = Number.POSITIVE_INFINITY;
-    const onFlush = (flush: Flush): void => {
+    const onFlush = (flush: Flush, isComplete: boolean): void => {
       if (this.answered) return;
+      this.#hasQuorum = isComplete;
       this.deadline = lane.now() + leftMs;
       this.#sendMark(flush);
     };
@@ -239,8 +241,6 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
       if (error !== undefined || this.#flush === undefined) this.#end(error);
       else {
         this.#isLogged = true;
-        // No key depends on the second phase then, so its failure must not hide that the flush has taken effect.
-        this.#hasQuorum = lane.policies.linearizable === 'all' && !lane.links.hasOlderMember;
         this.#advance();
       }
     });

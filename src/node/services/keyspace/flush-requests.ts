@@ -37,10 +37,12 @@ export class FlushRequests {
     const lane = this.#lane;
     const databases = database === undefined ? ALL_DATABASES : [database];
     const log: LogFlush = (deadline, onFlush, logged) => {
-      const onMark = (mark: Timestamp): void => onFlush({ mark, databases });
+      const isTransaction = this.#isTransaction(options.policy);
+      const onMark = (mark: Timestamp): void =>
+        onFlush({ mark, databases }, isTransaction && lane.policies.linearizable === 'all');
       const commit: CommitFlush = (committed) =>
         this.#commit(databases, options.timeoutMs === undefined ? undefined : deadline, committed);
-      if (!this.#isTransaction(options.policy)) lane.groups.flush(database, deadline, onMark, logged);
+      if (!isTransaction) lane.groups.flush(database, deadline, onMark, logged);
       else if (lane.topology.hasSites && lane.policies.linearizable !== 'all')
         lane.groups.flush(database, deadline, onMark, logged, commit);
       else
@@ -97,7 +99,7 @@ export class FlushRequests {
         if (error === undefined) {
           const { flush, inner } = decodeFlushReply(reply);
           result = [inner, progress];
-          if (flush !== undefined) onFlush(flush);
+          if (flush !== undefined) onFlush(flush, this.#lane.policies.linearizable === 'all');
         }
         logged(error);
       });

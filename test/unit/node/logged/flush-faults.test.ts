@@ -221,7 +221,7 @@ describe('a count of five nodes, while other clients rename keys', () => {
           }
           while (cluster.endIterations());
           const ready = directionsOf(cluster).filter(([from, to]) => cluster.waiting(from, to).length > 0);
-          if (ready.length === 0) cluster.advance(5);
+          if (ready.length === 0 || step % 20 === 19) cluster.advance(5);
           else cluster.deliver(...ready[random.u32() % ready.length]!);
         }
         counts.add(shown(answer));

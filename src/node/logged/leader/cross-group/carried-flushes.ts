@@ -7,9 +7,7 @@ import { bytesOf } from '../../../../base/bytes.ts';
 import { FlushMarks } from '../../../../replica/flush-marks.ts';
 import type { Timestamp } from '../../../../rows/row.ts';
 import type { UpdateReply } from '../../../api/api.ts';
-import { observeTime } from '../../../cluster/identity/timestamps.ts';
 import type { GroupsContext } from '../../context.ts';
-import { timeOfMark } from '../../replica/entry.ts';
 import type { GroupState } from '../../replica/group-state.ts';
 import { flushesBeyond } from '../../replica/group-state.ts';
 
@@ -24,15 +22,12 @@ export function carriedFlushesOf({ flushes }: GroupState): readonly CarriedFlush
 }
 
 /**
- * Raises this node's marks, after which its leaders execute nothing until they have logged them. Returns false if one is too far
- * ahead of its clock, so that the partitions must not be used yet.
+ * Raises this node's marks, after which its leaders execute nothing until they have logged them. Its clock is above them
+ * already, because a control request fails unless its origin has adopted the time of the answering log.
  * @param carried a leader of 0.5.0 sends none
  */
-export function adoptFlushes(context: GroupsContext, carried: UpdateReply | undefined): boolean {
-  for (const [mark, database] of (carried ?? []) as readonly CarriedFlush[]) {
-    if (!context.replica.flushes.wouldRaise(mark, database ?? undefined)) continue;
-    if (!observeTime(context, timeOfMark(mark))) return false;
-    context.replica.flushUpTo(mark, undefined, database ?? undefined);
-  }
-  return true;
+export function adoptFlushes({ replica }: GroupsContext, carried: UpdateReply | undefined): void {
+  for (const [mark, database] of (carried ?? []) as readonly CarriedFlush[])
+    if (replica.flushes.wouldRaise(mark, database ?? undefined))
+      replica.flushUpTo(mark, undefined, database ?? undefined);
 }

@@ -52,10 +52,7 @@ export function requestLoans(
       const [index, requests, fetched, marks] = Array.isArray(reply)
         ? (reply as unknown as LendReply)
         : [reply, [], null, null];
-      if (!adoptFlushes(context, marks)) {
-        done(undefined);
-        return;
-      }
+      adoptFlushes(context, marks);
       const rows: Map<RowKey, Row | undefined> = new Map();
       for (const [at, row] of rowsOfFetch(fetched).slice(0, rowKeys.length).entries()) {
         const rowKey = rowKeys[at]!;

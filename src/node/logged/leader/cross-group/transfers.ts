@@ -99,7 +99,7 @@ export class Transfers {
     for (const from of state.awaited) {
       if (!this.#isDue('release', from)) continue;
       this.#ask(from, { type: 'release', to: replica.group.id, epoch }, (marks) => {
-        if (!adoptFlushes(draft.environment.context, marks)) return;
+        adoptFlushes(draft.environment.context, marks);
         draft.coverLocalRows();
         if (state.epoch === epoch) draft.change({ type: 'acquire', from });
       });
