@@ -56,11 +56,8 @@ const errorManyValues = errorReply(
 const lookupsMax = 250_000;
 /** The heap that a transaction holds for each key that it has read. */
 const lookupBytes = 640;
-/**
- * A run of a transaction requests up to so many large hashes before it ends, so that it need not run again for each. A leader
- * loads only one of them per run, so more would only cost it time.
- */
-const unloadedKeysMax = 16;
+/** A run requests up to so many missing keys before it ends. Otherwise a transaction would run again for each large hash. */
+const unloadedKeysMax = 256;
 /** With more lookups, a SORT that may be divided runs key by key, so that it locks no keys. */
 const divisibleLookupsMax = 5000;
 /** Limits the values of BY, and those of GET. */
