@@ -111,6 +111,8 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
   #unrun: readonly J[] = [];
   /** When it first had to wait, in monotonic milliseconds. */
   #lockedAt = 0;
+  /** When a part of a long fetch last arrived. */
+  #fetchedAt = Number.NEGATIVE_INFINITY;
 
   constructor(owner: BatchOwner<J, L>, lane: L, mode: BatchMode) {
     this.#owner = owner;
@@ -595,8 +597,14 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
     if (now() - this.#lockedAt > limits.horizonMarginMs / 2) return false;
     if ((this.jobs[0]?.restarts ?? 0) > RESTARTS_MAX) return false;
     if (this.#earlierUsers !== undefined) return this.#earlierUsers.some((user) => user.isProgressing);
+    if (this.phase === 'fetching') return now() - this.#fetchedAt < limits.requestTimeoutMs / 4;
     if (this.phase === 'loading') return this.#unopened.some(({ rowKey }) => collections.isLoading(rowKey));
     return this.phase === 'paused' || this.phase === 'building';
+  }
+
+  /** Reports that a fetch has received some of its rows, and goes on with the next ones. */
+  noteFetched(): void {
+    this.#fetchedAt = this.lane.now();
   }
 
   get isStale(): boolean {

@@ -26,6 +26,7 @@ export interface BatchHandle<J extends BatchJob, L extends ExecutionLane> extend
   /** Its owner sets it in `record`. */
   wakeups: Wakeups<J> | undefined;
   holds(key: ByteString): boolean;
+  noteFetched(): void;
   invalidate(): void;
   end(): void;
 }

@@ -23,6 +23,7 @@ import type { Group } from '../layout.ts';
 import type { Borrower } from './cross-group/borrower.ts';
 import type { Grant, OwnerRow } from './cross-group/owner-rows.ts';
 import type { Draft } from './draft.ts';
+import type { LeaderBatch } from './job.ts';
 
 const parallelReadsMax = 256;
 
@@ -101,7 +102,7 @@ export function fetchRows(
   { draft, loans }: { readonly draft: Draft; readonly loans: Borrower },
   lane: LoggedLane,
   states: readonly KeyState[],
-  deadline: () => number,
+  batch: Pick<LeaderBatch, 'deadline' | 'noteFetched'>,
   done: () => void,
 ): void {
   // A loan may end and begin again meanwhile.
@@ -109,10 +110,11 @@ export function fetchRows(
   const fetchFrom = (first: number): void => {
     const window = states.slice(first, first + parallelReadsMax);
     let left = window.length;
+    if (first > 0 && left > 0) batch.noteFetched();
     const fetched = (): void => {
       if (--left === 0) fetchFrom(first + window.length);
     };
-    const fetchAlone = (state: KeyState): void => fetchRow(draft, lane, state, deadline(), fetched);
+    const fetchAlone = (state: KeyState): void => fetchRow(draft, lane, state, batch.deadline, fetched);
     const byOwner: Map<Group, OwnerFetch> = new Map();
     for (const state of window) {
       const { rowKey, policy } = state;

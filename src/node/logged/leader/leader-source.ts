@@ -50,13 +50,7 @@ export class LeaderSource implements RowSource<Job, LoggedLane> {
     this.#awaitedLoans.wait(batch, (areHeld) => {
       if (areHeld) {
         const lacking = states.filter((state) => !this.#readBorrowed(batch.lane, state));
-        fetchRows(
-          { draft: this.#draft, loans: this.#loans },
-          batch.lane,
-          lacking,
-          () => batch.deadline,
-          done,
-        );
+        fetchRows({ draft: this.#draft, loans: this.#loans }, batch.lane, lacking, batch, done);
       } else {
         batch.invalidate();
         done();
