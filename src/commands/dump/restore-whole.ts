@@ -23,7 +23,7 @@ import type { Call } from '../table/command.ts';
 import { ERROR_BUSY_KEY, ERROR_DATA_FORMAT, type RestoreRequest, reject } from './restore-request.ts';
 
 const errorTooLarge = errorReply(
-  `ERR the collection exceeds the ${FILL_BYTES_MAX / 2 ** 20} MiB that RESTORE writes atomically, uncompressed and with the overhead of its elements; nothing was written; use dure import, or DURE.WITH PA/EC RESTORE, which write it in parts`,
+  `ERR the collection exceeds the ${FILL_BYTES_MAX / 2 ** 20} MiB that RESTORE writes atomically, uncompressed and with the overhead of its elements; nothing was written; use dure import, or DURE.WITH PA/EC DO RESTORE, which write it in parts`,
 );
 /** Above `FILL_BYTES_MAX`, so that a payload that is only too large is not reported as damaged. */
 const decompressedBytesMax = 2 * FILL_BYTES_MAX;

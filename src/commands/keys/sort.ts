@@ -383,7 +383,7 @@ function checkLookups(source: Collection, { by, isUnsorted, gets, offset, count 
   const memory = limit < lookupsMax ? `, or ${MORE_MEMORY}` : '';
   refuse(
     errorReply(
-      `ERR SORT would read ${lookups} keys, and the limit in one transaction is ${limit}; nothing was written; use LIMIT with GET, or DURE.WITH PA/EC SORT, which is not atomic${memory}`,
+      `ERR SORT would read ${lookups} keys, and the limit in one transaction is ${limit}; nothing was written; use LIMIT with GET, or DURE.WITH PA/EC DO SORT, which is not atomic${memory}`,
     ),
   );
 }

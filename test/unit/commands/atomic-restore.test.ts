@@ -18,6 +18,7 @@ import { OPERATIONS } from '../../support/scripts.ts';
 const count = 11_001;
 const members = numbered(count);
 const payload = dumpOfValue(rdbValue(members, RDB_SET));
+const smallMemory = { parts: { ...PART_LIMITS, indexBytesMax: 4 * 1024 * 1024 } };
 const [oldSize, newSize] = [':2|', `:${count}|`];
 
 /** A cluster with a set of two members at `k`, and a RESTORE that has begun to replace it. */
@@ -133,6 +134,12 @@ describe('RESTORE of a large collection to a linearizable key', () => {
     }
   });
 
+  it('restores under DURE.WITH PA/EC what the leader has no memory to restore atomically', () => {
+    const world = new PumpedLoad({ limits: smallMemory });
+    assert.equal(world.ask('DURE.WITH', 'PA/EC', 'DO', 'RESTORE', 'k', 0, payload), 'OK');
+    assert.equal(world.ask('SCARD', 'k'), count);
+  });
+
   it('only deletes the old value if the new one has expired', () => {
     const world = new PumpedLoad();
     world.ask('SET', 'k', 'old');
@@ -159,7 +166,7 @@ describe('RESTORE of a large collection to a linearizable key', () => {
       'a collection for which the leader has no memory',
       () => rdbValue(members),
       /^ERR more than \d+ elements .* nothing was written.*limits\.memoryBudgetBytes/,
-      { limits: { parts: { ...PART_LIMITS, indexBytesMax: 4 * 1024 * 1024 } } },
+      { limits: smallMemory },
     ],
   ];
   for (const [name, valueOfCase, expected, options] of refusals) {

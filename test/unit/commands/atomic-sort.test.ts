@@ -93,6 +93,26 @@ describe('SORT on linearizable keys', () => {
     assert.ok(reads.callCount() >= 1000);
   });
 
+  it('outlasts the request timeout while it fetches keys from other groups', () => {
+    const requestTimeoutMs = 400;
+    const [cluster, client] = start({ nodes: 5, limits: { requestTimeoutMs } });
+    const weights = numbered(count).flatMap((element) => [`w${element}`, `-${element}`]);
+    client.askAndWait(['RPUSH', 'list', ...numbered(count)], ['MSET', ...weights]);
+    // The leader returns its loans, and with them the rows that it has cached.
+    cluster.advance(12_000, 100);
+    const answer = client.send('SORT list BY w* LIMIT 0 1');
+    let elapsedMs = 0;
+    for (; answer.pending && elapsedMs < 30_000; elapsedMs += 25) {
+      cluster.endIterations();
+      const inFlight = directionsOf(cluster).flatMap((link) => cluster.waiting(...link).map(() => link));
+      for (const link of inFlight) cluster.deliver(...link);
+      cluster.advanceClocks(25);
+      for (const id of cluster.ids) cluster.node(id).tick();
+    }
+    assert.equal(shown(answer), `*1|$4|${count - 1}|`);
+    assert.ok(elapsedMs > 2 * requestTimeoutMs, `${elapsedMs} ms`);
+  });
+
   it('reads the fields of large hashes', () => {
     const [, client] = start({ nodes: 5 });
     const padding = numbered(300).flatMap((field) => [field, 'v'.repeat(50)]);
@@ -117,13 +137,14 @@ describe('SORT on linearizable keys', () => {
   });
 
   it('refuses more lookups than the leader has memory for', () => {
-    const [, client] = start({ limits: { parts: { ...PART_LIMITS, indexBytesMax: 1_280_000 } } });
-    client.askAndWait(['RPUSH', 'list', ...numbered(1000)]);
+    const [, client] = start({ limits: { parts: { ...PART_LIMITS, indexBytesMax: count * 1280 } } });
+    client.askAndWait(['RPUSH', 'list', ...numbered(count)]);
     assert.equal(client.askAndWait('SORT list BY w* LIMIT 0 1'), '*1|$1|0|');
     assert.match(
       client.askAndWait('SORT list BY w* LIMIT 0 1 GET w*'),
-      /1001 keys.* is 1000; .*memoryBudgetBytes/,
+      /5201 keys.* is 5200; .*memoryBudgetBytes/,
     );
+    assert.equal(client.askAndWait('DURE.WITH PA/EC DO SORT list BY w* LIMIT 0 1 GET w*'), '*1|$-1|');
   });
 
   for (const nodes of [3, 5]) {
