@@ -209,8 +209,11 @@ describe('a blocking pop', () => {
     assert.equal(answer(), '*2|$1|k|$1|a|');
     const other = world.begin('blpop k1 k2 0');
     world.ask('set k1 text');
+    assert.equal(other(), 'waits');
     world.ask('lpush k2 b');
-    assert.equal(other(), '*2|$2|k2|$1|b|');
+    // As in Redis 7.2, a client that is woken runs its whole command again.
+    assert.match(other(), /^-WRONGTYPE/);
+    assert.equal(world.ask('llen k2'), ':1|');
     world.ask('set s text');
     assert.match(world.begin('blpop s 0')(), /WRONGTYPE/);
     assert.match(world.begin('blpop s -1')(), /timeout is negative/);

@@ -145,8 +145,8 @@ describe('a chunked string', () => {
   });
 
   /** Runs a command on a hash that becomes a chunked string after the command's first read. */
-  function raceWithHash(command: (key: string, other: string) => string) {
-    const { cluster, clients, kindOf } = begin(chunked, { nodes: 5 });
+  function raceWithHash(command: (key: string, other: string) => string, options: PumpedOptions = {}) {
+    const { cluster, clients, kindOf } = begin(chunked, { nodes: 5, ...options });
     const [reader, writer] = clients as [PumpedClient, PumpedClient];
     const key = cluster.keyNotAt('n1');
     const other = cluster.keyOf('n1');
@@ -177,7 +177,7 @@ describe('a chunked string', () => {
 
   it('is copied as one row by a leaderless COPY that first found a hash', () => {
     assert.deepEqual(
-      raceWithHash((key, other) => `DURE.WITH PA/EL DO COPY ${key} ${other}`),
+      raceWithHash((key, other) => `DURE.WITH PA/EL DO COPY ${key} ${other}`, { crossSlot: 'split' }),
       { reply: ':1|', kindOfOther: KIND_STRING, valueOfOther: `$200|${'v'.repeat(200)}|` },
     );
   });
@@ -203,9 +203,18 @@ describe('a chunked string', () => {
     assert.deepEqual(found, [['k', new TextEncoder().encode(`u${'v'.repeat(199)}w`)]]);
   });
 
-  it('stays in one row if there are several sites', () => {
-    const { clients, kindOf } = begin(chunked, { nodes: 6, sites: ['a', 'a', 'a', 'b', 'b', 'b'] });
-    assert.equal(clients[0]!.askAndWait('SETRANGE k 200 x'), ':201|');
-    assert.equal(kindOf('k'), KIND_STRING);
+  it('stays in one row if several sites may write it, but not if one log spans them', () => {
+    for (const [options, kind] of [
+      [{ policy: 'PA/EC' }, KIND_STRING],
+      [{}, KIND_CHUNKED],
+    ] as const) {
+      const { clients, kindOf } = begin(chunked, {
+        nodes: 6,
+        sites: ['a', 'a', 'a', 'b', 'b', 'b'],
+        ...options,
+      });
+      assert.equal(clients[0]!.askAndWait('SETRANGE k 200 x'), ':201|');
+      assert.equal(kindOf('k'), kind);
+    }
   });
 });

@@ -43,7 +43,7 @@ describe('shared writes', () => {
     assert.equal(at(origin).askAndWait('PTTL tmp:after'), ':-1|');
   });
 
-  it('do not make a later command wait for a lock in another group', () => {
+  it('do not make a later command wait for a lock in another group, in the mode split', () => {
     const slow: TransactionFunction = {
       keysOf: (_, key) => [key],
       *run(view, _, key) {
@@ -54,6 +54,7 @@ describe('shared writes', () => {
     };
     const { cluster, at, leader, origin } = begin({
       nodes: 5,
+      crossSlot: 'split',
       updates: new Map([...OPERATIONS, ['slow', slow]]),
     });
     const names = Array.from({ length: 40 }, (_, index) => `key${index}`);
@@ -97,8 +98,8 @@ describe('shared writes', () => {
     assert.ok(delayMs < 100, `it took effect after ${delayMs} ms`);
   });
 
-  it('to a stalled group do not hold back a later command for another group', () => {
-    const { cluster, at, leader } = begin({ nodes: 5 });
+  it('to a stalled group do not hold back a later command for another group, in the mode split', () => {
+    const { cluster, at, leader } = begin({ nodes: 5, crossSlot: 'split' });
     const names = Array.from({ length: 40 }, (_, index) => `key${index}`);
     const origin = cluster.ids.find((id) => id !== leader)!;
     for (const name of ['{a}0', ...names]) at(origin).askAndWait(['SET', name, 'old']);

@@ -1,4 +1,4 @@
-/** Transactions under the default policy that touch a key with siblings. No leader can write such a key. */
+/** Transactions under `PA/EC` that touch a key with siblings. No leader can write such a key. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -14,7 +14,7 @@ describe('a transaction that touches a key with siblings runs once, without a le
   for (const origin of ['n1', 'n3']) {
     for (const isDeclared of [true, false]) {
       it(`from ${origin}, if the key is ${isDeclared ? 'declared' : 'found while it runs'}`, () => {
-        const cluster = new PumpedCluster({ updates: OPERATIONS, rules });
+        const cluster = new PumpedCluster({ policy: 'PA/EC', updates: OPERATIONS, rules });
         const tag = `{${cluster.keyOf('n1')}}`;
         const [count, cart] = [`count${tag}`, `cart${tag}`];
         const client = new PumpedClient(cluster, origin);
@@ -32,7 +32,7 @@ describe('a transaction that touches a key with siblings runs once, without a le
   }
 
   it('also if the script catches errors', () => {
-    const cluster = new PumpedCluster({ updates: OPERATIONS, rules });
+    const cluster = new PumpedCluster({ policy: 'PA/EC', updates: OPERATIONS, rules });
     const tag = `{${cluster.keyOf('n1')}}`;
     const client = new PumpedClient(cluster, 'n3');
     const catching = script.replace("redis.call('SET'", "redis.pcall('SET'");

@@ -9,6 +9,7 @@ import { partitionsOf } from '../../../support/ring-balance.ts';
 
 test('with as many nodes as replicas, there are no fallback nodes', () => {
   const node = new FakeNode(3);
+  node.policy = POLICY_PRESETS['PA/EC'];
   assert.deepEqual(availabilityOf(node), { withoutQuorum: 0, onFallbacks: 0, onRebuilding: 0 });
   node.dead.add('n2');
   assert.deepEqual(availabilityOf(node), { withoutQuorum: 0, onFallbacks: 0, onRebuilding: 0 });
@@ -18,6 +19,7 @@ test('with as many nodes as replicas, there are no fallback nodes', () => {
 
 test('with two of five nodes down, a sloppy policy uses fallback nodes, and a strict one loses some quorums', () => {
   const node = new FakeNode(5);
+  node.policy = POLICY_PRESETS['PA/EC'];
   node.dead.add('n4').add('n5');
   const { table } = node;
   let short = 0;
@@ -33,6 +35,7 @@ test('with two of five nodes down, a sloppy policy uses fallback nodes, and a st
 
 test('with fewer live nodes than a quorum, no partition is available', () => {
   const node = new FakeNode(5);
+  node.policy = POLICY_PRESETS['PA/EC'];
   for (const id of ['n2', 'n3', 'n4', 'n5']) node.dead.add(id);
   assert.deepEqual(availabilityOf(node), { withoutQuorum: 1024, onFallbacks: 0, onRebuilding: 0 });
 });
@@ -49,6 +52,7 @@ test('a node that lost its disk does not count towards a read quorum', () => {
 
 test('among five nodes, fallback nodes replace a node that lost its disk', () => {
   const node = new FakeNode(5);
+  node.policy = POLICY_PRESETS['PA/EC'];
   node.hasLostData = true;
   node.dead.add('n2');
   const { table } = node;
@@ -81,6 +85,7 @@ test('partitions whose read quorum needs a rebuilding member are counted as onRe
 
 test('among five nodes, fallback nodes replace a rebuilding member, except under a strict policy', () => {
   const node = new FakeNode(5);
+  node.policy = POLICY_PRESETS['PA/EC'];
   node.rebuilding.set('n2', 5);
   node.dead.add('n3');
   const { onFallbacks, onRebuilding, withoutQuorum } = availabilityOf(node);
@@ -111,6 +116,7 @@ describe('availability while ownership changes', () => {
 
   test('a joining member does not count towards a read quorum, even as a fallback node', () => {
     const node = nodeDuringChange('copy', 2, ['n1', 'n2', 'n3']);
+    node.policy = POLICY_PRESETS['PA/EC'];
     assert.deepEqual(availabilityOf(node), { withoutQuorum: 0, onFallbacks: 0, onRebuilding: 0 });
     node.dead.add('n3');
     // n1 and n2 satisfy W=2 in the new set without n3.
@@ -123,7 +129,6 @@ describe('availability while ownership changes', () => {
 
   test('a write also needs W live replicas in the new set', () => {
     const node = nodeDuringChange('copy', 3, ['n1', 'n2', 'n3', 'n4', 'n5']);
-    node.policy = POLICY_PRESETS['PC/EC'];
     node.dead.add('n4').add('n5');
     const both = partitionsOf(node.topology.next, 'n4').filter((partition) =>
       node.topology.next.preferenceListOfPartition(partition).includes('n5'),
@@ -134,6 +139,7 @@ describe('availability while ownership changes', () => {
 
   test('a leaving member is not a fallback node', () => {
     const node = nodeDuringChange('copy', 5, ['n2', 'n3', 'n4', 'n5']);
+    node.policy = POLICY_PRESETS['PA/EC'];
     node.dead.add('n3').add('n4').add('n5');
     const { read, next } = node.topology;
     let lost = 0;

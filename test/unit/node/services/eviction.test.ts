@@ -145,7 +145,7 @@ describe('without eviction', () => {
 
   it('an expired collection stays while a fallback node may hold its renewal', () => {
     const bytesLeft = (nodes: number): number => {
-      const cache = new Cache('noeviction', { nodes });
+      const cache = new Cache('noeviction', { nodes, policy: 'PA/EC' });
       cache.fill(names('{t}s', 60));
       const total = (): number => cache.sizes().reduce((sum, size) => sum + size);
       const before = total();
@@ -331,7 +331,7 @@ describe('eviction by prefix', () => {
   });
 });
 
-describe('an eviction that only one replica knows of', () => {
+describe('under PA/EC, an eviction that only one replica knows of', () => {
   /** Makes n3 evict `key` while it is isolated. */
   function evictAtLast(cache: Cache, key: string, ...between: readonly string[]): void {
     const { cluster } = cache;
@@ -347,7 +347,7 @@ describe('an eviction that only one replica knows of', () => {
 
   for (const command of ['SET key kept', 'PERSIST key']) {
     it(`loses to a later write that it has not seen: ${command}`, () => {
-      const cache = new Cache('volatile-lru');
+      const cache = new Cache('volatile-lru', { policy: 'PA/EC' });
       evictAtLast(cache, 'key', command);
       cache.cluster.healAll();
       cache.cluster.advance(3000, 20);
@@ -356,7 +356,7 @@ describe('an eviction that only one replica knows of', () => {
   }
 
   it('does not stop a DEL from writing a real tombstone', () => {
-    const cache = new Cache('volatile-lru', { limits: { repairShareMax: 0 } });
+    const cache = new Cache('volatile-lru', { policy: 'PA/EC', limits: { repairShareMax: 0 } });
     const { cluster } = cache;
     const key = names('k', 100).find((each) => cluster.table.preferenceList(slotOf(each))[0] === 'n3')!;
     evictAtLast(cache, key);

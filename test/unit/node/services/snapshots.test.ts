@@ -153,7 +153,7 @@ describe('a snapshot', () => {
     'snapshot-without-hints',
     ['hinted'],
     async (mutant) => {
-      const cluster = newCluster({ nodes: 4 });
+      const cluster = newCluster({ nodes: 4, policy: 'PA/EC' });
       const key = cluster.keyNotAt('n4');
       cluster.isolate('n2');
       cluster.isolate('n3');
