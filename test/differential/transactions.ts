@@ -1,12 +1,13 @@
 /**
  * Compares transactions with `redis-server`, on a fake node and on real processes. Two connections watch, queue and write
- * the same few keys.
+ * the same few keys. Pipelines with transactions that select, flush and count databases are compared too.
  */
 
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { Prng } from '../../src/base/prng.ts';
 import type { RespValue } from '../../src/resp/value.ts';
+import type { RespConnection } from '../../src/transfer/resp-connection.ts';
 import { TestCluster } from '../support/cluster.ts';
 import { FakeNode } from '../support/fake-node.ts';
 import { FakeClient, fakeServer, parsedReply } from '../support/fake-server.ts';
@@ -15,11 +16,13 @@ import { RedisClient, show } from '../support/redis-client.ts';
 import { RedisServer } from '../support/redis-server.ts';
 import { SlotCommands, scattered } from '../support/slot-commands.ts';
 import { skipWithout } from '../support/tools.ts';
+import { connectTo } from '../support/transfer.ts';
 import { seedsUpTo } from './seeds.ts';
-import { withNodes } from './shared-cluster.ts';
+import { sharedCluster, withNodes } from './shared-cluster.ts';
 
 const skip = skipWithout('redis-server');
 const stepsOnCluster = IS_LEVEL_ALL ? 3000 : 1000;
+const pipelineCount = IS_LEVEL_ALL ? 300 : 60;
 
 class Transactions extends SlotCommands {
   /** Most transactions are complete, and the other connection often writes between WATCH and EXEC. */
@@ -30,6 +33,53 @@ class Transactions extends SlotCommands {
     const name = prng.pick(control);
     const keys = name === 'WATCH' ? this.some(() => [this.key()], 2) : [];
     return [this.cased(name), ...keys, ...(name === 'WATCH' ? [] : this.maybe(0.02, 'x'))];
+  }
+}
+
+/** Returns a pipeline of single commands and complete transactions, on the databases 0 and 1. */
+function pipelineOf(prng: Prng): string[][] {
+  const key = (): string => `key${prng.below(8)}`;
+  const onKeys = (): string[] =>
+    prng.pick([
+      ['SET', key(), String(prng.below(100))],
+      ['MSET', key(), '1', key(), '2', key(), '3'],
+      ['INCR', key()],
+      ['RPUSH', key(), 'element'],
+      ['GET', key()],
+      ['MGET', key(), key(), key()],
+      ['DEL', key(), key()],
+    ]);
+  // The pattern of KEYS matches one key at most, because the order of several is undefined.
+  const onDatabases = (): string[] =>
+    prng.pick([
+      ['FLUSHDB'],
+      ['FLUSHALL'],
+      ['DBSIZE'],
+      ['DBSIZE'],
+      ['KEYS', `*${key()}`],
+      ['SELECT', '0'],
+      ['SELECT', '1'],
+    ]);
+  const some = (countMax: number, databaseShare: number): string[][] =>
+    Array.from({ length: prng.between(1, countMax) }, () =>
+      prng.chance(databaseShare) ? onDatabases() : onKeys(),
+    );
+  return [...some(12, 0.1), ['MULTI'], ...some(8, 0.4), ['EXEC'], ...some(12, 0.1)];
+}
+
+async function comparePipelines(theirPort: number, ourPort: number): Promise<void> {
+  const prng = new Prng(1);
+  const connections = await Promise.all([connectTo(theirPort), connectTo(ourPort)]);
+  try {
+    for (let round = 0; round < pipelineCount; round++) {
+      const pipeline = round === 0 ? [['FLUSHALL']] : pipelineOf(prng);
+      const transcriptOf = async (connection: RespConnection): Promise<string[]> =>
+        (await connection.pipeline(pipeline)).map((reply, at) => `${pipeline[at]!.join(' ')} → ${show(reply)}`);
+      const [expected, actual] = await Promise.all(connections.map(transcriptOf));
+      assert.deepEqual(actual, expected);
+    }
+  } finally {
+    for (const connection of connections) connection.close();
   }
 }
 
@@ -108,12 +158,16 @@ describe('transactions get the replies of redis-server', { skip }, () => {
   it('on 3 processes, each connection to its own node, with keys of one slot', () =>
     withNodes((clients) => compare(redis.map(ask), clients.map(ask), 1, stepsOnCluster)));
 
+  it('on 3 processes, in pipelines that flush and count databases', async () =>
+    comparePipelines(server.port, (await sharedCluster()).port));
+
   // With five nodes the slots have different replicas.
-  it('on 5 processes, each connection to its own node, with keys of many slots', async () => {
+  it('on 5 processes, with keys of many slots, and in pipelines that flush and count databases', async () => {
     const cluster = await TestCluster.start({ nodes: 5, hasLongTimeouts: true });
     const clients = [0, 1].map((index) => new RedisClient(cluster.port + index));
     try {
       await compare(redis.map(askScattered), clients.map(askScattered), 1, stepsOnCluster);
+      await comparePipelines(server.port, cluster.port);
     } finally {
       for (const client of clients) client.end();
       await cluster.close();
