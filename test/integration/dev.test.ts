@@ -41,7 +41,7 @@ describe('dure dev', () => {
     ends.push(() => delete process.env.DURE_STORAGE_DURABILITY);
     const { dev, ...rest } = await cluster(3, ['--policy', 'PA/EC', '--storage-cache-bytes', '8MiB']);
     delete process.env.DURE_STORAGE_DURABILITY;
-    assert.match(dev.stdout, /3 nodes, N=3 R=2 W=2 sloppy/);
+    assert.match(dev.stdout, /3 nodes, N=3 R=2 W=2, on disk, fsync interval,/);
     const { port, directory } = rest;
     assert.match(
       dev.stdout,

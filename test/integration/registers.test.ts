@@ -195,7 +195,7 @@ describe('registers on real processes', () => {
       const updates = [`SET ${lock} holder NX`, `INCR ${counter}`, `DEL ${session}`];
       const served: string[] = [];
       for (const command of updates) served.push(await ask(near, command));
-      assert.deepEqual(served, ['OK', '101', '1']);
+      assert.deepEqual(served, ['OK', '(integer) 101', '(integer) 1']);
       for (const command of [...updates, `GET ${session}`, 'GET user'])
         assert.equal(await ask(far, command), 'TRYAGAIN', command);
 
@@ -203,7 +203,7 @@ describe('registers on real processes', () => {
       const reads = [`GET ${lock}`, `GET ${counter}`, `EXISTS ${session}`, 'GET user'];
       const seen: string[] = [];
       for (const command of reads) seen.push(await ask(far, command));
-      assert.deepEqual(seen, ['holder', '101', '0', 'bob']);
+      assert.deepEqual(seen, ['holder', '101', '(integer) 0', 'bob']);
     });
   });
 });
