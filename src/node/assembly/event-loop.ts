@@ -89,7 +89,6 @@ export class NodeLoop {
     const { isDeparting } = jobs.topologyHandler;
     for (const listener of isDeparting ? [jobs.topologyHandler] : jobs.listeners) listener.tick?.(now);
     if (isDeparting) return;
-    jobs.crossSlot.tick(now);
     jobs.reporter.tick(now);
     const time = shared.wall() + shared.identity.offset.ms;
     clusterLane.unseenWrites.tick(now, time, this.#watermarkOf, shared.self);

@@ -23,7 +23,7 @@ import type { NodeOptions, NodePorts } from '../api/options.ts';
 import { ClockRecovery } from '../cluster/clocks/clock-recovery.ts';
 import { GossipHandler } from '../cluster/peers/gossip-handler.ts';
 import type { FamilyHandler, NodeListener } from '../cluster/peers/handler.ts';
-import { CrossSlotSetting } from '../cluster/policies/cross-slot-setting.ts';
+import { crossSlotModeOf } from '../cluster/policies/cross-slot-setting.ts';
 import { PolicyHandler } from '../cluster/policies/policy-handler.ts';
 import { isNoReplicaEssential, mayPassOwnDisk } from '../cluster/topology/stalled-disk.ts';
 import { TopologyHandler } from '../cluster/topology/topology-handler.ts';
@@ -69,7 +69,6 @@ export class Jobs {
   readonly clocks: ClockRecovery;
   readonly topologyHandler: TopologyHandler;
   readonly policyHandler: PolicyHandler;
-  readonly crossSlot: CrossSlotSetting;
 
   // Repair.
   readonly hints: HintHandler;
@@ -137,7 +136,9 @@ export class Jobs {
         (lanes.sites?.missed.oldest(clusterLane.topology.siteOf(peer) ?? '') ?? Number.POSITIVE_INFINITY) <=
           time,
     });
-    this.crossSlot = new CrossSlotSetting(clusterLane, options, policies, this.policyHandler);
+    policies.onMetadata(() => {
+      clusterLane.crossSlot = crossSlotModeOf(policies.metadata, options);
+    });
 
     this.pubsub = new PubSubHandler(clusterLane, wake);
     this.scripts = new ScriptHandler(clusterLane, host.metadata);
