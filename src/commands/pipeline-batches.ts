@@ -7,11 +7,15 @@
  */
 
 import type { CodedError, ErrorCode } from '../base/errors.ts';
+import { isForeignCollectionError } from '../node/api/foreign-collection.ts';
+import { ERROR_SCRIPT_KILLED } from '../ports/scripts.ts';
 import { slotOf } from '../ring/slots.ts';
 import { isPermitted } from './acl/authorization.ts';
 import { mayNeedSteps } from './dump/restore-steps.ts';
 import { areInOneSlot, maySpanSlots } from './execution/key-groups.ts';
-import { countLookups, trackExpiry } from './execution/snapshot.ts';
+import { hasLargeKey, noteLargeKey } from './execution/large-keys.ts';
+import { replyCounted } from './execution/lookups.ts';
+import { trackExpiry } from './execution/snapshot.ts';
 import { mayShareTransaction, VALUE_GROUPS } from './multi-key.ts';
 import { admitToBatch } from './once/commands.ts';
 import { type Footprint, GROUP_NONE, GROUP_WIDE } from './session/pipeline-order.ts';
@@ -31,7 +35,10 @@ const bytesMax = 1024 * 1024;
 const groupChangesMin = 3;
 
 /** Each command of a batch would meet these errors too, after another wait. */
-const sharedErrors: ReadonlySet<ErrorCode> = new Set(['deadline-exceeded', 'overloaded', 'unavailable']);
+const sharedErrors: ReadonlySet<ErrorCode> = new Set(['deadline-exceeded', 'unavailable']);
+
+/** These commands may take an element for which a blocked client waits. */
+const takesElements = /pop|lmove/;
 
 /** Counts and logs a call that has joined the batch of `first`. */
 export type AdmitCall = (call: Call, first: Call) => void;
@@ -70,6 +77,7 @@ function mayLeadAcrossGroups(call: Call): boolean {
 
 function mayRunAcrossGroups(call: Call): boolean {
   if (!(call.group >= 0 || call.group === GROUP_WIDE) || !call.keepsOrder) return false;
+  if (hasLargeKey(call)) return false;
   return call.requestId === undefined && (isScript(call) || isValueCommand(call)) && !mayNeedSteps(call);
 }
 
@@ -78,9 +86,13 @@ function takeAcrossGroups(first: Call): readonly Call[] {
   const { session, node } = first;
   const fits = sizeLimitOf(first, bytesMax);
   let keyCount = first.keys.length;
+  const filled = new Set(first.rank > 0 ? first.keys : []);
   const joins = (next: Footprint): boolean => {
     if (!(next instanceof Call) || !mayRunAcrossGroups(next) || !isPermitted(next)) return false;
     if (node.topology.hasSites && !maySpanSlots(first, [first.key, ...next.keys])) return false;
+    // Blocked clients are served after the batch. As in Redis, they must come before the next command that takes an element.
+    if (next.keys.some((key) => filled.has(key)) && takesElements.test(next.command.fullName)) return false;
+    if (next.rank > 0) for (const key of next.keys) filled.add(key);
     keyCount += next.keys.length;
     return keyCount <= keysMax && fits(next);
   };
@@ -97,22 +109,24 @@ function takeAcrossGroups(first: Call): readonly Call[] {
 
 /** If the batch fails without an effect, each command runs alone, so that one key or command does not fail the others. */
 function executeAcrossGroups(calls: readonly Call[]): void {
-  const { session } = calls[0]!;
   for (const call of calls) if (call.mode === 'read') trackExpiry(call);
   sendTransaction(calls, (error, replies) => {
-    if (error !== undefined && mayRunAlone(error)) {
-      session.pipeline.restart(calls);
-      return;
-    }
-    for (const [at, call] of calls.entries()) {
-      if (call.mode === 'read') countLookups(call, replies[at]!);
-      call.reply(replies[at]!);
-    }
+    if (error !== undefined) noteForeignCollection(calls, error);
+    const repeated = new Set(error === undefined ? [] : calls.filter((call) => mayRunAgain(call, error)));
+    if (repeated.size > 0) calls[0]!.session.pipeline.restart(repeated);
+    for (const [at, call] of calls.entries()) if (!repeated.has(call)) replyCounted(call, replies[at]!);
   });
 }
 
-function mayRunAlone({ code, outcome }: CodedError): boolean {
+/** The error does not say which script was killed, so all fail. */
+function mayRunAgain(call: Call, { code, outcome, message }: CodedError): boolean {
+  if (message === ERROR_SCRIPT_KILLED.message && isScript(call)) return false;
   return outcome !== 'unknown' && !sharedErrors.has(code);
+}
+
+function noteForeignCollection(calls: readonly Call[], error: CodedError): void {
+  const key = calls.flatMap(({ keys }) => keys).find((each) => isForeignCollectionError(error, each));
+  if (key !== undefined) noteLargeKey(calls[0]!, key);
 }
 
 // On leaderless keys.

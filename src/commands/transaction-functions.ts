@@ -78,6 +78,7 @@ import {
   decodeTransaction,
   EXEC_TRANSACTION,
   isWatched,
+  PIPELINE_TRANSACTION,
   type PlainCommand,
   packReplies,
   ReplyList,
@@ -601,10 +602,14 @@ function scriptTransaction(scripts: ScriptsContext): TransactionFunction {
 export function transactionFunctionsOf(scripts: ScriptsContext): ReadonlyMap<string, TransactionFunction> {
   const script = scriptTransaction(scripts);
   const exec = execTransaction(scripts, script);
+  const pipeline = transactionOf((args, key) =>
+    Object.assign(exec.prepare!(args, key), { avoidsForeignCollections: true }),
+  );
   const runner = commandRunner(scripts);
   const batch = conditionalBatchTransaction(runner);
   return new Map<string, TransactionFunction>([
     [EXEC_TRANSACTION, exec],
+    [PIPELINE_TRANSACTION, pipeline],
     [WAIT_TRANSACTION, transactionOf(prepareWait(exec))],
     [SCRIPT_TRANSACTION, script],
     [CONDITIONAL_BATCH_TRANSACTION, batch],

@@ -9,6 +9,12 @@ import type { ByteString } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import type { Steps, Stepwise } from '../base/steps.ts';
 
+export const ERROR_SCRIPT_KILLED: CodedError = new CodedError(
+  'invalid',
+  'fail',
+  'Script killed by user with SCRIPT KILL; nothing was written',
+);
+
 export interface Script {
   /** SHA-1 of the source, as 40 lowercase hex digits. */
   readonly sha: string;

@@ -13,6 +13,7 @@ import { isSteps, type Steps, type Wait } from '../../base/steps.ts';
 import { LARGE_BYTES } from '../../node/api/large-values.ts';
 import type { Log } from '../../ports/log.ts';
 import {
+  ERROR_SCRIPT_KILLED,
   type LongScripts,
   type Script,
   type ScriptHost,
@@ -33,12 +34,6 @@ import {
 /** How long the node blocks for the script's next command, in milliseconds. An event-loop iteration for each is slower. */
 const blockingWaitMs = 0.25;
 const idleMsMax = 60_000;
-
-const killedError = new CodedError(
-  'invalid',
-  'fail',
-  'Script killed by user with SCRIPT KILL; nothing was written',
-);
 
 /** The node's end of one thread. */
 class ScriptThread {
@@ -211,7 +206,7 @@ export class ThreadScripts implements LongScripts<RespValue> {
     } finally {
       // A thread that waits for an answer can be reused.
       if (state === 'asking') thread.channel.send({ kind: 'abort' });
-      else if (state === 'running') thread.end(killedError);
+      else if (state === 'running') thread.end(ERROR_SCRIPT_KILLED);
     }
   }
 
@@ -226,13 +221,13 @@ export class ThreadScripts implements LongScripts<RespValue> {
 
   kill(): boolean {
     if (this.#queue.length === 0 || this.#thread === undefined) return false;
-    this.#thread.end(killedError);
+    this.#thread.end(ERROR_SCRIPT_KILLED);
     return true;
   }
 
   close(): void {
     clearTimeout(this.#idleTimer);
-    this.#thread?.end(killedError);
+    this.#thread?.end(ERROR_SCRIPT_KILLED);
     this.#thread = undefined;
   }
 }

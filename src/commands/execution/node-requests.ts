@@ -14,6 +14,7 @@ import { KIND_STRING, type Row, type RowBody, rowKind, rowValue } from '../../ro
 import { CommandError, errorReply, replyOfError } from '../error-replies.ts';
 import { variantWith } from '../session/option-variants.ts';
 import { Call, type CallRunner, type Handler } from '../table/command.ts';
+import { noteLargeKey } from './large-keys.ts';
 import { type WriteCondition, writeIf } from './write-if.ts';
 
 export const ERROR_WRONG_TYPE: ErrorReply = errorReply(
@@ -48,7 +49,10 @@ export function readRow(
   const mayDefer = pipeline.shouldDefer(call);
   call.data.read(call.key, mayDefer ? smallOnlyOptions(options) : options, (error, row) => {
     const isLarge = error?.code === 'pair-too-large' || (row !== undefined && row.length > LARGE_BYTES);
-    if (isLarge && call.stage !== 'waiting') pipeline.hasLargeRows = true;
+    if (isLarge && call.stage !== 'waiting') {
+      pipeline.hasLargeRows = true;
+      noteLargeKey(call, call.key);
+    }
     if (isLarge && mayDefer) {
       pipeline.defer(call, () => readRow(call, then, options, isLast));
       return;

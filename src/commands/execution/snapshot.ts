@@ -33,6 +33,7 @@ import {
   policyOf,
   reportSplit,
 } from './key-groups.ts';
+import { replyCounted } from './lookups.ts';
 import { gather, performWith, silent } from './node-requests.ts';
 
 /** The most double collects before the command fails. */
@@ -105,10 +106,7 @@ function finishSnapshot(call: Call, byKey: Handler, error: CodedError | undefine
   const isRefused = error !== undefined && !(error instanceof MajorityDownError) && !isTooLarge(error);
   if (isRefused && (error.code === 'internal' || !areInOneSlot(call.keys))) call.fail(error);
   else if (error !== undefined) readValidated(call, byKey, error);
-  else {
-    countLookups(call, reply);
-    call.reply(reply);
-  }
+  else replyCounted(call, reply);
 }
 
 /** Returns true if a read of several slots is a snapshot. With R=1, the user has chosen the nearest rows instead. */
@@ -136,18 +134,6 @@ function isLocalRead(call: Call, keys: readonly ByteString[]): boolean {
     });
     return isAnswered;
   });
-}
-
-/** Updates the keyspace statistics, which a transaction does not keep, from the reply of GET, MGET or EXISTS. */
-export function countLookups({ command, context: { statistics }, keys }: Call, reply: RespValue): void {
-  let hits: number;
-  if (command.fullName === 'mget' && Array.isArray(reply))
-    hits = reply.filter((value) => value !== null).length;
-  else if (command.fullName === 'get' && !(reply instanceof ErrorReply)) hits = reply === null ? 0 : 1;
-  else if (['exists', 'touch'].includes(command.fullName) && typeof reply === 'number') hits = reply;
-  else return;
-  statistics.keyspaceHits += hits;
-  statistics.keyspaceMisses += keys.length - hits;
 }
 
 /** A key that expires keeps its context. */

@@ -59,7 +59,7 @@ export interface Footprint {
   readonly mode: KeyMode;
   /** True if it waits for all earlier commands and blocks all later ones. */
   readonly barrier: boolean;
-  /** True if it waits for all earlier writes, to any key. Once started, it blocks nothing. */
+  /** True if it waits for all earlier writes, to any key, and for the reads that keep their order. Once started, it blocks nothing. */
   readonly afterWrites: boolean;
   /** True for a blind write that the node keeps behind earlier ones to its leaderless keys. */
   readonly overlaps: boolean;
@@ -103,6 +103,7 @@ export class PipelineOrder {
   /** Reads that wait to fetch a large row; see `defer`. */
   readonly #deferred = new Map<Footprint, () => void>();
   #isResuming = false;
+  #resumed: Footprint | undefined;
   /** True if a read has found a large row since the pipeline was last empty. */
   hasLargeRows = false;
   /** The calls of `#advance` that its loop has yet to serve. */
@@ -145,6 +146,7 @@ export class PipelineOrder {
     if (at === 0) active.shift();
     else active.splice(at, 1);
     command.stage = 'done';
+    if (command === this.#resumed) this.#resumed = undefined;
     if (this.pending === 0) this.hasLargeRows = false;
     else this.#advance();
   }
@@ -161,7 +163,9 @@ export class PipelineOrder {
 
   /** Returns true if a read should `defer` a large row, so that a pipeline does not hold many of them in memory. */
   shouldDefer(read: Footprint): boolean {
-    return read.stage === 'started' && read !== this.#active[0] && !this.isBeforeWrite(read);
+    // Reads of different groups take turns, so each is the first. They too must wait for the client to take its replies.
+    const isBehindOthers = read !== this.#active[0] || (this.hasLargeRows && read !== this.#resumed);
+    return read.stage === 'started' && isBehindOthers && !this.isBeforeWrite(read);
   }
 
   /** Suspends a read until the client has taken the earlier replies. No queued command starts meanwhile. */
@@ -282,7 +286,7 @@ export class PipelineOrder {
   }
 
   /** Starts the commands of a batch again, each in its turn. The batch must have had no effect. */
-  restart(batch: readonly Footprint[]): void {
+  restart(batch: Iterable<Footprint>): void {
     for (const command of batch) {
       assert(command.stage === 'batched', 'only the commands of a batch start again');
       command.stage = 'waiting';
@@ -334,6 +338,7 @@ export class PipelineOrder {
     this.#whenWritable(() => {
       this.#isResuming = false;
       this.#deferred.delete(first);
+      this.#resumed = first;
       this.readsAgain(first, true);
       resume();
     });
@@ -418,6 +423,8 @@ function mustWait(
     if (earlier.stage !== 'sent-tentatively')
       return !(later.group === earlier.group && later.isRepeatable && earlier.isRepeatable);
   }
+  // A subscriber may react to a message with a write, which an earlier read must not see.
+  if (later.afterWrites && earlier.group !== GROUP_NONE && earlier.keepsOrder) return true;
   if (later.mode === 'read' && earlier.mode === 'read') return false;
   if (later.afterWrites || outranks(later, earlier)) return true;
   for (const key of earlier.keys) {

@@ -33,6 +33,8 @@ import {
 
 /** The transaction's name in the peer protocol. */
 export const EXEC_TRANSACTION = 'exec';
+/** The same for pipelined commands of several groups; see `PreparedTransaction.avoidsForeignCollections`. */
+export const PIPELINE_TRANSACTION = 'pipeline';
 
 /** Shares a byte with the RESP version. */
 const hasSeedFlag = 0x80;

@@ -96,7 +96,10 @@ export class Division {
     const isSole = positions.length === 1 && this.#watched.length === 0;
     if (isSole && runsAlone(call, this.#queued[positions[0]!]!)) return [...positions];
     const commands = positions.map((at) => this.#queued[at]!);
-    const mixed = mixedKeysErrorOf(call, this.#keys);
+    // A script's leader checks the keys that it does not declare.
+    const hasAllKeys = positions.some((at) => accessesAllKeys(this.#commandAt(at)));
+    const named = [...this.#watched, ...commands.flatMap(({ keys }) => keys)];
+    const mixed = mixedKeysErrorOf(call, hasAllKeys ? this.#keys : named);
     const refusal = mixed === undefined ? wholeDatabaseErrorOf(call, commands) : abortedBy(mixed);
     if (refusal !== undefined) refuse(refusal);
     this.#span = 'all';

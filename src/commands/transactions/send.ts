@@ -5,17 +5,25 @@
 
 import type { ByteString } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
+import type { ReadOptions } from '../../node/api/large-values.ts';
 import { isSamePolicy } from '../../policy/policy.ts';
 import type { RespValue } from '../../resp/value.ts';
 import { WIDE_KEY } from '../../ring/slots.ts';
 import { replyOfError } from '../error-replies.ts';
 import { policyOf, withSpan } from '../execution/key-groups.ts';
+import { replyCounted } from '../execution/lookups.ts';
 import { decodeOutboxMessage, publishAll } from '../execution/outbox.ts';
 import { encodeStep, optionsOfSteps } from '../once/exec-steps.ts';
 import { callerPermissionsOf, inlineSources } from '../scripting/commands.ts';
 import type { SentStage } from '../session/pipeline-order.ts';
 import type { Call } from '../table/command.ts';
-import { decodeReplies, EXEC_TRANSACTION, encodePlainCommand, encodeTransaction } from './codec.ts';
+import {
+  decodeReplies,
+  EXEC_TRANSACTION,
+  encodePlainCommand,
+  encodeTransaction,
+  PIPELINE_TRANSACTION,
+} from './codec.ts';
 import { isReadOnly, readErrorOf, readOnlyOptions } from './read-only.ts';
 
 /**
@@ -30,6 +38,9 @@ export function sendTransaction(
 ): void {
   const [first] = calls as [Call];
   const { data, requestOptions, session } = first;
+  // A batch across groups fails rather than move a large value or collection, and its commands then run one by one.
+  const isBatched = first.stage === 'batched';
+  const name = isBatched && first.node.hasOlderMember !== true ? PIPELINE_TRANSACTION : EXEC_TRANSACTION;
   const hasScript = calls.some(({ command }) => command.spec.group === 'scripting');
   const send = (commands: readonly (readonly Uint8Array[])[]): void => {
     const { database, protocol } = session;
@@ -45,14 +56,12 @@ export function sendTransaction(
       seed: hasScript ? first.seed() : undefined,
       commands: steps,
     });
+    const readOptions: ReadOptions = { ...readOnlyOptions(requestOptions), isSmallOnly: isBatched };
     const isRead = ({ command, requestId }: Call, at: number): boolean =>
       requestId === undefined && isReadOnly(command, commands[at]!);
-    const options = withSpan(
-      calls.every(isRead) ? readOnlyOptions(requestOptions) : optionsOfSteps(calls),
-      calls,
-    );
+    const options = withSpan(calls.every(isRead) ? readOptions : optionsOfSteps(calls), calls);
     first.readsAgain(true);
-    data.update(routingKeyOf(first, calls), EXEC_TRANSACTION, args, options, (error, reply, progress) => {
+    data.update(routingKeyOf(first, calls), name, args, options, (error, reply, progress) => {
       if (progress !== undefined) session.recordWrite(progress);
       try {
         const replies =
@@ -128,7 +137,7 @@ export function executeBatch(calls: readonly Call[], then: () => void = () => {}
         executeSequentially(calls, then);
         return;
       }
-      for (let at = 0; at < calls.length; at++) calls[at]!.reply(replies[at]!);
+      for (let at = 0; at < calls.length; at++) replyCounted(calls[at]!, replies[at]!);
       then();
     },
     'sent',

@@ -284,6 +284,8 @@ export interface PreparedTransaction {
   readonly declaresAllKeys?: boolean;
   /** Its writes are those of separate requests. All have the request's policy, and each must fit the size limit by itself. */
   readonly areWritesIndependent?: boolean;
+  /** Its commands can also run one by one, so the wide leader refuses it rather than load a large collection of another group. */
+  readonly avoidsForeignCollections?: boolean;
   run(view: KeysView): Stepwise<UpdateReply>;
 }
 

@@ -15,7 +15,8 @@ export interface PolicyOfKey {
 /** @param n the number of replicas */
 export function mixedKeysError(one: PolicyOfKey, other: PolicyOfKey, n: number): CodedError {
   const [first, second] = [one, other].map(
-    ({ key, policy }) => `${quotedKey(keyInDatabase(key))} is under ${policyText(policy, n)}`,
+    ({ key, policy }) =>
+      `${keyInDatabase(key) === '' ? 'the database' : quotedKey(keyInDatabase(key))} is under ${policyText(policy, n)}`,
   );
   const message = `a transaction cannot mix linearizable and other keys: ${first}, and ${second}; nothing was written; change them separately, or set one policy for both (DURE.POLICY SET)`;
   return new CodedError('invalid', 'fail', message);

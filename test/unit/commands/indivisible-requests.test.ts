@@ -80,6 +80,11 @@ for (const [name, options] of [
       assert.equal(client.askAndWait('mget cart order'), '*2|$3|tea|$1|7|');
     });
 
+    it('is not assumed of a script that declares no keys', () => {
+      const { client } = start(options);
+      assert.equal(client.askAndWait('multi', ['eval', 'return 1', '0'], 'set cart x', 'exec'), '*2|:1|+OK|');
+    });
+
     it('runs MSET, MGET and DEL once for the linearizable keys, and once for the others', () => {
       const world = start(options);
       const { reply, requests } = run(world, 'mset a 1 cart 2 b 3 c 4'.split(' '));

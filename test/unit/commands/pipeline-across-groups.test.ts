@@ -1,9 +1,11 @@
 /** A pipeline takes effect in order across groups, and its commands share their round trips. */
 
 import assert from 'node:assert/strict';
-import { describe, it } from 'node:test';
+import { describe, it, mock } from 'node:test';
 import { Prng } from '../../../src/base/prng.ts';
-import { slotOf } from '../../../src/ring/slots.ts';
+import { ERROR_SCRIPT_KILLED } from '../../../src/ports/scripts.ts';
+import { slotOf, WIDE_KEY } from '../../../src/ring/slots.ts';
+import { makeRowKey } from '../../../src/rows/key.ts';
 import type { Answer } from '../../support/fake-server.ts';
 import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
 import { PumpedClient, shown } from '../../support/pumped-commands.ts';
@@ -167,6 +169,71 @@ describe('a pipeline across groups', () => {
     advanceUntil(cluster, () => areAnswered(answers), 30_000);
     const sizes = answers.map(({ reply }) => (reply instanceof Uint8Array ? reply.length : reply));
     assert.deepEqual(sizes, [...[...keys, ...keys].map(() => 4_000_000), ...keys.map(() => 1)]);
+  });
+
+  it('leaves large collections at their own leaders, and batches the other commands again', () => {
+    const { cluster, client, keys } = start();
+    const large = `{${keys.find((key) => !cluster.table.isReplica(slotOf(key), leaderOf(cluster, WIDE_KEY)!))}}h`;
+    const fields = Array.from({ length: 2000 }, (_, at) => [`f${at}`, 'v'.repeat(200)]);
+    client.askAndWait(['hset', large, ...fields.flat()]);
+    const increments = [...keys, ...keys].map((key) => `incr ${key}`);
+    const lines = [...increments, `hset ${large} f1 new`, ...increments];
+    assert.ok(requestsOf(cluster, client, lines).length > lines.length / 2);
+    const { collections } = cluster.node(leaderOf(cluster, WIDE_KEY)!).groups.lane('cluster');
+    assert.equal(collections.isCached(makeRowKey(large)), false);
+    assert.equal(requestsOf(cluster, client, lines).length, 3);
+    assert.equal(client.askAndWait(`get ${keys[0]}`), '$1|8|');
+  });
+
+  it('fetches no large values for a client that does not take its replies', () => {
+    const { cluster, client, keys } = start();
+    for (const key of keys) client.askAndWait(['set', key, 'v'.repeat(1_000_000)]);
+    Object.assign(client.client.session.link, { whenWritable: () => {} });
+    const answers = pipeline(
+      client,
+      [...keys, ...keys].map((key) => `get ${key}`),
+    );
+    cluster.advance(1000, 20);
+    assert.ok(answers.filter(({ pending }) => !pending).length <= 2);
+  });
+
+  it('lets a blocked client take an element before its own next command', () => {
+    const { cluster, client, keys } = start();
+    const waiting = new PumpedClient(cluster, 'n2').send('blpop q 0');
+    cluster.advance(200);
+    const lines = [...keys.map((key) => `incr ${key}`), 'rpush q x', 'lpop q'];
+    assert.deepEqual(repliesOf(cluster, [pipeline(client, lines).at(-1)!, waiting]), [
+      '$-1|',
+      '*2|$1|q|$1|x|',
+    ]);
+  });
+
+  it('does not run a killed script again', () => {
+    const { cluster, client, keys } = start();
+    const update = mock.method(cluster.node('n1'), 'update');
+    update.mock.mockImplementationOnce((_key, _name, _args, _options, done) =>
+      done(ERROR_SCRIPT_KILLED, null, undefined),
+    );
+    const lines = [...keys.map((key) => `incr ${key}`), ['eval', 'return 1', '1', 'other']];
+    const replies = repliesOf(cluster, pipeline(client, lines));
+    assert.match(replies.pop()!, /killed by user/);
+    assert.deepEqual(
+      replies,
+      keys.map(() => ':1|'),
+    );
+  });
+
+  it('publishes a message only after its earlier reads', () => {
+    const { cluster, client } = start();
+    const subscriber = new PumpedClient(cluster, 'n2');
+    subscriber.askAndWait('hello 3', 'subscribe c');
+    client.held = [];
+    const answers = pipeline(client, [`get ${cluster.keyNotAt('n1')}`, 'publish c taken']);
+    cluster.advance(50);
+    const early = subscriber.client.messages.length;
+    for (const request of client.held.splice(0)) request();
+    repliesOf(cluster, answers);
+    assert.equal(subscriber.client.messages.length - early, 1);
   });
 
   it('of dure/client sends each command to its group at once', () => {

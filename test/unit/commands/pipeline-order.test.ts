@@ -183,6 +183,7 @@ describe('the order of a pipeline', () => {
         overlaps: false,
         rank: 0,
         isRepeatable: false,
+        keepsOrder: false,
         stage: 'waiting',
         group: GROUP_NONE,
         findGroup: () => GROUP_NONE,

@@ -36,6 +36,7 @@ test('a pipeline releases the commands that were batched with another', () => {
     overlaps: false,
     rank: 0,
     isRepeatable: false,
+    keepsOrder: false,
     stage: 'waiting',
     group: GROUP_NONE,
     findGroup: () => GROUP_NONE,

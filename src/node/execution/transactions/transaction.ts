@@ -133,6 +133,10 @@ export class Transaction implements KeyPolicies {
     return this.#operation.kind === 'read';
   }
 
+  get avoidsForeignCollections(): boolean {
+    return this.#prepared?.avoidsForeignCollections === true;
+  }
+
   get declaresAllKeys(): boolean {
     return this.#prepared?.declaresAllKeys === true;
   }

@@ -2,6 +2,7 @@
 
 import type { Policy } from '../../../policy/policy.ts';
 import type { ListingRequests } from '../../api/api.ts';
+import { foreignCollectionError } from '../../api/foreign-collection.ts';
 import type { Condition } from '../../execution/batches/job.ts';
 import type { Lookup, RowSource } from '../../execution/batches/ports.ts';
 import type { KeyState } from '../../execution/transactions/transaction-view.ts';
@@ -65,7 +66,9 @@ export class LeaderSource implements RowSource<Job, LoggedLane> {
     );
   }
 
-  checkCollection({ lane }: LeaderBatch, job: Job, { rowKey }: KeyState): void {
+  checkCollection({ lane }: LeaderBatch, job: Job, { key, rowKey }: KeyState): void {
+    const isForeign = this.#loans.isHeld(lane, rowKey) && !lane.collections.isCached(rowKey);
+    if (isForeign && job.transaction!.avoidsForeignCollections) throw foreignCollectionError(key);
     this.#loans.beforeLoading(lane, job, rowKey);
   }
 
