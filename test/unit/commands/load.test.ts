@@ -374,12 +374,12 @@ describe('DURE.LOAD', () => {
   });
 });
 
-describe('RESTORE of a large collection', () => {
+describe('RESTORE of a large collection under PA/EC', () => {
   const many = numbered(10_001);
   const dump = dumpOfValue(rdbValue(many));
 
   it('validates the payload before it touches the key', () => {
-    const world = new PumpedLoad(oneNode);
+    const world = new PumpedLoad({ ...oneNode, policy: 'PA/EC' });
     world.ask('SET', 'k', 'old');
     const truncated = dumpOfValue(rdbValue(many).subarray(0, -1));
     assert.equal(world.ask('RESTORE', 'k', 0, truncated, 'REPLACE'), 'ERR Bad data format');
@@ -401,6 +401,7 @@ describe('RESTORE of a large collection', () => {
     };
     const world = new PumpedLoad({
       ...oneNode,
+      policy: 'PA/EC',
       updates: new Map([...OPERATIONS, [LOAD_TRANSACTION, failing]]),
     });
     assert.equal(
@@ -411,7 +412,7 @@ describe('RESTORE of a large collection', () => {
   });
 
   it('runs in steps, also in a pipeline, and outlives the leader', () => {
-    const world = new PumpedLoad();
+    const world = new PumpedLoad({ policy: 'PA/EC' });
     world.ask('SET', 'other', 'v');
     const key = 'k';
     const [leader, follower] = [...world.cluster.node('n1').groups.layout.groups.values()][0]!.candidates;

@@ -99,22 +99,19 @@ describe('a script that lists keys', () => {
     const key = cluster.keyOf('n1');
     for (const id of ['n4', 'n5']) cluster.kill(id);
     const script = "redis.call('SET', KEYS[1], 1) return redis.pcall('KEYS', '*')";
-    assert.match(
-      run(script, '1', key),
-      /^-TRYAGAIN the script could not list the keys: .*nothing was written/,
-    );
+    assert.match(run(script, '1', key), /^-TRYAGAIN .*nothing was written/);
     assert.equal(client.askAndWait(`GET ${key}`), '$-1|');
   });
 
   it('fails after 5 s if a replica does not reply', () => {
     const { cluster, client } = setUp();
-    cluster.machine('n2').storage.range = () => {};
+    for (const id of cluster.ids.slice(1)) cluster.machine(id).storage.range = () => {};
     const answer = client.send(['EVAL', clearByKeys, '0', 'page:*']);
     assert.equal(
       advanceUntil(cluster, () => !answer.pending, 6000),
       5000,
     );
-    assert.match(shown(answer), /^-TRYAGAIN the script could not list the keys/);
+    assert.match(shown(answer), /^-TRYAGAIN the transaction or script could not list the keys/);
   });
 
   it('fails after too many listings', () => {
@@ -122,7 +119,7 @@ describe('a script that lists keys', () => {
     const script = "redis.call('SET', 'a', 1) for i = 1, 200 do redis.call('KEYS', i) end";
     assert.match(
       run(script, '0'),
-      /^-ERR a script may make at most 100 different listings; nothing was written/,
+      /^-ERR a transaction or script may make at most 100 different listings; nothing was written/,
     );
     assert.equal(client.askAndWait('GET a'), '$-1|');
   });

@@ -8,7 +8,7 @@ import { LOG_SILENT } from '../../../src/ports/log.ts';
 import { SERVER_LIMITS_DEFAULT, type ServerLimits } from '../../../src/server/limits.ts';
 import { ProcessContext } from '../../../src/server/process-context.ts';
 import { RespServer } from '../../../src/server/resp-server.ts';
-import { FakeNode } from '../../support/fake-node.ts';
+import { FakeNode, withoutLog } from '../../support/fake-node.ts';
 import { command, RawClient } from '../../support/resp-server.ts';
 import { SCRIPTS } from '../../support/scripts.ts';
 import { delay, until } from '../../support/wait.ts';
@@ -35,7 +35,7 @@ async function withServer(
     storage: {
       engine: 'memory',
       durable: false,
-      durability: 'interval',
+      durability: 'always',
     },
   });
   const server = new RespServer(
@@ -155,12 +155,13 @@ test('HELLO behind a pending command changes the protocol only of later replies'
 test('a pipeline reads its own writes', () =>
   withServer(undefined, async ({ connect, node }) => {
     const client = await connect();
-    node.holdsReplies = true;
+    // A log would keep the order of the requests itself.
+    withoutLog(node).holdsReplies = true;
     client.send(command('SET', 'a', '1') + command('GET', 'a') + command('INCR', 'a') + command('GET', 'a'));
-    while (!client.received.endsWith('$1\r\n2\r\n')) {
-      if (node.held.length > 0) node.release(node.held.length - 1);
-      else await delay(1);
-    }
+    await until(() => {
+      while (node.held.length > 0) node.release(node.held.length - 1);
+      return client.received.endsWith('$1\r\n2\r\n');
+    }, 'the last read has seen both writes');
     await client.expect('+OK\r\n$1\r\n1\r\n:2\r\n$1\r\n2\r\n');
   }));
 

@@ -2,11 +2,11 @@
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { slotOf } from '../../../../src/ring/slots.ts';
+import { slotOf, WIDE_KEY, WIDE_SLOT } from '../../../../src/ring/slots.ts';
 import { nodesWithMutant } from '../../../support/mutant-nodes.ts';
 import { PumpedCluster, type PumpedOptions } from '../../../support/pumped-cluster.ts';
 import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
-import { leaderOf } from '../../../support/pumped-logs.ts';
+import { elect, leaderOf } from '../../../support/pumped-logs.ts';
 import { OPERATIONS } from '../../../support/scripts.ts';
 
 /** Returns two keys that n1 does not store and that have different leaders, and a client of a third node. */
@@ -76,7 +76,10 @@ it('a key whose expiry is removed during the second collect is not missing', () 
 
 it('a key that is absent before a write and after a flush does not count as unchanged', () => {
   const { cluster, origin, other, a, b, leaderA, leaderB } = begin();
+  // A flush borrows all partitions, so its leader must not be behind the links that are held.
+  elect(cluster, cluster.table.preferenceList(WIDE_SLOT).find((id) => id !== 'n1')!, WIDE_KEY);
   assert.equal(other.askAndWait('FLUSHALL'), '+OK|');
+  cluster.advance(300, 50);
   cluster.hold('n1', leaderB);
   const answer = origin.send(['MGET', a, b]);
   cluster.pump();
