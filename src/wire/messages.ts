@@ -30,6 +30,9 @@ const OVER = 131;
 const FORWARD = 12;
 const FORWARD_REPLY = 13;
 const SCAN = 14;
+/** A SCAN with the time as of which keys expire. It needs `SCAN_AT_VERSION`. */
+const SCAN_AT = 132;
+export const SCAN_AT_VERSION = 10;
 const SCAN_REPLY = 15;
 const COUNT = 16;
 const COUNT_REPLY = 17;
@@ -143,7 +146,15 @@ export interface MessageHandler<Peer> {
   forward(peer: Peer, header: ForwardHeader, body: ByteReader): void;
   forwardReply(peer: Peer, id: number, status: number, body: ByteReader): void;
   /** Requests about `count` keys, from position `cursor` up to the start of slot `slotEnd`. */
-  scan(peer: Peer, id: number, timeoutMs: number, cursor: number, slotEnd: number, count: number): void;
+  scan(
+    peer: Peer,
+    id: number,
+    timeoutMs: number,
+    cursor: number,
+    slotEnd: number,
+    count: number,
+    wall?: number,
+  ): void;
   scanReply(peer: Peer, id: number, cursorNext: number, rows: readonly ScanRow[]): void;
   /** Requests the number of live rows in these slot ranges (pairs of start and end). */
   count(peer: Peer, id: number, timeoutMs: number, ranges: readonly number[]): void;
@@ -342,12 +353,14 @@ export function writeScan(
   cursor: number,
   slotEnd: number,
   count: number,
+  wall?: number,
 ): void {
-  header(writer, SCAN, id);
+  header(writer, wall === undefined ? SCAN : SCAN_AT, id);
   writer.u16(clampTimeout(timeoutMs));
   writer.u48(cursor);
   writer.u16(slotEnd);
   writer.u16(count);
+  if (wall !== undefined) writer.f64(wall);
 }
 
 export function writeScanReply(
@@ -496,6 +509,9 @@ function decodeMessage<Peer>(reader: ByteReader, peer: Peer, handler: MessageHan
       handler.scan(peer, id, timeoutMs, cursor, slotEnd, reader.u16());
       return;
     }
+    case SCAN_AT:
+      handler.scan(peer, id, reader.u16(), reader.u48(), reader.u16(), reader.u16(), reader.f64());
+      return;
     case SCAN_REPLY: {
       const cursorNext = reader.u48();
       handler.scanReply(peer, id, cursorNext, readScanRows(reader));

@@ -14,6 +14,7 @@ import type { CompareLater } from '../leaderless/relay/missed-rows.ts';
 import { SiteHandler } from '../leaderless/relay/site-handler.ts';
 import type { GroupsDependencies } from '../logged/groups.ts';
 import { Groups } from '../logged/groups.ts';
+import { FlushBarrier } from '../services/keyspace/flush-barrier.ts';
 import { LocalScans } from '../services/keyspace/local-scans.ts';
 import { WriteBarrier } from '../services/keyspace/write-barrier.ts';
 import { type LaneDependencies, NodeLane } from './lane.ts';
@@ -58,8 +59,10 @@ export class Lanes {
     const { storage, random, eventLoop } = ports;
     const wake = (): void => eventLoop.wake();
     this.#host = host;
+    const flushBarrier = new FlushBarrier(() => this.clusterLane);
     this.scans = new LocalScans(storage, shared.replica, shared.wall, wake, {
       afterApplied: (...wait) => this.clusterLane.groups.afterApplied(...wait),
+      afterFlushes: (proceed) => flushBarrier.pass(proceed),
       afterBarrier: (proceed) => new WriteBarrier(this.listingLane(), proceed).start(),
       hasFlushedRows: host.hasFlushedRows,
     });

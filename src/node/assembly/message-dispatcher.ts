@@ -120,8 +120,16 @@ class MessageDispatcher implements MessageHandler<Link> {
     this.#forwarded.receive(link, header, body);
   }
 
-  scan(link: Link, id: number, timeoutMs: number, cursor: number, slotEnd: number, count: number): void {
-    this.#keyspace.scan(link, id, timeoutMs, cursor, slotEnd, count);
+  scan(
+    link: Link,
+    id: number,
+    timeoutMs: number,
+    cursor: number,
+    slotEnd: number,
+    count: number,
+    wall?: number,
+  ): void {
+    this.#keyspace.scan(link, id, timeoutMs, cursor, slotEnd, count, wall);
   }
 
   count(link: Link, id: number, timeoutMs: number, ranges: readonly number[]): void {

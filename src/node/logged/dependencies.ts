@@ -8,7 +8,7 @@ import type { Policy } from '../../policy/policy.ts';
 import type { Plan } from '../../quorum/plan.ts';
 import type { RowKey } from '../../rows/key.ts';
 import type { Row } from '../../rows/row.ts';
-import type { ListingRequests, ReadDone } from '../api/api.ts';
+import type { ReadDone, RequestOptions, ScanDone } from '../api/api.ts';
 import type { Admission } from '../execution/admission/admission.ts';
 import type { LargeRequests } from '../execution/admission/large-requests.ts';
 import type { ExecutionLane } from '../execution/dependencies.ts';
@@ -22,7 +22,16 @@ export interface LoggedLane extends ExecutionLane {
   readonly quorums: Quorums;
   readonly fallback: Fallback;
   /** `services/keyspace/keyspace-requests.ts` implements and describes it. */
-  readonly keyspace: { readonly scanMajority: ListingRequests['scan'] };
+  readonly keyspace: {
+    scanMajority(
+      cursor: number,
+      count: number,
+      options: RequestOptions,
+      done: ScanDone,
+      database: number | undefined,
+      wall: number,
+    ): void;
+  };
 }
 
 interface RowRequest {

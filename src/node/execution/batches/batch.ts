@@ -131,7 +131,7 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
   /** Runs jobs from `first` on. Returns the position of the first that is left for another batch. */
   run(jobs: readonly J[], first = 0): number {
     assert(this.phase === 'running' && this.#results !== 'stale', 'a batch runs jobs only on current rows');
-    this.wall = this.lane.wall();
+    this.wall = this.lock?.wall ?? this.lane.wall();
     this.jobs = [];
     this.bytes = 0;
     this.#results = 'valid';

@@ -18,6 +18,7 @@ export interface BatchHandle<J extends BatchJob, L extends ExecutionLane> extend
   readonly mode: BatchMode;
   readonly jobs: readonly J[];
   readonly states: readonly KeyState[];
+  readonly wall: number;
   readonly bytes: number;
   readonly deadline: number;
   readonly hasWaited: boolean;

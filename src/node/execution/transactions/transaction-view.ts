@@ -258,6 +258,8 @@ export interface DatabaseLock {
   readonly databases: ReadonlySet<number>;
   /** See `Keyspace`. A listing is exact only for as long as the lock under which it was made. */
   readonly memo: Map<string, unknown>;
+  /** The time of the first listing. All later runs keep it, so that they agree with the listing on which keys have expired. */
+  wall?: number;
 }
 
 /** The state that all views of one batch share. */

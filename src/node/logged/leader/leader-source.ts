@@ -77,8 +77,8 @@ export class LeaderSource implements RowSource<Job, LoggedLane> {
   }
 
   /** A script's listing must include the earlier writes of its connection, which may not be committed yet. */
-  listings({ lane, lock }: LeaderBatch): ListingRequests {
-    if (lock !== undefined) return lockedListings(this.#draft, lane, lock);
+  listings({ lane, lock, wall }: LeaderBatch): ListingRequests {
+    if (lock !== undefined) return lockedListings(this.#draft, lane, lock, wall);
     const { listings } = lane;
     const { environment, replica } = this.#draft;
     const settle = (proceed: () => void): void =>

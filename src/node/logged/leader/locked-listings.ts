@@ -13,11 +13,14 @@ import type { Draft } from './draft.ts';
 /** In the memo of a lock: the earlier rows are stored. */
 const settledName = 'settled';
 
+/** @param wall the time of the batch's run */
 export function lockedListings(
   { environment, replica }: Draft,
   lane: LoggedLane,
-  { databases, memo }: DatabaseLock,
+  lock: DatabaseLock,
+  wall: number,
 ): ListingRequests {
+  const { databases, memo } = lock;
   const settle = (done: (error: CodedError | undefined) => void): void => {
     if (memo.has(settledName)) {
       done(undefined);
@@ -36,11 +39,13 @@ export function lockedListings(
     );
   };
 
-  const scan: ListingRequests['scan'] = (cursor, count, options, done, database) =>
+  const scan: ListingRequests['scan'] = (cursor, count, options, done, database) => {
+    lock.wall = wall;
     settle((error) => {
-      if (error === undefined) lane.keyspace.scanMajority(cursor, count, options, done, database);
+      if (error === undefined) lane.keyspace.scanMajority(cursor, count, options, done, database, wall);
       else done(error, undefined);
     });
+  };
 
   return { monotonic: () => lane.now(), scan };
 }

@@ -54,7 +54,11 @@ function machinesAmong({ topology: { members } }: KeyspaceLane, ids: readonly No
  * @param onFlush called before `done`, unless nothing is known to be flushed. `isComplete` says that no key depends on the second
  *   phase, whose failure must then not hide that the flush has taken effect.
  */
-export type LogFlush = (deadline: number, onFlush: (flush: Flush, isComplete: boolean) => void, done: FlushDone) => void;
+export type LogFlush = (
+  deadline: number,
+  onFlush: (flush: Flush, isComplete: boolean) => void,
+  done: FlushDone,
+) => void;
 
 export class ClusterFlush extends InFlightRequest implements StoredWaiter {
   readonly #lane: KeyspaceLane;

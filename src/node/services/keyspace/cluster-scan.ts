@@ -24,12 +24,12 @@ import type { Table } from '../../../ring/table.ts';
 import { compareTimestamps } from '../../../rows/row.ts';
 import { isDerivedTimestamp } from '../../../rows/siblings.ts';
 import type { ScanRow } from '../../../wire/messages.ts';
-import { writeCount, writeScan } from '../../../wire/messages.ts';
+import { SCAN_AT_VERSION, writeCount, writeScan } from '../../../wire/messages.ts';
 import type { CountDone, ScanDone, ScanEntry } from '../../api/api.ts';
 import { InFlightRequest } from '../../runtime/in-flight-requests.ts';
 import { deadlineError, quorumError } from '../../runtime/request-errors.ts';
 import type { KeyspaceLane } from './dependencies.ts';
-import type { LocalScans } from './local-scans.ts';
+import type { LocalScanDone, LocalScans } from './local-scans.ts';
 import { HASH_SPAN } from './slot-order.ts';
 
 /** The most runs of slots that one page covers. A run is a range of slots with the same replicas. */
@@ -77,6 +77,7 @@ export class ClusterScan extends InFlightRequest {
   readonly #done: ScanDone;
   /** The database to list; undefined for all. */
   readonly #database: number | undefined;
+  readonly #lockedAt: number | undefined;
   /** The exclusive end position. */
   readonly #end: number;
   #cursor: number;
@@ -94,7 +95,10 @@ export class ClusterScan extends InFlightRequest {
   /** Counts the runs requested, so that late local results for an earlier run are discarded. */
   #runsAsked = 0;
 
-  /** @param policy its read quorum is the number of replicas to merge for each page */
+  /**
+   * @param policy its read quorum is the number of replicas to merge for each page
+   * @param lockedAt set if the database is locked: the wall-clock time as of which keys expire
+   */
   constructor(
     lane: KeyspaceLane,
     local: LocalScans,
@@ -104,8 +108,10 @@ export class ClusterScan extends InFlightRequest {
     deadline: number,
     done: ScanDone,
     database: number | undefined,
+    lockedAt?: number,
   ) {
     super(deadline);
+    this.#lockedAt = lockedAt;
     this.#lane = lane;
     this.#local = local;
     this.#database = database;
@@ -194,17 +200,19 @@ export class ClusterScan extends InFlightRequest {
       }
       const run = this.#runsAsked;
       const wanted = (): boolean => !this.#finished && this.#runsAsked === run;
-      this.#local.scan(this.#cursor, this.#slotEnd, this.#count, wanted, (error, cursorNext, rows) => {
+      const done: LocalScanDone = (error, cursorNext, rows) => {
         if (!wanted()) return;
         if (error === undefined) this.scanReply(lane.self, cursorNext, rows);
         else this.refusedBy(lane.self, error.code);
-      });
+      };
+      this.#local.scan(this.#cursor, this.#slotEnd, this.#count, wanted, done, this.#lockedAt);
       return;
     }
     const writer = lane.links.writerTo(peer);
     const timeoutMs = this.deadline - lane.now();
+    const wall = (lane.links.get(peer)?.version ?? 0) >= SCAN_AT_VERSION ? this.#lockedAt : undefined;
     if (writer === undefined) this.peerLost(peer);
-    else writeScan(writer, this.id, timeoutMs, this.#cursor, this.#slotEnd, this.#count);
+    else writeScan(writer, this.id, timeoutMs, this.#cursor, this.#slotEnd, this.#count, wall);
   }
 
   /** Returns the end of the run of slots from `slot` that have the same replicas, in any order. */
@@ -248,9 +256,10 @@ export class ClusterScan extends InFlightRequest {
     }
     for (const row of newest.values()) {
       if (!row.live || !this.#isListed(row.key)) continue;
-      // The replica may not know of a flush that this node does.
+      // A replica may not know of an earlier flush. Without a lock, the flush may also be later than the page, and have written
+      // the key again.
       if (
-        flushes.changes > 0 &&
+        this.#lockedAt !== undefined &&
         compareTimestamps(row.timestamp, flushes.ofDatabase(databaseOf(row.key))) <= 0
       )
         continue;

@@ -14,6 +14,6 @@ export interface KeyspaceLane extends Lane, TimestampContext {
   readonly inFlight: InFlightRequests;
   readonly policies: Policies;
   readonly admission: Admission;
-  readonly groups: Pick<Groups, 'flush' | 'afterApplied' | 'mayAllCommit'>;
+  readonly groups: Pick<Groups, 'flush' | 'afterApplied' | 'mayAllCommit' | 'settleAll'>;
   readonly quorums: Pick<Quorums, 'readRow'>;
 }

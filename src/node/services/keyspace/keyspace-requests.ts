@@ -77,13 +77,15 @@ export class KeyspaceRequests {
   /**
    * Like `scan`, for a leader that has locked the database. It lists the keys whose rows are live when those of a majority are
    * merged. It sends no request through a log, where that would wait for the lock.
+   * @param wall keys expire as of this time, whatever the replicas' clocks say
    */
   scanMajority(
     cursor: number,
     count: number,
     options: RequestOptions,
     done: ScanDone,
-    database?: number,
+    database: number | undefined,
+    wall: number,
   ): void {
     const lane = this.#lane;
     if (!(cursor < SLOT_COUNT * HASH_SPAN)) {
@@ -94,15 +96,16 @@ export class KeyspaceRequests {
     const deadline = this.#deadline(options);
     const scanned: ScanDone = (error, page) => {
       if (page === undefined) done(error, page);
-      else this.#mergeRows(page, [...scan.diverged], policy, deadline, done);
+      else this.#mergeRows(page, [...scan.diverged], wall, deadline, done);
     };
-    const scan = new ClusterScan(lane, this.#scans, cursor, count, policy, deadline, scanned, database);
+    const scan = new ClusterScan(lane, this.#scans, cursor, count, policy, deadline, scanned, database, wall);
     scan.start();
   }
 
   /** Replaces a page's entries for some keys by what a majority read finds. */
-  #mergeRows(page: ScanPage, keys: ByteString[], policy: Policy, deadline: number, done: ScanDone): void {
+  #mergeRows(page: ScanPage, keys: ByteString[], wall: number, deadline: number, done: ScanDone): void {
     const lane = this.#lane;
+    const policy = policyFor('PC/EC', lane.n);
     const unsure = new Set(keys);
     const entries = page.entries.filter(({ key }) => !unsure.has(key));
     let failure: CodedError | undefined;
@@ -115,7 +118,7 @@ export class KeyspaceRequests {
         const plan = lane.plans.of(rowKeySlot(rowKey));
         lane.quorums.readRow({ rowKey, plan, policy, deadline }, (error, row) => {
           failure ??= error;
-          if (row !== undefined && isRowLive(row, lane.wall()) && !lane.replica.isFlushed(rowKey, row))
+          if (row !== undefined && isRowLive(row, wall) && !lane.replica.isFlushed(rowKey, row))
             entries.push({ key, kind: visibleKind(row) });
           if (--left === 0) readNext();
         });

@@ -17,7 +17,7 @@ import { isTooFarAhead, observeTimestamp } from '../../cluster/identity/timestam
 import type { Link } from '../../cluster/peers/links.ts';
 import { refuse, stillWanted } from '../../cluster/peers/replies.ts';
 import { PendingAcknowledgement } from '../../leaderless/quorum/pending-acknowledgement.ts';
-import type { LocalScans } from './local-scans.ts';
+import type { LocalScanDone, LocalScans } from './local-scans.ts';
 import { HASH_SPAN } from './slot-order.ts';
 
 export interface KeyspaceResponderLane extends TimestampContext {
@@ -43,7 +43,15 @@ export class KeyspaceResponder {
     this.#scans = scans;
   }
 
-  scan(link: Link, id: number, timeoutMs: number, cursor: number, slotEnd: number, count: number): void {
+  scan(
+    link: Link,
+    id: number,
+    timeoutMs: number,
+    cursor: number,
+    slotEnd: number,
+    count: number,
+    wall?: number,
+  ): void {
     if (slotEnd > SLOT_COUNT || cursor >= slotEnd * HASH_SPAN) {
       throw new CodedError('protocol', 'none', `a SCAN of slots up to ${slotEnd} from position ${cursor}`);
     }
@@ -52,12 +60,13 @@ export class KeyspaceResponder {
       return;
     }
     const wanted = stillWanted(this.#lane, link, timeoutMs);
-    this.#scans.scan(cursor, slotEnd, count, wanted, (error, cursorNext, rows) => {
+    const done: LocalScanDone = (error, cursorNext, rows) => {
       if (!wanted()) return;
       const writer = error === undefined ? this.#lane.links.writer(link) : undefined;
       if (error !== undefined) refuse(this.#lane.links, link, id, error.code);
       else if (writer !== undefined) writeScanReply(writer, id, cursorNext, rows);
-    });
+    };
+    this.#scans.scan(cursor, slotEnd, count, wanted, done, wall);
   }
 
   count(link: Link, id: number, timeoutMs: number, ranges: readonly number[]): void {

@@ -7,7 +7,14 @@ import { CodedError } from '../../../base/errors.ts';
 import type { Storage, StorageEntry } from '../../../ports/storage.ts';
 import type { Replica } from '../../../replica/replica.ts';
 import { peekStored } from '../../../replica/stored-bytes.ts';
-import { DATABASE_COUNT, databaseOf, databasePrefix, slotOfCountPosition } from '../../../ring/databases.ts';
+import {
+  ALL_DATABASES,
+  DATABASE_COUNT,
+  databaseOf,
+  databasePrefix,
+  databaseSlot,
+  slotOfCountPosition,
+} from '../../../ring/databases.ts';
 import { isIdempotencyRecordKey } from '../../../ring/idempotency-record-keys.ts';
 import { SLOT_COUNT } from '../../../ring/slots.ts';
 import type { RowKey } from '../../../rows/key.ts';
@@ -30,6 +37,7 @@ import {
   CACHED_ROWS_MAX,
   HASH_SPAN,
   type Pass,
+  rowsAt,
   type ScannedRow,
   SlotOrder,
   scanPositionOf,
@@ -61,7 +69,7 @@ interface ScanState {
   readonly slotEnd: number;
   readonly cursor: number;
   readonly count: number;
-  readonly rows: ScanRow[];
+  readonly rows: ScannedRow[];
   /** The rows of the current slot, not yet sorted by position. */
   slotRows: ScannedRow[];
   /** The pass over the first slot. Rows that do not fit this page are cached for later pages. */
@@ -71,7 +79,11 @@ interface ScanState {
   limit: number;
   keyBytes: number;
   readonly wanted: IsWanted;
-  readonly done: LocalScanDone;
+  readonly done: (error: CodedError | undefined, cursorNext: number, rows: readonly ScannedRow[]) => void;
+}
+
+function isInRanges(position: number, ranges: readonly number[]): boolean {
+  return ranges.some((from, i) => i % 2 === 0 && position >= from && position < ranges[i + 1]!);
 }
 
 /** Returns the count ranges of the databases that are stored within the given slot ranges. */
@@ -79,7 +91,7 @@ function databaseRangesIn(ranges: readonly number[]): readonly number[] {
   const databaseRanges: number[] = [];
   for (let countPosition = SLOT_COUNT + 1; countPosition < SLOT_COUNT + DATABASE_COUNT; countPosition++) {
     const slot = slotOfCountPosition(countPosition);
-    if (ranges.some((from, i) => i % 2 === 0 && slot >= from && slot < ranges[i + 1]!)) {
+    if (isInRanges(slot, ranges)) {
       databaseRanges.push(countPosition, countPosition + 1);
     }
   }
@@ -89,6 +101,8 @@ function databaseRangesIn(ranges: readonly number[]): readonly number[] {
 /** What scans ask of the node's other parts. */
 export interface ScanHost {
   readonly afterApplied: Groups['afterApplied'];
+  /** See `FlushBarrier`. */
+  afterFlushes?(proceed: (error?: CodedError) => void): void;
   /** See `WriteBarrier`. */
   afterBarrier(proceed: () => void): void;
   /** See `Sweep.hasFlushedRows`. */
@@ -156,16 +170,60 @@ export class LocalScans {
   /**
    * Lists about `count` keys at positions in [cursor, slotEnd * 2^32), with the next cursor. Calls `done`
    * once, unless the result is no longer wanted.
+   * @param wall keys expire as of this time; by default, that of the reply
    */
-  scan(cursor: number, slotEnd: number, count: number, wanted: IsWanted, done: LocalScanDone): void {
-    this.#host.afterApplied(
-      () => this.#scan(cursor, slotEnd, count, wanted, done),
-      Math.floor(cursor / HASH_SPAN),
-      slotEnd,
+  scan(
+    cursor: number,
+    slotEnd: number,
+    count: number,
+    wanted: IsWanted,
+    done: LocalScanDone,
+    wall?: number,
+  ): void {
+    const slot = Math.floor(cursor / HASH_SPAN);
+    const isFlushed = this.#watchFlushes(
+      ALL_DATABASES.filter(
+        (each) => each === 0 || (slot <= databaseSlot(each) && databaseSlot(each) < slotEnd),
+      ),
     );
+    const scanned: LocalScanDone = (error, cursorNext, rows) => {
+      if (error !== undefined || !isFlushed()) done(error, cursorNext, rows);
+      else if (wanted()) this.scan(cursor, slotEnd, count, wanted, done, wall);
+    };
+    this.#afterFlushes((error) => {
+      if (error !== undefined) done(error, cursor, []);
+      else
+        this.#host.afterApplied(
+          () => this.#scan(cursor, slotEnd, count, wanted, scanned, wall),
+          slot,
+          slotEnd,
+        );
+    });
   }
 
-  #scan(cursor: number, slotEnd: number, count: number, wanted: IsWanted, done: LocalScanDone): void {
+  #afterFlushes(proceed: (error?: CodedError) => void): void {
+    if (this.#host.afterFlushes === undefined) proceed();
+    else this.#host.afterFlushes(proceed);
+  }
+
+  /**
+   * Returns a test of whether one of these databases has been flushed since now. A scan or count must then start again, because
+   * the mark hides the old rows at once, while the rows of its transaction are stored later.
+   */
+  #watchFlushes(databases: readonly number[]): () => boolean {
+    const { flushes } = this.#replica;
+    const marks = databases.map((database) => flushes.ofDatabase(database));
+    return () => databases.some((database, at) => flushes.ofDatabase(database) !== marks[at]);
+  }
+
+  #scan(
+    cursor: number,
+    slotEnd: number,
+    count: number,
+    wanted: IsWanted,
+    done: LocalScanDone,
+    wall: number | undefined,
+  ): void {
     const refusal = this.#admitScan();
     if (refusal !== undefined) {
       done(refusal, cursor, []);
@@ -174,15 +232,15 @@ export class LocalScans {
     const slot = Math.floor(cursor / HASH_SPAN);
     const rows = Math.max(1, Math.min(pageRowsMax, count));
     const { changes } = this.#replica.flushes;
-    const cached = this.#order.page(cursor, rows, pageKeyBytesMax, changes);
+    const cached = this.#order.page(cursor, rows, pageKeyBytesMax, changes, wall);
     if (cached !== undefined) {
       this.#activeScans--;
       done(undefined, cached.cursorNext, cached.rows);
       return;
     }
-    const ended: LocalScanDone = (error, cursorNext, page) => {
+    const ended: ScanState['done'] = (error, cursorNext, page) => {
       this.#activeScans--;
-      done(error, cursorNext, page);
+      done(error, cursorNext, rowsAt(page, wall ?? this.#wall()));
     };
     const limit = Math.min(pageEntries, Math.max(16, rows * 2));
     const state: ScanState = {
@@ -267,9 +325,13 @@ export class LocalScans {
     if (rowKeyElement(rowKey) !== '' || value.length < ROW_HEADER_BYTES) return undefined;
     if (isIdempotencyRecordKey(rowKey, 2)) return undefined;
     const key = rowKeyUserKey(rowKey);
-    const live = this.#isLive(rowKey, value);
     const timestamp = rowTimestamp(value);
     const expireAt = rowExpireAt(value);
+    const live = this.#isLive(
+      rowKey,
+      value,
+      expireAt === 0 ? this.#wall() : Math.min(this.#wall(), expireAt - 1),
+    );
     return { position: scanPositionOf(slot, key), key, kind: visibleKind(value), live, timestamp, expireAt };
   }
 
@@ -277,8 +339,8 @@ export class LocalScans {
    * Returns true if a read would return a value.
    * @param row at least the row's header
    */
-  #isLive(rowKey: RowKey, row: Row): boolean {
-    if (!isRowLive(row, this.#wall()) || this.#replica.isFlushed(rowKey, row)) return false;
+  #isLive(rowKey: RowKey, row: Row, wall: number = this.#wall()): boolean {
+    if (!isRowLive(row, wall) || this.#replica.isFlushed(rowKey, row)) return false;
     const { flushes } = this.#replica;
     if (flushes.changes === 0 || !isSiblingsRow(row)) return true;
     // If values were written concurrently with a flush, all may be dead although the row is not. The next
@@ -288,7 +350,7 @@ export class LocalScans {
     const stored = peekStored(this.#storage, rowKey);
     if (stored === undefined || !isRowIntact(rowKey, stored)) return true;
     try {
-      return liveVersions(stored, this.#wall(), flushedUpTo).length > 0;
+      return liveVersions(stored, wall, flushedUpTo).length > 0;
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
       return true; // A peer sent a malformed row.
@@ -308,10 +370,23 @@ export class LocalScans {
       done(refusal, 0);
       return;
     }
-    this.#host.afterBarrier(() => {
+    const isFlushed = this.#watchFlushes(
+      ALL_DATABASES.filter((each) =>
+        each === 0 ? ranges[0]! < SLOT_COUNT : isInRanges(SLOT_COUNT + each, ranges),
+      ),
+    );
+    const counted: CountDone = (error, count) => {
+      if (error !== undefined || !isFlushed()) done(error, count);
+      else if (wanted()) this.count(ranges, wanted, done);
+    };
+    const proceed = (error?: CodedError): void => {
       this.#activeScans--;
-      if (wanted()) this.#count(ranges, wanted, done);
-    });
+      if (error !== undefined) done(error, 0);
+      else if (wanted()) this.#count(ranges, wanted, counted);
+    };
+    this.#afterFlushes((error) =>
+      error === undefined ? this.#host.afterBarrier(() => proceed()) : proceed(error),
+    );
   }
 
   #count(ranges: readonly number[], wanted: IsWanted, done: CountDone): void {

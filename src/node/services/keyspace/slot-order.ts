@@ -21,7 +21,7 @@ const changesMax = 20_000;
 /** The cache is dropped after this long without use, in milliseconds. */
 const cachedForMs = 60_000;
 
-/** A scanned key with its expiry. */
+/** A scanned key with its expiry, which `live` ignores. */
 export interface ScannedRow extends ScanRow {
   /** Wall-clock milliseconds; 0 for no expiry. */
   readonly expireAt: number;
@@ -47,6 +47,11 @@ interface CachedOrder extends Pass {
 export interface Page {
   readonly cursorNext: number;
   readonly rows: readonly ScanRow[];
+}
+
+/** Returns the rows as they are at a wall-clock time. */
+export function rowsAt(rows: readonly ScannedRow[], wall: number): ScanRow[] {
+  return rows.map((row) => (row.expireAt !== 0 && row.expireAt <= wall ? { ...row, live: false } : row));
 }
 
 /** Returns a key's position in scan order. */
@@ -99,7 +104,13 @@ export class SlotOrder {
    * Returns about `count` keys from a cursor, or undefined if they are not cached or a flush has happened
    * since.
    */
-  page(cursor: number, count: number, bytesMax: number, flushes: number): Page | undefined {
+  page(
+    cursor: number,
+    count: number,
+    bytesMax: number,
+    flushes: number,
+    wall: number = this.#wall(),
+  ): Page | undefined {
     const cached = this.#cached;
     if (cached === undefined || cached.flushes !== flushes || cursor < cached.from || cursor >= cached.end)
       return undefined;
@@ -115,9 +126,7 @@ export class SlotOrder {
       if (rows[at]!.position >= end) break;
       bytes += rows[at++]!.key.length;
     }
-    const wall = this.#wall();
-    const isExpired = ({ expireAt }: ScannedRow): boolean => expireAt !== 0 && expireAt <= wall;
-    const page = rows.slice(first, at).map((row) => (isExpired(row) ? { ...row, live: false } : row));
+    const page = rowsAt(rows.slice(first, at), wall);
     return { cursorNext: Math.min(end, rows[at]?.position ?? end), rows: page };
   }
 

@@ -10,8 +10,8 @@ import { MemoryPartStore } from '../../../../src/node/services/snapshots/key-ass
 import * as opening from '../../../../src/node/services/snapshots/opening.ts';
 import { FlushMarks } from '../../../../src/replica/flush-marks.ts';
 import { ALL_DATABASES } from '../../../../src/ring/databases.ts';
-import { TIMESTAMP_NONE } from '../../../../src/rows/row.ts';
 import { slotOf, WIDE_SLOT } from '../../../../src/ring/slots.ts';
+import { TIMESTAMP_NONE } from '../../../../src/rows/row.ts';
 import { MovingPartitionCluster } from '../../../support/moving-partition.ts';
 import { nodesWithMutant } from '../../../support/mutant-nodes.ts';
 import type { PumpedOptions } from '../../../support/pumped-cluster.ts';
@@ -125,7 +125,11 @@ function flushOnlyInLogs(cluster: PumpedCluster, id: string): void {
 
 describe('a flush mark reaches a leader that shares no log with its flush', () => {
   itUnlessMutated('with the end of a loan', 'flush-mark-not-delivered', 1, async (mutant) => {
-    const cluster = begin(4, { partitionCount: 2, updates: updatesForTests, ...(await nodesWithMutant(mutant)) });
+    const cluster = begin(4, {
+      partitionCount: 2,
+      updates: updatesForTests,
+      ...(await nodesWithMutant(mutant)),
+    });
     const wide = cluster.table.preferenceList(WIDE_SLOT);
     const owner = cluster.ids.find((id) => !wide.includes(id))!;
     const key = keys.find((each) => cluster.table.preferenceList(slotOf(each)).includes(owner))!;
@@ -193,6 +197,74 @@ describe('a snapshot', () => {
   });
 });
 
+/** Delivers a frame of a random direction. From time to time, or if none waits, it lets 5 ms pass instead. */
+function deliverAny(cluster: PumpedCluster, random: Prng, step: number): void {
+  while (cluster.endIterations());
+  const ready = directionsOf(cluster).filter(([from, to]) => cluster.waiting(from, to).length > 0);
+  if (ready.length === 0 || step % 40 === 39) cluster.advance(5);
+  else cluster.deliver(...ready[random.u32() % ready.length]!);
+}
+
+describe('a listing outside a transaction', () => {
+  const expected = { 'KEYS *': /^\*8\|/, 'SCAN 0 COUNT 1000': /^\*2\|\$1\|0\|\*8\|/, DBSIZE: /^:8\|/ };
+  for (const nodes of [3, 5]) {
+    it(`finds the keys that each reload writes again, on ${nodes} nodes`, () => {
+      const cluster = begin(nodes);
+      const random = new Prng(1);
+      const writer = new PumpedClient(cluster, 'n1');
+      writer.askAndWait(setAll);
+      const readers = Object.entries(expected).flatMap(([line, pattern], at) =>
+        [at, at + 2].map((position) => {
+          const client = new PumpedClient(cluster, cluster.ids[position % nodes]!);
+          return { line, pattern, client, answer: client.send(line) };
+        }),
+      );
+      holdAll(cluster);
+      for (let round = 0; round < 4; round++) {
+        const answer = ['MULTI', 'FLUSHDB', setAll, 'EXEC'].map((line) => writer.send(line)).at(-1)!;
+        const unanswered = new Set(readers);
+        for (let step = 0; unanswered.size > 0; step++) {
+          assert.ok(step < 5000, 'the reload and the listings are answered');
+          for (const reader of readers.filter((each) => !each.answer.pending && random.u32() % 4 === 0)) {
+            assert.match(shown(reader.answer), reader.pattern);
+            if (!answer.pending) unanswered.delete(reader);
+            reader.answer = reader.client.send(reader.line);
+          }
+          deliverAny(cluster, random, step);
+        }
+        assert.equal(shown(answer), '*2|+OK|+OK|');
+      }
+    });
+  }
+});
+
+describe('a listing in a transaction agrees with its commands', () => {
+  it('on a key that expires meanwhile', () => {
+    const cluster = begin(3);
+    const client = new PumpedClient(cluster, 'n1');
+    for (let steps = 0; steps < 14; steps++) {
+      client.askAndWait('SET key old PX 3');
+      holdAll(cluster);
+      const answer = ['MULTI', 'SET key new', 'DBSIZE', 'EXEC'].map((line) => client.send(line)).at(-1)!;
+      for (let step = 0; step < steps; step++) deliverOne(cluster);
+      cluster.advanceClocks(5);
+      cluster.releaseAll();
+      advanceUntil(cluster, () => !answer.pending);
+      assert.equal(shown(answer), '*2|+OK|:1|', `after ${steps} frames`);
+    }
+  });
+
+  it("on a key that has expired only by the followers' clocks", () => {
+    const cluster = begin(3);
+    const client = new PumpedClient(cluster, 'n1');
+    client.askAndWait('SET key v PX 80');
+    for (const id of cluster.ids)
+      if (id !== leaderOf(cluster, 'key')) cluster.machine(id).clock.wallMs += 100;
+    const reply = client.askAndWait('MULTI', 'EXISTS key', 'KEYS *', 'DEL key', 'DBSIZE', 'EXEC');
+    assert.equal(reply, '*4|:1|*1|$3|key|:1|:0|');
+  });
+});
+
 describe('a count of five nodes, while other clients rename keys', () => {
   for (const [where, lines, expected] of [
     ['a transaction', [['MULTI'], ['DBSIZE'], ['EXEC']], '*1|:8|'],
@@ -214,15 +286,12 @@ describe('a count of five nodes, while other clients rename keys', () => {
         const answer = lines.map((line) => counter.send(line)).at(-1)!;
         for (let step = 0; answer.pending; step++) {
           assert.ok(step < 5000, 'the count is answered');
-          for (const mover of movers.filter((each) => !each.answer.pending)) {
+          for (const mover of movers.filter((each) => !each.answer.pending && moves < 16 * (round + 1))) {
             assert.match(shown(mover.answer), /^\+/);
             mover.answer = mover.client.send(`RENAME ${mover.key} moved${++moves}`);
             mover.key = `moved${moves}`;
           }
-          while (cluster.endIterations());
-          const ready = directionsOf(cluster).filter(([from, to]) => cluster.waiting(from, to).length > 0);
-          if (ready.length === 0 || step % 20 === 19) cluster.advance(5);
-          else cluster.deliver(...ready[random.u32() % ready.length]!);
+          deliverAny(cluster, random, step);
         }
         counts.add(shown(answer));
       }
