@@ -37,8 +37,8 @@ describe('/v1/policies', () => {
     };
     await withHttpApi(
       async (api) => {
-        const numbers = { r: 2, w: 2, quorum: 'sloppy', siblingsRead: 'newest' };
-        const byDefault = { ...numbers, conflicts: 'last-write-wins', ttl: '0', policy: 'PA/EC' };
+        const numbers = { r: 2, w: 2, quorum: 'strict', siblingsRead: 'newest' };
+        const byDefault = { ...numbers, conflicts: 'last-write-wins', ttl: '0', policy: 'PC/EC' };
         assert.deepEqual(await shown(api), {
           node: 'n1',
           replicas: 3,
@@ -57,6 +57,7 @@ describe('/v1/policies', () => {
         assert.deepEqual(policies[1], {
           prefix: 'cart:',
           ...byDefault,
+          quorum: 'sloppy',
           conflicts: 'siblings',
           policy: 'PA/EC SIBLINGS',
           origin: 'run-time',
@@ -76,7 +77,7 @@ describe('/v1/policies', () => {
     withHttpApi(async (api) => {
       const planned = await put(api, '/v1/policies/cart:?plan=true', 'R=1 W=3');
       const { now, next } = (await planned.json()) as PolicyPlan;
-      assert.deepEqual([now.policy, now.w, next!.r, next!.w], ['PA/EC', 2, 1, 3]);
+      assert.deepEqual([now.policy, now.w, next!.r, next!.w], ['PC/EC', 2, 1, 3]);
       const back = await api.ask('/v1/policies/cart:?plan=true', { method: 'DELETE' });
       assert.equal(((await back.json()) as PolicyPlan).next, undefined);
       assert.equal((await put(api, '/v1/policies/cart:?plan=true', 'R=9 W=3')).status, 400);

@@ -70,7 +70,8 @@ test('a node with a password names keys only after a login: open routes, the pag
   };
   try {
     for (const node of nodes) assert.ok(await node.linked(120_000));
-    await redis.set('private:lock', 'x', 'NX');
+    // Only a lock that is not linearizable gets advice.
+    await redis.call('DURE.WITH', 'PA/EC', 'DO', 'SET', 'private:lock', 'x', 'NX');
     await redis.call('DURE.POLICY', 'SET', 'private-rule:', 'PC/EC');
     const open = ['/status', '/app/look', '/metrics', '/members', '/v1/topology', '/openapi.json'];
     for (const path of [...open, '/health/live', '/health/ready']) {

@@ -302,10 +302,11 @@ test('pushes to a queue follow the data written before them', () =>
     { pendingBytesMax: 64 * MiB },
   ));
 
-test('pipelined updates of one key are batched, in order', () =>
+test('pipelined updates of one leaderless key are batched, in order', () =>
   withServer(
     undefined,
     async ({ connect, node }) => {
+      withoutLog(node);
       const client = await connect();
       client.send(
         [
