@@ -9,55 +9,49 @@ import { ErrorReply, MapReply, type RespValue } from '../../resp/value.ts';
 import { block, perform } from '../blocking/commands.ts';
 import { checkDuplicateKeys, checkKeyCount } from '../collections/collections.ts';
 import { areInOneSlot } from '../execution/key-groups.ts';
-import { ERROR_WRONG_TYPE, gather } from '../execution/node-requests.ts';
+import { gather } from '../execution/node-requests.ts';
 import { readSnapshot, readsSnapshotOfSlots } from '../execution/snapshot.ts';
 import type { Call, Handler, HandlerTable } from '../table/command.ts';
 import { READ, type ReadOptions, readOptionsOf, streamsReply } from './commands.ts';
 import { READ_GROUP } from './consumer-groups.ts';
 
-const newestEntryArgs = ['+', '-', 'COUNT', '1'].map(bytesOf);
+const readArgs = ['xread', 'STREAMS'].map(bytesOf);
+const newestId = bytesOf('+');
+const firstId = bytesOf('0');
 
-/**
- * Executes a separate command for each stream of a call, so that a large stream is read at its leader
- * and not transferred.
- * @param commandOf returns undefined to skip a stream
- */
-function performForEach(
-  call: Call,
-  commandOf: (at: number) => readonly Uint8Array[] | undefined,
-  then: (replies: readonly RespValue[]) => void,
-): void {
-  gather<RespValue>(
-    call,
-    call.keys,
-    (_, at, done) => {
-      const command = commandOf(at);
-      if (command === undefined) done(undefined, null);
-      else perform(call, command, (reply) => done(undefined, reply));
-    },
-    then,
-  );
+/** Returns the streams of an XREAD reply, each with its name and entries. */
+function streamsOf(reply: RespValue): MapReply['pairs'] {
+  return reply instanceof MapReply ? reply.pairs : Array.isArray(reply) ? (reply as MapReply['pairs']) : [];
 }
 
-/** Replaces each `$` with the ID of the stream's newest entry, and passes the IDs to `then`. */
+/**
+ * Replaces each `$` with the ID of the stream's newest entry, and passes the IDs to `then`. One read finds them all, or the
+ * client could get only half of a transaction that adds to two streams.
+ */
 function resolveIds(
   call: Call,
   { streamsAt, ids }: ReadOptions,
   then: (ids: readonly Uint8Array[]) => void,
 ): void {
-  const newestOf = (at: number): Uint8Array[] | undefined =>
-    byteString(ids[at]!) === '$'
-      ? [bytesOf('xrevrange'), call.args[streamsAt + at]!, ...newestEntryArgs]
-      : undefined;
-  performForEach(call, newestOf, (replies) => {
-    // The read itself reports WRONGTYPE.
-    const failure = replies.find(
-      (reply) => reply instanceof ErrorReply && reply.code !== ERROR_WRONG_TYPE.code,
+  const isOpen = (at: number): boolean => byteString(ids[at]!) === '$';
+  const names = call.args.slice(streamsAt, streamsAt + ids.length);
+  const open = names.filter((_, at) => isOpen(at));
+  if (open.length === 0) {
+    then(ids);
+    return;
+  }
+  perform(call, [...readArgs, ...open, ...open.map(() => newestId)], (reply) => {
+    if (reply instanceof ErrorReply) {
+      call.reply(reply);
+      return;
+    }
+    const newest = new Map(
+      streamsOf(reply).map(([name, entries]) => [
+        byteString(name as Uint8Array),
+        (entries as [Uint8Array][])[0]?.[0],
+      ]),
     );
-    const idOf = (id: Uint8Array, at: number): Uint8Array =>
-      Array.isArray(replies[at]) ? ((replies[at] as [Uint8Array][])[0]?.[0] ?? bytesOf('0')) : id;
-    if (failure !== undefined) call.reply(failure);
-    else then(ids.map(idOf));
+    then(ids.map((id, at) => (isOpen(at) ? (newest.get(byteString(names[at]!)) ?? firstId) : id)));
   });
 }
 
@@ -68,16 +62,21 @@ function read(call: Call): void {
   else readEach(call);
 }
 
+/** Reads each stream with a command of its own, so that a large one is read at its leader and not transferred. */
 function readEach(call: Call): void {
   const { args } = call;
   const { streamsAt, ids } = readOptionsOf(call);
   const readOf = (at: number): Uint8Array[] => [...args.slice(0, streamsAt), args[streamsAt + at]!, ids[at]!];
-  performForEach(call, readOf, (replies) => {
-    const found = replies.flatMap((reply) =>
-      reply instanceof MapReply ? reply.pairs : Array.isArray(reply) ? (reply as MapReply['pairs']) : [],
-    );
-    call.reply(replies.find((reply) => reply instanceof ErrorReply) ?? streamsReply(call, found));
-  });
+  gather<RespValue>(
+    call,
+    call.keys,
+    (_, at, done) => perform(call, readOf(at), (reply) => done(undefined, reply)),
+    (replies) =>
+      call.reply(
+        replies.find((reply) => reply instanceof ErrorReply) ??
+          streamsReply(call, replies.flatMap(streamsOf)),
+      ),
+  );
 }
 
 /** Returns the command without BLOCK and the IDs, with its options in canonical order. */

@@ -6,6 +6,7 @@ import { COMMAND_KEYS_MAX } from '../../../src/commands/execution/key-groups.ts'
 import { POLICY_PRESETS } from '../../../src/policy/policy.ts';
 import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
 import { PumpedClient, shown } from '../../support/pumped-commands.ts';
+import { advanceUntil } from '../../support/pumped-faults.ts';
 import { OPERATIONS } from '../../support/scripts.ts';
 
 const carts = { prefix: 'cart', policy: { ...POLICY_PRESETS['PA/EL'], conflicts: 'siblings' } } as const;
@@ -94,6 +95,32 @@ for (const [name, options] of [
     });
   });
 }
+
+describe('XREAD BLOCK with $ for two streams', () => {
+  it('gets both entries of a transaction or neither, whenever that commits', () => {
+    for (const requests of [0, 1, 2]) {
+      const { cluster, client } = start({ nodes: 3 });
+      const writer = new PumpedClient(cluster, 'n2');
+      const add = (id: number) => writer.askAndWait('multi', `xadd a ${id} f v`, `xadd b ${id} f v`, 'exec');
+      add(1);
+      client.held = [];
+      const answer = client.send('xread block 0 streams a b $ $');
+      for (let at = 0; at < requests; at++) {
+        client.held.shift()?.();
+        cluster.advance(20);
+      }
+      add(2);
+      const late = client.held;
+      client.held = undefined;
+      for (const request of late) request();
+      cluster.advance(200);
+      if (answer.pending) add(3);
+      advanceUntil(cluster, () => !answer.pending);
+      const id = requests === 0 ? '3-0' : '2-0';
+      assert.deepEqual(shown(answer).match(/\d-0/g), [id, id]);
+    }
+  });
+});
 
 describe('a command behind a transaction that visits another database', () => {
   for (const crossSlot of ['atomic', 'split'] as const) {
