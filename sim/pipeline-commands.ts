@@ -1,7 +1,7 @@
 /** The commands of `pipelines.ts`: few keys in three databases, with values that are tokens of `linearizability/redis-model.ts`. */
 
 import type { Prng } from '../src/base/prng.ts';
-import { COMMAND_KEYS_MAX } from '../src/commands/execution/key-groups.ts';
+import { INDEPENDENT_KEYS_MAX } from '../src/commands/execution/key-groups.ts';
 import { databasePrefix } from '../src/ring/databases.ts';
 import { transaction } from './client.ts';
 import type { CommandLine } from './resp.ts';
@@ -142,7 +142,7 @@ export class PipelineCommands {
     if (!this.#takes('wideCommands', chance)) return undefined;
     const name = random.pick(['MSET', 'MSET', 'MGET', 'DEL']);
     const token = this.#token();
-    const length = random.pick([WIDE_COMMAND_KEYS, COMMAND_KEYS_MAX + 1]);
+    const length = random.pick([WIDE_COMMAND_KEYS, INDEPENDENT_KEYS_MAX + 1]);
     const many = Array.from({ length }, (_, at) => strings[Math.floor((at * strings.length) / length)]!);
     return [name, ...(name === 'MSET' ? many.flatMap((key) => [key, token]) : many)];
   }

@@ -11,7 +11,7 @@
  * - Without faults, every request succeeds, unless it has an oversized command.
  */
 
-import { COMMAND_KEYS_MAX } from '../../src/commands/execution/key-groups.ts';
+import { INDEPENDENT_KEYS_MAX } from '../../src/commands/execution/key-groups.ts';
 import { ErrorReply } from '../../src/resp/value.ts';
 import type { OpRecord } from '../history.ts';
 import type { Step } from '../linearizability/redis-model.ts';
@@ -129,7 +129,7 @@ const isDefiniteError = (reply: Reply): boolean => reply instanceof ErrorReply &
 
 function isOversized(words: CommandLine): boolean {
   const keys = (words.length - 1) / (words[0] === 'MSET' ? 2 : 1);
-  return keys > COMMAND_KEYS_MAX || words.some(({ length }) => length > SMALL_PAIR_BYTES_MAX);
+  return keys > INDEPENDENT_KEYS_MAX || words.some(({ length }) => length > SMALL_PAIR_BYTES_MAX);
 }
 
 const isFlush = ([name]: CommandLine): boolean => name === 'FLUSHDB' || name === 'FLUSHALL';

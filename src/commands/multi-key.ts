@@ -19,13 +19,14 @@ import { mayNeedSteps } from './dump/restore-steps.ts';
 import {
   areInOneSlot,
   COMMAND_KEYS_MAX,
-  ERROR_MANY_KEYS,
   hasLinearizablePolicy,
+  INDEPENDENT_KEYS_MAX,
   isIndivisible,
   isOneGroup,
   isTooLarge,
   keyBatchesOf,
   lacksMajority,
+  manyKeysError,
   maySpanSlots,
   mixedKeysErrorOf,
   mixesDatabases,
@@ -92,7 +93,8 @@ export function isDivisible({ fullName }: Command): boolean {
 export function atomicityErrorOf(call: Call): ErrorReply | undefined {
   const { keys, command } = call;
   if (keys.length < 2 || !isSentWhole(command)) return undefined;
-  if (keys.length > COMMAND_KEYS_MAX && isIndivisible(call)) return ERROR_MANY_KEYS;
+  const keysMax = isDivisible(command) ? INDEPENDENT_KEYS_MAX : COMMAND_KEYS_MAX;
+  if (keys.length > keysMax && isIndivisible(call)) return manyKeysError(keysMax);
   // A read of mixed keys is still a snapshot of the linearizable ones.
   const isRead = command.flags.has('readonly') && command.spec.group !== 'scripting';
   return isRead || isDivisible(command) ? undefined : mixedKeysErrorOf(call);

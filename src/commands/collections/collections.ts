@@ -12,7 +12,7 @@ import type { Collection } from '../../rows/collection.ts';
 import type { Values } from '../../rows/values.ts';
 import { refuse } from '../arguments.ts';
 import { CommandError, crossSlotError, errorReply } from '../error-replies.ts';
-import { areInOneSlot, COMMAND_KEYS_MAX, ERROR_MANY_KEYS, maySpanSlots } from '../execution/key-groups.ts';
+import { areInOneSlot, COMMAND_KEYS_MAX, manyKeysError, maySpanSlots } from '../execution/key-groups.ts';
 import { ERROR_WRONG_TYPE, gather, type KeyRequest } from '../execution/node-requests.ts';
 import type { Call, Handler } from '../table/command.ts';
 import { executeBatch, executeUpdate } from '../transactions/send.ts';
@@ -30,7 +30,7 @@ const errorCrossSlot = crossSlotError('this command');
 
 /** Rejects a command with too many keys. Collections are passed as function arguments, so the stack limits their number. */
 export function checkKeyCount({ keys }: Call): void {
-  if (keys.length > COMMAND_KEYS_MAX) refuse(ERROR_MANY_KEYS);
+  if (keys.length > COMMAND_KEYS_MAX) refuse(manyKeysError(COMMAND_KEYS_MAX));
 }
 
 const duplicatesMax = 16;

@@ -24,9 +24,14 @@ import type { Call } from '../table/command.ts';
  * requests.
  */
 export const COMMAND_KEYS_MAX = 20_000;
-export const ERROR_MANY_KEYS: ErrorReply = errorReply(
-  `ERR a command may name at most ${COMMAND_KEYS_MAX} keys; nothing was done; send them in several commands`,
-);
+/** The same for MGET, MSET, EXISTS and DEL on linearizable keys. They run in steps, and libraries pass them all keys of a prefix. */
+export const INDEPENDENT_KEYS_MAX = 100_000;
+
+export function manyKeysError(keysMax: number): ErrorReply {
+  return errorReply(
+    `ERR this command may name at most ${keysMax} keys; nothing was done; send them in several commands`,
+  );
+}
 
 export function areInOneSlot(keys: readonly ByteString[]): boolean {
   if (keys.length < 2) return true;

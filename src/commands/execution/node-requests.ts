@@ -5,6 +5,7 @@
 
 import type { ByteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
+import { STEP_ITEMS, type Steps } from '../../base/steps.ts';
 import type { CollectionDone, RequestOptions, UpdateReply } from '../../node/api/api.ts';
 import { LARGE_BYTES } from '../../node/api/large-values.ts';
 import { ErrorReply, OK, type RespValue } from '../../resp/value.ts';
@@ -217,6 +218,7 @@ const partsMax = 256;
  */
 const nodePartsMax = 512;
 const partsMin = 4;
+const unpausedKeysMax = 2048;
 
 /** Makes the request for one key of `gather`. */
 export type KeyRequest<T> = (
@@ -242,6 +244,8 @@ export function gather<T>(
   let begun = 0;
   let ended = 0;
   let beginning = false;
+  // In a transaction the requests complete at once, so many of them must be made in steps.
+  let allowed = call.isInTransaction ? Math.min(keys.length, unpausedKeysMax) : keys.length;
   const { statistics } = call.context;
   /** This command's share of `statistics.partsInFlight`. */
   let counted = 0;
@@ -254,7 +258,7 @@ export function gather<T>(
       inFlightMax,
       Math.max(partsMin, nodePartsMax - statistics.partsInFlight + counted),
     );
-    while (begun < keys.length && begun - ended < window && errors.length === 0) {
+    while (begun < allowed && begun - ended < window && errors.length === 0) {
       const index = begun++;
       call.readsAgain(false);
       request(keys[index]!, index, (error, result) => {
@@ -273,7 +277,15 @@ export function gather<T>(
       call.reply(errorOfParts(errors, call.mode === 'read' ? errors.length : ended, keys.length));
     else if (ended === keys.length) proceed(call, then, results);
   };
+  function* allowInSteps(): Steps<void> {
+    while (allowed < keys.length) {
+      yield;
+      allowed = Math.min(keys.length, allowed + STEP_ITEMS);
+      begin();
+    }
+  }
   begin();
+  if (allowed < keys.length) call.data.runSteps(allowInSteps());
   return begun === keys.length;
 }
 

@@ -53,9 +53,9 @@ const usualKeysMax = 1024;
  */
 export function readSnapshot(call: Call, byKey: Handler): void {
   const { keys } = call;
+  const isTooLong = keys.length > COMMAND_KEYS_MAX && !isIndivisible(call);
   if (isLocalRead(call, keys)) byKey(call);
-  else if (keys.length > COMMAND_KEYS_MAX || !(isOneGroup(call) || maySpanSlots(call)))
-    readValidated(call, byKey);
+  else if (isTooLong || !(isOneGroup(call) || maySpanSlots(call))) readValidated(call, byKey);
   else {
     trackExpiry(call);
     if (isUsualMget(call)) sendMget(call, byKey);

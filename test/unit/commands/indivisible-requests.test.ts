@@ -33,9 +33,9 @@ function run({ cluster, client }: ReturnType<typeof start>, command: readonly st
 }
 
 describe('a large request', () => {
-  it('of the most keys that a command may name is one transaction', () => {
+  it('of tens of thousands of keys is one transaction', () => {
     const world = start({ nodes: 5 });
-    const keys = Array.from({ length: COMMAND_KEYS_MAX }, (_, at) => `k${at}`);
+    const keys = Array.from({ length: COMMAND_KEYS_MAX + 1 }, (_, at) => `k${at}`);
     const commands = [
       ['mset', ...keys.flatMap((key) => [key, 'v'])],
       ['mget', ...keys],
@@ -43,7 +43,7 @@ describe('a large request', () => {
     ];
     assert.deepEqual(
       commands.map((command) => run(world, command)),
-      ['+OK|', '*20000|$1|v|', ':20000|'].map((reply) => ({ reply, requests: 1 })),
+      ['+OK|', '*20001|$1|v|', ':20001|'].map((reply) => ({ reply, requests: 1 })),
     );
   });
 

@@ -22,7 +22,7 @@ it('a command on collections names 20,000 keys at most', () => {
   ask(['SADD', '{k}7', 'a']);
   assert.equal(ask(['SUNION', ...many.slice(0, 20_000)]), '*1|$1|a|');
   for (const start of [['SUNION'], ['SINTERSTORE', '{k}all'], ['ZUNION', String(many.length)]])
-    assert.match(ask([...start, ...many]), /^-ERR a command may name at most 20000 keys/);
+    assert.match(ask([...start, ...many]), /^-ERR this command may name at most 20000 keys/);
 });
 
 it('a command that processes every occurrence of a key accepts it at most 16 times', () => {

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { LocalCommands } from '../../../embed/local-commands.ts';
-import { COMMAND_KEYS_MAX } from '../../../src/commands/execution/key-groups.ts';
+import { COMMAND_KEYS_MAX, INDEPENDENT_KEYS_MAX } from '../../../src/commands/execution/key-groups.ts';
 import { POLICY_PRESETS } from '../../../src/policy/policy.ts';
 import { showReply } from '../../support/fake-server.ts';
 import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
@@ -208,8 +208,10 @@ describe('large commands', () => {
   it('are refused beyond the limits by default, and write nothing', () => {
     const { client } = setUp();
     client.ask('set k0 old');
-    for (const command of [msetOf(manyKeys, 'v'), ['mget', ...manyKeys], ['del', ...manyKeys]])
-      assert.match(client.ask(command), /^-ERR a command may name at most 20000 keys; nothing was done/);
+    const keys = Array.from({ length: INDEPENDENT_KEYS_MAX + 1 }, (_, at) => `k${at}`);
+    for (const command of [msetOf(keys, 'v'), ['mget', ...keys], ['del', ...keys]])
+      assert.match(client.ask(command), /^-ERR this command may name at most 100000 keys; nothing was done/);
+    assert.match(client.ask(['pfmerge', ...manyKeys]), /^-ERR this command may name at most 20000 keys/);
     assert.match(client.ask(msetOf(largeKeys, 'v'.repeat(250_000))), /^-ERR .* limit .*nothing was written/);
     assert.equal(client.ask('mget k0 k1 k0{t}'), '*3|$3|old|$-1|$-1|');
   });
