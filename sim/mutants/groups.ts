@@ -204,8 +204,8 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
     'flush-missing-from-snapshot',
     'a snapshot has the rows of an unapplied transaction, but not its flush',
     'src/node/services/snapshots/opening.ts',
-    'tails.addFlushesTo(flushes);',
-    '',
+    'tails.hasFlushBeyond(flushes)',
+    'false',
   ),
   mutant(
     'listed-database-unlocked',

@@ -5,6 +5,7 @@ import type { Topology } from '../../topology/topology.ts';
 import type { CrossSlotMode } from '../api/options.ts';
 import type { PeerRecords } from '../cluster/identity/peer-records.ts';
 import type { TimestampContext } from '../cluster/identity/timestamps.ts';
+import type { Policies } from '../cluster/policies/policies.ts';
 import type { Collections } from '../execution/collections/collections.ts';
 import type { ExecutionLane } from '../execution/dependencies.ts';
 import type { ScriptRegistry } from '../execution/script-registry.ts';
@@ -19,6 +20,7 @@ export interface GroupsContext extends TimestampContext {
   readonly interSiteRoundTripMs: number;
   /** It may change at run time. */
   readonly crossSlot: CrossSlotMode;
+  readonly policies: Pick<Policies, 'defaultPolicy'>;
   readonly readiness: PartitionReadiness;
   readonly peerRecords: PeerRecords;
   readonly inFlight: InFlightRequests;

@@ -45,7 +45,13 @@ import type { Incompleteness } from './replica/completion.ts';
 import type { GroupReplica } from './replica/group-replica.ts';
 import { deleteUnusedRecords } from './replica/log-store.ts';
 import type { LogTail } from './unapplied.ts';
-import { ApplyBarriers, oldestTimeOf, unappliedRowsOf, undeliveredRowsOf } from './unapplied.ts';
+import {
+  ApplyBarriers,
+  flushesWithRowsOf,
+  oldestTimeOf,
+  unappliedRowsOf,
+  undeliveredRowsOf,
+} from './unapplied.ts';
 import { WarmUp } from './warm-up.ts';
 
 /** Members without work in progress get a tick only so often, in milliseconds. */
@@ -511,8 +517,11 @@ export class Groups implements Environment, FamilyHandler {
     return group && this.directory.leaderOf(group);
   }
 
-  /** Calls `proceed` once the entries that this node has received are in its storage, or that has taken too long. */
-  afterApplied(proceed: () => void, slotFirst = 0, slotEnd: number = SLOT_COUNT): void {
+  /**
+   * Calls `proceed` once the entries that this node has received are in its storage, or that has taken too long. It
+   * reports an error if the default policy is linearizable, and acknowledged rows may still be at the borrower of a partition.
+   */
+  afterApplied(proceed: (error?: CodedError) => void, slotFirst = 0, slotEnd: number = SLOT_COUNT): void {
     this.#barriers.add(this.#replicas, slotFirst, slotEnd, proceed);
   }
 
@@ -553,9 +562,7 @@ export class Groups implements Environment, FamilyHandler {
       last: replica.log.entries.last,
       rows: [...replica.tail.flatMap(({ content }) => content.rows), ...undeliveredRowsOf(replica)],
       // A reader of 0.5.0 would take a mark for a row. No transaction has both while such a member is live.
-      flushes: this.context.links.hasOlderMember
-        ? []
-        : replica.tail.flatMap(({ content }) => content.changes.filter((change) => change.type === 'flush')),
+      flushes: this.context.links.hasOlderMember ? [] : flushesWithRowsOf(replica),
     }));
   }
 

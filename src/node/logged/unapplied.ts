@@ -3,7 +3,9 @@
  * eviction, the purge of tombstones) must look at those writes, or wait for them.
  */
 
+import { CodedError } from '../../base/errors.ts';
 import type { Position } from '../../log/messages.ts';
+import { isLinearizablePolicy } from '../../policy/policy.ts';
 import type { RowKey } from '../../rows/key.ts';
 import type { Row } from '../../rows/row.ts';
 import { rowTime } from '../../rows/row.ts';
@@ -16,6 +18,12 @@ interface Wait {
   readonly isOver: () => boolean;
   readonly proceed: () => void;
 }
+
+const errorUndelivered = new CodedError(
+  'unavailable',
+  'none',
+  'recent writes to these keys are in a log that does not answer; try again',
+);
 
 export class ApplyBarriers {
   readonly #environment: Environment;
@@ -30,7 +38,12 @@ export class ApplyBarriers {
   }
 
   /** See `Groups.afterApplied`. */
-  add(all: readonly GroupReplica[], slotFirst: number, slotEnd: number, proceed: () => void): void {
+  add(
+    all: readonly GroupReplica[],
+    slotFirst: number,
+    slotEnd: number,
+    proceed: (error?: CodedError) => void,
+  ): void {
     const { context, layout } = this.#environment;
     const { read } = context.topology;
     const includes = (partition: number): boolean =>
@@ -49,8 +62,13 @@ export class ApplyBarriers {
       ),
     );
     let left = borrowers.size + 1;
-    const settled = (): void => {
-      if (--left === 0) this.#waitForEntries(replicas, until, proceed);
+    let hasFailed = false;
+    const settled = (error?: CodedError): void => {
+      hasFailed ||= error !== undefined;
+      if (--left > 0) return;
+      if (hasFailed && isLinearizablePolicy(context.policies.defaultPolicy, context.n))
+        proceed(errorUndelivered);
+      else this.#waitForEntries(replicas, until, () => proceed());
     };
     for (const id of borrowers) {
       const group = layout.groups.get(id);
@@ -96,6 +114,14 @@ export function undeliveredRowsOf({ state, tail }: GroupReplica): readonly Logge
   return changes.flatMap((change) => (change.type === 'send' ? change.rows : []));
 }
 
+/** Returns the flushes of the entries in memory that also have rows, for this group or another. */
+export function flushesWithRowsOf({ tail }: GroupReplica): LogTail['flushes'] {
+  return tail.flatMap(({ content: { rows, changes } }) => {
+    const hasRows = rows.length > 0 || changes.some((each) => each.type === 'send' && each.rows.length > 0);
+    return hasRows ? changes.filter((each) => each.type === 'flush') : [];
+  });
+}
+
 export function oldestTimeOf(rows: Iterable<LoggedRow>): number {
   let oldest = Number.POSITIVE_INFINITY;
   for (const { row } of rows) oldest = Math.min(oldest, rowTime(row));
@@ -107,6 +133,6 @@ export interface LogTail {
   readonly group: number;
   readonly last: Position;
   readonly rows: readonly { readonly rowKey: RowKey; readonly row: Row }[];
-  /** The flushes in those entries. The rows of a transaction must not appear without its flush. */
+  /** See `flushesWithRowsOf`. The rows of a transaction must not appear without its flush. */
   readonly flushes: readonly Extract<Change, { type: 'flush' }>[];
 }

@@ -1,5 +1,6 @@
 /** How a leader's batches fetch rows: from its own replica and overlay, or from a majority (`latest-rows.ts`). */
 
+import { CodedError } from '../../../base/errors.ts';
 import type { Policy } from '../../../policy/policy.ts';
 import type { ListingRequests } from '../../api/api.ts';
 import { foreignCollectionError } from '../../api/foreign-collection.ts';
@@ -39,6 +40,9 @@ export class LeaderSource implements RowSource<Job, LoggedLane> {
   }
 
   claimDatabases({ lane }: LeaderBatch, job: Job): Condition | undefined {
+    // The origin may not be connected to that member. As an owner, it would take its partitions back without the mark.
+    if (job.transaction!.mayFlush && lane.links.hasOlderMember)
+      throw new CodedError('unsupported', 'fail', 'a node runs release 0.5.0; nothing was written');
     return this.#loans.claim(lane, job, job.transaction!.databases);
   }
 

@@ -37,18 +37,20 @@ export class FlushRequests {
     const lane = this.#lane;
     const databases = database === undefined ? ALL_DATABASES : [database];
     const log: LogFlush = (deadline, onFlush, logged) => {
-      const isTransaction = this.#isTransaction(options.policy);
-      const onMark = (mark: Timestamp): void =>
-        onFlush({ mark, databases }, isTransaction && lane.policies.linearizable === 'all');
+      const onMark = (mark: Timestamp): void => onFlush({ mark, databases }, false);
+      const withPauses = (): void => lane.groups.flush(database, deadline, onMark, logged);
+      // The leader may know of a member of the previous release that this node does not.
+      const ended: FlushDone = (error) => (error?.code === 'unsupported' ? withPauses() : logged(error));
       const commit: CommitFlush = (committed) =>
         this.#commit(databases, options.timeoutMs === undefined ? undefined : deadline, committed);
-      if (!isTransaction) lane.groups.flush(database, deadline, onMark, logged);
+      if (!this.#isTransaction(options.policy)) withPauses();
       else if (lane.topology.hasSites && lane.policies.linearizable !== 'all')
-        lane.groups.flush(database, deadline, onMark, logged, commit);
+        lane.groups.flush(database, deadline, onMark, ended, commit);
       else
         commit((mark) => {
-          if (!(mark instanceof CodedError)) onMark(mark);
-          logged(mark instanceof CodedError ? mark : undefined);
+          if (!(mark instanceof CodedError))
+            onFlush({ mark, databases }, lane.policies.linearizable === 'all');
+          ended(mark instanceof CodedError ? mark : undefined);
         });
     };
     this.#start(log, options, done);
@@ -101,7 +103,7 @@ export class FlushRequests {
           result = [inner, progress];
           if (flush !== undefined) onFlush(flush, this.#lane.policies.linearizable === 'all');
         }
-        logged(error);
+        logged(error?.code === 'unsupported' ? errorOlderMember : error);
       });
     this.#start(log, options, (error) =>
       error === undefined ? done(undefined, ...result) : done(error, null, undefined),
@@ -134,14 +136,14 @@ export class FlushRequests {
   }
 }
 
-/** The error of an update speaks of a key. A leader of 0.5.0 may have been unknown to this node when it chose a transaction. */
+const errorOlderMember = new CodedError(
+  'deadline-exceeded',
+  'fail',
+  'a flush cannot be part of a transaction while a node runs release 0.5.0; nothing was written; finish the upgrade',
+);
+
+/** The error of an update speaks of a key. */
 function flushErrorOf({ code, outcome, message }: CodedError): CodedError {
-  if (code === 'unsupported')
-    return new CodedError(
-      'unavailable',
-      'fail',
-      'a leader runs the previous release; nothing was flushed; try again',
-    );
   if (outcome === 'unknown')
     return new CodedError(
       code,

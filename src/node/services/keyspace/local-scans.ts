@@ -104,7 +104,7 @@ export interface ScanHost {
   /** See `FlushBarrier`. */
   afterFlushes?(proceed: (error?: CodedError) => void): void;
   /** See `WriteBarrier`. */
-  afterBarrier(proceed: () => void): void;
+  afterBarrier(proceed: (error?: CodedError) => void): void;
   /** See `Sweep.hasFlushedRows`. */
   hasFlushedRows(): boolean;
 }
@@ -190,15 +190,13 @@ export class LocalScans {
       if (error !== undefined || !isFlushed()) done(error, cursorNext, rows);
       else if (wanted()) this.scan(cursor, slotEnd, count, wanted, done, wall);
     };
-    this.#afterFlushes((error) => {
-      if (error !== undefined) done(error, cursor, []);
-      else
-        this.#host.afterApplied(
-          () => this.#scan(cursor, slotEnd, count, wanted, scanned, wall),
-          slot,
-          slotEnd,
-        );
-    });
+    const proceed = (error?: CodedError): void => {
+      if (error === undefined) this.#scan(cursor, slotEnd, count, wanted, scanned, wall);
+      else done(error, cursor, []);
+    };
+    this.#afterFlushes((error) =>
+      error === undefined ? this.#host.afterApplied(proceed, slot, slotEnd) : proceed(error),
+    );
   }
 
   #afterFlushes(proceed: (error?: CodedError) => void): void {
@@ -384,9 +382,7 @@ export class LocalScans {
       if (error !== undefined) done(error, 0);
       else if (wanted()) this.#count(ranges, wanted, counted);
     };
-    this.#afterFlushes((error) =>
-      error === undefined ? this.#host.afterBarrier(() => proceed()) : proceed(error),
-    );
+    this.#afterFlushes((error) => (error === undefined ? this.#host.afterBarrier(proceed) : proceed(error)));
   }
 
   #count(ranges: readonly number[], wanted: IsWanted, done: CountDone): void {

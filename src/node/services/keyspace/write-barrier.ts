@@ -6,6 +6,7 @@
  * any later request. The request is a COUNT without ranges.
  */
 
+import type { CodedError } from '../../../base/errors.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { writeCount } from '../../../wire/messages.ts';
 import { hasWaitedForSlow } from '../../cluster/peers/slow-waits.ts';
@@ -14,11 +15,11 @@ import type { KeyspaceLane } from './dependencies.ts';
 
 export class WriteBarrier extends InFlightRequest {
   readonly #lane: KeyspaceLane;
-  readonly #proceed: () => void;
+  readonly #proceed: (error?: CodedError) => void;
   readonly #waiting: Set<NodeId> = new Set();
   readonly #beganAt: number;
 
-  constructor(lane: KeyspaceLane, proceed: () => void) {
+  constructor(lane: KeyspaceLane, proceed: (error?: CodedError) => void) {
     super(lane.now() + lane.limits.requestTimeoutMs / 2);
     this.#lane = lane;
     this.#proceed = proceed;

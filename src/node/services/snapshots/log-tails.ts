@@ -69,12 +69,12 @@ export class HighestTails {
       this.#groups.get(group)?.rows.push({ key: reader.text(), value: reader.rest() });
   }
 
-  /** Raises `marks` to the flushes in those logs. */
-  addFlushesTo(marks: FlushMarks): void {
-    for (const group of this.#groups.values())
-      for (const { key, value } of group.rows)
-        if (key.startsWith(flushPrefix))
-          marks.raise(value, key === flushPrefix ? undefined : Number(key.slice(flushPrefix.length)));
+  /** Returns true if one of those logs has a flush that `marks` lack. */
+  hasFlushBeyond(marks: FlushMarks): boolean {
+    const isBeyond = ({ key, value }: StorageEntry): boolean =>
+      key.startsWith(flushPrefix) &&
+      marks.wouldRaise(value, key === flushPrefix ? undefined : Number(key.slice(flushPrefix.length)));
+    return [...this.#groups.values()].some(({ rows }) => rows.some(isBeyond));
   }
 
   /** In key order. */

@@ -65,7 +65,15 @@ function attempt(
         const isConsistent = [...replies.values()].every((reply) => reply.length > 0);
         if (isConsistent && replies.size > 0) {
           const views = new Map([...replies].map(([node, reply]) => [node, decodeView(reply)]));
-          describe(participants, views, done);
+          describe(participants, views, (opened) => {
+            if (opened !== undefined) {
+              done(undefined, opened);
+              return;
+            }
+            participants.close();
+            if (number < attemptsMax) attempt(options, participants.dropped, number + 1, done);
+            else done(errorFlushInDoubt, undefined);
+          });
           return;
         }
         participants.close();
@@ -85,7 +93,21 @@ function openingError({ dropped }: Participants, answered: number): CodedError {
   return new CodedError('unavailable', 'none', message);
 }
 
-function describe(participants: Participants, views: ReadonlyMap<NodeId, NodeView>, done: OpenDone): void {
+const errorFlushInDoubt = new CodedError(
+  'unavailable',
+  'none',
+  `a transaction with a flush was not committed during ${attemptsMax} attempts to start a snapshot; try again`,
+);
+
+/**
+ * @param done gets undefined if a log has a transaction with a flush that no node knows to be committed. With its rows alone, the
+ *   snapshot would hold half of it. With its mark too, it would lack the whole database, although the entry may never commit.
+ */
+function describe(
+  participants: Participants,
+  views: ReadonlyMap<NodeId, NodeView>,
+  done: (opened: OpenedSnapshot | undefined) => void,
+): void {
   const all = [...views.values()];
   const { replicas } = all.reduce((latest, view) => (view.epoch > latest.epoch ? view : latest));
   const wall = all.map((view) => view.wall).sort((a, b) => a - b)[(all.length - 1) >> 1]!;
@@ -107,8 +129,8 @@ function describe(participants: Participants, views: ReadonlyMap<NodeId, NodeVie
         // snapshot would otherwise contain only some of them.
         if (page !== undefined) for (const { value } of read.get(node)!) tails.add(value);
         if (--left > 0) return;
-        tails.addFlushesTo(flushes);
-        done(undefined, { participants, views, replicas, wall, flushes, pendingRows: tails.rows });
+        if (tails.hasFlushBeyond(flushes)) done(undefined);
+        else done({ participants, views, replicas, wall, flushes, pendingRows: tails.rows });
       },
     );
   const read = new Map(nodes.map((node): [NodeId, StorageEntry[]] => [node, []]));

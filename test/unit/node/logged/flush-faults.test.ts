@@ -9,7 +9,7 @@ import { ClusterSnapshot } from '../../../../src/node/services/snapshots/cluster
 import { MemoryPartStore } from '../../../../src/node/services/snapshots/key-assembler.ts';
 import * as opening from '../../../../src/node/services/snapshots/opening.ts';
 import { FlushMarks } from '../../../../src/replica/flush-marks.ts';
-import { ALL_DATABASES } from '../../../../src/ring/databases.ts';
+import { ALL_DATABASES, databasePrefix, databaseSlot } from '../../../../src/ring/databases.ts';
 import { slotOf, WIDE_SLOT } from '../../../../src/ring/slots.ts';
 import { TIMESTAMP_NONE } from '../../../../src/rows/row.ts';
 import { MovingPartitionCluster } from '../../../support/moving-partition.ts';
@@ -17,7 +17,14 @@ import { nodesWithMutant } from '../../../support/mutant-nodes.ts';
 import type { PumpedOptions } from '../../../support/pumped-cluster.ts';
 import { PumpedCluster, updatesForTests } from '../../../support/pumped-cluster.ts';
 import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
-import { advanceUntil, deliverOne, directionsOf, holdAll, replyOf } from '../../../support/pumped-faults.ts';
+import {
+  advanceUntil,
+  deliverAll,
+  deliverOne,
+  directionsOf,
+  holdAll,
+  replyOf,
+} from '../../../support/pumped-faults.ts';
 import { elect, leaderOf, replicaOf } from '../../../support/pumped-logs.ts';
 import { OPERATIONS } from '../../../support/scripts.ts';
 
@@ -153,48 +160,57 @@ describe('a flush mark reaches a leader that shares no log with its flush', () =
 });
 
 describe('a snapshot', () => {
-  itUnlessMutated('has no half of a reload', 'flush-missing-from-snapshot', [3, 8], async (mutant) => {
-    const { openSnapshot } =
-      mutant === undefined
-        ? opening
-        : await loadMutant<typeof opening>(mutant, 'src/node/services/snapshots/opening.ts');
-    const cluster = begin(3);
-    const client = new PumpedClient(cluster, 'n1');
-    const sizes: Set<number> = new Set();
-    for (let steps = 0, isAnswered = false; !isAnswered; steps++) {
-      assert.ok(steps < 50, 'the reload is answered');
-      client.askAndWait('FLUSHALL', setAll);
-      holdAll(cluster);
-      const answer = ['MULTI', 'FLUSHDB', 'MSET a 1 b 2 c 3', 'EXEC']
-        .map((line) => client.send(line))
-        .at(-1)!;
-      for (let step = 0; step < steps; step++) deliverOne(cluster);
-      isAnswered = !answer.pending;
-      let size = 0;
-      let isRead = false;
-      const readAll = (reader: ClusterSnapshot): void =>
-        reader.next((error, found) => {
-          assert.equal(error, undefined);
-          size += found?.length ?? 0;
-          isRead = found === undefined;
-          if (isRead) reader.close();
-          else readAll(reader);
-        });
-      openSnapshot(
-        {
-          nodes: cluster.ids,
-          send: (id, request, done) => cluster.node(id).snapshotRequest(id, request, done),
-          random: new Prng(steps),
-        },
-        (_, opened) => readAll(new ClusterSnapshot(opened!, new MemoryPartStore(1e6), 1024)),
-      );
-      cluster.pump();
-      cluster.releaseAll();
-      advanceUntil(cluster, () => isRead && !answer.pending);
-      sizes.add(size);
-    }
-    return [...sizes].sort((a, b) => a - b);
-  });
+  const refused = -1;
+  itUnlessMutated(
+    'has all of a reload or none, or is refused while that is in doubt',
+    'flush-missing-from-snapshot',
+    [refused, 3, 8],
+    async (mutant) => {
+      const { openSnapshot } =
+        mutant === undefined
+          ? opening
+          : await loadMutant<typeof opening>(mutant, 'src/node/services/snapshots/opening.ts');
+      const cluster = begin(3);
+      const client = new PumpedClient(cluster, 'n1');
+      const sizes: Set<number> = new Set();
+      for (let steps = 0, isAnswered = false; !isAnswered; steps++) {
+        assert.ok(steps < 50, 'the reload is answered');
+        client.askAndWait('FLUSHALL', setAll);
+        holdAll(cluster);
+        const answer = ['MULTI', 'FLUSHDB', 'MSET a 1 b 2 c 3', 'EXEC']
+          .map((line) => client.send(line))
+          .at(-1)!;
+        for (let step = 0; step < steps; step++) deliverOne(cluster);
+        isAnswered = !answer.pending;
+        let size = 0;
+        let isRead = false;
+        const readAll = (reader: ClusterSnapshot): void =>
+          reader.next((error, found) => {
+            assert.equal(error, undefined);
+            size += found?.length ?? 0;
+            isRead = found === undefined;
+            if (isRead) reader.close();
+            else readAll(reader);
+          });
+        openSnapshot(
+          {
+            nodes: cluster.ids,
+            send: (id, request, done) => cluster.node(id).snapshotRequest(id, request, done),
+            random: new Prng(steps),
+          },
+          (_, opened) => {
+            if (opened !== undefined) readAll(new ClusterSnapshot(opened, new MemoryPartStore(1e6), 1024));
+            else [size, isRead] = [refused, true];
+          },
+        );
+        cluster.pump();
+        cluster.releaseAll();
+        advanceUntil(cluster, () => isRead && !answer.pending);
+        sizes.add(size);
+      }
+      return [...sizes].sort((a, b) => a - b);
+    },
+  );
 });
 
 /** Delivers a frame of a random direction. From time to time, or if none waits, it lets 5 ms pass instead. */
@@ -236,6 +252,35 @@ describe('a listing outside a transaction', () => {
       }
     });
   }
+});
+
+it('a listing fails while the rows of a reload are in a group without a majority', () => {
+  const cluster = begin(5);
+  const wide = cluster.table.preferenceList(WIDE_SLOT);
+  const ownerOf = (each: number) => cluster.table.preferenceList(databaseSlot(each));
+  const database = ALL_DATABASES.slice(1).find(
+    (each) => ownerOf(each).filter((id) => wide.includes(id)).length === 1,
+  )!;
+  const shared = ownerOf(database).find((id) => wide.includes(id))!;
+  const [leader, follower] = wide.filter((id) => id !== shared) as [string, string];
+  const owner = ownerOf(database).find((id) => id !== shared)!;
+  const client = new PumpedClient(cluster, leader);
+  client.askAndWait('SET key 1', `SELECT ${database}`, 'SET key 1');
+  elect(cluster, leader, '');
+  elect(cluster, owner, databasePrefix(database));
+  holdAll(cluster);
+  for (const line of ['MULTI', 'FLUSHALL', 'SET key 2', 'EXEC']) client.send(line);
+  for (let step = 0; cluster.node(leader).groups.context.replica.flushes.changes === 0; step++) {
+    assert.ok(step < 500, 'the flush is committed');
+    if (!deliverOne(cluster)) cluster.advance(1, 1);
+  }
+  deliverAll(cluster, leader, shared);
+  for (const id of [leader, follower]) cluster.kill(id);
+  cluster.releaseAll();
+  cluster.advance(4000, 100);
+  const reader = new PumpedClient(cluster, owner);
+  for (const line of ['KEYS *', 'DBSIZE'])
+    assert.match(reader.askAndWait(`SELECT ${database}`, line), /^-TRYAGAIN/);
 });
 
 describe('a listing in a transaction agrees with its commands', () => {

@@ -176,6 +176,15 @@ describe('a transaction with a flush', () => {
     assert.equal(client.askAndWait('FLUSHDB', 'DBSIZE'), ':0|');
   });
 
+  it('is refused too if only its leader knows of that member, and a plain flush then pauses the groups', () => {
+    const { cluster, client } = begin(5, 0);
+    for (const id of ['n1', 'n2', 'n3', 'n4']) cluster.node(id).groups.context.links.get('n5')!.version = 9;
+    client.askAndWait('MSET a 1 b 2');
+    assert.match(exec(client, 'FLUSHDB', 'SET c 3'), /^-TRYAGAIN .*0\.5\.0; nothing was written/);
+    assert.equal(client.askAndWait('DBSIZE'), ':2|');
+    assert.equal(client.askAndWait('FLUSHDB', 'DBSIZE'), ':0|');
+  });
+
   it('runs at a node that has restarted while a member is down', () => {
     const { cluster } = begin(5, 0);
     cluster.kill('n1');
