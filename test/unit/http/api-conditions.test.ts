@@ -413,6 +413,9 @@ test('errors state the outcome and whether to retry', () =>
       '1',
     ]);
     assert.deepEqual(await failed(api, late, 'k'), [504, 'deadline-exceeded', 'none', true, null]);
+    assert.deepEqual(await failed(api, late, 'k', write), [504, 'deadline-exceeded', 'unknown', false, null]);
+    // Only a sloppy quorum lets a retry overwrite a later write.
+    api.node.policy = { ...api.node.policy, strict: false };
     assert.deepEqual(await failed(api, late, 'k', write), [504, 'deadline-exceeded', 'unknown', true, null]);
     // A retry could find the first attempt's write, and report it as a conflict.
     assert.deepEqual(await failed(api, late, 'k', once), [504, 'deadline-exceeded', 'unknown', false, null]);
