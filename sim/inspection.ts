@@ -26,7 +26,7 @@ import { FLUSH_MARK_KEY, FLUSH_MARKS_KEY, formatTimestamp, HINT_PREFIX } from '.
 import { keyOf } from './keys.ts';
 import { loggedRows } from './stored-logs.ts';
 
-/** One replica's stored row for a key. A damaged row counts as missing. */
+/** One replica's stored row for a key. A damaged row counts as missing, and so does a flushed one of a database other than 0. */
 export interface ReplicaState {
   readonly node: string;
   readonly row: Row | undefined;
@@ -250,8 +250,9 @@ export function differenceOf(
   wall: number,
   ignoreDamage: boolean,
 ): string | undefined {
+  const mark = databaseOf(state.name) === 0 ? flushMark : TIMESTAMP_NONE;
   const rows = state.replicas.map(({ row }) =>
-    row === undefined || isGone(row, flushMark, state) ? undefined : row,
+    row === undefined || isGone(row, mark, state) ? undefined : row,
   );
   const damaged = !ignoreDamage && state.replicas.some((replica) => replica.damaged);
   const counted = rows.filter((_, i) => !(ignoreDamage && state.replicas[i]!.damaged));

@@ -463,6 +463,7 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
   { mutant: 'groups-overtake', oracle: 'one-redis', bias: PIPELINES },
   { mutant: 'barrier-reads-overtake', oracle: 'one-redis', bias: PIPELINES },
   { mutant: 'transaction-divided', oracle: 'one-redis', bias: PIPELINES },
+  { mutant: 'flush-mark-not-delivered', oracle: 'one-redis', bias: PIPELINES },
   { mutant: 'lent-slot-runs-updates', bias: TRANSFERS },
   { mutant: 'read-without-loan', bias: TRANSFERS },
   { mutant: 'shared-write-overtaken', bias: { ...TRANSFERS, connections: true } },

@@ -66,5 +66,6 @@ function isVisible(row: Row | undefined, { scannedAtMs, flushMark }: RunRecord):
 
 function greatest(state: KeyState, run: RunRecord): Row | undefined {
   const row = state.replicas.find((replica) => replica.row !== undefined)?.row;
+  if (databaseOf(state.name) !== 0) return row;
   return row !== undefined && compareRowTimestamp(row, run.flushMark) > 0 ? row : undefined;
 }
