@@ -3,6 +3,7 @@
  * it. Requests complete at once, unless `holdsReplies` is set.
  */
 
+import { assert } from '../../src/base/assert.ts';
 import type { ByteString } from '../../src/base/bytes.ts';
 import { CodedError } from '../../src/base/errors.ts';
 import { murmur3 } from '../../src/base/murmur3.ts';
@@ -433,8 +434,13 @@ export class FakeNode implements NodeApi {
     const read = (undeclared: ByteString): undefined => void missing.add(undeclared);
     // All parts are already loaded.
     const open = (): void => {};
+    const memo: Map<string, unknown> = new Map();
     const keys = {
       listings: this,
+      // Nothing else runs meanwhile, so every lock is granted at once.
+      get lock() {
+        return policies.databases.size === 0 ? undefined : { databases: policies.databases, memo };
+      },
       wall: this.now,
       find: (one: ByteString) => states.get(one),
       get states() {
@@ -452,7 +458,9 @@ export class FakeNode implements NodeApi {
       isLoggedPolicy(this.policy, 3) ? 'log' : 'leaderless',
     );
     let reply: UpdateReply | undefined;
-    while (reply === undefined) {
+    let flushed: readonly number[] = [];
+    for (let runs = 0; reply === undefined; runs++) {
+      assert(runs <= states.size + 1000, 'a transaction that runs again makes progress');
       this.transactionRuns++;
       for (const each of missing) this.#loadKey(states, each);
       missing.clear();
@@ -461,6 +469,7 @@ export class FakeNode implements NodeApi {
       try {
         reply = run(view);
         view.commit();
+        flushed = view.flushed?.databases ?? [];
       } catch (error) {
         view.rollBack();
         if (error instanceof CodedError) {
@@ -470,6 +479,7 @@ export class FakeNode implements NodeApi {
         if (!(error instanceof KeyNotLoaded)) throw error;
       }
     }
+    for (const key of this.rows.keys()) if (flushed.includes(databaseOf(key))) this.rows.delete(key);
     const written = [...states.values()].filter((state) => state.written !== undefined);
     for (const state of written) this.#write(state);
     done(undefined, reply, written.length === 0 ? undefined : this.progress());

@@ -23,7 +23,7 @@ import { writeHint } from '../../../src/wire/hint-messages.ts';
 import * as messages from '../../../src/wire/messages.ts';
 import { writePolicyChange, writePolicyRules } from '../../../src/wire/policy-messages.ts';
 
-const checksums: Readonly<Record<number, number>> = { 8: 118100114, 9: 118100114 };
+const checksums: Readonly<Record<number, number>> = { 9: 118100114, 10: 118100114 };
 
 /** Encodes one of each message that contains more than numbers. */
 function sample(): Uint8Array {
