@@ -47,12 +47,14 @@ test('/status hides prefixes in fields and reasons from all but administrators',
 test('a node with a password names keys only after a login: open routes, the page and dure status', async () => {
   const resp = await freePortBase(2);
   const address = `127.0.0.1:${resp + 2000}`;
-  // Updates are reported as unsafe only where there is more than one replica.
+  // Updates are reported as unsafe only under a weaker policy, and where there is more than one replica.
   const members = [0, 1].map((i) => {
     return { id: `n${i + 1}`, respPort: resp + i, peerPort: resp + 1000 + i, httpPort: resp + 2000 + i };
   });
   const nodes = await Promise.all(
-    members.map(({ id }) => createNode({ nodeId: id, memory: true, members, password: 'secret' })),
+    members.map(({ id }) =>
+      createNode({ nodeId: id, memory: true, members, password: 'secret', policy: 'PA/EC' }),
+    ),
   );
   const redis = new Redis({ host: '127.0.0.1', port: resp + 1, password: 'secret' });
   const get = async (path: string, headers = {}, port = resp + 2000): Promise<string> =>
@@ -70,8 +72,7 @@ test('a node with a password names keys only after a login: open routes, the pag
   };
   try {
     for (const node of nodes) assert.ok(await node.linked(120_000));
-    // Only a lock that is not linearizable gets advice.
-    await redis.call('DURE.WITH', 'PA/EC', 'DO', 'SET', 'private:lock', 'x', 'NX');
+    await redis.set('private:lock', 'x', 'NX');
     await redis.call('DURE.POLICY', 'SET', 'private-rule:', 'PC/EC');
     const open = ['/status', '/app/look', '/metrics', '/members', '/v1/topology', '/openapi.json'];
     for (const path of [...open, '/health/live', '/health/ready']) {
