@@ -24,7 +24,9 @@ describe('the client', () => {
   let two: Client<unknown>;
 
   before(async () => {
-    cluster = await TestCluster.start({ flags: ['--partitions', '64'], hasLongTimeouts: true });
+    // The near cache holds no key that has a strict quorum.
+    const flags = ['--partitions', '64', '--policies', '[{prefix: near, policy: PA/EC}]'];
+    cluster = await TestCluster.start({ flags, hasLongTimeouts: true });
     nodes = [0, 1, 2].map((at) => `127.0.0.1:${cluster.respPort(at)}`);
     one = await connect({ nodes, nearCache: { entriesMax: 1000, bytesMax: 1_000_000 } });
     two = await connect({ nodes });
@@ -118,7 +120,7 @@ describe('the client', () => {
       keys: 1,
       isReadOnly: true,
     });
-    assert.deepEqual(await two.run(readOnly, ['{s}b'], [], { consistency: 'PC/EC' }), ['3', 1]);
+    assert.deepEqual(await two.run(readOnly, ['{s}b'], [], { consistency: 'PA/EC' }), ['3', 1]);
     const wrong = defineScript({
       lua: "redis.call('SET', KEYS[1], 1) return redis.error_reply('NO luck')",
       keys: 1,

@@ -14,6 +14,7 @@ const deadlineMs = 60_000;
 const policies = [
   { prefix: 'set:', policy: 'PA/EC SIBLINGS' },
   { prefix: 'one:', policy: 'PA/EC SIBLINGS SIBLINGS-READ=ERROR' },
+  { prefix: 'turned:', policy: 'PA/EC' },
 ];
 
 /** Merges sets: idempotent, so that a repeated write does no harm. */

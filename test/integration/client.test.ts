@@ -131,6 +131,8 @@ describe('the client and a cluster of three', async () => {
     const ttlMs = 100;
     const client = await connect<number>({
       nodes,
+      // The near cache holds no key that has a strict quorum.
+      consistency: 'PA/EC',
       nearCache: { entriesMax: 10, bytesMax: 10_000, ttlMs },
     });
     const writer = await connect<number>({ nodes });
