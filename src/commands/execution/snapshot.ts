@@ -5,10 +5,9 @@
  * that change its keys. With R=1 a replica answers from its own rows instead: it stores a transaction in one
  * write batch, so it holds all of it or none.
  *
- * If the transaction cannot run or fails, the keys are read one by one, so the command is as available as
- * GET. For linearizable keys, and for other logged keys while they have a majority,
- * that result counts only if their versions were the same before and after: a
- * double collect (Afek et al. 1993).
+ * If the transaction cannot run, as with too large a reply, the keys are read one by one. So they are if it fails under a weaker
+ * policy, which keeps the command as available as GET. For linearizable keys, and for other logged keys while they have a
+ * majority, that result counts only if their versions were the same before and after: a double collect (Afek et al. 1993).
  */
 
 import { type ByteString, equalBytes } from '../../base/bytes.ts';
@@ -103,10 +102,16 @@ function sendMget(call: Call, byKey: Handler): void {
 }
 
 function finishSnapshot(call: Call, byKey: Handler, error: CodedError | undefined, reply: RespValue): void {
-  const isRefused = error !== undefined && !(error instanceof MajorityDownError) && !isTooLarge(error);
-  if (isRefused && (error.code === 'internal' || !areInOneSlot(call.keys))) call.fail(error);
-  else if (error !== undefined) readValidated(call, byKey, error);
-  else replyCounted(call, reply);
+  if (error === undefined) replyCounted(call, reply);
+  else if (mayReadByKey(call, error)) readValidated(call, byKey, error);
+  else call.fail(error);
+}
+
+/** Returns true if separate reads may succeed where their transaction has failed. */
+function mayReadByKey(call: Call, error: CodedError): boolean {
+  if (isTooLarge(error)) return true;
+  if (error.code === 'internal' || isIndivisible(call)) return false;
+  return error instanceof MajorityDownError || areInOneSlot(call.keys);
 }
 
 /** Returns true if a read of several slots is a snapshot. With R=1, the user has chosen the nearest rows instead. */
@@ -148,8 +153,10 @@ function isSameState(a: KeyState, b: KeyState): boolean {
 
 /** Reads key by key, and retries until no key that `needsAtomicity` changed during the read. */
 function readValidated(call: Call, byKey: Handler, failure?: CodedError): void {
-  const validated = [...new Set(call.keys)].filter((key) => needsAtomicity(call, key, failure));
-  if (validated.length < 2) {
+  // A key that is named twice is read twice.
+  const named = call.keys.filter((key) => needsAtomicity(call, key, failure));
+  const validated = [...new Set(named)];
+  if (named.length < 2) {
     if (failure !== undefined) reportSplit(call, call.keys, failure);
     performWith(call, byKey, (reply) => call.reply(reply), { isPassedOn: true });
     return;
