@@ -668,6 +668,8 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
     this.#finishSteps(steps, wait, (thrown, write) => {
       // A tombstone horizon could pass such old rows before their replicas have them and hold it back.
       const areTooOld = timestampNow(lane) - beganAt > 0.75 * lane.limits.horizonMarginMs;
+      // Together, the same jobs would take as long again.
+      if (areTooOld) for (const job of this.jobs) job.mode = 'long';
       if (thrown !== undefined) this.#fail(thrown);
       else if (areTooOld || this.#isOvertaken()) this.#restart();
       else this.#write(write);

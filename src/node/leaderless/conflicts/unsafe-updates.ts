@@ -3,7 +3,7 @@
  * a logged policy only in a network partition, and under a leaderless one in any failover.
  *
  * The status shows each count with the prefix of the latest key whose policy the operator should review, and `dure status`
- * turns that into advice. A counter under a logged policy, such as the default, is counted but gets no advice: that is the
+ * turns that into advice. A counter under a logged policy, such as `PA/EC`, is counted but gets no advice: that is the
  * recommended policy for counters.
  */
 
