@@ -14,9 +14,10 @@
  * **Across groups**, a command waits until the earlier ones are done, because no node orders the requests of two logs. Commands
  * that would take turns in this way run as one batch instead (`pipeline-batches.ts`).
  *
- * **For leaderless keys**, and across groups for commands without `keepsOrder`, only two orders are kept. Commands on one key run serially, except for reads, and
- * for blind writes whose order the node preserves. And a write waits for the earlier writes of a lower rank, so that a queue
- * or an index never names data that cannot be read yet. Unrelated commands pass it meanwhile.
+ * **For leaderless keys**, and across groups for commands without `keepsOrder`, only two orders are kept. Commands on one key
+ * run serially, except for reads, and for blind writes whose order the node preserves. And a write waits for the earlier writes
+ * of a lower rank, so that a queue or an index never names data that cannot be read yet. Unrelated commands pass it
+ * meanwhile.
  */
 
 import { assert } from '../../base/assert.ts';
