@@ -51,7 +51,9 @@ export async function format4CountsOf(
   const put = mock.method(Memtable.prototype, 'put');
   const storage = await openStorage(installed, directory);
   put.mock.restore();
-  const references = put.mock.calls.filter((call) => call.arguments[4] !== undefined).length;
+  const references = put.mock.calls.filter(
+    (call: { arguments: unknown[] }) => call.arguments[4] !== undefined,
+  ).length;
   const snapshot = storage.snapshot();
   const rows: { value: Uint8Array }[] = snapshot.range({ from: '', to: META_PREFIX, limit: 1_000_000 });
   const chunkedRows = rows.filter(({ value }) => rowKind(value) === KIND_CHUNKED).length;

@@ -109,6 +109,16 @@ export function testRollingUpgrade(release: Release, count: number): void {
   it('serves with one upgraded node, although its default policy differs', async () => {
     await restart('n1', DURE);
     assert.deepEqual(await defaults(), ['PC/EC', ...names.slice(1).map(() => 'PA/EC')]);
+    for (const words of [['status'], ['policy', 'list']]) {
+      const { stdout } = await run([
+        ...DURE,
+        ...words,
+        '--node',
+        `127.0.0.1:${nodes.httpPort('n1')}`,
+        '--json',
+      ]);
+      assert.match(stdout, /they run releases with different defaults/);
+    }
     await load.progress();
     await useChunks('chunks:mixed');
     await fillAndFlush();

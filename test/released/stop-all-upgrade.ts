@@ -39,8 +39,10 @@ export function testUpgrade(release: Release): Nodes {
   after(() => load.end());
   // Long timeouts, because other tests may keep the machine busy.
   const limits = { requestTimeoutMs: '10s', silenceMaxMs: '3s', repairIntervalMs: '5s' };
+  // The near cache of `useClient` holds no linearizable key.
+  const policies = [{ prefix: 'z:near', policy: 'PA/EC' }];
   // A configuration may spell out the default of its release.
-  const settings = { partitions: 16, limits, protocolVersionMax: release.protocol };
+  const settings = { partitions: 16, limits, policies, protocolVersionMax: release.protocol };
   const { directory, nodes } = temporaryNodes({ nodes: [...BOOTSTRAP_NODES, 'n4'], settings });
   const installed = installReleased(release, join(directory, 'program'));
   const updates = new UpdateLoad(nodes, crossesSlots(release));

@@ -16,6 +16,8 @@ export interface NodePolicies {
   readonly address: string;
   readonly answer: PoliciesResponse | undefined;
   readonly problem: string;
+  /** The release of a node that has answered. */
+  readonly version?: string;
 }
 
 /** A policy and the nodes that use it. */
@@ -62,7 +64,7 @@ export function groupPolicies(reports: readonly NodePolicies[]): PoliciesView {
   // Sort by database and prefix bytes, as the nodes do, so that the variants of a prefix are adjacent.
   const order = (policy: PrefixJson): string => String.fromCharCode(policy.db ?? 0) + bytesText(policy);
   policies.sort((a, b) => (order(a) < order(b) ? -1 : order(a) > order(b) ? 1 : 0));
-  const remarks = remarksOf(answers);
+  const remarks = remarksOf(reports);
   return {
     replicas: answers[0]?.replicas ?? 0,
     agreed: policies.every(({ nodes }) => nodes.length === answers.length),
@@ -78,8 +80,10 @@ export function groupPolicies(reports: readonly NodePolicies[]): PoliciesView {
 }
 
 /** Explains why the nodes' policies differ. */
-function remarksOf(answers: readonly PoliciesResponse[]): readonly string[] {
-  const reports = answers.flatMap(({ node, known }) => (known === undefined ? [] : [{ node, known }]));
+function remarksOf(nodes: readonly NodePolicies[]): readonly string[] {
+  const reports = nodes.flatMap(({ answer, version = '' }) =>
+    answer?.known === undefined ? [] : [{ node: answer.node, known: answer.known, version }],
+  );
   return differencesOf(reports).map(({ what, action }) => `${what}: ${action}`);
 }
 

@@ -43,7 +43,7 @@ export async function runPolicyList(
         found.login,
       );
       return 'body' in reply
-        ? { id, address, answer: reply.body, problem: '' }
+        ? { id, address, answer: reply.body, problem: '', version: node.answer.version }
         : { id, address, answer: undefined, problem: reply.problem };
     }),
   );

@@ -11,7 +11,9 @@ import { resolve } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { LockedError, lockDirectory, lockOwner } from '../../adapters/storage/directory-lock.ts';
 import { callTlsOf } from '../../http/client/call-tls.ts';
+import type { Login } from '../../http/client/http-call.ts';
 import { alignedLines, fail } from '../cli/output.ts';
+import { defaultPolicyForSites } from '../cli/site-default.ts';
 import { AUTOSCALE_SETTINGS } from '../config/autoscale.ts';
 import { formatProblems, loadConfig, type NodeConfig } from '../config/config.ts';
 import type { MemberConfig } from '../config/schema.ts';
@@ -304,8 +306,9 @@ async function runCluster(cluster: Cluster): Promise<number> {
   });
   supervisor.start(plan.specs);
   await Promise.race([Promise.all(supervisor.children.map(({ settled }) => settled)), stopped]);
-  if (supervisor.children.some(({ isReady }) => isReady)) process.stdout.write(welcome(cluster, supervisor));
   const login = { password: config.password, tls: callTlsOf(config.tls) };
+  if (supervisor.children.some(({ isReady }) => isReady))
+    process.stdout.write(welcome(cluster, supervisor, await siteCostOf(cluster, supervisor, login)));
   const resize = new Resize({ supervisor, login, out: process.stdout });
   const resized = resize.to(plan.nodes ?? supervisor.children.length).catch((error: unknown) => {
     if (!supervisor.isStopping) process.stderr.write(`dure: ${(error as Error).message}\n`);
@@ -327,8 +330,25 @@ async function runCluster(cluster: Cluster): Promise<number> {
   return 0;
 }
 
+/** Returns what the default policy costs if there are sites. The nodes are asked, since it may have been set at run time. */
+async function siteCostOf(
+  { config }: Cluster,
+  { children }: Supervisor,
+  login: Login,
+): Promise<readonly string[]> {
+  const inSites = children.filter(({ node, isReady }) => isReady && node.site !== undefined);
+  if (inSites.length === 0) return [];
+  const nodes = inSites.map(({ node }) => ({ id: node.id, address: `127.0.0.1:${node.httpPort}` }));
+  const { lines } = await defaultPolicyForSites(nodes, login, config.replicas);
+  return lines.length > 0 ? lines : costWithSites(config.policy, config.replicas);
+}
+
 /** Formats the welcome message: the nodes' addresses, and commands to try. */
-function welcome({ dataDir, plan, config }: Cluster, supervisor: Supervisor): string {
+function welcome(
+  { dataDir, plan, config }: Cluster,
+  supervisor: Supervisor,
+  siteCost: readonly string[],
+): string {
   const { replicas, policy, storage, http, password } = config;
   const { children } = supervisor;
   const count = children.length;
@@ -353,9 +373,7 @@ function welcome({ dataDir, plan, config }: Cluster, supervisor: Supervisor): st
     '',
     ...table.map((line) => `  ${line}`),
     '',
-    ...(children.some(({ node }) => node.site !== undefined)
-      ? [...costWithSites(policy, replicas).map((line) => `  ${line}`), '']
-      : []),
+    ...(siteCost.length === 0 ? [] : [...siteCost.map((line) => `  ${line}`), '']),
     `  Try:   redis-cli -p ${first}${auth} SET greeting hello`,
     `         redis-cli -p ${last}${auth} GET greeting`,
     ...(http.api
