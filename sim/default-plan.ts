@@ -2,8 +2,9 @@
 
 import type { Prng } from '../src/base/prng.ts';
 import type { PlanFault } from './faults.ts';
+import { isFaultFree } from './oracles/fault-free.ts';
 import type { PlanBias } from './plan-bias.ts';
-import { lastRequestMsOf, type Plan } from './plan-types.ts';
+import { finalTimeoutMsOf, lastRequestMsOf, type Plan } from './plan-types.ts';
 import { withRoomForLoans } from './transfer-plan.ts';
 
 /** Keeps the features of a bias, and replaces its settings. N is 3, unless the layout of sites or a liveness plan has another. */
@@ -43,5 +44,10 @@ export function withPowerLosses(prng: Prng, plan: Plan): Plan {
 /** Adds the workload of `pipelines.ts`. Where collections have parts, its strings have chunks. */
 export function withPipelineClients(plan: Plan): Plan {
   const parts = plan.parts === undefined ? {} : { parts: { ...plan.parts, stringBytes: 200 } };
-  return { ...withRoomForLoans(plan), ...parts, hasPipelines: true };
+  // Where every request must succeed, it may wait for several flushes and listings, which lock their databases.
+  const requestTimeoutMs = Math.max(plan.requestTimeoutMs, isFaultFree(plan) ? finalTimeoutMsOf(plan) : 0);
+  // The requests that waited then form one batch. It starts again if staging its parts takes most of the margin.
+  const horizonMarginMs = Math.max(plan.maintenance.horizonMarginMs, 25 * (plan.sites?.roundTripMs ?? 0));
+  const maintenance = { ...plan.maintenance, horizonMarginMs };
+  return { ...withRoomForLoans({ ...plan, requestTimeoutMs }), ...parts, maintenance, hasPipelines: true };
 }

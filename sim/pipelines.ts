@@ -115,9 +115,10 @@ export class Pipelines {
     return this.#connections.at(-1)!;
   }
 
-  #send(connection: Connection, items: readonly Item[]): void {
+  /** @param timeoutMs the deadline of a new connection. One that sets it uses no read barriers */
+  #send(connection: Connection, items: readonly Item[], timeoutMs?: number): void {
     const { schedule, cluster } = this.#client;
-    const { name, machine, mustSucceed } = connection;
+    const { name, machine } = connection;
     const exchanges = items.flatMap(({ commands, flushesShared }) => {
       const flushed = flushesShared ? this.#workload.recordForeignFlush(machine) : undefined;
       return commands.map((words, at) => {
@@ -140,7 +141,6 @@ export class Pipelines {
         return { commands: [words], done };
       });
     });
-    const timeoutMs = mustSucceed ? finalTimeoutMsOf(this.#plan) : undefined;
     cluster.input(machine, (node) => {
       connection.session ??= openSession(commandLayerOf(node), { timeoutMs });
       sendOnSession(node, connection.session, exchanges);
@@ -160,7 +160,8 @@ export class Pipelines {
   /** Call it when the cluster is healthy. */
   readAll(): void {
     const connection = this.#connect(this.#random.pick(this.#client.cluster.present), true);
-    this.#send(connection, [{ commands: PipelineCommands.readAll(), flushesShared: false }]);
+    const item = { commands: PipelineCommands.readAll(), flushesShared: false };
+    this.#send(connection, [item], finalTimeoutMsOf(this.#plan));
     this.settle();
   }
 }

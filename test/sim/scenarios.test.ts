@@ -115,6 +115,7 @@ describe('scenarios', () => {
     ['loan-kept', 'borrowed-row-cached-stale'],
     ['loan-behind-update', 'loan-granted-before-applied'],
     ['read-across-groups', 'groups-read-once'],
+    ['pipelined-reads-across-groups', 'barrier-reads-overtake'],
     ['handover-under-load', 'moving-rows-not-copied'],
     ['handover-under-load', 'served-before-acquired'],
     ['handover-under-load', 'released-before-delivery'],
