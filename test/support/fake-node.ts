@@ -392,7 +392,12 @@ export class FakeNode implements NodeApi {
         return;
       }
       const known = OPERATIONS.get(operation)!;
-      this.#run((view) => runToEnd(known.run(view, args, key)), key, done);
+      this.#run(
+        (view) => runToEnd(known.run(view, args, key)),
+        key,
+        () => known.keysOf(args, key),
+        done,
+      );
     });
   }
 
@@ -403,7 +408,12 @@ export class FakeNode implements NodeApi {
   }
 
   /** Executes a transaction as a batch does, with the local map as its source of rows. */
-  #run(run: (view: TransactionView) => UpdateReply, key: ByteString, done: UpdateDone): void {
+  #run(
+    run: (view: TransactionView) => UpdateReply,
+    key: ByteString,
+    declared: () => readonly ByteString[],
+    done: UpdateDone,
+  ): void {
     const states: Map<ByteString, KeyState> = new Map();
     const context = {
       limits: { ...NODE_LIMITS_DEFAULT, pairBytesMax: this.pairBytesMax },
@@ -467,6 +477,7 @@ export class FakeNode implements NodeApi {
       for (const state of states.values()) state.reset();
       const view = new TransactionView(context, keys, policies);
       try {
+        if (runs === 0) for (const each of declared()) if (!states.has(each)) this.#loadKey(states, each);
         reply = run(view);
         view.commit();
         flushed = view.flushed?.databases ?? [];

@@ -7,13 +7,13 @@ import { changeIn, emptySet } from '../../../src/causality/version-set.ts';
 import { encodeReplies } from '../../../src/commands/transactions/codec.ts';
 import { combineOutcomes } from '../../../src/node/leaderless/updates/quorum-committer.ts';
 import { TrackedKeys } from '../../../src/node/services/tracking/tracked-keys.ts';
-import { FakeNode } from '../../support/fake-node.ts';
+import { FakeNode, inSplitMode } from '../../support/fake-node.ts';
 import { fakeServer } from '../../support/fake-server.ts';
 
 const many = Array.from({ length: 200_000 }, (_, at) => `{k}${at}`);
 
-function makeAsk() {
-  const { client } = fakeServer(new FakeNode());
+function makeAsk(node = new FakeNode()) {
+  const { client } = fakeServer(node);
   return (args: readonly string[]): string => client.askArgs(args);
 }
 
@@ -38,16 +38,20 @@ it('a command that processes every occurrence of a key accepts it at most 16 tim
   assert.match(ask(['BLPOP', ...many.map((key) => key.slice(3)), '0']), /may name at most 20000 keys/);
 });
 
-it('BITOP takes 200,000 keys', () => {
-  const ask = makeAsk();
+it('BITOP takes 200,000 keys only in the mode split', () => {
+  assert.match(makeAsk()(['BITOP', 'OR', 'all', ...many]), /^-ERR this command may name at most 20000 keys/);
+  const ask = makeAsk(inSplitMode(new FakeNode()));
   ask(['SET', '{k}7', 'abc']);
   assert.equal(ask(['BITOP', 'OR', 'all', ...many]), ':3|');
 });
 
 it('MGET of more than fits in memory is refused', () => {
-  const ask = makeAsk();
-  ask(['SET', 'large', 'x'.repeat(1_000_000)]);
-  assert.match(ask(['MGET', ...many.map(() => 'large')]), /^-ERR the values are more than 536870912 bytes/);
+  for (const node of [new FakeNode(), inSplitMode(new FakeNode())]) {
+    const ask = makeAsk(node);
+    ask(['SET', 'large', 'x'.repeat(1_000_000)]);
+    const keys = new Array(node.mayCrossSlots ? 100_000 : 200_000).fill('large');
+    assert.match(ask(['MGET', ...keys]), /^-ERR the values are more than 536870912 bytes/);
+  }
 });
 
 it('replies that are too long for a frame are refused before they are encoded', () => {

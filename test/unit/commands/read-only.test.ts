@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { CodedError } from '../../../src/base/errors.ts';
 import type { RequestOptions, UpdateDone } from '../../../src/node/api/api.ts';
-import { FakeNode, withoutLog, inSplitMode } from '../../support/fake-node.ts';
+import { FakeNode, inSplitMode, withoutLog } from '../../support/fake-node.ts';
 import { fakeServer, showReply } from '../../support/fake-server.ts';
 
 /** Records whether each update is read-only. */
