@@ -46,8 +46,5 @@ export function withPipelineClients(plan: Plan): Plan {
   const parts = plan.parts === undefined ? {} : { parts: { ...plan.parts, stringBytes: 200 } };
   // Where every request must succeed, it may wait for several flushes and listings, which lock their databases.
   const requestTimeoutMs = Math.max(plan.requestTimeoutMs, isFaultFree(plan) ? finalTimeoutMsOf(plan) : 0);
-  // The requests that waited then form one batch. It starts again if staging its parts takes most of the margin.
-  const horizonMarginMs = Math.max(plan.maintenance.horizonMarginMs, 25 * (plan.sites?.roundTripMs ?? 0));
-  const maintenance = { ...plan.maintenance, horizonMarginMs };
-  return { ...withRoomForLoans({ ...plan, requestTimeoutMs }), ...parts, maintenance, hasPipelines: true };
+  return { ...withRoomForLoans({ ...plan, requestTimeoutMs }), ...parts, hasPipelines: true };
 }

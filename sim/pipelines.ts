@@ -69,7 +69,8 @@ export class Pipelines {
     this.#commands = new PipelineCommands(this.#random.fork(), {
       sharedFlushes: plan.ops.some(({ kind }) => kind === 'flush') ? 3 : 0,
       oversizedValues: plan.largeValues === undefined ? 1 : 0,
-      wideCommands: this.#random.chance(0.25) ? 1 : 0,
+      // Where collections have parts, a command takes an iteration for each key.
+      wideCommands: this.#random.chance(0.3) && plan.parts === undefined ? 1 : 0,
     });
   }
 

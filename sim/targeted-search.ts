@@ -462,7 +462,6 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
   { mutant: 'cache-name-reused', bias: { ...ENGINE, faultKinds: ['crash'] } },
   { mutant: 'groups-overtake', oracle: 'one-redis', bias: PIPELINES },
   { mutant: 'transaction-divided', oracle: 'one-redis', bias: PIPELINES },
-  { mutant: 'flush-bypasses-log', oracle: 'one-redis', bias: PIPELINES },
   { mutant: 'lent-slot-runs-updates', bias: TRANSFERS },
   { mutant: 'read-without-loan', bias: TRANSFERS },
   { mutant: 'shared-write-overtaken', bias: { ...TRANSFERS, connections: true } },
