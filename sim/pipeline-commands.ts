@@ -69,7 +69,7 @@ export class PipelineCommands {
     if (random.chance(0.2)) {
       const commands = Array.from(
         { length: random.between(5, 8) },
-        () => this.#oversized(0.02) ?? this.#command(),
+        () => this.#oversized(false) ?? this.#command(),
       );
       return [['SELECT', '0'], ...commands].map(plain);
     }
@@ -85,7 +85,7 @@ export class PipelineCommands {
         if (draw < 0.25) return this.#transaction();
         if (draw < 0.29) return this.#flush();
         if (draw < 0.37) return plain(this.#select());
-        return plain(this.#oversized(0.02) ?? this.#command());
+        return plain(this.#oversized(false) ?? this.#command());
       },
     );
     return [...first.map(plain), ...rest];
@@ -94,7 +94,7 @@ export class PipelineCommands {
   #transaction(): Item {
     const random = this.#random;
     const some = (min: number, max: number): CommandLine[] =>
-      Array.from({ length: random.between(min, max) }, () => this.#oversized(0.1) ?? this.#command());
+      Array.from({ length: random.between(min, max) }, () => this.#oversized(true) ?? this.#command());
     const listing = (): CommandLine => random.pick([['DBSIZE'], ['KEYS', 'p:*']]);
     const draw = random.unit();
     if (draw < 0.3) {
@@ -132,8 +132,9 @@ export class PipelineCommands {
     return true;
   }
 
-  #oversized(chance: number): CommandLine | undefined {
+  #oversized(isQueued: boolean): CommandLine | undefined {
     const random = this.#random;
+    const chance = isQueued ? 0.1 : 0.04;
     if (this.#takes('oversizedValues', chance)) {
       const pairs = this.#someStrings().map((key) => [key, this.#token()]);
       random.pick(pairs)[1] = this.#token(SMALL_PAIR_BYTES_MAX);
@@ -142,7 +143,8 @@ export class PipelineCommands {
     if (!this.#takes('wideCommands', chance)) return undefined;
     const name = random.pick(['MSET', 'MSET', 'MGET', 'DEL']);
     const token = this.#token();
-    const length = random.pick([WIDE_COMMAND_KEYS, INDEPENDENT_KEYS_MAX + 1]);
+    // Inside a transaction only its bytes are limited, and so many keys would take too long.
+    const length = isQueued || random.chance(0.3) ? WIDE_COMMAND_KEYS : INDEPENDENT_KEYS_MAX + 1;
     const many = Array.from({ length }, (_, at) => strings[Math.floor((at * strings.length) / length)]!);
     return [name, ...(name === 'MSET' ? many.flatMap((key) => [key, token]) : many)];
   }
