@@ -7,7 +7,7 @@ import { describe, it } from 'node:test';
 import { checkPrinted } from '../support/guide.ts';
 import { freePortBase } from '../support/ports.ts';
 import { DURE } from '../support/process.ts';
-import { guidePrograms, RELEASES } from './package.ts';
+import { guidePrograms, RELEASES, SECOND_RELEASE, THIRD_RELEASE } from './package.ts';
 import { temporaryNodes } from './stored.ts';
 
 // Long timeouts, so that a busy machine does not fail the test.
@@ -15,7 +15,14 @@ const settings = { partitions: 16, limits: { requestTimeoutMs: '10s', silenceMax
 
 for (const release of RELEASES.filter(({ guides }) => guides !== undefined)) {
   describe(`the guides of ${release.version}`, () => {
-    const { directory, nodes } = temporaryNodes({ nodes: ['n1', 'n2', 'n3'], settings });
+    // These guides wait until the near cache holds the key `a`, which needs the policy that the changelog of 0.6.0 names.
+    const policies = [SECOND_RELEASE, THIRD_RELEASE].includes(release)
+      ? [{ prefix: 'a', policy: 'PA/EC' }]
+      : [];
+    const { directory, nodes } = temporaryNodes({
+      nodes: ['n1', 'n2', 'n3'],
+      settings: { ...settings, policies },
+    });
     const { client, embedding } = guidePrograms(release, directory)!;
 
     it('have client samples that print what they document', async () => {
