@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { after, it } from 'node:test';
 import { type Client, connect, type DureError, defineScript } from '../../client/index.ts';
 import { TestCluster } from '../support/cluster.ts';
+import { leaderOf } from '../support/leader.ts';
 import { until } from '../support/wait.ts';
 
 const cluster = await TestCluster.start({ hasLongTimeouts: true });
@@ -59,11 +60,13 @@ it("kill -9 of the client's node fails no call with request ids, and fails some 
       'the load runs',
     );
   };
-  for (const index of [0, 1]) {
+  for (const isLast of [false, true]) {
     await progress();
-    await cluster.kill(index);
+    // The clients send their writes to the leader, which a busy machine may have changed.
+    const leader = await leaderOf(cluster.file().nodes);
+    await cluster.kill(leader);
     await progress();
-    if (index === 0) await cluster.restart(index);
+    if (!isLast) await cluster.restart(leader);
   }
   // The control may have lost an element, and would wait for it until its deadline.
   const failuresWithoutIds = control.problems.length;
