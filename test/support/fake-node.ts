@@ -121,7 +121,8 @@ export class FakeNode implements NodeApi {
   hasLostData = false;
   /** Returns the progress of each write. By default, all replicas have acknowledged it. */
   progress: () => FakeProgress;
-  policy: Policy = POLICY_PRESETS['PC/EC'];
+  readonly builtInPolicy: Policy = POLICY_PRESETS['PC/EC'];
+  policy: Policy = this.builtInPolicy;
   /** If true, requests wait in `held` until `release` completes them. */
   holdsReplies = false;
   readonly held: (() => void)[] = [];

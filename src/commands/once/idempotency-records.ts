@@ -69,20 +69,20 @@ export function supportsRequestIds(policy: Policy, { members, replicaCount: n }:
  * Returns the key of a request's record. With sites, linearizable keys have other replicas than the rest,
  * so the two never share a row.
  *
- * Without sites, the default policy always uses the row of the rest. Each node has its own default, which differs between
- * releases, and a retry must find the record of an attempt that another node received.
+ * Without sites, the built-in default policy always uses the row of the rest. It differs between releases, and during an
+ * upgrade a retry must find the record of an attempt that another node received.
  * @param key a stored key of the request
  * @param policy the result of `node.policyOf(key)` itself, unless the request overrides it
  * @param name unique to the user and the id
  */
 export function recordKeyFor(
-  node: Pick<NodeApi, 'table' | 'policyOf'>,
+  node: Pick<NodeApi, 'table' | 'builtInPolicy'>,
   key: ByteString,
   policy: Policy,
   name: ByteString,
 ): ByteString {
   const { sites, replicaCount } = node.table;
-  const isDefault = sites.length === 0 && policy === node.policyOf('');
+  const isDefault = sites.length === 0 && policy === node.builtInPolicy;
   return keyOfKind(key, !isDefault && isLinearizablePolicy(policy, replicaCount), name);
 }
 

@@ -552,6 +552,8 @@ export interface NodeApi extends KeysApi {
   readonly replicas: number;
   /** The network round-trip time to the farthest connected peer, in milliseconds. */
   readonly roundTripMs: number;
+  /** What `policyOf` returns for the keys whose policy nobody has chosen, if there are any. */
+  readonly builtInPolicy?: Policy | undefined;
   /** True while a live member is known to run the previous release. */
   readonly hasOlderMember?: boolean;
   /** Set until the data of an earlier release is converted: the members that are down, or still run that release. */

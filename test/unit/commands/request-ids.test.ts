@@ -97,6 +97,13 @@ describe('a request id', () => {
     });
   }
 
+  it('finds the record of a default policy that the user has named, in the row of linearizable keys', () => {
+    const { ask, second, cluster } = setUp();
+    for (const id of cluster.ids) Object.assign(cluster.node(id), { builtInPolicy: undefined });
+    assert.equal(ask(second, once('FIRST', 'DURE.WITH PC/EC DO INCR {t}n')), ':1|');
+    assert.equal(ask(second, once('RETRY', 'INCR {t}n')), ':1|');
+  });
+
   it('finds the record of an attempt at a node whose default policy is PA/EC, as in a rolling upgrade', () => {
     const { ask, second, third, cluster, ids } = setUp();
     Object.assign(cluster.node(ids[1]!), { policyOf: () => POLICY_PRESETS['PA/EC'] });
