@@ -136,7 +136,7 @@ print(a.acl_setuser('py', enabled=True, nopass=True, keys=['p*'], commands=['+ge
       const { stdout, stderr } = spawnSync(program!, args, { encoding: 'utf8', timeout: 30_000, env });
       return stdout + stderr;
     };
-    assert.match(run('default', 'root'), /PA\/EC/);
+    assert.match(run('default', 'root'), /PC\/EC/);
     assert.match(
       run('shop', 's3cret'),
       /User shop has no permissions to run the 'dure.policy\|list' command/,
