@@ -1,7 +1,7 @@
 /**
  * The workload of every ordinary plan with default settings. A few clients keep their connections open, and pipeline reads, writes
  * and transactions on the same keys, across groups and databases (`pipeline-commands.ts`). They send at nearly the same
- * moments, some just before a fault, and do not wait for earlier replies. `oracles/one-redis.ts` checks the history.
+ * moments, some just before a fault begins or ends, and do not wait for earlier replies. `oracles/one-redis.ts` checks the history.
  */
 
 import { Prng } from '../src/base/prng.ts';
@@ -82,11 +82,14 @@ export class Pipelines {
     const random = this.#random;
     const windowMs = raceWindowMsOf(this.#plan);
     const lastMs = Math.max(0, lastRequestMsOf(this.#plan) - windowMs);
-    const faults = (this.#plan.liveness ?? this.#plan).faults.filter(({ atMs }) => atMs <= lastMs);
+    const starts = (this.#plan.liveness ?? this.#plan).faults.map(({ atMs }) => atMs);
+    // The majority has moved on by the end of a fault, and what the other nodes did arrives only afterwards.
+    const ends = this.#plan.faults.map(({ atMs, forMs }) => atMs + 0.9 * forMs);
+    const moments = [...starts, ...ends].filter((atMs) => atMs <= lastMs);
     for (let round = 0; round < rounds; round++) {
-      const isAtFault = faults.length > 0 && random.chance(0.4);
+      const isAtFault = moments.length > 0 && random.chance(0.6);
       const atMs = isAtFault
-        ? Math.max(0, random.pick(faults).atMs - 4 * windowMs * random.unit())
+        ? Math.max(0, random.pick(moments) - 4 * windowMs * random.unit())
         : random.unit() * lastMs;
       // Clients of one node that send in the same iteration share requests.
       const spreadMs = random.pick([0, windowMs]);

@@ -21,7 +21,7 @@ import {
   withToken,
   withTwins,
 } from './command-plan.ts';
-import { withDefaultSettings, withPipelineClients, withPowerLosses } from './default-plan.ts';
+import { withDefaultSettings, withInterruptedFlushes, withPipelineClients, withPowerLosses } from './default-plan.ts';
 import type { DiskProfile } from './disk.ts';
 import { withEviction } from './eviction-plan.ts';
 import { asFailoverPlan, type FailoverBias } from './failover-plan.ts';
@@ -50,6 +50,7 @@ export function drawPlan(seed: number, given: PlanBias = ordinaryBias(seed)): Pl
   else if (isVaried) plan = withVariations(plan);
   if (bias.stress !== undefined) plan = withStress(new Prng(seed ^ 0x57e5), plan, bias.stress);
   if (bias.defaults && isVaried) plan = withPowerLosses(new Prng(seed ^ 0x90e4), plan);
+  if (bias.defaults) plan = withInterruptedFlushes(new Prng(seed ^ 0x1f15), plan);
   if (bias.expiry) plan = withExpiry(new Prng(seed ^ 0xe891), plan);
   if (bias.backups) plan = withBackups(new Prng(seed ^ 0xbac5), plan);
   if (bias.eviction) plan = withEviction(new Prng(seed ^ 0xe71c), plan, bias);
