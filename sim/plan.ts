@@ -21,7 +21,12 @@ import {
   withToken,
   withTwins,
 } from './command-plan.ts';
-import { withDefaultSettings, withInterruptedFlushes, withPipelineClients, withPowerLosses } from './default-plan.ts';
+import {
+  withDefaultSettings,
+  withInterruptedFlushes,
+  withPipelineClients,
+  withPowerLosses,
+} from './default-plan.ts';
 import type { DiskProfile } from './disk.ts';
 import { withEviction } from './eviction-plan.ts';
 import { asFailoverPlan, type FailoverBias } from './failover-plan.ts';
