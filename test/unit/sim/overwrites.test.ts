@@ -12,7 +12,7 @@ import { fallbackOf } from '../../support/fallbacks.ts';
 /** A request that takes 10 ms, and writes its position. `seen` is the position that it returns. */
 type Step = readonly [kind: Overwrite['kind'], atMs: number, seen?: number | null, outcome?: Call['outcome']];
 
-/** Returns the oracle of the first finding. The cluster has three nodes and the default policy, and a SET falls back at `after`. */
+/** Returns the oracle of the first finding. The cluster has three nodes and `PA/EC`, and a SET falls back at `after`. */
 function check(
   steps: readonly Step[],
   last: number,
@@ -63,7 +63,7 @@ describe('a blind write that races with an update', () => {
       '',
     );
     assert.equal(check(race('mset'), 1), 'P14');
-    assert.equal(check(race('mset'), 1, {}), '');
+    assert.equal(check(race('mset'), 1, { split: true }), '');
   });
 });
 
