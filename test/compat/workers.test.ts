@@ -153,8 +153,12 @@ function survivingApplications(nodeCount: number): void {
     victims = oneTo(nodeCount - 1).map((place) => (leader + place - 1) % nodeCount);
     const survivor = (leader + nodeCount - 1) % nodeCount;
     const url = `redis://127.0.0.1:${cluster.respPort(survivor)}`;
-    for (const [name, programs] of Object.entries({ PHP: sessions, ...queues }))
-      applications.set(name, new Application(name, programs, url, cluster.directory));
+    // One after the other: ten interpreters that start at once would starve the nodes, which is a fault of its own.
+    for (const [name, programs] of Object.entries({ ...queues, PHP: sessions })) {
+      const application = new Application(name, programs, url, cluster.directory);
+      applications.set(name, application);
+      await application.untilRuns(jobsPerStep);
+    }
     await progress();
   });
 
