@@ -27,13 +27,16 @@ function slackMs(plan: Plan): number {
 
 /**
  * Returns how much later a request's deadline may be because of the latest extension while it ran. Its origin waits a
- * quarter of a timeout longer than its coordinator. Long scripts, large replies and collections with parts cause long work, and a ledger of
+ * quarter of a timeout longer than its coordinator. Long scripts, the listings and long commands of `../pipelines.ts`,
+ * large replies and collections with parts cause long work, and a ledger of
  * `../transfers.ts` grows to have some at the default limits. Between sites, a live majority also extends a deadline.
  */
 function extendedMs({ plan, extensions }: RunRecord, { invokedAt, returnedAt }: OpRecord): number {
   const hasParts = plan.parts !== undefined || plan.transfers !== undefined;
   const at =
-    hasParts || (plan.longCommands ?? plan.largeValues) !== undefined || plan.sites !== undefined
+    hasParts ||
+    (plan.longCommands ?? plan.largeValues ?? plan.hasPipelines) !== undefined ||
+    plan.sites !== undefined
       ? extensions.findLast((time) => time <= returnedAt)
       : undefined;
   return at === undefined || at < invokedAt ? 0 : (at - invokedAt) / 1000 + plan.requestTimeoutMs / 4;

@@ -6,7 +6,7 @@
 import { databaseOf } from '../../src/ring/databases.ts';
 import { isIdempotencyRecordKey } from '../../src/ring/idempotency-record-keys.ts';
 import { rowKeyElement } from '../../src/rows/key.ts';
-import { compareRowTimestamp, isRowLive, type Row, rowExpireAt } from '../../src/rows/row.ts';
+import { compareRowTimestamp, isRowLive, type Row, rowExpireAt, TIMESTAMP_NONE } from '../../src/rows/row.ts';
 import { isSiblingsRow, liveVersions } from '../../src/rows/siblings.ts';
 import { hasLargeClockJumps } from '../faults.ts';
 import { hasTwins, twinOf } from '../keys.ts';
@@ -29,7 +29,7 @@ export function checkListing(run: RunRecord): Finding[] {
     const { name, kind } = state;
     const row = greatest(state, run);
     // Idempotency records are not keys.
-    const live = isVisible(row, run) && !isIdempotencyRecordKey(name);
+    const live = isVisible(name, row, run) && !isIdempotencyRecordKey(name);
     const expireAt = row === undefined ? 0 : rowExpireAt(row);
     // Under wrong clocks some replicas may have stripped the value early.
     if (
@@ -59,9 +59,10 @@ export function checkListing(run: RunRecord): Finding[] {
 }
 
 /** Returns true if a read of the row would return a value. */
-function isVisible(row: Row | undefined, { scannedAtMs, flushMark }: RunRecord): boolean {
+function isVisible(name: string, row: Row | undefined, { scannedAtMs, flushMark }: RunRecord): boolean {
   if (!isRowLive(row, scannedAtMs)) return false;
-  return !isSiblingsRow(row) || liveVersions(row, scannedAtMs, flushMark).length > 0;
+  const mark = databaseOf(name) === 0 ? flushMark : TIMESTAMP_NONE;
+  return !isSiblingsRow(row) || liveVersions(row, scannedAtMs, mark).length > 0;
 }
 
 function greatest(state: KeyState, run: RunRecord): Row | undefined {
