@@ -6,6 +6,7 @@ import type { RowKey } from '../../rows/key.ts';
 import { rowKeySlot } from '../../rows/key.ts';
 import type { Row } from '../../rows/row.ts';
 import { LARGE_BYTES } from '../api/large-values.ts';
+import type { ExecutionLane } from '../execution/dependencies.ts';
 import type { LoggedLane } from './dependencies.ts';
 import { intactRowOf } from './intact-rows.ts';
 import { comparesReplicas } from './leader/latest-rows.ts';
@@ -14,6 +15,16 @@ import type { GroupReplica } from './replica/group-replica.ts';
 /** Returns true if one up-to-date replica satisfies a read under this policy. */
 export function mayReadCommittedRow(lane: LoggedLane, policy: Policy): boolean {
   return readsThroughLog(policy, lane.n) && !comparesReplicas(policy, lane);
+}
+
+/**
+ * Returns true if a slot's rows may be ahead of this replica's log. Anti-entropy copies single rows, and so does the log of the
+ * other replica set of a moving partition. Such a row would expose half of a transaction: to a read of several keys, or to a
+ * connection whose next read finds the rest missing.
+ * @param unloggedCount `Replica.unloggedCount` before the commit index was requested
+ */
+export function mayBeAheadOfLog(lane: ExecutionLane, slot: number, unloggedCount: number): boolean {
+  return lane.replica.unloggedChanges[slot]! > unloggedCount || lane.plans.of(slot).otherMask !== 0;
 }
 
 /**

@@ -6,6 +6,7 @@ import { makeRowKey, rowKeyOf } from '../../../rows/key.ts';
 import type { UpdateReply } from '../../api/api.ts';
 import { LARGE_BYTES } from '../../api/large-values.ts';
 import { ERROR_LARGE_ROW } from '../../execution/admission/large-requests.ts';
+import { mayBeAheadOfLog } from '../committed-rows.ts';
 import { intactRowOf } from '../intact-rows.ts';
 import type { GroupReplica } from '../replica/group-replica.ts';
 import { admitLarge, admitPrefetched } from './flow-control.ts';
@@ -41,7 +42,11 @@ export function readLocally(
   } else if (!request.isAdmitted && lane.replica.wouldBlock(rowKey, 'value')) {
     admitPrefetched(table, request, rowKey);
     return;
-  } else if (replica.serves(lane, request.slot)) reply = intactRowOf(lane, rowKey);
+  } else if (
+    replica.serves(lane, request.slot) &&
+    !mayBeAheadOfLog(lane, request.slot, request.unloggedCount)
+  )
+    reply = intactRowOf(lane, rowKey);
   if (reply instanceof Uint8Array && reply.length > LARGE_BYTES) large.recordLargeRow();
   request.mayReadLocally = false;
   if (reply === undefined) table.reroute(request);

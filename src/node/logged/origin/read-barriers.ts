@@ -11,7 +11,12 @@ import { rowKeySlot } from '../../../rows/key.ts';
 import type { Row } from '../../../rows/row.ts';
 import type { RequestOptions } from '../../api/api.ts';
 import type { BarrierWaiter, ReadBarrier } from '../../api/read-barrier.ts';
-import { committedHeaderOf, committedRowOf, mayReadCommittedRow } from '../committed-rows.ts';
+import {
+  committedHeaderOf,
+  committedRowOf,
+  mayBeAheadOfLog,
+  mayReadCommittedRow,
+} from '../committed-rows.ts';
 import type { LoggedLane } from '../dependencies.ts';
 import type { Environment, Scheduled } from '../environment.ts';
 import type { Group } from '../layout.ts';
@@ -31,6 +36,8 @@ export class GroupBarrier implements ReadBarrier {
   state: ReadBarrier['state'] = 'open';
   readonly openedAt: number;
   readonly replica: GroupReplica;
+  /** `Replica.unloggedCount` when it was opened. */
+  readonly unloggedCount: number;
   /** With several groups, the unit of each read; see `RequestBatch.readUnits`. */
   readonly units: number[] = [];
   /** The rows that its first reads will want; see `Replica.preload`. */
@@ -38,7 +45,8 @@ export class GroupBarrier implements ReadBarrier {
   #index = 0;
   #waiters: BarrierWaiter[] = [];
 
-  constructor(replica: GroupReplica, now: number) {
+  constructor(replica: GroupReplica, now: number, unloggedCount: number) {
+    this.unloggedCount = unloggedCount;
     this.openedAt = now;
     this.replica = replica;
   }
@@ -91,7 +99,8 @@ export class ReadBarriers implements Scheduled {
 
   #openBarrierOf(replica: GroupReplica): GroupBarrier {
     for (const barrier of this.#open) if (barrier.replica === replica) return barrier;
-    const barrier = new GroupBarrier(replica, this.#environment.context.now());
+    const { context } = this.#environment;
+    const barrier = new GroupBarrier(replica, context.now(), context.replica.unloggedCount);
     this.#open.push(barrier);
     // A barrier counts as one request in flight. If each of its reads did, one deep pipeline or a few long MGETs would reach
     // `limits.requestsMax`, and the node would reject other commands.
@@ -128,5 +137,6 @@ export function rowBehindBarrier(
 ): Row | null | undefined {
   // The policy may have changed since the read joined. And a read must not overtake a request of its connection.
   if (!mayReadCommittedRow(lane, policy) || (order?.requests ?? 0) > 0) return undefined;
-  return (barrier as GroupBarrier).rowOf(lane, rowKey);
+  const own = barrier as GroupBarrier;
+  return mayBeAheadOfLog(lane, rowKeySlot(rowKey), own.unloggedCount) ? undefined : own.rowOf(lane, rowKey);
 }

@@ -13,6 +13,7 @@ import type { ExecutionLane } from '../../execution/dependencies.ts';
 import type { Transaction } from '../../execution/transactions/transaction.ts';
 import type { BatchKeys } from '../../execution/transactions/transaction-view.ts';
 import { KeyState, TransactionView } from '../../execution/transactions/transaction-view.ts';
+import { mayBeAheadOfLog } from '../committed-rows.ts';
 import { comparesReplicas } from '../leader/latest-rows.ts';
 import type { GroupReplica } from '../replica/group-replica.ts';
 
@@ -89,10 +90,6 @@ export function committedRows(replica: GroupReplica, lane: ExecutionLane, unlogg
   return ({ rowKey }) => {
     const slot = rowKeySlot(rowKey);
     if (!replica.serves(lane, slot) || lane.replica.wouldBlock(rowKey, 'value')) return 'unknown';
-    // Anti-entropy copies single rows ahead of the log, which would expose half of a transaction. So does the log of the
-    // other replica set of a moving partition.
-    return lane.replica.unloggedChanges[slot]! > unloggedCount || lane.plans.of(slot).otherMask !== 0
-      ? 'unknown'
-      : lane.replica.current(rowKey);
+    return mayBeAheadOfLog(lane, slot, unloggedCount) ? 'unknown' : lane.replica.current(rowKey);
   };
 }
