@@ -160,7 +160,6 @@ export class NodeLoop {
     // The logs run after the steps that submit requests, so that one entry holds all of them.
     groups.run();
     jobs.pubsub.endIteration();
-    jobs.tracking.endIteration();
     clusterLane.collections.endIteration();
     siteLane?.collections.endIteration();
     jobs.snapshots.endIteration();
@@ -168,6 +167,8 @@ export class NodeLoop {
     // The logs send after the commit, because an engine that needs no fsync has then already stored their entries.
     replica.commit();
     groups.send();
+    // A log with one member commits as it sends, which may apply a flush.
+    jobs.tracking.endIteration();
     // Blocked clients and caches are notified when a row is stored, which would otherwise wait for a tick.
     // The size limit also counts only stored rows.
     const isWatched = jobs.pubsub.hasNodeTopics || jobs.tracking.isWanted;

@@ -327,9 +327,10 @@ export class TrackingHandler implements FamilyHandler, TrackingApi {
     const { changes } = this.#context.readiness;
     if (changes !== this.#readiness && now >= this.#readinessAt) {
       this.#readiness = changes;
-      this.#readinessAt = now + readinessPauseMs;
       // Other nodes served this replica's reads meanwhile, possibly with older data.
       this.#invalidateEverywhere();
+      // A pause that nobody needed would defer a change of the start until the first clients have filled their caches.
+      if (this.isWanted) this.#readinessAt = now + readinessPauseMs;
     }
     if (this.#clients.size === 0) return;
     for (const key of this.#keys.expired(this.#context.wall())) this.#changed(key);
