@@ -74,7 +74,9 @@ async function comparePipelines(theirPort: number, ourPort: number): Promise<voi
     for (let round = 0; round < pipelineCount; round++) {
       const pipeline = round === 0 ? [['FLUSHALL']] : pipelineOf(prng);
       const transcriptOf = async (connection: RespConnection): Promise<string[]> =>
-        (await connection.pipeline(pipeline)).map((reply, at) => `${pipeline[at]!.join(' ')} → ${show(reply)}`);
+        (await connection.pipeline(pipeline)).map(
+          (reply, at) => `${pipeline[at]!.join(' ')} → ${show(reply)}`,
+        );
       const [expected, actual] = await Promise.all(connections.map(transcriptOf));
       assert.deepEqual(actual, expected);
     }

@@ -152,7 +152,10 @@ describe('siblings on real processes', () => {
       await assert.rejects(at(0).call(command, 'sure:plain'), /SIBLINGS the key has 3 siblings.*DURE\.GET/);
     }
     for (const prefix of ['cart:', 'sure:']) {
-      await assert.rejects(at(0).rename(`${prefix}plain`, `${prefix}other`), /SIBLINGS the key has 3 siblings/);
+      await assert.rejects(
+        at(0).rename(`${prefix}plain`, `${prefix}other`),
+        /SIBLINGS the key has 3 siblings/,
+      );
       await assert.rejects(at(0).rename(`${prefix}plain`, 'other'), /cannot mix linearizable and other keys/);
     }
     assert.equal(await at(1).append('cart:plain', '!'), 3);

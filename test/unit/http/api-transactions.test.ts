@@ -239,7 +239,10 @@ describe('the validation of a transaction', () => {
       api.node.mayCrossSlots = false;
       const { status, body } = await run();
       assert.equal(status, 400);
-      assert.match(body.detail as string, /'a' and 'b' are not: give them a common \{tag\}.*nothing was written/);
+      assert.match(
+        body.detail as string,
+        /'a' and 'b' are not: give them a common \{tag\}.*nothing was written/,
+      );
       assert.deepEqual(api.node.log, []);
       api.node.mayCrossSlots = true;
       assert.equal((await run()).status, 200);
