@@ -164,7 +164,15 @@ function clusterOf(
   { nodes, hasSites, style }: ScaleOptions,
   received: { bytes: number },
 ): Cluster {
-  const plan = drawPlan(1, { nodes: [3], n: 3, r: 2, w: 2, faultFree: true, durability: 'interval' });
+  const plan = drawPlan(1, {
+    nodes: [3],
+    n: 3,
+    r: 2,
+    w: 2,
+    faultFree: true,
+    durability: 'interval',
+    split: true,
+  });
   const members = simMembers(nodes).map(
     (member, at): Member => ({
       ...member,
