@@ -32,7 +32,7 @@ const bytesMax = 1024 * 1024;
  * Commands that write, and change their group less often than this, take turns instead. Borrowing their partitions would take
  * as many round trips, and would draw the requests of other clients to the wide leader.
  */
-const groupChangesMin = 3;
+const groupChangesMin = 8;
 
 /** Each command of a batch would meet these errors too, after another wait. */
 const sharedErrors: ReadonlySet<ErrorCode> = new Set(['deadline-exceeded', 'unavailable']);

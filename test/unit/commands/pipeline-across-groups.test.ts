@@ -62,7 +62,7 @@ function requestsOf(cluster: PumpedCluster, client: PumpedClient, lines: readonl
  */
 function reorderedReads(options: PumpedOptions, keyCount: number, seed: number): number {
   const { cluster, client, keys: all } = start(options);
-  const keys = all.slice(0, keyCount);
+  const keys = [...all, ...all.map((key) => `{${key}}2`)].slice(0, keyCount);
   const readers = cluster.ids.slice(1).map((id) => new PumpedClient(cluster, id));
   const prng = new Prng(seed);
   const directions = directionsOf(cluster);
@@ -99,7 +99,7 @@ function reorderedReads(options: PumpedOptions, keyCount: number, seed: number):
 }
 
 describe('a pipeline across groups', () => {
-  for (const keyCount of [2, 5]) {
+  for (const keyCount of [2, 10]) {
     it(`of ${keyCount} commands takes effect in order, also if it only reads`, () => {
       for (const seed of [1, 2]) assert.equal(reorderedReads({}, keyCount, seed), 0);
     });
@@ -127,16 +127,18 @@ describe('a pipeline across groups', () => {
     const { cluster, client, keys } = start();
     const [a, b, c, d] = keys;
     const lines = [`incr ${a}`, `lpush ${b} x`, `set ${c} 1 ex 0`, `incr ${d}`, `get ${a}`, `del ${b}`];
-    const codes = repliesOf(cluster, pipeline(client, lines)).map((reply) => reply.split(' ')[0]);
+    const answers = pipeline(client, [...lines, ...keys.map((key) => `get ${key}`)]);
+    const codes = repliesOf(cluster, answers.slice(0, lines.length)).map((reply) => reply.split(' ')[0]);
     assert.deepEqual(codes, [':1|', '-WRONGTYPE', '-ERR', ':1|', '$1|1|', ':1|']);
   });
 
   it('checks the permissions of each command', () => {
     const { cluster, client, keys } = start();
+    const all = (reply: string) => keys.map(() => reply);
     client.askAndWait('acl setuser reader on >secret ~k* +@all', 'auth reader secret');
-    const lines = [...keys, 'other', ...keys].map((key) => `incr ${key}`);
+    const lines = [...keys, ...keys, 'other', ...keys].map((key) => `incr ${key}`);
     const codes = repliesOf(cluster, pipeline(client, lines)).map((reply) => reply.split(' ')[0]);
-    assert.deepEqual(codes, [...keys.map(() => ':1|'), '-NOPERM', ...keys.map(() => ':2|')]);
+    assert.deepEqual(codes, [...all(':1|'), ...all(':2|'), '-NOPERM', ...all(':3|')]);
   });
 
   it('serves the groups that have a majority if another has none', () => {
@@ -201,7 +203,7 @@ describe('a pipeline across groups', () => {
     const { cluster, client, keys } = start();
     const waiting = new PumpedClient(cluster, 'n2').send('blpop q 0');
     cluster.advance(200);
-    const lines = [...keys.map((key) => `incr ${key}`), 'rpush q x', 'lpop q'];
+    const lines = [...[...keys, ...keys].map((key) => `incr ${key}`), 'rpush q x', 'lpop q'];
     assert.deepEqual(repliesOf(cluster, [pipeline(client, lines).at(-1)!, waiting]), [
       '$-1|',
       '*2|$1|q|$1|x|',
@@ -214,12 +216,12 @@ describe('a pipeline across groups', () => {
     update.mock.mockImplementationOnce((_key, _name, _args, _options, done) =>
       done(ERROR_SCRIPT_KILLED, null, undefined),
     );
-    const lines = [...keys.map((key) => `incr ${key}`), ['eval', 'return 1', '1', 'other']];
+    const lines = [...[...keys, ...keys].map((key) => `incr ${key}`), ['eval', 'return 1', '1', 'other']];
     const replies = repliesOf(cluster, pipeline(client, lines));
     assert.match(replies.pop()!, /killed by user/);
     assert.deepEqual(
       replies,
-      keys.map(() => ':1|'),
+      [1, 2].flatMap((n) => keys.map(() => `:${n}|`)),
     );
   });
 
