@@ -141,6 +141,12 @@ export class ClusterScan extends InFlightRequest {
     this.#waiting = [];
     this.#notReady = 0;
     this.#askEnough();
+    // Requests wait for a locked database, so its scan must not wait for a replica that is not yet known to be slow.
+    while (this.#lockedAt !== undefined && !this.#finished) {
+      const peer = this.#nextReplica();
+      if (peer === undefined) break;
+      this.#askAnother(peer);
+    }
   }
 
   /** The table that currently serves reads. */
