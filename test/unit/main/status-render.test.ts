@@ -106,8 +106,8 @@ horizon; older tombstones are collected.
 All is well, and nothing is outstanding.
 
 Locks and unique numbers need policy PC/EC (npx dure policy set lock: PC/EC); the keys of INCR
-(id:), SET NX (lock:) have a different policy, and two clients may both succeed: under the default
-in a network partition, under a leaderless policy in any failover.
+(id:), SET NX (lock:) have a different policy, and two clients may both succeed: under PA/EC in a
+network partition, under a leaderless policy in any failover.
 `;
     assert.ok(body(cluster.report()).endsWith(advice), body(cluster.report()));
     const korean = adviceInKorean(clusterView(cluster.report()).advice);
