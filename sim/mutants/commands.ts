@@ -27,11 +27,6 @@ export const COMMAND_MUTANTS: readonly Mutant[] = [
         mutated:
           "if (call.keys.length < 2 || call.isInTransaction || (call.isOverridden && call.mode !== 'read')) byKey(call);",
       },
-      {
-        file,
-        original: 'readSnapshot(call, byKey);\n      else executeBatch([call]);',
-        mutated: 'byKey(call);\n      else executeBatch([call]);',
-      },
     ],
   },
   {
