@@ -59,7 +59,8 @@ export function sendTransaction(
     const readOptions: ReadOptions = { ...readOnlyOptions(requestOptions), isSmallOnly: isBatched };
     const isRead = ({ command, requestId }: Call, at: number): boolean =>
       requestId === undefined && isReadOnly(command, commands[at]!);
-    const options = withSpan(calls.every(isRead) ? readOptions : optionsOfSteps(calls), calls);
+    const own = withSpan(calls.every(isRead) ? readOptions : optionsOfSteps(calls), calls);
+    const options = isBatched ? { ...own, commandCount: calls.length } : own;
     first.readsAgain(true);
     data.update(routingKeyOf(first, calls), name, args, options, (error, reply, progress) => {
       if (progress !== undefined) session.recordWrite(progress);

@@ -71,6 +71,8 @@ export interface RequestOptions {
   readonly needsReplica?: boolean;
   /** The update accesses several slots. Without this hint, finding that out takes a round trip. */
   readonly spansSlots?: boolean;
+  /** The number of operations that an update counts as, in the statistics that the autoscaler reads. 1 by default. */
+  readonly commandCount?: number;
   /** Requests with the same object, and with keys of one group, take effect in the order of their calls. */
   readonly order?: ConnectionOrder;
   /** A barrier that has passed, and that `joinBarrier` returned for this very read. The read then needs no leader. */

@@ -40,7 +40,7 @@ export class Updates {
       done(refusal, null, undefined);
       return;
     }
-    lane.counters.updates++;
+    lane.counters.updates += options.commandCount ?? 1;
     const policy = admission.policyOf(key, options, forwarded);
     const operation = updateOperation(key, policy, name, args, options);
     if (forwarded) this.#leaderless.coordinate(operation, options, done);

@@ -117,6 +117,19 @@ describe('a pipeline across groups', () => {
     });
   }
 
+  it('counts each command of a batch as an operation, by which the cluster scales', () => {
+    const { cluster, client, keys } = start();
+    const before = cluster.node('n1').stats().updates;
+    repliesOf(
+      cluster,
+      pipeline(
+        client,
+        [...keys, ...keys].map((key) => `get ${key}`),
+      ),
+    );
+    assert.equal(cluster.node('n1').stats().updates - before, 2 * keys.length);
+  });
+
   it('borrows nothing for two writes', () => {
     const { cluster, client, keys } = start();
     assert.deepEqual(requestsOf(cluster, client, [`incr ${keys[0]}`, `incr ${keys[1]}`]), [1, 1]);
