@@ -68,7 +68,7 @@ export class PipelineCommands {
     const plain = (command: CommandLine): Item => ({ commands: [command], flushesShared: false });
     if (random.chance(0.2)) {
       const commands = Array.from(
-        { length: random.between(5, 8) },
+        { length: random.between(12, 18) },
         () => this.#oversized(false) ?? this.#command(),
       );
       return [['SELECT', '0'], ...commands].map(plain);
