@@ -39,6 +39,8 @@ export interface Transport {
   queuedBytes?(peer: NodeId): number;
   /** Drops the connection to an unresponsive peer and reconnects. */
   reset(peer: NodeId, reason: string): void;
+  /** Closes the connections with a peer in both directions, and redials. Both ends then repeat their `ClusterCheck`. */
+  disconnect?(peer: NodeId, reason: string): void;
   /**
    * Sets the members, which may or may not include this node, as of a topology epoch. The default is 1, the
    * bootstrap epoch.
