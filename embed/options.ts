@@ -120,7 +120,7 @@ export interface NodeOptions<T> {
    * docs/reference/settings.md.
    */
   readonly peers?: Partial<PeersConfig>;
-  /** Also accepts peer connections without TLS. Default: only if no certificate is configured. */
+  /** Also accepts peer connections without TLS. Default: only on loopback, and if no certificate is configured. */
   readonly insecure?: boolean;
   /** The password required of Redis and HTTP clients. Default: none. */
   readonly password?: string;

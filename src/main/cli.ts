@@ -291,6 +291,12 @@ function configCommand(): Command {
       process.exitCode = fail(formatProblems(all), EXIT.config);
       return;
     }
+    const { peerSecurityOf } = await import('./process/peer-security.ts');
+    const security = peerSecurityOf(config, true);
+    if (security.kind === 'refused') {
+      process.exitCode = fail(security.problem, EXIT.config);
+      return;
+    }
     const { previewDefaultPolicy } = await import('./process/default-policy.ts');
     const { problem, note } = await previewDefaultPolicy(config);
     if (problem !== undefined) {

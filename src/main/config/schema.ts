@@ -512,7 +512,7 @@ const tree: { readonly [K in keyof RawConfig]: z.ZodType<RawConfig[K]> } = {
   peers: PEERS_SECTION as unknown as z.ZodType<PeersConfig>,
   insecure: optional(
     FLAG,
-    'false, except for clusters created without TLS',
+    'false, but true for a node without a certificate that listens on loopback',
     'also accept and open plaintext peer connections; false: TLS only, even on loopback',
   ),
   password: optional(

@@ -5,28 +5,25 @@
  * |---|---|---|
  * | configured, or issued by the cluster | unset or false | TLS only |
  * | configured, or issued by the cluster | true | TLS with peers that support it, otherwise plain text |
+ * | none | true | plain text |
  * | none, listening on loopback | unset | plain text: no other host can connect, so TLS would only add cost |
- * | none, listening elsewhere | true | plain text |
- * | none, listening elsewhere | unset | see `withoutCertificate` |
+ * | none, and the node is alone | otherwise | TLS only, with a CA that it creates |
+ * | none, and it has or seeks peers | otherwise | the node does not start |
  *
- * `insecure` was added after the first release. Existing clusters that do not set it continue in plain text
- * with a warning, since failing to start or rejoin after an upgrade would be worse. Only a new cluster must
- * choose, and not even that if it is bootstrapped from a single node, which creates its own CA.
+ * A node that has peers must not create a CA, because they would not trust it.
  */
 
 import { existsSync } from 'node:fs';
 import { createCa, type PeerFilePaths, peerFilePathsOf } from '../../adapters/pki/peer-files.ts';
-import { storeDirectory } from '../../adapters/storage/disk-storage.ts';
-import { hasLevelDb } from '../../adapters/storage/leveldb/database.ts';
-import { formatAddress, httpAddresses } from '../../base/address.ts';
-import { isLoopback } from '../../base/loopback.ts';
+import { formatAddress } from '../../base/address.ts';
+import { isLoopbackHost } from '../../base/loopback.ts';
 import type { Log } from '../../ports/log.ts';
+import { machineCountOf } from '../../ring/machines.ts';
 import { processOf } from '../../topology/processes.ts';
 import type { NodeConfig } from '../config/config.ts';
 import { EXIT } from '../exit-codes.ts';
 import { machineDirectoryOf } from '../machine/process-config.ts';
-import { readIdentity } from './identity-file.ts';
-import { queryTopology } from './joining.ts';
+import { readIdentity, readMembersFile } from './identity-file.ts';
 import type { PeerCertificate } from './peer-certificate.ts';
 import { StartError } from './start-error.ts';
 
@@ -35,7 +32,27 @@ export interface PeerSecurityDependencies {
   readonly log: Log;
   /** True if the node has a data directory. */
   readonly hasDirectory: boolean;
-  readonly isEmbedded: boolean;
+  readonly isEmbedded?: boolean;
+}
+
+/** A row of the table above. With `certificate`, the node has one or is to get one. */
+export type PeerSecurity =
+  | { readonly kind: 'plain-text' | 'certificate' | 'new-ca' }
+  | { readonly kind: 'refused'; readonly problem: string };
+
+/** Returns what `securePeers` would do now. Changes nothing, and contacts no other node. */
+export function peerSecurityOf(config: NodeConfig, hasDirectory: boolean): PeerSecurity {
+  if (config.self.peerPort === 0) return { kind: 'plain-text' };
+  const files = filesOf(config);
+  const hasFiles = hasDirectory && (existsSync(files.certificateFile) || existsSync(files.authorityKeyFile));
+  if (hasFiles || config.peers !== undefined || config.joinToken !== undefined)
+    return { kind: 'certificate' };
+  if (config.insecure ?? isLoopbackHost(config.bind)) return { kind: 'plain-text' };
+  const saved = hasDirectory ? readMembersFile(config) : undefined;
+  const hasPeers =
+    config.members.length > 1 || config.join.length > 0 || machineCountOf(saved?.members ?? []) > 1;
+  if (hasDirectory && !hasPeers) return { kind: 'new-ca' };
+  return { kind: 'refused', problem: refusalOf(config, hasDirectory) };
 }
 
 /**
@@ -45,29 +62,32 @@ export interface PeerSecurityDependencies {
  */
 export async function securePeers(deps: PeerSecurityDependencies): Promise<PeerCertificate | undefined> {
   const { config, log, hasDirectory } = deps;
-  if (config.self.peerPort === 0) return undefined;
-  const files = peerFilePathsOf({ ...config, dataDir: machineDirectoryOf(config) });
+  const security = peerSecurityOf(config, hasDirectory);
+  if (security.kind === 'plain-text') return undefined;
+  if (security.kind === 'refused') throw new StartError(EXIT.config, security.problem);
+  const files = filesOf(config);
   const given = config.peers?.own;
-  // The first process of a machine obtains and renews the certificate. The others start after it, and only read the files.
-  const isFirst = processOf(config.nodeId) === 1;
-  if (
-    given === undefined &&
-    !(isFirst ? await usesClusterCa(deps, files) : existsSync(files.certificateFile))
-  )
-    return undefined;
-  const { PeerCertificate } = await import('./peer-certificate.ts');
-  const own = given === undefined ? files : undefined;
-  if (own !== undefined && !hasDirectory) {
+  if (given === undefined && !hasDirectory) {
     throw new StartError(
       EXIT.config,
       'A node without a data directory cannot store a generated certificate: set peers.certificateFile.',
     );
   }
+  if (security.kind === 'new-ca') {
+    await createCa(files, config.clusterName);
+    log.write('info', 'ca-created', {
+      folder: files.authorityKeyFile,
+      meaning:
+        'nodes join with a token: dure node token. Back up this key: without it no more nodes can join',
+    });
+  }
+  const { PeerCertificate } = await import('./peer-certificate.ts');
   try {
     return await PeerCertificate.open({
       config,
       files: { ...files, ...given },
-      isClusterIssued: given === undefined && isFirst,
+      // The first process of a machine obtains and renews the certificate. The others start after it, and only read the files.
+      isClusterIssued: given === undefined && processOf(config.nodeId) === 1,
       log,
     });
   } catch (error) {
@@ -76,79 +96,49 @@ export async function securePeers(deps: PeerSecurityDependencies): Promise<PeerC
   }
 }
 
-/** Returns true if this node has, or is to get, a certificate from the cluster's own CA. */
-async function usesClusterCa(deps: PeerSecurityDependencies, files: PeerFilePaths): Promise<boolean> {
-  const { config, hasDirectory } = deps;
-  if (config.peers !== undefined || config.joinToken !== undefined) return true;
-  if (hasDirectory && (existsSync(files.certificateFile) || existsSync(files.authorityKeyFile))) return true;
-  if (config.insecure === true || (config.insecure === undefined && isLocal(config.bind))) return false;
-  return await withoutCertificate(deps, files);
+function filesOf(config: NodeConfig): PeerFilePaths {
+  return peerFilePathsOf({ ...config, dataDir: machineDirectoryOf(config) });
 }
 
-const plainMeaning =
-  'anyone who can reach the peer port can read and write all data; see docs/operating/security.md to ' +
-  'enable TLS between nodes, or set "insecure: true" if this is intended';
+const plainTextRisk = 'Anyone who can reach this port can then read and write all data.';
 
-/**
- * Handles a node that has no certificate: creates a CA, continues in plain text, or requires the operator to
- * choose. Returns true if it is to use TLS.
- *
- * @throws StartError
- */
-async function withoutCertificate(
-  { config, log, hasDirectory, isEmbedded }: PeerSecurityDependencies,
-  files: PeerFilePaths,
-): Promise<boolean> {
-  const isAlone = config.members.length === 1 && config.join.length === 0;
-  const isTlsRequested = config.insecure === false;
-  // A later step reports that it needs a join token.
-  if (isTlsRequested && config.join.length > 0) return true;
-  // An embedding application or an existing cluster may predate `insecure`. The memory engine leaves no data
-  // that would show whether its cluster is new.
-  const mayPredateTls = isEmbedded || config.storage.engine === 'memory' || wasUsed(config);
-  if (isAlone && hasDirectory && (isTlsRequested || !mayPredateTls)) {
-    await createCa(files, config.clusterName);
-    log.write('info', 'ca-created', {
-      folder: files.authorityKeyFile,
-      meaning:
-        'nodes join with a token: dure node token. Back up this key: without it no more nodes can join',
-    });
-    return true;
+function refusalOf(config: NodeConfig, hasDirectory: boolean): string {
+  const { nodeId, bind, self } = config;
+  const problem = `${nodeId} cannot start: it is to accept peer connections on ${formatAddress(bind, self.peerPort)}, and has no certificate to authenticate them.`;
+  return [problem, ...adviceOf(config, hasDirectory)].join('\n');
+}
+
+function adviceOf(config: NodeConfig, hasDirectory: boolean): string[] {
+  const plainText = `  Plain text, on a private network: insecure: true. ${plainTextRisk}`;
+  if (!hasDirectory) {
+    return [
+      'Choose one:',
+      '  TLS: peers.authorityFile, peers.certificateFile and peers.keyFile. See docs/operating/security.md.',
+      plainText,
+    ];
   }
-  const allowsPlainText = mayPredateTls || config.join.length > 0 || (await isRunning(config));
-  if (isTlsRequested || !allowsPlainText) throw new StartError(EXIT.config, choiceRequiredMessage(config));
-  log.write('warn', 'peers-in-plain-text', {
-    bind: config.bind,
-    port: config.self.peerPort,
-    meaning: plainMeaning,
-  });
-  return false;
-}
-
-function isLocal(host: string): boolean {
-  return host === 'localhost' || isLoopback(host);
-}
-
-/** Returns true if a node has used the data directory before. */
-function wasUsed({ dataDir }: NodeConfig): boolean {
-  return (
-    readIdentity({ dataDir }) !== undefined || existsSync(storeDirectory(dataDir)) || hasLevelDb(dataDir)
-  );
-}
-
-/** Returns true if another member responds, in which case this node is rejoining after losing its disk. */
-async function isRunning(config: NodeConfig): Promise<boolean> {
-  return (await queryTopology(config, httpAddresses(config.members), 0)).answers > 0;
-}
-
-function choiceRequiredMessage({ nodeId, bind, self }: NodeConfig): string {
+  if (readIdentity(config) !== undefined) {
+    return [
+      'Its data directory was used without TLS, and is unchanged. To rejoin members that use plain text, set "insecure: true".',
+      plainTextRisk,
+      'Then move the cluster to TLS, node by node: see "From plain text to TLS" in docs/operating/security.md.',
+    ];
+  }
+  if (config.join.length > 0) {
+    return [
+      'Choose as the cluster has:',
+      `  TLS, with its built-in CA: pass --join a token from "dure node token ${config.nodeId}", run on the machine of a member.`,
+      '  TLS, with your own CA: the same peers settings as the members.',
+      plainText,
+    ];
+  }
   return [
-    `${nodeId} is to accept peer connections on ${formatAddress(bind, self.peerPort)}, and has no certificate to authenticate them. Choose one:`,
+    'Choose one, the same on all members:',
     '  TLS, with a CA shared by all bootstrap nodes: peers.authorityFile and peers.authorityKeyFile. To create one:',
     '    openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 7300 -subj /CN=dure \\',
     '      -keyout authority.key -out authority.crt',
     '  TLS, with no files to copy: bootstrap the cluster with a single node, without members, and let the others join with',
     '    a token ("dure node token").',
-    '  Plain text, on a private network: insecure: true. Anyone who can reach this port can read and write all data.',
-  ].join('\n');
+    plainText,
+  ];
 }

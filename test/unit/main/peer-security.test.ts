@@ -13,6 +13,7 @@ import { certificateStateOf, peerFilePathsOf, publicKeyOf } from '../../../src/a
 import { loadConfig } from '../../../src/main/config/config.ts';
 import { type PeerSecurityDependencies, securePeers } from '../../../src/main/process/peer-security.ts';
 import type { LogFields } from '../../../src/ports/log.ts';
+import { memberIdOf } from '../../../src/ring/machines.ts';
 import { freePortBase } from '../../support/ports.ts';
 
 describe('peer security', () => {
@@ -33,7 +34,7 @@ describe('peer security', () => {
     const { config, problems } = loadConfig({ values: { dataDir, ...values } });
     assert.deepEqual(problems, []);
     const log = { write: (_level: string, event: string, _fields?: LogFields) => void events.push(event) };
-    const parts = { config: config!, log, hasDirectory: true, isEmbedded: false, ...overrides };
+    const parts = { config: config!, log, hasDirectory: true, ...overrides };
     const found = await securePeers(parts);
     if (found === undefined) return 'plain';
     cleanups.push(() => found.close());
@@ -52,7 +53,7 @@ describe('peer security', () => {
     return { ...outside, members: [member(0), member(1)] };
   }
   /** Returns a data directory as the first release leaves it. */
-  function existingDataDir(): string {
+  function existingDataDir(...memberIds: readonly string[]): string {
     const dataDir = mkdtempSync(join(folder, 'used-'));
     const identity = {
       format: 1,
@@ -64,6 +65,9 @@ describe('peer security', () => {
       members: [],
     };
     writeFileSync(join(dataDir, 'identity.json'), JSON.stringify(identity));
+    const members = memberIds.map((id) => ({ id, http: '' }));
+    if (members.length > 0)
+      writeFileSync(join(dataDir, 'members.json'), JSON.stringify({ epoch: 4, replicas: 2, members }));
     return dataDir;
   }
 
@@ -83,27 +87,43 @@ describe('peer security', () => {
     assert.deepEqual(events, ['ca-created']);
   });
 
-  it('stays plain text, with a warning, in the setups that worked before peer TLS existed', async () => {
-    const dataDir = existingDataDir();
-    for (const values of [
-      { ...outside, dataDir },
-      { ...(await bootstrapMembers()), dataDir },
-    ]) {
-      assert.equal(await tlsModeOf(values), 'plain');
+  it('creates a CA for a single node with existing data, the memory engine, or several processes', async () => {
+    assert.equal(await tlsModeOf({ ...outside, dataDir: existingDataDir() }), 'tls');
+    assert.equal(await tlsModeOf({ ...outside, storage: { engine: 'memory' } }), 'tls');
+    assert.equal(await tlsModeOf({ ...outside, dataDir: existingDataDir('n1', memberIdOf('n1', 2)) }), 'tls');
+  });
+
+  it('refuses a member of a plain-text cluster until insecure is set, and writes no CA', async () => {
+    const grownByJoins = { ...outside, dataDir: existingDataDir('n1', 'n2') };
+    for (const values of [grownByJoins, { ...(await bootstrapMembers()), dataDir: existingDataDir() }]) {
+      await assert.rejects(tlsModeOf(values), { exitCode: 2, message: /is unchanged.*"insecure: true"/s });
+      assert.equal(existsSync(join(values.dataDir, 'peers')), false);
+      assert.equal(await tlsModeOf({ ...values, insecure: true }), 'plain');
     }
+  });
+
+  it('refuses plain text beyond loopback to the memory engine, an embedded node and a joining node', async () => {
+    const refused = (message: RegExp) => ({ exitCode: 2, message });
     const memory = { storage: { engine: 'memory' } };
-    assert.equal(await tlsModeOf({ ...(await bootstrapMembers()), ...memory }), 'plain');
-    assert.equal(await tlsModeOf({ ...outside, ...memory }), 'plain');
-    assert.equal(await tlsModeOf(await bootstrapMembers(), { isEmbedded: true }), 'plain');
-    assert.equal(await tlsModeOf({ ...outside, join: ['127.0.0.1:1'] }), 'plain');
-    assert.deepEqual(new Set(events), new Set(['peers-in-plain-text']));
-    assert.equal(events.length, 6);
+    await assert.rejects(tlsModeOf({ ...(await bootstrapMembers()), ...memory }), refused(/insecure: true/));
+    await assert.rejects(
+      tlsModeOf({ ...outside, ...memory }, { hasDirectory: false }),
+      refused(/peers\.certificateFile.*insecure: true/s),
+    );
+    await assert.rejects(
+      tlsModeOf({ ...outside, join: ['127.0.0.1:1'] }),
+      refused(/dure node token n1.*insecure: true/s),
+    );
+  });
+
+  it('does not take a host name that begins like a loopback address for one', async () => {
+    await assert.rejects(tlsModeOf({ ...(await bootstrapMembers()), bind: '127.example' }), { exitCode: 2 });
   });
 
   it('requires several bootstrap nodes of a new cluster to choose, and logs no warning once they have', async () => {
     await assert.rejects(tlsModeOf(await bootstrapMembers()), {
       exitCode: 2,
-      message: /Choose one:.*authorityFile.*token.*insecure: true/s,
+      message: /Choose one.*authorityFile.*token.*insecure: true/s,
     });
     assert.equal(await tlsModeOf({ ...(await bootstrapMembers()), insecure: true }), 'plain');
     const { cert, key } = makeAuthority('dure');
@@ -170,7 +190,12 @@ describe('peer security', () => {
     const joining = { insecure: false, join: ['127.0.0.1:1'] };
     await assert.rejects(
       tlsModeOf({ dataDir: other, ...joining }),
-      /n1 has no peer certificate\. Start it with --join and a new token/,
+      /--join a token from "dure node token n1"/,
+    );
+    writeFileSync(join(other, 'peers', 'node.crt'), 'damaged');
+    await assert.rejects(
+      tlsModeOf({ dataDir: other, ...joining }),
+      /n1 has a certificate that has expired or is unusable\. Start it with --join and a new token/,
     );
   });
 });
