@@ -8,9 +8,14 @@ export const SCRIPT_MUTANTS: readonly Mutant[] = [
     description: 'a node that missed a flush passes its older scripts on to the others',
     patches: [
       {
-        file: 'src/policy/policy-document.ts',
-        original: 'return mark !== undefined && compareRules(rule, mark) < 0;',
-        mutated: 'return mark !== undefined && compareRules(rule, mark) < 0 && rule.node === mark.node;',
+        file: 'src/node/services/scripts/script-replication.ts',
+        original: 'if (flushMark === this.#store.flushMark) {',
+        mutated: '{',
+      },
+      {
+        file: 'src/node/services/scripts/script-replication.ts',
+        original: 'if (flushMark !== this.#store.flushMark) return;',
+        mutated: '',
       },
     ],
   },

@@ -61,7 +61,6 @@ import {
   PolicyTable,
   readsThroughLog,
 } from '../../src/policy/policy.ts';
-import { SCRIPT_ENTRY_PREFIX, SCRIPT_FLUSH_ENTRY } from '../../src/policy/script-entries.ts';
 import { databaseOf } from '../../src/ring/databases.ts';
 import { place } from '../../src/ring/placement.ts';
 import { slotOf } from '../../src/ring/slots.ts';
@@ -148,6 +147,7 @@ export class FakeNode implements NodeApi {
     const links = {
       all: () => [].values(),
       writer: () => undefined,
+      oneWayWriter: () => undefined,
       isNear: () => true,
       isSlow: () => false,
     };
@@ -165,7 +165,13 @@ export class FakeNode implements NodeApi {
     const context = { ...own, links, now: wall, wall, replica, readiness };
     this.pubsub = new PubSubHandler(context, () => {});
     this.scripts = new ScriptHandler(
-      { ...context, log: { write: () => {} }, scripts: new ScriptRegistry() },
+      {
+        ...context,
+        replica: { writeMetadata: (_key, _value, waiter) => waiter.stored(undefined) },
+        log: { write: () => {} },
+        scripts: new ScriptRegistry(),
+      },
+      { get: () => undefined },
       this,
     );
     this.tracking = new TrackingHandler(context, this.pubsub);
@@ -211,8 +217,6 @@ export class FakeNode implements NodeApi {
 
   setMetadata(entries: ReadonlyMap<ByteString, Uint8Array | undefined>, done: PolicyDone): void {
     const all = new Map(this.metadata);
-    if (entries.has(SCRIPT_FLUSH_ENTRY))
-      for (const name of all.keys()) if (name.startsWith(SCRIPT_ENTRY_PREFIX)) all.delete(name);
     for (const [name, entry] of entries) {
       all.delete(name);
       if (entry !== undefined) all.set(name, entry.slice());

@@ -42,8 +42,7 @@ import { ExpiryCounter } from '../services/events/expiry-counter.ts';
 import { KeyEvents } from '../services/events/key-events.ts';
 import { Evictor } from '../services/eviction/evictor.ts';
 import { PubSubHandler } from '../services/pubsub/pubsub-handler.ts';
-import { ScriptHandler } from '../services/scripts/script-handler.ts';
-import type { MetadataApi } from '../services/scripts/script-store.ts';
+import { type MetadataApi, ScriptHandler } from '../services/scripts/script-handler.ts';
 import { ReplacedValues } from '../services/snapshots/replaced-values.ts';
 import { SnapshotHandler } from '../services/snapshots/snapshot-handler.ts';
 import { NodeReporter } from '../services/status/node-reporter.ts';
@@ -141,7 +140,7 @@ export class Jobs {
     });
 
     this.pubsub = new PubSubHandler(clusterLane, wake);
-    this.scripts = new ScriptHandler(clusterLane, host.metadata);
+    this.scripts = new ScriptHandler(clusterLane, storage, host.metadata);
     this.tracking = new TrackingHandler(clusterLane, this.pubsub);
     this.#watchCopies(clusterLane);
     this.expiries = new ExpiryCounter(clusterLane, (bytes) => this.sweep.expired(bytes));

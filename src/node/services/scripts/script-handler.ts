@@ -1,38 +1,51 @@
 /**
  * The cluster-wide script cache: a script loaded on one node can be run by its SHA-1 on any.
  *
- * The node that loads a script sends it to all live peers, and stores it durably (`script-store.ts`). A script that was only
- * run stays in the memory of its node. A node that lacks a script requests it from its peers and caches it. If none has it,
- * the client gets `NOSCRIPT` and sends it again.
+ * Every node stores the loaded scripts (`script-store.ts`, `script-replication.ts`). A script that was only run stays in the
+ * memory of its node. A node that lacks a script requests it from its peers and caches it. If none has it, the client gets
+ * `NOSCRIPT` and sends it again.
  */
 
-import type { ByteReader } from '../../../base/bytes.ts';
+import { type ByteReader, type ByteString, byteString, bytesOf } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import type { Script } from '../../../ports/scripts.ts';
+import type { Storage } from '../../../ports/storage.ts';
 import { FAMILY_SCRIPTS } from '../../../wire/messages.ts';
 import {
   readScriptAnswer,
   SCRIPT_ANSWER,
   SCRIPT_ASK,
+  SCRIPT_INVENTORY,
   SCRIPT_SOURCE,
+  SCRIPT_STORE,
+  SCRIPT_STORED,
   writeScriptAnswer,
   writeScriptAsk,
-  writeScriptSource,
 } from '../../../wire/script-messages.ts';
+import type { NodeApi } from '../../api/api.ts';
 import type { ScriptsApi } from '../../api/scripts.ts';
 import type { FamilyHandler } from '../../cluster/peers/handler.ts';
-import type { Link, Links } from '../../cluster/peers/links.ts';
+import type { Link } from '../../cluster/peers/links.ts';
 import { hasWaitedForSlow } from '../../cluster/peers/slow-waits.ts';
 import type { ScriptRegistry } from '../../execution/script-registry.ts';
-import { type MetadataApi, ScriptStore, type ScriptStoreContext } from './script-store.ts';
+import type { NodeContext } from '../../runtime/context.ts';
+import { ScriptReplication, type ScriptReplicationContext } from './script-replication.ts';
+import { ScriptStore, type ScriptStoreContext } from './script-store.ts';
+
+/** The cluster metadata entry that SCRIPT FLUSH writes. Its value, the flush mark, differs for each flush. */
+export const SCRIPT_FLUSH_ENTRY: ByteString = 'script-flush';
+/** Release 0.5.0 keeps each script in a cluster metadata entry, whose name is this prefix and the SHA-1. */
+const scriptEntryPrefix: ByteString = 'script ';
 
 const noSource = new Uint8Array(0);
 
 /** The parts of the node that the handler uses. */
-export interface ScriptHandlerContext extends ScriptStoreContext {
-  readonly links: Pick<Links, 'all' | 'writer' | 'isSlow'>;
-  readonly scripts: ScriptRegistry;
-}
+export interface ScriptHandlerContext
+  extends ScriptStoreContext,
+    ScriptReplicationContext,
+    Pick<NodeContext, 'self' | 'wall'> {}
+
+export type MetadataApi = Pick<NodeApi, 'setMetadata' | 'onMetadata'>;
 
 /** An in-flight request to the peers for a script. */
 interface ScriptLookup {
@@ -48,22 +61,42 @@ export class ScriptHandler implements FamilyHandler, ScriptsApi {
   readonly #context: ScriptHandlerContext;
   readonly #cache: ScriptRegistry;
   readonly #store: ScriptStore;
+  readonly #replication: ScriptReplication;
+  readonly #metadata: MetadataApi;
   readonly #lookups: Map<number, ScriptLookup> = new Map();
   #id = 0;
+  #flushes = 0;
 
-  constructor(context: ScriptHandlerContext, metadata: MetadataApi) {
+  /** @throws CodedError if storage cannot be read */
+  constructor(context: ScriptHandlerContext, storage: Pick<Storage, 'get'>, metadata: MetadataApi) {
     this.#context = context;
     this.#cache = context.scripts;
-    this.#store = new ScriptStore(context, metadata, () => this.#cache.clear());
+    this.#metadata = metadata;
+    this.#store = new ScriptStore(context, storage);
+    this.#replication = new ScriptReplication(context, this.#store);
+    metadata.onMetadata((entries) => this.#metadataChanged(entries));
+  }
+
+  #metadataChanged(entries: ReadonlyMap<ByteString, Uint8Array>): void {
+    const mark = byteString(entries.get(SCRIPT_FLUSH_ENTRY) ?? new Uint8Array(0));
+    if (mark !== this.#store.flushMark) {
+      this.#cache.clear();
+      this.#store.setFlushMark(mark);
+      // This node has ignored the scripts that were loaded under the new mark so far.
+      this.#replication.compareWithAll();
+    }
+    for (const [name, source] of entries)
+      if (name.startsWith(scriptEntryPrefix))
+        this.#store.add({ sha: name.slice(scriptEntryPrefix.length), source });
   }
 
   /** Looks a script up in this node's memory, then in the store. */
   #local(sha: string): Script | undefined {
     const cached = this.#cache.get(sha);
-    const source = cached === undefined ? this.#store.get(sha) : undefined;
-    if (source === undefined) return cached;
-    this.#cache.load({ sha, source });
-    return this.#cache.get(sha) ?? { sha, source };
+    const stored = cached === undefined ? this.#store.get(sha) : undefined;
+    if (stored === undefined) return cached;
+    this.#cache.load(stored);
+    return this.#cache.get(sha) ?? stored;
   }
 
   find(sha: string, done: (script: Script | undefined) => void): void {
@@ -74,10 +107,13 @@ export class ScriptHandler implements FamilyHandler, ScriptsApi {
     }
     this.#id = (this.#id % 0x4000_0000) + 1;
     const waiting = new Set<Link>();
-    this.#broadcast((link, writer) => {
+    const { links } = this.#context;
+    for (const link of links.all()) {
+      const writer = link.live ? links.writer(link) : undefined;
+      if (writer === undefined) continue;
       writeScriptAsk(writer, this.#id, sha);
       waiting.add(link);
-    });
+    }
     if (waiting.size === 0) done(undefined);
     else this.#lookups.set(this.#id, { sha, waiting, sentAt: this.#context.now(), done });
   }
@@ -87,27 +123,16 @@ export class ScriptHandler implements FamilyHandler, ScriptsApi {
   }
 
   load(script: Script, done: (isLoaded: boolean) => void): void {
-    const { sha, source } = script;
+    const { sha } = script;
     const isKnown = this.#local(sha) !== undefined && this.#cache.isLoaded(sha);
-    if (!this.#cache.load(script)) {
-      done(this.#store.get(sha) !== undefined);
-      return;
-    }
-    // For the scripts that the store has no room for.
-    if (!isKnown) this.#broadcast((_, writer) => writeScriptSource(writer, sha, source));
-    this.#store.add(this.#cache.get(sha)!, () => done(true));
+    if (this.#cache.load(script)) this.#replication.load(script, !isKnown, () => done(true));
+    else done(this.#store.get(sha) !== undefined);
   }
 
   flush(done: (error: CodedError | undefined) => void): void {
-    this.#store.flush(done);
-  }
-
-  #broadcast(write: (link: Link, writer: NonNullable<ReturnType<Links['writer']>>) => void): void {
-    const { links } = this.#context;
-    for (const link of links.all()) {
-      const writer = link.live ? links.writer(link) : undefined;
-      if (writer !== undefined) write(link, writer);
-    }
+    const { self, wall } = this.#context;
+    const mark = bytesOf(`${self} ${wall()} ${++this.#flushes}`);
+    this.#metadata.setMetadata(new Map([[SCRIPT_FLUSH_ENTRY, mark]]), (error) => done(error));
   }
 
   message(link: Link, type: number, id: number, reader: ByteReader): void {
@@ -120,7 +145,10 @@ export class ScriptHandler implements FamilyHandler, ScriptsApi {
         else this.#cache.cache(answer);
       }
       this.#answered(id, link);
-    } else if (type === SCRIPT_SOURCE) {
+    } else if (type === SCRIPT_STORE) this.#replication.onStore(link, id, reader);
+    else if (type === SCRIPT_STORED) this.#replication.onStored(link, id);
+    else if (type === SCRIPT_INVENTORY) this.#replication.onInventory(link, reader);
+    else if (type === SCRIPT_SOURCE) {
       this.#cache.load({ sha: reader.text(), source: reader.blob() });
     } else throw new CodedError('protocol', 'none', `script message of unknown type ${type}`);
   }
@@ -145,11 +173,21 @@ export class ScriptHandler implements FamilyHandler, ScriptsApi {
   }
 
   livenessChanged(link: Link): void {
-    if (!link.live) for (const id of [...this.#lookups.keys()]) this.#answered(id, link);
+    if (link.live) {
+      this.#replication.compareWith(link);
+      return;
+    }
+    this.#replication.peerLost(link);
+    for (const id of [...this.#lookups.keys()]) this.#answered(id, link);
+  }
+
+  framesLost(link: Link): void {
+    this.#replication.compareWith(link);
   }
 
   tick(now: number): void {
     this.#store.tick(now);
+    this.#replication.tick(now);
     const { links, limits } = this.#context;
     for (const [id, { waiting, sentAt, done }] of this.#lookups) {
       const left = [...waiting].map(({ member }) => member.id);

@@ -1,100 +1,118 @@
 /**
- * Stores loaded scripts in the cluster metadata, so that they survive restarts and the replacement of nodes.
+ * Stores this node's copy of the loaded scripts in a metadata record, together with the flush mark under which they were loaded.
  *
- * Like any metadata change, this needs no quorum. One change is in flight at a time, and scripts that are loaded meanwhile
- * share the next one. Storing never fails a load: a script that does not fit stays in memory only, and one that cannot be
- * written now is retried.
+ * SCRIPT FLUSH gives the cluster a new mark. Marks are unique, but not ordered, so a script counts only while its mark equals the
+ * one that this node knows. Storing never fails a load: a script that does not fit stays in memory only, and a record that cannot
+ * be written now is retried.
  */
 
-import { type ByteString, byteString, bytesOf } from '../../../base/bytes.ts';
-import type { CodedError } from '../../../base/errors.ts';
-import {
-  SCRIPT_ENTRY_PREFIX,
-  SCRIPT_FLUSH_ENTRY,
-  ScriptBudget,
-  STORED_SCRIPT_BYTES_MAX,
-  STORED_SCRIPTS_MAX,
-} from '../../../policy/script-entries.ts';
+import { ByteReader, type ByteString, ByteWriter } from '../../../base/bytes.ts';
+import { appendChecksum, verifiedBody } from '../../../base/checksummed-record.ts';
 import type { Script } from '../../../ports/scripts.ts';
-import type { NodeApi } from '../../api/api.ts';
+import type { Storage } from '../../../ports/storage.ts';
+import type { Replica } from '../../../replica/replica.ts';
+import { readMetadata } from '../../../replica/stored-bytes.ts';
+import { META_PREFIX } from '../../../rows/key.ts';
+import { readScriptBatch, writeScriptBatch } from '../../../wire/script-messages.ts';
 import type { NodeContext } from '../../runtime/context.ts';
+
+export const scriptsKey: ByteString = `${META_PREFIX}scripts`;
+
+/** Every write replaces the whole record, so these limits are small. */
+export const STORED_SCRIPTS_MAX = 500;
+export const STORED_SCRIPT_BYTES_MAX: number = 2 * 1024 * 1024;
 
 const retryMs = 1000;
 
-export interface ScriptStoreContext extends Pick<NodeContext, 'self' | 'now' | 'wall' | 'log'> {
-  readonly limits: Pick<NodeContext['limits'], 'requestTimeoutMs'>;
-}
-
-export type MetadataApi = Pick<NodeApi, 'setMetadata' | 'onMetadata'>;
-
-/** A script that is not stored yet. */
-interface PendingScript {
-  readonly source: Uint8Array;
-  /** The loads that wait for it, until the deadline. */
-  readonly waiters: (() => void)[];
-  readonly deadline: number;
+export interface ScriptStoreContext extends Pick<NodeContext, 'now' | 'log'> {
+  readonly replica: Pick<Replica, 'writeMetadata'>;
 }
 
 export class ScriptStore {
-  /** Identifies the last flush that this node knows. Empty if there was none. */
-  flushMark: ByteString = '';
   readonly #context: ScriptStoreContext;
-  readonly #metadata: MetadataApi;
-  #stored: Map<string, Uint8Array> = new Map();
-  readonly #pending: Map<string, PendingScript> = new Map();
-  /** Covers the stored and the pending scripts. */
-  #budget: ScriptBudget = new ScriptBudget();
-  #flushes = 0;
-  #flushesInFlight = 0;
-  #isWriting = false;
+  /** The last flush that this node knows. Empty if there was none, or if the node has no cluster state. */
+  #flushMark: ByteString = '';
+  /** The mark under which `#scripts` were loaded. */
+  #scriptsMark: ByteString = '';
+  readonly #scripts: Map<string, Script> = new Map();
+  #bytes = 0;
+  /** True if the scripts have changed since the last write began, or that write has failed. */
+  #isDirty = false;
+  /** The callers that wait for the write in flight. Undefined if there is none. */
+  #writing: (() => void)[] | undefined = undefined;
+  /** The callers that wait for the next write. */
+  #waiting: (() => void)[] = [];
   #retryAt = 0;
   #hasWarned = false;
 
-  /** @param onFlushed called when a flush, at any node, takes effect here */
-  constructor(context: ScriptStoreContext, metadata: MetadataApi, onFlushed: () => void) {
+  /** @throws CodedError if storage cannot be read */
+  constructor(context: ScriptStoreContext, storage: Pick<Storage, 'get'>) {
     this.#context = context;
-    this.#metadata = metadata;
-    metadata.onMetadata((entries) => {
-      this.#stored = new Map();
-      for (const [name, source] of entries)
-        if (name.startsWith(SCRIPT_ENTRY_PREFIX))
-          this.#stored.set(name.slice(SCRIPT_ENTRY_PREFIX.length), source);
-      this.#recount();
-      const mark = byteString(entries.get(SCRIPT_FLUSH_ENTRY) ?? new Uint8Array(0));
-      if (mark === this.flushMark) return;
-      this.flushMark = mark;
-      this.#hasWarned = false;
-      onFlushed();
-    });
+    const record = readMetadata(storage, scriptsKey);
+    // A damaged record counts as empty. The peers send their copies when they connect.
+    const body = record === undefined ? undefined : verifiedBody(record);
+    if (body === undefined) return;
+    const { flushMark, scripts } = readScriptBatch(new ByteReader(body));
+    this.#scriptsMark = flushMark;
+    for (const script of scripts) this.#insert(script);
   }
 
-  #recount(): void {
-    this.#budget = new ScriptBudget();
-    if (this.#flushesInFlight === 0) for (const source of this.#stored.values()) this.#budget.take(source);
-    for (const [sha, { source }] of this.#pending) if (this.get(sha) === undefined) this.#budget.take(source);
-  }
-
-  /** Returns the source of a stored script, unless this node is about to flush it. */
-  get(sha: string): Uint8Array | undefined {
-    return this.#flushesInFlight === 0 ? this.#stored.get(sha) : undefined;
+  get flushMark(): ByteString {
+    return this.#flushMark;
   }
 
   /**
-   * Stores a script on all reachable nodes, and calls `done` when that has succeeded, failed or timed out.
-   * @param script its source must not change afterwards
+   * Adopts the cluster's flush mark. The scripts are deleted only if a flush has replaced their own mark. Otherwise they are just
+   * hidden, because this node may be behind its own record, as it is until it has loaded the cluster state.
    */
-  add({ sha, source }: Script, done: () => void): void {
-    const { now, limits } = this.#context;
-    const pending = this.#pending.get(sha);
-    if (pending !== undefined) pending.waiters.push(done);
-    else if (this.get(sha) !== undefined) done();
-    else if (this.#budget.take(source)) {
-      this.#pending.set(sha, { source, waiters: [done], deadline: now() + limits.requestTimeoutMs });
-      this.#write();
-    } else {
+  setFlushMark(mark: ByteString): void {
+    const isFlushed = this.#isCurrent && mark !== '' && mark !== this.#flushMark;
+    this.#flushMark = mark;
+    this.#hasWarned = false;
+    if (isFlushed) this.#clear();
+  }
+
+  get #isCurrent(): boolean {
+    return this.#scriptsMark === this.#flushMark;
+  }
+
+  get(sha: string): Script | undefined {
+    return this.#isCurrent ? this.#scripts.get(sha) : undefined;
+  }
+
+  all(): Script[] {
+    return this.#isCurrent ? [...this.#scripts.values()] : [];
+  }
+
+  /**
+   * Adds a copy of a script that was loaded under the current mark. It is written by `write`, or at the next tick.
+   * @returns false if the script is present already, or does not fit
+   */
+  add(script: Script): boolean {
+    if (!this.#isCurrent) this.#clear();
+    if (this.#scripts.has(script.sha)) return false;
+    const isFull =
+      this.#scripts.size >= STORED_SCRIPTS_MAX ||
+      this.#bytes + script.source.length > STORED_SCRIPT_BYTES_MAX;
+    if (isFull) {
       this.#warnFull();
-      done();
+      return false;
     }
+    this.#insert(script);
+    this.#isDirty = true;
+    return true;
+  }
+
+  #insert({ sha, source }: Script): void {
+    this.#scripts.set(sha, { sha, source: new Uint8Array(source) });
+    this.#bytes += source.length;
+  }
+
+  #clear(): void {
+    if (this.#scripts.size > 0) this.#isDirty = true;
+    this.#scripts.clear();
+    this.#bytes = 0;
+    this.#scriptsMark = this.#flushMark;
   }
 
   #warnFull(): void {
@@ -107,45 +125,40 @@ export class ScriptStore {
     });
   }
 
-  #write(): void {
-    if (this.#isWriting || this.#pending.size === 0) return;
-    this.#isWriting = true;
-    const batch = [...this.#pending];
-    const entries = new Map(batch.map(([sha, { source }]) => [SCRIPT_ENTRY_PREFIX + sha, source]));
-    this.#metadata.setMetadata(entries, (error) => {
-      this.#isWriting = false;
-      if (error !== undefined) this.#retryAt = this.#context.now() + retryMs;
-      else {
-        // After a flush, the map may hold a later load of the same script.
-        for (const [sha, pending] of batch) if (this.#pending.get(sha) === pending) this.#pending.delete(sha);
-        this.#write();
-      }
-      for (const [, pending] of batch) release(pending);
-    });
+  /**
+   * Calls `done` once the scripts that were added so far are durable, or their write has failed. One write is in flight at a time,
+   * and the scripts that are added meanwhile share the next one.
+   */
+  write(done: () => void): void {
+    if (this.#isDirty) {
+      this.#waiting.push(done);
+      this.#startWrite();
+    } else if (this.#writing !== undefined) this.#writing.push(done);
+    else done();
   }
 
-  /** Removes all scripts that were stored before, also those that this node does not know. */
-  flush(done: (error: CodedError | undefined) => void): void {
-    const { self, wall } = this.#context;
-    const dropped = [...this.#pending.values()];
-    this.#pending.clear();
-    this.#flushesInFlight++;
-    this.#recount();
-    const mark = bytesOf(`${self} ${wall()} ${++this.#flushes}`);
-    this.#metadata.setMetadata(new Map([[SCRIPT_FLUSH_ENTRY, mark]]), (error) => {
-      this.#flushesInFlight--;
-      this.#recount();
-      done(error);
+  #startWrite(): void {
+    if (!this.#isDirty || this.#writing !== undefined) return;
+    const waiters = this.#waiting;
+    this.#writing = waiters;
+    this.#waiting = [];
+    this.#isDirty = false;
+    const writer = new ByteWriter();
+    writeScriptBatch(writer, { flushMark: this.#scriptsMark, scripts: [...this.#scripts.values()] });
+    this.#context.replica.writeMetadata(scriptsKey, appendChecksum(writer), {
+      stored: (error) => {
+        this.#writing = undefined;
+        if (error !== undefined) {
+          this.#isDirty = true;
+          this.#retryAt = this.#context.now() + retryMs;
+        }
+        if (this.#waiting.length > 0) this.#startWrite();
+        for (const done of waiters) done();
+      },
     });
-    for (const pending of dropped) release(pending);
   }
 
   tick(now: number): void {
-    for (const pending of this.#pending.values()) if (now >= pending.deadline) release(pending);
-    if (now >= this.#retryAt) this.#write();
+    if (now >= this.#retryAt) this.#startWrite();
   }
-}
-
-function release({ waiters }: PendingScript): void {
-  for (const done of waiters.splice(0)) done();
 }

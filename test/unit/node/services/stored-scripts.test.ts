@@ -3,8 +3,14 @@
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { describe, it } from 'node:test';
+import { ByteReader, bytesOf } from '../../../../src/base/bytes.ts';
 import { CodedError } from '../../../../src/base/errors.ts';
-import { STORED_SCRIPT_BYTES_MAX, STORED_SCRIPTS_MAX } from '../../../../src/policy/script-entries.ts';
+import {
+  STORED_SCRIPT_BYTES_MAX,
+  STORED_SCRIPTS_MAX,
+  scriptsKey,
+} from '../../../../src/node/services/scripts/script-store.ts';
+import { readScriptBatch } from '../../../../src/wire/script-messages.ts';
 import { nodesWithMutant } from '../../../support/mutant-nodes.ts';
 import { PumpedCluster, type PumpedOptions } from '../../../support/pumped-cluster.ts';
 import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
@@ -37,7 +43,8 @@ class Scripts {
   }
 
   storedAt(id: string): number {
-    return [...this.cluster.node(id).metadata.keys()].filter((name) => name.startsWith('script ')).length;
+    const record = this.cluster.machine(id).storage.get(scriptsKey);
+    return record === undefined ? 0 : readScriptBatch(new ByteReader(record)).scripts.length;
   }
 
   restartAll(): void {
@@ -78,6 +85,29 @@ describe('a loaded script', () => {
     assert.deepEqual(scripts.runsAt('return 1'), all);
   });
 
+  it('that was loaded after a flush reaches a node with an empty disk', () => {
+    const scripts = new Scripts();
+    const { cluster } = scripts;
+    scripts.ask('n1', ['SCRIPT', 'FLUSH']);
+    scripts.load('n1', 'return 1');
+    cluster.kill('n3');
+    cluster.machine('n3').storage.entries.clear();
+    cluster.restart('n3');
+    cluster.advance(4000, 50);
+    assert.equal(scripts.storedAt('n3'), 1);
+  });
+
+  it('is copied from the cluster metadata, where release 0.5.0 keeps it', () => {
+    const scripts = new Scripts();
+    const { cluster } = scripts;
+    for (const source of [bytesOf('return 1'), undefined]) {
+      cluster.node('n1').setMetadata(new Map([[`script ${shaOf('return 1')}`, source]]), () => {});
+      cluster.advance(200);
+    }
+    scripts.restartAll();
+    assert.deepEqual(scripts.runsAt('return 1'), all);
+  });
+
   it('is acknowledged only once it is on disk, unless the disk hangs', () => {
     const { cluster } = new Scripts();
     cluster.machine('n1').storage.automatic = false;
@@ -98,8 +128,9 @@ describe('a loaded script', () => {
     storage.automatic = true;
     scripts.cluster.pump();
     assert.match(shown(answer), new RegExp(shaOf('return 1')));
-    assert.deepEqual([scripts.runsAt('return 1'), scripts.storedAt('n2')], [all, 0]);
+    assert.deepEqual([scripts.runsAt('return 1'), scripts.storedAt('n1')], [all, 0]);
     scripts.cluster.advance(2000, 50);
+    assert.equal(scripts.storedAt('n1'), 1);
     scripts.restartAll();
     assert.deepEqual(scripts.runsAt('return 1'), all);
   });
@@ -141,7 +172,6 @@ describe('the limits of stored scripts', () => {
   it('keep EVAL off the disk, and let it evict only the least recently used of its own scripts', () => {
     const scripts = new Scripts();
     scripts.load('n1', 'return -1');
-    const stored = scripts.cluster.node('n1').metadata;
     const used = ['EVALSHA', shaOf('return -2'), '0'];
     const evals = numbered(600).flatMap((source, i) => [
       ['EVAL', source, '0'],
@@ -152,7 +182,7 @@ describe('the limits of stored scripts', () => {
       ['return -1', 'return -2', 'return 0'].map((source) => scripts.runsAt(source)),
       [all, all, []],
     );
-    assert.equal(scripts.cluster.node('n1').metadata, stored);
+    assert.equal(scripts.storedAt('n1'), 1);
   });
 
   it('keep the earliest scripts, hold later ones in memory, and leave room for libraries', () => {
@@ -187,15 +217,15 @@ describe('the limits of stored scripts', () => {
       all.map((id) => scripts.storedAt(id)),
       [1, 1, 1],
     );
-    assert.equal(new Set(all.map((id) => scripts.cluster.node(id).status().policies!.fingerprint)).size, 1);
+    scripts.restartAll();
+    assert.deepEqual([scripts.runsAt(large(1)), scripts.runsAt(large(3))], [all, all]);
   });
 });
 
 describe('SCRIPT FLUSH', () => {
   it('removes scripts permanently, also from an isolated node, but none that is loaded after it', () => {
     const scripts = new Scripts();
-    // These are more scripts than the policy document keeps tombstones for.
-    scripts.load('n1', ...numbered(210));
+    scripts.load('n1', ...numbered(10));
     scripts.ask('n3', ['EVAL', 'return -1', '0']);
     scripts.isolate('n3');
     scripts.load('n3', 'return -2');
@@ -220,7 +250,13 @@ describe('SCRIPT FLUSH', () => {
       scripts.load('n3', 'return 1');
       scripts.cluster.advance(10);
       scripts.ask('n1', ['SCRIPT', 'FLUSH']);
+      // Until its disk answers, n3 cannot apply the flush, and compares its scripts with those of the others.
+      const { storage } = scripts.cluster.machine('n3');
+      storage.automatic = false;
       scripts.heal();
+      storage.automatic = true;
+      storage.complete();
+      scripts.cluster.advance(3000, 50);
       assert.deepEqual(scripts.runsAt('return 1'), mutant === undefined ? [] : all);
     });
   }
