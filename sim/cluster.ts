@@ -13,10 +13,12 @@ import { Prng } from '../src/base/prng.ts';
 import type { NodeApi } from '../src/node/api/api.ts';
 import type { NodeOptions, NodePorts } from '../src/node/api/options.ts';
 import { knownTopology } from '../src/node/cluster/topology/topology-handler.ts';
+import type { ClusterCheck } from '../src/ports/cluster-check.ts';
 import type { Log, LogFields, LogLevel } from '../src/ports/log.ts';
 import type { StorageWrite } from '../src/ports/storage.ts';
 import type { NodeId, TransportHandler } from '../src/ports/transport.ts';
 import type { Topology } from '../src/topology/topology.ts';
+import { PROTOCOL_VERSION } from '../src/wire/frame.ts';
 import { type ClockFaults, SimClock } from './clock.ts';
 import { type DiskProfile, type DiskSnapshot, SimDisk, type SimStorage } from './disk.ts';
 import { hintBytesOf } from './history.ts';
@@ -32,6 +34,7 @@ export interface SimulatedNode extends NodeApi, TransportHandler {
   drain(): void;
   stop(): void;
   readonly isShutdownAcknowledged: boolean;
+  readonly clusterCheck?: ClusterCheck;
   learnTopology(topology: Topology): void;
 }
 
@@ -179,7 +182,29 @@ export class Cluster {
         this.input(machine, (node) => run(node));
       },
       reachable: (index) => this.machines[index]!.up && !this.machines[index]!.frozen,
+      handshake: (from, to) => this.#handshake(this.machines[from]!, this.machines[to]!),
     });
+  }
+
+  /** As over TCP, each end sees the other's introduction even if it is refused itself. */
+  #handshake(dialer: Machine, acceptor: Machine): boolean {
+    if (dialer.node?.clusterCheck === undefined) return true;
+    const ends = [acceptor, dialer];
+    const introductions = () => ends.map(({ node }) => node?.clusterCheck?.introduction);
+    const [ofAcceptor, ofDialer] = introductions();
+    if (dialer.frozen || ofAcceptor === undefined || ofDialer === undefined) return false;
+    let admissions = 0;
+    for (const [machine, peer, introduction] of [
+      [acceptor, dialer, ofDialer],
+      [dialer, acceptor, ofAcceptor],
+    ] as const) {
+      this.#runNow(machine, machine.incarnation, () => {
+        if (machine.node!.clusterCheck!.admit(peer.id, introduction, PROTOCOL_VERSION) === undefined)
+          admissions++;
+      });
+    }
+    // A node whose introduction has changed meanwhile has closed its connections, including this one.
+    return admissions === 2 && JSON.stringify(introductions()) === JSON.stringify([ofAcceptor, ofDialer]);
   }
 
   /** All machines except unused spares and those that are permanently gone. */

@@ -70,6 +70,8 @@ export interface NetworkHost {
   input(index: number, run: (handler: TransportHandler) => void): void;
   /** Returns true if the process can accept a connection now. */
   reachable(index: number): boolean;
+  /** Runs the `ClusterCheck` of both ends of a new connection. Returns true if each admits the other. */
+  handshake(from: number, to: number): boolean;
 }
 
 interface Queued {
@@ -207,6 +209,11 @@ export class SimNetwork {
         const connection = this.#connections[index]![to]!;
         if (connection.wanted) this.#break(connection, reason);
       },
+      disconnect: (peer, reason) => {
+        const to = this.#ids.indexOf(peer);
+        if (to >= 0 && to !== index && this.#incarnations[index] === incarnation)
+          this.#disconnect(index, to, reason);
+      },
     };
   }
 
@@ -271,6 +278,18 @@ export class SimNetwork {
       const inward = this.#connections[peer]![index]!;
       if (inward.toIncarnation === incarnation) this.#break(inward, 'the peer closed the connection');
     };
+  }
+
+  /** Closes both connections of a node with a peer. The peer notices that after the link's delay. */
+  #disconnect(index: number, peer: number, reason: string): void {
+    this.#break(this.#connections[index]![peer]!, reason);
+    const inward = this.#connections[peer]![index]!;
+    if (!inward.up) return;
+    const { openedAt } = inward;
+    this.halfOpen(peer, index);
+    this.#schedule.after(this.#delay(inward), () => {
+      if (inward.openedAt === openedAt) this.#break(inward, 'the peer closed the connection');
+    });
   }
 
   /** Closes a connection without notifying its sender. */
@@ -575,7 +594,7 @@ export class SimNetwork {
     });
   }
 
-  /** Dials until the connection succeeds, which takes a round trip with neither direction blocked. */
+  /** Dials until the connection succeeds, which takes a round trip with neither direction blocked, and the consent of both ends. */
   #dial(connection: Connection, wait: Micros): void {
     if (connection.dialing) return;
     connection.dialing = true;
@@ -591,10 +610,7 @@ export class SimNetwork {
         connection.dialing = false;
         return;
       }
-      const back = this.#connections[connection.to]![connection.from]!;
-      const isUnknownPeer = this.#known[connection.to]?.has(this.#ids[connection.from]!) === false;
-      const cut = isUnknownPeer || connection.refused || connection.blocked > 0 || back.blocked > 0;
-      if (cut || !this.#alive[connection.to] || !this.#host.reachable(connection.to)) {
+      if (!this.#isAccepted(connection)) {
         this.#schedule.after(this.#prng.between(20_000, 120_000), attempt);
         return;
       }
@@ -602,6 +618,13 @@ export class SimNetwork {
       this.#open(connection);
     };
     this.#schedule.after(wait + 2 * this.#delay(connection), attempt);
+  }
+
+  #isAccepted({ from, to, refused, blocked }: Connection): boolean {
+    const isCut = refused || blocked > 0 || this.#connections[to]![from]!.blocked > 0;
+    if (isCut || !this.#alive[to] || !this.#host.reachable(to)) return false;
+    // A node learns from the introduction of a peer that is not a member, too.
+    return this.#host.handshake(from, to) && this.#known[to]?.has(this.#ids[from]!) !== false;
   }
 
   #open(connection: Connection): void {

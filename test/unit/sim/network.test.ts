@@ -26,19 +26,22 @@ interface Fixture {
   readonly schedule: Schedule;
   readonly network: SimNetwork;
   readonly handlers: (TransportHandler | undefined)[];
+  readonly check: { admits: boolean };
 }
 
 function newFixture(ids: readonly NodeId[], seed = 1, profile: NetworkProfile = PROFILE): Fixture {
   const schedule = new Schedule();
   const handlers: (TransportHandler | undefined)[] = ids.map(() => undefined);
+  const check = { admits: true };
   const network = new SimNetwork(schedule, new Prng(seed), new Trace(), profile, ids, {
     input: (index, run) => {
       const handler = handlers[index];
       if (handler) run(handler);
     },
     reachable: (index) => handlers[index] !== undefined,
+    handshake: () => check.admits,
   });
-  return { schedule, network, handlers };
+  return { schedule, network, handlers, check };
 }
 
 function harnessOf(ids: readonly NodeId[]): TransportHarness {
@@ -131,6 +134,23 @@ describe('simulated network', () => {
       assert.deepEqual(a.events, ['up b', 'down b', 'up b']);
     }
     assert.ok(kept.size > 4, 'different seeds lose different numbers of frames');
+  });
+
+  it('disconnects both directions, and reconnects only after a successful handshake', () => {
+    const { schedule, a, b, transport, check } = up(1);
+    check.admits = false;
+    transport.disconnect!('b', 'the cluster has changed');
+    schedule.runUntil(schedule.now + 5_000_000);
+    assert.deepEqual(
+      [a.events, b.events],
+      [
+        ['up b', 'down b'],
+        ['up a', 'down a'],
+      ],
+    );
+    check.admits = true;
+    schedule.runUntil(schedule.now + 1_000_000);
+    assert.deepEqual([a.events.at(-1), b.events.at(-1)], ['up b', 'up a']);
   });
 
   it('rejects frames beyond the queue limit, unless the limit is switched off', () => {
