@@ -22,6 +22,7 @@ import { checkSiteName, type Site } from '../ring/sites.ts';
 import { checkListLength, listLengthOf, Table } from '../ring/table.ts';
 import { checkAddresses, checkMember, checkWeight, invalidRequest, ringMember } from './checks.ts';
 import { membersNamed } from './processes.ts';
+import { checkRemoval, type RemovalContext } from './removal-check.ts';
 import type { TopologyRequest } from './request.ts';
 import {
   type ChangeKind,
@@ -76,6 +77,7 @@ export function applyRequest(
   request: TopologyRequest,
   changeId: number,
   wall: number,
+  context: RemovalContext = { rebuilding: [], hasSiteQuorums: false },
 ): Transition {
   const origin = { id: changeId, wall: Math.floor(wall) };
   switch (request.kind) {
@@ -83,10 +85,17 @@ export function applyRequest(
       return startJoin(topology, withSite(topology, request.member), origin);
     case 'leave':
       return startLeave(topology, request.id, origin);
-    case 'remove':
-      return removeMembers(topology, request.ids, origin);
-    case 'replace':
-      return startReplace(topology, request.id, withSite(topology, request.member, request.id), origin);
+    case 'remove': {
+      const removal = removeMembers(topology, request.ids, origin);
+      checkRemoval(topology, removal.topology, request.ids, context);
+      return removal;
+    }
+    case 'replace': {
+      const { id, member } = request;
+      const replacement = startReplace(topology, id, withSite(topology, member, id), origin);
+      checkRemoval(topology, replacement.topology, [id], context);
+      return replacement;
+    }
     case 'weight':
       return startWeightChange(topology, request.id, request.weight, origin);
     case 'site':
@@ -191,8 +200,8 @@ export function cancelChange(topology: Topology): Transition {
 }
 
 /**
- * Returns the epoch that a survivor writes unilaterally after the permanent loss of a majority; `gone` are no
- * longer contacted. A change in progress continues without them, so that the result is compatible with either
+ * Returns the epoch that a survivor writes unilaterally after the permanent loss of most voters, or of most replicas of
+ * a key; `gone` are no longer contacted. A change in progress continues without them, so that the result is compatible with either
  * epoch that other survivors may hold: the current one or the next.
  *
  * @throws CodedError `invalid`
@@ -360,13 +369,6 @@ function withFirstSite(topology: Topology, name: string, origin: ChangeOrigin): 
 function removeMembers(topology: Topology, ids: readonly string[], origin: ChangeOrigin): Transition {
   const lost = lostAmong(topology, ids);
   if (lost.length === 0) return { topology, warnings: [] };
-  const empty = partitionsOnlyOf(topology, lost);
-  if (empty > 0) {
-    throw invalidRequest(
-      `${plural(empty, 'partition')} would lose ${empty === 1 ? 'its' : 'their'} last replica with ` +
-        `${lost.join(', ')}: remove fewer at a time, or use --force if they are permanently lost`,
-    );
-  }
   const epoch = epochAfter(topology);
   if (topology.phase === 'steady') {
     const next = startRemoval(topology, lost, origin, epoch);
@@ -403,10 +405,6 @@ function startReplace(
   if (topology.has(member.id)) throw invalidRequest(`${member.id} is already a member, not a new node`);
   const gone = idsNamed(topology, id);
   checkJoiningNode(topology, member, gone);
-  const empty = partitionsOnlyOf(topology, gone);
-  if (empty > 0) {
-    throw invalidRequest(`${plural(empty, 'partition')} would lose the last replica: only ${id} holds it`);
-  }
   const members = [...topology.members.filter((other) => !gone.includes(other.id)), member];
   return startChange(topology, origin, { kind: 'replace', nodes: [member.id], gone, members });
 }

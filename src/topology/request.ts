@@ -11,7 +11,8 @@ export type TopologyRequest =
   | { readonly kind: 'leave'; readonly id: NodeId }
   /**
    * Removes dead members, whose data is rebuilt from the other replicas. Their processes must be stopped.
-   * Accepted even during another change, which would otherwise wait for them forever.
+   * Accepted even during another change, which would otherwise wait for them forever. Like `replace`, it is refused if it
+   * could lose a write (`removal-check.ts`).
    */
   | { readonly kind: 'remove'; readonly ids: readonly NodeId[] }
   /** Replaces a dead member with a new node. */

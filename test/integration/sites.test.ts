@@ -320,7 +320,8 @@ describe('a cluster without sites', () => {
   it('continues without its first site, which is then removed', async () => {
     await Promise.all(processes.slice(0, 3).map((each) => each.end('SIGKILL')));
     await load.verify(base + 4);
-    await change(3, 'remove', 'eu', '--lost');
+    // The site may have acknowledged writes to "job:" alone.
+    await change(3, 'remove', 'eu', '--lost', '--force');
     assert.deepEqual((await sitesAt(http(3))).map(({ name }) => name).sort(), ['ap', 'us']);
     load.attach(base + 3);
     await load.progress();

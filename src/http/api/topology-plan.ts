@@ -4,9 +4,11 @@
  */
 
 import type { TopologyRequest } from '../../node/api/api.ts';
+import { isLinearizablePolicy } from '../../policy/policy.ts';
 import { setCountOf } from '../../ring/placement.ts';
 import type { Shares, Table } from '../../ring/table.ts';
 import { advanceEpoch, applyRequest } from '../../topology/changes.ts';
+import type { RemovalContext } from '../../topology/removal-check.ts';
 import type { UserNode } from './user-node.ts';
 
 /** A current, joining or leaving member. */
@@ -39,10 +41,26 @@ export interface TopologyPlan {
 /** A placeholder, because the change is never proposed. */
 const changeId = 1;
 
+function removalContextOf(node: UserNode): RemovalContext {
+  const policies = node.isAdministrator ? node.policies() : [];
+  return {
+    rebuilding: node.members().flatMap(({ id, rebuildingSince }) => (rebuildingSince > 0 ? id : [])),
+    hasSiteQuorums: policies.some(
+      ({ policy }) => !isLinearizablePolicy(policy, node.topology.read.siteListLength),
+    ),
+  };
+}
+
 /** @throws CodedError if the real change would be rejected */
 export function planOf(node: UserNode, request: TopologyRequest): TopologyPlan {
   const { topology } = node;
-  const { topology: first, warnings } = applyRequest(topology, request, changeId, node.wall());
+  const { topology: first, warnings } = applyRequest(
+    topology,
+    request,
+    changeId,
+    node.wall(),
+    removalContextOf(node),
+  );
   // The new table is computed in the epoch after `enrol`, the phase that waits for joining nodes.
   const { next } = first.phase === 'enrol' && first !== topology ? advanceEpoch(first) : first;
   const before = topology.read;

@@ -293,7 +293,7 @@ export function topologyPaths(problems: Problems, coordinatorErrors: readonly Pr
     '/v1/topology/force': {
       post: changeOperation(
         'forceTopology',
-        'Force a new topology after a majority of the members is permanently lost',
+        'Force a new topology after most members, or most replicas of a key, are permanently lost',
         errorResponses,
         'TopologyForce',
         'Send this to one node only. Data that only the lost members held is lost.',
@@ -352,7 +352,7 @@ function memberPaths(errorResponses: Json): Json {
         'Remove a dead member',
         errorResponses,
         'NodeRemove',
-        'Its process must be stopped. Its data is re-replicated from the other replicas.',
+        'Its process must be stopped. Its data is re-replicated from the other replicas. Refused if it could lose a write.',
         false,
       ),
     ),
@@ -362,7 +362,7 @@ function memberPaths(errorResponses: Json): Json {
         'Replace a dead member with a new node',
         errorResponses,
         'NodeReplace',
-        'The process of the old member must be stopped.',
+        'The process of the old member must be stopped. Refused if it could lose a write.',
       ),
     ),
     '/v1/nodes/{id}/weight': ofMember(

@@ -81,7 +81,9 @@ export async function runNodeChange(command: NodeCommand, options: NodeCommandOp
   if (options.plan) return printPlan(addressesOf(snapshot), call, login, options.json);
   const result = await callWithFailover<TopologyResponse>(addressesOf(snapshot), call, login);
   if (!('body' in result)) return printProblems(result.problems);
-  const { phase, epoch, change } = result.body;
+  const { phase, epoch, change, warnings = [] } = result.body;
+  if (resolved.kind === 'remove' && resolved.force)
+    for (const warning of warnings) process.stderr.write(`${warning}\n`);
   // A request for the current state starts no change; `change` then describes an earlier one.
   const isNoOp =
     command.kind !== 'cancel' && phase === 'steady' && change?.id === snapshot.answers[0]?.change?.id;

@@ -171,9 +171,9 @@ const removeWarning =
   'node that is\n' +
   'still running behind a network partition could keep serving stale data.\n';
 const forceWarning =
-  '--force proceeds without a majority: ONE node decides alone. Use it once, on one node, and only ' +
-  'if those\n' +
-  'members will never come back. Acknowledged writes that only they held are lost.\n';
+  '--force proceeds even if they are most of the members, or most replicas of a key: ONE node decides alone.\n' +
+  'Use it once, on one node, and only if they will never come back. Acknowledged writes that only they held\n' +
+  'are lost.\n';
 
 function removeCommand(): Command {
   return changeCommand('remove', 'remove dead nodes that will not come back')
@@ -181,7 +181,7 @@ function removeCommand(): Command {
     .option('--yes', 'do not ask for confirmation')
     .option(
       '--force',
-      'a majority of the members is permanently lost: one survivor decides alone (read --help first)',
+      'also without a majority, or if writes may be lost: one survivor decides alone (read --help first)',
     )
     .addHelpText('after', `\n${removeWarning}\n${forceWarning}`)
     .action(async (ids: string[], options: ParsedOptions) => {

@@ -35,8 +35,11 @@ function addCommand(): Command {
 function removeCommand(): Command {
   return changeCommand('remove', "take a site's replicas away; its nodes can then leave")
     .argument('<name>', 'its name')
-    .option('--lost', 'it is down for good: remove its members, and lose the writes that it had not relayed')
-    .option('--force', 'with --lost: also if the other sites have no majority')
+    .option('--lost', 'it is down for good: remove its members')
+    .option(
+      '--force',
+      'with --lost: also if the other sites have no majority, or may lack some of its writes',
+    )
     .action((name: string, options: ParsedOptions) => {
       const isForced = options.force === true;
       return change(

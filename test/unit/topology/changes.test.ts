@@ -246,16 +246,7 @@ describe('removed members', () => {
     }
   });
 
-  test('are refused if they hold the last replica of a partition', () => {
-    refuses(
-      five,
-      { kind: 'remove', ids: five.read.preferenceList(0) },
-      'invalid',
-      /partitions? would lose .* last replica/,
-    );
-    const alone = bootstrapTopology([memberOf(1), memberOf(2)], 64, 1);
-    refuses(alone, { kind: 'remove', ids: ['n1'] }, 'invalid', /would lose their last replica/);
-    refuses(alone, { kind: 'replace', id: 'n1', member: memberOf(5) }, 'invalid', /only n1 holds it/);
+  test('must be named, and be members', () => {
     refuses(five, { kind: 'remove', ids: [] }, 'invalid', /specify which members/);
     refuses(five, { kind: 'remove', ids: ['n1', 'n9'] }, 'invalid', /n9 is not a member/);
   });
@@ -287,8 +278,10 @@ describe('removed members', () => {
   });
 
   test('get no partitions in the new table if they are removed during enrol', () => {
+    // With five replicas, two members that are gone are no majority.
+    const wide = bootstrapTopology(five.members, 64, 5);
     for (const kind of ['join', 'replace'] as const) {
-      const enrol = begin(five, { kind, id: 'n1', member: memberOf(6) });
+      const enrol = begin(wide, { kind, id: 'n1', member: memberOf(6) });
       const without = begin(enrol, { kind: 'remove', ids: ['n2'] });
       assert.deepEqual([without.phase, without.epoch, without.has('n2')], ['enrol', 3, false]);
       const copy = advanceEpoch(without);
@@ -468,7 +461,8 @@ test('a join is rolled back when its joining node is removed by force', () => {
 });
 
 test('the loss of a joining node does not end a forced `copy` at once, since others may be in `switch`', () => {
-  const copy = advanceEpoch(begin(bootstrapTopologyOfSize(4), { kind: 'join', member: memberOf(5) }));
+  const members = [1, 2, 3, 4].map((number) => memberOf(number));
+  const copy = advanceEpoch(begin(bootstrapTopology(members, 64, 5), { kind: 'join', member: memberOf(5) }));
   const without = begin(forceRemove(copy, ['n1'], 3, 0).topology, { kind: 'remove', ids: ['n5'] });
   assert.deepEqual([without.phase, isReturningFromSwitch(without)], ['copy', true]);
 });

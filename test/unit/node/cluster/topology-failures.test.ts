@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { TopologyRequest } from '../../../../src/node/api/api.ts';
 import { topologyKey, votesKey } from '../../../../src/node/cluster/topology/topology-storage.ts';
+import { slotOf } from '../../../../src/ring/slots.ts';
 import { TOPOLOGY_PROMISE } from '../../../../src/wire/topology-messages.ts';
 import { nodesWithMutant } from '../../../support/mutant-nodes.ts';
 import { type PumpedOptions, pumpedMember } from '../../../support/pumped-cluster.ts';
@@ -92,7 +93,7 @@ describe('an isolated minority', () => {
     cluster.finish();
   });
 
-  /** Two of five nodes try to remove the three that they cannot reach. Returns the error code. */
+  /** Two of five nodes try to remove two of the three that they cannot reach. Returns the error code. */
   function removeMajority(options: PumpedOptions = {}): string | undefined {
     const cluster = new TopologyCluster({ nodes: 5, replicas: 5, ...options });
     for (const id of ['n3', 'n4', 'n5']) {
@@ -102,7 +103,7 @@ describe('an isolated minority', () => {
       }
     }
     cluster.advance(2000, 20);
-    const call = cluster.answered(cluster.ask('n1', { kind: 'remove', ids: ['n3', 'n4', 'n5'] }));
+    const call = cluster.answered(cluster.ask('n1', { kind: 'remove', ids: ['n4', 'n5'] }));
     return call.error?.code;
   }
 
@@ -169,7 +170,7 @@ describe('a majority that is permanently lost', () => {
     cluster.remove('n2');
     cluster.remove('n3');
     const unforced = cluster.answered(cluster.ask('n1', { kind: 'remove', ids: ['n2', 'n3'] }));
-    assert.deepEqual([unforced.error?.code, unforced.error?.outcome], ['quorum-unreachable', 'fail']);
+    assert.deepEqual([unforced.error?.code, unforced.error?.outcome], ['invalid', 'fail']);
     assert.equal(cluster.mustBegin('n1', { kind: 'force', gone: ['n2', 'n3'] }).epoch, 1001);
     assert.ok(cluster.machine('n1').events.includes('topology-forced'));
     const steady = cluster.untilSteady();
@@ -188,9 +189,8 @@ describe('a majority that is permanently lost', () => {
       assert.deepEqual([error?.code, error?.outcome], ['quorum-unreachable', 'fail']);
       assert.match(error!.message, /only if they are permanently lost, run "dure node remove n2 n3 --force"/);
     };
-    refusalOf({ kind: 'remove', ids: ['n2', 'n3'] }, 3100);
+    refusalOf({ kind: 'remove', ids: ['n2'] }, 3100);
     cluster.advance(5000, 20);
-    refusalOf({ kind: 'remove', ids: ['n2', 'n3'] }, 100);
     refusalOf({ kind: 'remove', ids: ['n2'] }, 100);
     refusalOf({ kind: 'replace', id: 'n2', member: pumpedMember('n4') }, 100);
     refusalOf(heavier, 12_000);
@@ -209,6 +209,32 @@ describe('a majority that is permanently lost', () => {
     cluster.healAll();
     assert.equal(cluster.answered(call).error, undefined);
     cluster.untilSteady();
+    cluster.finish();
+  });
+});
+
+describe('two of five members that are cut off', () => {
+  it('are removed only by force, although the other three are a majority of the voters', () => {
+    const cluster = new TopologyCluster({ nodes: 5 });
+    cluster.allowGaps();
+    const key = Array.from({ length: 100 }, (_, at) => `key-${at}`).find((each) =>
+      ['n4', 'n5'].every((id) => cluster.table.isReplica(slotOf(each), id)),
+    )!;
+    cluster.mustWrite('n1', key, 'value');
+    cluster.advance(1000, 20);
+    for (const id of ['n4', 'n5']) cluster.isolate(id);
+    cluster.advance(5000, 20);
+    const { error } = cluster.answered(cluster.ask('n1', { kind: 'remove', ids: ['n4', 'n5'] }));
+    assert.match(error!.message, /could lose acknowledged writes.*"dure node remove n4 n5 --force"/);
+    assert.equal(cluster.node('n1').topology.epoch, 1);
+    for (const id of ['n4', 'n5']) cluster.remove(id);
+    cluster.mustBegin('n1', { kind: 'force', gone: ['n4', 'n5'] });
+    assert.deepEqual(
+      cluster.untilSteady().members.map(({ id }) => id),
+      ['n1', 'n2', 'n3'],
+    );
+    assert.equal(cluster.mustRead('n2', key), 'value');
+    cluster.mustWrite('n3', key, 'other');
     cluster.finish();
   });
 });
