@@ -12,12 +12,18 @@
  * latest version first, and after each version refusal the previous one, down to its oldest; the prefix of
  * that reason never changes either (`isVersionRefusal`). The boot id is random per process, so a new one
  * means that the peer has restarted.
+ *
+ * From protocol 10 on, both ends add a `Greeting`. Release 0.5.0 closes the connection without an answer if a hello has
+ * trailing bytes, but reads the expected id only after it has accepted the version. So the hello has its greeting inside that
+ * text field, after a zero byte.
  */
 
+import type { NodeAddress } from '../base/address.ts';
 import {
   ByteReader,
   type ByteString,
   ByteWriter,
+  byteString,
   readU32,
   utf8Bytes,
   utf8Text,
@@ -25,6 +31,7 @@ import {
 } from '../base/bytes.ts';
 import { crc32 } from '../base/crc32.ts';
 import { CodedError } from '../base/errors.ts';
+import type { Introduction, PeerRefusal } from '../ports/cluster-check.ts';
 import type { NodeId } from '../ports/transport.ts';
 
 /** Maximum size of a handshake frame. */
@@ -34,6 +41,30 @@ const magic = 0x44555245; // 'DURE'
 const kindHello = 1;
 const kindWelcome = 2;
 const kindRefusal = 3;
+
+const introductionKinds = ['empty', 'member', 'unnamed'] as const;
+/** Takes the place of `FirstTable.isReleased` in a welcome that has a greeting, but no first table. */
+const noFirstTable = 2;
+
+/** The first protocol version with a `Greeting`. */
+export const GREETING_VERSION = 10;
+
+/** Where a node listens, according to its own configuration. */
+export interface Announcement {
+  readonly address: NodeAddress;
+  /** True if its peers may know it at an earlier address. Otherwise they keep theirs, which may be that of a proxy. */
+  readonly hasMoved: boolean;
+}
+
+/** What a node says about itself. */
+export interface Greeting extends Announcement {
+  readonly introduction: Introduction;
+}
+
+/** Returns the introduction of a peer, which has sent no greeting if it runs release 0.5.0. */
+export function introductionOf({ greeting }: Handshake): Introduction {
+  return greeting?.introduction ?? { kind: 'unnamed', actor: 0 };
+}
 
 /** The dialing node's first message. */
 export interface Hello {
@@ -46,6 +77,7 @@ export interface Hello {
   readonly nodeIdExpected: NodeId;
   /** A random u32 that identifies the sender's process. */
   readonly bootId: number;
+  readonly greeting?: Greeting | undefined;
 }
 
 /** Accepts the connection. */
@@ -55,6 +87,7 @@ export interface Welcome {
   readonly bootId: number;
   /** See `firstTableInUse`. */
   readonly firstTable?: FirstTable | undefined;
+  readonly greeting?: Greeting | undefined;
 }
 
 /** A node's table of epoch 1, which it derives from its configuration. */
@@ -68,6 +101,10 @@ export interface FirstTable {
 export interface Refusal {
   readonly kind: 'refusal';
   readonly reason: string;
+  /** See `PeerRefusal`. Only a refusal with a greeting can carry it. */
+  readonly isPending?: boolean;
+  /** Present if the hello had one, and has reached the node that it was meant for. */
+  readonly greeting?: Greeting | undefined;
 }
 
 export type Handshake = Hello | Welcome | Refusal;
@@ -84,26 +121,62 @@ export function encodeHandshake(message: Handshake): Uint8Array {
       writer.u16(message.protocolVersion);
       writer.text(message.clusterName);
       writer.text(message.nodeId);
-      writer.text(message.nodeIdExpected);
+      writer.text(message.nodeIdExpected + greetingSuffix(message.greeting));
       writer.u32(message.bootId);
       break;
     case 'welcome':
       writer.u8(kindWelcome);
       writer.text(message.nodeId);
       writer.u32(message.bootId);
-      if (message.firstTable === undefined) break;
-      writer.u8(Number(message.firstTable.isReleased));
-      writer.u32(message.firstTable.hash);
+      if (message.firstTable === undefined && message.greeting === undefined) break;
+      writer.u8(message.firstTable === undefined ? noFirstTable : Number(message.firstTable.isReleased));
+      writer.u32(message.firstTable?.hash ?? 0);
+      if (message.greeting !== undefined) writeGreeting(writer, message.greeting);
       break;
     case 'refusal':
       writer.u8(kindRefusal);
-      writer.blob(utf8Bytes(message.reason).subarray(0, HANDSHAKE_BYTES_MAX - 32));
+      writer.blob(utf8Bytes(message.reason).subarray(0, HANDSHAKE_BYTES_MAX / 2));
+      if (message.greeting === undefined) break;
+      writer.u8(Number(message.isPending === true));
+      writeGreeting(writer, message.greeting);
       break;
   }
   const frame = writer.take();
   writeU32(frame, 0, frame.length);
   writeU32(frame, 4, crc32(frame.subarray(8)));
   return frame;
+}
+
+function greetingSuffix(greeting: Greeting | undefined): ByteString {
+  if (greeting === undefined) return '';
+  const writer = new ByteWriter(128);
+  writer.u8(0);
+  writeGreeting(writer, greeting);
+  const bytes = writer.take();
+  return byteString(bytes, 0, bytes.length);
+}
+
+function writeGreeting(writer: ByteWriter, { introduction, address, hasMoved }: Greeting): void {
+  writer.u8(introductionKinds.indexOf(introduction.kind));
+  if (introduction.kind === 'member') writer.text(introduction.clusterId);
+  if (introduction.kind === 'unnamed') writer.f64(introduction.actor);
+  writer.blob(utf8Bytes(address.host));
+  for (const port of [address.respPort, address.peerPort, address.httpPort]) writer.u16(port);
+  writer.u8(Number(hasMoved));
+}
+
+function readGreeting(reader: ByteReader): Greeting {
+  const introduction = readIntroduction(reader);
+  const host = utf8Text(reader.blob());
+  const address = { host, respPort: reader.u16(), peerPort: reader.u16(), httpPort: reader.u16() };
+  return { introduction, address, hasMoved: reader.u8() === 1 };
+}
+
+function readIntroduction(reader: ByteReader): Introduction {
+  const kind = introductionKinds[reader.u8()];
+  if (kind === undefined) throw new CodedError('protocol', 'none', 'introduction of unknown kind');
+  if (kind === 'member') return { kind, clusterId: reader.text() };
+  return kind === 'unnamed' ? { kind, actor: reader.f64() } : { kind };
 }
 
 /**
@@ -135,24 +208,39 @@ function readBody(reader: ByteReader): Handshake {
   const kind = reader.u8();
   switch (kind) {
     case kindHello:
-      return {
-        kind: 'hello',
-        protocolVersion: reader.u16(),
-        clusterName: reader.text(),
-        nodeId: reader.text(),
-        nodeIdExpected: reader.text(),
-        bootId: reader.u32(),
-      };
+      return readHello(reader);
     case kindWelcome: {
-      const welcome: Welcome = { kind: 'welcome', nodeId: reader.text(), bootId: reader.u32() };
+      let welcome: Welcome = { kind: 'welcome', nodeId: reader.text(), bootId: reader.u32() };
       if (reader.remaining === 0) return welcome;
-      return { ...welcome, firstTable: { isReleased: reader.u8() === 1, hash: reader.u32() } };
+      const [style, hash] = [reader.u8(), reader.u32()];
+      if (style !== noFirstTable) welcome = { ...welcome, firstTable: { isReleased: style === 1, hash } };
+      return reader.remaining === 0 ? welcome : { ...welcome, greeting: readGreeting(reader) };
     }
-    case kindRefusal:
-      return { kind: 'refusal', reason: utf8Text(reader.blob()) };
+    case kindRefusal: {
+      const refusal: Refusal = { kind: 'refusal', reason: utf8Text(reader.blob()) };
+      if (reader.remaining === 0) return refusal;
+      return { ...refusal, isPending: reader.u8() === 1, greeting: readGreeting(reader) };
+    }
     default:
       throw new CodedError('protocol', 'none', `handshake of unknown kind ${kind}`);
   }
+}
+
+function readHello(reader: ByteReader): Hello {
+  const hello: Hello = {
+    kind: 'hello',
+    protocolVersion: reader.u16(),
+    clusterName: reader.text(),
+    nodeId: reader.text(),
+    nodeIdExpected: reader.text(),
+    bootId: reader.u32(),
+  };
+  const end = hello.nodeIdExpected.indexOf('\0');
+  if (end < 0) return hello;
+  // A later release may append to the greeting, so trailing bytes are ignored.
+  const suffix = Uint8Array.from(hello.nodeIdExpected.slice(end + 1), (byte) => byte.charCodeAt(0));
+  const greeting = readGreeting(new ByteReader(suffix));
+  return { ...hello, nodeIdExpected: hello.nodeIdExpected.slice(0, end), greeting };
 }
 
 /** A node's identity and view of its cluster, against which a hello is checked. */
@@ -220,7 +308,18 @@ export function explainRefusal(peer: NodeId, reason: string): string {
 /** Maximum number of members listed in a refusal. */
 const namesMax = 8;
 
-/** Validates a hello. Returns undefined to accept it, or the reason for refusing it, which both ends log. */
+/** Of two verdicts on one attempt, returns the one to act on: a final refusal outweighs a pending one. */
+export function weightierRefusal(
+  first: PeerRefusal | undefined,
+  second: PeerRefusal | undefined,
+): PeerRefusal | undefined {
+  return first?.isPending === false ? first : (second ?? first);
+}
+
+/**
+ * Checks that a hello has reached the node that it was meant for, in a version that this node speaks. Returns undefined if
+ * so, or else the reason for refusing it, which both ends log.
+ */
 export function checkHello(local: HandshakeIdentity, hello: Hello): string | undefined {
   if (hello.clusterName !== local.clusterName) {
     return `wrong cluster: "${hello.clusterName}" dialled a node of cluster "${local.clusterName}"`;
@@ -238,13 +337,16 @@ export function checkHello(local: HandshakeIdentity, hello: Hello): string | und
       `"${local.nodeId}"; check the addresses of the members`
     );
   }
-  if (!local.memberIds.has(hello.nodeId)) {
-    return (
-      `unknown node: "${hello.nodeId}" is not among the members that "${local.nodeId}" knows in epoch ` +
-      `${local.epoch} (${namesOf(local.memberIds)}); it may have left, or not have joined yet`
-    );
-  }
   return undefined;
+}
+
+/** Returns the reason for refusing a peer that is not a member, or undefined. */
+export function checkMembership(local: HandshakeIdentity, peer: NodeId): string | undefined {
+  if (local.memberIds.has(peer)) return undefined;
+  return (
+    `unknown node: "${peer}" is not among the members that "${local.nodeId}" knows in epoch ` +
+    `${local.epoch} (${namesOf(local.memberIds)}); it may have left, or not have joined yet`
+  );
 }
 
 function checkVersion(local: HandshakeIdentity, hello: Hello): string | undefined {

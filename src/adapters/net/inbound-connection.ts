@@ -19,9 +19,10 @@ import { FrameSplitter } from '../../wire/frame-splitter.ts';
 import {
   decodeHandshake,
   encodeHandshake,
-  type FirstTable,
   HANDSHAKE_BYTES_MAX,
   type Hello,
+  type Refusal,
+  type Welcome,
 } from '../../wire/handshake.ts';
 import { TLS_HANDSHAKE_BYTE } from './tls-detection.ts';
 
@@ -31,16 +32,13 @@ export type ReadFrom = (socket: Socket, take: (chunk: Uint8Array) => void) => vo
 const slab = new Slab();
 
 export interface InboundHost {
-  readonly nodeId: NodeId;
-  readonly bootId: number;
-  readonly firstTable: () => FirstTable | undefined;
   readonly handshakeTimeoutMs: number;
   readonly log: Log;
   readonly readFrom: ReadFrom;
   /** Monotonic time in milliseconds. */
   readonly monotonic: () => number;
-  /** Validates a hello. Returns the reason for refusing it, or undefined to accept the connection. */
-  readonly onHello: (connection: InboundConnection, hello: Hello, socket: Socket) => string | undefined;
+  /** Validates a hello, and returns the answer. */
+  readonly onHello: (connection: InboundConnection, hello: Hello, socket: Socket) => Welcome | Refusal;
   /** Returns the log level for a refusal. */
   readonly refusalLevel: (hello: Hello, reason: string) => LogLevel;
   readonly onFrame: (peer: NodeId, frame: Uint8Array) => void;
@@ -147,20 +145,26 @@ export class InboundConnection {
     if (hello.kind !== 'hello')
       throw new CodedError('protocol', 'none', `expected a hello, received a ${hello.kind}`);
     clearTimeout(this.#timer);
-    const reason = this.#host.onHello(this, hello, this.#socket);
-    if (reason !== undefined) {
-      this.#isRefused = true;
-      this.#host.log.write(this.#host.refusalLevel(hello, reason), 'peer-refused', {
-        peer: hello.nodeId,
-        from: this.#socket.remoteAddress,
-        reason,
-      });
-      this.#socket.end(encodeHandshake({ kind: 'refusal', reason }), () => this.#socket.destroy());
+    const answer = this.#host.onHello(this, hello, this.#socket);
+    if (answer.kind === 'refusal') {
+      this.#refuse(hello, answer);
       return;
     }
     this.#hello = hello;
     this.#splitter.frameBytesMax = FRAME_BYTES_MAX;
-    const { nodeId, bootId, firstTable } = this.#host;
-    this.#socket.write(encodeHandshake({ kind: 'welcome', nodeId, bootId, firstTable: firstTable() }));
+    this.#socket.write(encodeHandshake(answer));
+  }
+
+  #refuse(hello: Hello, refusal: Refusal): void {
+    const { reason, isPending, greeting } = refusal;
+    this.#isRefused = true;
+    this.#host.log.write(isPending ? 'debug' : this.#host.refusalLevel(hello, reason), 'peer-refused', {
+      peer: hello.nodeId,
+      from: this.#socket.remoteAddress,
+      reason,
+    });
+    // Without a greeting the refusal would look final, whereas a peer soon retries a connection that was closed.
+    if (isPending && greeting === undefined) this.#socket.destroy();
+    else this.#socket.end(encodeHandshake(refusal), () => this.#socket.destroy());
   }
 }

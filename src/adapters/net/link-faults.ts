@@ -145,6 +145,12 @@ export class FaultInjectingTransport implements Transport {
     this.#inner.reset(peer, reason);
   }
 
+  disconnect(peer: NodeId, reason: string): void {
+    this.#incoming.delete(peer);
+    this.#outgoing.delete(peer);
+    this.#inner.disconnect(peer, reason);
+  }
+
   setPeers(peers: readonly PeerAddress[], epoch?: number): void {
     this.setSites(peers);
     this.#inner.setPeers(peers, epoch);

@@ -3,7 +3,7 @@
  *
  * It dials, sends a hello, waits for the welcome, and is then `up` until the connection breaks. It redials
  * with exponential backoff, with jitter so that nodes do not redial in lockstep. After a refusal it waits
- * longer, since a misconfiguration is not fixed within seconds.
+ * longer, since a misconfiguration is not fixed within seconds, unless the refusal is pending (`PeerRefusal`).
  *
  * The hello offers the latest protocol version. If the peer runs an older release, the node redials
  * immediately with the previous version (`src/wire/handshake.ts`).
@@ -15,25 +15,29 @@
 import { connect, type Socket } from 'node:net';
 import { CodedError } from '../../base/errors.ts';
 import type { Clock } from '../../ports/clock.ts';
+import type { Introduction, PeerRefusal } from '../../ports/cluster-check.ts';
 import type { Log, LogLevel } from '../../ports/log.ts';
 import type { Random } from '../../ports/random.ts';
 import { GONE_MS, type NodeId } from '../../ports/transport.ts';
 import { FrameSplitter } from '../../wire/frame-splitter.ts';
 import {
+  type Announcement,
   checkWelcome,
   decodeHandshake,
   encodeHandshake,
   explainRefusal,
+  GREETING_VERSION,
+  type Greeting,
   HANDSHAKE_BYTES_MAX,
   type HandshakeIdentity,
+  introductionOf,
   isVersionRefusal,
+  type Refusal,
+  type Welcome,
+  weightierRefusal,
 } from '../../wire/handshake.ts';
+import type { DialTarget, DialTargets } from './dial-targets.ts';
 import type { PeerTls } from './peer-tls.ts';
-
-export interface DialTarget {
-  readonly host: string;
-  readonly port: number;
-}
 
 /** Timeouts and backoff of a transport. */
 export interface TransportTimes {
@@ -50,7 +54,13 @@ export type DirectWriteTo = (socket: Socket) => (bytes: Uint8Array, length: numb
 
 export interface OutboundOptions {
   readonly peer: NodeId;
-  readonly target: () => DialTarget;
+  readonly targets: DialTargets;
+  /** Overrides `targets`, so that a test can insert a proxy. */
+  readonly proxy: () => DialTarget | undefined;
+  /** Returns this node's greeting, or undefined until it has started. */
+  readonly greeting: () => Greeting | undefined;
+  /** See `ClusterCheck.admit`. */
+  readonly admit: (introduction: Introduction, version: number) => PeerRefusal | undefined;
   /** Returns the current identity; its members and epoch change over time. */
   readonly identity: () => HandshakeIdentity;
   readonly times: TransportTimes;
@@ -73,6 +83,9 @@ export interface OutboundOptions {
 /** In `finishing`, only frames already queued are written. */
 type State = 'waiting' | 'dialling' | 'up' | 'finishing' | 'closed';
 
+/** Why an attempt or a connection has ended: a fault of the network, a final refusal, or a pending one. */
+type Failure = 'lost' | 'refused' | 'pending';
+
 const keepAliveMs = 5000;
 /** An attempt unanswered for this long is restarted when the peer is known to be up. */
 const staleMs = 200;
@@ -80,6 +93,11 @@ const staleMs = 200;
 export const DISTANT_HANDSHAKE_MS = 1600;
 /** A peer that is unreachable for longer than this is logged as a warning. */
 const lateMs = 3000;
+/** How often to check whether this node has started, and so can introduce itself. */
+const startPollMs = 5;
+/** After this many pending refusals in a row, the attempts slow down to `redialMaxMs`. */
+const promptRetriesMax = 40;
+const reasonsLoggedMax = 8;
 
 export class OutboundConnection {
   readonly #options: OutboundOptions;
@@ -92,7 +110,9 @@ export class OutboundConnection {
   #failingSince = 0;
   #attemptAt = 0;
   #upAt = 0;
-  #reasonLogged = '';
+  #lastFailure: Failure = 'lost';
+  #pendingRefusals = 0;
+  readonly #reasonsLogged: Set<string> = new Set();
   /** The protocol version of the last hello sent. */
   #version = 0;
   /** True if the last attempt was made without TLS. */
@@ -101,8 +121,7 @@ export class OutboundConnection {
   #hangUps = 0;
   /** True once TCP is connected. The TLS handshake that follows can be slow on a busy machine. */
   #isReached = false;
-  /** The boot id in the peer's welcome. */
-  #bootIdOfPeer: number | undefined = undefined;
+  #welcome: Welcome | undefined = undefined;
 
   constructor(options: OutboundOptions) {
     this.#options = options;
@@ -113,7 +132,12 @@ export class OutboundConnection {
   }
 
   get bootIdOfPeer(): number | undefined {
-    return this.#bootIdOfPeer;
+    return this.#welcome?.bootId;
+  }
+
+  /** What the peer has announced on this connection, while that is up. */
+  get announcement(): Announcement | undefined {
+    return this.isUp ? this.#welcome?.greeting : undefined;
   }
 
   /** Queues a frame. Returns false if the connection is not up or its queue is full. */
@@ -144,16 +168,23 @@ export class OutboundConnection {
    * is known to be up. A stale attempt is restarted, because it was probably made during a network partition.
    */
   dialNow(): void {
-    const isStale = this.#options.clock.monotonic() - this.#attemptAt >= staleMs + this.#extraMs / 4;
+    const { clock, times } = this.#options;
+    const sinceAttemptMs = clock.monotonic() - this.#attemptAt;
+    const isStale = sinceAttemptMs >= staleMs + this.#extraMs / 4;
     const hangs = this.#state === 'dialling' && !this.#isReached && isStale;
     if (this.#state !== 'waiting' && !hangs) return;
     this.#abandon();
-    this.#dial();
+    this.#state = 'waiting';
+    // Two nodes that accept each other's hello but refuse the welcome would otherwise prompt each other without a pause.
+    const waitMs = this.#lastFailure === 'lost' ? 0 : times.redialMinMs - sinceAttemptMs;
+    if (waitMs > 0) this.#timer = setTimeout(() => this.#dial(), waitMs);
+    else this.#dial();
   }
 
-  /** Drops the connection or attempt and redials, because the peer's address has changed. */
-  addressChanged(): void {
-    if (this.#state === 'up') this.#fail("the peer's address has changed", false);
+  /** Drops the connection or attempt, and dials again at once. */
+  redial(reason: string): void {
+    if (this.#state === 'closed' || this.#state === 'finishing') return;
+    if (this.#state === 'up') this.#fail(reason, 'lost');
     this.#failures = 0;
     this.#abandon();
     this.#dial();
@@ -168,7 +199,7 @@ export class OutboundConnection {
 
   /** Drops a connection that is up, and redials. */
   reset(reason: string): void {
-    if (this.#state === 'up') this.#fail(reason, false);
+    if (this.#state === 'up') this.#fail(reason, 'lost');
   }
 
   close(): void {
@@ -207,6 +238,11 @@ export class OutboundConnection {
     isPlain: boolean = this.#options.tls === undefined,
   ): void {
     const { peer, times, clock } = this.#options;
+    if (this.#options.greeting() === undefined) {
+      this.#state = 'waiting';
+      this.#timer = setTimeout(() => this.#dial(), startPollMs);
+      return;
+    }
     const tls = isPlain ? undefined : this.#options.tls;
     const identity = this.#options.identity();
     this.#state = 'dialling';
@@ -214,7 +250,7 @@ export class OutboundConnection {
     this.#isPlain = isPlain;
     this.#isReached = false;
     this.#attemptAt = clock.monotonic();
-    const target = this.#options.target();
+    const target = this.#options.proxy() ?? this.#options.targets.current;
     const socket = tls?.dial(target.host, target.port) ?? connect(target);
     this.#socket = socket;
     const splitter = new FrameSplitter(
@@ -237,12 +273,13 @@ export class OutboundConnection {
       socket.setKeepAlive(true, keepAliveMs);
       const fault = tls?.isRequired ? tls.faultOf(socket, peer) : undefined;
       if (fault !== undefined) {
-        this.#fail(`${target.host}:${target.port} ${fault} (connecting to "${peer}")`, true);
+        this.#fail(`${target.host}:${target.port} ${fault} (connecting to "${peer}")`, 'refused');
         return;
       }
       const { clusterName, nodeId, bootId } = identity;
       const names = { clusterName, nodeId, nodeIdExpected: peer, bootId };
-      socket.write(encodeHandshake({ kind: 'hello', protocolVersion: version, ...names }));
+      const greeting = version >= GREETING_VERSION ? this.#options.greeting() : undefined;
+      socket.write(encodeHandshake({ kind: 'hello', protocolVersion: version, ...names, greeting }));
     });
     socket.on('data', (chunk) => {
       if (!this.#owns(socket)) return;
@@ -250,7 +287,10 @@ export class OutboundConnection {
         splitter.push(chunk);
       } catch (error) {
         if (!(error instanceof CodedError)) throw error;
-        this.#fail(`${target.host}:${target.port} does not answer like a Dure node: ${error.message}`, true);
+        this.#fail(
+          `${target.host}:${target.port} does not answer like a Dure node: ${error.message}`,
+          'refused',
+        );
       }
     });
     socket.on('error', (error: NodeJS.ErrnoException) => {
@@ -258,8 +298,8 @@ export class OutboundConnection {
       const hungUp = !isEstablished && (error.code === 'ECONNRESET' || error.code === 'EPIPE');
       // A peer that was just stopped also hangs up, so fall back to plaintext only on the second hang-up.
       const isFirst = hungUp && ++this.#hangUps % 2 === 1;
-      if (!hungUp) this.#fail(describeSocketError(error, target), false);
-      else if (tls?.isRequired || isFirst) this.#fail(hungUpMessage, false);
+      if (!hungUp) this.#fail(describeSocketError(error, target), 'lost');
+      else if (tls?.isRequired || isFirst) this.#fail(hungUpMessage, 'lost');
       else {
         // The peer has no certificate, or its release lacks TLS between nodes.
         this.#abandon();
@@ -267,11 +307,11 @@ export class OutboundConnection {
       }
     });
     socket.on('close', () => {
-      if (this.#owns(socket)) this.#fail('the peer closed the connection', false);
+      if (this.#owns(socket)) this.#fail('the peer closed the connection', 'lost');
     });
     const timeoutMs = times.handshakeTimeoutMs + this.#extraMs;
     this.#timer = setTimeout(() => {
-      this.#fail(`no answer from ${target.host}:${target.port} in ${timeoutMs} ms`, false);
+      this.#fail(`no answer from ${target.host}:${target.port} in ${timeoutMs} ms`, 'lost');
     }, timeoutMs);
   }
 
@@ -289,39 +329,57 @@ export class OutboundConnection {
     if (this.#state !== 'dialling') throw new CodedError('protocol', 'none', 'bytes after the welcome');
     const answer = decodeHandshake(frame);
     if (answer.kind === 'refusal') {
-      const { protocolVersionLeast } = this.#options.identity();
-      if (isVersionRefusal(answer.reason) && this.#version > protocolVersionLeast) {
-        log.write('debug', 'peer-older', { peer, reason: answer.reason });
-        this.#abandon();
-        this.#dial(this.#version - 1, this.#isPlain);
-        return;
-      }
-      this.#fail(`refused: ${explainRefusal(peer, answer.reason)}`, true);
+      this.#handleRefusal(socket, answer);
       return;
     }
     if (answer.kind !== 'welcome' || answer.nodeId !== peer) {
       throw new CodedError('protocol', 'none', `the answer to the hello is not a welcome from "${peer}"`);
     }
+    const refusal = this.#options.admit(introductionOf(answer), this.#version);
+    if (!this.#owns(socket)) return;
+    if (refusal !== undefined) {
+      this.#failWith(refusal);
+      return;
+    }
     const mismatch = checkWelcome(this.#options.identity(), answer);
     if (mismatch !== undefined) {
-      this.#fail(`refused: ${mismatch}`, true);
+      this.#fail(`refused: ${mismatch}`, 'refused');
       if (answer.firstTable?.isReleased) this.#options.onReleasedPeer?.();
       return;
     }
     clearTimeout(this.#timer);
-    this.#bootIdOfPeer = answer.bootId;
+    this.#welcome = answer;
+    this.#options.targets.reached();
     this.#writeDirectly = this.#options.directWriteTo?.(socket);
     this.#state = 'up';
     this.#upAt = clock.monotonic();
-    this.#reasonLogged = '';
+    this.#reasonsLogged.clear();
     // The node logs the effect on requests; this line is for debugging the network.
     log.write('debug', 'peer-up', { peer, version: this.#version });
     onUp(this.#version);
   }
 
+  #handleRefusal(socket: Socket, { reason, isPending = false, greeting }: Refusal): void {
+    const { peer, log, identity, admit } = this.#options;
+    if (isVersionRefusal(reason) && this.#version > identity().protocolVersionLeast) {
+      log.write('debug', 'peer-older', { peer, reason });
+      this.#abandon();
+      this.#dial(this.#version - 1, this.#isPlain);
+      return;
+    }
+    // This node too must learn which cluster the peer belongs to.
+    const own = greeting && admit(greeting.introduction, this.#version);
+    if (!this.#owns(socket)) return;
+    this.#failWith(weightierRefusal(own, { reason: explainRefusal(peer, reason), isPending })!);
+  }
+
+  #failWith({ reason, isPending }: PeerRefusal): void {
+    this.#fail(`refused: ${reason}`, isPending ? 'pending' : 'refused');
+  }
+
   /** Ends the attempt or connection, and schedules the next attempt. */
-  #fail(reason: string, refused: boolean): void {
-    const { times, clock, random, onDown } = this.#options;
+  #fail(reason: string, failure: Failure): void {
+    const { times, clock, random, targets, onDown } = this.#options;
     const wasUp = this.#state === 'up';
     const now = clock.monotonic();
     this.#abandon();
@@ -329,10 +387,11 @@ export class OutboundConnection {
     // Only a connection that was stable for a while resets the backoff.
     if (wasUp && now - this.#upAt > times.redialMaxMs) this.#failures = 0;
     if (wasUp || this.#failures === 0) this.#failingSince = wasUp ? now : this.#attemptAt;
-    this.#logFailure(wasUp, reason, refused, now);
-    const backoffMs = refused
-      ? times.redialRefusedMs
-      : Math.min(times.redialMaxMs, times.redialMinMs * 2 ** Math.min(this.#failures, 20));
+    this.#logFailure(wasUp, reason, failure, now);
+    if (!wasUp && failure !== 'pending') targets.missed();
+    this.#lastFailure = failure;
+    this.#pendingRefusals = failure === 'pending' ? this.#pendingRefusals + 1 : 0;
+    const backoffMs = this.#backoffMs(failure);
     this.#failures += 1;
     const jitter = 0.5 + random.u32() / 0x2_0000_0000;
     const from = wasUp ? now : this.#attemptAt;
@@ -341,16 +400,31 @@ export class OutboundConnection {
     if (wasUp) setImmediate(() => this.#state !== 'closed' && onDown(reason));
   }
 
+  #backoffMs(failure: Failure): number {
+    const { times, targets } = this.#options;
+    if (failure === 'pending')
+      return this.#pendingRefusals > promptRetriesMax ? times.redialMaxMs : times.redialMinMs;
+    // A refusal at one address says nothing about the next.
+    if (failure === 'refused' && !targets.hasSeveral) return times.redialRefusedMs;
+    return Math.min(times.redialMaxMs, times.redialMinMs * 2 ** Math.min(this.#failures, 20));
+  }
+
   /**
    * Logs a failure. A repeated reason, or a peer that is only slightly late (as when a cluster starts), is
    * logged at debug level.
    */
-  #logFailure(wasUp: boolean, reason: string, refused: boolean, now: number): void {
+  #logFailure(wasUp: boolean, reason: string, failure: Failure, now: number): void {
     const { log, peer } = this.#options;
-    const repeated = reason === this.#reasonLogged;
+    if (failure === 'pending') {
+      log.write('debug', 'peer-refused', { peer, reason });
+      return;
+    }
+    const refused = failure === 'refused';
+    const repeated = this.#reasonsLogged.has(reason);
     const late = !wasUp && !refused && now - this.#failingSince < lateMs;
     const level: LogLevel = repeated || late || (wasUp && !refused) ? 'debug' : 'warn';
-    if (!late) this.#reasonLogged = reason;
+    if (this.#reasonsLogged.size >= reasonsLoggedMax) this.#reasonsLogged.clear();
+    if (!late) this.#reasonsLogged.add(reason);
     log.write(level, refused ? 'peer-refused' : wasUp ? 'peer-down' : 'peer-unreachable', { peer, reason });
   }
 }

@@ -10,30 +10,39 @@
  */
 
 import { createServer, type Server, type Socket } from 'node:net';
+import type { NodeAddress } from '../../base/address.ts';
 import { assert } from '../../base/assert.ts';
 import type { Clock } from '../../ports/clock.ts';
+import type { ClusterCheck } from '../../ports/cluster-check.ts';
 import type { Log, LogLevel } from '../../ports/log.ts';
 import type { Random } from '../../ports/random.ts';
 import type { NodeId, PeerAddress, Transport, TransportHandler } from '../../ports/transport.ts';
 import { FRAME_BYTES_MAX, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN } from '../../wire/frame.ts';
 import {
+  type Announcement,
   checkHello,
+  checkMembership,
   type FirstTable,
   firstTableInUse,
+  type Greeting,
   type HandshakeIdentity,
   type Hello,
+  introductionOf,
+  type Refusal,
+  type Welcome,
+  weightierRefusal,
 } from '../../wire/handshake.ts';
+import { type DialTarget, DialTargets } from './dial-targets.ts';
 import { InboundConnection, type ReadFrom } from './inbound-connection.ts';
 import {
   DISTANT_HANDSHAKE_MS,
-  type DialTarget,
   type DirectWriteTo,
   OutboundConnection,
   type TransportTimes,
 } from './outbound-connection.ts';
 import type { PeerTls } from './peer-tls.ts';
 
-export type { DialTarget, TransportTimes } from './outbound-connection.ts';
+export type { TransportTimes } from './outbound-connection.ts';
 
 /**
  * An attempt during a network partition times out before TCP's first retransmission (1 s), and the next
@@ -59,6 +68,8 @@ const unprovenMeaning = 'it is accepted only because "insecure" is set';
 
 const byEvents: ReadFrom = (socket, take) => socket.on('data', take);
 
+const admitAll: ClusterCheck = { introduction: { kind: 'empty' }, admit: () => undefined };
+
 export interface TcpTransportOptions {
   readonly nodeId: NodeId;
   readonly clusterName: string;
@@ -69,6 +80,10 @@ export interface TcpTransportOptions {
   readonly firstTable?: FirstTable;
   /** See `OutboundOptions`. */
   readonly onReleasedPeer?: () => void;
+  /** Returns the node's check, or undefined while the node does not exist. By default, no cluster is checked. */
+  readonly clusterCheck?: () => ClusterCheck | undefined;
+  /** Returns this node's address, for its greeting. Defaults to `bind`. */
+  readonly announcement?: () => Announcement;
   /** Where to listen for peers. */
   readonly bind: DialTarget;
   /** A random u32 that identifies this process. */
@@ -101,7 +116,7 @@ export class TcpTransport implements Transport {
   /** The peers in other sites. */
   #distant: ReadonlySet<NodeId>;
   /** The peer addresses of the other members. */
-  readonly #addresses: Map<NodeId, DialTarget> = new Map();
+  readonly #addresses: Map<NodeId, DialTargets> = new Map();
   /** Connections to former members that are still draining. */
   readonly #finishing: Set<OutboundConnection> = new Set();
   /** Each peer's one inbound connection that completed the handshake. */
@@ -187,23 +202,38 @@ export class TcpTransport implements Transport {
     for (const id of [...this.#outbound.keys()]) if (!memberIds.has(id)) this.#remove(id);
     for (const peer of peers) {
       if (peer.id === this.#identity.nodeId) continue;
-      const before = this.#addresses.get(peer.id);
-      if (before === undefined) this.#add(peer);
-      else if (before.host !== peer.host || before.port !== peer.peerPort) this.#move(peer);
+      const targets = this.#addresses.get(peer.id);
+      if (targets === undefined) this.#add(peer);
+      else if (targets.record({ host: peer.host, port: peer.peerPort })) this.#addressChanged(peer.id);
     }
   }
 
+  /** Tries another address for a member that is not connected (`dial-targets.ts`). */
+  suggestAddress({ id, host, peerPort }: PeerAddress): void {
+    if (this.#outbound.get(id)?.isUp !== false) return;
+    if (this.#addresses.get(id)!.suggest({ host, port: peerPort })) this.#addressChanged(id);
+  }
+
+  /** The present addresses of the connected members that say that they have moved. */
+  get movedPeers(): ReadonlyMap<NodeId, NodeAddress> {
+    const moved = new Map<NodeId, NodeAddress>();
+    for (const [id, { announcement }] of this.#outbound) {
+      if (announcement?.hasMoved) moved.set(id, announcement.address);
+    }
+    return moved;
+  }
+
   #add(peer: PeerAddress): void {
-    this.#addresses.set(peer.id, { host: peer.host, port: peer.peerPort });
-    const connection = this.#connectionTo(peer.id);
+    const targets = new DialTargets({ host: peer.host, port: peer.peerPort });
+    this.#addresses.set(peer.id, targets);
+    const connection = this.#connectionTo(peer.id, targets);
     this.#outbound.set(peer.id, connection);
     this.#inbound.get(peer.id)?.resume();
     if (this.#handler !== undefined) connection.dialNow();
   }
 
-  #move(peer: PeerAddress): void {
-    this.#addresses.set(peer.id, { host: peer.host, port: peer.peerPort });
-    if (this.#handler !== undefined) this.#outbound.get(peer.id)?.addressChanged();
+  #addressChanged(peer: NodeId): void {
+    if (this.#handler !== undefined) this.#outbound.get(peer)?.redial("the peer's address has changed");
   }
 
   #remove(id: NodeId): void {
@@ -220,6 +250,12 @@ export class TcpTransport implements Transport {
     this.#outbound.get(peer)?.reset(reason);
   }
 
+  disconnect(peer: NodeId, reason: string): void {
+    this.#inbound.get(peer)?.close();
+    this.#inbound.delete(peer);
+    if (this.#handler !== undefined) this.#outbound.get(peer)?.redial(reason);
+  }
+
   /** Closes all connections and the port. The handler receives no further calls. */
   close(done: () => void): void {
     this.#closed = true;
@@ -231,11 +267,27 @@ export class TcpTransport implements Transport {
     else done();
   }
 
-  #connectionTo(peer: NodeId): OutboundConnection {
+  get #clusterCheck(): ClusterCheck | undefined {
+    return this.#options.clusterCheck === undefined ? admitAll : this.#options.clusterCheck();
+  }
+
+  /** Undefined until the node has started. */
+  get #greeting(): Greeting | undefined {
+    const introduction = this.#clusterCheck?.introduction;
+    if (introduction === undefined) return undefined;
+    const { announcement, bind } = this.#options;
+    const address = { host: bind.host, respPort: 0, peerPort: bind.port, httpPort: 0 };
+    return { introduction, ...(announcement?.() ?? { address, hasMoved: false }) };
+  }
+
+  #connectionTo(peer: NodeId, targets: DialTargets): OutboundConnection {
     const { clock, random, log, dialTarget, queueBytesMax, tls } = this.#options;
     return new OutboundConnection({
       peer,
-      target: () => dialTarget?.(peer) ?? this.#addresses.get(peer)!,
+      targets,
+      proxy: () => dialTarget?.(peer),
+      greeting: () => this.#greeting,
+      admit: (introduction, version) => this.#clusterCheck!.admit(peer, introduction, version),
       identity: () => this.#identity,
       times: this.#times,
       isDistant: () => this.#distant.has(peer),
@@ -269,15 +321,12 @@ export class TcpTransport implements Transport {
     }
     const { clock, log, readFrom = byEvents } = this.#options;
     const connection = new InboundConnection(socket, {
-      nodeId: this.#identity.nodeId,
-      bootId: this.#identity.bootId,
-      firstTable: () => firstTableInUse(this.#identity),
       handshakeTimeoutMs:
         this.#times.handshakeTimeoutMs + (this.#distant.size > 0 ? DISTANT_HANDSHAKE_MS : 0),
       log,
       readFrom,
       monotonic: () => clock.monotonic(),
-      onHello: (from, hello, socket) => this.#authenticate(hello, socket) ?? this.#admit(from, hello),
+      onHello: (from, hello, socket) => this.#answer(from, hello, socket),
       refusalLevel: (hello, reason) => this.#refusalLevel(hello.nodeId, reason),
       onFrame: (peer, frame) => this.#handler?.frame(peer, frame),
       onClosed: (closed) => {
@@ -315,29 +364,49 @@ export class TcpTransport implements Transport {
     return undefined;
   }
 
-  /** Registers a peer's connection in place of any older one, or returns the reason for refusing it. */
-  #admit(connection: InboundConnection, hello: Hello): string | undefined {
-    const reason = checkHello(this.#identity, hello);
-    if (reason !== undefined) return reason;
+  /** Checks a hello, and registers the connection if it is welcome. */
+  #answer(connection: InboundConnection, hello: Hello, socket: Socket): Welcome | Refusal {
+    const misdirected = this.#authenticate(hello, socket) ?? checkHello(this.#identity, hello);
+    if (misdirected !== undefined) return { kind: 'refusal', reason: misdirected };
+    const check = this.#clusterCheck;
+    if (check?.introduction === undefined)
+      return { kind: 'refusal', reason: 'this node is starting', isPending: true };
+    // The cluster is checked first: for a node of another cluster, "unknown node" would hide the cause.
+    const foreign = check.admit(hello.nodeId, introductionOf(hello), hello.protocolVersion);
+    const reason = checkMembership(this.#identity, hello.nodeId) ?? this.#checkDuplicate(hello);
+    const refusal = weightierRefusal(
+      foreign,
+      reason === undefined ? undefined : { reason, isPending: false },
+    );
+    const greeting = hello.greeting && this.#greeting;
+    if (refusal !== undefined) return { kind: 'refusal', ...refusal, greeting };
+    this.#register(connection, hello);
+    const { nodeId, bootId } = this.#identity;
+    return { kind: 'welcome', nodeId, bootId, firstTable: firstTableInUse(this.#identity), greeting };
+  }
+
+  /** A restarted peer has lost its old connection. If that is still active, the hello comes from another process. */
+  #checkDuplicate({ nodeId, bootId }: Hello): string | undefined {
+    const older = this.#inbound.get(nodeId);
+    if (older === undefined || older.bootId === bootId) return undefined;
+    const silenceMs = this.#options.clock.monotonic() - older.receivedAt;
+    if (silenceMs >= aliveMs) return undefined;
+    return (
+      `duplicate id: another process with the ID "${nodeId}" is connected and was active ` +
+      `${Math.round(silenceMs)} ms ago; give each node its own nodeId`
+    );
+  }
+
+  /** Registers a peer's connection in place of any older one. */
+  #register(connection: InboundConnection, hello: Hello): void {
     const peer = hello.nodeId;
-    const older = this.#inbound.get(peer);
-    if (older !== undefined) {
-      const silenceMs = this.#options.clock.monotonic() - older.receivedAt;
-      // A restarted peer has lost its old connection. If that is still active, this is another process.
-      if (older.bootId !== hello.bootId && silenceMs < aliveMs) {
-        return (
-          `duplicate id: another process with the ID "${peer}" is connected and was active ` +
-          `${Math.round(silenceMs)} ms ago; give each node its own nodeId`
-        );
-      }
-      older.close();
-    }
+    this.#inbound.get(peer)?.close();
     this.#inbound.set(peer, connection);
     const outbound = this.#outbound.get(peer);
     if (outbound?.isUp && outbound.bootIdOfPeer !== hello.bootId) outbound.reset('the peer was restarted');
+    if (hello.greeting?.hasMoved) this.suggestAddress({ id: peer, ...hello.greeting.address });
     // The peer is up, so skip the backoff.
     outbound?.dialNow();
-    return undefined;
   }
 
   /** A refused node keeps retrying, so each reason is logged as a warning only once. */

@@ -8,6 +8,7 @@ import { SystemClock } from '../../../src/adapters/clock.ts';
 import { makeAuthority } from '../../../src/adapters/net/certificate-authority.ts';
 import { TcpTransport, type TcpTransportOptions } from '../../../src/adapters/net/tcp-transport.ts';
 import { SecureRandom } from '../../../src/adapters/random.ts';
+import type { ClusterCheck, Introduction } from '../../../src/ports/cluster-check.ts';
 import type { Log, LogFields, LogLevel } from '../../../src/ports/log.ts';
 import { LOG_SILENT } from '../../../src/ports/log.ts';
 import type { NodeId, PeerAddress } from '../../../src/ports/transport.ts';
@@ -166,6 +167,113 @@ describe('TcpTransport', () => {
     assert.ok(a.log.lines.some((line) => String(line.fields.reason).includes('"other"')));
     assert.ok(b.log.lines.some((line) => String(line.fields.reason).includes('wrong cluster')));
     assert.deepEqual([a.handler.events, b.handler.events], [[], []]);
+  });
+
+  /** Admits its own cluster. While it is empty, it defers every peer that is not. */
+  class RecordingCheck implements ClusterCheck {
+    introduction: Introduction | undefined;
+    readonly asked: { peer: NodeId; introduction: Introduction; version: number }[] = [];
+    constructor(introduction: Introduction | undefined) {
+      this.introduction = introduction;
+    }
+    admit(peer: NodeId, introduction: Introduction, version: number) {
+      this.asked.push({ peer, introduction, version });
+      const [own, theirs] = [this.introduction!, introduction];
+      if (own.kind === 'empty' && theirs.kind !== 'empty') return { reason: 'not yet', isPending: true };
+      if (own.kind !== 'member' || theirs.kind !== 'member' || own.clusterId === theirs.clusterId) return;
+      return { reason: `wrong cluster: ${theirs.clusterId}, not ${own.clusterId}`, isPending: false };
+    }
+  }
+
+  const ofCluster = (clusterId: string): Introduction => ({ kind: 'member', clusterId });
+  const warningsOf = ({ lines }: RecordingLog) => lines.filter(({ level }) => level !== 'debug');
+
+  it('lets both ends check the cluster of a refused attempt, even of a non-member', async () => {
+    const members = [member('a', await freePort()), member('b', await freePort())];
+    const [ofA, ofB] = [new RecordingCheck(ofCluster('x')), new RecordingCheck(ofCluster('y'))];
+    const a = await endpoint('a', { members: members.slice(0, 1), clusterCheck: () => ofA });
+    const b = await endpoint('b', { members, clusterCheck: () => ofB });
+    await until(() => warningsOf(b.log).length > 0, 'b is refused');
+    assert.deepEqual(ofA.asked[0], { peer: 'b', introduction: ofCluster('y'), version: PROTOCOL_VERSION });
+    assert.deepEqual(ofB.asked[0], { peer: 'a', introduction: ofCluster('x'), version: PROTOCOL_VERSION });
+    assert.equal(warningsOf(a.log)[0]!.fields.reason, 'wrong cluster: y, not x');
+    assert.equal(warningsOf(b.log)[0]!.fields.reason, 'refused: wrong cluster: x, not y');
+    assert.deepEqual([a.handler.events, b.handler.events], [[], []]);
+  });
+
+  it('retries a pending refusal at a limited rate and without a warning, until the node knows its cluster', async () => {
+    const members = [member('a', await freePort()), member('b', await freePort())];
+    const [ofA, ofB] = [new RecordingCheck(undefined), new RecordingCheck(ofCluster('x'))];
+    const a = await endpoint('a', { members, clusterCheck: () => ofA });
+    const b = await endpoint('b', { members, clusterCheck: () => ofB });
+    await until(() => a.log.find('peer-refused') !== undefined, 'a defers b before it has started');
+    assert.equal(ofA.asked.length + ofB.asked.length, 0);
+    ofA.introduction = { kind: 'empty' };
+    const startedAt = performance.now();
+    await until(() => ofA.asked.length >= 20, 'both retry');
+    assert.ok(performance.now() - startedAt > 200);
+    assert.deepEqual([a.handler.events, b.handler.events], [[], []]);
+    ofA.introduction = ofCluster('x');
+    await until(() => a.handler.count('up b') === 1 && b.handler.count('up a') === 1, 'both are up');
+    assert.deepEqual([warningsOf(a.log), warningsOf(b.log)], [[], []]);
+  });
+
+  it('checks the cluster again in both directions after a disconnect', async () => {
+    const members = [member('a', await freePort()), member('b', await freePort())];
+    const [ofA, ofB] = [new RecordingCheck({ kind: 'empty' }), new RecordingCheck({ kind: 'empty' })];
+    const a = await endpoint('a', { members, clusterCheck: () => ofA });
+    const b = await endpoint('b', { members, clusterCheck: () => ofB });
+    await until(() => a.handler.count('up b') === 1 && b.handler.count('up a') === 1, 'both are up');
+    [ofA.introduction, ofB.introduction] = [ofCluster('x'), ofCluster('y')];
+    a.transport.disconnect('b', 'the cluster has changed');
+    await until(() => warningsOf(a.log).length >= 2, 'a refuses b, and is refused by it');
+    assert.deepEqual(
+      [a.handler.events, b.handler.events],
+      [
+        ['up b', 'down b'],
+        ['up a', 'down a'],
+      ],
+    );
+  });
+
+  it('introduces a peer of protocol 9 as unnamed, in both directions', async () => {
+    const members = [member('a', await freePort()), member('b', await freePort())];
+    const check = new RecordingCheck(ofCluster('x'));
+    const a = await endpoint('a', { members, protocolVersion: 9 });
+    const b = await endpoint('b', { members, clusterCheck: () => check });
+    await until(() => a.handler.count('up b') === 1 && b.handler.count('up a') === 1, 'both are up');
+    const asked = { peer: 'a', introduction: { kind: 'unnamed', actor: 0 }, version: 9 };
+    assert.deepEqual(check.asked.slice(0, 2), [asked, asked]);
+  });
+
+  it('dials the address that a member announces, only if it says that it has moved', async () => {
+    const [a0, former, present] = [await freePort(), await freePort(), await freePort()];
+    const address = { host: '127.0.0.1', respPort: 1, peerPort: present, httpPort: 2 };
+    let hasMoved = false;
+    const a = await endpoint('a', { members: [member('a', a0), member('b', former)] });
+    const b = await endpoint('b', {
+      members: [member('a', a0), member('b', present)],
+      announcement: () => ({ address, hasMoved }),
+    });
+    await until(() => b.handler.count('up a') === 1, 'b reaches a');
+    await delay(200);
+    assert.deepEqual(a.handler.events, []);
+    hasMoved = true;
+    b.transport.disconnect('a', 'to announce it');
+    await until(() => a.handler.count('up b') === 1, 'a reaches b');
+    assert.deepEqual([...a.transport.movedPeers], [['b', address]]);
+    a.transport.setPeers([member('a', a0), member('b', present)], 2);
+    await delay(100);
+    assert.deepEqual(a.handler.events, ['up b'], 'recording the address keeps the connection');
+  });
+
+  it('returns to the recorded address if a suggested one is wrong', async () => {
+    const members = [member('a', await freePort()), member('b', await freePort())];
+    const a = await endpoint('a', { members });
+    a.transport.suggestAddress(member('b', members[0]!.peerPort));
+    await until(() => a.log.find('peer-refused') !== undefined, 'a reaches itself');
+    await endpoint('b', { members: [member('a', await freePort()), members[1]!] });
+    await until(() => a.handler.count('up b') === 1, 'a reaches b');
   });
 
   it('refuses a second process with the id of a connected peer', async () => {

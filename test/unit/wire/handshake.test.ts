@@ -4,6 +4,7 @@ import fc from 'fast-check';
 import { CodedError } from '../../../src/base/errors.ts';
 import {
   checkHello,
+  checkMembership,
   checkWelcome,
   decodeHandshake,
   encodeHandshake,
@@ -42,6 +43,25 @@ describe('handshake codec', () => {
       { kind: 'refusal', reason: 'wrong cluster: “x”' },
     ] as const) {
       assert.deepEqual(decodeHandshake(encodeHandshake(message)), message);
+    }
+  });
+
+  it('round-trips the greeting of every message', () => {
+    const address = { host: 'db-1.example', respPort: 6379, peerPort: 7379, httpPort: 0 };
+    for (const introduction of [
+      { kind: 'empty' },
+      { kind: 'member', clusterId: 'f'.repeat(32) },
+      { kind: 'unnamed', actor: 2 ** 48 - 1 },
+    ] as const) {
+      const greeting = { introduction, address, hasMoved: introduction.kind === 'member' };
+      for (const message of [
+        { ...hello, greeting },
+        { kind: 'welcome', nodeId: 'n1', bootId: 1, greeting },
+        { kind: 'welcome', nodeId: 'n1', bootId: 1, firstTable: { isReleased: false, hash: 3 }, greeting },
+        { kind: 'refusal', reason: 'not yet', isPending: true, greeting },
+      ] as const) {
+        assert.deepEqual(decodeHandshake(encodeHandshake(message)), message);
+      }
     }
   });
 
@@ -106,11 +126,6 @@ describe('checkHello', () => {
       { protocolVersion: 3 },
       /^wrong protocol version: "n2" speaks 3, "n1" speaks 4 to 5/,
     ],
-    [
-      'an unknown node',
-      { nodeId: 'n9' },
-      /unknown node: "n9".*"n1" knows in epoch 7 \(n1, n2, n3\); .*joined yet/,
-    ],
     ['a wrong address', { nodeIdExpected: 'n3' }, /wrong node: "n2" meant to dial "n3" and reached "n1"/],
     ['its own id from another process', { nodeId: 'n1', bootId: 5 }, /duplicate id.*"n1"/],
     ['itself', { nodeId: 'n1', bootId: 11 }, /dialled itself/],
@@ -120,6 +135,14 @@ describe('checkHello', () => {
       assert.match(checkHello(local, { ...hello, ...change }) ?? '', pattern);
     });
   }
+
+  it('refuses an unknown node in a separate step', () => {
+    assert.equal(checkMembership(local, 'n2'), undefined);
+    assert.match(
+      checkMembership(local, 'n9') ?? '',
+      /unknown node: "n9".*"n1" knows in epoch 7 \(n1, n2, n3\); .*joined yet/,
+    );
+  });
 
   it('refuses an older version if it supports only the current one', () => {
     const reason = checkHello({ ...local, protocolVersionLeast: 5 }, { ...hello, protocolVersion: 4 }) ?? '';
@@ -137,7 +160,7 @@ describe('checkHello', () => {
 
   it('lists only the first members of a large cluster in a refusal', () => {
     const memberIds = new Set(Array.from({ length: 100 }, (_, i) => `n${i}`));
-    const reason = checkHello({ ...local, memberIds }, { ...hello, nodeId: 'x' }) ?? '';
+    const reason = checkMembership({ ...local, memberIds }, 'x') ?? '';
     assert.match(reason, /\(n0, n1, n10, n11, n12, n13, n14, n15 and 92 more\)/);
   });
 });
