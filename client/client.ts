@@ -248,7 +248,7 @@ export class Client<T> extends Space<T> {
  * ```
  *
  * @throws DureError `unreachable` if no node answers within the deadline, `WRONGPASS` or `NOAUTH` if
- *   authentication fails, `invalid` for invalid options
+ *   authentication fails, `DENIED` if the node is in protected mode, `invalid` for invalid options
  */
 export async function connect<T = unknown>(given: ConnectOptions<T>): Promise<Client<T>> {
   const options = expandUrls(given);

@@ -43,7 +43,7 @@ const refreshIntervalMsMin = 200;
 /** How long a working link is kept after its node disappears from the slot map. */
 const absentMsMax = 60_000;
 const linksMax = 1024;
-const permanentErrorCodes = new Set(['WRONGPASS', 'NOAUTH', 'NOPROTO', 'NOPERM']);
+const permanentErrorCodes = new Set(['WRONGPASS', 'NOAUTH', 'DENIED', 'NOPROTO', 'NOPERM']);
 
 export class Directory {
   topology: Topology | undefined;

@@ -124,6 +124,8 @@ export interface NodeOptions<T> {
   readonly insecure?: boolean;
   /** The password required of Redis and HTTP clients. Default: none. */
   readonly password?: string;
+  /** Without a password, serves Redis and HTTP clients on loopback only. Default true. */
+  readonly protectedMode?: boolean;
   /** Receives the node's log entries. Default: no logging. */
   readonly log?: Log;
   /** Starts even if the storage has lost acknowledged writes that no other replica holds. Default false. */

@@ -57,7 +57,10 @@ export async function startDure(
   source: string | undefined,
 ): Promise<FailoverSystem> {
   // The other addresses are those of a testbed, which nothing else reaches.
-  const settings = { storage: { durability }, ...(machines[0]!.host === loopback ? {} : { insecure: true }) };
+  const settings = {
+    storage: { durability },
+    ...(machines[0]!.host === loopback ? {} : { insecure: true, protectedMode: false }),
+  };
   const options = { count: 3, directory, machines, settings, isBuilt, source };
   const { respPorts, httpPorts, processes } = await startNodes(options);
   const nodes = machines.map(({ host }, at) => ({ host, port: respPorts[at]! }));

@@ -269,7 +269,10 @@ export const AREAS: readonly Area[] = [
       ...under('src/main/process', 'peer-certificate.ts peer-security.ts'),
     ],
     tests: [
-      ...under('integration', 'users recommended-permissions peer-tls tls-required restore-login'),
+      ...under(
+        'integration',
+        'users recommended-permissions peer-tls tls-required protected-mode restore-login',
+      ),
       'released/to-tls',
     ],
   },

@@ -16,7 +16,7 @@
  * | `/openapi.json`             | the OpenAPI document of the data API                            |
  *
  * Health checks and metrics are served under any host name. All other routes check Host and Origin
- * (`src/http/api/origin-check.ts`).
+ * (`src/http/api/origin-check.ts`). A caller that `Authenticator.admit` refuses gets only what needs no login, except the page.
  */
 
 import type { Socket } from 'node:net';
@@ -25,7 +25,7 @@ import type { Log } from '../ports/log.ts';
 import type { Storage } from '../ports/storage.ts';
 import { memberState } from '../topology/member-state.ts';
 import type { ActivitySources } from './api/activity.ts';
-import { Authenticator } from './api/authentication.ts';
+import { type AdmissionOptions, Authenticator } from './api/authentication.ts';
 import { addCorsHeaders, addVary, isPreflight, sendPreflightResponse } from './api/cors.ts';
 import {
   type AllowedMethods,
@@ -56,7 +56,7 @@ import { addRepairRoute } from './repair.ts';
 import { BOOLEAN, INTEGER, listSchema, NUMBER, objectSchema, STRING } from './schema.ts';
 import { STATUS_SCHEMA } from './status.ts';
 
-export interface HttpServerOptions {
+export interface HttpServerOptions extends AdmissionOptions {
   /** Defaults to 127.0.0.1. */
   readonly host?: string;
   /** 0 for any free port. */
@@ -126,6 +126,9 @@ const closeIdleThreshold = 0.75;
 /** Routes that skip the Host and Origin checks. */
 const anyHostRoutes: ReadonlySet<string> = new Set(['/health/live', '/health/ready', '/metrics']);
 
+/** The page needs no login, but this node fetches its data as a peer or over loopback, which protected mode admits. */
+const pageRoutes: ReadonlySet<string> = new Set(['/', '/app/look']);
+
 const liveSchema = objectSchema({ live: BOOLEAN, node: STRING, version: STRING });
 
 const notLiveSchema = objectSchema({
@@ -188,7 +191,7 @@ export class HttpServer {
       drain: (graceMs: number) => sources.drain(graceMs),
     };
     this.#machine = new Machine(sources.node, own, sources.siblings);
-    this.#authenticator = new Authenticator(sources.node, options.commands);
+    this.#authenticator = new Authenticator(sources.node, options.commands, options);
     const arrivalMsMax = options.arrivalMsMax ?? arrivalMsMaxDefault;
     this.#clientErrors = new ClientErrorHandler({ headerBytesMax, arrivalMsMax });
     this.#app = Fastify({
@@ -305,6 +308,7 @@ export class HttpServer {
         addCorsHeaders(request, reply);
         if (isPreflight(request)) return sendPreflightResponse(request, reply);
       }
+      if (pageRoutes.has(url)) authenticator.admit(request);
       // A repair loads the whole cluster, so it needs a login. Read-only monitoring routes do not, and `/v1`
       // has its own hook.
       if (url === '/repair') (await authenticator.authenticate(request)).authorizeRepair();

@@ -156,6 +156,10 @@ export class Connection implements SessionLink, ReplySink, ControlledConnection 
 
   // The interface for the session and the server.
 
+  get remoteAddress(): string | undefined {
+    return this.#socket.remoteAddress;
+  }
+
   get inputBytesQueued(): number {
     return this.#parser.bufferedBytes;
   }

@@ -15,9 +15,11 @@ import type { Session } from '../commands/session/session.ts';
 import type { EventLoop } from '../ports/event-loop.ts';
 import type { Log } from '../ports/log.ts';
 import type { Account } from '../users/account.ts';
+import { PROTECTED_MODE_ADVICE } from '../users/protected-mode.ts';
 import { ClientScheduler } from './client-scheduler.ts';
 import { Connection, type ConnectionHost, type Executor, type RetirePoint } from './connection.ts';
 import type { ServerLimits } from './limits.ts';
+import { Refusals } from './refusals.ts';
 import { TicketPool } from './reply-queue.ts';
 import { ServerStatistics } from './statistics.ts';
 
@@ -33,6 +35,8 @@ export interface RespServerOptions {
   readonly passwordRequired: boolean;
   /** The user of a connection until it authenticates as another; see `SessionOptions`. */
   readonly account?: Account;
+  /** Returns true if protected mode refuses a client at this address now. If omitted, none is refused. */
+  readonly isDenied?: ((remoteAddress: string | undefined) => boolean) | undefined;
   /**
    * Wraps the accept handler to terminate TLS; see `src/adapters/net/tls-listener.ts`. Omitted for plaintext
    * only.
@@ -71,6 +75,7 @@ export class RespServer implements ConnectionHost {
   readonly #eventLoop: EventLoop;
   readonly #server: Server;
   readonly #connections = new Map<number, Connection>();
+  readonly #denials = new Refusals(`DENIED ${PROTECTED_MODE_ADVICE}.`);
   readonly #writers: ByteWriter[] = [];
   #dirty: Connection[] = [];
   #dirtySpare: Connection[] = [];
@@ -160,6 +165,18 @@ export class RespServer implements ConnectionHost {
     return this.#listenerClosed;
   }
 
+  /**
+   * Closes the connections that protected mode would not accept now. Call it when the default user has changed: once that needs
+   * no password, any open connection could become it, with AUTH or RESET.
+   */
+  closeDeniedConnections(): void {
+    for (const connection of [...this.#connections.values()]) {
+      if (this.#options.isDenied?.(connection.remoteAddress) !== true) continue;
+      const { blocked, subscriptions } = connection.session;
+      connection.close(blocked || subscriptions !== undefined ? 'at-once' : 'after-replies');
+    }
+  }
+
   /** Calls `Connection.retire` for every connection, and returns true if all are done. */
   retireConnections(point: RetirePoint): boolean {
     this.retirePoint = point;
@@ -222,6 +239,10 @@ export class RespServer implements ConnectionHost {
     }
     const { statistics } = this;
     statistics.connectionsReceived++;
+    if (this.#options.isDenied?.(socket.remoteAddress) === true) {
+      this.#denials.refuse(socket);
+      return;
+    }
     if (this.#connections.size >= this.limits.clientsMax) {
       statistics.connectionsRejected++;
       statistics.connectionRejectedAt = performance.now();

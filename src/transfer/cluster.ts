@@ -325,8 +325,9 @@ async function connectMember(
   const reply = await connection.call(['PING'], connectTimeoutMs).catch((error: Error) => {
     throw new ConnectionError(error.message, false);
   });
-  if (!(reply instanceof ErrorReply) || reply.code !== 'NOAUTH') return connection;
+  if (!(reply instanceof ErrorReply) || !['NOAUTH', 'DENIED'].includes(reply.code)) return connection;
   connection.close();
+  if (reply.code === 'DENIED') throw new TransferError(`${address}: ${reply.text}`);
   throw new TransferError(
     'the cluster requires a password: pass its configuration with --config, or set DURE_PASSWORD',
   );

@@ -7,6 +7,8 @@
  *
  * Passwords are checked through the login throttle. A connection that repeats the credentials it has logged
  * in with bypasses it.
+ *
+ * A caller that protected mode refuses (`src/users/protected-mode.ts`) has no login, whatever its credentials.
  */
 
 import type { Socket } from 'node:net';
@@ -15,6 +17,7 @@ import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
 import type { Requester } from '../../commands/table/command.ts';
 import type { NodeApi } from '../../node/api/api.ts';
 import { Account, DEFAULT_USER, OWNER } from '../../users/account.ts';
+import { isDeniedByProtectedMode, PROTECTED_MODE_ADVICE } from '../../users/protected-mode.ts';
 import { Problem } from './problem.ts';
 import { type AccessContext, UserNode } from './user-node.ts';
 
@@ -46,9 +49,17 @@ anonymous.markDeleted();
 /** Undefined for missing or wrong credentials; `throttled` if they were not checked. */
 type Login = Account | undefined | 'throttled';
 
+export interface AdmissionOptions {
+  /** The setting of that name. Defaults to true. */
+  readonly protectedMode?: boolean;
+  /** Returns true if the caller has presented a peer certificate of the cluster. Protected mode admits it. */
+  readonly isFromPeer?: (socket: Socket) => boolean;
+}
+
 export class Authenticator {
   readonly #node: NodeApi;
   readonly #access: AccessContext | undefined;
+  readonly #admission: AdmissionOptions;
   readonly #nodes: WeakMap<FastifyRequest, UserNode> = new WeakMap();
   /** The `Authorization` header of each connection's last successful login. */
   readonly #accepted: WeakMap<Socket, string> = new WeakMap();
@@ -56,7 +67,8 @@ export class Authenticator {
   lastChange: { readonly id: number; readonly requester: Requester } | undefined = undefined;
 
   /** @param access if undefined, access control is disabled */
-  constructor(node: NodeApi, access: AccessContext | undefined) {
+  constructor(node: NodeApi, access: AccessContext | undefined, admission: AdmissionOptions = {}) {
+    this.#admission = admission;
     this.#node = node;
     this.#access = access;
   }
@@ -71,12 +83,28 @@ export class Authenticator {
     return this.#access?.users.default.isOpen === false;
   }
 
+  /** Checks that the node serves the caller at all, before its credentials matter. @throws Problem `protected-mode` */
+  admit(request: FastifyRequest): void {
+    const refusal = this.#refusalOf(request);
+    if (refusal !== undefined) throw refusal;
+  }
+
+  #refusalOf({ socket }: FastifyRequest): Problem | undefined {
+    const { protectedMode = true, isFromPeer } = this.#admission;
+    if (this.#access === undefined || !protectedMode || isFromPeer?.(socket) === true) return undefined;
+    if (!isDeniedByProtectedMode(this.#access.users.default, socket.remoteAddress)) return undefined;
+    return new Problem('protected-mode', `${PROTECTED_MODE_ADVICE}; nothing was done`);
+  }
+
   /**
    * Authenticates a request. This may take seconds after failed logins from the same address.
-   * @throws Problem `unauthorized`, `overloaded`
+   * @throws Problem `unauthorized`, `overloaded`, or that of `admit`
    */
   async authenticate(request: FastifyRequest): Promise<UserNode> {
+    this.admit(request);
     const account = await this.#accountOf(request, 'submit');
+    // The default user may have lost its password while the login waited.
+    this.admit(request);
     if (account === 'throttled') {
       const detail =
         'too many failed logins from this address; the password was not checked and nothing was done';
@@ -97,6 +125,7 @@ export class Authenticator {
    * throttle, because callers treat a delay as a node failure.
    */
   async isAdministrator(request: FastifyRequest): Promise<boolean> {
+    if (this.#refusalOf(request) !== undefined) return false;
     const account = await this.#accountOf(request, 'tryNow');
     return account instanceof Account && this.#nodeOf(request, account).isAdministrator;
   }

@@ -109,6 +109,7 @@ function problems(...codes: readonly ProblemCode[]): Readonly<Record<string, Jso
 const commonErrors: readonly ProblemCode[] = [
   'invalid',
   'unauthorized',
+  'protected-mode',
   'origin-refused',
   'host-refused',
   'request-timeout',

@@ -19,6 +19,7 @@ export type HttpCode =
   | 'wrong-type'
   | 'unauthorized'
   | 'forbidden'
+  | 'protected-mode'
   | 'tls-required'
   | 'host-refused'
   | 'origin-refused'
@@ -70,6 +71,7 @@ export const PROBLEM_KINDS: Readonly<Record<ProblemCode, ProblemKind>> = {
   'wrong-type': kind(409, 'The key holds another type'),
   unauthorized: kind(401, 'Authentication required'),
   forbidden: kind(403, 'Permission denied'),
+  'protected-mode': kind(403, 'Without a password, only local clients are served'),
   'tls-required': kind(426, 'TLS required'),
   'host-refused': kind(421, 'Unknown host name'),
   'origin-refused': kind(403, 'Requests from other sites are refused'),

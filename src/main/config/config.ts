@@ -85,6 +85,8 @@ export interface NodeConfig {
   /** Whether plaintext peer connections are allowed; undefined if not configured. */
   readonly insecure: boolean | undefined;
   readonly password: string | undefined;
+  /** See `src/users/protected-mode.ts`. */
+  readonly protectedMode: boolean;
   readonly log: LogConfig;
   /** Absolute path of the configuration file. */
   readonly file: string | undefined;
@@ -449,6 +451,7 @@ function complete(
     peers: peerFilesOf(values.peers, sources.file),
     insecure: values.insecure,
     password: values.password,
+    protectedMode: values.protectedMode,
     log: values.log,
     file: sources.file === undefined ? undefined : resolve(sources.file),
   };

@@ -52,6 +52,7 @@ const equivalents: ReadonlyMap<string, readonly [setting: string, convert: Conve
   ['tls-port', ['ports.resp', (word) => (word === '0' ? undefined : count(word))]],
   ['dir', ['dataDir', path]],
   ['requirepass', ['passwordFile', () => 'password.txt  # put the value of requirepass in this file']],
+  ['protected-mode', ['protectedMode', among({ yes: 'true', no: 'false' })]],
   ['maxmemory', ['storage.memoryBytesMax', size]],
   ['maxmemory-policy', ['storage.evictionPolicy', (word) => EVICTION_POLICIES.find((name) => name === word)]],
   ['appendonly', ['storage.engine', among({ yes: 'disk' })]],
@@ -83,7 +84,7 @@ const remedies: ReadonlyMap<string, string> = new Map([
 ]);
 
 const otherDirectives =
-  /^(include|daemonize|protected-mode|logfile|pidfile|databases|dbfilename|loadmodule|sentinel|(master|primary)(auth|user)|(tcp|tls|cluster|repl|replica|aof)-.+)$/;
+  /^(include|daemonize|logfile|pidfile|databases|dbfilename|loadmodule|sentinel|(master|primary)(auth|user)|(tcp|tls|cluster|repl|replica|aof)-.+)$/;
 
 interface Directive {
   readonly name: string;

@@ -525,6 +525,11 @@ const tree: { readonly [K in keyof RawConfig]: z.ZodType<RawConfig[K]> } = {
     'none',
     'file that contains the password, as an alternative to setting it directly',
   ),
+  protectedMode: setting(
+    FLAG,
+    true,
+    'while the default user has no password, serve Redis and HTTP clients on loopback only',
+  ),
   protocolVersionMax: setting(
     integer(4, PROTOCOL_VERSION),
     PROTOCOL_VERSION,
@@ -678,6 +683,7 @@ export interface RawConfig {
   readonly tls: TlsConfig;
   readonly peers: PeersConfig;
   readonly insecure: boolean | undefined;
+  readonly protectedMode: boolean;
   readonly password: string | undefined;
   readonly passwordFile: string | undefined;
   readonly protocolVersionMax: number;

@@ -207,9 +207,12 @@ describe('a node that requires TLS, called in plain text from another machine', 
   });
 
   it('issues no join token, even in a cluster without a password', async () => {
-    await withHttpApi(async ({ ask }) => {
-      assert.equal((await ask('/v1/nodes/token', { method: 'POST' })).status, 426);
-      assert.equal((await ask('/v1/policies')).status, 200);
-    }, remoteClient);
+    await withHttpApi(
+      async ({ ask }) => {
+        assert.equal((await ask('/v1/nodes/token', { method: 'POST' })).status, 426);
+        assert.equal((await ask('/v1/policies')).status, 200);
+      },
+      { ...remoteClient, protectedMode: false },
+    );
   });
 });

@@ -8,7 +8,7 @@ import { runStatus } from '../../../src/main/cli/status.ts';
 import type { SiblingsStatus } from '../../../src/node/api/status.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 import { fakeServer } from '../../support/fake-server.ts';
-import { withHttpApi } from '../../support/http-api.ts';
+import { type HttpApi, type HttpApiOptions, withHttpApi } from '../../support/http-api.ts';
 import { freePortBase } from '../../support/ports.ts';
 import { until } from '../../support/wait.ts';
 
@@ -42,6 +42,18 @@ test('/status hides prefixes in fields and reasons from all but administrators',
   };
   client.ask('acl setuser default resetpass >secret');
   await withHttpApi(({ ask }) => check(ask), {}, node);
+});
+
+test('/status hides prefixes from a caller that protected mode refuses, and not from a peer', async () => {
+  const node = new FakeNode();
+  node.statusParts = { siblings };
+  const tls: HttpApiOptions['tls'] = (serve) => (socket) =>
+    serve(Object.defineProperty(socket, 'remoteAddress', { value: '::ffff:10.1.2.3' }));
+  for (const isPeer of [false, true]) {
+    const check = async ({ ask }: HttpApi): Promise<void> =>
+      assert.equal((await (await ask('/status')).text()).includes('private1:'), isPeer);
+    await withHttpApi(check, { tls, isFromPeer: () => isPeer }, node);
+  }
 });
 
 test('a node with a password names keys only after a login: open routes, the page and dure status', async () => {

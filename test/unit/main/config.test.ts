@@ -190,6 +190,7 @@ limits: {requestTimeoutMs: 250ms, pairBytesMax: 1MiB}
       'storage.memoryBytesMax': '1GiB',
       password: '1234',
       insecure: 'true',
+      protectedMode: 'false',
       'http.api': 'false',
       'http.hosts': 'dure.example, kv.internal',
       'http.origins': 'https://admin.example',
