@@ -23,10 +23,10 @@ COPY --from=packages /app/node_modules ./node_modules
 COPY package.json LICENSE ./
 COPY --from=build /app/dist ./dist
 COPY src/main/bin.mjs ./src/main/
-RUN chmod +x src/main/bin.mjs && ln -s /app/src/main/bin.mjs /usr/local/bin/dure && install -d -o node -g node /data
+RUN chmod +x src/main/bin.mjs && ln -s /app/src/main/bin.mjs /usr/local/bin/dure && install -d -o node -g node /data /secrets
 # The id of "node" in this image. Node.js takes SIGTERM as process 1: Dure listens for it.
 USER 1000
-# Other containers and the host reach it by the address of this one.
+# Other containers and the host reach it by the address of this one. They are refused until DURE_PASSWORD is set.
 ENV DURE_DATA_DIR=/data DURE_BIND=0.0.0.0
 VOLUME /data
 EXPOSE 6371 7371 8371

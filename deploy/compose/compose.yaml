@@ -1,5 +1,6 @@
-# Three Dure nodes on one host, with a password and mutual TLS between them.
-# docs/operating/production-checklist.md explains how to create the three secret files.
+# Three Dure nodes on one host, with a generated password and mutual TLS between them:
+#   docker compose up --detach --wait
+#   docker compose exec n1 cat /secrets/password
 name: dure
 
 x-settings: &settings
@@ -8,13 +9,15 @@ x-settings: &settings
     [{id: n1, host: n1, respPort: 6371, peerPort: 7371, httpPort: 8371},
      {id: n2, host: n2, respPort: 6371, peerPort: 7371, httpPort: 8371},
      {id: n3, host: n3, respPort: 6371, peerPort: 7371, httpPort: 8371}]
-  DURE_PASSWORD_FILE: /run/secrets/password
-  DURE_PEERS_AUTHORITY_FILE: /run/secrets/authority.crt
-  DURE_PEERS_AUTHORITY_KEY_FILE: /run/secrets/authority.key
+  DURE_PASSWORD_FILE: /secrets/password
+  DURE_PEERS_AUTHORITY_FILE: /secrets/authority.crt
+  DURE_PEERS_AUTHORITY_KEY_FILE: /secrets/authority.key
 
 x-node: &node
-  build: { context: ../.., dockerfile: deploy/Dockerfile }
-  secrets: [password, authority.crt, authority.key]
+  build: &build { context: ../.., dockerfile: deploy/Dockerfile }
+  # The nodes must not wait for each other: none is ready until all three run.
+  depends_on:
+    secrets: { condition: service_completed_successfully }
   # Docker cannot restart by exit code. Delete the service of a node that you remove from the cluster.
   restart: unless-stopped
   # SIGTERM drains the node, which takes at most 8 s.
@@ -29,32 +32,39 @@ x-node: &node
     timeout: 5s
     start_period: 30s
 
-# Nodes advertise the names n1 to n3, so Cluster and Sentinel clients must run on this network.
-# The published ports serve plain clients on the host.
 services:
+  # Fills the volume "secrets", and exits. Files of your own in this folder take precedence; user 1000 must be able to read them.
+  secrets:
+    build: *build
+    network_mode: none
+    entrypoint: [sh, -ec]
+    command:
+      - |
+        for file in password authority.crt authority.key; do
+          [ ! -e "/given/$$file" ] || install -m 600 "/given/$$file" /secrets/
+        done
+        dure config secrets /secrets
+    volumes: ["secrets:/secrets", ".:/given:ro"]
+  # Nodes advertise the names n1 to n3, so Cluster and Sentinel clients must run on this network.
+  # The published ports serve plain clients on the host.
   n1:
     <<: *node
     environment: { <<: *settings, DURE_NODE_ID: n1 }
     ports: ["127.0.0.1:6371:6371", "127.0.0.1:8371:8371"]
-    volumes: ["n1:/data"]
+    volumes: ["n1:/data", "secrets:/secrets:ro"]
   n2:
     <<: *node
     environment: { <<: *settings, DURE_NODE_ID: n2 }
     ports: ["127.0.0.1:6372:6371", "127.0.0.1:8372:8371"]
-    volumes: ["n2:/data"]
+    volumes: ["n2:/data", "secrets:/secrets:ro"]
   n3:
     <<: *node
     environment: { <<: *settings, DURE_NODE_ID: n3 }
     ports: ["127.0.0.1:6373:6371", "127.0.0.1:8373:8371"]
-    volumes: ["n3:/data"]
+    volumes: ["n3:/data", "secrets:/secrets:ro"]
 
 volumes:
   n1:
   n2:
   n3:
-
-# The nodes run as user 1000, which must be able to read these files.
-secrets:
-  password: { file: ./password }
-  authority.crt: { file: ./authority.crt }
-  authority.key: { file: ./authority.key }
+  secrets:

@@ -30,6 +30,7 @@ import {
 } from './cli/options.ts';
 import { fail } from './cli/output.ts';
 import { restoreCommand } from './cli/restore-command.ts';
+import { secretsCommand } from './cli/secrets-command.ts';
 import { siteCommand } from './cli/site-commands.ts';
 import { formatProblems, loadConfig } from './config/config.ts';
 import { configJsonSchema, SETTINGS, type SettingInfo } from './config/schema.ts';
@@ -317,8 +318,9 @@ function configCommand(): Command {
       process.stdout.write(`${JSON.stringify(configJsonSchema(), undefined, 2)}\n`);
     });
   return new Command('config')
-    .description('validate configurations and print their schema')
+    .description('validate configurations, print their schema, and create their secrets')
     .addCommand(check)
+    .addCommand(secretsCommand())
     .addCommand(schema);
 }
 

@@ -13,8 +13,7 @@ import { loadConfig, type NodeConfig } from '../../src/main/config/config.ts';
 import { ApiServer, skipWithoutApiServer } from '../support/api-server.ts';
 
 const guide = readFileSync(new URL('../../docs/operating/kubernetes.md', import.meta.url), 'utf8');
-const security = readFileSync(new URL('../../docs/operating/security.md', import.meta.url), 'utf8');
-const createCa = /^openssl req .*$/m.exec(security)![0];
+const keepOpen = '--set config.insecure=true,config.protectedMode=false';
 const releasedChart = (commit: string): string =>
   fileURLToPath(new URL(`../fixtures/charts/${commit}.tgz`, import.meta.url));
 
@@ -87,12 +86,65 @@ describe('Helm against an API server', { skip: skipWithoutApiServer() }, () => {
     return steps;
   }
 
-  for (const from of ['this chart', 'cfb33fa1', '37bd41f']) {
+  const upgrade = (name: string, flags: string): string =>
+    `helm upgrade ${name} deploy/helm/dure -n data ${flags}`;
+  const refusalOf = async (command: string): Promise<string> => (await server.shell(command)).stderr;
+  const passwordSecretOf = async (name: string): Promise<string | undefined> =>
+    (await statefulSet(name)).template.spec!.containers[0]!.env!.find((each) => each.name === 'DURE_PASSWORD')
+      ?.valueFrom?.secretKeyRef?.name;
+
+  test('the documented installation generates secrets, which upgrades and a second installation keep', async (context) => {
+    context.after(() => sh('helm uninstall shop -n data'));
+    const installation = commandsUnder('Kubernetes').join('\n');
+    await sh(installation);
+    const secrets = async (): Promise<unknown[]> => [
+      await sh(commandsUnder('Password').join('\n')),
+      (await get<V1Secret>('secret', 'shop-generated-ca')).data,
+      await passwordSecretOf('shop'),
+    ];
+    const first = await secrets();
+    assert.match(String(first[0]), /^\w{32}$/);
+    const { peers, insecure } = await nodeConfig('shop');
+    assert.deepEqual([peers !== undefined, insecure, first[2]], [true, undefined, 'shop-generated-password']);
+    for (const command of [
+      upgrade('shop', '--reset-values'),
+      upgrade('shop', '--set config.protectedMode=false'),
+      `helm uninstall shop -n data && ${installation}`,
+    ]) {
+      await sh(command);
+      assert.deepEqual(await secrets(), first, command);
+    }
+    const rendered =
+      'helm template shop deploy/helm/dure -n data -s templates/secrets.yaml | kubectl apply -f -';
+    assert.match(await refusalOf(rendered), /immutable/);
+    assert.deepEqual(await secrets(), first);
+    await sh('kubectl -n data delete secret shop-generated-ca');
+    assert.match(await refusalOf(upgrade('shop', '')), /shop-generated-ca was deleted/);
+  });
+
+  test('an upgrade does not replace the secrets of a release by generated ones', async () => {
+    await install('own', releasedChart('1761135a'), '--set password.secretName=login,peers.secretName=ca');
+    assert.match(
+      await refusalOf(upgrade('own', '--reset-values')),
+      /--set password\.secretName=login\n.*--set peers\.secretName=ca/,
+    );
+    await sh(upgrade('own', '--reset-then-reuse-values'));
+    assert.equal(await passwordSecretOf('own'), 'login');
+  });
+
+  test('an upgrade does not require TLS while pods without a certificate may run', async () => {
+    await install('midway', releasedChart('1761135a'));
+    await sh(upgrade('midway', keepOpen));
+    const status = JSON.stringify({ status: { replicas: 3, updatedReplicas: 2 } });
+    await sh(`kubectl -n data patch statefulset midway --subresource=status --type=merge -p '${status}'`);
+    const refusal = await refusalOf(upgrade('midway', '--reuse-values --set config.insecure=false'));
+    assert.match(refusal, /Keep config\.insecure=true until/);
+  });
+
+  for (const from of ['1761135a', 'cfb33fa1', '37bd41f']) {
     test(`the documented steps close the peer port of a release installed from ${from}`, async (context) => {
-      context.after(() => sh('helm uninstall shop -n data; kubectl -n data delete secret shop-peers'));
-      if (from === 'this chart') await sh(commandsUnder('Kubernetes').join('\n'));
-      else await install('shop', releasedChart(from));
-      await sh(createCa);
+      context.after(() => sh('helm uninstall shop -n data'));
+      await install('shop', releasedChart(from));
       const steps = await follow(commandsUnder('TLS between nodes'), ({ peers, insecure }, notes) => ({
         hasAuthority: peers !== undefined,
         acceptsPlainText: insecure === true,
@@ -108,6 +160,7 @@ describe('Helm against an API server', { skip: skipWithoutApiServer() }, () => {
   test('the documented steps make clients use TLS', async (context) => {
     context.after(() => sh('helm uninstall shop -n data'));
     await install('shop', releasedChart('cfb33fa1'), '--set autoscaler.enabled=true');
+    await sh(upgrade('shop', `--reuse-values ${keepOpen}`));
     await sh('for file in tls.crt tls.key ca.crt; do echo content > $file; done');
     const steps = await follow(commandsUnder('TLS for clients'), ({ tls }) => ({ required: tls!.required }));
     assert.deepEqual(steps, [
@@ -119,6 +172,7 @@ describe('Helm against an API server', { skip: skipWithoutApiServer() }, () => {
   test('the documented steps add backups to a release of 0.2.0', async (context) => {
     context.after(() => sh('helm uninstall shop -n data'));
     await install('shop', releasedChart('cfb33fa1'));
+    await sh(upgrade('shop', `--reuse-values ${keepOpen}`));
     await sh(commandsUnder('Backups').join(' && '));
     const { initContainers, containers } = (await get<V1Job>('job', 'first-backup')).spec!.template.spec!;
     assert.deepEqual(
@@ -128,12 +182,15 @@ describe('Helm against an API server', { skip: skipWithoutApiServer() }, () => {
   });
 
   for (const commit of ['3f7f19d8', '83cbe0ae', 'cfb33fa1', '37bd41f', '1761135a']) {
-    test(`a release of ${commit} is upgraded, with its old values and with the new defaults`, async () => {
+    test(`a release of ${commit} is upgraded once it chooses to stay open, with its old values and with the new defaults`, async () => {
       const name = `from-${commit}`;
       await install(name, releasedChart(commit));
+      const steps = /--set config\.protectedMode=false.*\n.*--set config\.insecure=true/;
+      assert.match(await refusalOf(upgrade(name, '--reuse-values')), steps);
       for (const flags of ['--reuse-values', '--reset-values']) {
-        await sh(`helm upgrade ${name} deploy/helm/dure -n data ${flags}`);
-        assert.equal((await nodeConfig(name)).insecure, true);
+        await sh(upgrade(name, `${flags} ${keepOpen}`));
+        const { insecure, protectedMode } = await nodeConfig(name);
+        assert.deepEqual([insecure, protectedMode, await passwordSecretOf(name)], [true, false, undefined]);
         const { livenessProbe } = (await statefulSet(name)).template.spec!.containers[0]!;
         assert.equal(livenessProbe!.terminationGracePeriodSeconds, 10);
       }
@@ -143,15 +200,15 @@ describe('Helm against an API server', { skip: skipWithoutApiServer() }, () => {
   test('an upgrade keeps the number of pods and the access mode, and refuses to change the access mode', async () => {
     await install('kept', 'deploy/helm/dure', "--set 'persistence.accessModes={ReadWriteOncePod}'");
     await sh('kubectl -n data scale statefulset kept --replicas=7');
-    const upgrade = 'helm upgrade kept deploy/helm/dure -n data --reset-values';
-    await sh(upgrade);
+    const reset = upgrade('kept', '--reset-values');
+    await sh(reset);
     const { replicas, volumeClaimTemplates } = await statefulSet('kept');
     assert.deepEqual([replicas, volumeClaimTemplates![0]!.spec!.accessModes], [7, ['ReadWriteOncePod']]);
     // Helm 4 uses server-side apply, and kubectl now owns the field.
     const force = (await sh('helm version --short')).startsWith('v3.') ? '' : '--force-conflicts';
-    await sh(`${upgrade} --set nodes=5 ${force}`);
+    await sh(`${reset} --set nodes=5 ${force}`);
     assert.equal((await statefulSet('kept')).replicas, 5);
-    const refused = await server.shell(`${upgrade} --set 'persistence.accessModes={ReadWriteOnce}'`);
+    const refused = await server.shell(`${reset} --set 'persistence.accessModes={ReadWriteOnce}'`);
     assert.match(refused.stderr, /persistence\.accessModes cannot be changed/);
   });
 });

@@ -22,7 +22,11 @@ async function forEachKey(
   cluster: ChartReleases,
   use: (client: Redis, key: string) => Promise<unknown>,
 ): Promise<void> {
-  const client = new Redis({ host: addressOf('shop-0'), port: cluster.port });
+  const client = new Redis({
+    host: addressOf('shop-0'),
+    port: cluster.port,
+    password: await cluster.password(),
+  });
   try {
     for (let from = 0; from < keys.length; from += 25)
       await Promise.all(keys.slice(from, from + 25).map((key) => use(client, key)));

@@ -1,6 +1,6 @@
 /**
  * Scaling a release of the Helm chart, by `dure autoscale --kubernetes` and by `kubectl scale`, with the real StatefulSet
- * controller and the chart's RBAC rules. It also works with a password, TLS between nodes and mutual TLS for clients,
+ * controller and the chart's RBAC rules. It also works with secrets of one's own and mutual TLS for clients,
  * and in a second release that joins as another site.
  */
 
@@ -58,7 +58,7 @@ describe('scaling on Kubernetes', { skip: skipWithoutApiServer() }, () => {
     const cluster = await open(context);
     await cluster.install({ autoscaler });
     const scaler = await cluster.startAutoscaler();
-    const load = new OpenLoop([cluster.port], addressOf('shop-0'));
+    const load = new OpenLoop([cluster.port], addressOf('shop-0'), await cluster.password());
     context.after(() => load.close());
     load.rate = 3 * target * 1.4;
     await untilPods(cluster, four);
@@ -105,17 +105,22 @@ describe('scaling on Kubernetes', { skip: skipWithoutApiServer() }, () => {
     const cluster = await open(context);
     const through = `${addressOf('shop-0')}:${cluster.port + 2000}`;
     const addSite = async (name: string): Promise<void> => {
-      const { code, stdout, stderr } = await run([...DURE, 'site', 'add', name, '--node', through]);
+      const env = { DURE_PASSWORD: await cluster.password() };
+      const { code, stdout, stderr } = await run([...DURE, 'site', 'add', name, '--node', through], { env });
       assert.equal(code, 0, stdout + stderr);
     };
     await cluster.install({ site: { name: 'eu' } });
     await addSite('eu');
-    await cluster.install({ autoscaler, site: { name: 'us', join: [through] } }, 'west');
+    const secrets = {
+      password: { secretName: 'shop-generated-password' },
+      peers: { secretName: 'shop-generated-ca' },
+    };
+    await cluster.install({ autoscaler, ...secrets, site: { name: 'us', join: [through] } }, 'west');
     const six = `${three} west-0 west-1 west-2`;
     await untilPods(cluster, six);
     await addSite('us');
     await cluster.startAutoscaler('west');
-    const load = new OpenLoop([cluster.port], addressOf('west-0'));
+    const load = new OpenLoop([cluster.port], addressOf('west-0'), await cluster.password());
     context.after(() => load.close());
     load.rate = 3 * target * 1.4;
     await untilPods(cluster, `${six} west-3`);

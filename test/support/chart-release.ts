@@ -75,6 +75,13 @@ export class ChartReleases {
     await this.sh(`helm upgrade shop deploy/helm/dure -n data --reuse-values ${flags}`);
   }
 
+  /** Returns the password that the chart has generated, by the command in the release's notes. */
+  async password(): Promise<string> {
+    return await this.sh(
+      /^ *kubectl .* get secret .*$/m.exec(await this.sh('helm get notes shop -n data'))![0],
+    );
+  }
+
   async scale(size: number): Promise<void> {
     await this.sh(`kubectl -n data scale statefulset shop --replicas=${size}`);
   }

@@ -25,8 +25,8 @@ export class OpenLoop {
   #tickAt: number = performance.now();
   #inFlight = 0;
 
-  constructor(ports: readonly number[], host: string = '127.0.0.1') {
-    this.#clients = ports.map((port) => new Redis({ host, port, commandTimeout: timeoutMs }));
+  constructor(ports: readonly number[], host: string = '127.0.0.1', password?: string) {
+    this.#clients = ports.map((port) => new Redis({ host, port, password, commandTimeout: timeoutMs }));
     for (const client of this.#clients) client.on('error', () => {});
     this.#timer = setInterval(() => this.#tick(), tickMs);
   }

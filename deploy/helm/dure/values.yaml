@@ -29,13 +29,14 @@ config:
     engine: disk
     durability: always
 
-# A secret that holds the password of the cluster; none if the name is empty.
+# A secret that holds the password of the cluster. Empty: the chart generates one at installation, unless
+# config.protectedMode is false. With "helm template", and so Argo CD, name your own here and under peers.
 password:
   secretName: ""
   secretKey: password
 
-# TLS between nodes: a secret with a CA certificate and its key, with which each node signs its own certificate
-# (docs/operating/kubernetes.md creates one). Without it peer traffic is plain text: restrict access to the peer port.
+# TLS between nodes: a secret with a CA certificate and its key, with which each node signs its own certificate.
+# Empty: the chart generates one.
 peers:
   secretName: ""
   # The keys of that secret; tls.crt and tls.key in one from cert-manager.

@@ -5,6 +5,7 @@
 
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
+import { createPublicKey, X509Certificate } from 'node:crypto';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -17,6 +18,7 @@ import * as policy from 'kubernetes-models/policy/v1';
 import * as rbac from 'kubernetes-models/rbac.authorization.k8s.io/v1';
 import * as core from 'kubernetes-models/v1';
 import { parse } from 'yaml';
+import { makeKey, signNode } from '../../../src/adapters/net/certificate-authority.ts';
 import { backupCommand } from '../../../src/main/cli/backup-command.ts';
 import { AUTOSCALE_SETTINGS, loadAutoscale } from '../../../src/main/config/autoscale.ts';
 import { loadConfig, type NodeConfig } from '../../../src/main/config/config.ts';
@@ -233,24 +235,35 @@ describe('the Helm chart', { skip: skipWithout('helm') }, () => {
     assert.ok(single.config!.http.hosts.includes('dure.example'));
   });
 
-  test('peers use TLS if a secret is given, and explicitly insecure plain text otherwise', () => {
-    const load = (values: Values): NodeConfig => {
-      const file = join(directory, 'peers.yaml');
-      writeFileSync(file, one<ConfigMap>(render(values), 'ConfigMap').data['common.yaml']!);
-      const { config, problems } = loadConfig({ file, environment: {} });
-      assert.deepEqual(problems, []);
-      return config!;
-    };
-    const plain = load({});
-    assert.deepEqual([plain.insecure, plain.peers], [true, undefined]);
-    const secured = load({ peers: { secretName: 'own' } });
-    assert.deepEqual(
-      [secured.insecure, secured.peers!.authorityKeyFile],
-      [undefined, '/etc/dure-peers/authority.key'],
+  test('by default, all pods get a generated password, and nodes a generated CA that can sign', () => {
+    const values = { autoscaler: { enabled: true }, backup: toVolume };
+    const manifests = render(values);
+    const decoded = (name: string, key: string, from = manifests): string =>
+      Buffer.from(one<ConfigMap>(from, 'Secret', name).data[key]!, 'base64').toString();
+    const name = 'shop-generated-password';
+    assert.notEqual(decoded(name, 'password'), decoded(name, 'password', render()));
+    const pods = [podOf(manifests, 'StatefulSet', 'shop'), podOf(manifests, 'Deployment', 'shop-autoscaler')];
+    for (const container of [...pods.map(({ containers }) => containers[0]!), backupJob(values).steps[0]!])
+      assert.equal(variablesOf(container).DURE_PASSWORD, name);
+    const { insecure, peers } = configOf({});
+    assert.deepEqual([insecure, peers!.authorityKeyFile], [undefined, '/etc/dure-peers/authority.key']);
+    const cert = decoded('shop-generated-ca', 'authority.crt');
+    const publicKey = createPublicKey(makeKey()).export({ type: 'spki', format: 'pem' }).toString();
+    const signed = signNode(
+      { cert, key: decoded('shop-generated-ca', 'authority.key') },
+      'shop-0',
+      publicKey,
     );
+    assert.ok(new X509Certificate(signed).checkIssued(new X509Certificate(cert)));
+  });
+
+  test('no secret is generated in place of one that is named, and no password without protected mode', () => {
+    const generated = (values: Values): string[] =>
+      render(values).flatMap(({ kind, metadata }) => (kind === 'Secret' ? metadata.name : []));
+    assert.deepEqual(generated(everything), []);
+    assert.deepEqual(generated({ config: { protectedMode: false } }), ['shop-generated-ca']);
     // During the migration to TLS, a node accepts both.
-    assert.equal(load({ peers: { secretName: 'own' }, config: { insecure: true } }).insecure, true);
-    assert.equal(load({ config: { insecure: true } }).insecure, true);
+    assert.equal(configOf({ peers: { secretName: 'own' }, config: { insecure: true } }).insecure, true);
   });
 
   function configOf(values: Values): NodeConfig {
@@ -300,10 +313,10 @@ describe('the Helm chart', { skip: skipWithout('helm') }, () => {
       const keys = secret && (secret.items?.map(({ key }) => key) ?? 'all');
       return [containers[0]!.env?.map(({ name }) => name), keys];
     };
-    assert.deepEqual(tlsOf({ required: false }), [undefined, undefined]);
-    assert.deepEqual(tlsOf({ required: true }), [['DURE_TLS_AUTHORITY_FILE'], ['ca.crt']]);
+    assert.deepEqual(tlsOf({ required: false }), [['DURE_PASSWORD'], undefined]);
+    assert.deepEqual(tlsOf({ required: true }), [['DURE_TLS_AUTHORITY_FILE', 'DURE_PASSWORD'], ['ca.crt']]);
     assert.deepEqual(tlsOf({ required: true, clientAuthorityFile: '/etc/dure-tls/ca.crt' }), [
-      ['DURE_TLS_AUTHORITY_FILE', 'DURE_TLS_CERTIFICATE_FILE', 'DURE_TLS_KEY_FILE'],
+      ['DURE_TLS_AUTHORITY_FILE', 'DURE_TLS_CERTIFICATE_FILE', 'DURE_TLS_KEY_FILE', 'DURE_PASSWORD'],
       'all',
     ]);
   });
@@ -339,7 +352,8 @@ describe('the Helm chart', { skip: skipWithout('helm') }, () => {
     const named = script({ site: { name: 'eu' } });
     assert.equal(run(named, 'shop-2', ''), 'start --config /node.yaml|join=|zone=unseta: 1;members: [];');
     assert.match(run(named, 'shop-3', ''), /\|join=shop-0\..*\|site=eua: 1;$/);
-    const second = script({ site: { name: 'us', join: ['eu-0:8371', '[fd00::1]:8371'] } });
+    const { password, peers } = everything;
+    const second = script({ password, peers, site: { name: 'us', join: ['eu-0:8371', '[fd00::1]:8371'] } });
     assert.equal(
       run(second, 'shop-0', ''),
       'start --config /node.yaml|join=eu-0:8371,[fd00::1]:8371|zone=unset|site=usa: 1;',
@@ -564,8 +578,9 @@ describe('the Helm chart', { skip: skipWithout('helm') }, () => {
     refused(withTls({ certificateFile: '/etc/own.crt' }), /either the secret or these/);
     refused({ peers: { secretName: 'ca' }, config: { peers: { authorityFile: '/a' } } }, /only one of them/);
     refused({ zone: { fromPodLabel: true } }, /needs founders: 1/);
-    refused({ site: { join: ['eu-0:8371'] } }, /needs site.name/);
+    refused({ ...everything, site: { join: ['eu-0:8371'] } }, /needs site.name/);
     refused({ site: { name: 'us', join: ['$(reboot)'] } }, /join/);
+    refused({ site: { name: 'us', join: ['eu-0:8371'] } }, /needs the password.*\n.*needs the CA/);
     refused({ nodes: 2 }, /nodes must not be less than founders/);
     refused({ backup: { enabled: true } }, /need one destination/);
     refused({ backup: { ...toVolume, s3: { url: 's3://bucket' } } }, /need one destination/);

@@ -1,7 +1,9 @@
 /** The systemd unit, the Compose file and the examples of the operating guide configure nodes as Dure expects. */
 
 import assert from 'node:assert/strict';
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { execFileSync } from 'node:child_process';
+import { createPrivateKey, X509Certificate } from 'node:crypto';
+import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, test } from 'node:test';
@@ -9,12 +11,16 @@ import { parse } from 'yaml';
 import { loadConfig, type NodeConfig } from '../../../src/main/config/config.ts';
 import { readTree } from '../../../src/main/config/schema.ts';
 import { EXIT } from '../../../src/main/exit-codes.ts';
+import { DURE } from '../../support/process.ts';
 
 type Environment = Readonly<Record<string, string>>;
 
 interface Service {
   readonly environment: Environment;
-  readonly secrets: readonly string[];
+  readonly volumes: readonly string[];
+  readonly depends_on: object;
+  readonly entrypoint: readonly string[];
+  readonly command: readonly string[];
   readonly ports: readonly string[];
 }
 
@@ -56,11 +62,39 @@ describe('deploy/systemd/dure.service', () => {
 });
 
 describe('deploy/compose/compose.yaml', () => {
-  const { services } = parse(read('deploy/compose/compose.yaml'), { merge: true }) as {
-    readonly services: Readonly<Record<string, Service>>;
-  };
+  const { secrets, ...services } = parse(read('deploy/compose/compose.yaml'), { merge: true })
+    .services as Readonly<Record<string, Service>>;
 
-  for (const [name, { environment, secrets, ports }] of Object.entries(services)) {
+  /** Runs the service `secrets`, with folders in place of its volumes. Returns the files in the volume. */
+  function runSecrets(volume: string, given: string): Record<string, string> {
+    const script = secrets!.command[0]!.replaceAll('$$', '$')
+      .replaceAll('/given', given)
+      .replaceAll(' /secrets', ` ${volume}`)
+      .replace(/^dure /m, `${DURE.map((word) => `'${word}'`).join(' ')} `);
+    const [program, ...flags] = secrets!.entrypoint;
+    execFileSync(program!, [...flags, script]);
+    return Object.fromEntries(
+      readdirSync(volume).map((name) => [name, readFileSync(join(volume, name), 'utf8')]),
+    );
+  }
+
+  test('the secrets are generated once, and files in the folder take precedence', () => {
+    const [volume, given] = ['volume', 'given'].map((name) => mkdtempSync(join(directory, name))) as [
+      string,
+      string,
+    ];
+    const files = runSecrets(volume, given);
+    assert.match(files.password!, /^[0-9a-f]{48}\n$/);
+    assert.ok(
+      new X509Certificate(files['authority.crt']!).checkPrivateKey(createPrivateKey(files['authority.key']!)),
+    );
+    for (const name of Object.keys(files)) assert.equal(statSync(join(volume, name)).mode & 0o077, 0, name);
+    assert.deepEqual(runSecrets(volume, given), files);
+    writeFileSync(join(given, 'password'), 'own\n');
+    assert.deepEqual(runSecrets(volume, given), { ...files, password: 'own\n' });
+  });
+
+  for (const [name, { environment, volumes, depends_on, ports }] of Object.entries(services)) {
     test(`${name} is a member, mounts the files that it names, and publishes no peer port`, () => {
       // The image sets these two.
       const config = load({ DURE_DATA_DIR: '/data', DURE_BIND: '0.0.0.0', ...environment });
@@ -71,8 +105,10 @@ describe('deploy/compose/compose.yaml', () => {
       );
       assert.deepEqual(
         Object.values(environment).filter((value) => value.startsWith('/')),
-        secrets.map((secret) => `/run/secrets/${secret}`),
+        ['/secrets/password', '/secrets/authority.crt', '/secrets/authority.key'],
       );
+      assert.ok(volumes.includes('secrets:/secrets:ro'));
+      assert.deepEqual(depends_on, { secrets: { condition: 'service_completed_successfully' } });
       assert.deepEqual(
         ports.map((mapping) => Number(mapping.split(':').at(-1))),
         [config.self.respPort, config.self.httpPort],

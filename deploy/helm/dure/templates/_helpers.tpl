@@ -51,17 +51,15 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{- $hosts := list $name (printf "%s.%s.svc" $name .Release.Namespace) -}}
 {{- $_ := set $http "hosts" (concat $hosts (default (list) .Values.httpHosts) (default (list) $http.hosts)) -}}
 {{- $_ = set $config "http" $http -}}
-{{- if (.Values.peers).secretName -}}
-{{- $keys := default (dict) .Values.peers.secretKeys -}}
+{{- if include "dure.peersSecret" . -}}
+{{- $keys := default (dict) (.Values.peers).secretKeys -}}
 {{- $certificate := printf "/etc/dure-peers/%s" (default "authority.crt" $keys.certificate) -}}
 {{- $key := printf "/etc/dure-peers/%s" (default "authority.key" $keys.key) -}}
 {{- $_ = set $config "peers" (dict "authorityFile" $certificate "authorityKeyFile" $key) -}}
+{{- end -}}
 {{- /* A node rejects an empty security setting. Here null asks for the default, which is TLS only. */ -}}
 {{- if kindIs "invalid" $config.insecure -}}
 {{- $_ = unset $config "insecure" -}}
-{{- end -}}
-{{- else if not (or (hasKey $config "insecure") (hasKey $config "peers")) -}}
-{{- $_ = set $config "insecure" true -}}
 {{- end -}}
 {{- toYaml $config -}}
 {{- end -}}

@@ -1,4 +1,5 @@
 {{- if .Values.autoscaler.enabled }}
+{{- $passwordSecret := include "dure.passwordSecret" . }}
 {{- $usesTls := include "dure.tlsRequired" . }}
 {{- $needsCertificate := and $usesTls ((.Values.config).tls).clientAuthorityFile }}
 apiVersion: v1
@@ -65,7 +66,7 @@ spec:
             {{- if .Values.autoscaler.dryRun }}
             - --dry-run
             {{- end }}
-          {{- if or (ne .Values.password.secretName "") $usesTls }}
+          {{- if or $passwordSecret $usesTls }}
           env:
             {{- if $usesTls }}
             {{- include "dure.tlsAuthorityEnv" . | nindent 12 }}
@@ -73,11 +74,11 @@ spec:
             {{- if $needsCertificate }}
             {{- include "dure.tlsCertificateEnv" . | nindent 12 }}
             {{- end }}
-            {{- if ne .Values.password.secretName "" }}
+            {{- if $passwordSecret }}
             - name: DURE_PASSWORD
               valueFrom:
                 secretKeyRef:
-                  name: {{ .Values.password.secretName }}
+                  name: {{ $passwordSecret }}
                   key: {{ .Values.password.secretKey }}
             {{- end }}
           {{- end }}

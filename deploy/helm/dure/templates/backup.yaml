@@ -5,7 +5,8 @@
 {{- $destination := default "/backups" $s3.url }}
 {{- $usesTls := include "dure.tlsRequired" . }}
 {{- $needsCertificate := and $usesTls ((.Values.config).tls).clientAuthorityFile }}
-{{- $password := ternary $backup.password .Values.password (not (empty $backup.user)) }}
+{{- $clusterPassword := dict "secretName" (include "dure.passwordSecret" .) "secretKey" .Values.password.secretKey }}
+{{- $password := ternary $backup.password $clusterPassword (not (empty $backup.user)) }}
 {{- if eq (empty $s3.url) (empty $backup.volume) }}
 {{- fail "backups need one destination: set either backup.s3.url or backup.volume" }}
 {{- end }}

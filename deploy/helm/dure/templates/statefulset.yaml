@@ -16,7 +16,7 @@ spec:
   replicas: {{ int .Values.founders }}
   {{- end }}
   serviceName: {{ include "dure.headless" . }}
-  # A bootstrap node is ready only when it reaches the others, so they must start in parallel.
+  # The cluster is founded only when all bootstrap nodes run, so they must start in parallel.
   podManagementPolicy: Parallel
   updateStrategy:
     type: RollingUpdate
@@ -109,12 +109,12 @@ spec:
                 fieldRef:
                   fieldPath: metadata.labels['topology.kubernetes.io/zone']
             {{- end }}
-            {{- if ne .Values.password.secretName "" }}
+            {{- with include "dure.passwordSecret" . }}
             - name: DURE_PASSWORD
               valueFrom:
                 secretKeyRef:
-                  name: {{ .Values.password.secretName }}
-                  key: {{ .Values.password.secretKey }}
+                  name: {{ . }}
+                  key: {{ $.Values.password.secretKey }}
             {{- end }}
             {{- if (.Values.tls).secretName }}
             {{- include "dure.tlsCertificateEnv" . | nindent 12 }}
@@ -163,7 +163,7 @@ spec:
             - name: config
               mountPath: /etc/dure
               readOnly: true
-            {{- if (.Values.peers).secretName }}
+            {{- if include "dure.peersSecret" . }}
             - name: peers
               mountPath: /etc/dure-peers
               readOnly: true
@@ -182,10 +182,10 @@ spec:
         - name: config
           configMap:
             name: {{ $name }}
-        {{- if (.Values.peers).secretName }}
+        {{- with include "dure.peersSecret" . }}
         - name: peers
           secret:
-            secretName: {{ .Values.peers.secretName }}
+            secretName: {{ . }}
             defaultMode: 0440
         {{- end }}
         {{- if (.Values.tls).secretName }}
