@@ -198,13 +198,16 @@ export class EmbeddedNode<T> extends LocalSpace<T> {
 
   /**
    * Sets the cluster-wide policy for a key prefix in this node's database, or removes it if `policy` is
-   * undefined. It takes precedence over the configured policies and persists across restarts.
+   * undefined. It takes precedence over the configured policies and persists across restarts. It needs a majority, and all
+   * members if it moves keys to another path or makes them stricter.
+   * @param options `force` makes such a change although a member is unreachable, whose updates of those keys may then be lost
    * @returns the members that have applied the change (`acknowledged`), and those that will once they are
    *   reachable (`missed`)
    */
   setPolicy(
     prefix: string,
     policy: PolicyOption | undefined,
+    options: { readonly force?: boolean } = {},
   ): Promise<{ readonly acknowledged: readonly string[]; readonly missed: readonly string[] }> {
     const { node } = this.#running;
     return new Promise((resolve, reject) => {
@@ -213,10 +216,12 @@ export class EmbeddedNode<T> extends LocalSpace<T> {
       try {
         const read =
           policy === undefined ? undefined : policyFromValue(policy, node.topology.read.replicaCount);
-        node.setPolicy(this.#store.storedKey(prefix), read, (error, change) => {
-          if (error !== undefined || change === undefined) fail(error);
-          else resolve(change);
-        });
+        node.setPolicy(
+          this.#store.storedKey(prefix),
+          read,
+          (error, change) => (change === undefined ? fail(error) : resolve(change)),
+          options,
+        );
       } catch (error) {
         fail(error);
       }

@@ -250,9 +250,10 @@ function policyCommand(): Command {
     const { runPolicyChange } = await import('./cli/policy.ts');
     const json = options.json === true;
     const database = Number(options.database ?? 0);
-    const request = { json, prefix, policyText, database };
+    const request = { json, prefix, policyText, database, force: options.force === true };
     process.exitCode = await runPolicyChange({ ...seedOptionsOf(options), ...request });
   };
+  const forceHelp = 'make the change although a member is unreachable; its updates of these keys may be lost';
   const set = addSeedOptions(new Command('set'))
     .description('set the policy of the keys that begin with a prefix, on all nodes')
     .argument('<prefix>', '"" for the default')
@@ -261,6 +262,7 @@ function policyCommand(): Command {
       'PA/EL, PA/EC, PC/EL, PC/EC, or R=1 W=3 STRICT; then modifiers, such as SIBLINGS TTL=30s',
     )
     .option('--database <number>', 'database number (default: 0)')
+    .option('--force', forceHelp)
     .option('--json', 'print JSON');
   set.action((prefix: string, policyText: string[], options: ParsedOptions) =>
     change(prefix, policyText.join(' '), options),
@@ -269,6 +271,7 @@ function policyCommand(): Command {
     .description('remove a policy that was set at run time, so that the configured one applies again')
     .argument('<prefix>', '"" for the default')
     .option('--database <number>', 'database number (default: 0)')
+    .option('--force', forceHelp)
     .option('--json', 'print JSON');
   unset.action((prefix: string, options: ParsedOptions) => change(prefix, undefined, options));
   return new Command('policy')

@@ -6,8 +6,7 @@
  * votes unless it has promised a higher ballot. A reply must not be sent before the state is durable
  * (`mustStore`): a crash could otherwise break the promise, and two values could be chosen.
  *
- * An acceptor that has lost its state must not vote in an instance in which it may have voted before. The
- * caller enforces this: see `decodeAcceptor`.
+ * An acceptor that may have lost its state must say so with each answer; see `quorum.ts`.
  */
 
 import { ByteReader, ByteWriter } from '../base/bytes.ts';
@@ -48,7 +47,7 @@ export interface AcceptorReply {
 export const ACCEPTOR_NEW: AcceptorState = { promised: undefined, vote: undefined };
 
 /** The size limit of a proposed value. */
-export const VALUE_BYTES_MAX: number = 2 ** 21;
+export const VALUE_BYTES_MAX: number = 2 ** 23;
 
 const format = 1;
 
@@ -129,7 +128,7 @@ export function encodeAcceptor(state: AcceptorState): Uint8Array {
 
 /**
  * Decodes a stored state. Corrupt bytes are an error, never an empty state, because an acceptor that has lost
- * its state must not vote.
+ * its state must say so.
  * @throws CodedError `corrupt`
  */
 export function decodeAcceptor(bytes: Uint8Array): AcceptorState {
@@ -149,9 +148,5 @@ export function decodeAcceptor(bytes: Uint8Array): AcceptorState {
 }
 
 function corrupt(): CodedError {
-  return new CodedError(
-    'corrupt',
-    'none',
-    'this node has a corrupt Paxos state, and no longer votes in that instance',
-  );
+  return new CodedError('corrupt', 'none', 'this node has a corrupt Paxos state');
 }

@@ -1,9 +1,9 @@
 /**
  * The proposer of single-decree Paxos (Lamport, "Paxos Made Simple", 2001, section 2.2).
  *
- * In phase 1 it collects promises, each with the acceptor's last vote. Given a majority, it must propose the
+ * In phase 1 it collects promises, each with the acceptor's last vote. Given a quorum (`quorum.ts`), it must propose the
  * value of the highest reported vote, which may already be chosen; only if there is none may it propose its
- * own. In phase 2 it collects votes. A value with a majority of votes is chosen, and no other value ever can
+ * own. In phase 2 it collects votes. A value with a quorum of votes is chosen, and no other value ever can
  * be.
  *
  * The class has no I/O and no clock. The caller sends each phase's request to all `acceptors`, and may safely
@@ -14,6 +14,7 @@
 import { assert } from '../base/assert.ts';
 import type { Vote } from './acceptor.ts';
 import { type Ballot, compareBallots, ROUND_MAX } from './ballot.ts';
+import { isQuorum, type Memory, majorityOf } from './quorum.ts';
 
 export interface ProposerOptions {
   /** The proposer's node id, used in its ballots. */
@@ -34,7 +35,7 @@ export type ProposerPhase = 'idle' | 'prepare' | 'accept' | 'chosen';
 
 export class Proposer {
   readonly acceptors: readonly string[];
-  /** The quorum size. */
+  /** The size of the smallest quorum. */
   readonly majority: number;
   readonly #node: string;
   readonly #ownValue: Uint8Array;
@@ -44,7 +45,7 @@ export class Proposer {
   /** The highest vote reported in this attempt. */
   #highestVote: Vote | undefined;
   /** The acceptors that acknowledged the current phase. `#rejected` holds those that refused this attempt. */
-  #acknowledged: string[] = [];
+  readonly #acknowledged: Map<string, Memory> = new Map();
   #rejected: string[] = [];
   #roundMax = 0;
 
@@ -55,7 +56,7 @@ export class Proposer {
       'acceptors are non-empty and distinct',
     );
     this.acceptors = acceptors;
-    this.majority = Math.floor(acceptors.length / 2) + 1;
+    this.majority = majorityOf(acceptors.length);
     this.#node = options.node;
     this.#ownValue = options.value;
     this.#value = options.value;
@@ -83,7 +84,7 @@ export class Proposer {
 
   /** The acceptors that have not replied in this phase, for retransmission. */
   get awaited(): string[] {
-    return this.acceptors.filter((id) => !this.#acknowledged.includes(id) && !this.#rejected.includes(id));
+    return this.acceptors.filter((id) => !this.#acknowledged.has(id) && !this.#rejected.includes(id));
   }
 
   /**
@@ -98,29 +99,29 @@ export class Proposer {
     this.#phase = 'prepare';
     this.#highestVote = undefined;
     this.#value = this.#ownValue;
-    this.#acknowledged = [];
+    this.#acknowledged.clear();
     this.#rejected = [];
     return this.#ballot;
   }
 
   /**
-   * Handles a promise (phase 1b) with the acceptor's last vote. Returns true if it completes a majority; the
+   * Handles a promise (phase 1b) with the acceptor's last vote. Returns true if it completes a quorum; the
    * phase is then `accept`.
    */
-  promised(from: string, ballot: Ballot, vote: Vote | undefined): boolean {
+  promised(from: string, ballot: Ballot, vote: Vote | undefined, memory: Memory = 'intact'): boolean {
     if (this.#phase !== 'prepare' || !this.#isCurrentReply(from, ballot)) return false;
     if (vote !== undefined) this.#recordVote(vote);
-    if (!this.#recordAcknowledgement(from)) return false;
+    if (!this.#recordAcknowledgement(from, memory)) return false;
     this.#value = this.#highestVote?.value ?? this.#ownValue;
     this.#phase = 'accept';
-    this.#acknowledged = [];
+    this.#acknowledged.clear();
     return true;
   }
 
   /** Handles a vote (phase 2b). Returns true if `value` is now chosen. */
-  accepted(from: string, ballot: Ballot): boolean {
+  accepted(from: string, ballot: Ballot, memory: Memory = 'intact'): boolean {
     if (this.#phase !== 'accept' || !this.#isCurrentReply(from, ballot)) return false;
-    if (!this.#recordAcknowledgement(from)) return false;
+    if (!this.#recordAcknowledgement(from, memory)) return false;
     this.#phase = 'chosen';
     return true;
   }
@@ -150,9 +151,9 @@ export class Proposer {
     if (highest === undefined || compareBallots(vote.ballot, highest.ballot) > 0) this.#highestVote = vote;
   }
 
-  /** Records an acknowledgement. Returns true if a majority has acknowledged. */
-  #recordAcknowledgement(from: string): boolean {
-    if (!this.#acknowledged.includes(from)) this.#acknowledged.push(from);
-    return this.#acknowledged.length >= this.majority;
+  /** Records an acknowledgement. Returns true if a quorum has acknowledged. */
+  #recordAcknowledgement(from: string, memory: Memory): boolean {
+    this.#acknowledged.set(from, memory);
+    return isQuorum(this.acceptors.length, [...this.#acknowledged.values()]);
   }
 }

@@ -1,6 +1,8 @@
 /**
  * The keys that a change of policies moves to another *path*. The path of a key is what orders its updates: the log of the
  * cluster, the log of a site, or a coordinator without a log. Two paths know nothing of each other's requests.
+ *
+ * Keys that become stricter count as moving too, because a node that kept their old policy would break the new one's promise.
  */
 
 import type { ByteString } from '../base/bytes.ts';
@@ -25,10 +27,18 @@ function isSamePath(a: Policy, b: Policy, { n, hasSites }: ClusterShape): boolea
   return !hasSites || (a.home === b.home && isLinearizablePolicy(a, n) === isLinearizablePolicy(b, n));
 }
 
+/** Returns true if `after` promises something that a request under `before` could break. */
+function isStricter(before: Policy, after: Policy): boolean {
+  if (after.r > before.r || after.w > before.w || (after.strict && !before.strict)) return true;
+  return (
+    (after.evict === false && before.evict !== false) ||
+    (after.siblingsRead === 'error' && before.siblingsRead !== 'error')
+  );
+}
+
 /** Immutable. */
 export class MovingKeys {
   static readonly NONE: MovingKeys = new MovingKeys(new Map([['', false]]));
-  static readonly ALL: MovingKeys = new MovingKeys(new Map([['', true]]));
   /** The longest matching prefix decides. The empty prefix is always present. */
   readonly #isMoving: ReadonlyMap<ByteString, boolean>;
   /** The lengths of those prefixes, longest first. */
@@ -54,7 +64,10 @@ export class MovingKeys {
   with(before: PolicyTable, after: PolicyTable, shape: ClusterShape): MovingKeys {
     const prefixes = this.#prefixesWith(before, after);
     const moved = new Set(
-      prefixes.filter((prefix) => !isSamePath(before.policyOf(prefix), after.policyOf(prefix), shape)),
+      prefixes.filter((prefix) => {
+        const [old, next] = [before.policyOf(prefix), after.policyOf(prefix)];
+        return !isSamePath(old, next, shape) || isStricter(old, next);
+      }),
     );
     if (moved.size === 0) return this;
     return new MovingKeys(new Map(prefixes.map((prefix) => [prefix, moved.has(prefix) || this.has(prefix)])));

@@ -248,15 +248,6 @@ export function removeDepartedReplicas(
   );
 }
 
-/**
- * Returns the same topology as the next epoch, to get past an epoch on which voters that lost their disks
- * must abstain.
- */
-export function renewEpoch(topology: Topology): Topology {
-  const { phase, members, read, other, change, lost } = topology;
-  return new Topology({ epoch: epochAfter(topology), phase, members, read, other, change, lost });
-}
-
 function startJoin(topology: Topology, member: TopologyMember, origin: ChangeOrigin): Transition {
   checkMember(member);
   const known = topology.member(member.id);

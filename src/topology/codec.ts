@@ -9,6 +9,7 @@
  *   read     u32 epoch · u8 log2 of partitions · u8 N · u16 member count, each: text id · f64 weight
  *            · text zone; then each partition's replicas, primary first, u16 each
  *   other    like read; only in `copy` and `switch`
+ *   revision u32; omitted if it is 0, as it is while a member may run release 0.5.0
  *
  * A cluster with sites has format 2. Each zone is then followed by the text of the site, and each table's members by
  * u8 count and its sites, each: text name · u8 role (0 full, 1 witness, 2 new).
@@ -47,7 +48,7 @@ const kinds: readonly (ChangeKind | undefined)[] = [
 ];
 
 export function encodeTopology(topology: Topology): Uint8Array {
-  const { epoch, phase, members, lost, change, read, other } = topology;
+  const { epoch, phase, members, lost, change, read, other, revision } = topology;
   const writer = new ByteWriter(16_384);
   writer.u8(topology.hasSites ? formatWithSites : format);
   writer.u32(epoch);
@@ -57,6 +58,7 @@ export function encodeTopology(topology: Topology): Uint8Array {
   writeChange(writer, change);
   writeTable(writer, read);
   if (other !== undefined) writeTable(writer, other);
+  if (revision > 0) writer.u32(revision);
   return writer.take();
 }
 
@@ -85,8 +87,9 @@ export function decodeTopology(bytes: Uint8Array): Topology {
   const change = readChange(reader);
   const read = readTable(reader, hasSites);
   const other = hasTwoTables(phase) ? readTable(reader, hasSites) : undefined;
-  if (reader.remaining > 0) throw malformed('length');
-  const content = { epoch, phase, members, lost, change, read, other };
+  const revision = reader.remaining === 4 ? reader.u32() : undefined;
+  if (reader.remaining > 0 || revision === 0) throw malformed('length');
+  const content = { epoch, phase, members, lost, change, read, other, revision: revision ?? 0 };
   checkTopology(content);
   return new Topology(content);
 }

@@ -67,6 +67,8 @@ export interface TopologyContent {
   readonly change: TopologyChange | undefined;
   /** See `Topology.lost`. Defaults to empty. */
   readonly lost?: readonly TopologyMember[];
+  /** See `Topology.revision`. Defaults to 0. */
+  readonly revision?: number;
 }
 
 /** Returns true if the phase has both an old and a new table. */
@@ -87,11 +89,13 @@ export class Topology {
   readonly change: TopologyChange | undefined;
   /** In `enrol` and `copy`, the members that the change declares gone. A cancel reinstates them. */
   readonly lost: readonly TopologyMember[];
+  /** The revision of the cluster state at which this epoch was chosen. It orders the epoch among the changes of that state. */
+  readonly revision: number;
   readonly #byId: ReadonlyMap<string, TopologyMember>;
   #servingSites: readonly string[] | undefined = undefined;
 
   constructor(content: TopologyContent) {
-    const { epoch, phase, members, read, other, change, lost } = content;
+    const { epoch, phase, members, read, other, change, lost, revision = 0 } = content;
     assert(hasTwoTables(phase) === (other !== undefined), 'copy and switch, and only these, have two tables');
     this.epoch = epoch;
     this.phase = phase;
@@ -100,6 +104,7 @@ export class Topology {
     this.other = other;
     this.change = change;
     this.lost = lost ?? [];
+    this.revision = revision;
     this.#byId = new Map(this.members.map((member) => [member.id, member]));
   }
 
@@ -115,6 +120,11 @@ export class Topology {
     });
   }
 
+  atRevision(revision: number): Topology {
+    const { epoch, phase, members, read, other, change, lost } = this;
+    return new Topology({ epoch, phase, members, read, other, change, lost, revision });
+  }
+
   has(id: string): boolean {
     return this.#byId.has(id);
   }
@@ -124,7 +134,7 @@ export class Topology {
   }
 
   /**
-   * The members that choose the next epoch: those that serve reads. So neither a joining node that never
+   * The members that choose the next epoch, and the changes of the cluster state: those that serve reads. So neither a joining node that never
    * starts nor a member that has handed over its reads can block it. All members if none serves reads (after
    * `force`). A machine has one vote, however many processes it runs. With several sites the voters are the replicas of
    * partition 0, so that a large site has no more votes than a small one.

@@ -30,9 +30,8 @@ const OVER = 131;
 const FORWARD = 12;
 const FORWARD_REPLY = 13;
 const SCAN = 14;
-/** A SCAN with the time as of which keys expire. It needs `SCAN_AT_VERSION`. */
+/** A SCAN with the time as of which keys expire. Release 0.5.0 does not know it. */
 const SCAN_AT = 132;
-export const SCAN_AT_VERSION = 10;
 const SCAN_REPLY = 15;
 const COUNT = 16;
 const COUNT_REPLY = 17;
@@ -187,6 +186,7 @@ export const FAMILY_EVICTION = 20;
 export const FAMILY_SITES = 21;
 export const FAMILY_UPGRADE = 22;
 export const FAMILY_EXPIRY = 23;
+export const FAMILY_STATE = 24;
 
 /** Begins a family message; `type` is ten times the family plus 0 to 9. The caller appends the body. */
 export function writeFamilyHeader(writer: ByteWriter, type: number, id: number): void {

@@ -1,8 +1,8 @@
 /**
- * Topology messages (`src/node/cluster/topology/topology-handler.ts`): the Paxos round that chooses the next epoch,
- * and the distribution of chosen epochs.
+ * The Paxos round that chooses the next epoch or the next change of the cluster state (`src/node/cluster/agreement/`), and the
+ * distribution of chosen epochs (`src/node/cluster/topology/topology-handler.ts`).
  *
- *   PREPARE    u32 epoch to be chosen, ballot; answered by PROMISE or REFUSED
+ *   PREPARE    u32 the current epoch plus one, ballot; answered by PROMISE or REFUSED
  *   PROMISE    u32 epoch, ballot, u8 1 if a previous vote follows: ballot, value
  *   ACCEPT     u32 epoch, ballot, value; answered by ACCEPTED or REFUSED
  *   ACCEPTED   u32 epoch, ballot
@@ -10,15 +10,17 @@
  *   TOPOLOGY   value: a chosen epoch; acknowledged by the epoch in later frames
  *   ASK        u32 sender's epoch; answered by TOPOLOGY if there is a later one
  *   ballot     see `src/paxos/ballot.ts`
- *   value      u32 length, a topology as encoded by `src/topology/codec.ts`
+ *   value      u32 length, a topology (`src/topology/codec.ts`) or a decree (`src/node/cluster/state/cluster-state.ts`)
  *
- * A node that is asked to vote on any epoch other than its next one replies with TOPOLOGY or ASK.
+ * The id of a request is the current revision of the cluster state, and that of an answer is the index of the voter's memory
+ * (`src/paxos/quorum.ts`). Release 0.5.0 sends 0 for both, which is right as long as it may be a member.
  */
 
 import type { ByteReader, ByteWriter } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import { type AcceptorAnswer, VALUE_BYTES_MAX, type Vote } from '../paxos/acceptor.ts';
 import { type Ballot, readBallot, writeBallot } from '../paxos/ballot.ts';
+import { MEMORIES, type Memory } from '../paxos/quorum.ts';
 import { FAMILY_TOPOLOGY, writeFamilyHeader } from './messages.ts';
 
 export const TOPOLOGY_PREPARE: number = FAMILY_TOPOLOGY * 10;
@@ -29,8 +31,8 @@ export const TOPOLOGY_REFUSED: number = FAMILY_TOPOLOGY * 10 + 4;
 export const TOPOLOGY_TOPOLOGY: number = FAMILY_TOPOLOGY * 10 + 5;
 export const TOPOLOGY_ASK: number = FAMILY_TOPOLOGY * 10 + 6;
 
-export function writePrepare(writer: ByteWriter, epoch: number, ballot: Ballot): void {
-  writeFamilyHeader(writer, TOPOLOGY_PREPARE, 0);
+export function writePrepare(writer: ByteWriter, epoch: number, ballot: Ballot, revision = 0): void {
+  writeFamilyHeader(writer, TOPOLOGY_PREPARE, revision);
   writer.u32(epoch);
   writeBallot(writer, ballot);
 }
@@ -46,8 +48,14 @@ export function readPrepare(reader: ByteReader): WirePrepare {
   return { epoch, ballot: readBallot(reader) };
 }
 
-export function writeAccept(writer: ByteWriter, epoch: number, ballot: Ballot, value: Uint8Array): void {
-  writeFamilyHeader(writer, TOPOLOGY_ACCEPT, 0);
+export function writeAccept(
+  writer: ByteWriter,
+  epoch: number,
+  ballot: Ballot,
+  value: Uint8Array,
+  revision = 0,
+): void {
+  writeFamilyHeader(writer, TOPOLOGY_ACCEPT, revision);
   writer.u32(epoch);
   writeBallot(writer, ballot);
   writer.blob(value);
@@ -65,10 +73,15 @@ export function readAccept(reader: ByteReader): WireAccept {
 }
 
 /** Writes an acceptor's reply: PROMISE, ACCEPTED or REFUSED. */
-export function writeAnswer(writer: ByteWriter, epoch: number, answer: AcceptorAnswer): void {
+export function writeAnswer(
+  writer: ByteWriter,
+  epoch: number,
+  answer: AcceptorAnswer,
+  memory: Memory = 'intact',
+): void {
   const { kind, ballot } = answer;
   const type = { promised: TOPOLOGY_PROMISE, accepted: TOPOLOGY_ACCEPTED, refused: TOPOLOGY_REFUSED }[kind];
-  writeFamilyHeader(writer, type, 0);
+  writeFamilyHeader(writer, type, MEMORIES.indexOf(memory));
   writer.u32(epoch);
   writeBallot(writer, ballot);
   if (kind === 'refused') writeBallot(writer, answer.promised);
@@ -92,6 +105,14 @@ export function readAnswer(type: number, reader: ByteReader): WireAnswer {
     return { epoch, answer: { kind: 'refused', ballot, promised: readBallot(reader) } };
   }
   return { epoch, answer: { kind: 'promised', ballot, vote: readVote(reader) } };
+}
+
+/** @throws CodedError `protocol` */
+export function memoryOfIndex(index: number): Memory {
+  const memory = MEMORIES[index];
+  if (memory === undefined)
+    throw new CodedError('protocol', 'none', `a voter with the unknown memory ${index}`);
+  return memory;
 }
 
 function readVote(reader: ByteReader): Vote | undefined {

@@ -1,12 +1,11 @@
-/** Policies survive their text, JSON and binary encodings, and policy documents merge as a join. */
+/** Policies survive their text, JSON and binary encodings. */
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import fc from 'fast-check';
-import { ByteReader, ByteWriter } from '../../src/base/bytes.ts';
 import { CodedError } from '../../src/base/errors.ts';
 import type { Policy } from '../../src/policy/policy.ts';
-import { PolicyDocument, type TimestampedRule } from '../../src/policy/policy-document.ts';
+import { decodeConfiguredPolicies, encodeConfiguredPolicies } from '../../src/policy/policy-entries.ts';
 import {
   POLICY_TTL_MS_MAX,
   policyFromText,
@@ -14,7 +13,6 @@ import {
   policyText,
   policyView,
 } from '../../src/policy/policy-text.ts';
-import { readPolicyRules, writePolicyRules } from '../../src/wire/policy-messages.ts';
 
 const replicas = fc.integer({ min: 1, max: 9 });
 
@@ -89,56 +87,21 @@ describe('policies', () => {
   });
 });
 
-const actors = fc.constantFrom('n1', 'n2', 'n3');
-const ruleRecords = fc.record({
-  prefix: fc.constantFrom('', 'a', 'b', 'b:'),
-  policy: fc.option(policies(9), { nil: undefined }),
-  time: fc.integer({ min: 0, max: 3 }),
-  logical: fc.integer({ min: 0, max: 1 }),
-  node: actors,
-});
-const timestampedRule: fc.Arbitrary<TimestampedRule> = ruleRecords.map((rule) => ({ ...rule }));
-const document = fc.array(timestampedRule, { maxLength: 8 }).map((rules) => PolicyDocument.EMPTY.with(rules));
-
-describe('policy documents', () => {
-  test('merge commutatively, associatively and idempotently', () => {
-    const equal = (a: PolicyDocument, b: PolicyDocument): void => {
-      assert.deepEqual(a.rules(), b.rules());
-      assert.deepEqual(a.digest, b.digest);
-    };
-    fc.assert(
-      fc.property(document, document, document, (a, b, c) => {
-        equal(a.with(b.rules()), b.with(a.rules()));
-        equal(a.with(b.rules()).with(c.rules()), a.with(b.with(c.rules()).rules()));
-        assert.equal(
-          a.with(a.rules()),
-          a,
-          'an unchanged document is the same object, so it is not stored again',
-        );
-      }),
-    );
+test('the entry of the configured policies keeps them, and does not depend on their order', () => {
+  const rules = fc.uniqueArray(fc.record({ prefix: fc.string(), policy: policies(9) }), {
+    selector: ({ prefix }) => prefix,
   });
-
-  test('survive their storage and wire encodings, and are rejected if a stored bit flips', () => {
-    fc.assert(
-      fc.property(document, fc.nat(), (given, at) => {
-        const bytes = given.encode();
-        assert.deepEqual(PolicyDocument.decode(bytes)?.rules(), given.rules());
-        bytes[at % bytes.length]! ^= 1 << (at & 7);
-        assert.equal(PolicyDocument.decode(bytes), undefined);
-        const writer = new ByteWriter(64);
-        const page = {
-          isLast: (at & 1) === 0,
-          wanted: (at & 2) === 0,
-          digest: given.digest,
-          rules: given.rules(),
-        };
-        writePolicyRules(writer, page);
-        // Skip the message type and id.
-        const reader = new ByteReader(writer.view(), 5);
-        assert.deepEqual(readPolicyRules(reader), page);
-        assert.equal(reader.remaining, 0);
-      }),
-    );
-  });
+  fc.assert(
+    fc.property(fc.boolean(), policies(9), rules, (isNamed, defaultPolicy, given) => {
+      const entry = encodeConfiguredPolicies({ isNamed, defaultPolicy, rules: given });
+      const sorted = given
+        .toSorted((a, b) => (a.prefix < b.prefix ? -1 : 1))
+        .map((rule) => ({ ...rule, time: 0 }));
+      assert.deepEqual(decodeConfiguredPolicies(entry), { isNamed, defaultPolicy, rules: sorted });
+      assert.deepEqual(
+        encodeConfiguredPolicies({ isNamed, defaultPolicy, rules: given.toReversed() }),
+        entry,
+      );
+    }),
+  );
 });

@@ -16,6 +16,7 @@ import {
   type FlushDone,
   KeyNotLoaded,
   type MemberView,
+  type MetadataUpdate,
   type NodeApi,
   type NodeStats,
   type PolicyDone,
@@ -29,11 +30,11 @@ import {
   type UpdateDone,
   type UpdateReply,
   type Versions,
-  type VersionsChange,
   type VersionsDone,
   type WriteDone,
   type WriteProgress,
 } from '../../src/node/api/api.ts';
+import type { ClusterView } from '../../src/node/api/cluster.ts';
 import { type KeyAccess, NO_SIZE_LIMIT, type SizeLimit } from '../../src/node/api/eviction.ts';
 import { NODE_LIMITS_DEFAULT } from '../../src/node/api/options.ts';
 import type { RebalanceStats } from '../../src/node/api/rebalance-stats.ts';
@@ -53,7 +54,6 @@ import { ScriptHandler } from '../../src/node/services/scripts/script-handler.ts
 import { availabilityOf } from '../../src/node/services/status/availability.ts';
 import { nodeStatus, type StatusSources } from '../../src/node/services/status/node-status.ts';
 import { TrackingHandler } from '../../src/node/services/tracking/tracking-handler.ts';
-import { versionsOf, writeRegister } from '../../src/policy/multi-value-register.ts';
 import {
   isLoggedPolicy,
   POLICY_PRESETS,
@@ -80,6 +80,7 @@ import {
 } from '../../src/rows/row.ts';
 import { isSiblingsRow, liveVersions, versionsOfRow, visibleKind } from '../../src/rows/siblings.ts';
 import { Topology } from '../../src/topology/topology.ts';
+import { PROTOCOL_VERSION } from '../../src/wire/frame.ts';
 import { openFrom } from './parts.ts';
 import { OPERATIONS } from './scripts.ts';
 
@@ -97,6 +98,15 @@ export class FakeNode implements NodeApi {
   readonly id = 'n1';
   readonly idHex: string = nodeIdHex('n1');
   readonly clusterName = 'fake';
+  cluster: ClusterView = {
+    id: 'fa4e'.repeat(8),
+    version: PROTOCOL_VERSION,
+    revision: 1,
+    hasState: true,
+    waitsFor: [],
+    strangers: [],
+    differingSettings: [],
+  };
   topology: Topology;
   readonly replicas: number;
   readonly roundTripMs = 0;
@@ -226,13 +236,8 @@ export class FakeNode implements NodeApi {
     this.#answer('metadata', (error) => done(error, { acknowledged: [this.id], missed: [] }));
   }
 
-  updateMetadataVersions(changes: ReadonlyMap<ByteString, VersionsChange>, done: PolicyDone): void {
-    const entries = [...changes].map(([name, change]): [ByteString, Uint8Array] => {
-      const known = this.metadata.get(name);
-      const timestamp = { ...this.#hlc.next(this.now), node: this.id };
-      return [name, writeRegister(known, change(versionsOf(known)), timestamp)];
-    });
-    this.setMetadata(new Map(entries), done);
+  changeMetadata(update: MetadataUpdate, done: PolicyDone): void {
+    this.setMetadata(update(this.metadata), done);
   }
 
   claimMetadataChange(): boolean {

@@ -19,6 +19,12 @@ import { REQUEST_DEFAULTS } from '../../src/node/api/api.ts';
 import { NO_SIZE_LIMIT, type SizeLimit } from '../../src/node/api/eviction.ts';
 import type { Member, NodeLimits, NodeOptions } from '../../src/node/api/options.ts';
 import { NODE_LIMITS_DEFAULT } from '../../src/node/api/options.ts';
+import { formerRulesKey } from '../../src/node/cluster/former-rules/former-rules.ts';
+import {
+  affiliationKey,
+  affiliationRecord,
+  UNNAMED_CLUSTER,
+} from '../../src/node/cluster/state/state-store.ts';
 import { Node } from '../../src/node/node.ts';
 import type { Policy, PolicyPreset, PolicyRule } from '../../src/policy/policy.ts';
 import { PolicyTable, policyFor } from '../../src/policy/policy.ts';
@@ -32,6 +38,7 @@ import { rowKeyOf } from '../../src/rows/key.ts';
 import type { Row } from '../../src/rows/row.ts';
 import { BODY_TOMBSTONE } from '../../src/rows/row.ts';
 import { Topology } from '../../src/topology/topology.ts';
+import { formerRulesRecord } from './cluster-state.ts';
 import { ManualStorage } from './manual-storage.ts';
 import { PumpedNetwork } from './pumped-network.ts';
 import { textBody, textOf, updatesForTests } from './pumped-values.ts';
@@ -74,6 +81,8 @@ export interface PumpedMachine {
   readonly resets: string[];
   /** The `NodeOptions.topology` of its next start. */
   topology: Topology | undefined;
+  /** The options in which its next start differs from the cluster's. */
+  configuration: Partial<NodeOptions>;
   /** The callback of its latest start. */
   started: Call<() => void> | undefined;
 }
@@ -107,6 +116,10 @@ export interface PumpedOptions {
   /** The site of each node, and the one that is a witness. */
   readonly sites?: readonly string[];
   readonly witness?: string;
+  /** Seeds the nodes' random numbers, and so the cluster's id. */
+  readonly seed?: number;
+  /** The members that speak the protocol of release 0.5.0, until `olderMembers` loses them. All disks are then of that release. */
+  readonly olderMembers?: readonly NodeId[];
   /** Derives the initial topology from the bootstrap topology. */
   readonly topology?: (bootstrap: Topology) => Topology;
 }
@@ -123,12 +136,13 @@ export class PumpedCluster extends PumpedNetwork {
   readonly #policies: PolicyTable;
   readonly #calls: WatchedCalls = new WatchedCalls();
   #hasDetours = true;
-  readonly #prng: Prng = new Prng(20_240_607);
+  readonly #prng: Prng;
 
   constructor(options: PumpedOptions = {}) {
     const count = options.ids?.length ?? options.nodes ?? 3;
     super(options.ids ?? Array.from({ length: count }, (_, i) => `n${i + 1}`));
     this.#options = options;
+    this.#prng = new Prng(options.seed ?? 20_240_607);
     this.#members = this.ids.map((id, i) => ({
       ...pumpedMember(id, options.zones?.[i]),
       ...(options.hasRespPorts === true ? { respPort: 6371 + i } : {}),
@@ -150,6 +164,11 @@ export class PumpedCluster extends PumpedNetwork {
     this.#policies = new PolicyTable(fallback, options.rules ?? [], n);
     const topology = options.topology?.(Topology.bootstrap(this.#members, this.table));
     for (const id of this.ids) this.machines.set(id, this.#newMachine(id, topology));
+    for (const id of options.olderMembers ?? []) this.olderMembers.add(id);
+    for (const { storage } of this.olderMembers.size > 0 ? this.machines.values() : []) {
+      storage.entries.set(affiliationKey, affiliationRecord(UNNAMED_CLUSTER));
+      storage.entries.set(formerRulesKey, formerRulesRecord([]));
+    }
     for (const id of this.ids) this.#start(id);
     this.pump();
     for (const machine of this.machines.values())
@@ -163,6 +182,7 @@ export class PumpedCluster extends PumpedNetwork {
       storage: new ManualStorage(true),
       clock: new ManualClock(),
       topology,
+      configuration: {},
       started: undefined,
       awake: false,
       running: false,
@@ -187,6 +207,10 @@ export class PumpedCluster extends PumpedNetwork {
         machine.resets.push(reason);
         this.break(id, peer, reason);
       },
+      disconnect: (peer, reason) => {
+        this.break(id, peer, reason);
+        this.break(peer, id, reason);
+      },
     };
     const { nodeClass = Node } = this.#options;
     machine.node = new nodeClass(
@@ -202,6 +226,7 @@ export class PumpedCluster extends PumpedNetwork {
         durability: this.#options.durability ?? 'always',
         limits: { ...NODE_LIMITS_DEFAULT, hasDetours: this.#hasDetours, ...this.#options.limits },
         updates: asTransactions(this.#options.updates ?? updatesForTests),
+        ...machine.configuration,
       },
       {
         clock: machine.clock,

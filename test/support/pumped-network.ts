@@ -7,6 +7,7 @@ import assert from 'node:assert/strict';
 import type { ByteReader } from '../../src/base/bytes.ts';
 import { ByteWriter } from '../../src/base/bytes.ts';
 import { ROLES } from '../../src/node/logged/messages.ts';
+import type { ClusterCheck } from '../../src/ports/cluster-check.ts';
 import type { NodeId, TransportHandler } from '../../src/ports/transport.ts';
 import { decodeDetourFrame, encodeDetourFrame, isDetourFrame } from '../../src/wire/detour-frames.ts';
 import {
@@ -21,6 +22,8 @@ import {
   frameEpoch,
   frameSequence,
   openFrame,
+  PROTOCOL_VERSION,
+  PROTOCOL_VERSION_MIN,
   sealFrame,
 } from '../../src/wire/frame.ts';
 import { GOSSIP_DELAYS, readDelays, readGossipTarget } from '../../src/wire/gossip-messages.ts';
@@ -32,6 +35,7 @@ import {
   FAMILY_GROUPS,
   FAMILY_PUBSUB,
   FAMILY_REPAIR,
+  FAMILY_STATE,
   type MessageHandler,
 } from '../../src/wire/messages.ts';
 import {
@@ -68,7 +72,17 @@ function newPipe(): Pipe {
 }
 
 /** Background messages, which are not traced. */
-const background: ReadonlySet<string> = new Set(['ping', 'pong', 'past', 'interest', 'any-changed', 'roles']);
+const background: ReadonlySet<string> = new Set([
+  'ping',
+  'pong',
+  'past',
+  'interest',
+  'any-changed',
+  'roles',
+  'state',
+]);
+
+const notIntroduced = { kind: 'unnamed', actor: 0 } as const;
 
 export abstract class PumpedNetwork {
   readonly #ids: NodeId[] = [];
@@ -81,6 +95,8 @@ export abstract class PumpedNetwork {
   trace: string[] = [];
   /** The number of probes, echoes and envelopes delivered. */
   detourFrames = 0;
+  /** The nodes whose connections use the protocol of release 0.5.0, from the next handshake on. */
+  readonly olderMembers: Set<NodeId> = new Set();
 
   constructor(ids: readonly NodeId[]) {
     for (const id of ids) this.addId(id);
@@ -132,7 +148,9 @@ export abstract class PumpedNetwork {
   }
 
   /** Returns the receiver of a node's frames, or undefined while the node is down. */
-  protected abstract handlerOf(id: NodeId): TransportHandler | undefined;
+  protected abstract handlerOf(
+    id: NodeId,
+  ): (TransportHandler & { readonly clusterCheck: ClusterCheck }) | undefined;
 
   #pipe(from: NodeId, to: NodeId): Pipe {
     return this.#pipes.get(`${from}>${to}`)!;
@@ -172,12 +190,27 @@ export abstract class PumpedNetwork {
       const [from, to] = name.split('>') as [NodeId, NodeId];
       if (!this.#areLinked(from, to)) continue;
       const handler = this.handlerOf(from);
-      if (pipe.up || pipe.cut || handler === undefined || this.handlerOf(to) === undefined) continue;
+      if (pipe.up || pipe.cut || handler === undefined || !this.#shakeHands(from, to)) continue;
       pipe.up = true;
       connected = true;
-      handler.peerUp(to);
+      handler.peerUp(to, this.#versionOf(from, to));
     }
     return connected;
+  }
+
+  #versionOf(a: NodeId, b: NodeId): number {
+    return this.olderMembers.has(a) || this.olderMembers.has(b) ? PROTOCOL_VERSION_MIN : PROTOCOL_VERSION;
+  }
+
+  /** Returns true if the two nodes run, and admit each other. */
+  #shakeHands(a: NodeId, b: NodeId): boolean {
+    const [one, other] = [a, b].map((id) => this.handlerOf(id)?.clusterCheck);
+    if (one?.introduction === undefined || other?.introduction === undefined) return false;
+    const version = this.#versionOf(a, b);
+    const [ofOne, ofOther] =
+      version < PROTOCOL_VERSION ? [notIntroduced, notIntroduced] : [one.introduction, other.introduction];
+    const refusals = [other.admit(a, ofOne, version), one.admit(b, ofOther, version)];
+    return refusals.every((refusal) => refusal === undefined);
   }
 
   /** Delivers one frame in each direction that is not held. Returns false if there was none. */
@@ -385,6 +418,10 @@ function skipFamily(type: number, reader: ByteReader): string {
     reader.u48();
     reader.blobReader();
     return type === ROLES ? 'roles' : 'log';
+  }
+  if (Math.floor(type / 10) === FAMILY_STATE) {
+    reader.blobReader();
+    return 'state';
   }
   if (type === RELAY) {
     readRelay(reader);

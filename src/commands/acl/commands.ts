@@ -4,13 +4,13 @@
  */
 
 import { type ByteString, byteString, bytesOf, utf8Text } from '../../base/bytes.ts';
-import type { CodedError } from '../../base/errors.ts';
-import type { PolicyChange } from '../../node/api/api.ts';
+import type { MetadataUpdate } from '../../node/api/api.ts';
 import { ErrorReply, MapReply, OK, type RespValue, SetReply, SimpleString } from '../../resp/value.ts';
 import { formatDenial } from '../../users/permissions.ts';
 import { categoriesOfCommand, type Selector } from '../../users/selector.ts';
 import { clampedIntegerOf, isWord, refuse } from '../arguments.ts';
 import { arityError, errorReply } from '../error-replies.ts';
+import { changeMetadata } from '../execution/metadata-change.ts';
 import { type Call, findCommand, type HandlerTable, matchesArity, replying } from '../table/command.ts';
 import { accessRequestsOf, firstDenial, mayReadAll } from './authorization.ts';
 
@@ -115,37 +115,30 @@ function aclLog(call: Call): RespValue {
   return denials.last(Math.max(0, count), node.wall(), mayReadAll(call) ? undefined : session.account.name);
 }
 
-/**
- * Returns a callback that replies once a change has propagated. The reply names any nodes that were not
- * reached.
- */
-function replyAfterChange(call: Call, reply: RespValue): (error?: CodedError, change?: PolicyChange) => void {
-  return (error, change) => {
-    if (error !== undefined) {
-      call.fail(error);
-      return;
-    }
-    const { missed } = change!;
-    if (missed.length === 0) call.reply(reply);
-    else if (reply === OK) call.reply(new SimpleString(`OK, but ${describeMissed(missed)}`));
-    else call.reply(new ErrorReply('MISSED', `deleted, but ${describeMissed(missed)}`));
-  };
-}
-
 function describeMissed(missed: readonly string[]): string {
   return `not yet known to ${missed.join(', ')}; the change is applied there once they are reachable`;
 }
 
 function set(call: Call): void {
   const tokens = call.args.slice(3).map((word): ByteString => byteString(word));
-  call.context.users.set(call.text(2), tokens, replyAfterChange(call, OK));
+  changeMetadata(call, call.context.users.settingOf(call.text(2), tokens), ({ missed }) =>
+    missed.length === 0 ? OK : new SimpleString(`OK, but ${describeMissed(missed)}`),
+  );
 }
 
 function deleteUsers(call: Call): void {
   const names = call.args.slice(2).map((name): ByteString => byteString(name));
-  const { users } = call.context;
-  const known = new Set(names.filter((name) => users.find(name) !== undefined)).size;
-  users.delete(names, replyAfterChange(call, known));
+  const deletion = call.context.users.deletionOf(names);
+  let count = 0;
+  const counted: MetadataUpdate = (entries) => {
+    const changes = deletion(entries);
+    count = changes.size;
+    return changes;
+  };
+  // Even if the user is gone already, a missed member may still know it.
+  changeMetadata(call, counted, ({ missed }) =>
+    missed.length === 0 ? count : new ErrorReply('MISSED', `deleted, but ${describeMissed(missed)}`),
+  );
 }
 
 export const ACL_HANDLERS: HandlerTable = {

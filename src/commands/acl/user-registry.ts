@@ -1,41 +1,44 @@
 /**
  * This node's view of the cluster's users.
  *
- * Each user is one cluster metadata entry, replicated to all nodes (`NodeApi.updateMetadataVersions`). Changes to
- * different users therefore never conflict, and an entry keeps concurrent versions, so a concurrent grant
- * cannot undo a revocation. Connections hold a reference to their `Account`, which is updated in place when
+ * Each user is one entry of the cluster state. Connections hold a reference to their `Account`, which is updated in place when
  * its entry changes. The change takes effect with the next command.
  *
- * The default user exists without an entry. It has all permissions and the configured password.
+ * An entry is a list of rule sets, and allows what all of them allow. It has several only if release 0.5.0 or earlier stored
+ * concurrent changes of the user.
+ *
+ * The default user exists without an entry. It has all permissions and the configured password: that of this node's file, or if the
+ * file has none, that of the cluster's.
  */
 
-import { BYTES_EMPTY, type ByteString, displayText, equalBytes } from '../../base/bytes.ts';
+import { BYTES_EMPTY, type ByteString, byteString, displayText, equalBytes } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import { packArguments, unpackArguments } from '../../base/packed-arguments.ts';
-import type { NodeApi, PolicyDone, VersionsChange } from '../../node/api/api.ts';
+import type { MetadataUpdate, NodeApi } from '../../node/api/api.ts';
+import { CONFIGURED_PASSWORD_ENTRY } from '../../node/api/options.ts';
 import { TOPIC_PATTERN } from '../../node/api/pubsub.ts';
-import { versionsOf } from '../../policy/multi-value-register.ts';
 import { Account, DEFAULT_USER } from '../../users/account.ts';
 import type { KnownCommands } from '../../users/known-command.ts';
 import { LoginThrottle } from '../../users/login-throttle.ts';
 import { hasSpaces } from '../../users/selector.ts';
-import { mergedRules, UserRules } from '../../users/user-rules.ts';
+import { type Digests, mergedRules, UserRules } from '../../users/user-rules.ts';
 import { refuse } from '../arguments.ts';
 import { errorReply } from '../error-replies.ts';
 import type { ServerContext } from '../server/server-context.ts';
 import type { Session } from '../session/session.ts';
 
 /** Name prefix of the metadata entries that hold users. */
-const entryPrefix: ByteString = '+user ';
-/** The longest username that fits in the name of a metadata entry. */
+const entryPrefix: ByteString = 'user ';
+const usersMax = 5000;
 const nameBytesMax = 240;
 
 const errorSpaces = errorReply("ERR Usernames can't contain spaces or null characters");
 const errorLong = errorReply(`ERR a username may have at most ${nameBytesMax} bytes`);
+const errorTooMany = errorReply(`ERR the limit is ${usersMax} users; nothing was changed`);
 const errorDefault = errorReply("ERR The 'default' user cannot be removed");
 
 export interface UserRegistryOptions {
-  readonly node: Pick<NodeApi, 'updateMetadataVersions' | 'onMetadata' | 'monotonic'>;
+  readonly node: Pick<NodeApi, 'onMetadata' | 'monotonic'>;
   readonly table: KnownCommands;
   readonly server: Pick<ServerContext, 'sha256' | 'passwordDigest' | 'sessions' | 'poll'>;
 }
@@ -45,6 +48,9 @@ export class UserRegistry {
   readonly #accounts: Map<ByteString, Account> = new Map();
   /** The user entries as last applied. */
   readonly #entries: Map<ByteString, Uint8Array> = new Map();
+  readonly #digests: Digests;
+  /** The digest of the cluster's configured password; empty if there is none. */
+  #agreedDigest = '';
   /** The user of connections that give no username. */
   readonly default: Account;
   /** Rate-limits every check of a password sent by a client. */
@@ -52,6 +58,15 @@ export class UserRegistry {
 
   constructor(options: UserRegistryOptions) {
     this.#options = options;
+    const { server } = options;
+    const agreedDigest = (): string | undefined =>
+      this.#agreedDigest === '' ? undefined : this.#agreedDigest;
+    this.#digests = {
+      sha256: (bytes) => server.sha256(bytes),
+      get passwordDigest() {
+        return server.passwordDigest ?? agreedDigest();
+      },
+    };
     this.throttle = new LoginThrottle({
       now: () => options.node.monotonic(),
       poll: (check) => options.server.poll(check),
@@ -62,7 +77,7 @@ export class UserRegistry {
   }
 
   #defaultRules(): UserRules {
-    return UserRules.ofDefault(this.#options.table, this.#options.server);
+    return UserRules.ofDefault(this.#options.table, this.#digests);
   }
 
   /** Returns all accounts, sorted by name. */
@@ -88,8 +103,15 @@ export class UserRegistry {
   // Applies the current cluster metadata, after a local or remote change.
 
   #applyMetadata(entries: ReadonlyMap<ByteString, Uint8Array>): void {
+    this.#agreedDigest = byteString(entries.get(CONFIGURED_PASSWORD_ENTRY) ?? BYTES_EMPTY);
     for (const [key, entry] of entries) {
-      if (!key.startsWith(entryPrefix) || this.#entries.get(key) === entry) continue;
+      const known = this.#entries.get(key);
+      if (
+        !key.startsWith(entryPrefix) ||
+        entry === known ||
+        (known !== undefined && equalBytes(entry, known))
+      )
+        continue;
       this.#entries.set(key, entry);
       this.#applyEntry(key.slice(entryPrefix.length), entry);
     }
@@ -101,37 +123,26 @@ export class UserRegistry {
   }
 
   #applyEntry(name: ByteString, entry: Uint8Array): void {
-    const rules = this.#rulesOf(versionsOf(entry));
-    if (rules.length === 0) {
-      this.#remove(name);
-      return;
-    }
     let account = this.#accounts.get(name);
     if (account === undefined) {
       account = new Account(name);
       this.#accounts.set(name, account);
     }
-    account.setRules(rules);
+    account.setRules(this.#rulesIn(entry));
     for (const session of this.#sessionsOf(account)) {
       closeIfChannelRevoked(session);
       session.wait?.withdraw();
     }
   }
 
-  /** Returns the rules of all concurrent versions, or none if any version is a deletion. */
-  #rulesOf(versions: readonly Uint8Array[]): readonly UserRules[] {
-    if (versions.some(({ length }) => length === 0)) return [];
-    return versions.flatMap((version) => this.#rulesIn(version));
-  }
-
-  /** Decodes one version. A version that cannot be decoded grants no permissions. */
-  #rulesIn(version: Uint8Array): readonly UserRules[] {
-    const { table, server } = this.#options;
+  /** An entry that cannot be decoded grants no permissions. */
+  #rulesIn(entry: Uint8Array): readonly UserRules[] {
+    const { table } = this.#options;
     try {
-      return unpackArguments(version).map((encoded) => UserRules.decode(encoded, table, server));
+      return unpackArguments(entry).map((encoded) => UserRules.decode(encoded, table, this.#digests));
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
-      return [new UserRules(table, server)];
+      return [new UserRules(table, this.#digests)];
     }
   }
 
@@ -158,22 +169,24 @@ export class UserRegistry {
   // Changes.
 
   /**
-   * ACL SETUSER.
+   * Returns the change of ACL SETUSER.
    * @param tokens the rules to apply
-   * @throws CommandError if the name or a rule is invalid
+   * @throws CommandError if the name or a rule is invalid, as does the change
    */
-  set(name: ByteString, tokens: readonly ByteString[], done: PolicyDone): void {
+  settingOf(name: ByteString, tokens: readonly ByteString[]): MetadataUpdate {
     if (hasSpaces(name)) refuse(errorSpaces);
     if (name.length > nameBytesMax) refuse(errorLong);
     const merged = mergedRules(tokens);
     if (typeof merged === 'string') {
       refuse(errorReply(`ERR Unmatched parenthesis in acl selector starting at '${displayText(merged)}'.`));
     }
-    const change: VersionsChange = (versions) => {
-      const { table, server } = this.#options;
-      const known = this.#rulesOf(versions);
-      const fresh = name === DEFAULT_USER ? this.#defaultRules() : new UserRules(table, server);
-      const changed = (known.length === 0 ? [fresh] : known).map((rules) => {
+    return (entries) => {
+      const known = entries.get(entryPrefix + name);
+      if (known === undefined && name !== DEFAULT_USER && userCountOf(entries) >= usersMax)
+        refuse(errorTooMany);
+      const fresh =
+        name === DEFAULT_USER ? this.#defaultRules() : new UserRules(this.#options.table, this.#digests);
+      const changed = (known === undefined ? [fresh] : this.#rulesIn(known)).map((rules) => {
         for (const word of merged) {
           const problem = rules.apply(word);
           if (problem === undefined) continue;
@@ -181,25 +194,21 @@ export class UserRegistry {
         }
         return rules.encode();
       });
-      return packArguments(
-        changed.filter((one, at) => changed.findIndex((each) => equalBytes(each, one)) === at),
-      );
+      const distinct = changed.filter((one, at) => changed.findIndex((each) => equalBytes(each, one)) === at);
+      return new Map([[entryPrefix + name, packArguments(distinct)]]);
     };
-    this.#options.node.updateMetadataVersions(new Map([[entryPrefix + name, change]]), done);
   }
 
-  /** ACL DELUSER. @returns how many of the named users existed */
-  delete(names: readonly ByteString[], done: PolicyDone): number {
+  /** Returns the change of ACL DELUSER, which has an entry for each user that exists. @throws CommandError */
+  deletionOf(names: readonly ByteString[]): MetadataUpdate {
     if (names.includes(DEFAULT_USER)) refuse(errorDefault);
-    const known = new Set(names.filter((name) => this.#accounts.has(name)));
-    const changes = [...known].map((name): [ByteString, VersionsChange] => [
-      entryPrefix + name,
-      () => BYTES_EMPTY,
-    ]);
-    if (changes.length === 0) done(undefined, { acknowledged: [], missed: [] });
-    else this.#options.node.updateMetadataVersions(new Map(changes), done);
-    return known.size;
+    const keys = names.map((name) => entryPrefix + name);
+    return (entries) => new Map(keys.filter((key) => entries.has(key)).map((key) => [key, undefined]));
   }
+}
+
+function userCountOf(entries: ReadonlyMap<ByteString, Uint8Array>): number {
+  return [...entries.keys()].filter((key) => key.startsWith(entryPrefix)).length;
 }
 
 /** Disconnects a client that is subscribed to a channel it may no longer access, as Redis does. */

@@ -4,11 +4,13 @@
  */
 
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
-import type { PolicyEntry } from '../../node/api/api.ts';
+import type { PolicyDone, PolicyEntry } from '../../node/api/api.ts';
 import type { Policy } from '../../policy/policy.ts';
 import { policyFromText, policyText } from '../../policy/policy-text.ts';
 import { MapReply, type RespValue } from '../../resp/value.ts';
 import { databaseOf, databasePrefix, keyInDatabase } from '../../ring/databases.ts';
+import { isWord, refuse } from '../arguments.ts';
+import { ERROR_SYNTAX } from '../error-replies.ts';
 import type { Call, HandlerTable } from '../table/command.ts';
 
 function entryReply(call: Call, { prefix, policy, origin, time }: PolicyEntry): RespValue {
@@ -49,8 +51,8 @@ function get(call: Call): void {
   call.reply(entryReply(call, found!));
 }
 
-function change(call: Call, policy: Policy | undefined): void {
-  call.node.setPolicy(prefixOf(call), policy, (error, done) => {
+function change(call: Call, policy: Policy | undefined, force: boolean): void {
+  const answer: PolicyDone = (error, done) => {
     if (error !== undefined) {
       call.fail(error);
       return;
@@ -62,17 +64,25 @@ function change(call: Call, policy: Policy | undefined): void {
         ['missed', missed],
       ]),
     );
-  });
+  };
+  call.node.setPolicy(prefixOf(call), policy, answer, { force });
 }
 
 function set(call: Call): void {
-  const tokens = call.args.slice(3).map((word) => byteString(word));
-  change(call, policyFromText(tokens.join(' '), call.node.topology.read.replicaCount));
+  const force = isWord(call.args.at(-1)!, 'FORCE');
+  const tokens = call.args.slice(3, force ? -1 : undefined).map((word) => byteString(word));
+  change(call, policyFromText(tokens.join(' '), call.node.topology.read.replicaCount), force);
+}
+
+function unset(call: Call): void {
+  const [option, ...more] = call.args.slice(3);
+  if (more.length > 0 || (option !== undefined && !isWord(option, 'FORCE'))) refuse(ERROR_SYNTAX);
+  change(call, undefined, option !== undefined);
 }
 
 export const POLICY_HANDLERS: HandlerTable = {
   'dure.policy|list': list,
   'dure.policy|get': get,
   'dure.policy|set': set,
-  'dure.policy|unset': (call) => change(call, undefined),
+  'dure.policy|unset': unset,
 };

@@ -7,11 +7,13 @@
 
 import { type ByteString, byteString, bytesOf, equalBytes } from '../../base/bytes.ts';
 import { matchesGlob } from '../../base/glob.ts';
+import type { MetadataUpdate } from '../../node/api/api.ts';
 import { dumpOfLibraries, sourcesOf } from '../../rdb/functions.ts';
 import { ErrorReply, MapReply, OK, type RespValue, SetReply, SimpleString } from '../../resp/value.ts';
 import { isWord, refuse } from '../arguments.ts';
 import { isClusterApplication } from '../cluster/cluster-applications.ts';
 import { errorReply, subcommandError } from '../error-replies.ts';
+import { changeMetadata } from '../execution/metadata-change.ts';
 import type { Call, HandlerTable } from '../table/command.ts';
 import { checkKeys, killScript, runScriptOf } from './commands.ts';
 import {
@@ -57,14 +59,13 @@ function callFunction(mayWrite: boolean): (call: Call) => void {
   };
 }
 
+function existsError(name: ByteString): ErrorReply {
+  return errorReply(`ERR Library '${name}' already exists`);
+}
+
 /** Runs a library to discover its functions. @throws CommandError */
-function readLibrary(
-  { context }: Call,
-  source: Uint8Array,
-  known: ReadonlyMap<ByteString, unknown>,
-): Library {
+function readLibrary({ context }: Call, source: Uint8Array): Library {
   const name = libraryNameOf(source);
-  if (known.has(name)) refuse(errorReply(`ERR Library '${name}' already exists`));
   const { engine, libraries } = context.scripts;
   const loaded = engine.functionsOf(libraries.scriptOf(source));
   if ('problem' in loaded) {
@@ -90,39 +91,47 @@ function checkFunctions(added: readonly Library[], retained: Iterable<Library>):
   }
 }
 
-/** Adds and deletes libraries on all nodes, and replies. */
-function change(
-  call: Call,
-  added: readonly Library[],
-  dropped: Iterable<ByteString>,
-  reply: RespValue,
-): void {
-  const entries = new Map<ByteString, Uint8Array | undefined>();
-  for (const name of dropped) entries.set(LIBRARY_PREFIX + name, undefined);
-  for (const library of added) entries.set(LIBRARY_PREFIX + library.name, encodeLibrary(library));
-  if (entries.size === 0) {
-    call.reply(reply);
-    return;
-  }
-  call.node.setMetadata(entries, (error) => {
-    if (error === undefined) call.reply(reply);
-    else call.fail(error);
-  });
+/** The libraries that a command adds, and the names of those that it deletes. */
+interface LibraryChange {
+  readonly added?: readonly Library[];
+  readonly dropped?: Iterable<ByteString>;
 }
 
 /**
- * Returns true if a cluster client repeats a change that another node has just made, which has therefore taken effect here too.
+ * Adds and deletes libraries on all nodes, and replies.
+ * @param compute gets the libraries that the change follows. @throws CommandError
+ */
+function change(call: Call, reply: RespValue, compute: (all: Libraries['all']) => LibraryChange): void {
+  const update: MetadataUpdate = (entries) => {
+    const { added = [], dropped = [] } = compute(call.context.scripts.libraries.of(entries).all);
+    const changes = new Map<ByteString, Uint8Array | undefined>();
+    for (const name of dropped) changes.set(LIBRARY_PREFIX + name, undefined);
+    for (const library of added) changes.set(LIBRARY_PREFIX + library.name, encodeLibrary(library));
+    return changes;
+  };
+  changeMetadata(call, update, () => reply);
+}
+
+/**
+ * Returns a check of whether a cluster client repeats a change that another node has just made, which has therefore taken effect here
+ * too. Its `source` is the library that the command adds, or undefined if it deletes it.
  *
  * A Redis Cluster does not share libraries between primaries, so its clients send a change to each in turn, and fail if any
  * replies with an error.
- *
- * @param source the library that the command adds, or undefined if it deletes it
  */
-function isRepeatedAtEachNode(call: Call, name: ByteString, source: Uint8Array | undefined): boolean {
-  const known = librariesOf(call).all.get(name)?.source;
-  const isInEffect =
-    known === undefined || source === undefined ? known === source : equalBytes(known, source);
-  return isClusterApplication(call) && isInEffect && call.node.claimMetadataChange(LIBRARY_PREFIX + name);
+function repetitionCheckOf(
+  call: Call,
+): (all: Libraries['all'], name: ByteString, source: Uint8Array | undefined) => boolean {
+  const isClusterClient = isClusterApplication(call);
+  const claimed = new Set<ByteString>();
+  return (all, name, source) => {
+    const known = all.get(name)?.source;
+    const isInEffect =
+      known === undefined || source === undefined ? known === source : equalBytes(known, source);
+    if (!isClusterClient || !isInEffect) return false;
+    if (!claimed.has(name) && call.node.claimMetadataChange(LIBRARY_PREFIX + name)) claimed.add(name);
+    return claimed.has(name);
+  };
 }
 
 function load(call: Call): void {
@@ -131,31 +140,35 @@ function load(call: Call): void {
     if (!isWord(option, 'REPLACE'))
       refuse(ErrorReply.ofLine(`ERR Unknown option given: ${byteString(option)}`));
   }
-  const { all } = librariesOf(call);
-  const source = args.at(-1)!;
+  const mayReplace = args.length > 3;
+  const source = new Uint8Array(args.at(-1)!);
   const name = libraryNameOf(source);
-  if (args.length === 3 && isRepeatedAtEachNode(call, name, source)) {
-    call.reply(bytesOf(name));
-    return;
-  }
-  const library = readLibrary(call, source, args.length > 3 ? new Map() : all);
-  const others = [...all.values()].filter((other) => other.name !== name);
-  checkFunctions([library], others);
-  change(call, [library], [], bytesOf(name));
+  const isRepeated = repetitionCheckOf(call);
+  let library: Library | undefined;
+  change(call, bytesOf(name), (all) => {
+    if (!mayReplace && isRepeated(all, name, source)) return {};
+    if (!mayReplace && all.has(name)) refuse(existsError(name));
+    library ??= readLibrary(call, source);
+    const others = [...all.values()].filter((other) => other.name !== name);
+    checkFunctions([library], others);
+    return { added: [library] };
+  });
 }
 
 function deleteLibrary(call: Call): void {
   const name = call.text(2);
-  if (isRepeatedAtEachNode(call, name, undefined)) call.reply(OK);
-  else if (librariesOf(call).all.has(name)) change(call, [], [name], OK);
-  else refuse(errorNoLibrary);
+  const isRepeated = repetitionCheckOf(call);
+  change(call, OK, (all) => {
+    if (!all.has(name) && !isRepeated(all, name, undefined)) refuse(errorNoLibrary);
+    return { dropped: [name] };
+  });
 }
 
 function flush(call: Call): void {
   const { args } = call;
   if (args.length > 3) refuse(subcommandError('FUNCTION', call.text(1)));
   if (args.length === 3 && !isWord(args[2]!, 'SYNC') && !isWord(args[2]!, 'ASYNC')) refuse(errorFlush);
-  change(call, [], librariesOf(call).all.keys(), OK);
+  change(call, OK, (all) => ({ dropped: all.keys() }));
 }
 
 function list(call: Call): void {
@@ -201,24 +214,28 @@ function restore(call: Call): void {
   if (!['append', 'replace', 'flush'].includes(policy)) refuse(errorRestore);
   const sources = sourcesOf(args[2]!);
   if (typeof sources === 'string') refuse(dumpProblems[sources]);
-  const added = new Map<ByteString, Library>();
+  const restored = new Map<ByteString, Library>();
   for (const source of sources) {
-    const library = readLibrary(call, source, added);
-    checkFunctions([library], added.values());
-    added.set(library.name, library);
+    const name = libraryNameOf(source);
+    if (restored.has(name)) refuse(existsError(name));
+    const library = readLibrary(call, new Uint8Array(source));
+    checkFunctions([library], restored.values());
+    restored.set(name, library);
   }
-  const { all } = librariesOf(call);
-  if (policy === 'append') {
-    for (const [name, { source }] of added) {
-      if (isRepeatedAtEachNode(call, name, source)) added.delete(name);
-      else if (all.has(name)) refuse(errorReply(`ERR Library ${name} already exists`));
-    }
-  }
-  if (policy !== 'flush') {
-    const others = [...all.values()].filter(({ name }) => !added.has(name));
-    checkFunctions([...added.values()], others);
-  }
-  change(call, [...added.values()], policy === 'flush' ? all.keys() : [], OK);
+  const isRepeated = repetitionCheckOf(call);
+  change(call, OK, (all) => {
+    if (policy === 'flush') return { added: [...restored.values()], dropped: all.keys() };
+    const added = [...restored.values()].filter(
+      ({ name, source }) => policy === 'replace' || !isRepeated(all, name, source),
+    );
+    const existing = policy === 'append' ? added.find(({ name }) => all.has(name)) : undefined;
+    if (existing !== undefined) refuse(errorReply(`ERR Library ${existing.name} already exists`));
+    checkFunctions(
+      added,
+      [...all.values()].filter(({ name }) => !restored.has(name)),
+    );
+    return { added };
+  });
 }
 
 function stats(call: Call): void {

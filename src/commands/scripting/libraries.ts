@@ -62,7 +62,7 @@ export interface Callable {
 export interface Libraries {
   /** By name. */
   readonly all: ReadonlyMap<ByteString, Library>;
-  /** By lowercase name. If two nodes loaded the same function name concurrently, the later one wins. */
+  /** By lowercase name. If release 0.5.0 stored two libraries with the same function, the later one wins. */
   readonly functions: ReadonlyMap<string, Callable>;
 }
 

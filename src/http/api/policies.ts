@@ -3,7 +3,7 @@
  * at run time.
  *
  * The prefix is encoded in the URL like a key (`key.ts`); `/v1/policies/` addresses the default policy. The
- * response to a change is sent once it is durable on every reachable member. It lists the other members,
+ * response to a change is sent once a majority has chosen it, and every reachable member has stored it. It lists the other members,
  * which receive the change when they are reachable again.
  */
 
@@ -11,7 +11,7 @@ import type { FastifyInstance, FastifyRequest } from 'fastify';
 import type { ByteString } from '../../base/bytes.ts';
 import { BYTES_EMPTY, bytesOf } from '../../base/bytes.ts';
 import { strictUtf8Text } from '../../base/json.ts';
-import type { PolicyChange, PolicyEntry } from '../../node/api/api.ts';
+import type { PolicyChange, PolicyDone, PolicyEntry } from '../../node/api/api.ts';
 import type { PoliciesStatus } from '../../node/api/status.ts';
 import type { Policy } from '../../policy/policy.ts';
 import type { PolicyView } from '../../policy/policy-text.ts';
@@ -130,7 +130,7 @@ async function change(
   request: FastifyRequest,
   read: (request: FastifyRequest, n: number) => Policy | undefined,
 ): Promise<PolicyChangeResponse | PolicyPlan> {
-  const { db, plan } = validate(POLICY_CHANGE_QUERY, request.query, 'query');
+  const { db, plan, force } = validate(POLICY_CHANGE_QUERY, request.query, 'query');
   const prefix = storedKey(prefixOfUrl(request.originalUrl), db);
   const { replicaCount } = node.topology.read;
   const policy = read(request, replicaCount);
@@ -143,13 +143,14 @@ async function change(
   // Safe to retry: setting is idempotent, and unsetting a second time only returns an error.
   markIdempotent(request);
   return new Promise((resolve, reject) => {
-    node.setPolicy(prefix, policy, (error, done) => {
+    const answer: PolicyDone = (error, done) => {
       if (error !== undefined) reject(error);
       else {
         const set = policy === undefined ? {} : { policy: policyText(policy, replicaCount) };
         resolve({ ...prefixJson(prefix), ...set, ...done! });
       }
-    });
+    };
+    node.setPolicy(prefix, policy, answer, { force: force === 'true' });
   });
 }
 

@@ -20,11 +20,13 @@ export const POLICY_QUERY: z.ZodType<{ readonly db?: number | undefined }> = z.s
 export interface PolicyChangeQuery {
   readonly db?: number | undefined;
   readonly plan?: 'true' | 'false' | undefined;
+  readonly force?: 'true' | 'false' | undefined;
 }
 
 export const POLICY_CHANGE_QUERY: z.ZodType<PolicyChangeQuery> = z.strictObject({
   db: database,
   plan: z.enum(['true', 'false']).optional(),
+  force: z.enum(['true', 'false']).optional(),
 });
 
 const prefixFields = {

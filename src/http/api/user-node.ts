@@ -20,6 +20,7 @@ import {
 import type {
   CollectionDone,
   NodeApi,
+  PolicyChangeOptions,
   PolicyDone,
   PolicyEntry,
   RequestOptions,
@@ -334,16 +335,22 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
     this.#authorize('dure.policy', policy === undefined ? 'unset' : 'set', keyInDatabase(prefix), ...tokens);
   }
 
-  setPolicy(prefix: ByteString, policy: Policy | undefined, done: PolicyDone): void {
+  setPolicy(
+    prefix: ByteString,
+    policy: Policy | undefined,
+    done: PolicyDone,
+    options: PolicyChangeOptions,
+  ): void {
     this.authorizeSetPolicy(prefix, policy);
     const clientKey = keyInDatabase(prefix);
     const action = policy === undefined ? 'unset' : 'set';
     const detail =
       policy === undefined ? clientKey : `${clientKey} ${policyText(policy, this.#node.replicas)}`;
-    this.#node.setPolicy(prefix, policy, (error, change) => {
-      this.#audit(`dure.policy|${action}`, detail, error?.code);
+    const audited: PolicyDone = (error, change) => {
+      this.#audit(`dure.policy|${action}`, options.force === true ? `${detail} FORCE` : detail, error?.code);
       done(error, change);
-    });
+    };
+    this.#node.setPolicy(prefix, policy, audited, options);
   }
 
   changeTopology(request: TopologyRequest, done: TopologyDone): void {

@@ -1,8 +1,8 @@
 /**
  * `dure policy list | set | unset`: shows and changes the policies of key prefixes in a running cluster.
  *
- * A change is sent to one node, which propagates it. `list` queries every node, because their policies may
- * differ if one was unavailable or their configurations differ.
+ * A change is sent to one node, which gets it agreed. `list` queries every node, because one that was
+ * unavailable may not have it yet.
  */
 
 import type { PoliciesResponse, PolicyChangeResponse } from '../../http/api/policies.ts';
@@ -23,6 +23,8 @@ export interface PolicyChangeOptions extends PolicyOptions {
   readonly database: number;
   /** The policy to set, as text; undefined to unset it. */
   readonly policyText: string | undefined;
+  /** See `PolicyChangeOptions` in `src/node/api/api.ts`. */
+  readonly force?: boolean;
 }
 
 /** Returns the exit code: 0 if at least one node reported its policies. */
@@ -60,7 +62,7 @@ export async function runPolicyList(
   return view.policies.length === 0 ? EXIT.failed : 0;
 }
 
-/** Sets or unsets a policy. Returns the exit code: 0 if the change is durable on at least one node. */
+/** Sets or unsets a policy. Returns the exit code: 0 if the change is agreed. */
 export async function runPolicyChange(
   options: PolicyChangeOptions,
   out: Output = process.stdout,
@@ -69,8 +71,11 @@ export async function runPolicyChange(
   const found = await discoverNodes(options, 'policy list', stderr);
   if (found === undefined) return EXIT.failed;
   const { prefix, policyText, database } = options;
-  const query = database === 0 ? '' : `?db=${database}`;
-  const path = `/v1/policies/${encodeURIComponent(prefix)}${query}`;
+  const query = new URLSearchParams({
+    ...(database === 0 ? {} : { db: String(database) }),
+    ...(options.force === true ? { force: 'true' } : {}),
+  });
+  const path = `/v1/policies/${encodeURIComponent(prefix)}${query.size === 0 ? '' : `?${query}`}`;
   const call =
     policyText === undefined
       ? { path, method: 'DELETE' as const, redisCommand: 'DURE.POLICY' }

@@ -9,7 +9,12 @@ import type { Statistics } from '../../commands/monitoring/statistics.ts';
 import { fixedSetting, integerSetting, memoryBytesOf } from '../../commands/server/config-parameters.ts';
 import type { Setting } from '../../commands/server/server-context.ts';
 import type { NodeApi } from '../../node/api/api.ts';
-import { EVENTS_METADATA_KEY, eventClassesOf, formatEventClasses } from '../../node/api/events.ts';
+import {
+  EVENTS_METADATA_KEY,
+  eventClassesIn,
+  eventClassesOf,
+  formatEventClasses,
+} from '../../node/api/events.ts';
 import {
   EVICTION_POLICIES,
   MAXMEMORY_METADATA_KEY,
@@ -38,6 +43,7 @@ export function settingsOf(
     save: '',
     appendonly: durable ? 'yes' : 'no',
     appendfsync: storage.durability === 'always' ? 'always' : 'everysec',
+    'protected-mode': config.protectedMode ? 'yes' : 'no',
     'tcp-keepalive': '300',
     'busy-reply-threshold': String(limits.scriptTimeMs),
     'lua-time-limit': String(limits.scriptTimeMs),
@@ -54,7 +60,7 @@ export function settingsOf(
     'dure-request-timeout-ms': String(limits.requestTimeoutMs),
   };
   return [
-    eventsSetting(config, node),
+    eventsSetting(node),
     crossSlotSetting(node),
     ...sizeLimitSettings(config, node),
     ...logSettings(statistics),
@@ -108,15 +114,10 @@ export function settingsOf(
 }
 
 /** `notify-keyspace-events` is cluster metadata, so it applies whichever node a client writes to. */
-function eventsSetting({ notifyKeyspaceEvents }: NodeConfig, node: NodeApi): Setting {
+function eventsSetting(node: NodeApi): Setting {
   return {
     name: EVENTS_METADATA_KEY,
-    get: () => {
-      const entry = node.metadata.get(EVENTS_METADATA_KEY);
-      return formatEventClasses(
-        entry === undefined ? notifyKeyspaceEvents : (eventClassesOf(utf8Text(entry)) ?? 0),
-      );
-    },
+    get: () => formatEventClasses(eventClassesIn(node.metadata)),
     problem: (value) =>
       eventClassesOf(value) === undefined
         ? "Invalid event class character. Use 'Ag$lshzxeKEtmdn'."

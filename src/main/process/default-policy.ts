@@ -11,13 +11,11 @@
 import { httpAddresses } from '../../base/address.ts';
 import type { PoliciesResponse } from '../../http/api/policies.ts';
 import { callNode } from '../../http/client/api-call.ts';
+import { storedFormerRules } from '../../node/cluster/former-rules/former-rules.ts';
 import { identityKey } from '../../node/cluster/identity/identity.ts';
-import { policiesKey } from '../../node/cluster/policies/policy-store.ts';
 import { isLinearizablePolicy } from '../../policy/policy.ts';
-import { PolicyDocument } from '../../policy/policy-document.ts';
 import { policyFromText, policyText } from '../../policy/policy-text.ts';
 import type { Storage } from '../../ports/storage.ts';
-import { readMetadata } from '../../replica/stored-bytes.ts';
 import type { Topology } from '../../topology/topology.ts';
 import { type NodeConfig, policyTableOf } from '../config/config.ts';
 import { DEFAULT_POLICY_CHOICES } from '../config/site-policy.ts';
@@ -50,8 +48,7 @@ function lastRelease(config: NodeConfig): 'earlier' | 'present' | undefined {
 }
 
 function hasStoredDefault(storage: Storage): boolean {
-  const bytes = readMetadata(storage, policiesKey);
-  return bytes !== undefined && PolicyDocument.decode(bytes)?.get('')?.policy !== undefined;
+  return storedFormerRules(storage)?.some(({ name, policy }) => name === '' && policy !== undefined) === true;
 }
 
 /** Returns the defaults of the members that answer, if their cluster has sites. */

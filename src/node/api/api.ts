@@ -20,6 +20,7 @@ import type { Row, RowBody, Timestamp } from '../../rows/row.ts';
 import type { Values } from '../../rows/values.ts';
 import type { TopologyRequest } from '../../topology/request.ts';
 import type { Topology, TopologyMember } from '../../topology/topology.ts';
+import type { ClusterView } from './cluster.ts';
 import type { ConnectionOrder } from './connection-order.ts';
 import type { KeyAccess, SizeLimit } from './eviction.ts';
 import type { KeyWait } from './key-wait.ts';
@@ -317,13 +318,13 @@ export interface PolicyEntry {
   /** Empty for the default. */
   readonly prefix: ByteString;
   readonly policy: Policy;
-  /** `default` and `config` come from this node's configuration; `run-time` policies apply on all nodes. */
+  /** `default` and `config` come from the cluster's configuration, and `run-time` from a command. */
   readonly origin: 'default' | 'config' | 'run-time';
   /** When it was set at run time, in Unix milliseconds; otherwise 0. */
   readonly time: number;
 }
 
-/** The result of propagating a policy change. */
+/** The result of a change of the cluster state, which a majority has stored. */
 export interface PolicyChange {
   /** Members that stored it durably and apply it, including the coordinator. */
   readonly acknowledged: readonly NodeId[];
@@ -334,10 +335,19 @@ export interface PolicyChange {
 export type PolicyDone = (error: CodedError | undefined, change: PolicyChange | undefined) => void;
 
 /**
- * Computes the version that replaces the current ones, of which there are several after concurrent writes. If
- * it throws, the exception reaches the caller and nothing changes.
+ * Computes a change from the entries of the cluster state. An undefined value deletes its entry. It may be called several times, and
+ * the last call counts.
+ *
+ * @throws CodedError, which becomes the change's answer
  */
-export type VersionsChange = (versions: readonly Uint8Array[]) => Uint8Array;
+export type MetadataUpdate = (
+  entries: ReadonlyMap<ByteString, Uint8Array>,
+) => ReadonlyMap<ByteString, Uint8Array | undefined>;
+
+export interface PolicyChangeOptions {
+  /** Make the change even if a member cannot be told. Its updates of the affected keys may then be lost. */
+  readonly force?: boolean;
+}
 
 export type FlushDone = (error: CodedError | undefined) => void;
 
@@ -543,6 +553,7 @@ export interface NodeApi extends KeysApi {
   /** 40 hex digits for CLUSTER commands, derived from the node's id and therefore constant. */
   readonly idHex: string;
   readonly clusterName: string;
+  readonly cluster: ClusterView;
   /** The current epoch: members, replica sets and any change in progress. */
   readonly topology: Topology;
   /** `topology.read`: the replica sets that serve reads and are reported to clients. */
@@ -556,7 +567,7 @@ export interface NodeApi extends KeysApi {
   readonly roundTripMs: number;
   /** What `policyOf` returns for the keys whose policy nobody has chosen, if there are any. */
   readonly builtInPolicy?: Policy | undefined;
-  /** True while a live member is known to run the previous release. */
+  /** True until every member has run this release. */
   readonly hasOlderMember?: boolean;
   /** Set until the data of an earlier release is converted: the members that are down, or still run that release. */
   readonly upgradeWaitsFor?: readonly NodeId[] | undefined;
@@ -577,26 +588,25 @@ export interface NodeApi extends KeysApi {
   /** Returns all policies in effect on this node, by prefix. */
   policies(): readonly PolicyEntry[];
   /**
-   * Sets the policy of a prefix on all nodes, overriding their configuration. Undefined removes the override.
-   * It applies to requests that start afterwards. Completes when the change is durable on all reachable
-   * members. A prefix under NOEVICT stays so unless the policy says EVICT.
+   * Sets the policy of a prefix on all nodes, overriding the configuration. Undefined removes the override. It applies to requests that
+   * start afterwards. A change that moves keys to another path, or makes them stricter, needs all members. A prefix under NOEVICT stays
+   * so unless the policy says EVICT.
    */
-  setPolicy(prefix: ByteString, policy: Policy | undefined, done: PolicyDone): void;
+  setPolicy(
+    prefix: ByteString,
+    policy: Policy | undefined,
+    done: PolicyDone,
+    options?: PolicyChangeOptions,
+  ): void;
   /**
-   * Cluster metadata that is replicated along with the policies, such as function libraries. Keyed by name,
-   * most recent last. Each change produces a new map.
+   * The entries of the cluster state, such as users and function libraries. Keyed by name, most recent last. Each change produces a new
+   * map.
    */
   readonly metadata: ReadonlyMap<ByteString, Uint8Array>;
-  /**
-   * Writes cluster metadata entries on all nodes, with the same durability as `setPolicy`. Undefined deletes
-   * an entry.
-   */
+  /** Changes entries atomically, with a majority. Completes once the change is in force here, and the live members have stored it. */
+  changeMetadata(update: MetadataUpdate, done: PolicyDone): void;
+  /** `changeMetadata` with fixed values. */
   setMetadata(entries: ReadonlyMap<ByteString, Uint8Array | undefined>, done: PolicyDone): void;
-  /**
-   * Like `setMetadata`, for multi-version entries, which preserve concurrent changes. Their names begin with
-   * `+`, and `versionsOf` (`src/policy/multi-value-register.ts`) reads them. An empty version deletes the entry.
-   */
-  updateMetadataVersions(changes: ReadonlyMap<ByteString, VersionsChange>, done: PolicyDone): void;
   /**
    * Returns true if another node has written or deleted the entry within the last ten seconds, and only once for each such
    * change. A client that sends a command to every node thus gets, once at each, the reply that it got at the first.

@@ -3,7 +3,7 @@
  * (https://redis.io/docs/latest/develop/use/keyspace-notifications/).
  */
 
-import type { ByteString } from '../../base/bytes.ts';
+import { BYTES_EMPTY, type ByteString, byteString } from '../../base/bytes.ts';
 
 /** Class letters in the order in which Redis prints them. A letter's index is its bit in the class mask. */
 const letters = 'g$lshzxetdnKEm';
@@ -30,6 +30,15 @@ export const EVENTS_EXPIRED: number = EXPIRED;
 
 /** The cluster metadata entry (`NodeApi.metadata`) that holds the enabled classes. */
 export const EVENTS_METADATA_KEY: ByteString = 'notify-keyspace-events';
+/** The entry with the configured classes, as a decimal number. */
+export const CONFIGURED_EVENTS_ENTRY: ByteString = 'configured notify-keyspace-events';
+
+/** Returns the classes that were set at run time, or else the configured ones. */
+export function eventClassesIn(metadata: ReadonlyMap<ByteString, Uint8Array>): number {
+  const entry = metadata.get(EVENTS_METADATA_KEY);
+  if (entry !== undefined) return eventClassesOf(byteString(entry)) ?? 0;
+  return Number(byteString(metadata.get(CONFIGURED_EVENTS_ENTRY) ?? BYTES_EMPTY));
+}
 
 /** Parses class letters into a bit mask. Returns undefined for an unknown letter. */
 export function eventClassesOf(text: string): number | undefined {

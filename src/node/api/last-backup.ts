@@ -1,16 +1,9 @@
-/**
- * The record of the last good backup, in the cluster metadata.
- *
- * It is a multi-value entry (`src/policy/multi-value-register.ts`), and readers take the version with the
- * latest backup. With a last-write-wins entry, a node that had missed a record could replace it with an older
- * one.
- */
+/** The record of the last good backup, in the cluster state. */
 
 import { ByteReader, type ByteString, ByteWriter } from '../../base/bytes.ts';
-import { versionsOf } from '../../policy/multi-value-register.ts';
 import type { NodeApi, PolicyDone } from './api.ts';
 
-const entryName: ByteString = '+backup';
+const entryName: ByteString = 'backup';
 
 export interface BackupRecord {
   /** When its snapshot was taken, in Unix milliseconds. */
@@ -36,23 +29,25 @@ function decode(bytes: Uint8Array): BackupRecord {
   return { time: reader.u48(), location: reader.text(), id: reader.text() };
 }
 
-/** Ignores records from the future, which a wrong clock wrote: they would hide that backups have stopped. */
-function latestOf(records: readonly BackupRecord[], now: number): BackupRecord | undefined {
-  const past = records.filter(({ time }) => time <= now + BACKUP_AHEAD_MS_MAX);
-  return past.sort((a, b) => a.time - b.time).at(-1);
+/** Ignores a record from the future, which a wrong clock wrote: it would hide that backups have stopped. */
+function recordIn(metadata: NodeApi['metadata'], now: number): BackupRecord | undefined {
+  const entry = metadata.get(entryName);
+  const record = entry && decode(entry);
+  return record !== undefined && record.time <= now + BACKUP_AHEAD_MS_MAX ? record : undefined;
 }
 
 export function lastBackupOf(node: Pick<NodeApi, 'metadata' | 'wall'>): BackupRecord | undefined {
-  return latestOf(versionsOf(node.metadata.get(entryName)).map(decode), node.wall());
+  return recordIn(node.metadata, node.wall());
 }
 
 /** Records a backup on all nodes, unless a later one is recorded. */
 export function recordBackup(
-  node: Pick<NodeApi, 'updateMetadataVersions' | 'wall'>,
+  node: Pick<NodeApi, 'changeMetadata' | 'wall'>,
   record: BackupRecord,
   done: PolicyDone,
 ): void {
-  const change = (versions: readonly Uint8Array[]): Uint8Array =>
-    encode(latestOf([...versions.map(decode), record], node.wall()) ?? record);
-  node.updateMetadataVersions(new Map([[entryName, change]]), done);
+  node.changeMetadata((entries) => {
+    const isLatest = (recordIn(entries, node.wall())?.time ?? 0) <= record.time;
+    return new Map(isLatest ? [[entryName, encode(record)]] : []);
+  }, done);
 }

@@ -13,6 +13,7 @@ import type { NodeId } from '../../ports/transport.ts';
 import type { Site } from '../../ring/sites.ts';
 import type { MemberState } from '../../topology/member-state.ts';
 import type { ChangeKind } from '../../topology/topology.ts';
+import type { ClusterView } from './cluster.ts';
 import type { FullReason, SizeLimit } from './eviction.ts';
 import type { LeaderChange, LeaderChangeReason } from './leader-changes.ts';
 
@@ -47,6 +48,8 @@ export type ReasonCode =
   | 'siblings-full'
   | 'siblings-many'
   | 'horizon-held'
+  | 'state-missing'
+  | 'wrong-cluster'
   | 'change-under-way'
   | 'change-waits'
   // Reported by the process rather than the node: see `src/http/client-limits.ts` and `certificate.ts`.
@@ -69,6 +72,7 @@ export const REFUSAL_CODES: readonly ReasonCode[] = [
   'clock-doubted',
   'clock-set-back',
   'upgrade-pending',
+  'state-missing',
   'overloaded',
   'connections-full',
   'client-buffers-full',
@@ -319,9 +323,9 @@ export interface UnsafeUpdatesStatus {
 export interface PoliciesStatus {
   /** Policies that were set at run time. */
   readonly atRunTime: number;
-  /** Time of the latest known change, in Unix milliseconds; 0 if there was none. */
+  /** When the latest of them was set, in Unix milliseconds; 0 if there is none. */
   readonly changedAt: number;
-  /** Hash of the known run-time changes, as 16 hex digits. */
+  /** Hash of the run-time policies, as 16 hex digits. */
   readonly fingerprint: string;
   /** Hash of all policies in effect, including the configured ones. */
   readonly inForce: string;
@@ -511,6 +515,8 @@ export interface NodeStatus extends LogsStatus {
   readonly horizon?: HorizonView;
   readonly past?: RebuildStatus;
   readonly policies?: PoliciesStatus;
+  /** Omitted by release 0.5.0. */
+  readonly clusterState?: ClusterView;
   /** Omitted in a cluster without sites. */
   readonly sites?: readonly SiteStatus[];
   /** Omitted if no backup is recorded. */

@@ -7,6 +7,7 @@ import { formatBytes, formatDuration, plural } from '../../base/format.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { machineCountOf } from '../../ring/machines.ts';
 import { VECTOR_ENTRIES_MAX } from '../../rows/causal-context.ts';
+import type { ClusterView } from './cluster.ts';
 import type { ChangeStatus, MemberStatus, NodeStatus, ReasonCode, StatusReason, Verdict } from './status.ts';
 
 /** A reachable member's replication lag above this is reported. Milliseconds. */
@@ -50,7 +51,10 @@ export function reasonsOf(findings: Findings, context: VerdictContext): readonly
   const reasons: StatusReason[] = [];
   storageReasons(findings, reasons);
   stallReason(findings, reasons);
+  reasons.push(...strangerReasons(findings.node, findings.clusterState));
   // The other reasons describe a node that serves.
+  if (findings.clusterState?.hasState === false)
+    return [missingStateReason(findings.node, findings.clusterState), ...reasons];
   if (context.upgradeWaitsFor !== undefined) return [...reasons, upgradeReason(context.upgradeWaitsFor)];
   if (context.clockSkewed) reasons.push(clockReason(findings.node));
   else if (context.clockSetBackMs) reasons.push(setBackReason(findings.node, context.clockSetBackMs));
@@ -184,6 +188,24 @@ function delayReasons({ node, storage }: Findings, member: MemberStatus, reasons
       `check the network between ${node} and ${id}`,
     ]),
   );
+}
+
+function strangerReasons(node: NodeId, cluster: ClusterView | undefined): StatusReason[] {
+  return (cluster?.strangers ?? []).map(({ node: stranger, clusterId }) =>
+    reason('degraded', 'wrong-cluster', stranger, [
+      `${node} belongs to cluster ${cluster?.id}, and ${stranger} to ${clusterId === undefined ? 'one of an earlier release' : `cluster ${clusterId}`}`,
+      'the two refuse each other, and have exchanged no data',
+      'stop the node that has the wrong data directory or release, and start it with the right one, or with an empty directory',
+    ]),
+  );
+}
+
+function missingStateReason(node: NodeId, { waitsFor }: ClusterView): StatusReason {
+  return reason('critical', 'state-missing', node, [
+    `${node} has yet to get the cluster's users and policies${waitsFor.length === 0 ? '' : `, and waits for ${waitsFor.join(', ')}`}`,
+    'it serves nobody until a member with data answers, or all members answer that they are empty too; no data is lost',
+    'start the other members; a new cluster needs all of them once',
+  ]);
 }
 
 export function upgradeReason(waitsFor: readonly NodeId[]): StatusReason {

@@ -89,6 +89,7 @@ export class NodeLoop {
     const { isDeparting } = jobs.topologyHandler;
     for (const listener of isDeparting ? [jobs.topologyHandler] : jobs.listeners) listener.tick?.(now);
     if (isDeparting) return;
+    jobs.agreement.advance();
     jobs.reporter.tick(now);
     const time = shared.wall() + shared.identity.offset.ms;
     clusterLane.unseenWrites.tick(now, time, this.#watermarkOf, shared.self);
@@ -100,8 +101,16 @@ export class NodeLoop {
     const { replica } = this.#shared;
     const jobs = this.#jobs;
     replica.tick(false);
-    for (const part of [jobs.diskLoss, jobs.policyHandler, jobs.topologyHandler, jobs.reporter, jobs.upgrade])
+    for (const part of [
+      jobs.diskLoss,
+      jobs.state,
+      jobs.policyHandler,
+      jobs.topologyHandler,
+      jobs.reporter,
+      jobs.upgrade,
+    ])
       part.tick(now);
+    jobs.agreement.advance();
   }
 
   /** True if no work depends on ticks, so that they may be less frequent. */
@@ -131,6 +140,7 @@ export class NodeLoop {
     return (
       jobs.snapshots.local.isIdle &&
       jobs.repair.isQuiet &&
+      jobs.state.isQuiet &&
       jobs.policyHandler.isQuiet &&
       jobs.topologyHandler.isQuiet &&
       jobs.rebalancing.isQuiet
@@ -148,6 +158,7 @@ export class NodeLoop {
 
     // Parts that have collected work run it, and add to the write batch and the frames.
     clusterLane.steps.endIteration();
+    jobs.state.endIteration();
     jobs.policyHandler.endIteration();
     jobs.evictor.endIteration();
     clusterLane.endIteration();
@@ -157,6 +168,7 @@ export class NodeLoop {
     jobs.diskLoss.endIteration();
     jobs.hints.endIteration();
     jobs.topologyHandler.endIteration();
+    jobs.agreement.advance();
     // The logs run after the steps that submit requests, so that one entry holds all of them.
     groups.run();
     jobs.pubsub.endIteration();

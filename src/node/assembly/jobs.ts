@@ -15,16 +15,21 @@
 
 import type { CodedError } from '../../base/errors.ts';
 import { MerkleForest } from '../../merkle/merkle-forest.ts';
+import { isLinearizablePolicy } from '../../policy/policy.ts';
+import { CONFIGURED_POLICIES_ENTRY } from '../../policy/policy-entries.ts';
 import { SLOT_COUNT } from '../../ring/slots.ts';
 import type { RowKey } from '../../rows/key.ts';
 import type { Topology } from '../../topology/topology.ts';
 import { NO_SIZE_LIMIT } from '../api/eviction.ts';
 import type { NodeOptions, NodePorts } from '../api/options.ts';
+import { Agreement } from '../cluster/agreement/agreement.ts';
 import { ClockRecovery } from '../cluster/clocks/clock-recovery.ts';
 import { GossipHandler } from '../cluster/peers/gossip-handler.ts';
 import type { FamilyHandler, NodeListener } from '../cluster/peers/handler.ts';
 import { crossSlotModeOf } from '../cluster/policies/cross-slot-setting.ts';
 import { PolicyHandler } from '../cluster/policies/policy-handler.ts';
+import { isDecree } from '../cluster/state/cluster-state.ts';
+import { StateHandler } from '../cluster/state/state-handler.ts';
 import { isNoReplicaEssential, mayPassOwnDisk } from '../cluster/topology/stalled-disk.ts';
 import { TopologyHandler } from '../cluster/topology/topology-handler.ts';
 import { HintHandler } from '../leaderless/handoff/hint-handler.ts';
@@ -66,6 +71,8 @@ export interface JobsHost {
 export class Jobs {
   // The cluster.
   readonly clocks: ClockRecovery;
+  readonly agreement: Agreement;
+  readonly state: StateHandler;
   readonly topologyHandler: TopologyHandler;
   readonly policyHandler: PolicyHandler;
 
@@ -126,7 +133,9 @@ export class Jobs {
     });
     this.cleaner = new PartCleaner(clusterLane, storage, (bytes) => this.sweep.reclaimed(bytes));
 
-    this.policyHandler = new PolicyHandler(clusterLane, policies, storage, {
+    this.agreement = this.#makeAgreement();
+    this.state = this.#makeStateHandler(options, host);
+    this.policyHandler = new PolicyHandler(clusterLane, policies, this.state, {
       random,
       wake,
       sendRelays: () => lanes.sites?.sender.endIteration(),
@@ -136,7 +145,7 @@ export class Jobs {
           time,
     });
     policies.onMetadata(() => {
-      clusterLane.crossSlot = crossSlotModeOf(policies.metadata, options);
+      clusterLane.crossSlot = crossSlotModeOf(policies.metadata);
     });
 
     this.pubsub = new PubSubHandler(clusterLane, wake);
@@ -159,7 +168,7 @@ export class Jobs {
     this.diskLoss = new DiskLossDetector(clusterLane, random, storage, rebuild, {
       onLoss: (isOnlyTail) => groups.lostData(isOnlyTail),
       onAllLost: () => {
-        this.topologyHandler.forgetVotes();
+        this.agreement.votes.markLost();
         groups.markIncomplete();
       },
     });
@@ -186,7 +195,7 @@ export class Jobs {
     });
     this.topologyHandler = this.#makeTopologyHandler(rebuild, host);
     this.clocks = new ClockRecovery(clusterLane, () =>
-      Math.max(replica.horizons.fenceMax, hintRegistry.rejectedUpTo, this.policyHandler.timestampUsed),
+      Math.max(replica.horizons.fenceMax, hintRegistry.rejectedUpTo),
     );
     this.upgrade = new Upgrade(clusterLane, {
       storage,
@@ -206,6 +215,7 @@ export class Jobs {
       this.hints,
       this.repair,
       this.horizon,
+      this.state,
       this.policyHandler,
       this.topologyHandler,
       this.rebalancing,
@@ -290,11 +300,44 @@ export class Jobs {
           lanes.laneOf(key, options).requests.updates.update(key, name, args, options, ...rest),
       },
       configured: sizeLimit,
-      mayEvict: () => clusterLane.admission.isServing && !this.policyHandler.isCatchingUp,
+      mayEvict: () => clusterLane.admission.isServing && !this.state.isCatchingUp,
       notify: (key) => this.events.publish(key, 'evicted'),
       flush: (done) => clusterLane.keyspace.flushes.flush({}, done, undefined),
       onSwept: (entries) => this.cleaner.onScanned(entries),
       wake,
+    });
+  }
+
+  #makeAgreement(): Agreement {
+    const { clusterLane } = this.#lanes;
+    return new Agreement(clusterLane, this.#ports.random, {
+      position: () => {
+        const { epoch, revision } = clusterLane.topology;
+        return { epoch, revision: Math.max(revision, this.state.revision) };
+      },
+      isCaughtUp: () => this.topologyHandler.isCaughtUp && this.state.isCaughtUp,
+      unansweredCount: () => this.diskLoss.unansweredCount,
+      beforeVote: () => this.state.store.write(),
+      positionDiffers: (link, { epoch }) => {
+        this.topologyHandler.proposedIn(link, epoch);
+        this.state.sync.greet(link);
+      },
+      memoryOf: (link) => this.state.sync.reportOf(link)?.memory,
+      chosen: (value) =>
+        isDecree(value) ? this.state.sync.announce(value) : this.topologyHandler.chosen(value),
+    });
+  }
+
+  #makeStateHandler(options: NodeOptions, host: JobsHost): StateHandler {
+    return new StateHandler(this.#lanes.clusterLane, options, this.#ports, this.agreement, {
+      entriesChanged: () => {
+        this.policyHandler.entriesChanged();
+        host.updateAdmission();
+      },
+      changeSetting: (entry, value, done) => {
+        if (entry === CONFIGURED_POLICIES_ENTRY) this.policyHandler.changeConfigured({ entry, value }, done);
+        else this.state.change(() => new Map([[entry, value]]), done);
+      },
     });
   }
 
@@ -304,7 +347,7 @@ export class Jobs {
     const { storage, random, eventLoop } = this.#ports;
     const mayPassDisk = (topology: Topology): boolean =>
       mayPassOwnDisk(clusterLane, topology) && this.#isNoReplicaEssential;
-    return new TopologyHandler(clusterLane, storage, random, {
+    return new TopologyHandler(clusterLane, storage, random, this.agreement, {
       beforeStore: (before, topology) => {
         const { readiness } = clusterLane;
         const { changes } = readiness;
@@ -314,11 +357,20 @@ export class Jobs {
       adopt: (topology) => host.adopt(topology),
       isSettled: () =>
         !this.upgrade.isPending &&
+        // The voters of the next epoch must have every earlier decree, or it could leave with the departing members.
+        this.state.isCaughtUp &&
         this.rebalancing.isSettled &&
         (clusterLane.groups.isSettled ||
           (mayPassDisk(clusterLane.topology) && clusterLane.groups.needsNoReceipts)),
       mayPassDisk,
-      unansweredCount: () => this.diskLoss.unansweredCount,
+      removalContext: () => ({
+        rebuilding: this.reporter
+          .members()
+          .flatMap(({ id, rebuildingSince }) => (rebuildingSince > 0 ? id : [])),
+        hasSiteQuorums: clusterLane.policies
+          .list()
+          .some(({ policy }) => !isLinearizablePolicy(policy, clusterLane.n)),
+      }),
       isBusy: () => lanes.waiting > 0,
       drainClients: () => host.drainClients(),
       gossipChanged: () => {

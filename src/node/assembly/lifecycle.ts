@@ -71,7 +71,8 @@ export class Lifecycle {
     const jobs = this.#jobs;
     shared.hints.open();
     shared.hints.load();
-    jobs.policyHandler.start();
+    jobs.agreement.votes.load(this.#ports.storage);
+    jobs.state.start();
     // All metadata records go to storage in one write batch.
     let waiting = 3;
     const stepDone = (error: CodedError | undefined): void => {
@@ -101,6 +102,7 @@ export class Lifecycle {
     for (const { admission } of lanes.all) admission.isServing = false;
     lanes.sites?.sender.endIteration();
     jobs.repair.open = false;
+    jobs.state.stop();
     jobs.policyHandler.stop();
     jobs.topologyHandler.stop();
     jobs.snapshots.local.closeAll('the node is stopping');
@@ -142,6 +144,7 @@ export class Lifecycle {
     const { groups } = this.#lanes.clusterLane;
     const jobs = this.#jobs;
     this.updateAdmission();
+    jobs.state.stop();
     jobs.policyHandler.stop();
     jobs.snapshots.local.closeAll('the node has left the cluster');
     inFlight.expireAll();
@@ -150,7 +153,7 @@ export class Lifecycle {
     this.#starting?.(new CodedError('unavailable', 'none', 'this node is no longer a cluster member'));
   }
 
-  /** Starts or stops admitting requests, according to the topology handler and the upgrade. */
+  /** Starts or stops admitting requests, according to the topology handler, the upgrade and the cluster state. */
   updateAdmission(): void {
     const lanes = this.#lanes;
     const { groups } = lanes.clusterLane;
@@ -159,15 +162,18 @@ export class Lifecycle {
     jobs.upgrade.open = this.#isRunning;
     jobs.repair.open = this.#isRunning && !isPending;
     groups.isSuspended = isConverting;
-    const rejectionReason = isPending
+    const memberReason = isPending
       ? 'this node waits until all members are upgraded'
       : jobs.topologyHandler.rejectionReason;
+    const rejectionReason =
+      memberReason ??
+      (jobs.state.hasState ? undefined : "this node has yet to get the cluster's users and policies");
     const isOpen = this.#isRunning && rejectionReason === undefined;
     for (const lane of lanes.all) {
       lane.admission.closedReason = rejectionReason;
       lane.admission.isServing = isOpen;
     }
-    jobs.policyHandler.open = isOpen;
+    jobs.state.setOpen(this.#isRunning && memberReason === undefined);
   }
 
   /** Returns the site lane, and starts it if this node has just learned that the cluster has sites. */

@@ -3,7 +3,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { STATUS_METRICS } from '../../../src/http/status-metrics.ts';
-import { mergeRegisters } from '../../../src/policy/multi-value-register.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 import { fakeServer } from '../../support/fake-server.ts';
 
@@ -41,17 +40,11 @@ describe('DURE.BACKUP', () => {
     );
   });
 
-  it('an older backup does not replace a newer one, even through a node that missed it', () => {
+  it('an older backup does not replace a newer one', () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
     client.ask(`dure.backup record ${node.now} /b new`);
     assert.equal(client.ask(`dure.backup record ${node.now - 1} /b old`), '+OK|');
-    assert.equal(node.status().backup?.id, 'new');
-
-    const other = Object.assign(new FakeNode(), { id: 'n2', now: node.now + 1000 });
-    fakeServer(other).client.ask(`dure.backup record ${node.now - 1} /b old`);
-    const [name, register] = [...other.metadata][0]!;
-    node.metadata = new Map([[name, mergeRegisters(node.metadata.get(name)!, register)]]);
     assert.equal(node.status().backup?.id, 'new');
     client.ask(`dure.backup record ${node.now + 1} /b newest`);
     assert.equal(node.status().backup?.id, 'newest');

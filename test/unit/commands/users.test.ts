@@ -165,8 +165,7 @@ describe('a revoked permission', () => {
 describe('a user whose rules cannot be read', () => {
   it('has no permissions until the rules are set again', () => {
     const { admin, bob, node } = setUp();
-    const change = (): Uint8Array => new Uint8Array([9, 9, 9]);
-    node.updateMetadataVersions(new Map([['+user bob', change]]), () => {});
+    node.setMetadata(new Map([['user bob', new Uint8Array([9, 9, 9])]]), () => {});
     assert.match(bob.ask('get app:1'), /^-NOPERM/);
     assert.match(admin.ask('acl list'), /user bob off/);
     assert.equal(admin.ask('acl setuser bob on +get ~app:*'), '+OK|');

@@ -9,6 +9,8 @@ import { test } from 'node:test';
 import { ByteWriter, bytesOf } from '../../../src/base/bytes.ts';
 import { crc32 } from '../../../src/base/crc32.ts';
 import { CodedError } from '../../../src/base/errors.ts';
+import { writeRules } from '../../../src/node/cluster/former-rules/format.ts';
+import { FORMER_CHANGE } from '../../../src/node/cluster/former-rules/former-rules.ts';
 import {
   writeReply,
   writeUpdateCall,
@@ -21,7 +23,6 @@ import { rowOfVersions } from '../../../src/rows/siblings.ts';
 import { PROTOCOL_VERSION } from '../../../src/wire/frame.ts';
 import { writeHint } from '../../../src/wire/hint-messages.ts';
 import * as messages from '../../../src/wire/messages.ts';
-import { writePolicyChange, writePolicyRules } from '../../../src/wire/policy-messages.ts';
 
 const checksums: Readonly<Record<number, number>> = { 9: 118100114, 10: 118100114 };
 
@@ -66,10 +67,13 @@ function sample(): Uint8Array {
     siblingsRead: 'error',
     ttlMs: 9,
   } as const;
-  const rule = { prefix: 'cart:', policy, time: event.time, logical: 1, node: 'n1' };
-  writePolicyChange(writer, 9, rule);
-  const rules = [rule, { ...rule, policy: undefined }];
-  writePolicyRules(writer, { isLast: true, wanted: true, digest: { high: 1, low: 2 }, rules });
+  const unset = { name: 'cart:', time: event.time, logical: 1, node: 'n1' };
+  messages.writeFamilyHeader(writer, FORMER_CHANGE, 9);
+  writeRules(writer, [{ ...unset, policy }]);
+  // A last page of rules that asks for the receiver's, and a digest.
+  messages.writeFamilyHeader(writer, FORMER_CHANGE + 4, 0);
+  writer.raw(Uint8Array.of(3, 0, 0, 0, 1, 0, 0, 0, 2));
+  writeRules(writer, [{ ...unset, policy }, unset]);
   return writer.take();
 }
 

@@ -32,8 +32,7 @@ export class ClockRecovery implements FamilyHandler {
   #behindSince: number | undefined = undefined;
 
   /**
-   * @param timestampUsed returns the greatest timestamp in use outside rows: in fences, the hint watermark
-   *   and policies
+   * @param timestampUsed returns the greatest timestamp in use outside rows: in fences and the hint watermark
    */
   constructor(context: TimestampContext, timestampUsed: () => number) {
     this.#context = context;

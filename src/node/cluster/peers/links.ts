@@ -109,6 +109,8 @@ export class Links implements Liveness, MembershipActions {
   overflowedAt: number = Number.NEGATIVE_INFINITY;
   /** This node's topology epoch, sent in every frame. It is set shortly before the epoch is installed. */
   epoch = 0;
+  /** The protocol version that every member speaks, from the cluster state. */
+  clusterVersion: number = PROTOCOL_VERSION;
 
   constructor(options: LinksOptions, events: LinkEvents, wake: () => void) {
     const { self, members, limits, random, now } = options;
@@ -248,12 +250,9 @@ export class Links implements Liveness, MembershipActions {
     return this.#links.values();
   }
 
-  /**
-   * True while a live member is known to run the previous release. One that is down does not count, whatever it last ran, and
-   * neither does one whose version is unknown.
-   */
+  /** True while a member may run the previous release. This is the only gate for the messages and formats of this one. */
   get hasOlderMember(): boolean {
-    return [...this.all()].some(({ live, version }) => live && version > 0 && version < PROTOCOL_VERSION);
+    return this.clusterVersion < PROTOCOL_VERSION;
   }
 
   /** The least round trip to the farthest peer, in milliseconds. */

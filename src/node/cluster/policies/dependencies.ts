@@ -1,5 +1,6 @@
-/** The parts of the node that the policies and the cluster metadata use. */
+/** The parts of the node that the policies use. */
 
+import type { ClusterShape } from '../../../policy/moving-keys.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { Topology } from '../../../topology/topology.ts';
 import type { InFlightRequests } from '../../runtime/in-flight-requests.ts';
@@ -21,4 +22,8 @@ export interface PoliciesContext extends TimestampContext {
   readonly interSiteRoundTripMs: number;
   readonly inFlight: InFlightRequests;
   readonly groups: PolicyGroups;
+}
+
+export function shapeOf({ n, topology }: PoliciesContext): ClusterShape {
+  return { n, hasSites: topology.hasSites };
 }

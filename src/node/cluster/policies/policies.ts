@@ -1,27 +1,38 @@
 /**
- * The effective policies of this node: the configured rules, overridden by those set at run time.
+ * The effective policies of this node: the cluster's configured rules, overridden by those set at run time.
  *
  * A `PolicyTable` is immutable, and a change replaces it atomically. A request keeps the policy that it
  * started with.
  */
 
-import type { ByteString } from '../../../base/bytes.ts';
+import { BYTES_EMPTY, type ByteString, byteString } from '../../../base/bytes.ts';
 import { murmur3 } from '../../../base/murmur3.ts';
 import { MovingKeys } from '../../../policy/moving-keys.ts';
 import type { Policy, PolicyRule } from '../../../policy/policy.ts';
 import { hasStrictQuorumOverlap, isLinearizablePolicy, PolicyTable } from '../../../policy/policy.ts';
-import { isPolicyRule, PolicyDocument } from '../../../policy/policy-document.ts';
+import {
+  CONFIGURED_POLICIES_ENTRY,
+  decodeConfiguredPolicies,
+  decodeRunTimeRules,
+  RUN_TIME_POLICIES_ENTRY,
+  type RunTimeRule,
+} from '../../../policy/policy-entries.ts';
 import { policyText } from '../../../policy/policy-text.ts';
-import type { PolicyDigest } from '../../../wire/policy-messages.ts';
 import type { PolicyEntry } from '../../api/api.ts';
 import type { PoliciesStatus } from '../../api/status.ts';
+import { type Entries, isSameValue } from '../state/cluster-state.ts';
+import { ANNOUNCEMENT_ENTRY, announcementIn, type PolicyEdit } from './announcement.ts';
 
 export class Policies {
-  /** The rules from the configuration. */
-  readonly #configured: PolicyTable;
+  /** The rules from the cluster's configuration. */
+  #configured: PolicyTable;
+  #runTime: readonly RunTimeRule[] = [];
   /** The effective rules. */
   #table: PolicyTable;
-  #document: PolicyDocument = PolicyDocument.EMPTY;
+  /** The rules that an announced change is about to put in force. */
+  announced: PolicyTable | undefined = undefined;
+  /** See `NodeApi.builtInPolicy`. */
+  builtInPolicy: Policy | undefined = undefined;
   /** The greatest W that a flush must satisfy, among the default policy and the prefixes with R+W>N. */
   flushW = 1;
   /**
@@ -33,13 +44,14 @@ export class Policies {
   linearizable: 'none' | 'some' | 'all' = 'none';
   /** True if some prefix is under NOEVICT. */
   hasProtectedPrefix = false;
-  /** The keys whose old path may still be in use; see `src/node/cluster/policies/policy-switch.ts`. */
+  /** The keys whose old path may still be in use; see `src/node/cluster/policies/policy-changes.ts`. */
   moving: MovingKeys = MovingKeys.NONE;
   /** The rules with EVICT or NOEVICT. */
   #evictionTable: PolicyTable;
   /** Caches merged policies, by override and then by the key's own policy. */
   #overridden: WeakMap<Policy, WeakMap<Policy, Policy>> = new WeakMap();
 
+  /** @param configured this node's own configuration, which applies until `use` */
   constructor(configured: PolicyTable) {
     this.#configured = configured;
     this.#table = this.#evictionTable = configured;
@@ -119,17 +131,44 @@ export class Policies {
     listener(this.metadata);
   }
 
-  /** Applies a policy document to all requests that start from now on. */
-  use(document: PolicyDocument): void {
-    this.#document = document;
-    this.metadata = document.metadataEntries();
-    for (const listener of this.#listeners) listener(this.metadata);
-    const rules = new Map<ByteString, PolicyRule>();
-    for (const rule of this.#configured.rules) rules.set(rule.prefix, rule);
-    for (const { prefix, policy } of document.rules()) {
-      if (policy !== undefined) rules.set(prefix, { prefix, policy: this.#capped(policy) });
+  /** Applies the entries of the cluster state to all requests that start from now on. */
+  use(entries: Entries): void {
+    const hasChanged = (name: ByteString): boolean =>
+      !isSameValue(this.metadata.get(name), entries.get(name));
+    if (hasChanged(CONFIGURED_POLICIES_ENTRY) || hasChanged(RUN_TIME_POLICIES_ENTRY)) {
+      const { isNamed, defaultPolicy, rules } = decodeConfiguredPolicies(
+        entries.get(CONFIGURED_POLICIES_ENTRY)!,
+      );
+      this.#configured = this.#tableWith(defaultPolicy, rules);
+      this.#runTime = decodeRunTimeRules(entries.get(RUN_TIME_POLICIES_ENTRY));
+      this.builtInPolicy = isNamed ? undefined : this.#configured.defaultPolicy;
+      this.#install(this.#tableWith(this.#configured.defaultPolicy, [...rules, ...this.#runTime]));
     }
-    this.#install(new PolicyTable(this.#configured.defaultPolicy, [...rules.values()], this.#configured.n));
+    if (hasChanged(ANNOUNCEMENT_ENTRY)) {
+      const announcement = announcementIn(entries);
+      this.announced = announcement && this.tableOf(entries, announcement);
+    }
+    this.metadata = entries;
+    for (const listener of this.#listeners) listener(entries);
+  }
+
+  /** Returns the effective rules of a state, or those after an edit of it. */
+  tableOf(entries: Entries, edit?: PolicyEdit): PolicyTable {
+    const entryOf = (name: ByteString): Uint8Array | undefined =>
+      edit?.entry === name ? edit.value : entries.get(name);
+    const { defaultPolicy, rules } = decodeConfiguredPolicies(entryOf(CONFIGURED_POLICIES_ENTRY)!);
+    return this.#tableWith(defaultPolicy, [
+      ...rules,
+      ...decodeRunTimeRules(entryOf(RUN_TIME_POLICIES_ENTRY)),
+    ]);
+  }
+
+  /** Of two rules for a prefix, the later one counts. */
+  #tableWith(defaultPolicy: Policy, rules: readonly PolicyRule[]): PolicyTable {
+    const byPrefix = new Map(
+      rules.map(({ prefix, policy }) => [prefix, { prefix, policy: this.#capped(policy) }]),
+    );
+    return new PolicyTable(this.#capped(defaultPolicy), [...byPrefix.values()], this.#configured.n);
   }
 
   #install(table: PolicyTable): void {
@@ -167,31 +206,29 @@ export class Policies {
     for (const { prefix, policy } of rules) {
       entries.set(prefix, { prefix, policy, origin: 'config', time: 0 });
     }
-    for (const { prefix, policy, time } of this.#document.rules()) {
-      if (policy === undefined) continue;
+    for (const { prefix, policy, time } of this.#runTime) {
       entries.set(prefix, { prefix, policy: this.#capped(policy), origin: 'run-time', time });
     }
     return [...entries.values()].sort((a, b) => (a.prefix < b.prefix ? -1 : 1));
   }
 
-  /**
-   * Returns fingerprints that reveal nodes with differing policies. For status reports only: it takes
-   * microseconds per policy.
-   */
+  /** For status reports only: it takes microseconds per policy. */
   status(): PoliciesStatus {
-    const rules = this.#document.rules().filter(isPolicyRule);
     const { n } = this.#configured;
-    const lines = this.list().map(
-      ({ prefix, policy }) => `${prefix.length} ${prefix}${policyText(policy, n)}`,
-    );
-    const text = lines.join('\n');
+    const text = this.list()
+      .map(({ prefix, policy }) => `${prefix.length} ${prefix}${policyText(policy, n)}`)
+      .join('\n');
     return {
-      atRunTime: rules.filter(({ policy }) => policy !== undefined).length,
-      changedAt: rules.reduce((latest, { time }) => Math.max(latest, time), 0),
-      fingerprint: hexOf(this.#document.digest),
-      inForce: hexOf({ high: murmur3(text, 1), low: murmur3(text, 2) }),
+      atRunTime: this.#runTime.length,
+      changedAt: Math.max(0, ...this.#runTime.map(({ time }) => time)),
+      fingerprint: hashOf(byteString(this.metadata.get(RUN_TIME_POLICIES_ENTRY) ?? BYTES_EMPTY)),
+      inForce: hashOf(text),
     };
   }
+}
+
+function hashOf(text: ByteString): string {
+  return [1, 2].map((seed) => murmur3(text, seed).toString(16).padStart(8, '0')).join('');
 }
 
 /**
@@ -200,8 +237,4 @@ export class Policies {
  */
 export function flushWOf(policy: Policy, n: number): number {
   return hasStrictQuorumOverlap(policy, n) ? Math.max(policy.w, Math.floor(n / 2) + 1) : policy.w;
-}
-
-function hexOf({ high, low }: PolicyDigest): string {
-  return [high, low].map((half) => half.toString(16).padStart(8, '0')).join('');
 }

@@ -2,31 +2,28 @@
  * Orders the old path of a key before the new one, when a change of policy moves it. See "Changing the path of a key" in
  * docs/internals/policies.md.
  *
- * Each node that learns of such a change holds its clients' requests for those keys, and then waits until
+ * Every member holds its clients' requests for those keys (`policy-changes.ts`). The node that runs the switch then waits until
  *
- * 1. every member has the same rules, and has answered the writes that it began under earlier ones;
+ * 1. every member has answered the writes that it began earlier;
  * 2. the replicas have applied all that the logs hold by then; and
  * 3. the rows that were written without a log, or in another site, have reached their replicas.
  *
- * No node leads the switch, and a member keeps nothing but the latest question of each peer, so any node may restart at
- * any moment. No step ends by a timeout. All pass over a member that is marked down, and steps 2 and 3 do not
- * wait for the rows of one that is slow or has a full disk.
+ * A member keeps nothing but the latest question of each peer, so it may restart at any moment. All steps pass over a member that is
+ * marked down, and the outcome names those of step 1. Steps 2 and 3 do not wait for the rows of one that is slow or has a full disk.
  */
 
 import type { ByteReader } from '../../../base/bytes.ts';
-import { MovingKeys } from '../../../policy/moving-keys.ts';
-import type { PolicyTable } from '../../../policy/policy.ts';
 import type { Random } from '../../../ports/random.ts';
 import type { NodeId } from '../../../ports/transport.ts';
-import type { SwitchQuestion, WireRule } from '../../../wire/policy-messages.ts';
 import {
-  readPolicySwitch,
-  readRules,
+  readSwitchQuestion,
+  type SwitchQuestion,
   writePolicySwitch,
   writePolicySwitched,
 } from '../../../wire/policy-messages.ts';
 import { timestampNow } from '../identity/timestamps.ts';
 import type { Link } from '../peers/links.ts';
+import type { StateHandler } from '../state/state-handler.ts';
 import type { PoliciesContext } from './dependencies.ts';
 import type { Policies } from './policies.ts';
 import type { RequestGate } from './request-gate.ts';
@@ -40,13 +37,11 @@ const warnAfterMs = 5000;
 type Condition = () => boolean;
 type SwitchSteps = Generator<Condition, void, void>;
 
-/** What a switch needs of the policy document. */
-export interface SwitchRules {
-  /** Returns the run-time policies in force, and the unset ones. */
-  own(): readonly WireRule[];
-  /** Puts the rules of a peer in force. */
-  adopt(link: Link, rules: readonly WireRule[]): void;
-}
+export type SwitchOutcome =
+  /** `undrained`: the members that may still have writes of the old path in flight. */
+  | { readonly kind: 'finished'; readonly undrained: readonly NodeId[] }
+  /** Its deadline has passed, or the node stops. */
+  | { readonly kind: 'unfinished'; readonly waitsFor: string };
 
 /** What a switch needs of the rest of the node. */
 export interface SwitchHost {
@@ -62,7 +57,6 @@ export interface SwitchHost {
 /** A question that this node will answer once `isTrue` holds. */
 interface OpenQuestion {
   readonly id: number;
-  readonly question: SwitchQuestion;
   readonly generation: number;
   readonly isTrue: Condition;
 }
@@ -71,20 +65,28 @@ interface OpenQuestion {
 interface Switch {
   readonly steps: SwitchSteps;
   mayProceed: Condition;
+  /** The revision of the cluster state that a member must have before it is asked. */
+  readonly revision: number;
+  undrained: readonly NodeId[];
+}
+
+interface Waiter {
+  /** Monotonic milliseconds. */
+  readonly deadline: number;
+  readonly done: (outcome: SwitchOutcome) => void;
 }
 
 export class PolicySwitch {
   readonly #context: PoliciesContext;
   readonly #policies: Policies;
   readonly #gate: RequestGate;
-  readonly #rules: SwitchRules;
+  readonly #state: StateHandler;
   readonly #host: SwitchHost;
   #switch: Switch | undefined = undefined;
   /** The id of this node's latest question, and the members that have not answered it. */
   #questionId = 0;
   #unanswered: Set<NodeId> = new Set();
-  /** The members that the switch has passed over. */
-  readonly #missed: Set<NodeId> = new Set();
+  #waiters: Waiter[] = [];
   #beganAt = 0;
   #hasWarned = false;
   readonly #openQuestions: Map<Link, OpenQuestion> = new Map();
@@ -93,13 +95,13 @@ export class PolicySwitch {
     context: PoliciesContext,
     policies: Policies,
     gate: RequestGate,
-    rules: SwitchRules,
+    state: StateHandler,
     host: SwitchHost,
   ) {
     this.#context = context;
     this.#policies = policies;
     this.#gate = gate;
-    this.#rules = rules;
+    this.#state = state;
     this.#host = host;
   }
 
@@ -107,18 +109,13 @@ export class PolicySwitch {
     return this.#switch === undefined && this.#openQuestions.size === 0;
   }
 
-  /** Call it as soon as other policies are in force. A switch in progress starts again if they move any key. */
-  policiesChanged(before: PolicyTable): void {
-    const { n, topology } = this.#context;
-    const { moving, table } = this.#policies;
-    const all = moving.with(before, table, { n, hasSites: topology.hasSites });
-    if (all === moving) return;
-    this.#begin(all);
-    this.#distrustOwnRows();
+  get isRunning(): boolean {
+    return this.#switch !== undefined;
   }
 
   get #entersLog(): boolean {
-    return this.#policies.moving.includesLogged(this.#policies.table, this.#context.n);
+    const { moving, table, announced = table } = this.#policies;
+    return moving.includesLogged(announced, this.#context.n);
   }
 
   /**
@@ -126,33 +123,34 @@ export class PolicySwitch {
    *
    * A leader normally reads only its own rows. A leaderless write of the old path may be missing there: its coordinator
    * crashed, or the switch passed over the leader because it was slow or had a full disk. The leader would then return,
-   * or update, an outdated value. A node first calls this when it learns of the change, and so before it lets any other
-   * node finish its switch.
+   * or update, an outdated value. A node calls this with each question of step 3, and so before any node uses the new path.
    */
-  #distrustOwnRows(): void {
+  distrustOwnRows(): void {
     if (this.#entersLog) this.#context.groups.markUnverified();
   }
 
-  /** Repeats a switch that an earlier process did not finish. Which keys it moved is not recorded. */
-  resume(): void {
-    this.#begin(MovingKeys.ALL);
-  }
-
-  #begin(moving: MovingKeys): void {
+  /**
+   * Runs a switch for the keys that the gate holds. One that is in progress starts again.
+   * @param deadline monotonic milliseconds
+   */
+  run(deadline: number, done: Waiter['done']): void {
     if (this.#switch === undefined) {
       this.#beganAt = this.#context.now();
       this.#hasWarned = false;
     }
-    this.#missed.clear();
-    this.#gate.close(moving);
-    this.#switch = { steps: this.#run(), mayProceed: () => true };
+    this.#waiters.push({ deadline, done });
+    this.#switch = {
+      steps: this.#run(),
+      mayProceed: () => true,
+      revision: this.#state.revision,
+      undrained: [],
+    };
     this.#host.wake();
   }
 
   stop(): void {
-    this.#switch = undefined;
     this.#openQuestions.clear();
-    this.#gate.stop();
+    this.#expire(Number.POSITIVE_INFINITY);
   }
 
   // This node's switch.
@@ -164,49 +162,54 @@ export class PolicySwitch {
     while (this.#switch?.mayProceed() === true) {
       const current = this.#switch;
       const step = current.steps.next();
-      if (step.done === true) this.#end();
+      if (step.done === true) this.#end(current);
       else current.mayProceed = step.value;
     }
   }
 
   tick(now: number): void {
-    this.#gate.tick(now);
+    if (this.#switch !== undefined) this.#expire(now);
     if (this.#switch === undefined || this.#hasWarned || now - this.#beganAt < warnAfterMs) return;
     this.#hasWarned = true;
     this.#context.log.write('warn', 'policy-switch-waiting', {
-      waitsFor: [...this.#unanswered].sort().join(' ') || 'the logs',
+      waitsFor: this.#waitsFor,
       meaning: 'requests for the keys of a changed policy wait, and may fail; no data is lost',
     });
   }
 
+  get #waitsFor(): string {
+    return [...this.#unanswered].sort().join(' ') || 'the logs';
+  }
+
+  #expire(now: number): void {
+    const expired = this.#waiters.filter(({ deadline }) => now >= deadline);
+    this.#waiters = this.#waiters.filter(({ deadline }) => now < deadline);
+    if (this.#waiters.length === 0) this.#switch = undefined;
+    for (const { done } of expired) done({ kind: 'unfinished', waitsFor: this.#waitsFor });
+  }
+
   *#run(): SwitchSteps {
     const context = this.#context;
-    yield* this.#askAll('answered');
+    const current = this.#switch!;
+    current.undrained = yield* this.#askAll('answered');
     // A log that has borrowed partitions delivers their rows to the owner's log. The first pass may settle the owner's
     // log before those rows arrive, and the new path would then read without them. So a cluster with several groups
     // takes a second pass.
     yield* this.#settleLogs();
     if (context.topology.members.length > context.n) yield* this.#settleLogs();
-    if (!context.topology.hasSites) yield* this.#askAll('replicated');
-    else {
-      const question = this.#entersLog ? 'repaired' : 'replicated';
-      // A relay takes two steps: to one replica of another site, and from there to the others.
-      yield* this.#askAll(question);
-      yield* this.#askAll(question);
-    }
+    const { hasSites } = context.topology;
+    const question = hasSites && this.#entersLog ? 'repaired' : 'replicated';
+    yield* this.#askAll(question);
+    // A relay takes two steps: to one replica of another site, and from there to the others.
+    if (hasSites) yield* this.#askAll(question);
+    // A comparison that began with an earlier question may have ended before the last writes of the old path. A leader would
+    // then trust rows that lack those writes, so one more question makes it compare again.
+    if (this.#entersLog) yield* this.#askAll('replicated');
   }
 
-  #end(): void {
-    const { log, now } = this.#context;
-    // A comparison that began with the switch may have ended before the last writes of the old path. The leader would
-    // then trust rows that lack those writes, so it must compare again.
-    this.#distrustOwnRows();
+  #end({ undrained }: Switch): void {
     this.#switch = undefined;
-    log.write('info', 'policy-switched', {
-      pauseMs: Math.round(now() - this.#beganAt),
-      missed: [...this.#missed].sort().join(' '),
-    });
-    this.#gate.open();
+    for (const { done } of this.#waiters.splice(0)) done({ kind: 'finished', undrained });
   }
 
   *#settleLogs(): SwitchSteps {
@@ -230,8 +233,12 @@ export class PolicySwitch {
     return ms * (1 + this.#host.random.u32() / 2 ** 32);
   }
 
-  *#askAll(question: SwitchQuestion): SwitchSteps {
+  /** Returns the members that it has passed over. */
+  *#askAll(question: SwitchQuestion): Generator<Condition, readonly NodeId[], void> {
     const { links, self, now } = this.#context;
+    const { sync, former } = this.#state;
+    const { revision } = this.#switch!;
+    const missed: NodeId[] = [];
     const id = ++this.#questionId;
     const unanswered = new Set([self, ...[...links.all()].map(({ member }) => member.id)]);
     const isTrueHere = this.#conditionOf(question);
@@ -243,11 +250,12 @@ export class PolicySwitch {
       if (link === undefined) unanswered.delete(member);
       else if (links.isDown(member)) {
         unanswered.delete(member);
-        this.#missed.add(member);
-      } else if (link.live && now() >= repeatAt) {
+        missed.push(member);
+      } else if (link.live && now() >= repeatAt && (sync.reportOf(link)?.revision ?? 0) >= revision) {
         const writer = links.writer(link);
         if (writer === undefined) return;
-        writePolicySwitch(writer, id, question, this.#rulesFor(question));
+        writePolicySwitch(writer, id, question);
+        former.writePolicies(writer);
         asked.set(member, { attempts: attempts + 1, repeatAt: now() + this.#backoffMs(attempts) });
       }
     };
@@ -256,41 +264,40 @@ export class PolicySwitch {
       for (const member of unanswered) if (member !== self) ask(member);
       return unanswered.size === 0;
     };
-  }
-
-  /** The first question and its answer carry the rules, so that both nodes have the same ones afterwards. */
-  #rulesFor(question: SwitchQuestion): readonly WireRule[] {
-    return question === 'answered' ? this.#rules.own() : [];
+    return missed;
   }
 
   onAnswer(link: Link, id: number, reader: ByteReader): void {
     if (id === this.#questionId) this.#unanswered.delete(link.member.id);
-    this.#rules.adopt(link, readRules(reader));
+    this.#state.former.readPolicies(reader);
     this.#host.wake();
   }
 
   // The questions of peers.
 
   onQuestion(link: Link, id: number, reader: ByteReader): void {
-    const { question, rules } = readPolicySwitch(reader);
+    const question = readSwitchQuestion(reader);
     const { generation } = link;
-    this.#rules.adopt(link, rules);
+    this.#state.former.readPolicies(reader);
     const known = this.#openQuestions.get(link);
     if (known?.id === id && known.generation === generation) return;
-    this.#openQuestions.set(link, { id, question, generation, isTrue: this.#conditionOf(question) });
+    this.#openQuestions.set(link, { id, generation, isTrue: this.#conditionOf(question) });
     this.#host.wake();
   }
 
-  #answer(link: Link, { id, question, generation }: OpenQuestion): void {
+  #answer(link: Link, { id, generation }: OpenQuestion): void {
     this.#openQuestions.delete(link);
     const writer = link.generation === generation ? this.#context.links.writer(link) : undefined;
-    if (writer !== undefined) writePolicySwitched(writer, id, this.#rulesFor(question));
+    if (writer === undefined) return;
+    writePolicySwitched(writer, id);
+    this.#state.former.writePolicies(writer);
   }
 
   /** Returns the condition under which this node answers a question that arrives now. */
   #conditionOf(question: SwitchQuestion): Condition {
     if (question === 'answered') return () => this.#gate.isDrained;
     const { inFlight, links, groups } = this.#context;
+    this.distrustOwnRows();
     this.#host.sendRelays();
     const isReplicated = inFlight.whenAnsweredHaveEnded();
     if (question === 'replicated') return isReplicated;

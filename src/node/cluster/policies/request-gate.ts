@@ -1,6 +1,6 @@
 /**
  * Holds the requests of this node's clients for keys that change their path, and knows when the writes that began earlier
- * are answered. `policy-switch.ts` closes and opens it.
+ * are answered. `policy-handler.ts` closes and opens it.
  */
 
 import type { ByteString } from '../../../base/bytes.ts';

@@ -11,12 +11,9 @@
  */
 
 import { CodedError } from '../../../base/errors.ts';
-import type { AcceptorAnswer } from '../../../paxos/acceptor.ts';
 import { VALUE_BYTES_MAX } from '../../../paxos/acceptor.ts';
-import type { Ballot } from '../../../paxos/ballot.ts';
 import type { Random } from '../../../ports/random.ts';
 import type { NodeId } from '../../../ports/transport.ts';
-import { machineOf } from '../../../ring/machines.ts';
 import {
   advanceEpoch,
   applyRequest,
@@ -24,16 +21,18 @@ import {
   mayFollowSwitch,
   mustRollBack,
   removeDepartedReplicas,
-  renewEpoch,
   type Transition,
 } from '../../../topology/changes.ts';
 import { decodeTopology, encodeTopology } from '../../../topology/codec.ts';
+import type { RemovalContext } from '../../../topology/removal-check.ts';
 import type { TopologyRequest } from '../../../topology/request.ts';
 import type { Topology } from '../../../topology/topology.ts';
 import type { TopologyDone } from '../../api/api.ts';
+import type { Agreement } from '../agreement/agreement.ts';
+import type { Proposal } from '../agreement/proposal.ts';
+import { drawNonce } from '../agreement/votes.ts';
 import type { TopologyContext } from './dependencies.ts';
 import { doAllKnowEpoch, doAllUseEpoch, hasStalledDisk, knowsEpoch } from './known-epoch.ts';
-import { TopologyProposal } from './topology-proposal.ts';
 
 /** Request timeout, in milliseconds. */
 const requestTimeoutMs = 10_000;
@@ -51,21 +50,15 @@ const cannotProposeMs = 60_000;
 
 /** The driver's interface to the topology handler. */
 export interface DriverActions {
-  /** Sends a Paxos request to a member, which may be this node. */
-  prepare(to: NodeId, epoch: number, ballot: Ballot): void;
-  accept(to: NodeId, epoch: number, ballot: Ballot, value: Uint8Array): void;
-  /** Called when an epoch has been chosen. `value` is its encoding. */
-  chosen(topology: Topology, value: Uint8Array): void;
+  /** Called with the encoding of an epoch that this node writes without a vote. */
+  forced(value: Uint8Array): void;
   /** Returns the latest epoch that this node has durably settled. */
   settledEpoch(): number;
   /** Returns the reason why this node rejects requests, or undefined. */
   rejectionReason(): string | undefined;
   /** Returns true while an epoch awaits installation or storage. Nothing is proposed meanwhile. */
   hasPendingEpoch(): boolean;
-  /** Returns true if this node abstains from voting until later epochs exist. */
-  mustRenew(): boolean;
-  /** Returns the value that this node accepted for the next epoch, if any. */
-  voted(): Uint8Array | undefined;
+  removalContext(): RemovalContext;
 }
 
 /** The result of applying a request to a topology, cached because replica placement is expensive. */
@@ -93,9 +86,10 @@ interface QueuedChange {
 export class TopologyDriver {
   readonly #context: TopologyContext;
   readonly #random: Random;
+  readonly #agreement: Agreement;
   readonly #actions: DriverActions;
   readonly #queue: QueuedChange[] = [];
-  #proposal: TopologyProposal | undefined = undefined;
+  #proposal: Proposal | undefined = undefined;
   /** The request behind the proposal; undefined for an automatic next epoch. */
   #proposedFor: QueuedChange | undefined = undefined;
   /** Since when the next epoch has been due. It is not proposed before `#nextAt`. */
@@ -104,9 +98,10 @@ export class TopologyDriver {
   /** Cached result of `#rollsBackAtOnce` for the topology checked last. */
   #checked: { readonly of: Topology; readonly result: boolean } | undefined = undefined;
 
-  constructor(context: TopologyContext, random: Random, actions: DriverActions) {
+  constructor(context: TopologyContext, random: Random, agreement: Agreement, actions: DriverActions) {
     this.#context = context;
     this.#random = random;
+    this.#agreement = agreement;
     this.#actions = actions;
   }
 
@@ -123,7 +118,7 @@ export class TopologyDriver {
     const queued: QueuedChange = {
       request,
       done,
-      changeId: this.#randomId(),
+      changeId: drawNonce(this.#random),
       wall: wall(),
       deadline: now() + requestTimeoutMs,
       confirmUntil: now() + confirmWaitMs,
@@ -147,13 +142,12 @@ export class TopologyDriver {
 
   /** Fails all queued requests, because the node is stopping or has left. */
   stop(): void {
-    this.#proposal = undefined;
-    this.#proposedFor = undefined;
+    this.#endProposal();
     for (const queued of this.#queue.splice(0)) this.#fail(queued, 'unavailable', 'this node is stopping');
   }
 
   tick(now: number): void {
-    this.#driveProposal(now);
+    this.#checkProposal(now);
     for (const queued of [...this.#queue]) {
       if (now >= queued.deadline || this.#isRemovalWithoutMajority(queued, now)) this.#expire(queued);
     }
@@ -165,50 +159,29 @@ export class TopologyDriver {
 
   /** Called after a new epoch is installed. */
   topologyChanged(now: number): void {
-    const { epoch } = this.#context.topology;
-    if (this.#proposal !== undefined && this.#proposal.epoch <= epoch) this.#endProposal();
+    this.#endProposal();
     this.#dueSince = undefined;
     this.#nextAt = 0;
     for (const queued of [...this.#queue]) if (this.#proposal === undefined) this.#process(queued, now);
   }
 
-  /** Handles an acceptor's reply. */
-  answered(from: NodeId, epoch: number, answer: AcceptorAnswer): void {
+  /** Ends a proposal that has timed out, or whose position a change of the cluster state has taken. */
+  #checkProposal(now: number): void {
     const proposal = this.#proposal;
-    if (proposal === undefined || proposal.epoch !== epoch) return;
-    proposal.answered(from, answer, this.#context.now());
-    this.#takeChosen();
-  }
-
-  #driveProposal(now: number): void {
-    const proposal = this.#proposal;
-    if (proposal === undefined) return;
-    proposal.tick(now);
-    this.#takeChosen();
-    if (this.#proposal === undefined || now < proposal.deadline) return;
-    const queued = this.#proposedFor;
-    if (queued !== undefined) queued.waitsFor = proposal.awaited;
+    if (proposal === undefined || !(proposal.isOver || now >= proposal.deadline)) return;
+    if (now >= proposal.deadline) {
+      if (this.#proposedFor !== undefined) this.#proposedFor.waitsFor = proposal.awaited;
+      this.#nextAt = now + proposeAgainMs;
+    }
     this.#endProposal();
-    this.#nextAt = now + proposeAgainMs;
   }
 
   #endProposal(): void {
-    if (this.#proposedFor !== undefined && this.#proposal?.hasSentAccept)
-      this.#proposedFor.isUncertain = true;
+    if (this.#proposal === undefined) return;
+    if (this.#proposedFor !== undefined && this.#proposal.hasSentAccept) this.#proposedFor.isUncertain = true;
+    this.#proposal.isOver = true;
     this.#proposal = undefined;
     this.#proposedFor = undefined;
-  }
-
-  #takeChosen(): void {
-    const value = this.#proposal?.chosen;
-    if (value === undefined) return;
-    this.#endProposal();
-    try {
-      this.#actions.chosen(decodeTopology(value), value);
-    } catch (error) {
-      if (!(error instanceof CodedError)) throw error;
-      this.#context.log.write('alarm', 'topology-unreadable', { message: error.message });
-    }
   }
 
   // Requested changes.
@@ -218,7 +191,13 @@ export class TopologyDriver {
     const { topology } = this.#context;
     try {
       if (queued.draft?.of !== topology) {
-        const transition = applyRequest(topology, queued.request, queued.changeId, queued.wall);
+        const transition = applyRequest(
+          topology,
+          queued.request,
+          queued.changeId,
+          queued.wall,
+          this.#actions.removalContext(),
+        );
         queued.draft = { of: topology, transition };
       }
     } catch (error) {
@@ -236,7 +215,7 @@ export class TopologyDriver {
     }
     queued.warnings = queued.draft.transition.warnings;
     if (!this.#areGoneMembersDown(queued, next, now)) return;
-    if (queued.request.kind === 'force') this.#force(queued, next);
+    if (queued.request.kind === 'force') this.#force(queued, next, now);
     else if (this.#mayBegin(queued, next, now)) this.#propose(next, queued.deadline, queued);
   }
 
@@ -309,14 +288,19 @@ export class TopologyDriver {
     return link !== undefined && links.view(link, now()).settledEpoch >= topology.epoch;
   }
 
-  /** Writes the epoch without a vote. Other members are either lost or will be sent it. */
-  #force(queued: QueuedChange, next: Topology): void {
-    this.#context.log.write('alarm', 'topology-forced', {
-      epoch: next.epoch,
-      gone: next.change?.gone.join(',') ?? '',
-    });
+  /**
+   * Asks for votes if the live members are a quorum, so that the epoch follows every change that they have chosen. Otherwise, or if
+   * they do not answer, it writes the epoch without a vote. Other members are either lost or will be sent it.
+   */
+  #force(queued: QueuedChange, next: Topology, now: number): void {
+    const { links, log } = this.#context;
+    if (now < queued.confirmUntil && this.#agreement.hasQuorum((id) => links.isLive(id))) {
+      this.#propose(next, queued.confirmUntil, queued);
+      return;
+    }
+    log.write('alarm', 'topology-forced', { epoch: next.epoch, gone: next.change?.gone.join(',') ?? '' });
     queued.isUncertain = true;
-    this.#actions.chosen(next, encodeTopology(next));
+    this.#actions.forced(this.#encode(next));
   }
 
   #succeed(queued: QueuedChange): void {
@@ -351,47 +335,16 @@ export class TopologyDriver {
     // The epoch that awaits installation may be the one that this request proposed. Failing the request now would
     // advise the operator to force a removal that has already been chosen.
     if (this.#actions.hasPendingEpoch()) return false;
-    const { topology, links, self } = this.#context;
-    const { voters } = topology;
-    const able = voters.filter(({ id }) => {
-      if (id === self) return !this.#actions.mustRenew();
-      return links.isLive(id) || (now < confirmUntil && !links.isDown(id));
-    });
-    return 2 * able.length <= voters.length;
+    const { links } = this.#context;
+    return !this.#agreement.hasQuorum((id) => links.isLive(id) || (now < confirmUntil && !links.isDown(id)));
   }
 
   #expire(queued: QueuedChange): void {
     const isProposed = this.#proposedFor === queued;
     if (queued.request.kind === 'force')
       this.#fail(queued, 'deadline-exceeded', 'storage did not persist the forced epoch in time');
-    else this.#fail(queued, 'quorum-unreachable', this.#describeMissingVotes(queued));
+    else this.#fail(queued, 'quorum-unreachable', this.#agreement.describeMissingVotes(queued.waitsFor));
     if (isProposed) this.#endProposal();
-  }
-
-  /** Says why a change got no majority, and when `--force` is the remedy. */
-  #describeMissingVotes({ waitsFor }: QueuedChange): string {
-    const { topology, links } = this.#context;
-    const voters = topology.voters.map(({ id }) => id);
-    const majority = Math.floor(voters.length / 2) + 1;
-    const missing = voters.filter((id) => !links.isLive(id) || waitsFor.includes(id));
-    const unreachable = voters.filter((id) => !links.isLive(id));
-    const silent = missing.length === 0 ? '' : `, and no answer came from ${missing.join(', ')}`;
-    const hasLiveMajority = voters.length - unreachable.length >= majority;
-    const abstention = hasLiveMajority ? ' (a member that has lost its disk does not vote)' : '';
-    const what = `a change needs the votes of ${majority} of ${voters.length} members${silent}${abstention}`;
-    if (unreachable.length === 0) {
-      return (
-        `${what}: try again; only if half of the members have lost their disks, let them rebuild, stop one of ` +
-        'them, and run "dure node remove ID --force"'
-      );
-    }
-    // A machine that still runs a process is not lost.
-    const running = topology.members.filter(({ id }) => links.isLive(id)).map(({ id }) => machineOf(id));
-    const lost = unreachable.map((id) => (running.includes(machineOf(id)) ? id : machineOf(id)));
-    return (
-      `${what}: restart or reconnect the missing members; only if they are permanently lost, run ` +
-      `"dure node remove ${lost.join(' ')} --force"`
-    );
   }
 
   // Automatic epochs.
@@ -401,14 +354,10 @@ export class TopologyDriver {
     const { topology } = this.#context;
     const { phase, change } = topology;
     const hasNoDepartedReplicas = change === undefined || topology.departedReplicas.length === 0;
-    if (phase === 'steady' && hasNoDepartedReplicas && !this.#actions.mustRenew()) return false;
+    if (phase === 'steady' && hasNoDepartedReplicas) return false;
     if (this.#areSettled) return true;
-    // Do not wait for members to settle if the change cannot finish, or if this node must regain its vote
-    // while the others still have theirs.
-    const isUrgent =
-      phase === 'steady' ||
-      this.#actions.mustRenew() ||
-      (!hasNoDepartedReplicas && this.#rollsBackAtOnce(topology));
+    // Do not wait for members to settle if the change cannot finish.
+    const isUrgent = phase === 'steady' || (!hasNoDepartedReplicas && this.#rollsBackAtOnce(topology));
     return isUrgent && doAllKnowEpoch(this.#context);
   }
 
@@ -431,7 +380,7 @@ export class TopologyDriver {
    */
   get #hasVotedForEnd(): boolean {
     const { phase, change } = this.#context.topology;
-    const value = phase === 'switch' ? this.#actions.voted() : undefined;
+    const value = phase === 'switch' ? this.#agreement.voted : undefined;
     if (value === undefined) return false;
     try {
       const next = decodeTopology(value);
@@ -454,13 +403,7 @@ export class TopologyDriver {
     if (topology.phase !== 'steady' && (this.#areSettled || this.#rollsBackAtOnce(topology))) {
       return advanceEpoch(topology);
     }
-    const next = removeDepartedReplicas(topology, this.#randomId(), wall());
-    return next ?? (this.#actions.mustRenew() ? renewEpoch(topology) : undefined);
-  }
-
-  /** Returns 48 random bits. */
-  #randomId(): number {
-    return (this.#random.u32() & 0xffff) * 0x1_0000_0000 + this.#random.u32();
+    return removeDepartedReplicas(topology, drawNonce(this.#random), wall());
   }
 
   #proposeNext(now: number): void {
@@ -498,23 +441,22 @@ export class TopologyDriver {
 
   // Proposals.
 
+  #encode(next: Topology): Uint8Array {
+    return encodeTopology(next.atRevision(this.#agreement.position.revision));
+  }
+
   #propose(next: Topology, deadline: number, queued: QueuedChange | undefined): void {
-    const { topology, self, now } = this.#context;
-    const value = encodeTopology(next);
+    const { now } = this.#context;
+    if (!this.#agreement.isCaughtUp) return;
+    const value = this.#encode(next);
     if (value.length > VALUE_BYTES_MAX) {
       const fault = `the topology would be ${value.length} bytes long`;
       if (queued === undefined) this.#cannotPropose(fault, now());
       else this.#fail(queued, 'invalid', fault);
       return;
     }
-    const { epoch } = next;
-    const acceptors = topology.voters.map(({ id }) => id);
-    const options = { self, acceptors, epoch, value, random: this.#random, deadline };
     this.#proposedFor = queued;
-    this.#proposal = new TopologyProposal(options, {
-      prepare: (to, ballot) => this.#actions.prepare(to, epoch, ballot),
-      accept: (to, ballot, chosen) => this.#actions.accept(to, epoch, ballot, chosen),
-    });
-    this.#driveProposal(now());
+    this.#proposal = this.#agreement.propose(value, deadline);
+    this.#agreement.advance();
   }
 }

@@ -1,8 +1,8 @@
 /**
- * The topology handler: learns, stores and spreads topology epochs, and votes on the next one.
+ * The topology handler: learns, stores and spreads topology epochs.
  *
  * Every frame carries its sender's epoch, so a member that is behind is noticed and sent the latest.
- * `topology-driver.ts` proposes epochs, `topology-votes.ts` is the Paxos acceptor, and `epoch-tracker.ts`
+ * `topology-driver.ts` proposes epochs, `../agreement/` chooses among the proposals, and `epoch-tracker.ts`
  * spreads them. See docs/internals/topology.md for the protocol and its invariants.
  *
  * An epoch is installed in this order:
@@ -19,32 +19,16 @@
 
 import type { ByteReader } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
-import type { AcceptorAnswer } from '../../../paxos/acceptor.ts';
-import type { Ballot } from '../../../paxos/ballot.ts';
 import type { Random } from '../../../ports/random.ts';
 import type { Storage } from '../../../ports/storage.ts';
 import { decodeTopology, encodedEpoch, encodeTopology } from '../../../topology/codec.ts';
+import type { RemovalContext } from '../../../topology/removal-check.ts';
 import type { TopologyRequest } from '../../../topology/request.ts';
 import type { Topology } from '../../../topology/topology.ts';
 import { FAMILY_TOPOLOGY } from '../../../wire/messages.ts';
-import {
-  readAccept,
-  readAnswer,
-  readAsk,
-  readPrepare,
-  readTopology,
-  TOPOLOGY_ACCEPT,
-  TOPOLOGY_ACCEPTED,
-  TOPOLOGY_ASK,
-  TOPOLOGY_PREPARE,
-  TOPOLOGY_PROMISE,
-  TOPOLOGY_REFUSED,
-  TOPOLOGY_TOPOLOGY,
-  writeAccept,
-  writeAnswer,
-  writePrepare,
-} from '../../../wire/topology-messages.ts';
+import { readAsk, readTopology, TOPOLOGY_ASK, TOPOLOGY_TOPOLOGY } from '../../../wire/topology-messages.ts';
 import type { TopologyDone } from '../../api/api.ts';
+import type { Agreement } from '../agreement/agreement.ts';
 import { DISK_RECORD_WAIT_MS } from '../identity/peer-records.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/links.ts';
@@ -53,7 +37,6 @@ import { EpochTracker } from './epoch-tracker.ts';
 import { GracefulLeave, type PendingEpoch } from './graceful-leave.ts';
 import { TopologyDriver } from './topology-driver.ts';
 import { encodeTopologyRecord, storedTopology, topologyKey } from './topology-storage.ts';
-import { TopologyVotes } from './topology-votes.ts';
 
 export { knownTopology } from './topology-storage.ts';
 
@@ -74,8 +57,7 @@ export interface TopologyDependencies {
   isSettled(): boolean;
   /** Returns true if this node need not wait for its disk to store an epoch. */
   mayPassDisk(topology: Topology): boolean;
-  /** Returns the number of members that have not answered the disk check. */
-  unansweredCount(): number;
+  removalContext(): RemovalContext;
   /** Returns true while client requests are in flight. */
   isBusy(): boolean;
   /** Called repeatedly once this node has stored an epoch without itself. Returns true when its clients have moved. */
@@ -93,7 +75,7 @@ export class TopologyHandler implements FamilyHandler {
   readonly #context: TopologyContext;
   readonly #storage: Storage;
   readonly #deps: TopologyDependencies;
-  readonly #votes: TopologyVotes;
+  readonly #agreement: Agreement;
   readonly #tracker: EpochTracker;
   readonly #driver: TopologyDriver;
   readonly #gracefulLeave: GracefulLeave;
@@ -113,34 +95,29 @@ export class TopologyHandler implements FamilyHandler {
   #tickAt = 0;
   #onStarted: ((error?: CodedError) => void) | undefined = undefined;
 
-  constructor(context: TopologyContext, storage: Storage, random: Random, deps: TopologyDependencies) {
+  constructor(
+    context: TopologyContext,
+    storage: Storage,
+    random: Random,
+    agreement: Agreement,
+    deps: TopologyDependencies,
+  ) {
     this.#context = context;
     this.#storage = storage;
     this.#deps = deps;
     this.#tracker = new EpochTracker(context);
-    this.#votes = new TopologyVotes(context, () => deps.unansweredCount());
+    this.#agreement = agreement;
     this.#gracefulLeave = new GracefulLeave(
       context,
       this.#tracker,
       () => !deps.drainClients() || deps.isBusy(),
     );
-    this.#driver = new TopologyDriver(context, random, {
-      prepare: (to, epoch, ballot) => {
-        const writer = context.links.writerTo(to);
-        if (to === context.self) this.#voteOwn(epoch, ballot, undefined);
-        else if (writer !== undefined) writePrepare(writer, epoch, ballot);
-      },
-      accept: (to, epoch, ballot, value) => {
-        const writer = context.links.writerTo(to);
-        if (to === context.self) this.#voteOwn(epoch, ballot, value);
-        else if (writer !== undefined) writeAccept(writer, epoch, ballot, value);
-      },
-      chosen: (topology, value) => this.#chosen(topology, value),
+    this.#driver = new TopologyDriver(context, random, agreement, {
+      forced: (value) => this.chosen(value),
       settledEpoch: () => this.#settledEpoch,
       rejectionReason: () => this.#rejectionReason,
       hasPendingEpoch: () => this.#pending !== undefined || this.#unstored !== undefined,
-      mustRenew: () => this.#votes.mustRenew,
-      voted: () => this.#votes.voted,
+      removalContext: () => deps.removalContext(),
     });
   }
 
@@ -185,7 +162,6 @@ export class TopologyHandler implements FamilyHandler {
   /** Loads the stored state. Calls `done` when this node has caught up with the reachable members. */
   start(done: (error?: CodedError) => void): void {
     const { topology, log, now } = this.#context;
-    this.#votes.start(this.#storage);
     const { topology: known, isDamaged } = storedTopology(this.#storage);
     this.#isDamaged = isDamaged;
     if (isDamaged) {
@@ -225,14 +201,9 @@ export class TopologyHandler implements FamilyHandler {
    */
   #learnOwnChoice(): void {
     const { topology, self } = this.#context;
-    const { voted } = this.#votes;
-    if (voted !== undefined && topology.voters.every(({ id }) => id === self))
+    const { voted } = this.#agreement;
+    if (voted !== undefined && encodedEpoch(voted) > 0 && topology.voters.every(({ id }) => id === self))
       this.#learn(decodeTopology(voted), voted);
-  }
-
-  /** Discards the stored votes, because the disk has lost more than its last writes. */
-  forgetVotes(): void {
-    this.#votes.forget();
   }
 
   /** Fails the queued requests. */
@@ -278,7 +249,6 @@ export class TopologyHandler implements FamilyHandler {
     this.#installPending(now);
     if (this.isDeparting) return;
     this.#settle();
-    this.#votes.tick(this.#isCaughtUp);
     this.#tracker.tick(now, this.#latestEpoch, this.#epoch, () => this.#bytes());
     this.#driver.tick(now);
     this.#updateAdmission();
@@ -366,11 +336,10 @@ export class TopologyHandler implements FamilyHandler {
     if (this.#isStarted && !this.isDeparting) this.#learn(topology, encodeTopology(topology));
   }
 
-  /**
-   * Sends an epoch that this node got chosen to all members, including those that it drops, and learns it.
-   */
-  #chosen(topology: Topology, value: Uint8Array): void {
+  /** Sends an epoch that this node got chosen to all members, including those that it drops, and learns it. */
+  chosen(value: Uint8Array): void {
     const { links, now } = this.#context;
+    const topology = decodeTopology(value);
     if (topology.epoch <= this.#latestEpoch) return;
     for (const link of links.all()) this.#tracker.sendEpoch(link, now(), value);
     this.#learn(topology, value);
@@ -435,7 +404,6 @@ export class TopologyHandler implements FamilyHandler {
   #completeInstall(): void {
     const { topology } = this.#context;
     this.#unstored = undefined;
-    this.#votes.advanceTo(topology.epoch);
     this.#announceEpoch();
     this.#updateAdmission();
     if (topology.has(this.#context.self)) this.#driver.topologyChanged(this.#context.now());
@@ -465,21 +433,8 @@ export class TopologyHandler implements FamilyHandler {
 
   // Messages.
 
-  message(link: Link, type: number, _id: number, reader: ByteReader): void {
-    if (type === TOPOLOGY_PREPARE) {
-      const { epoch, ballot } = readPrepare(reader);
-      if (this.#mayVote(link, epoch)) {
-        this.#votes.prepare(ballot, (answer) => this.#send(link, epoch, answer));
-      }
-    } else if (type === TOPOLOGY_ACCEPT) {
-      const { epoch, ballot, value } = readAccept(reader);
-      if (this.#mayVote(link, epoch)) {
-        this.#votes.accept(ballot, value, (answer) => this.#send(link, epoch, answer));
-      }
-    } else if (type === TOPOLOGY_PROMISE || type === TOPOLOGY_ACCEPTED || type === TOPOLOGY_REFUSED) {
-      const { epoch, answer } = readAnswer(type, reader);
-      this.#driver.answered(link.member.id, epoch, answer);
-    } else if (type === TOPOLOGY_TOPOLOGY) {
+  message(link: Link, type: number, id: number, reader: ByteReader): void {
+    if (type === TOPOLOGY_TOPOLOGY) {
       const value = readTopology(reader);
       const epoch = encodedEpoch(value);
       const isNewer = epoch === 0 || epoch > this.#latestEpoch;
@@ -487,49 +442,20 @@ export class TopologyHandler implements FamilyHandler {
     } else if (type === TOPOLOGY_ASK) {
       const epoch = readAsk(reader);
       if (this.#latestEpoch > epoch) this.#tracker.sendEpoch(link, this.#context.now(), this.#latestBytes);
-    } else throw new CodedError('protocol', 'none', `topology message of unknown type ${type}`);
+    } else this.#agreement.message(link, type, id, reader);
   }
 
-  /**
-   * Returns true if this node may vote on the requested epoch. If that is not the next epoch, whichever node
-   * is behind catches up.
-   */
-  #mayVote(link: Link, epoch: number): boolean {
-    const now = this.#context.now();
-    if (!this.#isStarted || this.#hasLeft) return false;
-    if (epoch <= this.#latestEpoch) {
-      this.#tracker.sendEpoch(link, now, this.#latestBytes);
-      return false;
-    }
-    if (epoch > this.#latestEpoch + 1) {
-      this.#tracker.requestEpoch(link, this.#latestEpoch);
-      return false;
-    }
-    return this.#canVote(epoch);
+  /** Lets whichever node is behind catch up, after a member has proposed in `epoch`. */
+  proposedIn(link: Link, epoch: number): void {
+    if (!this.#isStarted || this.#hasLeft) return;
+    if (epoch < this.#latestEpoch) this.#tracker.sendEpoch(link, this.#context.now(), this.#latestBytes);
+    else if (epoch > this.#latestEpoch) this.#tracker.requestEpoch(link, this.#latestEpoch);
   }
 
-  /** Returns true if this is the next epoch, this node is caught up, and it does not abstain. */
-  #canVote(epoch: number): boolean {
-    return epoch === this.#epoch + 1 && this.#isCaughtUp && this.#votes.mayVote;
-  }
-
-  /** True if no reachable member knows a later epoch. */
-  get #isCaughtUp(): boolean {
+  /** True if this node is a member, has stored its epoch, and no reachable member knows a later one. */
+  get isCaughtUp(): boolean {
     if (this.#pending !== undefined || this.#unstored !== undefined || this.#onStarted !== undefined)
       return false;
-    return this.#tracker.epochMax <= this.#epoch;
-  }
-
-  /** Casts this node's vote on its own proposal. */
-  #voteOwn(epoch: number, ballot: Ballot, value: Uint8Array | undefined): void {
-    if (!this.#canVote(epoch)) return;
-    const done = (answer: AcceptorAnswer): void => this.#driver.answered(this.#context.self, epoch, answer);
-    if (value === undefined) this.#votes.prepare(ballot, done);
-    else this.#votes.accept(ballot, value, done);
-  }
-
-  #send(link: Link, epoch: number, answer: AcceptorAnswer): void {
-    const writer = this.#context.links.writerTo(link.member.id);
-    if (writer !== undefined) writeAnswer(writer, epoch, answer);
+    return this.#isStarted && !this.#hasLeft && this.#tracker.epochMax <= this.#epoch;
   }
 }

@@ -9,7 +9,7 @@
  * Expiry is not caused by a request; see `expiry-watcher.ts` and `expiry-backlog.ts`.
  */
 
-import { type ByteReader, type ByteString, bytesOf, utf8Text } from '../../../base/bytes.ts';
+import { type ByteReader, type ByteString, bytesOf } from '../../../base/bytes.ts';
 import type { CodedError } from '../../../base/errors.ts';
 import { isSiblingsPolicy } from '../../../policy/policy.ts';
 import type { Storage } from '../../../ports/storage.ts';
@@ -23,10 +23,9 @@ import {
   EVENTS_BY_KEY,
   EVENTS_BY_NAME,
   EVENTS_EXPIRED,
-  EVENTS_METADATA_KEY,
   EVENTS_MISS,
   EVENTS_NEW,
-  eventClassesOf,
+  eventClassesIn,
   eventClassOf,
 } from '../../api/events.ts';
 import type { NodeOptions } from '../../api/options.ts';
@@ -46,7 +45,7 @@ export interface KeyEventsDependencies {
   readonly requestsOf: (key: ByteString, options: RequestOptions) => Requests;
   readonly policies: Policies;
   readonly pubsub: Pick<PubSubApi, 'publish'>;
-  readonly options: Pick<NodeOptions, 'writeAsUpdate' | 'events'>;
+  readonly options: Pick<NodeOptions, 'writeAsUpdate'>;
 }
 
 export class KeyEvents implements FamilyHandler {
@@ -62,9 +61,7 @@ export class KeyEvents implements FamilyHandler {
   }
 
   #configure(metadata: ReadonlyMap<ByteString, Uint8Array>): void {
-    const entry = metadata.get(EVENTS_METADATA_KEY);
-    const classes =
-      entry === undefined ? (this.#deps.options.events ?? 0) : (eventClassesOf(utf8Text(entry)) ?? 0);
+    const classes = eventClassesIn(metadata);
     this.classes = (classes & (EVENTS_BY_KEY | EVENTS_BY_NAME)) === 0 ? 0 : classes;
     if ((this.classes & EVENTS_EXPIRED) === 0) this.#expiry = undefined;
     else if (this.#expiry === undefined) {

@@ -24,7 +24,7 @@ import type { Table } from '../../../ring/table.ts';
 import { compareTimestamps } from '../../../rows/row.ts';
 import { isDerivedTimestamp } from '../../../rows/siblings.ts';
 import type { ScanRow } from '../../../wire/messages.ts';
-import { SCAN_AT_VERSION, writeCount, writeScan } from '../../../wire/messages.ts';
+import { writeCount, writeScan } from '../../../wire/messages.ts';
 import type { CountDone, ScanDone, ScanEntry } from '../../api/api.ts';
 import { InFlightRequest } from '../../runtime/in-flight-requests.ts';
 import { deadlineError, quorumError } from '../../runtime/request-errors.ts';
@@ -216,7 +216,7 @@ export class ClusterScan extends InFlightRequest {
     }
     const writer = lane.links.writerTo(peer);
     const timeoutMs = this.deadline - lane.now();
-    const wall = (lane.links.get(peer)?.version ?? 0) >= SCAN_AT_VERSION ? this.#lockedAt : undefined;
+    const wall = lane.links.hasOlderMember ? undefined : this.#lockedAt;
     if (writer === undefined) this.peerLost(peer);
     else writeScan(writer, this.id, timeoutMs, this.#cursor, this.#slotEnd, this.#count, wall);
   }

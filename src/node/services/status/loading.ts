@@ -57,6 +57,7 @@ export class Loading {
       this.#quorumSince = isBrief ? now : undefined;
       return false;
     }
+    if (!node.cluster.hasState) return false;
     const members = node.members();
     const liveCount = members.filter(({ live }) => live).length;
     if (partitionsWithoutQuorum(node) === 0) {

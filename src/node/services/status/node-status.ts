@@ -71,9 +71,11 @@ export function nodeStatus(sources: StatusSources): NodeStatus {
   const { node, hints, repair, policies, unsafeUpdates = [], wideShare = 0, sites = [] } = sources;
   const { withoutQuorum, onFallbacks, onRebuilding } = sources.availability;
   const { groupsCatchingUp } = node;
+  const { id, version, revision, hasState, waitsFor, strangers, differingSettings } = node.cluster;
   const findings = {
     node: node.id,
     cluster: node.clusterName,
+    clusterState: { id, version, revision, hasState, waitsFor, strangers, differingSettings },
     epoch: node.topology.epoch,
     replicas: node.replicas,
     uptimeMs: rounded(sources.uptimeMs),
@@ -104,7 +106,7 @@ export function nodeStatus(sources: StatusSources): NodeStatus {
   // A table that still names a departed member needs another topology change, which the nodes start by
   // themselves.
   const hasNoDepartedReplicas = sources.node.topology.departedReplicas.length === 0;
-  const settled = isSettled(findings) && hasNoDepartedReplicas && !sources.isLogUnsettled;
+  const settled = hasState && isSettled(findings) && hasNoDepartedReplicas && !sources.isLogUnsettled;
   return { ...findings, verdict: verdictOf(reasons), reasons, settled };
 }
 

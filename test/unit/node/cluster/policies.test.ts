@@ -5,20 +5,16 @@
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { byteString, readU32, writeU32 } from '../../../../src/base/bytes.ts';
-import { CodedError } from '../../../../src/base/errors.ts';
+import { byteString } from '../../../../src/base/bytes.ts';
+import type { CodedError } from '../../../../src/base/errors.ts';
 import type { PolicyChange, Versions } from '../../../../src/node/api/api.ts';
 import { Policies } from '../../../../src/node/cluster/policies/policies.ts';
-import { policiesKey } from '../../../../src/node/cluster/policies/policy-store.ts';
+import { POLICY_PREFIX_MAX, POLICY_RULES_MAX } from '../../../../src/node/cluster/policies/policy-edits.ts';
 import { type Policy, PolicyTable } from '../../../../src/policy/policy.ts';
-import { POLICY_RULES_MAX, PolicyDocument } from '../../../../src/policy/policy-document.ts';
+import { encodeRunTimeRules, RUN_TIME_POLICIES_ENTRY } from '../../../../src/policy/policy-entries.ts';
 import { rowExpireAt } from '../../../../src/rows/row.ts';
-import {
-  POLICY_PREFIX_MAX,
-  writePolicyChange,
-  writePolicyRules,
-} from '../../../../src/wire/policy-messages.ts';
-import { PumpedCluster } from '../../../support/pumped-cluster.ts';
+import { policyEntries, setPolicy } from '../../../support/cluster-state.ts';
+import { messageNames, PumpedCluster } from '../../../support/pumped-cluster.ts';
 import { elect } from '../../../support/pumped-logs.ts';
 
 const ids = ['n1', 'n2', 'n3'] as const;
@@ -27,38 +23,19 @@ const fast: Policy = { r: 1, w: 1, strict: false };
 const siblings: Policy = { r: 2, w: 2, strict: false, conflicts: 'siblings' };
 const defaultPolicy: Policy = { r: 2, w: 2, strict: true };
 
-interface Result {
-  readonly error: CodedError | undefined;
-  readonly change: PolicyChange | undefined;
-}
-
-/** Begins a change. The returned function gives its result once the cluster has been pumped. */
-function begin(cluster: PumpedCluster, id: string, prefix: string, policy: Policy | undefined): () => Result {
-  const results: Result[] = [];
-  cluster.node(id).setPolicy(prefix, policy, (error, change) => results.push({ error, change }));
-  return () => {
-    assert.equal(results.length, 1, 'the change is answered once');
-    return results[0]!;
-  };
-}
-
 function change(
   cluster: PumpedCluster,
   id: string,
   prefix: string,
   policy: Policy | undefined,
 ): PolicyChange {
-  const result = begin(cluster, id, prefix, policy);
-  cluster.pump();
-  const { error, change: changed } = result();
+  const { error, change: changed } = setPolicy(cluster, id, prefix, policy);
   assert.equal(error, undefined, error?.message);
   return changed!;
 }
 
 function refusal(cluster: PumpedCluster, prefix: string, policy: Policy | undefined): CodedError {
-  const result = begin(cluster, 'n1', prefix, policy);
-  cluster.pump();
-  const { error, change: changed } = result();
+  const { error, change: changed } = setPolicy(cluster, 'n1', prefix, policy);
   assert.equal(changed, undefined);
   assert.ok(error !== undefined && error.outcome === 'fail', 'nothing was changed');
   assert.match(error.message, /nothing was changed/);
@@ -77,7 +54,6 @@ describe('policies set at run time', () => {
     assertOnAllNodes(cluster, 'lock:a', strict);
     assertOnAllNodes(cluster, 'lo', defaultPolicy);
     for (const id of ids) {
-      assert.ok(cluster.machine(id).storage.entries.has(policiesKey), `durable at ${id}`);
       assert.deepEqual(
         cluster
           .node(id)
@@ -104,121 +80,46 @@ describe('policies set at run time', () => {
     cluster.finish();
   });
 
-  test('a change takes effect only once its own node has stored it, and not at all if storage rejects it', () => {
-    const cluster = new PumpedCluster({ storageAutomatic: false });
-    const result = begin(cluster, 'n1', 'a', strict);
-    cluster.pump();
-    assert.throws(result, /answered once/);
-    assertOnAllNodes(cluster, 'a', defaultPolicy);
-    cluster.machine('n1').storage.complete();
-    cluster.pump();
-    assertOnAllNodes(cluster, 'a', strict);
-    cluster.machine('n2').storage.complete();
-    cluster.pump();
-    assert.throws(result, /answered once/, 'the change waits for n3');
-    cluster.machine('n3').storage.complete();
-    cluster.pump();
-    assert.deepEqual(result().change?.acknowledged, [...ids]);
-    for (const { storage } of cluster.machines.values()) {
-      storage.automatic = true;
-      while (storage.pending.length > 0) storage.complete();
-    }
-    cluster.machine('n1').storage.writeError = new CodedError(
-      'storage-full',
-      'fail',
-      'full; nothing was written',
-    );
-    const refused = begin(cluster, 'n1', 'b', strict);
-    cluster.pump();
-    assert.equal(refused().error?.code, 'storage-full');
-    assertOnAllNodes(cluster, 'b', defaultPolicy);
-    cluster.machine('n1').storage.writeError = undefined;
-    change(cluster, 'n1', 'c', fast);
-    assertOnAllNodes(cluster, 'b', defaultPolicy);
-    assertOnAllNodes(cluster, 'c', fast);
-    cluster.finish();
-  });
-
-  test('an unreachable member is reported as missed and catches up later, without restoring an unset policy', () => {
+  test('a change that keeps the path and is no stricter needs only a majority, and reaches a missed member later', () => {
     const cluster = new PumpedCluster();
-    change(cluster, 'n3', 'old:', fast);
+    const available: Policy = { ...defaultPolicy, strict: false };
     cluster.isolate('n3');
-    cluster.pump();
-    assert.deepEqual(change(cluster, 'n1', 'new:', strict), { acknowledged: ['n1', 'n2'], missed: ['n3'] });
-    assert.deepEqual(change(cluster, 'n2', 'old:', undefined).missed, ['n3']);
-    assert.deepEqual(cluster.node('n3').policyOf('old:a'), fast);
+    assert.deepEqual(change(cluster, 'n1', 'a', available), { acknowledged: ['n1', 'n2'], missed: ['n3'] });
+    assert.match(setPolicy(cluster, 'n3', 'b', available).error?.message ?? '', /needs the votes of 2 of 3/);
     cluster.healAll();
-    cluster.pump();
     cluster.advance(300);
-    assertOnAllNodes(cluster, 'new:a', strict);
-    assertOnAllNodes(cluster, 'old:a', defaultPolicy);
-    cluster.advance(7000, 50);
-    assertOnAllNodes(cluster, 'old:a', defaultPolicy);
+    assertOnAllNodes(cluster, 'a', available);
+    assertOnAllNodes(cluster, 'b', defaultPolicy);
     cluster.finish();
   });
 
-  test('a change whose message was lost is recovered by comparing fingerprints', () => {
-    const cluster = new PumpedCluster();
-    cluster.hold('n1', 'n3');
-    const result = begin(cluster, 'n1', 'a', strict);
-    cluster.pump();
-    cluster.drop('n1', 'n3');
-    cluster.release('n1', 'n3');
-    assert.throws(result, /answered once/, 'the change waits for n3, which is live');
-    cluster.advance(2100, 20);
-    assert.deepEqual(result().change, { acknowledged: ['n1', 'n2'], missed: ['n3'] });
-    cluster.advance(6000, 50);
-    assertOnAllNodes(cluster, 'a', strict);
-    cluster.finish();
-  });
-
-  test('changes across a network partition are all kept for different prefixes, and the later wins for one prefix', () => {
-    const cluster = new PumpedCluster();
+  test('a change that moves keys or makes them stricter is refused while a member is unreachable, unless it is forced', () => {
+    const cluster = new PumpedCluster({
+      rules: [{ prefix: 'a', policy: { ...defaultPolicy, strict: false } }],
+    });
     cluster.isolate('n3');
-    cluster.pump();
-    change(cluster, 'n1', 'left:', strict);
-    change(cluster, 'n3', 'right:', siblings);
-    change(cluster, 'n3', 'both:', fast);
-    cluster.advance(20);
-    change(cluster, 'n2', 'both:', strict);
+    for (const policy of [fast, siblings, defaultPolicy, { ...defaultPolicy, strict: false, evict: false }])
+      assert.match(refusal(cluster, 'a', policy).message, /n3 cannot be told.*or force the change/);
+    assert.deepEqual(setPolicy(cluster, 'n1', 'a', fast, true).change?.missed, ['n3']);
     cluster.healAll();
-    cluster.pump();
     cluster.advance(300);
-    assertOnAllNodes(cluster, 'left:a', strict);
-    assertOnAllNodes(cluster, 'right:a', siblings);
-    assertOnAllNodes(cluster, 'both:a', strict);
-    // A node that has seen a change supersedes it, even with a slower clock.
-    cluster.machine('n3').clock.wallMs -= 400;
-    change(cluster, 'n3', 'both:', fast);
-    assertOnAllNodes(cluster, 'both:a', fast);
-    cluster.machine('n3').clock.wallMs += 400;
+    assertOnAllNodes(cluster, 'a', fast);
     cluster.finish();
   });
 
-  test('policies survive a crash of all nodes, and a damaged record is fetched again from the peers', () => {
+  test('policies survive a crash of all nodes', () => {
     const cluster = new PumpedCluster();
     change(cluster, 'n1', 'a', strict);
     change(cluster, 'n1', 'b', fast);
     change(cluster, 'n1', 'b', undefined);
     for (const id of ids) cluster.kill(id);
-    const record = cluster.machine('n2').storage.entries.get(policiesKey)!;
-    const damaged = record.slice();
-    damaged[3]! ^= 1;
-    cluster.machine('n2').storage.entries.set(policiesKey, damaged);
-    cluster.restart('n2');
-    assert.ok(cluster.machine('n2').events.includes('policies-damaged'));
-    assert.deepEqual(cluster.node('n2').policyOf('a'), defaultPolicy);
-    cluster.restart('n1');
-    cluster.restart('n3');
-    assert.deepEqual(cluster.node('n1').policyOf('a'), strict);
-    cluster.advance(7000, 50);
-    assertOnAllNodes(cluster, 'a', strict);
-    assertOnAllNodes(cluster, 'b', defaultPolicy);
-    assert.deepEqual(
-      cluster.machine('n2').storage.entries.get(policiesKey),
-      record,
-      'the same document is stored again',
-    );
+    for (const id of ids) {
+      cluster.restart(id);
+      assert.deepEqual(
+        [cluster.node(id).policyOf('a'), cluster.node(id).policyOf('b')],
+        [strict, defaultPolicy],
+      );
+    }
     cluster.finish();
   });
 
@@ -240,78 +141,36 @@ describe('policies set at run time', () => {
     cluster.finish();
   });
 
-  test('the number of prefixes is limited, including unset ones, and all up to the limit take effect', () => {
+  test('the number of prefixes is limited, and all up to the limit take effect', () => {
     const cluster = new PumpedCluster();
-    const { wallMs } = cluster.machine('n2').clock;
-    const rules = Array.from({ length: POLICY_RULES_MAX }, (_, i) => {
-      return { prefix: `p${i}:`, policy: strict, time: wallMs, logical: i, node: 'n2' };
-    });
-    const { digest } = PolicyDocument.EMPTY.with(rules);
-    const frame = cluster.forge('n2', 'n1', (writer) => {
-      writePolicyRules(writer, { isLast: true, wanted: false, digest, rules });
-    });
-    cluster.node('n1').frame('n2', frame);
-    cluster.pump();
-    cluster.advance(7000, 50);
-    assertOnAllNodes(cluster, 'p3:x', strict);
-    assert.match(refusal(cluster, 'one more', fast).message, /which is the limit/);
-    change(cluster, 'n1', 'p7:', undefined);
-    assert.match(refusal(cluster, 'one more', fast).message, /which is the limit/);
-    change(cluster, 'n1', 'p7:', fast);
-    assertOnAllNodes(cluster, 'p7:x', fast);
+    const rules = Array.from({ length: POLICY_RULES_MAX }, (_, i) => ({
+      prefix: `p${i}:`,
+      policy: strict,
+      time: 1,
+    }));
+    cluster.node('n1').setMetadata(new Map([[RUN_TIME_POLICIES_ENTRY, encodeRunTimeRules(rules)]]), () => {});
+    cluster.advance(100);
     assertOnAllNodes(cluster, 'p999:x', strict);
     assertOnAllNodes(cluster, 'p1000:x', defaultPolicy);
-    assertOnAllNodes(cluster, 'p', defaultPolicy);
-    cluster.kill('n2');
-    cluster.machine('n2').storage.entries.delete(policiesKey);
-    cluster.restart('n2');
-    cluster.advance(300);
-    assertOnAllNodes(cluster, 'p998:x', strict);
+    assert.match(refusal(cluster, 'one more', fast).message, /which is the limit/);
+    change(cluster, 'n1', 'p3:', fast);
+    change(cluster, 'n1', 'p7:', undefined);
+    change(cluster, 'n1', 'one more', fast);
+    assertOnAllNodes(cluster, 'one more', fast);
     cluster.finish();
   });
 
-  test('no policy messages are sent while no policy was ever set', () => {
+  test('an idle cluster exchanges no messages about its state', () => {
     const cluster = new PumpedCluster();
+    change(cluster, 'n1', 'a', strict);
+    cluster.advance(1000, 50);
+    const names = new Set<string>();
+    cluster.watch = (_from, _to, frame) => {
+      for (const name of messageNames(frame)) names.add(name);
+    };
     cluster.advance(7000, 50);
-    assert.ok(
-      cluster.trace.every((line) => !line.endsWith(' family')),
-      cluster.trace.join('\n'),
-    );
-    assert.equal(cluster.machine('n1').storage.entries.has(policiesKey), false);
+    assert.deepEqual([names.has('ping'), names.has('state'), names.has('family')], [true, false, false]);
     cluster.finish();
-  });
-
-  test('a rule with a timestamp in the future is refused, so that one wrong clock cannot block later changes', () => {
-    const cluster = new PumpedCluster();
-    const { wallMs } = cluster.machine('n1').clock;
-    const frame = cluster.forge('n2', 'n1', (writer) =>
-      writePolicyChange(writer, 9, {
-        prefix: 'a',
-        policy: fast,
-        time: wallMs + 3_600_000,
-        logical: 0,
-        node: 'n2',
-      }),
-    );
-    cluster.node('n1').frame('n2', frame);
-    cluster.pump();
-    assertOnAllNodes(cluster, 'a', defaultPolicy);
-    assert.ok(cluster.machine('n1').events.includes('policy-from-the-future'));
-    cluster.finish();
-  });
-
-  test('the policy document round-trips its rules in order, and rejects a damaged encoding', () => {
-    const rule = { prefix: 'a', policy: strict, time: 5, logical: 0, node: 'n1' };
-    const record = PolicyDocument.EMPTY.with([rule, { ...rule, prefix: 'b', policy: undefined }]).encode();
-    assert.deepEqual(
-      PolicyDocument.decode(record)
-        ?.rules()
-        .map(({ prefix }) => prefix),
-      ['a', 'b'],
-    );
-    const flipped = record.slice();
-    writeU32(flipped, 0, readU32(record, 0) ^ 0x100);
-    assert.equal(PolicyDocument.decode(flipped), undefined);
   });
 });
 
@@ -385,7 +244,7 @@ describe('requests under policies', () => {
     cluster.finish();
   });
 
-  test('the status distinguishes the known rules from the effective policies', () => {
+  test('the status has fingerprints of the run-time and of all policies', () => {
     const cluster = new PumpedCluster();
     const of = (id: string) => cluster.node(id).status().policies!;
     const unset = of('n1');
@@ -401,7 +260,6 @@ describe('requests under policies', () => {
     change(cluster, 'n2', 'a:', undefined);
     assert.equal(of('n1').atRunTime, 0);
     assert.equal(of('n1').inForce, unset.inForce, 'the effective policies are the original ones');
-    assert.notEqual(of('n1').fingerprint, unset.fingerprint, 'the unset rule is still known');
     cluster.finish();
   });
 
@@ -413,11 +271,10 @@ describe('requests under policies', () => {
     );
     const policies = new Policies(table);
     assert.deepEqual([policies.leastW('k'), policies.leastW('all:k')], [2, 3]);
-    const rule = { time: 1, logical: 0, node: 'n1' };
     policies.use(
-      PolicyDocument.EMPTY.with([
-        { ...rule, prefix: '', policy: { r: 1, w: 3, strict: true } },
-        { ...rule, prefix: 'all:', policy: fast },
+      policyEntries(table, [
+        { prefix: '', policy: { r: 1, w: 3, strict: true } },
+        { prefix: 'all:', policy: fast },
       ]),
     );
     assert.deepEqual([policies.leastW('k'), policies.leastW('all:k')], [2, 1]);

@@ -3,7 +3,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { TopologyRequest } from '../../../../src/node/api/api.ts';
-import { topologyKey, votesKey } from '../../../../src/node/cluster/topology/topology-storage.ts';
+import { votesKey } from '../../../../src/node/cluster/agreement/votes.ts';
+import { topologyKey } from '../../../../src/node/cluster/topology/topology-storage.ts';
 import { slotOf } from '../../../../src/ring/slots.ts';
 import { TOPOLOGY_PROMISE } from '../../../../src/wire/topology-messages.ts';
 import { nodesWithMutant } from '../../../support/mutant-nodes.ts';

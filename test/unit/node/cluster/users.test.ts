@@ -1,6 +1,5 @@
 /**
- * ACL users on several nodes: they are replicated and stored, and of two concurrent changes, one that revokes a
- * permission is never lost.
+ * ACL users on several nodes: they are replicated and stored, and change in one order.
  */
 
 import assert from 'node:assert/strict';
@@ -12,7 +11,7 @@ import { HANDLERS } from '../../../../src/commands/handlers.ts';
 import { COMMANDS } from '../../../../src/commands/metadata.ts';
 import { CommandTable } from '../../../../src/commands/table/command-lookup.ts';
 import type { PolicyChange } from '../../../../src/node/api/api.ts';
-import { versionsOf } from '../../../../src/policy/multi-value-register.ts';
+import { answerOf } from '../../../support/cluster-state.ts';
 import { FakeServerContext } from '../../../support/fake-server.ts';
 import { nodesWithMutant } from '../../../support/mutant-nodes.ts';
 import { PumpedCluster } from '../../../support/pumped-cluster.ts';
@@ -30,13 +29,10 @@ function set(
   name: ByteString,
   ...rules: readonly string[]
 ): PolicyChange {
-  let answer: PolicyChange | undefined;
-  registryAt(cluster, id).set(name, rules, (error, change) => {
-    assert.equal(error, undefined);
-    answer = change;
-  });
-  cluster.pump();
-  return answer!;
+  const update = registryAt(cluster, id).settingOf(name, rules);
+  const { error, change } = answerOf(cluster, (done) => cluster.node(id).changeMetadata(update, done));
+  assert.equal(error, undefined);
+  return change!;
 }
 
 function mayRun(cluster: PumpedCluster, id: string, name: ByteString, line: string): boolean | undefined {
@@ -53,17 +49,6 @@ function assertOnAllNodes(
   expected: boolean | undefined,
 ): void {
   for (const id of ids) assert.equal(mayRun(cluster, id, name, line), expected, `${id}: ${line}`);
-}
-
-/** Runs two changes of a user, one after the other, on the two sides of a network partition, and then heals it. */
-function changeConcurrently(first: () => void, second: () => void, cluster: PumpedCluster): void {
-  cluster.isolate('n3');
-  cluster.advance(2000, 100);
-  first();
-  cluster.advance(100, 100);
-  second();
-  cluster.healAll();
-  cluster.advance(5000, 100);
 }
 
 describe('users of a cluster', () => {
@@ -87,48 +72,57 @@ describe('users of a cluster', () => {
     cluster.finish();
   });
 
-  test('lose a revoked permission despite a concurrent grant, and regain it by a later grant', () => {
-    for (const isRevokedLast of [false, true]) {
-      const cluster = new PumpedCluster();
-      set(cluster, 'n1', 'bob', 'on', '+get', '+set', '~*');
-      const revoke = (): void => void set(cluster, 'n1', 'bob', '-set');
-      const grant = (): void => void set(cluster, 'n3', 'bob', '+del', '+set');
-      changeConcurrently(isRevokedLast ? grant : revoke, isRevokedLast ? revoke : grant, cluster);
-      assertOnAllNodes(cluster, 'bob', 'SET a 1', false);
-      assertOnAllNodes(cluster, 'bob', 'GET a', true);
-      set(cluster, 'n2', 'bob', '+set', '+del');
-      assertOnAllNodes(cluster, 'bob', 'SET a 1', true);
-      assertOnAllNodes(cluster, 'bob', 'DEL a', true);
-      cluster.finish();
-    }
-  });
-
-  test('keep a revoked permission under mutant later-change-of-user-wins', async () => {
-    const cluster = new PumpedCluster(await nodesWithMutant('later-change-of-user-wins'));
+  test('get both of two concurrent changes, so that a grant does not undo a revocation', () => {
+    const cluster = new PumpedCluster();
     set(cluster, 'n1', 'bob', 'on', '+get', '+set', '~*');
-    const revoke = (): void => void set(cluster, 'n1', 'bob', '-set');
-    const grant = (): void => void set(cluster, 'n3', 'bob', '+del', '+set');
-    changeConcurrently(revoke, grant, cluster);
-    assertOnAllNodes(cluster, 'bob', 'SET a 1', true);
+    cluster.node('n1').changeMetadata(registryAt(cluster, 'n1').settingOf('bob', ['-set']), () => {});
+    set(cluster, 'n3', 'bob', '+del');
+    cluster.advance(1000, 20);
+    assertOnAllNodes(cluster, 'bob', 'SET a 1', false);
+    assertOnAllNodes(cluster, 'bob', 'DEL a', true);
     cluster.finish();
   });
 
-  test('stay deleted despite a concurrent grant', () => {
-    for (const isDeletedLast of [false, true]) {
-      const cluster = new PumpedCluster();
-      set(cluster, 'n1', 'bob', 'on', '+get');
-      const drop = (): void => {
-        registryAt(cluster, 'n1').delete(['bob'], () => {});
-        cluster.pump();
-      };
-      const grant = (): void => void set(cluster, 'n3', 'bob', '+@all');
-      changeConcurrently(isDeletedLast ? grant : drop, isDeletedLast ? drop : grant, cluster);
-      assertOnAllNodes(cluster, 'bob', 'GET a', undefined);
-      set(cluster, 'n2', 'bob', '+get', '~*');
-      assertOnAllNodes(cluster, 'bob', 'GET a', true);
-      assertOnAllNodes(cluster, 'bob', 'SET a 1', false);
-      cluster.finish();
+  test('stay deleted, however long a member was away and however many others were deleted', () => {
+    const cluster = new PumpedCluster();
+    set(cluster, 'n1', 'bob', 'on', '+get');
+    cluster.kill('n3');
+    const entry = cluster.node('n1').metadata.get('user bob');
+    const names = Array.from({ length: 4999 }, (_, at) => `u${at}`);
+    answerOf(cluster, (done) =>
+      cluster.node('n1').setMetadata(new Map(names.map((name) => [`user ${name}`, entry])), done),
+    );
+    assert.throws(
+      () => registryAt(cluster, 'n1').settingOf('more', [])(cluster.node('n1').metadata),
+      /limit is 5000 users/,
+    );
+    for (const some of [['bob'], names])
+      answerOf(cluster, (done) =>
+        cluster.node('n1').changeMetadata(registryAt(cluster, 'n1').deletionOf(some), done),
+      );
+    cluster.restart('n3');
+    cluster.advance(1000, 20);
+    assertOnAllNodes(cluster, 'bob', 'GET a', undefined);
+    assert.equal(registryAt(cluster, 'n3').all().length, 1);
+    cluster.finish();
+  });
+
+  test("need the cluster's configured password on a node whose own file has none", () => {
+    const cluster = new PumpedCluster();
+    const { sha256 } = new FakeServerContext();
+    for (const id of ids) {
+      cluster.kill(id);
+      cluster.machine(id).configuration =
+        id === 'n3' ? { hasJoined: true } : { passwordDigest: sha256(bytesOf('s3cret')) };
+      cluster.restart(id);
+      cluster.advance(1000, 50);
     }
+    const account = registryAt(cluster, 'n3').default;
+    assert.deepEqual(
+      [account.isOpen, account.accepts(bytesOf('s3cret')), account.accepts(bytesOf('x'))],
+      [false, true, false],
+    );
+    cluster.finish();
   });
 
   for (const mutant of [undefined, 'stale-permissions-served']) {
@@ -141,7 +135,7 @@ describe('users of a cluster', () => {
       for (const id of ['n1', 'n2']) cluster.hold(id, 'n3');
       cluster.restart('n3');
       let known: boolean | undefined;
-      cluster.node('n3').syncPolicies(() => {
+      cluster.node('n3').catchUp(() => {
         known = mayRun(cluster, 'n3', 'bob', 'GET a');
       });
       cluster.pump();
@@ -153,7 +147,7 @@ describe('users of a cluster', () => {
       cluster.kill('n3');
       cluster.restart('n3');
       let isDone = false;
-      cluster.node('n3').syncPolicies(() => {
+      cluster.node('n3').catchUp(() => {
         isDone = true;
       });
       cluster.advance(1500, 100);
@@ -161,21 +155,4 @@ describe('users of a cluster', () => {
       cluster.finish();
     });
   }
-
-  test('may number thousands, and their tombstones are bounded', () => {
-    const cluster = new PumpedCluster();
-    set(cluster, 'n1', 'bob', 'on');
-    const [content] = versionsOf(cluster.node('n1').metadata.get('+user bob'));
-    for (let round = 0; round < 3; round++) {
-      for (const version of [content!, new Uint8Array(0)]) {
-        const names = Array.from({ length: 1500 }, (_, at) => `+user u${round}-${at}`);
-        const changes = new Map(names.map((name) => [name, () => version]));
-        cluster.node('n1').updateMetadataVersions(changes, (error) => assert.equal(error, undefined));
-        cluster.pump();
-        assert.equal(registryAt(cluster, 'n3').all().length, version === content ? 1502 : 2);
-      }
-    }
-    assert.equal(cluster.node('n3').metadata.size, 1001);
-    cluster.finish();
-  });
 });

@@ -7,8 +7,8 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { Policies } from '../../../../src/node/cluster/policies/policies.ts';
 import { type Policy, PolicyTable } from '../../../../src/policy/policy.ts';
-import { PolicyDocument } from '../../../../src/policy/policy-document.ts';
 import { slotOf } from '../../../../src/ring/slots.ts';
+import { policyEntries } from '../../../support/cluster-state.ts';
 import { PumpedCluster } from '../../../support/pumped-cluster.ts';
 import { outcomeOf } from '../../../support/pumped-faults.ts';
 import { elect } from '../../../support/pumped-logs.ts';
@@ -82,19 +82,19 @@ describe('FLUSHALL with per-prefix policies', () => {
   });
 
   test('derives its quorum from the current policies, and weaker ones do not lower it', () => {
-    const policies = new Policies(new PolicyTable(fast, [], 3));
+    const configured = new PolicyTable(fast, [], 3);
+    const policies = new Policies(configured);
     assert.deepEqual([policies.flushW, policies.flushWLeast], [1, 1]);
-    const rule = { time: 1, logical: 0, node: 'n1' };
-    policies.use(PolicyDocument.EMPTY.with([{ ...rule, prefix: 'a', policy: strict }]));
+    policies.use(policyEntries(configured, [{ prefix: 'a', policy: strict }]));
     assert.deepEqual([policies.flushW, policies.flushWLeast], [2, 1]);
-    policies.use(PolicyDocument.EMPTY.with([{ ...rule, prefix: '', policy: all }]));
+    policies.use(policyEntries(configured, [{ prefix: '', policy: all }]));
     assert.deepEqual([policies.flushW, policies.flushWLeast], [3, 3]);
     const both = [
-      { ...rule, prefix: '', policy: all },
-      { ...rule, prefix: 'a', policy: strict },
-      { ...rule, prefix: 'b', policy: fast },
+      { prefix: '', policy: all },
+      { prefix: 'a', policy: strict },
+      { prefix: 'b', policy: fast },
     ];
-    policies.use(PolicyDocument.EMPTY.with(both));
+    policies.use(policyEntries(configured, both));
     assert.deepEqual(
       [policies.flushW, policies.flushWLeast],
       [3, 2],

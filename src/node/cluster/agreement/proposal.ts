@@ -1,15 +1,17 @@
 /**
- * One proposal of the next epoch: single-decree Paxos among the voters of the current epoch.
+ * One proposal for one position: single-decree Paxos among the voters of the current epoch.
  *
- * It adds timers to `src/paxos/proposer.ts`. Requests are resent to acceptors that do not reply. A stalled
- * attempt is abandoned and retried after a random backoff, so that duelling proposers do not livelock.
+ * It adds timers to `src/paxos/proposer.ts`. Requests are resent to acceptors that do not reply. A stalled or
+ * refused attempt is abandoned and retried after a random backoff, so that duelling proposers do not livelock.
  */
 
 import type { AcceptorAnswer } from '../../../paxos/acceptor.ts';
-import type { Ballot } from '../../../paxos/ballot.ts';
+import { type Ballot, compareBallots } from '../../../paxos/ballot.ts';
 import { Proposer } from '../../../paxos/proposer.ts';
+import type { Memory } from '../../../paxos/quorum.ts';
 import type { Random } from '../../../ports/random.ts';
 import type { NodeId } from '../../../ports/transport.ts';
+import type { Position } from './position.ts';
 
 /** Interval for resending unanswered requests, in milliseconds. */
 const resendMs = 250;
@@ -29,8 +31,7 @@ export interface ProposalOptions {
   readonly self: NodeId;
   /** The voters of the current epoch. */
   readonly acceptors: readonly NodeId[];
-  /** The epoch to be chosen. */
-  readonly epoch: number;
+  readonly position: Position;
   /** The proposed value. */
   readonly value: Uint8Array;
   readonly random: Random;
@@ -38,8 +39,8 @@ export interface ProposalOptions {
   readonly deadline: number;
 }
 
-export class TopologyProposal {
-  readonly epoch: number;
+export class Proposal {
+  readonly position: Position;
   readonly deadline: number;
   readonly #proposer: Proposer;
   readonly #sender: ProposalSender;
@@ -52,10 +53,12 @@ export class TopologyProposal {
   #isBackingOff = true;
   /** ACCEPT was sent with this proposal's own value, so a later proposer may still get it chosen. */
   hasSentAccept = false;
+  /** A value was chosen for its position, its deadline has passed, or its owner has abandoned it. */
+  isOver = false;
 
   constructor(options: ProposalOptions, sender: ProposalSender) {
     const { self, acceptors, value } = options;
-    this.epoch = options.epoch;
+    this.position = options.position;
     this.deadline = options.deadline;
     this.#random = options.random;
     this.#sender = sender;
@@ -110,7 +113,7 @@ export class TopologyProposal {
   }
 
   /** Handles an acceptor's reply. @param now monotonic milliseconds */
-  answered(from: NodeId, answer: AcceptorAnswer, now: number): void {
+  answered(from: NodeId, answer: AcceptorAnswer, memory: Memory, now: number): void {
     const proposer = this.#proposer;
     const { kind, ballot } = answer;
     if (this.#isBackingOff) {
@@ -119,8 +122,12 @@ export class TopologyProposal {
       return;
     }
     if (kind === 'promised') {
-      if (proposer.promised(from, ballot, answer.vote)) this.#sendRequests(now);
-    } else if (kind === 'accepted') proposer.accepted(from, ballot);
-    else if (proposer.refused(from, ballot, answer.promised)) this.#backOff(now);
+      if (proposer.promised(from, ballot, answer.vote, memory)) this.#sendRequests(now);
+    } else if (kind === 'accepted') proposer.accepted(from, ballot, memory);
+    else {
+      proposer.refused(from, ballot, answer.promised);
+      // Another proposer is at work. The remaining acceptors may be down, so their answers are not awaited.
+      if (compareBallots(ballot, proposer.ballot) === 0) this.#backOff(now);
+    }
   }
 }
