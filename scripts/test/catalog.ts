@@ -271,7 +271,7 @@ export const AREAS: readonly Area[] = [
     tests: [
       ...under(
         'integration',
-        'users recommended-permissions peer-tls tls-required protected-mode restore-login',
+        'users recommended-permissions peer-tls tls-required protected-mode without-state restore-login',
       ),
       'released/to-tls',
     ],

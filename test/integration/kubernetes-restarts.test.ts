@@ -189,7 +189,7 @@ describe('restarts on Kubernetes', { skip: skipWithoutApiServer() }, () => {
     await cluster.scale(0);
     await cluster.rolledOut();
     await cluster.scale(2);
-    await cluster.rolledOut();
+    await cluster.until(async () => (await cluster.status('shop-1')) !== undefined, 'a running pod');
     await cluster.scale(4);
     await cluster.rolledOut();
     await cluster.hasMembers(pods(4).join(' '));

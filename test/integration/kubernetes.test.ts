@@ -109,13 +109,15 @@ describe('scaling on Kubernetes', { skip: skipWithoutApiServer() }, () => {
       const { code, stdout, stderr } = await run([...DURE, 'site', 'add', name, '--node', through], { env });
       assert.equal(code, 0, stdout + stderr);
     };
-    await cluster.install({ site: { name: 'eu' } });
+    // Operations count where they are executed. Under the default policy, that may be a leader in the other site.
+    const config = { policy: 'PA/EC' };
+    await cluster.install({ config, site: { name: 'eu' } });
     await addSite('eu');
     const secrets = {
       password: { secretName: 'shop-generated-password' },
       peers: { secretName: 'shop-generated-ca' },
     };
-    await cluster.install({ autoscaler, ...secrets, site: { name: 'us', join: [through] } }, 'west');
+    await cluster.install({ autoscaler, config, ...secrets, site: { name: 'us', join: [through] } }, 'west');
     const six = `${three} west-0 west-1 west-2`;
     await untilPods(cluster, six);
     await addSite('us');

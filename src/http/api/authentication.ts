@@ -8,7 +8,8 @@
  * Passwords are checked through the login throttle. A connection that repeats the credentials it has logged
  * in with bypasses it.
  *
- * A caller that protected mode refuses (`src/users/protected-mode.ts`) has no login, whatever its credentials.
+ * A caller that protected mode refuses (`src/users/protected-mode.ts`) has no login, whatever its credentials. Nor has any caller
+ * while the node lacks the cluster state, and so knows no users.
  */
 
 import type { Socket } from 'node:net';
@@ -83,13 +84,21 @@ export class Authenticator {
     return this.#access?.users.default.isOpen === false;
   }
 
-  /** Checks that the node serves the caller at all, before its credentials matter. @throws Problem `protected-mode` */
+  /** Checks that the node serves the caller at all, before its credentials matter. @throws Problem `unavailable`, `protected-mode` */
   admit(request: FastifyRequest): void {
     const refusal = this.#refusalOf(request);
     if (refusal !== undefined) throw refusal;
   }
 
   #refusalOf({ socket }: FastifyRequest): Problem | undefined {
+    const { hasState, waitsFor } = this.#node.cluster;
+    if (!hasState) {
+      const waiting = waitsFor.length === 0 ? '' : `, and waits for ${waitsFor.join(', ')}`;
+      return new Problem(
+        'unavailable',
+        `this node has yet to get the cluster's users and policies${waiting}; nothing was done`,
+      );
+    }
     const { protectedMode = true, isFromPeer } = this.#admission;
     if (this.#access === undefined || !protectedMode || isFromPeer?.(socket) === true) return undefined;
     if (!isDeniedByProtectedMode(this.#access.users.default, socket.remoteAddress)) return undefined;
