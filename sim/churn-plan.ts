@@ -15,7 +15,8 @@ export interface PlanChange {
     | 'cancel'
     | 'rebalance'
     | 'site'
-    | 'remove-site';
+    | 'remove-site'
+    | 'remove-cut-off';
   /** The node that joins, leaves, is removed or changes weight. For `replace`, the joining node. */
   readonly node: number;
   /** For `replace`: the permanently lost node. */
@@ -25,6 +26,8 @@ export interface PlanChange {
   readonly weight: number;
   /** For `site`: the role that the site of `node` gets. `remove-site` loses that site for good. */
   readonly role?: SiteRole;
+  /** For `remove-cut-off`: members that still run behind a network partition. Their removal is never forced. */
+  readonly cutOff?: readonly number[];
 }
 
 /** The topology changes of a run. */
@@ -98,4 +101,16 @@ export function drawChurn(prng: Prng, { nodes, w, durationMs, kinds, count }: Ch
     changes.push({ atMs, kind: 'rebalance', node: 0, lost: 0, through, weight: 1 });
   }
   return { spares, zones, isScattered, changes: changes.sort((a, b) => a.atMs - b.atMs) };
+}
+
+/**
+ * Returns how many machines may lose data. They lose their votes too, so the other voters must remain a
+ * majority, or the topology could never change again (docs/internals/topology.md).
+ */
+export function lossyNodesMax(nodes: number, churn: ChurnPlan | undefined): number {
+  if (churn === undefined) return nodes;
+  const isLoss = ({ kind }: PlanChange): boolean => kind.startsWith('remove') || kind === 'replace';
+  if (churn.changes.some(isLoss)) return 0;
+  const voters = nodes - churn.changes.filter(({ kind }) => kind === 'leave').length;
+  return Math.max(0, voters - (Math.floor(voters / 2) + 1));
 }

@@ -5,7 +5,10 @@
  * first, because the operator must guarantee that it does not return.
  *
  * When the fault phase ends, changes that have not started are dropped, except those for lost members: the
- * cluster would wait for those members forever.
+ * cluster would wait for those members forever. If the nodes then still advise `--force`, the operator follows that advice.
+ *
+ * `remove-cut-off` is the exception: its members keep running and serving until the faults end, so it must be refused if it could
+ * lose a write.
  */
 
 import { Prng } from '../src/base/prng.ts';
@@ -22,6 +25,8 @@ const pollIntervalUs = 50_000;
 const retryUs = 200_000;
 /** A change that blocks the removal of a lost member for this long is cancelled (microseconds). */
 const cancelAfterUs = 2_000_000;
+/** After healing, a removal that has been refused for this long is forced (microseconds). */
+const forceAfterUs = 3_000_000;
 
 export function zonesOf({ churn }: Plan): number {
   return churn?.zones ?? 1;
@@ -36,6 +41,8 @@ interface WaitingChange {
   attempts: number;
   retryAt: number;
   firstRequestedAt: number;
+  /** Since when the requests after healing have been refused with the advice to force them. */
+  refusedSince: number;
 }
 
 export class Churn {
@@ -103,6 +110,7 @@ export class Churn {
       attempts: 0,
       retryAt: 0,
       firstRequestedAt: this.#schedule.now,
+      refusedSince: Number.POSITIVE_INFINITY,
     });
   }
 
@@ -131,8 +139,18 @@ export class Churn {
       else if (machine.state === 'present' && machine.node?.topology.has(machine.id) === false) {
         this.#trace.log(this.#schedule.now, () => `${machine.id} has left`);
         this.#cluster.retire(machine.index, false);
-      } else if (machine.state === 'present' && machine.ready) this.#refreshIfIsolated(machine, topology);
+      } else if (machine.state === 'present' && this.#isRemovedWhileCutOff(machine, topology))
+        this.#cluster.retire(machine.index, true);
+      else if (machine.state === 'present' && machine.isStarted) this.#refreshIfIsolated(machine, topology);
     }
+  }
+
+  #isRemovedWhileCutOff({ id, index }: Machine, topology: Topology): boolean {
+    return (
+      this.#isOver &&
+      !topology.has(id) &&
+      this.#plan.churn!.changes.some(({ cutOff }) => cutOff?.includes(index))
+    );
   }
 
   /**
@@ -171,6 +189,8 @@ export class Churn {
       case 'replace':
         // If another change blocked the replacement, the node was removed without a successor.
         return !isMember(change.lost) && !owns(change.lost);
+      case 'remove-cut-off':
+        return !isMember(change.lost);
       default:
         return false;
     }
@@ -178,7 +198,8 @@ export class Churn {
 
   #request(waiting: WaitingChange): void {
     const { change } = waiting;
-    const machine = this.#machineFrom(waiting.next);
+    const isForced = this.#schedule.now - waiting.refusedSince > forceAfterUs;
+    const machine = this.#machineFrom(change.cutOff === undefined ? waiting.next : change.through);
     waiting.retryAt = this.#schedule.now + retryUs;
     if (machine === undefined) return;
     waiting.next = machine.index + 1;
@@ -187,7 +208,13 @@ export class Churn {
     const { incarnation } = machine;
     const isBlocked = isForLost(change) && this.#schedule.now - waiting.firstRequestedAt > cancelAfterUs;
     const { topology } = this.#cluster;
-    const request = isBlocked ? this.#unblockingRequest(change, topology) : this.#requestOf(change);
+    const unforced = isBlocked ? this.#unblockingRequest(change, topology) : this.#requestOf(change);
+    const gone = this.#lostBy(change).map((index) => this.#id(index));
+    const request: TopologyRequest = isForced ? { kind: 'force', gone } : unforced;
+    if (isForced) {
+      this.#cluster.wasForced = true;
+      waiting.refusedSince = Number.POSITIVE_INFINITY;
+    }
     const checkAlive = (): void => {
       if (!waiting.isInFlight || waiting.attempts !== attempt) return;
       // A process that has exited never replies.
@@ -201,6 +228,9 @@ export class Churn {
         this.#answered(waiting);
         const outcome = error === undefined ? 'started' : `${error.code}: ${error.message}`;
         this.#trace.log(this.#schedule.now, () => `${machine.id} → ${request.kind} ${outcome}`);
+        if (error === undefined) waiting.refusedSince = Number.POSITIVE_INFINITY;
+        else if (this.#isOver && isForLost(change) && error.message.includes('--force'))
+          waiting.refusedSince = Math.min(waiting.refusedSince, this.#schedule.now);
         // A started change is not requested again, even if it is cancelled later. Changes for lost members
         // are retried until the topology shows them.
         if (error === undefined && !isForLost(change)) this.#drop(waiting);
@@ -252,6 +282,8 @@ export class Churn {
         return { kind, name: this.#plan.sites!.ofNode[node]!, role: role! };
       case 'remove-site':
         return { kind: 'remove', ids: this.#lostBy(change).map((index) => this.#id(index)) };
+      case 'remove-cut-off':
+        return { kind: 'remove', ids: change.cutOff!.map((index) => this.#id(index)) };
       case 'rebalance':
       case 'cancel':
         return { kind };

@@ -13,16 +13,15 @@ import { Prng } from '../src/base/prng.ts';
 import type { NodeApi } from '../src/node/api/api.ts';
 import type { NodeOptions, NodePorts } from '../src/node/api/options.ts';
 import { knownTopology } from '../src/node/cluster/topology/topology-handler.ts';
-import type { ClusterCheck } from '../src/ports/cluster-check.ts';
+import type { ClusterCheck, ClusterId, Introduction, PeerRefusal } from '../src/ports/cluster-check.ts';
 import type { Log, LogFields, LogLevel } from '../src/ports/log.ts';
 import type { StorageWrite } from '../src/ports/storage.ts';
 import type { NodeId, TransportHandler } from '../src/ports/transport.ts';
 import type { Topology } from '../src/topology/topology.ts';
-import { PROTOCOL_VERSION } from '../src/wire/frame.ts';
 import { type ClockFaults, SimClock } from './clock.ts';
 import { type DiskProfile, type DiskSnapshot, SimDisk, type SimStorage } from './disk.ts';
 import { hintBytesOf } from './history.ts';
-import { type NetworkProfile, SimNetwork } from './network.ts';
+import { type NetworkHost, type NetworkProfile, SimNetwork } from './network.ts';
 import type { Micros, Schedule } from './schedule.ts';
 import { EVENT, type Trace } from './trace.ts';
 
@@ -34,7 +33,7 @@ export interface SimulatedNode extends NodeApi, TransportHandler {
   drain(): void;
   stop(): void;
   readonly isShutdownAcknowledged: boolean;
-  readonly clusterCheck?: ClusterCheck;
+  readonly clusterCheck: ClusterCheck;
   learnTopology(topology: Topology): void;
 }
 
@@ -67,8 +66,12 @@ export class Machine {
   readonly disk: SimDisk;
   node: SimulatedNode | undefined;
   storage: SimStorage | undefined;
-  /** True once `start` has completed in this incarnation. */
-  ready = false;
+  /** True from the completion of `start` until the process begins to stop. */
+  isStarted = false;
+  /** True while a process of another cluster runs here (`foreign-disks.ts`). No other can start then. */
+  hasForeignDisk = false;
+  /** True if its configuration file has been edited. That applies to its next process. */
+  isConfigEdited = false;
   /** Incremented whenever a process starts or exits. */
   incarnation = 0;
   frozen = false;
@@ -91,8 +94,9 @@ export class Machine {
    * exited.
    */
   state: 'unborn' | 'present' | 'gone' = 'present';
-  /** The topology received on joining; undefined for a bootstrap node. */
+  /** What it received on joining; undefined for a bootstrap node. */
   joinedWith: Topology | undefined = undefined;
+  joinedCluster: ClusterId | undefined = undefined;
   topologySeen: Topology | undefined = undefined;
   /** The latest epoch that it knows to be decided. It may adopt that later. */
   epochLearned = 0;
@@ -117,6 +121,11 @@ export class Machine {
     this.disk = disk;
   }
 
+  /** True if its process serves clients. */
+  get ready(): boolean {
+    return this.isStarted && this.node!.cluster.hasState;
+  }
+
   get up(): boolean {
     return this.node !== undefined;
   }
@@ -129,6 +138,9 @@ const STOP_TIMES = {
   pollUs: 10_000,
 } as const;
 
+/** Without faults, a new cluster is founded within so many microseconds. */
+const readyWithinUs = 10_000_000;
+
 /** Maximum backlog of a slow machine, in microseconds. */
 const BACKLOG_MAX_US = 600_000;
 
@@ -139,8 +151,8 @@ export class Cluster {
   readonly faults: string[] = [];
   /** The times at which an origin extended a deadline, in microseconds. */
   readonly extensions: number[] = [];
-  /** A node has begun the new path of a changed policy without a member that it had marked down. */
-  hasPolicySwitchMissedMember = false;
+  /** The operator has forced a removal, so one node has chosen an epoch alone. */
+  wasForced = false;
   /** Epochs for which two nodes had different topologies. Each is a finding. */
   readonly epochConflicts: Set<string> = new Set();
   /** For each epoch, the first node seen with it and a summary of its topology. */
@@ -150,7 +162,11 @@ export class Cluster {
   /** Called with the node of a new process, before it starts. */
   readonly startListeners: ((machine: Machine, node: SimulatedNode) => void)[] = [];
   /** Called with every batch that a node submits to its storage. */
-  onWrite: ((machine: Machine, batch: readonly StorageWrite[]) => void) | undefined;
+  readonly writeListeners: ((machine: Machine, batch: readonly StorageWrite[]) => void)[] = [];
+  /** Called when a peer introduces itself to a process. */
+  readonly handshakeListeners: ((node: SimulatedNode, introduction: Introduction) => void)[] = [];
+  /** Called after each tick of a process. */
+  readonly tickListeners: ((machine: Machine, node: SimulatedNode) => void)[] = [];
   /** Called before a process exits, while its node can still be inspected. */
   beforeEnd: ((machine: Machine) => void) | undefined;
   /** Called when a process exits, so that its clients can be notified. */
@@ -162,8 +178,16 @@ export class Cluster {
   readonly #config: ClusterConfig;
   readonly #factory: NodeFactory;
   readonly #prng: Prng;
+  readonly #host: NetworkHost;
 
-  constructor(schedule: Schedule, trace: Trace, config: ClusterConfig, factory: NodeFactory) {
+  /** @param network that of another cluster, whose machines this one borrows */
+  constructor(
+    schedule: Schedule,
+    trace: Trace,
+    config: ClusterConfig,
+    factory: NodeFactory,
+    network?: SimNetwork,
+  ) {
     this.#schedule = schedule;
     this.#trace = trace;
     this.#config = config;
@@ -176,35 +200,40 @@ export class Cluster {
       if (index >= (config.bootstrapNodes ?? config.ids.length)) machine.state = 'unborn';
       return machine;
     });
-    this.network = new SimNetwork(schedule, networkPrng, trace, config.network, config.ids, {
-      input: (index, run) => {
-        const machine = this.machines[index]!;
-        this.input(machine, (node) => run(node));
-      },
+    this.#host = {
+      input: (index, run) => this.input(this.machines[index]!, run),
       reachable: (index) => this.machines[index]!.up && !this.machines[index]!.frozen,
-      handshake: (from, to) => this.#handshake(this.machines[from]!, this.machines[to]!),
-    });
+      clusterCheck: (index) => this.#clusterCheckOf(this.machines[index]!),
+    };
+    this.network =
+      network ?? new SimNetwork(schedule, networkPrng, trace, config.network, config.ids, this.#host);
   }
 
-  /** As over TCP, each end sees the other's introduction even if it is refused itself. */
-  #handshake(dialer: Machine, acceptor: Machine): boolean {
-    if (dialer.node?.clusterCheck === undefined) return true;
-    const ends = [acceptor, dialer];
-    const introductions = () => ends.map(({ node }) => node?.clusterCheck?.introduction);
-    const [ofAcceptor, ofDialer] = introductions();
-    if (dialer.frozen || ofAcceptor === undefined || ofDialer === undefined) return false;
-    let admissions = 0;
-    for (const [machine, peer, introduction] of [
-      [acceptor, dialer, ofDialer],
-      [dialer, acceptor, ofAcceptor],
-    ] as const) {
-      this.#runNow(machine, machine.incarnation, () => {
-        if (machine.node!.clusterCheck!.admit(peer.id, introduction, PROTOCOL_VERSION) === undefined)
-          admissions++;
-      });
-    }
-    // A node whose introduction has changed meanwhile has closed its connections, including this one.
-    return admissions === 2 && JSON.stringify(introductions()) === JSON.stringify([ofAcceptor, ofDialer]);
+  /** Returns a node's check, whose calls run as inputs of its process. */
+  #clusterCheckOf(machine: Machine): ClusterCheck {
+    return {
+      get introduction() {
+        return machine.node?.clusterCheck.introduction;
+      },
+      admit: (peer, introduction, version) => {
+        let refusal: PeerRefusal | undefined = { reason: 'the process has exited', isPending: true };
+        this.#runNow(machine, machine.incarnation, () => {
+          const { node } = machine;
+          if (node === undefined) return;
+          for (const listener of this.handshakeListeners) listener(node, introduction);
+          refusal = node.clusterCheck.admit(peer, introduction, version);
+        });
+        return refusal;
+      },
+    };
+  }
+
+  /** Advances the time until all machines are ready, which in a new cluster means that they have founded it. */
+  awaitReady(): void {
+    const deadline = this.#schedule.now + readyWithinUs;
+    while (this.present.some(({ ready }) => !ready) && this.#schedule.now < deadline)
+      this.#schedule.runUntil(this.#schedule.now + 1000);
+    for (const { id, ready } of this.present) if (!ready) this.faults.push(`${id} did not become ready`);
   }
 
   /** All machines except unused spares and those that are permanently gone. */
@@ -227,6 +256,7 @@ export class Cluster {
     const machine = this.machines[index]!;
     machine.state = 'present';
     machine.joinedWith = topology;
+    machine.joinedCluster = this.machines.find(({ node }) => node?.topology === topology)?.node?.cluster.id;
     this.start(index);
   }
 
@@ -242,9 +272,9 @@ export class Cluster {
   start(index: number): void {
     const machine = this.machines[index]!;
     if (machine.isStopping) machine.shouldRestart = true;
-    if (machine.up || machine.state !== 'present') return;
+    if (machine.up || machine.state !== 'present' || machine.hasForeignDisk) return;
     const incarnation = ++machine.incarnation;
-    machine.ready = false;
+    machine.isStarted = false;
     machine.frozen = false;
     machine.pending = [];
     machine.woken = false;
@@ -261,7 +291,7 @@ export class Cluster {
     storage.onWrite = (batch) => {
       machine.hintBatchBytesMax = Math.max(machine.hintBatchBytesMax, hintBytesOf(batch));
       machine.writingSince ??= this.#schedule.now;
-      this.onWrite?.(machine, batch);
+      for (const listener of this.writeListeners) listener(machine, batch);
     };
     storage.onDone = (entries, failed) => {
       machine.writingSince = undefined;
@@ -278,7 +308,7 @@ export class Cluster {
     const ports: NodePorts = {
       clock: machine.clock,
       random: { u32: () => random.u32() },
-      transport: this.network.attach(index, known),
+      transport: this.network.attach(index, known, this.#host),
       storage,
       log,
       eventLoop: {
@@ -299,7 +329,7 @@ export class Cluster {
         if (machine.incarnation !== incarnation) return;
         if (error !== undefined) this.#startFailed(machine, error);
         else if (!machine.isStopping) {
-          machine.ready = true;
+          machine.isStarted = true;
           machine.hasShutDown = false;
         }
       }),
@@ -316,7 +346,12 @@ export class Cluster {
     const fetched = this.fetchTopology?.(machine);
     const isNewer = fetched !== undefined && fetched.epoch > (machine.joinedWith?.epoch ?? 1);
     const topology = isNewer ? fetched : machine.joinedWith;
-    return topology === undefined ? given : { ...given, topology };
+    const { joinedCluster: clusterId } = machine;
+    return {
+      ...given,
+      ...(topology === undefined ? {} : { topology }),
+      ...(clusterId === undefined ? {} : { clusterId }),
+    };
   }
 
   /**
@@ -373,7 +408,7 @@ export class Cluster {
     const machine = this.machines[index]!;
     if (!machine.up || machine.frozen || machine.isStopping) return;
     const incarnation = machine.incarnation;
-    machine.ready = false;
+    machine.isStarted = false;
     machine.isStopping = true;
     this.input(machine, (node) => node.drain());
     this.#when(
@@ -528,6 +563,7 @@ export class Cluster {
         machine.busyBeforeTickUs = machine.busyUs;
         machine.busyUs = 0;
         node.tick();
+        for (const listener of this.tickListeners) listener(machine, node);
       });
       this.#recordTopology(machine);
     };
@@ -566,7 +602,7 @@ export class Cluster {
     machine.incarnation++;
     machine.node = undefined;
     machine.storage = undefined;
-    machine.ready = false;
+    machine.isStarted = false;
     machine.frozen = false;
     machine.pending = [];
     act(machine.disk);
@@ -610,7 +646,6 @@ export class Cluster {
     if (event === 'topology-learned') machine.epochLearned = Number(fields!.epoch);
     if (event === 'command-failed') this.faults.push(`${machine.id} threw in a command: ${fields!.error}`);
     if (event === 'storage-loss-found') machine.lostDataAt = this.#schedule.now;
-    if (event === 'policy-switched' && fields!.missed !== '') this.hasPolicySwitchMissedMember = true;
     if (event === 'deadline-extended') this.extensions.push(this.#schedule.now);
     this.#trace.add(this.#schedule.now, EVENT.log, machine.index, event.length, 0);
     this.#trace.log(

@@ -30,6 +30,8 @@ export const SHARES_MIN = {
   restart: 0.8,
   listing: 0.8,
   backups: 0.8,
+  // The entries of the cluster state.
+  state: 0.8,
 } as const;
 
 export type CoveredOracle = keyof typeof SHARES_MIN;

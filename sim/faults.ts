@@ -46,9 +46,16 @@ export const FAULT_KINDS = [
   // `outage` stops all processes.
   'isolate-in-repair',
   'outage',
+  // Drawn only by `state-plan.ts`. `foreign` starts the machine on the disk of another cluster; `edit` restarts it with an edited
+  // configuration.
+  'foreign',
+  'edit',
 ] as const;
 
 export type FaultKind = (typeof FAULT_KINDS)[number];
+
+/** The variants of a foreign disk. An `unnamed` one has no cluster id, like the data of release 0.5.0. */
+export const FOREIGN_DISKS = ['named', 'later-epoch', 'unnamed'] as const;
 
 /** A fault. It starts at `atMs` and, unless it is instantaneous, ends after `forMs`. */
 export interface PlanFault {
@@ -67,6 +74,7 @@ export interface PlanFault {
    * - `drop`, `double`, `reorder`: percentage of frames
    * - `corrupt`, `rot`, `decay`: number of frames, bits or places to damage
    * - `crash-loop`: number of crashes
+   * - `foreign`: index in `FOREIGN_DISKS`
    * - `outage`: milliseconds by which `node` restarts before the others
    */
   readonly amount: number;
@@ -102,7 +110,7 @@ const skewMaxMs = 200;
 const kindShare = 0.25;
 
 /** Kinds that need a plan built around them. */
-const stagedKinds: ReadonlySet<FaultKind> = new Set(['isolate-in-repair', 'outage']);
+const stagedKinds: ReadonlySet<FaultKind> = new Set(['isolate-in-repair', 'outage', 'foreign', 'edit']);
 
 export function drawFaults(prng: Prng, context: FaultsContext): PlanFault[] {
   const allowed = FAULT_KINDS.filter((kind) => !stagedKinds.has(kind) && isAllowed(kind, context));

@@ -26,6 +26,7 @@ export const FEATURE_SHARES = {
   leaderless: 0.35,
   processes: 0.4,
   split: 0.5,
+  state: 0.45,
 } as const;
 
 export type Feature = keyof typeof FEATURE_SHARES;
@@ -99,6 +100,7 @@ export function ordinaryBias(seed: number, forced: readonly Feature[] = []): Pla
     siblings: features.has('siblings'),
     leaderless: features.has('leaderless'),
     flushes: features.has('flushes'),
+    state: features.has('state'),
     ...(parts || prng.chance(1 / 3) ? { collections: drawCollections(seed, parts) } : {}),
     // Only more nodes than replicas can lose some slots and keep others.
     ...(features.has('partialOutage') ? { nodes: [3, 4, 5, 5, 5] } : {}),

@@ -16,12 +16,13 @@ export const USAGE = `npm run sim -- [options]
                               check that a second process produces the same trace hash
   --defaults                  the product's default settings in every plan
   --churn                     topology changes in every plan
+  --state                     changes of the cluster state in every plan (sim/state-plan.ts)
   --failover                  only failover plans (sim/failover-plan.ts)
   --liveness                  only liveness plans (sim/liveness-plan.ts); combines with --defaults, --churn and --transfers
   --transfers                 transactions over several slots in every plan
   --sites                     sites in every plan
   --eviction                  a cache beside protected keys in every plan
-                              (the other six combine with each other and with the options above)
+                              (the other seven combine with each other and with the options above)
   --seed 17 --mutant NAME        run a mutant (sim/mutants/) on a plan of its search
   --mutants [--mutant NAME]         search for every mutant, or for one, and record the seed that catches it
   --seeds 500 --ci            a sweep, and some of its seeds again in a second process
@@ -42,6 +43,7 @@ export interface Flags {
   readonly trace: boolean;
   readonly defaults: boolean;
   readonly churn: boolean;
+  readonly state: boolean;
   readonly failover: boolean;
   readonly liveness: boolean;
   readonly transfers: boolean;
@@ -72,6 +74,7 @@ export function readFlags(argv: readonly string[]): Flags {
         plan: { type: 'string' },
         'print-plan': { type: 'boolean', default: false },
         defaults: { type: 'boolean', default: false },
+        state: { type: 'boolean', default: false },
         churn: { type: 'boolean', default: false },
         failover: { type: 'boolean', default: false },
         liveness: { type: 'boolean', default: false },

@@ -76,7 +76,7 @@ function seedRange(from: number, count: number, stride = 1): number[] {
 }
 
 /** The features that flags force on. */
-const forced = (['defaults', 'churn', 'failover', 'transfers', 'sites', 'eviction'] as const).filter(
+const forced = (['defaults', 'churn', 'state', 'failover', 'transfers', 'sites', 'eviction'] as const).filter(
   (name) => flags[name],
 );
 
@@ -142,6 +142,7 @@ function describe(result: RunResult): string {
     (plan.largeStrings === undefined ? '' : 'large strings, ') +
     (plan.largeValues === undefined ? '' : `large values (${plan.largeValues.pattern}), `) +
     (plan.policyChanges === undefined ? '' : 'policy changes, ') +
+    (plan.stateChanges === undefined ? '' : 'state changes, ') +
     (plan.hasBlockedClients ? 'blocked clients, ' : '') +
     (plan.usesRequestIds ? 'request ids, ' : '') +
     (plan.churn === undefined ? '' : `${plan.churn.changes.length} topology changes, `) +

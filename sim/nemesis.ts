@@ -6,10 +6,12 @@
  */
 
 import { Prng } from '../src/base/prng.ts';
+import { LOG_PREFIX } from '../src/node/logged/replica/log-store.ts';
 import { isHeadKey, isRowKey } from '../src/rows/key.ts';
 import type { Cluster } from './cluster.ts';
 import type { DiskSnapshot } from './disk.ts';
 import type { PlanFault } from './faults.ts';
+import type { ForeignDisks } from './foreign-disks.ts';
 import type { LinkFaults } from './network.ts';
 import type { Plan } from './plan.ts';
 import type { Schedule } from './schedule.ts';
@@ -24,6 +26,8 @@ interface DiskCopy {
   readonly changes: number;
   /** True if the copy lacks writes that peers know about. */
   isOutdated: boolean;
+  /** True if it lacks rows or log records. */
+  lacksData: boolean;
 }
 
 export class Nemesis {
@@ -33,9 +37,12 @@ export class Nemesis {
   readonly #plan: Plan;
   readonly #prng: Prng;
   readonly #copies = new Map<PlanFault, DiskCopy>();
+  readonly #foreignDisks: ForeignDisks | undefined;
   #over = false;
 
-  constructor(schedule: Schedule, trace: Trace, cluster: Cluster, plan: Plan) {
+  /** @param foreignDisks needed if the plan has such a fault */
+  constructor(schedule: Schedule, trace: Trace, cluster: Cluster, plan: Plan, foreignDisks?: ForeignDisks) {
+    this.#foreignDisks = foreignDisks;
     this.#schedule = schedule;
     this.#trace = trace;
     this.#cluster = cluster;
@@ -61,6 +68,7 @@ export class Nemesis {
     this.#over = true;
     this.#cluster.network.healAll();
     for (const machine of this.#cluster.machines) {
+      this.#foreignDisks?.remove(machine.index);
       machine.disk.full = false;
       machine.disk.volume.slowFactor = 1;
       this.#cluster.slowCpu(machine.index, 0);
@@ -114,6 +122,18 @@ export class Nemesis {
       case 'stop':
         cluster.stop(node);
         break;
+      case 'edit':
+        cluster.machines[node]!.isConfigEdited = true;
+        // A frozen process ignores the signal.
+        cluster.thaw(node);
+        cluster.stop(node);
+        break;
+      case 'foreign':
+        this.#foreignDisks!.insert(fault);
+        return () => {
+          this.#foreignDisks!.remove(node);
+          cluster.start(node);
+        };
       case 'outage':
         for (const { index } of cluster.present) cluster.crash(index);
         this.#later({ ...fault, forMs: fault.forMs - fault.amount }, () => cluster.start(node));
@@ -214,7 +234,18 @@ export class Nemesis {
     const at = (beforeMs: number, run: () => void): void =>
       this.#schedule.at((startMs + Math.max(0, fault.atMs - beforeMs)) * 1000, run);
     at(fault.amount, () => {
-      this.#copies.set(fault, { files: disk.snapshot(), changes: disk.volume.changes, isOutdated: false });
+      const isWriting = this.#cluster.machines[fault.node]!.writingSince !== undefined;
+      const copy = {
+        files: disk.snapshot(),
+        changes: disk.volume.changes,
+        isOutdated: false,
+        lacksData: isWriting,
+      };
+      this.#copies.set(fault, copy);
+      this.#cluster.writeListeners.push(({ index }, batch) => {
+        copy.lacksData ||=
+          index === fault.node && batch.some(({ key }) => isRowKey(key) || key.startsWith(LOG_PREFIX));
+      });
     });
     if (fault.amount <= progressKnownMs) return;
     at(progressKnownMs, () => {
@@ -224,12 +255,12 @@ export class Nemesis {
   }
 
   /**
-   * Restores the snapshot. If it lacks only the most recent writes, the process is just killed instead,
-   * because such a loss is undetectable (see the limits in docs/internals/lost-disks.md).
+   * Restores the snapshot. If it lacks only the most recent rows, the process is just killed instead, because such a loss is
+   * undetectable (see the limits in docs/internals/lost-disks.md). An undetectable loss of votes must be tolerated.
    */
   #restore(fault: PlanFault): void {
-    const { files, isOutdated } = this.#copies.get(fault)!;
-    if (isOutdated) this.#cluster.restore(fault.node, files);
+    const { files, isOutdated, lacksData } = this.#copies.get(fault)!;
+    if (isOutdated || !lacksData) this.#cluster.restore(fault.node, files);
     else this.#cluster.crash(fault.node);
   }
 

@@ -13,6 +13,7 @@
 
 import { readU32 } from '../src/base/bytes.ts';
 import type { Prng } from '../src/base/prng.ts';
+import type { ClusterCheck } from '../src/ports/cluster-check.ts';
 import {
   GONE_MS,
   type NodeId,
@@ -20,6 +21,7 @@ import {
   type Transport,
   type TransportHandler,
 } from '../src/ports/transport.ts';
+import { PROTOCOL_VERSION } from '../src/wire/frame.ts';
 import type { Micros, Schedule } from './schedule.ts';
 import { EVENT, type Trace } from './trace.ts';
 
@@ -64,14 +66,14 @@ const RETRANSMISSION_US = { min: 200_000, max: 3_200_000 } as const;
 
 const slabBytes = 64 * 1024;
 
-/** The network's callbacks into the cluster. */
+/** The network's callbacks into the cluster that runs a process. */
 export interface NetworkHost {
   /** Runs an input on node `index`, or queues it while the node is frozen. */
   input(index: number, run: (handler: TransportHandler) => void): void;
-  /** Returns true if the process can accept a connection now. */
+  /** Returns true if the process can take part in a handshake now. */
   reachable(index: number): boolean;
-  /** Runs the `ClusterCheck` of both ends of a new connection. Returns true if each admits the other. */
-  handshake(from: number, to: number): boolean;
+  /** Returns the check that the process makes in each handshake. */
+  clusterCheck(index: number): ClusterCheck;
 }
 
 interface Queued {
@@ -138,7 +140,8 @@ export class SimNetwork {
   readonly #prng: Prng;
   readonly #trace: Trace;
   readonly #profile: NetworkProfile;
-  readonly #host: NetworkHost;
+  /** The host of each node's latest process. */
+  readonly #hosts: NetworkHost[];
   readonly #ids: readonly NodeId[];
   readonly #connections: Connection[][] = [];
   readonly #incarnations: number[];
@@ -163,7 +166,7 @@ export class SimNetwork {
     this.#prng = prng;
     this.#trace = trace;
     this.#profile = profile;
-    this.#host = host;
+    this.#hosts = ids.map(() => host);
     this.#ids = ids;
     this.#incarnations = ids.map(() => 0);
     this.#alive = ids.map(() => false);
@@ -176,7 +179,8 @@ export class SimNetwork {
   }
 
   /** Attaches a new process of node `index`, dials the members that it knows, and returns its transport. */
-  attach(index: number, members: readonly NodeId[]): Transport {
+  attach(index: number, members: readonly NodeId[], host: NetworkHost = this.#hosts[index]!): Transport {
+    this.#hosts[index] = host;
     this.#alive[index] = true;
     this.#known[index] = new Set(members);
     this.#addresses[index] = new Map();
@@ -525,7 +529,7 @@ export class SimNetwork {
       this.#schedule.now,
       () => `${this.#ids[from]}→${this.#ids[to]} frame of ${frame.length} bytes`,
     );
-    this.#host.input(to, (handler) => handler.frame(this.#ids[from]!, frame));
+    this.#hosts[to]!.input(to, (handler) => handler.frame(this.#ids[from]!, frame));
   }
 
   /**
@@ -589,7 +593,9 @@ export class SimNetwork {
       if (this.#incarnations[connection.from] !== incarnation || !connection.wanted) return;
       this.#trace.add(this.#schedule.now, EVENT.pipeDown, connection.from, connection.to, 0);
       this.#trace.log(this.#schedule.now, () => `${this.#name(connection)} connection down: ${reason}`);
-      this.#host.input(connection.from, (handler) => handler.peerDown(this.#ids[connection.to]!, reason));
+      this.#hosts[connection.from]!.input(connection.from, (handler) =>
+        handler.peerDown(this.#ids[connection.to]!, reason),
+      );
       this.#dial(connection, this.#prng.between(1000, 50_000));
     });
   }
@@ -622,9 +628,25 @@ export class SimNetwork {
 
   #isAccepted({ from, to, refused, blocked }: Connection): boolean {
     const isCut = refused || blocked > 0 || this.#connections[to]![from]!.blocked > 0;
-    if (isCut || !this.#alive[to] || !this.#host.reachable(to)) return false;
+    if (isCut || !this.#alive[to] || ![from, to].every((index) => this.#hosts[index]!.reachable(index)))
+      return false;
     // A node learns from the introduction of a peer that is not a member, too.
-    return this.#host.handshake(from, to) && this.#known[to]?.has(this.#ids[from]!) !== false;
+    return this.#shakeHands(from, to) && this.#known[to]?.has(this.#ids[from]!) !== false;
+  }
+
+  /** Returns true if each end admits the other. As over TCP, each sees the other's introduction even if it is refused itself. */
+  #shakeHands(from: number, to: number): boolean {
+    const [dialer, acceptor] = [this.#hosts[from]!.clusterCheck(from), this.#hosts[to]!.clusterCheck(to)];
+    const [ofDialer, ofAcceptor] = [dialer.introduction, acceptor.introduction];
+    if (ofDialer === undefined || ofAcceptor === undefined) return false;
+    const refusals = [
+      acceptor.admit(this.#ids[from]!, ofDialer, PROTOCOL_VERSION),
+      dialer.admit(this.#ids[to]!, ofAcceptor, PROTOCOL_VERSION),
+    ];
+    // A node whose introduction has changed meanwhile has closed its connections, including this one.
+    const isCurrent =
+      dialer.introduction?.kind === ofDialer.kind && acceptor.introduction?.kind === ofAcceptor.kind;
+    return isCurrent && refusals.every((refusal) => refusal === undefined);
   }
 
   #open(connection: Connection): void {
@@ -635,7 +657,9 @@ export class SimNetwork {
     connection.openedAt = connection.lastAt = this.#schedule.now;
     this.#trace.add(this.#schedule.now, EVENT.pipeUp, connection.from, connection.to, 0);
     this.#trace.log(this.#schedule.now, () => `${this.#name(connection)} connection up`);
-    this.#host.input(connection.from, (handler) => handler.peerUp(this.#ids[connection.to]!));
+    this.#hosts[connection.from]!.input(connection.from, (handler) =>
+      handler.peerUp(this.#ids[connection.to]!),
+    );
   }
 
   #name(connection: Connection): string {

@@ -10,6 +10,7 @@ import type { FaultKind } from './faults.ts';
 import type { LivenessBias } from './liveness-plan.ts';
 import type { Maintenance, OpKind } from './plan-types.ts';
 import type { SiteLayout } from './site-plan.ts';
+import type { StateHazard } from './state-plan.ts';
 
 /** A variation of `stress-plan.ts`. A plan has at most one, since each is expensive or changes what the others measure. */
 export type Stress =
@@ -77,6 +78,10 @@ export interface PlanBias {
   /** Makes the plan a liveness plan. */
   readonly liveness?: LivenessBias;
   readonly stress?: Stress;
+  /** If true, users, libraries, settings and policies change. */
+  readonly state?: boolean;
+  /** The faults that `state` adds. */
+  readonly hazards?: readonly StateHazard[];
   /** If true, workers block on lists (`blocked-clients.ts`). */
   readonly blockedClients?: boolean;
   /** If true, the workload of `connections.ts` runs, as it does in most varied plans with other than default settings. */

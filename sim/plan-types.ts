@@ -158,6 +158,17 @@ export interface EvictionPlan {
   readonly isSilent?: boolean;
 }
 
+/** A change of the cluster state in the workload of `state-changes.ts`. */
+export interface StateChange {
+  readonly atMs: number;
+  /** The machine that receives it. */
+  readonly node: number;
+  readonly kind:
+    | ('add-password' | 'reset-password' | 'delete-user')
+    | ('load-library' | 'replace-library' | 'delete-library')
+    | ('set-setting' | 'set-policy');
+}
+
 /** The workload of `large-values.ts`. */
 export interface LargeValuesPlan {
   readonly pattern: 'swaps' | 'pipelines' | 'pages';
@@ -232,9 +243,9 @@ export function raceWindowMsOf({ network, disk, iterationUs }: Plan): number {
   return (4 * (network.delayMinUs + network.delayMeanUs) + iterationUs + disk.delayMeanUs / 4) / 1000;
 }
 
-/** Virtual time at which a plan's times begin, in milliseconds. The nodes have connected by then. */
-export function startMsOf({ sites }: Plan): number {
-  return 300 + 6 * (sites?.roundTripMs ?? 0);
+/** Virtual time at which a plan's times begin, in milliseconds. Normally the nodes have founded the cluster by then. */
+export function startMsOf({ sites, isFoundingDisturbed }: Plan): number {
+  return isFoundingDisturbed ? 0 : 600 + 12 * (sites?.roundTripMs ?? 0);
 }
 
 /** The timeout of requests after healing, in milliseconds: a node's default, since the plan's own may be very short. */
@@ -286,6 +297,10 @@ export interface Plan {
   readonly largeStrings?: true;
   /** The number of changes in the workload of `policy-changes.ts`. */
   readonly policyChanges?: number;
+  /** Present in the plans of `state-plan.ts`. */
+  readonly stateChanges?: readonly StateChange[];
+  /** The plan's times begin when the nodes start, and not once they have founded the cluster. */
+  readonly isFoundingDisturbed?: true;
   /** Adds the workload of `blocked-clients.ts`. */
   readonly hasBlockedClients?: true;
   /** Present if logs drop fewer entries in each tick than by default. */

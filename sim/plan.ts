@@ -10,7 +10,7 @@
 import { Prng } from '../src/base/prng.ts';
 import { type Policy, policyFor } from '../src/policy/policy.ts';
 import { withBackups } from './backup-plan.ts';
-import { type ChurnPlan, drawChurn, type PlanChange } from './churn-plan.ts';
+import { drawChurn, lossyNodesMax, type PlanChange } from './churn-plan.ts';
 import { withWrongDate } from './clock-plan.ts';
 import { drawCollectionOps, drawReAddOps } from './collection-plan.ts';
 import {
@@ -40,6 +40,7 @@ import { withProcesses } from './process-plan.ts';
 import { mayInterruptRepair, withInterruptedRepair } from './repair-plan.ts';
 import { mayReadStale, withSessions } from './session-plan.ts';
 import { withSites } from './site-plan.ts';
+import { withStateChanges } from './state-plan.ts';
 import { withStress } from './stress-plan.ts';
 import { withTransfers } from './transfer-plan.ts';
 
@@ -69,6 +70,8 @@ export function drawPlan(seed: number, given: PlanBias = ordinaryBias(seed)): Pl
   if (bias.split) plan = { ...plan, isSplit: true };
   if (bias.defaults && plan.churn !== undefined)
     plan = { ...plan, churn: { ...plan.churn, isScattered: false } };
+  if (bias.state)
+    plan = withStateChanges(new Prng(seed ^ 0x57a7), plan, hasDefaultSettings(plan), bias.hazards);
   if (bias.pipelines && hasDefaultSettings(plan)) plan = withPipelineClients(plan);
   else if (plan.hasOverwrites === true || bias.connections === true) plan = { ...plan, hasConnections: true };
   return withAffordableFragments(plan);
@@ -213,18 +216,6 @@ function nearChanges(prng: Prng, faults: PlanFault[], changes: readonly PlanChan
   return faults
     .map((fault) => ({ ...fault, atMs: Math.max(0, prng.pick(changes).atMs + prng.between(-150, 350)) }))
     .sort((a, b) => a.atMs - b.atMs);
-}
-
-/**
- * Returns how many machines may lose data. They lose their votes too, so the other voters must remain a
- * majority, or the topology could never change again (docs/internals/topology.md).
- */
-function lossyNodesMax(nodes: number, churn: ChurnPlan | undefined): number {
-  if (churn === undefined) return nodes;
-  const isLoss = ({ kind }: PlanChange): boolean => kind === 'remove' || kind === 'replace';
-  if (churn.changes.some(isLoss)) return 0;
-  const voters = nodes - churn.changes.filter(({ kind }) => kind === 'leave').length;
-  return Math.max(0, voters - (Math.floor(voters / 2) + 1));
 }
 
 /** Draws R and W. A strict plan always has R+W>N, which P6 requires. */

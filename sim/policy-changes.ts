@@ -1,7 +1,8 @@
 /**
  * The policy of a prefix changes while clients increment its counters. No increment may count twice. None may be lost either,
  * if each of the policies alone would have kept them all: a logged one unless a write of that counter fell back, and a
- * leaderless one without faults. With sites, the change must also have reached every member.
+ * leaderless one without faults. That holds with members that are cut off too, unless the cluster has sites, and the change was
+ * forced.
  */
 
 import { Prng } from '../src/base/prng.ts';
@@ -27,6 +28,7 @@ export class PolicyChanges {
   readonly #random: Prng;
   /** The first is the plan's. */
   readonly #policies: Policy[];
+  #hasForced = false;
   readonly #increments: { readonly key: string; readonly call: Call }[] = [];
 
   /** @param plan must have `policyChanges` */
@@ -67,7 +69,9 @@ export class PolicyChanges {
     const policy = policyFromText(this.#random.pick(texts), n);
     if (!machine.ready) return;
     this.#policies.push(policy);
-    cluster.input(machine, (node) => node.setPolicy(prefix, policy, () => {}));
+    const force = this.#random.chance(0.3);
+    this.#hasForced ||= force;
+    cluster.input(machine, (node) => node.setPolicy(prefix, policy, () => {}, { force }));
   }
 
   /** Call after recovery. */
@@ -103,13 +107,11 @@ export class PolicyChanges {
 
   #keepsAll(isLogged: boolean): boolean {
     const plan = this.#plan;
-    const losesNode = plan.churn?.changes.some(({ kind }) =>
-      ['remove', 'replace', 'remove-site'].includes(kind),
-    );
+    const { cluster } = this.#client;
     if (plan.ops.some(({ kind }) => kind === 'flush')) return false;
     if (!isLogged) return isFaultFree(plan) && plan.churn === undefined;
-    // A member that is marked down may still write in its site's log.
-    if (plan.sites !== undefined && this.#client.cluster.hasPolicySwitchMissedMember) return false;
-    return losesNode !== true && !hasDataLoss(plan) && !hasLargeClockJumps(plan);
+    // A member that a forced change has passed over may still write in its site's log.
+    if (plan.sites !== undefined && this.#hasForced) return false;
+    return !cluster.wasForced && !hasDataLoss(plan) && !hasLargeClockJumps(plan);
   }
 }

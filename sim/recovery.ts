@@ -7,6 +7,7 @@
  * replicas converge without client reads.
  */
 
+import { ANNOUNCEMENT_ENTRY } from '../src/node/cluster/policies/announcement.ts';
 import type { Table } from '../src/ring/table.ts';
 import type { Churn } from './churn.ts';
 import type { Cluster } from './cluster.ts';
@@ -169,11 +170,13 @@ export class Recovery {
     return problems;
   }
 
-  /** Reports unfinished topology changes and pending hints. */
+  /** Reports unfinished changes of the topology or of a policy, and pending hints. */
   #unfinished(): string[] {
     const problems = unsettledTopology(this.#cluster);
     if (this.#churn.pending > 0) problems.push(`${this.#churn.pending} topology changes are still pending`);
     for (const machine of this.#cluster.present) {
+      if (machine.node?.metadata.has(ANNOUNCEMENT_ENTRY))
+        problems.push(`${machine.id} holds the keys of a changing policy`);
       const hints = inspectHints(machine);
       if (hints > 0) problems.push(`${machine.id} still holds ${hints} hints`);
     }

@@ -4,6 +4,7 @@
  * Only the parser and the reply encoder are left out. Commands enter as argument lists, and replies leave as values.
  */
 
+import { createHash } from 'node:crypto';
 import { LuaScripts } from '../src/adapters/lua/scripts.ts';
 import { unreachable } from '../src/base/assert.ts';
 import { byteString, bytesOf } from '../src/base/bytes.ts';
@@ -53,7 +54,7 @@ export const SERVER_CONTEXT: ServerContext = {
   isDraining: false,
   settings: [],
   sessions: () => [],
-  sha256: () => unreachable(notSimulated),
+  sha256: (bytes) => createHash('sha256').update(bytes).digest('hex'),
   stats: () => unreachable(notSimulated),
   resetStats: () => unreachable(notSimulated),
   poll: () => unreachable(notSimulated),
@@ -121,6 +122,8 @@ export interface ConnectionOptions {
    * The request deadline in milliseconds, by default the node's `requestTimeoutMs`. No command can set it.
    */
   readonly timeoutMs?: number | undefined;
+  /** The client's host and port. */
+  readonly address?: string;
   /** Receives published messages, encoded. */
   readonly push?: (message: Uint8Array) => void;
 }
@@ -164,10 +167,10 @@ export function sendOnSession(node: NodeApi, session: Session, exchanges: readon
 
 export function openSession(
   layer: Pick<CommandLayer, 'Session'> = { Session },
-  { timeoutMs, push = () => {} }: ConnectionOptions = {},
+  { timeoutMs, address = '', push = () => {} }: ConnectionOptions = {},
 ): Session {
   const session = new layer.Session(
-    { id: 1, address: '', localAddress: '', createdAt: 0, authenticated: true },
+    { id: 1, address, localAddress: '', createdAt: 0, authenticated: true },
     {
       ...{ push, close: () => {}, afterReplies: (act) => act(), countRejected: () => {}, overfull: false },
       ...{ inputBytesQueued: 0, outputBytesQueued: 0, inputBytes: 0, outputBytes: 0 },

@@ -1,7 +1,7 @@
 /**
  * Executes a plan and checks the result.
  *
- * 1. The nodes start.
+ * 1. The nodes start, and found the cluster.
  * 2. Clients send requests while faults occur. Only safety is required, except in failover and liveness plans.
  * 3. All faults are healed, and the cluster must recover within a time limit (`recovery.ts`).
  * 4. Every key is read at R from every node, then at R=N, and all keys are listed.
@@ -18,7 +18,7 @@ import { eventClassesOf } from '../src/node/api/events.ts';
 import { NO_SIZE_LIMIT } from '../src/node/api/eviction.ts';
 import { type Member, NODE_LIMITS_DEFAULT, type NodeOptions } from '../src/node/api/options.ts';
 import { Node } from '../src/node/node.ts';
-import { PolicyTable } from '../src/policy/policy.ts';
+import { PolicyTable, policyFor } from '../src/policy/policy.ts';
 import { type PlacementOptions, place } from '../src/ring/placement.ts';
 import { SLOT_COUNT } from '../src/ring/slots.ts';
 import type { Table } from '../src/ring/table.ts';
@@ -35,6 +35,7 @@ import { CACHE_PREFIX, Eviction } from './eviction.ts';
 import { checkExpiryRestart, hasExpiryRestart } from './expiry-restart.ts';
 import { FallbackMonitor } from './fallbacks.ts';
 import { hasLargeClockJumps, type PlanFault } from './faults.ts';
+import { ForeignDisks } from './foreign-disks.ts';
 import { GrayNemesis } from './gray-nemesis.ts';
 import { DiskMonitor, type Phase } from './history.ts';
 import {
@@ -71,6 +72,8 @@ import { overLimits } from './resource-limits.ts';
 import { OPERATIONS } from './resp.ts';
 import { Schedule } from './schedule.ts';
 import { SmallCacheKeys } from './small-cache-keys.ts';
+import { StateChanges } from './state-changes.ts';
+import { EDITED_PREFIX, StateMonitor } from './state-monitor.ts';
 import { subscribe } from './subscriber.ts';
 import { Trace, type TraceSink } from './trace.ts';
 import { Transfers } from './transfers.ts';
@@ -210,6 +213,13 @@ function policiesOf(plan: Plan): PolicyTable {
   return new PolicyTable({ ...policy, evict: false }, [cache], plan.n);
 }
 
+/** Returns the policies of an edited configuration. */
+function editedPoliciesOf(plan: Plan): PolicyTable {
+  const { defaultPolicy, rules, n } = policiesOf(plan);
+  const policy = policyFor(plan.strict ? 'PA/EL' : 'PC/EC', n);
+  return new PolicyTable(defaultPolicy, [...rules, { prefix: EDITED_PREFIX, policy }], n);
+}
+
 /** Executes a plan and runs the oracles. */
 export function runPlan(plan: Plan, options: RunOptions = {}): RunResult {
   return new Run(plan, options).execute();
@@ -232,6 +242,9 @@ class Run {
   readonly #diskMonitor = new DiskMonitor();
   readonly #workload: Workload;
   readonly #nemesis: Nemesis;
+  readonly #foreignDisks: ForeignDisks | undefined;
+  readonly #stateMonitor: StateMonitor;
+  readonly #stateChanges: StateChanges | undefined;
   readonly #grayNemesis: GrayNemesis | undefined;
   readonly #recovery: Recovery;
   readonly #churn: Churn;
@@ -272,6 +285,7 @@ class Run {
       disk: plan.disk,
       optionsOf: (index: number) => ({
         ...simOptions(plan, index),
+        ...(this.#cluster.machines[index]!.isConfigEdited ? { policies: editedPoliciesOf(plan) } : {}),
         updates: this.#longCommands?.operationsFor(this.#cluster.machines[index]!) ?? OPERATIONS,
       }),
       tickUs: plan.tickMs * 1000,
@@ -289,7 +303,16 @@ class Run {
     this.#workload = new Workload(this.#schedule, this.#trace, this.#cluster, plan);
     this.#diskMonitor.reAdded = this.#workload.reAdded;
     this.#diskMonitor.isStaging = plan.parts?.unstagedPartsMax !== undefined;
-    this.#nemesis = new Nemesis(this.#schedule, this.#trace, this.#cluster, plan);
+    this.#foreignDisks = plan.faults.some(({ kind }) => kind === 'foreign')
+      ? new ForeignDisks(
+          this.#schedule,
+          this.#trace,
+          this.#cluster,
+          { ...config, optionsOf: (index) => simOptions(plan, index) },
+          nodes,
+        )
+      : undefined;
+    this.#nemesis = new Nemesis(this.#schedule, this.#trace, this.#cluster, plan, this.#foreignDisks);
     this.#grayNemesis = plan.liveness && new GrayNemesis(this.#schedule, this.#trace, this.#cluster, plan);
     this.#churn = new Churn(this.#schedule, this.#trace, this.#cluster, plan, membersOf(plan));
     this.#backups =
@@ -297,6 +320,9 @@ class Run {
     this.#transfers = plan.transfers && new Transfers(this.#schedule, this.#trace, this.#cluster, plan);
     this.#eviction = plan.eviction && new Eviction(this.#schedule, this.#trace, this.#cluster, plan);
     this.#client = new Client(this.#schedule, this.#trace, this.#cluster);
+    this.#stateMonitor = new StateMonitor(this.#schedule, this.#trace, this.#cluster, plan);
+    this.#stateChanges =
+      plan.stateChanges && new StateChanges(this.#client, this.#trace, plan, this.#stateMonitor);
     this.#overwrites = plan.hasOverwrites ? new Overwrites(this.#client, plan) : undefined;
     this.#connections = plan.hasConnections && new Connections(this.#client, plan);
     this.#pipelines = plan.hasPipelines && new Pipelines(this.#client, this.#trace, this.#workload, plan);
@@ -342,6 +368,7 @@ class Run {
     this.#workers?.begin(startMs);
     const largeStringsMs = this.#largeStrings?.begin(startMs) ?? 0;
     const largeValuesMs = this.#largeValues?.begin(startMs) ?? 0;
+    const stateChangesMs = this.#stateChanges?.begin(startMs) ?? 0;
     this.#extension?.begin(this.#cluster, this.#schedule);
     const subscriber = plan.notifications?.subscriber;
     const expiryEvents = subscriber === undefined ? [] : subscribe(this.#schedule, this.#cluster, subscriber);
@@ -349,6 +376,7 @@ class Run {
     const lastMs = Math.max(
       largeValuesMs,
       largeStringsMs,
+      stateChangesMs,
       plan.backups?.forMs ?? 0,
       plan.transfers?.forMs ?? 0,
       plan.eviction?.forMs ?? 0,
@@ -387,6 +415,7 @@ class Run {
       leftovers.push(...this.#recovery.await(this.#schedule.now));
     }
     this.#probe();
+    this.#stateChanges?.finish();
     // Its writes reach the other sites later.
     if (plan.sites !== undefined) leftovers.push(...this.#recovery.await(this.#schedule.now));
     this.#readAll('quorum');
@@ -431,6 +460,10 @@ class Run {
     leftovers.push(...(this.#pipelines?.faults ?? []));
     this.#rewrite();
     this.#quiesce();
+    const stateFindings = [
+      ...this.#stateMonitor.awaitConvergence(),
+      ...(this.#stateChanges?.check(this.#coverage) ?? []),
+    ];
     this.#awaitSameEpoch();
     const record: RunRecord = {
       plan,
@@ -466,12 +499,13 @@ class Run {
       topologies: inspectTopologies(this.#cluster),
       orphans: inspectOrphans(this.#cluster),
       extensions: this.#cluster.extensions,
-      epochConflicts: [...this.#cluster.epochConflicts],
+      epochConflicts: this.#cluster.wasForced ? [] : [...this.#cluster.epochConflicts],
       leftovers: [...leftovers, ...this.#leftovers(), ...this.#limitViolations],
     };
     const findings = [...ORACLES.flatMap((oracle) => oracle(record)), ...backupFindings, ...evictionFindings];
     findings.push(...(this.#connections?.check(record) ?? []));
     findings.push(...stressFindings, ...this.#indexFindings, ...this.#lastPhase());
+    findings.push(...stateFindings, ...this.#stateMonitor.check(), ...(this.#foreignDisks?.check() ?? []));
     findings.push(...checkFallbacks({ fallbacks: fallbacks.slice(record.fallbacks.length) }));
     return {
       plan,

@@ -52,6 +52,7 @@ export function shrinkPlan(
     const fewer = withoutSpares(smallest);
     if (fewer.churn !== undefined && fewer.churn.spares < spares) stillFails(fewer);
     minimize(smallest.faults, (faults) => stillFails({ ...smallest, faults }));
+    minimize(smallest.stateChanges ?? [], (stateChanges) => stillFails({ ...smallest, stateChanges }));
     minimize(smallest.ops, (ops) => stillFails({ ...smallest, ops }));
     const { churn, faults, ops } = smallest;
     const changes = churn === undefined ? '' : `${churn.changes.length} changes, `;
@@ -62,7 +63,12 @@ export function shrinkPlan(
 }
 
 function sizeOf(plan: Plan): number {
-  return (plan.churn?.changes.length ?? 0) + plan.faults.length + plan.ops.length;
+  return (
+    (plan.churn?.changes.length ?? 0) +
+    (plan.stateChanges?.length ?? 0) +
+    plan.faults.length +
+    plan.ops.length
+  );
 }
 
 /** Replaces the plan's topology changes. With none left, it also removes `churn` and the spares. */

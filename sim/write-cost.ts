@@ -61,7 +61,7 @@ export class WriteCost {
     this.#cluster = cluster;
     this.#written = cluster.machines.map(() => ({ total: 0, receipts: 0 }));
     cluster.startListeners.push((_, node) => TRAFFIC.set(node, this.#traffic));
-    cluster.onWrite = (machine, batch) => this.#count(machine, batch);
+    cluster.writeListeners.push((machine, batch) => this.#count(machine, batch));
     this.#poll();
   }
 

@@ -21,6 +21,7 @@ const isIn: Readonly<Record<Feature, (plan: Plan) => boolean>> = {
   siblings: ({ siblings }) => siblings !== undefined,
   leaderless: ({ leaderless }) => leaderless === true,
   processes: ({ pairs }) => pairs !== undefined,
+  state: ({ stateChanges }) => stateChanges !== undefined,
   flushes: ({ ops }) => ops.some(({ kind }) => kind === 'flush'),
 };
 

@@ -39,7 +39,10 @@ function newFixture(ids: readonly NodeId[], seed = 1, profile: NetworkProfile = 
       if (handler) run(handler);
     },
     reachable: (index) => handlers[index] !== undefined,
-    handshake: () => check.admits,
+    clusterCheck: () => ({
+      introduction: { kind: 'empty' },
+      admit: () => (check.admits ? undefined : { reason: 'another cluster', isPending: false }),
+    }),
   });
   return { schedule, network, handlers, check };
 }
