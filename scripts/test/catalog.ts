@@ -210,7 +210,7 @@ export const AREAS: readonly Area[] = [
   {
     paths: under('src', 'paxos ring topology node/cluster/topology node/repair/rebalancing'),
     tests: [
-      ...under('integration', 'churn grow grow-from-one-node zones cluster-clients'),
+      ...under('integration', 'churn grow grow-from-one-node moving zones cluster-clients'),
       'unit/node/repair/rebalancing',
       'unit/node/cluster/topology-failures',
       'unit/node/leaderless/joint-quorums',
@@ -223,7 +223,7 @@ export const AREAS: readonly Area[] = [
   {
     paths: under('src', 'membership node/cluster/peers adapters/net'),
     tests: [
-      ...under('integration', 'reconnection peer-tls client-partition'),
+      ...under('integration', 'reconnection peer-tls client-partition own-cluster'),
       'sim/scale',
       'unit/membership/*',
     ],

@@ -19,6 +19,7 @@ import {
   readBodyText,
   tlsOfLogin,
 } from '../http/client/http-call.ts';
+import { foreignProblem, isForeign, mostCommonId } from '../http/client/same-cluster.ts';
 
 /** The result of one poll. */
 export interface ClusterSnapshot {
@@ -65,11 +66,13 @@ export class MetricsPoller {
       for (const seed of seeds) polled.add(seed);
       results = [...results, ...(await this.#pollAll(seeds))];
     }
+    const clusterId = mostCommonId(results.map(({ topology }) => topology?.clusterId));
+    results = withoutForeign(results, clusterId);
     const newest = newestOf(results);
     if (newest === undefined) return snapshotOf(undefined, results);
     this.#addresses = addressesOf(newest);
     const others = [...this.#addresses.values()].filter((address) => !polled.has(address));
-    if (others.length > 0) results = [...results, ...(await this.#pollAll(others))];
+    if (others.length > 0) results = [...results, ...withoutForeign(await this.#pollAll(others), clusterId)];
     return snapshotOf(newestOf(results), results);
   }
 
@@ -107,6 +110,18 @@ interface PollResult {
   readonly topology: TopologyResponse | undefined;
   readonly reading: Reading | undefined;
   readonly problem: string;
+}
+
+function withoutForeign(results: readonly PollResult[], clusterId: string | undefined): PollResult[] {
+  return results.map((result) => {
+    const id = result.topology?.clusterId;
+    if (!isForeign(id, clusterId)) return result;
+    return {
+      topology: undefined,
+      reading: undefined,
+      problem: `${result.topology!.node}: ${foreignProblem(id)}`,
+    };
+  });
 }
 
 async function pollOne(address: string, { timeoutMs, login }: MetricsPollerOptions): Promise<PollResult> {

@@ -23,6 +23,7 @@ import type { Socket } from 'node:net';
 import Fastify, { type FastifyInstance } from 'fastify';
 import type { Log } from '../ports/log.ts';
 import type { Storage } from '../ports/storage.ts';
+import type { MemberAddress } from '../topology/addresses.ts';
 import { memberState } from '../topology/member-state.ts';
 import type { ActivitySources } from './api/activity.ts';
 import { type AdmissionOptions, Authenticator } from './api/authentication.ts';
@@ -93,6 +94,8 @@ export interface HttpSources extends MetricsSources {
    * served.
    */
   readonly overview?: (authorization: string | undefined) => Promise<object>;
+  /** See `TopologyResponse.presentAddresses`. */
+  readonly presentAddresses?: () => readonly MemberAddress[];
   /** Injects faults into nodes. If omitted, the fault injection routes are not served. */
   readonly faultInjector?: FaultInjector | undefined;
   /** For the guided tours. It is accessed only while fault injection is available. */
@@ -322,6 +325,7 @@ export class HttpServer {
       limits: { ...DATA_API_LIMITS_DEFAULT, ...limits },
       drain: (graceMs) => this.#machine.drain(graceMs),
       peers: this.#sources.peers,
+      presentAddresses: this.#sources.presentAddresses,
       activity: this.#sources.activity,
     });
     const { faultInjector, storage } = this.#sources;

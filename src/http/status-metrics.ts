@@ -203,11 +203,40 @@ const logMetrics: readonly StatusMetric[] = [
   ),
 ];
 
+const clusterInfo: StatusMetric = {
+  name: 'dure_cluster_info',
+  help: 'Always 1; the label is the id of the cluster. Absent while the node knows none',
+  kind: 'gauge',
+  labels: ['cluster_id'],
+  samples: ({ clusterState }) =>
+    clusterState?.id === undefined ? [] : [[{ cluster_id: clusterState.id }, 1]],
+};
+
+const clusterMetrics: readonly StatusMetric[] = [
+  clusterInfo,
+  gauge(
+    'dure_cluster_revision',
+    'Agreed changes of the cluster state that this node knows; lower while it is behind',
+    (s) => s.clusterState?.revision,
+  ),
+  gauge(
+    'dure_cluster_foreign_peers',
+    'Peers that this node refuses because their data belongs to another cluster',
+    (s) => s.clusterState?.strangers.length,
+  ),
+  gauge(
+    'dure_cluster_differing_settings',
+    "Settings of this node's configuration that the agreed cluster state overrides",
+    (s) => s.clusterState?.differingSettings.length,
+  ),
+];
+
 export const STATUS_METRICS: readonly StatusMetric[] = [
   gauge('dure_verdict', 'Health as seen by this node: 0 well, 1 degraded, 2 critical', (s) =>
     verdicts.indexOf(s.verdict),
   ),
   refusing,
+  ...clusterMetrics,
   ...logMetrics,
   gauge(
     'dure_partitions_on_stand_ins',

@@ -166,6 +166,17 @@ export const STATUS_SCHEMA: object = objectSchema(
       raised: INTEGER,
       abandoned: INTEGER,
     }),
+    clusterState: objectSchema(
+      {
+        version: INTEGER,
+        revision: INTEGER,
+        hasState: BOOLEAN,
+        waitsFor: listSchema(STRING),
+        strangers: listSchema(objectSchema({ node: STRING }, { clusterId: STRING })),
+        differingSettings: listSchema(STRING),
+      },
+      { id: STRING },
+    ),
     policies: objectSchema({ atRunTime: INTEGER, changedAt: INTEGER, fingerprint: STRING, inForce: STRING }),
     sites: listSchema(
       objectSchema({

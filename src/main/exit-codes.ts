@@ -5,7 +5,7 @@ export const EXIT = {
   failed: 1,
   /** The configuration is invalid; nothing was started. */
   config: 2,
-  /** `dure status --check`: the cluster is degraded or critical. */
+  /** `dure status --check`: the cluster is degraded or critical. Also without the flag, if it meets another cluster. */
   notWell: 2,
   /**
    * Storage lost acknowledged data that no other replica can restore. The operator must decide how to

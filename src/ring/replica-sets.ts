@@ -176,13 +176,17 @@ class Search {
       return cost;
     };
     const stepsPerPass = sets.length * sets.length * this.#domains.listLength;
-    for (let steps = stepsPerPass, hasMoved = true; hasMoved && steps <= stepsMax; steps += stepsPerPass) {
-      hasMoved = false;
+    for (
+      let steps = stepsPerPass, mayHaveMoved = true;
+      mayHaveMoved && steps <= stepsMax;
+      steps += stepsPerPass
+    ) {
+      mayHaveMoved = false;
       for (const from of sets) {
         for (const to of sets) {
           if (from.size === 0) break;
           if (grow(from, -1) + grow(to, 1) < -partitionGainMin) {
-            hasMoved = true;
+            mayHaveMoved = true;
             continue;
           }
           grow(to, -1);

@@ -20,6 +20,7 @@ import { machineCountOf, machineOf } from '../ring/machines.ts';
 import { isCompact, place } from '../ring/placement.ts';
 import { checkSiteName, type Site } from '../ring/sites.ts';
 import { checkListLength, listLengthOf, Table } from '../ring/table.ts';
+import { type MemberAddress, unrecordedAmong, withAddresses } from './addresses.ts';
 import { checkAddresses, checkMember, checkWeight, invalidRequest, ringMember } from './checks.ts';
 import { membersNamed } from './processes.ts';
 import { checkRemoval, type RemovalContext } from './removal-check.ts';
@@ -98,6 +99,8 @@ export function applyRequest(
     }
     case 'weight':
       return startWeightChange(topology, request.id, request.weight, origin);
+    case 'address':
+      return recordAddresses(topology, request.addresses, origin);
     case 'site':
       return startSiteChange(topology, { name: request.name, role: request.role }, origin);
     case 'rebalance':
@@ -246,6 +249,16 @@ export function removeDepartedReplicas(
     { id: changeId, wall: Math.floor(wall) },
     epochAfter(topology),
   );
+}
+
+function recordAddresses(
+  topology: Topology,
+  addresses: readonly MemberAddress[],
+  origin: ChangeOrigin,
+): Transition {
+  if (unrecordedAmong(topology, addresses).length === 0) return { topology, warnings: [] };
+  checkSteady(topology, origin.wall);
+  return { topology: withAddresses(topology, addresses, epochAfter(topology)), warnings: [] };
 }
 
 function startJoin(topology: Topology, member: TopologyMember, origin: ChangeOrigin): Transition {

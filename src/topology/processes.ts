@@ -1,7 +1,7 @@
 /**
  * The processes of a machine (`src/ring/machines.ts`), and their ports.
  *
- * The topology lists the first process at the machine's ports, since the address of a member never changes. With several
+ * The topology lists the first process at the machine's ports, so that a change of `processes` moves no member. With several
  * processes, the machine's Redis port leads to any of them, so the first one needs another.
  */
 

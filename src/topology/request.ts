@@ -2,6 +2,7 @@
 
 import type { NodeId } from '../ports/transport.ts';
 import type { SiteRole } from '../ring/sites.ts';
+import type { MemberAddress } from './addresses.ts';
 import type { TopologyMember } from './topology.ts';
 
 export type TopologyRequest =
@@ -18,6 +19,8 @@ export type TopologyRequest =
   /** Replaces a dead member with a new node. */
   | { readonly kind: 'replace'; readonly id: NodeId; readonly member: TopologyMember }
   | { readonly kind: 'weight'; readonly id: NodeId; readonly weight: number }
+  /** Records where members now listen. Succeeds without a change if the topology has these addresses. */
+  | { readonly kind: 'address'; readonly addresses: readonly MemberAddress[] }
   /**
    * Gives a site replicas, or with the role `new` takes them away. In a cluster without sites, it makes the members the
    * first site.

@@ -53,7 +53,7 @@ export const GREETING_VERSION = 10;
 export interface Announcement {
   readonly address: NodeAddress;
   /** True if its peers may know it at an earlier address. Otherwise they keep theirs, which may be that of a proxy. */
-  readonly hasMoved: boolean;
+  readonly mayHaveMoved: boolean;
 }
 
 /** What a node says about itself. */
@@ -156,20 +156,20 @@ function greetingSuffix(greeting: Greeting | undefined): ByteString {
   return byteString(bytes, 0, bytes.length);
 }
 
-function writeGreeting(writer: ByteWriter, { introduction, address, hasMoved }: Greeting): void {
+function writeGreeting(writer: ByteWriter, { introduction, address, mayHaveMoved }: Greeting): void {
   writer.u8(introductionKinds.indexOf(introduction.kind));
   if (introduction.kind === 'member') writer.text(introduction.clusterId);
   if (introduction.kind === 'unnamed') writer.f64(introduction.actor);
   writer.blob(utf8Bytes(address.host));
   for (const port of [address.respPort, address.peerPort, address.httpPort]) writer.u16(port);
-  writer.u8(Number(hasMoved));
+  writer.u8(Number(mayHaveMoved));
 }
 
 function readGreeting(reader: ByteReader): Greeting {
   const introduction = readIntroduction(reader);
   const host = utf8Text(reader.blob());
   const address = { host, respPort: reader.u16(), peerPort: reader.u16(), httpPort: reader.u16() };
-  return { introduction, address, hasMoved: reader.u8() === 1 };
+  return { introduction, address, mayHaveMoved: reader.u8() === 1 };
 }
 
 function readIntroduction(reader: ByteReader): Introduction {

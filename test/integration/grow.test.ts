@@ -106,7 +106,7 @@ describe('a cluster of processes', () => {
     const duplicate = starter(await freePortBase(1), 1, http[0]!);
     const { code, stderr } = await duplicate().finished();
     assert.equal(code, 1);
-    assert.match(stderr, /knows n1 at another address/);
+    assert.match(stderr, /duplicate id: the cluster has a running node n1/);
   });
 
   it('adds a node through any member, serves through it at once, and decommissions it again', async () => {

@@ -72,10 +72,10 @@ describe('clients in Sentinel mode', () => {
     );
     const leaving = `n${port - cluster.port + 1}`;
     const leave = run([...DURE, 'node', 'leave', leaving, '--data-dir', cluster.directory]);
-    const hasMoved = async () => portOf(await client.info('server')) !== port;
+    const mayHaveMoved = async () => portOf(await client.info('server')) !== port;
     try {
       await Promise.race([callers, leave.then(({ code, stderr }) => assert.equal(code, 0, stderr))]);
-      await Promise.race([callers, until(hasMoved, 'the client has moved')]);
+      await Promise.race([callers, until(mayHaveMoved, 'the client has moved')]);
     } finally {
       isOver = true;
     }

@@ -214,11 +214,11 @@ export class TcpTransport implements Transport {
     if (this.#addresses.get(id)!.suggest({ host, port: peerPort })) this.#addressChanged(id);
   }
 
-  /** The present addresses of the connected members that say that they have moved. */
+  /** The present addresses of the connected members that may have moved. */
   get movedPeers(): ReadonlyMap<NodeId, NodeAddress> {
     const moved = new Map<NodeId, NodeAddress>();
     for (const [id, { announcement }] of this.#outbound) {
-      if (announcement?.hasMoved) moved.set(id, announcement.address);
+      if (announcement?.mayHaveMoved) moved.set(id, announcement.address);
     }
     return moved;
   }
@@ -277,7 +277,7 @@ export class TcpTransport implements Transport {
     if (introduction === undefined) return undefined;
     const { announcement, bind } = this.#options;
     const address = { host: bind.host, respPort: 0, peerPort: bind.port, httpPort: 0 };
-    return { introduction, ...(announcement?.() ?? { address, hasMoved: false }) };
+    return { introduction, ...(announcement?.() ?? { address, mayHaveMoved: false }) };
   }
 
   #connectionTo(peer: NodeId, targets: DialTargets): OutboundConnection {
@@ -404,7 +404,7 @@ export class TcpTransport implements Transport {
     this.#inbound.set(peer, connection);
     const outbound = this.#outbound.get(peer);
     if (outbound?.isUp && outbound.bootIdOfPeer !== hello.bootId) outbound.reset('the peer was restarted');
-    if (hello.greeting?.hasMoved) this.suggestAddress({ id: peer, ...hello.greeting.address });
+    if (hello.greeting?.mayHaveMoved) this.suggestAddress({ id: peer, ...hello.greeting.address });
     // The peer is up, so skip the backoff.
     outbound?.dialNow();
   }

@@ -14,6 +14,7 @@
 import type { FastifyError, FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import type { NodeApi } from '../../node/api/api.ts';
 import type { Log } from '../../ports/log.ts';
+import type { MemberAddress } from '../../topology/addresses.ts';
 import { BODY_BYTES_DEFAULT } from '../limits.ts';
 import { type ActivitySources, addActivityRoute } from './activity.ts';
 import type { Authenticator } from './authentication.ts';
@@ -70,6 +71,8 @@ export interface DataApiDependencies {
   readonly drain: (graceMs: number) => Promise<number>;
   /** Undefined if peer connections do not use TLS. */
   readonly peers?: PeerTlsView | undefined;
+  /** See `TopologyResponse.presentAddresses`. */
+  readonly presentAddresses?: (() => readonly MemberAddress[]) | undefined;
   /** Source of Redis client activity. If omitted, `/v1/activity` is not served. */
   readonly activity?: ActivitySources | undefined;
 }
@@ -84,7 +87,7 @@ export function addDataApi(app: FastifyInstance, deps: DataApiDependencies): voi
   app.register(
     async (scope) => {
       addHooks(scope, deps);
-      addTopologyRoutes(scope, deps.authenticator, deps.node);
+      addTopologyRoutes(scope, deps.authenticator, deps.node, deps.presentAddresses);
       addDrainRoute(scope, deps.authenticator, deps.drain);
       addJoinTokenRoute(scope, deps.authenticator, deps.peers);
       if (deps.activity !== undefined) addActivityRoute(scope, deps.node, deps.authenticator, deps.activity);

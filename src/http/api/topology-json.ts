@@ -11,6 +11,7 @@ import type { NodeApi } from '../../node/api/api.ts';
 import type { RebalanceStats } from '../../node/api/rebalance-stats.ts';
 import type { Site } from '../../ring/sites.ts';
 import type { Shares, Table } from '../../ring/table.ts';
+import type { MemberAddress } from '../../topology/addresses.ts';
 import { type MemberState, memberState } from '../../topology/member-state.ts';
 import type { ChangeKind, Topology, TopologyChange, TopologyPhase } from '../../topology/topology.ts';
 import { formatTime } from './value-json.ts';
@@ -62,6 +63,10 @@ export interface TopologyResponse {
   /** The responding node. */
   readonly node: string;
   readonly cluster: string;
+  /** See `ClusterView.id`. */
+  readonly clusterId?: string;
+  /** Present while the responding node has no data, and belongs to no cluster. */
+  readonly isEmpty?: true;
   readonly epoch: number;
   readonly phase: TopologyPhase;
   readonly partitions: number;
@@ -81,20 +86,24 @@ export interface TopologyResponse {
   readonly warnings?: readonly string[];
   /** The topology in the peer wire format, as base64. */
   readonly encoded?: string;
+  /** With `encoded`: where the responding node and its connected peers listen, if they may have moved. */
+  readonly presentAddresses?: readonly MemberAddress[];
 }
 
 /** The parts of a node that can be read without authentication. */
 type TopologySource = Pick<
   NodeApi,
-  'id' | 'clusterName' | 'topology' | 'replicas' | 'members' | 'rebalanceStats'
+  'id' | 'clusterName' | 'cluster' | 'topology' | 'replicas' | 'members' | 'rebalanceStats'
 >;
 
 export function topologyResponse(node: TopologySource): TopologyResponse {
-  const { topology, id, clusterName } = node;
+  const { topology, id, clusterName, cluster } = node;
   const { epoch, phase, read, change } = topology;
   return {
     node: id,
     cluster: clusterName,
+    ...(cluster.id === undefined ? {} : { clusterId: cluster.id }),
+    ...(cluster.id === undefined && !cluster.hasState ? { isEmpty: true } : {}),
     epoch,
     phase,
     partitions: topology.partitionCount,

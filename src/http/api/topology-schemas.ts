@@ -59,6 +59,7 @@ const memberFields = {
 
 /** If `cluster` is set and names another cluster, the join is rejected. */
 export interface Join extends TopologyMember {
+  readonly clusterId?: string | undefined;
   readonly cluster?: string | undefined;
 }
 
@@ -69,6 +70,7 @@ export const JOIN: z.ZodType<Join> = z.strictObject({
   cluster: name
     .optional()
     .meta({ description: 'The name of the cluster to join. Any other cluster rejects the request.' }),
+  clusterId: z.string().max(64).optional().meta({ description: 'Likewise, its id.' }),
 });
 export const REMOVE: z.ZodType<{ readonly ids?: readonly string[] | undefined }> = z.strictObject({
   ids: ids.optional().meta({ description: 'Additional dead members to remove in the same change.' }),
@@ -182,6 +184,14 @@ export const TOPOLOGY_SCHEMAS: TopologySchemas = {
   Topology: z.object({
     node: z.string().meta({ description: 'The responding node.' }),
     cluster: z.string(),
+    clusterId: z.string().optional().meta({
+      description:
+        'Random, and drawn when the cluster is founded. Absent until all its members run 0.6.0 or later.',
+    }),
+    isEmpty: z
+      .literal(true)
+      .optional()
+      .meta({ description: 'The responding node belongs to no cluster yet.' }),
     epoch: z.int().min(1),
     phase: z.enum(['steady', 'enrol', 'copy', 'switch']).meta({
       description:
@@ -207,6 +217,12 @@ export const TOPOLOGY_SCHEMAS: TopologySchemas = {
       .string()
       .optional()
       .meta({ description: 'The topology in the peer wire format, as base64. Used by joining nodes.' }),
+    presentAddresses: z
+      .array(
+        z.object({ id: z.string(), host: z.string(), respPort: count, peerPort: count, httpPort: count }),
+      )
+      .optional()
+      .meta({ description: 'With encoded: where the responding node and its connected peers listen now.' }),
   }),
   TopologyPlan: plan,
   NodeJoin: JOIN,

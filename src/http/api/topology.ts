@@ -9,6 +9,7 @@
 import type { FastifyInstance, FastifyRequest } from 'fastify';
 import type { NodeApi, TopologyRequest } from '../../node/api/api.ts';
 import { machineOf } from '../../ring/machines.ts';
+import type { MemberAddress } from '../../topology/addresses.ts';
 import { encodeTopology } from '../../topology/codec.ts';
 import type { Authenticator } from './authentication.ts';
 import { memberIdOf, parseBody } from './body.ts';
@@ -81,6 +82,7 @@ export function addTopologyRoutes(
   app: FastifyInstance,
   authenticator: Authenticator,
   leaders: Pick<NodeApi, 'topology' | 'leaderOf'>,
+  presentAddresses: () => readonly MemberAddress[] = () => [],
 ): void {
   app.get('/topology', PUBLIC_ROUTE, (request, reply) => {
     const { lists, encoded } = validate(TOPOLOGY_QUERY, request.query, 'query');
@@ -88,7 +90,9 @@ export function addTopologyRoutes(
     return reply.header('cache-control', 'no-store').send({
       ...topologyResponse(node),
       ...(lists ? { lists: listsJson(leaders) } : {}),
-      ...(encoded ? { encoded: base64Of(encodeTopology(node.topology)) } : {}),
+      ...(encoded
+        ? { encoded: base64Of(encodeTopology(node.topology)), presentAddresses: presentAddresses() }
+        : {}),
     });
   });
   for (const [method, path, read] of changes) {
@@ -143,7 +147,17 @@ function machineIdOf(request: FastifyRequest): string {
 }
 
 function joinOf(request: FastifyRequest, node: UserNode): TopologyRequest {
-  const { cluster, ...member } = parseBody(JOIN, request);
+  const { cluster, clusterId, ...member } = parseBody(JOIN, request);
+  if (!node.cluster.hasState)
+    throw new Problem('unavailable', 'this node does not know its cluster yet; nothing was done', 'fail');
+  if (clusterId !== undefined && clusterId !== node.cluster.id) {
+    const own = node.cluster.id === undefined ? 'no id yet' : `the id ${node.cluster.id}`;
+    throw new Problem(
+      'invalid',
+      `this cluster has ${own}, and not the id ${clusterId}; nothing was done`,
+      'fail',
+    );
+  }
   if (cluster !== undefined && cluster !== node.clusterName) {
     throw new Problem(
       'invalid',

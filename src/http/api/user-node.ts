@@ -31,6 +31,7 @@ import type {
   VersionsDone,
   WriteDone,
 } from '../../node/api/api.ts';
+import type { ClusterView } from '../../node/api/cluster.ts';
 import { type Message, type PubSubApi, type Subscriber, TOPIC_PATTERN } from '../../node/api/pubsub.ts';
 import type { NodeStatus } from '../../node/api/status.ts';
 import type { Policy } from '../../policy/policy.ts';
@@ -128,6 +129,10 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
 
   get id(): string {
     return this.#node.id;
+  }
+
+  get cluster(): ClusterView {
+    return this.#node.cluster;
   }
 
   get clusterName(): string {
@@ -411,6 +416,7 @@ function idsOf(request: TopologyRequest): string {
       return request.gone.join(' ');
     case 'site':
       return `${request.name} ${request.role}`;
+    case 'address':
     case 'rebalance':
     case 'cancel':
       return '';

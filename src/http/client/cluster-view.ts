@@ -64,6 +64,8 @@ export interface SharedReason extends Omit<StatusReason, 'code'> {
 
 export interface ClusterView {
   readonly cluster: string;
+  /** Absent while no responding node knows one. */
+  readonly clusterId?: string;
   readonly epoch: number;
   readonly replicas: number;
   /** Absent in a cluster without sites. */
@@ -80,6 +82,8 @@ export interface ClusterView {
    * verdict.
    */
   readonly advice: string;
+  /** Sentences about the cluster state, which do not affect the verdict. */
+  readonly notes: readonly string[];
   /** The latest backup that any node knows of. */
   readonly backup: BackupStatus | null;
   /** The groups of the responding nodes. Nodes of release 0.4.0 report none. */
@@ -102,9 +106,12 @@ export function clusterView({ nodes }: ClusterReport): ClusterView {
   const answers = nodes.flatMap(({ answer }) => (answer === undefined ? [] : [answer]));
   const first = answers[0];
   const views = nodes.map((report) => nodeView(report, answers));
+  const clusterId = answers.find(({ clusterState }) => clusterState?.id)?.clusterState?.id;
+  const shared = sharedReasons(answers);
   const found = mergeMutual([
-    ...sharedReasons(answers),
-    ...views.flatMap(externalFindings),
+    ...nodes.flatMap((node) => foreignFindings(node, clusterId, shared)),
+    ...shared,
+    ...views.filter((_, at) => nodes[at]!.foreignId === undefined).flatMap(externalFindings),
     ...policyFindings(answers),
   ]);
   const reasons = found.filter((reason) => !isReportedForMachine(reason, found));
@@ -114,6 +121,7 @@ export function clusterView({ nodes }: ClusterReport): ClusterView {
   ];
   return {
     cluster: first?.cluster ?? '',
+    ...(clusterId === undefined ? {} : { clusterId }),
     epoch: Math.max(0, ...answers.map(({ epoch }) => epoch)),
     replicas: first?.replicas ?? 0,
     ...(answers.some(({ sites }) => sites !== undefined) ? { sites: siteViewsOf(answers) } : {}),
@@ -122,6 +130,7 @@ export function clusterView({ nodes }: ClusterReport): ClusterView {
     settled: answers.length === nodes.length && answers.every(({ settled }) => settled),
     reasons: sorted.map((reason) => withDownDetails(reason, views)),
     advice: adviceOf(answers),
+    notes: notesOf(answers),
     backup: answers.flatMap(({ backup }) => backup ?? []).sort((a, b) => b.time - a.time)[0] ?? null,
     groups: groupsOf(answers),
     withoutMajority: withoutMajorityOf(answers),
@@ -146,6 +155,52 @@ function adviceOf(answers: readonly StatusResponse[]): string {
     `${uses.sort().join(', ')} have a different policy, and two clients may both succeed: under ` +
     'PA/EC in a network partition, under a leaderless policy in any failover.'
   );
+}
+
+function notesOf(answers: readonly StatusResponse[]): string[] {
+  const states = answers.flatMap(({ node, clusterState }) =>
+    clusterState ? [{ node, ...clusterState }] : [],
+  );
+  const notes: string[] = [];
+  // A node without any state reports what it waits for as a reason.
+  const unnamed = states.filter(({ id, hasState }) => id === undefined && hasState);
+  const awaited = [...new Set(unnamed.flatMap(({ waitsFor }) => waitsFor))].sort();
+  if (awaited.length > 0) {
+    notes.push(
+      `The cluster gets its id once all members run 0.6.0 or later, and waits for ${awaited.join(', ')}. ` +
+        'Until then, users, policies, functions and settings cannot be changed.',
+    );
+  }
+  const differing = states.filter(({ differingSettings }) => differingSettings.length > 0);
+  for (const [settings, group] of Map.groupBy(differing, (each) => each.differingSettings.join(', '))) {
+    notes.push(
+      `The configuration of ${group.map(({ node }) => node).join(', ')} differs from the cluster in ${settings}, and the ` +
+        "cluster's values apply. They change once all members have restarted with the same new ones.",
+    );
+  }
+  return notes;
+}
+
+/** Returns a reason for a member at whose address another cluster answers, unless its peers report that. */
+function foreignFindings(
+  { id, address, foreignId }: NodeReport,
+  clusterId: string | undefined,
+  reported: readonly SharedReason[],
+): readonly SharedReason[] {
+  const isReported = reported.some(({ code, subject }) => code === 'wrong-cluster' && subject === id);
+  if (foreignId === undefined || isReported) return [];
+  return [
+    {
+      code: 'wrong-cluster',
+      severity: 'degraded',
+      subject: id,
+      what: `this is cluster ${clusterId}, but a node of cluster ${foreignId} answers at ${address}, the address of ${id}`,
+      meaning: 'the two clusters exchange no data, and clients of that address see the other cluster',
+      action:
+        'stop the node that has the wrong data directory, and start it with the right one, or with an empty directory',
+      saidBy: [],
+    },
+  ];
 }
 
 function nodeView(report: NodeReport, answers: readonly StatusResponse[]): NodeView {

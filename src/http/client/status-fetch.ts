@@ -6,6 +6,7 @@
 import { formatAddress } from '../../base/address.ts';
 import type { StatusResponse } from '../status.ts';
 import { describeCallError, httpCall, type Login, readBodyText } from './http-call.ts';
+import { foreignProblem, isForeign, mostCommonId } from './same-cluster.ts';
 
 /** The result of querying one node. */
 export interface NodeReport {
@@ -16,6 +17,8 @@ export interface NodeReport {
   readonly answer: StatusResponse | undefined;
   /** Why the query failed; empty on success. */
   readonly problem: string;
+  /** Set if a node of another cluster has answered, which counts as a failure. */
+  readonly foreignId?: string | undefined;
 }
 
 export interface ClusterReport {
@@ -38,7 +41,9 @@ export async function fetchClusterStatus(
   timeoutMs: number,
   login?: Login,
 ): Promise<ClusterReport> {
-  const first = await Promise.all(seeds.map((seed) => fetchStatus(seed, timeoutMs, login)));
+  const ofSeeds = await Promise.all(seeds.map((seed) => fetchStatus(seed, timeoutMs, login)));
+  const clusterId = mostCommonId(ofSeeds.map(({ answer }) => answer?.clusterState?.id));
+  const first = ofSeeds.map((report) => withoutForeign(report, clusterId));
   const known = new Map<string, NodeReport>();
   for (const report of first) if (report.answer !== undefined) known.set(report.answer.node, report);
   if (known.size === 0) return { nodes: [], problems: first.map(problemOf) };
@@ -46,9 +51,10 @@ export async function fetchClusterStatus(
   const nodes = await Promise.all(
     [...addresses].map(async ([id, address]): Promise<NodeReport> => {
       const report = known.get(id) ?? first.find((each) => each.address === address);
-      const { answer, problem } = report ?? (await fetchStatus(address, timeoutMs, login));
+      const { answer, problem, foreignId } =
+        report ?? withoutForeign(await fetchStatus(address, timeoutMs, login), clusterId);
       if (answer === undefined || answer.node === id) {
-        return { id, address: report?.address ?? address, answer, problem };
+        return { id, address: report?.address ?? address, answer, problem, ...(foreignId && { foreignId }) };
       }
       return {
         id,
@@ -59,6 +65,11 @@ export async function fetchClusterStatus(
     }),
   );
   return { nodes, problems: [] };
+}
+
+function withoutForeign(report: NodeReport, clusterId: string | undefined): NodeReport {
+  const id = report.answer?.clusterState?.id;
+  return isForeign(id, clusterId) ? { ...failed(report.address, foreignProblem(id)), foreignId: id } : report;
 }
 
 function problemOf({ address, problem }: NodeReport): string {

@@ -8,6 +8,7 @@ import { httpAddresses } from '../../base/address.ts';
 import type { TopologyResponse } from '../api/topology-json.ts';
 import { callNode } from './api-call.ts';
 import type { Login } from './http-call.ts';
+import { foreignProblem, isForeign, mostCommonId } from './same-cluster.ts';
 
 /** The responses to one topology query. */
 export interface TopologySnapshot {
@@ -40,17 +41,27 @@ export async function fetchTopology(
   const answers = new Map<string, TopologyResponse>();
   const problems: string[] = [];
   const queried = new Set<string>();
-  const query = async (address: string): Promise<void> => {
-    if (queried.has(address)) return;
+  let clusterId: string | undefined;
+  const query = async (address: string): Promise<{ address: string; body: TopologyResponse }[]> => {
+    if (queried.has(address)) return [];
     queried.add(address);
     const call = { path: '/v1/topology', method: 'GET' as const, timeoutMs, redisCommand: 'DURE.TOPOLOGY' };
     const reply = await callNode<TopologyResponse>({ id: 'the node', address }, call, login);
-    if ('body' in reply) answers.set(reply.body.node, reply.body);
-    else problems.push(reply.problem);
+    if ('body' in reply) return [{ address, body: reply.body }];
+    problems.push(reply.problem);
+    return [];
   };
-  await Promise.all(addresses.map(query));
-  const named = [...answers.values()].flatMap(({ members }) => httpAddresses(members));
-  await Promise.all(named.map(query));
+  const queryAll = async (round: readonly string[]): Promise<void> => {
+    const replies = (await Promise.all(round.map(query))).flat();
+    clusterId ??= mostCommonId(replies.map(({ body }) => body.clusterId));
+    for (const { address, body } of replies) {
+      if (isForeign(body.clusterId, clusterId))
+        problems.push(`${address}: ${foreignProblem(body.clusterId)}`);
+      else answers.set(body.node, body);
+    }
+  };
+  await queryAll(addresses);
+  await queryAll([...answers.values()].flatMap(({ members }) => httpAddresses(members)));
   const latestFirst = [...answers.values()].sort((a, b) => b.epoch - a.epoch || (a.node < b.node ? -1 : 1));
   return { answers: latestFirst, problems };
 }

@@ -22,7 +22,8 @@ export async function runNodeToken(options: TokenOptions): Promise<number> {
   if (found === undefined) return EXIT.failed;
   const body = id === undefined ? {} : { id };
   const call = { path: '/v1/nodes/token', method: 'POST', body, isSecret: true } as const;
-  const result = await callWithFailover<TokenResponse>(found.nodes, call, found.login);
+  const own = found.nodes.filter(({ foreignId }) => foreignId === undefined);
+  const result = await callWithFailover<TokenResponse>(own, call, found.login);
   if ('problems' in result) {
     for (const problem of result.problems) process.stderr.write(`dure: ${problem}\n`);
     return EXIT.failed;

@@ -176,8 +176,10 @@ export function renderCluster(view: ClusterView, options: RenderOptions): string
     const texts = withoutMajorityTexts(view.withoutMajority);
     lines.push('', ...reasonLines({ ...texts, severity: 'degraded', subject: '' }, textWidth, paint));
   }
+  for (const note of view.notes) lines.push('', ...wrapped(note, textWidth));
   if (view.advice !== '') lines.push('', ...wrapped(view.advice, textWidth));
   lines.push('', ...wrapped(legend, textWidth).map((line) => paint(line, 'dim')));
+  if (view.clusterId !== undefined) lines.push(...wrapped(`Cluster id: ${view.clusterId}`, textWidth));
   const hidden = columns
     .filter((column) => !visible.includes(column))
     .map(({ title }) => title.toLowerCase());

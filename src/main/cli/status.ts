@@ -84,7 +84,9 @@ async function printStatus(
     const time = watched ? `${new Date().toISOString()}\n` : '';
     out.write(`${clears ? clearScreen : ''}${time}${text}${watched && !clears ? '\n' : ''}`);
   }
-  return options.check && view.verdict !== 'well' ? EXIT.notWell : 0;
+  // Clients of two clusters see different data, which no script should overlook.
+  const isSplit = view.reasons.some(({ code }) => code === 'wrong-cluster');
+  return isSplit || (options.check && view.verdict !== 'well') ? EXIT.notWell : 0;
 }
 
 async function fetchWithLogin(seeds: readonly string[], options: SeedOptions): Promise<ClusterReport> {

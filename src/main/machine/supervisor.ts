@@ -157,7 +157,7 @@ export class MachineSupervisor {
     child.on('message', (message: ToSupervisor) => this.#onMessage(member, child, message));
     const confirmed = {
       acceptStorageLoss: this.#confirmed.acceptStorageLoss && !member.wasReady,
-      newCluster: this.#confirmed.newCluster && member === this.#first,
+      newCluster: this.#confirmed.newCluster && member === this.#first && !member.wasReady,
     };
     const start = { config, confirmed };
     if (member === this.#first) send(child, { start });

@@ -1,18 +1,16 @@
 /**
- * Decides when a node that has `join` and no stored topology bootstraps its cluster instead of joining it. If none ever did,
+ * Decides when a node that has known other members, or has `join`, bootstraps although it has no stored topology. If none ever did,
  * the nodes would wait for each other after a full stop. If one did while its cluster exists, there would be two.
  *
- * | The directory | No member answers, and | Why there is no second cluster |
+ * | The directory | Condition | Why there is no second cluster |
  * |---|---|---|
  * | is a bootstrap node's, still in epoch 1 | | The configuration yields the same cluster again. |
  * | is a bootstrap node's, with the memory engine | every member's HTTP port refuses connections | No process runs, so the data is gone. |
- * | any other | the operator passes `--new-cluster` | The operator asserts it. |
+ * | any other | the operator passes `--new-cluster`, and no member answers | The operator asserts it. |
  *
  * A configuration does not show whether its node is a bootstrap node: one that joined may list only itself, or the nodes of its
  * site. So a node that starts in epoch 1 records the table's hash in `bootstrap.json`, and later bootstraps only that table.
- *
- * A flag that was left in a unit file asserts nothing about today's cluster. So the file `new-cluster` records that the last
- * start had the flag. The next one then ignores it, if the cluster has grown meanwhile.
+ * A node that bootstraps without its data draws a new cluster id. If the operator was wrong, the former members refuse it.
  */
 
 import { existsSync, readFileSync, rmSync } from 'node:fs';
@@ -28,7 +26,8 @@ import type { NodeConfig } from '../config/config.ts';
 import { EXIT } from '../exit-codes.ts';
 import { firstTableOf, hasReleasedTable } from './first-table.ts';
 import { deleteMembersFile, type MembersFile, readMembersFile } from './identity-file.ts';
-import { JOIN_TIMES, type JoinConfig, type JoinTimes, NEW_CLUSTER_ADVICE, queryTopology } from './joining.ts';
+import { JOIN_TIMES, type JoinConfig, type JoinTimes, NEW_CLUSTER_ADVICE } from './joining.ts';
+import { otherAddresses, queryMembers } from './member-query.ts';
 import { StartError } from './start-error.ts';
 
 /** How long `--new-cluster` waits for an address that neither answers nor refuses. A member may only be busy. */
@@ -69,14 +68,15 @@ export function recordBootstrap(
   }
 }
 
-/** Returns the HTTP addresses of all members that the configuration or `members.json` names. */
+/** Returns the HTTP addresses of all other members that the configuration or `members.json` names. */
 export function knownAddresses(config: NodeConfig, saved: MembersFile | undefined): string[] {
-  const listed = saved?.members.map(({ http }) => http).filter((address) => address !== '') ?? [];
-  return [...config.join, ...httpAddresses(config.members), ...listed];
+  const listed = saved?.members.map(({ http }) => http) ?? [];
+  return otherAddresses(config, [...config.join, ...httpAddresses(config.members), ...listed]);
 }
 
 /** Returns true if the configuration describes the first epoch of the cluster in `members.json`. */
 export function isBootstrapNode(config: NodeConfig, saved: MembersFile): boolean {
+  if (config.join.length === 0) return true;
   // A node that has always been alone has `join` in order to join others.
   if (machineCountOf(saved.members) < 2) return false;
   // The new cluster would wait for a bootstrap node that has left.
@@ -95,15 +95,15 @@ export async function mustBootstrapAgain(
   log: Log,
   times: JoinTimes,
 ): Promise<boolean> {
+  if (saved.epoch === 1) return true;
   // Nothing shows whether a member without an HTTP port still runs.
   const canAskAll = saved.members.every(({ id, http }) => http !== '' || id === config.nodeId);
-  if (saved.epoch > 1 && !(config.storage.engine === 'memory' && canAskAll)) return false;
+  if (config.storage.engine !== 'memory' || !(canAskAll || config.join.length === 0)) return false;
   const { noResponseMsMax, pauseMsMax } = { ...JOIN_TIMES, ...times };
   const endAt = performance.now() + noResponseMsMax;
   for (let isFirst = true; ; isFirst = false) {
-    const { answers, silent } = await queryTopology(config, knownAddresses(config, saved), 1);
-    if (answers > 0) return false;
-    if (saved.epoch === 1) return true;
+    const { answers, silent } = await queryMembers(config, knownAddresses(config, saved));
+    if (answers.length > 0) return false;
     if (silent.length === 0) {
       const meaning = 'no member runs, and the memory engine keeps nothing: the cluster starts again, empty';
       log.write('warn', 'cluster-created', { meaning });
@@ -120,36 +120,19 @@ export async function mustBootstrapAgain(
   }
 }
 
-function flagPathOf({ dataDir }: NodeConfig): string {
-  return join(dataDir, 'new-cluster');
-}
-
 /**
  * Applies `--new-cluster`: forgets the former members, and returns the configuration without `join`. Changes nothing if a
- * member answers, or the flag was left in place. A stored topology takes precedence in any case.
+ * member answers. A stored topology takes precedence in any case.
  */
 export async function withNewCluster(config: NodeConfig, log: Log): Promise<NodeConfig> {
   const warn = (warning: string): void => log.write('warn', 'config-warning', { warning });
-  const saved = readMembersFile(config);
-  if (existsSync(flagPathOf(config)) && (saved?.epoch ?? 1) > 1) {
-    warn(
-      '--new-cluster is ignored, because the last start had it too; remove it. If this cluster is lost as well, ' +
-        'start the node once without the flag, and then with it',
-    );
-    return config;
-  }
-  const { answers } = await queryTopology(config, knownAddresses(config, saved), 1, newClusterWaitMs);
-  if (answers === 0) deleteMembersFile(config);
-  writeDurably(flagPathOf(config), '');
-  if (answers > 0) {
+  const addresses = knownAddresses(config, readMembersFile(config));
+  const { answers } = await queryMembers(config, addresses, newClusterWaitMs);
+  if (answers.length > 0) {
     warn('--new-cluster is ignored, because a member answers; remove it');
     return config;
   }
+  deleteMembersFile(config);
   warn('--new-cluster: this node creates a cluster unless its database has one; omit the flag from now on');
   return { ...config, join: [], joinToken: undefined };
-}
-
-/** Records a start without `--new-cluster`, after which the flag counts again. */
-export function forgetNewCluster(config: NodeConfig): void {
-  rmSync(flagPathOf(config), { force: true });
 }

@@ -3,7 +3,8 @@
  * PC/EC. Without sites both use the same log, so nodes may mix them. With sites, PA/EC uses the log of a site and PC/EC that
  * of the cluster, and neither log sees the other's writes.
  *
- * The check applies until the node has run with this default, which `members.json` records:
+ * Once the cluster has an id, its members agree on the policy. Until then, the check applies unless the node has run with
+ * this default, which `members.json` records:
  * - A node with data of an earlier release needs a default policy from its configuration or from `dure policy set`.
  * - Any node, also a new or emptied one, must agree with the members that it can ask over HTTP.
  */
@@ -13,6 +14,7 @@ import type { PoliciesResponse } from '../../http/api/policies.ts';
 import { callNode } from '../../http/client/api-call.ts';
 import { storedFormerRules } from '../../node/cluster/former-rules/former-rules.ts';
 import { identityKey } from '../../node/cluster/identity/identity.ts';
+import { storedClusterId } from '../../node/cluster/state/state-store.ts';
 import { isLinearizablePolicy } from '../../policy/policy.ts';
 import { policyFromText, policyText } from '../../policy/policy-text.ts';
 import type { Storage } from '../../ports/storage.ts';
@@ -21,7 +23,7 @@ import { type NodeConfig, policyTableOf } from '../config/config.ts';
 import { DEFAULT_POLICY_CHOICES } from '../config/site-policy.ts';
 import { EXIT } from '../exit-codes.ts';
 import { readIdentity, readMembersFile } from './identity-file.ts';
-import { type JoinConfig, loginOf, queryTopology } from './joining.ts';
+import { loginOf, type QueryConfig, queryMembers } from './member-query.ts';
 import { StartError } from './start-error.ts';
 
 /** The values of `IdentityFile.createdBy` of the releases whose default was PA/EC. */
@@ -51,17 +53,17 @@ function hasStoredDefault(storage: Storage): boolean {
   return storedFormerRules(storage)?.some(({ name, policy }) => name === '' && policy !== undefined) === true;
 }
 
-/** Returns the defaults of the members that answer, if their cluster has sites. */
-async function askMembers(config: JoinConfig, addresses: readonly string[]): Promise<MemberDefault[]> {
+/** Returns the defaults of the members that answer, if their cluster has sites and no id. */
+async function askMembers(config: QueryConfig, addresses: readonly string[]): Promise<MemberDefault[]> {
   const ask = async (address: string): Promise<MemberDefault[]> => {
     // This also shows that the address belongs to a member, before the password is sent to it.
-    const { latest } = await queryTopology(config, [address], 0);
-    if (latest?.hasSites !== true) return [];
+    const [answer] = (await queryMembers(config, [address])).answers;
+    if (answer?.introduction.kind !== 'unnamed' || !answer.topology.hasSites) return [];
     const call = { path: '/v1/policies', method: 'GET' } as const;
     const reply = await callNode<PoliciesResponse>({ id: address, address }, call, loginOf(config));
     if (!('body' in reply)) return [];
     const { policy: text, origin } = reply.body.policies[0]!;
-    const n = latest.read.replicaCount;
+    const n = answer.topology.read.replicaCount;
     const isLinearizable = isLinearizablePolicy(policyFromText(text, n), n);
     return [{ node: reply.body.node, text, isLinearizable, isSetAtRunTime: origin === 'run-time' }];
   };
@@ -84,7 +86,7 @@ function disagreement(config: NodeConfig, members: readonly MemberDefault[]): st
 }
 
 export interface DefaultPolicyCheck {
-  readonly config: JoinConfig;
+  readonly config: QueryConfig;
   readonly storage: Storage;
   readonly hasDirectory: boolean;
   /** Undefined for the bootstrap topology of the configuration. */
@@ -102,7 +104,7 @@ export async function checkDefaultPolicy(check: DefaultPolicyCheck): Promise<voi
   const { config, storage, hasDirectory, topology, addresses } = check;
   if (!(topology?.hasSites ?? config.sites.length > 0)) return;
   const last = hasDirectory ? lastRelease(config) : undefined;
-  if (last === 'present' || hasStoredDefault(storage)) return;
+  if (last === 'present' || storedClusterId(storage) !== undefined || hasStoredDefault(storage)) return;
   // Without a database, as with the memory engine, only the members know of a policy that was set at run time.
   const isUnnamed = last === 'earlier' && !config.isPolicyNamed && storage.get(identityKey) !== undefined;
   const problem = isUnnamed
@@ -127,7 +129,7 @@ export async function previewDefaultPolicy(
   // A configuration without a data directory may describe another machine, so its members are not contacted.
   const saved = readMembersFile(config)?.members.map(({ http }) => http) ?? httpAddresses(config.members);
   const addresses = last === undefined ? [] : saved.filter((address) => address !== '');
-  // `queryTopology` skips this node's own address, at which the previous release may answer.
+  // `queryMembers` skips this node's own address, at which the previous release may answer.
   const members = await askMembers({ ...config, self: { ...config.self, httpPort: 0 } }, addresses);
   if (members.some(({ isSetAtRunTime }) => isSetAtRunTime)) return {};
   if (config.isPolicyNamed) {

@@ -1,9 +1,10 @@
 /**
- * Watches a running node's topology: saves the members' addresses to the data directory, and detects when the
+ * Watches a running node's topology: saves the cluster id and the members' addresses to the data directory, and detects when the
  * node is no longer a member.
  *
  * Members do not talk to a node that they have removed, so they cannot notify it. A node therefore fetches
- * the topology over HTTP from members that are silent: promptly if all are, and occasionally otherwise.
+ * the topology over HTTP from members that are silent: promptly if all are, and occasionally otherwise. It also
+ * asks the addresses in its configuration, which lead to members that have moved.
  *
  * For a joining node, it also logs the members that block the join (`src/node/cluster/topology/join-wait.ts`). For a process beyond the machine's
  * `processes`, it requests the decommissioning.
@@ -12,13 +13,16 @@
 import { httpAddresses } from '../../base/address.ts';
 import type { NodeApi } from '../../node/api/api.ts';
 import { JoinWait } from '../../node/cluster/topology/join-wait.ts';
+import type { ClusterId } from '../../ports/cluster-check.ts';
 import type { Log } from '../../ports/log.ts';
+import type { MemberAddress } from '../../topology/addresses.ts';
 import { membersNamed, processOf } from '../../topology/processes.ts';
 import type { Topology } from '../../topology/topology.ts';
 import type { NodeConfig } from '../config/config.ts';
 import { isSurplus } from '../machine/process-config.ts';
 import { writeMembersFile } from './identity-file.ts';
-import { type JoinConfig, queryTopology } from './joining.ts';
+import { introductionFrom, type QueryConfig, queryMembers } from './member-query.ts';
+import { latestAnswer, ownAnswers } from './own-cluster.ts';
 
 /** Why a node is no longer a member. */
 export interface Departure {
@@ -52,7 +56,11 @@ export function departureOf(topology: Topology, id: string): Departure | undefin
 /** A node that can be given a topology obtained outside its peer connections. */
 export type WatchedNode = NodeApi & { learnTopology(topology: Topology): void };
 
-export interface WatchConfig extends JoinConfig {
+export interface WatchConfig extends QueryConfig {
+  /** Called once, when the node knows the id of its cluster. */
+  readonly onClusterId?: ((id: ClusterId) => void) | undefined;
+  /** Called with the address at which a silent member is said to listen. */
+  readonly onAddress?: ((address: MemberAddress) => void) | undefined;
   /** Called for each epoch in a machine's first process, with the numbers of the machine's processes that are members. */
   readonly onProcesses?: ((processes: readonly number[]) => void) | undefined;
 }
@@ -78,20 +86,26 @@ export function watchTopology(
 ): TopologyWatcher {
   const { promise, resolve } = Promise.withResolvers<Departure>();
   let seen: Topology | undefined;
+  let hasId = false;
+  const checkId = (): void => {
+    if (hasId || node.cluster.id === undefined) return;
+    hasId = true;
+    config.onClusterId?.(node.cluster.id);
+  };
   // Check twice per `timeoutMs`, and fetch if the node was isolated both times.
   let checkedAt = performance.now();
   let wasIsolated = false;
   let checksSinceFetch = 0;
   const joinWait = new JoinWait(config.nodeId, log);
   const poll = (): void => {
+    checkId();
     joinWait.check(node, performance.now());
     if (performance.now() - checkedAt > timeoutMs / 2) {
       const silent = silentOf(node);
       const isIsolated = silent.length > 0 && silent.length === node.members().length - 1;
       const isDue = isIsolated ? wasIsolated : ++checksSinceFetch > 2 * partialSilenceFactor;
       if (isDue || silent.length === 0) checksSinceFetch = 0;
-      if (isDue && silent.length > 0)
-        void refreshTopology(config, node, silent, isIsolated ? config.join : [], log);
+      if (isDue && silent.length > 0) void refreshTopology(config, node, silent, log);
       if (isSurplus(config) && silent.length === 0) requestLeave(node, log);
       checkedAt = performance.now();
       wasIsolated = isIsolated && !wasIsolated;
@@ -108,7 +122,11 @@ export function watchTopology(
   poll();
   const timer = setInterval(poll, pollIntervalMs);
   timer.unref();
-  return { departed: promise, stop: () => clearInterval(timer) };
+  const stop = (): void => {
+    clearInterval(timer);
+    checkId();
+  };
+  return { departed: promise, stop };
 }
 
 /** Call it until the node has left: only one change runs at a time. */
@@ -124,27 +142,30 @@ function silentOf(node: NodeApi): string[] {
   return node.members().flatMap(({ id, live }) => (id === node.id || live ? [] : [id]));
 }
 
-/**
- * Fetches the topology from the silent members, and adopts it if it is newer.
- *
- * @param extraAddresses additional addresses to query
- */
+/** Fetches the topology from the silent members and through `join`, and adopts it if it is newer. */
 async function refreshTopology(
-  config: JoinConfig,
+  config: WatchConfig,
   node: WatchedNode,
   silent: readonly string[],
-  extraAddresses: readonly string[],
   log: Log,
 ): Promise<void> {
-  const { epoch, members } = node.topology;
-  const addresses = httpAddresses(members.filter(({ id }) => silent.includes(id)));
-  const { latest } = await queryTopology(config, [...addresses, ...extraAddresses], epoch);
-  if (latest === undefined || latest.epoch <= node.topology.epoch) return;
+  const members = [...node.topology.members, ...config.members].filter(({ id }) => silent.includes(id));
+  const result = await queryMembers(config, [...httpAddresses(members), ...config.join]);
+  const own = introductionFrom(node.cluster.id, !node.cluster.hasState);
+  // Only the handshake makes a running node part of a cluster.
+  const answers = own.kind === 'empty' ? [] : ownAnswers(own, result.answers);
+  for (const address of answers.flatMap(({ presentAddresses }) => presentAddresses))
+    config.onAddress?.(address);
+  // A peer that is connected sends its epochs by itself.
+  const connected = node.members().flatMap(({ id, live }) => (live && id !== node.id ? id : []));
+  const unheard = answers.filter((answer) => !connected.includes(answer.node));
+  const latest = latestAnswer(unheard, node.topology.epoch)?.topology;
+  if (latest === undefined) return;
   log.write('warn', 'topology-fetched', { epoch: latest.epoch, before: node.topology.epoch });
   try {
     node.learnTopology(latest);
   } catch (error) {
-    // A different cluster with the same name is at that address.
+    // Both clusters have no id yet, and differ in their partitions.
     log.write('warn', 'topology-rejected', { reason: String(error) });
   }
 }

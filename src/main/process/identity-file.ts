@@ -14,12 +14,13 @@
 import { readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { writeDurably } from '../../adapters/storage/durable-file.ts';
-import { formatAddress } from '../../base/address.ts';
+import { addressOf, formatAddress, type NodeAddress } from '../../base/address.ts';
 import type { ByteString } from '../../base/bytes.ts';
 import { verifiedBody, withChecksum } from '../../base/checksummed-record.ts';
 import { CodedError } from '../../base/errors.ts';
 import { promised } from '../../http/promised.ts';
 import type { NodeOptions } from '../../node/api/options.ts';
+import type { ClusterId } from '../../ports/cluster-check.ts';
 import type { Log } from '../../ports/log.ts';
 import type { Storage } from '../../ports/storage.ts';
 import { META_PREFIX } from '../../rows/key.ts';
@@ -33,9 +34,13 @@ import { VERSION } from '../version.ts';
  * before it writes anything of that kind. A directory with a later format is not opened.
  *
  * In format 1, rows are in a LevelDB database (`open-storage.ts` converts it). In format 4, the WAL may hold references
- * (`src/engine/wal-format.ts`), and strings may be chunked (`src/rows/chunked-string.ts`).
+ * (`src/engine/wal-format.ts`), and strings may be chunked (`src/rows/chunked-string.ts`). In format 5, the database holds
+ * the cluster state, which release 0.5.0 would ignore, and so honour revoked permissions.
  */
-export const DATA_FORMAT = 4;
+export const DATA_FORMAT = 5;
+
+/** The format of 0.5.0. A directory keeps it until its cluster has an id, so that an unfinished upgrade can be rolled back. */
+export const UNNAMED_FORMAT = 4;
 
 /** The format of 0.4.0. It needs no conversion, because format 4 only adds to it. */
 export const LOG_FORMAT = 3;
@@ -50,6 +55,8 @@ export interface IdentityFile {
   readonly format: number;
   readonly nodeId: string;
   readonly clusterName: string;
+  /** A copy for operators and tools; the database is authoritative. */
+  readonly clusterId?: ClusterId;
   readonly engine: string;
   readonly partitions: number;
   readonly replicas: number;
@@ -59,6 +66,8 @@ export interface IdentityFile {
   readonly firstTable?: 'released' | 'compact';
   /** The release that created the directory. Absent before 0.3.0. */
   readonly createdBy?: string;
+  /** Where the node listened when release 0.6.0 or later first ran on the directory (`own-address.ts`). */
+  readonly firstAddress?: NodeAddress;
 }
 
 /** The key of the copy in the database. */
@@ -173,7 +182,7 @@ function placedBy({ members, sites }: NodeConfig): string[] {
 export function ensureIdentity(config: NodeConfig, topology: Topology | undefined, isNew = true): void {
   if (readIdentity(config) !== undefined) return;
   writeIdentity(config, {
-    format: isNew ? DATA_FORMAT : SLOT_RECORDS_FORMAT,
+    format: isNew ? UNNAMED_FORMAT : SLOT_RECORDS_FORMAT,
     nodeId: config.nodeId,
     clusterName: config.clusterName,
     engine: config.storage.engine === 'disk' ? storedDiskEngine : config.storage.engine,
@@ -181,7 +190,15 @@ export function ensureIdentity(config: NodeConfig, topology: Topology | undefine
     replicas: topology?.read.replicaCount ?? config.replicas,
     members: placedBy(config),
     ...(isNew ? { firstTable: 'compact', createdBy: VERSION } : {}),
+    firstAddress: addressOf(config.self),
   });
+}
+
+/** Adds `firstAddress` to the identity of an earlier release. @throws on a failed write */
+export function recordFirstAddress(config: NodeConfig): void {
+  const identity = readIdentity(config)!;
+  if (identity.firstAddress === undefined)
+    writeIdentity(config, { ...identity, firstAddress: addressOf(config.self) });
 }
 
 export function writeIdentity(config: Pick<NodeConfig, 'dataDir'>, identity: IdentityFile): void {
@@ -211,10 +228,12 @@ export async function copyIdentity(config: NodeConfig, storage: Storage): Promis
 
 /** Returns `NodeOptions.sealDirectory`. */
 export function directorySealer(config: NodeConfig, storage: Storage): NodeOptions['sealDirectory'] {
-  const identity = readIdentity(config);
-  if (identity?.format !== SLOT_RECORDS_FORMAT) return undefined;
+  if (dataFormat(config) !== SLOT_RECORDS_FORMAT) return undefined;
   const seal = async (): Promise<void> => {
-    writeIdentity(config, { ...identity, format: DATA_FORMAT });
+    // The cluster may have got its id since the start.
+    const identity = readIdentity(config)!;
+    const format = identity.clusterId === undefined ? UNNAMED_FORMAT : DATA_FORMAT;
+    writeIdentity(config, { ...identity, format });
     await copyIdentity(config, storage);
   };
   return (done) => void seal().then(() => done(), done);
@@ -224,8 +243,25 @@ export function directorySealer(config: NodeConfig, storage: Storage): NodeOptio
 export function raiseFormat(config: NodeConfig, log: Log): void {
   const identity = readIdentity(config);
   if (identity?.format !== LOG_FORMAT) return;
-  writeIdentity(config, { ...identity, format: DATA_FORMAT });
-  log.write('info', 'data-format-raised', { dataFormat: DATA_FORMAT });
+  writeIdentity(config, { ...identity, format: UNNAMED_FORMAT });
+  log.write('info', 'data-format-raised', { dataFormat: UNNAMED_FORMAT });
+}
+
+/**
+ * Records the cluster's id, and makes 0.5.0 refuse the directory. A directory that awaits its conversion keeps its format
+ * until `directorySealer` raises that. A failure is only logged, and the next start tries again.
+ */
+export function recordClusterId(config: NodeConfig, storage: Storage, clusterId: ClusterId, log: Log): void {
+  const record = async (): Promise<void> => {
+    const identity = readIdentity(config);
+    if (identity === undefined || !storage.durable) return;
+    const format = identity.format === UNNAMED_FORMAT ? DATA_FORMAT : identity.format;
+    if (identity.clusterId === clusterId && identity.format === format) return;
+    writeIdentity(config, { ...identity, format, clusterId });
+    if (format !== identity.format) log.write('info', 'data-format-raised', { dataFormat: format });
+    await copyIdentity(config, storage);
+  };
+  record().catch((error: unknown) => log.write('warn', 'identity-not-copied', { reason: String(error) }));
 }
 
 /** The last known members. Advisory: the database is authoritative. */

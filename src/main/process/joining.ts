@@ -1,33 +1,39 @@
 /**
- * The HTTP calls that a node makes before it starts: to join a cluster, or to fetch a topology that changed
- * while it was down.
+ * Joins a cluster over HTTP. A member that has lost its database gets its topology back in the same way.
  *
- * Any member can accept a join, and the joining node starts with the resulting topology. A returning node
- * only asks for a newer topology, and uses its own if no member is up.
- *
- * The node contacts the addresses in `join`, those in its stored topology, and any members that these list. A
- * stale address in the configuration is therefore harmless.
+ * Any member can accept a join, and the joining node starts with the resulting topology. The node contacts the addresses
+ * in `join`, and any members that these list. A stale address in the configuration is therefore harmless.
  */
 
 import { setTimeout as delay } from 'node:timers/promises';
-import { formatAddress, httpAddresses } from '../../base/address.ts';
+import { httpAddresses } from '../../base/address.ts';
 import { PEERS_HEADER } from '../../http/api/join-tokens.ts';
 import type { ProblemBody } from '../../http/api/problem.ts';
-import type { TopologyResponse } from '../../http/api/topology-json.ts';
-import { type CallTls, callTlsOf } from '../../http/client/call-tls.ts';
-import { describeCallError, httpCall, type Login, readBodyText } from '../../http/client/http-call.ts';
+import { describeCallError, httpCall, readBodyText } from '../../http/client/http-call.ts';
 import type { Log } from '../../ports/log.ts';
-import { machineCountOf, machineOf } from '../../ring/machines.ts';
-import { decodeTopology } from '../../topology/codec.ts';
+import { machineOf } from '../../ring/machines.ts';
 import { membersNamed, processOf } from '../../topology/processes.ts';
 import type { Topology } from '../../topology/topology.ts';
 import type { NodeConfig } from '../config/config.ts';
 import { EXIT } from '../exit-codes.ts';
 import { isSurplus } from '../machine/process-config.ts';
+import {
+  ADDRESSES_MAX,
+  askMember,
+  loginOf,
+  type MemberAnswer,
+  objectIn,
+  otherAddresses,
+  QUERY_TIMEOUT_MS,
+  type QueryConfig,
+  WrongClusterError,
+} from './member-query.ts';
+import { checkMove } from './own-address.ts';
+import { clusterIdOf } from './own-cluster.ts';
 import { StartError } from './start-error.ts';
 
-/** Timeout of a topology request, in milliseconds. */
-const requestTimeoutMs = 1500;
+export type { VerifyTopology } from './member-query.ts';
+
 /**
  * Timeout of a join request, in milliseconds: a topology change takes several round trips between members.
  */
@@ -48,7 +54,6 @@ const noResponseMsMax = 120_000;
 const busyMsMax = 12 * 3_600_000;
 /** Minimum interval between identical log messages, in milliseconds. */
 const logIntervalMs = 10_000;
-const addressesMax = 1024;
 
 /** Timing overrides for tests, in milliseconds. */
 export interface JoinTimes {
@@ -68,126 +73,29 @@ export const NEW_CLUSTER_ADVICE: string =
  */
 export type PeerTlsMode = 'tls' | 'both' | undefined;
 
-/**
- * Fetches the topology from an authenticated member.
- *
- * @param reported the topology received over HTTP from `address`
- * @throws Error if no member can be authenticated
- */
-export type VerifyTopology = (reported: Topology, address: string, waitMs: number) => Promise<Topology>;
-
-/** A configuration, with the hooks needed to call other members. */
-export interface JoinConfig extends NodeConfig {
-  /** If undefined, any response is trusted. */
-  readonly confirm?: VerifyTopology | undefined;
-  /** See `CallTls`. */
-  readonly dialPeer?: CallTls['dialPeer'];
+export interface JoinConfig extends QueryConfig {
   /** Called before each request to join. @throws StartError if the node could not start as a member */
   readonly beforeJoin?: () => Promise<void>;
 }
 
 export interface JoinOptions extends JoinTimes {
   readonly tlsMode?: PeerTlsMode;
-  /** Called with the topology of the member that is about to be asked. @throws StartError if the node must not join it */
-  readonly checkCluster?: (topology: Topology, address: string) => Promise<void>;
-}
-
-/** Returns the credentials with which a node calls the HTTP API of a member. */
-export function loginOf(config: JoinConfig): Login {
-  return { password: config.password, tls: { ...callTlsOf(config.tls), dialPeer: config.dialPeer } };
-}
-
-/** The result of querying members for their topology. */
-export interface TopologyQueryResult {
-  /** The latest topology reported, if it is newer than the known epoch. */
-  readonly latest: Topology | undefined;
-  /** The number of addresses at which a member of the cluster responded. */
-  readonly answers: number;
-  /** The addresses with an inconclusive result, such as a timeout. */
-  readonly silent: readonly string[];
-}
-
-/**
- * Queries the addresses concurrently for a topology newer than epoch `known`. Each request takes at most
- * `waitMs`. Returns at once if there are no addresses.
- */
-export async function queryTopology(
-  config: JoinConfig,
-  addresses: readonly string[],
-  known: number,
-  waitMs: number = requestTimeoutMs,
-): Promise<TopologyQueryResult> {
-  let latest: Topology | undefined;
-  let answers = 0;
-  const silent: string[] = [];
-  const query = async (address: string): Promise<void> => {
-    try {
-      const reported = await topologyOf(config, address, waitMs);
-      answers++;
-      if (reported.epoch > (latest?.epoch ?? known)) latest = reported;
-    } catch (error) {
-      if ((error as NodeJS.ErrnoException).code !== 'ECONNREFUSED') silent.push(address);
-    }
-  };
-  await Promise.all(others(config, addresses).map(query));
-  return { latest, answers, silent };
-}
-
-/**
- * Retries until a member supplies a topology of at least `epochMin`, which this node knew before it lost its
- * disk.
- *
- * @param canBootstrap true if the cluster persists nothing, so it may be bootstrapped again when no member is
- *   left, or when another bootstrap node has already done so
- * @returns undefined if the cluster is to be bootstrapped again
- * @throws StartError if no member supplies one within two minutes
- */
-export async function recoverTopology(
-  config: JoinConfig,
-  addresses: readonly string[],
-  epochMin: number,
-  canBootstrap: boolean,
-  log: Log,
-  times: JoinTimes = {},
-): Promise<Topology | undefined> {
-  const endAt = performance.now() + (times.noResponseMsMax ?? noResponseMsMax);
-  for (let isFirst = true; ; isFirst = false) {
-    const { latest, answers, silent } = await queryTopology(config, addresses, 1);
-    if (latest !== undefined && latest.epoch >= epochMin) return latest;
-    // A cluster that was bootstrapped again stays in epoch 1 until all its bootstrap nodes have started.
-    const isBootstrappedAgain = answers > 0 && latest === undefined && config.members.length > 1;
-    if (canBootstrap && (answers + silent.length === 0 || isBootstrappedAgain)) return undefined;
-    if (isFirst)
-      log.write('warn', 'topology-lost', {
-        epoch: epochMin,
-        meaning: lostMeaning,
-        action: NEW_CLUSTER_ADVICE,
-      });
-    if (performance.now() > endAt)
-      throw new StartError(EXIT.failed, topologyLostMessage(config, addresses, epochMin));
-    await delay(times.pauseMsMax ?? pauseMsMax);
-  }
-}
-
-const lostMeaning =
-  'this node has lost its database, including the topology: it is waiting for a member to supply it';
-
-function topologyLostMessage({ nodeId }: NodeConfig, addresses: readonly string[], epochMin: number): string {
-  return [
-    `node ${nodeId} was in a cluster whose topology had reached epoch ${epochMin}, and has lost its database. No other`,
-    `member supplied the current topology (asked: ${addresses.join(', ') || 'no known members'}).`,
-    `Start the other nodes. ${NEW_CLUSTER_ADVICE}.`,
-  ].join('\n');
+  /** Called with the answer of the member that is about to be asked. @throws StartError if the node must not join it; Error to try another */
+  readonly checkCluster?: (answer: MemberAnswer) => Promise<void>;
 }
 
 /**
  * Requests to join until a member accepts. The request is idempotent.
  *
- * @returns a topology in which this node is a member
+ * @returns an answer with a topology in which this node is a member
  * @throws StartError if the join is rejected permanently, or no member responds for two minutes
  */
-export async function joinCluster(config: JoinConfig, log: Log, times: JoinOptions = {}): Promise<Topology> {
-  const addresses = new Set(others(config, config.join));
+export async function joinCluster(
+  config: JoinConfig,
+  log: Log,
+  times: JoinOptions = {},
+): Promise<MemberAnswer> {
+  const addresses = new Set(otherAddresses(config, config.join));
   const isFurther = machineOf(config.nodeId) !== config.nodeId;
   const beganAt = performance.now();
   let answeredAt = beganAt;
@@ -200,21 +108,22 @@ export async function joinCluster(config: JoinConfig, log: Log, times: JoinOptio
     // Addresses that are added during the loop are tried in the same pass.
     for (const address of addresses) {
       try {
-        const topology = await requestJoin(config, address, times);
+        const answer = await requestJoin(config, address, times);
+        const { topology } = answer;
         log.write('info', 'joined', {
           through: address,
           epoch: topology.epoch,
           members: topology.members.length,
         });
-        return topology;
+        return answer;
       } catch (error) {
         if (error instanceof StartError) throw error;
         if (error instanceof WrongClusterError) wrongCluster = error;
         if (error instanceof JoinDeferredError) answeredAt = performance.now();
         for (const more of error instanceof JoinDeferredError ? error.members : []) {
-          if (addresses.size < addressesMax) addresses.add(more);
+          if (addresses.size < ADDRESSES_MAX) addresses.add(more);
         }
-        problems.push(`${address}: ${describeCallError(error, requestTimeoutMs)}`);
+        problems.push(`${address}: ${describeCallError(error, QUERY_TIMEOUT_MS)}`);
         // Many processes may be waiting for their turn, so each asks only one member.
         if (isFurther && error instanceof JoinDeferredError) break;
       }
@@ -243,16 +152,6 @@ export async function joinCluster(config: JoinConfig, log: Log, times: JoinOptio
   }
 }
 
-/** The responding node belongs to another cluster. */
-class WrongClusterError extends Error {
-  readonly cluster: string;
-
-  constructor(cluster: string) {
-    super(`it belongs to cluster "${cluster}"`);
-    this.cluster = cluster;
-  }
-}
-
 /** A member responded but did not accept the join; it may be retried. */
 class JoinDeferredError extends Error {
   /** HTTP addresses of the members that it listed. */
@@ -273,41 +172,47 @@ async function requestJoin(
   config: JoinConfig,
   address: string,
   { tlsMode, checkCluster }: JoinOptions,
-): Promise<Topology> {
+): Promise<MemberAnswer> {
+  const first = await askMember(config, address);
+  const members = otherAddresses(config, httpAddresses(first.topology.members));
+  if (first.introduction.kind === 'empty' && !first.topology.has(config.nodeId))
+    throw new JoinDeferredError('its cluster is not founded yet, or it has lost its disk', members);
+  await checkCluster?.(first);
+  if (first.topology.has(config.nodeId)) {
+    await checkMove(config, first.topology, first.live.includes(config.nodeId));
+    return first;
+  }
+  const deferral = await postJoin(config, first, tlsMode);
+  if (deferral !== undefined) throw new JoinDeferredError(deferral, members);
+  const second = await askMember(config, address);
+  if (second.topology.has(config.nodeId)) return second;
+  throw new JoinDeferredError('its join was accepted, but then cancelled', members);
+}
+
+/** Returns why the member has deferred the join, or undefined if it has accepted it. @throws StartError; JoinDeferredError */
+async function postJoin(
+  config: JoinConfig,
+  { address, topology, introduction }: MemberAnswer,
+  tlsMode: PeerTlsMode,
+): Promise<string | undefined> {
   const { id, host, respPort, peerPort, httpPort } = config.self;
-  const before = await topologyOf(config, address);
-  await checkCluster?.(before, address);
-  if (!before.has(id)) {
-    const machine = machineOf(id);
-    if (machine !== id) checkTurn(config, before);
-    // The topology takes precedence over the configuration, also for the machine's further processes.
-    const { zone, site, weight } = before.member(machine) ?? config.self;
-    const body = { id, host, respPort, peerPort, httpPort, zone, site, weight, cluster: config.clusterName };
-    await config.beforeJoin?.();
-    const headers = tlsMode === undefined ? {} : { [PEERS_HEADER]: tlsMode };
-    const call = { method: 'POST', body, headers, login: loginOf(config), timeoutMs: joinTimeoutMs } as const;
-    const answer = await httpCall(address, '/v1/nodes', call);
-    const text = await readBodyText(answer);
-    if (answer.status !== 200) {
-      const problem = problemIn(text);
-      const message = problem?.detail ?? `it answered HTTP ${answer.status}`;
-      // A retry cannot fix a wrong password, or an ID or address that is in use.
-      if (answer.status === 401 || problem?.code === 'invalid') {
-        const reason = answer.status === 401 ? passwordMessage(config) : message;
-        throw new StartError(EXIT.failed, `${address} rejects the join of node ${id}: ${reason}`);
-      }
-      throw new JoinDeferredError(message, others(config, httpAddresses(before.members)));
-    }
-  }
-  const now = before.has(id) ? before : await topologyOf(config, address);
-  if (!now.has(id)) {
-    throw new JoinDeferredError(
-      'its join was accepted, but then cancelled',
-      others(config, httpAddresses(now.members)),
-    );
-  }
-  checkAddress(config, now);
-  return now;
+  const machine = machineOf(id);
+  if (machine !== id) checkTurn(config, topology);
+  // The topology takes precedence over the configuration, also for the machine's further processes.
+  const { zone, site, weight } = topology.member(machine) ?? config.self;
+  const cluster = { cluster: config.clusterName, clusterId: clusterIdOf(introduction) };
+  const body = { id, host, respPort, peerPort, httpPort, zone, site, weight, ...cluster };
+  await config.beforeJoin?.();
+  const headers = tlsMode === undefined ? {} : { [PEERS_HEADER]: tlsMode };
+  const call = { method: 'POST', body, headers, login: loginOf(config), timeoutMs: joinTimeoutMs } as const;
+  const answer = await httpCall(address, '/v1/nodes', call);
+  const problem = objectIn<ProblemBody>(await readBodyText(answer));
+  if (answer.status === 200) return undefined;
+  const message = problem?.detail ?? `it answered HTTP ${answer.status}`;
+  // A retry cannot fix a wrong password, a lack of permission, or an ID or address that is in use.
+  if (answer.status !== 401 && answer.status !== 403 && problem?.code !== 'invalid') return message;
+  const reason = answer.status === 401 ? passwordMessage(config) : message;
+  throw new StartError(EXIT.failed, `${address} rejects the join of node ${id}: ${reason}`);
 }
 
 /** Checks that a further process may ask to join now. @throws JoinDeferredError; StartError if it is surplus */
@@ -318,45 +223,10 @@ function checkTurn(config: NodeConfig, topology: Topology): void {
   if (topology.phase !== 'steady') throw new JoinDeferredError('waiting for another membership change');
 }
 
-function problemIn(text: string): Partial<ProblemBody> | undefined {
-  try {
-    const value: unknown = JSON.parse(text);
-    return typeof value === 'object' && value !== null ? value : undefined;
-  } catch {
-    return undefined;
-  }
-}
-
 function passwordMessage({ password }: NodeConfig): string {
   return password === undefined
     ? 'the cluster has a password; set the same one here (password, or DURE_PASSWORD)'
     : 'the cluster has a different password from this node (password, or DURE_PASSWORD)';
-}
-
-/** Fetches a member's topology. @throws Error; CodedError if the topology cannot be decoded */
-async function topologyOf(
-  config: JoinConfig,
-  address: string,
-  timeoutMs: number = requestTimeoutMs,
-): Promise<Topology> {
-  // The route needs no login, so the password is not sent.
-  const response = await httpCall(address, '/v1/topology?encoded=true', { timeoutMs });
-  const text = await readBodyText(response);
-  if (response.status !== 200) {
-    throw new Error(problemIn(text)?.detail ?? `it answered HTTP ${response.status}`);
-  }
-  const answer = problemIn(text) as Partial<TopologyResponse> | undefined;
-  if (typeof answer?.encoded !== 'string')
-    throw new Error('it is not a Dure node, or runs an incompatible version');
-  if (answer.cluster !== config.clusterName) throw new WrongClusterError(String(answer.cluster));
-  const reported = decodeTopology(Buffer.from(answer.encoded, 'base64'));
-  return config.confirm === undefined ? reported : await config.confirm(reported, address, timeoutMs);
-}
-
-/** Removes duplicates and this node's own address. */
-function others({ self }: NodeConfig, addresses: readonly string[]): string[] {
-  const own = formatAddress(self.host, self.httpPort);
-  return [...new Set(addresses)].filter((address) => address !== own).slice(0, addressesMax);
 }
 
 function wrongClusterAdvice({ clusterName }: NodeConfig, { cluster }: WrongClusterError): string {
@@ -372,33 +242,9 @@ function joinFailedMessage(
     `node ${config.nodeId} could not join:`,
     ...problems.map((problem) => `  ${problem}`),
     wrongCluster === undefined
-      ? `join must list HTTP addresses of running members. Start this node again when they are up.\n${NEW_CLUSTER_ADVICE}.`
+      ? `No running member has admitted it. Check join, and start this node again when the members are up.\n${NEW_CLUSTER_ADVICE}.`
       : `Fix the configuration and start it again: ${wrongClusterAdvice(config, wrongCluster)}.`,
   ].join('\n');
-}
-
-/**
- * Checks that this node listens at its address in the topology, which is where its peers connect.
- *
- * @throws StartError if it does not
- */
-export function checkAddress({ self, nodeId, dataDir }: NodeConfig, topology: Topology): void {
-  const known = topology.member(nodeId)!;
-  const differing = (['host', 'respPort', 'peerPort', 'httpPort'] as const).filter((field) => {
-    return known[field] !== self[field];
-  });
-  if (differing.length === 0) return;
-  const message = differing.map((field) => `  ${field} is ${known[field]} there, and ${self[field]} here`);
-  throw new StartError(
-    EXIT.failed,
-    [
-      `the cluster knows ${nodeId} at another address (epoch ${topology.epoch} of its topology):`,
-      ...message,
-      'The address of a member cannot change. Restore the configuration; or decommission the node ("dure node',
-      `leave ${nodeId}", while it still runs at its old address) or replace it ("dure node replace ${nodeId}"), and`,
-      `join with the new address under another id and with another data directory than ${dataDir}.`,
-    ].join('\n'),
-  );
 }
 
 /**
@@ -430,14 +276,6 @@ export function topologyWarnings(
   const gone = members.filter(({ id }) => !topology.has(id)).map(({ id }) => id);
   if (gone.length > 0 && join.length === 0) {
     warnings.push(`members lists ${gone.join(', ')}, not in the cluster; the topology takes precedence`);
-  }
-  const others =
-    machineCountOf(topology.members) > 1 && members.every(({ id }) => id === self.id || !topology.has(id));
-  if (others && join.length === 0) {
-    warnings.push(
-      'the configuration names no other member of the cluster: set join, so that after a disk loss this ' +
-        'node rejoins instead of creating a cluster of its own',
-    );
   }
   return warnings;
 }

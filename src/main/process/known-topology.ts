@@ -2,15 +2,11 @@
  * Determines the topology with which a node starts: the stored one, one from another member, or the bootstrap
  * topology of its configuration.
  *
- * | Stored topology | `join` | The node starts with |
+ * | Stored topology | The node | It starts with |
  * |---|---|---|
- * | present | any | the stored one, or a later one from another member |
- * | none | set | the topology in which the cluster accepts it, unless it bootstraps again (`bootstrap-again.ts`) |
- * | none | not set | the bootstrap topology, or a later one from another member |
- *
- * A node that lost its database after a membership change (as `members.json` shows) does not fall back to the
- * bootstrap topology. Otherwise a node that had bootstrapped alone would serve as a second cluster beside the
- * real one.
+ * | present | | the stored one, or a later one from a member of its own cluster |
+ * | none | has `join`, has lost its database after a membership change, or is dialled by a former member | the topology in which the cluster accepts it, unless it bootstraps again (`bootstrap-again.ts`) |
+ * | none | otherwise | the bootstrap topology, or a later one from another member |
  */
 
 import { existsSync } from 'node:fs';
@@ -19,9 +15,12 @@ import { hasLevelDb } from '../../adapters/storage/leveldb/database.ts';
 import { httpAddresses } from '../../base/address.ts';
 import { identityKey } from '../../node/cluster/identity/identity.ts';
 import { storedTopology } from '../../node/cluster/topology/topology-storage.ts';
+import type { ClusterId, Introduction } from '../../ports/cluster-check.ts';
 import type { Log } from '../../ports/log.ts';
 import type { Storage } from '../../ports/storage.ts';
+import { machineCountOf } from '../../ring/machines.ts';
 import { META_PREFIX } from '../../rows/key.ts';
+import type { MemberAddress } from '../../topology/addresses.ts';
 import type { Topology } from '../../topology/topology.ts';
 import type { NodeConfig } from '../config/config.ts';
 import { EXIT } from '../exit-codes.ts';
@@ -35,24 +34,33 @@ import {
   DATA_FORMAT,
   ensureIdentity,
   identityMismatches,
+  type MembersFile,
   raiseFormat,
   readIdentity,
   readMembersFile,
+  recordFirstAddress,
   SLOT_RECORDS_FORMAT,
   writeIdentity,
   writeMembersFile,
 } from './identity-file.ts';
 import {
-  checkAddress,
   type JoinConfig,
   type JoinTimes,
   joinCluster,
   notMember,
   type PeerTlsMode,
-  queryTopology,
-  recoverTopology,
   topologyWarnings,
 } from './joining.ts';
+import { type MemberAnswer, queryMembers } from './member-query.ts';
+import { checkMove } from './own-address.ts';
+import {
+  checkOwnCluster,
+  clusterIdOf,
+  foreignDirectoryError,
+  latestAnswer,
+  ownAnswers,
+  storedIntroduction,
+} from './own-cluster.ts';
 import { StartError } from './start-error.ts';
 
 export interface FindTopologyOptions {
@@ -63,74 +71,127 @@ export interface FindTopologyOptions {
   readonly hasDirectory: boolean;
   /** See `PeerTlsMode`. */
   readonly tlsMode?: PeerTlsMode;
+  /** See `listenForFormerMembers`. */
+  readonly formerMembers?: Promise<readonly string[]> | undefined;
   /** For tests. */
   readonly times?: JoinTimes;
 }
 
+export interface KnownTopology {
+  /** Undefined for the bootstrap topology of the configuration. */
+  readonly topology: Topology | undefined;
+  /** The cluster from which a node without data has got its topology, if that has an id. */
+  readonly clusterId?: ClusterId | undefined;
+  /** Where other members say that they listen. */
+  readonly presentAddresses: readonly MemberAddress[];
+}
+
+/** The options, and what the node's own disk says. */
+interface Search extends FindTopologyOptions {
+  readonly own: Introduction;
+  readonly stored: Topology | undefined;
+  readonly saved: MembersFile | undefined;
+  /** The HTTP addresses of the former members that have dialled this node. */
+  readonly callers: readonly string[];
+}
+
 /**
- * Returns the topology to start with, or undefined for the bootstrap topology of the configuration.
- *
- * @throws StartError if the node is no longer a member, is registered at another address, cannot join, or fails
- *   `checkDefaultPolicy`
+ * @throws StartError if the node is no longer a member, has the directory of another cluster or the id of a running node,
+ *   cannot join, or fails `checkDefaultPolicy`
  */
-export async function findTopology({
-  config,
-  storage,
-  log,
-  hasDirectory,
-  tlsMode,
-  times = {},
-}: FindTopologyOptions): Promise<Topology | undefined> {
+export async function findTopology(options: FindTopologyOptions): Promise<KnownTopology> {
+  const { config, storage, log, hasDirectory } = options;
   const { topology: stored } = storedTopology(storage);
   if (hasDirectory) restoreIdentity(config, storage, stored, log);
   if (stored !== undefined && !stored.has(config.nodeId)) throw notMember(config, stored);
-  let known: Topology | undefined;
   const saved = hasDirectory ? readMembersFile(config) : undefined;
-  const checkPolicy = (topology: Topology | undefined, addresses: readonly string[]): Promise<void> =>
-    checkDefaultPolicy({ config, storage, hasDirectory, topology, addresses });
-  if (stored === undefined && config.join.length > 0) {
-    const mayBootstrap = saved !== undefined && isBootstrapNode(config, saved);
-    if (!mayBootstrap || !(await mustBootstrapAgain(config, saved, log, times))) {
-      // The member that has prevented a bootstrap need not be in `join`.
-      const join = mayBootstrap ? knownAddresses(config, saved) : config.join;
-      const checkCluster = (topology: Topology, address: string) => checkPolicy(topology, [address]);
-      known = await joinCluster({ ...config, join }, log, { ...times, tlsMode, checkCluster });
-    } else await checkPolicy(undefined, []);
-    if (hasDirectory) ensureIdentity(config, known);
-  } else {
-    // Skip the check if the topology was lost with a quarantined database: the rows are gone too.
-    if (stored === undefined && hasDirectory && (saved?.epoch ?? 0) <= 1) checkBootstrap(config);
-    if (hasDirectory) ensureIdentity(config, stored);
-    const addresses = [
-      ...config.join,
-      ...httpAddresses((stored ?? config).members),
-      ...(saved?.members.map(({ http }) => http) ?? []),
-    ];
-    const dialled = addresses.filter(isDialable);
-    // Members without an HTTP port send the topology over peer connections, but a sole bootstrap node knows
-    // no peers.
-    const canAsk = dialled.length > 0 || config.members.length === 1;
-    if (stored === undefined && (saved?.epoch ?? 0) > 1 && canAsk) {
-      const isEphemeral = config.storage.engine === 'memory';
-      known = await recoverTopology(config, dialled, saved!.epoch, isEphemeral, log, times);
-    } else known = (await queryTopology(config, dialled, stored?.epoch ?? 1)).latest ?? stored;
-    await checkPolicy(known, dialled);
-  }
+  // A node that has lost only its `members.json` has listened too, and needs no caller.
+  const listening = stored === undefined ? options.formerMembers : options.formerMembers?.catch(() => []);
+  const callers = (await listening) ?? [];
+  const search: Search = { ...options, own: storedIntroduction(storage), stored, saved, callers };
+  const known = (await mustJoin(search)) ? await join(search) : await resume(search);
+  const { topology } = known;
   if (hasDirectory) {
+    ensureIdentity(config, topology);
     raiseFormat(config, log);
-    await copyIdentity(config, storage).catch((error: unknown) => logCopyFailure(error, log));
+    await completeIdentity(config, storage).catch((error: unknown) => logCopyFailure(error, log));
   }
-  if (known === undefined) return undefined;
-  if (!known.has(config.nodeId)) throw notMember(config, known);
-  checkAddress(config, known);
-  for (const warning of topologyWarnings(config, known)) log.write('warn', 'config-warning', { warning });
-  if (hasDirectory) writeMembersFile(config, known);
+  if (topology === undefined) return known;
+  for (const warning of topologyWarnings(config, topology)) log.write('warn', 'config-warning', { warning });
+  if (hasDirectory) writeMembersFile(config, topology);
   return known;
 }
 
-/** Returns false for the address of a member that has no HTTP port. */
-function isDialable(address: string): boolean {
-  return address !== '' && !address.endsWith(':0');
+async function mustJoin({ config, log, stored, saved, callers, times = {} }: Search): Promise<boolean> {
+  if (stored !== undefined) return false;
+  if (callers.length > 0) return true;
+  if (saved === undefined) return config.join.length > 0;
+  // Members without an HTTP port send the topology over peer connections, but a sole bootstrap node knows no peers.
+  const canAsk = knownAddresses(config, saved).length > 0 || config.members.length === 1;
+  if (config.join.length === 0 && (saved.epoch === 1 || !canAsk)) return false;
+  return !(isBootstrapNode(config, saved) && (await mustBootstrapAgain(config, saved, log, times)));
+}
+
+/** Asks members until one supplies a topology that has this node. */
+async function join(search: Search): Promise<KnownTopology> {
+  const { config, log, saved, tlsMode, times, callers } = search;
+  const addresses = saved === undefined ? config.join : knownAddresses(config, saved);
+  const checkCluster = async (answer: MemberAnswer): Promise<void> => {
+    checkJoinedCluster(search, answer);
+    if (config.join.length === 0 && !answer.topology.has(config.nodeId))
+      throw notMember(config, answer.topology);
+    await checkDefaultPolicy({ ...search, topology: answer.topology, addresses: [answer.address] });
+  };
+  const joining = { ...config, join: [...callers, ...addresses] };
+  const answer = await joinCluster(joining, log, { ...times, tlsMode, checkCluster });
+  const { topology, introduction, presentAddresses } = answer;
+  return { topology, clusterId: clusterIdOf(introduction), presentAddresses };
+}
+
+/**
+ * Checks that a node with data does not carry it into another cluster. Such a node joins only if it has been alone, or if its
+ * cluster is in epoch 1, which is not stored.
+ *
+ * @throws StartError; Error if another member may know better
+ */
+function checkJoinedCluster({ config, own, saved }: Search, answer: MemberAnswer): void {
+  const { introduction, topology, node } = answer;
+  if (own.kind === 'empty') return;
+  const wasAlone = saved !== undefined && machineCountOf(saved.members) < 2;
+  if (own.kind === 'member' && introduction.kind !== 'member' && !wasAlone)
+    throw new Error('it does not know the id of its cluster yet');
+  const isOwn =
+    own.kind === 'member'
+      ? own.clusterId === clusterIdOf(introduction)
+      : !wasAlone && topology.has(config.nodeId) && (introduction.kind !== 'member' || topology.epoch === 1);
+  if (!isOwn) throw foreignDirectoryError(config, own, introduction, [node]);
+}
+
+/** Starts from the node's own disk or configuration, unless a member that is up knows a later epoch. */
+async function resume(search: Search): Promise<KnownTopology> {
+  const { config, hasDirectory, own, stored, saved } = search;
+  // Skip the check if the topology was lost with a quarantined database: the rows are gone too.
+  if (stored === undefined && hasDirectory && (saved?.epoch ?? 0) <= 1 && config.join.length === 0)
+    checkBootstrap(config);
+  const addresses = [...knownAddresses(config, saved), ...httpAddresses(stored?.members ?? [])];
+  const result = await queryMembers(config, addresses);
+  await checkOwnCluster(config, own, result);
+  const answers = ownAnswers(own, result.answers);
+  const latest = latestAnswer(answers, stored?.epoch ?? 1);
+  const topology = latest?.topology ?? stored;
+  await checkDefaultPolicy({ ...search, topology, addresses });
+  if (topology !== undefined) {
+    if (!topology.has(config.nodeId)) throw notMember(config, topology);
+    const isReached = own.kind === 'empty' && answers.some(({ live }) => live.includes(config.nodeId));
+    await checkMove(config, topology, isReached);
+  }
+  const presentAddresses = answers.flatMap((answer) => answer.presentAddresses);
+  return { topology, clusterId: latest && clusterIdOf(latest.introduction), presentAddresses };
+}
+
+async function completeIdentity(config: NodeConfig, storage: Storage): Promise<void> {
+  recordFirstAddress(config);
+  await copyIdentity(config, storage);
 }
 
 /** Only logs the failure: a full disk is reported elsewhere, and the copy is retried at the next start. */

@@ -12,7 +12,7 @@ export const CLI_SCRIPT: string = fileURLToPath(import.meta.url).replace(
 export interface Confirmations {
   /** It applies to one start, not to the restart of a process. */
   readonly acceptStorageLoss: boolean;
-  /** It is passed on to each restart, which must know that the flag is still in place (`bootstrap-again.ts`). */
+  /** See `bootstrap-again.ts`. */
   readonly newCluster: boolean;
 }
 

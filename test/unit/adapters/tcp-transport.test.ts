@@ -249,16 +249,16 @@ describe('TcpTransport', () => {
   it('dials the address that a member announces, only if it says that it has moved', async () => {
     const [a0, former, present] = [await freePort(), await freePort(), await freePort()];
     const address = { host: '127.0.0.1', respPort: 1, peerPort: present, httpPort: 2 };
-    let hasMoved = false;
+    let mayHaveMoved = false;
     const a = await endpoint('a', { members: [member('a', a0), member('b', former)] });
     const b = await endpoint('b', {
       members: [member('a', a0), member('b', present)],
-      announcement: () => ({ address, hasMoved }),
+      announcement: () => ({ address, mayHaveMoved }),
     });
     await until(() => b.handler.count('up a') === 1, 'b reaches a');
     await delay(200);
     assert.deepEqual(a.handler.events, []);
-    hasMoved = true;
+    mayHaveMoved = true;
     b.transport.disconnect('a', 'to announce it');
     await until(() => a.handler.count('up b') === 1, 'a reaches b');
     assert.deepEqual([...a.transport.movedPeers], [['b', address]]);

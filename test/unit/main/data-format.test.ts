@@ -10,14 +10,18 @@ import { EXIT } from '../../../src/main/exit-codes.ts';
 import {
   DATA_FORMAT,
   dataFormat,
+  directorySealer,
   ensureIdentity,
   LOG_FORMAT,
   raiseFormat,
+  recordClusterId,
   SLOT_RECORDS_FORMAT,
+  UNNAMED_FORMAT,
 } from '../../../src/main/process/identity-file.ts';
 import { checkIdentity } from '../../../src/main/process/known-topology.ts';
 import { StartError } from '../../../src/main/process/start-error.ts';
 import { LOG_SILENT } from '../../../src/ports/log.ts';
+import { ManualStorage } from '../../support/manual-storage.ts';
 
 const dataDir = mkdtempSync(join(tmpdir(), 'dure-format-'));
 after(() => rmSync(dataDir, { recursive: true }));
@@ -29,22 +33,35 @@ function withFormat(format: unknown): void {
   writeFileSync(path, JSON.stringify({ ...JSON.parse(readFileSync(path, 'utf8')), format }));
 }
 
-test('a new directory has no format until its identity is written, and then the present one', () => {
+test('a new directory has no format until its identity is written, and then one that 0.5.0 opens', () => {
   assert.equal(dataFormat(config), undefined);
   checkIdentity(config);
   ensureIdentity(config, undefined);
-  assert.equal(dataFormat(config), DATA_FORMAT);
+  assert.equal(dataFormat(config), UNNAMED_FORMAT);
   checkIdentity(config);
 });
 
 test('the format of 0.4.0 is raised, but not one whose data is still to be converted', () => {
   for (const [before, after] of [
     [SLOT_RECORDS_FORMAT, SLOT_RECORDS_FORMAT],
-    [LOG_FORMAT, DATA_FORMAT],
+    [LOG_FORMAT, UNNAMED_FORMAT],
   ]) {
     withFormat(before);
     raiseFormat(config, LOG_SILENT);
     assert.equal(dataFormat(config), after);
+  }
+});
+
+test('the cluster id raises the format, but only after a conversion has ended', async () => {
+  const storage = new ManualStorage(true);
+  for (const isConverting of [false, true]) {
+    withFormat(isConverting ? SLOT_RECORDS_FORMAT : UNNAMED_FORMAT);
+    const seal = directorySealer(config, storage);
+    recordClusterId(config, storage, `id ${isConverting}`, LOG_SILENT);
+    assert.equal(dataFormat(config), isConverting ? SLOT_RECORDS_FORMAT : DATA_FORMAT);
+    if (isConverting) await new Promise((done) => seal!(done));
+    const { format, clusterId } = JSON.parse(readFileSync(path, 'utf8'));
+    assert.deepEqual({ format, clusterId }, { format: DATA_FORMAT, clusterId: `id ${isConverting}` });
   }
 });
 

@@ -5,14 +5,10 @@ import { describe, it } from 'node:test';
 import { CodedError } from '../../../src/base/errors.ts';
 import { loadConfig, type NodeConfig } from '../../../src/main/config/config.ts';
 import { EXIT } from '../../../src/main/exit-codes.ts';
-import {
-  checkAddress,
-  joinCluster,
-  queryTopology,
-  topologyWarnings,
-} from '../../../src/main/process/joining.ts';
+import { joinCluster, topologyWarnings } from '../../../src/main/process/joining.ts';
+import { queryMembers } from '../../../src/main/process/member-query.ts';
 import { StartError } from '../../../src/main/process/start-error.ts';
-import type { TopologyDone, TopologyRequest } from '../../../src/node/api/api.ts';
+import type { MemberView, TopologyDone, TopologyRequest } from '../../../src/node/api/api.ts';
 import type { Log } from '../../../src/ports/log.ts';
 import { place } from '../../../src/ring/placement.ts';
 import { Topology, type TopologyMember } from '../../../src/topology/topology.ts';
@@ -42,6 +38,12 @@ class AdmittingNode extends FakeNode {
       if (error === undefined && request.kind === 'join' && !dropsJoins) this.admit(request.member);
       done(error, error === undefined ? this.topology : topology);
     });
+  }
+
+  /** The admitted nodes are live. */
+  override members(): readonly MemberView[] {
+    const [own] = super.members();
+    return this.topology.members.map((member) => ({ ...own!, ...member }));
   }
 
   admit(member: TopologyMember): void {
@@ -93,13 +95,13 @@ describe('a joining node', () => {
           zone: 'b',
           weight: 2,
         });
-        const topology = await joinCluster(config, logTo(lines), quick);
+        const { topology } = await joinCluster(config, logTo(lines), quick);
         assert.deepEqual(topology.member('n4'), { ...config.self });
         assert.equal(topology.phase, 'copy');
         assert.equal(topology.partitionCount, 1024);
         assert.match(lines.join(), /joined .*"epoch":2/);
         // As after a crash: the node is already a member, so it requests no change.
-        assert.equal((await joinCluster(config, logTo([]), quick)).epoch, 2);
+        assert.equal((await joinCluster(config, logTo([]), quick)).topology.epoch, 2);
         assert.equal(node.requestCount, 1);
       },
       {},
@@ -123,7 +125,7 @@ describe('a joining node', () => {
           },
         };
         const joined = await joinCluster(joiningConfig({ join: [`127.0.0.1:${port}`] }), log, quick);
-        assert.equal(joined.has('n4'), true);
+        assert.equal(joined.topology.has('n4'), true);
         assert.match(lines[0]!, /^joining .*the join of n9 is under way/);
         assert.ok(lines.some((line) => line.includes('then cancelled')));
         assert.ok(node.requestCount > 3);
@@ -151,7 +153,7 @@ describe('a joining node', () => {
               logTo([]),
               quick,
             );
-            assert.equal(joined.has('n4'), true);
+            assert.equal(joined.topology.has('n4'), true);
             assert.deepEqual([node.requestCount, other.requestCount], [1, 1]);
           },
           {},
@@ -172,11 +174,11 @@ describe('a joining node', () => {
           /node n4: .*password/,
         );
         const result = await joinCluster(joiningConfig({ join, password: 'secret' }), logTo([]), quick);
-        assert.equal(result.has('n4'), true);
+        assert.equal(result.topology.has('n4'), true);
         // Another node has this id, at another address.
         const duplicate = joiningConfig({ join, password: 'secret', ports: { peer: 77 } });
         const message = await refusal(joinCluster(duplicate, logTo([]), quick));
-        assert.match(message, /knows n4 at another address[\s\S]*peerPort is 10 there, and 77 here/);
+        assert.match(message, /duplicate id: the cluster has a running node n4, at 127.0.0.1:10/);
       },
       { password: 'secret' },
       new AdmittingNode(),
@@ -217,50 +219,36 @@ describe('a joining node', () => {
 });
 
 describe('a restarting node', () => {
-  it('learns a later epoch, and ignores other clusters and older epochs', async () => {
+  it('asks the other addresses for their epoch, and ignores another cluster name', async () => {
     const node = new AdmittingNode();
     await withHttpApi(
       async ({ port }) => {
         const addresses = [`127.0.0.1:${closedPort}`, `127.0.0.1:${port}`];
-        const config = joiningConfig({});
-        assert.deepEqual(await queryTopology(config, addresses, 1, timeoutMs), {
-          latest: undefined,
-          answers: 1,
-          silent: [],
-        });
-        node.admit(config.self);
-        assert.equal((await queryTopology(config, addresses, 1, timeoutMs)).latest!.epoch, 2);
-        assert.equal((await queryTopology(config, addresses, 2, timeoutMs)).latest, undefined);
-        const otherCluster = await queryTopology(
-          joiningConfig({ clusterName: 'other' }),
-          addresses,
-          1,
-          timeoutMs,
-        );
-        assert.deepEqual(otherCluster, { latest: undefined, answers: 0, silent: [`127.0.0.1:${port}`] });
-        assert.equal((await queryTopology(config, [], 1, timeoutMs)).latest, undefined);
-        const self = joiningConfig({ ports: { http: port } });
-        const itself = await queryTopology(self, [`127.0.0.1:${port}`], 1, timeoutMs);
-        assert.equal(itself.answers, 0, 'the node does not query itself');
+        const query = async (values: Record<string, unknown>) => {
+          const { answers, silent } = await queryMembers(joiningConfig(values), addresses, timeoutMs);
+          return { epochs: answers.map(({ topology }) => topology.epoch), silent };
+        };
+        assert.deepEqual(await query({}), { epochs: [1], silent: [] });
+        node.admit(joiningConfig({}).self);
+        assert.deepEqual(await query({}), { epochs: [2], silent: [] });
+        assert.deepEqual(await query({ clusterName: 'other' }), { epochs: [], silent: [addresses[1]] });
+        assert.deepEqual(await query({ ports: { http: port } }), { epochs: [], silent: [] }, 'not itself');
       },
       {},
       node,
     );
   });
 
-  it('refuses to start at another address than the topology has, and warns about other differences', () => {
+  it('warns about differences between its configuration and the topology', () => {
     const config = joiningConfig({ zone: 'b', weight: 3 });
     const node = new AdmittingNode();
     node.admit({ ...config.self, zone: 'a', weight: 1 });
-    checkAddress(config, node.topology);
     const warnings = topologyWarnings(config, node.topology).join('\n');
     assert.match(
       warnings,
       /zone of this node is b in the configuration and a in the topology, which takes precedence/,
     );
     assert.match(warnings, /weight of this node is 3 .*"dure node weight" changes it/);
-    const moved = joiningConfig({ host: '10.0.0.9' });
-    assert.throws(() => checkAddress(moved, node.topology), /host is 127.0.0.1 there, and 10.0.0.9 here/);
     const members = ['n4', 'n8'].map((id, i) => {
       return { id, respPort: 9 + i * 10, peerPort: 10 + i * 10, httpPort: 11 + i * 10, zone: 'a' };
     });

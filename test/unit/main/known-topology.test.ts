@@ -8,22 +8,20 @@ import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
 import { loadConfig, type NodeConfig } from '../../../src/main/config/config.ts';
 import { EXIT } from '../../../src/main/exit-codes.ts';
-import {
-  forgetNewCluster,
-  recordBootstrap,
-  withNewCluster,
-} from '../../../src/main/process/bootstrap-again.ts';
+import { recordBootstrap, withNewCluster } from '../../../src/main/process/bootstrap-again.ts';
 import { departureOf, watchTopology } from '../../../src/main/process/departure.ts';
 import { firstTableOf } from '../../../src/main/process/first-table.ts';
 import { readMembersFile, writeMembersFile } from '../../../src/main/process/identity-file.ts';
 import { checkIdentity, findTopology, replicasBeforeOpen } from '../../../src/main/process/known-topology.ts';
 import { StartError } from '../../../src/main/process/start-error.ts';
 import { identityKey } from '../../../src/node/cluster/identity/identity.ts';
+import { affiliationKey, affiliationRecord } from '../../../src/node/cluster/state/state-store.ts';
 import { encodeTopologyRecord, topologyKey } from '../../../src/node/cluster/topology/topology-storage.ts';
 import { LOG_SILENT, type Log } from '../../../src/ports/log.ts';
 import type { Storage } from '../../../src/ports/storage.ts';
 import { place } from '../../../src/ring/placement.ts';
 import { META_PREFIX } from '../../../src/rows/key.ts';
+import { withAddresses } from '../../../src/topology/addresses.ts';
 import { encodeTopology } from '../../../src/topology/codec.ts';
 import { type ChangeKind, Topology } from '../../../src/topology/topology.ts';
 import { FakeNode } from '../../support/fake-node.ts';
@@ -75,10 +73,14 @@ function epochOf(
   return new Topology({ epoch, phase: 'steady', members, read, other: undefined, change });
 }
 
-function storageWith(topology?: Topology): Storage {
-  const record =
-    topology === undefined ? [] : [[topologyKey, encodeTopologyRecord(encodeTopology(topology))] as const];
-  return new ManualStorage(true, new Map(record));
+const ownId = new FakeNode().cluster.id!;
+
+/** Returns an empty storage, or with a topology that of a member of the cluster of `FakeNode`. */
+function storageWith(topology?: Topology, clusterId: string | undefined = topology && ownId): Storage {
+  const records = new Map<string, Uint8Array>();
+  if (topology !== undefined) records.set(topologyKey, encodeTopologyRecord(encodeTopology(topology)));
+  if (clusterId !== undefined) records.set(affiliationKey, affiliationRecord(clusterId));
+  return new ManualStorage(true, records);
 }
 
 /**
@@ -90,15 +92,20 @@ function usedStorage(...peers: readonly string[]): Storage {
   return new ManualStorage(true, new Map(keys.map((key) => [key, new Uint8Array(4)])));
 }
 
-function find(config: NodeConfig, storage: Storage, lines: string[] = []): Promise<Topology | undefined> {
+async function find(
+  config: NodeConfig,
+  storage: Storage,
+  lines: string[] = [],
+): Promise<Topology | undefined> {
   const log: Log = { write: (_level, event, fields) => lines.push(`${event} ${JSON.stringify(fields)}`) };
-  return findTopology({
+  const { topology } = await findTopology({
     config,
     storage,
     log,
     hasDirectory: true,
     times: { noResponseMsMax: 300, pauseMsMax: 50 },
   });
+  return topology;
 }
 
 async function refused(found: Promise<unknown>, exitCode: number): Promise<string> {
@@ -281,11 +288,10 @@ describe('a starting node', () => {
         node.topology = epochOf(5, [1, 2]);
         // The cluster grew from one node to two. This node loses its disk while the other is down.
         const grown = epochOf(5, [1, 2]);
-        const lines: string[] = [];
-        await find(config, storageWith(grown), lines);
-        assert.match(lines.join(), /names no other member of the cluster: set join/);
+        await find(config, storageWith(grown));
+        node.dead.add('n1');
         const message = await refused(find(config, storageWith()), EXIT.failed);
-        assert.match(message, /lost its database[\s\S]*--new-cluster/);
+        assert.match(message, /could not join[\s\S]*--new-cluster/);
         const file = join(config.dataDir, 'members.json');
         const membersFile = JSON.parse(readFileSync(file, 'utf8'));
         writeFileSync(
@@ -297,26 +303,53 @@ describe('a starting node', () => {
         const inMemory = configOf({ members, storage: { engine: 'memory' } });
         await find(inMemory, storageWith(grown));
         assert.equal(await find(inMemory, storageWith()), undefined);
-        await withHttpApi(
-          async (otherCluster) => {
-            const path = join(inMemory.dataDir, 'members.json');
-            const other = { ...membersFile, members: [{ id: 'n2', http: `127.0.0.1:${otherCluster.port}` }] };
-            writeFileSync(path, JSON.stringify(other));
-            await refused(find(inMemory, storageWith()), EXIT.failed);
-          },
-          {},
-          new FakeNode(),
+        const path = join(inMemory.dataDir, 'members.json');
+        writeFileSync(
+          path,
+          JSON.stringify({ ...membersFile, members: [{ id: 'n2', http: `127.0.0.1:${port}` }] }),
         );
+        assert.equal((await find(inMemory, storageWith()))!.epoch, 5);
       },
       {},
       node,
     );
   });
 
-  it('refuses to start at another address than its peers dial', async () => {
+  it('starts at a new address, unless a node with its id answers at the recorded one', async () => {
     const config = configOf({ members: [{ ...memberOf(1), peerPort: 9 }] });
-    const message = await refused(find(config, storageWith(epochOf(4, [1, 2]))), EXIT.failed);
-    assert.match(message, /peerPort is \d+ there, and 9 here[\s\S]*dure node replace/);
+    assert.equal((await find(config, storageWith(epochOf(4, [1, 2]))))!.epoch, 4);
+    await withHttpApi(async ({ port }) => {
+      const stored = withAddresses(epochOf(4, [1, 2]), [memberOf(1, port)]);
+      assert.match(await refused(find(config, storageWith(stored)), EXIT.failed), /^duplicate id/);
+    });
+  });
+
+  it('adopts no topology of another cluster id, nor does a directory that has no id yet', async () => {
+    const node = new FakeNode();
+    node.topology = epochOf(9, [2, 3]);
+    await withHttpApi(
+      async ({ port }) => {
+        const settings = { members: [memberOf(1), memberOf(2, port)] };
+        assert.equal((await find(configOf(settings), storageWith(epochOf(4, [1, 2]), 'other')))!.epoch, 4);
+        assert.equal(await find(configOf(settings), usedStorage()), undefined);
+      },
+      {},
+      node,
+    );
+  });
+
+  it('does not join with data of its own, and names both clusters', async () => {
+    await withHttpApi(async ({ port }) => {
+      for (const [storage, own] of [
+        [storageWith(undefined, 'other'), 'cluster other'],
+        [usedStorage(), 'a cluster that has no id yet'],
+      ] as const) {
+        const alone = configOf({ members: [memberOf(1)] });
+        writeMembersFile(alone, epochOf(1, [1]));
+        const message = await refused(find({ ...alone, join: [`127.0.0.1:${port}`] }, storage), EXIT.failed);
+        assert.match(message, new RegExp(`belongs to ${own}, but n1 belongs to cluster ${ownId}`));
+      }
+    });
   });
 
   it('joins once, and afterwards starts from its stored topology', async () => {
@@ -394,6 +427,27 @@ describe('a running node', () => {
         assert.equal(node.topology.epoch, 4, 'all members are reachable');
         node.dead.add('n2');
         assert.deepEqual(await watcher.departed, { kind: 'removed', epoch: 1004 });
+        watcher.stop();
+      },
+      {},
+      other,
+    );
+  });
+
+  it('ignores the topology of another cluster at the address of a member', async () => {
+    const other = new FakeNode();
+    other.cluster = { ...other.cluster, id: 'other' };
+    other.topology = epochOf(7, [2, 3], 'remove', 'n1');
+    await withHttpApi(
+      async ({ port }) => {
+        const node = new LearningNode();
+        node.topology = epochOf(4, [1, 2, 3]);
+        for (const id of ['n2', 'n3']) node.dead.add(id);
+        const watcher = watchTopology(configOf({ join: [`127.0.0.1:${port}`] }), node, LOG_SILENT, false, 50);
+        await delay(600);
+        assert.equal(node.topology.epoch, 4);
+        other.cluster = node.cluster;
+        assert.deepEqual(await watcher.departed, { kind: 'removed', epoch: 7 });
         watcher.stop();
       },
       {},
@@ -514,15 +568,18 @@ describe('a node with join and no stored topology', () => {
     });
   });
 
-  it('ignores a --new-cluster that was left in place, once its cluster has grown', async () => {
-    const config = configOf({ join, members: [memberOf(1)] });
-    // A start that fails, or ends before another node has joined, can be repeated.
-    for (let start = 0; start < 2; start++)
-      assert.equal(await find(await withNewCluster(config, LOG_SILENT), storageWith()), undefined);
-    writeMembersFile(config, grown);
-    for (let start = 0; start < 2; start++) await needsConfirmation(await withNewCluster(config, LOG_SILENT));
-    assert.equal(readMembersFile(config)!.epoch, 7);
-    forgetNewCluster(config);
-    assert.equal(await find(await withNewCluster(config, LOG_SILENT), storageWith()), undefined);
+  it('joins through a former member that has dialled it, although it has no join', async () => {
+    const node = new FakeNode();
+    node.topology = grown;
+    await withHttpApi(
+      async ({ port }) => {
+        const options = { storage: storageWith(), log: LOG_SILENT, hasDirectory: true };
+        const formerMembers = Promise.resolve([`127.0.0.1:${port}`]);
+        const config = configOf({ members: [memberOf(1)] });
+        assert.equal((await findTopology({ ...options, config, formerMembers })).topology!.epoch, 7);
+      },
+      {},
+      node,
+    );
   });
 });

@@ -92,6 +92,7 @@ All is well, and nothing is outstanding.
 hints held: hints this node stores for unavailable members. hints pending: hints other nodes store
 for this node. lag: age of the oldest write it is known to be missing. horizon: age of the tombstone
 horizon; older tombstones are collected.
+Cluster id: 54095409540954095409540954095409
 `,
     );
   });
@@ -204,6 +205,7 @@ hints held: hints this node stores for unavailable members. hints
 pending: hints other nodes store for this node. lag: age of the oldest
 write it is known to be missing. horizon: age of the tombstone horizon;
 older tombstones are collected.
+Cluster id: 54095409540954095409540954095409
 A wider terminal shows zone, phi, repair, horizon, p95, storage too; 72
 columns here.
 `,

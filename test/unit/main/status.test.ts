@@ -10,6 +10,7 @@ import { afterEach, describe, it } from 'node:test';
 import { fetchClusterStatus } from '../../../src/http/client/status-fetch.ts';
 import type { StatusResponse } from '../../../src/http/status.ts';
 import { runStatus, type StatusOptions } from '../../../src/main/cli/status.ts';
+import type { ClusterView } from '../../../src/node/api/cluster.ts';
 import { Statuses } from '../../support/statuses.ts';
 
 const cleanups: (() => unknown)[] = [];
@@ -88,6 +89,38 @@ describe('dure status', () => {
     assert.deepEqual([code, stderr], [0, '']);
     assert.match(out, /^Cluster shop: 3 nodes, N=3/);
     assert.deepEqual(requests.sort(), ['n1 /status', 'n2 /status', 'n3 /status']);
+  });
+
+  /** Gives each node the cluster state of a healthy member, with these differences. */
+  function withStates(...states: readonly Partial<ClusterView>[]): Statuses {
+    const cluster = new Statuses();
+    const healthy = { id: 'own', version: 10, revision: 1, hasState: true, waitsFor: [], strangers: [] };
+    for (const [i, answer] of cluster.answers.entries())
+      Object.assign(answer, { clusterState: { ...healthy, differingSettings: [], ...states[i] } });
+    return cluster;
+  }
+
+  it('fails without --check if a node of another cluster answers for a member, and ignores its report', async () => {
+    const cluster = withStates({}, {}, { id: 'other' });
+    Object.assign(cluster.answers[2]!, { epoch: 99 });
+    const { ports } = await startCluster(cluster);
+    const { code, out } = await runCommand({ node: `:${ports[0]}` });
+    assert.equal(code, 2);
+    assert.match(out, /2 answer, N=3, epoch 1,[\s\S]*\nCluster id: own\n/);
+    assert.match(out, /this is cluster own, but a node of cluster other answers/);
+  });
+
+  it('notes overridden settings and an unfinished upgrade, without failing', async () => {
+    const unnamed = { id: undefined, waitsFor: ['n3'] };
+    for (const [state, note] of [
+      [{ differingSettings: ['policy'] }, /configuration of n1 differs from the cluster in policy/],
+      [unnamed, /gets its id once all members run 0.6.0 or later, and waits for n3/],
+    ] as const) {
+      const { ports } = await startCluster(withStates(state));
+      const { code, out } = await runCommand({ node: `:${ports[0]}`, check: true });
+      assert.equal(code, 0);
+      assert.match(out, note);
+    }
   });
 
   it('accepts a bare port or a URL, and refuses a malformed address', async () => {

@@ -53,7 +53,7 @@ describe('handshake codec', () => {
       { kind: 'member', clusterId: 'f'.repeat(32) },
       { kind: 'unnamed', actor: 2 ** 48 - 1 },
     ] as const) {
-      const greeting = { introduction, address, hasMoved: introduction.kind === 'member' };
+      const greeting = { introduction, address, mayHaveMoved: introduction.kind === 'member' };
       for (const message of [
         { ...hello, greeting },
         { kind: 'welcome', nodeId: 'n1', bootId: 1, greeting },

@@ -225,6 +225,8 @@ export class TopologyDriver {
   #mayBegin(queued: QueuedChange, next: Topology, now: number): boolean {
     const { topology } = this.#context;
     const { request } = queued;
+    // New addresses leave the replica sets as they are (`src/topology/addresses.ts`).
+    if (request.kind === 'address') return true;
     // A return to the former replica sets is also compatible with the previous epoch, so members may skip the
     // current one.
     if (request.kind === 'cancel' && next.phase === 'steady' && !mayFollowSwitch(topology)) return true;

@@ -142,13 +142,13 @@ describe('the hint forwarder, after a target has departed,', () => {
 describe('the hint forwarder readdresses', () => {
   test('only the hints of slots that move', () => {
     const isOdd = (slot: number): boolean => slot % 2 === 1;
-    let hasMoved = false;
+    let mayHaveMoved = false;
     const node = new ForwardingNode(new HintFixture(), [], HintForwarder, (slot) =>
-      hasMoved && isOdd(slot) ? ['y'] : ['x'],
+      mayHaveMoved && isOdd(slot) ? ['y'] : ['x'],
     );
     const keys = Array.from({ length: 40 }, (_, i) => `plum-${i}`);
     for (const key of keys) node.fixture.accept('x', key, node.fixture.row(key, T + 5));
-    hasMoved = true;
+    mayHaveMoved = true;
     node.move();
     node.tick();
     for (const key of keys) {
