@@ -8,6 +8,7 @@
  */
 
 import { type ByteString, byteString } from '../src/base/bytes.ts';
+import { DISK_RECORD_WAIT_MS } from '../src/node/cluster/identity/peer-records.ts';
 import { affiliationKey, stateKey, UNNAMED_CLUSTER } from '../src/node/cluster/state/state-store.ts';
 import type { ClusterId } from '../src/ports/cluster-check.ts';
 import { Client } from './client.ts';
@@ -21,7 +22,7 @@ import {
 import { DISK_PROFILE_IDLE, type DiskSnapshot } from './disk.ts';
 import { FOREIGN_DISKS, type PlanFault } from './faults.ts';
 import type { Finding } from './oracles/oracle.ts';
-import { Schedule } from './schedule.ts';
+import { type Micros, Schedule } from './schedule.ts';
 import { Trace } from './trace.ts';
 
 /** Part of the name of every foreign key, user and policy. */
@@ -40,6 +41,7 @@ export class ForeignDisks {
   /** The machines that have stored the cluster state. */
   readonly #founders: Set<Machine> = new Set();
   readonly #hasMetMember: WeakSet<SimulatedNode> = new WeakSet();
+  readonly #metStrangerAt: WeakMap<SimulatedNode, Micros> = new WeakMap();
   readonly #violations: Set<string> = new Set();
 
   constructor(
@@ -55,8 +57,10 @@ export class ForeignDisks {
     this.#factory = factory;
     this.#strangers = new Cluster(schedule, trace, this.#config, factory, cluster.network);
     cluster.handshakeListeners.push((node, introduction) => {
-      if (introduction.kind === 'member' && !this.#foreignIds.has(introduction.clusterId))
-        this.#hasMetMember.add(node);
+      if (introduction.kind === 'empty') return;
+      const isOwn = introduction.kind === 'member' && !this.#foreignIds.has(introduction.clusterId);
+      if (isOwn) this.#hasMetMember.add(node);
+      else if (!this.#metStrangerAt.has(node)) this.#metStrangerAt.set(node, schedule.now);
     });
     cluster.writeListeners.push((machine, batch) => {
       for (const { key, value } of batch) if (value !== undefined) this.#checkWrite(machine, key, value);
@@ -74,10 +78,9 @@ export class ForeignDisks {
       ![UNNAMED_CLUSTER, ...this.#foreignIds].some((id) => byteString(value).includes(id))
     )
       return;
-    if (this.#hasMetMember.has(machine.node!)) {
-      this.#violations.add(
-        `${machine.id} has joined the foreign cluster, although it had met a member of its own`,
-      );
+    const problem = this.#whyNotJoin(machine);
+    if (problem !== undefined) {
+      this.#violations.add(`${machine.id} has joined the foreign cluster, although ${problem}`);
       return;
     }
     // An empty node that reaches only the foreign one cannot tell that it is foreign. The operator then empties its disk again.
@@ -87,6 +90,18 @@ export class ForeignDisks {
       this.#cluster.wipe(index);
       this.#schedule.after(restartUs, () => this.#cluster.start(index));
     });
+  }
+
+  #whyNotJoin({ node }: Machine): string | undefined {
+    if (this.#hasMetMember.has(node!)) return 'it had met a member of its own';
+    const waitedMs = (this.#schedule.now - (this.#metStrangerAt.get(node!) ?? 0)) / 1000;
+    // This member has been silent, or the node would have met it.
+    const silent = [...this.#founders].find(
+      ({ id, lostDataAt, hasForeignDisk }) => lostDataAt < 0 && !hasForeignDisk && node!.topology.has(id),
+    );
+    return silent !== undefined && waitedMs < DISK_RECORD_WAIT_MS / 2
+      ? `it had not waited for ${silent.id}`
+      : undefined;
   }
 
   /** Kills the machine's process, and starts one on a foreign disk. */

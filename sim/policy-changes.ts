@@ -16,6 +16,7 @@ import { isFaultFree } from './oracles/fault-free.ts';
 import type { Finding } from './oracles/oracle.ts';
 import { policyOfPlan } from './plan.ts';
 import { lastRequestMsOf, type Plan, raceWindowMsOf } from './plan-types.ts';
+import { LONG_ISOLATION_MS } from './stress-plan.ts';
 
 const prefix = 'changing:';
 const keys = [`${prefix}a`, `${prefix}b`];
@@ -39,15 +40,21 @@ export class PolicyChanges {
     this.#policies = [policyOfPlan(plan)];
   }
 
-  /** The increments are sent while a change spreads. */
-  begin(startMs: number): void {
+  /** The increments are sent while a change spreads. Returns the time of the last. */
+  begin(startMs: number): number {
     const client = this.#client;
     const random = this.#random;
     const plan = this.#plan;
-    const windowMs = 4 * raceWindowMsOf(plan) + 2 * (plan.sites?.roundTripMs ?? 0);
-    for (let changes = plan.policyChanges!; changes > 0; changes--) {
-      const fromMs = startMs + random.unit() * Math.max(0, lastRequestMsOf(plan) - windowMs);
-      client.at(fromMs + windowMs / 4, () => this.#change());
+    // A change takes two decrees and a switch.
+    const windowMs = 12 * raceWindowMsOf(plan) + 8 * (plan.sites?.roundTripMs ?? 0);
+    const times = Array.from(
+      { length: plan.policyChanges! },
+      () => random.unit() * Math.max(0, lastRequestMsOf(plan) - windowMs),
+    );
+    if (plan.faults.some(({ forMs }) => forMs === LONG_ISOLATION_MS))
+      times[0] = LONG_ISOLATION_MS - 500 - windowMs;
+    for (const fromMs of times.map((atMs) => startMs + atMs)) {
+      client.at(fromMs + windowMs / 8, () => this.#change());
       for (let left = incrementsPerChange; left > 0; left--) {
         client.at(fromMs + random.unit() * windowMs, () => {
           const key = random.pick(keys);
@@ -58,6 +65,7 @@ export class PolicyChanges {
         });
       }
     }
+    return Math.max(...times) + windowMs;
   }
 
   #change(): void {

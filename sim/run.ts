@@ -364,7 +364,7 @@ class Run {
     this.#pipelines?.begin(startMs);
     this.#renewals?.begin(startMs);
     this.#longCommands?.begin(startMs);
-    this.#policyChanges?.begin(startMs);
+    const policyChangesMs = this.#policyChanges?.begin(startMs) ?? 0;
     this.#workers?.begin(startMs);
     const largeStringsMs = this.#largeStrings?.begin(startMs) ?? 0;
     const largeValuesMs = this.#largeValues?.begin(startMs) ?? 0;
@@ -377,6 +377,7 @@ class Run {
       largeValuesMs,
       largeStringsMs,
       stateChangesMs,
+      policyChangesMs,
       plan.backups?.forMs ?? 0,
       plan.transfers?.forMs ?? 0,
       plan.eviction?.forMs ?? 0,

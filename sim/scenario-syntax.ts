@@ -24,7 +24,7 @@ export function answerOnce(request: ScenarioRequest, error: CodedError | undefin
 /** Formats replies as words, and an error as its outcome. */
 export function formatReply(reply: Reply): string {
   if (reply instanceof ErrorReply) return reply.code === 'UNKNOWN' ? 'unknown' : 'fail';
-  return Array.isArray(reply) ? reply.map(formatReply).join(' ') : String(reply ?? 'nothing');
+  return Array.isArray(reply) ? reply.map(formatReply).join(' ').trimEnd() : String(reply ?? 'nothing');
 }
 
 /** Removes `name` and the token after it, and returns that token. */

@@ -47,6 +47,7 @@
  * expect replicas equal           # all replicas of every key are equal (also: roots equal)
  * expect hints 0                  # hints on all disks; expect a hints 2 for one node
  * expect a sees b                 # a considers b alive; the opposite is expect a misses b
+ * expect a ready                  # a has started, and has the cluster state
  * expect steady                   # all members run at the latest epoch; no change or orphaned row
  * expect epoch 4                  # at all processes; expect phase copy, expect members a+b+d
  * expect a learned 4              # a knows that this epoch is decided
@@ -585,6 +586,7 @@ class Scenario {
     if (ofMembers !== null) return ofMembers;
     const machine = this.#machine(first);
     if (verb === 'hints') return countMismatch(`hints at ${first}`, [inspectHints(machine)], third);
+    if (verb === 'ready') return machine.ready ? undefined : `${first} is not ready`;
     if (verb === 'learned')
       return machine.epochLearned >= Number(third)
         ? undefined

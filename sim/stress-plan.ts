@@ -37,7 +37,7 @@ export function withStress(prng: Prng, plan: Plan, stress: Stress): Plan {
     case 'large-strings':
       return withLargeStrings(plan);
     case 'policy-changes':
-      return { ...plan, policyChanges: prng.between(1, 3) };
+      return withPolicyChanges(prng, plan);
     case 'slow-retention':
       // A log drops entries four times a second. It then gains them faster, and still drops them all during recovery.
       return { ...plan, droppedEntriesMax: Math.ceil(plan.ops.length / 50) };
@@ -69,6 +69,25 @@ function withLongOutage(prng: Prng, plan: Plan): Plan {
     ({ atMs, node }) => atMs < endMs && !outage.some((one) => one.node === node),
   );
   return { ...plan, faults: [...others, ...outage].sort((a, b) => a.atMs - b.atMs) };
+}
+
+/** A member that is isolated for so many milliseconds has been marked down for a while. */
+export const LONG_ISOLATION_MS = 7000;
+
+/** Half of the plans with faults also isolate a member for long, and `policy-changes.ts` aims a change at the end of that. */
+function withPolicyChanges(prng: Prng, plan: Plan): Plan {
+  const policyChanges = prng.between(1, 3);
+  if (plan.faults.length === 0 || plan.nodes < 3 || prng.chance(0.5)) return { ...plan, policyChanges };
+  const node = prng.below(plan.nodes);
+  const isolation = {
+    atMs: 0,
+    forMs: LONG_ISOLATION_MS,
+    kind: 'isolate',
+    node,
+    peer: node,
+    amount: 0,
+  } as const;
+  return { ...plan, policyChanges, faults: [isolation, ...plan.faults] };
 }
 
 function withLongCommands(prng: Prng, plan: Plan): Plan {

@@ -44,6 +44,18 @@ const ONE_COPY: PlanBias = {
   keys: 6,
   opKinds: { read: 1, write: 2 },
 };
+/** Changes of the cluster state under default settings, with few other requests. */
+const STATE: PlanBias = {
+  defaults: true,
+  state: true,
+  nodes: [3],
+  ops: 20,
+  durationMs: 1500,
+  faultFree: true,
+  hazards: [],
+};
+const FOREIGN_DISK: PlanBias = { ...STATE, hazards: ['foreign-disk'] };
+const PARTITIONED_STATE: PlanBias = { ...STATE, faultFree: false, faultKinds: ['isolate'], faults: [2, 4] };
 /** Snapshots of transactions whose databases have different replicas. */
 const BACKUPS: PlanBias = {
   ...ONE_COPY,
@@ -541,6 +553,25 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
       faults: [3, 6],
       leaderless: true,
     },
+  },
+  { mutant: 'foreign-cluster-admitted', bias: FOREIGN_DISK },
+  { mutant: 'unnamed-stranger-admitted', bias: FOREIGN_DISK },
+  { mutant: 'empty-node-admits-all', bias: FOREIGN_DISK },
+  { mutant: 'empty-node-joins-first', oracle: 'P16', bias: FOREIGN_DISK },
+  { mutant: 'served-without-state', oracle: 'P16', bias: STATE },
+  { mutant: 'restarted-voter-trusted', oracle: 'P16', bias: { ...STATE, hazards: ['lost-vote'] } },
+  { mutant: 'emptied-voter-trusted', oracle: 'P16', bias: { ...STATE, hazards: ['lost-vote'] } },
+  {
+    mutant: 'accepted-change-fails',
+    oracle: 'P16',
+    bias: { ...PARTITIONED_STATE, faultKinds: ['isolate', 'cut-one-way'] },
+  },
+  { mutant: 'displaced-change-acknowledged', oracle: 'P16', bias: STATE },
+  { mutant: 'missed-member-not-named', oracle: 'P16', bias: PARTITIONED_STATE },
+  { mutant: 'one-edited-file-wins', oracle: 'P16', bias: { ...STATE, hazards: ['edit'] } },
+  {
+    mutant: 'removal-takes-quorum',
+    bias: { ...STATE, nodes: [5], keys: 12, ops: 100, durationMs: 6000, hazards: ['removal'] },
   },
   { mutant: 'entries-retained-too-long', oracle: 'cost', bias: { ...AVAILABLE, faultFree: true } },
   { mutant: 'entries-stored-repeatedly', oracle: 'cost', bias: { ...AVAILABLE, faultFree: true } },

@@ -41,9 +41,9 @@ export const AGREEMENT_MUTANTS: readonly Mutant[] = [
     description: 'half of the acceptors count as a majority',
     patches: [
       {
-        file: 'src/paxos/proposer.ts',
-        original: 'this.majority = Math.floor(acceptors.length / 2) + 1;',
-        mutated: 'this.majority = Math.max(1, Math.floor(acceptors.length / 2));',
+        file: 'src/paxos/quorum.ts',
+        original: 'if (silent === 0) return true;',
+        mutated: 'if (silent <= answers.length) return true;',
       },
     ],
   },
@@ -75,8 +75,8 @@ export const AGREEMENT_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'src/paxos/proposer.ts',
-        original: 'if (!this.#acknowledged.includes(from)) this.#acknowledged.push(from);',
-        mutated: 'this.#acknowledged.push(from);',
+        original: 'this.#acknowledged.set(from, memory);',
+        mutated: "this.#acknowledged.set(this.#acknowledged.has(from) ? from + '+' : from, memory);",
       },
     ],
   },

@@ -32,6 +32,7 @@ import { SCRIPT_MUTANTS } from './scripts.ts';
 import { SIBLING_MUTANTS } from './siblings.ts';
 import { SITE_MUTANTS } from './sites.ts';
 import { SNAPSHOT_MUTANTS } from './snapshots.ts';
+import { STATE_MUTANTS } from './state.ts';
 import { TOPOLOGY_MUTANTS } from './topology.ts';
 import { TRACKING_MUTANTS } from './tracking.ts';
 import { USER_MUTANTS } from './users.ts';
@@ -50,6 +51,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...HINT_MUTANTS,
   ...REPAIR_MUTANTS,
   ...TOPOLOGY_MUTANTS,
+  ...STATE_MUTANTS,
   ...PUBSUB_MUTANTS,
   ...TRACKING_MUTANTS,
   ...USER_MUTANTS,

@@ -42,11 +42,11 @@ export const POLICY_MUTANTS: readonly Mutant[] = [
     '',
   ),
   mutant(
-    'switch-lost-in-restart',
-    'a node that restarts during a switch uses the new path at once',
-    'src/node/cluster/policies/policy-handler.ts',
-    'if (this.#store.hasSwitchRecord) this.#switch.resume();',
-    '',
+    'switch-passes-over-member',
+    'every change of policy is forced, so a member that is cut off goes on under the old one',
+    'src/node/cluster/policies/policy-changes.ts',
+    '{ ...request, id:',
+    '{ ...request, isForced: true, id:',
   ),
   mutant(
     'switch-reorders-connection',

@@ -117,8 +117,18 @@ export const TOPOLOGY_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'src/node/cluster/topology/topology-driver.ts',
+        original: "if (request.kind !== 'remove' && request.kind !== 'replace') return false;",
+        mutated: 'return false;',
+      },
+      {
+        file: 'src/node/cluster/topology/topology-driver.ts',
+        original: 'this.#agreement.propose(value, deadline);',
+        mutated: 'this.#agreement.propose(value, deadline, next);',
+      },
+      {
+        file: 'src/node/cluster/agreement/agreement.ts',
         original: 'const acceptors = topology.voters.map(',
-        mutated: 'const acceptors = next.voters.map(',
+        mutated: 'const acceptors = (arguments[2] ?? topology).voters.map(',
       },
     ],
   },

@@ -48,12 +48,10 @@ describe('mutants', () => {
   });
 
   it('affect only the modules that are loaded with them', async () => {
-    const original = await import('../../src/paxos/proposer.ts');
-    const file = 'src/paxos/proposer.ts';
-    const mutated = await loadMutant<typeof original>('paxos-majority-wrong', file);
-    const options = { node: 'a', acceptors: ['a', 'b', 'c', 'd'], value: new Uint8Array() };
-    assert.equal(new mutated.Proposer(options).majority, 2);
-    assert.equal(new original.Proposer(options).majority, 3);
+    const original = await import('../../src/paxos/quorum.ts');
+    const mutated = await loadMutant<typeof original>('paxos-majority-wrong', 'src/paxos/quorum.ts');
+    assert.equal(mutated.isQuorum(4, ['intact', 'intact']), true);
+    assert.equal(original.isQuorum(4, ['intact', 'intact']), false);
     await assert.rejects(loadMutant('paxos-majority-wrong', 'src/paxos/acceptor.ts'), /patches neither/);
   });
 });

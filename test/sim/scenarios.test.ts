@@ -80,6 +80,8 @@ describe('scenarios', () => {
     ['orphaned-row-comes-late', 'orphan-dropped-early'],
     ['hints-for-departed-member', 'hint-not-forwarded'],
     ['majority-lost', 'epoch-majority-of-next'],
+    ['founding-needs-every-member', 'founded-by-majority'],
+    ['policy-change-while-site-is-away', 'switch-passes-over-member'],
     ['last-epoch-stored-late', 'leaving-node-exits-early'],
     ['empty-disk', 'vote-after-data-loss'],
     ['empty-disk', 'read-before-rebuild'],
