@@ -113,6 +113,20 @@ describe('a node with the volume of its namesake in another cluster', () => {
   });
 });
 
+describe('a new cluster of which one listed member never starts', () => {
+  it('serves nobody, until that member is removed from the configurations', async (test) => {
+    const nodes = await nodesOf(test);
+    const started = ['n1', 'n2'].map((id) => nodes.start(id, { members: nodes.members(0, 1, 2) }));
+    await Promise.all(started.map((each) => each.waitForOutput(/node-ready/)));
+    assert.equal((await nodes.topology(0)).isEmpty, true);
+    assert.match((await nodes.status(0)).stdout, /never start, remove it from members/);
+    await nodes.stop('n1', 'n2');
+    for (const id of ['n1', 'n2']) nodes.start(id, { members: nodes.members(0, 1) });
+    await nodes.steady(0, 1);
+    assert.equal(await nodes.ask(1, 'INCR', 'counter'), 1);
+  });
+});
+
 describe('bootstrap nodes that have all lost their disks', () => {
   it('rejoin a node that joined later, instead of founding their cluster again', async (test) => {
     const nodes = await nodesOf(test);

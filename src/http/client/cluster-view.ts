@@ -162,7 +162,12 @@ function notesOf(answers: readonly StatusResponse[]): string[] {
     clusterState ? [{ node, ...clusterState }] : [],
   );
   const notes: string[] = [];
-  // A node without any state reports what it waits for as a reason.
+  if (states.length === answers.length && states.every(({ id, hasState }) => id === undefined && !hasState)) {
+    notes.push(
+      'If this is a new cluster and a listed member will never start, remove it from members in every ' +
+        'configuration, and restart the other nodes.',
+    );
+  }
   const unnamed = states.filter(({ id, hasState }) => id === undefined && hasState);
   const awaited = [...new Set(unnamed.flatMap(({ waitsFor }) => waitsFor))].sort();
   if (awaited.length > 0) {

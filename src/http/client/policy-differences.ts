@@ -5,7 +5,7 @@ import type { PoliciesStatus } from '../../node/api/status.ts';
 
 /** A difference between the nodes' policies, and its remedy. */
 export interface PolicyDifference {
-  /** The node that is behind; empty if the configurations or releases differ. */
+  /** The node that is behind; empty if the reports do not show which. */
   readonly node: string;
   readonly what: string;
   readonly action: string;
@@ -18,45 +18,31 @@ interface PolicyReport {
   readonly version?: string;
 }
 
-/** Compares the fingerprints of the policies that the nodes store and have in effect. */
+/** Compares the policies that the nodes have in effect. */
 export function differencesOf(reports: readonly PolicyReport[]): readonly PolicyDifference[] {
-  if (reports.length === 0) return [];
-  const newest = reports.reduce((one, other) => (other.known.changedAt > one.known.changedAt ? other : one));
-  const behind = reports.filter(({ known }) => known.fingerprint !== newest.known.fingerprint);
-  if (behind.length > 0) {
-    return behind.map(({ node, known: { changedAt } }) => {
-      const older = newest.known.changedAt - changedAt;
-      const how =
-        changedAt === 0
-          ? 'it has none'
-          : older > 0
-            ? `its newest is ${formatDuration(older)} older than the newest on ${newest.node}`
-            : `${newest.node} is also missing some of its changes`;
-      return {
-        node,
-        what: `${node} is missing policy changes (${how})`,
-        action: 'it receives them within seconds of becoming reachable',
-      };
-    });
-  }
-  if (reports.every(({ known }) => known.inForce === newest.known.inForce)) return [];
-  const differWithinRelease = reports.some((one) =>
-    reports.some((other) => one.version === other.version && one.known.inForce !== other.known.inForce),
-  );
-  if (!differWithinRelease) {
-    return [
-      {
-        node: '',
-        what: 'the nodes use different policies because they run releases with different defaults',
-        action: 'finish the upgrade; if this remains then, put the same policies in every configuration',
-      },
-    ];
-  }
+  if (reports.every(({ known }) => known.inForce === reports[0]!.known.inForce)) return [];
+  const behind = [...Map.groupBy(reports, ({ version }) => version).values()].flatMap(withinRelease);
+  if (behind.length > 0) return behind;
   return [
     {
       node: '',
-      what: 'the nodes use different policies because their configurations differ',
-      action: 'put the same policies in every configuration, or override them with dure policy set',
+      what: 'the nodes use different policies because they run releases with different defaults',
+      action: 'finish the upgrade',
     },
   ];
+}
+
+/** The members agree on their policies, so nodes of one release differ only while one has missed a change. */
+function withinRelease(reports: readonly PolicyReport[]): PolicyDifference[] {
+  const newest = reports.reduce((one, other) => (other.known.changedAt > one.known.changedAt ? other : one));
+  const action = 'a node receives missed changes within seconds of becoming reachable';
+  const differing = reports.filter(({ known }) => known.inForce !== newest.known.inForce);
+  return differing.map(({ node, known: { changedAt } }) => {
+    const olderMs = newest.known.changedAt - changedAt;
+    // The change may also have removed a policy, or come from the configuration.
+    if (olderMs === 0 || changedAt === 0)
+      return { node: '', what: `${node} and ${newest.node} use different policies`, action };
+    const how = `its newest is ${formatDuration(olderMs)} older than the newest on ${newest.node}`;
+    return { node, what: `${node} is missing policy changes (${how})`, action };
+  });
 }

@@ -194,6 +194,12 @@ export function ensureIdentity(config: NodeConfig, topology: Topology | undefine
   });
 }
 
+/** Makes `identity.json` describe the ring of this configuration. Only for a directory that has never been in a cluster. */
+export function replaceFirstRing(config: NodeConfig): void {
+  const identity = readIdentity(config)!;
+  writeIdentity(config, { ...identity, replicas: config.replicas, members: placedBy(config) });
+}
+
 /** Adds `firstAddress` to the identity of an earlier release. @throws on a failed write */
 export function recordFirstAddress(config: NodeConfig): void {
   const identity = readIdentity(config)!;

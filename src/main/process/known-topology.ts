@@ -14,6 +14,7 @@ import { storeDirectory } from '../../adapters/storage/disk-storage.ts';
 import { hasLevelDb } from '../../adapters/storage/leveldb/database.ts';
 import { httpAddresses } from '../../base/address.ts';
 import { identityKey } from '../../node/cluster/identity/identity.ts';
+import { NO_CLUSTER, storedAffiliation } from '../../node/cluster/state/state-store.ts';
 import { storedTopology } from '../../node/cluster/topology/topology-storage.ts';
 import type { ClusterId, Introduction } from '../../ports/cluster-check.ts';
 import type { Log } from '../../ports/log.ts';
@@ -39,6 +40,7 @@ import {
   readIdentity,
   readMembersFile,
   recordFirstAddress,
+  replaceFirstRing,
   SLOT_RECORDS_FORMAT,
   writeIdentity,
   writeMembersFile,
@@ -172,7 +174,7 @@ async function resume(search: Search): Promise<KnownTopology> {
   const { config, hasDirectory, own, stored, saved } = search;
   // Skip the check if the topology was lost with a quarantined database: the rows are gone too.
   if (stored === undefined && hasDirectory && (saved?.epoch ?? 0) <= 1 && config.join.length === 0)
-    checkBootstrap(config);
+    checkBootstrap(config, search.storage);
   const addresses = [...knownAddresses(config, saved), ...httpAddresses(stored?.members ?? [])];
   const result = await queryMembers(config, addresses);
   await checkOwnCluster(config, own, result);
@@ -243,10 +245,19 @@ function restoreIdentity(config: NodeConfig, storage: Storage, stored: Topology 
   });
 }
 
-/** @throws StartError */
-function checkBootstrap(config: NodeConfig): void {
+/**
+ * Checks that the configuration still describes the ring of the directory. It may change while the node has only waited
+ * for its cluster to be founded, which is the remedy for a listed member that never starts.
+ *
+ * @throws StartError
+ */
+function checkBootstrap(config: NodeConfig, storage: Storage): void {
   const mismatches = bootstrapMismatches(config);
-  if (mismatches.length > 0) throw identityMismatchError(config, mismatches);
+  if (mismatches.length === 0) return;
+  const hasOnlyWaited =
+    storedAffiliation(storage) === NO_CLUSTER && readIdentity(config)!.clusterId === undefined;
+  if (!hasOnlyWaited) throw identityMismatchError(config, mismatches);
+  replaceFirstRing(config);
 }
 
 function laterFormatError({ dataDir }: NodeConfig, format: number): StartError {

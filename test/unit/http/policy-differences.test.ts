@@ -13,11 +13,14 @@ function causeOf(...nodes: readonly (readonly [version: string, inForce: string]
   return differencesOf(reports)[0]?.what ?? 'none';
 }
 
-test('policies that differ only between releases are blamed on the upgrade, not on the configuration', () => {
+test('policies that differ only between releases are blamed on the upgrade', () => {
   assert.match(
     causeOf(['0.5.0', 'aa'], ['0.6.0', 'bb'], ['0.6.0', 'bb']),
     /releases with different defaults/,
   );
-  assert.match(causeOf(['0.5.0', 'aa'], ['0.6.0', 'bb'], ['0.6.0', 'cc']), /configurations differ/);
+  assert.match(
+    causeOf(['0.5.0', 'aa'], ['0.6.0', 'bb'], ['0.6.0', 'cc']),
+    /^n3 and n2 use different policies/,
+  );
   assert.equal(causeOf(['0.5.0', 'aa'], ['0.6.0', 'aa']), 'none');
 });

@@ -340,17 +340,14 @@ describe('dure policy list', () => {
     assert.match(text, /! n3 is missing policy changes .*5\.0s older than the newest on n1.*\.\n$/);
   });
 
-  it('distinguishes a different configuration from a node that is behind', () => {
+  it('reports a difference only in the policies that are in effect', () => {
     const here = { node: 'n1', known };
     assert.deepEqual(differencesOf([]), []);
     assert.deepEqual(differencesOf([here, { node: 'n2', known }]), []);
     const [configured] = differencesOf([here, { node: 'n2', known: { ...known, inForce: 'ee' } }]);
     assert.equal(configured!.node, '');
-    assert.match(configured!.what, /configurations differ/);
-    const never = { ...known, changedAt: 0, fingerprint: '00' };
-    assert.match(differencesOf([here, { node: 'n2', known: never }])[0]!.what, /^n2 .*it has none/);
-    const split = differencesOf([here, { node: 'n2', known: { ...known, fingerprint: 'ff' } }]);
-    assert.match(split[0]!.what, /^n2 .*n1 is also missing some of its changes/);
+    assert.equal(configured!.what, 'n2 and n1 use different policies');
+    assert.deepEqual(differencesOf([here, { node: 'n2', known: { ...known, fingerprint: 'ff' } }]), []);
   });
 
   it('shows any prefix on one line', () => {
