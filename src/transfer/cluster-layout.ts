@@ -10,6 +10,7 @@ import { callNode } from '../http/client/api-call.ts';
 import type { Login } from '../http/client/http-call.ts';
 import { tlsOfLogin } from '../http/client/http-call.ts';
 import type { StatusResponse } from '../http/status.ts';
+import { describeCluster } from './cluster-identity.ts';
 
 export interface Member {
   readonly id: string;
@@ -23,6 +24,8 @@ export interface Member {
 
 export interface ClusterLayout {
   readonly name: string;
+  /** Undefined until the cluster is founded, or all its members are upgraded from release 0.5.0. */
+  readonly id: string | undefined;
   /** The replication factor N. */
   readonly replicas: number;
   /** The members that accept Redis clients. */
@@ -37,15 +40,15 @@ const timeoutMs = 5000;
  * Returns the layout according to the node that answers first.
  *
  * @param addresses HTTP addresses, as `host:port`
- * @param name if given, nodes of other clusters are ignored
+ * @param known if given, nodes of other clusters are ignored
  */
 export async function fetchLayout(
   addresses: readonly string[],
   login: Login | undefined,
-  name?: string,
+  known?: Pick<ClusterLayout, 'name' | 'id'>,
 ): Promise<ClusterLayout | { readonly problems: readonly string[] }> {
   try {
-    return await Promise.any(addresses.map((address) => fetchLayoutAt(address, login, name)));
+    return await Promise.any(addresses.map((address) => fetchLayoutAt(address, login, known)));
   } catch (error) {
     return { problems: (error as AggregateError).errors.map(({ message }: Error) => message) };
   }
@@ -54,7 +57,7 @@ export async function fetchLayout(
 async function fetchLayoutAt(
   address: string,
   login: Login | undefined,
-  name: string | undefined,
+  known: Pick<ClusterLayout, 'name' | 'id'> | undefined,
 ): Promise<ClusterLayout> {
   // The credentials will be sent to the discovered addresses, so learn those over an equally secure connection.
   const tls = tlsOfLogin(login);
@@ -65,14 +68,17 @@ async function fetchLayoutAt(
     callNode<TopologyResponse>(node, { ...call, path: '/v1/topology?lists=true' }, { tls }),
   ]);
   if (!('body' in status)) throw new Error(status.problem);
-  const { cluster, replicas = 0, members } = status.body ?? {};
+  const { cluster, clusterState, replicas = 0, members } = status.body ?? {};
   if (typeof cluster !== 'string' || !Array.isArray(members)) {
     throw new Error(`${address}: it is not a Dure node, or runs an incompatible version`);
   }
-  if (name !== undefined && cluster !== name) throw new Error(`${address}: it is in cluster ${cluster}`);
+  const id = clusterState?.id;
+  if (known !== undefined && (cluster !== known.name || id !== (known.id ?? id)))
+    throw new Error(`${address}: it is in cluster ${describeCluster(cluster, id)}`);
   const lists = 'body' in topology ? topology.body.lists : undefined;
   return {
     name: cluster,
+    id,
     replicas,
     members: membersOf(status.body as StatusResponse, address),
     partitions: lists?.read.map((list) => list.map((index) => lists.ids[index] ?? '')) ?? [],

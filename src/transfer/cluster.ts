@@ -15,12 +15,18 @@ import { type Argument, ConnectionError, connectSocket, RespConnection } from '.
 
 export interface Cluster {
   readonly name: string;
+  /** See `ClusterLayout.id`. */
+  readonly id: string | undefined;
   /** The ids of the members, whether live or not. */
   readonly nodes: readonly string[];
   /** The replication factor N. */
   readonly replicas: number;
   /** The user that the connections are logged in as. */
   readonly user: string;
+  /** Closes all connections. Later ones use this login. */
+  logInAs(user: string, password: string): void;
+  /** Returns false if a node accepts a client that does not log in. */
+  needsLogin(): Promise<boolean>;
   /** Opens a private connection. @throws ConnectionError, or TransferError if the login is rejected */
   connect(node: string): Promise<RespConnection>;
   /**
@@ -54,6 +60,12 @@ export class NoSeedAnswers extends TransferError {
   constructor(problems: readonly string[]) {
     super(`no node answers: ${problems.join('; ')}`);
     this.problems = problems;
+  }
+}
+
+class LoginRequired extends TransferError {
+  constructor() {
+    super('the cluster requires a password: pass its configuration with --config, or set DURE_PASSWORD');
   }
 }
 
@@ -115,7 +127,7 @@ export async function openCluster(seeds: readonly string[], login: Login | undef
 
 class ClusterConnections implements Cluster {
   readonly #seeds: readonly string[];
-  readonly #login: Exclude<Login, string>;
+  #login: Exclude<Login, string>;
   #layout: ClusterLayout;
   #refreshing: Promise<void> | undefined;
   #refreshedAt = performance.now();
@@ -138,6 +150,10 @@ class ClusterConnections implements Cluster {
     return this.#layout.name;
   }
 
+  get id(): string | undefined {
+    return this.#layout.id;
+  }
+
   get nodes(): readonly string[] {
     return [...this.#layout.members.keys()];
   }
@@ -150,12 +166,36 @@ class ClusterConnections implements Cluster {
     return this.#login.user ?? 'default';
   }
 
+  logInAs(user: string, password: string): void {
+    this.#login = { ...this.#login, user, password };
+    for (const connection of this.#open) connection.close();
+  }
+
+  async needsLogin(): Promise<boolean> {
+    const { user, password, tls = {} } = this.#login;
+    if (user === undefined && password === undefined) return false;
+    try {
+      await this.#atAnyNode(async (node) =>
+        (await connectMember(this.#layout.members.get(node)!, { tls })).close(),
+      );
+      return false;
+    } catch (error) {
+      if (error instanceof LoginRequired) return true;
+      throw error;
+    }
+  }
+
   /** @throws TransferError unless a node accepts a connection and the login */
-  async checkLogin(): Promise<void> {
+  checkLogin(): Promise<void> {
+    return this.#atAnyNode((node) => this.connection(node));
+  }
+
+  /** Tries the nodes in turn, until one can be reached. */
+  async #atAnyNode(connect: (node: string) => Promise<unknown>): Promise<void> {
     let problems = '';
     for (const node of this.#candidates()) {
       try {
-        await this.connection(node);
+        await connect(node);
         this.#preferred = node;
         return;
       } catch (error) {
@@ -247,7 +287,7 @@ class ClusterConnections implements Cluster {
     const known = this.#candidates().map((node) => this.#layout.members.get(node)!.httpAddress);
     // Two nodes are enough unless both have failed.
     for (const addresses of [known.slice(0, 2), [...new Set([...known.slice(2), ...this.#seeds])]]) {
-      const layout = await fetchLayout(addresses, this.#login, this.name);
+      const layout = await fetchLayout(addresses, this.#login, this.#layout);
       if ('problems' in layout) continue;
       this.#layout = layout;
       return;
@@ -325,10 +365,9 @@ async function connectMember(
   const reply = await connection.call(['PING'], connectTimeoutMs).catch((error: Error) => {
     throw new ConnectionError(error.message, false);
   });
-  if (!(reply instanceof ErrorReply) || !['NOAUTH', 'DENIED'].includes(reply.code)) return connection;
+  if (!(reply instanceof ErrorReply) || (reply.code !== 'NOAUTH' && reply.code !== 'DENIED'))
+    return connection;
   connection.close();
-  if (reply.code === 'DENIED') throw new TransferError(`${address}: ${reply.text}`);
-  throw new TransferError(
-    'the cluster requires a password: pass its configuration with --config, or set DURE_PASSWORD',
-  );
+  // DENIED is the refusal of protected mode, and has the remedy.
+  throw reply.code === 'NOAUTH' ? new LoginRequired() : new TransferError(`${address}: ${reply.text}`);
 }

@@ -18,6 +18,11 @@ export interface PolicyRecord {
   readonly policy: string;
 }
 
+/** A policy of a running cluster. Any origin but `run-time` means the configuration. */
+export interface PolicyRule extends PolicyRecord {
+  readonly origin: string;
+}
+
 export interface UserRecord {
   readonly name: ByteString;
   /** The rules as `ACL LIST` shows them. After concurrent changes there are several sets, and all of them apply. */
@@ -38,6 +43,10 @@ export interface ClusterMetadata {
   readonly users: readonly UserRecord[] | null;
   readonly functions: readonly LibraryRecord[] | null;
 }
+
+/** Begins the name of a user that exists only while a restore runs. Such a user is neither backed up nor compared. */
+export const TEMPORARY_USER_PREFIX = 'dure-restore-';
+const temporaryUserPattern = new RegExp(`^${TEMPORARY_USER_PREFIX}[0-9a-f]{16}$`);
 
 const policiesSchema = z
   .array(
@@ -80,20 +89,20 @@ export async function readClusterMetadata(
         `To include them: ACL SETUSER ${cluster.user} ${[...denied.values()].join(' ')}`,
     );
   }
+  const recordsOf = (isRunTime: boolean): PolicyRecord[] | null =>
+    policies?.flatMap(({ origin, ...record }) => ((origin === 'run-time') === isRunTime ? record : [])) ??
+    null;
   return {
-    policies: policies?.runTime ?? null,
-    configuredPolicies: policies?.configured ?? null,
+    policies: recordsOf(true),
+    configuredPolicies: recordsOf(false),
     users,
     functions,
   };
 }
 
 /** @throws PermissionError, as do `readUsers` and `readFunctions` */
-export async function readPolicies(
-  cluster: Cluster,
-): Promise<{ runTime: PolicyRecord[]; configured: PolicyRecord[] }> {
-  const runTime: PolicyRecord[] = [];
-  const configured: PolicyRecord[] = [];
+export async function readPolicies(cluster: Cluster): Promise<PolicyRule[]> {
+  const rules: PolicyRule[] = [];
   let clusterDefault = '';
   for (let database = 0; database < DATABASE_COUNT; database++) {
     const [reply] = await cluster.pipeline([['DURE.POLICY', 'LIST']], database);
@@ -109,13 +118,24 @@ export async function readPolicies(
         if (database === 0) clusterDefault = identity;
         else if (identity === clusterDefault) continue;
       }
-      (origin === 'run-time' ? runTime : configured).push({ database, prefix, policy });
+      rules.push({ database, prefix, policy, origin });
     }
   }
-  return { runTime, configured };
+  return rules;
 }
 
 export async function readUsers(cluster: Cluster): Promise<UserRecord[]> {
+  return (await readAllUsers(cluster)).filter(({ name }) => !temporaryUserPattern.test(name));
+}
+
+/** Returns the names of the users that restores have created for themselves. */
+export async function readTemporaryUsers(cluster: Cluster): Promise<string[]> {
+  return (await readAllUsers(cluster))
+    .map(({ name }) => name)
+    .filter((name) => temporaryUserPattern.test(name));
+}
+
+async function readAllUsers(cluster: Cluster): Promise<UserRecord[]> {
   const users = new Map<ByteString, ByteString[]>();
   for (const line of itemsOf(await cluster.call(['ACL', 'LIST']), 'ACL LIST')) {
     const [, name = '', ...rules] = textOf(line).split(' ');

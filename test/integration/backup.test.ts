@@ -102,7 +102,7 @@ describe('dure backup', () => {
     assert.ok(String(await ask(connection, 'DURE.BACKUP', 'LAST')).includes(second.id));
     assert.match(
       (await subcommand('verify', location)).stdout,
-      /Verified 2 backups: 6 files.*All checksums match/,
+      /Verified 2 backups of cluster \S+ \(id [0-9a-f]{32}\): 6 files.*All checksums match/,
     );
 
     const shared = join(location, 'data', `${first.id}-1.rdb.zst`);

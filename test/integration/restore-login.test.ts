@@ -133,7 +133,7 @@ describe('backup and restore of a cluster with a password and TLS', () => {
     }
   });
 
-  it('restores its own user last, and needs only the documented permissions for metadata', async () => {
+  it('restores its own user, and needs only the documented permissions for metadata', async () => {
     await addUser(
       'saver',
       metadataRules.flatMap(([reading]) => reading!),

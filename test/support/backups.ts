@@ -94,6 +94,7 @@ export function backUp(
 ): Promise<Manifest> {
   const source: BackupSource = {
     cluster: 'test',
+    clusterId: undefined,
     version: '0.0.0',
     metadata: { policies: [], configuredPolicies: [], users: null, functions: [] },
     omissions: [],

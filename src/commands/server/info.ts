@@ -200,6 +200,7 @@ function dure({ node }: CommandContext, { node: values }: InfoSnapshot): readonl
   return [
     ['dure_node', node.id],
     ['dure_cluster', node.clusterName],
+    ['dure_cluster_id', node.cluster.id ?? ''],
     ['dure_topology_epoch', node.topology.epoch],
     ['dure_members', members.length],
     ['dure_members_live', members.filter((member) => member.live).length],

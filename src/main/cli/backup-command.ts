@@ -52,14 +52,21 @@ function verifyCommand(): Command {
     );
 }
 
+interface PruneFlags {
+  readonly keep?: number;
+  readonly keepWithin?: number;
+  readonly dropCluster?: string;
+  readonly dryRun?: true;
+}
+
 function pruneCommand(): Command {
   const command = repositoryCommand(
     'prune',
-    'delete old backups and unused files; keeps the last good backup',
+    "delete old backups and unused files; keeps each cluster's last good backup",
   )
     .option(
       '--keep <count>',
-      'keep this many of the newest good backups',
+      "keep this many of each cluster's newest good backups",
       parser(integer(1), 'a number from 1'),
     )
     .option(
@@ -67,13 +74,20 @@ function pruneCommand(): Command {
       'keep every backup that is younger than this, such as 30d',
       parser(retention, 'a duration of at least 1h, such as 36h or 30d'),
     )
+    .option('--drop-cluster <id>', 'delete all backups of the cluster with this id; none: those without one')
     .option('--dry-run', 'only show what would be deleted');
-  return command.action((location: string, flags: { keep?: number; keepWithin?: number; dryRun?: true }) => {
-    const { keep, keepWithin, dryRun } = flags;
-    if (keep === undefined && keepWithin === undefined)
+  return command.action((location: string, flags: PruneFlags) => {
+    const { keep, keepWithin, dropCluster, dryRun } = flags;
+    const hasRetention = keep !== undefined || keepWithin !== undefined;
+    if (!hasRetention && dropCluster === undefined)
       command.error('error: give --keep, --keep-within or both; nothing was deleted');
     const keepSince = keepWithin === undefined ? Number.POSITIVE_INFINITY : Date.now() - keepWithin;
-    const rules = { keep: keep ?? 1, keepSince, isDryRun: dryRun === true };
+    const rules = {
+      keep: keep ?? (hasRetention ? 1 : Number.POSITIVE_INFINITY),
+      keepSince,
+      droppedCluster: dropCluster,
+      isDryRun: dryRun === true,
+    };
     return run(({ runPrune }) => runPrune(requestOf(command, location), rules));
   });
 }

@@ -5,6 +5,7 @@ import type { BackupSummary } from '../../transfer/backup/catalog.ts';
 import { LEASE_MS } from '../../transfer/backup/lease.ts';
 import type { PruneResult } from '../../transfer/backup/prune.ts';
 import type { Verification } from '../../transfer/backup/verify.ts';
+import { describeCluster } from '../../transfer/cluster-identity.ts';
 import { alignedLines } from './output.ts';
 
 /** A backup with a damaged manifest has only an ID and problems. */
@@ -14,9 +15,9 @@ export type ListEntry = Partial<BackupSummary> & {
 };
 
 export function formatBackup(summary: BackupSummary & { location: string }, elapsedMs: number): string[] {
-  const { id, cluster, location, keys, bytes, newBytes } = summary;
+  const { id, cluster, clusterId, location, keys, bytes, newBytes } = summary;
   return [
-    `Backed up ${plural(keys, 'key')} of cluster ${cluster} to ${location} in ${formatDuration(elapsedMs)}.`,
+    `Backed up ${plural(keys, 'key')} of cluster ${describeCluster(cluster, clusterId)} to ${location} in ${formatDuration(elapsedMs)}.`,
     `Backup ${id} has ${formatBytes(bytes)}, of which ${formatBytes(newBytes)} are new.`,
   ];
 }
@@ -25,11 +26,12 @@ export function formatList(location: string, backups: readonly ListEntry[], now:
   if (backups.length === 0) return [`There is no complete backup in ${location}.`];
   const cell = (value: number | undefined, format: (value: number) => string): string =>
     value === undefined ? '-' : format(value);
-  const titles = ['ID', 'AGE', 'CLUSTER', 'KEYS', 'SIZE', 'NEW', 'STATE'];
-  const rows = backups.map(({ id, time, cluster, keys, bytes, newBytes, omissions, problems }) => [
+  const titles = ['ID', 'AGE', 'CLUSTER', 'CLUSTER ID', 'KEYS', 'SIZE', 'NEW', 'STATE'];
+  const rows = backups.map(({ id, time, cluster, clusterId, keys, bytes, newBytes, omissions, problems }) => [
     id,
     cell(time, (at) => formatDuration(now - at)),
     cluster ?? '-',
+    cluster === undefined ? '-' : (clusterId ?? 'none'),
     cell(keys, formatCount),
     cell(bytes, formatBytes),
     cell(newBytes, formatBytes),
@@ -42,7 +44,13 @@ export function formatList(location: string, backups: readonly ListEntry[], now:
 
 export function formatVerification(location: string, { backups, files, bytes }: Verification): string[] {
   const problems = new Set(backups.flatMap((backup) => backup.problems));
-  const checked = `Verified ${plural(backups.length, 'backup')}: ${plural(files, 'file')}, ${formatBytes(bytes)}.`;
+  const clusters = new Set(
+    backups.flatMap(({ cluster, clusterId }) =>
+      cluster === undefined ? [] : describeCluster(cluster, clusterId),
+    ),
+  );
+  const origin = clusters.size === 0 ? '' : ` of cluster ${[...clusters].join(' and ')}`;
+  const checked = `Verified ${plural(backups.length, 'backup')}${origin}: ${plural(files, 'file')}, ${formatBytes(bytes)}.`;
   if (problems.size === 0) return [`${checked} All checksums match.`];
   return [
     ...problems,
@@ -61,6 +69,10 @@ export function formatPruned(location: string, result: PruneResult, isDryRun: bo
     ...deleted.map(({ id }) => `${verb} backup ${id}.`),
     `${verb} ${plural(files, 'unused file')}${size}, leaving ${plural(kept.length, 'backup')} in ${location}.`,
   ];
+  if (new Set(kept.map(({ clusterId }) => clusterId)).size > 1)
+    lines.push(
+      'They have several cluster ids, each counted on its own. --drop-cluster deletes the backups of one.',
+    );
   if (running.length === 0) return lines;
   return [
     ...lines,

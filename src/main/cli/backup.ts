@@ -70,6 +70,7 @@ async function backUp(
       store,
       {
         cluster: cluster.name,
+        clusterId: cluster.id,
         version: VERSION,
         metadata,
         omissions,

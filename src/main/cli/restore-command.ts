@@ -11,13 +11,14 @@ interface Flags {
   readonly database?: number;
   readonly prefix?: string;
   readonly keys: boolean;
-  readonly policies?: true;
-  readonly functions?: true;
-  readonly users?: true;
+  readonly policies?: boolean;
+  readonly functions?: boolean;
+  readonly users?: boolean;
   readonly replace?: true;
   readonly skipExisting?: true;
   readonly resume?: true;
   readonly allowEviction?: true;
+  readonly allowOtherCluster?: true;
   readonly json?: true;
 }
 
@@ -32,7 +33,9 @@ function restoreOptionsOf(flags: Flags): RestoreOptions {
   const unlessReplaced = skipExisting ? 'skip' : resume ? 'report' : 'refuse';
   return {
     selection: keys ? { database, prefix } : undefined,
-    sections: SECTIONS.filter((section) => flags[section]),
+    sections: { policies: flags.policies, functions: flags.functions, users: flags.users },
+    isResumed: resume === true,
+    allowsOtherCluster: flags.allowOtherCluster === true,
     allowsEviction: flags.allowEviction === true,
     existing: replace ? 'replace' : unlessReplaced,
   };
@@ -45,9 +48,12 @@ export function restoreCommand(): Command {
     .option('--backup <id>', 'the backup to restore (default: the latest)')
     .option('--database <number>', 'restore only the keys of this database', parseDatabase)
     .option('--prefix <prefix>', 'restore only the keys with this prefix', parsePrefix)
-    .option('--policies', 'also restore the policies that were set at run time')
-    .option('--functions', 'also restore the function libraries')
-    .option('--users', 'also restore the users')
+    .option('--policies', 'restore the policies (default: only into a new cluster)')
+    .option('--no-policies', "load the keys under the cluster's own policies, even if those are weaker")
+    .option('--functions', 'restore the function libraries (default: only into a new cluster)')
+    .option('--no-functions', 'restore no function libraries')
+    .option('--users', 'restore the users (default: only into a new cluster)')
+    .option('--no-users', "load the keys under the cluster's own users, even if it needs no password")
     .addOption(
       new Option('--no-keys', 'restore only policies, functions or users').conflicts(['database', 'prefix']),
     )
@@ -59,16 +65,20 @@ export function restoreCommand(): Command {
     .option('--skip-existing', 'keep existing ones, and restore the others')
     .option('--resume', 'continue an interrupted restore; repeat its other options')
     .option('--allow-eviction', 'succeed even if the cluster evicts keys to stay within maxmemory')
+    .option(
+      '--allow-other-cluster',
+      'restore into a cluster that has keys and is not the one that was backed up',
+    )
     .option('--json', 'print the summary as JSON');
   return addSeedOptions(addStoreOptions(command)).action(async (location: string, flags: Flags) => {
     const options = restoreOptionsOf(flags);
-    if (options.selection === undefined && options.sections.length === 0) {
+    if (options.selection === undefined && !SECTIONS.some((section) => options.sections[section])) {
       command.error('error: --no-keys needs --policies, --functions or --users');
     }
     const given = command.opts<ParsedOptions>();
     const { runRestore } = await import('./restore.ts');
     const source = { location, store: storeOptionsOf(given), id: flags.backup };
-    const modes = { isResumed: flags.resume === true, json: flags.json === true };
-    await runTransfer(() => runRestore({ ...source, ...modes, seeds: seedOptionsOf(given), options }));
+    const json = flags.json === true;
+    await runTransfer(() => runRestore({ ...source, json, seeds: seedOptionsOf(given), options }));
   });
 }

@@ -6,6 +6,8 @@ import { strictUtf8Text } from '../../base/json.ts';
 import { quotedKey } from '../../base/quoted-key.ts';
 import type { Backup } from '../../transfer/backup/repository.ts';
 import { EVICTION_ADVICE } from '../../transfer/capacity.ts';
+import type { Cluster } from '../../transfer/cluster.ts';
+import { describeCluster } from '../../transfer/cluster-identity.ts';
 import type { SkippedKey } from '../../transfer/load-limits.ts';
 import type { KeyName } from '../../transfer/restore/existing-keys.ts';
 import { type RestoreOptions, SECTIONS, type Section } from '../../transfer/restore/options.ts';
@@ -15,12 +17,14 @@ import { bar } from './progress-line.ts';
 /** The output of `--json`. */
 export interface RestoreSummary extends RestoreResult {
   readonly backup: string;
+  /** That of the cluster that was backed up. */
+  readonly clusterId: string | undefined;
   /** False if anything requested was left out or evicted, other than by `--skip-existing` or `--allow-eviction`. */
   readonly complete: boolean;
   readonly durationMs: number;
   /** The first keys that were left out. A key that is not UTF-8 has `keyBase64` instead of `key`. */
   readonly leftOut: readonly object[];
-  /** How many policies, libraries and users the backup has in the sections that were not requested. */
+  /** How many policies, libraries and users the backup has in the sections that were not restored. */
   readonly notRequested: Partial<Record<Section, number>>;
 }
 
@@ -33,7 +37,7 @@ const nouns: Readonly<Record<Section, readonly [string, string]>> = {
 const namedKeysMax = 5;
 
 export function summaryOf(
-  { id, metadata }: Backup,
+  { id, clusterId, metadata }: Backup,
   options: RestoreOptions,
   { keys, evictions, sections }: RestoreResult,
   leftOut: readonly SkippedKey[],
@@ -48,10 +52,11 @@ export function summaryOf(
     const count = metadata[section]?.length ?? 0;
     // Every cluster has the default user.
     const countMin = section === 'users' ? 2 : 1;
-    if (count >= countMin && !options.sections.includes(section)) notRequested[section] = count;
+    if (count >= countMin && sections[section] === undefined) notRequested[section] = count;
   }
   return {
     backup: id,
+    clusterId,
     complete:
       !hasFailed &&
       !hasEvicted &&
@@ -82,9 +87,10 @@ function skippedJson({ database, key, reason, detail }: SkippedKey): object {
   return { database, ...name, reason, detail };
 }
 
-export function formatStart({ id, cluster, keys, time }: Backup, target: string): string {
+export function formatStart({ id, cluster, clusterId, keys, time }: Backup, target: Cluster): string {
   const age = formatDuration(Date.now() - time);
-  return `Restoring backup ${id} (${plural(keys, 'key')} of cluster ${cluster}, ${age} old) into cluster ${target}`;
+  const source = describeCluster(cluster, clusterId);
+  return `Restoring backup ${id} (${plural(keys, 'key')} of cluster ${source}, ${age} old) into cluster ${describeCluster(target.name, target.id)}`;
 }
 
 export function formatProgress(progress: RestoreProgress): string {

@@ -27,7 +27,6 @@ export interface RestoreRequest {
   readonly id: string | undefined;
   readonly seeds: SeedOptions;
   readonly options: RestoreOptions;
-  readonly isResumed: boolean;
   readonly json: boolean;
 }
 
@@ -39,9 +38,11 @@ export async function runRestore(request: RestoreRequest): Promise<number> {
   const repository = await openRepository(request.location, request.store);
   let cluster: Cluster | undefined;
   try {
-    const backup = await selectBackup(repository, request);
+    // A wrong location or ID is reported before any node is contacted.
+    const opened = await openNamedOrLatest(repository, request);
     cluster = await openSelectedCluster(request.seeds, 'restore');
-    return await restore(cluster, backup, request);
+    const id = request.id ?? (await repository.latestBackupId(cluster.id));
+    return await restore(cluster, id === opened.id ? opened : await repository.backup(id), request);
   } finally {
     cluster?.close();
     repository.close();
@@ -49,8 +50,8 @@ export async function runRestore(request: RestoreRequest): Promise<number> {
 }
 
 /** The latest backup may be one of the half-restored cluster, so a resumed restore must not choose it among several. */
-async function selectBackup(repository: Repository, { id, isResumed }: RestoreRequest): Promise<Backup> {
-  if (isResumed && id === undefined && (await repository.backupIds()).length > 1) {
+async function openNamedOrLatest(repository: Repository, { id, options }: RestoreRequest): Promise<Backup> {
+  if (options.isResumed && id === undefined && (await repository.backupIds()).length > 1) {
     throw new TransferError(
       `${repository.location} has several backups, so --resume needs --backup with the ID that the interrupted restore printed`,
     );
@@ -66,7 +67,7 @@ async function restore(cluster: Cluster, backup: Backup, { options, json }: Rest
     process.exit(EXIT.failed);
   };
   process.on('SIGINT', interrupt).on('SIGTERM', interrupt);
-  reporter.print(formatStart(backup, cluster.name));
+  reporter.print(formatStart(backup, cluster));
   try {
     const result = await restoreBackup(cluster, backup, options, reporter);
     const summary = summaryOf(backup, options, result, reporter.leftOut, performance.now() - startedAt);
@@ -94,6 +95,7 @@ class Reporter implements RestoreListener {
   readonly #id: string;
   readonly #options: RestoreOptions;
   #isWriting = false;
+  #isOwnUserChanged = false;
   #phase = '';
   #shownAt = 0;
 
@@ -104,9 +106,11 @@ class Reporter implements RestoreListener {
 
   /** What it means for the data if the restore stops now. */
   get consequence(): string {
-    return this.#isWriting
-      ? `The restore is incomplete. To finish it, repeat the command with --resume --backup ${this.#id}`
-      : 'Nothing was written.';
+    if (!this.#isWriting) return 'Nothing was written.';
+    const login = this.#isOwnUserChanged
+      ? "\nThe cluster may have the backup's users by now. If so, log in as one of them, with --user and DURE_PASSWORD."
+      : '';
+    return `The restore is incomplete. To finish it, repeat the command with --resume --backup ${this.#id}${login}`;
   }
 
   print(text: string): void {
@@ -126,6 +130,10 @@ class Reporter implements RestoreListener {
 
   onWriting(): void {
     this.#isWriting = true;
+  }
+
+  onOwnUserChanging(): void {
+    this.#isOwnUserChanged = true;
   }
 
   onSkipped(key: SkippedKey): void {

@@ -10,6 +10,7 @@ export interface BackupSummary {
   /** Unix milliseconds. */
   readonly time: number;
   readonly cluster: string;
+  readonly clusterId: string | undefined;
   readonly keys: number;
   readonly databases: Readonly<Record<string, number>>;
   /** The size of all files that it needs. */
@@ -28,14 +29,14 @@ export interface CatalogEntry {
 }
 
 export function summaryOf(manifest: Manifest): BackupSummary {
-  const { id, time, cluster, databases, omissions } = manifest;
+  const { id, time, cluster, clusterId, databases, omissions } = manifest;
   let bytes = 0;
   let newBytes = 0;
   for (const object of manifest.files.flatMap(objectsOf)) {
     bytes += object.bytes;
     if (writerOf(object.name) === id) newBytes += object.bytes;
   }
-  return { id, time, cluster, keys: keyCountOf(manifest), databases, bytes, newBytes, omissions };
+  return { id, time, cluster, clusterId, keys: keyCountOf(manifest), databases, bytes, newBytes, omissions };
 }
 
 /**

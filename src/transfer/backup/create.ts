@@ -5,6 +5,7 @@
  */
 
 import { formatCount } from '../../base/format.ts';
+import { describeCluster } from '../cluster-identity.ts';
 import { TransferError } from '../errors.ts';
 import type { ClusterMetadata } from '../metadata.ts';
 import type { Snapshot } from '../snapshot.ts';
@@ -25,6 +26,7 @@ import { DamagedObject, MissingObject, type ObjectStore } from './store.ts';
 
 export interface BackupSource {
   readonly cluster: string;
+  readonly clusterId: string | undefined;
   /** The version of Dure that makes the backup. */
   readonly version: string;
   readonly metadata: ClusterMetadata;
@@ -73,7 +75,7 @@ export async function createBackup(
     store.remove(unused.flatMap((stem) => [recordsName(stem), fingerprintsName(stem)]));
   let mayHaveManifest = false;
   try {
-    const previous = await previousManifest(store, source.cluster, options.warn);
+    const previous = await previousManifest(store, source, options.warn);
     const reusable = options.isFull ? [] : await presentFiles(store, previous?.files ?? [], options.warn);
     let snapshots = 0;
     let storedBytes = 0;
@@ -95,8 +97,16 @@ export async function createBackup(
     const used = new Set(content.files.map(({ stem }) => stem));
     const unused = stems.filter((stem) => !used.has(stem));
     if (unused.length > 0) await removeFiles(unused);
-    const { cluster, version, metadata, omissions } = source;
-    const manifest: Manifest = { id, cluster, version, metadata, omissions, ...content };
+    const { cluster, clusterId, version, metadata, omissions } = source;
+    const manifest: Manifest = {
+      id,
+      cluster,
+      ...(clusterId && { clusterId }),
+      version,
+      metadata,
+      omissions,
+      ...content,
+    };
     lease.check();
     await checkPresent(store, manifest);
     options.signal.throwIfAborted();
@@ -136,23 +146,37 @@ async function writeData(
   }
 }
 
-/** Returns the latest readable manifest. @throws TransferError if it is of another cluster */
+/**
+ * Returns the cluster's latest readable manifest. The location may also hold backups of a cluster with the same name and another id,
+ * such as the one that this cluster has replaced. They share no files, so that each cluster's backups can be deleted on their own.
+ *
+ * @throws TransferError if the location holds backups of a cluster with another name
+ */
 async function previousManifest(
   store: ObjectStore,
-  cluster: string,
+  { cluster, clusterId }: BackupSource,
   warn: (message: string) => void,
 ): Promise<Manifest | undefined> {
+  let other: string | undefined;
   for (const id of await listBackupIds(store)) {
     const manifest = await readManifest(store, id).catch((error: unknown) => {
       if (error instanceof DamagedObject) warn(`${error.message}; that backup cannot be restored`);
       else if (!(error instanceof MissingObject)) throw error;
     });
     if (manifest === undefined) continue;
-    if (manifest.cluster === cluster) return manifest;
-    // Otherwise a restore of the latest backup, and retention, would confuse the two clusters.
-    throw new TransferError(
-      `${store.location} holds backups of cluster ${manifest.cluster}; ` +
-        `give cluster ${cluster} its own directory or prefix`,
+    if (manifest.cluster !== cluster) {
+      throw new TransferError(
+        `${store.location} holds backups of cluster ${manifest.cluster}; ` +
+          `give cluster ${cluster} its own directory or prefix`,
+      );
+    }
+    if (manifest.clusterId === clusterId) return manifest;
+    other ??= describeCluster(cluster, manifest.clusterId);
+  }
+  if (other !== undefined) {
+    warn(
+      `this is the first backup of cluster ${describeCluster(cluster, clusterId)} in ${store.location}, so it stores every key. ` +
+        `The backups of cluster ${other} stay until "dure backup prune --drop-cluster" deletes them`,
     );
   }
   return undefined;

@@ -47,6 +47,8 @@ export interface Manifest {
   /** The instant of the snapshot, in Unix milliseconds. */
   readonly time: number;
   readonly cluster: string;
+  /** Absent if the cluster had no id, as those of release 0.5.0 and earlier. */
+  readonly clusterId?: string | undefined;
   /** The version of Dure that wrote it. */
   readonly version: string;
   /** The number of keys in each database that has any. */
@@ -65,6 +67,7 @@ const manifestSchema = z.object({
   id: z.string(),
   time: count,
   cluster: z.string(),
+  clusterId: z.string().optional(),
   version: z.string(),
   databases: z.record(z.string(), count),
   fill: z.object({ bytesMax: count, usedBytes: count }).optional(),

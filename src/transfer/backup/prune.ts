@@ -1,5 +1,6 @@
 /**
- * Deletes old backups, and then the files that no backup needs.
+ * Deletes old backups, and then the files that no backup needs. Each cluster id is counted on its own, so the backups of a new, empty
+ * cluster never displace those of the cluster that it replaces.
  *
  * Manifests are deleted first, so an interrupted prune leaves only unused files. A file is deleted only if it was
  * listed before a period in which the manifests were read, and at whose start and end no backup held a lease. Its
@@ -14,10 +15,12 @@ import { listBackupIds, type Manifest, objectsOf } from './manifest.ts';
 import type { ObjectStore, UnfinishedWrite } from './store.ts';
 
 export interface PruneOptions {
-  /** Keep this many of the newest good backups: those with no file known to be missing or damaged. At least 1. */
+  /** Keep this many of each cluster's newest good backups: those with no file known to be missing or damaged. At least 1. */
   readonly keep: number;
   /** Also keep every backup from this time on, in Unix milliseconds. */
   readonly keepSince: number;
+  /** Delete all backups with this cluster id, or with `none` those that have no id. */
+  readonly droppedCluster?: string | undefined;
   readonly isDryRun: boolean;
   warn(message: string): void;
 }
@@ -36,16 +39,36 @@ export interface PruneResult {
 export async function prune(store: ObjectStore, options: PruneOptions): Promise<PruneResult> {
   const kept: BackupSummary[] = [];
   const deleted: BackupSummary[] = [];
-  let goodCount = 0;
+  const { droppedCluster } = options;
+  const goodCounts = new Map<string, number>();
   for await (const { manifest, problems } of readableBackups(store, 'Nothing was deleted')) {
-    const isKept = goodCount < Math.max(1, options.keep) || manifest.time >= options.keepSince;
+    const { clusterId = 'none' } = manifest;
+    const goodCount = goodCounts.get(clusterId) ?? 0;
+    const isRecent = goodCount < Math.max(1, options.keep) || manifest.time >= options.keepSince;
+    const isKept = isRecent && clusterId !== droppedCluster;
     (isKept ? kept : deleted).push(summaryOf(manifest));
-    if (problems.length === 0) goodCount++;
+    if (problems.length === 0) goodCounts.set(clusterId, goodCount + 1);
     else if (isKept) options.warn(`backup ${manifest.id} is damaged, so it is not counted: ${problems[0]}`);
   }
+  if (droppedCluster !== undefined) checkDropped(store, droppedCluster, deleted, goodCounts);
   const deletedIds = deleted.map(({ id }) => id);
   if (!options.isDryRun) await store.remove(deletedIds.map(manifestName));
   return { kept, deleted, ...(await deleteUnusedFiles(store, new Set(deletedIds), options)) };
+}
+
+/** @throws TransferError if the cluster has no backup here, or has the last good one */
+function checkDropped(
+  { location }: ObjectStore,
+  dropped: string,
+  deleted: readonly BackupSummary[],
+  goodCounts: ReadonlyMap<string, number>,
+): void {
+  if (!deleted.some(({ clusterId = 'none' }) => clusterId === dropped))
+    throw new TransferError(
+      `no backup has the cluster id ${JSON.stringify(dropped)}; "dure backup list ${location}" shows them. Nothing was deleted.`,
+    );
+  if ([...goodCounts.keys()].every((id) => id === dropped))
+    throw new TransferError(`no good backup would be left in ${location}. Nothing was deleted.`);
 }
 
 async function deleteUnusedFiles(

@@ -9,6 +9,7 @@ import type { ClusterMetadata } from '../metadata.ts';
 import { readRdb } from '../rdb-input.ts';
 import { Bitmap } from './bitmap.ts';
 import { checksumProblems, readVerified } from './integrity.ts';
+import { latestBackupId } from './latest.ts';
 import {
   type FileUse,
   keyCountOf,
@@ -26,6 +27,8 @@ export interface Repository {
   readonly location: string;
   /** Returns the IDs of the complete backups, newest first. */
   backupIds(): Promise<string[]>;
+  /** Returns the ID of the backup to restore into the cluster with this id, if none is named. @throws TransferError */
+  latestBackupId(targetId: string | undefined): Promise<string>;
   /** Opens a backup; by default the latest. An unreadable manifest is an error, and is never skipped. */
   backup(id?: string): Promise<Backup>;
   close(): void;
@@ -36,6 +39,7 @@ export interface Backup {
   /** The instant of the snapshot, in Unix milliseconds. */
   readonly time: number;
   readonly cluster: string;
+  readonly clusterId: string | undefined;
   readonly keys: number;
   readonly fill?: Manifest['fill'];
   readonly metadata: ClusterMetadata;
@@ -54,6 +58,8 @@ export async function openRepository(location: string, options: StoreOptions): P
   return {
     location: store.location,
     backupIds: () => listBackupIds(store),
+    latestBackupId: async (targetId) =>
+      latestBackupId(store, await selectBackupIds(store, undefined), targetId),
     backup: (id) => openBackup(store, id),
     close: () => store.close(),
   };
@@ -77,11 +83,12 @@ export async function openBackup(store: ObjectStore, id?: string): Promise<Backu
       ? new TransferError(`${error.message}; ${listAdvice(store)}`)
       : error;
   });
-  const { time, cluster, metadata, files } = manifest;
+  const { time, cluster, clusterId, metadata, files } = manifest;
   return {
     id: manifest.id,
     time,
     cluster,
+    clusterId,
     keys: keyCountOf(manifest),
     fill: manifest.fill,
     metadata,

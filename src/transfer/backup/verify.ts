@@ -10,7 +10,13 @@ import type { ObjectStore } from './store.ts';
 
 export interface Verification {
   /** Newest first. `problems` names each missing or damaged file. */
-  readonly backups: readonly { readonly id: string; readonly problems: readonly string[] }[];
+  readonly backups: readonly {
+    readonly id: string;
+    /** Both are undefined if the manifest is damaged. */
+    readonly cluster: string | undefined;
+    readonly clusterId: string | undefined;
+    readonly problems: readonly string[];
+  }[];
   readonly files: number;
   readonly bytes: number;
 }
@@ -35,7 +41,8 @@ export async function verifyBackups(
   const backups: Verification['backups'][number][] = [];
   for await (const entry of readCatalog(store, ids)) {
     const problems = entry.manifest?.files.flatMap(objectsOf).flatMap(({ name }) => bad.get(name) ?? []);
-    backups.push({ id: entry.id, problems: problems ?? entry.problems });
+    const { cluster, clusterId } = entry.manifest ?? {};
+    backups.push({ id: entry.id, cluster, clusterId, problems: problems ?? entry.problems });
   }
   const bytes = [...objects.values()].reduce((sum, object) => sum + object.bytes, 0);
   return { backups, files: objects.size, bytes };

@@ -26,7 +26,7 @@ export async function findExistingKeys(
   selection: KeySelection,
   onProgress: (share: number) => void,
 ): Promise<KeyName[]> {
-  const databases = await occupiedDatabases(cluster, selection);
+  const databases = await occupiedDatabases(cluster, selection.database);
   if (databases.size === 0) return [];
   const inFlight: Promise<KeyName[]>[] = [];
   for await (const [database, keys] of requestsOf(backup, selection, databases, onProgress)) {
@@ -40,9 +40,9 @@ export async function findExistingKeys(
   return (await Promise.all(inFlight)).flat();
 }
 
-async function occupiedDatabases(cluster: Cluster, selection: KeySelection): Promise<Set<number>> {
-  const databases =
-    selection.database === undefined ? [...Array(DATABASE_COUNT).keys()] : [selection.database];
+/** Returns the databases that have keys. @param only undefined for all databases */
+export async function occupiedDatabases(cluster: Cluster, only: number | undefined): Promise<Set<number>> {
+  const databases = only === undefined ? [...Array(DATABASE_COUNT).keys()] : [only];
   const replies = await cluster.pipeline(databases.map((database) => ['DURE.LOAD', 'ISEMPTY', database]));
   return new Set(databases.filter((_, at) => replies[at] !== 1));
 }

@@ -1,184 +1,170 @@
 /**
- * Restores policies, function libraries and users. The backup is first compared with the cluster, so that a missing permission to read
- * them fails before anything is written, and a repeated restore changes nothing.
+ * Decides which policies, function libraries and users a restore sets, before anything is written.
+ *
+ * | A section without a flag, in | is |
+ * |---|---|
+ * | the cluster that was backed up | left alone: its changes since the backup, such as a revocation, were deliberate |
+ * | another cluster, with no keys and nothing of its own in that section | restored |
+ * | any other cluster | accepted if it has all of the backup's already; otherwise the operator must choose |
+ *
+ * A backup without a cluster id is treated as one of another cluster.
  */
 
-import { type ByteString, bytesOf } from '../../base/bytes.ts';
-import { CodedError } from '../../base/errors.ts';
+import { bytesOf } from '../../base/bytes.ts';
 import { quotedKey } from '../../base/quoted-key.ts';
-import { isSamePolicy } from '../../policy/policy.ts';
-import { policyFromText } from '../../policy/policy-text.ts';
-import { ErrorReply } from '../../resp/value.ts';
-import type { Cluster } from '../cluster.ts';
+import { type Cluster, PermissionError } from '../cluster.ts';
+import { TransferError } from '../errors.ts';
 import {
   type ClusterMetadata,
   type LibraryRecord,
-  type PolicyRecord,
   readFunctions,
   readPolicies,
   readUsers,
-  type UserRecord,
 } from '../metadata.ts';
-import type { Argument } from '../resp-connection.ts';
-import type { Section } from './options.ts';
+import type { MetadataItem, SectionPlan } from './metadata-item.ts';
+import { type RestoreOptions, SECTIONS, type Section } from './options.ts';
+import { planPolicies } from './policy-plan.ts';
+import type { TargetKind } from './target.ts';
+import { isOpen, planUsers, userLabel } from './user-plan.ts';
 
-/** A policy, library or user of the backup. */
-export interface MetadataItem {
-  /** For messages, such as `user "shop"`. */
-  readonly label: string;
-  /** Its counterpart in the cluster. */
-  readonly target: 'absent' | 'equal' | 'different';
-  /** Sets it, or says why that is impossible. */
-  readonly change:
-    | { readonly command: readonly Argument[]; readonly database?: number }
-    | { readonly problem: string };
+export interface MetadataPlan {
+  /** The sections to restore. */
+  readonly sections: ReadonlyMap<Section, SectionPlan>;
+  /** True if the cluster needs no login now, and will need one. */
+  readonly closesCluster: boolean;
 }
 
-export interface SectionResult {
-  /** Set now, or equal already. */
-  restored: number;
-  /** Those that differ in the cluster, and were not replaced. */
-  readonly kept: string[];
-  /** Those that could not be set, each with the reason. */
-  readonly failed: string[];
-}
+const namedMax = 5;
 
-/** Returns the items of a section in the order in which to apply them. @throws PermissionError */
-export async function planSection(
+/** @throws TransferError that lists every choice that the operator must make */
+export async function planMetadata(
   cluster: Cluster,
-  section: Section,
   metadata: ClusterMetadata,
+  kind: TargetKind,
+  options: RestoreOptions,
   warn: (message: string) => void,
-): Promise<MetadataItem[]> {
-  switch (section) {
-    case 'policies': {
-      const { runTime, configured } = await readPolicies(cluster);
-      for (const each of metadata.configuredPolicies ?? []) {
-        if (comparePolicy(each, [...runTime, ...configured], cluster.replicas) === 'equal') continue;
-        warn(
-          `the ${policyLabel(each)} was ${each.policy} by configuration, which is not restored. ` +
-            'Add it to the configuration of this cluster, or use "dure policy set"',
-        );
-      }
-      return (metadata.policies ?? []).map((each) => policyItem(each, runTime, cluster.replicas));
+): Promise<MetadataPlan> {
+  const sections = new Map<Section, SectionPlan>();
+  const obstacles: string[] = [];
+  for (const section of SECTIONS) {
+    const isRequested = options.sections[section] === true;
+    if (!(options.sections[section] ?? (kind !== 'same' && options.selection !== undefined))) continue;
+    if (metadata[section] === null) {
+      const fault = `the backup has no ${section}, because the user who made it could not read them`;
+      if (section === 'functions' && !isRequested) warn(fault);
+      else obstacles.push(`${fault}. Set them up yourself, and use --no-${section}`);
+      continue;
     }
-    case 'functions': {
-      const present = new Map((await readFunctions(cluster)).map(({ name, source }) => [name, source]));
-      return (metadata.functions ?? []).map((each) => libraryItem(each, present.get(each.name)));
+    // A user who may not list functions can restore a backup that has none.
+    if (section === 'functions' && metadata.functions?.length === 0 && !isRequested) continue;
+    try {
+      const plan = await planSection(cluster, section, metadata, isRequested);
+      sections.set(section, plan);
+      const obstacle = obstacleOf(section, plan, kind, options);
+      if (obstacle !== undefined) obstacles.push(obstacle);
+    } catch (error) {
+      if (!(error instanceof PermissionError) || isRequested) throw error;
+      obstacles.push(`cannot compare the ${section}: ${error.message}\n    Or use --no-${section}`);
     }
-    default:
-      return planUsers(metadata.users ?? [], await readUsers(cluster), cluster.user);
   }
+  const lacksLogin = options.sections.users !== false && (await hasLostLogin(cluster, metadata));
+  const closesCluster = lacksLogin && setsDefaultUser(sections.get('users'), options);
+  if (lacksLogin && !closesCluster && options.selection !== undefined && obstacles.length === 0) {
+    obstacles.push(
+      'the keys needed a login when they were backed up, and this cluster needs none. Set a password, or use ' +
+        '--users --replace to restore the users, or --no-users to leave the keys open',
+    );
+  }
+  if (obstacles.length === 0) return { sections, closesCluster };
+  const list = obstacles.map((obstacle) => `\n  - ${obstacle}`).join('');
+  throw new TransferError(`this restore needs a decision on its policies, functions or users:${list}`);
 }
 
 /** @throws PermissionError */
-export async function applySection(
+async function planSection(
   cluster: Cluster,
-  items: readonly MetadataItem[],
-  replace: boolean,
-): Promise<SectionResult> {
-  const result: SectionResult = { restored: 0, kept: [], failed: [] };
-  for (const { label, target, change } of items) {
-    if (target === 'equal') result.restored++;
-    else if (target === 'different' && !replace) result.kept.push(label);
-    else if ('problem' in change) result.failed.push(`${label}: ${change.problem}`);
-    else {
-      const [reply] = await cluster.pipeline([change.command], change.database);
-      if (reply instanceof ErrorReply) result.failed.push(`${label}: ${reply.text}`);
-      else result.restored++;
-    }
+  section: Section,
+  metadata: ClusterMetadata,
+  isRequested: boolean,
+): Promise<SectionPlan> {
+  switch (section) {
+    case 'policies':
+      return planPolicies(metadata, await readPolicies(cluster), cluster.replicas, isRequested);
+    case 'functions':
+      return planFunctions(metadata.functions ?? [], await readFunctions(cluster));
+    case 'users':
+      return planUsers(metadata.users ?? [], await readUsers(cluster));
   }
-  return result;
 }
 
-function compare(wanted: string, present: string | undefined): MetadataItem['target'] {
-  if (present === undefined) return 'absent';
-  return present === wanted ? 'equal' : 'different';
-}
-
-/** Compares by meaning, since a policy's name depends on the replication factor. */
-function comparePolicy(
-  wanted: PolicyRecord,
-  policies: readonly PolicyRecord[],
-  replicas: number,
-): MetadataItem['target'] {
-  const present = policies.find(
-    ({ database, prefix }) => database === wanted.database && prefix === wanted.prefix,
+function planFunctions(saved: readonly LibraryRecord[], present: readonly LibraryRecord[]): SectionPlan {
+  const sources = new Map(present.map(({ name, source }) => [name, source]));
+  const items = saved.map(
+    ({ name, source }): MetadataItem => ({
+      label: `library ${quotedKey(name)}`,
+      target: !sources.has(name) ? 'absent' : sources.get(name) === source ? 'equal' : 'different',
+      isProtective: false,
+      change: { command: ['FUNCTION', 'LOAD', 'REPLACE', bytesOf(source)] },
+    }),
   );
-  if (present === undefined) return 'absent';
-  try {
-    const one = policyFromText(wanted.policy, replicas);
-    const other = policyFromText(present.policy, replicas);
-    return isSamePolicy(one, other) && one.evict === other.evict ? 'equal' : 'different';
-  } catch (error) {
-    // Its R or W exceeds this cluster's N.
-    if (error instanceof CodedError) return 'different';
-    throw error;
+  return { items, hasOwn: present.length > 0, extras: [], notes: [] };
+}
+
+/** Returns why a section cannot be restored as the options say, with the choices; or undefined if it can. */
+export function obstacleOf(
+  section: Section,
+  { items, hasOwn, extras }: SectionPlan,
+  kind: TargetKind,
+  { sections, selection, existing, isResumed }: RestoreOptions,
+): string | undefined {
+  // Without keys, nothing is exposed, and the summary reports whatever was left out.
+  if (selection === undefined) return undefined;
+  const isRequested = sections[section] === true;
+  const labelsOf = (target: MetadataItem['target']): string[] =>
+    items
+      .filter((item) => item.target === target && (item.isProtective || !isRequested))
+      .map(({ label }) => label);
+  // An interrupted restore may have set a part of the section.
+  const isNew = kind === 'empty' && (!hasOwn || isResumed);
+  const facts = [
+    ...described('has its own', kind === 'same' ? [] : extras),
+    ...described('has a different', labelsOf('different')),
+    ...described("is in use, and lacks the backup's", isNew || isRequested ? [] : labelsOf('absent')),
+  ];
+  const hasChosen = isRequested && (existing === 'skip' || existing === 'replace');
+  if (facts.length > 0 && !hasChosen) {
+    return (
+      `this cluster ${facts.join('; it ')}. Use one of:\n` +
+      `      --${section} --skip-existing  to add the backup's ${section}, and keep all that the cluster has\n` +
+      `      --${section} --replace        to also overwrite those that differ, and existing keys\n` +
+      `      --no-${section}               to restore no ${section}`
+    );
   }
-}
-
-function policyLabel({ database, prefix }: PolicyRecord): string {
-  const label = prefix === '' ? 'default policy' : `policy of ${quotedKey(prefix)}`;
-  return database === 0 ? label : `${label} in database ${database}`;
-}
-
-function policyItem(record: PolicyRecord, present: readonly PolicyRecord[], replicas: number): MetadataItem {
-  const { database, prefix, policy } = record;
-  return {
-    label: policyLabel(record),
-    target: comparePolicy(record, present, replicas),
-    change: { command: ['DURE.POLICY', 'SET', bytesOf(prefix), ...policy.split(' ')], database },
-  };
-}
-
-function libraryItem({ name, source }: LibraryRecord, present: ByteString | undefined): MetadataItem {
-  return {
-    label: `library ${quotedKey(name)}`,
-    target: compare(source, present),
-    change: { command: ['FUNCTION', 'LOAD', 'REPLACE', bytesOf(source)] },
-  };
-}
-
-/** @param ownUser comes last, since its restored rules may not permit further changes */
-export function planUsers(
-  users: readonly UserRecord[],
-  present: readonly UserRecord[],
-  ownUser: string,
-): MetadataItem[] {
-  const byName = new Map(present.map(({ name, rules }) => [name, rules]));
-  const ownName = Buffer.from(ownUser).toString('latin1');
-  return users
-    .toSorted((a, b) => Number(a.name === ownName) - Number(b.name === ownName))
-    .map((user) => userItem(user, byName.get(user.name)));
-}
-
-const isPasswordRule = (rule: ByteString): boolean => rule === 'nopass' || rule.startsWith('#');
-
-/** Resets everything except the passwords. */
-const resetPermissions = ['clearselectors', 'resetkeys', 'resetchannels', '-@all'];
-
-/**
- * The default user keeps its passwords, and gets those of the backup only if it needs none. ACL LIST does not distinguish the
- * configured password from others, so replacing them would lock out joining nodes, or remove the cluster's password.
- */
-function userItem({ name, rules }: UserRecord, present: readonly ByteString[] | undefined): MetadataItem {
-  const label = `user ${quotedKey(name)}`;
-  let wanted = rules.join(' ').split(' ');
-  let current = present?.join(' ').split(' ');
-  const keepsPasswords = name === 'default' && (wanted.includes('nopass') || !current?.includes('nopass'));
-  if (keepsPasswords) {
-    wanted = wanted.filter((rule) => !isPasswordRule(rule));
-    current = current?.filter((rule) => !isPasswordRule(rule));
+  for (const item of items) {
+    if (item.isProtective && isPending(item, existing) && 'problem' in item.change)
+      return `the ${item.label} cannot be restored: ${item.change.problem}. Set up the ${section} yourself, and use --no-${section}`;
   }
-  const target = compare(wanted.join(' '), current?.join(' '));
-  if (rules.length > 1) {
-    const problem = 'it had conflicting rules after concurrent changes; set it with ACL SETUSER';
-    return { label, target, change: { problem } };
-  }
-  const reset = keepsPasswords ? resetPermissions : ['reset'];
-  return {
-    label,
-    target,
-    change: { command: ['ACL', 'SETUSER', ...[name, ...reset, ...wanted].map(bytesOf)] },
-  };
+  return undefined;
+}
+
+/** Returns true if the restore is to set this item. */
+export function isPending({ target }: MetadataItem, existing: RestoreOptions['existing']): boolean {
+  return target === 'absent' || (target === 'different' && existing === 'replace');
+}
+
+function described(verb: string, labels: readonly string[]): string[] {
+  if (labels.length === 0) return [];
+  const more = labels.length > namedMax ? ` and ${labels.length - namedMax} more` : '';
+  return [`${verb} ${labels.slice(0, namedMax).join(', ')}${more}`];
+}
+
+/** Returns true if the backup's keys needed a login, and the cluster's need none. */
+async function hasLostLogin(cluster: Cluster, { users }: ClusterMetadata): Promise<boolean> {
+  return users !== null && !isOpen(users) && !(await cluster.needsLogin());
+}
+
+function setsDefaultUser(plan: SectionPlan | undefined, { existing }: RestoreOptions): boolean {
+  return (
+    plan?.items.some((item) => item.label === userLabel('default') && isPending(item, existing)) === true
+  );
 }

@@ -15,7 +15,12 @@ export interface KeySelection {
 export interface RestoreOptions {
   /** Undefined for no keys. */
   readonly selection: KeySelection | undefined;
-  readonly sections: readonly Section[];
+  /** True to restore a section, and false to leave it out. `metadata-plan.ts` decides on the others. */
+  readonly sections: Readonly<Partial<Record<Section, boolean | undefined>>>;
+  /** An earlier run of this restore was interrupted. */
+  readonly isResumed: boolean;
+  /** The cluster may be another than the one that was backed up, although it has keys. */
+  readonly allowsOtherCluster: boolean;
   /** The restore counts as complete even if the cluster evicts keys. */
   readonly allowsEviction: boolean;
   /**
@@ -25,6 +30,8 @@ export interface RestoreOptions {
    * | `refuse` | likewise, but nothing is written if any selected key exists at the start |
    * | `skip` | is kept, as requested |
    * | `replace` | is overwritten |
+   *
+   * Under the first two, no key is loaded if a policy or user would be kept.
    */
   readonly existing: 'refuse' | 'report' | 'skip' | 'replace';
 }

@@ -1,10 +1,9 @@
 /**
  * Restores a backup into a cluster.
  *
- * 1. Check, writing nothing: permissions, checksums, and existing keys.
- * 2. Set the policies, under which the keys are then written, and load the function libraries.
+ * 1. Check, writing nothing: the cluster's id, its policies and users, permissions, checksums, and existing keys.
+ * 2. Set the policies, function libraries and users, so that no key is ever less protected than in the backup.
  * 3. Load the keys, and ask the nodes whether they have evicted any.
- * 4. Set the users, last because that may revoke this restore's own permissions.
  *
  * No progress is recorded anywhere, so none can be stale after a flush, or lost with a container. To resume, the loader compares
  * each key with the cluster: it leaves an equal key as it is, and completes a collection that an earlier run left unfinished.
@@ -13,14 +12,15 @@
 import type { Backup } from '../backup/repository.ts';
 import { allowedExcess, type Evictions, readCapacities, watchEvictions } from '../capacity.ts';
 import type { Cluster } from '../cluster.ts';
-import { TransferError } from '../errors.ts';
 import { readLoadLimits, type SkippedKey } from '../load-limits.ts';
 import { Loader } from '../loader.ts';
 import { selectedKeys } from './backup-keys.ts';
 import { findExistingKeys, type KeyName } from './existing-keys.ts';
-import { applySection, type MetadataItem, planSection, type SectionResult } from './metadata-plan.ts';
+import { planMetadata } from './metadata-plan.ts';
+import { type MetadataListener, MetadataWriter, type SectionResult } from './metadata-writer.ts';
 import type { KeySelection, RestoreOptions, Section } from './options.ts';
 import { keysLosingSiblings } from './siblings.ts';
+import { checkTarget } from './target.ts';
 
 export interface KeyCounts {
   /** Written, or equal already. */
@@ -39,18 +39,17 @@ export type RestoreProgress =
   | { readonly phase: 'verifying' | 'checking'; readonly share: number }
   | { readonly phase: 'loading'; readonly share: number; readonly keys: KeyCounts };
 
-export interface RestoreListener {
+export interface RestoreListener extends MetadataListener {
   onProgress(progress: RestoreProgress): void;
   /** The checks have passed, and writing begins. */
   onWriting(): void;
   onSkipped(key: SkippedKey): void;
-  warn(message: string): void;
 }
 
 export interface RestoreResult {
   readonly keys: KeyCounts;
   readonly evictions: Evictions | undefined;
-  /** For the requested sections. */
+  /** For the sections that were restored. */
   readonly sections: Partial<Record<Section, SectionResult>>;
 }
 
@@ -76,8 +75,8 @@ export async function restoreBackup(
   listener: RestoreListener,
 ): Promise<RestoreResult> {
   const { selection, existing } = options;
-  const replace = existing === 'replace';
-  const plans = await planMetadata(cluster, backup, options.sections, listener);
+  const kind = await checkTarget(cluster, backup, options);
+  const plan = await planMetadata(cluster, backup.metadata, kind, options, listener.warn);
   if (selection !== undefined) {
     await readLoadLimits(cluster);
     await backup.verify((share) => listener.onProgress({ phase: 'verifying', share }));
@@ -85,37 +84,16 @@ export async function restoreBackup(
   }
 
   listener.onWriting();
-  const sections: RestoreResult['sections'] = {};
-  const apply = async (section: Section): Promise<void> => {
-    const items = plans.get(section);
-    if (items !== undefined) sections[section] = await applySection(cluster, items, replace);
-  };
-  await apply('policies');
-  await apply('functions');
-  const evictionsSince = selection && (await watchEvictions(cluster, listener.warn));
-  const keys =
-    selection === undefined ? noKeys : await loadKeys(cluster, backup, selection, replace, listener);
-  const evictions = await evictionsSince?.();
-  await apply('users');
-  return { keys, evictions, sections };
-}
-
-async function planMetadata(
-  cluster: Cluster,
-  { id, metadata }: Backup,
-  sections: readonly Section[],
-  { warn }: RestoreListener,
-): Promise<Map<Section, MetadataItem[]>> {
-  const plans = new Map<Section, MetadataItem[]>();
-  for (const section of sections) {
-    if (metadata[section] === null) {
-      throw new TransferError(
-        `backup ${id} has no ${section}, because the user who made it could not read them; omit --${section}`,
-      );
-    }
-    plans.set(section, await planSection(cluster, section, metadata, warn));
+  const writer = new MetadataWriter(cluster, options, listener);
+  try {
+    const sections = await writer.write(plan);
+    if (selection === undefined) return { keys: noKeys, evictions: undefined, sections };
+    const evictionsSince = await watchEvictions(cluster, listener.warn);
+    const keys = await loadKeys(cluster, backup, selection, existing === 'replace', listener);
+    return { keys, evictions: await evictionsSince(), sections };
+  } finally {
+    await writer.finish();
   }
-  return plans;
 }
 
 async function refuseExistingKeys(

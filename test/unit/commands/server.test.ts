@@ -116,6 +116,7 @@ describe('connection and server commands', () => {
       'role:master',
       'cluster_enabled:1',
       'loading:0',
+      `dure_cluster_id:${'fa4e'.repeat(8)}`,
       'dure_members_live:3',
     ]) {
       assert.ok(all.includes(`\n${field}\n`), field);

@@ -21,6 +21,7 @@ export function linearizableCluster(cluster: Cluster): Cluster {
   };
   return {
     name: cluster.name,
+    id: cluster.id,
     user: cluster.user,
     replicas: cluster.replicas,
     get nodes() {
@@ -32,6 +33,8 @@ export function linearizableCluster(cluster: Cluster): Cluster {
     refresh: () => cluster.refresh(),
     call: (args) => cluster.call(args),
     pipeline: (commands, database) => cluster.pipeline(commands, database),
+    logInAs: (user, password) => cluster.logInAs(user, password),
+    needsLogin: () => cluster.needsLogin(),
     close: () => cluster.close(),
   };
 }
