@@ -65,6 +65,12 @@ export function setPolicy(
   return answerOf(cluster, (done) => cluster.node(id).setPolicy(prefix, policy, done, { force }));
 }
 
+/** Puts an entry in force on one node, as if only that node had received a decree. */
+export function applyAt(cluster: PumpedCluster, id: string, name: ByteString, value: Uint8Array): void {
+  const { policies } = cluster.node(id).groups.context;
+  policies.use(new Map([...policies.metadata, [name, value]]));
+}
+
 /** Returns the entries of a state with these policies. */
 export function policyEntries(
   configured: PolicyTable,

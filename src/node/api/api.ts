@@ -583,7 +583,7 @@ export interface NodeApi extends KeysApi {
   /** Raises the alarm for an unexpected exception in a command. @throws that exception if the node must stop */
   reportCommandFailure(command: string, thrown: unknown): void;
   monotonic(): number;
-  /** Returns the policy that applies to a key unless a request overrides it. */
+  /** Returns the policy that applies to a key unless a request overrides it. While a change holds the key, that is the new one. */
   policyOf(key: ByteString): Policy;
   /** Returns all policies in effect on this node, by prefix. */
   policies(): readonly PolicyEntry[];

@@ -165,7 +165,7 @@ export class KeyRequests {
 
   groupOf(key: ByteString, options: RequestOptions): number {
     const { policies, groups, n } = this.#lanes.clusterLane;
-    const policy = policies.of(key, options.policy);
+    const policy = policies.expectedOf(key, options.policy);
     if (!readsThroughLog(policy, n)) return -1;
     const { layout } = groups;
     if (layout.groups.size === 1) return 1;

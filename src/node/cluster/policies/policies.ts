@@ -98,7 +98,19 @@ export class Policies {
    * the key's own policy, so that asking for another quorum does not accidentally overwrite siblings.
    */
   of(key: ByteString, override: Policy | undefined): Policy {
-    const own = this.#table.policyOf(key);
+    return this.#overriding(this.#table.policyOf(key), override);
+  }
+
+  /**
+   * Like `of`, for planning a request that has yet to start. If its key is moving, the request will be held, and then run under the
+   * announced policy, unless that change fails.
+   */
+  expectedOf(key: ByteString, override: Policy | undefined): Policy {
+    const table = this.announced !== undefined && this.moving.has(key) ? this.announced : this.#table;
+    return this.#overriding(table.policyOf(key), override);
+  }
+
+  #overriding(own: Policy, override: Policy | undefined): Policy {
     if (override === undefined) return own;
     const { conflicts, siblingsRead, ttlMs, leaderless } = own;
     if (

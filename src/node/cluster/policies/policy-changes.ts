@@ -30,6 +30,8 @@ import type { PolicySwitch } from './policy-switch.ts';
 const changesMax = 64;
 /** How long a change waits for earlier ones, in milliseconds. */
 const waitMs = 10_000;
+/** How long it waits for a member that is neither live nor marked down, and so may be just restarting. */
+const reconnectMs = 2000;
 /** How long its switch may take. The failure detector needs about half of that to mark a member down. */
 const switchMs = 8000;
 /** Any node removes an announcement that is older, because its coordinator has evidently failed to. */
@@ -47,7 +49,7 @@ interface Change extends PolicyChangeRequest {
   /** That of its announcement. */
   readonly id: number;
   /** Monotonic milliseconds. */
-  readonly waitUntil: number;
+  readonly requestedAt: number;
 }
 
 export class PolicyChanges {
@@ -88,19 +90,23 @@ export class PolicyChanges {
       );
       return;
     }
-    this.#queue.push({ ...request, id: drawNonce(this.#random), waitUntil: this.#context.now() + waitMs });
+    this.#queue.push({ ...request, id: drawNonce(this.#random), requestedAt: this.#context.now() });
     this.advance();
   }
 
   /** Begins the next change, unless one is in progress on any node. */
   advance(): void {
-    const change =
-      this.#current === undefined && this.#policies.announced === undefined ? this.#queue.shift() : undefined;
-    if (change !== undefined) this.#begin(change);
+    const [change] = this.#queue;
+    if (change === undefined || this.#current !== undefined || this.#policies.announced !== undefined) return;
+    const { links, now } = this.#context;
+    const isReconnecting = [...links.all()].some(({ live, member }) => !live && !links.isDown(member.id));
+    if (isReconnecting && !change.isForced && now() - change.requestedAt < reconnectMs) return;
+    this.#queue.shift();
+    this.#begin(change);
   }
 
   tick(now: number): void {
-    while ((this.#queue[0]?.waitUntil ?? Number.POSITIVE_INFINITY) <= now)
+    while (now - (this.#queue[0]?.requestedAt ?? now) >= waitMs)
       this.#queue
         .shift()!
         .done(notChanged('deadline-exceeded', 'another change of policy is still in progress'), undefined);

@@ -30,7 +30,7 @@ const reasons = {
     'a change of policy waits for the nodes that the log event policy-switch-waiting names',
   ],
   tooMany: ['overloaded', 'too many requests wait for a change of policy'],
-  changedAgain: ['deadline-exceeded', 'the policy of the key changed twice while the request waited'],
+  changeFailed: ['deadline-exceeded', 'the change of policy for which the request waited has failed'],
   stopping: ['unavailable', 'this node is stopping'],
 } as const satisfies Record<string, Reason>;
 
@@ -144,14 +144,14 @@ export class RequestGate {
   }
 
   #isOrdered(key: ByteString, { policy }: RequestOptions): boolean {
-    return readsThroughLog(this.#policies.of(key, policy), this.#context.n);
+    return readsThroughLog(this.#policies.expectedOf(key, policy), this.#context.n);
   }
 
   /**
    * Starts the held requests in order.
    *
-   * A connection pipelines the requests for logged keys, and relies on the log to order them. A second change may have
-   * made such a key leaderless while its request waited. That request could now run out of order with the others of its
+   * A connection pipelines the requests for logged keys, and relies on the log to order them. A key that was to enter
+   * the log stays leaderless if its change fails. That request could now run out of order with the others of its
    * connection, so it fails instead, unless it is the connection's only one.
    */
   open(): void {
@@ -159,7 +159,7 @@ export class RequestGate {
     const byConnection = Map.groupBy(held, ({ options }) => options.order);
     for (const { key, options, wasOrdered, start, fail } of held) {
       const isPipelined = options.order !== undefined && byConnection.get(options.order)?.length !== 1;
-      if (isPipelined && wasOrdered && !this.#isOrdered(key, options)) fail(reasons.changedAgain);
+      if (isPipelined && wasOrdered && !this.#isOrdered(key, options)) fail(reasons.changeFailed);
       else start();
     }
   }

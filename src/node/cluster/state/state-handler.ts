@@ -267,6 +267,7 @@ export class StateHandler implements FamilyHandler, ClusterView {
         if (!isSameValue(before.get(name), state.entries.get(name))) this.#unclaimed.set(name, now());
     }
     this.#putInForce();
+    this.sync.reportToAll();
   }
 
   #putInForce(): void {

@@ -1,8 +1,8 @@
 /**
  * Spreads the cluster state, and knows what each live member has.
  *
- * A proposer sends the chosen decree to all members. Each node reports its revision to all members whenever it has stored one, and
- * again when it connects or frames were lost. A node that sees a later revision in a report asks for the whole state.
+ * A proposer sends the chosen decree to all members. Each node reports its revision to all members when it gets one, when it has
+ * stored it, and again when it connects or frames were lost. A node that sees a later revision in a report asks for the whole state.
  */
 
 import type { ByteReader, ByteWriter } from '../../../base/bytes.ts';

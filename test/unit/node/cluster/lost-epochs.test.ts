@@ -16,6 +16,7 @@ test('the disk check also waits for a member that joined in the lost epochs', ()
     cluster.advance(40, 20);
   }
   cluster.checksEpochGap = false;
+  cluster.disableDetours();
   cluster.kill('n1');
   cluster.machine('n1').storage.entries.clear();
   cluster.cut('n4', 'n1');

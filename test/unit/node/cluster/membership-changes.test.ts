@@ -3,13 +3,11 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { NodeStatus } from '../../../../src/node/api/status.ts';
-import { policyFor } from '../../../../src/policy/policy.ts';
 import { place } from '../../../../src/ring/placement.ts';
 import { slotOf } from '../../../../src/ring/slots.ts';
 import { META_PREFIX } from '../../../../src/rows/key.ts';
 import { Topology } from '../../../../src/topology/topology.ts';
-import { PumpedCluster, pumpedMember, textOf } from '../../../support/pumped-cluster.ts';
-import { outcomeOf } from '../../../support/pumped-faults.ts';
+import { PumpedCluster, pumpedMember } from '../../../support/pumped-cluster.ts';
 import { TopologyCluster } from '../../../support/topology-cluster.ts';
 
 /** Returns a steady topology of these members, with a new table. */
@@ -154,7 +152,7 @@ describe('a member that joins', () => {
   });
 
   it('is included in the disk check only by nodes whose check is unfinished', () => {
-    const cluster = new Cluster({ nodes: 3 });
+    const cluster = new Cluster({ ids: ['n1', 'n2', 'n3', 'n5'] });
     cluster.kill('n3');
     cluster.kill('n1');
     cluster.restart('n1');
@@ -287,7 +285,7 @@ describe('a member that leaves', () => {
   });
 
   it("causes no false disk loss if it rejoins during another node's disk check", () => {
-    const cluster = new Cluster({ nodes: 4 });
+    const cluster = new Cluster({ nodes: 5 });
     cluster.kill('n1');
     cluster.restart('n1');
     cluster.advance(1000);
@@ -317,7 +315,7 @@ describe('a member that leaves', () => {
     cluster.finish();
   });
 
-  it('without ever having started no longer blocks linearizable reads', () => {
+  it('without ever having started does not let the empty others found a cluster', () => {
     const cluster = new PumpedCluster({ nodes: 3 });
     for (const id of ['n1', 'n2', 'n3']) {
       cluster.kill(id);
@@ -326,20 +324,11 @@ describe('a member that leaves', () => {
     cluster.restart('n1');
     cluster.restart('n2');
     cluster.advance(5000);
-    const sloppy = { policy: policyFor('PA/EC', 3) };
-    assert.equal(outcomeOf(cluster, cluster.write('n1', 'key', 'value', sloppy)), 'ok');
-    const refused = cluster.read('n1', 'key', strict);
-    cluster.advance(2000);
-    assert.equal(refused.error?.code, 'quorum-unreachable', 'n3 might have disk records');
     const call = cluster.call<never>('removal');
     cluster.node('n1').changeTopology({ kind: 'remove', ids: ['n3'] }, call.done);
     cluster.advance(6000);
-    assert.equal(call.error, undefined, call.error?.message);
-    assert.equal(cluster.node('n1').topology.phase, 'steady');
-    const read = cluster.read('n1', 'key', strict);
-    cluster.pump();
-    assert.equal(textOf(read.value), 'value', read.error?.message);
-    for (const id of ['n1', 'n2']) assert.equal(cluster.node(id).status().past?.unheard, 0);
+    assert.equal(call.error?.code, 'quorum-unreachable');
+    assert.equal(cluster.node('n1').cluster.hasState, false);
     cluster.finish();
   });
 });

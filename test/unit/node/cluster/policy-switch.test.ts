@@ -5,8 +5,10 @@ import { describe, it } from 'node:test';
 import { CodedError } from '../../../../src/base/errors.ts';
 import { Prng } from '../../../../src/base/prng.ts';
 import { ConnectionOrder } from '../../../../src/node/api/connection-order.ts';
+import type { Policy } from '../../../../src/policy/policy.ts';
 import { policyFromText } from '../../../../src/policy/policy-text.ts';
 import { slotOf, WIDE_SLOT } from '../../../../src/ring/slots.ts';
+import { begin, type Answer as ChangeAnswer } from '../../../support/cluster-state.ts';
 import type { Answer } from '../../../support/fake-server.ts';
 import { nodesWithMutant } from '../../../support/mutant-nodes.ts';
 import { PumpedCluster, type PumpedOptions } from '../../../support/pumped-cluster.ts';
@@ -35,8 +37,18 @@ class Changing extends PumpedCluster {
     this.advance(2000, 50);
   }
 
-  change(id: string, policy: string): void {
-    this.node(id).setPolicy('m', policyFromText(policy, 3), assert.ifError);
+  change(id: string, policy: string, force = false): void {
+    this.node(id).setPolicy('m', policyFromText(policy, 3), assert.ifError, { force });
+  }
+
+  /** Begins a change that may fail. */
+  attempt(id: string, policy: string): ChangeAnswer {
+    return begin((done) => this.node(id).setPolicy('m', policyFromText(policy, 3), done));
+  }
+
+  /** The policy that has been agreed, as a node knows it. */
+  agreedAt(id: string): Policy {
+    return this.node(id).policies()[1]!.policy;
   }
 
   begin(id: string, command: string): Answer {
@@ -198,36 +210,70 @@ describe('the new path waits', () => {
     cluster.restart(leader);
     cluster.releaseAll();
     cluster.change('n1', 'PC/EC');
-    cluster.pump();
+    advanceUntil(cluster, () => cluster.agreedAt('n1').strict, 9000);
     assert.equal(cluster.ask('n1', 'INCR m', 9000), ':3|');
   });
 
-  itHolds('at a node that restarts during its switch', 'switch-lost-in-restart', (options) => {
-    const cluster = new Changing('PA/EC', options);
-    cluster.hold('n1', 'n2');
-    cluster.hold('n1', 'n3');
-    cluster.change('n1', 'PA/EL');
-    cluster.pump();
-    cluster.kill('n1');
-    cluster.restart('n1');
-    const answer = cluster.begin('n1', 'GET m');
-    cluster.pump();
-    assert.equal(answer.pending, true);
-    cluster.releaseAll();
-    assert.equal(cluster.replyOf(answer), '$-1|');
-  });
-
-  it('for a frozen member until it is marked down, and fails no request', () => {
+  it('for a frozen member until it is marked down, if the change is forced, and fails no request', () => {
     const cluster = new Changing('PA/EC');
     elect(cluster, 'n1', 'm');
     freeze(cluster, 'n3');
-    cluster.change('n1', LEADERLESS);
+    cluster.change('n1', LEADERLESS, true);
     cluster.pump();
     const held = cluster.begin('n2', 'INCR m');
     assert.equal(cluster.ask('n2', 'INCR other', 0), ':1|');
     cluster.advance(2000, 50);
     assert.equal(held.pending, true);
     assert.equal(cluster.replyOf(held, 6000), ':1|');
+    assert.equal(cluster.agreedAt('n2').leaderless, true);
+  });
+});
+
+describe('a member that is cut off', () => {
+  it('before the announcement makes the change fail, and the keys go on under the old policy', () => {
+    const cluster = new Changing('PA/EC');
+    elect(cluster, 'n1', 'm');
+    freeze(cluster, 'n3');
+    const change = cluster.attempt('n1', LEADERLESS);
+    cluster.pump();
+    assert.equal(cluster.ask('n2', 'INCR m', 2100), ':1|');
+    advanceUntil(cluster, () => change.isDone);
+    assert.match(change.error?.message ?? '', /n3 cannot be told.*nothing was changed$/);
+    assert.equal(cluster.agreedAt('n2').leaderless, undefined);
+  });
+
+  it('after its answer never uses the old path again, even if it restarts', () => {
+    const cluster = new Changing('PA/EL');
+    const key = `m{${cluster.keyOf('n3')}}`;
+    const change = cluster.attempt('n1', 'PC/EC');
+    while (!cluster.agreedAt('n1').strict) assert.ok(deliverOne(cluster), 'the change proceeds');
+    cluster.isolate('n3');
+    cluster.kill('n3');
+    cluster.restart('n3');
+    cluster.advance(6000, 50);
+    assert.deepEqual(change.change?.missed, ['n3']);
+    assert.equal(cluster.agreedAt('n3').strict, false);
+    assert.match(cluster.ask('n3', `INCR ${key}`, 10_000), /^-TRYAGAIN .*change of policy/);
+    assert.equal(cluster.ask('n1', `INCR ${key}`), ':1|');
+    cluster.healAll();
+    assert.equal(cluster.ask('n3', `INCR ${key}`), ':2|');
+  });
+
+  it('while it coordinates leaves no key paused for long, and its change fails', () => {
+    const cluster = new Changing('PA/EC');
+    elect(cluster, 'n2', 'm');
+    cluster.hold('n3', 'n1');
+    const change = cluster.attempt('n1', LEADERLESS);
+    cluster.pump();
+    cluster.isolate('n1');
+    assert.equal(cluster.ask('n2', 'INCR m', 500), ':1|');
+    cluster.advance(10_000, 50);
+    cluster.releaseAll();
+    cluster.healAll();
+    cluster.advance(2000, 50);
+    assert.equal(change.error?.outcome, 'fail');
+    for (const id of cluster.ids) assert.equal(cluster.agreedAt(id).leaderless, undefined);
+    assert.equal(cluster.ask('n1', 'INCR m'), ':2|');
   });
 });
 
@@ -265,18 +311,28 @@ describe('a switch', () => {
     for (const write of writes) assert.equal(outcomeOf(cluster, write), 'ok');
   });
 
-  it('fails a pipeline whose key leaves the log while it waits', () => {
-    const cluster = new Changing('PA/EL');
+  it('keeps the order of a pipeline whose key leaves the log, and fails none of it', () => {
+    const cluster = new Changing('PA/EC');
     cluster.hold('n3', 'n1');
-    cluster.change('n1', 'PA/EC');
+    cluster.change('n1', LEADERLESS);
     cluster.pump();
     const client = new PumpedClient(cluster, 'n1');
     const answers = ['INCR m', 'SET m 5', 'INCR m', 'GET m'].map((command) => client.send(command));
-    cluster.change('n1', LEADERLESS);
-    cluster.pump();
     cluster.releaseAll();
-    for (const answer of answers) assert.match(cluster.replyOf(answer), /^-TRYAGAIN .* changed twice/);
-    assert.equal(cluster.ask('n1', 'GET m'), '$-1|');
+    assert.deepEqual(
+      answers.map((answer) => cluster.replyOf(answer)),
+      [':1|', '+OK|', ':6|', '$1|6|'],
+    );
+  });
+
+  it('fails a pipeline whose key was to enter the log, and does not', () => {
+    const cluster = new Changing('PA/EL');
+    freeze(cluster, 'n3');
+    cluster.attempt('n1', 'PA/EC');
+    cluster.pump();
+    const client = new PumpedClient(cluster, 'n1');
+    const answers = ['INCR m', 'SET m 5', 'INCR m', 'GET m'].map((command) => client.send(command));
+    for (const answer of answers) assert.match(cluster.replyOf(answer, 3000), /^-TRYAGAIN .* has failed/);
   });
 
   it('fails a script that accesses a moving key without declaring one', () => {
@@ -303,7 +359,7 @@ describe('a switch', () => {
       cluster.machine(first!).storage.writeError = errorFull;
       assert.equal(cluster.ask('n4', 'INCR m'), ':1|');
       cluster.advance(12_000, 200);
-      cluster.change('n4', policy);
+      cluster.change('n4', policy, true);
       cluster.pump();
       assert.equal(cluster.ask('n4', 'INCR m', 9000), ':2|');
     });
@@ -323,7 +379,7 @@ describe('a switch', () => {
     for (const id of cluster.ids) if (!wide.includes(id)) cluster.kill(id);
     cluster.advance(6000, 100);
     assert.ok(cluster.node(leader).groups.oldestUndeliveredTime < Number.POSITIVE_INFINITY);
-    cluster.change(leader, 'PA/EL');
+    cluster.change(leader, 'PA/EL', true);
     cluster.pump();
     assert.equal(cluster.ask(leader, `SET ${key} 1`), '+OK|');
   });
@@ -340,36 +396,27 @@ describe('a switch', () => {
     assert.equal(cluster.replyOf(answer), ':1|');
   });
 
-  it('holds nothing if the path stays', () => {
-    const cluster = new Changing('PA/EC');
+  it('holds nothing if the path stays, and the keys become no stricter', () => {
+    const cluster = new Changing('PC/EC');
     elect(cluster, 'n1', 'm');
     cluster.hold('n3', 'n1');
-    cluster.change('n1', 'PC/EC TTL=1h');
+    cluster.change('n1', 'PA/EC TTL=1h');
     cluster.pump();
     assert.equal(cluster.ask('n1', 'INCR m', 0), ':1|');
   });
 
-  it('makes keys available at a node that is alone', () => {
-    const cluster = new Changing('PC/EC');
-    cluster.isolate('n1');
-    cluster.advance(6000, 100);
-    cluster.change('n1', 'PA/EL');
-    cluster.pump();
-    assert.equal(cluster.ask('n1', 'INCR m', 100), ':1|');
-  });
-
   for (const fault of ['hangs', 'is full']) {
-    it(`ends although the disk of a member ${fault}`, () => {
+    it(`that is forced ends although the disk of a member ${fault}`, () => {
       const cluster = new Changing('PA/EC');
       elect(cluster, 'n1', 'm');
       const { storage } = cluster.machine('n3');
       if (fault === 'hangs') storage.automatic = false;
       else storage.writeError = errorFull;
       assert.equal(cluster.ask('n1', 'INCR other'), ':1|');
-      cluster.change('n1', 'PA/EC SIBLINGS');
+      cluster.change('n1', 'PA/EC SIBLINGS', true);
       cluster.pump();
-      assert.equal(cluster.ask('n1', 'SET m 1', 2000), '+OK|');
-      assert.equal(cluster.node('n3').policyOf('m').conflicts, 'siblings');
+      assert.equal(cluster.ask('n1', 'SET m 1', 4000), '+OK|');
+      assert.equal(cluster.agreedAt('n3').conflicts, 'siblings');
     });
   }
 

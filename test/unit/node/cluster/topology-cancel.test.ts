@@ -39,8 +39,16 @@ function twoAhead(): TopologyCluster {
 }
 
 describe('a change that was forced in phase copy', () => {
+  it('follows the epoch that was chosen meanwhile, if the live members are a quorum', () => {
+    const forced = twoAhead().mustBegin('n3', { kind: 'force', gone: ['n1'] });
+    assert.deepEqual([forced.phase, forced.epoch], ['switch', 1003]);
+  });
+
   it('cannot be cancelled while a node may read from the new owners', () => {
     const cluster = twoAhead();
+    // With a restarted voter, the three are no quorum, so the epoch is written without a vote.
+    cluster.kill('n4');
+    cluster.restart('n4');
     const forced = cluster.mustBegin('n3', { kind: 'force', gone: ['n1'] });
     assert.deepEqual([forced.phase, forced.epoch], ['copy', 1002]);
     cluster.until(

@@ -253,36 +253,24 @@ describe('two lost disks of three', () => {
     cluster.advance(8000, 20);
   }
 
-  it('are rebuilt from the third, and one forced removal makes membership changes possible again', () => {
+  it('are rebuilt from the third, and vote again, since all three have answered', () => {
     const cluster = new TopologyCluster({ partitionCount: 16 });
     restartEmpty(cluster, ['n2', 'n3']);
     for (const id of ['n2', 'n3']) assert.ok(cluster.machine(id).events.includes('rebuild-completed'), id);
     assert.equal(cluster.mustRead('n2', 'key'), 'value');
-    const { error } = cluster.answered(cluster.ask('n1', heavier));
-    assert.match(
-      error!.message,
-      /if half of the members have lost their disks.*"dure node remove ID --force"/,
-    );
-    cluster.remove('n3');
-    cluster.mustBegin('n1', { kind: 'force', gone: ['n3'] });
-    cluster.untilSteady();
     cluster.mustBegin('n1', heavier);
     assert.equal(cluster.untilSteady().member('n2')?.weight, 3);
     assert.equal(cluster.mustRead('n2', 'key'), 'value');
     cluster.finish();
   });
 
-  it('need force to remove one while the other, with a new disk, does not vote', () => {
+  it('need force to remove one while the other has a new disk', () => {
     const cluster = new TopologyCluster({ partitionCount: 16 });
     cluster.remove('n3');
     restartEmpty(cluster, ['n2']);
-    // Only the node itself knows that it abstains.
-    for (const [id, ms] of [
-      ['n2', 100],
-      ['n1', 12_000],
-    ] as const) {
-      const { error } = cluster.answered(cluster.ask(id, { kind: 'remove', ids: ['n3'] }), ms);
-      assert.match(error!.message, /lost its disk does not vote.*"dure node remove n3 --force"/);
+    for (const id of ['n2', 'n1']) {
+      const { error } = cluster.answered(cluster.ask(id, { kind: 'remove', ids: ['n3'] }), 100);
+      assert.match(error!.message, /n2 .*"dure node remove n3 --force"/);
     }
     cluster.mustBegin('n1', { kind: 'force', gone: ['n3'] });
     cluster.untilSteady();
@@ -322,7 +310,7 @@ describe('votes', () => {
     );
   });
 
-  it('are not cast by a node that lost its disk, for epochs in which it may have voted', () => {
+  it('of a node that lost its disk make no majority, until it has met all others', () => {
     const cluster = new TopologyCluster();
     cluster.allowGaps();
     cluster.kill('n2');
@@ -332,16 +320,14 @@ describe('votes', () => {
     cluster.advance(5000, 20);
     const without = cluster.answered(cluster.ask('n1', heavier));
     assert.deepEqual([without.error?.code, without.error?.outcome], ['quorum-unreachable', 'fail']);
-    // The abstention survives a restart.
+    // That survives a restart.
     cluster.kill('n2');
     cluster.restart('n2');
     cluster.advance(2000, 20);
     assert.equal(cluster.answered(cluster.ask('n1', heavier)).error?.code, 'quorum-unreachable');
     assert.deepEqual(cluster.epochs(), [1, 1, 1]);
-    // Once the others have a majority, they advance by two epochs, and then the node votes again.
     cluster.healAll();
-    cluster.until(() => cluster.epochs().every((epoch) => epoch === 3), 'the epoch is renewed');
-    cluster.advance(1000, 20);
+    cluster.advance(3000, 20);
     cluster.isolate('n3');
     cluster.advance(2000, 20);
     assert.equal(cluster.mustBegin('n1', heavier).phase, 'copy');
@@ -350,8 +336,8 @@ describe('votes', () => {
     cluster.finish();
   });
 
-  it('are still cast by a node that lost only unsynced writes, since its promises are synced', () => {
-    const cluster = new TopologyCluster();
+  it('of nodes that lost only unsynced writes count as after a restart, since promises are synced', () => {
+    const cluster = new TopologyCluster({ nodes: 5 });
     cluster.isolate('n3');
     for (const id of ['n1', 'n2']) {
       cluster.kill(id);
@@ -383,7 +369,7 @@ describe('votes', () => {
     cluster.finish();
   });
 
-  it('are not cast by a node whose record of votes is damaged', () => {
+  it('of a node whose record of them is damaged make no majority', () => {
     const cluster = new TopologyCluster();
     cluster.mustBegin('n1', heavier);
     cluster.untilSteady();
@@ -391,9 +377,9 @@ describe('votes', () => {
     const { entries } = cluster.machine('n2').storage;
     assert.ok(entries.has(topologyKey));
     entries.get(votesKey)![10]! ^= 1;
+    cluster.isolate('n3');
     cluster.restart('n2');
     assert.ok(cluster.machine('n2').events.includes('votes-damaged'));
-    cluster.isolate('n3');
     cluster.advance(2000, 20);
     const call = cluster.answered(cluster.ask('n1', { kind: 'weight', id: 'n1', weight: 2 }));
     assert.equal(call.error?.code, 'quorum-unreachable');

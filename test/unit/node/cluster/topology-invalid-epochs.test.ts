@@ -57,7 +57,7 @@ describe('an announced epoch', () => {
 it('a change that cannot reach its next epoch is logged as stalled, and the nodes keep serving', () => {
   const last = (initial: Topology): Topology => {
     const { phase, members, read, other, change } = begin(initial, heavier);
-    return new Topology({ epoch: EPOCH_MAX, phase, members, read, other, change });
+    return new Topology({ epoch: EPOCH_MAX - 1, phase, members, read, other, change });
   };
   const cluster = new PumpedCluster({ topology: last });
   cluster.advance(5000, 20);

@@ -10,7 +10,9 @@ import { TimestampOffset } from '../../../../src/causality/timestamp-offset.ts';
 import type { TransactionFunction } from '../../../../src/node/api/api.ts';
 import { QuorumRead } from '../../../../src/node/leaderless/quorum/quorum-read.ts';
 import type { Policy } from '../../../../src/policy/policy.ts';
+import { encodeRunTimeRules, RUN_TIME_POLICIES_ENTRY } from '../../../../src/policy/policy-entries.ts';
 import { rowExpireAt } from '../../../../src/rows/row.ts';
+import { applyAt } from '../../../support/cluster-state.ts';
 import { SLOPPY_QUORUMS } from '../../../support/leaderless-policies.ts';
 import { PumpedCluster, textBody } from '../../../support/pumped-cluster.ts';
 import { replyOf } from '../../../support/pumped-faults.ts';
@@ -333,7 +335,12 @@ describe('a transaction on keys of which some are linearizable', () => {
     cluster.hold('n3', 'n1');
     const calls = [1, 2].map(() => cluster.update('n1', first, 'both', [first, second]));
     cluster.pump();
-    cluster.node('n1').setPolicy(second, strict, () => {});
+    applyAt(
+      cluster,
+      'n1',
+      RUN_TIME_POLICIES_ENTRY,
+      encodeRunTimeRules([{ prefix: second, policy: strict, time: 1 }]),
+    );
     cluster.pump();
     assert.equal(cluster.node('n1').policyOf(second).strict, true);
     cluster.releaseAll();

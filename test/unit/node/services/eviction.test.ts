@@ -12,6 +12,7 @@ import { slotOf } from '../../../../src/ring/slots.ts';
 import { isEvictionTombstone } from '../../../../src/rows/eviction-tombstone.ts';
 import { isRowKey } from '../../../../src/rows/key.ts';
 import { isTombstone, rowTime } from '../../../../src/rows/row.ts';
+import { applyAt } from '../../../support/cluster-state.ts';
 import { PumpedCluster, type PumpedOptions } from '../../../support/pumped-cluster.ts';
 import { PumpedClient } from '../../../support/pumped-commands.ts';
 import { advanceUntil } from '../../../support/pumped-faults.ts';
@@ -339,9 +340,9 @@ describe('under PA/EC, an eviction that only one replica knows of', () => {
     cluster.isolate('n3');
     for (const command of between) assert.doesNotMatch(cache.ask(command), /^-/);
     cluster.advance(50);
-    cluster.node('n3').setMetadata(new Map([['maxmemory', bytesOf('10')]]), () => {});
+    applyAt(cluster, 'n3', 'maxmemory', bytesOf('10'));
     advanceUntil(cluster, () => isEvictionTombstone(cluster.stored('n3', key)!));
-    cluster.node('n3').setMetadata(new Map([['maxmemory', bytesOf(`${bytesMax}`)]]), () => {});
+    applyAt(cluster, 'n3', 'maxmemory', bytesOf(`${bytesMax}`));
     cluster.pump();
   }
 
