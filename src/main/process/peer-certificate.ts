@@ -40,7 +40,8 @@ import { machineOf } from '../../ring/machines.ts';
 import { decodeTopology } from '../../topology/codec.ts';
 import type { NodeConfig } from '../config/config.ts';
 import { EXIT } from '../exit-codes.ts';
-import { NEW_CLUSTER_ADVICE, type PeerTlsMode, type VerifyTopology } from './joining.ts';
+import { NEW_CLUSTER_ADVICE, type PeerTlsMode } from './joining.ts';
+import type { VerifyTopology } from './member-query.ts';
 import { StartError } from './start-error.ts';
 
 export interface PeerCertificateDependencies {

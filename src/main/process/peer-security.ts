@@ -32,7 +32,6 @@ export interface PeerSecurityDependencies {
   readonly log: Log;
   /** True if the node has a data directory. */
   readonly hasDirectory: boolean;
-  readonly isEmbedded?: boolean;
 }
 
 /** A row of the table above. With `certificate`, the node has one or is to get one. */
