@@ -43,7 +43,7 @@ export const AGREEMENT_MUTANTS: readonly Mutant[] = [
       {
         file: 'src/paxos/quorum.ts',
         original: 'if (silent === 0) return true;',
-        mutated: 'if (silent <= answers.length) return true;',
+        mutated: 'if (answers.length >= Math.max(1, acceptorCount >> 1)) return true;',
       },
     ],
   },
