@@ -8,6 +8,7 @@
  */
 
 import { type ByteString, byteString } from '../src/base/bytes.ts';
+import { NODE_LIMITS_DEFAULT } from '../src/node/api/options.ts';
 import { DISK_RECORD_WAIT_MS } from '../src/node/cluster/identity/peer-records.ts';
 import { affiliationKey, stateKey, UNNAMED_CLUSTER } from '../src/node/cluster/state/state-store.ts';
 import type { ClusterId } from '../src/ports/cluster-check.ts';
@@ -134,6 +135,7 @@ export class ForeignDisks {
       network: { delayMinUs: 100, delayMeanUs: 50, tailShare: 0, delayTailUs: 0, queueFramesMax: 10_000 },
       disk: DISK_PROFILE_IDLE,
       tickUs: 20_000,
+      optionsOf: (index) => ({ ...this.#config.optionsOf(index), limits: NODE_LIMITS_DEFAULT }),
     };
     const foreign = new Cluster(schedule, trace, config, this.#factory);
     const client = new Client(schedule, trace, foreign);

@@ -175,9 +175,11 @@ export class StateChanges {
       if (error === undefined) this.#answered(change, 'ok');
       else this.#answered(change, error.outcome === 'unknown' ? 'unknown' : 'fail', error.message);
     };
+    // A cache depends on its size limit.
+    const setting = this.#plan.eviction === undefined ? MAXMEMORY_METADATA_KEY : 'unused-setting';
     // This is all that CONFIG SET does. Its parameters belong to the process, which is not simulated.
     if (kind === 'set-setting')
-      node.setMetadata(new Map([[MAXMEMORY_METADATA_KEY, bytesOf(sizeLimitOf(number))]]), done);
+      node.setMetadata(new Map([[setting, bytesOf(sizeLimitOf(number))]]), done);
     else if (kind === 'set-policy')
       node.setPolicy(prefix, { ...node.policyOf(prefix), ttlMs: ttlOf(number) }, done);
     else
