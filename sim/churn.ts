@@ -25,7 +25,7 @@ const pollIntervalUs = 50_000;
 const retryUs = 200_000;
 /** A change that blocks the removal of a lost member for this long is cancelled (microseconds). */
 const cancelAfterUs = 2_000_000;
-/** After healing, a removal that has been refused for this long is forced (microseconds). */
+/** A removal that is still refused so many microseconds after healing is forced. */
 const forceAfterUs = 3_000_000;
 
 export function zonesOf({ churn }: Plan): number {
@@ -41,8 +41,8 @@ interface WaitingChange {
   attempts: number;
   retryAt: number;
   firstRequestedAt: number;
-  /** Since when the requests after healing have been refused with the advice to force them. */
-  refusedSince: number;
+  /** True if the next request is forced. */
+  isForced: boolean;
 }
 
 export class Churn {
@@ -52,6 +52,7 @@ export class Churn {
   readonly #plan: Plan;
   #waiting: WaitingChange[] = [];
   #isOver = false;
+  #forceFrom = Number.POSITIVE_INFINITY;
   readonly #inFlight: Set<WaitingChange> = new Set();
   readonly #prng: Prng;
   readonly #members: readonly TopologyMember[];
@@ -85,6 +86,7 @@ export class Churn {
   /** Ends the fault phase. Drops changes that have not started, except those for lost members. */
   healed(): void {
     this.#isOver = true;
+    this.#forceFrom = this.#schedule.now + forceAfterUs;
     // A request in flight may still start its change.
     for (const waiting of this.#waiting) if (waiting.isInFlight) this.#inFlight.add(waiting);
     this.#waiting = this.#waiting.filter(({ change }) => isForLost(change));
@@ -100,6 +102,8 @@ export class Churn {
 
   #add(change: PlanChange): void {
     if (this.#isOver && !isForLost(change)) return;
+    // The founding needs every member.
+    if (isForLost(change) && !this.#cluster.isFounded) return;
     this.#trace.add(this.#schedule.now, EVENT.fault, change.node, -2, change.through);
     this.#trace.log(this.#schedule.now, () => `CHANGE ${change.kind} ${this.#id(change.node)}`);
     for (const index of this.#lostBy(change)) this.#cluster.retire(index, true);
@@ -110,7 +114,7 @@ export class Churn {
       attempts: 0,
       retryAt: 0,
       firstRequestedAt: this.#schedule.now,
-      refusedSince: Number.POSITIVE_INFINITY,
+      isForced: false,
     });
   }
 
@@ -198,7 +202,7 @@ export class Churn {
 
   #request(waiting: WaitingChange): void {
     const { change } = waiting;
-    const isForced = this.#schedule.now - waiting.refusedSince > forceAfterUs;
+    const { isForced } = waiting;
     const machine = this.#machineFrom(change.cutOff === undefined ? waiting.next : change.through);
     waiting.retryAt = this.#schedule.now + retryUs;
     if (machine === undefined) return;
@@ -211,10 +215,7 @@ export class Churn {
     const unforced = isBlocked ? this.#unblockingRequest(change, topology) : this.#requestOf(change);
     const gone = this.#lostBy(change).map((index) => this.#id(index));
     const request: TopologyRequest = isForced ? { kind: 'force', gone } : unforced;
-    if (isForced) {
-      this.#cluster.wasForced = true;
-      waiting.refusedSince = Number.POSITIVE_INFINITY;
-    }
+    this.#cluster.wasForced ||= isForced;
     const checkAlive = (): void => {
       if (!waiting.isInFlight || waiting.attempts !== attempt) return;
       // A process that has exited never replies.
@@ -228,9 +229,10 @@ export class Churn {
         this.#answered(waiting);
         const outcome = error === undefined ? 'started' : `${error.code}: ${error.message}`;
         this.#trace.log(this.#schedule.now, () => `${machine.id} → ${request.kind} ${outcome}`);
-        if (error === undefined) waiting.refusedSince = Number.POSITIVE_INFINITY;
-        else if (this.#isOver && isForLost(change) && error.message.includes('--force'))
-          waiting.refusedSince = Math.min(waiting.refusedSince, this.#schedule.now);
+        waiting.isForced =
+          isForLost(change) &&
+          this.#schedule.now > this.#forceFrom &&
+          error?.message.includes('--force') === true;
         // A started change is not requested again, even if it is cancelled later. Changes for lost members
         // are retried until the topology shows them.
         if (error === undefined && !isForLost(change)) this.#drop(waiting);

@@ -12,6 +12,7 @@ import { CodedError } from '../src/base/errors.ts';
 import { Prng } from '../src/base/prng.ts';
 import type { NodeApi } from '../src/node/api/api.ts';
 import type { NodeOptions, NodePorts } from '../src/node/api/options.ts';
+import { stateKey } from '../src/node/cluster/state/state-store.ts';
 import { knownTopology } from '../src/node/cluster/topology/topology-handler.ts';
 import type { ClusterCheck, ClusterId, Introduction, PeerRefusal } from '../src/ports/cluster-check.ts';
 import type { Log, LogFields, LogLevel } from '../src/ports/log.ts';
@@ -70,6 +71,8 @@ export class Machine {
   isStarted = false;
   /** True while a process of another cluster runs here (`foreign-disks.ts`). No other can start then. */
   hasForeignDisk = false;
+  /** True once any of its processes has submitted the cluster state to storage. */
+  hasStoredState = false;
   /** True if its configuration file has been edited. That applies to its next process. */
   isConfigEdited = false;
   /** Incremented whenever a process starts or exits. */
@@ -241,6 +244,11 @@ export class Cluster {
     return this.machines.filter((machine) => machine.state === 'present');
   }
 
+  /** True once every bootstrap node has stored the cluster state. */
+  get isFounded(): boolean {
+    return this.machines.slice(0, this.#config.bootstrapNodes).every(({ hasStoredState }) => hasStoredState);
+  }
+
   /** The latest topology of any running process; undefined if none is running. */
   get topology(): Topology | undefined {
     let latest: Topology | undefined;
@@ -291,6 +299,7 @@ export class Cluster {
     storage.onWrite = (batch) => {
       machine.hintBatchBytesMax = Math.max(machine.hintBatchBytesMax, hintBytesOf(batch));
       machine.writingSince ??= this.#schedule.now;
+      machine.hasStoredState ||= batch.some(({ key }) => key === stateKey);
       for (const listener of this.writeListeners) listener(machine, batch);
     };
     storage.onDone = (entries, failed) => {

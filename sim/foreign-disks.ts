@@ -39,8 +39,6 @@ export class ForeignDisks {
   /** Runs the foreign processes. */
   readonly #strangers: Cluster;
   readonly #foreignIds: Set<ClusterId> = new Set();
-  /** The machines that have stored the cluster state. */
-  readonly #founders: Set<Machine> = new Set();
   readonly #hasMetMember: WeakSet<SimulatedNode> = new WeakSet();
   readonly #metStrangerAt: WeakMap<SimulatedNode, Micros> = new WeakMap();
   readonly #violations: Set<string> = new Set();
@@ -69,7 +67,6 @@ export class ForeignDisks {
   }
 
   #checkWrite(machine: Machine, key: ByteString, value: Uint8Array): void {
-    if (key === stateKey) this.#founders.add(machine);
     if (key.includes(mark) || (key === stateKey && byteString(value).includes(mark)))
       this.#violations.add(
         `${machine.id} has stored ${JSON.stringify(key)} with data of the foreign cluster`,
@@ -97,7 +94,7 @@ export class ForeignDisks {
     if (this.#hasMetMember.has(node!)) return 'it had met a member of its own';
     const waitedMs = (this.#schedule.now - (this.#metStrangerAt.get(node!) ?? 0)) / 1000;
     // This member has been silent, or the node would have met it.
-    const silent = [...this.#founders].find(
+    const silent = this.#cluster.present.find(
       ({ id, lostDataAt, hasForeignDisk }) => lostDataAt < 0 && !hasForeignDisk && node!.topology.has(id),
     );
     return silent !== undefined && waitedMs < DISK_RECORD_WAIT_MS / 2
@@ -109,8 +106,7 @@ export class ForeignDisks {
   insert({ node, amount }: PlanFault): void {
     const machine = this.#cluster.machines[node]!;
     // Until the cluster is founded, its nodes would rightly join the foreign one.
-    const isFounded = this.#founders.size >= (this.#config.bootstrapNodes ?? 0);
-    if (!isFounded || machine.state !== 'present' || machine.hasForeignDisk) return;
+    if (!this.#cluster.isFounded || machine.state !== 'present' || machine.hasForeignDisk) return;
     machine.hasForeignDisk = true;
     this.#cluster.crash(node);
     this.#strangers.machines[node]!.state = 'present';
