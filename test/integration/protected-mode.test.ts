@@ -164,7 +164,7 @@ describe('protected mode', { skip: remote === '' && 'NO ADDRESS BEYOND LOOPBACK'
     assert.equal(code, 1);
     assert.match(stderr, /rejects the join.*protected mode/);
     const token = (await dure(local, 'node', 'token')).stdout.trim();
-    await start('n2', port + 1, '--join', token, '--protected-mode', 'false').waitForOutput(/node-ready/);
+    await start('n2', port + 1, '--join', token, '--protected-mode', 'false').waitForRedisPort();
   });
 
   it('is off on a node with protectedMode: false', async () => {

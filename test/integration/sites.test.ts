@@ -242,7 +242,7 @@ describe('a cluster without sites', () => {
     const common = { nodeId, dataDir: join(directory, nodeId), partitions: 64, limits };
     writeFileSync(file, JSON.stringify({ ...common, log: { format: 'json' }, ...settings }));
     processes[index] = new TestProcess([...DURE, 'start', '--config', file]);
-    await processes[index].waitForOutput(/node-ready/);
+    await processes[index].waitForRedisPort();
   }
 
   async function joinIn(site: string, index: number): Promise<void> {

@@ -70,7 +70,7 @@ describe('three zones', () => {
     const limits = { requestTimeoutMs: '20s', silenceMaxMs: '20s' };
     writeFileSync(file, JSON.stringify({ ...common, policy, limits, log: { format: 'json' }, ...settings }));
     node.process = new TestProcess([...DURE, 'start', '--config', file]);
-    await node.process.waitForOutput(/node-ready/);
+    await node.process.waitForRedisPort();
   }
 
   function clientOf(node: ZoneNode): Redis {

@@ -98,7 +98,7 @@ export class Nodes {
   }
 
   async ready(name: string): Promise<void> {
-    await this.processes.get(name)!.waitForOutput(/node-ready/, startedMaxMs);
+    await this.processes.get(name)!.waitForRedisPort(startedMaxMs);
     this.terminals.set(name, await Terminal.open(this.redisPort(name)));
   }
 

@@ -107,6 +107,13 @@ export class TestProcess {
     );
   }
 
+  /** Waits until a node has started and opened its Redis port. With an empty directory, that needs its peers. */
+  async waitForRedisPort(timeoutMs?: number): Promise<void> {
+    await this.waitForOutput(/node-ready/, timeoutMs);
+    if ((this.stdout + this.stderr).includes('resp-port-closed'))
+      await this.waitForOutput(/resp-port-opened/, timeoutMs);
+  }
+
   /** Sends `signal`, and waits for the exit. */
   async end(signal: NodeJS.Signals = 'SIGTERM'): Promise<ProcessResult> {
     if (!this.ended) this.child.kill(signal);
