@@ -3,12 +3,14 @@
  * `dure backup` or `dure restore` needs no permission for them.
  */
 
+import { setTimeout as delay } from 'node:timers/promises';
 import { formatAddress, splitAddress } from '../base/address.ts';
 import { isLoopback } from '../base/loopback.ts';
 import type { TopologyResponse } from '../http/api/topology-json.ts';
 import { callNode } from '../http/client/api-call.ts';
 import type { Login } from '../http/client/http-call.ts';
 import { tlsOfLogin } from '../http/client/http-call.ts';
+import { mostCommonId } from '../http/client/same-cluster.ts';
 import type { StatusResponse } from '../http/status.ts';
 import { describeCluster } from './cluster-identity.ts';
 
@@ -35,9 +37,12 @@ export interface ClusterLayout {
 }
 
 const timeoutMs = 5000;
+/** How long to wait for the other addresses, once one has answered. */
+const othersWaitMs = 1000;
 
 /**
- * Returns the layout according to the node that answers first.
+ * Returns the layout according to the node that answers first, or, if the cluster is not known yet, according to one of
+ * the cluster to which most of the addresses belong.
  *
  * @param addresses HTTP addresses, as `host:port`
  * @param known if given, nodes of other clusters are ignored
@@ -48,7 +53,13 @@ export async function fetchLayout(
   known?: Pick<ClusterLayout, 'name' | 'id'>,
 ): Promise<ClusterLayout | { readonly problems: readonly string[] }> {
   try {
-    return await Promise.any(addresses.map((address) => fetchLayoutAt(address, login, known)));
+    const layouts: ClusterLayout[] = [];
+    const calls = addresses.map(async (address) => layouts.push(await fetchLayoutAt(address, login, known)));
+    await Promise.any(calls);
+    if (known === undefined)
+      await Promise.race([Promise.allSettled(calls), delay(othersWaitMs, 0, { ref: false })]);
+    const id = mostCommonId(layouts.map((layout) => layout.id));
+    return layouts.find((layout) => layout.id === id)!;
   } catch (error) {
     return { problems: (error as AggregateError).errors.map(({ message }: Error) => message) };
   }

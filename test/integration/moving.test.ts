@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { cpSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, it, type TestContext } from 'node:test';
+import { isDeepStrictEqual } from 'node:util';
 import { HandStartedNodes } from '../support/hand-started.ts';
 
 async function nodesOf(test: TestContext, places = 9): Promise<HandStartedNodes> {
@@ -12,10 +13,13 @@ async function nodesOf(test: TestContext, places = 9): Promise<HandStartedNodes>
   return nodes;
 }
 
-/** Returns the Redis ports in a node's CLUSTER SLOTS. */
-async function slotPorts(nodes: HandStartedNodes, place: number): Promise<Set<unknown>> {
-  const ranges = (await nodes.ask(place, 'CLUSTER', 'SLOTS')) as unknown[][][];
-  return new Set(ranges.flatMap((range) => range.slice(2).map((node) => node[1])));
+/** Waits until the CLUSTER SLOTS of the first place names exactly these places. */
+async function slotsName(nodes: HandStartedNodes, ...places: readonly number[]): Promise<void> {
+  await nodes.until(async () => {
+    const ranges = (await nodes.ask(places[0]!, 'CLUSTER', 'SLOTS')) as unknown[][][];
+    const ports = new Set(ranges.flatMap((range) => range.slice(2).map((node) => node[1])));
+    return isDeepStrictEqual(ports, new Set(places.map((place) => nodes.respPort(place))));
+  }, `CLUSTER SLOTS names the places ${places}`);
 }
 
 describe('a change of address', () => {
@@ -34,7 +38,7 @@ describe('a change of address', () => {
       nodes.start('n1', nodes.at(3));
       await nodes.steady(3, 4, 5);
       assert.equal(await nodes.ask(5, 'INCR', 'key'), 8);
-      assert.deepEqual(await slotPorts(nodes, 4), new Set([3, 4, 5].map((each) => nodes.respPort(each))));
+      await slotsName(nodes, 4, 3, 5);
       const file = join(nodes.directory, 'n2', 'members.json');
       await nodes.until(
         async () => readFileSync(file, 'utf8').includes(nodes.http(5)),
@@ -87,7 +91,7 @@ describe('a change of address', () => {
     await nodes.stop('n3');
     nodes.start('n3', { members: nodes.members(0, 1, 3) });
     await nodes.steady(0, 1, 3);
-    assert.ok((await slotPorts(nodes, 0)).has(nodes.respPort(3)));
+    await slotsName(nodes, 0, 1, 3);
   });
 
   it('of a machine with two processes', async (test) => {

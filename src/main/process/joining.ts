@@ -32,8 +32,6 @@ import { checkMove } from './own-address.ts';
 import { clusterIdOf } from './own-cluster.ts';
 import { StartError } from './start-error.ts';
 
-export type { VerifyTopology } from './member-query.ts';
-
 /**
  * Timeout of a join request, in milliseconds: a topology change takes several round trips between members.
  */
