@@ -2,8 +2,8 @@
  * The messages that spread the cluster state (`src/node/cluster/state/state-sync.ts`). They exist from protocol 10 on. Each body
  * is one blob.
  *
- *   REPORT    u32 epoch and u32 revision of the sender's state, u32 revision that it has stored, u8 memory, u48 run
- *   GREETING  u8 1 if the receiver is to greet back, u48 actor, entries: the settings of the sender's configuration
+ *   REPORT    u32 epoch and u32 revision of the sender's state, u32 revision that it has stored, u32 its topology epoch, u8 memory, u48 run
+ *   GREETING  u8 1 if the receiver is to greet back, u48 actor, and twice entries: the sender's configuration
  *   ASK       empty; answered by SNAPSHOT
  *   SNAPSHOT  a state, and
  *   DECREE    a chosen decree, as encoded by `src/node/cluster/state/cluster-state.ts`
@@ -29,6 +29,7 @@ export interface StateReport {
   readonly epoch: number;
   readonly revision: number;
   readonly storedRevision: number;
+  readonly topologyEpoch: number;
   /** See `src/node/cluster/agreement/votes.ts`. */
   readonly memory: Memory;
   readonly run: number;
@@ -38,7 +39,9 @@ export interface StateReport {
 export interface Greeting {
   readonly wantsReply: boolean;
   readonly actor: number;
+  /** See `src/node/cluster/state/configured-settings.ts`. */
   readonly settings: EntryChanges;
+  readonly stated: EntryChanges;
 }
 
 export function writeEntries(writer: ByteWriter, entries: EntryChanges): void {
@@ -75,6 +78,7 @@ export function writeReport(writer: ByteWriter, report: StateReport): void {
   writer.u32(report.epoch);
   writer.u32(report.revision);
   writer.u32(report.storedRevision);
+  writer.u32(report.topologyEpoch);
   writer.u8(MEMORIES.indexOf(report.memory));
   writer.u48(report.run);
 }
@@ -85,18 +89,25 @@ export function readReport(reader: ByteReader): StateReport {
     epoch: reader.u32(),
     revision: reader.u32(),
     storedRevision: reader.u32(),
+    topologyEpoch: reader.u32(),
     memory: memoryOfIndex(reader.u8()),
     run: reader.u48(),
   };
 }
 
-export function writeGreeting(writer: ByteWriter, { wantsReply, actor, settings }: Greeting): void {
+export function writeGreeting(writer: ByteWriter, { wantsReply, actor, settings, stated }: Greeting): void {
   writer.u8(Number(wantsReply));
   writer.u48(actor);
   writeEntries(writer, settings);
+  writeEntries(writer, stated);
 }
 
 /** @throws CodedError `protocol` */
 export function readGreeting(reader: ByteReader): Greeting {
-  return { wantsReply: reader.u8() === 1, actor: reader.u48(), settings: readEntries(reader) };
+  return {
+    wantsReply: reader.u8() === 1,
+    actor: reader.u48(),
+    settings: readEntries(reader),
+    stated: readEntries(reader),
+  };
 }

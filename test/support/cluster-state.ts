@@ -6,6 +6,7 @@ import { withChecksum } from '../../src/base/checksummed-record.ts';
 import type { CodedError } from '../../src/base/errors.ts';
 import type { PolicyChange, PolicyDone } from '../../src/node/api/api.ts';
 import { type FormerRule, writeRules } from '../../src/node/cluster/former-rules/format.ts';
+import type { Policies } from '../../src/node/cluster/policies/policies.ts';
 import type { Policy, PolicyRule, PolicyTable } from '../../src/policy/policy.ts';
 import {
   CONFIGURED_POLICIES_ENTRY,
@@ -67,7 +68,7 @@ export function setPolicy(
 
 /** Puts an entry in force on one node, as if only that node had received a decree. */
 export function applyAt(cluster: PumpedCluster, id: string, name: ByteString, value: Uint8Array): void {
-  const { policies } = cluster.node(id).groups.context;
+  const policies = cluster.node(id).groups.context.policies as Policies;
   policies.use(new Map([...policies.metadata, [name, value]]));
 }
 

@@ -38,6 +38,15 @@ export function deliverOne(cluster: PumpedCluster): boolean {
   return next !== undefined;
 }
 
+/** Lets one millisecond pass, in which every waiting frame arrives. With `holdAll`, its replies wait for the next call. */
+export function hop(cluster: PumpedCluster): void {
+  const due = directionsOf(cluster).map(
+    ([from, to]) => [from, to, cluster.waiting(from, to).length] as const,
+  );
+  for (const [from, to, count] of due) for (let left = count; left > 0; left--) cluster.deliver(from, to);
+  cluster.advance(1, 1);
+}
+
 /**
  * Stops a node as SIGSTOP does: its connections stay open, so its peers notice only silence.
  * @returns a function that resumes the node. It first reads the frames that were waiting when it stopped.

@@ -152,7 +152,7 @@ export function damageError({ dataDir }: NodeConfig, damage: string): StartError
   return new StartError(EXIT.storageLost, lines.join('\n'));
 }
 
-function lossError({ dataDir }: NodeConfig, loss: string): StartError {
+export function lossError({ dataDir }: NodeConfig, loss: string): StartError {
   const lines = [
     `The storage in ${dataDir} has lost data that it had acknowledged as durable: ${loss}.`,
     'The cause is a disk, file system or power failure, or files that were changed by hand.',

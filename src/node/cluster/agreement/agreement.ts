@@ -38,6 +38,9 @@ import { Votes } from './votes.ts';
 /** A request that this node cannot answer yet is kept for so many milliseconds. Its proposer repeats it sooner. */
 const keepRequestMs = 1000;
 
+/** Another proposer counts as being at work for so many milliseconds after it has met one of this node's proposals. */
+const contendedMs = 500;
+
 /** What the agreement needs of the topology and the cluster state. */
 export interface AgreementHost {
   position(): Position;
@@ -51,7 +54,7 @@ export interface AgreementHost {
   positionDiffers(link: Link, position: Position): void;
   /** Returns the memory that a member has last reported, if any. */
   memoryOf(link: Link): Memory | undefined;
-  /** Called when a proposal of this node finds the chosen value, which may be that of another proposal. */
+  /** Called when a proposal of this node finds the chosen value, which may be that of another proposal. @throws CodedError */
   chosen(value: Uint8Array): void;
 }
 
@@ -74,6 +77,7 @@ export class Agreement {
   readonly #earlyRequests: Map<NodeId, VoteRequest> = new Map();
   /** A majority of the members has answered the disk check in this run, so most losses have been noticed. */
   #isDiskChecked = false;
+  #contendedUntil = 0;
 
   constructor(context: AgreementContext, random: Random, host: AgreementHost) {
     this.#context = context;
@@ -102,6 +106,11 @@ export class Agreement {
     return memory === 'restarted' && this.#context.links.hasOlderMember ? 'intact' : memory;
   }
 
+  /** True if another proposer, here or on another node, has recently competed with this node's or come too late. */
+  get isContended(): boolean {
+    return this.#context.now() < this.#contendedUntil;
+  }
+
   // Proposing.
 
   /**
@@ -120,8 +129,13 @@ export class Agreement {
         accept: (to, ballot, proposed) => this.#request(to, position, ballot, proposed),
       },
     );
+    if (this.#hasOpenProposal) this.#contendedUntil = this.#context.now() + contendedMs;
     this.#proposals.add(proposal);
     return proposal;
+  }
+
+  get #hasOpenProposal(): boolean {
+    return [...this.#proposals].some(({ isOver }) => !isOver);
   }
 
   #request(to: NodeId, position: Position, ballot: Ballot, value: Uint8Array | undefined): void {
@@ -160,7 +174,12 @@ export class Agreement {
       const { chosen } = proposal;
       if (chosen === undefined || proposal.isOver) continue;
       proposal.isOver = true;
-      this.#host.chosen(chosen);
+      try {
+        this.#host.chosen(chosen);
+      } catch (error) {
+        if (!(error instanceof CodedError)) throw error;
+        this.#context.log.write('alarm', 'topology-unreadable', { message: error.message });
+      }
     }
   }
 
@@ -172,7 +191,9 @@ export class Agreement {
       const { epoch, ballot, value } =
         type === TOPOLOGY_ACCEPT ? readAccept(reader) : { ...readPrepare(reader), value: undefined };
       const position = { epoch: epoch - 1, revision: id };
-      if (comparePositions(position, this.position) !== 0) this.#host.positionDiffers(link, position);
+      const order = comparePositions(position, this.position);
+      if (order !== 0) this.#host.positionDiffers(link, position);
+      if (order < 0 || this.#hasOpenProposal) this.#contendedUntil = this.#context.now() + contendedMs;
       this.#onRequest(link.member.id, { position, ballot, value, receivedAt: this.#context.now() });
     } else if (type === TOPOLOGY_PROMISE || type === TOPOLOGY_ACCEPTED || type === TOPOLOGY_REFUSED) {
       const { epoch, answer } = readAnswer(type, reader);
@@ -198,8 +219,10 @@ export class Agreement {
 
   #mayVote(): boolean {
     const { identity, topology } = this.#context;
-    const { length } = topology.members;
-    this.#isDiskChecked ||= identity.isSettled && 2 * (length - this.#host.unansweredCount()) > length;
+    const { members, joiningNodes } = topology;
+    const answered = members.length - this.#host.unansweredCount();
+    // A joining node may never start.
+    this.#isDiskChecked ||= identity.isSettled && 2 * answered > members.length - joiningNodes.length;
     return this.#isDiskChecked && this.isCaughtUp;
   }
 

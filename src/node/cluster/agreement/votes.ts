@@ -72,6 +72,13 @@ export class Votes {
     this.#store(() => {});
   }
 
+  /** Like `markLost`, for a node whose state is damaged, and which may therefore have to vote at earlier positions again. */
+  forget(): void {
+    this.#position = { epoch: 0, revision: 0 };
+    this.#acceptor = new Acceptor(ACCEPTOR_NEW);
+    this.markLost();
+  }
+
   /** Call it once this node is at the position after a decree that contains `run`. */
   confirm(): void {
     const wasLost = this.memory === 'lost';
@@ -94,7 +101,7 @@ export class Votes {
     done: (answer: AcceptorAnswer) => void,
   ): void {
     const order = comparePositions(position, this.#position);
-    // The node is behind its own votes, because its topology or state was damaged. An answer would overwrite those votes.
+    // The node is behind its own votes, because its topology was damaged. An answer would overwrite those votes.
     if (order < 0) return;
     if (order > 0) {
       this.#position = position;

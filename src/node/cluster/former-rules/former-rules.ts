@@ -6,7 +6,7 @@
  *
  *   CHANGE  rules; answered by STORED once they are durable, or by REFUSED with an error code
  *   DIGEST  8 bytes; 0.5.0 sends it every few seconds
- *   RULES   u8 flags (1 last page, 2 the sender wants the receiver's rules), 8 bytes of digest, rules (`format.ts`)
+ *   RULES   u8 flags (1 last page, 2 the sender wants the receiver's rules, 4 it has none of its own), 8 bytes of digest, rules (`format.ts`)
  */
 
 import { ByteReader, type ByteString, ByteWriter } from '../../../base/bytes.ts';
@@ -33,6 +33,8 @@ const FORMER_RULES: number = FAMILY_POLICY * 10 + 4;
 
 const lastPage = 1;
 const wantsRules = 2;
+/** Release 0.5.0 ignores this flag. */
+const awaitsRules = 4;
 const digestBytes = 8;
 
 export interface FormerRulesContext {
@@ -101,8 +103,9 @@ export class FormerRules {
   }
 
   #sendAll(link: Link, flags: number): void {
-    // A node without rules must not pass for a source of them.
-    this.#send(link, flags | (this.phase === 'known' ? lastPage : 0), [...this.#document.values()]);
+    this.#send(link, flags | lastPage | (this.phase === 'known' ? 0 : awaitsRules), [
+      ...this.#document.values(),
+    ]);
   }
 
   /** The digest is left zero, so 0.5.0 always takes its own rules to differ. */
@@ -120,7 +123,7 @@ export class FormerRules {
     if (type === FORMER_CHANGE) this.#merge(readRules(reader), (error) => this.#acknowledge(link, id, error));
     else if (type === FORMER_DIGEST) {
       reader.skip(digestBytes);
-      if (this.phase !== 'idle') this.#send(link, lastPage | wantsRules, []);
+      if (this.phase !== 'idle') this.#send(link, lastPage | wantsRules | awaitsRules, []);
     } else if (type === FORMER_RULES) this.#onRules(link, reader);
     else throw new CodedError('protocol', 'none', `policy message of unknown type ${type}`);
   }
@@ -134,9 +137,10 @@ export class FormerRules {
     this.#merge(rules, () => {});
     if ((flags & lastPage) === 0) return;
     this.#heard.add(link);
-    if (this.phase === 'known') return;
+    if (this.phase === 'known' || (flags & awaitsRules) !== 0) return;
     this.phase = 'known';
     this.#store(() => {});
+    for (const other of this.#context.links.all()) if (other !== link) this.#sendAll(other, 0);
     this.#changed();
   }
 

@@ -7,8 +7,8 @@
  * 2. This node runs the switch (`policy-switch.ts`), after which nothing of their old path is in flight.
  * 3. A second decree removes the announcement, and makes the change.
  *
- * A member that is cut off after step 1 goes on holding those keys, even if it restarts, so it never uses the old path again. One that
- * was cut off earlier would. The second decree then only removes the announcement, unless the change is forced.
+ * A member that is cut off after step 2 goes on holding those keys, even if it restarts, so it never uses the old path again. If one is
+ * cut off earlier, the second decree only removes the announcement, unless the change is forced.
  */
 
 import type { CodedError } from '../../../base/errors.ts';
@@ -168,7 +168,7 @@ export class PolicyChanges {
       else
         this.#conclude(
           change,
-          outcome.undrained.length > 0 && !change.isForced ? cannotTell(outcome.undrained) : undefined,
+          outcome.missed.length > 0 && !change.isForced ? cannotTell(outcome.missed) : undefined,
         );
     });
   }

@@ -9,7 +9,7 @@
  * 3. the rows that were written without a log, or in another site, have reached their replicas.
  *
  * A member keeps nothing but the latest question of each peer, so it may restart at any moment. All steps pass over a member that is
- * marked down, and the outcome names those of step 1. Steps 2 and 3 do not wait for the rows of one that is slow or has a full disk.
+ * marked down, and the outcome names it. Steps 2 and 3 do not wait for the rows of one that is slow or has a full disk.
  */
 
 import type { ByteReader } from '../../../base/bytes.ts';
@@ -38,8 +38,8 @@ type Condition = () => boolean;
 type SwitchSteps = Generator<Condition, void, void>;
 
 export type SwitchOutcome =
-  /** `undrained`: the members that may still have writes of the old path in flight. */
-  | { readonly kind: 'finished'; readonly undrained: readonly NodeId[] }
+  /** `missed`: the members that it has passed over. They may have writes of the old path that no other node has. */
+  | { readonly kind: 'finished'; readonly missed: readonly NodeId[] }
   /** Its deadline has passed, or the node stops. */
   | { readonly kind: 'unfinished'; readonly waitsFor: string };
 
@@ -67,7 +67,7 @@ interface Switch {
   mayProceed: Condition;
   /** The revision of the cluster state that a member must have before it is asked. */
   readonly revision: number;
-  undrained: readonly NodeId[];
+  readonly missed: Set<NodeId>;
 }
 
 interface Waiter {
@@ -143,7 +143,7 @@ export class PolicySwitch {
       steps: this.#run(),
       mayProceed: () => true,
       revision: this.#state.revision,
-      undrained: [],
+      missed: new Set(),
     };
     this.#host.wake();
   }
@@ -190,8 +190,7 @@ export class PolicySwitch {
 
   *#run(): SwitchSteps {
     const context = this.#context;
-    const current = this.#switch!;
-    current.undrained = yield* this.#askAll('answered');
+    yield* this.#askAll('answered');
     // A log that has borrowed partitions delivers their rows to the owner's log. The first pass may settle the owner's
     // log before those rows arrive, and the new path would then read without them. So a cluster with several groups
     // takes a second pass.
@@ -207,9 +206,9 @@ export class PolicySwitch {
     if (this.#entersLog) yield* this.#askAll('replicated');
   }
 
-  #end({ undrained }: Switch): void {
+  #end({ missed }: Switch): void {
     this.#switch = undefined;
-    for (const { done } of this.#waiters.splice(0)) done({ kind: 'finished', undrained });
+    for (const { done } of this.#waiters.splice(0)) done({ kind: 'finished', missed: [...missed].sort() });
   }
 
   *#settleLogs(): SwitchSteps {
@@ -233,12 +232,10 @@ export class PolicySwitch {
     return ms * (1 + this.#host.random.u32() / 2 ** 32);
   }
 
-  /** Returns the members that it has passed over. */
-  *#askAll(question: SwitchQuestion): Generator<Condition, readonly NodeId[], void> {
+  *#askAll(question: SwitchQuestion): SwitchSteps {
     const { links, self, now } = this.#context;
     const { sync, former } = this.#state;
-    const { revision } = this.#switch!;
-    const missed: NodeId[] = [];
+    const { revision, missed } = this.#switch!;
     const id = ++this.#questionId;
     const unanswered = new Set([self, ...[...links.all()].map(({ member }) => member.id)]);
     const isTrueHere = this.#conditionOf(question);
@@ -250,7 +247,7 @@ export class PolicySwitch {
       if (link === undefined) unanswered.delete(member);
       else if (links.isDown(member)) {
         unanswered.delete(member);
-        missed.push(member);
+        missed.add(member);
       } else if (link.live && now() >= repeatAt && (sync.reportOf(link)?.revision ?? 0) >= revision) {
         const writer = links.writer(link);
         if (writer === undefined) return;
@@ -264,7 +261,6 @@ export class PolicySwitch {
       for (const member of unanswered) if (member !== self) ask(member);
       return unanswered.size === 0;
     };
-    return missed;
   }
 
   onAnswer(link: Link, id: number, reader: ByteReader): void {

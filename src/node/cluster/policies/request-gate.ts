@@ -27,7 +27,7 @@ type Reason = readonly [code: ErrorCode, text: string];
 const reasons = {
   timeout: [
     'deadline-exceeded',
-    'a change of policy waits for the nodes that the log event policy-switch-waiting names',
+    'a change of policy holds the key, and waits for members that are slow or unreachable',
   ],
   tooMany: ['overloaded', 'too many requests wait for a change of policy'],
   changeFailed: ['deadline-exceeded', 'the change of policy for which the request waited has failed'],

@@ -3,7 +3,7 @@
  *
  * | This node \ the peer | a member with an id | unnamed | empty |
  * |---|---|---|---|
- * | a member with an id | if the ids are equal | if it helped to found the cluster | yes |
+ * | a member with an id | if the ids are equal | if it is a founder that has yet to store the id | yes |
  * | unnamed | yes; the member decides | yes | yes |
  * | empty | not yet | not yet | yes |
  *
@@ -186,6 +186,14 @@ export class Affiliation implements ClusterCheck {
         node,
         clusterId: introduction.kind === 'member' ? introduction.clusterId : undefined,
       }));
+  }
+
+  /** The nodes with data that have recently dialled this one, although it does not know them as members. */
+  get outsiders(): readonly NodeId[] {
+    const { links, now } = this.#context;
+    return [...this.#handshakes].flatMap(([peer, { introduction, at }]) =>
+      links.get(peer) === undefined && introduction.kind !== 'empty' && now() - at < strangerMs ? peer : [],
+    );
   }
 
   /** Lets an empty node choose its cluster. */

@@ -5,7 +5,7 @@
  * is one change of it, chosen by Paxos (`../agreement/`). Nodes apply decrees in order, or copy the whole state if they missed one.
  *
  *   state   u8 format · head · u32 revision · numbers: recent decrees · entries (`src/wire/state-messages.ts`)
- *   decree  u8 128, which no topology begins with · head · u32 revision · u32 base revision · u48 its id · entries
+ *   decree  u8 128, which no topology begins with · head · u32 revision · u8 1 if it is complete · u48 its id · entries
  *   head    text cluster id · u16 version · u32 epoch · numbers: confirmed runs
  */
 
@@ -36,8 +36,11 @@ export interface ClusterState extends Head {
 export interface Decree extends Head {
   /** 48 random bits. */
   readonly id: number;
-  /** The revision to which `changes` apply; 0 if the decree founds the cluster. It is below `revision - 1` only after a loss of disks. */
-  readonly base: number;
+  /**
+   * True if `changes` are all entries, and so replace any earlier state. That is the case if the decree founds the cluster, or if the
+   * previous revision is on no member's disk.
+   */
+  readonly isComplete: boolean;
   readonly changes: EntryChanges;
 }
 
@@ -61,10 +64,11 @@ export function withChanges(entries: Entries, changes: EntryChanges): Entries {
 
 /** Returns the state after a decree, or undefined if the decree does not follow this state. */
 export function applyDecree(state: ClusterState | undefined, decree: Decree): ClusterState | undefined {
-  const { id, base, changes, ...head } = decree;
-  if (base !== (state?.revision ?? 0)) return undefined;
-  const earlier = base === head.revision - 1 ? (state?.recent ?? []) : [];
-  const entries = withChanges(state?.entries ?? new Map(), changes);
+  const { id, isComplete, changes, ...head } = decree;
+  const previous = isComplete ? undefined : state;
+  if (!isComplete && previous?.revision !== head.revision - 1) return undefined;
+  const earlier = previous?.recent ?? [];
+  const entries = withChanges(previous?.entries ?? new Map(), changes);
   return { ...head, recent: [...earlier, id].slice(-recentMax), entries };
 }
 
@@ -93,7 +97,7 @@ export function decodeState(bytes: Uint8Array): ClusterState {
 
 export function encodeDecree(decree: Decree): Uint8Array {
   const writer = writerOf(decreeTag, decree);
-  writer.u32(decree.base);
+  writer.u8(Number(decree.isComplete));
   writer.u48(decree.id);
   writeEntries(writer, decree.changes);
   return writer.take();
@@ -103,7 +107,7 @@ export function encodeDecree(decree: Decree): Uint8Array {
 export function decodeDecree(bytes: Uint8Array): Decree {
   const reader = new ByteReader(bytes);
   const head = readHead(reader, decreeTag);
-  return { ...head, base: reader.u32(), id: reader.u48(), changes: readEntries(reader) };
+  return { ...head, isComplete: reader.u8() === 1, id: reader.u48(), changes: readEntries(reader) };
 }
 
 function writerOf(first: number, head: Head): ByteWriter {

@@ -34,13 +34,16 @@ export class Founding {
     this.#deps = deps;
   }
 
-  /** The members that have not said that they have no state. */
+  /** The members that have not said that they have no state, and the nodes that take this new one for a member of their cluster. */
   get waitsFor(): readonly NodeId[] {
-    const { sync } = this.#deps;
+    const { sync, affiliation } = this.#deps;
     const awaited = [...this.#context.links.all()].filter(
       (link) => !sync.hasHeard(link) || sync.reportOf(link)?.revision !== 0,
     );
-    return awaited.map(({ member }) => member.id);
+    return [
+      ...awaited.map(({ member }) => member.id),
+      ...(affiliation.isUnnamed ? [] : affiliation.outsiders),
+    ];
   }
 
   get isPossible(): boolean {
@@ -62,7 +65,7 @@ export class Founding {
     const { settings, former, affiliation, sync } = this.#deps;
     const { links, identity } = this.#context;
     const inherited = [...former.entries()].filter(([name]) => !name.startsWith(FORMER_SCRIPT_PREFIX));
-    const entries = new Map([...settings.mostCommon(), ...inherited]);
+    const entries = new Map([...settings.first(affiliation.isUnnamed), ...inherited]);
     const actors = [...links.all()].flatMap((link) => sync.greetingOf(link)?.actor ?? []);
     if (affiliation.isUnnamed) entries.set(FOUNDERS_ENTRY, encodeFounders([identity.actor, ...actors]));
     return entries;

@@ -10,7 +10,7 @@ import type { Random } from '../../../ports/random.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { PROTOCOL_VERSION } from '../../../wire/frame.ts';
 import type { EntryChanges } from '../../../wire/state-messages.ts';
-import type { MetadataUpdate, PolicyDone } from '../../api/api.ts';
+import type { MetadataUpdate, PolicyChange, PolicyDone } from '../../api/api.ts';
 import type { Agreement } from '../agreement/agreement.ts';
 import type { AgreementContext } from '../agreement/dependencies.ts';
 import type { Proposal } from '../agreement/proposal.ts';
@@ -34,6 +34,12 @@ const changesMax = 256;
 const entryBytesMax = 4 * 1024 * 1024;
 /** How long a chosen change waits for the live members to store it, in milliseconds. */
 const acknowledgeMs = 2000;
+
+/**
+ * The proposer of a decree learns it first, and would win every following position too. So it pauses for this many milliseconds if
+ * another proposer is at work.
+ */
+const yieldMs = 50;
 
 /** Returns the error for a change that will never take effect. */
 export function notChanged(code: ErrorCode, message: string): CodedError {
@@ -77,6 +83,8 @@ export class StateChanges {
   #queue: Change[] = [];
   #attempt: Attempt | undefined = undefined;
   #chosen: Chosen[] = [];
+  /** Monotonic time before which nothing is proposed; see `yieldMs`. */
+  #proposeAt = 0;
   /** The voters that did not answer the last attempt, for the error message. */
   #awaited: readonly NodeId[] = [];
 
@@ -133,7 +141,7 @@ export class StateChanges {
     for (const { done } of failed)
       done(notChanged('quorum-unreachable', agreement.describeMissingVotes(this.#awaited)), undefined);
     const mayPropose = agreement.isCaughtUp && (store.state !== undefined || founding.isPossible);
-    if (mayPropose && this.#queue.length > 0) this.#propose(this.#queue.splice(0));
+    if (mayPropose && this.#queue.length > 0 && now >= this.#proposeAt) this.#propose(this.#queue.splice(0));
   }
 
   /** Applications repeat their CONFIG SET and FUNCTION LOAD at each start. Those that change nothing succeed during an upgrade. */
@@ -143,7 +151,10 @@ export class StateChanges {
     const result = resultOf(update, entries);
     if (result instanceof CodedError) done(result, undefined);
     else if (isWithoutEffect(result, entries))
-      done(undefined, { acknowledged: [this.#context.self], missed: [] });
+      done(
+        undefined,
+        this.#divideMembers((id) => this.#context.links.isLive(id)),
+      );
     else {
       const message =
         'users, policies, functions and settings cannot change until every member has run this release, which is not ' +
@@ -156,7 +167,7 @@ export class StateChanges {
     const { store, sync, agreement, founding, random } = this.#deps;
     const { state } = store;
     let entries = state?.entries ?? founding.firstEntries();
-    const all = new Map<string, Uint8Array | undefined>(state === undefined ? entries : []);
+    const all = new Map<string, Uint8Array | undefined>();
     for (const change of changes) {
       const result = resultOf(change.update, entries);
       change.error = result instanceof CodedError ? result : undefined;
@@ -166,17 +177,18 @@ export class StateChanges {
     }
     const reports = [...this.#context.links.all()].flatMap((link) => sync.reportOf(link) ?? []);
     const { epoch, revision } = agreement.position;
+    const isComplete = state === undefined || state.revision < revision;
     const decree: Decree = {
       id: drawNonce(random),
       clusterId: state?.clusterId ?? founding.clusterId(),
       version: state?.version ?? PROTOCOL_VERSION,
       epoch,
       revision: revision + 1,
-      base: store.revision,
+      isComplete,
       confirmed: [agreement.votes, ...reports].flatMap(({ memory, run }) =>
         state !== undefined && memory === 'intact' ? [] : run,
       ),
-      changes: all,
+      changes: isComplete ? entries : all,
     };
     const deadline = Math.min(...changes.map((change) => change.deadline));
     this.#attempt = { decree, changes, proposal: agreement.propose(encodeDecree(decree), deadline) };
@@ -187,6 +199,8 @@ export class StateChanges {
     if (outcome === 'open' && now < proposal.deadline) return;
     proposal.isOver = true;
     this.#attempt = undefined;
+    if (outcome === 'chosen' && this.#deps.agreement.isContended)
+      this.#proposeAt = now + yieldMs + this.#context.links.interSiteRoundTripMs;
     this.#awaited = outcome === 'open' ? proposal.awaited : [];
     if (outcome === 'chosen')
       this.#chosen.push({ revision: decree.revision, changes, at: this.#context.now() });
@@ -208,17 +222,19 @@ export class StateChanges {
     return topology.epoch > decree.epoch && topology.revision < decree.revision ? 'displaced' : 'open';
   }
 
+  #divideMembers(hasChange: (id: NodeId) => boolean): PolicyChange {
+    const ids = this.#context.topology.members.map(({ id }) => id);
+    return { acknowledged: ids.filter(hasChange), missed: ids.filter((id) => !hasChange(id)) };
+  }
+
   #checkAcknowledgements(chosen: Chosen, now: number): void {
-    const { topology, links } = this.#context;
+    const { links } = this.#context;
     const { store, sync } = this.#deps;
     const hasStored = (id: NodeId): boolean => {
       const link = links.get(id);
       return ((link === undefined ? store : sync.reportOf(link))?.storedRevision ?? 0) >= chosen.revision;
     };
-    const { acknowledged = [], missed = [] } = Object.groupBy(
-      topology.members.map(({ id }) => id),
-      (id) => (hasStored(id) ? 'acknowledged' : 'missed'),
-    );
+    const { acknowledged, missed } = this.#divideMembers(hasStored);
     const awaited = missed.filter((id) => links.isLive(id));
     const waitedMs = now - chosen.at;
     if (

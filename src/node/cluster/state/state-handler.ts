@@ -89,13 +89,13 @@ export class StateHandler implements FamilyHandler, ClusterView {
         this.#putInForce();
       },
     });
-    const settings = new ConfiguredSettings(context, options, (link) => sync.greetingOf(link));
+    const settings = new ConfiguredSettings(context, options, storage, (link) => sync.greetingOf(link));
     const install = (state: ClusterState): void => this.#install(state);
     const sync: StateSync = new StateSync(context, {
       store,
       agreement,
       former,
-      settings: settings.stated,
+      settings: { settings: settings.own, stated: settings.stated },
       install,
     });
     const founding = new Founding(context, { sync, affiliation, former, settings, random });
@@ -159,12 +159,14 @@ export class StateHandler implements FamilyHandler, ClusterView {
   /** Call it after the votes are loaded, and before the disk check starts. */
   start(): void {
     this.affiliation.start();
+    this.#settings.start();
     if (this.store.isDamaged || this.former.phase === 'awaited') {
       const meaning =
         'this node has no readable copy of the users and policies: it serves nobody until a member has sent them';
       this.#context.log.write(this.store.isDamaged ? 'alarm' : 'warn', 'cluster-state-missing', { meaning });
     }
-    if (!this.hasState) this.#agreement.votes.markLost();
+    if (this.store.isDamaged) this.#agreement.votes.forget();
+    else if (!this.hasState) this.#agreement.votes.markLost();
   }
 
   /** Sets whether this node takes part in changes. */
@@ -241,8 +243,10 @@ export class StateHandler implements FamilyHandler, ClusterView {
     const { topology, links } = this.#context;
     const { store, sync } = this;
     if (sync.isBehind || (store.state?.epoch ?? 0) > topology.epoch) return false;
-    // If no member has those decrees, their disks are lost, and the cluster goes on with what is left.
-    return store.revision >= topology.revision || [...links.all()].every((link) => sync.hasHeard(link));
+    if (store.revision >= topology.revision) return true;
+    // If no member has those decrees, their disks are lost, and the cluster goes on with what is left. A report from before the epoch
+    // does not show that, since its sender may have received a decree afterwards.
+    return [...links.all()].every((link) => (sync.reportOf(link)?.topologyEpoch ?? 0) >= topology.epoch);
   }
 
   #install(state: ClusterState): void {
@@ -298,7 +302,7 @@ export class StateHandler implements FamilyHandler, ClusterView {
     if (settings === this.#differingLogged) return;
     this.#differingLogged = settings;
     const meaning =
-      "the cluster's values apply until the files of all members have the new ones, and all are restarted";
+      "the cluster's values apply until most members have restarted with the new ones, no file has others, and all are up";
     if (settings !== '') this.#context.log.write('warn', 'setting-differs', { settings, meaning });
   }
 
@@ -316,6 +320,10 @@ export class StateHandler implements FamilyHandler, ClusterView {
 
   livenessChanged(link: Link): void {
     if (link.live) this.sync.greet(link);
+  }
+
+  topologyChanged(): void {
+    this.sync.reportToAll();
   }
 
   peerRestarted(link: Link): void {

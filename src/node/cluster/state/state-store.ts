@@ -32,6 +32,11 @@ export function storedState(storage: StorageReader): ClusterState | undefined {
   return body === undefined ? undefined : decodeState(body);
 }
 
+/** @throws CodedError if storage cannot be read */
+export function isStateDamaged(storage: StorageReader): boolean {
+  return readMetadata(storage, stateKey) !== undefined && storedState(storage) === undefined;
+}
+
 /** Returns the record of the affiliation, or undefined if there is none. A damaged record counts as `NO_CLUSTER`. */
 export function storedAffiliation(storage: StorageReader): string | undefined {
   const record = readMetadata(storage, affiliationKey);
@@ -65,7 +70,7 @@ export class StateStore {
     this.#context = context;
     this.#onStored = onStored;
     this.state = this.#stored = storedState(storage);
-    this.isDamaged = this.state === undefined && readMetadata(storage, stateKey) !== undefined;
+    this.isDamaged = this.state === undefined && isStateDamaged(storage);
   }
 
   get revision(): number {

@@ -2,14 +2,13 @@
  * Spreads the cluster state, and knows what each live member has.
  *
  * A proposer sends the chosen decree to all members. Each node reports its revision to all members when it gets one, when it has
- * stored it, and again when it connects or frames were lost. A node that sees a later revision in a report asks for the whole state.
+ * stored it, in each epoch, and when it connects or frames were lost. A node that sees a later revision in a report asks for the whole state.
  */
 
 import type { ByteReader, ByteWriter } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import { PROTOCOL_VERSION } from '../../../wire/frame.ts';
 import {
-  type EntryChanges,
   type Greeting,
   readGreeting,
   readReport,
@@ -38,8 +37,7 @@ export interface SyncDependencies {
   readonly store: StateStore;
   readonly agreement: Agreement;
   readonly former: FormerRules;
-  /** The settings for the greeting; see `configured-settings.ts`. */
-  readonly settings: EntryChanges;
+  readonly settings: Pick<Greeting, 'settings' | 'stated'>;
   /** Called with a state that is later than this node's. */
   install(state: ClusterState): void;
 }
@@ -71,7 +69,7 @@ export class StateSync {
     return link.live ? this.#greetings.get(link) : undefined;
   }
 
-  /** Returns true if a live member has told this node all that its release can. */
+  /** Returns true if the current process of a live member has sent all that its release sends at a greeting. */
   hasHeard(link: Link): boolean {
     const isTold = link.version < PROTOCOL_VERSION || (this.#greetings.has(link) && this.#reports.has(link));
     return link.live && isTold && this.#deps.former.hasHeard(link);
@@ -107,7 +105,7 @@ export class StateSync {
     if (!this.#isOpen) return;
     const { former, settings } = this.#deps;
     if (wantsReply) former.greet(link);
-    const greeting = { wantsReply, actor: this.#context.identity.actor, settings };
+    const greeting = { wantsReply, actor: this.#context.identity.actor, ...settings };
     this.#send(link, STATE_GREETING, (writer) => writeGreeting(writer, greeting));
     this.#report(link);
   }
@@ -123,6 +121,7 @@ export class StateSync {
       epoch: state?.epoch ?? 0,
       revision,
       storedRevision,
+      topologyEpoch: this.#context.topology.epoch,
       memory: agreement.memory,
       run: agreement.votes.run,
     };

@@ -1,13 +1,17 @@
 /**
- * Makes the changes of the cluster state that no client requests. An empty decree is enough to found the cluster, to confirm a
- * restarted voter, and to settle a vote whose proposer has died. A setting that all files have changed takes a decree with that setting.
+ * Makes the changes of the cluster state that no client requests.
+ *
+ * An empty decree is enough to found the cluster, to confirm a restarted voter, and to settle a vote whose proposer has given up. Such
+ * a vote would otherwise take effect with the next decree, perhaps months later. Other decrees adopt a setting from the configuration,
+ * and end the upgrade from release 0.5.0.
  */
 
 import type { ByteString } from '../../../base/bytes.ts';
 import type { PolicyDone } from '../../api/api.ts';
 import type { Agreement } from '../agreement/agreement.ts';
 import type { AgreementContext } from '../agreement/dependencies.ts';
-import { isDecree } from './cluster-state.ts';
+import { comparePositions, type Position } from '../agreement/position.ts';
+import { FOUNDERS_ENTRY } from './affiliation.ts';
 import type { ConfiguredSettings } from './configured-settings.ts';
 import type { Founding } from './founding.ts';
 import type { StateChanges } from './state-changes.ts';
@@ -36,8 +40,8 @@ export interface UpkeepDependencies {
 export class StateUpkeep {
   readonly #context: AgreementContext;
   readonly #deps: UpkeepDependencies;
-  /** Monotonic time since which a decree has been needed. */
-  #neededSince: number | undefined = undefined;
+  /** Since which monotonic time a decree has been needed at a position. */
+  #needed: { readonly position: Position; readonly since: number } | undefined = undefined;
   /** Infinity while one is in progress. */
   #proposeAt = 0;
   #checkSettingsAt = 0;
@@ -51,13 +55,18 @@ export class StateUpkeep {
   advance(now: number): void {
     if (now < this.#proposeAt) return;
     const delayMs = this.#delayMs();
-    this.#neededSince = delayMs === undefined ? undefined : (this.#neededSince ?? now);
-    if (delayMs === undefined || now - (this.#neededSince ?? now) < delayMs) return;
+    if (delayMs === undefined) {
+      this.#needed = undefined;
+      return;
+    }
+    const { position } = this.#deps.agreement;
+    if (this.#needed === undefined || comparePositions(this.#needed.position, position) !== 0)
+      this.#needed = { position, since: now };
+    if (now - this.#needed.since < delayMs) return;
     this.#proposeAt = Number.POSITIVE_INFINITY;
     this.#deps.changes.submit(
-      () => new Map(),
+      () => new Map(this.#isUpgradeComplete ? [[FOUNDERS_ENTRY, undefined]] : []),
       (error) => {
-        this.#neededSince = undefined;
         this.#proposeAt = error === undefined ? 0 : this.#context.now() + retryMs;
       },
     );
@@ -67,19 +76,33 @@ export class StateUpkeep {
   #delayMs(): number | undefined {
     const { links, self, topology } = this.#context;
     const { store, sync, agreement, founding } = this.#deps;
-    const { voted } = agreement;
     const isUnconfirmed = agreement.memory !== 'intact' && topology.members.length > 1;
-    if (store.state !== undefined && !isUnconfirmed && (voted === undefined || !isDecree(voted)))
+    if (
+      store.state !== undefined &&
+      !isUnconfirmed &&
+      agreement.voted === undefined &&
+      !this.#isUpgradeComplete
+    )
       return undefined;
     if (store.state === undefined ? !founding.isPossible : !agreement.hasQuorum((id) => links.isLive(id)))
       return undefined;
     const before = [...links.all()].filter((link) => link.live && link.member.id < self);
     if (store.state === undefined) return rankDelayMs * before.length;
-    if (!isUnconfirmed) return openVoteMs + rankDelayMs * before.length;
+    if (!isUnconfirmed) return (this.#isUpgradeComplete ? 0 : openVoteMs) + rankDelayMs * before.length;
     // The decree of a member confirms all whose reports it has.
     return (
       rankDelayMs * before.filter((link) => (sync.reportOf(link)?.memory ?? 'intact') !== 'intact').length
     );
+  }
+
+  /**
+   * True if all founders have stored the id, so that no directory without one needs to be admitted any more. An image from before the
+   * upgrade could have met any other such directory, and taken in its rows.
+   */
+  get #isUpgradeComplete(): boolean {
+    const { store, sync } = this.#deps;
+    if (store.state?.entries.has(FOUNDERS_ENTRY) !== true || store.storedRevision === 0) return false;
+    return [...this.#context.links.all()].every((link) => (sync.reportOf(link)?.storedRevision ?? 0) > 0);
   }
 
   checkSettings(now: number): void {

@@ -3,9 +3,10 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { affiliationKey, stateKey } from '../../../../src/node/cluster/state/state-store.ts';
+import { PROTOCOL_VERSION } from '../../../../src/wire/frame.ts';
 import { entryAt, imageOf, replaceDisk, setEntries } from '../../../support/cluster-state.ts';
 import { PumpedCluster } from '../../../support/pumped-cluster.ts';
-import { advanceUntil, outcomeOf } from '../../../support/pumped-faults.ts';
+import { advanceUntil, holdAll, outcomeOf } from '../../../support/pumped-faults.ts';
 
 function idsOf(cluster: PumpedCluster): (string | undefined)[] {
   return cluster.ids.map((id) => cluster.node(id).cluster.id);
@@ -67,6 +68,23 @@ describe('founding', () => {
     advanceUntil(cluster, () => cluster.ids.every((each) => cluster.node(each).cluster.hasState));
     assert.deepEqual(idsOf(cluster), [id, id, id]);
     assert.equal(entryAt(cluster, 'n1', 'a'), '1');
+  });
+
+  test('waits while a node that joined later takes the empty members for its own', () => {
+    const cluster = new PumpedCluster();
+    const clusterId = cluster.node('n1').cluster.id!;
+    for (const id of cluster.ids) cluster.kill(id);
+    holdAll(cluster);
+    for (const id of cluster.ids) {
+      restartWith(cluster, id);
+      cluster.node(id).clusterCheck.admit('n4', { kind: 'member', clusterId }, PROTOCOL_VERSION);
+    }
+    cluster.releaseAll();
+    cluster.advance(5000, 50);
+    assert.deepEqual(
+      [cluster.node('n1').cluster.id, cluster.node('n1').cluster.waitsFor],
+      [undefined, ['n4']],
+    );
   });
 
   test('happens again, with another id, only if all members are empty', () => {

@@ -13,8 +13,8 @@ import {
   replaceDisk,
   setEntries,
 } from '../../../support/cluster-state.ts';
-import { PumpedCluster } from '../../../support/pumped-cluster.ts';
-import { advanceUntil, deliverAll } from '../../../support/pumped-faults.ts';
+import { PumpedCluster, pumpedMember } from '../../../support/pumped-cluster.ts';
+import { advanceUntil, deliverAll, holdAll, hop } from '../../../support/pumped-faults.ts';
 
 function assertOnAllNodes(cluster: PumpedCluster, name: string, expected: string | undefined): void {
   for (const id of cluster.ids) assert.equal(entryAt(cluster, id, name), expected, `${name} at ${id}`);
@@ -186,7 +186,93 @@ describe('a change of the cluster state', () => {
   });
 });
 
+describe('a node that gets an epoch before the decree that preceded it', () => {
+  for (const isSourceSlow of [false, true]) {
+    test(`does not undo that decree${isSourceSlow ? ', although the state is slow to arrive' : ''}`, () => {
+      const cluster = new PumpedCluster({ nodes: 5 });
+      cluster.disableDetours();
+      cluster.advance(1000, 50);
+      const others = cluster.ids.filter((id) => id !== 'n3');
+      for (const id of others) cluster.hold(id, 'n3');
+      append(cluster, 'n1', 'first ');
+      cluster.advance(20);
+      for (const id of others) cluster.dropWithGap(id, 'n3');
+      cluster.node('n1').changeTopology({ kind: 'weight', id: 'n4', weight: 2 }, () => {});
+      advanceUntil(cluster, () => cluster.node('n1').topology.epoch === 2);
+      for (const id of others) cluster.hold('n3', id);
+      for (const id of others) cluster.release(id, 'n3');
+      cluster.advance(5);
+      assert.equal(cluster.node('n3').topology.epoch, 2);
+      const second = append(cluster, 'n3', 'second ');
+      cluster.advance(5);
+      if (isSourceSlow) {
+        for (const id of others) cluster.release('n3', id);
+        cluster.hold('n1', 'n3');
+        cluster.advance(300);
+      }
+      cluster.releaseAll();
+      advanceUntil(cluster, () => second.isDone);
+      assertOnAllNodes(cluster, 'log', 'first second ');
+    });
+  }
+});
+
+describe('competing changes', () => {
+  for (const [busy, kind] of [
+    ['n1', 'decree'],
+    ['n3', 'decree'],
+    ['n2', 'epoch'],
+    ['n3', 'epoch'],
+  ] as const) {
+    test(`clients that change the state at ${busy} without a pause do not starve a ${kind} of n2`, () => {
+      const cluster = new PumpedCluster();
+      cluster.advance(1000, 50);
+      holdAll(cluster);
+      const loop = (): void => cluster.node(busy).setMetadata(new Map([['a', bytesOf('1')]]), loop);
+      for (let clients = 0; clients < 2; clients++) {
+        loop();
+        hop(cluster);
+        hop(cluster);
+      }
+      const call = cluster.call<never>(kind);
+      if (kind === 'epoch')
+        cluster.node('n2').changeTopology({ kind: 'weight', id: 'n1', weight: 2 }, call.done);
+      else cluster.node('n2').setMetadata(new Map([['b', bytesOf('1')]]), call.done);
+      for (let ms = 0; ms < 1000 && !call.isDone; ms++) hop(cluster);
+      assert.deepEqual([call.isDone, call.error], [true, undefined]);
+    });
+  }
+
+  test('a removal whose outcome is unknown is settled within seconds, and not by some later decree', () => {
+    const cluster = new PumpedCluster({ nodes: 4 });
+    cluster.advance(1000, 50);
+    cluster.kill('n4');
+    cluster.advance(8000, 50);
+    holdAll(cluster);
+    const removal = cluster.call<never>('removal');
+    cluster.node('n1').changeTopology({ kind: 'remove', ids: ['n4'] }, removal.done);
+    for (let hops = 0; hops < 3; hops++) hop(cluster);
+    cluster.isolate('n1');
+    cluster.releaseAll();
+    advanceUntil(cluster, () => removal.isDone, 20_000);
+    assert.equal(removal.error?.outcome, 'unknown');
+    cluster.healAll();
+    advanceUntil(cluster, () => !cluster.node('n2').topology.has('n4'), 8000);
+  });
+});
+
 describe('a damaged state', () => {
+  test('is replaced by the configured one if no member has another', () => {
+    const cluster = new PumpedCluster({ nodes: 1 });
+    const { id } = cluster.node('n1').cluster;
+    for (const value of ['1', '2']) setEntries(cluster, 'n1', { a: value });
+    cluster.kill('n1');
+    const { entries } = cluster.machine('n1').storage;
+    entries.set(stateKey, entries.get(stateKey)!.with(3, 0));
+    cluster.restart('n1');
+    assert.deepEqual([cluster.node('n1').cluster.hasState, cluster.node('n1').cluster.id], [true, id]);
+  });
+
   test('serves nobody until a member has sent it', () => {
     const cluster = new PumpedCluster({ policy: 'PA/EL' });
     setEntries(cluster, 'n1', { a: '1' });
@@ -264,6 +350,16 @@ describe('a voter that has restarted', () => {
       assert.deepEqual(setEntries(cluster, 'n3', { a: '1' }).change?.missed, ['n1']);
       assert.equal(cluster.node('n3').topology.epoch, 1);
     }
+  });
+
+  test('needs no answer from a joining node that never starts', () => {
+    const cluster = new PumpedCluster({ nodes: 1 });
+    cluster.node('n1').changeTopology({ kind: 'join', member: pumpedMember('n9') }, () => {});
+    cluster.advance(1000, 50);
+    cluster.kill('n1');
+    cluster.restart('n1');
+    cluster.advance(5000, 50);
+    assert.deepEqual(setEntries(cluster, 'n1', { a: '1' }).change?.missed, ['n9']);
   });
 
   test('needs only one more vote: four of five that have all restarted suffice, and three do not', () => {

@@ -1,4 +1,4 @@
-/** The configuration seeds the cluster state, and changes it once the files of all members agree. */
+/** The configuration seeds the cluster state, and changes it once the files agree. */
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
@@ -22,18 +22,20 @@ function cartPolicies(cluster: PumpedCluster) {
 }
 
 describe('the configuration', () => {
-  test('changes a policy once all nodes have restarted with it, and on none before', () => {
+  test('changes a policy on all nodes once most have restarted with it, and on none before', () => {
     const cluster = new PumpedCluster();
-    for (const id of ['n3', 'n1']) {
+    restartWith(cluster, 'n3', withFastCarts);
+    assert.deepEqual(cartPolicies(cluster), [strict, strict, strict]);
+    assert.deepEqual(cluster.node('n3').cluster.differingSettings, ['policy or policies']);
+    for (const id of ['n1', 'n2']) {
       restartWith(cluster, id, withFastCarts);
-      assert.deepEqual(cartPolicies(cluster), [strict, strict, strict]);
-      assert.deepEqual(cluster.node(id).cluster.differingSettings, ['policy or policies']);
+      assert.deepEqual(cartPolicies(cluster), [fast, fast, fast]);
     }
-    restartWith(cluster, 'n2', withFastCarts);
-    assert.deepEqual(cartPolicies(cluster), [fast, fast, fast]);
     assert.deepEqual(cluster.node('n1').cluster.differingSettings, []);
     assert.equal(cluster.node('n1').policies()[1]?.origin, 'config');
-    for (const id of cluster.ids) restartWith(cluster, id, {});
+    for (const id of ['n1', 'n2']) restartWith(cluster, id, {});
+    assert.deepEqual(cartPolicies(cluster), [fast, fast, fast], 'one file still has the policy');
+    restartWith(cluster, 'n3', {});
     assert.deepEqual(cartPolicies(cluster), [strict, strict, strict]);
     cluster.finish();
   });
@@ -51,13 +53,17 @@ describe('the configuration', () => {
     cluster.finish();
   });
 
-  test('of a joined node that omits a setting neither blocks nor undoes it', () => {
+  test('keeps a setting when its nodes are replaced by some that never named it', () => {
     const cluster = new PumpedCluster();
-    for (const id of ['n1', 'n3']) restartWith(cluster, id, { hasJoined: true });
-    restartWith(cluster, 'n2', withFastCarts);
+    for (const id of cluster.ids) restartWith(cluster, id, withFastCarts);
+    for (const id of ['n1', 'n2']) {
+      cluster.kill(id);
+      replaceDisk(cluster, id);
+      restartWith(cluster, id, {});
+    }
+    restartWith(cluster, 'n3', {});
     assert.deepEqual(cartPolicies(cluster), [fast, fast, fast]);
-    restartWith(cluster, 'n2', { hasJoined: true });
-    assert.deepEqual(cartPolicies(cluster), [fast, fast, fast]);
+    assert.deepEqual(cluster.node('n3').cluster.differingSettings, ['policy or policies']);
     cluster.finish();
   });
 

@@ -3,8 +3,10 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { ByteWriter, bytesOf } from '../../../../src/base/bytes.ts';
+import { CodedError } from '../../../../src/base/errors.ts';
 import { type FormerRule, writeRules } from '../../../../src/node/cluster/former-rules/format.ts';
 import { FORMER_CHANGE, formerRulesKey } from '../../../../src/node/cluster/former-rules/former-rules.ts';
+import { storedClusterId } from '../../../../src/node/cluster/state/state-store.ts';
 import { POLICY_PRESETS } from '../../../../src/policy/policy.ts';
 import { writeFamilyHeader } from '../../../../src/wire/messages.ts';
 import {
@@ -15,6 +17,7 @@ import {
   setEntries,
 } from '../../../support/cluster-state.ts';
 import { PumpedCluster } from '../../../support/pumped-cluster.ts';
+import { advanceUntil } from '../../../support/pumped-faults.ts';
 
 const fast = POLICY_PRESETS['PA/EL'];
 
@@ -141,17 +144,48 @@ describe('an upgraded cluster', () => {
     cluster.mustWrite('n2', 'cart:1', 'milk');
   });
 
-  test('takes back a founder that missed the id, but not with release 0.5.0', () => {
+  test('without any rule keeps its state while its nodes return empty, as with the memory engine', () => {
     const cluster = mixedCluster();
-    const before = imageOf(cluster, 'n3');
-    upgradeLast(cluster);
+    for (const id of cluster.ids) {
+      cluster.kill(id);
+      replaceDisk(cluster, id);
+      cluster.olderMembers.delete(id);
+      cluster.restart(id);
+      cluster.advance(5000, 50);
+      assert.equal(cluster.node(id).cluster.hasState, true, id);
+    }
+    assert.equal(new Set(cluster.ids.map((id) => cluster.node(id).cluster.id ?? id)).size, 1);
+  });
+
+  test('takes back a founder that could not store the id, but not with release 0.5.0', () => {
+    const cluster = mixedCluster();
     cluster.kill('n3');
-    replaceDisk(cluster, 'n3', before);
+    cluster.olderMembers.clear();
+    for (const id of ['n1', 'n2']) cluster.hold('n3', id);
+    cluster.restart('n3');
+    advanceUntil(cluster, () => cluster.machine('n3').started?.isDone === true);
+    cluster.releaseAll();
+    const { storage } = cluster.machine('n3');
+    storage.writeError = new CodedError('storage-full', 'fail', 'no space');
+    cluster.advance(3000, 50);
+    assert.notEqual(cluster.node('n1').cluster.id, undefined);
+    assert.equal(storedClusterId(storage), undefined);
+    cluster.kill('n3');
     cluster.olderMembers.add('n3');
     cluster.restart('n3');
     cluster.advance(3000, 50);
     assert.deepEqual(cluster.node('n1').cluster.strangers, [{ node: 'n3', clusterId: undefined }]);
     upgradeLast(cluster);
     assert.equal(cluster.node('n3').cluster.id, cluster.node('n1').cluster.id);
+  });
+
+  test('refuses an image from before the upgrade, which could have met any other directory without an id', () => {
+    const cluster = mixedCluster();
+    const before = imageOf(cluster, 'n3');
+    upgradeLast(cluster);
+    cluster.kill('n3');
+    replaceDisk(cluster, 'n3', before);
+    upgradeLast(cluster);
+    assert.deepEqual(cluster.node('n1').cluster.strangers, [{ node: 'n3', clusterId: undefined }]);
   });
 });

@@ -5,6 +5,7 @@ import { describe, it } from 'node:test';
 import { CodedError } from '../../../../src/base/errors.ts';
 import { Prng } from '../../../../src/base/prng.ts';
 import { ConnectionOrder } from '../../../../src/node/api/connection-order.ts';
+import { ANNOUNCEMENT_ENTRY } from '../../../../src/node/cluster/policies/announcement.ts';
 import type { Policy } from '../../../../src/policy/policy.ts';
 import { policyFromText } from '../../../../src/policy/policy-text.ts';
 import { slotOf, WIDE_SLOT } from '../../../../src/ring/slots.ts';
@@ -20,6 +21,7 @@ import {
   directionsOf,
   freeze,
   holdAll,
+  hop,
   outcomeOf,
 } from '../../../support/pumped-faults.ts';
 import { elect, leaderOf, siteLeaderOf } from '../../../support/pumped-logs.ts';
@@ -241,6 +243,25 @@ describe('a member that is cut off', () => {
     assert.match(change.error?.message ?? '', /n3 cannot be told.*nothing was changed$/);
     assert.equal(cluster.agreedAt('n2').leaderless, undefined);
   });
+
+  for (const hops of [4, 5, 6]) {
+    it(`${hops} hops after the announcement leaves behind no write that it has acknowledged`, () => {
+      const cluster = new Changing('PA/EL');
+      const key = `m{${cluster.keyOf('n3')}}`;
+      holdAll(cluster);
+      cluster.mustWrite('n3', key, 'new');
+      cluster.advance(10);
+      for (const id of ['n1', 'n2']) cluster.dropWithGap('n3', id);
+      const change = cluster.attempt('n1', 'PC/EC');
+      while (!cluster.node('n3').metadata.has(ANNOUNCEMENT_ENTRY)) hop(cluster);
+      for (let left = hops; left > 0; left--) hop(cluster);
+      cluster.isolate('n3');
+      cluster.releaseAll();
+      advanceUntil(cluster, () => change.isDone, 20_000);
+      if (change.error === undefined) assert.equal(cluster.ask('n1', `GET ${key}`), '$3|new|');
+      else assert.match(change.error.message, /n3 cannot be told/);
+    });
+  }
 
   it('after its answer never uses the old path again, even if it restarts', () => {
     const cluster = new Changing('PA/EL');

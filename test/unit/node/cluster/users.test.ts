@@ -112,8 +112,7 @@ describe('users of a cluster', () => {
     const { sha256 } = new FakeServerContext();
     for (const id of ids) {
       cluster.kill(id);
-      cluster.machine(id).configuration =
-        id === 'n3' ? { hasJoined: true } : { passwordDigest: sha256(bytesOf('s3cret')) };
+      cluster.machine(id).configuration = id === 'n3' ? {} : { passwordDigest: sha256(bytesOf('s3cret')) };
       cluster.restart(id);
       cluster.advance(1000, 50);
     }

@@ -237,7 +237,7 @@ describe('the removal of a dead member', () => {
       ).length;
     };
     assert.ok(unreadyCount() > 10, 'the partitions shared with n3 are not ready');
-    change(cluster, { kind: 'remove', ids: ['n3'] });
+    change(cluster, { kind: 'force', gone: ['n3'] });
     cluster.remove('n3');
     settle(cluster);
     cluster.advance(2000);
