@@ -316,7 +316,7 @@ describe('a count of five nodes, while other clients rename keys', () => {
     ['a script', [['EVAL', "return #redis.call('keys', '*')", '0']], ':8|'],
   ] as const) {
     itUnlessMutated(`is exact in ${where}`, 'listed-database-unlocked', [expected], async (mutant) => {
-      const cluster = begin(5, await nodesWithMutant(mutant));
+      const cluster = begin(5, { ...(await nodesWithMutant(mutant)), seed: 1 });
       const random = new Prng(1);
       const counter = new PumpedClient(cluster, 'n1');
       counter.askAndWait(setAll);

@@ -167,18 +167,18 @@ describe('a transaction with a flush', () => {
     assert.equal(client.askAndWait('GET a'), '$1|1|');
   });
 
-  it('is refused while a live member runs the previous release, unlike a plain flush', () => {
+  it('is refused while a member may run the previous release, unlike a plain flush', () => {
     const { cluster, client } = begin(5, 0);
-    cluster.node('n5').groups.context.links.get('n1')!.version = 9;
+    cluster.node('n5').groups.context.links.clusterVersion = 9;
     client.askAndWait('MSET a 1 b 2');
     assert.match(exec(client, 'FLUSHDB', 'SET c 3'), /^-TRYAGAIN FLUSHDB .*0\.5\.0; nothing was written/);
     assert.equal(exec(client, 'DBSIZE'), '*1|:2|');
     assert.equal(client.askAndWait('FLUSHDB', 'DBSIZE'), ':0|');
   });
 
-  it('is refused too if only its leader knows of that member, and a plain flush then pauses the groups', () => {
+  it('is refused too if only its leader has yet to learn that none does, and a plain flush then pauses the groups', () => {
     const { cluster, client } = begin(5, 0);
-    for (const id of ['n1', 'n2', 'n3', 'n4']) cluster.node(id).groups.context.links.get('n5')!.version = 9;
+    for (const id of ['n1', 'n2', 'n3', 'n4']) cluster.node(id).groups.context.links.clusterVersion = 9;
     client.askAndWait('MSET a 1 b 2');
     assert.match(exec(client, 'FLUSHDB', 'SET c 3'), /^-TRYAGAIN .*0\.5\.0; nothing was written/);
     assert.equal(client.askAndWait('DBSIZE'), ':2|');

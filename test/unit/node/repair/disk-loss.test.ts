@@ -154,30 +154,23 @@ describe('a new cluster', () => {
     cluster.finish();
   });
 
-  test('serves all but linearizable reads until its last member has started once', () => {
+  test('serves nothing until its last member has started once, and notices no loss', () => {
     const cluster = new DiskLossCluster();
     for (const id of cluster.ids) cluster.kill(id);
     for (const id of cluster.ids) cluster.put(id);
-    cluster.restart('n1');
     cluster.restart('n2');
-    cluster.advance(waitMs);
-    // Only the first request of each node waits for an election.
-    for (const id of ['n1', 'n2'])
-      assert.equal(outcomeOf(cluster, cluster.write(id, 'k', 'u', sloppy)), 'ok');
-    cluster.mustWrite('n1', 'k', 'v', sloppy);
-    assert.equal(cluster.mustRead('n2', 'k', sloppy), 'v');
-    assert.equal(cluster.past('n1').state, 'new');
-    assert.equal(cluster.outcome('n1', 'k', strict), 'quorum-unreachable');
-    // The state survives a restart, although the disk is no longer empty.
-    cluster.kill('n1');
-    cluster.restart('n1');
-    cluster.advance(waitMs);
-    assert.equal(cluster.past('n1').state, 'new');
-    assert.equal(cluster.outcome('n1', 'k', strict), 'quorum-unreachable');
+    // The disk is still new after a restart, although it is no longer empty.
+    for (let starts = 0; starts < 2; starts++) {
+      cluster.kill('n1');
+      cluster.restart('n1');
+      cluster.advance(waitMs);
+      assert.equal(cluster.past('n1').state, 'new');
+      assert.equal(outcomeOf(cluster, cluster.write('n1', 'k', 'u', sloppy)), 'fail');
+    }
     cluster.restart('n3');
     cluster.advance(waitMs);
     for (const id of cluster.ids) assert.equal(cluster.past(id).state, 'sure');
-    assert.equal(cluster.mustRead('n3', 'k', strict), 'v');
+    assert.equal(outcomeOf(cluster, cluster.write('n1', 'k', 'v', strict)), 'ok');
     assert.equal(cluster.alarms('n1') + cluster.alarms('n2') + cluster.alarms('n3'), 0);
     cluster.finish();
   });
@@ -322,8 +315,8 @@ describe('an empty disk', () => {
     // A comparison with n2 alone is enough for reads that are not linearizable.
     for (let i = 0; i < 100 && cluster.past('n1').vouchedLoosely < 16; i++) cluster.advance(100);
     assert.equal(cluster.past('n1').vouchedLoosely, 16);
-    assert.equal(cluster.mustRead('n1', 'k3', one), 'v');
     cluster.advance(1500);
+    assert.equal(cluster.mustRead('n1', 'k3', one), 'v');
     const actor = cluster.actor('n1');
     cluster.kill('n1');
     cluster.restart('n1');
