@@ -78,6 +78,8 @@ export interface PlanFault {
    * - `outage`: milliseconds by which `node` restarts before the others
    */
   readonly amount: number;
+  /** For `restore`: the members that could notice a loss of rows may be cut off, so an image that lacks any is replaced by an empty disk. */
+  readonly isUnwitnessed?: boolean;
   /** For faults that block links: `node` and `peer` stand for their whole sites. */
   readonly isOfSites?: boolean;
 }

@@ -260,7 +260,8 @@ export class Nemesis {
    */
   #restore(fault: PlanFault): void {
     const { files, isOutdated, lacksData } = this.#copies.get(fault)!;
-    if (isOutdated || !lacksData) this.#cluster.restore(fault.node, files);
+    if (lacksData && fault.isUnwitnessed) this.#cluster.wipe(fault.node);
+    else if (isOutdated || !lacksData) this.#cluster.restore(fault.node, files);
     else this.#cluster.crash(fault.node);
   }
 

@@ -139,8 +139,9 @@ class Draft {
     const apartMs = prng.between(1000, 2500) + 3 * this.#changeMs;
     this.#addFault('isolate', third, atMs, ageMs);
     this.addBurst(atMs + 1, first);
-    if (prng.chance(0.7)) this.#addFault('restore', voter, lostAtMs, prng.between(1, 60), ageMs);
-    else this.#addFault('wipe', voter, lostAtMs, prng.between(1, 60));
+    const loss = { atMs: lostAtMs, forMs: prng.between(1, 60), node: voter, peer: first };
+    if (prng.chance(0.7)) this.#faults.push({ ...loss, kind: 'restore', amount: ageMs, isUnwitnessed: true });
+    else this.#faults.push({ ...loss, kind: 'wipe', amount: 0 });
     this.#addFault('isolate', first, lostAtMs, apartMs);
     this.addBurst(lostAtMs + prng.between(300, apartMs - 500), third);
   }

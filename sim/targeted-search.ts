@@ -559,7 +559,7 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
   { mutant: 'empty-node-admits-all', bias: FOREIGN_DISK },
   { mutant: 'empty-node-joins-first', oracle: 'P16', bias: FOREIGN_DISK },
   { mutant: 'served-without-state', oracle: 'P16', bias: STATE },
-  { mutant: 'restarted-voter-trusted', oracle: 'P16', bias: { ...STATE, hazards: ['lost-vote'] } },
+  { mutant: 'restarted-voter-trusted', oracle: 'P16', bias: { ...STATE, ops: 0, hazards: ['lost-vote'] } },
   { mutant: 'emptied-voter-trusted', oracle: 'P16', bias: { ...STATE, hazards: ['lost-vote'] } },
   {
     mutant: 'accepted-change-fails',
