@@ -99,7 +99,8 @@ describe('a request id', () => {
 
   it('finds the record of a default policy that the user has named, in the row of linearizable keys', () => {
     const { ask, second, cluster } = setUp();
-    for (const id of cluster.ids) Object.assign(cluster.node(id), { builtInPolicy: undefined });
+    for (const id of cluster.ids)
+      Object.defineProperty(cluster.node(id), 'builtInPolicy', { value: undefined });
     assert.equal(ask(second, once('FIRST', 'DURE.WITH PC/EC DO INCR {t}n')), ':1|');
     assert.equal(ask(second, once('RETRY', 'INCR {t}n')), ':1|');
   });
