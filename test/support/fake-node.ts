@@ -291,6 +291,17 @@ export class FakeNode implements NodeApi {
     else act(failure);
   }
 
+  /** A transaction cannot pause on this node, so the listings that it requests are answered at once. */
+  #withoutHolding<T>(work: () => T): T {
+    const { holdsReplies } = this;
+    this.holdsReplies = false;
+    try {
+      return work();
+    } finally {
+      this.holdsReplies = holdsReplies;
+    }
+  }
+
   #nextTimestamp(): TimestampParts {
     const counter = ++this.#counter;
     return { time: this.now, logical: counter & 0xffff, actor: this.actor, counter };
@@ -403,7 +414,7 @@ export class FakeNode implements NodeApi {
       }
       const known = OPERATIONS.get(operation)!;
       this.#run(
-        (view) => runToEnd(known.run(view, args, key)),
+        (view) => this.#withoutHolding(() => runToEnd(known.run(view, args, key))),
         key,
         () => known.keysOf(args, key),
         done,
