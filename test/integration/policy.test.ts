@@ -342,7 +342,7 @@ describe('policies at run time', () => {
     await connect(0);
   });
 
-  it('let a strict read miss an earlier write with W=1, until its replica returns', async () => {
+  it('let a strict read miss an earlier write with W=1 only if the change is forced, and until its replica returns', async () => {
     await set(0, 'early:', 'PA/EL');
     const frozen = [1, 2].map((index) => cluster.node(index));
     // Earlier tests restarted these nodes, so their pids are no longer those in cluster.json.
@@ -363,7 +363,11 @@ describe('policies at run time', () => {
       async () => (await unreachableAt(1)) === 1 && (await unreachableAt(2)) === 1,
       'n2 and n3 reach each other',
     );
-    assert.deepEqual(await set(1, 'early:', 'PC/EC'), { acknowledged: ['n2', 'n3'], missed: ['n1'] });
+    await assert.rejects(set(1, 'early:', 'PC/EC'), /n1 cannot be told/);
+    assert.deepEqual(await set(1, 'early:', 'PC/EC', 'FORCE'), {
+      acknowledged: ['n2', 'n3'],
+      missed: ['n1'],
+    });
     assert.equal(await at(2).get('early:k'), null, 'the quorum of n2 and n3 never received the write');
     await cluster.restart(0);
     await connect(0);

@@ -148,10 +148,18 @@ describe('a cluster of 0.5.0 that gets its first site', () => {
     await nodes.settled();
     assert.equal(await nodes.ask('n2', 'INCR', 'count'), '(integer) 1');
   });
+});
 
-  it('is refused if 0.5.0 ran last, although no configuration names the site', async () => {
-    await nodes.restartAll(released);
-    await nodes.connected();
+describe('a cluster that got its first site under 0.5.0', () => {
+  const members = ['n1', 'n2', 'n3'];
+  const { directory, nodes } = temporaryNodes({ nodes: members, settings });
+  const released = installReleased(FIFTH_RELEASE, join(directory, 'program')).command;
+
+  it('is refused, although no configuration names the site', async () => {
+    await nodes.startAll(released);
+    await nodes.settled();
+    const { code, stdout, stderr } = await dureAt(nodes, 'n1', released, 'site', 'add', 'eu');
+    assert.equal(code, 0, stdout + stderr);
     assertRefused(await checkConfig(nodes, 'n1', members), bothChoices);
     await nodes.stop('n1');
     assertRefused(await nodes.spawn('n1', DURE).finished(60_000), bothChoices);

@@ -99,9 +99,33 @@ export function testRollingUpgrade(release: Release, count: number): void {
     );
   }
 
+  /** Checks the users, the policy and the function that `before` stores. */
+  async function assertRulesAt(name: string): Promise<void> {
+    const terminal = await Terminal.open(nodes.redisPort(name));
+    const ask = async (line: string): Promise<string> => (await terminal.ask(...line.split(' '))).text;
+    try {
+      assert.match(await ask('DURE.POLICY GET cart:1'), /siblings/i, name);
+      assert.equal(await ask('FCALL greet 0'), 'hello', name);
+      assert.match(await ask('AUTH former secret'), /WRONGPASS/, name);
+      assert.equal(await ask('AUTH reader secret'), 'OK', name);
+      assert.match(await ask('SET shop:1 x'), /NOPERM/, name);
+    } finally {
+      terminal.close();
+    }
+  }
+
   before(async () => {
     await nodes.startAll(released);
     await nodes.connected();
+    const library = "#!lua name=shop\nredis.register_function('greet', function() return 'hello' end)";
+    assert.equal(await nodes.ask('n1', 'FUNCTION', 'LOAD', library), 'shop');
+    for (const [name, line] of [
+      ['n2', 'ACL SETUSER reader on >secret ~shop:* +@read'],
+      ['n2', 'ACL SETUSER former on >secret +@all'],
+      ['n2', 'ACL DELUSER former'],
+      ['n3', 'DURE.POLICY SET cart: SIBLINGS'],
+    ] as const)
+      assert.doesNotMatch(await nodes.ask(name, ...line.split(' ')), /error/);
     for (const name of names) await attachWhenReady(name);
     await load.progress();
   });
@@ -120,6 +144,8 @@ export function testRollingUpgrade(release: Release, count: number): void {
       assert.match(stdout, /they run releases with different defaults/);
     }
     await load.progress();
+    await assertRulesAt('n1');
+    assert.match(await nodes.ask('n1', 'ACL', 'SETUSER', 'late'), /upgrade/);
     await useChunks('chunks:mixed');
     await fillAndFlush();
   });
@@ -145,6 +171,19 @@ export function testRollingUpgrade(release: Release, count: number): void {
     test.diagnostic(await load.verify(nodes.redisPort('n1')));
     await nodes.settled();
     for (const { stdout, stderr } of nodes.processes.values()) assert.doesNotMatch(stdout + stderr, DAMAGE);
+  });
+
+  it('keeps the users, policies and functions, and changes them again', async () => {
+    for (const name of names) await assertRulesAt(name);
+    assert.equal(await nodes.ask('n1', 'ACL', 'DELUSER', 'reader'), '(integer) 1');
+    for (const name of names) assert.match(await nodes.ask(name, 'AUTH', 'reader', 'secret'), /WRONGPASS/);
+  });
+
+  it('gives all nodes one cluster id', async () => {
+    const statuses = await Promise.all(names.map((name) => nodes.status(name)));
+    const ids = new Set(statuses.map(({ clusterState }) => clusterState?.id));
+    assert.equal(ids.size, 1);
+    assert.match([...ids].join(), /^[0-9a-f]{32}$/);
   });
 
   it('ends with the present default on every node, and nothing outstanding', async () => {

@@ -215,6 +215,6 @@ function cannotTell(members: readonly NodeId[]): CodedError {
   return notChanged(
     'quorum-unreachable',
     `this change moves keys to another path or makes them stricter, and ${members.join(', ')} cannot be told. A member that is only ` +
-      'cut off would go on under the old policy, and updates could be lost: try again when all members are up, or force the change',
+      'cut off would go on under the old policy, and updates could be lost: start it, or force the change with FORCE or --force',
   );
 }
