@@ -62,6 +62,7 @@ describe('GET /v1/topology', () => {
       assert.deepEqual(rest, {
         node: 'n1',
         cluster: 'fake',
+        clusterId: 'fa4e'.repeat(8),
         epoch: 1,
         phase: 'steady',
         partitions: 1024,
