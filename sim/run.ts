@@ -176,6 +176,8 @@ export function simOptions(plan: Plan, index: number): NodeOptions {
     members: members.slice(0, plan.nodes),
     table: tableOf(plan),
     policies: policiesOf(plan),
+    // A file that names no policy would leave the decision to the edited ones.
+    isPolicyNamed: plan.faults.some(({ kind }) => kind === 'edit'),
     sizeLimit: plan.eviction?.limit ?? NO_SIZE_LIMIT,
     durability: plan.durability,
     limits: {

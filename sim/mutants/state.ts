@@ -95,8 +95,8 @@ export const STATE_MUTANTS: readonly Mutant[] = [
     'missed-member-not-named',
     'the reply to a change does not name the members that lack it',
     changes,
-    "hasStored(id) ? 'acknowledged' : 'missed'",
-    "hasStored(id) || !links.isLive(id) ? 'acknowledged' : 'missed'",
+    'this.#divideMembers(hasStored)',
+    'this.#divideMembers((id) => hasStored(id) || !links.isLive(id))',
   ),
   mutant(
     'one-edited-file-wins',
