@@ -10,7 +10,7 @@ import { after, before, describe, it } from 'node:test';
 import { Redis } from 'ioredis';
 import type { StatusResponse } from '../../src/http/status.ts';
 import { TestCluster } from '../support/cluster.ts';
-import type { TestProcess } from '../support/process.ts';
+import { DURE, run, type TestProcess } from '../support/process.ts';
 import { delay, until } from '../support/wait.ts';
 
 /** The longest time that the rebuild may take. */
@@ -238,8 +238,10 @@ describe('lost and damaged disks', () => {
   });
 
   it('the rebuilt node serves every row without its peers', async () => {
+    const relaxed = await run([...DURE, 'policy', 'set', '', 'PA/EL', '--data-dir', cluster.directory]);
+    assert.equal(relaxed.code, 0, relaxed.stderr);
     for (const index of [0, 1, node]) await cluster.kill(index, 'SIGTERM');
-    await cluster.restart(node, ['--policy', 'PA/EL']);
+    await cluster.restart(node);
     await load.readAll(node);
   });
 });

@@ -123,6 +123,8 @@ describe('hinted handoff', () => {
       assert.ok(delivered >= pending.count, `${delivered} rows delivered for ${pending.count} hints`);
 
       if (nodes > 3) return;
+      const relaxed = await run([...DURE, 'policy', 'set', '', 'PA/EL', '--data-dir', cluster.directory]);
+      assert.equal(relaxed.code, 0, relaxed.stderr);
       // With its peers gone, the node can count only its own rows.
       for (const index of others) await cluster.kill(index);
       const alone = new Redis({
@@ -136,7 +138,7 @@ describe('hinted handoff', () => {
 
       // The rows are on its disk, too.
       await cluster.kill(last, 'SIGTERM');
-      await cluster.restart(last, ['--policy', 'PA/EL']);
+      await cluster.restart(last);
       await forAll(rows, async (i) => {
         assert.equal(await alone.get(`plum:${i}`), `${i}:${value}`);
       });

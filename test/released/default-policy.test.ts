@@ -148,6 +148,13 @@ describe('a cluster of 0.5.0 that gets its first site', () => {
     await nodes.settled();
     assert.equal(await nodes.ask('n2', 'INCR', 'count'), '(integer) 1');
   });
+
+  it('cannot go back to 0.5.0, now that it has an id', async () => {
+    await nodes.stop('n1');
+    const { code, stderr } = await nodes.spawn('n1', released).finished(60_000);
+    assert.equal(code, 1);
+    assert.match(stderr, /has format 5, and this release, 0\.5\.0/);
+  });
 });
 
 describe('a cluster that got its first site under 0.5.0', () => {
