@@ -123,7 +123,7 @@ export function testRollingUpgrade(release: Release, count: number): void {
       ['n2', 'ACL SETUSER reader on >secret ~shop:* +@read'],
       ['n2', 'ACL SETUSER former on >secret +@all'],
       ['n2', 'ACL DELUSER former'],
-      ['n3', 'DURE.POLICY SET cart: SIBLINGS'],
+      ['n3', 'DURE.POLICY SET cart: PA/EC SIBLINGS'],
     ] as const)
       assert.doesNotMatch(await nodes.ask(name, ...line.split(' ')), /error/);
     for (const name of names) await attachWhenReady(name);
