@@ -18,6 +18,7 @@ import type { Topology } from '../src/topology/topology.ts';
 import { type Call, type Client, DEFAULT_TIMEOUT_MS, describeCall, transaction } from './client.ts';
 import type { Machine } from './cluster.ts';
 import type { Coverage } from './coverage.ts';
+import { groupsOf } from './leaders.ts';
 import type { Finding } from './oracles/oracle.ts';
 import { isLinearizablePlan, type Plan } from './plan.ts';
 import { raceWindowMsOf } from './plan-types.ts';
@@ -72,6 +73,9 @@ export function checkPartialOutage(client: Client, plan: Plan, coverage: Coverag
     if (!isLate) return;
     const slots = keys.filter((each) => commands.flat().includes(each)).map((each) => slotOf(each));
     if (plan.transfers !== undefined && (slots.length > 1 || isLinearizablePlan(plan))) slots.push(WIDE_SLOT);
+    // The earlier requests across slots may have lent a partition to the wide group.
+    else if (slots.some((slot) => survivors.some((machine) => isLentAt(machine, slot))))
+      slots.push(WIDE_SLOT);
     const isRequired = slots.every((slot) => hasQuorums(origin, slot));
     coverage.count('availability', isRequired);
     if (isRequired) required.push({ call, origin });
@@ -100,6 +104,10 @@ export function checkPartialOutage(client: Client, plan: Plan, coverage: Coverag
     });
   }
   return findings;
+}
+
+function isLentAt({ node }: Machine, slot: number): boolean {
+  return node !== undefined && groupsOf(node).isLent(groupsOf(node).lane('cluster'), slot);
 }
 
 function quorumOf({ r, w }: Plan, replicas: number): number {

@@ -178,8 +178,7 @@ export class StateChanges {
     // A cache depends on its size limit.
     const setting = this.#plan.eviction === undefined ? MAXMEMORY_METADATA_KEY : 'unused-setting';
     // This is all that CONFIG SET does. Its parameters belong to the process, which is not simulated.
-    if (kind === 'set-setting')
-      node.setMetadata(new Map([[setting, bytesOf(sizeLimitOf(number))]]), done);
+    if (kind === 'set-setting') node.setMetadata(new Map([[setting, bytesOf(sizeLimitOf(number))]]), done);
     else if (kind === 'set-policy')
       node.setPolicy(prefix, { ...node.policyOf(prefix), ttlMs: ttlOf(number) }, done);
     else
@@ -226,7 +225,9 @@ export class StateChanges {
     for (const machine of cluster.present.filter(({ ready }) => ready)) {
       const done = ([reply]: readonly Reply[]): void => {
         const isExcused = revocation.missed.includes(machine.id) || machine.lostDataAt >= revocation.sentAt;
-        if (reply === 'OK' && !isExcused && !this.#monitor.isExcused)
+        // A node that has just left is no member, and refuses requests until its process exits.
+        const isMember = cluster.topology?.has(machine.id) === true;
+        if (reply === 'OK' && isMember && !isExcused && !this.#monitor.isExcused)
           this.#report(
             `${machine.id} accepts password ${revoked.number}, although ${describe(revocation)} did not miss it`,
           );
