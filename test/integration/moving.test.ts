@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { describe, it, type TestContext } from 'node:test';
 import { isDeepStrictEqual } from 'node:util';
 import { HandStartedNodes } from '../support/hand-started.ts';
+import { DURE, run } from '../support/process.ts';
 
 async function nodesOf(test: TestContext, places = 9): Promise<HandStartedNodes> {
   const nodes = await HandStartedNodes.open(places);
@@ -92,6 +93,25 @@ describe('a change of address', () => {
     nodes.start('n3', { members: nodes.members(0, 1, 3) });
     await nodes.steady(0, 1, 3);
     await slotsName(nodes, 0, 1, 3);
+  });
+
+  it('of all nodes of a cluster with its own CA, to another host too', async (test) => {
+    const nodes = await nodesOf(test);
+    nodes.start('n1', { ...nodes.at(0), insecure: false });
+    await nodes.steady(0);
+    const token = await run([...DURE, 'node', 'token', '--node', nodes.http(0)]);
+    nodes.start('n2', { ...nodes.at(1), join: [token.stdout.trim()] });
+    await nodes.steady(0, 1);
+    await nodes.ask(0, 'SET', 'key', '7');
+    await nodes.stop('n1', 'n2');
+    nodes.start('n1', { ...nodes.at(3), host: 'localhost', insecure: false });
+    nodes.start('n2', { ...nodes.at(4, 3), host: 'localhost' });
+    await nodes.steady(3, 4);
+    assert.equal(await nodes.ask(4, 'INCR', 'key'), 8);
+    assert.match(
+      await (await fetch(`http://${nodes.http(4)}/metrics`)).text(),
+      /^dure_peer_certificate_expiry/m,
+    );
   });
 
   it('of a machine with two processes', async (test) => {
