@@ -14,7 +14,7 @@ import { readScriptBatch } from '../../../../src/wire/script-messages.ts';
 import { nodesWithMutant } from '../../../support/mutant-nodes.ts';
 import { PumpedCluster, type PumpedOptions } from '../../../support/pumped-cluster.ts';
 import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
-import { cutBetween } from '../../../support/pumped-faults.ts';
+import { cutBetween, deliverAll } from '../../../support/pumped-faults.ts';
 
 const all = ['n1', 'n2', 'n3'];
 const shaOf = (source: string): string => createHash('sha1').update(source).digest('hex');
@@ -250,13 +250,19 @@ describe('SCRIPT FLUSH', () => {
       scripts.load('n3', 'return 1');
       scripts.cluster.advance(10);
       scripts.ask('n1', ['SCRIPT', 'FLUSH']);
-      // Until its disk answers, n3 cannot apply the flush, and compares its scripts with those of the others.
-      const { storage } = scripts.cluster.machine('n3');
-      storage.automatic = false;
+      // On slow links, n3 compares its scripts with those of the others before it has fetched the flush.
+      const { cluster } = scripts;
+      const links = ['n1', 'n2'].flatMap((id) => [[id, 'n3'] as const, ['n3', id] as const]);
+      for (const [from, to] of links) cluster.hold(from, to);
+      cluster.healAll();
+      for (let round = 0; round < 10; round++) {
+        for (const [from, to] of links) {
+          deliverAll(cluster, from, to);
+          cluster.advance(10, 10);
+        }
+      }
+      cluster.releaseAll();
       scripts.heal();
-      storage.automatic = true;
-      storage.complete();
-      scripts.cluster.advance(3000, 50);
       assert.deepEqual(scripts.runsAt('return 1'), mutant === undefined ? [] : all);
     });
   }
@@ -264,10 +270,17 @@ describe('SCRIPT FLUSH', () => {
   for (const mutant of [undefined, 'flushed-script-fetched']) {
     it(`is not undone by the reply of a node that has not applied it (mutant: ${mutant ?? 'none'})`, async () => {
       const scripts = new Scripts(await nodesWithMutant(mutant));
-      scripts.load('n1', 'return 1');
-      scripts.cluster.machine('n3').storage.automatic = false;
+      const { cluster } = scripts;
+      const command = ['SCRIPT', 'EXISTS', shaOf('return 1')];
+      scripts.ask('n3', ['EVAL', 'return 1', '0']);
+      // The lookup reaches n3 before the flush does, and its answer reaches n2 after the flush.
+      cluster.hold('n3', 'n2');
+      new PumpedClient(cluster, 'n2').send(command);
+      cluster.pump();
       assert.equal(scripts.ask('n1', ['SCRIPT', 'FLUSH']), '+OK|');
-      const exists = scripts.ask('n2', ['SCRIPT', 'EXISTS', shaOf('return 1')]);
+      cluster.releaseAll();
+      cluster.pump();
+      const exists = scripts.ask('n2', command);
       assert.equal(exists, mutant === undefined ? '*1|:0|' : '*1|:1|');
     });
   }
