@@ -213,7 +213,11 @@ function readMajority(
     policy: majorityPolicy(lane, r),
     deadline,
   };
-  lane.quorums.readRow(request, (error, row) => done(error, withPending(lane.replica, rowKey, row, pending)));
+  lane.quorums.readRow(request, (error, row) => {
+    // This node may know of a flush that the replicas had not applied when they answered.
+    const stored = row !== undefined && lane.replica.isFlushed(rowKey, row) ? undefined : row;
+    done(error, withPending(lane.replica, rowKey, stored, pending));
+  });
 }
 
 /** Loads all parts of a large collection, or sets its error. */
