@@ -47,7 +47,8 @@ describe('four nodes of 0.3.0 with two replicas', () => {
     await Promise.all(names.map((name) => nodes.stop(name)));
     rmSync(nodes.dataOf('n1'), { recursive: true });
 
-    await nodes.start(['n1'], DURE);
+    // Its Redis port stays closed, because it has no cluster state.
+    await nodes.spawn('n1', DURE).waitForOutput(/node-ready/, 90_000);
     assert.notDeepEqual(await listsOf('n1'), lists);
     await nodes.start(names.slice(1), DURE);
     const { code, stdout } = await nodes.processes.get('n1')!.finished();
@@ -55,7 +56,6 @@ describe('four nodes of 0.3.0 with two replicas', () => {
     assert.match(stdout, /different rings/);
     assert.match(stdout, /no data is lost or damaged.*"event":"restart-needed"/);
     assert.doesNotMatch(stdout, /storage.failed/);
-    nodes.terminals.get('n1')!.close();
     await nodes.start(['n1'], DURE);
     await assertKeys();
     for (const name of names) assert.deepEqual(await listsOf(name), lists);
