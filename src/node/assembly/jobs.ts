@@ -166,7 +166,10 @@ export class Jobs {
     this.repair = new RepairHandler({ context: clusterLane, storage, forest, random, damaged });
     const rebuild = new Rebuild(clusterLane, this.#rebuildSource());
     this.diskLoss = new DiskLossDetector(clusterLane, random, storage, rebuild, {
-      onLoss: (isOnlyTail) => groups.lostData(isOnlyTail),
+      onLoss: (isOnlyTail) => {
+        this.state.store.rewrite();
+        groups.lostData(isOnlyTail);
+      },
       onAllLost: () => {
         this.agreement.votes.markLost();
         groups.markIncomplete();

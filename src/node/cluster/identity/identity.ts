@@ -11,10 +11,11 @@
  */
 
 import type { ByteString } from '../../../base/bytes.ts';
-import { readU32, readU48, writeU32, writeU48 } from '../../../base/bytes.ts';
+import { byteString, bytesOf, readU32, readU48, writeU32, writeU48 } from '../../../base/bytes.ts';
 import {
   CHECKSUM_BYTES,
   fillChecksum,
+  verifiedBody,
   verifiedFixedBody,
   withChecksum,
 } from '../../../base/checksummed-record.ts';
@@ -22,6 +23,7 @@ import { CodedError } from '../../../base/errors.ts';
 import type { HlcReading } from '../../../causality/hlc.ts';
 import { Hlc } from '../../../causality/hlc.ts';
 import { TimestampOffset } from '../../../causality/timestamp-offset.ts';
+import type { ClusterId } from '../../../ports/cluster-check.ts';
 import type { Random } from '../../../ports/random.ts';
 import type { Storage, StorageWrite } from '../../../ports/storage.ts';
 import type { Replica } from '../../../replica/replica.ts';
@@ -38,7 +40,7 @@ const reservationSize = 1 << 20;
 /** A restart skips a random number of blocks below this power of two. There are 2^28 blocks. */
 const blocksSkippedMax = 1 << 12;
 
-/** The size of the identity record: actor, reservation and generation. */
+/** The size of the identity record: actor, reservation and generation. The cluster's id follows, once its state is stored. */
 const identityBytes = 16;
 /** The size of the clock record: the high-water mark. */
 const clockBytes = 8;
@@ -76,10 +78,16 @@ function readStoredClock(storage: Pick<Storage, 'get'>): StoredClock {
 /** Decodes the identity record. Returns undefined if it is corrupt. */
 function readIdentity(
   encoded: Uint8Array,
-): { actor: number; reserved: number; generation: number } | undefined {
-  const body = verifiedFixedBody(encoded, identityBytes);
-  if (body === undefined) return undefined;
-  return { actor: readU48(body, 0), reserved: readU48(body, 6), generation: readU32(body, 12) };
+): { actor: number; reserved: number; generation: number; clusterId: ClusterId | undefined } | undefined {
+  const body = verifiedBody(encoded);
+  if (body === undefined || body.length < identityBytes) return undefined;
+  const clusterId = body.length === identityBytes ? undefined : byteString(body.subarray(identityBytes));
+  return { actor: readU48(body, 0), reserved: readU48(body, 6), generation: readU32(body, 12), clusterId };
+}
+
+/** Returns the cluster id in an identity record, if the record is intact and has one. */
+export function clusterIdIn(record: Uint8Array | undefined): ClusterId | undefined {
+  return record === undefined ? undefined : readIdentity(record)?.clusterId;
 }
 
 /**
@@ -110,6 +118,11 @@ export class Identity {
   actor = 0;
   /** How many times this node is known to have lost data. */
   generation = 0;
+  /**
+   * Set once the cluster state is stored. Storage drops a damaged block, and a directory with an identity but without the
+   * cluster's records would then pass for one of release 0.5.0.
+   */
+  clusterId: ClusterId | undefined = undefined;
   readonly hlc: Hlc = new Hlc();
   /**
    * Added to the wall clock to make timestamps. Stored with every write batch, so no row is on disk without
@@ -221,7 +234,9 @@ export class Identity {
   }
 
   #encode(upTo: number): Uint8Array {
-    const encoded = new Uint8Array(identityBytes);
+    const clusterId = bytesOf(this.clusterId ?? '');
+    const encoded = new Uint8Array(identityBytes + clusterId.length);
+    encoded.set(clusterId, identityBytes);
     writeU48(encoded, 0, this.actor);
     writeU48(encoded, 6, upTo);
     writeU32(encoded, 12, this.generation);

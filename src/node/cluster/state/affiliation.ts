@@ -94,7 +94,8 @@ export class Affiliation implements ClusterCheck {
     this.#store = store;
     this.#host = host;
     const stored = storedAffiliation(storage);
-    this.isFormerDirectory = stored === undefined && readMetadata(storage, identityKey) !== undefined;
+    this.isFormerDirectory =
+      stored === undefined && store.state === undefined && readMetadata(storage, identityKey) !== undefined;
     this.#recorded = this.isFormerDirectory ? UNNAMED_CLUSTER : (stored ?? NO_CLUSTER);
     if (this.#recorded === NO_CLUSTER && joined !== undefined) this.#recorded = joined;
   }

@@ -12,6 +12,7 @@ import type { Storage } from '../../../ports/storage.ts';
 import { readMetadata } from '../../../replica/stored-bytes.ts';
 import { META_PREFIX } from '../../../rows/key.ts';
 import type { AgreementContext } from '../agreement/dependencies.ts';
+import { clusterIdIn, identityKey } from '../identity/identity.ts';
 import { type ClusterState, decodeState, encodeState } from './cluster-state.ts';
 
 export const stateKey: ByteString = `${META_PREFIX}cluster-state`;
@@ -32,13 +33,20 @@ export function storedState(storage: StorageReader): ClusterState | undefined {
   return body === undefined ? undefined : decodeState(body);
 }
 
-/** @throws CodedError if storage cannot be read */
-export function isStateDamaged(storage: StorageReader): boolean {
-  return readMetadata(storage, stateKey) !== undefined && storedState(storage) === undefined;
+function clusterIdOfIdentity(storage: StorageReader): ClusterId | undefined {
+  return clusterIdIn(readMetadata(storage, identityKey));
 }
 
-/** Returns the record of the affiliation, or undefined if there is none. A damaged record counts as `NO_CLUSTER`. */
+/** Returns true if a state was stored, and now fails its checksum or is missing. @throws CodedError if storage cannot be read */
+export function isStateDamaged(storage: StorageReader): boolean {
+  const wasStored = (readMetadata(storage, stateKey) ?? clusterIdOfIdentity(storage)) !== undefined;
+  return wasStored && storedState(storage) === undefined;
+}
+
+/** Returns the affiliation, or undefined if none is recorded. A damaged record counts as `NO_CLUSTER`. */
 export function storedAffiliation(storage: StorageReader): string | undefined {
+  const clusterId = clusterIdOfIdentity(storage);
+  if (clusterId !== undefined) return clusterId;
   const record = readMetadata(storage, affiliationKey);
   if (record === undefined) return undefined;
   const body = verifiedBody(record);
@@ -71,6 +79,7 @@ export class StateStore {
     this.#onStored = onStored;
     this.state = this.#stored = storedState(storage);
     this.isDamaged = this.state === undefined && isStateDamaged(storage);
+    context.identity.clusterId = this.state?.clusterId ?? clusterIdOfIdentity(storage);
   }
 
   get revision(): number {
@@ -88,9 +97,14 @@ export class StateStore {
 
   /** Adds the state to the open write batch, unless it is durable already. */
   write(): void {
+    if (this.state !== this.#stored) this.rewrite();
+  }
+
+  /** Adds the state to the open write batch. Call it if storage has lost records. */
+  rewrite(): void {
     const { state } = this;
-    if (state === undefined || state === this.#stored) return;
-    const { replica, now } = this.#context;
+    if (state === undefined) return;
+    const { replica, identity, now } = this.#context;
     this.#retryAt = Number.POSITIVE_INFINITY;
     const stored = (error: unknown): void => {
       if (error !== undefined) this.#retryAt = now() + retryMs;
@@ -99,13 +113,17 @@ export class StateStore {
         this.#onStored();
       }
     };
-    // The id has a record of its own, so that a node whose state is damaged still knows its cluster.
-    if (this.#stored === undefined)
+    if (this.#stored === undefined) {
+      // Other records have the id too, so that a node whose state is damaged still knows its cluster.
       replica.writeMetadata(affiliationKey, affiliationRecord(state.clusterId), { stored: () => {} });
+      identity.clusterId = state.clusterId;
+      // Otherwise the check for data loss has yet to store the identity.
+      if (identity.isDurable) identity.persist(replica, () => {});
+    }
     replica.writeMetadata(stateKey, withChecksum(encodeState(state)), { stored }, true);
   }
 
   tick(now: number): void {
-    if (now >= this.#retryAt) this.write();
+    if (now >= this.#retryAt) this.rewrite();
   }
 }

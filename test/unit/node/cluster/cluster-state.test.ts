@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { BYTES_EMPTY, byteString, bytesOf } from '../../../../src/base/bytes.ts';
 import { CodedError } from '../../../../src/base/errors.ts';
-import { stateKey } from '../../../../src/node/cluster/state/state-store.ts';
+import { affiliationKey, stateKey } from '../../../../src/node/cluster/state/state-store.ts';
 import {
   answerOf,
   begin,
@@ -273,23 +273,29 @@ describe('a damaged state', () => {
     assert.deepEqual([cluster.node('n1').cluster.hasState, cluster.node('n1').cluster.id], [true, id]);
   });
 
-  test('serves nobody until a member has sent it', () => {
-    const cluster = new PumpedCluster({ policy: 'PA/EL' });
-    setEntries(cluster, 'n1', { a: '1' });
-    for (const id of cluster.ids) cluster.kill(id);
-    const { entries } = cluster.machine('n2').storage;
-    entries.set(stateKey, entries.get(stateKey)!.with(3, 0));
-    cluster.restart('n2');
-    cluster.advance(5000, 50);
-    assert.ok(cluster.machine('n2').events.includes('cluster-state-missing'));
-    assert.match(
-      cluster.read('n2', 'key').error?.message ?? '',
-      /yet to get the cluster's users and policies/,
-    );
-    cluster.restart('n1');
-    advanceUntil(cluster, () => cluster.node('n2').cluster.hasState);
-    assert.equal(entryAt(cluster, 'n2', 'a'), '1');
-  });
+  const damages = {
+    'fails its checksum': (entries: Map<string, Uint8Array>) =>
+      entries.set(stateKey, entries.get(stateKey)!.with(3, 0)),
+    'is gone with the affiliation': (entries: Map<string, Uint8Array>) =>
+      entries.delete(stateKey) && entries.delete(affiliationKey),
+  };
+  for (const [how, damage] of Object.entries(damages))
+    test(`serves nobody until a member has sent it, if it ${how}`, () => {
+      const cluster = new PumpedCluster({ policy: 'PA/EL' });
+      setEntries(cluster, 'n1', { a: '1' });
+      for (const id of cluster.ids) cluster.kill(id);
+      damage(cluster.machine('n2').storage.entries);
+      cluster.restart('n2');
+      cluster.advance(5000, 50);
+      assert.ok(cluster.machine('n2').events.includes('cluster-state-missing'));
+      assert.match(
+        cluster.read('n2', 'key').error?.message ?? '',
+        /yet to get the cluster's users and policies/,
+      );
+      cluster.restart('n1');
+      advanceUntil(cluster, () => cluster.node('n2').cluster.hasState);
+      assert.equal(entryAt(cluster, 'n2', 'a'), '1');
+    });
 });
 
 describe('a voter that has restarted', () => {
