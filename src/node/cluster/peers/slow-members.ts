@@ -114,9 +114,10 @@ export class SlowMembers {
     return this.isSlowAmong(id, members.filter(isProvenFast), count, now);
   }
 
-  /** Returns true if a member, which may be this node, has recently been clearly slower than a majority of the live members. */
+  /** Returns true if a live member, which may be this node, has recently been clearly slower than a majority of the live members. */
   has(id: NodeId): boolean {
-    return this.#slowUntil.size > 0 && this.#slowUntil.has(id);
+    if (this.#slowUntil.size === 0 || !this.#slowUntil.has(id)) return false;
+    return id === this.#sources.self || this.#sources.links().get(id)?.live === true;
   }
 
   /** Returns true if `has` has changed for any member. */
@@ -151,7 +152,8 @@ export class SlowMembers {
       this.#slowUntil.set(id, now + slowIntervals * this.#limits.heartbeatIntervalMs);
     }
     for (const [id, until] of this.#slowUntil) {
-      if (now < until && live.includes(id)) continue;
+      // A starved member is often lost for a moment, and is still slow when it returns.
+      if (now < until) continue;
       isChanged = true;
       this.#slowUntil.delete(id);
       if (live.includes(id)) this.#log.write('info', 'member-no-longer-slow', { peer: id });
