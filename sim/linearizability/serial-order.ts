@@ -21,7 +21,7 @@ import { isRead, mismatchOf, type Step, type Store, tokensOf, valuesReadBy } fro
 
 /** A command or a transaction. A precedes B in real time if and only if `A.return < B.invoke`. */
 export interface Request {
-  /** Who sent it, for messages. */
+  /** Who sent it. */
   readonly sender: string;
   readonly invoke: number;
   /** Infinity for an optional request. */
@@ -35,6 +35,8 @@ const configurationsMaxDefault = 200_000;
 
 /** An optional request whose value nobody read costs a configuration as much rank as so many replies gain. */
 const unseenPenalty = 6;
+/** It costs less right after the optional request before it on its connection, since a pipeline mostly commits together. */
+const pipelinedPenalty = 1;
 
 interface Configuration {
   /** 1 for each request that is ordered. */
@@ -63,6 +65,8 @@ class Search {
   readonly #previous: readonly number[];
   readonly #isRead: readonly boolean[];
   readonly #penalties: readonly number[];
+  /** The index of the request just before it on its connection, if that is optional; otherwise -1. */
+  readonly #optionalBefore: readonly number[];
   /** For an optional request, the index of the first with the same steps. */
   readonly #firstAlike: readonly number[];
   readonly #readsOfKey: Map<
@@ -98,6 +102,10 @@ class Search {
     this.#penalties = requests.map((request) =>
       isOptional(request) && !isSeen(request) ? unseenPenalty : 0,
     );
+    this.#optionalBefore = requests.map(({ sender }, at) => {
+      const before = requests.findLastIndex((other, index) => index < at && other.sender === sender);
+      return before >= 0 && isOptional(requests[before]!) ? before : -1;
+    });
     const texts = requests.map((request) => (isOptional(request) ? JSON.stringify(request.steps) : ''));
     this.#firstAlike = texts.map((text) => texts.indexOf(text));
   }
@@ -157,7 +165,9 @@ class Search {
       if (changed.some((key) => this.#preventsRead(isOrdered, key, from.store.get(key), store.get(key))))
         continue;
       const replies = from.replies + (isOptional(request) ? 0 : 1);
-      this.#enter({ isOrdered, store, replies, penalty: from.penalty + this.#penalties[at]! });
+      const penaltyMax = isOrdered[this.#optionalBefore[at]!] === 1 ? pipelinedPenalty : unseenPenalty;
+      const penalty = from.penalty + Math.min(penaltyMax, this.#penalties[at]!);
+      this.#enter({ isOrdered, store, replies, penalty });
     }
   }
 
