@@ -143,6 +143,8 @@ export class ConfiguredSettings {
   /** Returns a setting that the cluster is to adopt, if this node is the first that states it. */
   agreedChange(entries: Entries): Setting | undefined {
     const { self, links, topology } = this.#context;
+    // A member that is being removed counts as down, because a cancel would reinstate it.
+    if (topology.lost.length > 0) return undefined;
     if (![...links.all()].every((link) => this.#greetingOf(link) !== undefined)) return undefined;
     return this.#differing(entries).find(({ entry, value }) => {
       const stated = this.#valuesOf(entry, 'stated');
