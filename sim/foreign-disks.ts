@@ -8,7 +8,9 @@
  */
 
 import { type ByteString, byteString } from '../src/base/bytes.ts';
+import { withChecksum } from '../src/base/checksummed-record.ts';
 import { NODE_LIMITS_DEFAULT } from '../src/node/api/options.ts';
+import { IDENTITY_BYTES, identityKey } from '../src/node/cluster/identity/identity.ts';
 import { DISK_RECORD_WAIT_MS } from '../src/node/cluster/identity/peer-records.ts';
 import { affiliationKey, stateKey, UNNAMED_CLUSTER } from '../src/node/cluster/state/state-store.ts';
 import type { ClusterId } from '../src/ports/cluster-check.ts';
@@ -154,7 +156,13 @@ export class ForeignDisks {
     client.advance(100);
     this.#foreignIds.add(machine.node!.cluster.id!);
     if (kind === 'unnamed') {
-      machine.storage!.store([stateKey, affiliationKey].map((key) => ({ key, value: undefined })));
+      machine.storage!.store([
+        ...[stateKey, affiliationKey].map((key) => ({ key, value: undefined })),
+        {
+          key: identityKey,
+          value: withChecksum(machine.storage!.get(identityKey)!.slice(0, IDENTITY_BYTES)),
+        },
+      ]);
       client.advance(10);
     }
     return machine.disk.snapshot();

@@ -41,7 +41,7 @@ const reservationSize = 1 << 20;
 const blocksSkippedMax = 1 << 12;
 
 /** The size of the identity record: actor, reservation and generation. The cluster's id follows, once its state is stored. */
-const identityBytes = 16;
+export const IDENTITY_BYTES = 16;
 /** The size of the clock record: the high-water mark. */
 const clockBytes = 8;
 /** The size of the clock record with a non-zero timestamp offset. */
@@ -80,8 +80,8 @@ function readIdentity(
   encoded: Uint8Array,
 ): { actor: number; reserved: number; generation: number; clusterId: ClusterId | undefined } | undefined {
   const body = verifiedBody(encoded);
-  if (body === undefined || body.length < identityBytes) return undefined;
-  const clusterId = body.length === identityBytes ? undefined : byteString(body.subarray(identityBytes));
+  if (body === undefined || body.length < IDENTITY_BYTES) return undefined;
+  const clusterId = body.length === IDENTITY_BYTES ? undefined : byteString(body.subarray(IDENTITY_BYTES));
   return { actor: readU48(body, 0), reserved: readU48(body, 6), generation: readU32(body, 12), clusterId };
 }
 
@@ -235,8 +235,8 @@ export class Identity {
 
   #encode(upTo: number): Uint8Array {
     const clusterId = bytesOf(this.clusterId ?? '');
-    const encoded = new Uint8Array(identityBytes + clusterId.length);
-    encoded.set(clusterId, identityBytes);
+    const encoded = new Uint8Array(IDENTITY_BYTES + clusterId.length);
+    encoded.set(clusterId, IDENTITY_BYTES);
     writeU48(encoded, 0, this.actor);
     writeU48(encoded, 6, upTo);
     writeU32(encoded, 12, this.generation);

@@ -2,6 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
+import { withChecksum } from '../../../../src/base/checksummed-record.ts';
+import { IDENTITY_BYTES, identityKey } from '../../../../src/node/cluster/identity/identity.ts';
 import { affiliationKey, stateKey } from '../../../../src/node/cluster/state/state-store.ts';
 import { PROTOCOL_VERSION } from '../../../../src/wire/frame.ts';
 import { entryAt, imageOf, replaceDisk, setEntries } from '../../../support/cluster-state.ts';
@@ -120,11 +122,9 @@ describe('the disk of another cluster', () => {
 
   test('is refused if it has no id either', () => {
     const { cluster, foreign } = productionAndStaging();
-    restartWith(
-      cluster,
-      'n3',
-      new Map([...foreign].filter(([key]) => key !== stateKey && key !== affiliationKey)),
-    );
+    const former = new Map([...foreign].filter(([key]) => key !== stateKey && key !== affiliationKey));
+    former.set(identityKey, withChecksum(former.get(identityKey)!.slice(0, IDENTITY_BYTES)));
+    restartWith(cluster, 'n3', former);
     cluster.advance(10_000, 50);
     assert.deepEqual(cluster.node('n1').cluster.strangers, [{ node: 'n3', clusterId: undefined }]);
     assertUntouched(cluster);
