@@ -61,6 +61,11 @@ describe('dure from its sources', () => {
       });`,
     );
     const own = ['--ports-resp', String(port), '--data-dir', join(directory, 'alone')];
+    // With an empty directory, a node first listens on that port for former members, and admits none.
+    const first = new TestProcess([process.execPath, 'src/main/cli.ts', 'start', ...own], { cwd: root });
+    test.after(() => first.end('SIGKILL'));
+    await first.waitForRedisPort();
+    await first.end();
     const argv = [process.execPath, '--import', hook, 'src/main/cli.ts', 'start', ...own];
     const started = new TestProcess(argv, { cwd: root });
     test.after(() => started.end('SIGKILL'));
