@@ -8,6 +8,8 @@
  * Both also detect data loss (`disk-loss-detector.ts`): a disk that was replaced or restored from an older
  * copy has a lower mark than the peers remember. The node then takes a new actor and increments its
  * *generation*.
+ *
+ * The identity record also carries the cluster's id (`Identity.clusterId`).
  */
 
 import type { ByteString } from '../../../base/bytes.ts';

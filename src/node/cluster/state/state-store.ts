@@ -16,7 +16,7 @@ import { clusterIdIn, identityKey } from '../identity/identity.ts';
 import { type ClusterState, decodeState, encodeState } from './cluster-state.ts';
 
 export const stateKey: ByteString = `${META_PREFIX}cluster-state`;
-/** Holds the cluster's id, or `empty`. A directory of release 0.5.0 or earlier has no such record. */
+/** Holds the cluster's id, or one of the two words below. A directory of release 0.5.0 or earlier has no such record. */
 export const affiliationKey: ByteString = `${META_PREFIX}affiliation`;
 
 /** What the record of the affiliation says instead of an id: the node has none yet, or has joined a cluster that has none. */
