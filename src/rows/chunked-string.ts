@@ -1,11 +1,14 @@
 /**
  * A large string that is changed in place, stored as a collection of `KIND_CHUNKED`. Each value is a chunk, named by its
- * offset. All chunks but the last have the same size, and there are at least two, all in part rows. See "Large strings" in
+ * offset. All chunks but the last have the same size, and are in part rows. See "Large strings" in
  * docs/internals/collections.md.
+ *
+ * A chunk that was never written is a *hole*: it reads as zeros, and is not stored. The first two chunks and the last are always
+ * stored, and give the chunk size and the length. One more value counts the holes, so that a lost chunk is not taken for one.
  */
 
 import { assertInCommand } from '../base/assert.ts';
-import type { ByteString } from '../base/bytes.ts';
+import { type ByteString, ByteWriter, readU32 } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import { runToEnd, type Steps } from '../base/steps.ts';
 import type { Collection } from './collection.ts';
@@ -14,6 +17,12 @@ import type { PartLimits } from './parts.ts';
 
 /** About so many bytes of a chunked string are read in one step. */
 export const STRING_STEP_BYTES: number = 64 * 1024;
+
+/** The longest chunked string. Backups, GET and COPY hold a whole string in memory. */
+export const CHUNKED_BYTES_MAX: number = 64 * 1024 * 1024;
+
+/** The name of the number of holes (u32), if there are any. It sorts after all offsets. */
+const holesName: ByteString = '\xff';
 
 /** The bytes of a string, whether it is one row or chunked. */
 export interface StringBytes {
@@ -70,85 +79,141 @@ function offsetOfName(name: ByteString): number {
   return offset;
 }
 
+function isZero(bytes: Uint8Array): boolean {
+  for (let at = 0; at < bytes.length; at++) if (bytes[at] !== 0) return false;
+  return true;
+}
+
 export class ChunkedString implements StringBytes {
   readonly #collection: Collection;
   readonly #chunkBytes: number;
   readonly #lastOffset: number;
+  #holes: number;
   /** Known once the last chunk has been read. */
   #length: number | undefined = undefined;
 
-  /** Replaces a collection's contents by `value`, padded with zeros to a `length` that `isWorthChunking`. */
+  /**
+   * Replaces a collection's contents by `value`, padded with zeros to a `length` that `isWorthChunking`.
+   * @param mayHaveHoles see `extendedTo`
+   */
   static create(
     collection: Collection,
     value: Uint8Array,
     length: number,
     limits: PartLimits,
+    mayHaveHoles = false,
   ): ChunkedString {
     collection.clear();
     collection.kindNew = KIND_CHUNKED;
     const chunkBytes = chunkBytesOf(limits);
-    for (let offset = 0; offset < length; offset += chunkBytes) {
+    for (let offset = 0; offset < value.length || offset <= chunkBytes; offset += chunkBytes) {
       const size = Math.min(chunkBytes, length - offset);
       collection.set(nameOfOffset(offset), padded(value.subarray(offset, offset + size), size));
     }
-    return new ChunkedString(collection);
+    return new ChunkedString(collection).extendedTo(length, mayHaveHoles);
   }
 
   /** @throws CodedError if a chunk is missing */
   constructor(collection: Collection) {
-    if (collection.kind !== KIND_CHUNKED || collection.size < 2) throw missingChunksError();
+    if (collection.kind !== KIND_CHUNKED) throw missingChunksError();
+    const hasHoles = collection.nameAt(-1) === holesName;
+    const stored = collection.size - Number(hasHoles);
+    if (stored < 2) throw missingChunksError();
     this.#collection = collection;
+    this.#holes = hasHoles ? readU32(collection.get(holesName)!.value, 0) : 0;
     this.#chunkBytes = offsetOfName(collection.nameAt(1)!);
-    this.#lastOffset = offsetOfName(collection.nameAt(-1)!);
-    if (this.#lastOffset !== (collection.size - 1) * this.#chunkBytes) throw missingChunksError();
+    this.#lastOffset = offsetOfName(collection.nameAt(stored - 1)!);
+    if (this.#lastOffset !== (stored + this.#holes - 1) * this.#chunkBytes) throw missingChunksError();
   }
 
   get length(): number {
-    this.#length ??= this.#lastOffset + this.#chunkAt(this.#lastOffset).length;
+    this.#length ??= this.#lastOffset + this.#chunkAt(this.#lastOffset)!.length;
     return this.#length;
   }
 
-  #chunkAt(offset: number): Uint8Array {
-    const chunk = this.#collection.get(nameOfOffset(offset));
-    if (chunk === undefined) throw missingChunksError();
-    return chunk.value;
+  /** Returns undefined for a hole. */
+  #chunkAt(offset: number): Uint8Array | undefined {
+    const chunk = this.#collection.get(nameOfOffset(offset))?.value;
+    const isIntact =
+      chunk === undefined
+        ? this.#holes > 0
+        : offset === this.#lastOffset || chunk.length === this.#chunkBytes;
+    if (!isIntact) throw missingChunksError();
+    return chunk;
+  }
+
+  #setHoles(count: number): void {
+    if (count === this.#holes) return;
+    this.#holes = count;
+    const writer = new ByteWriter(4);
+    writer.u32(count);
+    if (count === 0) this.#collection.delete(holesName);
+    else this.#collection.set(holesName, writer.bytes);
   }
 
   read(from: number, to: number): Uint8Array {
     const end = to <= this.#lastOffset ? to : Math.min(to, this.length);
     const bytes = new Uint8Array(Math.max(0, end - from));
-    for (let at = from; at < end; ) {
-      const offset = at - (at % this.#chunkBytes);
-      const piece = this.#chunkAt(offset).subarray(at - offset, end - offset);
-      if (piece.length === 0) throw missingChunksError();
-      bytes.set(piece, at - from);
-      at += piece.length;
-    }
+    this.#copyInto(bytes, from);
     return bytes;
+  }
+
+  /** Fills an array of zeros with the bytes from a position on, which must exist. */
+  #copyInto(bytes: Uint8Array, from: number): void {
+    if (bytes.length === 0) return;
+    const end = from + bytes.length;
+    for (let offset = from - (from % this.#chunkBytes); offset < end; offset += this.#chunkBytes) {
+      const at = Math.max(offset, from);
+      const chunk = this.#chunkAt(offset);
+      if (chunk !== undefined) bytes.set(chunk.subarray(at - offset, end - offset), at - from);
+    }
   }
 
   write(at: number, bytes: Uint8Array): void {
     assertInCommand(at + bytes.length <= this.length, 'a string is extended before it is written');
+    let holes = this.#holes;
     for (let done = 0; done < bytes.length; ) {
       const within = (at + done) % this.#chunkBytes;
       const offset = at + done - within;
       const piece = bytes.subarray(done, done + this.#chunkBytes - within);
-      const chunk = new Uint8Array(this.#chunkAt(offset));
+      done += piece.length;
+      const before = this.#chunkAt(offset);
+      // Even a write that changes no bit is stored, since WATCH must notice it. Only `fill` keeps holes.
+      const chunk = before === undefined ? new Uint8Array(this.#chunkBytes) : new Uint8Array(before);
       chunk.set(piece, within);
       this.#collection.set(nameOfOffset(offset), chunk);
+      if (before === undefined) holes--;
+    }
+    this.#setHoles(holes);
+  }
+
+  /** Like `write`, for any number of bytes, in a range that has only zeros. It fills no hole with zeros. */
+  *fill(at: number, bytes: Uint8Array): Steps<void> {
+    for (let done = 0, stepEnd = STRING_STEP_BYTES; done < bytes.length; ) {
+      const piece = bytes.subarray(done, done + this.#chunkBytes - ((at + done) % this.#chunkBytes));
+      if (!isZero(piece)) this.write(at + done, piece);
       done += piece.length;
+      if (done < stepEnd) continue;
+      stepEnd = done + STRING_STEP_BYTES;
+      yield;
     }
   }
 
-  /** Returns the string padded with zeros to at least `length` bytes. Only the result may be used afterwards. */
-  extendedTo(length: number): ChunkedString {
+  /**
+   * Returns the string padded with zeros to at least `length` bytes. Only the result may be used afterwards.
+   * @param mayHaveHoles false while a member of an earlier release, which cannot read holes, may get the string
+   */
+  extendedTo(length: number, mayHaveHoles = false): ChunkedString {
     if (length <= this.length) return this;
-    const last = this.#chunkAt(this.#lastOffset);
-    for (let offset = this.#lastOffset; offset < length; offset += this.#chunkBytes) {
-      const size = Math.min(this.#chunkBytes, length - offset);
-      if (offset !== this.#lastOffset) this.#collection.set(nameOfOffset(offset), new Uint8Array(size));
-      else if (size > last.length) this.#collection.set(nameOfOffset(offset), padded(last, size));
-    }
+    const chunkBytes = this.#chunkBytes;
+    const last = this.#chunkAt(this.#lastOffset)!;
+    const size = Math.min(chunkBytes, length - this.#lastOffset);
+    if (size > last.length) this.#collection.set(nameOfOffset(this.#lastOffset), padded(last, size));
+    const added = Math.ceil(length / chunkBytes) - 1 - this.#lastOffset / chunkBytes;
+    const holes = mayHaveHoles ? Math.max(0, added - 1) : 0;
+    for (let offset = this.#lastOffset + (holes + 1) * chunkBytes; offset < length; offset += chunkBytes)
+      this.#collection.set(nameOfOffset(offset), new Uint8Array(Math.min(chunkBytes, length - offset)));
+    this.#setHoles(this.#holes + holes);
     return new ChunkedString(this.#collection);
   }
 
@@ -156,11 +221,16 @@ export class ChunkedString implements StringBytes {
     return runToEnd(this.wholeInSteps());
   }
 
-  *wholeInSteps(): Steps<Uint8Array> {
-    const value = new Uint8Array(this.length);
+  wholeInSteps(): Steps<Uint8Array> {
+    return this.readInSteps(0, this.length);
+  }
+
+  /** Like `read`, for a range of any size. */
+  *readInSteps(from: number, to: number): Steps<Uint8Array> {
+    const value = new Uint8Array(Math.max(0, Math.min(to, this.length) - from));
     for (let at = 0; at < value.length; at += STRING_STEP_BYTES) {
       if (at > 0) yield;
-      value.set(this.read(at, at + STRING_STEP_BYTES), at);
+      this.#copyInto(value.subarray(at, at + STRING_STEP_BYTES), from + at);
     }
     return value;
   }

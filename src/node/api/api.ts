@@ -189,8 +189,9 @@ export interface KeysView {
   /**
    * Opens a string or a missing key for a change in place, and pads it to `length` bytes. Returns undefined, and changes
    * nothing, if the caller must `put` the whole value instead.
+   * @param isReplaced the key may have any type, and becomes a new string of zeros
    */
-  chunksToChange(key: ByteString, length: number): ChunkedString | undefined;
+  chunksToChange(key: ByteString, length: number, isReplaced?: boolean): ChunkedString | undefined;
   /**
    * Returns all versions of a key. A value written in this batch has as its context a unique empty array,
    * which no reader has received and which stays the same until the value changes.
@@ -256,7 +257,9 @@ export interface Keyspace {
 }
 
 /** The part of a view that commands on whole values use. */
-export type ValuesView = Pick<KeysView, 'get' | 'peek' | 'chunks' | 'chunksToChange' | 'versions' | 'put'>;
+export interface ValuesView extends Pick<KeysView, 'get' | 'peek' | 'chunks' | 'versions' | 'put'> {
+  chunksToChange(key: ByteString, length: number): ChunkedString | undefined;
+}
 
 /**
  * A transaction: an atomic read-modify-write of keys in one slot, or in several if `KeysView.mayCrossSlots`. It is a pure function that runs on the

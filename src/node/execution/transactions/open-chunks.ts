@@ -1,0 +1,37 @@
+/** Decides whether a string that a transaction writes is stored in chunks, and opens or creates them. */
+
+import { BYTES_EMPTY, type ByteString } from '../../../base/bytes.ts';
+import { CHUNKED_BYTES_MAX, ChunkedString, isWorthChunking } from '../../../rows/chunked-string.ts';
+import { isLoadMark } from '../../../rows/load-mark.ts';
+import { KIND_CHUNKED } from '../../../rows/names.ts';
+import { PART_LIMITS } from '../../../rows/parts.ts';
+import { BODY_TOMBSTONE } from '../../../rows/row.ts';
+import type { KeysView } from '../../api/api.ts';
+import type { ExecutionLane } from '../dependencies.ts';
+
+/** Implements `KeysView.chunksToChange` for a transaction that is the only writer of the key's chunks. */
+export function openChunks(
+  { limits, links }: ExecutionLane,
+  view: Pick<KeysView, 'peek' | 'put' | 'chunks' | 'collection'>,
+  key: ByteString,
+  length: number,
+  isReplaced: boolean,
+): ChunkedString | undefined {
+  const { parts = PART_LIMITS, pairBytesMax } = limits;
+  // A node of the previous release reads no holes, and cannot restore a string above the limit for one value.
+  const isUpgraded = !links.hasOlderMember;
+  const lengthMax = isUpgraded ? CHUNKED_BYTES_MAX : pairBytesMax - key.length;
+  if (!isWorthChunking(length, parts) || length > lengthMax) return undefined;
+  const current = view.peek(key);
+  const kept = isReplaced ? undefined : current;
+  const value = kept?.value ?? BYTES_EMPTY;
+  // The changes of a collection may take half of `indexBytesMax`, and each chunk needs memory beside its bytes.
+  if (4 * (isUpgraded ? value.length : length) > (parts.indexBytesMax ?? Infinity)) return undefined;
+  if (kept?.kind === KIND_CHUNKED) return view.chunks(key).extendedTo(length, isUpgraded);
+  if (kept !== undefined && isLoadMark(kept.expireAt)) return undefined;
+  if (current !== undefined) view.put(key, BODY_TOMBSTONE, false);
+  const collection = view.collection(key);
+  const chunks = ChunkedString.create(collection, value, length, parts, isUpgraded);
+  if (kept !== undefined) collection.expireAt = kept.expireAt;
+  return chunks;
+}
