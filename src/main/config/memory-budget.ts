@@ -80,6 +80,14 @@ export function budgetWarning(
 }
 
 /**
+ * Returns `NodeLimits.requestBytesMax`.
+ * @param heapLimit see `collectionHeapBytes`
+ */
+export function requestHeapBytes(budgetBytes: number, heapLimit: number): number {
+  return Math.floor(Math.min(heapLimit, budgetBytes / 2) / 2);
+}
+
+/**
  * Returns the heap bytes for the indexes of large collections, and for the commands that use them.
  * @param heapLimit V8's limit, which only a flag at startup can change
  */

@@ -18,6 +18,20 @@ export interface Operation {
   /** The name and the arguments of an update. */
   readonly operation: string;
   readonly args: readonly Uint8Array[];
+  /** Set if the first access to `args` decodes them. */
+  readonly encodedArguments?: EncodedArguments;
+}
+
+/** Many arguments in the frame that they came in. Decoded, each takes over 100 bytes of heap. */
+export interface EncodedArguments {
+  readonly count: number;
+  decoded(): readonly Uint8Array[];
+  /** Frees the decoded arguments. */
+  forget(): void;
+}
+
+export function argumentCountOf(operation: Operation): number {
+  return operation.encodedArguments?.count ?? operation.args.length;
 }
 
 export interface WriteOperation extends Operation {

@@ -17,6 +17,7 @@ import type { WaitTerms } from '../api/key-wait.ts';
 import type { Operation } from '../execution/operation.ts';
 import { readOperation, writeOperation } from '../execution/operation.ts';
 import {
+  peekLongUpdateCall,
   readReply,
   readUpdateCall,
   readWriteCall,
@@ -67,6 +68,8 @@ export interface Attempt {
   readonly mayBorrow: boolean;
   readonly isExtensible: boolean;
   readonly isSmallOnly: boolean;
+  /** It is a read that the leader may return for the size of its reply (`leader/reply-budget.ts`). */
+  readonly mayDefer?: boolean;
   /** Set if the leader parks it while it replies null. On the wire, it follows all attempts. */
   wait?: WaitTerms | undefined;
   /** Undefined at a leader that does not know a script which was named by its hash. */
@@ -209,6 +212,7 @@ const flag = {
   policy: 128,
   spansSlots: 256,
   wait: 512,
+  defer: 1024,
 } as const;
 
 export function writeRequestBatch(writer: ByteWriter, batch: RequestBatch, scripts: ScriptRegistry): void {
@@ -232,6 +236,7 @@ export function writeRequestBatch(writer: ByteWriter, batch: RequestBatch, scrip
         (attempt.mayBorrow ? flag.borrow : 0) |
         (attempt.isExtensible ? flag.extensible : 0) |
         (attempt.isSmallOnly ? flag.smallOnly : 0) |
+        (attempt.mayDefer === true ? flag.defer : 0) |
         (operation.isReadOnly ? flag.readOnly : 0) |
         (operation.policy === policy ? 0 : flag.policy),
     );
@@ -313,6 +318,7 @@ export function readRequestBatch(reader: ByteReader, scripts: ScriptRegistry): R
       mayBorrow: (flags & flag.borrow) !== 0,
       isExtensible: (flags & flag.extensible) !== 0,
       isSmallOnly: (flags & flag.smallOnly) !== 0,
+      mayDefer: (flags & flag.defer) !== 0,
       operation: decodeOperation(reader, flags, policy, scripts),
     });
     if ((flags & flag.wait) !== 0) waiting.push(attempts.at(-1)!);
@@ -357,9 +363,26 @@ function decodeOperation(
   const key = reader.text();
   if (kind === 'read') return readOperation(key, policy);
   if (kind === 'write') return writeOperation(key, policy, readWriteCall(reader));
-  const call = readUpdateCall(reader.blobReader(), scripts);
   const isReadOnly = (flags & flag.readOnly) !== 0;
   const spansSlots = (flags & flag.spansSlots) !== 0;
+  const body = reader.blobReader();
+  const long = peekLongUpdateCall(body, scripts);
+  if (long !== undefined) {
+    return {
+      kind,
+      key,
+      policy,
+      isReadOnly,
+      spansSlots,
+      body: undefined,
+      operation: long.operation,
+      encodedArguments: long.args,
+      get args() {
+        return long.args.decoded();
+      },
+    };
+  }
+  const call = readUpdateCall(body, scripts);
   return (
     call && {
       kind,

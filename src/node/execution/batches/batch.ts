@@ -20,7 +20,9 @@ import { databaseOf } from '../../../ring/databases.ts';
 import { rowKeyOf, rowKeySlot } from '../../../rows/key.ts';
 import type { ListingRequests, UpdateReply } from '../../api/api.ts';
 import { KeyNotLoaded, WouldBlock } from '../../api/api.ts';
+import { ARGUMENT_BYTES, MANY_ARGUMENTS } from '../../api/request-cost.ts';
 import { timestampNow } from '../../cluster/identity/timestamps.ts';
+import { BatchFootprint } from '../admission/batch-footprint.ts';
 import { internalErrorOf } from '../command-failure.ts';
 import type { ExecutionLane } from '../dependencies.ts';
 import { bytesOfReply } from '../remote/call-codec.ts';
@@ -102,6 +104,7 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
   /** The keys that have been loaded. */
   readonly #states: Map<ByteString, KeyState> = new Map();
   readonly #guesses = new Guesses();
+  readonly #footprint: BatchFootprint;
   /** The large collections that must be loaded. */
   #unopened: KeyState[] = [];
   /** The job that is running. */
@@ -118,6 +121,7 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
     this.#owner = owner;
     this.lane = lane;
     this.mode = mode;
+    this.#footprint = new BatchFootprint(lane.limits);
   }
 
   #moveTo(phase: Phase): void {
@@ -135,6 +139,7 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
     this.jobs = [];
     this.bytes = 0;
     this.#results = 'valid';
+    this.#footprint.beginRun();
     return this.#runFrom(jobs, first);
   }
 
@@ -188,7 +193,8 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
     const { transaction } = job;
     if (job.phase !== 'pending') return 'ended';
     assert(transaction !== undefined, 'a job is prepared before it runs');
-    if (transaction.lane !== this.lane) return 'next-batch';
+    if (transaction.lane !== this.lane || (this.jobs.length > 0 && this.#footprint.isLarge))
+      return 'next-batch';
     const admission = this.#owner.admit(job, this);
     if (admission === 'wait') return this.#handBack(job);
     this.#job = job;
@@ -202,7 +208,10 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
       const work = transaction.run(view);
       if (isSteps(work)) {
         const step = this.lane.steps.advance(work);
-        if (step.done !== true) return this.#pauseJob(job, view, work, step.value);
+        if (step.done !== true) {
+          if (this.mode === 'long' && step.value === undefined) this.#checkPause(job, work);
+          return this.#pauseJob(job, view, work, step.value);
+        }
         reply = step.value;
       } else reply = work;
     } catch (thrown) {
@@ -286,6 +295,17 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
       this.#resumeRun(job, view, thrown, reply ?? null),
     );
     return 'paused';
+  }
+
+  /** @throws CodedError, after it has abandoned the steps */
+  #checkPause(job: J, steps: Steps<UpdateReply>): void {
+    const { source, running } = this.#owner;
+    try {
+      source.checkPause?.(job, [...running].filter(({ isPaused }) => isPaused).length);
+    } catch (thrown) {
+      steps.return(null);
+      throw thrown;
+    }
   }
 
   #isBrief(wait: Wait | undefined): boolean {
@@ -442,7 +462,19 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
       this.#states.delete(key);
       this.#guesses.add(state);
     }
+    this.#footprint.addKey(this.#states.size + this.#guesses.size, state.row?.length ?? 0);
     return state;
+  }
+
+  /**
+   * The elements that a request adds to a collection are part of the cost of its arguments, so they come on top of the usual
+   * limit on changes. Idle indexes give up that memory.
+   * @throws CodedError beyond the limit on the batch's memory
+   */
+  chargeCollection(size: number): number {
+    this.#footprint.addCollection(size);
+    const count = this.#job?.transaction?.argumentCount ?? 0;
+    return count > MANY_ARGUMENTS ? count * ARGUMENT_BYTES : 0;
   }
 
   /** Returns the other batch that has locked a key. */
@@ -546,6 +578,10 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
   #lock(): void {
     if (!this.hasWaited) this.#lockedAt = this.lane.now();
     this.#owner.running.add(this);
+  }
+
+  get isPaused(): boolean {
+    return this.phase === 'paused';
   }
 
   get hasWaited(): boolean {

@@ -16,6 +16,10 @@ export class Guesses {
   /** How many of them the running job has added. */
   #addedByJob = 0;
 
+  get size(): number {
+    return this.#states.size;
+  }
+
   get isEmpty(): boolean {
     return this.#states.size === 0;
   }

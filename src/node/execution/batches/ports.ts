@@ -16,6 +16,7 @@ import type { BatchJob, BatchMode, Condition, RunningBatch } from './job.ts';
 export interface BatchHandle<J extends BatchJob, L extends ExecutionLane> extends RunningBatch {
   readonly lane: L;
   readonly mode: BatchMode;
+  readonly isPaused: boolean;
   readonly jobs: readonly J[];
   readonly states: readonly KeyState[];
   readonly wall: number;
@@ -106,6 +107,12 @@ export interface RowSource<J extends BatchJob, L extends ExecutionLane> {
   fetch(batch: BatchHandle<J, L>, states: readonly KeyState[], done: () => void): void;
   /** @throws CodedError if the job should not load this large collection here */
   checkCollection?(batch: BatchHandle<J, L>, job: J, state: KeyState): void;
+  /**
+   * Called before a job continues in steps.
+   * @param pausedCount the other batches that do
+   * @throws CodedError if the job should not
+   */
+  checkPause?(job: J, pausedCount: number): void;
   /** Loads all parts of at least one of these large collections. The next run asks for the others again. */
   loadCollections(batch: BatchHandle<J, L>, states: readonly KeyState[], done: () => void): void;
   /** Returns further reads that the results of a complete run call for, or undefined if the batch may commit. */

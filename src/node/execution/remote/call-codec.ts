@@ -1,13 +1,16 @@
 /** Encodes and decodes the bodies of FORWARD, which passes a request to a replica, and of FORWARD_REPLY. */
 
-import type { ByteReader, ByteWriter } from '../../../base/bytes.ts';
-import { BYTES_EMPTY, byteString, bytesOf } from '../../../base/bytes.ts';
+import { assert } from '../../../base/assert.ts';
+import type { ByteWriter } from '../../../base/bytes.ts';
+import { BYTES_EMPTY, ByteReader, byteString, bytesOf } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import { Slab } from '../../../base/slab.ts';
 import type { RowBody } from '../../../rows/row.ts';
 import { KIND_STRING, KIND_TOMBSTONE, ROW_HEADER_BYTES } from '../../../rows/row.ts';
 import type { UpdateReply } from '../../api/api.ts';
 import { UpdateError } from '../../api/api.ts';
+import { MANY_ARGUMENTS } from '../../api/request-cost.ts';
+import type { EncodedArguments } from '../operation.ts';
 import type { ScriptRegistry } from '../script-registry.ts';
 
 /** The status of a FORWARD_REPLY, which determines the layout of its body. */
@@ -141,6 +144,35 @@ export function readUpdateCall(reader: ByteReader, scripts: ScriptRegistry): Upd
     }
   }
   return { operation, args };
+}
+
+/**
+ * Checks an update with many arguments, and leaves them encoded. Returns undefined for one with few, or with the hash of a
+ * script, and has then read nothing.
+ * @throws CodedError `protocol`
+ */
+export function peekLongUpdateCall(
+  { bytes, offset, remaining }: ByteReader,
+  scripts: ScriptRegistry,
+): { readonly operation: string; readonly args: EncodedArguments } | undefined {
+  if (remaining < 4 * MANY_ARGUMENTS) return undefined;
+  const body = bytes.subarray(offset, offset + remaining);
+  const reader = new ByteReader(body);
+  const operation = reader.text();
+  const count = reader.u32();
+  if (count <= MANY_ARGUMENTS) return undefined;
+  for (let at = 0; at < count; at++) reader.skip(reader.u32());
+  if (reader.remaining > 0) return undefined;
+  let args: readonly Uint8Array[] | undefined;
+  const decoded = (): readonly Uint8Array[] => {
+    args ??= readUpdateCall(new ByteReader(body), scripts)?.args;
+    assert(args !== undefined, 'an update without hashes needs no script');
+    return args;
+  };
+  const forget = (): void => {
+    args = undefined;
+  };
+  return { operation, args: { count, decoded, forget } };
 }
 
 /** Estimates the encoded size of a reply. */

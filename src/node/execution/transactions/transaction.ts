@@ -24,7 +24,7 @@ import { mixedKeysError } from '../../api/mixed-keys.ts';
 import type { Policies } from '../../cluster/policies/policies.ts';
 import { failureOf } from '../command-failure.ts';
 import type { ExecutionLane } from '../dependencies.ts';
-import type { Operation } from '../operation.ts';
+import { argumentCountOf, type Operation } from '../operation.ts';
 import { returnedFor } from '../remote/returned-request.ts';
 import type { KeyPolicies, TransactionView } from './transaction-view.ts';
 
@@ -115,6 +115,10 @@ export class Transaction implements KeyPolicies {
     if (!isStrict && this.databases.size === 0) return false;
     this.databases = new Set([...this.databases, database]);
     return true;
+  }
+
+  get argumentCount(): number {
+    return argumentCountOf(this.#operation);
   }
 
   get mayFlush(): boolean {

@@ -24,11 +24,13 @@ import {
 } from '../replica/entry.ts';
 import type { GroupReplica } from '../replica/group-replica.ts';
 import { GroupState } from '../replica/group-state.ts';
+import { ArgumentBudget } from './argument-budget.ts';
 import type { Job, OriginSession } from './job.ts';
 import { DERIVED_BEFORE_WAIT, Overlay } from './overlay.ts';
 import { ParkedJobs } from './parked-jobs.ts';
 import { ReceiptBudget } from './receipt-budget.ts';
 import { receiptFragmentsOf, takeReceipts } from './receipt-codec.ts';
+import { ReplyBudget } from './reply-budget.ts';
 
 /** The largest reply that is logged: twice the largest value that `limits.pairBytesMax` can allow. */
 export const RECEIPT_BYTES_MAX: number = 32 * 1024 * 1024;
@@ -56,6 +58,8 @@ export class Draft {
   readonly state: GroupState;
   readonly overlay: Overlay = new Overlay();
   readonly receipts: ReceiptBudget;
+  readonly replies: ReplyBudget;
+  readonly arguments: ArgumentBudget;
   readonly parked: ParkedJobs;
   /** The bytes of its rows and results. */
   bytes = 0;
@@ -76,6 +80,8 @@ export class Draft {
     this.environment = environment;
     this.replica = replica;
     this.receipts = new ReceiptBudget(environment.context.limits.groupReceiptBytesMax);
+    this.replies = new ReplyBudget(environment.context.limits.largeBytesInFlightMax);
+    this.arguments = new ArgumentBudget(environment.context.limits.requestBytesMax);
     this.parked = new ParkedJobs(environment.context);
     this.state = new GroupState({ ...replica.state.checkpoint(), receipts: [] });
     this.#loggedTime = this.state.time;
@@ -131,10 +137,11 @@ export class Draft {
   /**
    * Call it while the job can still be rolled back. A read needs a receipt only behind an unanswered write of its connection,
    * so it is returned, and runs again after that. A job that may have waited is also returned if the budget was used up meanwhile.
-   * @throws CodedError if the job needs a receipt, and none can hold its reply
+   * @throws CodedError if the job needs a receipt, and none can hold its reply, or if `ReplyBudget` returns it
    */
   checkReply(job: Job, reply: UpdateReply): void {
     const { attempt, operation, mode } = job;
+    if (!attempt.hasReceipt && job.wait === undefined) this.replies.add(job, reply);
     const { receiptBytesMax = RECEIPT_BYTES_MAX } = this.environment.context.limits;
     const bytes = attempt.hasReceipt ? bytesOfReply(reply) : 0;
     if (mode !== 'immediate' && !this.receipts.hasRoomFor(job, bytes)) throw returnedFor('out-of-order');
@@ -231,6 +238,8 @@ export class Draft {
   /** Appends the entry to the log. Returns false if it is empty. */
   seal(): boolean {
     const { isEmpty } = this;
+    this.arguments.release();
+    this.replies.release();
     if (!isEmpty) this.#appendEntries();
     assert(this.isEmpty && this.#receiptFragments.length === 0, 'a sealed draft has logged everything');
     this.bytes = 0;

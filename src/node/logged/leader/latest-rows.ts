@@ -12,6 +12,7 @@ import type { Row } from '../../../rows/row.ts';
 import { rowTimestamp } from '../../../rows/row.ts';
 import type { ReadDone } from '../../api/api.ts';
 import type { Lane } from '../../cluster/sites/lane.ts';
+import { rowBytesMaxOf, tooManyRowBytesError } from '../../execution/admission/batch-footprint.ts';
 import { Prefetch } from '../../execution/admission/prefetch.ts';
 import type { PartReader } from '../../execution/collections/collections.ts';
 import { withPending } from '../../execution/collections/collections.ts';
@@ -107,8 +108,13 @@ export function fetchRows(
 ): void {
   // A loan may end and begin again meanwhile.
   const caches = states.map(({ rowKey }) => loans.cacheOf(lane, rowKey));
+  let rowBytes = 0;
   const fetchFrom = (first: number): void => {
-    const window = states.slice(first, first + parallelReadsMax);
+    for (const { row } of states.slice(Math.max(0, first - parallelReadsMax), first))
+      rowBytes += row?.length ?? 0;
+    const excess = rowBytes > rowBytesMaxOf(lane.limits) ? tooManyRowBytesError(lane.limits) : undefined;
+    if (excess !== undefined) for (const state of states.slice(first)) state.error = excess;
+    const window = excess === undefined ? states.slice(first, first + parallelReadsMax) : [];
     let left = window.length;
     if (first > 0 && left > 0) batch.noteFetched();
     const fetched = (): void => {

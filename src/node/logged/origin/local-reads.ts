@@ -6,6 +6,7 @@ import { makeRowKey, rowKeyOf } from '../../../rows/key.ts';
 import type { UpdateReply } from '../../api/api.ts';
 import { LARGE_BYTES } from '../../api/large-values.ts';
 import { ERROR_LARGE_ROW } from '../../execution/admission/large-requests.ts';
+import { bytesOfReply } from '../../execution/remote/call-codec.ts';
 import { mayBeAheadOfLog } from '../committed-rows.ts';
 import { intactRowOf } from '../intact-rows.ts';
 import type { GroupReplica } from '../replica/group-replica.ts';
@@ -33,8 +34,12 @@ export function readLocally(
   }
   if (replica === undefined || replica.applied < index) reply = undefined;
   else if (transaction !== undefined) {
-    lane.replica.preload(transaction.keys.map(makeRowKey));
-    reply = runOnSnapshot(transaction, lane.wall(), committedRows(replica, lane, request.unloggedCount));
+    const rowKeys = transaction.keys.map(makeRowKey);
+    // While large values are in flight, further ones are read at the leader, which bounds its replies.
+    if (!large.isActive || rowKeys.reduce((sum, each) => sum + lane.replica.sizeOf(each), 0) <= LARGE_BYTES) {
+      lane.replica.preload(rowKeys);
+      reply = runOnSnapshot(transaction, lane.wall(), committedRows(replica, lane, request.unloggedCount));
+    }
   } else if (!request.isAdmitted && large.isActive && lane.replica.sizeOf(rowKey) > LARGE_BYTES) {
     if (options.isSmallOnly === true) table.finish(request, ERROR_LARGE_ROW);
     else admitLarge(table, request, lane.replica.sizeOf(rowKey));
@@ -47,7 +52,8 @@ export function readLocally(
     !mayBeAheadOfLog(lane, request.slot, request.unloggedCount)
   )
     reply = intactRowOf(lane, rowKey);
-  if (reply instanceof Uint8Array && reply.length > LARGE_BYTES) large.recordLargeRow();
+  if (reply !== undefined && !(reply instanceof CodedError) && bytesOfReply(reply) > LARGE_BYTES)
+    large.recordLargeRow();
   request.mayReadLocally = false;
   if (reply === undefined) table.reroute(request);
   else if (reply instanceof CodedError) table.finish(request, reply);

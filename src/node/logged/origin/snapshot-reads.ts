@@ -20,6 +20,9 @@ import type { GroupReplica } from '../replica/group-replica.ts';
 /** Returns a row, undefined for none, or `unknown`. */
 type RowSource = (state: KeyState) => Row | undefined | 'unknown';
 
+/** A transaction that reads more runs at a leader, which bounds its memory. */
+const rowBytesMax = 16 * 1024 * 1024;
+
 class SnapshotKeys implements BatchKeys {
   readonly wall: number;
   readonly states: readonly KeyState[] = [];
@@ -27,6 +30,7 @@ class SnapshotKeys implements BatchKeys {
   readonly #lane: ExecutionLane;
   readonly #rowOf: RowSource;
   readonly #states: Map<ByteString, KeyState> = new Map();
+  #rowBytes = 0;
 
   constructor(lane: ExecutionLane, wall: number, rowOf: RowSource) {
     this.wall = wall;
@@ -43,6 +47,8 @@ class SnapshotKeys implements BatchKeys {
     const state = new KeyState(key, rowKeyOf(key), policy);
     const row = comparesReplicas(policy, this.#lane) ? 'unknown' : this.#rowOf(state);
     if (row === 'unknown') return undefined;
+    this.#rowBytes += row?.length ?? 0;
+    if (this.#rowBytes > rowBytesMax) return undefined;
     state.row = row;
     this.#states.set(key, state);
     return state;
