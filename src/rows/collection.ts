@@ -36,7 +36,7 @@ import {
 import { AbbreviatedEntry, fullNameOf } from './abbreviations.ts';
 import { changedCounter } from './counter.ts';
 import { EncodedValues } from './encoded-values.ts';
-import type { Grouping } from './entry-index.ts';
+import type { DerivedIndex, Grouping } from './entry-index.ts';
 import type { RowKey } from './key.ts';
 import type { NameSet } from './layout.ts';
 import { type IsAlive, indexBytesOf, Layout } from './layout.ts';
@@ -404,6 +404,15 @@ export class Collection {
     return this.#layout.entries.byGroup(grouping);
   }
 
+  /** It lasts as long as the index of the entries. */
+  get derivedIndex(): DerivedIndex | undefined {
+    return this.#layout.entries.derived;
+  }
+
+  set derivedIndex(index: DerivedIndex | undefined) {
+    this.#layout.entries.derived = index;
+  }
+
   /** Returns all entries, ordered by the hash of their names. */
   byHash(): Steps<SortedList<Entry>> {
     return this.#layout.entries.byHash();
@@ -558,7 +567,7 @@ export class Collection {
 
   /** See `Layout.indexBytes`. */
   get indexBytes(): number {
-    return this.#layout.indexBytes;
+    return this.#layout.indexBytes + (this.derivedIndex?.bytes ?? 0);
   }
 
   /** The approximate size of the next write, in bytes. */

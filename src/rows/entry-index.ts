@@ -119,8 +119,17 @@ function* sortedByGroup(entries: Entry[], groupOf: Grouping['groupOf']): Steps<E
   return entries;
 }
 
+/** An index that a data type builds from the values of its entries, and keeps current itself (`stream-index.ts`). */
+export interface DerivedIndex {
+  /** Its estimated heap bytes. */
+  readonly bytes: number;
+  /** Reports that a value was added or removed, or may have been replaced, also by a rollback. It must not read values. */
+  changed(name: ByteString, exists: boolean): void;
+}
+
 export class EntryIndex {
   readonly byName: SortedList<Entry>;
+  derived: DerivedIndex | undefined = undefined;
   /** Secondary indexes, built on first use and maintained from then on. */
   #secondary: Map<IsBefore, SortedList<Entry>> | undefined = undefined;
   readonly #orders: EntryOrders;
@@ -186,7 +195,7 @@ export class EntryIndex {
 
   /** Drops the secondary indexes. */
   dropSecondaryIndexes(): void {
-    this.#secondary = undefined;
+    this.#secondary = this.derived = undefined;
   }
 
   spotOf(name: ByteString): ListPosition {
@@ -209,6 +218,7 @@ export class EntryIndex {
     if (before === undefined) this.byName.insert(spot, after!);
     else if (after === undefined) this.byName.remove(spot);
     else this.byName.replace(spot, after);
+    this.derived?.changed((before ?? after)!.name, after !== undefined);
     if (this.#secondary === undefined) return;
     for (const [isBefore, order] of this.#secondary) {
       if (before !== undefined) order.remove(order.find((entry) => isBefore(entry, before)));

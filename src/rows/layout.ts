@@ -479,6 +479,8 @@ export class Layout {
       const before = removed.get(entry.name);
       if (before !== undefined && this.#canReuseEntry(before, entry)) {
         removed.delete(entry.name);
+        // A value that the entry does not cache may differ.
+        this.entries.derived?.changed(entry.name, true);
         return before;
       }
       added.push(entry);

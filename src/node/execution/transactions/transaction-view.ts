@@ -22,14 +22,12 @@ import { reachableNodes, reachableOthers } from '../../../quorum/plan.ts';
 import type { Replica } from '../../../replica/replica.ts';
 import { databaseOf } from '../../../ring/databases.ts';
 import { isIdempotencyRecordKey } from '../../../ring/idempotency-record-keys.ts';
-import { ChunkedString, isWorthChunking, missingChunksError } from '../../../rows/chunked-string.ts';
+import { ChunkedString, missingChunksError } from '../../../rows/chunked-string.ts';
 import { Collection, type NameReader, type WriterMark } from '../../../rows/collection.ts';
 import { isEvictionTombstone } from '../../../rows/eviction-tombstone.ts';
 import { type RowKey, rowKeySlot } from '../../../rows/key.ts';
-import { isLoadMark } from '../../../rows/load-mark.ts';
 import { mergeRows } from '../../../rows/merge.ts';
 import { COUNTER_NAME, isCollectionKind, KIND_CHUNKED } from '../../../rows/names.ts';
-import { PART_LIMITS } from '../../../rows/parts.ts';
 import {
   BODY_DELETE_UNSEEN,
   BODY_TOMBSTONE,
@@ -65,6 +63,7 @@ import { newestOf, type PendingRows } from '../collections/collections.ts';
 import type { ExecutionLane } from '../dependencies.ts';
 import { returnedFor } from '../remote/returned-request.ts';
 import { ERROR_NO_REPLICA } from './no-replica.ts';
+import { openChunks } from './open-chunks.ts';
 import { stringCounterOf, visibleString } from './string-counter.ts';
 import { visibleRow, visibleVersions, withDefaultExpiry } from './visible-value.ts';
 
@@ -524,19 +523,9 @@ export class TransactionView implements KeysView {
     return new ChunkedString(collection);
   }
 
-  chunksToChange(key: ByteString, length: number): ChunkedString | undefined {
-    const { parts = PART_LIMITS, pairBytesMax } = this.#lane.limits;
-    if (!isWorthChunking(length, parts) || key.length + length > pairBytesMax) return undefined;
-    // The changes of a collection may take half of `indexBytesMax`, and each chunk needs memory beside its bytes.
-    if (!this.#isOnlyWriterOfChunks(key) || 4 * length > (parts.indexBytesMax ?? Infinity)) return undefined;
-    const current = this.peek(key);
-    if (current?.kind === KIND_CHUNKED) return this.chunks(key).extendedTo(length);
-    if (current !== undefined && isLoadMark(current.expireAt)) return undefined;
-    if (current !== undefined) this.put(key, BODY_TOMBSTONE, false);
-    const collection = this.collection(key);
-    const chunks = ChunkedString.create(collection, current?.value ?? noBytes, length, parts);
-    if (current !== undefined) collection.expireAt = current.expireAt;
-    return chunks;
+  chunksToChange(key: ByteString, length: number, isReplaced = false): ChunkedString | undefined {
+    if (!this.#isOnlyWriterOfChunks(key)) return undefined;
+    return openChunks(this.#lane, this, key, length, isReplaced);
   }
 
   /**
