@@ -154,6 +154,8 @@ export class Collection {
   mark: () => WriterMark = noMark;
   /** The transaction that uses the collection, if any. */
   reader: NameReader | undefined = undefined;
+  /** The memory that the running transaction has been charged for its arguments. Its changes may use that too. */
+  argumentBytes = 0;
   /** Whether the collection may be split into part rows. */
   maySplit = false;
   /** Whether `reaffirm` writes. Needed only where a concurrent removal is possible. */
@@ -536,7 +538,7 @@ export class Collection {
   #swap(before: Entry | undefined, after: Entry | undefined, isReaffirmed = false, staysInRow = false): void {
     if (
       this.#undoLog.length * changeBytes + this.#indexBytesAdded + this.#bytesChanged >
-      this.temporaryBytesMax
+      this.temporaryBytesMax + this.argumentBytes
     )
       throw tooManyChangesError(this.#undoLog.length);
     if (after !== undefined && this.#layout.hasAbbreviations) this.#layout.entries.prepareInsert(after);

@@ -20,7 +20,7 @@ import { databaseOf } from '../../../ring/databases.ts';
 import { rowKeyOf, rowKeySlot } from '../../../rows/key.ts';
 import type { ListingRequests, UpdateReply } from '../../api/api.ts';
 import { KeyNotLoaded, WouldBlock } from '../../api/api.ts';
-import { ARGUMENT_BYTES, MANY_ARGUMENTS } from '../../api/request-cost.ts';
+import { ARGUMENT_BYTES, KEY_BYTES, MANY_ARGUMENTS } from '../../api/request-cost.ts';
 import { timestampNow } from '../../cluster/identity/timestamps.ts';
 import { BatchFootprint } from '../admission/batch-footprint.ts';
 import { internalErrorOf } from '../command-failure.ts';
@@ -202,6 +202,8 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
     this.#guesses.beginJob();
     const view = new TransactionView(this.lane, this, transaction);
     if (admission !== 'run') return this.#endJob(job, view, admission, null);
+    if (transaction.argumentCount > MANY_ARGUMENTS)
+      this.lane.collections.makeRoom(2 * transaction.argumentCount * ARGUMENT_BYTES);
     let reply: UpdateReply;
     try {
       this.#declare(transaction);
@@ -462,7 +464,10 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
       this.#states.delete(key);
       this.#guesses.add(state);
     }
-    this.#footprint.addKey(this.#states.size + this.#guesses.size, state.row?.length ?? 0);
+    const keyCount = this.#states.size + this.#guesses.size;
+    this.#footprint.addKey(keyCount, state.row?.length ?? 0);
+    if (keyCount > 0 && keyCount % MANY_ARGUMENTS === 0)
+      this.lane.collections.makeRoom(2 * keyCount * KEY_BYTES);
     return state;
   }
 

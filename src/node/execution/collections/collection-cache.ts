@@ -40,7 +40,7 @@ class LruList {
   }
 
   /** Evicts entries other than `kept` until the list fits. */
-  trim(bytesMax: number, kept: CachedCollection): void {
+  trim(bytesMax: number, kept?: CachedCollection): void {
     for (const oldest of this.all.values()) {
       if (this.bytes <= bytesMax) return;
       // Requests wait for a collection that is loading, and evicting one that a batch holds would free nothing.
@@ -105,6 +105,12 @@ export class CollectionCache {
     this.delete(cached.rowKey);
     this.#listOf(cached).add(cached);
     this.#trim(cached);
+  }
+
+  /** See `Collections.makeRoom`. */
+  makeRoom(bytes: number): void {
+    this.#quick.trim(this.#bytesMax - bytes - this.#slow.bytes);
+    this.#slow.trim(this.#bytesMax - bytes - this.#quick.bytes);
   }
 
   #trim(kept: CachedCollection): void {

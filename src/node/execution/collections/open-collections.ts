@@ -388,6 +388,10 @@ export class OpenCollections implements Collections {
     else this.complete(cached, { row: rows.get(rowKey) });
   }
 
+  makeRoom(bytes: number): void {
+    this.#cache.makeRoom(bytes);
+  }
+
   evict(rowKey: RowKey): void {
     this.#cache.delete(rowKey);
   }

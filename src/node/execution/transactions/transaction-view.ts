@@ -274,6 +274,8 @@ export interface BatchKeys {
   read(key: ByteString, policy: Policy): KeyState | undefined;
   /** Starts loading all parts of a large collection, for the next run of the transactions. */
   open(state: KeyState): void;
+  /** Counts a collection that a transaction opens. Returns `Collection.argumentBytes`. @throws CodedError beyond the limit */
+  chargeCollection?(size: number): number;
 }
 
 export interface KeyPolicies {
@@ -491,6 +493,7 @@ export class TransactionView implements KeysView {
         ? state.collection(this.#lane, this.wall)
         : (written.collection ??
           new Collection(versionsOfBody(written.body!), this.wall, flushedUpTo, limits.parts));
+    collection.argumentBytes = this.#keys.chargeCollection?.(collection.size) ?? 0;
     collection.maySplit = collections.maySplit(state.rowKey, this.#policies.isLogged);
     // Assigned through a local: V8 would allocate a directly assigned closure in the old generation, where it
     // would retain the whole batch.
