@@ -46,7 +46,7 @@ export async function blockOn(
   throw new DureError(code, code === 'UNKNOWN' ? 'unknown' : outcome, RETRYABLE_CODES.has(code), text);
 }
 
-/** Sends a blocking command. Stopping `handle` sends CLIENT UNBLOCK on another connection. */
+/** Sends a blocking command. Stopping `handle` sends DURE.UNBLOCK on another connection. */
 function sendBlocking(
   link: Link,
   connection: Connection,
@@ -58,7 +58,7 @@ function sendBlocking(
     let id: string | undefined;
     const unblock = (): void => {
       if (!isStopped || id === undefined) return;
-      link.connection()?.send(new InternalRequest(['CLIENT', 'UNBLOCK', id], () => {}));
+      link.connection()?.send(new InternalRequest(['DURE.UNBLOCK', id], () => {}));
     };
     handle.stop = () => {
       isStopped = true;

@@ -231,7 +231,7 @@ export class Directory {
     );
     if (!this.#fetchesPolicies) return;
     connection.send(
-      new InternalRequest(['DURE.POLICY', 'LIST'], (reply) => {
+      new InternalRequest(['DURE.POLICY', 'VISIBLE'], (reply) => {
         // A node that is starting replies with an error; keep the known policies.
         if (!(reply instanceof ErrorReply)) this.policies = readPolicies(reply);
         else {

@@ -37,7 +37,7 @@ export class Policies {
   }
 }
 
-/** Parses the reply to `DURE.POLICY LIST`. Anything unrecognized counts as strict. */
+/** Parses the reply to `DURE.POLICY VISIBLE`. Anything unrecognized counts as strict. */
 export function readPolicies(reply: RespValue): Policies {
   if (!Array.isArray(reply) || reply.length > rulesMax) return new Policies([]);
   const rules: Rule[] = [];

@@ -53,6 +53,17 @@ export function matchesGlob(pattern: ByteString, text: ByteString): boolean {
   return at === pattern.length;
 }
 
+/** Returns true if the text is the start of some text that matches the pattern. */
+export function matchesGlobStart(pattern: ByteString, text: ByteString): boolean {
+  let at = 0;
+  for (let position = 0; position < text.length; position++) {
+    if (pattern.charCodeAt(at) === star) return true;
+    at = at < pattern.length ? matchOne(pattern, at, text.charCodeAt(position)) : -1;
+    if (at < 0) return false;
+  }
+  return true;
+}
+
 /**
  * Matches one character against the pattern element at `at`. Returns the index of the next element, or -1 on
  * a mismatch.

@@ -69,6 +69,11 @@ export class Permissions {
     return this.#allow((selector) => selector.allowsKey(key, 0));
   }
 
+  /** Returns true if the user may see some key that starts with the prefix. */
+  canSeePrefix(prefix: ByteString): boolean {
+    return this.#allow((selector) => selector.allowsSomeKeyWith(prefix));
+  }
+
   canSeeChannel(channel: ByteString, isPattern = false): boolean {
     return this.#allow((selector) => selector.allowsChannel(channel, isPattern));
   }

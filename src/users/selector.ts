@@ -7,7 +7,7 @@
  */
 
 import { type ByteString, byteString } from '../base/bytes.ts';
-import { matchesGlob, PATTERN_CHARS_MAX } from '../base/glob.ts';
+import { matchesGlob, matchesGlobStart, PATTERN_CHARS_MAX } from '../base/glob.ts';
 import { memoized } from '../base/memoized.ts';
 import type { KnownCommand, KnownCommands } from './known-command.ts';
 
@@ -249,6 +249,12 @@ export class Selector {
       if ((each.access & access) === access && matchesGlob(each.pattern, key)) return true;
     }
     return false;
+  }
+
+  allowsSomeKeyWith(prefix: ByteString): boolean {
+    return (
+      this.#allowsAllKeys || [...this.#patterns.keys()].some((pattern) => matchesGlobStart(pattern, prefix))
+    );
   }
 
   /** True if every key may be read, as SORT with BY or GET requires. */

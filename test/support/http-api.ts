@@ -1,5 +1,11 @@
-/** The HTTP server on a free port, backed by a `FakeNode`. */
+/**
+ * The HTTP server on a free port, backed by a `FakeNode`.
+ *
+ * Unless a test sets up its own authentication, its requests for data come from a user with key patterns and without dangerous
+ * commands, as docs/operating/users.md recommends. Such a user exercises more code than an unrestricted one.
+ */
 
+import assert from 'node:assert/strict';
 import { connect } from 'node:net';
 import { Histogram } from '../../src/base/histogram.ts';
 import { emptySet } from '../../src/causality/version-set.ts';
@@ -39,6 +45,11 @@ const peers: PeerCertificateView = {
   makeToken: () => ({ token: 'dure-join-x', expiresAt: new Date().toISOString() }),
 };
 
+/** The pattern matches the keys of tests, but neither the empty key nor the stored form of internal keys and of other databases. */
+const applicationRules = 'on >s3cret ~[^\xff]* &* +@all -@dangerous';
+const applicationLogin = `Basic ${btoa('application:s3cret')}`;
+const dataRoutes = /^\/v1\/(keys|batch|transactions|messages)/;
+
 export interface HttpApi {
   readonly node: FakeNode;
   /** A Redis connection to the same node. */
@@ -76,8 +87,21 @@ export async function withHttpApi(
   const { dispatcher, serverContext, client } = fakeServer(node);
   serverContext.password = password;
   const commands = dispatcher.context;
+  const { default: owner } = commands.users;
+  const isRestricted = owner.isOpen && owner.permissions === undefined && !('commands' in options);
+  if (isRestricted) {
+    const { length } = node.log;
+    assert.equal(client.ask(`ACL SETUSER application ${applicationRules}`), '+OK|');
+    node.log.length = length;
+  }
   const server = new HttpServer({ port: 0, commands, ...options }, sources, log);
   const port = await server.listen();
+  const ask = (path: string, init?: RequestInit): Promise<Response> => {
+    const headers = new Headers(init?.headers);
+    if (isRestricted && dataRoutes.test(path) && !headers.has('authorization'))
+      headers.set('authorization', applicationLogin);
+    return fetch(`http://127.0.0.1:${port}${path}`, { ...init, headers });
+  };
   const raw = (text: string | Uint8Array, timeoutMs = 30_000): Promise<string> =>
     new Promise((resolve) => {
       let received = '';
@@ -93,14 +117,7 @@ export async function withHttpApi(
       socket.on('close', () => resolve(received));
     });
   try {
-    await run({
-      node,
-      client,
-      port,
-      logged,
-      ask: (path, init) => fetch(`http://127.0.0.1:${port}${path}`, init),
-      raw,
-    });
+    await run({ node, client, port, logged, ask, raw });
   } finally {
     await server.close();
   }

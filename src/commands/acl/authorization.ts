@@ -6,7 +6,6 @@
  */
 
 import { BYTES_EMPTY, type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
-import { unpackArguments } from '../../base/packed-arguments.ts';
 import { ErrorReply } from '../../resp/value.ts';
 import type { Account } from '../../users/account.ts';
 import {
@@ -26,7 +25,7 @@ import {
   findSubcommand,
 } from '../table/command.ts';
 import { keysOf } from '../table/key-specs.ts';
-import type { Step } from '../transactions/conditional-batch.ts';
+import { collectionCommandOf, type Step } from '../transactions/conditional-batch.ts';
 import type { DenialContext } from './denial-log.ts';
 
 /** The command whose permissions apply to each DURE.TRANSACT step. */
@@ -42,17 +41,28 @@ const commandOfStep: Readonly<Record<Exclude<Step['name'], 'COMMAND'>, string>> 
   INCRBY: 'incrby',
 };
 
-/** Returns the access request for one step. @param key as the client names it, without the database prefix */
-function accessRequestOfStep(
+/** Returns the name and the further arguments of a step's command, or undefined if the step is malformed. */
+function commandTokensOf(word: string, argument: Uint8Array): readonly Uint8Array[] | undefined {
+  if (word === 'COMMAND') return collectionCommandOf(argument);
+  if (!Object.hasOwn(commandOfStep, word)) return undefined;
+  const name = bytesOf(commandOfStep[word as keyof typeof commandOfStep]);
+  return word === 'SET' || word === 'PEXPIRE' || word === 'INCRBY' ? [name, argument] : [name];
+}
+
+/** Returns the access request of each step of DURE.TRANSACT. A malformed step needs full access to its key. */
+function accessRequestsOfSteps(
   table: CommandLookup,
-  { name: word, argument }: Omit<Step, 'key'>,
-  key: ByteString,
-): AccessRequest {
-  const [name = BYTES_EMPTY, ...others] =
-    word === 'COMMAND' ? unpackArguments(argument) : [bytesOf(commandOfStep[word]), argument];
-  const args = [name, bytesOf(key), ...others];
-  const command = table.find(name)!;
-  return { command, args, keys: keysOf(command, args) };
+  transact: Command,
+  args: readonly Uint8Array[],
+): AccessRequest[] {
+  const requests: AccessRequest[] = [];
+  for (let at = 1; at + 2 < args.length; at += 3) {
+    const key = args[at]!;
+    const tokens = commandTokensOf(byteString(args[at + 1]!).toUpperCase(), args[at + 2]!);
+    const command = tokens === undefined ? transact : table.find(tokens[0]!)!;
+    requests.push({ command, args: tokens?.toSpliced(1, 0, key) ?? args, keys: [byteString(key)] });
+  }
+  return requests;
 }
 
 /** Returns all access requests that a command implies. The argument count must match its arity. */
@@ -63,14 +73,7 @@ export function accessRequestsOf(
   const named = table.find(args[0]!)!;
   const command = (args.length > 1 ? findSubcommand(named, args[1]!) : undefined) ?? named;
   if (command.fullName !== 'dure.transact') return [{ command, args, keys: keysOf(command, args) }];
-  const requests: AccessRequest[] = [{ command, args, keys: [] }];
-  for (let at = 1; at + 2 < args.length; at += 3) {
-    const name = byteString(args[at + 1]!).toUpperCase() as Step['name'];
-    const isKnown = name === 'COMMAND' || commandOfStep[name] !== undefined;
-    if (isKnown)
-      requests.push(accessRequestOfStep(table, { name, argument: args[at + 2]! }, byteString(args[at]!)));
-  }
-  return requests;
+  return [{ command, args, keys: [] }, ...accessRequestsOfSteps(table, command, args)];
 }
 
 function denialOfCall({ session, context, args, isOverridden }: Call): Denial | undefined {

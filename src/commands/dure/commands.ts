@@ -1,13 +1,12 @@
 /**
  * Dure's own data commands: reading siblings with their causal context, writing with a context, conditional
- * batches (DURE.TRANSACT), and the policy of a connection.
+ * batches (DURE.TRANSACT), the policy of a connection, and the end of its wait.
  */
 
 import { assertInCommand } from '../../base/assert.ts';
 import { decodeBase64Url, encodeBase64Url } from '../../base/base64.ts';
 import { BYTES_EMPTY, type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
-import { unpackArguments } from '../../base/packed-arguments.ts';
 import { policyText, requestPolicyFromText } from '../../policy/policy-text.ts';
 import { ErrorReply, MapReply, OK, SimpleString } from '../../resp/value.ts';
 import { CONTEXT_BYTES_MAX } from '../../rows/causal-context.ts';
@@ -29,7 +28,7 @@ import { idempotencyRecordOf, optionsOfSteps } from '../once/exec-steps.ts';
 import { performOnce } from '../once/perform.ts';
 import { type TransactOnceDone, transactOnce } from '../once/transactions.ts';
 import type { Call, HandlerTable, RequestId } from '../table/command.ts';
-import { COLLECTION_COMMANDS, STEP_NAMES, type Step, transact } from '../transactions/conditional-batch.ts';
+import { collectionCommandOf, STEP_NAMES, type Step, transact } from '../transactions/conditional-batch.ts';
 import { BACKUP_HANDLERS } from './backup.ts';
 
 /** The longest causal context in base64url characters. */
@@ -139,11 +138,8 @@ function stepOf(key: ByteString, word: Uint8Array, argument: Uint8Array): Step {
     case 'PEXPIRE':
       if (integerOf(argument) <= 0) refuse(expireTimeError('dure.transact'));
       return { key, name: step, argument };
-    case 'COMMAND': {
-      const [name = BYTES_EMPTY] = unpackArguments(argument);
-      if (!COLLECTION_COMMANDS.has(byteString(name))) refuse(errorStep);
-      return { key, name: step, argument };
-    }
+    case 'COMMAND':
+      return collectionCommandOf(argument) === undefined ? refuse(errorStep) : { key, name: step, argument };
     case 'SET':
     case 'VALUE':
       return { key, name: step, argument };
@@ -207,6 +203,16 @@ function consistency(call: Call): void {
   call.reply(OK);
 }
 
+/** Ends the wait of another connection of the same user, as its timeout would. */
+function unblock(call: Call): void {
+  const id = integerOf(call.args[1]!);
+  const { name } = call.session.account;
+  const blocked = [...call.context.server.sessions()].find((session) => session.id === id);
+  const end = blocked?.account.name === name ? blocked.unblock : undefined;
+  end?.(false);
+  call.reply(end === undefined ? 0 : 1);
+}
+
 /** Unreachable: the dispatcher strips the prefixes DURE.WITH and DURE.ONCE. */
 function prefix(): void {
   assertInCommand(false, 'a prefix is executed by the dispatcher');
@@ -218,6 +224,7 @@ export const DURE_HANDLERS: HandlerTable = {
   'dure.del': deleteVersions,
   'dure.transact': transactSteps,
   'dure.consistency': consistency,
+  'dure.unblock': unblock,
   'dure.with': prefix,
   'dure.once': prefix,
   ...BACKUP_HANDLERS,

@@ -83,6 +83,20 @@ export const DURE_COMMANDS: readonly CommandSpec[] = [
       'Takes a policy such as `PC/EC`, `R=1 W=3 STRICT` or `PA/EC SIBLINGS`. `DEFAULT` or `RESET` removes the override. Without arguments, it returns the current override.',
   },
   {
+    name: 'dure.unblock',
+    arity: 2,
+    flags: 'noscript loading stale',
+    categories: 'slow connection',
+    group: 'dure',
+    since: '0.6.0',
+    summary: 'Unblock another connection of the same user',
+    complexity: 'O(N) where N is the number of client connections',
+    syntax: 'client-id:integer',
+    order: 'barrier',
+    differs:
+      'Like `CLIENT UNBLOCK client-id TIMEOUT`, but not an administrator command. Returns 0 for a connection of another user.',
+  },
+  {
     name: 'dure.with',
     arity: -4,
     flags: 'movablekeys',
@@ -181,6 +195,20 @@ export const DURE_COMMANDS: readonly CommandSpec[] = [
         order: 'free',
         differs:
           'Returns a list of maps with `prefix` (empty for the default), `policy`, `origin` (`default`, `config` or `run-time`) and `set-at` (Unix time in milliseconds, or 0 unless set at run time).',
+      },
+      {
+        name: 'visible',
+        arity: 2,
+        flags: 'noscript loading stale',
+        categories: 'slow connection',
+        group: 'dure',
+        since: '0.6.0',
+        summary: "List the policies that can apply to the user's keys",
+        complexity: 'O(N) for N policies',
+        syntax: '',
+        order: 'free',
+        differs:
+          'Like `DURE.POLICY LIST`, but not an administrator command. It omits the prefixes under which the user can access no key.',
       },
       {
         name: 'get',

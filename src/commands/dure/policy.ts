@@ -22,17 +22,26 @@ function entryReply(call: Call, { prefix, policy, origin, time }: PolicyEntry): 
   ]);
 }
 
-/**
- * Lists the policies of the connection's database, and the cluster default unless the database has its own.
- */
-function list(call: Call): void {
-  const { database } = call.session;
-  const own = call.node.policies().filter(({ prefix }) => databaseOf(prefix) === database);
+/** Returns the policies of the connection's database, and the cluster default unless the database has its own. */
+function entriesOf({ node, session }: Call): readonly PolicyEntry[] {
+  const own = node.policies().filter(({ prefix }) => databaseOf(prefix) === session.database);
   const hasOwnDefault = own.some(({ prefix }) => keyInDatabase(prefix) === '');
-  const entries = hasOwnDefault
-    ? own
-    : [...call.node.policies().filter(({ prefix }) => prefix === ''), ...own];
-  call.reply(entries.map((entry) => entryReply(call, entry)));
+  return hasOwnDefault ? own : [...node.policies().filter(({ prefix }) => prefix === ''), ...own];
+}
+
+function list(call: Call): void {
+  call.reply(entriesOf(call).map((entry) => entryReply(call, entry)));
+}
+
+function visible(call: Call): void {
+  const { permissions } = call.session.account;
+  const isVisible = ({ prefix }: PolicyEntry): boolean =>
+    permissions?.canSeePrefix(keyInDatabase(prefix)) ?? true;
+  call.reply(
+    entriesOf(call)
+      .filter(isVisible)
+      .map((entry) => entryReply(call, entry)),
+  );
 }
 
 /** Returns the prefix argument, qualified with the connection's database. */
@@ -82,6 +91,7 @@ function unset(call: Call): void {
 
 export const POLICY_HANDLERS: HandlerTable = {
   'dure.policy|list': list,
+  'dure.policy|visible': visible,
   'dure.policy|get': get,
   'dure.policy|set': set,
   'dure.policy|unset': unset,

@@ -92,7 +92,7 @@ export interface TransactResult {
 }
 
 /** The commands allowed in a COMMAND step: single-key commands that return an integer, a string or null. */
-export const COLLECTION_COMMANDS: ReadonlySet<string> = new Set([
+const collectionCommands: ReadonlySet<string> = new Set([
   'HSET',
   'HDEL',
   'RPUSH',
@@ -106,6 +106,17 @@ export const COLLECTION_COMMANDS: ReadonlySet<string> = new Set([
   'ZREM',
   'XADD',
 ]);
+
+/** Returns the tokens of a COMMAND step, or undefined if they are malformed or name a command that is not allowed there. */
+export function collectionCommandOf(argument: Uint8Array): readonly Uint8Array[] | undefined {
+  try {
+    const tokens = unpackArguments(argument);
+    return collectionCommands.has(byteString(tokens[0] ?? BYTES_EMPTY)) ? tokens : undefined;
+  } catch (error) {
+    if (error instanceof CodedError) return undefined;
+    throw error;
+  }
+}
 
 /**
  * Executes a command against a view.

@@ -102,6 +102,6 @@ test('an element that arrives while a take is being aborted is returned, not los
     controller.abort();
     assert.equal(await taken, 7);
     const commands = nodes.nodes.flatMap(({ received }) => received).map((each) => each.join(' '));
-    assert.ok(commands.includes('CLIENT UNBLOCK 5'), 'the client sent CLIENT UNBLOCK');
+    assert.ok(commands.includes('DURE.UNBLOCK 5'), 'the client sent DURE.UNBLOCK');
     assert.equal(nodes.count('BLPOP'), 1);
   }));

@@ -251,7 +251,7 @@ testBoth(
 );
 
 test('get returns a collection in the form of the HTTP API, through the client and an embedded node', async () => {
-  await withClientAndNode(async ({ client, node }) => {
+  await withClientAndNode(async ({ spaces: { client }, ...both }) => {
     await client.hash('hash').set({ name: 'Ada', age: 36 });
     await client.hash('plain', { codec: textCodec }).set({ name: 'Ada', big: '9007199254740993' });
     await client.list('list').pushMany(['a', 1, null]);
@@ -261,7 +261,8 @@ test('get returns a collection in the form of the HTTP API, through the client a
       { member: 'a', score: 2 },
     ]);
     const id = await client.stream('stream').add({ item: 'tea' });
-    for (const [api, space] of Object.entries({ client, node })) {
+    for (const api of ['client', 'node'] as const) {
+      const space = both[api].space('client:');
       const expected = {
         hash: { name: 'Ada', age: 36 },
         plain: { name: 'Ada', big: 9007199254740992 },
@@ -277,7 +278,7 @@ test('get returns a collection in the form of the HTTP API, through the client a
         assert.deepEqual(await space.get(key), value, `${key} through ${api}`);
         assert.deepEqual((await space.getVersions(key)).values, [value], `${key} through ${api}`);
       }
-      const texts = space.space('', { codec: textCodec });
+      const texts = both[api].space('client:', { codec: textCodec });
       assert.equal(await texts.get('plain'), '{"big":9007199254740993,"name":"Ada"}', api);
     }
   });

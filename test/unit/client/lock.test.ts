@@ -49,7 +49,7 @@ class FaultyStore extends LocalStore {
 }
 
 test('a lock has one holder at a time, and each holder gets a higher fencing token', () =>
-  withClientAndNode(async ({ client, node }) => {
+  withClientAndNode(async ({ spaces: { client, node }, client: root }) => {
     const first = await client.lock('orders');
     assert.equal(first.fence, 1);
     const error = await failure(node.lock('orders', { waitMs: 0 }));
@@ -68,7 +68,7 @@ test('a lock has one holder at a time, and each holder gets a higher fencing tok
     }
     await (await client.lock('orders', { waitMs: 0 })).release();
     const others = await Promise.all([
-      client.space('a:').lock('orders'),
+      root.space('client:a:').lock('orders'),
       client.lock('other'),
       client.lock('orders'),
     ]);
@@ -91,7 +91,7 @@ test('a short wait for a held lock ends as locked, although an attempt takes lon
 });
 
 test('a wait for a lock can be aborted, and invalid names and options are refused', () =>
-  withClientAndNode(async ({ client, node }) => {
+  withClientAndNode(async ({ spaces: { client, node } }) => {
     await using _held = await client.lock('x');
     const abort = new AbortController();
     const waiting = failure(node.lock('x', { signal: abort.signal }));

@@ -177,7 +177,7 @@ test('in the mode split, a transaction over several slots is invalid', () =>
           }),
         );
         assert.deepEqual([error.code, error.outcome], ['invalid', 'fail']);
-        assert.match(error.message, /'a' and 'b' are not: give them a common \{tag\}/);
+        assert.match(error.message, /'client:a' and 'client:b' are not: give them a common \{tag\}/);
         assert.equal(await space.get('a'), undefined);
       }
     },
@@ -216,19 +216,18 @@ test('a transaction with an unknown outcome is retried without an id only if it 
 });
 
 test('a transaction invalidates its keys in the near cache', () =>
-  withClientAndNode(async ({ node, client }) => {
-    await client.put('a', 1);
-    const [address] = node.members().map(({ host, respPort }) => `${host}:${respPort}`);
+  withClientAndNode(async ({ client, login }) => {
+    await client.put('client:a', 1);
     const near = await connect({
-      nodes: [address!],
+      ...login,
       consistency: 'PA/EC',
       nearCache: { entriesMax: 10, bytesMax: 10_000, ttlMs: 60_000 },
     });
     try {
-      assert.equal(await near.get('a'), 1);
+      assert.equal(await near.get('client:a'), 1);
       assert.equal(near.metrics().nearEntries, 1);
-      await near.transaction([{ increment: 'a' }]);
-      assert.equal(await near.get('a'), 2);
+      await near.transaction([{ increment: 'client:a' }]);
+      assert.equal(await near.get('client:a'), 2);
     } finally {
       await near.close({ graceMs: 0 });
     }

@@ -67,7 +67,8 @@ test('the empty key is accessible through a batch', () =>
     const ask = async (operation: object): Promise<string> => {
       const body = JSON.stringify({ operations: [operation] });
       const init = { method: 'POST', body, headers: { 'content-type': 'application/json' } };
-      return (await api.ask('/v1/batch', init)).text();
+      // Only the default user may access this key.
+      return (await fetch(`http://127.0.0.1:${api.port}/v1/batch`, init)).text();
     };
     assert.match(await ask({ op: 'put', key: '', text: 'x' }), /"status":204/);
     assert.ok(api.node.rows.has(''));
