@@ -19,6 +19,8 @@ export class Domains {
   /** The number of partitions that each member should hold, and the number that it should lead. */
   readonly replicaShares: readonly number[];
   readonly primaryShares: readonly number[];
+  /** True if all members have the same weight, and all machines and all zones the same size. */
+  readonly isUniform: boolean;
   readonly #machineOf: readonly number[];
 
   constructor(members: readonly RingMember[], partitionCount: number, replicaCount: number) {
@@ -32,6 +34,9 @@ export class Domains {
     this.#machineOf = members.map((member) => machines.findIndex((machine) => machine.includes(member)));
     this.zoneOf = this.#machineOf.map((machine) => zoneOfMachine[machine]!);
     const zoneSizes = zones.map(([, own]) => own.length);
+    this.isUniform = [members.map(({ weight }) => weight), weights, zoneSizes].every(
+      (values) => new Set(values).size === 1,
+    );
     ({ low: this.zoneLow, high: this.zoneHigh } = zoneBounds(zoneSizes, this.listLength));
     const machineShares = fairShares({
       weights,

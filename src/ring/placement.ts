@@ -3,12 +3,14 @@
  * same table without coordination. See docs/internals/ring.md.
  *
  * Each site is placed in three steps: its failure domains give each member's share (`domains.ts`), the members form few
- * replica sets (`replica-sets.ts`), and the partitions are assigned to those (`assignment.ts`).
+ * replica sets (`replica-sets.ts`), and the partitions are assigned to those (`assignment.ts`). In every table but the first,
+ * `proportion.ts` corrects the counts that are too far from their shares.
  */
 
 import { CodedError } from '../base/errors.ts';
 import { assign } from './assignment.ts';
 import { Domains } from './domains.ts';
+import { fitPrimaries, fitReplicas, isWithinTolerance } from './proportion.ts';
 import { releasedLists } from './released-placement.ts';
 import { fewSets, type List, nameOf, nearestLists, setCountsOf } from './replica-sets.ts';
 import { inRoleOrder, replicaCountOf, type Site } from './sites.ts';
@@ -90,7 +92,12 @@ export function place(
   for (const part of parts) {
     const classOf = (partition: number): string =>
       parts.map(({ lists }) => nameOf(lists?.[partition] ?? [])).join(' ');
-    part.lists ??= listsOf(part, [...Map.groupBy(partitions, classOf).values()], options);
+    part.lists ??= listsOf(
+      part,
+      [...Map.groupBy(partitions, classOf).values()],
+      options,
+      previous === undefined,
+    );
   }
   const indexOf = new Map(members.map((member, index) => [member, index]));
   const lists = partitions.flatMap((partition) =>
@@ -126,26 +133,52 @@ function partOf(domains: Domains, before: Table | undefined, { successors, style
   return { domains, before, previous, lists: stays ? previous : undefined };
 }
 
+/** @param isFirst every node derives the cluster's first table from its configuration, so that must be the same in all releases */
 function listsOf(
   { domains, before, previous }: Part,
   classes: number[][],
   { style }: PlacementOptions,
+  isFirst: boolean,
 ): List[] {
   // With one replica set, the released table is compact. So most clusters have the same first epoch in every release.
   const hasOneSet = domains.members.length === domains.listLength;
   if (style === 'released' || (before === undefined && hasOneSet)) return releasedLists(domains);
   if (style === undefined && before !== undefined && !isCompact(before))
-    return nearestLists(domains, previous);
-  return assign(fewSets(domains, previous), classes, previous);
+    return fitPrimaries(domains, nearestLists(domains, previous));
+  const sets = fewSets(domains, previous);
+  if (isFirst) return assign(sets, classes, previous);
+  return fitPrimaries(domains, assign(fitReplicas(domains, sets, setCountMaxOf(domains)), classes, previous));
 }
 
-/** Returns true if a table has no more replica sets than its members should lead, in each site and over all sites. */
+/** Members that differ may need further sets to get their shares. */
+function setCountMaxOf(domains: Domains): number {
+  const led = setCountsOf(domains).reduce((sum, count) => sum + count);
+  return domains.isUniform ? led : led + domains.members.length;
+}
+
+function sitePartsOf(table: Table): readonly Table[] {
+  return table.sites.length === 0 ? [table] : table.sites.flatMap(({ name }) => table.ofSite(name) ?? []);
+}
+
+function domainsOf({ members, partitionCount, replicaCount }: Table): Domains {
+  return new Domains(members, partitionCount, replicaCount);
+}
+
+/** Returns true if every member has about its share of the replicas and of the primaries of its site. */
+export function isProportional(table: Table): boolean {
+  return sitePartsOf(table).every((part) => {
+    const { replicaShares, primaryShares } = domainsOf(part);
+    return (
+      part.replicaCounts().every((count, at) => isWithinTolerance(count, replicaShares[at]!)) &&
+      part.primaryCounts().every((count, at) => isWithinTolerance(count, primaryShares[at]!))
+    );
+  });
+}
+
+/** Returns true if a table has no more replica sets than its members need, in each site and over all sites. */
 export function isCompact(table: Table): boolean {
-  const parts =
-    table.sites.length === 0 ? [table] : table.sites.flatMap(({ name }) => table.ofSite(name) ?? []);
-  const limits = parts.map(({ members, partitionCount, replicaCount }) =>
-    setCountsOf(new Domains(members, partitionCount, replicaCount)).reduce((sum, count) => sum + count),
-  );
+  const parts = sitePartsOf(table);
+  const limits = parts.map((part) => setCountMaxOf(domainsOf(part)));
   return (
     parts.every((part, at) => setCountOf(part) <= limits[at]!) &&
     setCountOf(table) <= limits.reduce((sum, limit) => sum + limit)

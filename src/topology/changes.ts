@@ -17,7 +17,7 @@ import { assert } from '../base/assert.ts';
 import { CodedError } from '../base/errors.ts';
 import { formatDuration, plural } from '../base/format.ts';
 import { machineCountOf, machineOf } from '../ring/machines.ts';
-import { isCompact, place } from '../ring/placement.ts';
+import { isCompact, isProportional, place } from '../ring/placement.ts';
 import { checkSiteName, type Site } from '../ring/sites.ts';
 import { checkListLength, listLengthOf, Table } from '../ring/table.ts';
 import { type MemberAddress, unrecordedAmong, withAddresses } from './addresses.ts';
@@ -251,6 +251,11 @@ export function removeDepartedReplicas(
   );
 }
 
+/** Returns true if this is the first epoch, and its table, which no release may change, fails to follow unequal weights. */
+export function needsFirstRebalance({ epoch, members, read }: Topology): boolean {
+  return epoch === 1 && members.some(({ weight }) => weight !== members[0]!.weight) && !isProportional(read);
+}
+
 function recordAddresses(
   topology: Topology,
   addresses: readonly MemberAddress[],
@@ -298,7 +303,7 @@ function startWeightChange(topology: Topology, id: string, weight: number, origi
 }
 
 function startRebalance(topology: Topology, origin: ChangeOrigin): Transition {
-  if (isCompact(topology.next)) return { topology, warnings: [] };
+  if (isCompact(topology.next) && isProportional(topology.next)) return { topology, warnings: [] };
   checkSteady(topology, origin.wall);
   return startChange(topology, origin, { kind: 'rebalance', nodes: [] });
 }

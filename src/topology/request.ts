@@ -26,7 +26,7 @@ export type TopologyRequest =
    * first site.
    */
   | { readonly kind: 'site'; readonly name: string; readonly role: SiteRole }
-  /** Converts a scattered table to few replica sets. Succeeds without a change if the table is compact. */
+  /** Makes the table compact and proportional. Succeeds without a change if it is both. */
   | { readonly kind: 'rebalance' }
   /** Cancels the change in progress, as long as it has not finished copying. */
   | { readonly kind: 'cancel' }

@@ -7,7 +7,7 @@ import { copiesOf } from '../../src/http/api/topology-plan.ts';
 import { machineCountOf, machineOf, memberIdOf, onePerMachine } from '../../src/ring/machines.ts';
 import { isCompact, place } from '../../src/ring/placement.ts';
 import type { RingMember, Table } from '../../src/ring/table.ts';
-import { fairSharesOf, partitionsOf } from '../support/ring-balance.ts';
+import { fairSharesOf, movementOf, partitionsOf } from '../support/ring-balance.ts';
 
 const machineArbitrary = fc.record({
   id: fc.string({ minLength: 1, maxLength: 12 }).map(machineOf).filter(Boolean),
@@ -60,6 +60,17 @@ function assertEven(table: Table): void {
     assert.ok(counts[at]! <= 1.5 * share + 3, `${counts[at]} replicas for a share of ${share}`);
 }
 
+function assertProportional(table: Table): void {
+  const shares = fairSharesOf(table);
+  const counts = { replicas: table.replicaCounts(), primaries: table.primaryCounts() };
+  for (const kind of ['replicas', 'primaries'] as const) {
+    for (const [at, share] of shares[kind].entries()) {
+      const count = counts[kind][at]!;
+      assert.ok(Math.abs(count - share) <= 0.05 * share + 1, `${count} ${kind} for a share of ${share}`);
+    }
+  }
+}
+
 test('a new table is compact and balanced, and its lists span distinct machines and as many zones as possible', () => {
   fc.assert(
     fc.property(membersArbitrary, optionsArbitrary, (members, options) => {
@@ -85,6 +96,49 @@ test('a table stays compact, balanced and spread after any change, and does not 
     }),
     { numRuns: 100 },
   );
+});
+
+test('replicas and primaries follow the weights through joins, removals and weight changes, and little data moves', () => {
+  const member = fc.record({
+    weight: fc.constantFrom(0.25, 0.5, 1, 1, 2, 4),
+    zone: fc.constantFrom(...'abcd'),
+  });
+  const step = fc.record({ kind: fc.constantFrom('join', 'remove', 'weight'), at: fc.nat(), member });
+  const moves = { made: 0, least: 0 };
+  fc.assert(
+    fc.property(
+      fc.array(member, { minLength: 3, maxLength: 12 }),
+      fc.array(step, { minLength: 4, maxLength: 4 }),
+      fc.boolean(),
+      (first, steps, hasZones) => {
+        const named = ({ weight, zone }: Omit<RingMember, 'id'>, id: string): RingMember => ({
+          id,
+          weight,
+          zone: hasZones ? zone : 'a',
+        });
+        let members = first.map((each, at) => named(each, `first ${at}`));
+        // As a new cluster does after its founding.
+        let table = place(place(undefined, members), members, { style: 'compact' });
+        assertProportional(table);
+        for (const [number, { kind, at, member }] of steps.entries()) {
+          const index = at % members.length;
+          if (kind === 'weight') members = members.with(index, { ...members[index]!, weight: member.weight });
+          else if (kind === 'remove' && members.length > 1) members = members.toSpliced(index, 1);
+          else members = [...members, named(member, `joined ${number}`)];
+          const next = place(table, members);
+          assertProportional(next);
+          assertLists(next);
+          assert.ok(isCompact(next));
+          const { replicasMoved, replicasMovedMin } = movementOf(table, next);
+          moves.made += replicasMoved;
+          moves.least += replicasMovedMin;
+          table = next;
+        }
+      },
+    ),
+    { numRuns: 40 },
+  );
+  assert.ok(moves.made < 1.5 * moves.least, JSON.stringify(moves));
 });
 
 test('a released table remains valid and even after any change, and can then be converted', () => {

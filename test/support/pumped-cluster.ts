@@ -113,6 +113,7 @@ export interface PumpedOptions {
   readonly hasRespPorts?: boolean;
   /** Zone of each node. */
   readonly zones?: readonly string[];
+  readonly weights?: readonly number[];
   /** The site of each node, and the one that is a witness. */
   readonly sites?: readonly string[];
   readonly witness?: string;
@@ -144,7 +145,7 @@ export class PumpedCluster extends PumpedNetwork {
     this.#options = options;
     this.#prng = new Prng(options.seed ?? 20_240_607);
     this.#members = this.ids.map((id, i) => ({
-      ...pumpedMember(id, options.zones?.[i]),
+      ...pumpedMember(id, options.zones?.[i], options.weights?.[i]),
       ...(options.hasRespPorts === true ? { respPort: 6371 + i } : {}),
       ...(options.sites === undefined ? {} : { site: options.sites[i]! }),
     }));

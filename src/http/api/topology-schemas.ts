@@ -318,10 +318,10 @@ export function topologyPaths(problems: Problems, coordinatorErrors: readonly Pr
     '/v1/topology/rebalance': {
       post: changeOperation(
         'rebalance',
-        'Move the data onto few replica sets',
+        'Move the data onto few replica sets, in proportion to the weights',
         errorResponses,
         undefined,
-        'For a cluster created by release 0.3.0 or earlier. Nothing changes if it already has few.',
+        'For a ring that an earlier release has computed, or the first ring of unequal zones or machines. Nothing changes if the ring is compact and proportional.',
       ),
     },
     '/v1/topology/sites': {

@@ -89,7 +89,9 @@ export async function runNodeChange(command: NodeCommand, options: NodeCommandOp
     command.kind !== 'cancel' && phase === 'steady' && change?.id === snapshot.answers[0]?.change?.id;
   if (isNoOp && !options.json) {
     const state =
-      command.kind === 'rebalance' ? 'The cluster already has few replica sets' : 'Already in that state';
+      command.kind === 'rebalance'
+        ? 'The cluster is balanced, and already has few replica sets'
+        : 'Already in that state';
     process.stdout.write(`${state}; nothing was changed. Epoch ${epoch}.\n`);
     return 0;
   }

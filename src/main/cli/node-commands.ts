@@ -276,7 +276,7 @@ function cancelCommand(): Command {
 export function rebalanceCommand(): Command {
   return changeCommand(
     'rebalance',
-    'move the data onto few replica sets, if the cluster was created by 0.3.0 or earlier',
+    'move the data onto few replica sets, in proportion to the weights',
   ).action((options: ParsedOptions) => change({ kind: 'rebalance' }, options));
 }
 

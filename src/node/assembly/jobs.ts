@@ -374,6 +374,7 @@ export class Jobs {
           .list()
           .some(({ policy }) => !isLinearizablePolicy(policy, clusterLane.n)),
       }),
+      isNewCluster: () => this.state.hasSeenFounding,
       isBusy: () => lanes.waiting > 0,
       drainClients: () => host.drainClients(),
       gossipChanged: () => {

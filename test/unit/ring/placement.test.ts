@@ -111,6 +111,36 @@ test('weights of 1, 2 and 4 decide the shares', () => {
   }
 });
 
+test('with the weights 1, 1, 1 and 0.5, four sets give each member its share of replicas and primaries', () => {
+  const members = cluster(4, [1, 1, 1, 0.5]);
+  const befores = [cluster(3), cluster(4), cluster(5, [1, 1, 1, 0.5, 1]), members];
+  for (const before of befores.map((each) => place(undefined, each))) {
+    const table = place(before, members, { style: 'compact' });
+    assert.equal(setCountOf(table), 4);
+    for (const [counts, copies] of [
+      [table.replicaCounts(), 3],
+      [table.primaryCounts(), 1],
+    ] as const) {
+      for (const [n, { weight }] of members.entries())
+        assert.ok(Math.abs(counts[n]! / ((copies * 1024 * weight) / 3.5) - 1) < 0.053, String(counts));
+    }
+  }
+});
+
+test('the first table is that of release 0.5.0, since nodes derive it from their configuration', () => {
+  const clusters = [
+    cluster(5),
+    cluster(4, [1, 1, 1, 0.5]),
+    cluster(9, [1, 2, 4]),
+    cluster(7, [1], 3),
+    cluster(12, [0.5, 1, 2], 2),
+  ];
+  assert.deepEqual(
+    clusters.map((members) => place(undefined, members).hash),
+    [3842325260, 3832431826, 558809027, 1090288511, 2466920930],
+  );
+});
+
 test('a cluster stays balanced from 4 to 20 nodes and back, and moves at most twice the minimum', () => {
   let table = place(undefined, cluster(4));
   for (let step = 1; step <= 32; step++) {

@@ -20,7 +20,7 @@ import type { AgreementContext } from '../agreement/dependencies.ts';
 import { FormerRules } from '../former-rules/former-rules.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/links.ts';
-import { Affiliation } from './affiliation.ts';
+import { Affiliation, FOUNDERS_ENTRY } from './affiliation.ts';
 import { type ClusterState, type Entries, isSameValue } from './cluster-state.ts';
 import { ConfiguredSettings } from './configured-settings.ts';
 import { Founding } from './founding.ts';
@@ -46,6 +46,8 @@ export class StateHandler implements FamilyHandler, ClusterView {
   readonly affiliation: Affiliation;
   readonly former: FormerRules;
   readonly store: StateStore;
+  /** True if this process has installed the first state of a new cluster, as opposed to an upgraded one. */
+  hasSeenFounding = false;
   readonly sync: StateSync;
   /** Those of the state, or the provisional ones until there is a state. */
   entries: Entries;
@@ -256,6 +258,7 @@ export class StateHandler implements FamilyHandler, ClusterView {
       throw new CodedError('protocol', 'none', `the state of cluster ${state.clusterId} in cluster ${id}`);
     const isFirst = this.store.state === undefined;
     this.store.set(state);
+    this.hasSeenFounding ||= state.revision === 1 && !state.entries.has(FOUNDERS_ENTRY);
     if (state.confirmed.includes(this.#agreement.votes.run)) this.#agreement.votes.confirm();
     log.write(isFirst ? 'info' : 'debug', isFirst ? 'cluster-known' : 'state-changed', {
       cluster: state.clusterId,

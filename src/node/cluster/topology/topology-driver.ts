@@ -20,6 +20,7 @@ import {
   isReturningFromSwitch,
   mayFollowSwitch,
   mustRollBack,
+  needsFirstRebalance,
   removeDepartedReplicas,
   type Transition,
 } from '../../../topology/changes.ts';
@@ -59,6 +60,8 @@ export interface DriverActions {
   /** Returns true while an epoch awaits installation or storage. Nothing is proposed meanwhile. */
   hasPendingEpoch(): boolean;
   removalContext(): RemovalContext;
+  /** See `StateHandler.hasSeenFounding`. */
+  isNewCluster(): boolean;
 }
 
 /** The result of applying a request to a topology, cached because replica placement is expensive. */
@@ -97,6 +100,7 @@ export class TopologyDriver {
   #nextAt = 0;
   /** Cached result of `#rollsBackAtOnce` for the topology checked last. */
   #checked: { readonly of: Topology; readonly result: boolean } | undefined = undefined;
+  #needsFirstRebalance: boolean | undefined = undefined;
 
   constructor(context: TopologyContext, random: Random, agreement: Agreement, actions: DriverActions) {
     this.#context = context;
@@ -356,11 +360,19 @@ export class TopologyDriver {
     const { topology } = this.#context;
     const { phase, change } = topology;
     const hasNoDepartedReplicas = change === undefined || topology.departedReplicas.length === 0;
-    if (phase === 'steady' && hasNoDepartedReplicas) return false;
+    if (phase === 'steady' && hasNoDepartedReplicas && !this.#isFirstRebalanceDue) return false;
     if (this.#areSettled) return true;
     // Do not wait for members to settle if the change cannot finish.
     const isUrgent = phase === 'steady' || (!hasNoDepartedReplicas && this.#rollsBackAtOnce(topology));
     return isUrgent && doAllKnowEpoch(this.#context);
+  }
+
+  /** A new cluster has no data to move yet. An upgraded one keeps its table until the operator changes it. */
+  get #isFirstRebalanceDue(): boolean {
+    const { topology } = this.#context;
+    if (topology.epoch > 1 || !this.#actions.isNewCluster()) return false;
+    this.#needsFirstRebalance ??= needsFirstRebalance(topology);
+    return this.#needsFirstRebalance;
   }
 
   /** True if a change is in progress and its current phase is complete. */
@@ -405,6 +417,8 @@ export class TopologyDriver {
     if (topology.phase !== 'steady' && (this.#areSettled || this.#rollsBackAtOnce(topology))) {
       return advanceEpoch(topology);
     }
+    if (this.#isFirstRebalanceDue)
+      return applyRequest(topology, { kind: 'rebalance' }, drawNonce(this.#random), wall()).topology;
     return removeDepartedReplicas(topology, drawNonce(this.#random), wall());
   }
 

@@ -58,6 +58,8 @@ export interface TopologyDependencies {
   /** Returns true if this node need not wait for its disk to store an epoch. */
   mayPassDisk(topology: Topology): boolean;
   removalContext(): RemovalContext;
+  /** See `StateHandler.hasSeenFounding`. */
+  isNewCluster(): boolean;
   /** Returns true while client requests are in flight. */
   isBusy(): boolean;
   /** Called repeatedly once this node has stored an epoch without itself. Returns true when its clients have moved. */
@@ -118,6 +120,7 @@ export class TopologyHandler implements FamilyHandler {
       rejectionReason: () => this.#rejectionReason,
       hasPendingEpoch: () => this.#pending !== undefined || this.#unstored !== undefined,
       removalContext: () => deps.removalContext(),
+      isNewCluster: () => deps.isNewCluster(),
     });
   }
 
