@@ -9,6 +9,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { hasExpiryRestart } from './expiry-restart.ts';
 import { hasLargeClockJumps } from './faults.ts';
+import { hasLaggingReplica } from './lagging-replica.ts';
 import { UNDECIDED } from './linearizability/checker.ts';
 import { loadMutant, mutantNamed } from './mutants/load.ts';
 import type { Finding } from './oracles/oracle.ts';
@@ -47,6 +48,7 @@ const ordinarySearches: readonly Omit<MutantSearch, 'seedsMax'>[] = [
     mayDetect: ({ notifications }) => notifications !== undefined,
   },
   { mutant: 'expiry-dropped-by-timer', oracle: 'events', mayDetect: hasExpiryRestart },
+  { mutant: 'count-at-first-replica', oracle: 'listing', mayDetect: hasLaggingReplica },
   { mutant: 'expiry-rewrites-value', oracle: 'P4', mayDetect: hasRenewals },
   { mutant: 'clock-never-recovers', oracle: 'bounds', mayDetect: hasLargeClockJumps },
   {

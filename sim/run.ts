@@ -8,7 +8,8 @@
  * 5. All processes are killed, under default settings by a power loss, and every key is read again.
  * 6. The oracles check the history and the disks.
  * 7. In some plans, a node then restarts while keys expire (`expiry-restart.ts`), a few nodes fail for good while requests
- *    go on (`partial-outage.ts`), counters fill the cache, or all machines lose power (`blackout.ts`).
+ *    go on (`partial-outage.ts`), counters fill the cache, all machines lose power (`blackout.ts`), or keys are counted
+ *    while a replica is behind (`lagging-replica.ts`).
  */
 
 import { ABBREVIATIONS } from '../src/adapters/abbreviations.ts';
@@ -47,6 +48,7 @@ import {
   type KeyState,
 } from './inspection.ts';
 import { withIndexCheck } from './kept-indexes.ts';
+import { checkLaggingReplica, hasLaggingReplica } from './lagging-replica.ts';
 import { LargeStrings } from './large-strings.ts';
 import { LARGE_LIMITS, LargeValues } from './large-values.ts';
 import { PAUSE_MS_MAX } from './liveness-plan.ts';
@@ -543,6 +545,7 @@ class Run {
       findings.push(...checkPartialOutage(this.#client, this.#plan, this.#coverage));
     else if (this.#smallKeys !== undefined) findings.push(...this.#eviction!.checkCounters(this.#client));
     else if (hasBlackout(this.#plan)) findings.push(...checkBlackout(this.#client, this.#plan));
+    else if (hasLaggingReplica(this.#plan)) findings.push(...checkLaggingReplica(this.#client, this.#plan));
     if (this.#eviction !== undefined && !this.#plan.hasPartialOutage && !hasBlackout(this.#plan))
       findings.push(...checkOverfill(this.#client, this.#plan));
     for (const text of faults.slice(faultsBefore)) findings.push({ oracle: 'machine', text });

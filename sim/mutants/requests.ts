@@ -10,6 +10,13 @@ export const REQUEST_MUTANTS: readonly Mutant[] = [
     '!wasAuthoritative || !read.includesLocalReplica',
     'false',
   ),
+  mutant(
+    'count-at-first-replica',
+    'the first live replica of a partition counts its keys, even if it is behind',
+    'src/node/services/keyspace/cluster-count.ts',
+    'group && this.#ranking.get(group.id)',
+    'undefined',
+  ),
   {
     name: 'quorum-write-one-short',
     description: 'a write returns after W-1 acknowledgements',

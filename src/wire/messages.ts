@@ -12,6 +12,7 @@ import type { ByteReader, ByteString, ByteWriter } from '../base/bytes.ts';
 import { ByteReader as Reader } from '../base/bytes.ts';
 import type { ErrorCode, Outcome } from '../base/errors.ts';
 import { CodedError } from '../base/errors.ts';
+import type { Position } from '../log/messages.ts';
 import { FRAME_HEADER_BYTES } from './frame.ts';
 
 const READ = 1;
@@ -35,6 +36,9 @@ const SCAN_AT = 132;
 const SCAN_REPLY = 15;
 const COUNT = 16;
 const COUNT_REPLY = 17;
+/** Release 0.5.0 knows neither of these two. */
+const SURVEY = 138;
+const SURVEY_REPLY = 139;
 const REPAIR_WRITE = 18;
 const DATABASE_FLUSH_MARK = 19;
 /** One byte without an id. It directs the next message to the receiver's site lane. */
@@ -86,6 +90,20 @@ export interface ScanRow {
   readonly kind: number;
   readonly live: boolean;
   readonly timestamp: Uint8Array;
+}
+
+/** How current the rows of a node's replica of one log are. */
+export interface LogProgress {
+  readonly group: number;
+  /** The last entry whose rows it will store without receiving more. */
+  readonly reach: Position;
+  readonly applied: number;
+  /** False if it may have lost entries that it had acknowledged. */
+  readonly isVoter: boolean;
+  /** False if it lacks rows of applied entries, or the node rebuilds. */
+  readonly hasRows: boolean;
+  /** False if the node cannot store, or knows that it is behind in some log. */
+  readonly keepsUp: boolean;
 }
 
 /** Receives the messages of a frame. `peer` is its sender. */
@@ -158,6 +176,9 @@ export interface MessageHandler<Peer> {
   /** Requests the number of live rows in these slot ranges (pairs of start and end). */
   count(peer: Peer, id: number, timeoutMs: number, ranges: readonly number[]): void;
   countReply(peer: Peer, id: number, count: number): void;
+  /** Requests the progress of all of the receiver's logs. */
+  survey(peer: Peer, id: number): void;
+  surveyReply(peer: Peer, id: number, logs: readonly LogProgress[]): void;
   /**
    * Receives a message of a family (types 20 and above, ten per family). The handler must consume exactly its
    * body.
@@ -398,6 +419,22 @@ export function writeCountReply(writer: ByteWriter, id: number, count: number): 
   writer.u48(count);
 }
 
+export function writeSurvey(writer: ByteWriter, id: number): void {
+  header(writer, SURVEY, id);
+}
+
+export function writeSurveyReply(writer: ByteWriter, id: number, logs: readonly LogProgress[]): void {
+  header(writer, SURVEY_REPLY, id);
+  writer.u32(logs.length);
+  for (const { group, reach, applied, isVoter, hasRows, keepsUp } of logs) {
+    writer.u48(group);
+    writer.f64(reach.ballot);
+    writer.u48(reach.index);
+    writer.u48(applied);
+    for (const flag of [isVoter, hasRows, keepsUp]) writer.u8(Number(flag));
+  }
+}
+
 /**
  * Decodes all messages of a checked frame, in order.
  *
@@ -538,6 +575,12 @@ function decodeMessage<Peer>(reader: ByteReader, peer: Peer, handler: MessageHan
       handler.flushedUpTo(peer, id, reader.raw(TIMESTAMP_BYTES), database);
       return;
     }
+    case SURVEY:
+      handler.survey(peer, id);
+      return;
+    case SURVEY_REPLY:
+      handler.surveyReply(peer, id, readLogProgress(reader));
+      return;
     case COUNT_REPLY:
       handler.countReply(peer, id, reader.u48());
       return;
@@ -548,6 +591,21 @@ function decodeMessage<Peer>(reader: ByteReader, peer: Peer, handler: MessageHan
       }
       throw new CodedError('protocol', 'none', `message of unknown type ${type}`);
   }
+}
+
+function readLogProgress(reader: ByteReader): LogProgress[] {
+  const logs: LogProgress[] = [];
+  for (let left = reader.u32(); left > 0; left--) {
+    logs.push({
+      group: reader.u48(),
+      reach: { ballot: reader.f64(), index: reader.u48() },
+      applied: reader.u48(),
+      isVoter: reader.u8() === 1,
+      hasRows: reader.u8() === 1,
+      keepsUp: reader.u8() === 1,
+    });
+  }
+  return logs;
 }
 
 function readScanRows(reader: ByteReader): ScanRow[] {

@@ -71,6 +71,17 @@ const forwardHead = fc.record(
   },
   { noNullPrototype: true },
 );
+const logProgress = fc.record(
+  {
+    group: u48,
+    reach: fc.record({ ballot: u48, index: u48 }, { noNullPrototype: true }),
+    applied: u48,
+    isVoter: fc.boolean(),
+    hasRows: fc.boolean(),
+    keepsUp: fc.boolean(),
+  },
+  { noNullPrototype: true },
+);
 const scanRow = fc.record(
   { position: u48, key: text, kind: u8, live: fc.boolean(), timestamp },
   { noNullPrototype: true },
@@ -110,6 +121,8 @@ const anyMessage: fc.Arbitrary<Sent> = fc.oneof(
   message('scan', [u32, timeout, u48, u16, u16], wire.writeScan),
   message('scanReply', [u32, u48, fc.array(scanRow, { maxLength: 5 })], wire.writeScanReply),
   message('count', [u32, timeout, fc.array(u16, { maxLength: 20 })], wire.writeCount),
+  message('survey', [u32], wire.writeSurvey),
+  message('surveyReply', [u32, fc.array(logProgress, { maxLength: 3 })], wire.writeSurveyReply),
   message('countReply', [u32, u48], wire.writeCountReply),
 );
 

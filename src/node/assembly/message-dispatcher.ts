@@ -7,7 +7,7 @@ import type { ByteReader, ByteString } from '../../base/bytes.ts';
 import type { ErrorCode } from '../../base/errors.ts';
 import { CodedError } from '../../base/errors.ts';
 import { ROW_HEADER_BYTES, type Timestamp } from '../../rows/row.ts';
-import type { ForwardHeader, MessageHandler, ScanRow } from '../../wire/messages.ts';
+import type { ForwardHeader, LogProgress, MessageHandler, ScanRow } from '../../wire/messages.ts';
 import type { FamilyHandler } from '../cluster/peers/handler.ts';
 import type { Link } from '../cluster/peers/links.ts';
 import { QuorumResponder } from '../leaderless/quorum/quorum-responder.ts';
@@ -136,6 +136,10 @@ class MessageDispatcher implements MessageHandler<Link> {
     this.#keyspace.count(link, id, timeoutMs, ranges);
   }
 
+  survey(link: Link, id: number): void {
+    this.#keyspace.survey(link, id);
+  }
+
   flushedUpTo(link: Link, id: number, timestamp: Uint8Array, database: number | undefined): void {
     this.#keyspace.flushedUpTo(link, id, timestamp, database);
   }
@@ -179,5 +183,9 @@ class MessageDispatcher implements MessageHandler<Link> {
 
   countReply(link: Link, id: number, count: number): void {
     this.#lane.inFlight.get(id)?.countReply(link.member.id, count);
+  }
+
+  surveyReply(link: Link, id: number, logs: readonly LogProgress[]): void {
+    this.#lane.inFlight.get(id)?.surveyReply(link.member.id, logs);
   }
 }

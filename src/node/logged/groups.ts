@@ -14,7 +14,7 @@ import { SLOT_COUNT, slotOf } from '../../ring/slots.ts';
 import type { RowKey } from '../../rows/key.ts';
 import { rowKeySlot } from '../../rows/key.ts';
 import type { Timestamp } from '../../rows/row.ts';
-import type { LaneScope } from '../../wire/messages.ts';
+import type { LaneScope, LogProgress } from '../../wire/messages.ts';
 import { FAMILY_GROUPS } from '../../wire/messages.ts';
 import type { FlushDone, RequestOptions, UpdateDone } from '../api/api.ts';
 import type { ReadOptions } from '../api/large-values.ts';
@@ -41,6 +41,7 @@ import { type CommitFlush, flushGroups } from './origin/flush.ts';
 import { Router } from './origin/router.ts';
 import { settleGroups } from './origin/settle.ts';
 import type { Stream } from './origin/stream.ts';
+import { progressOf } from './progress.ts';
 import type { Incompleteness } from './replica/completion.ts';
 import type { GroupReplica } from './replica/group-replica.ts';
 import { deleteUnusedRecords } from './replica/log-store.ts';
@@ -538,6 +539,10 @@ export class Groups implements Environment, FamilyHandler {
     return [...this.layout.groups.values()].some(
       (group) => this.inabilityOf(member, group) === 'storage-full',
     );
+  }
+
+  progress(): readonly LogProgress[] {
+    return progressOf(this.context, this.#replicas);
   }
 
   hasUnappliedWrite(rowKey: RowKey): boolean {

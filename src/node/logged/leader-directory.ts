@@ -107,6 +107,11 @@ export class LeaderDirectory {
     return ((this.#conditions.get(peer)?.get(id) ?? 0) & catchingUp) !== 0;
   }
 
+  /** Returns true if a member has reported any reason why its rows of a group may be behind. */
+  mayBeBehind(node: NodeId, { id }: Group): boolean {
+    return this.#conditions.get(node)?.has(id) === true || this.#roles.get(node)?.get(id) === incomplete;
+  }
+
   /** See `Environment.inabilityOf`. */
   inabilityOf(node: NodeId, { id }: Group): Inability | undefined {
     const condition = this.#conditions.get(node)?.get(id) ?? 0;

@@ -11,7 +11,7 @@ import type { ErrorCode } from '../../base/errors.ts';
 import { YOUNG_COPY_EVERY_MS, youngCopy } from '../../base/young-map.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { Timestamp } from '../../rows/row.ts';
-import type { ScanRow } from '../../wire/messages.ts';
+import type { LogProgress, ScanRow } from '../../wire/messages.ts';
 
 const idMask = 0x3fff_ffff;
 
@@ -62,6 +62,7 @@ export abstract class InFlightRequest {
   forwardReply(_peer: NodeId, _status: number, _body: ByteReader): void {}
   scanReply(_peer: NodeId, _cursorNext: number, _rows: readonly ScanRow[]): void {}
   countReply(_peer: NodeId, _count: number): void {}
+  surveyReply(_peer: NodeId, _logs: readonly LogProgress[]): void {}
 }
 
 export class InFlightRequests {

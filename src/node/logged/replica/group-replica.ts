@@ -223,6 +223,11 @@ export class GroupReplica implements LogHost<GroupEntry>, LogWriterHost {
     return this.#completion === undefined;
   }
 
+  /** True if it is complete, or has at least fetched the missing rows from a majority. */
+  get hasRows(): boolean {
+    return this.#completion?.isFetched ?? true;
+  }
+
   /**
    * True while the replica lacks committed rows that it can get from live members, or has not found out whether it does.
    * One that refuses entries is not catching up, and neither is a rebuild: the node reports those conditions separately.

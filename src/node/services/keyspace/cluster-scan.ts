@@ -1,5 +1,5 @@
 /**
- * Cluster-wide scans (SCAN) and counts (DBSIZE).
+ * Cluster-wide scans (SCAN).
  *
  * A scan cursor is a position on the ring: slot * 2^32 + Murmur3 of the key. It is a plain number and needs
  * no state on any node, and a key that exists throughout a scan is returned regardless of other changes.
@@ -8,7 +8,7 @@
  * shortest reach becomes the next cursor. A key's newest timestamp determines whether it is live; with
  * siblings, any live version suffices, and the key is reported as disputed.
  *
- * A replica that is lost or refuses is replaced by another, and so is a slow one if possible. A page or count fails only if none is left.
+ * A replica that is lost or refuses is replaced by another, and so is a slow one if possible. A page fails only if none is left.
  */
 
 import { assert } from '../../../base/assert.ts';
@@ -17,19 +17,20 @@ import { CodedError, type ErrorCode } from '../../../base/errors.ts';
 import { isLinearizablePolicy, type Policy, quorumOf, readQuorumOf } from '../../../policy/policy.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { policyIn } from '../../../quorum/plan.ts';
-import { mayListAll } from '../../../replica/partition-readiness.ts';
-import { databaseOf, databaseSlot, slotOfCountPosition } from '../../../ring/databases.ts';
+import { databaseOf, databaseSlot } from '../../../ring/databases.ts';
 import { SLOT_COUNT } from '../../../ring/slots.ts';
 import type { Table } from '../../../ring/table.ts';
 import { compareTimestamps } from '../../../rows/row.ts';
 import { isDerivedTimestamp } from '../../../rows/siblings.ts';
 import type { ScanRow } from '../../../wire/messages.ts';
-import { writeCount, writeScan } from '../../../wire/messages.ts';
-import type { CountDone, ScanDone, ScanEntry } from '../../api/api.ts';
+import { writeScan } from '../../../wire/messages.ts';
+import type { ScanDone, ScanEntry } from '../../api/api.ts';
+import type { Group } from '../../logged/layout.ts';
 import { InFlightRequest } from '../../runtime/in-flight-requests.ts';
 import { deadlineError, quorumError } from '../../runtime/request-errors.ts';
 import type { KeyspaceLane } from './dependencies.ts';
 import type { LocalScanDone, LocalScans } from './local-scans.ts';
+import { ReplicaSurvey } from './replica-survey.ts';
 import { HASH_SPAN } from './slot-order.ts';
 
 /** The most runs of slots that one page covers. A run is a range of slots with the same replicas. */
@@ -38,7 +39,7 @@ const runsMax = 64;
 const pageKeyBytesMax = 4 * 1024 * 1024;
 
 /** Returns how many replicas of a slot a read needs. With sites, those of a linearizable key are a majority of all sites'. */
-function readQuorumAt({ plans, n }: KeyspaceLane, policy: Policy, slot: number): number {
+export function readQuorumAt({ plans, n }: KeyspaceLane, policy: Policy, slot: number): number {
   const plan = plans.of(slot);
   const { length } = plan.replicas;
   return quorumOf(readQuorumOf(policyIn(plan, policy, length), n), length);
@@ -140,6 +141,39 @@ export class ClusterScan extends InFlightRequest {
     this.#asked = [];
     this.#waiting = [];
     this.#notReady = 0;
+    const group = this.#groupWithoutQuorum(slot);
+    if (group === undefined) this.#askReplicas();
+    else this.#askAfterSurvey(group);
+  }
+
+  /**
+   * Returns the slot's group if the scan is linearizable, and any live quorum includes a replica that has reported data loss. That
+   * replica lists what it has rebuilt from the live ones, which may both lack acknowledged writes.
+   */
+  #groupWithoutQuorum(slot: number): Group | undefined {
+    const { plans, groups, links, n } = this.#lane;
+    const group = groups.layout.ownerOf(plans.of(slot));
+    if (group === undefined || links.hasOlderMember || !isLinearizablePolicy(this.#policy, n))
+      return undefined;
+    const live = group.candidates.filter((id) => links.isLive(id));
+    const intact = live.filter((id) => groups.directory.inabilityOf(id, group) !== 'lost-data');
+    return live.length >= this.#r && intact.length < this.#r ? group : undefined;
+  }
+
+  /** The reports of data loss may be outdated, so a survey decides whether the run fails. */
+  #askAfterSurvey(group: Group): void {
+    const lane = this.#lane;
+    const run = this.#runsAsked;
+    const need = { group, quorum: Math.min(this.#r, group.quorum) };
+    new ReplicaSurvey(lane, [need], this.deadline, (result) => {
+      if (this.#finished || this.#runsAsked !== run) return;
+      if (result instanceof CodedError) this.#finish(result);
+      else if (result === 'new-epoch') this.#askRun();
+      else this.#askReplicas();
+    }).start();
+  }
+
+  #askReplicas(): void {
     this.#askEnough();
     // Requests wait for a locked database, so its scan must not wait for a replica that is not yet known to be slow.
     while (this.#lockedAt !== undefined && !this.#finished) {
@@ -174,13 +208,17 @@ export class ClusterScan extends InFlightRequest {
     }
   }
 
-  /** Returns the nearest replica that has not been asked for this run, and a slow one only as the last. */
+  /** Returns the nearest replica that has not been asked for this run. A slow one comes last, and before it one that may be behind. */
   #nextReplica(): NodeId | undefined {
-    const { plans, links, self } = this.#lane;
-    const { selfIsReplica, remotesLive } = plans.of(Math.floor(this.#cursor / HASH_SPAN));
-    const replicas = selfIsReplica ? [self, ...remotesLive] : remotesLive;
+    const { plans, links, groups, self } = this.#lane;
+    const plan = plans.of(Math.floor(this.#cursor / HASH_SPAN));
+    const group = groups.layout.ownerOf(plan);
+    const replicas = plan.selfIsReplica ? [self, ...plan.remotesLive] : plan.remotesLive;
     const left = replicas.filter((id) => !this.#asked.includes(id));
-    return left.find((id) => !links.isSlow(id)) ?? left[0];
+    const prompt = left.filter((id) => !links.isSlow(id));
+    const isCurrent = (id: NodeId): boolean =>
+      group === undefined || !groups.directory.mayBeBehind(id, group);
+    return prompt.find(isCurrent) ?? prompt[0] ?? left.find(isCurrent) ?? left[0];
   }
 
   #askAnother(peer: NodeId): void {
@@ -192,6 +230,8 @@ export class ClusterScan extends InFlightRequest {
   /** Asks one more replica in place of one that has become slow. */
   override tick(): void {
     const { links } = this.#lane;
+    // Nobody has been asked while a survey is in progress.
+    if (this.#asked.length === 0) return;
     if (this.#pages.length + this.#waiting.filter((id) => !links.isSlow(id)).length >= this.#r) return;
     const peer = this.#nextReplica();
     if (peer !== undefined) this.#askAnother(peer);
@@ -322,185 +362,5 @@ export class ClusterScan extends InFlightRequest {
     this.#lane.inFlight.remove(this);
     if (error !== undefined) this.#done(error, undefined);
     else this.#done(undefined, { cursor: this.#cursor, entries: this.#entries });
-  }
-}
-
-/**
- * Counts the live keys of slots or databases (`slotOfCountPosition`). Each partition is counted by its first live
- * replica. If that is lost or refuses, a nested count asks the next. Under a linearizable policy a count fails without a live
- * read quorum, because the other replicas may have gone on without those that it reaches.
- */
-export class ClusterCount extends InFlightRequest {
-  readonly #lane: KeyspaceLane;
-  readonly #local: LocalScans;
-  #ranges: readonly number[];
-  readonly #policy: Policy;
-  readonly #excluded: readonly NodeId[];
-  readonly #done: CountDone;
-  /** The outstanding slot ranges, by the replica that counts them. */
-  #shares: Map<NodeId, number[]> = new Map();
-  /** The number of nested counts in progress. */
-  #retries = 0;
-  #timesAsked = 0;
-  #sum = 0;
-  #finished = false;
-
-  /**
-   * @param ranges sorted pairs of start and end
-   * @param excluded the nodes not to ask
-   */
-  constructor(
-    lane: KeyspaceLane,
-    local: LocalScans,
-    ranges: readonly number[],
-    policy: Policy,
-    excluded: readonly NodeId[],
-    deadline: number,
-    done: CountDone,
-  ) {
-    super(deadline);
-    this.#lane = lane;
-    this.#local = local;
-    this.#ranges = ranges;
-    this.#policy = policy;
-    this.#excluded = excluded;
-    this.#done = done;
-  }
-
-  start(): void {
-    this.#lane.inFlight.add(this);
-    this.#ask();
-  }
-
-  /** Reassigns the outstanding ranges to the new epoch's replicas. */
-  override topologyChanged(): void {
-    if (this.#finished || this.#shares.size === 0) return;
-    // Replicas need sorted ranges. The ranges do not overlap, so sorting their bounds preserves the pairs.
-    this.#ranges = [...this.#shares.values()].flat().sort((a, b) => a - b);
-    this.#shares = new Map();
-    this.#lane.inFlight.renumber(this);
-    this.#ask();
-  }
-
-  #ask(): void {
-    const lane = this.#lane;
-    const asked = ++this.#timesAsked;
-    const shares = this.#divide(this.#ranges);
-    if (shares instanceof CodedError) {
-      this.#finish(shares);
-      return;
-    }
-    this.#shares = shares;
-    const own = this.#shares.get(lane.self);
-    for (const [peer, ranges] of [...this.#shares]) if (peer !== lane.self) this.#askPeer(peer, ranges);
-    if (own !== undefined && !mayListAll(lane.readiness, own)) {
-      this.refusedBy(lane.self, 'unavailable');
-    } else if (own !== undefined) {
-      const wanted = (): boolean => !this.#finished && this.#timesAsked === asked;
-      this.#local.count(own, wanted, (error, count) => {
-        if (!wanted()) return;
-        if (error === undefined) this.countReply(lane.self, count);
-        else this.refusedBy(lane.self, error.code);
-      });
-    }
-    this.#checkDone();
-  }
-
-  #askPeer(peer: NodeId, ranges: readonly number[]): void {
-    const writer = this.#lane.links.writerTo(peer);
-    if (writer === undefined) this.peerLost(peer);
-    else writeCount(writer, this.id, this.deadline - this.#lane.now(), ranges);
-  }
-
-  override framesLost(peer: NodeId): void {
-    const share = this.#shares.get(peer);
-    if (!this.#finished && share !== undefined) this.#askPeer(peer, share);
-  }
-
-  /** Assigns each range of slots to its first live replica that is not slow, if any. Returns an error if one has too few. */
-  #divide(ranges: readonly number[]): Map<NodeId, number[]> | CodedError {
-    const lane = this.#lane;
-    const { topology, links } = lane;
-    const needsQuorum = isLinearizablePolicy(this.#policy, lane.n);
-    const { read } = topology;
-    const shares: Map<NodeId, number[]> = new Map();
-    const step = SLOT_COUNT / read.partitionCount;
-    for (let i = 0; i + 1 < ranges.length; i += 2) {
-      const slotTo = ranges[i + 1]!;
-      for (let slot = ranges[i]!; slot < slotTo; ) {
-        const end = slot < SLOT_COUNT ? Math.min(slotTo, Math.floor(slot / step) * step + step) : slot + 1;
-        const live = read.preferenceList(slotOfCountPosition(slot)).filter((id) => links.isLive(id));
-        const needed = needsQuorum ? readQuorumAt(lane, this.#policy, slotOfCountPosition(slot)) : 0;
-        if (live.length < needed) return quorumError(lane, 'read', live.length, needed, 'none');
-        const usable = live.filter((id) => !this.#excluded.includes(id));
-        const counter = usable.find((id) => !links.isSlow(id)) ?? usable[0];
-        // An excluded node that is still live must have refused.
-        if (counter === undefined) return quorumError(lane, 'read', 0, 1, 'none', live.length);
-        let share = shares.get(counter);
-        if (share === undefined) {
-          share = [];
-          shares.set(counter, share);
-        }
-        if (share.at(-1) === slot) share[share.length - 1] = end;
-        else share.push(slot, end);
-        slot = end;
-      }
-    }
-    return shares;
-  }
-
-  /** Takes the share of a replica that has become slow away from it, if others can count all of it. */
-  override tick(): void {
-    const { links } = this.#lane;
-    for (const [peer, share] of this.#shares) {
-      const counters = links.isSlow(peer) ? this.#divide(share) : undefined;
-      if (counters instanceof Map && !counters.has(peer)) this.#countAgain(peer, share, this.#excluded);
-    }
-  }
-
-  override countReply(peer: NodeId, count: number): void {
-    if (this.#finished || !this.#shares.delete(peer)) return;
-    this.#sum += count;
-    this.#checkDone();
-  }
-
-  override refusedBy(peer: NodeId, _code: ErrorCode): void {
-    this.peerLost(peer);
-  }
-
-  /** Passes the peer's share to the next replicas. Each retry excludes one more node, so this terminates. */
-  override peerLost(peer: NodeId): void {
-    const share = this.#shares.get(peer);
-    // For a removed member, `topologyChanged` follows and reassigns its share.
-    if (this.#finished || share === undefined || !this.#lane.topology.has(peer)) return;
-    this.#countAgain(peer, share, [...this.#excluded, peer]);
-  }
-
-  #countAgain(peer: NodeId, share: readonly number[], excluded: readonly NodeId[]): void {
-    this.#shares.delete(peer);
-    this.#retries++;
-    const counted: CountDone = (error, count) => {
-      this.#retries--;
-      this.#sum += count;
-      if (error !== undefined) this.#finish(error);
-      else this.#checkDone();
-    };
-    const { deadline } = this;
-    new ClusterCount(this.#lane, this.#local, share, this.#policy, excluded, deadline, counted).start();
-  }
-
-  #checkDone(): void {
-    if (this.#shares.size === 0 && this.#retries === 0) this.#finish(undefined);
-  }
-
-  override expire(): void {
-    this.#finish(deadlineError(this.#lane, 'count', 'none'));
-  }
-
-  #finish(error: CodedError | undefined): void {
-    if (this.#finished) return;
-    this.#finished = true;
-    this.#lane.inFlight.remove(this);
-    this.#done(error, this.#sum);
   }
 }

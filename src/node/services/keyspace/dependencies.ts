@@ -14,6 +14,9 @@ export interface KeyspaceLane extends Lane, TimestampContext {
   readonly inFlight: InFlightRequests;
   readonly policies: Policies;
   readonly admission: Admission;
-  readonly groups: Pick<Groups, 'flush' | 'afterApplied' | 'mayAllCommit' | 'settleAll'>;
+  readonly groups: Pick<
+    Groups,
+    'flush' | 'afterApplied' | 'mayAllCommit' | 'settleAll' | 'layout' | 'directory' | 'progress'
+  >;
   readonly quorums: Pick<Quorums, 'readRow'>;
 }

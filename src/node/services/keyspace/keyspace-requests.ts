@@ -15,7 +15,8 @@ import type { CountDone, RequestOptions, ScanDone, ScanPage } from '../../api/ap
 import type { Reads } from '../../requests/reads.ts';
 import type { Requests } from '../../requests/requests.ts';
 import { backgroundConcurrency } from '../../runtime/in-flight-requests.ts';
-import { ClusterCount, ClusterScan } from './cluster-scan.ts';
+import { ClusterCount } from './cluster-count.ts';
+import { ClusterScan } from './cluster-scan.ts';
 import type { KeyspaceLane } from './dependencies.ts';
 import { FlushRequests } from './flush-requests.ts';
 import type { LocalScans } from './local-scans.ts';

@@ -1,5 +1,5 @@
 /**
- * The replica's side of requests for the whole key space: answers a peer's SCAN and COUNT from local storage, and stores the
+ * The replica's side of requests for the whole key space: answers a peer's SCAN, SURVEY and COUNT from local storage, and stores the
  * flush marks that peers send. `keyspace-requests.ts` is the coordinator's side.
  */
 
@@ -11,17 +11,24 @@ import { DATABASE_COUNT } from '../../../ring/databases.ts';
 import { SLOT_COUNT } from '../../../ring/slots.ts';
 import { compareTimestamps, TIMESTAMP_NONE, type Timestamp } from '../../../rows/row.ts';
 import { isDerivedTimestamp } from '../../../rows/siblings.ts';
-import { writeCountReply, writeReadTimestamp, writeScanReply } from '../../../wire/messages.ts';
+import {
+  writeCountReply,
+  writeReadTimestamp,
+  writeScanReply,
+  writeSurveyReply,
+} from '../../../wire/messages.ts';
 import type { TimestampContext } from '../../cluster/identity/timestamps.ts';
 import { isTooFarAhead, observeTimestamp } from '../../cluster/identity/timestamps.ts';
 import type { Link } from '../../cluster/peers/links.ts';
 import { refuse, stillWanted } from '../../cluster/peers/replies.ts';
 import { PendingAcknowledgement } from '../../leaderless/quorum/pending-acknowledgement.ts';
+import type { Groups } from '../../logged/groups.ts';
 import type { LocalScanDone, LocalScans } from './local-scans.ts';
 import { HASH_SPAN } from './slot-order.ts';
 
 export interface KeyspaceResponderLane extends TimestampContext {
   readonly readiness: PartitionReadiness;
+  readonly groups: Pick<Groups, 'progress'>;
 }
 
 /**
@@ -86,6 +93,11 @@ export class KeyspaceResponder {
       if (error !== undefined) refuse(this.#lane.links, link, id, error.code);
       else if (writer !== undefined) writeCountReply(writer, id, count);
     });
+  }
+
+  survey(link: Link, id: number): void {
+    const writer = this.#lane.links.writer(link);
+    if (writer !== undefined) writeSurveyReply(writer, id, this.#lane.groups.progress());
   }
 
   flushedUpTo(link: Link, id: number, timestamp: Uint8Array, database: number | undefined): void {

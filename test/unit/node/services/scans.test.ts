@@ -87,6 +87,8 @@ describe('scans', () => {
       const cluster = new PumpedCluster({ nodes: 5 });
       cluster.disableDetours();
       for (let i = 0; i < 60; i++) cluster.mustWrite('n1', `key ${i}`, 'v');
+      // A scan avoids a replica until it has reported that it is up to date.
+      cluster.advance(100);
       let lost = 0;
       const keys = new Set<string>();
       for (let cursor = 0, more = true; more; ) {
