@@ -18,7 +18,7 @@
  */
 
 import { ByteReader, type ByteString, ByteWriter, byteString, bytesOf } from '../base/bytes.ts';
-import { forEachInSteps, type Steps } from '../base/steps.ts';
+import type { Steps } from '../base/steps.ts';
 import type { Collection } from './collection.ts';
 import { type Grouping, groupingBy } from './entry-index.ts';
 
@@ -195,6 +195,15 @@ function groupPrefix(tag: string, group: ByteString): ByteString {
   return `${tag}${String.fromCharCode(group.length >> 8, group.length & 0xff)}${group}`;
 }
 
+export function groupOfPendingName(name: ByteString): ByteString {
+  return name.slice(3, -idBytes);
+}
+
+/** Returns the ID in the name of an entry or a pending entry. */
+export function idOfName(name: ByteString): StreamId {
+  return name[0] === 'p' ? name.slice(-idBytes) : name.slice(1, 1 + idBytes);
+}
+
 /** One named value of a stream; see the table above. */
 export interface StreamRecord {
   readonly name: ByteString;
@@ -313,6 +322,10 @@ export class Stream {
     this.#values = values;
   }
 
+  get values(): Collection {
+    return this.#values;
+  }
+
   get exists(): boolean {
     return this.#values.kind !== 0;
   }
@@ -388,10 +401,10 @@ export class Stream {
     return isReverse ? [Math.max(begin, end - countMax), end] : [begin, Math.min(end, begin + countMax)];
   }
 
-  /** Lazily yields the entries, oldest first. The caller may remove them during the iteration. */
-  *entries(): Generator<Entry> {
-    for (let name = this.#nameFrom('e'); name.startsWith('e'); name = this.#nameFrom(`${name}\0`))
-      yield entryOfName(name);
+  /** Returns the lowest ID of an entry that is above `id`. */
+  idAbove(id: StreamId): StreamId | undefined {
+    const name = this.#nameFrom(`e${id}${'\xff'.repeat(writerBytes + 1)}`);
+    return name.startsWith('e') ? idOfName(name) : undefined;
   }
 
   /** Returns the first name that is not below `name`, or '' if there is none. */
@@ -617,6 +630,11 @@ export class Stream {
     return this.#names(prefix).map((name) => name.slice(prefix.length));
   }
 
+  consumerCount(group: ByteString): number {
+    const [begin, end] = this.#ranksOfPrefix(groupPrefix('c', group));
+    return end - begin;
+  }
+
   consumer(group: ByteString, name: ByteString): Consumer | undefined {
     const value = this.#values.get(groupPrefix('c', group) + name)?.value;
     if (value === undefined) return undefined;
@@ -632,10 +650,16 @@ export class Stream {
     this.#values.delete(groupPrefix('c', group) + name);
   }
 
-  /** Passes a group's pending entries to `visit`, in ID order. */
-  *forEachPending(group: ByteString, visit: (entry: PendingEntry) => void): Steps<void> {
-    const names = yield* this.#values.namesByRank(...this.#ranksOfPrefix(groupPrefix('p', group)));
-    yield* forEachInSteps(names, (name) => visit(this.#pendingAt(name)));
+  /** Returns the IDs of a group's first and last pending entries, if it has any. */
+  pendingBounds(group: ByteString): readonly [first: StreamId, last: StreamId] | undefined {
+    const [begin, end] = this.#ranksOfPending(group);
+    if (begin === end) return undefined;
+    return [idOfName(this.#values.nameAt(begin)!), idOfName(this.#values.nameAt(end - 1)!)];
+  }
+
+  #ranksOfPending(group: ByteString): [begin: number, end: number] {
+    const prefix = groupPrefix('p', group);
+    return [this.#values.rankOf(prefix), this.#values.rankOf(`${prefix}${ID_MAX}\0`)];
   }
 
   /**
@@ -648,13 +672,18 @@ export class Stream {
   }
 
   pendingCount(group: ByteString): number {
-    const prefix = groupPrefix('p', group);
-    return this.#values.rankOf(`${prefix}${ID_MAX}\0`) - this.#values.rankOf(prefix);
+    const [begin, end] = this.#ranksOfPending(group);
+    return end - begin;
+  }
+
+  /** Unlike `pendingOf`, it reads no row. */
+  isPending(group: ByteString, id: StreamId): boolean {
+    return this.#values.entryOf(groupPrefix('p', group) + id) !== undefined;
   }
 
   pendingOf(group: ByteString, id: StreamId): PendingEntry | undefined {
     const name = groupPrefix('p', group) + id;
-    return this.#values.get(name) === undefined ? undefined : this.#pendingAt(name);
+    return this.#values.entryOf(name) === undefined ? undefined : this.#pendingAt(name);
   }
 
   #pendingAt(name: ByteString): PendingEntry {

@@ -23,6 +23,7 @@ import {
   Stream,
   type StreamId,
 } from '../../rows/stream.ts';
+import { PendingPrefix, pendingPrefixOf } from '../../rows/stream-index.ts';
 import { clampedIntegerOf, integerOf, isWord, refuse, syntaxError } from '../arguments.ts';
 import {
   expectKind,
@@ -172,24 +173,31 @@ function trimStream(
   const countMax = Math.min(limit, tooMany);
   if (countMax <= 0 || (minId !== undefined && before === undefined)) return 0;
   if (references === 'KEEPREF') return stream.trim(before ?? ID_MAX, countMax);
-  return trimReleased(stream, new References(stream, references), before ?? ID_MAX, countMax);
+  // Under DELREF nothing is kept, so there is nothing to remember for the next trim.
+  const prefix = references === 'ACKED' ? pendingPrefixOf(stream) : new PendingPrefix();
+  return trimReleased(stream, new References(stream, references), prefix, before ?? ID_MAX, countMax);
 }
 
 /** Like `Stream.trim`, under DELREF or ACKED. It continues after an entry that ACKED keeps. */
 function* trimReleased(
   stream: Stream,
   references: References,
+  prefix: PendingPrefix,
   to: StreamId,
   countMax: number,
 ): Steps<number> {
   let count = 0;
   let seen = 0;
-  for (const entry of stream.entries()) {
-    if (count === countMax || entry.id > to || references.keepsAllFrom(entry.id)) break;
-    if (references.release(entry.id, entry)) {
-      stream.remove(entry);
-      count++;
+  for (let id = prefix.next(stream, ID_MIN); id !== undefined; id = prefix.next(stream, id)) {
+    if (count === countMax || id > to || references.keepsAllFrom(id)) break;
+    let isCandidate = false;
+    for (const entry of references.keepsPending(id) ? [] : stream.range(id, id)) {
+      if (count < countMax && references.release(id, entry)) {
+        stream.remove(entry);
+        count++;
+      } else isCandidate = true;
     }
+    prefix.settle(id, isCandidate);
     if (++seen % STEP_ITEMS === 0) yield;
   }
   return count;

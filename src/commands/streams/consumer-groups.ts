@@ -21,6 +21,7 @@ import {
   Stream,
   type StreamId,
 } from '../../rows/stream.ts';
+import { pendingIndexOf } from '../../rows/stream-index.ts';
 import { entriesUpTo, hasGaps, lagOf } from '../../rows/stream-lag.ts';
 import { clampedIntegerOf, integerOf, isWord, refuse, syntaxError } from '../arguments.ts';
 import { reading, readingAny, writing, writingAny } from '../collections/collections.ts';
@@ -161,9 +162,10 @@ function createConsumer({ args, data }: Call, stream: Stream, group: ByteString)
 function* removeConsumer({ args }: Call, stream: Stream, group: ByteString): Steps<RespValue> {
   const name = byteString(args[4]!);
   let count = 0;
-  yield* stream.forEachPending(group, ({ id, consumer }) => {
-    if (consumer === name && stream.acknowledge(group, id)) count++;
-  });
+  for (const { id } of (yield* pendingIndexOf(stream, group)).ofConsumer(name, ID_MIN)) {
+    stream.acknowledge(group, id);
+    if (++count % STEP_ITEMS === 0) yield;
+  }
   stream.removeConsumer(group, name);
   return count;
 }
@@ -230,7 +232,7 @@ function* firstOf(
   all: Iterable<PendingEntry>,
   to: StreamId,
   count: number,
-  isWanted: (one: PendingEntry) => boolean,
+  isWanted: (one: PendingEntry) => boolean = () => true,
 ): Steps<PendingEntry[]> {
   const found: PendingEntry[] = [];
   let seen = 0;
@@ -250,10 +252,10 @@ function* history(
   after: StreamId,
   { count, wall }: { readonly count: number; readonly wall: number },
 ): Steps<RespValue> {
-  const isOwn = ({ id, consumer }: PendingEntry): boolean => consumer === name && id > after;
+  const own = (yield* pendingIndexOf(stream, group)).ofConsumer(name, after);
   /** A deleted entry has only its ID. */
   const listed: (Entry | StreamId)[] = [];
-  yield* forEachInSteps(yield* firstOf(stream.pendingFrom(group, after), ID_MAX, count, isOwn), (pending) => {
+  yield* forEachInSteps(yield* firstOf(own, ID_MAX, count, ({ id }) => id > after), (pending) => {
     const { id, deliveries } = pending;
     const entries = stream.range(id, id);
     if (entries.length === 0) listed.push(id);
@@ -276,33 +278,35 @@ function* claimAndDeliver(
   { count, noAck, minIdleMs = 0 }: ReadOptions,
   wall: number,
 ): Steps<RespValue[]> {
-  // Grouping by time leaves only the distinct times to sort, and keeps ID order among equal ones.
-  const idleByTime: Map<number, PendingEntry[]> = new Map();
-  yield* stream.forEachPending(group, (pending) => {
-    if (idleOf(pending, wall) < minIdleMs) return;
-    if (!idleByTime.has(pending.deliveredAt)) idleByTime.set(pending.deliveredAt, []);
-    idleByTime.get(pending.deliveredAt)!.push(pending);
-  });
+  const index = yield* pendingIndexOf(stream, group);
   const replies: RespValue[] = [];
   const list = (entry: Entry, idleMs: number, deliveries: number): void => {
     replies.push([idReply(entry.id), stream.fieldsOf(entry), idleMs, deliveries]);
   };
-  let seen = 0;
-  const times = [...Float64Array.from(idleByTime.keys()).sort()];
-  for (const pending of times.flatMap((time) => idleByTime.get(time)!)) {
-    if (replies.length >= count) break;
-    const { id, deliveries } = pending;
+  for (let seen = 1; replies.length < count; seen++) {
     // A deleted entry stays pending for its consumer.
-    const entries = stream.range(id, id);
-    if (entries.length > 0)
-      stream.setPending(group, { id, consumer, deliveredAt: wall, deliveries: deliveries + 1 });
-    for (const entry of entries) list(entry, idleOf(pending, wall), deliveries);
-    if (++seen % deliveredPerStep === 0) yield;
+    const pending = yield* index.oldestClaimable(stream);
+    if (pending === undefined || idleOf(pending, wall) < minIdleMs) break;
+    const { id, deliveries } = pending;
+    stream.setPending(group, { id, consumer, deliveredAt: wall, deliveries: deliveries + 1 });
+    for (const entry of stream.range(id, id)) list(entry, idleOf(pending, wall), deliveries);
+    if (seen % deliveredPerStep === 0) yield;
   }
   if (replies.length > 0) touchConsumer(stream, group, consumer, wall, true);
   const names = yield* deliver(stream, group, consumer, { count: count - replies.length, noAck, wall });
   yield* forEachInSteps(names, (name) => list(entryOfName(name), 0, 0));
   return replies;
+}
+
+/**
+ * Returns when the longest idle entry that CLAIM could take was delivered, in wall-clock milliseconds. Returns undefined if
+ * there is none, or no such group. Only its first call for a large stream takes more than a few steps.
+ */
+export function* oldestDeliveryOf(values: Collection, group: ByteString): Steps<number | undefined> {
+  const stream = new Stream(values);
+  if (values.kind !== KIND_STREAM || stream.group(group) === undefined) return undefined;
+  const index = yield* pendingIndexOf(stream, group);
+  return (yield* index.oldestClaimable(stream))?.deliveredAt;
 }
 
 function* xreadgroup(call: Call, all: readonly Collection[]): Steps<RespValue> {
@@ -367,10 +371,16 @@ function* xpending({ args, data }: Call, values: Collection): Steps<RespValue> {
   if (isSummary) return yield* pendingSummary(stream, group);
   const wall = data.wall();
   const consumer = rest[3] === undefined ? undefined : byteString(rest[3]);
-  const isWanted = (one: PendingEntry): boolean =>
-    idleOf(one, wall) >= minIdle && (consumer === undefined || one.consumer === consumer);
+  let all: Iterable<PendingEntry> = stream.pendingFrom(group, from);
+  let countMax = count;
+  if (consumer !== undefined || minIdle > 0) {
+    const index = yield* pendingIndexOf(stream, group);
+    if (consumer !== undefined) all = index.ofConsumer(consumer, from);
+    // The search ends with the last idle entry.
+    if (minIdle > 0) countMax = Math.min(count, index.countDeliveredBy(wall - minIdle));
+  }
   return yield* listReply(
-    yield* firstOf(stream.pendingFrom(group, from), to, count, isWanted),
+    yield* firstOf(all, to, countMax, (one) => idleOf(one, wall) >= minIdle),
     ({ id, consumer: own, deliveredAt, deliveries }) => [
       idReply(id),
       bytesOf(own),
@@ -380,40 +390,13 @@ function* xpending({ args, data }: Call, values: Collection): Steps<RespValue> {
   );
 }
 
-/** A group's pending entries, or those of one consumer. */
-interface PendingSample {
-  count: number;
-  /** The first of them. */
-  readonly shown: PendingEntry[];
-  last: PendingEntry | undefined;
-}
-
-/** Counts a group's pending entries, in total and by consumer, and keeps the first `shownMax` of each. */
-function* samplePending(
-  stream: Stream,
-  group: ByteString,
-  shownMax: number,
-): Steps<{ readonly all: PendingSample; readonly byConsumer: ReadonlyMap<ByteString, PendingSample> }> {
-  const empty = (): PendingSample => ({ count: 0, shown: [], last: undefined });
-  const all = empty();
-  const byConsumer: Map<ByteString, PendingSample> = new Map();
-  yield* stream.forEachPending(group, (entry) => {
-    if (!byConsumer.has(entry.consumer)) byConsumer.set(entry.consumer, empty());
-    for (const sample of [all, byConsumer.get(entry.consumer)!]) {
-      if (sample.count++ < shownMax) sample.shown.push(entry);
-      sample.last = entry;
-    }
-  });
-  return { all, byConsumer };
-}
-
 function* pendingSummary(stream: Stream, group: ByteString): Steps<RespValue> {
-  const { all, byConsumer } = yield* samplePending(stream, group, 1);
-  if (all.count === 0) return [0, null, null, NULL_ARRAY];
-  const counts = [...byConsumer]
-    .sort(([a], [b]) => (a < b ? -1 : 1))
-    .map(([name, { count }]): RespValue => [bytesOf(name), bytesOf(String(count))]);
-  return [all.count, idReply(all.shown[0]!.id), idReply(all.last!.id), counts];
+  const bounds = stream.pendingBounds(group);
+  if (bounds === undefined) return [0, null, null, NULL_ARRAY];
+  const counts = [...(yield* pendingIndexOf(stream, group)).countsByConsumer()].map(
+    ([name, count]): RespValue => [bytesOf(name), bytesOf(String(count))],
+  );
+  return [stream.pendingCount(group), idReply(bounds[0]), idReply(bounds[1]), counts];
 }
 
 interface ClaimOptions {
@@ -597,12 +580,13 @@ function* infoStream(call: Call, stream: Stream): Steps<RespValue> {
 
 function* fullGroup(stream: Stream, name: ByteString, count: number): Steps<RespValue> {
   const group = stream.group(name)!;
-  const { all, byConsumer } = yield* samplePending(stream, name, count);
+  const index = yield* pendingIndexOf(stream, name);
+  const counts = index.countsByConsumer();
   const consumers: RespValue[] = [];
   for (const consumer of stream.consumers(name)) {
-    const own = byConsumer.get(consumer);
+    const own = yield* firstOf(index.ofConsumer(consumer, ID_MIN), ID_MAX, count);
     const { seenAt, activeAt } = stream.consumer(name, consumer)!;
-    const pending = yield* listReply(own?.shown ?? [], ({ id, deliveredAt, deliveries }) => [
+    const pending = yield* listReply(own, ({ id, deliveredAt, deliveries }) => [
       idReply(id),
       deliveredAt,
       deliveries,
@@ -612,12 +596,13 @@ function* fullGroup(stream: Stream, name: ByteString, count: number): Steps<Resp
         ['name', bytesOf(consumer)],
         ['seen-time', seenAt],
         ['active-time', activeAt === 0 ? -1 : activeAt],
-        ['pel-count', own?.count ?? 0],
+        ['pel-count', counts.get(consumer) ?? 0],
         ['pending', pending],
       ]),
     );
   }
-  const pending = yield* listReply(all.shown, ({ id, consumer, deliveredAt, deliveries }) => [
+  const shown = yield* firstOf(stream.pendingFrom(name, ID_MIN), ID_MAX, count);
+  const pending = yield* listReply(shown, ({ id, consumer, deliveredAt, deliveries }) => [
     idReply(id),
     bytesOf(consumer),
     deliveredAt,
@@ -628,7 +613,7 @@ function* fullGroup(stream: Stream, name: ByteString, count: number): Steps<Resp
     ['last-delivered-id', idReply(group.lastId)],
     ['entries-read', group.entriesRead === READ_UNKNOWN ? null : group.entriesRead],
     ['lag', lagOf(stream, group)],
-    ['pel-count', all.count],
+    ['pel-count', stream.pendingCount(name)],
     ['pending', pending],
     ['consumers', consumers],
   ]);
@@ -640,7 +625,7 @@ function infoGroups(_: Call, stream: Stream): RespValue {
     const group = stream.group(name)!;
     return new MapReply([
       ['name', bytesOf(name)],
-      ['consumers', stream.consumers(name).length],
+      ['consumers', stream.consumerCount(name)],
       ['pending', stream.pendingCount(name)],
       ['last-delivered-id', idReply(group.lastId)],
       ['entries-read', group.entriesRead === READ_UNKNOWN ? null : group.entriesRead],
@@ -653,12 +638,12 @@ function* infoConsumers({ args, data }: Call, stream: Stream): Steps<RespValue> 
   if (!stream.exists) refuse(ERROR_NO_KEY);
   const group = byteString(args[3]!);
   if (stream.group(group) === undefined) noGroup(args[3]!, args[2]!, 'XGROUP');
-  const { byConsumer } = yield* samplePending(stream, group, 0);
+  const counts = (yield* pendingIndexOf(stream, group)).countsByConsumer();
   return stream.consumers(group).map((name) => {
     const { seenAt, activeAt } = stream.consumer(group, name)!;
     return new MapReply([
       ['name', bytesOf(name)],
-      ['pending', byConsumer.get(name)?.count ?? 0],
+      ['pending', counts.get(name) ?? 0],
       ['idle', Math.max(0, data.wall() - seenAt)],
       ['inactive', activeAt === 0 ? -1 : Math.max(0, data.wall() - activeAt)],
     ]);

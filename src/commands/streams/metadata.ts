@@ -225,8 +225,7 @@ export const STREAMS_COMMANDS: readonly CommandSpec[] = [
       '(group-block=GROUP group consumer) [COUNT count] [BLOCK milliseconds] [CLAIM min-idle-time:integer] [NOACK] (streams=STREAMS key... id...)',
     order: 'update',
     event: null,
-    differs:
-      'A group or consumer may be named `STREAMS` only if `GROUP` is the first option. `CLAIM` scans all pending entries of the group, and a blocked client finds an entry up to a second after it has become idle.',
+    differs: 'A group or consumer may be named `STREAMS` only if `GROUP` is the first option.',
   },
   {
     name: 'xrange',

@@ -46,6 +46,13 @@ export class References {
     return this.#option === 'ACKED' && id > this.#lastIdMin;
   }
 
+  /** Returns true if ACKED keeps the entries with this ID, because it is pending in a group. */
+  keepsPending(id: StreamId): boolean {
+    if (this.#option !== 'ACKED') return false;
+    for (const name of this.#groups.keys()) if (this.#stream.isPending(name, id)) return true;
+    return false;
+  }
+
   /**
    * Returns false if ACKED keeps an entry. Under DELREF, removes its ID from every group's pending
    * entries.
@@ -55,10 +62,9 @@ export class References {
    * @param entry undefined if the stream has no entry with the ID
    */
   release(id: StreamId, entry: Entry | undefined): boolean {
-    if (this.keepsAllFrom(id)) return false;
+    if (this.keepsAllFrom(id) || this.keepsPending(id)) return false;
     for (const [name, { progress }] of this.#groups) {
       if (this.#option === 'DELREF') this.#stream.acknowledge(name, id);
-      else if (this.#stream.pendingOf(name, id) !== undefined) return false;
       else if (entry !== undefined && !isDelivered(progress, entry)) return false;
     }
     return true;

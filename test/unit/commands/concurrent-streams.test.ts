@@ -75,7 +75,7 @@ class Side {
     return this.#change((stream) => {
       stream.setGroup(group, { ...stream.group(group)!, lastId: idOf(BigInt(lastTime), 0n) });
       const references = new References(stream, 'ACKED');
-      const entries = [...stream.entries()].filter((entry) => references.release(entry.id, entry));
+      const entries = stream.range(ID_MIN, ID_MAX).filter((entry) => references.release(entry.id, entry));
       return entries.map(({ id }) => id.charCodeAt(7));
     });
   }
