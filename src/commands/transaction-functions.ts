@@ -61,6 +61,7 @@ import { needsServer } from './scripting/server-commands.ts';
 import type { ServerContext } from './server/server-context.ts';
 import { Session } from './session/session.ts';
 import { GET_VALUES, GET_VALUES_TRANSACTION } from './strings/get-values.ts';
+import { FILL_STRING, FILL_STRING_TRANSACTION } from './strings/long-strings.ts';
 import {
   Call,
   type CallRunner,
@@ -98,6 +99,7 @@ import { accessesAllKeys, databasesOf, performOnAllKeys } from './transactions/w
 /** The transaction functions that individual commands use, also inside MULTI/EXEC or a script. */
 const commandTransactions: ReadonlyMap<string, TransactionFunction> = new Map([
   [FILL_TRANSACTION, FILL],
+  [FILL_STRING_TRANSACTION, FILL_STRING],
   [HYPERLOGLOG_TRANSACTION, HYPERLOGLOG],
   [STORE_LIST_TRANSACTION, STORE_LIST],
 ]);

@@ -4,6 +4,7 @@
  */
 
 import type { ByteString } from '../base/bytes.ts';
+import { runToEnd, type Steps } from '../base/steps.ts';
 import type { Collection, NamedValue } from '../rows/collection.ts';
 import { scoreOfValue } from '../rows/entry-index.ts';
 import { KIND_LIST, KIND_SET, KIND_SORTED_SET, KIND_STREAM } from '../rows/names.ts';
@@ -17,9 +18,18 @@ const versionPlain = 9;
 const versionFieldExpiry = 12;
 
 export function dumpOfString(value: Uint8Array): Uint8Array {
+  return runToEnd(dumpOfStringInSteps(value));
+}
+
+export function* dumpOfStringInSteps(value: Uint8Array): Steps<Uint8Array> {
   const writer = new RdbWriter(value.length + 10);
   writer.u8(TYPE.string);
-  writer.string(value);
+  writer.length(value.length);
+  for (let at = 0; at < value.length; at += STEP_BYTES) {
+    if (at > 0) yield;
+    writer.raw(value.subarray(at, at + STEP_BYTES));
+    writer.updateChecksum();
+  }
   return writer.finish(versionPlain);
 }
 

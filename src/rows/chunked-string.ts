@@ -89,6 +89,8 @@ export class ChunkedString implements StringBytes {
   readonly #chunkBytes: number;
   readonly #lastOffset: number;
   #holes: number;
+  /** The collection's savepoint from before the command changed the string. */
+  #savepoint: number;
   /** Known once the last chunk has been read. */
   #length: number | undefined = undefined;
 
@@ -101,7 +103,7 @@ export class ChunkedString implements StringBytes {
     value: Uint8Array,
     length: number,
     limits: PartLimits,
-    mayHaveHoles = false,
+    mayHaveHoles: boolean,
   ): ChunkedString {
     collection.clear();
     collection.kindNew = KIND_CHUNKED;
@@ -110,7 +112,9 @@ export class ChunkedString implements StringBytes {
       const size = Math.min(chunkBytes, length - offset);
       collection.set(nameOfOffset(offset), padded(value.subarray(offset, offset + size), size));
     }
-    return new ChunkedString(collection).extendedTo(length, mayHaveHoles);
+    const string = new ChunkedString(collection).extendedTo(length, mayHaveHoles);
+    string.#savepoint = collection.changes;
+    return string;
   }
 
   /** @throws CodedError if a chunk is missing */
@@ -120,6 +124,7 @@ export class ChunkedString implements StringBytes {
     const stored = collection.size - Number(hasHoles);
     if (stored < 2) throw missingChunksError();
     this.#collection = collection;
+    this.#savepoint = collection.changes;
     this.#holes = hasHoles ? readU32(collection.get(holesName)!.value, 0) : 0;
     this.#chunkBytes = offsetOfName(collection.nameAt(1)!);
     this.#lastOffset = offsetOfName(collection.nameAt(stored - 1)!);
@@ -129,6 +134,11 @@ export class ChunkedString implements StringBytes {
   get length(): number {
     this.#length ??= this.#lastOffset + this.#chunkAt(this.#lastOffset)!.length;
     return this.#length;
+  }
+
+  /** The stored bytes, without the holes. */
+  get bytes(): number {
+    return this.#collection.bytes;
   }
 
   /** Returns undefined for a hole. */
@@ -142,12 +152,10 @@ export class ChunkedString implements StringBytes {
     return chunk;
   }
 
-  #setHoles(count: number): void {
-    if (count === this.#holes) return;
-    this.#holes = count;
+  #storeHoles(): void {
     const writer = new ByteWriter(4);
-    writer.u32(count);
-    if (count === 0) this.#collection.delete(holesName);
+    writer.u32(this.#holes);
+    if (this.#holes === 0) this.#collection.delete(holesName);
     else this.#collection.set(holesName, writer.bytes);
   }
 
@@ -169,42 +177,77 @@ export class ChunkedString implements StringBytes {
     }
   }
 
+  /** It stores even a chunk in which no bit changes, since WATCH must notice the write. */
   write(at: number, bytes: Uint8Array): void {
-    assertInCommand(at + bytes.length <= this.length, 'a string is extended before it is written');
-    let holes = this.#holes;
-    for (let done = 0; done < bytes.length; ) {
-      const within = (at + done) % this.#chunkBytes;
-      const offset = at + done - within;
-      const piece = bytes.subarray(done, done + this.#chunkBytes - within);
-      done += piece.length;
-      const before = this.#chunkAt(offset);
-      // Even a write that changes no bit is stored, since WATCH must notice it. Only `fill` keeps holes.
-      const chunk = before === undefined ? new Uint8Array(this.#chunkBytes) : new Uint8Array(before);
-      chunk.set(piece, within);
-      this.#collection.set(nameOfOffset(offset), chunk);
-      if (before === undefined) holes--;
-    }
-    this.#setHoles(holes);
+    const holes = this.#holes;
+    this.#change(() => {
+      for (const [position, piece] of this.#piecesOf(at, bytes)) this.#writePiece(position, piece);
+      if (this.#holes !== holes) this.#storeHoles();
+    });
   }
 
-  /** Like `write`, for any number of bytes, in a range that has only zeros. It fills no hole with zeros. */
+  /**
+   * The collection may refuse a chunk for lack of memory, and the transaction may go on. Half a change would leave a wrong
+   * number of holes, and so an unreadable string. After an exception, this object must not be used.
+   */
+  #change(action: () => void): void {
+    try {
+      action();
+    } catch (error) {
+      this.#collection.rollBack(this.#savepoint);
+      throw error;
+    }
+  }
+
+  /**
+   * Like `write`, for any number of bytes, in a range that has only zeros. It leaves a hole where they are zeros too. After an
+   * exception, the caller must roll back.
+   */
   *fill(at: number, bytes: Uint8Array): Steps<void> {
-    for (let done = 0, stepEnd = STRING_STEP_BYTES; done < bytes.length; ) {
-      const piece = bytes.subarray(done, done + this.#chunkBytes - ((at + done) % this.#chunkBytes));
-      if (!isZero(piece)) this.write(at + done, piece);
-      done += piece.length;
-      if (done < stepEnd) continue;
-      stepEnd = done + STRING_STEP_BYTES;
+    const holes = this.#holes;
+    let stepEnd = at + STRING_STEP_BYTES;
+    for (const [position, piece] of this.#piecesOf(at, bytes)) {
+      if (!isZero(piece)) this.#writePiece(position, piece);
+      if (position < stepEnd) continue;
+      stepEnd = position + STRING_STEP_BYTES;
       yield;
     }
+    if (this.#holes !== holes) this.#storeHoles();
+  }
+
+  /** Divides bytes that are to be written at a position among their chunks. */
+  *#piecesOf(at: number, bytes: Uint8Array): Generator<readonly [position: number, piece: Uint8Array]> {
+    assertInCommand(at + bytes.length <= this.length, 'a string is extended before it is written');
+    for (let done = 0; done < bytes.length; ) {
+      const piece = bytes.subarray(done, done + this.#chunkBytes - ((at + done) % this.#chunkBytes));
+      yield [at + done, piece];
+      done += piece.length;
+    }
+  }
+
+  #writePiece(position: number, piece: Uint8Array): void {
+    const within = position % this.#chunkBytes;
+    const before = this.#chunkAt(position - within);
+    const chunk = new Uint8Array(before?.length ?? this.#chunkBytes);
+    if (before === undefined) this.#holes--;
+    else chunk.set(before);
+    chunk.set(piece, within);
+    this.#collection.set(nameOfOffset(position - within), chunk);
   }
 
   /**
    * Returns the string padded with zeros to at least `length` bytes. Only the result may be used afterwards.
    * @param mayHaveHoles false while a member of an earlier release, which cannot read holes, may get the string
    */
-  extendedTo(length: number, mayHaveHoles = false): ChunkedString {
+  extendedTo(length: number, mayHaveHoles: boolean): ChunkedString {
     if (length <= this.length) return this;
+    this.#change(() => this.#appendZeros(length, mayHaveHoles));
+    const extended = new ChunkedString(this.#collection);
+    extended.#savepoint = this.#savepoint;
+    return extended;
+  }
+
+  #appendZeros(length: number, mayHaveHoles: boolean): void {
     const chunkBytes = this.#chunkBytes;
     const last = this.#chunkAt(this.#lastOffset)!;
     const size = Math.min(chunkBytes, length - this.#lastOffset);
@@ -213,8 +256,8 @@ export class ChunkedString implements StringBytes {
     const holes = mayHaveHoles ? Math.max(0, added - 1) : 0;
     for (let offset = this.#lastOffset + (holes + 1) * chunkBytes; offset < length; offset += chunkBytes)
       this.#collection.set(nameOfOffset(offset), new Uint8Array(Math.min(chunkBytes, length - offset)));
-    this.#setHoles(this.#holes + holes);
-    return new ChunkedString(this.#collection);
+    this.#holes += holes;
+    if (holes > 0) this.#storeHoles();
   }
 
   whole(): Uint8Array {

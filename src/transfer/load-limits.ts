@@ -32,8 +32,8 @@ export async function readLoadLimits(
       `the cluster cannot load keys (${answer}). Nothing was written. Upgrade all nodes to the release of this tool`,
     );
   }
-  const [time = 0, pairBytesMax = 0, elementBytesMax = 0] = reply.map(Number);
-  return { time, pairBytesMax, elementBytesMax };
+  const [time = 0, pairBytesMax = 0, elementBytesMax = 0, , chunkedBytesMax = 0] = reply.map(Number);
+  return { time, pairBytesMax, elementBytesMax, chunkedBytesMax };
 }
 
 /** Returns why the cluster cannot have this key, whatever its value. */

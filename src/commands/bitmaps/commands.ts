@@ -1,27 +1,24 @@
 /**
- * Bitmap commands: SETBIT, GETBIT, BITCOUNT, BITPOS, BITOP and BITFIELD. Bit 0 is the most significant bit of
- * the first byte.
+ * Bitmap commands: SETBIT, GETBIT, BITCOUNT, BITPOS and BITFIELD. Bit 0 is the most significant bit of the first byte.
  */
 
-import { BYTES_EMPTY, byteString } from '../../base/bytes.ts';
+import { byteString } from '../../base/bytes.ts';
 import type { Steps } from '../../base/steps.ts';
 import { runToEnd } from '../../base/steps.ts';
 import type { ValuesView } from '../../node/api/api.ts';
 import { parseSafeInteger } from '../../resp/number.ts';
 import type { RespValue } from '../../resp/value.ts';
 import type { StringBytes } from '../../rows/chunked-string.ts';
-import { ChunkedString, STRING_STEP_BYTES } from '../../rows/chunked-string.ts';
-import { BODY_TOMBSTONE, KIND_STRING, type Row, rowKind, rowValue } from '../../rows/row.ts';
+import { STRING_STEP_BYTES } from '../../rows/chunked-string.ts';
 import { clampedIntegerOf, integerOf, isWord, refuse, syntaxError } from '../arguments.ts';
 import { replyAfterSteps } from '../collections/long-commands.ts';
 import { errorReply, replyOrRefusal } from '../error-replies.ts';
-import { ERROR_WRONG_TYPE, gather, type KeyRequest, writeKeyIf } from '../execution/node-requests.ts';
 import { emit, updating } from '../execution/updates.ts';
 import { changeRanges, readRanges, STRING_EMPTY } from '../strings/ranges.ts';
 import type { Call, HandlerTable } from '../table/command.ts';
 import { executeUpdate } from '../transactions/send.ts';
+import { bitop } from './bitop.ts';
 import { applyToString, bitAt, type FieldOperation, lengthNeeded } from './fields.ts';
-import { applyBitOperation, checkOperation, withoutDuplicates } from './operations.ts';
 
 const errorOffset = errorReply('ERR bit offset is not an integer or out of range');
 const errorBit = errorReply('ERR bit is not an integer or out of range');
@@ -123,7 +120,7 @@ function replyForRange(
   }
   readRanges(call, (string) => {
     if (string === undefined) call.reply(none);
-    else if (string instanceof ChunkedString) replyAfterSteps(call, counted(string));
+    else if (string.length > STRING_STEP_BYTES) replyAfterSteps(call, counted(string));
     else call.reply(replyOrRefusal(() => runToEnd(counted(string))));
   });
 }
@@ -153,23 +150,23 @@ function* piecesOf(string: StringBytes, from: number, to: number): Generator<Pie
 function countOnes({ bytes, from, to }: Piece): number {
   let count = 0;
   let at = from;
-  while (at < to) {
-    if (at % 8 === 0 && to - at >= 8) {
-      count += ones[bytes[at / 8]!]!;
-      at += 8;
-    } else count += bitAt(bytes, at++);
-  }
+  for (; at < to && at % 8 !== 0; at++) count += bitAt(bytes, at);
+  const end = Math.floor(to / 8);
+  for (let byte = Math.ceil(at / 8); byte < end; byte++) count += ones[bytes[byte]!]!;
+  for (at = Math.max(at, end * 8); at < to; at++) count += bitAt(bytes, at);
   return count;
 }
 
 /** Returns the position in the string of the piece's first bit with this value, if any. */
 function findBit({ bytes, base, from, to }: Piece, bit: number): number | undefined {
   const skipped = bit === 0 ? 0xff : 0;
-  let at = from;
-  while (at < to && bitAt(bytes, at) !== bit) {
-    at += at % 8 === 0 && to - at >= 8 && bytes[at / 8] === skipped ? 8 : 1;
+  const end = Math.ceil(to / 8);
+  for (let byte = Math.floor(from / 8); byte < end; byte++) {
+    if (bytes[byte] === skipped) continue;
+    for (let at = Math.max(from, byte * 8); at < Math.min(to, byte * 8 + 8); at++)
+      if (bitAt(bytes, at) === bit) return base + at;
   }
-  return at < to ? base + at : undefined;
+  return undefined;
 }
 
 function parseBitcountRange(args: readonly Uint8Array[]): RangeArguments {
@@ -213,34 +210,6 @@ function bitpos(call: Call): void {
     }
     // The string counts as padded with zeros, unless the client gave an end.
     return bit === 0 && args[4] === undefined && from < to ? value.length * 8 : -1;
-  });
-}
-
-function bitop(call: Call): void {
-  const { keys, data, session } = call;
-  const name = byteString(call.args[1]!).toUpperCase();
-  checkOperation(name, keys.length - 1);
-  const readKey: KeyRequest<Row | undefined> = (key, _, done) => data.read(key, call.requestOptions, done);
-  gather<Row | undefined>(call, withoutDuplicates(name, keys.slice(1)), readKey, (rows) => {
-    if (rows.some((row) => row !== undefined && rowKind(row) !== KIND_STRING)) {
-      call.reply(ERROR_WRONG_TYPE);
-      return;
-    }
-    const values = rows.map((row) => (row === undefined ? BYTES_EMPTY : rowValue(row)));
-    const value = applyBitOperation(name, values);
-    if (value.length === 0) {
-      writeKeyIf(call, keys[0]!, BODY_TOMBSTONE, 'present', (error) => {
-        if (error !== undefined) call.fail(error);
-        else call.reply(0);
-      });
-      return;
-    }
-    const body = { kind: KIND_STRING, value, expireAt: 0 };
-    data.write(keys[0]!, body, call.requestOptions, (error, progress) => {
-      if (progress !== undefined) session.recordWrite(progress);
-      if (error !== undefined) call.fail(error);
-      else call.reply(value.length);
-    });
   });
 }
 

@@ -4,24 +4,28 @@
  */
 
 import type { CodedError } from '../../base/errors.ts';
+import { type Steps, type Stepwise, thenInSteps } from '../../base/steps.ts';
+import { TYPE } from '../../rdb/codes.ts';
 import { openDump, RdbError, RdbReader } from '../../rdb/rdb.ts';
 import { ANY_SERVER, type DumpTarget, dumpTargetOf } from '../../rdb/target.ts';
 import { readValue } from '../../rdb/values.ts';
 import type { RespValue } from '../../resp/value.ts';
-import { OK } from '../../resp/value.ts';
+import { ErrorReply, OK } from '../../resp/value.ts';
 import type { Collection } from '../../rows/collection.ts';
 import { EXPIRE_AT_MAX, KIND_STRING } from '../../rows/row.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from '../arguments.ts';
 import { writingAny } from '../collections/collections.ts';
 import { afterSteps, bulkReply, replyAfterSteps } from '../collections/long-commands.ts';
-import { errorReply } from '../error-replies.ts';
+import { errorReply, replyOfError, replyOrRefusal } from '../error-replies.ts';
 import { readContent, silent } from '../execution/node-requests.ts';
 import { replaceAll } from '../sets/commands.ts';
+import { fitsOneRow, longStringError, readChunkedString } from '../strings/long-strings.ts';
 import type { Call, HandlerTable } from '../table/command.ts';
 import { executeBatch } from '../transactions/send.ts';
 import { dumpOf } from './payload.ts';
-import { ERROR_BUSY_KEY, ERROR_DATA_FORMAT, type RestoreRequest } from './restore-request.ts';
+import { ERROR_BUSY_KEY, ERROR_DATA_FORMAT, type RestoreRequest, reject } from './restore-request.ts';
 import { mayNeedSteps, restoreInSteps } from './restore-steps.ts';
+import { restoreWhole } from './restore-whole.ts';
 
 const errorTtl = errorReply('ERR Invalid TTL value, must be >= 0');
 const errorIdleTime = errorReply('ERR Invalid IDLETIME value, must be >= 0');
@@ -36,7 +40,7 @@ function dump(call: Call, target: DumpTarget): void {
     if (content === undefined) call.reply(null);
     else afterSteps(call, dumpOf(content, target), (payload) => replyAfterSteps(call, bulkReply(payload)));
   };
-  readContent(call, reply, call.key, () => executeBatch([call]));
+  if (!readChunkedString(call, reply)) readContent(call, reply, call.key, () => executeBatch([call]));
 }
 
 /** Parses the target server of DURE.DUMP. */
@@ -83,7 +87,7 @@ function requestOf(call: Call, exists: boolean): RestoreRequest {
 }
 
 /** Restores a key within a transaction. */
-function restoreAtomically(call: Call, target: Collection): RespValue {
+function restoreAtomically(call: Call, target: Collection): Stepwise<RespValue> {
   const { data } = call;
   const isReplaced = target.kind !== 0;
   const { version, content, expireAt } = requestOf(call, isReplaced);
@@ -99,19 +103,40 @@ function restoreAtomically(call: Call, target: Collection): RespValue {
   }
   if (expireAt !== 0 && expireAt <= data.wall()) {
     if (target.kind !== 0) target.clear();
-  } else if (text === undefined) {
+    return OK;
+  }
+  if (text !== undefined && fitsOneRow(call, call.key, text.length)) {
+    writeString(call, text, expireAt);
+    return OK;
+  }
+  const finish = (): RespValue => {
     if (expireAt !== 0) target.expireAt = expireAt;
     // RESTORE deletes the old value first, so a replaced key also emits `new`.
     if (isReplaced) data.notifyKeyspaceEvent(call.key, 'new');
-  } else writeString(call, text, expireAt);
-  return OK;
+    return OK;
+  };
+  return text === undefined ? finish() : thenInSteps(writeChunks(call, target, text), finish);
+}
+
+function writeChunks({ data, key }: Call, target: Collection, value: Uint8Array): Steps<void> {
+  if (target.kind !== 0) target.clear();
+  const chunks = data.view!.chunksToChange(key, value.length);
+  return chunks?.fill(0, value) ?? refuse(replyOfError(longStringError(value.length, data.pairBytesMax)));
 }
 
 const restoreInTransaction = writingAny((call, target) => restoreAtomically(call, target!));
 
 function restore(call: Call): void {
   if (call.isInTransaction || !mayNeedSteps(call)) restoreInTransaction(call);
+  else if (call.args[3]![0] === TYPE.string) restoreLongString(call);
   else restoreInSteps(call, () => requestOf(call, false), restoreInTransaction);
+}
+
+/** Restores a string whose payload alone exceeds the limit for one value, and so may not fit in a command for its leader. */
+function restoreLongString(call: Call): void {
+  const request = replyOrRefusal(() => requestOf(call, false));
+  if (request instanceof ErrorReply) reject(call, request);
+  else restoreWhole(call, request);
 }
 
 /** Writes a string value. Valid only inside a transaction, where writes complete synchronously. */

@@ -2,9 +2,10 @@
 
 import { CodedError } from '../../base/errors.ts';
 import type { Steps, Stepwise } from '../../base/steps.ts';
+import { LARGE_BYTES } from '../../node/api/large-values.ts';
 import { RdbWriter } from '../../rdb/rdb.ts';
 import { ANY_SERVER, type DumpTarget } from '../../rdb/target.ts';
-import { dumpOfString, writeCollection } from '../../rdb/value-writer.ts';
+import { dumpOfString, dumpOfStringInSteps, writeCollection } from '../../rdb/value-writer.ts';
 import { LONG_REPLY_BYTES_MAX } from '../../resp/long-reply.ts';
 import type { Collection } from '../../rows/collection.ts';
 import { KIND_HASH } from '../../rows/names.ts';
@@ -19,7 +20,8 @@ export function dumpOf(
   content: Uint8Array | Collection,
   target: DumpTarget = ANY_SERVER,
 ): Stepwise<Uint8Array> {
-  return content instanceof Uint8Array ? dumpOfString(content) : dumpOfCollection(content, target);
+  if (!(content instanceof Uint8Array)) return dumpOfCollection(content, target);
+  return content.length > LARGE_BYTES ? dumpOfStringInSteps(content) : dumpOfString(content);
 }
 
 function tooLargeError(bytes: number, bytesMax: number): CodedError {

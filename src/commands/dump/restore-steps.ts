@@ -44,9 +44,10 @@ const retryDelayMs = 100;
 const clockMarginMs = 1000;
 
 /** Returns true for a RESTORE that must not be batched into a transaction before its payload is examined. */
-export function mayNeedSteps({ command: { fullName }, args }: Call): boolean {
+export function mayNeedSteps({ command: { fullName }, args, data }: Call): boolean {
   if (fullName !== 'restore' && fullName !== 'restore-asking') return false;
-  return args[3]!.length > smallPayloadBytes && args[3]![0] !== TYPE.string;
+  const payload = args[3]!;
+  return payload.length > smallPayloadBytes + (payload[0] === TYPE.string ? data.pairBytesMax : 0);
 }
 
 /**

@@ -1,6 +1,7 @@
 /**
  * RESTORE of a large collection to a linearizable key, as one transaction. The origin decodes the payload, and the leader
  * writes the elements as it does for COPY (`src/commands/keys/fill.ts`). Both work in steps, so neither blocks its node.
+ * A string that needs chunks takes the same way.
  */
 
 import { CodedError } from '../../base/errors.ts';
@@ -8,6 +9,7 @@ import type { Steps } from '../../base/steps.ts';
 import { RdbError, RdbReader } from '../../rdb/rdb.ts';
 import { type Element, ValueDecoder } from '../../rdb/values.ts';
 import { ErrorReply, OK } from '../../resp/value.ts';
+import { KIND_STRING } from '../../rows/row.ts';
 import { afterSteps } from '../collections/long-commands.ts';
 import { errorReply, replyOfError } from '../error-replies.ts';
 import { silent, updateKey } from '../execution/node-requests.ts';
@@ -19,6 +21,7 @@ import {
 } from '../keys/fill.ts';
 import { loadLimitsOf, notifyRestored } from '../load/commands.ts';
 import { checkElementSizes, type LoadLimits } from '../load/step-encoder.ts';
+import { writeLongString } from '../strings/long-strings.ts';
 import type { Call } from '../table/command.ts';
 import { ERROR_BUSY_KEY, ERROR_DATA_FORMAT, type RestoreRequest, reject } from './restore-request.ts';
 
@@ -32,24 +35,30 @@ export function restoreWhole(call: Call, request: RestoreRequest): void {
   const isExpired = request.expireAt !== 0 && request.expireAt <= call.data.wall();
   afterSteps(call, argumentsOf(call, request, isExpired), (args) => {
     if (args instanceof ErrorReply) reject(call, args);
+    else if (args instanceof Uint8Array) sendString(call, args, request);
     else send(call, args, isExpired);
   });
 }
 
-/** Returns the arguments of the transaction, or why the payload cannot be restored. */
+/** Returns the arguments of the transaction, the value of a string, or why the payload cannot be restored. */
 function* argumentsOf(
   call: Call,
   { version, content, expireAt, replace }: RestoreRequest,
   isExpired: boolean,
-): Steps<Uint8Array[] | ErrorReply> {
+): Steps<Uint8Array[] | Uint8Array | ErrorReply> {
   try {
     const { kind, elements } = new ValueDecoder().decode(
       version,
       new RdbReader(content, decompressedBytesMax),
     );
-    const value = { kind, elements: checked(elements, loadLimitsOf(call)) };
-    const args = yield* fillArgumentsOfElements(call.key, value, expireAt, !replace);
-    if (args === undefined || !isExpired) return args ?? errorTooLarge;
+    if (kind === KIND_STRING) {
+      const [string] = [...elements];
+      if (!isExpired) return string!.value;
+    } else {
+      const value = { kind, elements: checked(elements, loadLimitsOf(call)) };
+      const args = yield* fillArgumentsOfElements(call.key, value, expireAt, !replace);
+      if (args === undefined || !isExpired) return args ?? errorTooLarge;
+    }
     // Redis validates an expired payload too, and then only deletes the old value.
     return (yield* fillArgumentsOfElements(call.key, { kind, elements: [] }, 0, !replace))!;
   } catch (error) {
@@ -64,6 +73,13 @@ function* checked(elements: Iterable<Element>, limits: LoadLimits): Generator<El
     checkElementSizes(element, limits);
     yield element;
   }
+}
+
+function sendString(call: Call, value: Uint8Array, { expireAt, replace }: RestoreRequest): void {
+  writeLongString(call, call.key, { value, expireAt }, !replace, (outcome) => {
+    if (outcome !== 'kept') notifyRestored(call, call.key);
+    call.reply(outcome === 'kept' ? ERROR_BUSY_KEY : OK);
+  });
 }
 
 function send(call: Call, args: readonly Uint8Array[], isExpired: boolean): void {

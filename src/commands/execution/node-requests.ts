@@ -81,7 +81,8 @@ export function readString(call: Call, then: (value: Uint8Array | undefined) => 
 
 /**
  * Reads a key and passes its string value, its collection or undefined to `then`.
- * @param onLarge if given, is called instead for a large collection, which is then not transferred
+ * @param onLarge if given, is called instead for a large collection, which is then not transferred. With `isValueUnused`, it is
+ *   also called for a chunked string
  */
 export function readContent(
   call: Call,
@@ -100,7 +101,8 @@ export function readContent(
     } else if (rowKind(row) === KIND_STRING) {
       context.statistics.keyspaceHits++;
       proceed(call, then, rowValue(row));
-    } else {
+    } else if (rowKind(row) === KIND_CHUNKED) onLarge!();
+    else {
       const found: CollectionDone = (failure, collection) => {
         if (failure !== undefined) call.fail(failure);
         else if (collection!.isClosed) onLarge!();

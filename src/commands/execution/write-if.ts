@@ -56,11 +56,11 @@ export const writeAsUpdate: NonNullable<NodeOptions['writeAsUpdate']> = (data, k
   writeIf(data, key, body, 'any', options, (error, _, progress) => done(error, progress));
 
 function isUnchanged(view: ValuesView, key: ByteString, seen: Unchanged): boolean {
-  const current = view.get(key);
+  const current = 'value' in seen ? view.get(key) : view.peek(key);
   if ('value' in seen) return current?.kind === KIND_STRING && equalBytes(current.value, seen.value);
   if (seen.isAlive && current === undefined) return false;
   // The context of a value that is not committed yet is empty, and equals only itself.
-  const { context } = view.versions(key);
+  const { context } = view.versions(key, true);
   return context === seen.context || (context.length > 0 && equalBytes(context, seen.context));
 }
 

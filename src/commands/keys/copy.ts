@@ -12,7 +12,7 @@
  */
 
 import { CodedError } from '../../base/errors.ts';
-import type { UpdateReply } from '../../node/api/api.ts';
+import type { RequestOptions, UpdateReply } from '../../node/api/api.ts';
 import { ErrorReply, OK, type RespValue } from '../../resp/value.ts';
 import { DATABASE_COUNT } from '../../ring/databases.ts';
 import { KIND_CHUNKED } from '../../rows/names.ts';
@@ -29,6 +29,8 @@ import { integer32Of, isWord, refuse, syntaxError } from '../arguments.ts';
 import { afterSteps } from '../collections/long-commands.ts';
 import { ERROR_DB_INDEX, ERROR_NO_KEY, errorReply } from '../error-replies.ts';
 import { readRow, silent, updateKey, writeKeyIf } from '../execution/node-requests.ts';
+import { withoutValue } from '../session/option-variants.ts';
+import { fitsOneRow, readChunkedString, writeLongString } from '../strings/long-strings.ts';
 import type { Call, HandlerTable } from '../table/command.ts';
 import { FILL_TRANSACTION, fillArguments } from './fill.ts';
 
@@ -38,16 +40,30 @@ function bodyOf(row: Row): RowBody {
   return { kind: rowKind(row), value: rowValue(row), expireAt: rowExpireAt(row) };
 }
 
+/** Returns the options for reading the source. In a transaction, `copyTo` reads a chunked string itself, in steps. */
+function sourceOptionsOf({ isInTransaction, requestOptions }: Call): RequestOptions {
+  return isInTransaction ? withoutValue(requestOptions) : requestOptions;
+}
+
 /**
  * Writes the value to the destination key. `then` receives false if `onlyIfNone` is set and the key exists.
  */
 function copyTo(call: Call, body: RowBody, onlyIfNone: boolean, then: (copied: boolean) => void): void {
   const destination = call.keys[1]!;
-  if (body.kind !== KIND_STRING) {
-    copyCollection(call, onlyIfNone, then);
+  const { kind, value, expireAt } = body;
+  const copyLong = (whole: Uint8Array): void =>
+    writeLongString(call, destination, { value: whole, expireAt }, onlyIfNone, (outcome) =>
+      then(outcome !== 'kept'),
+    );
+  if (kind !== KIND_STRING) {
+    if (onlyIfNone && call.data.view?.peek(destination) !== undefined) then(false);
+    else if (!readChunkedString(call, copyLong)) copyCollection(call, onlyIfNone, then);
     return;
   }
-  const { kind, value, expireAt } = body;
+  if (!fitsOneRow(call, destination, value.length)) {
+    copyLong(value);
+    return;
+  }
   if (onlyIfNone) {
     const set = (error: CodedError | undefined, isCopied: boolean): void => {
       if (error !== undefined) call.fail(error);
@@ -124,7 +140,7 @@ function rename(call: Call, onlyIfNone: boolean, none: RespValue = ERROR_NO_KEY)
   const { statistics } = call.context;
   call.data.readVersions(
     call.key,
-    call.requestOptions,
+    sourceOptionsOf(call),
     call.guarded((error, read) => {
       if (read === undefined) {
         call.fail(error!);
@@ -178,7 +194,7 @@ function copy(call: Call): void {
     } else syntaxError();
   }
   if (call.keys[0] === call.keys[1]) refuse(errorSameKey);
-  readRow(call, (row) => {
+  const onRow = (row: Row | undefined): void => {
     if (row === undefined) call.reply(0);
     else {
       copyTo(call, bodyOf(row), !replace, (copied) => {
@@ -187,7 +203,8 @@ function copy(call: Call): void {
         call.reply(copied ? 1 : 0);
       });
     }
-  });
+  };
+  readRow(call, onRow, sourceOptionsOf(call));
 }
 
 export const COPY_HANDLERS: HandlerTable = {

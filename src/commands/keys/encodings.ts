@@ -44,7 +44,11 @@ export function encodingOf(content: Uint8Array | Collection): string {
   switch (content.kind) {
     case KIND_LIST: {
       if (2 * content.size > listBytesMax) return 'quicklist';
-      const bytes = content.names().reduce((sum, name) => sum + content.get(name)!.value.length + 2, 0);
+      let bytes = 0;
+      everyName(content, (name) => {
+        bytes += content.get(name)!.value.length + 2;
+        return bytes <= listBytesMax;
+      });
       return bytes <= listBytesMax ? 'listpack' : 'quicklist';
     }
     case KIND_HASH:

@@ -2,7 +2,9 @@
 
 import type { KeyAccess } from '../../node/api/eviction.ts';
 import type { RespValue } from '../../resp/value.ts';
+import { ChunkedString } from '../../rows/chunked-string.ts';
 import type { Collection } from '../../rows/collection.ts';
+import { KIND_CHUNKED } from '../../rows/names.ts';
 import { ROW_HEADER_BYTES, type Row } from '../../rows/row.ts';
 import { clampedIntegerOf, isWord, syntaxError } from '../arguments.ts';
 import { errorReply } from '../error-replies.ts';
@@ -39,13 +41,15 @@ function replyWithAccess(call: Call, render: (access: KeyAccess) => RespValue): 
 }
 
 /**
- * Replies with a property of a key's value. Tools request this for every key, so a large collection is
+ * Replies with a property of a key's value. Tools request this for every key, so a large collection or a chunked string is
  * inspected at its leader instead of being transferred.
  */
-function describe(call: Call, render: (content: Uint8Array | Collection) => RespValue): void {
+function describe(call: Call, render: (content: Uint8Array | Collection | ChunkedString) => RespValue): void {
   const answer = (content: Uint8Array | Collection | undefined): void =>
     call.reply(content === undefined ? null : render(content));
-  readContent(call, answer, call.key, () => executeBatch([call]), untouched(call));
+  const { view } = call.data;
+  if (view?.peek(call.key)?.kind === KIND_CHUNKED) call.reply(render(view.chunks(call.key)));
+  else readContent(call, answer, call.key, () => executeBatch([call]), withoutValue(untouched(call)));
 }
 
 function memoryUsage(call: Call): void {
@@ -61,7 +65,8 @@ function memoryUsage(call: Call): void {
 }
 
 export const OBJECT_HANDLERS: HandlerTable = {
-  'object|encoding': (call) => describe(call, encodingOf),
+  'object|encoding': (call) =>
+    describe(call, (content) => (content instanceof ChunkedString ? 'raw' : encodingOf(content))),
   'object|refcount': (call) =>
     readRow(call, (row) => call.reply(row === undefined ? null : 1), withoutValue(untouched(call))),
   'object|freq': (call) => replyWithAccess(call, ({ frequency }) => frequency ?? errorNoFrequency),

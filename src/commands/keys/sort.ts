@@ -126,19 +126,33 @@ function targetOf(bytes: Uint8Array): ByteString {
   return refusal === undefined ? key : refuse(refusal);
 }
 
-/** Returns the elements in their stored order, or undefined if the type cannot be sorted. */
-function* elementsOf(collection: Collection): Steps<ByteString[] | undefined> {
+/** Returns the ranks of the elements that a SORT needs: all, unless it leaves them unsorted and has a LIMIT. */
+function ranksOf(
+  { size }: Collection,
+  { isUnsorted, isDescending, offset, count }: Options,
+): [from: number, to: number] {
+  if (!isUnsorted) return [0, size];
+  const from = Math.min(offset, size);
+  const to = count < 0 ? size : Math.min(size, from + count);
+  return isDescending ? [size - to, size - from] : [from, to];
+}
+
+/** Returns the elements with ranks in [`from`, `to`) in their stored order, or undefined if the type cannot be sorted. */
+function* elementsOf(
+  collection: Collection,
+  [from, to]: readonly [number, number],
+): Steps<ByteString[] | undefined> {
   switch (collection.kind) {
     case 0:
       return [];
     case KIND_LIST:
-      return yield* mapInSteps(yield* collection.namesInSteps(), (name) =>
+      return yield* mapInSteps(yield* collection.namesByRank(from, to), (name) =>
         byteString(collection.get(name)!.value),
       );
     case KIND_SET:
-      return yield* collection.namesInSteps();
+      return yield* collection.inByteOrder(yield* collection.namesByRank(from, to));
     case KIND_SORTED_SET:
-      return yield* collection.namesOf(yield* collection.byScore.sliceInSteps());
+      return yield* collection.namesOf(yield* collection.byScore.sliceInSteps(from, to));
     default:
       return undefined;
   }
@@ -391,7 +405,9 @@ function checkLookups(source: Collection, { by, isUnsorted, gets, offset, count 
 function sortByKey(call: Call, options: Options): void {
   const { by, gets, offset, count } = options;
   const finish = (elements: readonly ByteString[]): void => {
-    const limited = elements.slice(offset, count < 0 ? undefined : offset + count);
+    const limited = options.isUnsorted
+      ? elements
+      : elements.slice(offset, count < 0 ? undefined : offset + count);
     if (gets.length === 0) replyOrStore(call, options, limited);
     else if (gets.length > 1 && gets.length * limited.length > valuesMax) call.reply(errorManyValues);
     else lookUp(call, gets, limited, (values) => replyOrStore(call, options, values));
@@ -408,7 +424,10 @@ function sortByKey(call: Call, options: Options): void {
     if (collection?.kind === 0) call.data.notifyKeyspaceEvent(call.key, 'keymiss');
     if (error !== undefined) call.fail(error);
     else if (collection!.isClosed) executeBatch([call]);
-    else afterSteps(call, elementsOf(collection!), (elements) => onElements(collection!, elements));
+    else
+      afterSteps(call, elementsOf(collection!, ranksOf(collection!, options)), (elements) =>
+        onElements(collection!, elements),
+      );
   };
   // A large collection is sorted at its leader, unless other keys must be read or written elsewhere.
   const isSelfContained =

@@ -11,6 +11,7 @@ import type { Element } from '../../rdb/values.ts';
 import { ErrorReply, type RespValue } from '../../resp/value.ts';
 import { databasePrefix } from '../../ring/databases.ts';
 import { slotOf } from '../../ring/slots.ts';
+import { CHUNKED_BYTES_MAX } from '../../rows/chunked-string.ts';
 import { COLLECTION_BYTES_MAX } from '../../rows/collection.ts';
 import { BODY_TOMBSTONE, EXPIRE_AT_MAX, KIND_STRING } from '../../rows/row.ts';
 import { clampedIntegerOf, refuse, syntaxError } from '../arguments.ts';
@@ -54,8 +55,9 @@ interface PreparedStep extends KeyStep {
   readonly at: number;
 }
 
-export function loadLimitsOf({ node }: Call): LoadLimits {
-  return { pairBytesMax: node.pairBytesMax, elementBytesMax: COLLECTION_BYTES_MAX };
+export function loadLimitsOf({ node }: Call): Required<LoadLimits> {
+  const chunkedBytesMax = node.hasOlderMember === true ? 0 : CHUNKED_BYTES_MAX;
+  return { pairBytesMax: node.pairBytesMax, elementBytesMax: COLLECTION_BYTES_MAX, chunkedBytesMax };
 }
 
 /** Returns the options of a request that must end by a wall-clock deadline. */
@@ -273,7 +275,7 @@ function runSteps(call: Call, excessBytesMax: number): void {
 
 /** Replies with the time, `LoadLimits`, and the fields of INFO that show whether a load fits, since its user may lack INFO. */
 function limits(call: Call): void {
-  const { pairBytesMax, elementBytesMax } = loadLimitsOf(call);
+  const { pairBytesMax, elementBytesMax, chunkedBytesMax } = loadLimitsOf(call);
   const { node, server } = call.context;
   const { dataBytes, evictedKeys } = node.stats();
   const capacity = [
@@ -284,7 +286,13 @@ function limits(call: Call): void {
     `dure_storage_engine:${server.stats().storageEngine}`,
     `run_id:${server.runId}`,
   ];
-  call.reply([Math.floor(node.wall()), pairBytesMax, elementBytesMax, bytesOf(capacity.join('\r\n'))]);
+  call.reply([
+    Math.floor(node.wall()),
+    pairBytesMax,
+    elementBytesMax,
+    bytesOf(capacity.join('\r\n')),
+    chunkedBytesMax,
+  ]);
 }
 
 export const LOAD_HANDLERS: HandlerTable = {

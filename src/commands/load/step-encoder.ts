@@ -6,6 +6,7 @@ import type { KeyPiece } from '../../rdb/items.ts';
 import { RdbError, RdbReader } from '../../rdb/rdb.ts';
 import { type Element, ValueDecoder } from '../../rdb/values.ts';
 import { databasePrefix } from '../../ring/databases.ts';
+import { KIND_CHUNKED } from '../../rows/names.ts';
 import { bytesOfEntry } from '../../rows/parts.ts';
 import { EXPIRE_AT_MAX, KIND_STRING } from '../../rows/row.ts';
 import { bytesOfElement, encodeStep, STEP_ABORT, STEP_LAST } from './step.ts';
@@ -16,6 +17,8 @@ export interface LoadLimits {
   readonly pairBytesMax: number;
   /** One element of a collection, with its overhead. */
   readonly elementBytesMax: number;
+  /** A string in chunks. If omitted, none can be loaded. */
+  readonly chunkedBytesMax?: number;
 }
 
 export interface EncodedStep {
@@ -92,14 +95,33 @@ export class StepEncoder {
     for (const { value } of elements) versions.push({ name: '', value, expireAt: this.#expireAt });
     for (const { value, expireAt } of siblings)
       versions.push({ name: '', value, expireAt: clamped(expireAt) });
+    const { pairBytesMax, chunkedBytesMax = 0 } = this.#limits;
+    const whole = versions[0]!.value;
+    if (versions.length === 1 && this.#keyBytes + whole.length > pairBytesMax && chunkedBytesMax > 0) {
+      checkSize('the string is', whole.length, chunkedBytesMax);
+      this.#kind = KIND_CHUNKED;
+      return this.#rangeSteps(whole);
+    }
     for (const { value } of versions)
-      checkSize('the key and its value are', this.#keyBytes + value.length, this.#limits.pairBytesMax);
+      checkSize('the key and its value are', this.#keyBytes + value.length, pairBytesMax);
     return [this.#encode(versions, STEP_LAST)];
   }
 
   /** Returns the step that deletes what the steps so far have written. */
   abortStep(): EncodedStep {
     return { ...this.#encode([], STEP_ABORT), mayCreate: false };
+  }
+
+  *#rangeSteps(whole: Uint8Array): Generator<EncodedStep> {
+    while (this.#earlierCount < whole.length) {
+      const value = whole.subarray(this.#earlierCount, this.#earlierCount + stepBytesMax);
+      const isLast = this.#earlierCount + value.length === whole.length;
+      const step = this.#encode([{ name: '', value }], isLast ? STEP_LAST : 0);
+      this.#index++;
+      this.#earlierCount += value.length;
+      this.#earlierUntil = EXPIRE_AT_MAX;
+      yield step;
+    }
   }
 
   *#collectionSteps(elements: Iterable<Element>, isLast: boolean): Generator<EncodedStep> {

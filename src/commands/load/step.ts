@@ -7,7 +7,8 @@
  * then for each element: name (u16 length), expireAt u48, value (u32 length)
  * ```
  *
- * The elements of a string are its siblings, newest first.
+ * The elements of a string are its siblings, newest first. A string above the limit for one value has the kind `KIND_CHUNKED`, and
+ * one element without a name in each step: its next bytes, which begin at `earlierCount`.
  */
 
 import { ByteReader, ByteWriter } from '../../base/bytes.ts';
@@ -17,7 +18,14 @@ import type { Element } from '../../rdb/values.ts';
 import { DATABASE_COUNT } from '../../ring/databases.ts';
 import { scoreOfValue } from '../../rows/entry-index.ts';
 import { positionOfIndex } from '../../rows/list-positions.ts';
-import { KIND_HASH, KIND_LIST, KIND_SET, KIND_SORTED_SET, KIND_STREAM } from '../../rows/names.ts';
+import {
+  KIND_CHUNKED,
+  KIND_HASH,
+  KIND_LIST,
+  KIND_SET,
+  KIND_SORTED_SET,
+  KIND_STREAM,
+} from '../../rows/names.ts';
 import { KIND_STRING } from '../../rows/row.ts';
 import { isRestoredRecord } from '../../rows/stream.ts';
 
@@ -50,7 +58,7 @@ export interface StepHeader {
   readonly token: number;
   /** Counts the steps of a key from 0. */
   readonly index: number;
-  /** The number of elements in the earlier steps. */
+  /** The number of elements in the earlier steps, or of bytes of a chunked string. */
   readonly earlierCount: number;
   /** When the last of those elements expires, in Unix milliseconds; 0 if there are none. */
   readonly earlierUntil: number;
@@ -136,11 +144,13 @@ export function parseStep(bytes: Uint8Array): Step | undefined {
   }
 }
 
-function isValid({ kind, earlierCount }: Step, element: Element, at: number): boolean {
+function isValid({ kind, index, earlierCount }: Step, element: Element, at: number): boolean {
   const { name, value, expireAt } = element;
   if (kind === KIND_STRING) return name === '';
   if (kind === KIND_HASH) return true;
   if (expireAt !== 0) return false;
+  if (kind === KIND_CHUNKED)
+    return name === '' && at === 0 && value.length > 0 && (index === 0) === (earlierCount === 0);
   if (kind === KIND_SET) return value.length === 0;
   if (kind === KIND_SORTED_SET) return value.length === 8 && !Number.isNaN(scoreOfValue({ value, expireAt }));
   if (kind === KIND_LIST) return name === positionOfIndex(earlierCount + at);

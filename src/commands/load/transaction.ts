@@ -15,12 +15,15 @@
 
 import { type ByteString, byteString, equalBytes, readU48 } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
+import { runToEnd } from '../../base/steps.ts';
 import type { KeysView, PreparedTransaction, TransactionFunction } from '../../node/api/api.ts';
 import type { Element } from '../../rdb/values.ts';
+import { PlainString } from '../../rows/chunked-string.ts';
 import type { Collection } from '../../rows/collection.ts';
 import { isLoadMark, LOAD_MARK_COUNT, LOAD_MARK_FIRST } from '../../rows/load-mark.ts';
-import { KIND_LIST } from '../../rows/names.ts';
+import { KIND_CHUNKED, KIND_LIST } from '../../rows/names.ts';
 import { BODY_TOMBSTONE, KIND_STRING, type RowBody } from '../../rows/row.ts';
+import { noChunksError } from '../strings/long-strings.ts';
 import {
   decodeStep,
   isOverwrite,
@@ -70,7 +73,7 @@ function stepsApplied(current: RowBody | undefined, { token }: Step): number {
 /** Returns the key's value; one of them if it has siblings, whatever its policy says about reading those. */
 function currentOf(view: KeysView, key: ByteString): RowBody | undefined {
   try {
-    return view.get(key);
+    return view.peek(key);
   } catch (error) {
     if (error instanceof CodedError && error.code === 'siblings') return emptyString;
     throw error;
@@ -130,11 +133,13 @@ function loadCollection(view: KeysView, key: ByteString, step: Step, current: Ro
     return OUTCOME_EXPIRED;
   }
   if (applied === step.index + 1) {
-    reaffirm(view.collection(key), step);
+    // Only a log or a single node writes chunks, so they need no second write.
+    if (step.kind !== KIND_CHUNKED) reaffirm(view.collection(key), step);
     return OUTCOME_WRITTEN;
   }
   if (!begins && applied !== step.index) return compare(view, key, step, current);
-  if (begins && current !== undefined) remove(view, key, current);
+  if (step.kind === KIND_CHUNKED) writeRange(view, key, step, begins);
+  else if (begins && current !== undefined) remove(view, key, current);
   const collection = view.collection(key);
   const expireAt = has(step, STEP_LAST)
     ? step.expireAt
@@ -142,10 +147,37 @@ function loadCollection(view: KeysView, key: ByteString, step: Step, current: Ro
   collection.kindNew = step.kind;
   collection.expireAtNew = expireAt;
   if (collection.kind !== 0) collection.expireAt = expireAt;
-  for (const element of step.elements) {
+  for (const element of step.kind === KIND_CHUNKED ? [] : step.elements) {
     if (!isExpired(element, view.wall)) collection.set(element.name, element.value, element.expireAt);
   }
   return collection.kind === 0 && has(step, STEP_LAST) ? OUTCOME_EXPIRED : OUTCOME_WRITTEN;
+}
+
+/** Appends the bytes of a step to a chunked string. @throws CodedError `pair-too-large` if the key cannot have chunks */
+function writeRange(
+  view: KeysView,
+  key: ByteString,
+  { earlierCount, elements }: Step,
+  begins: boolean,
+): void {
+  const { value } = elements[0]!;
+  const length = earlierCount + value.length;
+  // A client that has changed the string meanwhile may have made it longer. Its bytes are overwritten, as in a collection.
+  const isZero = begins || view.chunks(key).length <= earlierCount;
+  const chunks = view.chunksToChange(key, length, begins);
+  if (chunks === undefined) throw noChunksError(view.pairBytesMax);
+  if (isZero) runToEnd(chunks.fill(earlierCount, value));
+  else chunks.write(earlierCount, value);
+}
+
+/** Returns true if a string has the bytes of a step. After the limit for one value was raised, it may be one row. */
+function hasRange(view: KeysView, key: ByteString, step: Step, { kind, value: stored }: RowBody): boolean {
+  if (kind !== KIND_CHUNKED && (kind !== KIND_STRING || view.versions(key).versions.length > 1)) return false;
+  const string = kind === KIND_CHUNKED ? view.chunks(key) : new PlainString(stored);
+  const { value } = step.elements[0]!;
+  const end = step.earlierCount + value.length;
+  if (has(step, STEP_LAST) && string.length !== end) return false;
+  return equalBytes(string.read(step.earlierCount, end), value);
 }
 
 /** Writes the step's elements again, so that a write quorum has them. Those that clients removed stay removed. */
@@ -156,7 +188,9 @@ function reaffirm(collection: Collection, { elements }: Step): void {
 /** Compares a step with a key that it may not change. After its last step, that may be the key of this load. */
 function compare(view: KeysView, key: ByteString, step: Step, current: RowBody | undefined): number {
   const { kind, expireAt, earlierCount, elements } = step;
-  if (current?.kind !== kind || current.expireAt !== expireAt || !mayBeEqual(step)) return OUTCOME_CONFLICT;
+  if (current?.expireAt !== expireAt || !mayBeEqual(step)) return OUTCOME_CONFLICT;
+  if (kind === KIND_CHUNKED) return hasRange(view, key, step, current) ? OUTCOME_EQUAL : OUTCOME_CONFLICT;
+  if (current.kind !== kind) return OUTCOME_CONFLICT;
   const collection = view.collection(key);
   if (has(step, STEP_LAST) && collection.size > earlierCount + elements.length) return OUTCOME_CONFLICT;
   const isEqual = elements.every((element, at) => {

@@ -4,10 +4,11 @@
  */
 
 import { BYTES_EMPTY, type ByteString } from '../../base/bytes.ts';
+import { type Steps, type Stepwise, stepsOf } from '../../base/steps.ts';
 import type { RequestOptions, ValuesView } from '../../node/api/api.ts';
 import { parseSafeInteger } from '../../resp/number.ts';
 import { OK, type RespValue } from '../../resp/value.ts';
-import type { StringBytes } from '../../rows/chunked-string.ts';
+import { ChunkedString, STRING_STEP_BYTES, type StringBytes } from '../../rows/chunked-string.ts';
 import {
   BODY_DELETE_UNSEEN,
   BODY_TOMBSTONE,
@@ -18,6 +19,7 @@ import {
   rowValue,
 } from '../../rows/row.ts';
 import { clampedIntegerOf, EXPIRE_UNITS, positiveExpireAt, refuse } from '../arguments.ts';
+import { bulkReply, replyAfterSteps } from '../collections/long-commands.ts';
 import { arityError } from '../error-replies.ts';
 import {
   checkPairBytes,
@@ -30,15 +32,19 @@ import {
   writeKeyIf,
 } from '../execution/node-requests.ts';
 import { currentString, emit, updating } from '../execution/updates.ts';
+import { withoutValue } from '../session/option-variants.ts';
 import type { Session } from '../session/session.ts';
 import type { Call, CommandContext, HandlerTable } from '../table/command.ts';
 import { executeUpdate } from '../transactions/send.ts';
 import { meetsCondition, type ValueCondition } from './conditions.ts';
+import { readChunkedString } from './long-strings.ts';
 import { readRanges, STRING_EMPTY, sendIfBeforeWrite } from './ranges.ts';
 import { setOptionsOf } from './set-options.ts';
 
 function get(call: Call): void {
-  if (!sendIfBeforeWrite(call)) readString(call, (value) => call.reply(value ?? null));
+  if (sendIfBeforeWrite(call) || readChunkedString(call, (value) => replyAfterSteps(call, bulkReply(value))))
+    return;
+  readString(call, (value) => call.reply(value ?? null));
 }
 
 /**
@@ -160,7 +166,8 @@ const getAndExpire = updating((call, view) => {
   const expireAt = time === undefined ? 0 : positiveExpireAt('getex', time, unit!, wall);
   const isPast = expireAt !== 0 && expireAt <= wall;
   const isChanged = expireAt !== current.expireAt;
-  if (isChanged) view.put(key, isPast ? BODY_TOMBSTONE : { ...current, expireAt }, false);
+  // A chunked string keeps its chunks.
+  if (isChanged) view.put(key, isPast ? BODY_TOMBSTONE : { ...view.peek(key)!, expireAt }, false);
   if (expireAt !== 0) emit(call, isPast ? 'del' : 'expire');
   else if (isChanged) emit(call, 'persist');
   return current.value;
@@ -234,7 +241,7 @@ function msetnx(call: Call): void {
   gather<Row | undefined>(
     call,
     keys,
-    (key, _, done) => call.data.read(key, silent(call), done),
+    (key, _, done) => call.data.read(key, withoutValue(silent(call)), done),
     (rows) => {
       if (rows.some((row) => row !== undefined)) call.reply(0);
       else setAllIfNone(call, keys, pairs);
@@ -276,15 +283,21 @@ function undo(call: Call, keys: readonly ByteString[], pairs: ReadonlyMap<ByteSt
 function getrange(call: Call): void {
   const from = clampedIntegerOf(call.args[2]!);
   const to = clampedIntegerOf(call.args[3]!);
-  readRanges(call, (string = STRING_EMPTY) => call.reply(rangeOf(string, from, to)));
+  readRanges(call, (string = STRING_EMPTY) => replyAfterSteps(call, rangeReply(string, from, to)));
 }
 
 /** Returns the bytes in `[from, to]`. Negative indices count from the end. */
-function rangeOf(value: StringBytes, from: number, to: number): Uint8Array {
+function rangeReply(value: StringBytes, from: number, to: number): Stepwise<RespValue> {
   if (from < 0 && to < 0 && from > to) return BYTES_EMPTY;
   const start = Math.max(0, from < 0 ? from + value.length : from);
   const end = Math.min(value.length - 1, Math.max(0, to < 0 ? to + value.length : to));
-  return start > end || value.length === 0 ? BYTES_EMPTY : value.read(start, end + 1);
+  if (start > end || value.length === 0) return BYTES_EMPTY;
+  const isLong = value instanceof ChunkedString && end - start >= STRING_STEP_BYTES;
+  return isLong ? longRangeReply(value, start, end + 1) : value.read(start, end + 1);
+}
+
+function* longRangeReply(value: ChunkedString, from: number, to: number): Steps<RespValue> {
+  return yield* stepsOf(bulkReply(yield* value.readInSteps(from, to)));
 }
 
 export const STRINGS_HANDLERS: HandlerTable = {

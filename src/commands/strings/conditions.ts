@@ -6,6 +6,7 @@
 import { byteString, bytesOf, equalBytes } from '../../base/bytes.ts';
 import { xxh3 } from '../../base/xxh3.ts';
 import type { ValuesView } from '../../node/api/api.ts';
+import { KIND_CHUNKED } from '../../rows/names.ts';
 import { BODY_DELETE_UNSEEN, BODY_TOMBSTONE, KIND_STRING } from '../../rows/row.ts';
 import { isWord, refuse } from '../arguments.ts';
 import { arityError, errorReply } from '../error-replies.ts';
@@ -62,14 +63,14 @@ function delex(call: Call, view: ValuesView): number {
   const { args, key } = call;
   const isConditional = args.length > 2;
   if (isConditional && args.length !== 4) refuse(arityError(call.command));
-  const current = view.get(key);
+  const current = view.peek(key);
   if (current === undefined) {
     // Another replica may hold the key.
     if (!isConditional) view.put(key, BODY_DELETE_UNSEEN, false);
     return 0;
   }
   if (!isConditional) return deleteKey(call, view);
-  if (current.kind !== KIND_STRING) refuse(errorNotString);
+  if (current.kind !== KIND_STRING && current.kind !== KIND_CHUNKED) refuse(errorNotString);
   const condition = valueConditionAt(args, 2) ?? refuse(errorCondition);
   return meetsCondition(currentString(call, view)?.value, condition) ? deleteKey(call, view) : 0;
 }

@@ -6,11 +6,13 @@ import { PlainString, type StringBytes } from '../../rows/chunked-string.ts';
 import { KIND_CHUNKED } from '../../rows/names.ts';
 import { KIND_STRING, type Row, rowKind, rowValue } from '../../rows/row.ts';
 import { refuse } from '../arguments.ts';
+import { replyOfError } from '../error-replies.ts';
 import { ERROR_WRONG_TYPE, readRow } from '../execution/node-requests.ts';
 import { changeString, currentString, emit } from '../execution/updates.ts';
 import { withoutValue } from '../session/option-variants.ts';
 import type { Call } from '../table/command.ts';
 import { executeBatch } from '../transactions/send.ts';
+import { fitsOneRow, longStringError } from './long-strings.ts';
 
 export const STRING_EMPTY: StringBytes = new PlainString(BYTES_EMPTY);
 
@@ -63,8 +65,9 @@ export function changeRanges<T>(
     if (before === undefined) emit(call, 'new');
     return change(chunks);
   }
+  if (!fitsOneRow(call, call.key, length))
+    refuse(replyOfError(longStringError(length, call.data.pairBytesMax)));
   const current = currentString(call, view);
-  // The result may be 512 MiB, which the pair limit then rejects; zeroed pages cost nothing until they are copied.
   const value = new Uint8Array(length);
   if (current !== undefined) value.set(current.value);
   const result = change(new PlainString(value));

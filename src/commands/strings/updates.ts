@@ -5,7 +5,6 @@ import type { ValuesView } from '../../node/api/api.ts';
 import { ErrorReply, type RespValue } from '../../resp/value.ts';
 import { clampedIntegerOf, integerOf, refuse } from '../arguments.ts';
 import { ERROR_FLOAT_OVERFLOW, ERROR_NOT_FLOAT, errorReply } from '../error-replies.ts';
-import { checkPairBytes } from '../execution/node-requests.ts';
 import { changeString, currentString, emit, updating } from '../execution/updates.ts';
 import type { Call, Handler, HandlerTable } from '../table/command.ts';
 import { incremented } from './integer.ts';
@@ -36,8 +35,6 @@ function setrange(call: Call, view: ValuesView): RespValue {
   const before = currentLength(call, view) ?? 0;
   if (patch.length === 0) return before;
   if (offset + patch.length > stringBytesMax) return errorTooLong;
-  // Reject before the value is allocated.
-  checkPairBytes(call, call.key.length + offset + patch.length);
   changeRanges(call, view, offset + patch.length, (string) => string.write(offset, patch));
   emit(call, 'setrange');
   return Math.max(before, offset + patch.length);

@@ -4,6 +4,7 @@ import { fstatSync, statSync } from 'node:fs';
 import { formatBytes, formatCount, formatDuration, plural } from '../../base/format.ts';
 import type { LoadLimits } from '../../commands/load/step-encoder.ts';
 import { NODE_LIMITS_DEFAULT } from '../../node/api/options.ts';
+import { CHUNKED_BYTES_MAX } from '../../rows/chunked-string.ts';
 import { COLLECTION_BYTES_MAX } from '../../rows/collection.ts';
 import { EVICTION_ADVICE, type Evictions, readCapacities, watchEvictions } from '../capacity.ts';
 import { TransferError } from '../errors.ts';
@@ -49,6 +50,7 @@ interface Copied {
 const defaultLimits: LoadLimits = {
   pairBytesMax: NODE_LIMITS_DEFAULT.pairBytesMax,
   elementBytesMax: COLLECTION_BYTES_MAX,
+  chunkedBytesMax: CHUNKED_BYTES_MAX,
 };
 
 export class Import {

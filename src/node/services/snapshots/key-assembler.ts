@@ -4,6 +4,7 @@
  */
 
 import { CodedError } from '../../../base/errors.ts';
+import type { Steps } from '../../../base/steps.ts';
 import type { FlushMarks } from '../../../replica/flush-marks.ts';
 import { databaseOf, keyInDatabase } from '../../../ring/databases.ts';
 import { isIdempotencyRecordKey } from '../../../ring/idempotency-record-keys.ts';
@@ -66,6 +67,8 @@ interface LargeCollection {
   readonly rowKey: RowKey;
   readonly collection: Collection;
   readonly isAlive: IsAlive;
+  /** The assembly of a chunked string, once its chunks are sorted. */
+  string?: Steps<Uint8Array>;
 }
 
 export class KeyAssembler {
@@ -90,10 +93,16 @@ export class KeyAssembler {
    * until the next call of `add`.
    */
   finishStep(keys: SnapshotKey[]): void {
-    const { rowKey, collection } = this.#large!;
+    const large = this.#large!;
+    const { rowKey, collection } = large;
     if (!collection.open()) return;
+    if (collection.kind === KIND_CHUNKED && collection.size > 0) {
+      large.string ??= new ChunkedString(collection).wholeInSteps();
+      const step = large.string.next();
+      if (step.done !== true) return;
+      keys.push(keyOf(rowKey, step.value, collection.expireAt));
+    } else if (collection.size > 0) keys.push(keyOf(rowKey, collection, collection.expireAt));
     this.#large = undefined;
-    if (collection.size > 0) keys.push(keyOfCollection(rowKey, collection));
   }
 
   /** Takes the next row, and adds its key to `keys` if it is live and complete. @throws CodedError */
