@@ -128,6 +128,7 @@ const STRESSES: readonly (readonly [Stress, share: number, excluded: readonly Fe
     ['failover', 'sites', 'eviction', 'backups', 'transfers', 'churn', 'siblings', 'leaderless'],
   ],
   ['large-strings', 0.2, ['failover', 'sites', 'eviction', 'backups']],
+  ['pending-entries', 0.15, ['failover', 'sites', 'eviction', 'backups']],
 ];
 
 function stressBias(prng: Prng, features: ReadonlySet<Feature>): PlanBias {
@@ -136,7 +137,7 @@ function stressBias(prng: Prng, features: ReadonlySet<Feature>): PlanBias {
       ([, share, excluded]) => prng.chance(share) && !excluded.some((name) => features.has(name)),
     ) ?? [];
   if (stress === undefined) return {};
-  if (stress === 'large-strings') return { stress };
+  if (stress === 'large-strings' || stress === 'pending-entries') return { stress };
   // These faults need no other, and most show best without.
   if (stress !== 'long-outage') return { stress, ...(prng.chance(0.4) ? { faultFree: true } : {}) };
   const flush = features.has('flushes') ? 0.04 : 0;

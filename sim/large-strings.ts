@@ -1,5 +1,5 @@
 /**
- * A string in chunks, which clients change in place, replace, delete and read at any node.
+ * A string in chunks, which clients change in place, copy, replace, delete and read at any node.
  *
  * Each change adds an amount to one byte, and subtracts it from the last. The bytes of every whole version therefore add up to
  * a multiple of 128. Any two changes share the last chunk, so a merge of their chunks breaks that sum, as does a lost chunk.
@@ -14,6 +14,7 @@ import { lastRequestMsOf, type Plan } from './plan-types.ts';
 import type { CommandLine } from './resp.ts';
 
 const key = 'ranges';
+const copy = '{ranges}copy';
 /** More than the plan's `stringBytes`. */
 const length = 256;
 const modulus = 128;
@@ -42,10 +43,23 @@ export class LargeStrings {
     for (let left = requestCount; left > 0; left--) {
       client.at(startMs + this.#random.unit() * lastMs, () => {
         const machine = this.#random.pick(client.cluster.present);
-        if (machine.ready) this.#calls.push(client.send(machine, [this.#drawWrite(), ['GET', key]]));
+        if (machine.ready) this.#calls.push(client.send(machine, [...this.#drawWrites(), ['GET', key]]));
       });
     }
     return lastMs;
+  }
+
+  #drawWrites(): CommandLine[] {
+    const random = this.#random;
+    if (random.chance(0.03)) return [['BITOP', 'OR', key, key, key]];
+    if (random.chance(0.95)) return [this.#drawWrite()];
+    return [
+      ['MULTI'],
+      ['SETBIT', key, `${8 * length - 8}`, '0'],
+      ['COPY', key, copy, 'REPLACE'],
+      ['RENAME', copy, key],
+      ['EXEC'],
+    ];
   }
 
   #drawWrite(): CommandLine {
@@ -62,7 +76,7 @@ export class LargeStrings {
     const findings: Finding[] = [];
     const mustSucceed = isFaultFree(this.#plan) && this.#plan.churn === undefined;
     for (const call of this.#calls) {
-      const value = call.replies[1];
+      const value = call.reply;
       if (typeof value === 'string' && !isWhole(value))
         findings.push({ oracle: 'P8', text: `${describeCall(call)} returned parts of different versions` });
       const error = call.replies.find((reply) => reply instanceof ErrorReply);

@@ -140,6 +140,7 @@ function describe(result: RunResult): string {
     (plan.backups === undefined ? '' : 'backups, ') +
     (plan.longCommands === undefined ? '' : 'long commands, ') +
     (plan.largeStrings === undefined ? '' : 'large strings, ') +
+    (plan.pendingEntries === undefined ? '' : 'pending entries, ') +
     (plan.largeValues === undefined ? '' : `large values (${plan.largeValues.pattern}), `) +
     (plan.policyChanges === undefined ? '' : 'policy changes, ') +
     (plan.stateChanges === undefined ? '' : 'state changes, ') +

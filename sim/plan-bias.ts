@@ -18,6 +18,7 @@ export type Stress =
   | 'long-commands'
   | 'large-values'
   | 'large-strings'
+  | 'pending-entries'
   | 'policy-changes'
   | 'slow-retention';
 

@@ -295,6 +295,8 @@ export interface Plan {
   readonly largeValues?: LargeValuesPlan;
   /** Runs the workload of `large-strings.ts`. */
   readonly largeStrings?: true;
+  /** Runs the workload of `pending-entries.ts`. */
+  readonly pendingEntries?: true;
   /** The number of changes in the workload of `policy-changes.ts`. */
   readonly policyChanges?: number;
   /** Present in the plans of `state-plan.ts`. */

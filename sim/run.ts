@@ -61,6 +61,7 @@ import { CLOCK_UNCERTAINTY_MS, type Finding, type RunRecord } from './oracles/or
 import { checkOverfill } from './overfill.ts';
 import { OVERWRITTEN_KEYS, Overwrites } from './overwrites.ts';
 import { checkPartialOutage } from './partial-outage.ts';
+import { PendingEntries } from './pending-entries.ts';
 import { PIPELINE_STORED_KEYS, SMALL_PAIR_BYTES_MAX } from './pipeline-commands.ts';
 import { Pipelines } from './pipelines.ts';
 import { hasDefaultSettings, type Plan, type PlanOp, policyOfPlan } from './plan.ts';
@@ -262,6 +263,7 @@ class Run {
   readonly #renewals: Renewals | undefined;
   readonly #smallKeys: SmallCacheKeys | undefined;
   readonly #longCommands: LongCommands | undefined;
+  readonly #pendingEntries: PendingEntries | undefined;
   readonly #largeStrings: LargeStrings | undefined;
   readonly #largeValues: LargeValues | undefined;
   readonly #policyChanges: PolicyChanges | undefined;
@@ -333,6 +335,7 @@ class Run {
     this.#renewals = hasRenewals(plan) ? new Renewals(this.#client, plan) : undefined;
     this.#smallKeys = plan.eviction?.hasSmallKeys ? new SmallCacheKeys(this.#client, plan) : undefined;
     this.#longCommands = plan.longCommands && new LongCommands(this.#client, plan);
+    this.#pendingEntries = plan.pendingEntries && new PendingEntries(this.#client, plan);
     this.#largeStrings = plan.largeStrings && new LargeStrings(this.#client, plan);
     this.#largeValues = plan.largeValues && new LargeValues(this.#client, plan);
     this.#policyChanges = plan.policyChanges ? new PolicyChanges(this.#client, plan) : undefined;
@@ -371,6 +374,7 @@ class Run {
     const policyChangesMs = this.#policyChanges?.begin(startMs) ?? 0;
     this.#workers?.begin(startMs);
     const largeStringsMs = this.#largeStrings?.begin(startMs) ?? 0;
+    const pendingEntriesMs = this.#pendingEntries?.begin(startMs) ?? 0;
     const largeValuesMs = this.#largeValues?.begin(startMs) ?? 0;
     const stateChangesMs = this.#stateChanges?.begin(startMs) ?? 0;
     this.#extension?.begin(this.#cluster, this.#schedule);
@@ -380,6 +384,7 @@ class Run {
     const lastMs = Math.max(
       largeValuesMs,
       largeStringsMs,
+      pendingEntriesMs,
       stateChangesMs,
       policyChangesMs,
       plan.backups?.forMs ?? 0,
@@ -441,6 +446,7 @@ class Run {
     const stressFindings = [
       ...(this.#longCommands?.check() ?? []),
       ...(this.#largeStrings?.check() ?? []),
+      ...(this.#pendingEntries?.check() ?? []),
       ...(this.#largeValues?.check(fallbacks) ?? []),
       ...(this.#policyChanges?.check(fallbacks) ?? []),
       ...workerFindings,

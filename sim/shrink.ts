@@ -123,6 +123,7 @@ function simplifications(plan: Plan): ((plan: Plan) => Plan)[] {
     ({ longCommands: _, ...p }) => p,
     ({ largeValues: _, ...p }) => p,
     ({ largeStrings: _, ...p }) => p,
+    ({ pendingEntries: _, ...p }) => p,
     ({ policyChanges: _, ...p }) => p,
     ({ hasBlockedClients: _, ...p }) => p,
     (p) => (p.churn === undefined ? p : { ...p, churn: { ...p.churn, zones: 1 } }),

@@ -36,6 +36,8 @@ export function withStress(prng: Prng, plan: Plan, stress: Stress): Plan {
       return withLargeValues(prng, plan);
     case 'large-strings':
       return withLargeStrings(plan);
+    case 'pending-entries':
+      return { ...plan, pendingEntries: true, parts: plan.parts ?? smallParts(plan.seed, 100) };
     case 'policy-changes':
       return withPolicyChanges(prng, plan);
     case 'slow-retention':

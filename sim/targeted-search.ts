@@ -554,6 +554,22 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
       leaderless: true,
     },
   },
+  {
+    mutant: 'trim-forgets-acknowledged',
+    bias: { stress: 'pending-entries', nodes: [3], ops: 20, faults: [0, 0] },
+  },
+  {
+    mutant: 'pending-index-misses-followed',
+    bias: {
+      ...AVAILABLE,
+      stress: 'pending-entries',
+      nodes: [3],
+      ops: 20,
+      faultKinds: ['isolate'],
+      faults: [3, 6],
+      leaderless: true,
+    },
+  },
   { mutant: 'foreign-cluster-admitted', bias: FOREIGN_DISK },
   { mutant: 'unnamed-stranger-admitted', bias: FOREIGN_DISK },
   { mutant: 'empty-node-admits-all', bias: FOREIGN_DISK },

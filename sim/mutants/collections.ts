@@ -33,6 +33,28 @@ export const COLLECTION_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
+    name: 'trim-forgets-acknowledged',
+    description: 'a trim with ACKED never again visits an entry that it has once found pending',
+    patches: [
+      {
+        file: 'src/rows/stream-index.ts',
+        original: 'if (!exists) this.prefix?.release(idOfName(name));',
+        mutated: '',
+      },
+    ],
+  },
+  {
+    name: 'pending-index-misses-followed',
+    description: 'the index of pending entries misses a change that another node has written',
+    patches: [
+      {
+        file: 'src/rows/layout.ts',
+        original: 'this.entries.derived?.changed(entry.name, true);',
+        mutated: '',
+      },
+    ],
+  },
+  {
     name: 'collection-removes-unseen',
     description: 'a change to a collection removes elements that it did not observe',
     patches: [

@@ -1,0 +1,60 @@
+/** A command that does a fixed amount of work costs the same on a key of ten times the size. It counts operations, not time. */
+
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { OPERATIONS } from '../../../sim/resp.ts';
+import { COMMANDS } from '../../../src/commands/metadata.ts';
+import { VALUE_GROUPS } from '../../../src/commands/multi-key.ts';
+import { COST_SAMPLES, costOf, measureSamples } from '../../support/command-costs.ts';
+import { PumpedCluster } from '../../support/pumped-cluster.ts';
+import { PumpedClient } from '../../support/pumped-commands.ts';
+
+/** These read or write a whole value, or apply only to a small one. */
+const wholeValueCommands = `
+  get getex getdel getset mget delifeq digest lcs incr incrby decr decrby incrbyfloat pfadd pfcount pfmerge move dump restore
+  hgetall hkeys hvals smembers sunion sunionstore zunion zunionstore
+`;
+
+/** A command may meet a few more parts, or fuller ones, on three replicas. */
+const slack = { visits: 30, bytesRead: 20_000, bytesWritten: 30_000 } as const;
+
+describe('the cost of a command', () => {
+  it('is measured for every command on a part of a value', () => {
+    const measured = COST_SAMPLES.flatMap((sample) => sample.split('; ')).map((line) => line.split(' ')[0]!);
+    const known = new Set([
+      ...measured.map((name) => name.toLowerCase()),
+      ...wholeValueCommands.split(/\s+/),
+    ]);
+    const onValues = COMMANDS.filter(
+      ({ group, keys, refusal }) => VALUE_GROUPS.has(group) && keys && !refusal,
+    );
+    assert.deepEqual(
+      onValues.map(({ name }) => name).filter((name) => !known.has(name)),
+      [],
+    );
+  });
+
+  it('does not grow with its key', () => {
+    const usual = measureSamples(1000, costOf);
+    const grown: string[] = [];
+    for (const [sample, large] of measureSamples(10_000, costOf)) {
+      for (const unit of ['visits', 'bytesRead', 'bytesWritten'] as const) {
+        const small = usual.get(sample)![unit];
+        if (large[unit] > 2 * small + slack[unit])
+          grown.push(`${sample}: ${small} and ${large[unit]} ${unit}`);
+      }
+    }
+    assert.deepEqual(grown, []);
+  });
+
+  it('is one read of each source for BITOP, although their indexes must be loaded first', () => {
+    const cluster = new PumpedCluster({ updates: OPERATIONS });
+    const client = new PumpedClient(cluster, 'n2');
+    const days = Array.from({ length: 30 }, (_, day) => `day${day}`);
+    for (const day of days) client.askAndWait(['SETRANGE', day, '0', 'v'.repeat(40_000)], 'SET other v');
+    const { bytesRead } = costOf(() =>
+      assert.equal(client.askAndWait(['BITOP', 'OR', 'all', ...days]), ':40000|'),
+    );
+    assert.ok(bytesRead < 2 * 30 * 40_000, `${bytesRead} bytes were read`);
+  });
+});
