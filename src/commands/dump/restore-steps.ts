@@ -9,6 +9,7 @@ import { TYPE } from '../../rdb/codes.ts';
 import { RdbError } from '../../rdb/rdb.ts';
 import { ErrorReply, OK } from '../../resp/value.ts';
 import { keyInDatabase } from '../../ring/databases.ts';
+import { CHUNKED_BYTES_MAX } from '../../rows/chunked-string.ts';
 import { errorReply, replyOfError, replyOrRefusal } from '../error-replies.ts';
 import { hasLinearizablePolicy } from '../execution/key-groups.ts';
 import { performWith } from '../execution/node-requests.ts';
@@ -47,7 +48,9 @@ const clockMarginMs = 1000;
 export function mayNeedSteps({ command: { fullName }, args, data }: Call): boolean {
   if (fullName !== 'restore' && fullName !== 'restore-asking') return false;
   const payload = args[3]!;
-  return payload.length > smallPayloadBytes + (payload[0] === TYPE.string ? data.pairBytesMax : 0);
+  const excess = payload.length - smallPayloadBytes;
+  // A still longer string is refused as a command, before its checksum is computed.
+  return payload[0] === TYPE.string ? excess > data.pairBytesMax && excess <= CHUNKED_BYTES_MAX : excess > 0;
 }
 
 /**

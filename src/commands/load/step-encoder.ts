@@ -6,8 +6,9 @@ import type { KeyPiece } from '../../rdb/items.ts';
 import { RdbError, RdbReader } from '../../rdb/rdb.ts';
 import { type Element, ValueDecoder } from '../../rdb/values.ts';
 import { databasePrefix } from '../../ring/databases.ts';
+import { isWorthChunking } from '../../rows/chunked-string.ts';
 import { KIND_CHUNKED } from '../../rows/names.ts';
-import { bytesOfEntry } from '../../rows/parts.ts';
+import { bytesOfEntry, PART_LIMITS } from '../../rows/parts.ts';
 import { EXPIRE_AT_MAX, KIND_STRING } from '../../rows/row.ts';
 import { bytesOfElement, encodeStep, STEP_ABORT, STEP_LAST } from './step.ts';
 
@@ -97,7 +98,9 @@ export class StepEncoder {
       versions.push({ name: '', value, expireAt: clamped(expireAt) });
     const { pairBytesMax, chunkedBytesMax = 0 } = this.#limits;
     const whole = versions[0]!.value;
-    if (versions.length === 1 && this.#keyBytes + whole.length > pairBytesMax && chunkedBytesMax > 0) {
+    const mayChunk =
+      chunkedBytesMax > 0 && versions.length === 1 && isWorthChunking(whole.length, PART_LIMITS);
+    if (mayChunk && this.#keyBytes + whole.length > pairBytesMax) {
       checkSize('the string is', whole.length, chunkedBytesMax);
       this.#kind = KIND_CHUNKED;
       return this.#rangeSteps(whole);
