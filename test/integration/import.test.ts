@@ -9,6 +9,7 @@ import { gzipSync, zstdCompressSync } from 'node:zlib';
 import { byteString } from '../../src/base/bytes.ts';
 import { Prng } from '../../src/base/prng.ts';
 import { slotOf } from '../../src/ring/slots.ts';
+import { CHUNKED_BYTES_MAX } from '../../src/rows/chunked-string.ts';
 import { COLLECTION_BYTES_MAX } from '../../src/rows/collection.ts';
 import { TestAuthority, writeCertificate } from '../support/certificates.ts';
 import { TestCluster } from '../support/cluster.ts';
@@ -198,8 +199,8 @@ describe('dure import', { skip: skipWithout('redis-server') }, () => {
   it('lists the same keys in a check and in an import, and imports the rest', async () => {
     const server = await startRedis(['--databases', '32']);
     await send(server.port, [
-      ['SET', 'fits', 1],
-      ['SET', 'large\n', 'x'.repeat(100_001)],
+      ['SET', 'fits', 'x'.repeat(100_001)],
+      ['SETRANGE', 'large\n', CHUNKED_BYTES_MAX, 'x'],
       [
         'RPUSH',
         'list',
@@ -239,13 +240,14 @@ describe('dure import', { skip: skipWithout('redis-server') }, () => {
     const server = await startRedis();
     await send(
       server.port,
-      ['grows', 'shrinks', 'goes'].map((key) => ['SET', key, 'x'.repeat(100_001)]),
+      ['grows', 'shrinks', 'goes'].map((key) => ['SETRANGE', key, CHUNKED_BYTES_MAX, 'x']),
     );
     const started = start([urlOf(server), '--follow']);
     await started.waitForOutput(/Dure has caught up/);
     await send(server.port, [
       ['APPEND', 'grows', 'y'],
-      ['SET', 'shrinks', 'y'],
+      // It still exceeds the limit for one value, so it needs chunks.
+      ['SET', 'shrinks', 'y'.repeat(100_001)],
       ['DEL', 'goes'],
     ]);
     started.signal('SIGINT');
@@ -254,7 +256,8 @@ describe('dure import', { skip: skipWithout('redis-server') }, () => {
       stdout,
       /Left out: 1 .*\n {2}db 0 "grows".*\n.*except for what was left out.*\n.*\n +0 +2 +1 +1 left out\n/,
     );
-    assert.equal(await ask(dure, ['MGET', 'grows', 'shrinks', 'goes']), '[null, "y", null]');
+    assert.equal(await ask(dure, ['MGET', 'grows', 'goes']), '[null, null]');
+    assert.equal(await ask(dure, ['STRLEN', 'shrinks']), '100001');
   });
 
   it('fails if the source is written to during the import', async () => {
