@@ -240,3 +240,8 @@ export const NULL_ARRAY_RESP2: Uint8Array = bytesOf('*-1\r\n');
 function oneLine(text: string): string {
   return text.replace(/[\r\n]/g, ' ');
 }
+
+/** Returns true for either null of RESP2. */
+export function isNullReply(reply: RespValue | undefined): boolean {
+  return reply === null || reply === NULL_ARRAY;
+}

@@ -181,6 +181,10 @@ export class Connection implements SessionLink, ReplySink, ControlledConnection 
     return this.#host.overfull;
   }
 
+  get hasInputEnded(): boolean {
+    return this.#inputEnded;
+  }
+
   onBlocked(): void {
     this.#host.scheduler.release(this.#flow);
   }
@@ -548,8 +552,9 @@ export class Connection implements SessionLink, ReplySink, ControlledConnection 
 
   /** Returns true if all replies are written and no more commands will arrive. */
   #isDone(): boolean {
-    // A blocked command has had no effect, and would never finish on a drained node.
-    const isWaiting = this.#replies.length > 0 && !(this.#isRetired && this.session.blocked);
+    // A blocked command that is between attempts has had no effect, and would never finish on a drained node.
+    const { blocked, isTrying } = this.session;
+    const isWaiting = this.#replies.length > 0 && !(this.#isRetired && blocked && !isTrying);
     if (isWaiting || !this.#output.handedOver) return false;
     return this.#closing || (this.#inputEnded && !this.#control.isPaused);
   }

@@ -1,8 +1,9 @@
 /**
- * The clients that are blocked on keys (BLPOP, XREAD and similar). A client waits at the leader of its keys if it can
- * (`leader-wait.ts`), and this node then only watches its timeout and its connection.
+ * The clients that are blocked on keys (BLPOP, XREAD and similar). A key that has a log has one queue, at its leader, and the
+ * clients of all nodes wait there (`leader-wait.ts`). This node then only watches their timeouts and connections.
  *
- * The others are queued in order of arrival at this node. The client at the head of a queue retries its pop
+ * No leader can keep a client whose keys have no single log, have no majority, or may not share a transaction. Such clients, and
+ * an XREAD of several groups, are queued in order of arrival at this node. The client at the head of a queue retries its pop
  * as a non-blocking command: on arrival, and whenever any node announces a change of the key. After a success
  * the next client tries, and each further success wakes two more. So a burst of elements is consumed in a few
  * round trips, and a single element causes no thundering herd. Notifications may be lost, so each key is also
@@ -57,10 +58,10 @@ export interface Waiter {
 
 interface WaitEntry {
   readonly waiter: Waiter;
+  readonly session: Session;
   /** The topics on which changes of its keys are announced. */
   readonly topics: readonly ByteString[];
-  isTrying: boolean;
-  /** Set while it waits at a leader. It is then trying, and in no queue. */
+  /** Set while it waits at a leader. Its session is then trying, and it is in no queue. */
   wait: KeyWait | undefined;
   /** It does not move from the queues to a leader before this monotonic time. */
   leaderAt: number;
@@ -80,8 +81,10 @@ interface KeyWaiters {
   subscribed: 'no' | 'soon' | 'yes';
 }
 
+type BlockingNode = Pick<NodeApi, 'pubsub' | 'monotonic' | 'mayCrossSlots'>;
+
 export class BlockedClients implements Subscriber {
-  readonly #node: Pick<NodeApi, 'pubsub' | 'monotonic'>;
+  readonly #node: BlockingNode;
   readonly #server: Pick<ServerContext, 'poll'>;
   readonly #byTopic: Map<ByteString, KeyWaiters> = new Map();
   readonly #entries: Set<WaitEntry> = new Set();
@@ -92,24 +95,24 @@ export class BlockedClients implements Subscriber {
   /** `pubsub.viewChanges` at the last periodic retry. */
   #viewChanges = 0;
 
-  constructor(node: Pick<NodeApi, 'pubsub' | 'monotonic'>, server: Pick<ServerContext, 'poll'>) {
+  constructor(node: BlockingNode, server: Pick<ServerContext, 'poll'>) {
     this.#node = node;
     this.#server = server;
   }
 
   enter(waiter: Waiter): void {
     const topics = [...new Set(waiter.keys.map(topicOfKey))];
+    const { session, deadline } = waiter;
     const entry: WaitEntry = {
       waiter,
+      session,
       topics,
-      isTrying: false,
       wait: undefined,
       leaderAt: 0,
       isNotified: false,
       isSuccessor: false,
       end: undefined,
     };
-    const { session, deadline } = waiter;
     session.blocked = true;
     session.unblock = (isError) => {
       // A queued client that has disconnected leaves at its turn, so that it passes a notification on to the next.
@@ -151,14 +154,14 @@ export class BlockedClients implements Subscriber {
   }
 
   #waitAtLeader(entry: WaitEntry): void {
-    const { waiter } = entry;
+    const { waiter, session } = entry;
     let isOver = false;
-    entry.isTrying = true;
+    session.isTrying = true;
     const wait = waiter.waitAtLeader((answer) => {
       // If this node has withdrawn the wait, as for a change of policy, the leader may take it again at once.
       const wasWithdrawn = entry.wait?.isWithdrawn === true;
       isOver = true;
-      entry.isTrying = false;
+      session.isTrying = false;
       entry.wait = undefined;
       if (answer !== undefined) {
         this.#remove(entry);
@@ -201,13 +204,13 @@ export class BlockedClients implements Subscriber {
       let remaining = count;
       for (const entry of queue) {
         if (remaining === 0) break;
-        if (entry.isTrying && !isKeyChange) continue;
+        if (entry.session.isTrying && !isKeyChange) continue;
         woken.add(entry);
         remaining--;
       }
     }
     for (const entry of woken) {
-      if (entry.isTrying) entry.isNotified = true;
+      if (entry.session.isTrying) entry.isNotified = true;
       else {
         entry.isSuccessor = !isKeyChange;
         this.#try(entry);
@@ -216,18 +219,18 @@ export class BlockedClients implements Subscriber {
   }
 
   #try(entry: WaitEntry): void {
-    const { waiter } = entry;
+    const { waiter, session } = entry;
     // Waking another waiter may have removed this one.
     if (!this.#entries.has(entry) || entry.wait !== undefined) return;
-    if (waiter.session.closed) {
+    if (session.closed) {
       this.#end(entry, 'nothing');
       this.#wakeNext(entry, 1);
       return;
     }
-    entry.isTrying = true;
+    session.isTrying = true;
     entry.isNotified = false;
     waiter.attempt((answer) => {
-      entry.isTrying = false;
+      session.isTrying = false;
       if (answer !== undefined) {
         this.#remove(entry);
         answer();
@@ -258,17 +261,24 @@ export class BlockedClients implements Subscriber {
    * element.
    */
   #end(entry: WaitEntry, end: 'nothing' | 'error'): void {
+    const { session } = entry;
     entry.end = end;
-    if (entry.isTrying) {
+    if (session.isTrying) {
       entry.wait?.withdraw();
       return;
     }
+    const { wait } = session;
     this.#remove(entry);
+    // See `Session.wait`.
+    if (session.isDureClient && wait !== undefined) {
+      wait.timedOutAt = this.#node.monotonic();
+      session.wait = wait;
+    }
     entry.waiter.giveUp(end === 'error');
   }
 
   #remove(entry: WaitEntry): void {
-    const { session } = entry.waiter;
+    const { session } = entry;
     this.#entries.delete(entry);
     session.blocked = false;
     session.unblock = undefined;
@@ -298,8 +308,12 @@ export class BlockedClients implements Subscriber {
   #retry(now: number): void {
     this.#retryAt = now + retryMs;
     this.#viewChanges = this.#node.pubsub.viewChanges;
+    const { mayCrossSlots } = this.#node;
     for (const entry of this.#entries) {
-      if (entry.isTrying || now < entry.leaderAt || !entry.waiter.mayWaitAtLeader()) continue;
+      // After a change to the mode `split`, the wait must not keep loans at the wide leader.
+      if (!mayCrossSlots && entry.wait !== undefined && !entry.waiter.mayWaitAtLeader())
+        entry.wait.withdraw();
+      if (entry.session.isTrying || now < entry.leaderAt || !entry.waiter.mayWaitAtLeader()) continue;
       this.#dequeue(entry);
       this.#waitAtLeader(entry);
     }

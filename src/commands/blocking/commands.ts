@@ -1,8 +1,8 @@
 /**
  * Blocking commands on lists and sorted sets: BLPOP, BLMOVE, BZPOPMIN and their variants.
  *
- * Each retries a non-blocking command (LMPOP, LMOVE, ZMPOP) until that returns an element. The leader of its keys or
- * `src/commands/blocking/blocked-clients.ts` schedules the retries. Keys that no transaction can access together are tried
+ * Each retries a non-blocking command (LMPOP, LMOVE, ZMPOP) until that returns an element, and
+ * `src/commands/blocking/blocked-clients.ts` decides where it waits. Keys that no transaction can access together are tried
  * slot by slot, in argument order. As in Redis, a command in a transaction or script never blocks. Nor does a retry
  * with a request id, which only settles the outcome of the earlier attempt.
  */
@@ -12,9 +12,17 @@ import type { CodedError } from '../../base/errors.ts';
 import { runToEnd } from '../../base/steps.ts';
 import type { CollectionDone } from '../../node/api/api.ts';
 import { KeyWait } from '../../node/api/key-wait.ts';
+import { MajorityDownError } from '../../node/api/majority-down.ts';
 import { decoded } from '../../resp/long-reply.ts';
 import { formatDouble, parseDouble } from '../../resp/number.ts';
-import { type DoubleReply, EncodedReply, ErrorReply, NULL_ARRAY, type RespValue } from '../../resp/value.ts';
+import {
+  type DoubleReply,
+  EncodedReply,
+  ErrorReply,
+  isNullReply,
+  NULL_ARRAY,
+  type RespValue,
+} from '../../resp/value.ts';
 import { slotOf } from '../../ring/slots.ts';
 import type { Side } from '../../rows/list-positions.ts';
 import { KIND_LIST, KIND_SORTED_SET, KIND_STREAM } from '../../rows/names.ts';
@@ -27,12 +35,19 @@ import { performWith } from '../execution/node-requests.ts';
 import { mpopOf, popFirst, sideOf } from '../lists/commands.ts';
 import { performOnce } from '../once/perform.ts';
 import { popFirstMembers, popQueryOf } from '../sorted-sets/commands.ts';
+import type { Claim } from '../streams/claim-time.ts';
 import type { Call, Handler, HandlerTable } from '../table/command.ts';
 import { storedKeysOf } from '../table/key-specs.ts';
-import { isNullReply, type LeaderAttempt, mayWaitAtLeader, waitAtLeader } from './leader-wait.ts';
+import { type LeaderAttempt, mayWaitAtLeader, waitAtLeader } from './leader-wait.ts';
 
 const errorTimeout = errorReply('ERR timeout is not a float or out of range');
 const errorUnblocked = new ErrorReply('UNBLOCKED', 'client unblocked via CLIENT UNBLOCK');
+const errorInputEnded = errorReply(
+  'ERR the client has closed its side of the connection, so the blocking command was not executed; keep the connection open until the reply',
+);
+
+/** A command continues a wait that has timed out for at most so many milliseconds (`Session.wait`). */
+const placeKeptMs = 500;
 
 /** The data type that the commands of each group wait for. */
 const awaitedKinds: ReadonlyMap<string, number> = new Map([
@@ -40,8 +55,6 @@ const awaitedKinds: ReadonlyMap<string, number> = new Map([
   ['sorted-set', KIND_SORTED_SET],
   ['stream', KIND_STREAM],
 ]);
-/** The index of the consumer in `XREADGROUP GROUP group consumer`. */
-const consumerAt = 3;
 
 /** The name and arguments of a non-blocking command that returns data from its keys, or null. */
 type Attempt = readonly Uint8Array[];
@@ -53,8 +66,10 @@ export interface BlockingRequest {
   readonly keys: readonly ByteString[];
   /** The unparsed argument in seconds, or a number of milliseconds. 0 blocks forever. */
   readonly timeout: Uint8Array | number;
-  /** An attempt can succeed as time passes (XREADGROUP with CLAIM). A leader would retry it only after a write. */
-  readonly needsPolling?: boolean;
+  /** See `Waiter.queueKey`. It defaults to the data type. */
+  readonly queueKey?: string;
+  /** Set for XREADGROUP with CLAIM, whose attempt can succeed as time passes. */
+  readonly claim?: Claim | undefined;
   /** Converts the reply of a successful attempt to the client's reply. */
   readonly render?: (reply: RespValue) => RespValue;
   /** Returns the command that restores the popped elements if the client has disconnected. */
@@ -156,20 +171,25 @@ function tryEach(
   else retry(call, attempts[at]!, awaited, tried);
 }
 
-/**
- * Returns `Waiter.queueKey`. The result of a stream read depends on its IDs and its group, but not on the
- * consumer.
- */
-function queueKeyOf({ command }: Call, [attempt]: readonly Attempt[]): string {
-  if (command.spec.group !== 'stream') return command.spec.group;
-  const tokens = command.fullName === 'xreadgroup' ? attempt!.toSpliced(consumerAt, 1) : attempt!;
-  return JSON.stringify(tokens.map((word) => byteString(word)));
+/** Returns the popped elements of a client that has disconnected to their key. */
+function restore(call: Call, args: Attempt): void {
+  const command = call.context.table.find(args[0]!)!;
+  const keys = storedKeysOf(command, args, call.session.database);
+  const requestOptions = { ...call.requestOptions, isUndo: true };
+  performWith(call, command.handler!, () => {}, { command, args, keys, requestOptions });
+}
+
+/** Returns the `since` of the session's latest wait if the call continues that, and otherwise 0. */
+function sinceOf({ session: { wait }, keys, node }: Call, queueKey: string): number {
+  if (wait?.queueKey !== queueKey || node.monotonic() - wait.timedOutAt > placeKeptMs) return 0;
+  return wait.keys.length === keys.length && wait.keys.every((key, at) => key === keys[at]) ? wait.since : 0;
 }
 
 /** Executes a blocking command. */
 export function block(call: Call, request: BlockingRequest): void {
-  const { attempts, keys, timeout, render, putBack, needsPolling } = request;
-  const { blockedClients, session } = call;
+  const { attempts, keys, timeout, render, putBack, claim } = request;
+  const { blockedClients, command, session } = call;
+  const { queueKey = command.spec.group } = request;
   const timeoutMs = typeof timeout === 'number' ? timeout : timeoutOf(timeout, call.data.wall());
   const answer = (reply: RespValue): void => {
     const isPlain = render === undefined || isNullReply(reply) || reply instanceof ErrorReply;
@@ -179,22 +199,23 @@ export function block(call: Call, request: BlockingRequest): void {
     tryEach(call, attempts, answer);
     return;
   }
-  const { command } = call;
-  const queueKey = queueKeyOf(call, attempts);
+  // The connection may have ended while its earlier commands ran. An element for it would be lost.
+  if (session.closed || session.link.hasInputEnded === true) refuse(errorInputEnded);
   let isFirst = true;
-  const restore = (reply: RespValue): void => {
-    if (putBack === undefined || reply instanceof ErrorReply) return;
-    perform(call, putBack(reply instanceof EncodedReply ? runToEnd(decoded(reply)) : reply), () => {});
-  };
   const answerOf = (reply: RespValue): (() => void) | undefined => {
     if (isNullReply(reply)) return undefined;
     return () => {
       // With a request id, the client's retry receives the elements.
-      if (session.closed && call.requestId === undefined) restore(reply);
+      const isLost = session.closed && call.requestId === undefined && !(reply instanceof ErrorReply);
+      if (isLost && putBack !== undefined)
+        restore(call, putBack(reply instanceof EncodedReply ? runToEnd(decoded(reply)) : reply));
       answer(reply);
     };
   };
-  /** The user's permissions may have changed while the client was blocked. */
+  /**
+   * The user's permissions may have changed while the client was blocked. They are checked before each attempt, and never after
+   * it: an attempt that a leader has served has had its effect, so its client must get the reply.
+   */
   const rejectionOf = (): (() => void) | undefined => {
     const rejection = isFirst ? undefined : permissionError(call);
     return rejection && (() => call.reply(rejection));
@@ -214,26 +235,26 @@ export function block(call: Call, request: BlockingRequest): void {
       isFirst = false;
       tryEach(call, attempts, (reply) => done(answerOf(reply)), awaited);
     },
-    mayWaitAtLeader: () => attempts.length === 1 && needsPolling !== true && mayWaitAtLeader(call),
+    mayWaitAtLeader: () => attempts.length === 1 && mayWaitAtLeader(call),
     waitAtLeader(done) {
-      const wait = new KeyWait(keys, queueKey, session.wait?.since ?? 0, !isFirst);
+      const wait = new KeyWait(keys, queueKey, sinceOf(call, queueKey), !isFirst);
       session.wait = wait;
       const attempt: LeaderAttempt = {
         args: attempts[0]!,
         // XREADGROUP fails at once if its stream is deleted.
         kind: command.fullName === 'xreadgroup' ? 0 : awaitedKinds.get(command.spec.group)!,
+        claim,
         isPassedOn: passingOn.has(command.fullName),
       };
       const ended = (reply: RespValue, error: CodedError | undefined): void => {
-        // After an error without an effect the client stays blocked, unless its command has yet to run.
+        // After an error without an effect the client stays blocked, unless its command has yet to run. Without a majority,
+        // the policy may let that run in parts.
         const isTransient =
           error !== undefined &&
           error.outcome !== 'unknown' &&
-          (wait.hasWaited || error.code === 'overloaded');
+          (wait.hasWaited || error.code === 'overloaded' || error instanceof MajorityDownError);
         isFirst &&= isTransient && !wait.hasWaited;
-        const rejection = wait.hasWaited && error === undefined ? rejectionOf() : undefined;
-        if (rejection !== undefined && !isNullReply(reply)) restore(reply);
-        done(isTransient ? undefined : (rejection ?? answerOf(reply)));
+        done(isTransient ? undefined : answerOf(reply));
       };
       const rejection = rejectionOf();
       if (rejection !== undefined) done(rejection);

@@ -1,17 +1,36 @@
 /**
  * Sends the attempt of a blocked command to the leader of its keys, as a transaction that waits there (`KeyWait`). Its
- * arguments are a header, `u8 awaited type | u8 only the first key is awaited`, and those of an `exec` transaction.
+ * arguments are a header and those of an `exec` transaction. The header is `u8 awaited type | u8 only the first key is awaited`,
+ * and for XREADGROUP with CLAIM `| f64 minimum idle time | group`.
  */
 
-import { BYTES_EMPTY, type ByteString } from '../../base/bytes.ts';
+import {
+  BYTES_EMPTY,
+  ByteReader,
+  type ByteString,
+  byteString,
+  bytesOf,
+  transientWriter,
+} from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
-import { isSteps, thenInSteps } from '../../base/steps.ts';
-import type { PreparedTransaction, TransactionFunction, UpdateReply } from '../../node/api/api.ts';
+import { isSteps, type Steps, type Stepwise, stepsOf, thenInSteps } from '../../base/steps.ts';
+import type { KeysView, PreparedTransaction, TransactionFunction, UpdateReply } from '../../node/api/api.ts';
 import type { KeyWait } from '../../node/api/key-wait.ts';
-import { NULL_ARRAY, type RespValue } from '../../resp/value.ts';
-import { areInOneSlot, groupOfCall, isOneGroup, maySpanSlots, withSpan } from '../execution/key-groups.ts';
+import { isNullReply, type RespValue } from '../../resp/value.ts';
+import {
+  areInOneSlot,
+  groupOfCall,
+  hasLinearizablePolicy,
+  isOneGroup,
+  isOrdered,
+  maySpanSlots,
+  withSpan,
+} from '../execution/key-groups.ts';
 import { performWith } from '../execution/node-requests.ts';
 import { decodeOutboxMessage, publishAll } from '../execution/outbox.ts';
+import { encodeStep } from '../once/exec-steps.ts';
+import { GROUP_WIDE } from '../session/pipeline-order.ts';
+import { type Claim, claimableAt } from '../streams/claim-time.ts';
 import type { Call, Handler } from '../table/command.ts';
 import { storedKeysOf } from '../table/key-specs.ts';
 import { decodeReplies, encodeTransaction } from '../transactions/codec.ts';
@@ -23,48 +42,93 @@ export const WAIT_TRANSACTION = 'wait';
 /** A longer result of `exec` is not parsed to see whether its reply is null. */
 const nullResultBytesMax = 4096;
 
-export function isNullReply(reply: RespValue | undefined): boolean {
-  return reply === null || reply === NULL_ARRAY;
-}
-
 function nullIfNothingFound(result: UpdateReply): UpdateReply {
   if (result instanceof Uint8Array && result.length > nullResultBytesMax) return result;
   return isNullReply(decodeReplies(result)[0]) ? null : result;
 }
 
-/** Returns the `prepare` of the transaction. As in Redis, a key of another type does not unblock a client that has waited. */
-export function prepareWait(exec: TransactionFunction): NonNullable<TransactionFunction['prepare']> {
-  return ([header = BYTES_EMPTY, ...args], key): PreparedTransaction => {
-    const [kind = 0, isFirstOnly] = header;
-    const attempt = exec.prepare!(args, key);
-    const awaited = isFirstOnly === 1 ? attempt.keys.slice(0, 1) : attempt.keys;
-    return {
-      keys: attempt.keys,
-      declaresAllKeys: true,
-      run(view) {
-        const hasKind = (each: ByteString): boolean => view.get(each)?.kind === kind;
-        if (view.hasWaited === true && kind !== 0 && !awaited.some(hasKind)) return null;
-        const result = attempt.run(view);
-        return isSteps(result) ? thenInSteps(result, nullIfNothingFound) : nullIfNothingFound(result);
-      },
-    };
-  };
+interface Header {
+  /** The data type that must exist before the command runs again, or 0 to run it after every write. */
+  readonly kind: number;
+  readonly isFirstOnly: boolean;
+  readonly claim: Claim | undefined;
 }
 
-/** Returns true if one leader executes all writes to the keys of a call, and can park it. */
+function encodeHeader({ kind, isFirstOnly, claim }: Header): Uint8Array {
+  const writer = transientWriter(2);
+  writer.u8(kind);
+  writer.u8(Number(isFirstOnly));
+  if (claim !== undefined) {
+    writer.f64(claim.minIdleMs);
+    writer.raw(bytesOf(claim.group));
+  }
+  return writer.view();
+}
+
+function decodeHeader(bytes: Uint8Array): Header {
+  const reader = new ByteReader(bytes);
+  const kind = reader.u8();
+  const isFirstOnly = reader.u8() === 1;
+  if (reader.remaining === 0) return { kind, isFirstOnly, claim: undefined };
+  const minIdleMs = reader.f64();
+  return { kind, isFirstOnly, claim: { minIdleMs, group: byteString(reader.raw(reader.remaining)) } };
+}
+
+/** An attempt at its leader. It replies null if its command has found nothing. */
+class WaitingAttempt implements PreparedTransaction {
+  readonly keys: readonly ByteString[];
+  readonly declaresAllKeys = true;
+  retryAt: number | undefined = undefined;
+  readonly #header: Header;
+  readonly #attempt: PreparedTransaction;
+
+  constructor(header: Header, attempt: PreparedTransaction) {
+    this.keys = attempt.keys;
+    this.#header = header;
+    this.#attempt = attempt;
+  }
+
+  run(view: KeysView): Stepwise<UpdateReply> {
+    const { kind, isFirstOnly, claim } = this.#header;
+    const awaited = isFirstOnly ? this.keys.slice(0, 1) : this.keys;
+    // As in Redis, a key of another type does not unblock a client that has waited.
+    const hasKind = (key: ByteString): boolean => view.peek(key)?.kind === kind;
+    if (view.hasWaited === true && kind !== 0 && !awaited.some(hasKind)) return null;
+    const result = this.#attempt.run(view);
+    if (claim !== undefined) return this.#finishClaim(view, result, claim);
+    return isSteps(result) ? thenInSteps(result, nullIfNothingFound) : nullIfNothingFound(result);
+  }
+
+  *#finishClaim(view: KeysView, result: Stepwise<UpdateReply>, claim: Claim): Steps<UpdateReply> {
+    const reply = nullIfNothingFound(yield* stepsOf(result));
+    if (reply === null) this.retryAt = yield* claimableAt(view, this.keys, claim);
+    return reply;
+  }
+}
+
+/** Returns the `prepare` of the transaction. */
+export function prepareWait(exec: TransactionFunction): NonNullable<TransactionFunction['prepare']> {
+  return ([header = BYTES_EMPTY, ...args], key) =>
+    new WaitingAttempt(decodeHeader(header), exec.prepare!(args, key));
+}
+
+/**
+ * Returns true if a log orders the writes to all keys of a call, and one transaction can access them. The wide leader keeps a
+ * call with keys of several groups, and their partitions. An XREAD takes nothing from other clients, so it is not worth that.
+ *
+ * With sites, only a linearizable key has one log. A wait for any other could stay in a site that no longer runs its requests.
+ */
 export function mayWaitAtLeader(call: Call): boolean {
-  const { node, keys, requestId, requestOptions } = call;
-  if (requestId !== undefined || node.groupOf(keys[0]!, requestOptions) < 0) return false;
-  if (node.topology.hasSites) return false;
-  if (groupOfCall(call) !== node.groupOf(keys[0]!, requestOptions)) return false;
+  const { command, keys, node } = call;
+  if (!keys.every((key) => isOrdered(call, key))) return false;
+  if (node.topology.hasSites && !keys.every((key) => hasLinearizablePolicy(call, key))) return false;
+  if (command.flags.has('readonly') && groupOfCall(call) === GROUP_WIDE) return false;
   return areInOneSlot(keys) ? isOneGroup(call) : maySpanSlots(call);
 }
 
-export interface LeaderAttempt {
+export interface LeaderAttempt extends Pick<Header, 'kind' | 'claim'> {
   /** The name and arguments of the non-blocking command. */
   readonly args: readonly Uint8Array[];
-  /** The data type that must exist before the command runs again, or 0 to run it after every write. */
-  readonly kind: number;
   /** See `performWith`. */
   readonly isPassedOn: boolean;
 }
@@ -72,22 +136,24 @@ export interface LeaderAttempt {
 /** Passes the attempt's reply to `done`, which is null if the wait has ended without data. `error` is the cause of an error reply. */
 export function waitAtLeader(
   call: Call,
-  { args, kind, isPassedOn }: LeaderAttempt,
+  { args, kind, claim, isPassedOn }: LeaderAttempt,
   wait: KeyWait,
   done: (reply: RespValue, error: CodedError | undefined) => void,
 ): void {
-  const { context, data, node, session } = call;
+  const { context, data, node, requestId, session } = call;
   const { database, protocol } = session;
   const command = context.table.find(args[0]!)!;
   const keys = storedKeysOf(command, args, database);
-  const header = Uint8Array.of(kind, Number(wait.keys.length < keys.length));
+  const header = encodeHeader({ kind, isFirstOnly: wait.keys.length < keys.length, claim });
   const { eventClasses } = data;
-  const exec = encodeTransaction({ database, watched: [], protocol, eventClasses, commands: [args] });
   // A blocking command runs alone in its pipeline, so it needs no place in the order of its connection.
   const { order: _, ...unordered } = call.requestOptions;
   const options = withSpan({ ...unordered, wait, isReadOnly: command.flags.has('readonly') }, [call]);
   let failure: CodedError | undefined;
-  const send: Handler = (inner) =>
+  const send: Handler = (inner) => {
+    inner.requestId = requestId && { ...requestId, isPoll: true };
+    const commands = [encodeStep(inner, args)];
+    const exec = encodeTransaction({ database, watched: [], protocol, eventClasses, commands });
     data.update(
       routingKeyOf(call, [call]),
       WAIT_TRANSACTION,
@@ -109,5 +175,6 @@ export function waitAtLeader(
         }
       },
     );
+  };
   performWith(call, send, (reply) => done(reply, failure), { command, args, keys, isPassedOn });
 }

@@ -189,14 +189,16 @@ export function writeKeyIf(
 
 /**
  * Runs a handler on behalf of a call, and passes its reply to `done` instead of the client.
- * @param own the command, arguments or keys, where they differ from those of the call. With `isPassedOn`, `done` does
+ * @param own the command, arguments, keys or options, where they differ from those of the call. With `isPassedOn`, `done` does
  *   not look inside the reply, so a long one stays encoded
  */
 export function performWith(
   call: Call,
   handler: Handler,
   done: (reply: RespValue) => void,
-  own: Partial<Pick<Call, 'command' | 'args' | 'keys'>> & { readonly isPassedOn?: boolean } = {},
+  own: Partial<Pick<Call, 'command' | 'args' | 'keys' | 'requestOptions'>> & {
+    readonly isPassedOn?: boolean;
+  } = {},
 ): void {
   const { context, data, session } = call;
   const { command = call.command, args = call.args, keys = call.keys } = own;
@@ -206,7 +208,7 @@ export function performWith(
   };
   const longReplies = own.isPassedOn === true ? 'unchanged' : undefined;
   const runner: CallRunner = { context, data, finish, longReplies, outer: call, run: () => {} };
-  const options = call.isOverridden ? call.requestOptions : undefined;
+  const options = own.requestOptions ?? (call.isOverridden ? call.requestOptions : undefined);
   new Call(runner, session, command, args, keys, options, () => {}).runHandler(handler);
 }
 

@@ -8,7 +8,7 @@
 import { bytesOf, equalBytes } from '../../base/bytes.ts';
 import { type Steps, type Stepwise, stepsOf } from '../../base/steps.ts';
 import type { KeysView, RequestOptions } from '../../node/api/api.ts';
-import { ErrorReply, NULL_ARRAY, type RespValue } from '../../resp/value.ts';
+import { ErrorReply, isNullReply, type RespValue } from '../../resp/value.ts';
 import { policyOf } from '../execution/key-groups.ts';
 import type { Call } from '../table/command.ts';
 import { decodeReplies, encodeReplies } from '../transactions/codec.ts';
@@ -16,12 +16,14 @@ import {
   decodeRecord,
   encodeRecord,
   type IdempotencyRecord,
+  noIdError,
   readRecord,
   recordKeyFor,
   writeRecord,
 } from './idempotency-records.ts';
 
 const stepName = bytesOf('@once');
+const errorSettled = noIdError('a retry has already ended this request');
 
 /** Returns the idempotency record of a call that has a request id. Each user has separate ids. */
 export function idempotencyRecordOf(call: Call): IdempotencyRecord {
@@ -60,9 +62,14 @@ export function* executeStepOnce(
   execute: () => Stepwise<RespValue>,
 ): Steps<RespValue> {
   const recorded = readRecord(view, record);
-  if (recorded !== undefined) return recorded instanceof ErrorReply ? recorded : decodeReplies(recorded)[0]!;
+  if (recorded instanceof ErrorReply) return recorded;
+  if (recorded !== undefined) {
+    const reply = decodeReplies(recorded)[0]!;
+    // A null would keep the first attempt blocked, although it can never be served. It would hold up the clients behind it.
+    return record.isPoll && isNullReply(reply) ? errorSettled : reply;
+  }
   const reply = yield* stepsOf(execute());
-  const isEmpty = reply === null || reply === NULL_ARRAY || reply instanceof ErrorReply;
+  const isEmpty = isNullReply(reply) || reply instanceof ErrorReply;
   if (!(record.isPoll && isEmpty)) writeRecord(view, record, encodeReplies([reply], bytesMax));
   return reply;
 }

@@ -42,6 +42,8 @@ export interface SessionLink {
   readonly takesEncodedReplies?: boolean;
   /** A larger reply would close the connection. Omitted if there is no limit. */
   readonly replyBytesMax?: number;
+  /** True if the client has closed its sending side, and so is probably gone. */
+  readonly hasInputEnded?: boolean;
   /** Bytes received but not yet executed, and reply bytes that the client has not yet read. */
   readonly inputBytesQueued: number;
   readonly outputBytesQueued: number;
@@ -133,7 +135,12 @@ export class Session {
   #isBlocked = false;
   /** Ends the blocked command as if it had timed out, or with an error. Undefined for WAIT. */
   unblock: ((isError: boolean) => void) | undefined = undefined;
-  /** The latest wait of the blocked command at a leader. If it is withdrawn, the command checks its permissions and waits again. */
+  /** True while an attempt of the blocked command is unanswered, so that it may have taken an element. */
+  isTrying = false;
+  /**
+   * The latest wait of the blocked command at a leader. If it is withdrawn, the command checks its permissions and waits again,
+   * in its former place. `dure/client` divides a long wait into commands of a second, so its wait outlasts their timeouts.
+   */
   wait: KeyWait | undefined = undefined;
   /** The reads that wait for a read barrier. It is created for the first. */
   barrierQueue: BarrierQueue | undefined = undefined;

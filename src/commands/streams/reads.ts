@@ -12,6 +12,7 @@ import { areInOneSlot } from '../execution/key-groups.ts';
 import { gather } from '../execution/node-requests.ts';
 import { readSnapshot, readsSnapshotOfSlots } from '../execution/snapshot.ts';
 import type { Call, Handler, HandlerTable } from '../table/command.ts';
+import type { Claim } from './claim-time.ts';
 import { READ, type ReadOptions, readOptionsOf, streamsReply } from './commands.ts';
 import { READ_GROUP } from './consumer-groups.ts';
 
@@ -99,20 +100,28 @@ function blockingHandler(plain: Handler): Handler {
     const options = readOptionsOf(call);
     checkKeyCount(call);
     checkDuplicateKeys(call);
-    const { timeoutMs, groupAt, ids } = options;
-    if (timeoutMs === undefined) {
+    const { timeoutMs, groupAt, ids, minIdleMs } = options;
+    // A consumer's own pending entries are returned at once, even if there are none.
+    const readsHistory = groupAt !== 0 && ids.some((id) => byteString(id) !== '>');
+    if (timeoutMs === undefined || readsHistory) {
       plain(call);
       return;
     }
-    const wait = (known: readonly Uint8Array[]): void =>
+    const wait = (known: readonly Uint8Array[], queueKey: readonly unknown[], claim?: Claim): void =>
       block(call, {
         attempts: [[...nonBlockingArgs(call, options), ...known]],
         keys: call.keys,
         timeout: timeoutMs,
-        needsPolling: options.minIdleMs !== undefined,
+        queueKey: JSON.stringify(queueKey),
+        claim,
       });
-    if (groupAt === 0) resolveIds(call, options, wait);
-    else wait(ids);
+    if (groupAt === 0) {
+      resolveIds(call, options, (known) => wait(known, [call.keys, known.map((id) => byteString(id))]));
+      return;
+    }
+    // The blocked consumers of a group compete for the same entries, whatever their other options.
+    const group = call.text(groupAt);
+    wait(ids, [group, minIdleMs], minIdleMs === undefined ? undefined : { group, minIdleMs });
   };
 }
 

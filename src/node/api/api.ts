@@ -82,6 +82,8 @@ export interface RequestOptions {
   readonly waitingSince?: number;
   /** The update waits at its leader for as long as it replies null. */
   readonly wait?: KeyWait;
+  /** The update undoes one that was admitted, so a node admits it even while it drains, or is at its limit of requests. */
+  readonly isUndo?: boolean;
   /** The databases that the update may flush (`Keyspace.flush`). It needs `spansSlots` too. */
   readonly flushes?: readonly number[];
 }
@@ -292,6 +294,8 @@ export interface PreparedTransaction {
   readonly areWritesIndependent?: boolean;
   /** Its commands can also run one by one, so the wide leader refuses it rather than load a large collection of another group. */
   readonly avoidsForeignCollections?: boolean;
+  /** Set by a run of a wait that has found nothing, but may find something at this wall-clock time without any write. */
+  readonly retryAt?: number | undefined;
   run(view: KeysView): Stepwise<UpdateReply>;
 }
 

@@ -17,8 +17,8 @@ export interface WaitTerms {
 
 /**
  * `RequestOptions.wait`. If the update replies null, its leader parks it, and runs it again after each write to `keys`. The
- * caller gets null only if the wait was withdrawn, or no single leader can keep it. A run that replies null must be safe to
- * repeat, because it leaves no receipt.
+ * caller gets null only if the wait was withdrawn, or no leader can keep it. The first run that replies null must be safe to
+ * repeat, because it leaves no receipt. The writes of later ones are discarded.
  */
 export class KeyWait implements WaitTerms {
   readonly keys: readonly ByteString[];
@@ -26,6 +26,8 @@ export class KeyWait implements WaitTerms {
   since: number;
   hasWaited: boolean;
   isWithdrawn = false;
+  /** The monotonic time at which its command timed out. */
+  timedOutAt: number = Number.POSITIVE_INFINITY;
   /** Set by the origin while the request is parked. */
   onWithdraw: (() => void) | undefined = undefined;
 

@@ -87,9 +87,10 @@ export class Lifecycle {
     jobs.topologyHandler.start(stepDone);
   }
 
-  /** Stops admitting requests. Those in flight continue, and peers are still served. */
+  /** Stops admitting requests. Those in flight continue, waits are withdrawn, and peers are still served. */
   drain(): void {
     for (const { admission } of this.#lanes.all) admission.drain();
+    this.#lanes.clusterLane.groups.drain();
   }
 
   /** Stops admitting requests and fails those in flight. */

@@ -273,6 +273,11 @@ export class Groups implements Environment, FamilyHandler {
     );
   }
 
+  /** See `Router.drain`. */
+  drain(): void {
+    this.#router.drain();
+  }
+
   stop(): void {
     for (const { leader } of this.members.values()) leader?.stop();
     this.#router.stop();

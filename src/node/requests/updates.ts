@@ -35,7 +35,8 @@ export class Updates {
     const { admission, transactions } = lane;
     const bytes = bytesOfArguments(args);
     const bytesMax = (bytes > argumentBytesMax && transactions.argumentBytesMaxOf(name)) || argumentBytesMax;
-    const refusal = bytes > bytesMax ? argumentsError(bytes, bytesMax) : admission.refusal(key, true);
+    const refusal =
+      bytes > bytesMax ? argumentsError(bytes, bytesMax) : admission.refusal(key, true, options.isUndo);
     if (refusal !== undefined) {
       done(refusal, null, undefined);
       return;

@@ -323,6 +323,15 @@ describe('a blocking stream read', () => {
     assert.deepEqual([second!(), ...ahead.map((answer) => answer())], ['waits', 'waits', 'waits']);
   });
 
+  it('of pending entries is answered at once, beside a blocked consumer of its group', () => {
+    const world = new World();
+    world.ask('xgroup create s g $ mkstream');
+    world.ask('xadd s 1-1 job 1');
+    world.ask('xreadgroup group g b streams s >');
+    assert.equal(world.begin('xreadgroup group g a block 0 streams s >')(), 'waits');
+    assert.match(world.begin('xreadgroup group g b block 0 streams s 0')(), /job/);
+  });
+
   it('fails when its group is gone, while a read without a group keeps waiting', () => {
     for (const [line, error] of [
       ['del s', /^-NOGROUP/],

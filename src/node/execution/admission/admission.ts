@@ -74,12 +74,12 @@ export class Admission {
     return this.waiting >= limits.requestsMax || inFlight.isFull(limits.requestsMax);
   }
 
-  /** Returns the error with which to reject a request before it starts, or undefined to admit it. */
-  refusal(key: ByteString, forWrite: boolean): CodedError | undefined {
+  /** Returns the error with which to reject a request before it starts, or undefined to admit it. For `isUndo`, see `RequestOptions`. */
+  refusal(key: ByteString, forWrite: boolean, isUndo = false): CodedError | undefined {
     const lane = this.#lane;
     const { links } = lane;
     const outcome = forWrite ? 'fail' : 'none';
-    if (!this.open) {
+    if (!(isUndo ? this.isServing : this.open)) {
       return new CodedError('unavailable', outcome, `${this.refusalReason}; nothing was done`);
     }
     if (lane.replica.failure !== undefined) {
@@ -92,7 +92,7 @@ export class Admission {
     // Check again, so that a clock that was just corrected is trusted immediately.
     if (forWrite && links.clockSkewed && links.isClockSkewed(lane.now(), lane.wall()))
       return clockSkewError(lane, 'written');
-    if (this.isFull) {
+    if (this.isFull && !isUndo) {
       lane.counters.failuresOverload++;
       return new CodedError(
         'overloaded',

@@ -350,15 +350,17 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
     let error = thrown;
     if (error !== undefined) this.#noteObstacle(job, error);
     const isKept = this.#obstacle === 'none' && job.phase === 'pending';
+    // A blocked client that finds nothing again changes nothing. A stream's consumer would otherwise be rewritten on every run.
+    const hasEffect = isKept && !(reply === null && view.hasWaited);
     try {
-      if (error === undefined && isKept) {
+      if (error === undefined && hasEffect) {
         this.#owner.checkReply?.(job, reply);
         view.commit();
       }
     } catch (failure) {
       error = failure;
     }
-    if (error !== undefined || !isKept) view.rollBack();
+    if (error !== undefined || !hasEffect) view.rollBack();
     const isUnfinished = error instanceof KeyNotLoaded || error instanceof WouldBlock;
     const failure = error instanceof CodedError ? error : undefined;
     if (error !== undefined && !isUnfinished && failure === undefined) throw error;

@@ -121,6 +121,11 @@ export class Transaction implements KeyPolicies {
     return argumentCountOf(this.#operation);
   }
 
+  /** See `PreparedTransaction`. */
+  get retryAt(): number | undefined {
+    return this.#prepared?.retryAt;
+  }
+
   get mayFlush(): boolean {
     return this.#prepared?.mayFlush === true;
   }

@@ -33,7 +33,7 @@ export class JobWait {
   isOutdated = false;
 
   constructor(terms: WaitTerms) {
-    this.keys = terms.keys;
+    this.keys = [...new Set(terms.keys)];
     this.queueKey = terms.queueKey;
     this.since = terms.since;
     this.hasWaited = terms.hasWaited;

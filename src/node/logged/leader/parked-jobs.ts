@@ -34,6 +34,17 @@ interface KeyQueues {
   readonly queues: Map<string, WaitQueue>;
 }
 
+/** A position in one queue. */
+interface Cursor {
+  readonly job: Job;
+  readonly rest: Iterator<Job, undefined>;
+}
+
+function sinceOf({ wait }: Job): number {
+  assert(wait !== undefined, 'a queued job has a wait');
+  return wait.since;
+}
+
 /** Returns true if the latest run of a job has found nothing. */
 export function hasFoundNothing({ wait, status, value }: Job): boolean {
   return wait !== undefined && value === null && status !== 'refused';
@@ -45,6 +56,10 @@ export class ParkedJobs {
   readonly #context: GroupsContext;
   readonly #byKey: Map<ByteString, KeyQueues> = new Map();
   readonly #keysByUnit: Map<number, Set<ByteString>> = new Map();
+  /** By unit: how many queued jobs await one of its keys, and can run only at the wide leader. */
+  readonly #wideWaits: Map<number, number> = new Map();
+  /** By key: the wall-clock time at which a job may find something without a write. */
+  readonly #dueAt: Map<ByteString, number> = new Map();
   #latest = 0;
   /** `Replica.unloggedCount` at the last check. */
   #unloggedCount: number;
@@ -64,10 +79,28 @@ export class ParkedJobs {
     return this.#byKey.has(key);
   }
 
+  /**
+   * Returns true if the wide leader must keep the loan of a unit. A job with keys of several groups can wait only here. If the
+   * key that it awaits went back to its owner, the clients of only that key would follow, and take every element first.
+   */
+  needsLoanOf(unit: number): boolean {
+    return this.#wideWaits.has(unit);
+  }
+
+  #countWideWait({ attempt }: Job, unit: number, change: 1 | -1): void {
+    if (!attempt.mayBorrow) return;
+    const count = (this.#wideWaits.get(unit) ?? 0) + change;
+    if (count > 0) this.#wideWaits.set(unit, count);
+    else this.#wideWaits.delete(unit);
+  }
+
   /** Queues a job that has found nothing, unless it is queued already. */
   add(job: Job): void {
     const { wait, transaction } = job;
     assert(wait !== undefined && transaction !== undefined, 'only a wait that has run is queued');
+    const { retryAt } = transaction;
+    if (retryAt !== undefined)
+      for (const key of wait.keys) this.#dueAt.set(key, Math.min(this.#dueAt.get(key) ?? retryAt, retryAt));
     if (wait.isQueued) return;
     wait.isQueued = true;
     wait.since ||= Math.max(Math.floor(this.#context.wall() * 1000), this.#latest + 1);
@@ -90,6 +123,7 @@ export class ParkedJobs {
       };
       entry.queues.set(wait.queueKey, queue);
       queue.jobs.add(job);
+      this.#countWideWait(job, entry.unit, 1);
       queue.isSorted &&= wait.since >= queue.latest;
       queue.latest = Math.max(queue.latest, wait.since);
     }
@@ -102,18 +136,24 @@ export class ParkedJobs {
     for (const key of wait.keys) {
       const entry = this.#byKey.get(key);
       const queue = entry?.queues.get(wait.queueKey);
-      if (entry === undefined || queue?.jobs.delete(job) !== true || queue.jobs.size > 0) continue;
+      if (entry === undefined || queue?.jobs.delete(job) !== true) continue;
+      this.#countWideWait(job, entry.unit, -1);
+      if (queue.jobs.size > 0) continue;
       entry.queues.delete(wait.queueKey);
       if (entry.queues.size > 0) continue;
       this.#byKey.delete(key);
+      this.#dueAt.delete(key);
       this.#keysByUnit.get(entry.unit)?.delete(key);
     }
   }
 
-  #inOrder(queue: WaitQueue): Iterable<Job> {
-    if (!queue.isSorted) queue.jobs = new Set([...queue.jobs].sort((a, b) => a.wait!.since - b.wait!.since));
-    queue.isSorted = true;
-    return queue.jobs;
+  /** Returns an iterator for each queue of a key. */
+  #queuesOf(key: ByteString): SetIterator<Job>[] {
+    return Array.from(this.#byKey.get(key)?.queues.values() ?? [], (queue) => {
+      if (!queue.isSorted) queue.jobs = new Set([...queue.jobs].sort((a, b) => sinceOf(a) - sinceOf(b)));
+      queue.isSorted = true;
+      return queue.jobs.values();
+    });
   }
 
   /** An element for a node that is down would be lost. */
@@ -130,21 +170,34 @@ export class ParkedJobs {
   }
 
   /**
-   * Yields the jobs that a batch should run after a write to a key. The batch must run each before it asks for the next. A
-   * queue ends at the first job that finds nothing. It also ends at one that is handed back, which wakes the rest later.
+   * Yields the jobs that a batch should run after a write to a key, in the order in which they began to wait. The batch must run
+   * each before it asks for the next. A queue ends at the first job that finds nothing. It also ends at one that is handed back,
+   * which wakes the rest later.
+   *
+   * The queues are merged, because jobs of different queues can compete: consumers of one stream with and without CLAIM do.
+   * @param tried the jobs that have run since the batch's last write. One that awaits many keys would otherwise run for each.
    */
-  *waitersOf(key: ByteString, batch: RunningBatch): Generator<Job, void, void> {
-    for (const queue of this.#byKey.get(key)?.queues.values() ?? []) {
-      for (const job of this.#inOrder(queue)) {
-        const isInBatch = job.phase === 'pending' && job.batch === batch && hasFoundNothing(job);
-        if (!(isInBatch || job.phase === 'parked') || !this.#isReachable(job)) continue;
+  *waitersOf(key: ByteString, batch: RunningBatch, tried: ReadonlySet<Job>): Generator<Job, void, void> {
+    // The earliest job is last.
+    const cursors: Cursor[] = this.#queuesOf(key)
+      .map((rest) => ({ job: rest.next().value!, rest }))
+      .sort((a, b) => sinceOf(b.job) - sinceOf(a.job));
+    for (let cursor = cursors.pop(); cursor !== undefined; cursor = cursors.pop()) {
+      const { job, rest } = cursor;
+      const isInBatch = job.phase === 'pending' && job.batch === batch && hasFoundNothing(job);
+      if (isInBatch && tried.has(job)) continue;
+      if ((isInBatch || job.phase === 'parked') && this.#isReachable(job)) {
         if (!isInBatch) {
           this.#unpark(job);
           job.wait!.isPulled = true;
         }
         yield job;
-        if (job.batch !== batch || hasFoundNothing(job)) break;
+        if (job.batch !== batch || hasFoundNothing(job)) continue;
       }
+      const next = rest.next().value;
+      if (next === undefined) continue;
+      const at = cursors.findLastIndex((other) => sinceOf(other.job) > sinceOf(next)) + 1;
+      cursors.splice(at, 0, { job: next, rest });
     }
   }
 
@@ -157,14 +210,16 @@ export class ParkedJobs {
 
   /** Has the first unserved job of each queue of a key run again. If that is served, the next ones follow it. */
   wakeFirst(key: ByteString): void {
-    for (const queue of this.#byKey.get(key)?.queues.values() ?? []) {
-      for (const job of this.#inOrder(queue)) {
+    const heads: Job[] = [];
+    for (const jobs of this.#queuesOf(key)) {
+      for (const job of jobs) {
         const isServed = job.batch !== undefined && !hasFoundNothing(job);
         if (isServed || !this.#isReachable(job)) continue;
-        this.#wake(job);
+        heads.push(job);
         break;
       }
     }
+    for (const job of heads.sort((a, b) => sinceOf(a) - sinceOf(b))) this.#wake(job);
   }
 
   /** Wakes the keys of some units. If another leader now serves those, all their jobs are returned, one after the other. */
@@ -172,10 +227,16 @@ export class ParkedJobs {
     for (const unit of units) for (const key of this.#keysByUnit.get(unit) ?? []) this.wakeFirst(key);
   }
 
-  /** Wakes the jobs whose keys may have changed other than by a job of this leader. */
+  /** Wakes the jobs that are due, and those whose keys may have changed other than by a job of this leader. */
   tick(now: number): void {
     if (now < this.#checkAt) return;
     this.#checkAt = now + checkEveryMs;
+    const wall = this.#context.wall();
+    for (const [key, dueAt] of this.#dueAt) {
+      if (dueAt > wall) continue;
+      this.#dueAt.delete(key);
+      this.wakeFirst(key);
+    }
     const { unloggedCount, unloggedChanges } = this.#context.replica;
     if (unloggedCount !== this.#unloggedCount)
       for (const [key, { slot }] of this.#byKey)

@@ -10,6 +10,8 @@ export class KeyWakeups implements Wakeups<Job> {
   readonly #parked: ParkedJobs;
   readonly #batch: RunningBatch;
   readonly #keys: Set<ByteString> = new Set();
+  /** The jobs that have run since the last write. */
+  readonly #tried: Set<Job> = new Set();
   /** The key that is being served, which is no longer in `#keys`. A job that writes it adds it again. */
   #current: { readonly key: ByteString; readonly waiters: Iterator<Job, void> } | undefined = undefined;
 
@@ -20,17 +22,21 @@ export class KeyWakeups implements Wakeups<Job> {
 
   add(key: ByteString): void {
     this.#keys.add(key);
+    if (this.#tried.size > 0) this.#tried.clear();
   }
 
   next(): Job | undefined {
     for (;;) {
       const step = this.#current?.waiters.next();
-      if (step?.done === false) return step.value;
+      if (step?.done === false) {
+        this.#tried.add(step.value);
+        return step.value;
+      }
       this.#current = undefined;
       const key: ByteString | undefined = this.#keys.values().next().value;
       if (key === undefined) return undefined;
       this.#keys.delete(key);
-      this.#current = { key, waiters: this.#parked.waitersOf(key, this.#batch) };
+      this.#current = { key, waiters: this.#parked.waitersOf(key, this.#batch, this.#tried) };
     }
   }
 

@@ -181,8 +181,7 @@ export class Outages {
     const { lane, operation, options, deadline } = request;
     this.#table.recall(request, 'leaderless');
     // The leaderless path counts the request among those in flight, so it must not count here as well.
-    if (request.isCounted) lane.inFlight.sharedCount--;
-    request.isCounted = false;
+    this.#table.setCounted(request, false);
     lane.fallback.run(operation, options, deadline, path, (...result) =>
       this.#table.finish(request, ...result),
     );

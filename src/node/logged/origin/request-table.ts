@@ -34,6 +34,8 @@ export class RequestTable implements Scheduled {
   isScheduled = false;
   /** The number of unanswered requests, without the parked ones. */
   count = 0;
+  /** The unanswered requests that have a `wait`, in any phase. */
+  readonly waits: Set<LogRequest> = new Set();
   readonly #environment: Environment;
   readonly #dispatcher: Dispatcher;
   /** The waiting requests that are dispatched at the end of the iteration. */
@@ -64,14 +66,20 @@ export class RequestTable implements Scheduled {
     done: UpdateDone,
     deadline?: number,
   ): LogRequest {
-    const { inFlight, now } = this.#environment.context;
+    const { now } = this.#environment.context;
     const request = new LogRequest(role, lane, operation, options, done);
     this.count++;
-    request.isCounted = role === 'client';
-    if (request.isCounted) inFlight.sharedCount++;
+    this.setCounted(request, role === 'client');
+    if (options.wait !== undefined) this.waits.add(request);
     if ((deadline ?? options.timeoutMs) !== undefined) request.startTimeout(now());
     request.deadline = deadline ?? request.deadline;
     return request;
+  }
+
+  /** See `LogRequest.isCounted`. */
+  setCounted(request: LogRequest, isCounted: boolean): void {
+    this.#environment.context.inFlight.sharedCount += Number(isCounted) - Number(request.isCounted);
+    request.isCounted = isCounted;
   }
 
   /** See `Dispatcher.place`. */
@@ -183,10 +191,11 @@ export class RequestTable implements Scheduled {
     progress?: WriteProgress,
   ): void {
     const { previous, next } = request;
-    const { counters, inFlight } = this.#environment.context;
+    const { counters } = this.#environment.context;
     this.take(request, 'done');
     this.count--;
-    if (request.isCounted) inFlight.sharedCount--;
+    this.setCounted(request, false);
+    if (request.options.wait !== undefined) this.waits.delete(request);
     if (request.mayBorrow && request.role !== 'shared') counters.wideUpdates++;
     const order = leaveConnection(request);
     if (previous?.phase === 'returned') this.reroute(previous);

@@ -196,7 +196,8 @@ export class LogRequest {
   /** True if its origin reads its keys from several groups, instead of having the wide leader borrow them. */
   get isReadAcrossGroups(): boolean {
     const { kind, isReadOnly } = this.operation;
-    return kind === 'update' && isReadOnly && this.mayBorrow && this.mayReadLocally;
+    const isWait = this.options.wait !== undefined;
+    return kind === 'update' && isReadOnly && this.mayBorrow && this.mayReadLocally && !isWait;
   }
 
   /** True if its policy lets one node serve it without the log. */

@@ -158,11 +158,6 @@ export class Router implements Dispatcher {
       request,
       group && operation.isReadOnly ? this.#replicaOf(group) : undefined,
     );
-    if (request.options.wait !== undefined && request.mayBorrow) {
-      // The wide leader would have to keep the loans for as long as the client waits.
-      this.#table.finish(request, undefined);
-      return;
-    }
     const isCollected = request.isReadAcrossGroups;
     const hasSiblings = request.returnReason === 'siblings';
     // Only one stream and mode keep an order. Any other request waits for the answer to its predecessor.
@@ -230,20 +225,21 @@ export class Router implements Dispatcher {
     return log?.isVoter === true && log.promised === ballot;
   }
 
-  /** A parked request is no load, so it does not count towards `limits.requestsMax` from then on. */
+  /**
+   * A parked request is no load, so it does not count towards `limits.requestsMax` from then on. A node that drains counts it all
+   * the same, because it stops as soon as no request is in flight.
+   */
   onParked(request: LogRequest, isParked: boolean): void {
     this.#table.count += isParked ? -1 : 1;
-    if (request.isCounted) this.#context.inFlight.sharedCount--;
-    request.isCounted = false;
+    if (!request.lane.admission.isDrained) this.#table.setCounted(request, false);
     request.returns = 0;
     request.returnReason = undefined;
   }
 
-  /** Withdraws the parked requests of a node that drains. They count as in flight again, so that the node awaits their results. */
-  #withdrawParked({ parked }: Stream): void {
-    for (const request of parked.requests.values()) {
-      if (!request.isCounted) this.#context.inFlight.sharedCount++;
-      request.isCounted = true;
+  /** Withdraws all waits, and counts them as in flight. A leader may have served one, and its client must get that element. */
+  drain(): void {
+    for (const request of this.#table.waits) {
+      if (request.phase !== 'leaderless') this.#table.setCounted(request, true);
       request.options.wait?.withdraw();
     }
   }
@@ -317,7 +313,6 @@ export class Router implements Dispatcher {
     for (const stream of this.streams.values()) {
       if (stream.isIdle) continue;
       if (isClosed && stream.parked.requests.size > 0) stream.resend();
-      else if (this.#environment.lane('cluster').admission.isDrained) this.#withdrawParked(stream);
       stream.tick(now, this.#outages.resumedAt(now));
       for (const request of [...stream.requests.values()]) {
         if (stream.requests.get(request.number) !== request) continue;

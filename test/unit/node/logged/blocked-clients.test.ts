@@ -2,6 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { DURE_CLIENT_NAME } from '../../../../src/commands/session/session.ts';
+import { Executor } from '../../../../src/node/logged/leader/executor.ts';
 import type { Answer } from '../../../support/fake-server.ts';
 import { PumpedCluster, type PumpedOptions } from '../../../support/pumped-cluster.ts';
 import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
@@ -119,6 +121,158 @@ describe('a blocked client', () => {
     cluster.kill('n4');
     cluster.advance(50);
     assert.equal(ask('RPUSH @ job', 'LLEN @'), ':1|');
+  });
+
+  it('is not executed if its connection has ended behind an earlier command', () => {
+    const { cluster, named, ask, replyOf } = begin();
+    for (const end of ['closed', 'half-closed']) {
+      const client = new PumpedClient(cluster, 'n4');
+      const { session } = client.client;
+      client.send(named('LREM @work 1 done'));
+      const answer = client.send(named('BLMOVE @ @work LEFT LEFT 0'));
+      if (end === 'closed') session.end();
+      else Object.assign(session.link, { hasInputEnded: true });
+      assert.match(replyOf(answer), /^-ERR the client has closed/);
+      assert.equal(ask('RPUSH @ job', 'LPOP @'), '$3|job|');
+    }
+  });
+
+  for (const stage of ['parked', 'sent', 'sent to the next leader'] as const) {
+    it(`counts as in flight at a node that drains, until its result arrives (${stage})`, () => {
+      const { cluster, key, named, ask, block, replyOf } = begin();
+      const node = cluster.node('n4');
+      const leader = stage === 'sent to the next leader' ? 'n3' : 'n1';
+      cluster.disableDetours();
+      const client = new PumpedClient(cluster, 'n4');
+      client.askAndWait(named('DEL @'));
+      if (stage === 'sent') cluster.hold(leader, 'n4');
+      const answer = block('n4', 'BLPOP @ 0', client);
+      if (leader === 'n3') elect(cluster, 'n3', key);
+      cluster.advance(50);
+      cluster.hold(leader, 'n4');
+      ask('RPUSH @ job');
+      node.drain();
+      assert.notEqual(node.stats().requestsInFlight, 0);
+      assert.equal(client.client.session.isTrying, true);
+      cluster.release(leader, 'n4');
+      advanceUntil(cluster, () => node.stats().requestsInFlight === 0);
+      assert.equal(answer.pending, false);
+      assert.match(replyOf(answer), /job/);
+    });
+  }
+
+  it('leaves its queue when its node drains, which still returns the element of a closed connection', () => {
+    const { cluster, ask, block } = begin();
+    const [closing, idle] = [new PumpedClient(cluster, 'n4'), new PumpedClient(cluster, 'n4')];
+    const node = cluster.node('n4');
+    cluster.disableDetours();
+    block('n4', 'BLPOP @ 0', closing);
+    const answer = block('n4', 'BLPOP @ 0', idle);
+    cluster.hold('n1', 'n4');
+    ask('RPUSH @ first');
+    node.drain();
+    closing.client.session.end();
+    cluster.release('n1', 'n4');
+    advanceUntil(cluster, () => node.stats().requestsInFlight === 0);
+    assert.deepEqual([answer.pending, idle.client.session.isTrying], [true, false]);
+    assert.equal(ask('RPUSH @ second', 'LRANGE @ 0 -1'), '*2|$5|first|$6|second|');
+  });
+
+  for (const isServed of [true, false]) {
+    it(`whose permission is revoked ${isServed ? 'after it was served gets its element' : 'takes nothing'}`, () => {
+      const { cluster, ask, block, replyOf } = begin();
+      const [admin, worker] = [new PumpedClient(cluster, 'n4'), new PumpedClient(cluster, 'n4')];
+      admin.askAndWait('ACL SETUSER worker on nopass ~* +@all');
+      worker.server.tick();
+      assert.equal(worker.askAndWait('AUTH worker any'), '+OK|');
+      const answer = block('n4', 'BLMOVE @ @work LEFT LEFT 0', worker);
+      if (isServed) {
+        cluster.hold('n1', 'n4');
+        ask('RPUSH @ job');
+      }
+      admin.send('ACL SETUSER worker resetkeys');
+      advanceUntil(cluster, () => worker.client.session.wait?.isWithdrawn !== false);
+      cluster.release('n1', 'n4');
+      assert.match(replyOf(answer), isServed ? /job/ : /^-NOPERM/);
+      assert.equal(ask('RPUSH @ next', 'LLEN @', 'LLEN @work'), `:${Number(isServed)}|`);
+    });
+  }
+
+  it('of a consumer group writes nothing while it waits', () => {
+    const { cluster, key, ask, block } = begin();
+    ask('XGROUP CREATE @ g $ MKSTREAM');
+    block('n4', 'XREADGROUP GROUP g c BLOCK 0 STREAMS @ >');
+    const { index } = replicaOf(cluster, 'n1', key).log.entries.last;
+    cluster.advance(5000, 50);
+    assert.equal(replicaOf(cluster, 'n1', key).log.entries.last.index, index);
+    assert.match(ask('XINFO CONSUMERS @ g'), /name\|\$1\|c\|/);
+  });
+
+  it('claims an entry as soon as that is idle, also one that was delivered while it waited', () => {
+    const { cluster, ask, block, replyOf } = begin();
+    ask('XGROUP CREATE @ g $ MKSTREAM');
+    const dead = block('n3', 'XREADGROUP GROUP g dead BLOCK 0 STREAMS @ >');
+    const answer = block('n4', 'XREADGROUP GROUP g c BLOCK 0 CLAIM 300 STREAMS @ >');
+    cluster.advance(1000);
+    ask('XADD @ * job 1');
+    assert.match(replyOf(dead), /job/);
+    cluster.advance(250);
+    assert.equal(answer.pending, true);
+    cluster.advance(120);
+    assert.match(shown(answer), /job/);
+  });
+
+  it('that waits with CLAIM does not run again and again for a pending entry that was deleted', (t) => {
+    const { cluster, ask, block } = begin();
+    ask(
+      'XGROUP CREATE @ g $ MKSTREAM',
+      'XADD @ 1-1 job 1',
+      'XREADGROUP GROUP g dead STREAMS @ >',
+      'XDEL @ 1-1',
+    );
+    block('n4', 'XREADGROUP GROUP g c BLOCK 0 CLAIM 100 STREAMS @ >');
+    const runs = t.mock.method(Executor.prototype, 'record');
+    cluster.advance(3000, 10);
+    assert.ok(runs.mock.callCount() <= 4, `${runs.mock.callCount()} runs`);
+  });
+
+  it('runs once after a write, however many keys it awaits', (t) => {
+    const { ask, block, replyOf } = begin();
+    const keys = Array.from({ length: 200 }, (_, at) => `@${at}`).join(' ');
+    const answers = ['n3', 'n4'].map((id) => block(id, `BLPOP ${keys} 0`));
+    const runs = t.mock.method(Executor.prototype, 'record');
+    ask('RPUSH @7 job');
+    assert.match(replyOf(answers[0]!), /job/);
+    assert.ok(runs.mock.callCount() <= 5, `${runs.mock.callCount()} runs`);
+  });
+
+  it('with a request id ends, and takes nothing, once a retry has reported that it found nothing', () => {
+    const { cluster, ask, block, replyOf } = begin();
+    const once = (attempt: string) =>
+      `DURE.ONCE id ${Math.floor(cluster.node('n4').wall()) * 1000} ${attempt} BLPOP @ 0`;
+    const [first, retry] = [once('FIRST'), once('RETRY')];
+    const answers = [block('n4', first), block('n3', 'BLPOP @ 0')];
+    assert.equal(ask(retry), '*-1|');
+    ask('RPUSH @ job');
+    assert.match(replyOf(answers[0]!), /^-NOID/);
+    assert.match(replyOf(answers[1]!), /job/);
+  });
+
+  it('of dure/client keeps its place if it repeats its command right after a timeout, and any other does not', () => {
+    const { cluster, ask, block, replyOf } = begin();
+    const clients = [0, 1, 2].map(() => new PumpedClient(cluster, 'n4'));
+    for (const own of clients.slice(1)) own.askAndWait(`CLIENT SETNAME ${DURE_CLIENT_NAME}`);
+    const timed = clients.map((client) => block('n4', 'BLPOP @ 0.1', client));
+    const endless = block('n3', 'BLPOP @ 0');
+    cluster.advance(100);
+    for (const { server } of clients) server.tick();
+    assert.deepEqual(timed.map(replyOf), ['*-1|', '*-1|', '*-1|']);
+    const [plain, prompt] = clients.slice(0, 2).map((client) => block('n4', 'BLPOP @ 0', client));
+    cluster.advance(600);
+    const late = block('n4', 'BLPOP @ 0', clients[2]);
+    ask('RPUSH @ e0 e1 e2 e3');
+    for (const [at, answer] of [prompt!, endless, plain!, late].entries())
+      assert.match(replyOf(answer), new RegExp(`e${at}`));
   });
 
   it('waits longer than receipts are kept, without an entry or a place among the requests, and survives a crash then', () => {

@@ -233,12 +233,15 @@ export class Borrower {
   }
 
   /** Counts a job that has run, for the partitions of its keys. */
-  used(lane: ExecutionLane, { attempt }: Job, keys: readonly KeyState[]): void {
+  used(lane: ExecutionLane, { attempt, wait }: Job, keys: readonly KeyState[]): void {
     if (this.#loans.size === 0) {
       for (const { rowKey } of keys) this.lender.count(unitOf(lane, rowKeySlot(rowKey)));
       return;
     }
     const spansGroups = attempt.mayBorrow || this.#haveSeveralOwners(lane, keys);
+    // A worker that has been served soon waits again. If the loan ended in between, all other clients of its queue would move
+    // to the owner and back, and miss their turns on the way.
+    const weight = !spansGroups ? -1 : wait === undefined ? 1 : BALANCE_MAX;
     for (const { rowKey, policy } of keys) {
       const unit = unitOf(lane, rowKeySlot(rowKey));
       const loan = this.#loans.get(unit);
@@ -249,7 +252,7 @@ export class Borrower {
       if (!isLoggedPolicy(policy, lane.n)) loan.needsRecall = true;
       loan.usedIndex = this.#nextIndex;
       if (spansGroups) loan.usedAt = this.#now;
-      if (this.#addToBalance(unit, spansGroups ? 1 : -1) <= 0) this.#dispensable.add(unit);
+      if (this.#addToBalance(unit, weight) <= 0) this.#dispensable.add(unit);
       else if (this.#dispensable.size > 0) this.#dispensable.delete(unit);
     }
   }
@@ -288,6 +291,7 @@ export class Borrower {
     if (
       loan === undefined ||
       job.attempt.mayBorrow ||
+      this.#isAwaited(unit, loan) ||
       // The origin would send it here again.
       unit !== unitOf(lane, slotOf(job.operation.key)) ||
       loan.owner.members.includes(lane.self) ||
@@ -348,12 +352,18 @@ export class Borrower {
       const loan = this.#loans.get(unit);
       // A loan that has not been used yet is not the one that was dispensable.
       if (loan?.id === undefined || loan.needsRecall || loan.usedIndex === 0) this.#dispensable.delete(unit);
+      else if (this.#isAwaited(unit, loan)) this.#dispensable.delete(unit);
       else if (loan.owner.id === owner && loan.usedIndex <= upTo) {
         locked ??= lockedUnits();
         if (this.#giveUp(unit, loan, locked.has(unit))) returned.push([unit, loan.id]);
       }
     }
     return returned;
+  }
+
+  /** See `ParkedJobs.needsLoanOf`. */
+  #isAwaited(unit: number, { owner }: Loan): boolean {
+    return owner.id !== this.#draft.replica.group.id && this.#draft.parked.needsLoanOf(unit);
   }
 
   /** Returns false if the loan is still in use. */
@@ -366,8 +376,9 @@ export class Borrower {
   }
 
   /**
-   * Gives up a loan, unless most requests for its partition span groups. This leader uses no loan of an earlier epoch. It may
-   * have asked for the partition again, but that request can be waiting for a handover, which waits for this recall.
+   * Gives up a loan, unless most requests for its partition span groups, or a blocked client needs it. This leader uses no loan of
+   * an earlier epoch. It may have asked for the partition again, but that request can be waiting for a handover, which waits for
+   * this recall.
    * @param isLocked a running batch uses the partition
    */
   recall([unit, epoch, requests, unloggedChange]: LoanReport, isLocked: boolean): Recalled {
@@ -376,7 +387,11 @@ export class Borrower {
     const loan = this.#loans.get(unit);
     const balance = this.#addToBalance(unit, -requests);
     if (loan === undefined || epoch < state.epoch) return isLocked ? 'busy' : 'returned';
-    if (loan.unloggedChange !== unloggedChange) loan.cache = undefined;
+    if (loan.unloggedChange !== unloggedChange) {
+      // A write around the log has reached the owner, and may not reach this node.
+      loan.cache = undefined;
+      this.#draft.parked.wakeUnits([unit]);
+    }
     loan.unloggedChange = unloggedChange;
     loan.jobs = loan.jobs.filter(({ phase }) => phase === 'pending');
     const idleMs =
@@ -384,7 +399,7 @@ export class Borrower {
       INTER_SITE_TRIPS * roundTripMsOf(context, loan.owner);
     // A loan from this group itself moves no request to another leader.
     const isWanted = balance > 0 || loan.owner.id === replica.group.id;
-    if (isWanted && this.#now - loan.usedAt < idleMs) return 'kept';
+    if (this.#isAwaited(unit, loan) || (isWanted && this.#now - loan.usedAt < idleMs)) return 'kept';
     return this.#giveUp(unit, loan, isLocked) ? 'returned' : 'busy';
   }
 
