@@ -1,9 +1,12 @@
 /**
- * Workers block on lists while producers push distinct elements. Some workers time out, and some disconnect.
+ * Workers block on lists while producers push distinct elements. Some await several lists, of any groups. Some time out, and
+ * some disconnect, even before their command has begun.
  *
  * - No element is delivered twice, or both delivered and left in its list.
  * - No acknowledged element is lost, except one for each pop whose client does not learn the outcome.
+ * - A command that begins after its connection has closed takes no element.
  * - After recovery, no worker stays blocked on a list that has elements.
+ * - After recovery, the workers of one list are served in order of arrival, whatever their commands and nodes.
  */
 
 import { bytesOf } from '../src/base/bytes.ts';
@@ -11,7 +14,7 @@ import { Prng } from '../src/base/prng.ts';
 import type { Session } from '../src/commands/session/session.ts';
 import { isLoggedPolicy } from '../src/policy/policy.ts';
 import { ErrorReply } from '../src/resp/value.ts';
-import type { Call, Client } from './client.ts';
+import { type Call, type Client, DEFAULT_TIMEOUT_MS } from './client.ts';
 import type { Machine } from './cluster.ts';
 import type { Fallback } from './fallbacks.ts';
 import { hasDataLoss, hasLargeClockJumps } from './faults.ts';
@@ -21,10 +24,12 @@ import { hasDefaultSettings, policyOfPlan } from './plan.ts';
 import { lastRequestMsOf, type Plan } from './plan-types.ts';
 import { commandLayerOf, openSession, POLLS, type Reply, replyOf } from './resp.ts';
 
-const queues = ['{jobs}a', '{jobs}b', 'jobs'];
-/** The destination of BLMOVE. Nobody pops it. */
-const moved = '{jobs}moved';
-export const WORKER_KEYS: readonly string[] = [...queues, moved];
+const queues = ['{jobs}a', '{jobs}b', 'mail', 'tasks'];
+/** The destinations of BLMOVE. Nobody pops them. */
+const destinations = ['{jobs}moved', 'moved'];
+export const WORKER_KEYS: readonly string[] = [...queues, ...destinations, 'turns'];
+/** A change of leader may reorder the workers once, so the order must hold in one of so many rounds. */
+const roundsMax = 3;
 const pollEveryUs = 10_000;
 /** After recovery, a worker is served within so many milliseconds. */
 const servedWithinMs = 4000;
@@ -36,6 +41,8 @@ interface Pop {
   readonly machine: Machine;
   readonly incarnation: number;
   session: Session | undefined;
+  /** Its connection closed before the command had begun. */
+  isAbandoned: boolean;
   /** Undefined until the reply. */
   reply: Reply | undefined;
 }
@@ -58,8 +65,8 @@ export class BlockedWorkers {
     const client = this.#client;
     const random = this.#random;
     const time = (): number => startMs + random.unit() * lastRequestMsOf(this.#plan);
-    for (let left = 70; left > 0; left--) client.at(time(), () => this.#pop());
-    for (let left = 50; left > 0; left--) client.at(time(), () => this.#push());
+    for (let left = 70; left > 0; left--) client.at(time(), () => this.#popAny());
+    for (let left = 50; left > 0; left--) client.at(time(), () => this.#push(random.pick(queues)));
     for (let left = 8; left > 0; left--) client.at(time(), () => this.#disconnect(random.pick(this.#pops)));
     this.#poll();
   }
@@ -81,23 +88,35 @@ export class BlockedWorkers {
     );
   }
 
-  #push(): void {
+  #push(key: string, timeoutMs?: number): void {
     const random = this.#random;
     const element = `e${this.#pushes.size}`;
     const machine = random.pick(this.#client.cluster.present);
-    this.#pushes.set(element, this.#client.send(machine, [['RPUSH', random.pick(queues), element]]));
+    this.#pushes.set(element, this.#client.send(machine, [['RPUSH', key, element]], timeoutMs));
   }
 
-  #pop(): void {
+  #popAny(): void {
     const random = this.#random;
-    const { cluster } = this.#client;
-    const machine = random.pick(cluster.present);
-    if (!machine.ready) return;
+    const machine = random.pick(this.#client.cluster.present);
     const timeout = random.pick(['0', '0', '0.02', '0.3']);
-    const isMove = random.below(5) === 0;
-    const awaited = isMove ? [queues[0]!] : random.pick([...queues.map((key) => [key]), queues.slice(0, 2)]);
+    const destination = random.below(5) === 0 ? random.pick(destinations) : undefined;
+    const count = destination === undefined ? random.pick([1, 1, 2, 3]) : 1;
+    const first = random.below(queues.length);
+    const awaited = [...queues, ...queues].slice(first, first + count);
+    if (machine.ready) this.#pop(machine, awaited, destination, timeout, random.below(12) === 0);
+  }
+
+  /** @param isGone the connection closes while an earlier command of its pipeline runs */
+  #pop(
+    machine: Machine,
+    awaited: readonly string[],
+    destination: string | undefined,
+    timeout = '0',
+    isGone = false,
+  ): Pop {
+    const isMove = destination !== undefined;
     const command = isMove
-      ? ['BLMOVE', ...awaited, moved, 'LEFT', 'RIGHT', timeout]
+      ? ['BLMOVE', ...awaited, destination, 'LEFT', 'RIGHT', timeout]
       : ['BLPOP', ...awaited, timeout];
     const pop: Pop = {
       text: `${command.join(' ')} at ${machine.id}`,
@@ -106,17 +125,23 @@ export class BlockedWorkers {
       machine,
       incarnation: machine.incarnation,
       session: undefined,
+      isAbandoned: false,
       reply: undefined,
     };
     this.#pops.push(pop);
-    cluster.input(machine, (node) => {
+    this.#client.cluster.input(machine, (node) => {
       const layer = commandLayerOf(node);
       pop.session = openSession(layer);
+      if (isGone)
+        layer.dispatcher.execute(pop.session, ['LREM', awaited[0]!, '1', 'done'].map(bytesOf), () => {});
       layer.dispatcher.execute(pop.session, command.map(bytesOf), (value) => {
         pop.reply = replyOf(value ?? null);
       });
       pop.session.inputEnded();
+      pop.isAbandoned = isGone && !pop.session.blocked && pop.reply === undefined;
+      if (isGone) pop.session.end();
     });
+    return pop;
   }
 
   #disconnect(pop: Pop | undefined): void {
@@ -144,7 +169,7 @@ export class BlockedWorkers {
     const stuck = this.#blocked[0];
     if (stuck !== undefined)
       return [{ oracle: 'bounds', text: `${stuck.text} has not ended with its connection` }];
-    if (starved === undefined) return [];
+    if (starved === undefined) return this.#checkTurns();
     return [
       {
         oracle: 'liveness',
@@ -153,8 +178,59 @@ export class BlockedWorkers {
     ];
   }
 
+  #checkTurns(): Finding[] {
+    if (!this.#isOrdered || this.#plan.isSplit === true) return [];
+    let overtaken: Pop | undefined;
+    for (let round = 0; round < roundsMax; round++) {
+      overtaken = this.#findOvertaken();
+      if (overtaken === undefined) return [];
+    }
+    return [
+      { oracle: 'liveness', text: `after healing, later workers are served before ${overtaken?.text}` },
+    ];
+  }
+
+  /** Lets workers of each kind wait for an empty list, pushes elements one by one, and returns a worker that missed its turn. */
+  #findOvertaken(): Pop | undefined {
+    const client = this.#client;
+    const { present } = client.cluster;
+    const workers = (
+      [
+        [['idle:1', 'turns', 'idle:2', 'idle:3'], undefined],
+        [['turns'], undefined],
+        [['turns'], undefined],
+        [['turns'], destinations[1]],
+      ] as const
+    ).map(([awaited, destination], at) => {
+      const pop = this.#pop(present[at % present.length]!, awaited, destination);
+      this.#awaitCondition(() => pop.session?.wait?.hasWaited === true || pop.reply !== undefined);
+      return pop;
+    });
+    let overtaken: Pop | undefined;
+    for (const worker of workers) {
+      const blocked = this.#blocked.length;
+      if (blocked === 0) break;
+      this.#push('turns', DEFAULT_TIMEOUT_MS);
+      client.settle();
+      this.#awaitCondition(() => this.#blocked.length < blocked);
+      if (worker.reply === undefined) overtaken ??= worker;
+    }
+    for (const pop of this.#blocked) this.#disconnect(pop);
+    this.#awaitCondition(() => this.#blocked.length === 0);
+    return overtaken;
+  }
+
+  #awaitCondition(holds: () => boolean): void {
+    for (let leftMs = servedWithinMs; leftMs > 0 && !holds(); leftMs -= 2) this.#client.advance(2);
+  }
+
   /** Call after `end`. */
   check(fallbacks: readonly Fallback[]): Finding[] {
+    const dead = this.#pops.find(
+      ({ isAbandoned, reply }) => isAbandoned && reply && !(reply instanceof ErrorReply),
+    );
+    if (dead !== undefined)
+      return [{ oracle: 'exactly-once', text: `${dead.text} took an element for a closed connection` }];
     if (!this.#isOrdered || !isAlwaysExact({ fallbacks }, WORKER_KEYS)) return [];
     const lists = WORKER_KEYS.map((key) => this.#read(key));
     if (lists.includes(undefined))

@@ -108,10 +108,10 @@ export function ordinaryBias(seed: number, forced: readonly Feature[] = []): Pla
     ...(features.has('eviction') ? { nodes: [1, 1, 1, 2, 3, 3, 3, 4, 5] } : {}),
     ...(size === undefined ? {} : { sites, nodes: [size.nodes], n: size.n }),
     ...(isFailover ? { failover: { churn, parts, ...size } } : {}),
-    // With sites or siblings no client waits at a leader, and eviction may remove the lists.
+    // Lists cannot have siblings, and eviction may remove the lists.
     blockedClients:
       new Prng(seed ^ 0xb10d).chance(0.5) &&
-      !(['sites', 'siblings', 'eviction'] as const).some((name) => features.has(name)),
+      !(['siblings', 'eviction'] as const).some((name) => features.has(name)),
     ...stressBias(new Prng(seed ^ 0x57e6), features),
   };
 }

@@ -224,6 +224,11 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
     oracle: 'exactly-once',
     bias: { ...AVAILABLE, ops: 20, durationMs: 400, faultFree: true, blockedClients: true },
   },
+  {
+    mutant: 'wide-waits-at-origin',
+    oracle: 'liveness',
+    bias: { ...AVAILABLE, nodes: [5], n: 3, ops: 20, durationMs: 400, faultFree: true, blockedClients: true },
+  },
   { mutant: 'request-id-ignored', bias: failover({ faultKinds: ['crash'], requestIds: true }) },
   {
     mutant: 'request-id-reused-blindly',

@@ -20,6 +20,13 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
       this.#listener.onResult(request, { number, status: 'read', value: null }, undefined);`,
   ),
   mutant(
+    'wide-waits-at-origin',
+    'a client that waits for keys of several groups is only notified, so the clients at the leader take every element',
+    'src/commands/blocking/leader-wait.ts',
+    "command.flags.has('readonly') && groupOfCall",
+    'groupOfCall',
+  ),
+  mutant(
     'reply-before-commit',
     'a leader answers before the entry is committed',
     leader,
