@@ -9,6 +9,11 @@ import { TIMESTAMP_BYTES, writeFamilyHeader } from './messages.ts';
 
 /** u8 1 for a linearizable request, then the head row's key followed by one series. */
 export const LIST = 140;
+/**
+ * Like LIST, followed by a time (u48). It asks only for the parts that have changed since then, as far as the replica has
+ * recorded them. Protocol 9 does not have it.
+ */
+export const LIST_CHANGED = 145;
 /** u32 count, then each part's element and row timestamp; all zero if the row is not durable yet. */
 export const LIST_REPLY = 141;
 
@@ -28,10 +33,18 @@ export function writeHeadKey(
   writer.text(head);
 }
 
-export function writeList(writer: ByteWriter, id: number, isStrict: boolean, prefix: ByteString): void {
-  writeFamilyHeader(writer, LIST, id);
+/** @param since makes it a LIST_CHANGED */
+export function writeList(
+  writer: ByteWriter,
+  id: number,
+  isStrict: boolean,
+  prefix: ByteString,
+  since?: number,
+): void {
+  writeFamilyHeader(writer, since === undefined ? LIST : LIST_CHANGED, id);
   writer.u8(isStrict ? 1 : 0);
   writer.text(prefix);
+  if (since !== undefined) writer.u48(since);
 }
 
 export function writeListed(
