@@ -88,7 +88,9 @@ export async function withHttpApi(
   serverContext.password = password;
   const commands = dispatcher.context;
   const { default: owner } = commands.users;
-  const isRestricted = owner.isOpen && owner.permissions === undefined && !('commands' in options);
+  const hasOwnUsers = !owner.isOpen || owner.permissions !== undefined || 'commands' in options;
+  // Creating the user would use up a failure that the test has prepared.
+  const isRestricted = !hasOwnUsers && node.failures.length === 0;
   if (isRestricted) {
     const { length } = node.log;
     assert.equal(client.ask(`ACL SETUSER application ${applicationRules}`), '+OK|');
