@@ -153,7 +153,8 @@ export class Executor implements BatchOwner<Job, LoggedLane> {
         this.#listener.executed(job);
       } else {
         const follows = mode === 'fetching' && job.mode === 'immediate' && previous?.phase === 'pending';
-        if ((job.mode !== mode && !follows) || !isReady(job)) this.queue.push(job);
+        if ((job.mode !== mode && !follows) || !isReady(job) || !this.draft.arguments.admit(job))
+          this.queue.push(job);
         else if (this.#prepare(job)) {
           // A script would otherwise run once only to find that it must fetch a borrowed key. Any other job finds that out
           // before it runs, and in a fetching batch it would run twice whenever another job lacks a key.

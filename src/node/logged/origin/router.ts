@@ -24,7 +24,6 @@ import type { Policy } from '../../../policy/policy.ts';
 import { makeRowKey, rowKeySlot } from '../../../rows/key.ts';
 import type { UpdateDone, UpdateReply } from '../../api/api.ts';
 import type { ReadOptions } from '../../api/large-values.ts';
-import { LARGE_BYTES } from '../../api/large-values.ts';
 import { MajorityDownError } from '../../api/majority-down.ts';
 import type { ReadBarrier } from '../../api/read-barrier.ts';
 import { isHomeElsewhere } from '../../cluster/sites/site-choice.ts';
@@ -48,6 +47,7 @@ import type { LogProgress } from './log-progress.ts';
 import { Outages } from './outages.ts';
 import type { LogRequest } from './request.ts';
 import { controlOperation } from './request.ts';
+import { largeBytesOf } from './request-sizes.ts';
 import type { Dispatcher } from './request-table.ts';
 import { RequestTable } from './request-table.ts';
 import { SharedRequests } from './shared-requests.ts';
@@ -166,8 +166,9 @@ export class Router implements Dispatcher {
     if (previous !== undefined && !mayFollow) return;
     // A large write takes the budget only now, when nothing else holds it back. If it held the budget while it waited for its
     // predecessor, and that needed the budget too, neither would proceed.
-    if (!request.isAdmitted && !operation.isReadOnly && request.bytes > LARGE_BYTES) {
-      admitLarge(this.#table, request, request.bytes);
+    const largeBytes = largeBytesOf(request);
+    if (largeBytes > 0) {
+      admitLarge(this.#table, request, largeBytes);
       return;
     }
     if (request.deadline === Number.POSITIVE_INFINITY) request.startTimeout(now);

@@ -12,7 +12,6 @@ import type { KeyWait, WaitTerms } from '../../api/key-wait.ts';
 import { LARGE_BYTES } from '../../api/large-values.ts';
 import { compareMarks } from '../../cluster/identity/identity.ts';
 import { clockSkewError, observeTime } from '../../cluster/identity/timestamps.ts';
-import { bytesOfReply } from '../../execution/remote/call-codec.ts';
 import type { Environment, Scheduled } from '../environment.ts';
 import type { Group } from '../layout.ts';
 import { unitOf } from '../layout.ts';
@@ -23,6 +22,7 @@ import { LeaderSearch } from './leader-search.ts';
 import { LogProgress } from './log-progress.ts';
 import { ParkedRequests } from './parked-requests.ts';
 import type { LogRequest } from './request.ts';
+import { mayDefer, retainedBytesOf } from './request-sizes.ts';
 
 /** How long a stream sends nothing after its current leader has refused a request, in milliseconds. */
 const pauseMs = 20;
@@ -66,7 +66,7 @@ export class Stream implements Scheduled {
   #includesSources = false;
   /** False from the return of a parked request to `requests` until `#collectUnsent`. */
   #isSorted = true;
-  /** The bytes of the logged replies since the last `#acknowledge`. */
+  /** The bytes that the leader holds for the requests that were answered since the last `#acknowledge`. */
   #receiptBytes = 0;
   #resumeAt = 0;
   #waitingSince = 0;
@@ -295,7 +295,7 @@ export class Stream implements Scheduled {
         // borrow a partition, its writes would have earlier timestamps than the rows that they replace, and be lost.
         result = { ...result, status: 'failed', value: valueOfError(clockSkewError(context, 'done')) };
       }
-      if (request.mode === 'logged') this.#receiptBytes += bytesOfReply(result.value);
+      this.#receiptBytes += retainedBytesOf(request, result.value);
       this.#listener.onResult(request, result, progress);
       if (request.phase !== 'unsent') continue;
       isAnyRepeated = true;
@@ -362,10 +362,8 @@ export class Stream implements Scheduled {
  * The leader gets a slightly shorter timeout than the origin. It can then report that nothing was written, before the origin
  * would give up with an unknown outcome.
  */
-function attemptOf(
-  { number, previous, deadline, mode, mayBorrow, options, operation }: LogRequest,
-  now: number,
-): Attempt {
+function attemptOf(request: LogRequest, now: number): Attempt {
+  const { number, previous, deadline, mode, mayBorrow, options, operation } = request;
   const leftMs = deadline - now;
   return {
     number,
@@ -375,6 +373,7 @@ function attemptOf(
     mayBorrow,
     isExtensible: options.timeoutMs === undefined,
     isSmallOnly: options.isSmallOnly === true,
+    mayDefer: mayDefer(request),
     wait: options.wait && termsOf(options.wait),
     operation,
   };
