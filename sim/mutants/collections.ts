@@ -178,8 +178,8 @@ export const COLLECTION_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'src/node/repair/tombstones/part-cleaner.ts',
-        original: 'if (rowTime(value) > settledUpTo ||',
-        mutated: 'if (rowTime(value) > settledUpTo - 600_000 ||',
+        original: 'series.oldestTime <= settledUpTo;',
+        mutated: 'series.oldestTime <= settledUpTo - 600_000;',
       },
       {
         file: 'src/node/repair/tombstones/part-cleaner.ts',
@@ -191,6 +191,33 @@ export const COLLECTION_MUTANTS: readonly Mutant[] = [
         file: 'src/node/repair/tombstones/part-cleaner.ts',
         original: 'if (job.settledUpTo === 0) {',
         mutated: '{',
+      },
+    ],
+  },
+  {
+    name: 'expired-fields-stay',
+    description: 'the expired fields in the parts of a hash are removed only by a later write',
+    patches: [
+      {
+        file: 'src/rows/collection.ts',
+        original: 'if (!assigned.has(part)) assigned.set(part, []);',
+        mutated: ';',
+      },
+    ],
+  },
+  {
+    name: 'overwritten-parts-stay',
+    description: 'a replica does not notice that a SET has replaced a large collection',
+    patches: [
+      {
+        file: 'src/node/repair/tombstones/abandoned-series.ts',
+        original: '#mayHaveParts(head: RowKey): boolean {',
+        mutated: '#mayHaveParts(head) { return false;',
+      },
+      {
+        file: 'src/node/repair/tombstones/abandoned-series.ts',
+        original: 'onScanned(entries: readonly StorageEntry[]): void {',
+        mutated: 'onScanned(entries) { return;',
       },
     ],
   },

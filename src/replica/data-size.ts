@@ -3,12 +3,17 @@
  *
  * It is kept only while there is a limit, because every write must then look up the row that it replaces. One scan counts
  * the existing rows. Until it ends, the totals cover the rows below its cursor, and so are never too high.
+ *
+ * A flush, or a write that abandons the parts of a collection, leaves garbage of any size in one step. Removing that takes time,
+ * so its bytes are counted apart, and the limit does not apply to them.
  */
 
 import type { Storage, StorageEntry, StorageWrite } from '../ports/storage.ts';
+import { ALL_DATABASES, DATABASE_COUNT, databaseOf } from '../ring/databases.ts';
 import { SLOT_COUNT } from '../ring/slots.ts';
 import { isHeadKey, type RowKey, slotStart } from '../rows/key.ts';
-import { isTombstone, type Row } from '../rows/row.ts';
+import { compareRowTimestamp, isTombstone, type Row } from '../rows/row.ts';
+import type { FlushMarks } from './flush-marks.ts';
 import { peekHeader, peekSize, peekStored } from './stored-bytes.ts';
 
 const pageRows = 1024;
@@ -21,9 +26,19 @@ export class DataSize {
   tombstoneBytes = 0;
   /** The change that admitted writes and evictions will make. The next write batch or `put` resets it. */
   reservedBytes = 0;
-  /** Called when a part row shrinks. */
-  onPartShrunk: (rowKey: RowKey, bytes: number) => void = () => {};
+  /** The bytes of parts that no head row references, and whether more are being measured. `AbandonedSeries` sets both. */
+  abandonedBytes = 0;
+  hasUnmeasuredGarbage = false;
+  /** Called when the bytes of a part row change. */
+  onPartChanged: (rowKey: RowKey, bytes: number) => void = () => {};
+  /** Receives the headers of each page that the scan has counted. */
+  onCounted: (entries: readonly StorageEntry[]) => void = () => {};
+  /** `liveBytes` by database, and the share of each that is flushed. */
+  readonly #bytesIn: Float64Array = new Float64Array(DATABASE_COUNT);
+  readonly #flushedIn: Float64Array = new Float64Array(DATABASE_COUNT);
+  #flushedBytes = 0;
   readonly #storage: Storage;
+  readonly #flushes: FlushMarks;
   readonly #rowOverhead: number;
   /** The rows below this key are counted. Undefined while counting is off. */
   #cursor: RowKey | undefined = undefined;
@@ -31,7 +46,8 @@ export class DataSize {
   #changes = 0;
   #isReading = false;
 
-  constructor(storage: Storage) {
+  constructor(storage: Storage, flushes: FlushMarks) {
+    this.#flushes = flushes;
     this.#storage = storage;
     this.#rowOverhead = storage.rowOverheadBytes ?? 0;
   }
@@ -55,7 +71,36 @@ export class DataSize {
   recount(): void {
     if (this.#cursor !== undefined) this.#cursor = '';
     this.liveBytes = this.tombstoneBytes = this.reservedBytes = 0;
+    this.#bytesIn.fill(0);
+    this.flushedRowsRemoved();
     this.#changes++;
+  }
+
+  /** The share of `liveBytes` that is known to be garbage. */
+  get garbageBytes(): number {
+    return Math.min(this.liveBytes, this.abandonedBytes + this.#flushedBytes);
+  }
+
+  /** False for the memory engine. */
+  get isOnDisk(): boolean {
+    return this.#storage.durable;
+  }
+
+  /**
+   * Counts all rows of a database, or of all, as flushed. Any that are later than the mark count so by mistake, until
+   * `flushedRowsRemoved`.
+   */
+  flushed(database: number | undefined): void {
+    for (const each of database === undefined ? ALL_DATABASES : [database]) {
+      this.#flushedBytes += this.#bytesIn[each]! - this.#flushedIn[each]!;
+      this.#flushedIn[each] = this.#bytesIn[each]!;
+    }
+  }
+
+  /** Call it when the sweep has read all rows since the last flush, and its removals are stored. */
+  flushedRowsRemoved(): void {
+    this.#flushedIn.fill(0);
+    this.#flushedBytes = 0;
   }
 
   /** Returns the bytes that a row of this length counts as. */
@@ -90,8 +135,9 @@ export class DataSize {
     this.#storage.range(query, (error, entries) => {
       this.#isReading = false;
       if (error !== undefined || changes !== this.#changes) return;
-      for (const entry of entries) this.#add(entry.value, this.bytesOfEntry(entry));
+      for (const entry of entries) this.#add(entry.key, entry.value, this.bytesOfEntry(entry));
       this.#cursor = entries.length < pageRows ? endOfRows : `${entries.at(-1)!.key}\x00`;
+      this.onCounted(entries);
     });
   }
 
@@ -110,19 +156,29 @@ export class DataSize {
     this.#changes++;
     this.reservedBytes = 0;
     if (rowKey >= this.#cursor) return;
-    const before = this.liveBytes;
+    const before = this.liveBytes - this.#flushedBytes;
     const old = this.#headerOf(rowKey);
-    if (old !== undefined && this.#isCounted(old)) this.#add(old, -this.#storedBytesOf(rowKey));
-    if (row !== undefined) this.#add(row, this.bytesOf(rowKey, row.length));
-    if (this.liveBytes < before && !isHeadKey(rowKey)) this.onPartShrunk(rowKey, before - this.liveBytes);
+    if (old !== undefined && this.#isCounted(old)) this.#add(rowKey, old, -this.#storedBytesOf(rowKey));
+    if (row !== undefined) this.#add(rowKey, row, this.bytesOf(rowKey, row.length));
+    const change = this.liveBytes - this.#flushedBytes - before;
+    if (change !== 0 && !isHeadKey(rowKey)) this.onPartChanged(rowKey, change);
   }
 
   #isCounted(header: Row): boolean {
     return !isTombstone(header) || !this.#storage.durable;
   }
 
-  #add(header: Row, bytes: number): void {
-    if (!isTombstone(header)) this.liveBytes += bytes;
-    else if (this.#isCounted(header)) this.tombstoneBytes += bytes;
+  #add(rowKey: RowKey, header: Row, bytes: number): void {
+    if (isTombstone(header)) {
+      if (this.#isCounted(header)) this.tombstoneBytes += bytes;
+      return;
+    }
+    const database = databaseOf(rowKey, 2);
+    this.liveBytes += bytes;
+    this.#bytesIn[database]! += bytes;
+    if (this.#flushes.changes === 0 || compareRowTimestamp(header, this.#flushes.of(rowKey)) > 0) return;
+    const flushed = Math.max(bytes, -this.#flushedIn[database]!);
+    this.#flushedIn[database]! += flushed;
+    this.#flushedBytes += flushed;
   }
 }

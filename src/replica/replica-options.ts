@@ -11,6 +11,8 @@ import type { Row, Timestamp } from '../rows/row.ts';
 export interface RowWatcher {
   /** @param row undefined if it is deleted. It must not be retained */
   rowChanged(rowKey: RowKey, row: Row | undefined): void;
+  /** Called just before a row is written, while storage still has the one that it replaces. */
+  rowWillChange?(rowKey: RowKey, row: Row): void;
   /**
    * Called as soon as a part row changes, before it is written, and again without `row` if the write fails.
    */

@@ -251,6 +251,7 @@ export class RowMerger {
     assert(storage.put !== undefined, 'only an engine that writes synchronously bypasses the write batch');
     assert(this.#pipeline.inFlight === undefined, 'no row overtakes the write batch in flight');
     if (this.#reader.isFlushed(rowKey, row) || !this.#marks.raise(rowKeySlot(rowKey), row)) return false;
+    watcher?.rowWillChange?.(rowKey, row);
     this.#pipeline.size.beforeWrite(rowKey, row);
     storage.put(rowKey, row);
     this.#pipeline.changes.record(rowKeySlot(rowKey));

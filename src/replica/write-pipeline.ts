@@ -56,7 +56,7 @@ export class WritePipeline {
 
   constructor(options: ReplicaOptions) {
     this.#options = options;
-    this.size = new DataSize(options.storage);
+    this.size = new DataSize(options.storage, this.flushes);
     this.writeTime = new WriteTime(options.now ?? (() => 0));
     this.metadata = new MetadataStore({
       storage: options.storage,
@@ -156,6 +156,7 @@ export class WritePipeline {
       this.#flushState = 'unwritten';
       this.lookups.clear();
       this.changes.recordAll();
+      this.size.flushed(database);
     }
     if (this.isFlushDurable) {
       waiter?.stored(undefined);
@@ -231,6 +232,7 @@ export class WritePipeline {
       this.#committed(writeBatch, writeBatch.failure);
       return;
     }
+    for (const { key, value } of writeBatch.rows.values()) this.#options.watcher?.rowWillChange?.(key, value);
     this.size.beforeBatch(batch);
     const metadataWrite = this.#options.commitMetadata();
     if (metadataWrite !== undefined) batch.push(metadataWrite);

@@ -40,6 +40,7 @@ import type { DerivedIndex, Grouping } from './entry-index.ts';
 import type { RowKey } from './key.ts';
 import type { NameSet } from './layout.ts';
 import { type IsAlive, indexBytesOf, Layout } from './layout.ts';
+import { isLoadMark } from './load-mark.ts';
 import {
   ANCHOR_NAME,
   DELETED_NAME,
@@ -47,6 +48,7 @@ import {
   expiryValue,
   isSeriesName,
   KIND_CHUNKED,
+  KIND_HASH,
   KIND_SORTED_SET,
   kindOfName,
   letterOf,
@@ -72,7 +74,7 @@ import {
   UNKNOWN_DIGEST,
 } from './parts.ts';
 import { readValues } from './read-values.ts';
-import { KIND_STRING, type Row, type Timestamp } from './row.ts';
+import { KIND_STRING, type Row, type Timestamp, timestampTime } from './row.ts';
 import { LazyVersions, liveSet, type RowVersions, rowOfVersions, type SiblingValue } from './siblings.ts';
 import { splicedRow, type ValueChange } from './splice.ts';
 
@@ -99,7 +101,6 @@ const unpruned: Prune = (_, set) => set;
 const noMark = (): never => {
   throw new CommandAssertionError('a read-only collection has no writer marks');
 };
-const noSeries: readonly ByteString[] = [];
 
 /** An entry of the undo log: a value was set or deleted. It has no closure, because a command may log millions. */
 interface ValueUndo {
@@ -119,6 +120,20 @@ interface WholeKeyUndo {
   readonly isClear: boolean;
   undo(): void;
 }
+
+/** An entry of the undo log: rows will be rewritten without their expired fields. No reader sees a difference. */
+interface ExpiryUndo {
+  readonly name?: undefined;
+  readonly isReaffirmed?: undefined;
+  readonly isClear?: undefined;
+  /** The head row is always rewritten. */
+  readonly parts: readonly Part[];
+  /** True if the hash was cleared instead, because no field is left. */
+  readonly isEmptied: boolean;
+}
+
+/** What a write has removed because it had expired: nothing, some fields of a hash, or its last ones. */
+export type ExpiredFields = 'none' | 'some' | 'last';
 
 /** The heap bytes of a change until it is written: its undo entry, its value, and the tables of `rowsInSteps`. */
 const changeBytes = 300;
@@ -162,8 +177,10 @@ export class Collection {
   mayReaffirm = false;
   /** The writer's site, if other sites may add to the same values. */
   site: string | undefined = undefined;
-  /** Series that the last change removed from the head row. Their parts can be deleted. */
-  abandonedSeries: readonly ByteString[] = noSeries;
+  /** True if the last write removed a series from the head row. */
+  hasAbandonedSeries = false;
+  /** Of the last write. */
+  expiredFields: ExpiredFields = 'none';
   /** The last head row written also contains other writers' values that this view lacks. */
   isBehind = false;
   #kind = 0;
@@ -171,6 +188,11 @@ export class Collection {
   #begunAt: number;
   /** See `Lifetime.offsetMs`. */
   #offsetMs: number;
+  /** The wall-clock time by which fields count as expired, and the time of the flush mark. */
+  #wall: number;
+  readonly #flushedAt: number;
+  /** True if the key did not exist before the pending changes. */
+  #wasMissing = false;
   #layout: Layout;
   /** Bytes of names and values that are in the head row or not written yet. */
   #bytes = 0;
@@ -178,7 +200,7 @@ export class Collection {
   #bytesChanged = 0;
   /** What the names added since then will add to `indexBytes`. */
   #indexBytesAdded = 0;
-  #undoLog: (ValueUndo | WholeKeyUndo)[] = [];
+  #undoLog: (ValueUndo | WholeKeyUndo | ExpiryUndo)[] = [];
   #wholeKeyChanges = 0;
   #state: Uint8Array | undefined = undefined;
   /** Every value in the version set that was read is a visible entry; none is dead or metadata. */
@@ -193,6 +215,8 @@ export class Collection {
   /** @param set the versions of the head row. Parts are loaded later (`loadPart`) */
   constructor(set: RowVersions, wall: number, flushedUpTo: Timestamp, limits: PartLimits = PART_LIMITS) {
     this.#partLimits = limits;
+    this.#wall = wall;
+    this.#flushedAt = timestampTime(flushedUpTo);
     const encoded = set instanceof LazyVersions ? EncodedValues.of(set.row, wall, flushedUpTo) : undefined;
     this.#encoded = encoded;
     if (encoded !== undefined) {
@@ -206,6 +230,7 @@ export class Collection {
     }
     const { kind, expireAt, begunAt, offsetMs, siblings } = liveSet(set, wall, flushedUpTo);
     this.#kind = kind;
+    this.#wasMissing = kind === 0;
     this.#expireAt = expireAt;
     this.#begunAt = begunAt;
     this.#offsetMs = offsetMs;
@@ -248,6 +273,17 @@ export class Collection {
 
   set expireAt(at: number) {
     if (at !== this.#expireAt) this.#setKindAndExpiry(this.#kind, at);
+  }
+
+  /** When the key or a value in its head row next expires, in wall-clock milliseconds; 0 for never. */
+  get nextExpiry(): number {
+    if (this.#encoded !== undefined) return this.#encoded.nextExpiry;
+    let next = this.#kind === 0 ? 0 : this.#expireAt;
+    for (const { value } of this.#layout.head.entries) {
+      const { expireAt } = value as NamedValue;
+      if (expireAt !== 0 && (next === 0 || expireAt < next)) next = expireAt;
+    }
+    return next;
   }
 
   /** @throws CodedError if the row that holds the value cannot be read */
@@ -523,6 +559,28 @@ export class Collection {
     this.#setKindAndExpiry(0, 0);
   }
 
+  /**
+   * Has the head row and some parts rewritten without their expired fields. Returns false if none of them has any.
+   * @throws CodedError as `get`
+   */
+  removeExpiredFields(elements: readonly ByteString[], hasExpiredInHead: boolean): boolean {
+    const layout = this.#layout;
+    const parts = elements
+      .flatMap((element) => layout.parts?.find(element) ?? [])
+      .filter((part) => layout.versionsOf(part).siblings.some((sibling) => this.#hasExpired(sibling)));
+    if (parts.length === 0 && !hasExpiredInHead) return false;
+    const isEmptied = this.#kind === 0 && this.hasParts && !this.mayLackParts;
+    if (isEmptied) this.clear();
+    this.#logUndo({ parts: isEmptied ? [] : parts, isEmptied });
+    for (const { bytes } of isEmptied ? [] : parts) this.#bytesChanged += bytes;
+    return true;
+  }
+
+  /** Returns true for a field with an expiry of its own that has passed, and for a digest whose fields all have one. */
+  #hasExpired({ name, value: { expireAt } }: Sibling<SiblingValue>): boolean {
+    return expireAt !== 0 && expireAt <= this.#wall && kindOfName(name) === KIND_HASH;
+  }
+
   #setKindAndExpiry(kind: number, expireAt: number): void {
     const kindBefore = this.#kind;
     const expireAtBefore = this.#expireAt;
@@ -583,9 +641,9 @@ export class Collection {
     return this.#state;
   }
 
-  #logUndo(step: ValueUndo | WholeKeyUndo): void {
+  #logUndo(step: ValueUndo | WholeKeyUndo | ExpiryUndo): void {
     this.#undoLog.push(step);
-    if (step.name === undefined) this.#wholeKeyChanges++;
+    if (step.name === undefined && step.isClear !== undefined) this.#wholeKeyChanges++;
     this.#state = undefined;
   }
 
@@ -595,7 +653,7 @@ export class Collection {
     while (this.#undoLog.length > changes) {
       const step = this.#undoLog.pop()!;
       if (step.name !== undefined) this.#replace(step.after, step.before);
-      else {
+      else if (step.isClear !== undefined) {
         step.undo();
         this.#wholeKeyChanges--;
       }
@@ -637,7 +695,9 @@ export class Collection {
     let written: Entry[] = [];
     /** True if a change may have been overwritten by a later one. */
     let hasOverwrites = false;
+    let partsWithExpired: readonly Part[] = [];
     let count = 0;
+    this.expiredFields = 'none';
     for (const step of this.#undoLog) {
       if (step.name !== undefined) {
         if (originals.has(step.name)) {
@@ -648,7 +708,11 @@ export class Collection {
           if (step.staysInRow) staying.set(step.name, step.before!.part!);
         }
         if (step.after !== undefined) written.push(step.after);
+      } else if (step.isClear === undefined) {
+        partsWithExpired = [...partsWithExpired, ...step.parts];
+        if (step.isEmptied) this.expiredFields = 'last';
       } else if (step.isClear) {
+        partsWithExpired = [];
         hasOverwrites ||= originals.size > 0;
         // The parts that held these entries are abandoned unchanged.
         for (const cleared of originals.keys()) originals.set(cleared, undefined);
@@ -684,6 +748,7 @@ export class Collection {
       const assigned = yield* parts.assign(written, originals, staying, event);
       for (const part of copies.keys())
         if (part !== head) assigned.set(part, withCopies(part, assigned.get(part) ?? []));
+      for (const part of partsWithExpired) if (!assigned.has(part)) assigned.set(part, []);
       for (const [part, entries] of assigned) {
         const own = rowKey + part.element;
         const before = layout.versionsOf(part);
@@ -698,6 +763,7 @@ export class Collection {
         const row = rowOfVersions(own, prune(own, changeIn(before, before, event, stays, next)))!;
         rows.set(own, row);
         parts.recordWrite(part, row);
+        layout.forgetExpired(part, before.siblings, (sibling) => this.#hasExpired(sibling));
         layout.recordWrite(part, entries, changed);
         yield;
       }
@@ -715,7 +781,8 @@ export class Collection {
     const isAllKept = this.#isAllVisible && this.isCollection && !this.#isWholeKeyChange;
     const keeps = isAllKept ? keepsAllBut(letterOf(this.#kind), originals) : this.#keepPredicate(changed);
     // Any node may change the expiry of a chunked string, but only the writer of its chunks knows their digest.
-    const digests = this.#kind === KIND_CHUNKED && written.length === 0 ? [] : this.#digests(seen, event);
+    const digests =
+      this.#kind === KIND_CHUNKED && written.length === 0 ? [] : this.#digests(seen, event, inHead, changed);
     const metadata = [...digests, ...this.#markers(seen, event)];
     const next = inHead.map((entry) => this.#sibling(entry, event));
     let keepsInHead = keeps;
@@ -728,6 +795,7 @@ export class Collection {
     rows.set(rowKey, row);
     this.isBehind =
       current !== seen && current.siblings.some((sibling) => !covers(seen.vector, sibling.event));
+    layout.forgetExpired(head, seen.siblings, (sibling) => this.#hasExpired(sibling));
     layout.recordWrite(head, inHead, changed);
     layout.isAnchored = this.#kind === KIND_CHUNKED;
     if (!this.isCollection) this.#layout = new Layout(this.#partLimits, 0);
@@ -759,6 +827,7 @@ export class Collection {
     this.#bytesChanged = this.#indexBytesAdded = 0;
     this.#undoLog = [];
     this.#wholeKeyChanges = 0;
+    this.#wasMissing = this.#kind === 0;
     this.#isAllVisible = false;
     this.#encoded = undefined;
   }
@@ -799,16 +868,28 @@ export class Collection {
     const letter = this.isCollection ? letterOf(this.#kind) : '';
     const letterOfSeries = letter.toUpperCase();
     const isWholeKeyChange = this.#isWholeKeyChange;
-    return ({ name = '' }) => {
+    return (sibling) => {
+      const { name = '' } = sibling;
       if (name === EXPIRY_NAME) return !isWholeKeyChange;
       if (name === DELETED_NAME) return true;
       if (name === ANCHOR_NAME) return layout.isAnchored;
       const own = name.slice(1);
-      if (isSeriesName(name)) return name[0] === letterOfSeries && parts?.series.has(own) === true;
+      if (name[0] === letterOfSeries && parts?.series.has(own) === true) return true;
+      // The index may have the same name, from a later write to another row.
+      if (this.#hasExpired(sibling)) {
+        this.#noteRemoved(sibling);
+        return false;
+      }
       if (letter === '' || name[0] !== letter) return false;
       const key = layout.keyOf(own, this.#kind);
       return !changed.has(key) && entries.get(key) !== undefined;
     };
+  }
+
+  /** Sets `expiredFields`, unless the field had already gone with its key. */
+  #noteRemoved({ event, value: { origin = event } }: Sibling<SiblingValue>): void {
+    if (origin.time < this.#begunAt || event.time <= this.#flushedAt || this.expiredFields === 'last') return;
+    this.expiredFields = this.#wasMissing ? 'last' : 'some';
   }
 
   #sibling(entry: Entry, event: WriteEvent): Sibling<SiblingValue> {
@@ -836,22 +917,57 @@ export class Collection {
     return this.#wholeKeyChanges > 0;
   }
 
-  #metadataSibling(name: ByteString, value: Uint8Array, event: WriteEvent): Sibling<SiblingValue> {
-    return { event, name, value: { kind: this.#kind, expireAt: 0, value, origin: this.#originOf(event) } };
+  #metadataSibling(
+    name: ByteString,
+    value: Uint8Array,
+    event: WriteEvent,
+    expireAt = 0,
+  ): Sibling<SiblingValue> {
+    return { event, name, value: { kind: this.#kind, expireAt, value, origin: this.#originOf(event) } };
   }
 
-  /** Returns the series digests that changed, as head row entries. */
-  #digests(seen: RowVersions, event: WriteEvent): Sibling<SiblingValue>[] {
+  /** Returns the series digests that changed, as head row entries. See `#lastFieldExpiry` for the last parameters. */
+  #digests(
+    seen: RowVersions,
+    event: WriteEvent,
+    inHead: readonly Entry[],
+    changed: NameSet,
+  ): Sibling<SiblingValue>[] {
     const metadata: Sibling<SiblingValue>[] = [];
     const { parts } = this.#layout;
     if (parts === undefined || !this.isCollection || this.isClosed) return metadata;
     const declared = seriesIn(seen.siblings, this.#kind);
+    const expireAt = this.#lastFieldExpiry(parts, inHead, changed);
     for (const [series, digest] of parts.series) {
-      if (isSameDigest(declared.get(series), digest)) continue;
+      const name = partsLetterOf(this.#kind) + series;
+      const isSame = isSameDigest(declared.get(series), digest);
+      if (isSame && seen.siblings.find((sibling) => sibling.name === name)?.value.expireAt === expireAt)
+        continue;
       const value = this.mayLackParts ? UNKNOWN_DIGEST : digestValue(digest);
-      metadata.push(this.#metadataSibling(partsLetterOf(this.#kind) + series, value, event));
+      metadata.push(this.#metadataSibling(name, value, event, expireAt));
     }
     return metadata;
+  }
+
+  /**
+   * Returns when the last field of a large hash expires, or 0 if one may stay. The digests get that expiry, so that the head
+   * row alone shows when the key is gone. The header of an unfinished load must show its mark instead.
+   * @param inHead the entries that the write adds to the head row
+   * @param changed the names that it removes there
+   */
+  #lastFieldExpiry(parts: Parts, inHead: readonly Entry[], changed: NameSet): number {
+    if (this.#kind !== KIND_HASH || this.mayLackParts || isLoadMark(this.#expireAt)) return 0;
+    let last = parts.lastExpiry;
+    if (last === Number.POSITIVE_INFINITY) return 0;
+    for (const { value } of [
+      ...inHead,
+      ...this.#layout.head.entries.filter(({ name }) => !changed.has(name)),
+    ]) {
+      const { expireAt } = value as NamedValue;
+      if (expireAt === 0) return 0;
+      last = Math.max(last, expireAt);
+    }
+    return last;
   }
 
   /** Returns the markers that changed, as head row entries. */
@@ -871,11 +987,11 @@ export class Collection {
     if (this.#kind === KIND_CHUNKED && !this.#layout.isAnchored)
       metadata.push(this.#metadataSibling(ANCHOR_NAME, BYTES_EMPTY, event));
     const declared = seen.siblings.filter(({ name = '' }) => isSeriesName(name));
-    this.abandonedSeries = noSeries;
+    this.hasAbandonedSeries = false;
     if (declared.length === 0) return metadata;
     const isRetained = ({ name, value }: Sibling<SiblingValue>): boolean =>
       value.kind === this.#kind && this.#layout.parts?.series.has(name!.slice(1)) === true;
-    this.abandonedSeries = declared.filter((one) => !isRetained(one)).map(({ name }) => name!.slice(1));
+    this.hasAbandonedSeries = !declared.every(isRetained);
     if (!declared.some(isRetained)) {
       const deleted = deletedValue(prunedByHorizon(mergeVectors(deletedIn(seen), seen.vector), []));
       metadata.push(this.#metadataSibling(DELETED_NAME, deleted, event));
@@ -957,11 +1073,13 @@ export class Collection {
     return true;
   }
 
-  /** Removes expired fields. */
+  /** Hides the fields that have expired. Their rows keep them until `removeExpiredFields`, or another write. */
   expire(wall: number): void {
     this.#layout.expire(wall);
+    this.#wall = wall;
     // The key disappears with its last field, but concurrent writers may still add others.
     this.#kind = this.size === 0 ? 0 : this.#layout.kind;
+    this.#wasMissing = this.#kind === 0 && !this.mayLackParts;
   }
 
   /** Returns true if this version of a part is the loaded one. */

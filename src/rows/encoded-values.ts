@@ -95,6 +95,16 @@ export class EncodedValues {
     return bytes;
   }
 
+  /** See `Collection.nextExpiry`. */
+  get nextExpiry(): number {
+    let next = this.lifetime.expireAt;
+    for (let rank = 0; rank < this.size; rank++) {
+      const expireAt = readU48(this.row, this.startOf(rank) + NAMED_VALUE.expireAt);
+      if (expireAt !== 0 && (next === 0 || expireAt < next)) next = expireAt;
+    }
+    return next;
+  }
+
   get(name: ByteString): NamedValue | undefined {
     const rank = this.rankOf(name);
     return rank < 0 ? undefined : this.valueAt(rank);

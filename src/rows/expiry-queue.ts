@@ -1,6 +1,6 @@
 /**
- * A priority queue of a large hash's expiring fields, ordered by when each must be checked, so that a command
- * pays only for those that are due.
+ * A priority queue of names, ordered by when each must be checked for its expiry, so that its user pays only for those that
+ * are due. The names are the fields of a large hash, or row keys.
  */
 
 import type { ByteString } from '../base/bytes.ts';
@@ -14,6 +14,15 @@ interface Due {
 export class ExpiryQueue {
   readonly #byName: Map<ByteString, Due> = new Map();
   readonly #byTime: SortedList<Due> = new SortedList();
+
+  get size(): number {
+    return this.#byName.size;
+  }
+
+  /** The name that is due last. */
+  get last(): Due | undefined {
+    return this.#byTime.at(-1);
+  }
 
   /** Schedules a check of the field no later than `at` (wall-clock milliseconds). */
   add(name: ByteString, at: number): void {

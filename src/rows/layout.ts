@@ -369,6 +369,25 @@ export class Layout {
     this.#compact(part);
   }
 
+  /**
+   * Forgets the entries of the expired fields that a write removes from a row. `expire` takes them only out of the index.
+   * @param before the row's values
+   * @param hasExpired selects the removed ones
+   */
+  forgetExpired(part: Part, before: RowVersions['siblings'], hasExpired: IsAlive): void {
+    if (this.#expiring === undefined || !before.some(hasExpired)) return;
+    const keyOf = ({ name = '' }: Sibling<SiblingValue>): ByteString => this.keyOf(name.slice(1), this.kind);
+    const remaining = new Set(before.filter((sibling) => !hasExpired(sibling)).map(keyOf));
+    const duplicates = this.parts?.duplicates;
+    part.entries = part.entries.filter((entry) => {
+      const { name } = entry;
+      if (remaining.has(name) || this.entries.get(name) === entry) return true;
+      const others = duplicates?.get(name);
+      if (others?.delete(part) && others.size === 0) duplicates!.delete(name);
+      return false;
+    });
+  }
+
   /** Drops the full names that a part's row holds, and counts the memory that remains. */
   #compact(part: Part): void {
     if (part === this.head) return;

@@ -6,6 +6,7 @@ import type { HlcReading } from '../causality/hlc.ts';
 import {
   isTombstone,
   type Row,
+  rowExpireAt,
   rowLogical,
   rowTime,
   rowTimestamp,
@@ -46,6 +47,9 @@ export function seriesOf(element: ByteString): ByteString {
 /** A 64-bit digest, as two 32-bit halves. */
 export type Digest = [number, number];
 
+/** The `Part.lastExpiry` of a row with a value that never expires. A small integer, which V8 stores inline. */
+export const NEVER = -1;
+
 /** The cached state of one row of a collection. A large collection has millions, so each field is compact. */
 export class Part {
   /** The suffix of its row key; empty for the head row. */
@@ -59,6 +63,8 @@ export class Part {
   /** The halves of its `Digest`. Signed, so that V8 stores them inline. */
   digestHigh = 0;
   digestLow = 0;
+  /** When its last value expires, in wall-clock milliseconds; `NEVER`, or 0 if it has no value. */
+  lastExpiry = 0;
   /** As a typed array it would take seven times the memory. */
   #timestamp: ByteString = '';
 
@@ -95,9 +101,10 @@ export class Part {
   update(row: Row | undefined): void {
     this.#timestamp = row === undefined ? '' : byteString(rowTimestamp(row));
     this.bytes = row?.length ?? 0;
-    this.digestHigh = this.digestLow = 0;
+    this.digestHigh = this.digestLow = this.lastExpiry = 0;
     // Empty rows are excluded from the digest, because each replica collects them at its own time.
     if (row === undefined || isTombstone(row)) return;
+    this.lastExpiry = rowExpireAt(row) || NEVER;
     const text = this.element + this.#timestamp;
     this.digestHigh = murmur3(text, 1) | 0;
     this.digestLow = murmur3(text, 2) | 0;

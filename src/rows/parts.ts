@@ -22,7 +22,7 @@ import {
 } from '../causality/version-set.ts';
 import { type AbbreviationOptions, fullNameOf } from './abbreviations.ts';
 import { DELETED_NAME, isCollectionKind, isSeriesName, KIND_HASH, partsLetterOf } from './names.ts';
-import { type Digest, type Entry, type NamedValue, Part, SERIES_BYTES } from './part.ts';
+import { type Digest, type Entry, type NamedValue, NEVER, Part, SERIES_BYTES, seriesOf } from './part.ts';
 import type { Row, Timestamp } from './row.ts';
 import { isAliveIn, type RowVersions, readEvent, type SiblingValue, writeEvent } from './siblings.ts';
 
@@ -111,6 +111,11 @@ function encodeDot({ actor, counter }: WriteEvent): ByteString {
   return byteString(writer.view());
 }
 
+/** Returns true for the first part of the write that created its series. */
+export function isFirstPart(element: ByteString): boolean {
+  return element.endsWith(`\0\0${elementEnd}`) && element.startsWith(seriesOf(element), SERIES_BYTES);
+}
+
 /** Returns the range of elements of a series' parts. */
 export function elementsOf(series: ByteString): readonly [ByteString, ByteString] {
   return [series, `${series}\xff`];
@@ -129,6 +134,11 @@ export class Parts {
   readonly #isSparse: Set<Part> = new Set();
   /** The total size of all part rows. */
   bytes = 0;
+  /** The number of parts with a value that never expires. */
+  #persistentParts = 0;
+  /** An upper bound on `Part.lastExpiry`, and whether a part is known to have it. */
+  #expiryBound = 0;
+  #isBoundExact = true;
   readonly #partBytes: number;
 
   constructor({ partBytes }: PartLimits) {
@@ -144,6 +154,32 @@ export class Parts {
     return part;
   }
 
+  find(element: ByteString): Part | undefined {
+    return this.#all.get(element);
+  }
+
+  /** When the last value of all parts expires, in wall-clock milliseconds; infinite for never, or 0 if there is none. */
+  get lastExpiry(): number {
+    if (this.#persistentParts > 0) return Number.POSITIVE_INFINITY;
+    if (this.#isBoundExact) return this.#expiryBound;
+    let last = 0;
+    for (const { lastExpiry } of this.#all.values()) {
+      last = Math.max(last, lastExpiry);
+      if (last === this.#expiryBound) break;
+    }
+    this.#expiryBound = last;
+    this.#isBoundExact = true;
+    return last;
+  }
+
+  #expiryChanged(before: number, after: number): void {
+    this.#persistentParts += Number(after === NEVER) - Number(before === NEVER);
+    if (after >= this.#expiryBound) {
+      this.#expiryBound = after;
+      this.#isBoundExact = true;
+    } else if (before === this.#expiryBound) this.#isBoundExact = false;
+  }
+
   /** Returns true if the part has a row with this timestamp. */
   has(element: ByteString, timestamp: Timestamp): boolean {
     return this.#all.get(element)?.hasTimestamp(timestamp) === true;
@@ -153,8 +189,9 @@ export class Parts {
   recordWrite(part: Part, row: Row | undefined): void {
     const digest = this.series.get(part.series);
     this.bytes -= part.bytes;
-    const { digestHigh, digestLow } = part;
+    const { digestHigh, digestLow, lastExpiry } = part;
     part.update(row);
+    this.#expiryChanged(lastExpiry, part.lastExpiry);
     this.bytes += part.bytes;
     if (digest === undefined) return;
     digest[0] = (digest[0] ^ digestHigh ^ part.digestHigh) >>> 0;

@@ -332,6 +332,21 @@ export function namedValuesOf(row: Row): ByteReader | undefined {
   return reader.u8() === 0 ? reader : undefined;
 }
 
+/**
+ * Moves a reader from the start of a payload to its first named value. Returns false if the values are unnamed.
+ * @throws CodedError if the payload is malformed
+ */
+export function skipToNamedValues(reader: ByteReader): boolean {
+  if (reader.u8() !== formatVersionNamed) return false;
+  reader.skip(reader.u16() * eventBytes);
+  if (reader.u8() === 1) {
+    reader.skip(eventBytes + 6);
+    if (reader.u8() === 1) readVersion(reader, 0);
+  }
+  reader.skip(4);
+  return true;
+}
+
 type WriteVisitor = (actorIndex: number, counter: number, time: number, logical: number) => void;
 
 /**

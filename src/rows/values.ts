@@ -5,7 +5,7 @@ import { EncodedValues } from './encoded-values.ts';
 import type { Row, Timestamp } from './row.ts';
 import { versionsOfRow } from './siblings.ts';
 
-export type Values = Pick<Collection, 'kind' | 'isClosed' | 'size' | 'get' | 'pairs'>;
+export type Values = Pick<Collection, 'kind' | 'isClosed' | 'size' | 'nextExpiry' | 'get' | 'pairs'>;
 
 /** Reads the values in place if possible. @throws CodedError if the row is malformed */
 export function valuesOfRow(row: Row | undefined, wall: number, flushedUpTo: Timestamp): Values {

@@ -184,7 +184,7 @@ export class FakeNode implements NodeApi {
       { get: () => undefined },
       this,
     );
-    this.tracking = new TrackingHandler(context, this.pubsub);
+    this.tracking = new TrackingHandler(context, this.pubsub, (key, done) => this.read(key, {}, done));
     this.progress = () => ({ acknowledgements: this.replicas, settled: true });
   }
 

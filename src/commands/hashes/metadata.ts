@@ -239,8 +239,7 @@ export const HASHES_COMMANDS: readonly CommandSpec[] = [
     syntax: 'key seconds [condition=NX|XX|GT|LT] (fields=FIELDS numfields:integer field...)',
     order: 'update',
     event: null,
-    differs:
-      'An expired field is immediately invisible to `HLEN` and `HDEL`, and emits no `hexpired` event. A [large hash](../internals/collections.md#large-collections) whose last fields have expired is empty, but `EXISTS`, `TYPE` and `SCAN` still show its key.',
+    differs: 'An expired field is immediately invisible to `HLEN` and `HDEL`.',
   },
   {
     name: 'hpexpire',

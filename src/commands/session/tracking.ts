@@ -14,7 +14,6 @@ import { PushReply, type RespValue } from '../../resp/value.ts';
 import { keyInDatabase } from '../../ring/databases.ts';
 import { KIND_STRING, rowKind, rowValue } from '../../rows/row.ts';
 import type { Account } from '../../users/account.ts';
-import { withoutValue } from './option-variants.ts';
 import { OwnWrites, type TrackedCall } from './own-writes.ts';
 import type { QueuedCommands } from './queued-commands.ts';
 import { RecentReads } from './recent-reads.ts';
@@ -79,38 +78,22 @@ export class Tracking implements CachingClient {
     this.isExcepted = false;
     if (!isTracked) return;
     if (fullName === 'exec') this.#trackQueued(call);
-    else if (spec.group === 'scripting') this.#trackTransactionKeys(call.keys, call.requestOptions);
-    else if (call.command.flags.has('readonly')) {
+    else if (spec.group === 'scripting' || call.command.flags.has('readonly')) {
       for (const key of call.keys) this.#track(key);
     }
   }
 
-  #trackQueued({ context, requestOptions }: TrackedCall): void {
+  #trackQueued({ context }: TrackedCall): void {
     const { table } = context;
     for (const { index, keys } of this.#session.queued?.list ?? []) {
       const { flags, spec } = table.all[index]!;
-      if (flags.has('readonly') || spec.group === 'scripting')
-        this.#trackTransactionKeys(keys, requestOptions);
+      if (flags.has('readonly') || spec.group === 'scripting') for (const key of keys) this.#track(key);
     }
   }
 
   #track(key: ByteString): void {
     this.#recent.record(key);
     this.#node.tracking.track(this, key);
-  }
-
-  /**
-   * Tracks the keys that a transaction or script reads at the leader. It does not report their expiry
-   * times, so each key is read once more to learn them.
-   */
-  #trackTransactionKeys(keys: readonly ByteString[], options: RequestOptions): void {
-    const node = this.#node;
-    for (const key of keys) {
-      this.#track(key);
-      node.read(key, withoutValue(options), (error) => {
-        if (error !== undefined) this.invalidate(key);
-      });
-    }
   }
 
   /** Records a completed command for NOLOOP. */

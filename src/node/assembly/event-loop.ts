@@ -62,7 +62,9 @@ export class NodeLoop {
 
     // These parts receive every tick, even under load.
     clusterLane.throttle.tick(now, this.#ports.eventLoop.lateMs ?? 0, lanes.waiting, jobs.hasManyTombstones);
-    // The part cleaner and the sweep spend from one budget. The cleaner goes first, because it soon waits for its writes.
+    // These four spend from one budget. The sweep goes last, because the others soon wait for their writes.
+    jobs.reaper.tick(now);
+    jobs.abandoned.tick(now);
     jobs.cleaner.tick();
     jobs.sweep.tick(now);
     lanes.scans.tick();
@@ -124,6 +126,8 @@ export class NodeLoop {
       groups.isQuiet &&
       jobs.evictor.isQuiet &&
       jobs.sweep.isQuiet &&
+      jobs.reaper.isQuiet &&
+      jobs.abandoned.isQuiet &&
       jobs.cleaner.isIdle &&
       this.#isBackgroundQuiet
     );

@@ -40,9 +40,12 @@ import { RebalanceHandler } from '../repair/rebalancing/rebalance-handler.ts';
 import { DiskLossDetector } from '../repair/recovery/disk-loss-detector.ts';
 import { Rebuild, type RebuildSource } from '../repair/recovery/rebuild.ts';
 import { RowRepairer } from '../repair/recovery/row-repair.ts';
+import { AbandonedSeries } from '../repair/tombstones/abandoned-series.ts';
+import { ExpiryReaper } from '../repair/tombstones/expiry-reaper.ts';
 import { HorizonHandler } from '../repair/tombstones/horizon-handler.ts';
 import { PartCleaner } from '../repair/tombstones/part-cleaner.ts';
 import { Sweep } from '../repair/tombstones/sweep.ts';
+import type { Updates } from '../requests/updates.ts';
 import { ExpiryCounter } from '../services/events/expiry-counter.ts';
 import { KeyEvents } from '../services/events/key-events.ts';
 import { Evictor } from '../services/eviction/evictor.ts';
@@ -51,6 +54,7 @@ import { type MetadataApi, ScriptHandler } from '../services/scripts/script-hand
 import { ReplacedValues } from '../services/snapshots/replaced-values.ts';
 import { SnapshotHandler } from '../services/snapshots/snapshot-handler.ts';
 import { NodeReporter } from '../services/status/node-reporter.ts';
+import { PrefixExpiries } from '../services/tracking/prefix-expiries.ts';
 import { TrackingHandler } from '../services/tracking/tracking-handler.ts';
 import { Upgrade } from '../services/upgrade/upgrade.ts';
 import type { NodeLane } from './lane.ts';
@@ -84,7 +88,9 @@ export class Jobs {
   readonly diskLoss: DiskLossDetector;
   readonly horizon: HorizonHandler;
   readonly sweep: Sweep;
+  readonly abandoned: AbandonedSeries;
   readonly cleaner: PartCleaner;
+  readonly reaper: ExpiryReaper;
   readonly rebalancing: RebalanceHandler;
 
   // Services.
@@ -95,6 +101,7 @@ export class Jobs {
   readonly evictor: Evictor;
   readonly scripts: ScriptHandler;
   readonly tracking: TrackingHandler;
+  readonly prefixExpiries: PrefixExpiries;
   readonly snapshots: SnapshotHandler;
   readonly replacedValues: ReplacedValues;
   readonly reporter: NodeReporter;
@@ -127,11 +134,33 @@ export class Jobs {
       isUnderPressure: () => this.evictor.isUnderPressure,
       rowDamaged: damaged,
       onSwept: (entries, isScrub) => {
-        this.cleaner.onScanned(entries);
-        if (isScrub) for (const { key, value } of entries) this.expiries.observe(key, value);
+        this.abandoned.onScanned(entries);
+        for (const entry of isScrub ? entries : []) {
+          this.expiries.observe(entry.key, entry.value);
+          this.reaper.onScrubbed(entry);
+        }
       },
     });
-    this.cleaner = new PartCleaner(clusterLane, storage, (bytes) => this.sweep.reclaimed(bytes));
+    this.abandoned = new AbandonedSeries(clusterLane, storage, () => this.sweep.requestPass());
+    this.abandoned.onFound = (head) => this.evictor.partsAbandoned(head);
+    this.cleaner = new PartCleaner({
+      context: clusterLane,
+      storage,
+      abandoned: this.abandoned,
+      onReclaimed: (bytes) => this.sweep.reclaimed(bytes),
+      deleteExpired: (head, expireAt) => {
+        if (expireAt < clock.wall() - this.sweep.expiredForMs && isClockConfirmed())
+          this.evictor.deleteExpired(head);
+      },
+    });
+    this.reaper = new ExpiryReaper({
+      context: clusterLane,
+      storage,
+      abandoned: this.abandoned,
+      updates: this.#updates,
+      // A leader of the previous release does not know the transaction.
+      mayRemove: () => this.#mayDelete && isClockConfirmed() && !links.hasOlderMember,
+    });
 
     this.agreement = this.#makeAgreement();
     this.state = this.#makeStateHandler(options, host);
@@ -150,7 +179,10 @@ export class Jobs {
 
     this.pubsub = new PubSubHandler(clusterLane, wake);
     this.scripts = new ScriptHandler(clusterLane, storage, host.metadata);
-    this.tracking = new TrackingHandler(clusterLane, this.pubsub);
+    this.tracking = new TrackingHandler(clusterLane, this.pubsub, (key, done) =>
+      lanes.laneOf(key, {}).requests.reads.read(key, { isUntouched: true }, false, done, true),
+    );
+    this.prefixExpiries = new PrefixExpiries(clusterLane, storage, this.tracking);
     this.#watchCopies(clusterLane);
     this.expiries = new ExpiryCounter(clusterLane, (bytes) => this.sweep.expired(bytes));
     this.events = new KeyEvents({
@@ -161,6 +193,7 @@ export class Jobs {
       pubsub: this.pubsub,
       options,
     });
+    clusterLane.collections.onFieldsExpired = (head, areLast) => this.events.fieldsExpired(head, areLast);
 
     this.rowRepairer = new RowRepairer(clusterLane, policies);
     this.repair = new RepairHandler({ context: clusterLane, storage, forest, random, damaged });
@@ -227,6 +260,7 @@ export class Jobs {
       this.events,
       this.scripts,
       this.tracking,
+      this.prefixExpiries,
       groups,
       this.snapshots,
       this.evictor,
@@ -290,6 +324,19 @@ export class Jobs {
     };
   }
 
+  /** Runs the transactions of background jobs, each in the lane of its key. */
+  get #updates(): Pick<Updates, 'update'> {
+    return {
+      update: (key, name, args, options, ...rest) =>
+        this.#lanes.laneOf(key, options).requests.updates.update(key, name, args, options, ...rest),
+    };
+  }
+
+  /** False while the node is not serving, or may have missed a change of the policies. */
+  get #mayDelete(): boolean {
+    return this.#lanes.clusterLane.admission.isServing && !this.state.isCatchingUp;
+  }
+
   #makeEvictor({ sizeLimit = NO_SIZE_LIMIT }: NodeOptions, wake: () => void): Evictor {
     const lanes = this.#lanes;
     const { clusterLane } = lanes;
@@ -298,15 +345,12 @@ export class Jobs {
       storage: this.#ports.storage,
       random: this.#ports.random,
       policies: clusterLane.policies,
-      updates: {
-        update: (key, name, args, options, ...rest) =>
-          lanes.laneOf(key, options).requests.updates.update(key, name, args, options, ...rest),
-      },
+      updates: this.#updates,
       configured: sizeLimit,
-      mayEvict: () => clusterLane.admission.isServing && !this.state.isCatchingUp,
+      mayEvict: () => this.#mayDelete,
       notify: (key) => this.events.publish(key, 'evicted'),
       flush: (done) => clusterLane.keyspace.flushes.flush({}, done, undefined),
-      onSwept: (entries) => this.cleaner.onScanned(entries),
+      onSwept: (entries) => this.abandoned.onScanned(entries),
       wake,
     });
   }

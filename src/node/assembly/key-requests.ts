@@ -88,7 +88,8 @@ export class KeyRequests {
       );
       return;
     }
-    this.#lanes.laneOf(key, options).requests.reads.readCollection(key, options, done, mayBeClosed);
+    const callback = this.#tracking.hasClients ? this.#tracking.wrapCollectionRead(key, done) : done;
+    this.#lanes.laneOf(key, options).requests.reads.readCollection(key, options, callback, mayBeClosed);
   }
 
   readValues(key: ByteString, options: RequestOptions, done: ValuesDone): void {
@@ -96,7 +97,8 @@ export class KeyRequests {
       this.#gate.hold('read', key, options, done, this.readValues.bind(this, key), undefined);
       return;
     }
-    this.#lanes.laneOf(key, options).requests.reads.readValues(key, options, done);
+    const callback = this.#tracking.hasClients ? this.#tracking.wrapCollectionRead(key, done) : done;
+    this.#lanes.laneOf(key, options).requests.reads.readValues(key, options, callback);
   }
 
   joinBarrier(key: ByteString, options: RequestOptions): ReadBarrier | undefined {

@@ -71,6 +71,7 @@ export class Lifecycle {
     const jobs = this.#jobs;
     shared.hints.open();
     shared.hints.load();
+    jobs.reaper.start();
     jobs.agreement.votes.load(this.#ports.storage);
     jobs.state.start();
     // All metadata records go to storage in one write batch.

@@ -34,9 +34,16 @@ export class RowChanges {
     if (jobs.tracking.isWanted) jobs.tracking.rowChanged(rowKey, isDeleted);
     jobs.events.rowChanged(rowKey);
     jobs.expiries.observe(rowKey, row);
+    jobs.reaper.observe(rowKey, row);
+    jobs.prefixExpiries.rowChanged(rowKey, row);
     clusterLane.quorums.rowChanged(rowKey);
     siteLane?.quorums.rowChanged(rowKey);
     if (jobs.pubsub.hasNodeTopics) jobs.pubsub.rowChanged(rowKey);
+  }
+
+  /** See `RowWatcher.rowWillChange`. */
+  rowWillChange(rowKey: RowKey, row: Row): void {
+    this.#jobs.abandoned.rowWillChange(rowKey, row);
   }
 
   /** See `RowWatcher.partChanged`. */

@@ -72,12 +72,28 @@ export class Capacity {
   tick(): void {
     if (this.isCatchingUp) this.#baseBytes = Number.POSITIVE_INFINITY;
     if (this.#size.isCounting || this.isCatchingUp) return;
-    this.#baseBytes = Math.max(this.limit.bytesMax, Math.min(this.#baseBytes, this.#size.liveBytes));
+    this.#baseBytes = Math.max(this.limit.bytesMax, Math.min(this.#baseBytes, this.#dataBytes));
+  }
+
+  /** The bytes that the limit applies to. In memory, garbage is exempt only while it fits the room that tombstones leave. */
+  get #dataBytes(): number {
+    const { liveBytes, garbageBytes, tombstoneBytes, isOnDisk } = this.#size;
+    if (garbageBytes === 0 || isOnDisk) return liveBytes - garbageBytes;
+    return liveBytes - Math.min(garbageBytes, Math.max(0, this.tombstoneBytesMax - tombstoneBytes));
+  }
+
+  /** True while the data may be within the limit after all, because some garbage has not been measured yet. */
+  get isInDoubt(): boolean {
+    return this.#size.hasUnmeasuredGarbage && this.excessBytes <= this.#toleratedBytes;
+  }
+
+  get #toleratedBytes(): number {
+    return this.#baseBytes * (1 + overshootShare) + overshootBytes - this.limit.bytesMax;
   }
 
   /** The bytes by which the data, with the changes in progress, exceeds the limit. Negative if it is below. */
   get excessBytes(): number {
-    return this.#size.liveBytes + this.#size.reservedBytes - this.limit.bytesMax;
+    return this.#dataBytes + this.#size.reservedBytes - this.limit.bytesMax;
   }
 
   /** True if the writes of one tick may decide whether the next is refused. */
@@ -101,8 +117,8 @@ export class Capacity {
     const { bytesMax } = this.limit;
     if (bytesMax === 0 || this.isCatchingUp) return undefined;
     if (this.#size.tombstoneBytes > this.tombstoneBytesMax) return 'tombstones';
-    const mayOvershoot = this.evicts && !this.isExhausted && bytes <= bytesMax;
-    const tolerated = mayOvershoot ? this.#baseBytes * (1 + overshootShare) + overshootBytes - bytesMax : 0;
+    const mayShrink = (this.evicts && !this.isExhausted) || this.#size.hasUnmeasuredGarbage;
+    const tolerated = mayShrink && bytes <= bytesMax ? this.#toleratedBytes : 0;
     return this.excessBytes + bytes > tolerated ? 'data' : undefined;
   }
 

@@ -3,7 +3,6 @@
  * `src/node/execution/collections/open-collections.ts` implements it.
  */
 
-import type { ByteString } from '../../../base/bytes.ts';
 import type { CodedError } from '../../../base/errors.ts';
 import type { Policy } from '../../../policy/policy.ts';
 import type { Replica } from '../../../replica/replica.ts';
@@ -43,8 +42,8 @@ export interface PartReader {
 }
 
 export interface Collections extends FamilyHandler {
-  /** Called when a write abandons a series of parts, with the key of the head row. */
-  onSeriesAbandoned: ((head: RowKey, series: ByteString) => void) | undefined;
+  /** Called when a write removes expired fields of a hash, before it commits. @param areLast the key had gone with them */
+  onFieldsExpired: ((head: RowKey, areLast: boolean) => void) | undefined;
   /** Returns true while a membership change still copies the slot's rows to this node. */
   isBeingCopied: ((slot: number) => boolean) | undefined;
   /** Returns true if a collection may be split into parts, which requires this node to be a replica or a leader. */

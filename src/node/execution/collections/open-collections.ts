@@ -81,12 +81,12 @@ export class OpenCollections implements Collections {
   readonly #users: Map<number, SlotUser> = new Map();
   /** The latest wall time at which cached values may have been expired, in milliseconds. */
   #wallMax = 0;
-  onSeriesAbandoned: Collections['onSeriesAbandoned'];
+  onFieldsExpired: Collections['onFieldsExpired'];
   isBeingCopied: Collections['isBeingCopied'];
 
   /**
    * @param wake schedules a callback at the end of the event-loop iteration
-   * @param other those of the node's other lane, whose memory budget and cleaner these share
+   * @param other those of the node's other lane, whose memory budget and callbacks these share
    */
   constructor(
     lane: () => CollectionsLane,
@@ -99,7 +99,7 @@ export class OpenCollections implements Collections {
     this.#partsPerIteration = limits?.partsPerIteration ?? partsPerIterationDefault;
     this.#cache = new CollectionCache(limits);
     this.#budget = other === undefined ? new IndexBudget(limits?.indexBytesMax) : other.#budget;
-    this.onSeriesAbandoned = other?.onSeriesAbandoned;
+    this.onFieldsExpired = other?.onFieldsExpired;
     this.isBeingCopied = other?.isBeingCopied;
     this.#scanner = new PartScan(() => lane().replica, storage, wake);
     this.#standbys = new StandbyCollections(lane, this, this.#cache);
@@ -366,12 +366,13 @@ export class OpenCollections implements Collections {
   }
 
   wrote(rowKey: RowKey, collection: Collection, rows: ReadonlyMap<RowKey, Row>): void {
-    for (const series of collection.abandonedSeries) this.onSeriesAbandoned?.(rowKey, series);
+    const { expiredFields } = collection;
+    if (expiredFields !== 'none') this.onFieldsExpired?.(rowKey, expiredFields === 'last');
     // Only the head row changed.
     if (collection.isClosed) return;
     const cached = this.#cache.get(rowKey);
     // A replaced collection has neither abbreviations nor a score index. Loading builds both in steps.
-    const isReplaced = collection.abandonedSeries.length > 0;
+    const isReplaced = collection.hasAbandonedSeries;
     if (cached?.collection !== collection || !collection.hasParts || isReplaced) {
       this.evict(rowKey);
       return;

@@ -7,6 +7,7 @@ import type { Policies } from '../../cluster/policies/policies.ts';
 import type { ExecutionLane } from '../dependencies.ts';
 import type { Operation } from '../operation.ts';
 import { EVICT_KEY, EVICT_KEY_NAME } from './evict-key.ts';
+import { EXPIRE_FIELDS, EXPIRE_FIELDS_NAME } from './expire-fields.ts';
 import { FETCH_COLLECTION, FETCH_COLLECTION_NAME } from './fetch-collection.ts';
 import { FETCH_STRING, FETCH_STRING_NAME } from './fetch-string.ts';
 import { FLUSHING_PREFIX, flushing } from './flushing.ts';
@@ -18,6 +19,7 @@ const internalTransactions: ReadonlyMap<string, TransactionFunction> = new Map([
   [FETCH_COLLECTION_NAME, FETCH_COLLECTION],
   [FETCH_STRING_NAME, FETCH_STRING],
   [EVICT_KEY_NAME, EVICT_KEY],
+  [EXPIRE_FIELDS_NAME, EXPIRE_FIELDS],
   [WRITE_MANY_NAME, WRITE_MANY],
 ]);
 

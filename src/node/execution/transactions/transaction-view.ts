@@ -755,14 +755,20 @@ export class TransactionView implements KeysView {
     const bytesOf = (valueBytes: number): number => size.bytesOf(rowKey, ROW_HEADER_BYTES + valueBytes);
     const bytesOfBody = ({ kind, value }: RowBody): number =>
       kind === KIND_TOMBSTONE ? 0 : bytesOf(value.length);
+    const bytesBefore = (): number => {
+      if (written?.body !== undefined) return bytesOfBody(written.body);
+      if (row === undefined) return size.liveBytesOf(rowKey);
+      return isTombstone(row) ? 0 : size.bytesOf(rowKey, row.length);
+    };
     if (opened !== undefined && isChanged(opened)) {
       const { collection, bytes } = opened;
-      return (collection.kind === 0 ? 0 : bytesOf(collection.bytes)) - (bytes === 0 ? 0 : bytesOf(bytes));
+      // A collection that began empty may replace a string, as the chunks of that string do.
+      const replaced = uncommitted?.body === undefined ? 0 : bytesBefore();
+      return (
+        (collection.kind === 0 ? 0 : bytesOf(collection.bytes)) - (bytes === 0 ? replaced : bytesOf(bytes))
+      );
     }
-    if (uncommitted?.body === undefined) return 0;
-    if (written?.body !== undefined) return bytesOfBody(uncommitted.body) - bytesOfBody(written.body);
-    const stored = row === undefined ? size.liveBytesOf(rowKey) : size.bytesOf(rowKey, row.length);
-    return bytesOfBody(uncommitted.body) - (row !== undefined && isTombstone(row) ? 0 : stored);
+    return uncommitted?.body === undefined ? 0 : bytesOfBody(uncommitted.body) - bytesBefore();
   }
 
   /**

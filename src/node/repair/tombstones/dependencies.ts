@@ -3,7 +3,6 @@
 import type { PlanCache } from '../../../quorum/plan.ts';
 import type { Topology } from '../../../topology/topology.ts';
 import type { TimestampContext } from '../../cluster/identity/timestamps.ts';
-import type { Collections } from '../../execution/collections/collections.ts';
 import type { Hints } from '../../execution/hints.ts';
 import type { SiblingComposer } from '../../execution/versions/sibling-composer.ts';
 import type { QuorumLane } from '../../leaderless/quorum/dependencies.ts';
@@ -14,7 +13,6 @@ export interface TombstonesContext extends TimestampContext {
   /** That of the current epoch. It changes, so do not cache it. */
   readonly topology: Topology;
   readonly plans: PlanCache;
-  readonly collections: Collections;
   readonly siblings: SiblingComposer;
   readonly throttle: Throttle;
   /** For quorum requests among all members. */

@@ -1,43 +1,44 @@
 /**
- * Garbage-collects the parts of large collections that were deleted, overwritten, expired or never committed. A delete changes
- * only the head row. The parts are emptied afterwards, within the budget for reclaiming (`throttle.ts`). Until then
- * they only take up space.
+ * Empties the parts of large collections that were deleted, overwritten, expired or never committed (`abandoned-series.ts`).
+ * A delete changes only the head row. The first live replica empties the parts afterwards, within the budget for reclaiming
+ * (`throttle.ts`).
  *
  * Removing a value from a part is a replicated write, so acting on a stale view would destroy the value
  * everywhere. There are two safe cases:
  *
- * - The coordinator of a delete starts once the delete has reached its replica. It removes only the values
- *   that its durable head row records as deleted.
- * - The background scan finds all other parts. A missing head row may still be in transit, and an expiry may
- *   have been extended elsewhere. So it cleans only behind the partition's horizon, using the head row read
- *   from all replicas.
+ * - The durable local head row records the value as deleted or overwritten. No later write can undo that. An expired
+ *   collection gets such a head row from a transaction, which sees any renewal.
+ * - Otherwise a missing head row may still be in transit, and an expiry may have been extended elsewhere. So the cleaner
+ *   waits until the partition's horizon has passed, and uses the head row read from all replicas.
  */
 
 import type { ByteString } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import { changeIn, contextOf } from '../../../causality/version-set.ts';
 import type { Policy } from '../../../policy/policy.ts';
-import type { Storage, StorageEntry } from '../../../ports/storage.ts';
+import type { Storage } from '../../../ports/storage.ts';
 import { isPageFull, PAGE_BYTES } from '../../../ports/storage.ts';
 import type { Collection } from '../../../rows/collection.ts';
-import { isHeadKey, isRowKey, type RowKey, rowKeyElement, rowKeySlot } from '../../../rows/key.ts';
+import { type RowKey, rowKeyElement, rowKeySlot } from '../../../rows/key.ts';
 import type { IsAlive } from '../../../rows/layout.ts';
 import { isSeriesName } from '../../../rows/names.ts';
 import { seriesOf } from '../../../rows/part.ts';
-import { elementsOf, isAliveInPart, seriesIn } from '../../../rows/parts.ts';
-import { isRowIntact, isTombstone, type Row, rowTime } from '../../../rows/row.ts';
-import { liveSet, rowOfVersions, versionsOfRow } from '../../../rows/siblings.ts';
+import { elementsOf, isAliveInPart } from '../../../rows/parts.ts';
+import { isRowIntact, isTombstone, type Row, rowExpireAt } from '../../../rows/row.ts';
+import { rowOfVersions, versionsOfRow } from '../../../rows/siblings.ts';
 import { nextTimestamp } from '../../cluster/identity/timestamps.ts';
 import { isBeingLoaded } from '../../execution/active-loads.ts';
 import { QuorumRead } from '../../leaderless/quorum/quorum-read.ts';
 import { QuorumWrite } from '../../leaderless/quorum/quorum-write.ts';
 import { backgroundConcurrency } from '../../runtime/in-flight-requests.ts';
+import type { AbandonedSeries, Series } from './abandoned-series.ts';
 import type { TombstonesContext } from './dependencies.ts';
 
 const rowsPerPage = 12;
 const writesMax = 256;
 const timeoutMs = 5000;
-const jobsMax = 1000;
+/** The most series that are being emptied at a time. */
+const jobsMax = 64;
 
 /** Unavailable replicas get the write as a hint. */
 const policy: Policy = { r: 1, w: 1, strict: false };
@@ -45,46 +46,66 @@ const policy: Policy = { r: 1, w: 1, strict: false };
 /** The remaining parts of one series to examine. */
 interface Job {
   readonly head: RowKey;
-  readonly series: ByteString;
-  /** Until this monotonic time, the delete that started the job may not have reached the replica. */
-  readonly deleteDeadline: number;
+  readonly series: Series;
   from: RowKey;
   readonly to: RowKey;
-  /** See `PartCleaner.#settledUpTo`; 0 for a delete that this node coordinated. */
+  /** See `PartCleaner.#settledUpTo`; 0 if the local head row is the evidence. */
   readonly settledUpTo: number;
   /** The head row as read from all replicas. A value that it shows as dead stays dead, so it serves for all pages. */
   settledHead?: { readonly row: Row | undefined };
 }
 
+export interface CleanerDependencies {
+  readonly context: TombstonesContext;
+  readonly storage: Storage;
+  readonly abandoned: AbandonedSeries;
+  /** Receives the bytes of each part that was emptied behind the horizon. */
+  readonly onReclaimed: (bytes: number) => void;
+  /** Has a collection deleted, if it has been expired for long enough. */
+  readonly deleteExpired: (head: RowKey, expireAt: number) => void;
+}
+
 export class PartCleaner {
+  readonly #deps: CleanerDependencies;
   readonly #context: TombstonesContext;
-  readonly #storage: Storage;
-  readonly #jobs: Map<RowKey, Job> = new Map();
-  readonly #onReclaimed: (bytes: number) => void;
-  /** The names of the jobs that are reading their head row or a page. */
-  readonly #reading: Set<RowKey> = new Set();
+  readonly #jobs: Set<Job> = new Set();
+  /** The jobs that are reading their head row or a page. */
+  readonly #reading: Set<Job> = new Set();
   #writesInFlight = 0;
   /** True while `tick` loops. Reads and writes may complete before they return. */
   #isAdvancing = false;
 
-  /** @param onReclaimed receives the bytes of each emptied part that the background scan has found */
-  constructor(context: TombstonesContext, storage: Storage, onReclaimed: (bytes: number) => void) {
-    this.#context = context;
-    this.#storage = storage;
-    this.#onReclaimed = onReclaimed;
-    context.collections.onSeriesAbandoned = (head, series) => this.#begin(head, series, 0);
+  constructor(deps: CleanerDependencies) {
+    this.#deps = deps;
+    this.#context = deps.context;
   }
 
   get isIdle(): boolean {
     return this.#jobs.size === 0;
   }
 
-  #begin(head: RowKey, series: ByteString, settledUpTo: number): void {
-    const [first, end] = elementsOf(series);
-    const { now, limits } = this.#context;
-    const deleteDeadline = settledUpTo === 0 ? now() + limits.requestTimeoutMs : 0;
-    const job = { head, series, deleteDeadline, from: head + first, to: head + end, settledUpTo };
-    if (this.#jobs.size < jobsMax) this.#jobs.set(head + series, job);
+  /** Starts to empty a series, if there is evidence that some of its values are dead. */
+  #begin(series: Series): void {
+    const { abandoned, deleteExpired } = this.#deps;
+    const { head } = series;
+    const [first, end] = elementsOf(series.id);
+    const job = { head, series, from: head + first, to: head + end };
+    const settledUpTo = this.#settledUpTo(rowKeySlot(head));
+    const isSettled = series.passes > 1 && series.oldestTime <= settledUpTo;
+    if (isSettled && !abandoned.isReferenced(series, this.#expiredBy(settledUpTo)))
+      this.#jobs.add({ ...job, settledUpTo });
+    else if (!abandoned.isReferenced(series, 0)) this.#jobs.add({ ...job, settledUpTo: 0 });
+    else {
+      const header = this.#context.replica.currentHeader(head);
+      if (header !== undefined && rowExpireAt(header) !== 0) deleteExpired(head, rowExpireAt(header));
+      abandoned.pause(series);
+    }
+  }
+
+  #end(job: Job): void {
+    this.#reading.delete(job);
+    this.#jobs.delete(job);
+    this.#deps.abandoned.pause(job.series);
   }
 
   /**
@@ -103,48 +124,22 @@ export class PartCleaner {
     return settledUpTo - this.#context.identity.offset.ms;
   }
 
-  /** Called with each page of rows that the background scan reads. */
-  onScanned(entries: readonly StorageEntry[]): void {
-    const { plans, self } = this.#context;
-    for (const { key, value } of entries) {
-      if (isHeadKey(key) || !isRowKey(key) || isTombstone(value)) continue;
-      const slot = rowKeySlot(key);
-      const settledUpTo = this.#settledUpTo(slot);
-      if (rowTime(value) > settledUpTo || plans.of(slot).primary !== self) continue;
-      const element = rowKeyElement(key);
-      const head = key.slice(0, -element.length);
-      const series = seriesOf(element);
-      if (this.#jobs.has(head + series) || this.#isReferenced(head, series, this.#expiredBy(settledUpTo)))
-        continue;
-      this.#begin(head, series, settledUpTo);
-    }
-  }
-
-  /** Returns true if the head row references the series, or cannot be read. */
-  #isReferenced(head: RowKey, series: ByteString, time: number): boolean {
-    const { replica } = this.#context;
-    try {
-      const { kind, siblings } = liveSet(
-        versionsOfRow(replica.current(head)),
-        time,
-        replica.flushes.of(head),
-      );
-      return seriesIn(siblings, kind).has(series);
-    } catch (error) {
-      if (!(error instanceof CodedError)) throw error;
-      return true;
-    }
-  }
-
   /** Cleans pages while there is a budget, and room for their requests. */
   tick(): void {
-    if (this.#isAdvancing || this.#jobs.size === 0) return;
+    const { ready } = this.#deps.abandoned;
+    if (this.#isAdvancing || this.#jobs.size + ready.size === 0) return;
+    const { now, throttle } = this.#context;
     this.#isAdvancing = true;
-    for (const [name, job] of this.#jobs) {
+    for (const series of ready) {
+      if (this.#jobs.size >= jobsMax || !throttle.reclaiming.isOpen) break;
+      const beganAt = now();
+      ready.delete(series);
+      this.#begin(series);
+      throttle.reclaimed(now() - beganAt, 1, 0);
+    }
+    for (const job of this.#jobs) {
       if (!this.#mayRead) break;
-      if (this.#reading.has(name) || this.#mustWait(job)) continue;
-      do this.#read(name, job);
-      while (this.#jobs.get(name) === job && !this.#reading.has(name) && this.#mayRead);
+      while (this.#jobs.has(job) && !this.#reading.has(job) && this.#mayRead) this.#read(job);
     }
     this.#isAdvancing = false;
   }
@@ -159,25 +154,12 @@ export class PartCleaner {
     return backgroundConcurrency(rowsPerPage, this.#context.limits.requestsMax);
   }
 
-  /** Returns true while the job's delete is not committed, or a snapshot may need the value that a load is replacing. */
-  #mustWait({ head, series, deleteDeadline }: Job): boolean {
-    const { now, throttle } = this.#context;
-    const beganAt = now();
-    const mustWait =
-      (beganAt < deleteDeadline && this.#isReferenced(head, series, 0)) || isBeingLoaded(this.#context, head);
-    throttle.reclaimed(now() - beganAt, 1, 0);
-    return mustWait;
-  }
-
-  #read(name: RowKey, job: Job): void {
-    this.#reading.add(name);
+  #read(job: Job): void {
+    this.#reading.add(job);
     this.#readHead(job, (error, head) => {
-      if (error === undefined) this.#cleanPage(name, job, head);
-      else {
-        // The background scan will find the parts again.
-        this.#reading.delete(name);
-        this.#jobs.delete(name);
-      }
+      // A snapshot may need the value that a load is replacing.
+      if (error !== undefined || isBeingLoaded(this.#context, job.head)) this.#end(job);
+      else this.#cleanPage(job, head);
     });
   }
 
@@ -209,31 +191,32 @@ export class PartCleaner {
     ).start();
   }
 
-  #cleanPage(name: RowKey, job: Job, head: Row | undefined): void {
+  #cleanPage(job: Job, head: Row | undefined): void {
     const { now, throttle } = this.#context;
     const query = { from: job.from, to: job.to, limit: this.#pageRows, bytesMax: PAGE_BYTES };
-    this.#storage.range(query, (error, entries) => {
+    this.#deps.storage.range(query, (error, entries) => {
       const beganAt = now();
-      for (const { key, value } of entries) if (isRowIntact(key, value)) this.#clean(job, head, key, value);
-      throttle.reclaimed(now() - beganAt, entries.length, entries.length);
-      this.#reading.delete(name);
-      // The background scan will find unreadable parts again.
-      if (error === undefined && isPageFull(query, entries)) job.from = `${entries.at(-1)!.key}\0`;
-      else if (this.#jobs.get(name) === job) this.#jobs.delete(name);
+      const filled = entries.filter(({ key, value }) => isRowIntact(key, value) && !isTombstone(value));
+      const alive = filled.filter(({ key, value }) => !this.#clean(job, head, key, value)).length;
+      throttle.reclaimed(now() - beganAt, entries.length, filled.length);
+      this.#reading.delete(job);
+      // Parts that have arrived before their head row would be read in vain, again and again.
+      const lacksEvidence = job.settledUpTo === 0 && alive === entries.length;
+      if (error !== undefined || lacksEvidence || !isPageFull(query, entries)) this.#end(job);
+      else job.from = `${entries.at(-1)!.key}\0`;
       this.tick();
     });
   }
 
-  /** Removes from a part the values that are dead according to its head row. */
-  #clean(job: Job, head: Row | undefined, rowKey: RowKey, row: Row): void {
+  /** Removes from a part the values that are dead according to its head row. Returns false if all its values are alive. */
+  #clean(job: Job, head: Row | undefined, rowKey: RowKey, row: Row): boolean {
     const context = this.#context;
     const { replica, plans } = context;
-    if (isTombstone(row)) return;
     try {
       const current = replica.current(rowKey);
       const seen = versionsOfRow(current);
       const isAlive = this.#aliveUnder(job, head, seriesOf(rowKeyElement(rowKey)));
-      if (seen.siblings.every(isAlive)) return;
+      if (seen.siblings.every(isAlive)) return seen.siblings.length === 0;
       const plan = plans.of(rowKeySlot(rowKey));
       const timestamp = nextTimestamp(context);
       const rowsOfChange: Collection['rowsOfChange'] = (own, _seen, before, event) =>
@@ -246,11 +229,12 @@ export class PartCleaner {
       if (plan.selfIsTarget) context.throttle.countWrites(-1);
       new QuorumWrite(context.clusterLane, request, (error) => {
         this.#writesInFlight--;
-        if (error === undefined && job.settledUpTo > 0) this.#onReclaimed(row.length);
+        if (error === undefined && job.settledUpTo > 0) this.#deps.onReclaimed(row.length);
       }).start(true);
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
     }
+    return true;
   }
 
   /**

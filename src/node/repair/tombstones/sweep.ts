@@ -84,6 +84,8 @@ export class Sweep {
   #flushesSeen: number | undefined = undefined;
   /** The passes that must end before every row has been read since the last flush. */
   #flushPassesLeft = 0;
+  /** The same since `requestPass`. */
+  #requestedPassesLeft = 0;
   #scrubFrom: RowKey = firstKey;
   /** Monotonic milliseconds. */
   #scrubAt = 0;
@@ -108,13 +110,19 @@ export class Sweep {
 
   /** True if no work depends on ticks. */
   get isQuiet(): boolean {
-    return (this.#backlogBytes <= 0 && this.#flushPassesLeft === 0) || this.#context.now() < this.#resumeAt;
+    const passesLeft = this.#flushPassesLeft + this.#requestedPassesLeft;
+    return (this.#backlogBytes <= 0 && passesLeft === 0) || this.#context.now() < this.#resumeAt;
   }
 
   /** Called for every row that changes in storage. */
   rowChanged(rowKey: RowKey, row: Row | undefined): void {
     if (row !== undefined && isTombstone(row))
       this.#backlogBytes += scanPerDeadByte * sweptBytesOf(rowKey, row.length);
+  }
+
+  /** Has every row read once more, whatever the backlog. */
+  requestPass(): void {
+    this.#requestedPassesLeft = this.#from === firstKey ? 1 : 2;
   }
 
   /** Reports rows that have just expired. They add to the backlog once their values may be removed. */
@@ -151,7 +159,8 @@ export class Sweep {
     }
   }
 
-  get #expiredForMs(): number {
+  /** How long an expired value is kept, in milliseconds. */
+  get expiredForMs(): number {
     return this.#deps.isUnderPressure() ? EXPIRED_UNDER_PRESSURE_MS : expiredForMs;
   }
 
@@ -162,7 +171,7 @@ export class Sweep {
     if (this.#expiredBytes > 0) queue.push({ wall, bytes: this.#expiredBytes });
     this.#expiredBytes = 0;
     // After the clock was set back, entries of the future would hold up the queue.
-    while (queue.length > 0 && Math.abs(wall - queue.peek()!.wall) > this.#expiredForMs)
+    while (queue.length > 0 && Math.abs(wall - queue.peek()!.wall) > this.expiredForMs)
       this.#backlogBytes += scanPerDeadByte * queue.shift()!.bytes;
   }
 
@@ -226,7 +235,13 @@ export class Sweep {
     this.#backlogBytes = Math.min(this.#backlogBytes, this.#bytesOfPass);
     this.#bytesOfPass = 0;
     this.#from = firstKey;
-    this.#flushPassesLeft = Math.max(0, this.#flushPassesLeft - 1);
+    this.#requestedPassesLeft = Math.max(0, this.#requestedPassesLeft - 1);
+    if (this.#flushPassesLeft > 0 && --this.#flushPassesLeft === 0) {
+      const { replica } = this.#context;
+      replica.afterWrites((error) => {
+        if (error === undefined && !this.hasFlushedRows) replica.size.flushedRowsRemoved();
+      });
+    }
     if (this.#flushPassesLeft === 0) this.#resumeAt = this.#context.now() + passIntervalMs;
   }
 
@@ -240,9 +255,7 @@ export class Sweep {
   ): { readonly rows: number; readonly bytes: number; readonly cleaned: number } {
     const { replica, throttle } = this.#context;
     const wall = this.#context.wall();
-    const expiredBefore = this.#deps.isClockConfirmed()
-      ? wall - this.#expiredForMs
-      : Number.NEGATIVE_INFINITY;
+    const expiredBefore = this.#deps.isClockConfirmed() ? wall - this.expiredForMs : Number.NEGATIVE_INFINITY;
     const cleaned: RowKey[] = [];
     let rows = 0;
     let bytes = 0;

@@ -16,14 +16,14 @@
  */
 
 import { type ByteString, equalBytes } from '../../../base/bytes.ts';
-import { CodedError } from '../../../base/errors.ts';
 import { Fifo } from '../../../base/fifo.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { encodeContext } from '../../../rows/causal-context.ts';
 import { type RowKey, rowKeySlot, rowKeyUserKey } from '../../../rows/key.ts';
-import { type Row, rowExpireAt } from '../../../rows/row.ts';
+import { rowExpireAt } from '../../../rows/row.ts';
 import { versionsOfRow } from '../../../rows/siblings.ts';
 import type { Expiry, ExpiryMessage } from '../../../wire/expiry-messages.ts';
+import { readableRowOf } from '../../repair/tombstones/expiry-schedule.ts';
 import type { Reads } from '../../requests/reads.ts';
 import { backgroundConcurrency } from '../../runtime/in-flight-requests.ts';
 import type { EventsContext } from './dependencies.ts';
@@ -55,16 +55,6 @@ interface DueKey extends Expiry {
   pauseMs: number;
   pausedUntil: number;
   mismatches: number;
-}
-
-/** Returns undefined also for a row that cannot be read. */
-export function localRowOf({ replica }: EventsContext, rowKey: RowKey): Row | undefined {
-  try {
-    return replica.current(rowKey);
-  } catch (error) {
-    if (!(error instanceof CodedError)) throw error;
-    return undefined;
-  }
 }
 
 export class ExpiryBacklog {
@@ -240,7 +230,7 @@ export class ExpiryBacklog {
     key.state = 'reporting';
     this.#reporting++;
     // The row may have been collected meanwhile, or have moved to other nodes.
-    const row = localRowOf(this.#context, rowKey);
+    const row = readableRowOf(this.#context.replica, rowKey);
     const isExpired = (context: Uint8Array): boolean =>
       row === undefined ||
       (rowExpireAt(row) !== 0 && equalBytes(context, encodeContext(rowKey, versionsOfRow(row))));

@@ -9,10 +9,13 @@ import type { Storage } from '../../../ports/storage.ts';
 import { isIdempotencyRecordKey } from '../../../ring/idempotency-record-keys.ts';
 import { SLOT_COUNT } from '../../../ring/slots.ts';
 import { isHeadKey, type RowKey, slotStart } from '../../../rows/key.ts';
-import { isTombstone, type Row, rowExpireAt } from '../../../rows/row.ts';
+import { KIND_HASH } from '../../../rows/names.ts';
+import { isTombstone, type Row, rowExpireAt, rowKind } from '../../../rows/row.ts';
+import { keyExpiryOf } from '../../../rows/row-summary.ts';
+import { readableRowOf } from '../../repair/tombstones/expiry-schedule.ts';
 import type { Reads } from '../../requests/reads.ts';
 import type { EventsContext } from './dependencies.ts';
-import { ExpiryBacklog, localRowOf, type NotifyExpiry } from './expiry-backlog.ts';
+import { ExpiryBacklog, type NotifyExpiry } from './expiry-backlog.ts';
 
 /** Interval between checks for due keys. */
 const checkIntervalMs = 100;
@@ -90,7 +93,8 @@ export class ExpiryWatcher {
     this.#since = Math.min(this.#since, wall);
     // Anti-entropy and rebalancing also deliver rows that expired long ago.
     const since = isClockSkewed ? 0 : wall - lateMs;
-    for (const rowKey of this.#changed) this.#track(rowKey, localRowOf(this.#context, rowKey), since);
+    for (const rowKey of this.#changed)
+      this.#track(rowKey, readableRowOf(this.#context.replica, rowKey), since);
     this.#changed.clear();
     if (isClockSkewed) return;
     this.#findDue(wall);
@@ -108,7 +112,7 @@ export class ExpiryWatcher {
   /** Tracks the row's expiry, if it has one at or after `since`. */
   #track(rowKey: RowKey, row: Row | undefined, since = 0): void {
     if (isIdempotencyRecordKey(rowKey, 2)) return;
-    const kept = row === undefined ? 0 : rowExpireAt(row);
+    const kept = row === undefined ? 0 : keyExpiryOf(row);
     const owedAt = this.backlog.expiryOf(rowKey);
     const dueAt = this.#times.get(rowKey) ?? owedAt ?? 0;
     // A delete of the expired value does not cancel its event, nor does the removal of its row.
@@ -153,7 +157,10 @@ export class ExpiryWatcher {
       for (const { key, value } of entries) {
         // A row that changes during the scan is handled by `rowChanged`.
         if (!isHeadKey(key) || rowExpireAt(value) === 0 || this.#times.has(key)) continue;
-        if (this.backlog.expiryOf(key) === undefined) this.#track(key, value, this.#scanSince);
+        if (this.backlog.expiryOf(key) !== undefined) continue;
+        // The header of a hash may have the expiry of its last field, which causes other events.
+        const row = rowKind(value) === KIND_HASH ? readableRowOf(this.#context.replica, key) : value;
+        this.#track(key, row, this.#scanSince);
       }
       this.#scanFrom = entries.length < pageRows ? undefined : `${entries.at(-1)!.key}\x00`;
     });
@@ -168,8 +175,8 @@ export class ExpiryWatcher {
         continue;
       }
       this.#times.delete(rowKey);
-      const row = localRowOf(this.#context, rowKey);
-      const expireAt = row === undefined ? 0 : rowExpireAt(row);
+      const row = readableRowOf(this.#context.replica, rowKey);
+      const expireAt = row === undefined ? 0 : keyExpiryOf(row);
       if (expireAt > wall) this.#track(rowKey, row);
       else if (expireAt !== 0) this.backlog.add({ rowKey, expireAt });
     }

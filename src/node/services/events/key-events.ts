@@ -6,7 +6,8 @@
  * here, and a transaction returns its own with its reply. Only `new` events (class `n`) make a write read the
  * key first, at its leader or coordinator.
  *
- * Expiry is not caused by a request; see `expiry-watcher.ts` and `expiry-backlog.ts`.
+ * Expiry is not caused by a request; see `expiry-watcher.ts` and `expiry-backlog.ts`. Expired fields are reported by the
+ * leader or coordinator of the write that removes them.
  */
 
 import { type ByteReader, type ByteString, bytesOf } from '../../../base/bytes.ts';
@@ -14,7 +15,7 @@ import type { CodedError } from '../../../base/errors.ts';
 import { isSiblingsPolicy } from '../../../policy/policy.ts';
 import type { Storage } from '../../../ports/storage.ts';
 import { databaseOf, keyInDatabase } from '../../../ring/databases.ts';
-import { isHeadKey, isRowKey, type RowKey } from '../../../rows/key.ts';
+import { isHeadKey, isRowKey, type RowKey, rowKeyUserKey } from '../../../rows/key.ts';
 import { KIND_TOMBSTONE, type RowBody } from '../../../rows/row.ts';
 import { readExpiryMessage } from '../../../wire/expiry-messages.ts';
 import { FAMILY_EXPIRY } from '../../../wire/messages.ts';
@@ -103,6 +104,13 @@ export class KeyEvents implements FamilyHandler {
   /** See `KeysApi.notifyKeyspaceEvent`. */
   publish(key: ByteString, event: string): void {
     if ((this.classes & eventClassOf(event)) !== 0) this.#send(key, event, () => {});
+  }
+
+  /** See `Collections.onFieldsExpired`. If the write fails, the fields have expired all the same, and a later one repeats this. */
+  fieldsExpired(head: RowKey, areLast: boolean): void {
+    const key = rowKeyUserKey(head);
+    this.publish(key, 'hexpired');
+    if (areLast) this.publish(key, 'del');
   }
 
   /** Publishes an event on the enabled channels. */

@@ -11,14 +11,8 @@ import { isLinearizablePolicy, isSiblingsPolicy, type Policy, quorumOf } from '.
 import { reachableNodes } from '../../../quorum/plan.ts';
 import { isIdempotencyRecordKey } from '../../../ring/idempotency-record-keys.ts';
 import { evictionTombstone } from '../../../rows/eviction-tombstone.ts';
-import {
-  isHeadKey,
-  isRowKey,
-  type RowKey,
-  rowKeyElement,
-  rowKeySlot,
-  rowKeyUserKey,
-} from '../../../rows/key.ts';
+import { isHeadKey, isRowKey, type RowKey, rowKeySlot, rowKeyUserKey } from '../../../rows/key.ts';
+import { KIND_HASH } from '../../../rows/names.ts';
 import {
   compareRowTimestamp,
   isTombstone,
@@ -30,6 +24,7 @@ import {
   type Timestamp,
   timestampTime,
 } from '../../../rows/row.ts';
+import { declaredExpiryOf, firstFieldExpiryOf } from '../../../rows/row-summary.ts';
 import { isDerivedTimestamp } from '../../../rows/siblings.ts';
 import { EVICT } from '../../../wire/eviction-messages.ts';
 import { writeFamilyHeader } from '../../../wire/messages.ts';
@@ -37,6 +32,7 @@ import type { RequestOptions } from '../../api/api.ts';
 import { isTooFarAhead, observeRow } from '../../cluster/identity/timestamps.ts';
 import type { Policies } from '../../cluster/policies/policies.ts';
 import { EVICT_KEY_NAME, evictKeyArguments } from '../../execution/transactions/evict-key.ts';
+import { readableRowOf } from '../../repair/tombstones/expiry-schedule.ts';
 import type { Updates } from '../../requests/updates.ts';
 import { backgroundConcurrency } from '../../runtime/in-flight-requests.ts';
 import type { EvictionContext } from './dependencies.ts';
@@ -44,12 +40,12 @@ import { mayDropRow } from './droppable-rows.ts';
 import { isExpiredVictim, type Victim } from './victim-sweep.ts';
 
 const transactionsMax = 512;
-/** The parts of a deleted collection no longer count as freed once none has shrunk for this many milliseconds. */
-const partsStalledMs = 2000;
+/** The parts of an evicted collection count as freed for at most this many milliseconds before the delete is stored here. */
+const partsAwaitedMs = 2000;
 
-interface Emptying {
+interface AwaitedParts {
   readonly bytes: number;
-  readonly changedAt: number;
+  readonly since: number;
 }
 
 export interface EvictionsDependencies {
@@ -73,30 +69,30 @@ export class Evictions {
   #hasFailed = false;
   /** The bytes that evictions in progress will free, beyond `DataSize.reservedBytes`. */
   pendingBytes = 0;
-  /** The deleted collections whose parts are still being emptied, by head row, longest unchanged first. */
-  readonly #emptying: Map<RowKey, Emptying> = new Map();
+  /** The evicted collections whose parts do not count as garbage yet, by head row, oldest first. */
+  readonly #awaited: Map<RowKey, AwaitedParts> = new Map();
 
   constructor(deps: EvictionsDependencies) {
     this.#deps = deps;
     this.#context = deps.context;
-    deps.context.replica.size.onPartShrunk = (rowKey, bytes) =>
-      this.#expectParts(rowKey.slice(0, -rowKeyElement(rowKey).length), -bytes);
   }
 
-  /** Changes the bytes that the parts of a collection are expected to free. */
-  #expectParts(head: RowKey, change: number): void {
-    const before = this.#emptying.get(head)?.bytes ?? 0;
-    const bytes = Math.max(0, before + change);
-    this.pendingBytes += bytes - before;
-    this.#emptying.delete(head);
-    if (bytes > 0) this.#emptying.set(head, { bytes, changedAt: this.#context.now() });
+  /** Reports that the parts of a collection count as garbage from now on, and so no longer as pending. */
+  partsAbandoned(head: RowKey): void {
+    this.#awaitParts(head, 0);
+  }
+
+  #awaitParts(head: RowKey, bytes: number): void {
+    this.pendingBytes += bytes - (this.#awaited.get(head)?.bytes ?? 0);
+    this.#awaited.delete(head);
+    if (bytes > 0) this.#awaited.set(head, { bytes, since: this.#context.now() });
   }
 
   tick(now: number): void {
     this.#hasFailed = false;
-    for (const [head, { bytes, changedAt }] of this.#emptying) {
-      if (now - changedAt < partsStalledMs) return;
-      this.#expectParts(head, -bytes);
+    for (const [head, { since }] of this.#awaited) {
+      if (now - since < partsAwaitedMs) return;
+      this.#awaitParts(head, 0);
     }
   }
 
@@ -193,6 +189,7 @@ export class Evictions {
     const key = rowKeyUserKey(rowKey);
     const isVolatile = !capacity.limit.policy.startsWith('allkeys');
     const condition = isExpiredVictim(victim) ? 'expired' : isVolatile ? 'volatile' : 'any';
+    if (condition === 'volatile' && this.#hasOnlyFieldExpiries(victim)) return false;
     const options = this.#optionsOf(key, policy);
     if (options === undefined || !this.#isReachable(rowKey, options.policy ?? policy)) return false;
     // A delete of any other string could supersede a concurrent SET, which may have no expiry.
@@ -200,18 +197,24 @@ export class Evictions {
     this.#pending.add(rowKey);
     this.#transactions++;
     this.pendingBytes += bytes;
-    this.#expectParts(rowKey, partBytes);
+    if (condition !== 'expired') this.#awaitParts(rowKey, partBytes);
     const args = evictKeyArguments(bytesOf(key), condition, mayBeString);
     this.#deps.updates.update(key, EVICT_KEY_NAME, args, options, false, (error, isDeleted) => {
       this.#pending.delete(rowKey);
       this.#transactions--;
       this.pendingBytes -= bytes;
       this.#hasFailed ||= error !== undefined;
-      if (error !== undefined || isDeleted !== 1) return this.#expectParts(rowKey, -partBytes);
+      if (error !== undefined || isDeleted !== 1) return this.#awaitParts(rowKey, 0);
       if (condition !== 'expired') this.#report(rowKey);
       this.#deps.wake();
     });
     return true;
+  }
+
+  /** The header of a hash has an expiry also if all its fields have one. Its transaction would delete nothing. */
+  #hasOnlyFieldExpiries({ rowKey, header }: Victim): boolean {
+    const row = rowKind(header) === KIND_HASH ? readableRowOf(this.#context.replica, rowKey) : undefined;
+    return row !== undefined && firstFieldExpiryOf(row) !== 0 && declaredExpiryOf(row) === 0;
   }
 
   /**

@@ -10,6 +10,7 @@ import { CodedError } from '../../../base/errors.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { machineOf } from '../../../ring/machines.ts';
 import type { Table } from '../../../ring/table.ts';
+import type { RowKey } from '../../../rows/key.ts';
 import { membersNamed } from '../../../topology/processes.ts';
 import {
   ACCESS_QUERY,
@@ -35,7 +36,7 @@ import { AccessSharing } from './access-sharing.ts';
 import type { EvictionContext } from './dependencies.ts';
 import { Evictions, type EvictionsDependencies } from './evictions.ts';
 import { TombstoneFlush, type TombstoneFlushDependencies } from './tombstone-flush.ts';
-import { type SweepDependencies, type SweptPage, VictimSweep } from './victim-sweep.ts';
+import { expiredVictim, type SweepDependencies, type SweptPage, VictimSweep } from './victim-sweep.ts';
 
 /** Eviction frees this share of the limit more than it must, so that one message carries several keys. */
 const batchShare = 1 / 512;
@@ -178,22 +179,37 @@ export class Evictor implements FamilyHandler {
     accesses.now = timestampNow(this.#context);
     if (accesses.isShared) this.accessSharing.tick(now);
     if (this.#leases.size > 0) this.#expireLeases(now);
+    this.#evictions.tick(now);
     if (capacity.limit.bytesMax === 0 && this.#announced === undefined) return;
     if (this.#context.topology.read !== this.#table) this.#configure(this.#metadata);
     const isReceivingHints = capacity.evicts && now - this.#hintedAt < handoffQuietMs;
     capacity.isCatchingUp = isReceivingHints || this.#context.groups.catchingUpCount > 0;
     capacity.tick();
-    this.#evictions.tick(now);
     if (replica.size.isCounting) this.#deps.wake();
     // An admitted write may have failed before it reached the replica.
     if (!replica.hasUnsubmittedWrites) replica.size.reservedBytes = 0;
     if (capacity.refusals !== this.#refusals) this.#refusedAt = now;
     this.#refusals = capacity.refusals;
-    if (this.fullReason !== undefined || capacity.fullPeers.size > 0 || capacity.isEvictionOverdue)
+    const lacksRoom =
+      this.fullReason !== undefined || capacity.fullPeers.size > 0 || capacity.isEvictionOverdue;
+    const { liveBytes, garbageBytes } = replica.size;
+    if (lacksRoom || (garbageBytes > 0 && liveBytes > capacity.limit.bytesMax))
       this.#context.throttle.countWrites(fullWritesPerTick);
     if (this.#deps.mayEvict()) this.#tombstoneFlush.tick(now);
     this.#makeRoom(true);
     this.#announce(now);
+  }
+
+  /** See `Evictions.partsAbandoned`. */
+  partsAbandoned(head: RowKey): void {
+    this.#evictions.partsAbandoned(head);
+  }
+
+  /** Deletes a collection that has expired, if that is safe now. Its parts may then be emptied. */
+  deleteExpired(head: RowKey): void {
+    const header = this.#context.replica.currentHeader(head);
+    if (header === undefined || !this.#deps.mayEvict() || this.#evictions.isSaturated) return;
+    this.#evictions.evict(expiredVictim(head, header));
   }
 
   /** Records that a hint has arrived. The other replicas may have evicted its row since. */
@@ -215,7 +231,7 @@ export class Evictor implements FamilyHandler {
     const bytes = excess + capacity.limit.bytesMax * batchShare;
     this.#isEvicting = capacity.evicts && (excess > 0 || (this.#isEvicting && bytes > 0));
     if (excess <= 0) this.#progressed(now());
-    return this.#isEvicting ? bytes : 0;
+    return this.#isEvicting && !capacity.isInDoubt ? bytes : 0;
   }
 
   #progressed(now: number): void {

@@ -55,6 +55,11 @@ export interface Victim {
   partBytes: number;
 }
 
+/** Returns a victim that only the expiry of its collection makes one. Its parts already count as garbage. */
+export function expiredVictim(rowKey: RowKey, header: Row): Victim {
+  return { rowKey, header, rank: expiredRank, bytes: 0, partBytes: 0 };
+}
+
 export function isExpiredVictim({ rank }: Victim): boolean {
   return rank === expiredRank;
 }

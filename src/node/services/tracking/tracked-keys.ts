@@ -79,11 +79,16 @@ export class TrackedKeys {
     return next.done === true ? undefined : next.value;
   }
 
+  /** Returns true if the key is tracked, and has no expiry so far. */
+  lacksExpiry(key: ByteString): boolean {
+    return this.#keys.get(key)?.bucket === 0;
+  }
+
   /** Records that the value read for a key expires at `at`, in wall-clock milliseconds. */
   expires(key: ByteString, at: number): void {
     const known = this.#keys.get(key);
     const bucket = Math.max(Math.floor(at / bucketMs), this.#bucket);
-    if (known === undefined || known.bucket === bucket) return;
+    if (known === undefined || (known.bucket !== 0 && known.bucket <= bucket)) return;
     this.#clearExpiry(key, known.bucket);
     known.bucket = bucket;
     const keys = this.#expiring.get(bucket);

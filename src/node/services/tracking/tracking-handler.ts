@@ -10,6 +10,9 @@
  * Missed notifications are not recovered. A node that loses frames, a peer or its partitions tells its
  * clients to drop their whole cache, and so does a node whose peer reports such an event.
  *
+ * The expiry of a key writes nothing, so this node sets a timer for each read that it answers from a row. A transaction answers
+ * without one, and the node then reads the key itself. Clients that track prefixes hear from the replicas (`prefix-expiries.ts`).
+ *
  * A peer that keeps a copy of a hot key asks for that key's next change only.
  *
  * See docs/internals/client-side-caching.md for the alternatives.
@@ -20,7 +23,9 @@ import { CodedError } from '../../../base/errors.ts';
 import { keyInDatabase } from '../../../ring/databases.ts';
 import { isIdempotencyRecordKey } from '../../../ring/idempotency-record-keys.ts';
 import { type RowKey, rowKeyUserKey } from '../../../rows/key.ts';
-import { rowExpireAt } from '../../../rows/row.ts';
+import { isTombstone, type Row, rowExpireAt } from '../../../rows/row.ts';
+import { firstFieldExpiryOf, keyExpiryOf } from '../../../rows/row-summary.ts';
+import type { Values } from '../../../rows/values.ts';
 import { FAMILY_TRACKING } from '../../../wire/messages.ts';
 import {
   TRACKING_ANY,
@@ -35,6 +40,7 @@ import { type Subscriber, TOPIC_NODES } from '../../api/pubsub.ts';
 import type { CachingClient, TrackingApi, TrackingStats } from '../../api/tracking.ts';
 import type { FamilyHandler } from '../../cluster/peers/handler.ts';
 import type { Link, Links } from '../../cluster/peers/links.ts';
+import { backgroundConcurrency } from '../../runtime/in-flight-requests.ts';
 import type { PubSubHandler } from '../pubsub/pubsub-handler.ts';
 import { type Holder, TrackedKeys } from './tracked-keys.ts';
 
@@ -44,10 +50,15 @@ const readinessPauseMs = 1000;
 const watchMs = 500;
 /** The node topic that nodes with tracking clients subscribe to. */
 const topic = 'changes';
+/** The one that nodes also subscribe to if their clients track prefixes. */
+const prefixTopic = 'prefixes';
+/** A tracked key whose expiry no read has shown after so many milliseconds is read for it. */
+const probeAfterMs = 50;
+const probesMax = 256;
 
 /** The parts of the node that the handler uses. */
 export interface TrackingContext {
-  readonly limits: Pick<NodeLimits, 'tableBytesMax'>;
+  readonly limits: Pick<NodeLimits, 'tableBytesMax' | 'clockOffsetMaxMs' | 'requestsMax'>;
   readonly links: Pick<Links, 'all' | 'writer'>;
   readonly replica: { readonly flushes: { readonly changes: number }; isDead(rowKey: RowKey): boolean };
   readonly readiness: { readonly changes: number };
@@ -75,10 +86,16 @@ export class TrackingHandler implements FamilyHandler, TrackingApi {
   keysMax = 1_000_000;
   /** True if any client, local or remote, needs change notifications. Every write checks this. */
   isWanted = false;
+  /** True if any client, local or remote, tracks a prefix. */
+  arePrefixesTracked = false;
   /** Called with each key that a peer reports as changed. */
   onPeerChange: (key: ByteString) => void = () => {};
   readonly #context: TrackingContext;
   readonly #pubsub: PubSubHandler;
+  readonly #readRow: (key: ByteString, done: ReadDone) => void;
+  /** The tracked keys whose expiry is unknown, oldest first, each with the wall-clock time at which it was tracked. */
+  readonly #unread: Map<ByteString, number> = new Map();
+  #probes = 0;
   readonly #clients: Map<CachingClient, CachingHolder> = new Map();
   readonly #keys: TrackedKeys = new TrackedKeys();
   /** The clients that track each prefix. */
@@ -93,7 +110,13 @@ export class TrackingHandler implements FamilyHandler, TrackingApi {
   #readinessAt = 0;
   #invalidations = 0;
 
-  constructor(context: TrackingContext, pubsub: PubSubHandler) {
+  /** @param readRow reads the stored row of a key, even if it has expired */
+  constructor(
+    context: TrackingContext,
+    pubsub: PubSubHandler,
+    readRow: (key: ByteString, done: ReadDone) => void,
+  ) {
+    this.#readRow = readRow;
     this.#context = context;
     this.#pubsub = pubsub;
     this.#flushes = context.replica.flushes.changes;
@@ -127,13 +150,14 @@ export class TrackingHandler implements FamilyHandler, TrackingApi {
       else holders.add(holder);
     }
     this.#refreshPeers();
-    if (known !== undefined) {
+    if (known !== undefined && prefixes.length === 0) {
       done(undefined);
       return;
     }
-    this.#pubsub.subscribe(TOPIC_NODES, [topic], holder, (error) => {
+    const topics = prefixes.length === 0 ? [topic] : [topic, prefixTopic];
+    this.#pubsub.subscribe(TOPIC_NODES, topics, holder, (error) => {
       // The client may have ended while the subscription was being announced.
-      if (holder.client === undefined) this.#pubsub.unsubscribe(TOPIC_NODES, [topic], holder);
+      if (holder.client === undefined) this.#pubsub.unsubscribe(TOPIC_NODES, topics, holder);
       else if (error !== undefined) this.end(client);
       done(error);
     });
@@ -149,14 +173,21 @@ export class TrackingHandler implements FamilyHandler, TrackingApi {
       holders.delete(holder);
       if (holders.size === 0) this.#prefixes.delete(prefix);
     }
-    this.#pubsub.unsubscribe(TOPIC_NODES, [topic], holder);
-    if (this.#clients.size === 0) this.#keys.clear();
+    this.#pubsub.unsubscribe(TOPIC_NODES, [topic, prefixTopic], holder);
+    if (this.#clients.size === 0) this.#forgetKeys();
     this.#refreshPeers();
   }
 
   track(client: CachingClient, key: ByteString): void {
     const holder = this.#clients.get(client);
-    if (holder?.prefixes.size === 0) this.#remember(key, holder);
+    if (holder?.prefixes.size !== 0) return;
+    this.#remember(key, holder);
+    if (this.#keys.lacksExpiry(key) && !this.#unread.has(key)) this.#unread.set(key, this.#context.wall());
+  }
+
+  #forgetKeys(): void {
+    this.#keys.clear();
+    this.#unread.clear();
   }
 
   #remember(key: ByteString, holder: Holder): void {
@@ -181,7 +212,7 @@ export class TrackingHandler implements FamilyHandler, TrackingApi {
    */
   wrapRead(key: ByteString, done: ReadDone): ReadDone {
     return (error, row) => {
-      if (row !== undefined) this.#expires(key, rowExpireAt(row));
+      if (error === undefined) this.#expires(key, row === undefined ? 0 : rowExpireAt(row));
       done(error, row);
     };
   }
@@ -193,8 +224,42 @@ export class TrackingHandler implements FamilyHandler, TrackingApi {
     };
   }
 
+  wrapCollectionRead<T extends Values>(
+    key: ByteString,
+    done: (error: CodedError | undefined, values: T | undefined) => void,
+  ): typeof done {
+    return (error, values) => {
+      if (values !== undefined) this.#expires(key, values.nextExpiry);
+      done(error, values);
+    };
+  }
+
+  /** Reads the tracked keys that commands have read in some other way, such as in a transaction. */
+  #probe(wall: number): void {
+    const { limits } = this.#context;
+    for (const [key, trackedAt] of this.#unread) {
+      if (Math.abs(wall - trackedAt) < probeAfterMs) return;
+      if (this.#probes >= backgroundConcurrency(probesMax, limits.requestsMax)) return;
+      this.#unread.delete(key);
+      this.#probes++;
+      this.#readRow(key, (error, row) => {
+        this.#probes--;
+        if (error !== undefined) this.#changed(key);
+        // The leader may have found the key alive by a clock that is behind.
+        else if (row !== undefined) this.#probed(key, row, trackedAt - limits.clockOffsetMaxMs);
+      });
+    }
+  }
+
+  /** @param since what had expired by this wall-clock time was not part of the client's reply */
+  #probed(key: ByteString, row: Row, since: number): void {
+    for (const at of isTombstone(row) ? [] : [keyExpiryOf(row), firstFieldExpiryOf(row)])
+      if (at > since) this.#keys.expires(key, at);
+  }
+
   /** @param at expiry in wall-clock milliseconds; 0 for never */
   #expires(key: ByteString, at: number): void {
+    this.#unread.delete(key);
     if (at === 0) return;
     if (this.#prefixes.size > 0) {
       const name = keyInDatabase(key);
@@ -214,6 +279,7 @@ export class TrackingHandler implements FamilyHandler, TrackingApi {
 
   /** Invalidates a key for all its holders. A client must read it again to be notified again. */
   #changed(key: ByteString): void {
+    this.#unread.delete(key);
     for (const holder of this.#keys.take(key)) this.#invalidate(holder, key);
     if (this.#prefixes.size === 0) return;
     const name = keyInDatabase(key);
@@ -225,7 +291,7 @@ export class TrackingHandler implements FamilyHandler, TrackingApi {
   /** Invalidates all cached keys, because a change may have been missed. */
   #invalidateAll(): void {
     if (this.#clients.size === 0) return;
-    this.#keys.clear();
+    this.#forgetKeys();
     for (const holder of this.#clients.values()) this.#invalidate(holder, undefined);
   }
 
@@ -291,6 +357,8 @@ export class TrackingHandler implements FamilyHandler, TrackingApi {
       if (writer !== undefined) writeAnyChanged(writer);
     }
     this.#notified = notified;
+    this.arePrefixesTracked =
+      this.#prefixes.size > 0 || this.#pubsub.peersInterestedIn(prefixTopic).length > 0;
     this.#updateIsWanted();
   }
 
@@ -333,7 +401,9 @@ export class TrackingHandler implements FamilyHandler, TrackingApi {
       if (this.isWanted) this.#readinessAt = now + readinessPauseMs;
     }
     if (this.#clients.size === 0) return;
-    for (const key of this.#keys.expired(this.#context.wall())) this.#changed(key);
+    const wall = this.#context.wall();
+    this.#probe(wall);
+    for (const key of this.#keys.expired(wall)) this.#changed(key);
   }
 
   endIteration(): void {

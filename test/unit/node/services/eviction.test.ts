@@ -270,7 +270,7 @@ describe('the eviction policies', () => {
   });
 
   it('a burst is refused once it exceeds the limit by 10 % plus 32 MiB', () => {
-    const size = { liveBytes: bytesMax, reservedBytes: 0, tombstoneBytes: 0 };
+    const size = { liveBytes: bytesMax, reservedBytes: 0, tombstoneBytes: 0, garbageBytes: 0 };
     const capacity = new Capacity('n1', size as DataSize, { memoryBudgetBytes: 0 });
     capacity.use({ bytesMax, policy: 'allkeys-lru' });
     capacity.tick();
