@@ -7,6 +7,7 @@
  */
 
 import { readFileSync, writeFileSync } from 'node:fs';
+import { hasExpiryObservers } from './expiry-observers.ts';
 import { hasExpiryRestart } from './expiry-restart.ts';
 import { hasLargeClockJumps } from './faults.ts';
 import { hasLaggingReplica } from './lagging-replica.ts';
@@ -49,6 +50,9 @@ const ordinarySearches: readonly Omit<MutantSearch, 'seedsMax'>[] = [
   },
   { mutant: 'expiry-dropped-by-timer', oracle: 'events', mayDetect: hasExpiryRestart },
   { mutant: 'count-at-first-replica', oracle: 'listing', mayDetect: hasLaggingReplica },
+  { mutant: 'expired-collection-stays-cached', oracle: 'expiry', mayDetect: hasExpiryObservers },
+  { mutant: 'expired-fields-stay', oracle: 'expiry', mayDetect: hasExpiryObservers },
+  { mutant: 'overwritten-parts-stay', oracle: 'expiry', mayDetect: hasExpiryObservers },
   { mutant: 'expiry-rewrites-value', oracle: 'P4', mayDetect: hasRenewals },
   { mutant: 'clock-never-recovers', oracle: 'bounds', mayDetect: hasLargeClockJumps },
   {

@@ -33,6 +33,7 @@ import { collectionKey, collectionRead } from './collection-plan.ts';
 import { Connections } from './connections.ts';
 import { Coverage, type KeyCounts, type Tallies } from './coverage.ts';
 import { CACHE_PREFIX, Eviction } from './eviction.ts';
+import { checkExpiryObservers, hasExpiryObservers } from './expiry-observers.ts';
 import { checkExpiryRestart, hasExpiryRestart } from './expiry-restart.ts';
 import { FallbackMonitor } from './fallbacks.ts';
 import { hasLargeClockJumps, type PlanFault } from './faults.ts';
@@ -546,6 +547,7 @@ class Run {
     const { faults } = this.#cluster;
     const faultsBefore = faults.length;
     const findings = [...(this.#renewals?.check() ?? []), ...(this.#smallKeys?.check() ?? [])];
+    if (hasExpiryObservers(this.#plan)) findings.push(...checkExpiryObservers(this.#client, this.#plan));
     if (hasExpiryRestart(this.#plan)) findings.push(...checkExpiryRestart(this.#client, this.#plan));
     if (this.#plan.hasPartialOutage)
       findings.push(...checkPartialOutage(this.#client, this.#plan, this.#coverage));

@@ -18,6 +18,13 @@ export const TRACKING_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
+    name: 'expired-collection-stays-cached',
+    description: 'a node sets no timer for the expiry of a collection that a client caches',
+    patches: [
+      { file, original: 'this.#expires(key, values.nextExpiry);', mutated: 'this.#expires(key, 0);' },
+    ],
+  },
+  {
     name: 'missed-invalidations-lost',
     description: 'a node that missed invalidations while unreachable receives only later ones',
     patches: [{ file, original: 'if (writer !== undefined) writeAnyChanged(writer);', mutated: '' }],
