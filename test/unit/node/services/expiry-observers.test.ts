@@ -2,6 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { byteString } from '../../../../src/base/bytes.ts';
+import { Prng } from '../../../../src/base/prng.ts';
 import { rowKeyOf } from '../../../../src/rows/key.ts';
 import { isTombstone } from '../../../../src/rows/row.ts';
 import { PumpedCluster, type PumpedOptions } from '../../../support/pumped-cluster.ts';
@@ -260,6 +262,51 @@ describe('an expired field', () => {
     }
     for (const key of keys) assert.equal(store.ask(`HLEN ${key}`), ':100');
   });
+});
+
+describe('random changes of expiring fields', () => {
+  const parts = { headBytes: 400, partBytes: 500, standbyBytes: 100 };
+
+  for (const [seed, [name, options]] of CLUSTERS.entries()) {
+    it(`leave exactly the live fields, and the key while it has one, on ${name}`, () => {
+      const random = new Prng(seed + 1);
+      const store = new Store({ ...options, limits: { parts } });
+      const { clock } = store.cluster.machine('n1');
+      const expiries = new Map<string, number>();
+      for (let step = 0; step < 300; step++) {
+        const fields = [...new Set(range(random.between(1, 6)).map(() => `f${random.below(12)}`))];
+        const expireAt = random.chance(0.1) ? Infinity : clock.wallMs + random.between(30, 400);
+        const list = `FIELDS ${fields.length} ${fields.join(' ')}`;
+        const values = `FIELDS ${fields.length} ${fields.map((field) => `${field} ${value}`).join(' ')}`;
+        const live = (): string[] => [...expiries].flatMap(([field, at]) => (at > clock.wallMs ? field : []));
+        const action = random.pick(['set', 'set', 'expire', 'delete', 'delete'] as const);
+        const changed = action === 'set' ? fields : fields.filter((field) => live().includes(field));
+        if (action === 'delete') store.ask(`HDEL h ${fields.join(' ')}`);
+        else if (action === 'set')
+          store.ask(`HSETEX h ${expireAt === Infinity ? '' : `PXAT ${expireAt} `}${values}`);
+        else store.ask(expireAt === Infinity ? `HPERSIST h ${list}` : `HPEXPIREAT h ${expireAt} ${list}`);
+        for (const field of changed) expiries.set(field, action === 'delete' ? 0 : expireAt);
+        // Without ticks, the next write finds the expired fields still in their rows.
+        if (random.chance(0.5)) store.cluster.advanceClocks(random.between(0, 200));
+        else store.pass(random.between(0, 300));
+        const stored = store
+          .ask('HKEYS h')
+          .split('|')
+          .filter((word) => word.startsWith('f'));
+        assert.deepEqual(stored, live().sort(), `step ${step}`);
+        assert.equal(store.ask('EXISTS h'), `:${Number(live().length > 0)}`, `step ${step}`);
+        if (step % 25 !== 24) continue;
+        store.pass(1500);
+        const rows = [...store.cluster.machines.values()].map(({ storage }) =>
+          [...storage.entries].flatMap(([rowKey, row]) =>
+            rowKey.startsWith(rowKeyOf('h')) ? byteString(row) : [],
+          ),
+        );
+        const copies = Math.max(...rows.map((texts) => texts.join().split(value).length - 1));
+        assert.equal(copies, live().length, `stored values at step ${step}`);
+      }
+    });
+  }
 });
 
 describe('a large collection that has expired', () => {
