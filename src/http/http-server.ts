@@ -28,17 +28,11 @@ import { memberState } from '../topology/member-state.ts';
 import type { ActivitySources } from './api/activity.ts';
 import { type AdmissionOptions, Authenticator } from './api/authentication.ts';
 import { addCorsHeaders, addVary, isPreflight, sendPreflightResponse } from './api/cors.ts';
-import {
-  type AllowedMethods,
-  addDataApi,
-  DATA_API_LIMITS_DEFAULT,
-  type DataApiLimits,
-  noRouteProblem,
-  sendProblem,
-} from './api/data-api.ts';
+import { type AllowedMethods, addDataApi, noRouteProblem, sendProblem } from './api/data-api.ts';
 import { rewriteKeyUrl, splitUrl } from './api/key.ts';
 import { OriginCheck } from './api/origin-check.ts';
 import { Problem } from './api/problem.ts';
+import { DATA_API_LIMITS_DEFAULT, type DataApiLimits } from './api/request-budget.ts';
 import { TIMEOUT_MS_MAX } from './api/schemas.ts';
 import type { AccessContext } from './api/user-node.ts';
 import { withCertificates } from './certificate.ts';

@@ -9,5 +9,5 @@
  */
 export const KEEP_ALIVE_MS_DEFAULT = 75_000;
 
-/** The limit on the declared body sizes of all in-flight requests. */
+/** The limit on the bodies of all in-flight requests, and on their responses. */
 export const BODY_BYTES_DEFAULT: number = 256 * 1024 * 1024;

@@ -20,6 +20,8 @@ import { Problem } from './problem.ts';
 
 /** Maximum nesting of the envelope: the top-level object, the array, and an operation. */
 const depthMax = 3;
+/** The envelope may have so many members in total for each operation that it may have. */
+const operationMembersMax = 32;
 
 export interface BatchText {
   /** The parsed envelope, with each value replaced by its index in `values`. */
@@ -46,6 +48,7 @@ class Splitter {
   #depth = 0;
   /** Commas seen in the open container at each depth. */
   readonly #commas: number[] = [0, 0, 0, 0];
+  #commaCount = 0;
   /** Start of the current value, or -1 outside a value; and the nesting depth within that value. */
   #valueAt = -1;
   #valueDepth = 0;
@@ -117,6 +120,8 @@ class Splitter {
         break;
       case ',':
         this.#commas[this.#depth]! += 1;
+        if (++this.#commaCount > operationMembersMax * this.#membersMax)
+          throw invalidBody('the body has too many members for a batch');
         if (this.#commas[this.#depth]! < this.#membersMax) break;
         throw invalidBody(`a list or object of the body has more than ${this.#membersMax} members`);
       case ':':

@@ -6,7 +6,7 @@
  */
 
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
-import type { ByteString } from '../../base/bytes.ts';
+import { BYTES_EMPTY, type ByteString } from '../../base/bytes.ts';
 import type { Log } from '../../ports/log.ts';
 import type { Authenticator } from './authentication.ts';
 import { etagOf, type Precondition, preconditionOf, UNCONDITIONAL } from './etag.ts';
@@ -25,6 +25,7 @@ import {
   parseOperations,
 } from './operations-body.ts';
 import { PROBLEM_KINDS, Problem, problemBody, problemOf, withRequestOutcome } from './problem.ts';
+import { type RequestBudget, responsesFullProblem } from './request-budget.ts';
 import { expireAtOf, optionsOf } from './request-options.ts';
 import { type BatchOperation, BODIES, type ConsistencyQuery, QUERIES, validate } from './schemas.ts';
 import type { UserNode } from './user-node.ts';
@@ -35,47 +36,67 @@ import { type KeyWrite, writeOnce } from './write-once.ts';
 const concurrencyMax = 16;
 /** Limit on the response size in bytes. Reads that would exceed it fail. */
 const responseBytesMax = 32 * 1024 * 1024;
-export function addBatchRoute(app: FastifyInstance, authenticator: Authenticator, log: Log): void {
+export function addBatchRoute(
+  app: FastifyInstance,
+  authenticator: Authenticator,
+  log: Log,
+  budget: RequestBudget,
+): void {
   app.post('/batch', { bodyLimit: operationsBytesMax(authenticator.pairBytesMax) }, (request, reply) =>
-    run(authenticator.nodeFor(request), log, request, reply),
+    run(authenticator.nodeFor(request), log, budget, request, reply),
   );
 }
 
-/** The result of a read whose value does not fit in the response. */
-const tooLarge = failure(
-  new Problem(
+function tooLargeProblem(): Problem {
+  return new Problem(
     'answer-too-large',
     'the response to this batch has reached its size limit; read this key in another request',
-  ),
-  true,
-);
+  );
+}
+
+/** The room for the results of reads. Both methods throw a `Problem` if there is none. */
+interface ResponseRoom {
+  checkRoom(bytes: number): void;
+  /** Counts a result, and returns it. */
+  take(text: string): string;
+}
 
 async function run(
   node: UserNode,
   log: Log,
+  budget: RequestBudget,
   request: FastifyRequest,
   reply: FastifyReply,
 ): Promise<FastifyReply> {
   const query = validate(QUERIES.batch, request.query, 'query');
   const { operations, values } = parseOperations(node, request, BODIES.batch, 'batch');
   const once = node.onceFor(request);
-  const results: string[] = new Array(operations.length).fill('');
+  // They are kept as bytes, outside the heap.
+  const results: Uint8Array[] = new Array(operations.length).fill(BYTES_EMPTY);
   let next = 0;
   let size = 0;
+  const checkRoom = (bytes: number): void => {
+    if (size + bytes > responseBytesMax) throw tooLargeProblem();
+    if (!budget.tryHold(request, size + bytes)) throw responsesFullProblem();
+  };
+  const take = (text: string): string => {
+    checkRoom(text.length);
+    size += text.length;
+    return text;
+  };
   const worker = async (): Promise<void> => {
     while (next < operations.length && !reply.raw.destroyed) {
       const index = next++;
       const operation = operations[index]!;
       const write: WriteOnce | undefined =
         once && ((keyWrite, options) => writeOnce(once, index, keyWrite, options));
-      let result = await resultOf(node, log, operation, values, query, write);
-      if (operation.op === 'get' && size + result.length > responseBytesMax) result = tooLarge;
-      size += result.length;
-      results[index] = result;
+      const result = await resultOf(node, log, operation, values, query, write, { checkRoom, take });
+      results[index] = Buffer.from(index === 0 ? result : `,${result}`);
     }
   };
   await Promise.all(Array.from({ length: Math.min(concurrencyMax, operations.length) }, worker));
-  return reply.type('application/json').send(`{"results":[${results.join(',')}]}`);
+  const body = Buffer.concat([Buffer.from('{"results":['), ...results.splice(0), Buffer.from(']}')]);
+  return reply.type('application/json; charset=utf-8').send(body);
 }
 
 type OperationValues = ParsedOperations<BatchOperation>['values'];
@@ -90,6 +111,7 @@ async function resultOf(
   values: OperationValues,
   query: ConsistencyQuery,
   once: WriteOnce | undefined,
+  room: ResponseRoom,
 ): Promise<string> {
   let idempotent = false;
   try {
@@ -97,6 +119,7 @@ async function resultOf(
     const options = optionsOf(node, key, query);
     const condition = operation.op === 'get' ? UNCONDITIONAL : preconditionOf(operation);
     idempotent = operation.op === 'get' || once !== undefined || isIdempotent(condition, options);
+    if (operation.op === 'get') return await get(node, key, operation, options, room);
     return await execute(node, key, operation, values, condition, options, once);
   } catch (error) {
     const problem = problemOf(error) ?? internalError(log, error);
@@ -122,13 +145,12 @@ function failure(problem: Problem, idempotent: boolean): string {
 async function execute(
   node: UserNode,
   key: ByteString,
-  operation: BatchOperation,
+  operation: Exclude<BatchOperation, { op: 'get' }>,
   values: OperationValues,
   condition: Precondition,
   options: ResolvedRequestOptions,
   once: WriteOnce | undefined,
 ): Promise<string> {
-  if (operation.op === 'get') return get(node, key, operation, options);
   if (operation.op === 'delete') {
     if (once !== undefined) await once({ key, value: undefined, condition }, options);
     else await deleteKey(node, key, condition, options);
@@ -147,13 +169,18 @@ async function get(
   key: ByteString,
   { as, siblings }: Extract<BatchOperation, { op: 'get' }>,
   options: ResolvedRequestOptions,
+  room: ResponseRoom,
 ): Promise<string> {
   const read = await readVersions(node, key, options);
   const [newest] = read.versions;
   if (newest === undefined) throw new Problem('not-found', 'there is no such key');
+  // Formatting a value takes several times its memory.
+  room.checkRoom(newest.value.length);
   const keyAndEtag: Fields = [...keyFields(key), ['etag', JSON.stringify(etagOf(read))]];
   if (read.versions.length > 1 && siblings !== 'newest') {
-    return objectText([['status', '300'], ...keyAndEtag, ['siblings', siblingsText(read.versions, as)]]);
+    return room.take(
+      objectText([['status', '300'], ...keyAndEtag, ['siblings', siblingsText(read.versions, as)]]),
+    );
   }
-  return objectText([['status', '200'], ...keyAndEtag, ...valueFields(newest, as)]);
+  return room.take(objectText([['status', '200'], ...keyAndEtag, ...valueFields(newest, as)]));
 }

@@ -6,16 +6,14 @@
  *         ─► body, within the route's size limit ─► handler ─► response or problem (problem.ts)
  * ```
  *
- * Fastify passes bodies through as bytes, and each route parses its own. A request counts against the
- * concurrency limit from its headers until the end of its response, which also bounds the memory held by slow
- * readers. If the data API is disabled, the topology routes remain, because nodes join through them.
+ * Fastify passes bodies through as bytes, and each route parses its own. `request-budget.ts` has the limits on
+ * all requests together. If the data API is disabled, the topology routes remain, because nodes join through them.
  */
 
 import type { FastifyError, FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import type { NodeApi } from '../../node/api/api.ts';
 import type { Log } from '../../ports/log.ts';
 import type { MemberAddress } from '../../topology/addresses.ts';
-import { BODY_BYTES_DEFAULT } from '../limits.ts';
 import { type ActivitySources, addActivityRoute } from './activity.ts';
 import type { Authenticator } from './authentication.ts';
 import { addBatchRoute } from './batch.ts';
@@ -36,27 +34,10 @@ import {
   problemOf,
   withRequestOutcome,
 } from './problem.ts';
+import { type DataApiLimits, RequestBudget } from './request-budget.ts';
 import { addKeyRoutes } from './single-key.ts';
 import { addTopologyRoutes, isPublicRoute, TOPOLOGY_METHODS, topologyRoute } from './topology.ts';
 import { addTransactionRoute, TRANSACTIONS_ROUTE } from './transactions.ts';
-
-export interface DataApiLimits {
-  /** Limit on in-flight requests. A request is in flight until its response has been read. */
-  readonly requestsMax: number;
-  /** Limit on in-flight batches and large transactions, which also count as requests. */
-  readonly batchesMax: number;
-  /** Limit on the declared body sizes of all in-flight requests. */
-  readonly bodyBytesMax: number;
-  /** Time allowed from a request's headers to the end of its response, in milliseconds. */
-  readonly responseMsMax: number;
-}
-
-export const DATA_API_LIMITS_DEFAULT: DataApiLimits = {
-  requestsMax: 512,
-  batchesMax: 16,
-  bodyBytesMax: BODY_BYTES_DEFAULT,
-  responseMsMax: 60_000,
-};
 
 export interface DataApiDependencies {
   readonly node: NodeApi;
@@ -86,7 +67,8 @@ export function addDataApi(app: FastifyInstance, deps: DataApiDependencies): voi
   }
   app.register(
     async (scope) => {
-      addHooks(scope, deps);
+      const budget = new RequestBudget(deps.limits);
+      addHooks(scope, deps, budget);
       addTopologyRoutes(scope, deps.authenticator, deps.node, deps.presentAddresses);
       addDrainRoute(scope, deps.authenticator, deps.drain);
       addJoinTokenRoute(scope, deps.authenticator, deps.peers);
@@ -94,7 +76,7 @@ export function addDataApi(app: FastifyInstance, deps: DataApiDependencies): voi
       if (!deps.data) return;
       addKeyRoutes(scope, deps.authenticator);
       addListRoute(scope, deps.authenticator);
-      addBatchRoute(scope, deps.authenticator, deps.log);
+      addBatchRoute(scope, deps.authenticator, deps.log, budget);
       addTransactionRoute(scope, deps.authenticator);
       addPolicyRoutes(scope, deps.authenticator);
       addMessageRoutes(scope, deps.authenticator);
@@ -103,15 +85,24 @@ export function addDataApi(app: FastifyInstance, deps: DataApiDependencies): voi
   );
 }
 
-function addHooks(scope: FastifyInstance, { authenticator, limits, log }: DataApiDependencies): void {
-  const counts = { requests: 0, batches: 0, bodyBytes: 0 };
+function addHooks(
+  scope: FastifyInstance,
+  { authenticator, log }: DataApiDependencies,
+  budget: RequestBudget,
+): void {
   scope.addHook('onRequest', async (request, reply) => {
     reply.header('x-content-type-options', 'nosniff');
     // Authenticate first, so that requests waiting for the login throttle do not count against the limit.
     if (!isPublicRoute(request)) await authenticator.authenticate(request);
-    countRequest(request, reply, counts, limits);
+    const isBatch = countsAsBatch(request);
+    budget.check(request, isBatch);
+    // Message streams are long-lived and have their own limit.
+    if (request.method !== 'GET' || request.routeOptions.url !== `/v1${MESSAGES_ROUTE}`)
+      budget.add(request, reply, isBatch);
     checkQuery(request.originalUrl);
   });
+  scope.addHook('preParsing', (request, _reply, body, done) => done(null, budget.countedBody(request, body)));
+  scope.addHook('onSend', async (request, _reply, payload) => budget.heldResponse(request, payload));
   scope.removeAllContentTypeParsers();
   scope.addContentTypeParser('*', { parseAs: 'buffer' }, (_request, body, done) => done(null, body));
   scope.setErrorHandler((error: FastifyError, request, reply) => sendProblem(error, request, reply, log));
@@ -128,36 +119,6 @@ function countsAsBatch({ routeOptions, headers }: FastifyRequest): boolean {
   // A body without `Content-Length` counts as large.
   const isSmall = Number(headers['content-length']) <= smallBodyBytes;
   return routeOptions.url === `/v1${TRANSACTIONS_ROUTE}` && !isSmall;
-}
-
-/** Counts a request against the limits until its response ends. @throws Problem `overloaded` */
-function countRequest(
-  request: FastifyRequest,
-  reply: FastifyReply,
-  counts: { requests: number; batches: number; bodyBytes: number },
-  { requestsMax, batchesMax, bodyBytesMax, responseMsMax }: DataApiLimits,
-): void {
-  const batches = countsAsBatch(request) ? 1 : 0;
-  // A longer body is rejected unread.
-  const declared = Number(request.headers['content-length'] ?? 0);
-  const bodyBytes = declared <= request.routeOptions.bodyLimit ? declared : 0;
-  const isFull = counts.requests >= requestsMax || counts.bodyBytes + bodyBytes > bodyBytesMax;
-  if (isFull || counts.batches + batches > batchesMax) {
-    const detail = 'this node has reached its limit of in-flight HTTP requests; nothing was done';
-    throw new Problem('overloaded', detail, 'fail');
-  }
-  // Message streams are long-lived and have their own limit.
-  if (request.method === 'GET' && request.routeOptions.url === `/v1${MESSAGES_ROUTE}`) return;
-  counts.requests++;
-  counts.batches += batches;
-  counts.bodyBytes += bodyBytes;
-  const timer = setTimeout(() => request.raw.socket.destroy(), responseMsMax).unref();
-  reply.raw.once('close', () => {
-    clearTimeout(timer);
-    counts.requests--;
-    counts.batches -= batches;
-    counts.bodyBytes -= bodyBytes;
-  });
 }
 
 /**

@@ -5,7 +5,7 @@
  * stored bytes (docs/reference/http.md).
  */
 
-import { jsonTextOf, strictUtf8Text } from '../../base/json.ts';
+import { jsonSyntaxErrorOf, jsonTextOf, strictUtf8Text } from '../../base/json.ts';
 import { Problem } from './problem.ts';
 
 export type Representation = 'json' | 'text' | 'bytes';
@@ -40,14 +40,17 @@ export function decodeJsonBody(bytes: Uint8Array): string {
   throw new Problem('invalid', `${description}; nothing was done`, 'fail');
 }
 
-/** Parses the JSON text of a request. @throws Problem `invalid` */
+/** Parses the JSON text of a request, whose size or number of members the caller has bounded. @throws Problem `invalid` */
 export function parseJsonBody(text: string): unknown {
   try {
     return JSON.parse(text);
   } catch (error) {
-    const reason = error instanceof Error ? error.message : String(error);
-    throw new Problem('invalid', `the body is not JSON: ${reason}; nothing was done`, 'fail');
+    throw notJson(error instanceof Error ? error.message : String(error));
   }
+}
+
+function notJson(reason: string): Problem {
+  return new Problem('invalid', `the body is not JSON: ${reason}; nothing was done`, 'fail');
 }
 
 /**
@@ -56,14 +59,16 @@ export function parseJsonBody(text: string): unknown {
  * @throws Problem `invalid` if the bytes are not JSON in UTF-8
  */
 export function compactJson(bytes: Uint8Array): Uint8Array {
-  const text = decodeJsonBody(bytes);
-  parseJsonBody(text);
-  const hasBom = bytes[0] === byteOrderMark;
-  return withoutWhitespace(hasBom ? bytes.subarray(3) : bytes);
+  decodeJsonBody(bytes);
+  const json = byteOrderMark.every((byte, at) => bytes[at] === byte)
+    ? bytes.subarray(byteOrderMark.length)
+    : bytes;
+  const reason = jsonSyntaxErrorOf(json);
+  if (reason !== undefined) throw notJson(reason);
+  return withoutWhitespace(json);
 }
 
-/** The first of the three bytes of a UTF-8 byte-order mark. */
-const byteOrderMark = 0xef;
+const byteOrderMark: readonly number[] = [0xef, 0xbb, 0xbf];
 const quote = 0x22;
 const backslash = 0x5c;
 const space = 0x20;
