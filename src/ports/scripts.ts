@@ -109,3 +109,6 @@ export interface ScriptEngine<Reply> {
     name?: string,
   ): Reply;
 }
+
+/** The limit on a script's reply and the messages that it publishes, which must fit in one frame. */
+export const SCRIPT_RESULT_BYTES_MAX: number = 20 * 1024 * 1024;

@@ -151,7 +151,7 @@ export class LuaScripts implements ScriptEngine<RespValue> {
 
   #createRuntime(): Runtime {
     const lua = new LuaState(this.#limits.memoryBytes);
-    const values = new LuaValues(lua);
+    const values = new LuaValues(lua, this.#limits.memoryBytes);
     const redis = new LuaRedis(lua, values, this.#log);
     const sandbox = new LuaSandbox(lua);
     const json = new LuaJson(lua);

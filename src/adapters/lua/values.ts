@@ -6,6 +6,9 @@
 
 import { assertInCommand } from '../../base/assert.ts';
 import { type ByteString, byteString, bytesOf, utf8Bytes, utf8Text } from '../../base/bytes.ts';
+import { CodedError } from '../../base/errors.ts';
+import { SCRIPT_RESULT_BYTES_MAX } from '../../ports/scripts.ts';
+import { replyTooLongError } from '../../resp/long-reply.ts';
 import { fitsInteger64, formatDouble } from '../../resp/number.ts';
 import {
   DoubleReply,
@@ -25,6 +28,11 @@ const integerMin = -(2n ** 63n);
 
 /** Maximum nesting depth of tables in a reply. */
 const depthMax = 200;
+/**
+ * A table may hold one string or table many times, so a reply can be far larger than the script's memory. Each of its values
+ * counts so many bytes against that limit.
+ */
+const valueBytes = 64;
 
 /** Truncates a string at its first NUL byte, as C would. */
 export function truncateAtNul(text: string): string {
@@ -42,8 +50,15 @@ export class LuaValues {
   /** The RESP version that the script selected with `redis.setresp`. */
   protocol: 2 | 3 = 2;
 
-  constructor(lua: LuaState) {
+  readonly #valuesMax: number;
+  /** The size of the reply that is being converted. */
+  #valueCount = 0;
+  #replyBytes = 0;
+
+  /** @param memoryBytes the script's memory limit */
+  constructor(lua: LuaState, memoryBytes: number) {
     this.#lua = lua;
+    this.#valuesMax = Math.floor(memoryBytes / valueBytes);
   }
 
   /** Pushes a reply as a Lua value. An error becomes a table with an `err` field. */
@@ -153,15 +168,21 @@ export class LuaValues {
   /**
    * Pops the top of the stack and converts it to a reply.
    * @throws LuaError if it is nested too deeply
+   * @throws CodedError if it is too large
    */
   popReply(L: number, depth = 0): RespValue {
     const { api, machine } = this.#lua;
     machine.spend(1);
+    if (depth === 0) this.#valueCount = this.#replyBytes = 0;
+    if (++this.#valueCount > this.#valuesMax) {
+      const message = `Script killed: its reply has more than ${this.#valuesMax} values (limits.scriptMemoryBytes); nothing was written`;
+      throw new CodedError('invalid', 'fail', message);
+    }
     if (depth > depthMax || api.lua_checkstack(L, 5) === 0)
       throw new LuaError('reached lua stack limit', false);
     const type = api.lua_type(L, -1);
     let value: RespValue = null;
-    if (type === STRING) value = this.#lua.bytesAt(L, -1);
+    if (type === STRING) value = this.#stringAtTop(L);
     else if (type === NUMBER) value = integerOf(api.lua_tonumber(L, -1));
     else if (type === BOOLEAN) {
       const isTrue = api.lua_toboolean(L, -1) !== 0;
@@ -169,6 +190,13 @@ export class LuaValues {
     } else if (type === TABLE) value = this.#convertTable(L, depth + 1);
     this.#lua.pop(L);
     return value;
+  }
+
+  #stringAtTop(L: number): Uint8Array {
+    const bytes = this.#lua.bytesAt(L, -1);
+    this.#replyBytes += bytes.length;
+    if (this.#replyBytes > SCRIPT_RESULT_BYTES_MAX) throw replyTooLongError(SCRIPT_RESULT_BYTES_MAX);
+    return bytes;
   }
 
   #convertTable(L: number, depth: number): RespValue {
@@ -194,7 +222,7 @@ export class LuaValues {
   #field(L: number, name: string, type: number): Uint8Array | undefined {
     this.#pushRaw(L, name);
     const isPresent = this.#lua.api.lua_type(L, -1) === type;
-    const value = isPresent ? this.#lua.bytesAt(L, -1) : undefined;
+    const value = isPresent ? this.#stringAtTop(L) : undefined;
     this.#lua.pop(L);
     return value;
   }

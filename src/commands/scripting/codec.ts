@@ -16,6 +16,7 @@ import {
 } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { Script } from '../../ports/scripts.ts';
+import { SCRIPT_RESULT_BYTES_MAX } from '../../ports/scripts.ts';
 import type { RespValue } from '../../resp/value.ts';
 import { DATABASE_COUNT } from '../../ring/databases.ts';
 import { decodeOutboxMessage, encodeOutboxMessage, type OutboxMessage } from '../execution/outbox.ts';
@@ -107,12 +108,9 @@ export interface ScriptResult {
   readonly published: readonly OutboxMessage[];
 }
 
-/** A script's result must fit in one frame. */
-const resultBytesMax = 20 * 1024 * 1024;
-
 /** @throws CodedError `invalid` if the result is too large */
 export function encodeScriptResult({ reply, published }: ScriptResult): Uint8Array {
-  return encodeReplies([reply, ...published.map(encodeOutboxMessage)], resultBytesMax);
+  return encodeReplies([reply, ...published.map(encodeOutboxMessage)], SCRIPT_RESULT_BYTES_MAX);
 }
 
 export function decodeScriptResult(bytes: Uint8Array): ScriptResult {

@@ -5,10 +5,16 @@
 
 import { isFatal } from '../../base/assert.ts';
 import { type ByteString, byteString } from '../../base/bytes.ts';
+import { CodedError } from '../../base/errors.ts';
 import { isSteps, type Steps, type Stepwise } from '../../base/steps.ts';
 import { KeyNotLoaded, WouldBlock } from '../../node/api/api.ts';
 import { TOPIC_CHANNEL, TOPIC_SHARD } from '../../node/api/pubsub.ts';
-import { type ScriptEngine, type ScriptHost, ScriptTimeout } from '../../ports/scripts.ts';
+import {
+  SCRIPT_RESULT_BYTES_MAX,
+  type ScriptEngine,
+  type ScriptHost,
+  ScriptTimeout,
+} from '../../ports/scripts.ts';
 import { type ErrorReply, OK, type RespValue } from '../../resp/value.ts';
 import { databaseOf, databasePrefix } from '../../ring/databases.ts';
 import { isIdempotencyRecordKey } from '../../ring/idempotency-record-keys.ts';
@@ -64,6 +70,8 @@ export const ERROR_SCRIPT_SLOT: ErrorReply = crossSlotError('a script', true);
  * it needs.
  */
 const discoveryCallsMax = 1000;
+/** What a message that waits for the end of its script takes beside its bytes. */
+const messageBytes = 160;
 
 class CommandHost implements ScriptHost<RespValue> {
   readonly #table: CommandLookup;
@@ -79,6 +87,7 @@ class CommandHost implements ScriptHost<RespValue> {
   #callsLeft = discoveryCallsMax;
   #slot: number | undefined;
   readonly published: OutboxMessage[] = [];
+  #publishedBytes = 0;
 
   constructor(table: CommandLookup, run: ScriptRun, commands: ScriptCommands) {
     this.#table = table;
@@ -176,6 +185,11 @@ class CommandHost implements ScriptHost<RespValue> {
   #publish(name: string, [, channel, message]: readonly Uint8Array[]): RespValue {
     if (this.#isReadOnly) return errorReadOnly;
     const kind = name === 'publish' ? TOPIC_CHANNEL : TOPIC_SHARD;
+    this.#publishedBytes += messageBytes + channel!.length + message!.length;
+    if (this.#publishedBytes > SCRIPT_RESULT_BYTES_MAX) {
+      const problem = `Script killed: its messages take more than ${SCRIPT_RESULT_BYTES_MAX} bytes; nothing was written or published`;
+      throw new CodedError('invalid', 'fail', problem);
+    }
     this.published.push({ kind, channel: byteString(channel!), message: message! });
     return 0;
   }

@@ -162,6 +162,25 @@ describe('a script', () => {
     assert.equal(evaluate(client, 'return {ok = ("x"):rep(1e5)}', '1', 'a').length, 1e5 + 2);
   });
 
+  it('is killed once its reply or its messages outgrow their limit, and writes nothing', () => {
+    const { client } = fakeServer(new FakeNode());
+    const scripts = [
+      ['local t = {} for i = 1, 1e5 do t[i] = s end return t', /^-ERR the reply would be more than/],
+      ['local t = {} for i = 1, 1e5 do t[i] = {ok = s} end return t', /^-ERR the reply would be more than/],
+      [
+        'local t = {1} for i = 1, 5 do local u = {} for j = 1, 99 do u[j] = t[1] end t = {u} end return t',
+        /more than 1048576 values/,
+      ],
+      ['for i = 1, 1e5 do redis.call("PUBLISH", "c", s) end', /its messages take more than/],
+    ] as const;
+    for (const [script, error] of scripts)
+      assert.match(
+        evaluate(client, `redis.call("SET", "a", 1) local s = ("x"):rep(4e6) ${script}`, '1', 'a'),
+        error,
+      );
+    assert.equal(client.ask('EXISTS a'), ':0|');
+  });
+
   it('is part of a transaction', () => {
     const { client } = fakeServer(new FakeNode());
     for (const line of ['MULTI', 'SET a 5', 'GET a']) client.ask(line);
