@@ -4,6 +4,7 @@
  * - `swaps`: GETSET, whose receipt uses up its origin's share, often just before a fault. One is a transaction whose
  *   reply no receipt can hold, which a leader must refuse without writing.
  * - `pipelines`: several clients of one node each send a GET and a SET, in either order, beyond its budget for large requests.
+ *   Later, clients of all nodes read the value at the leader at once, beyond its budget for replies.
  * - `pages`: a client writes once and reads many values in one pipeline, so that their replies become receipts. Then its node
  *   only reads, while another writes. `write-cost.ts` sees what that costs.
  *
@@ -37,6 +38,8 @@ export const LARGE_LIMITS: Partial<NodeLimits> = {
 const key = 'large';
 const largeBytes = LARGE_BYTES + 1024;
 const pages = { bytes: 16 * 1024, reads: 40, forMs: 8000, everyMs: 400 } as const;
+const crowdSize = 6;
+const readAtLeader: CommandLine = ['EVAL_RO', "return redis.call('GET', KEYS[1])", '1', key];
 
 interface Request {
   readonly machine: Machine;
@@ -82,7 +85,11 @@ export class LargeValues {
           this.#send(machine, ...(random.chance(0.7) ? commands : commands.toReversed()));
         }
       });
-      return lastMs;
+      this.#client.at(startMs + lastMs + 500, () => {
+        for (let left = crowdSize; left > 0; left--)
+          this.#send(random.pick(this.#client.cluster.present), readAtLeader, ['GET', key]);
+      });
+      return lastMs + 500;
     }
     for (let left = 5; left > 0; left--) {
       const faultMs = plan.faults.length === 0 ? random.unit() * lastMs : random.pick(plan.faults).atMs;

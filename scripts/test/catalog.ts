@@ -249,6 +249,7 @@ export const AREAS: readonly Area[] = [
     paths: under('src', 'resp server commands/connection commands/cluster'),
     tests: [
       ...under('integration', 'cluster-clients cold-start drain single-address sentinel overload tls'),
+      'integration/request-memory',
       ...under('compat', 'every-primary failover libraries workers'),
       'sim/overload',
       'unit/resp/fuzz',

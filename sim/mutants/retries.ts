@@ -64,6 +64,20 @@ export const RETRY_MUTANTS: readonly Mutant[] = [
     'if (false)',
   ),
   mutant(
+    'replies-unbounded',
+    'a leader builds the large replies of all reads at once',
+    'src/node/logged/leader/reply-budget.ts',
+    'if (attempt.mayDefer !== true) return;',
+    'return;',
+  ),
+  mutant(
+    'long-requests-together',
+    'a leader decodes and runs the requests with many arguments of all origins at once',
+    'src/node/logged/leader/argument-budget.ts',
+    'if (!this.#hasTurn(job)) {',
+    'if (false) {',
+  ),
+  mutant(
     'pipeline-reordered',
     'a request does not wait for the previous one of its connection',
     'src/node/logged/origin/stream.ts',

@@ -525,7 +525,7 @@ class CommandSequence implements PreparedTransaction {
       replies.add(isSteps(reply) ? yield* reply : reply);
       if (at % STEP_ITEMS === STEP_ITEMS - 1) yield;
     }
-    for (const published of outbox) replies.add(encodeOutboxMessage(published));
+    for (const published of outbox) replies.addDecoded(encodeOutboxMessage(published));
     return replies.end();
   }
 }

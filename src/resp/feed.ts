@@ -36,8 +36,18 @@ const largeBulkBytes = 256 * 1024;
 const ownedBulks: WeakSet<Uint8Array> = new WeakSet();
 
 /** Returns true for a large bulk in a buffer of its own, which is never reused and so need not be copied. */
-function isOwnedBulk(bytes: Uint8Array): boolean {
+export function isOwnedBulk(bytes: Uint8Array): boolean {
   return bytes.length >= largeBulkBytes && ownedBulks.has(bytes);
+}
+
+/** A command with more arguments is packed while it is read (`packed-arguments.ts`). */
+export const UNPACKED_ARGUMENTS_MAX = 128;
+const ownedLists: WeakSet<readonly Uint8Array[]> = new WeakSet();
+
+/** Marks the arguments of a packed command, whose memory is never reused. */
+export function markOwned(args: Uint8Array[]): Uint8Array[] {
+  ownedLists.add(args);
+  return args;
 }
 
 /**
@@ -45,6 +55,7 @@ function isOwnedBulk(bytes: Uint8Array): boolean {
  * @param from the slab to allocate from, for a short-lived command
  */
 export function copyArguments(args: readonly Uint8Array[], from?: Slab): Uint8Array[] {
+  if (args.length > UNPACKED_ARGUMENTS_MAX && ownedLists.has(args)) return args as Uint8Array[];
   if (from === undefined) return copyToOwnBuffer(args);
   const own: Uint8Array[] = new Array(args.length);
   for (let at = 0; at < args.length; at++)
@@ -165,6 +176,11 @@ export class ByteFeed {
   /** Marks the end of the current command or reply. */
   endUnit(): void {
     this.unitAt = this.at;
+  }
+
+  /** Stops counting the bytes of the current command that have been read, except those of a partial bulk. */
+  forgetUnit(): void {
+    this.unitAt = this.at - this.#gathered;
   }
 
   /** True if the start of a line is buffered from an earlier chunk. */

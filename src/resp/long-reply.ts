@@ -20,6 +20,8 @@ export function replyTooLongError(bytesMax: number): CodedError {
 
 /** A chunk ends with the value that reaches this size. */
 const chunkBytes = 64 * 1024;
+/** A shorter encoded reply is copied into the one around it, since each chunk costs a write to the socket. */
+const adoptedBytesMin = 4096;
 
 /** Parser limits for replies that a node encoded: a script may return long lines and deeply nested tables. */
 export const OWN_REPLY_LIMITS: ReplyLimits = {
@@ -49,7 +51,10 @@ export class ChunkWriter {
 
   /** Like `value`, but adopts the chunks of the encoded replies in it instead of copying them. */
   nested(value: RespValue): void {
-    if (value instanceof EncodedReply) {
+    if (value instanceof EncodedReply && value.length < adoptedBytesMin) {
+      for (const chunk of value.chunks) this.#writer.raw(chunk);
+      if (this.#writer.length >= chunkBytes) this.#endChunk(2 * chunkBytes);
+    } else if (value instanceof EncodedReply) {
       this.#endChunk();
       for (const chunk of value.chunks) this.#chunks.push(chunk);
       this.#chunkedBytes += value.length;

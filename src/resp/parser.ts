@@ -13,12 +13,23 @@
  * A command within one chunk takes the fast path: parse the length, create a view, skip the bytes. If the
  * chunk ends inside a command, the parser keeps its progress (`#count`, `#args`, `#bulkLength`) and
  * `ByteFeed` buffers the partial fragment.
+ *
+ * The arguments of a long command are packed as they arrive, so that its memory follows its bytes.
  */
 
+import { assert } from '../base/assert.ts';
 import { BYTES_EMPTY } from '../base/bytes.ts';
-import { BULK_BROKEN, ByteFeed, copyArguments, LINE_PARTIAL, LINE_TOO_LONG } from './feed.ts';
+import {
+  BULK_BROKEN,
+  ByteFeed,
+  copyArguments,
+  LINE_PARTIAL,
+  LINE_TOO_LONG,
+  UNPACKED_ARGUMENTS_MAX,
+} from './feed.ts';
 import { splitInline } from './inline.ts';
 import { parseInteger } from './number.ts';
+import { PackedArguments } from './packed-arguments.ts';
 import { ProtocolError } from './protocol-error.ts';
 
 export { ProtocolError } from './protocol-error.ts';
@@ -74,16 +85,35 @@ const LENGTH_PARTIAL = -2;
 const LENGTH_INVALID = -3;
 const LENGTH_TOO_LONG = -4;
 
+/** A command that was read and dropped, so that the stream can go on. */
+export class DroppedCommand {
+  readonly argumentCount: number;
+  /** What had been kept of it. */
+  readonly bytes: number;
+
+  constructor(argumentCount: number, bytes = 0) {
+    this.argumentCount = argumentCount;
+    this.bytes = bytes;
+  }
+}
+
+export type ParsedCommand = Uint8Array[] | PackedArguments | DroppedCommand;
+
 /** Parses the request stream of one client. */
 export class RequestParser {
   /** May be replaced between calls of `next`, for example after authentication. */
   limits: RequestLimits;
+  /** A command with more arguments, within `limits`, is dropped. Only `nextCommand` reports that. */
+  keptArgumentsMax: number = Number.POSITIVE_INFINITY;
 
   readonly #feed = new ByteFeed();
   #failure: ProtocolError | undefined;
   /** The announced argument count of the current command, or 0 between commands. */
   #count = 0;
   #args: Uint8Array[] = [];
+  /** Replaces `#args` for a long command, of which `#longLeft` arguments are still to be read. */
+  #long: PackedArguments | DroppedCommand | undefined = undefined;
+  #longLeft = 0;
   /** The number of leading `#args` that were already copied out of the caller's chunk. */
   #copiedCount = 0;
   /** The announced length of the argument being read, or -1 before it is known. */
@@ -101,6 +131,18 @@ export class RequestParser {
    */
   get bufferedBytes(): number {
     return this.#feed.bufferedBytes;
+  }
+
+  /** The number of arguments of an incomplete command that are held as objects. */
+  get heldArguments(): number {
+    return this.#args.length;
+  }
+
+  /** Drops the command that is being read, if it is a long one. */
+  dropLongCommand(): void {
+    if (!(this.#long instanceof PackedArguments)) return;
+    this.#long = new DroppedCommand(this.#count, this.#long.bytes);
+    this.#feed.forgetUnit();
   }
 
   /**
@@ -127,6 +169,13 @@ export class RequestParser {
    * @throws ProtocolError if the client violates the protocol or a limit, and on every later call
    */
   next(): Uint8Array[] | undefined {
+    const command = this.nextCommand();
+    assert(!(command instanceof DroppedCommand), 'a caller that drops commands uses nextCommand');
+    return command instanceof PackedArguments ? command.unpack() : command;
+  }
+
+  /** Like `next`, but leaves a long command packed. */
+  nextCommand(): ParsedCommand | undefined {
     if (this.#failure !== undefined) throw this.#failure;
     const feed = this.#feed;
     for (;;) {
@@ -134,6 +183,8 @@ export class RequestParser {
         if (feed.at === feed.end && !feed.advance()) return undefined;
         if (feed.lineFirst !== STAR) {
           const inlineArgs = this.#nextInline();
+          if (inlineArgs !== undefined && inlineArgs.length > UNPACKED_ARGUMENTS_MAX)
+            return packed(inlineArgs);
           if (inlineArgs === undefined || inlineArgs.length > 0) return inlineArgs;
           continue;
         }
@@ -146,8 +197,12 @@ export class RequestParser {
         }
         this.#checkCount(count);
         this.#count = count;
+        if (count > UNPACKED_ARGUMENTS_MAX) {
+          this.#long = count > this.keptArgumentsMax ? new DroppedCommand(count) : new PackedArguments();
+          this.#longLeft = count;
+        }
       }
-      return this.#nextArguments();
+      return this.#long === undefined ? this.#nextArguments() : this.#nextLong(this.#long);
     }
   }
 
@@ -157,23 +212,8 @@ export class RequestParser {
     const args = this.#args;
     const count = this.#count;
     while (args.length < count) {
-      let length = this.#bulkLength;
-      const fresh = length < 0;
-      if (fresh) {
-        if (feed.at === feed.end && !feed.advance()) return undefined;
-        if (feed.lineFirst !== DOLLAR) this.#fail(`expected '$', got '${formatByte(feed.lineFirst)}'`);
-        length = this.#readLength();
-        if (length === LENGTH_PARTIAL) return undefined;
-        this.#checkLength(length);
-        if (feed.unitBytes + length + 2 > this.limits.commandBytesMax) this.#fail('too big command');
-      }
-      const bulk = fresh && args.length === 0 ? this.#takeName(length) : feed.takeBulk(length);
-      if (bulk === undefined) {
-        this.#bulkLength = length;
-        return undefined;
-      }
-      if (bulk === BULK_BROKEN) this.#fail('expected CRLF after bulk');
-      this.#bulkLength = -1;
+      const bulk = this.#nextArgument(args.length === 0);
+      if (bulk === undefined) return undefined;
       args.push(bulk);
     }
     this.#args = [];
@@ -181,6 +221,38 @@ export class RequestParser {
     this.#count = 0;
     feed.endUnit();
     return args;
+  }
+
+  /** Like `#nextArguments`, for a long command. */
+  #nextLong(long: PackedArguments | DroppedCommand): ParsedCommand | undefined {
+    for (; this.#longLeft > 0; this.#longLeft--) {
+      const bulk = this.#nextArgument(false);
+      if (bulk === undefined) return undefined;
+      if (long instanceof PackedArguments) long.push(bulk);
+      else this.#feed.endUnit();
+    }
+    this.#long = undefined;
+    this.#count = 0;
+    this.#feed.endUnit();
+    return long;
+  }
+
+  #nextArgument(isName: boolean): Uint8Array | undefined {
+    const feed = this.#feed;
+    let length = this.#bulkLength;
+    const fresh = length < 0;
+    if (fresh) {
+      if (feed.at === feed.end && !feed.advance()) return undefined;
+      if (feed.lineFirst !== DOLLAR) this.#fail(`expected '$', got '${formatByte(feed.lineFirst)}'`);
+      length = this.#readLength();
+      if (length === LENGTH_PARTIAL) return undefined;
+      this.#checkLength(length);
+      if (feed.unitBytes + length + 2 > this.limits.commandBytesMax) this.#fail('too big command');
+    }
+    const bulk = fresh && isName ? this.#takeName(length) : feed.takeBulk(length);
+    if (bulk === BULK_BROKEN) this.#fail('expected CRLF after bulk');
+    this.#bulkLength = bulk === undefined ? length : -1;
+    return bulk;
   }
 
   /**
@@ -283,11 +355,18 @@ export class RequestParser {
   #fail(problem: string): never {
     this.#failure = new ProtocolError(problem);
     this.#feed.clear();
+    this.#long = undefined;
     this.#args = [];
     this.#copiedCount = 0;
     this.#count = 0;
     throw this.#failure;
   }
+}
+
+function packed(args: readonly Uint8Array[]): PackedArguments {
+  const all = new PackedArguments();
+  for (const arg of args) all.push(arg);
+  return all;
 }
 
 /** Formats a byte for an error message: as is if it is printable, otherwise in hexadecimal. */

@@ -2,7 +2,7 @@
  * One client connection: parses commands, passes them to the executor, and writes the replies in order.
  *
  * Parsing pauses at the connection's own limits (`flow-control.ts`), and while the node is saturated
- * (`client-scheduler.ts`). Every event ends in `regulate`, either directly or through `flush`.
+ * (`client-scheduler.ts`) or has no memory for a costly command (`costly-commands.ts`). Every event ends in `regulate`, either directly or through `flush`.
  *
  * Replies are written once per event-loop iteration, in a single write. They are encoded into a writer
  * borrowed from the server, so an idle connection holds no buffer, and then go to `output.ts`.
@@ -13,17 +13,30 @@ import { performance } from 'node:perf_hooks';
 import type { ByteString } from '../base/bytes.ts';
 import { type ByteWriter, byteString, isTextAt, WriterFull } from '../base/bytes.ts';
 import { isWord } from '../commands/arguments.ts';
+import { ERROR_BEYOND_BUFFERS, ERROR_OVERFULL, manyArgumentsError } from '../commands/session/admission.ts';
 import { Session, type SessionLink, type SessionOptions } from '../commands/session/session.ts';
+import { ARGUMENT_BYTES } from '../node/api/request-cost.ts';
 import type { Log, LogFields, LogLevel } from '../ports/log.ts';
 import { encodeReply, writeError } from '../resp/encoder.ts';
-import { ProtocolError, RequestParser } from '../resp/parser.ts';
+import { UNPACKED_ARGUMENTS_MAX } from '../resp/feed.ts';
+import { PackedArguments } from '../resp/packed-arguments.ts';
+import { DroppedCommand, type ParsedCommand, ProtocolError, RequestParser } from '../resp/parser.ts';
 import { EncodedReply, ErrorReply, type RespValue } from '../resp/value.ts';
 import { type ClientScheduler, Flow } from './client-scheduler.ts';
+import type { CommandBudget } from './command-budget.ts';
+import { CostlyCommands } from './costly-commands.ts';
 import { type ControlledConnection, FlowControl } from './flow-control.ts';
 import { readFrom } from './input.ts';
 import type { ServerLimits } from './limits.ts';
 import { Output } from './output.ts';
-import { type Protocol, type Reply, ReplyQueue, type ReplySink, type TicketPool } from './reply-queue.ts';
+import {
+  type Protocol,
+  type Reply,
+  ReplyQueue,
+  type ReplySink,
+  type Ticket,
+  type TicketPool,
+} from './reply-queue.ts';
 import type { ServerStatistics } from './statistics.ts';
 
 /** Executes commands: the command layer's dispatcher, or a fake in tests. */
@@ -40,6 +53,8 @@ export interface Executor {
    * @param complete called exactly once, during the call or later; undefined means no reply
    */
   execute(session: Session, args: readonly Uint8Array[], complete: (reply: Reply) => void): void;
+  /** Like `execute`, for a command that the server has dropped. It is answered in its turn, and aborts a transaction. */
+  reject(session: Session, error: ErrorReply, complete: (reply: Reply) => void): void;
 }
 
 /** The state that connections share; implemented by the server. */
@@ -49,6 +64,7 @@ export interface ConnectionHost {
   readonly statistics: ServerStatistics;
   readonly tickets: TicketPool;
   readonly scheduler: ClientScheduler;
+  readonly budget: CommandBudget;
   readonly log: Log;
   /** True if the total buffers of all clients exceed the limit, so commands must be rejected. */
   readonly overfull: boolean;
@@ -83,6 +99,11 @@ const heldBytesMax = 512;
 /** Maximum length of the reply queue for a callback to be queued behind it. */
 const queuedRepliesMax = 32_768;
 
+/** The EXEC of a cheaper transaction needs no claim, as a command that is not packed needs none. */
+const unclaimedBytesMax = UNPACKED_ARGUMENTS_MAX * ARGUMENT_BYTES;
+/** So many arguments of an incomplete command are part of what any connection costs. */
+const uncountedArgumentsMax = 8;
+
 export class Connection implements SessionLink, ReplySink, ControlledConnection {
   readonly session: Session;
   readonly takesEncodedReplies = true;
@@ -96,6 +117,8 @@ export class Connection implements SessionLink, ReplySink, ControlledConnection 
   readonly #output: Output;
   readonly #flow: Flow = new Flow(() => this.regulate());
   readonly #control: FlowControl;
+  /** It is created for the first costly command. */
+  #costly: CostlyCommands | undefined;
   #writer: ByteWriter | undefined;
   /** Output that precedes the writer's; see `awaitExec`. It is a string, so that a waiting connection keeps no writer. */
   #held: ByteString = '';
@@ -142,6 +165,7 @@ export class Connection implements SessionLink, ReplySink, ControlledConnection 
     this.#parser = new RequestParser(
       options.authenticated ? host.limits.request : host.limits.requestUnauthenticated,
     );
+    this.#parser.keptArgumentsMax = Math.floor(host.limits.requestBytesMax / ARGUMENT_BYTES);
     this.#replies = new ReplyQueue(host.tickets, this);
     this.#control = new FlowControl(this, socket, host, host.executor.replyBytesMax ?? 0);
     this.#unauthenticatedSince = now;
@@ -161,7 +185,7 @@ export class Connection implements SessionLink, ReplySink, ControlledConnection 
   }
 
   get inputBytesQueued(): number {
-    return this.#parser.bufferedBytes;
+    return this.#parser.bufferedBytes + (this.#costly?.waitingBytes ?? 0);
   }
 
   get outputBytesQueued(): number {
@@ -171,6 +195,10 @@ export class Connection implements SessionLink, ReplySink, ControlledConnection 
   get replyBytesMax(): number {
     const { outputBytesHard, bufferedBytesMax } = this.#host.limits;
     return Math.min(outputBytesHard, bufferedBytesMax);
+  }
+
+  get requestBytesMax(): number {
+    return this.#host.limits.requestBytesMax;
   }
 
   get bufferedBytes(): number {
@@ -186,6 +214,7 @@ export class Connection implements SessionLink, ReplySink, ControlledConnection 
   }
 
   onBlocked(): void {
+    this.#costly?.suspend();
     this.#host.scheduler.release(this.#flow);
   }
 
@@ -259,7 +288,7 @@ export class Connection implements SessionLink, ReplySink, ControlledConnection 
     }
     this.session.tracking?.sweep();
     this.regulate();
-    if (this.#replies.length > 0) this.#commandAt = now;
+    if (this.#replies.length > 0 || this.#costly?.isWaiting === true) this.#commandAt = now;
     if (this.#control.isOverSoftLimit(now)) {
       this.disconnectForOutput('client-output-over-soft-limit', {
         meaning: `the client read nothing for ${limits.outputSoftMs} ms; read replies while sending, or send fewer commands at a time`,
@@ -318,6 +347,7 @@ export class Connection implements SessionLink, ReplySink, ControlledConnection 
     this.#arrivedAt = performance.now();
     this.#parser.push(chunk);
     if (!this.#control.isPaused) this.#parse();
+    if (host.overfull) this.#parser.dropLongCommand();
     this.#parser.detach();
     this.regulate();
   }
@@ -350,15 +380,20 @@ export class Connection implements SessionLink, ReplySink, ControlledConnection 
     try {
       while (!this.discardsInput) {
         const before = this.#parser.bufferedBytes;
-        if (!this.#control.mayDispatch() || (before > 0 && !scheduler.mayStart(this.#flow))) {
+        const mayDispatch = this.#control.mayDispatch() && this.#costly?.isWaiting !== true;
+        if (!mayDispatch || (before > 0 && !scheduler.mayStart(this.#flow))) {
           this.#control.pause();
           break;
         }
-        const args = this.#parser.next();
-        if (args === undefined) break;
+        const command = this.#parser.nextCommand();
+        if (command === undefined) break;
         this.#control.recordCommand(before - this.#parser.bufferedBytes);
         count++;
-        const isDone = this.#dispatch(args, arrivedAt);
+        const isPlain = Array.isArray(command) && !this.#isCostlyExec(command);
+        const isDone = isPlain
+          ? this.#dispatch(command, arrivedAt)
+          : this.#dispatchCostly(command, arrivedAt);
+        if (isDone === undefined) continue;
         if (isDone) done++;
         scheduler.started(this.#flow, !isDone && !this.session.blocked && !this.session.closed);
       }
@@ -379,15 +414,83 @@ export class Connection implements SessionLink, ReplySink, ControlledConnection 
 
   /** Executes one command. Returns true if it completed synchronously. */
   #dispatch(args: readonly Uint8Array[], arrivedAt: number): boolean {
-    const name = args[0]!;
-    if (isWord(name, 'POST') || isWord(name, 'HOST:')) return this.#failHttp();
-    if (isWord(name, 'QUIT')) this.#closing = true;
     const ticket = this.#replies.open();
+    this.#execute(args, ticket.complete);
+    return this.#settle(ticket, arrivedAt);
+  }
+
+  #execute(args: readonly Uint8Array[], complete: (reply: Reply) => void): void {
+    const name = args[0]!;
+    if (isWord(name, 'POST') || isWord(name, 'HOST:')) {
+      this.#failHttp();
+      complete(undefined);
+      return;
+    }
+    if (isWord(name, 'QUIT')) this.#closing = true;
     this.session.hasMoreInput = this.#parser.bufferedBytes > 0;
-    this.#host.executor.execute(this.session, args, ticket.complete);
+    this.#host.executor.execute(this.session, args, complete);
+  }
+
+  #settle(ticket: Ticket, arrivedAt: number): boolean {
     const done = this.#replies.settle(ticket, arrivedAt);
     if (this.session.authenticated !== this.#authenticated) this.#syncAuthentication();
     return done;
+  }
+
+  #isCostlyExec(args: readonly Uint8Array[]): boolean {
+    const { session } = this;
+    return session.queued !== undefined && session.execBytes > unclaimedBytesMax && isWord(args[0]!, 'EXEC');
+  }
+
+  /** Like `#dispatch`. Returns undefined if the command waits for memory. */
+  #dispatchCostly(command: ParsedCommand, arrivedAt: number): boolean | undefined {
+    if (command instanceof DroppedCommand) return this.#reject(this.#errorOfDropped(command), arrivedAt);
+    const isPacked = command instanceof PackedArguments;
+    const bytes = isPacked ? command.bytes + command.count * ARGUMENT_BYTES : this.session.execBytes;
+    if (isPacked) this.#control.recordCommand(bytes);
+    this.#costly ??= new CostlyCommands(this.#host.budget, () => this.#onGranted());
+    if (this.#costly.request(command, bytes)) return this.#startCostly(this.#costly, arrivedAt);
+    // The commands that wait must not fill the buffers, for which those of all clients would be refused.
+    if (!isPacked || !this.isUnderMemoryPressure()) return undefined;
+    this.#costly.cancel();
+    return this.#reject(ERROR_OVERFULL, arrivedAt);
+  }
+
+  #errorOfDropped({ argumentCount, bytes }: DroppedCommand): ErrorReply {
+    const { keptArgumentsMax } = this.#parser;
+    if (argumentCount > keptArgumentsMax) return manyArgumentsError(keptArgumentsMax);
+    // A command that has filled most of the buffers by itself would fail again.
+    return bytes > 0.9 * this.#host.limits.bufferedBytesMax ? ERROR_BEYOND_BUFFERS : ERROR_OVERFULL;
+  }
+
+  #startCostly(costly: CostlyCommands, arrivedAt: number): boolean {
+    const ticket = this.#replies.open();
+    const { args, complete } = costly.start(ticket.complete);
+    this.#execute(args, complete);
+    if (this.session.blocked || this.#control.awaitsClient) costly.suspend();
+    return this.#settle(ticket, arrivedAt);
+  }
+
+  /** Runs the command that has waited for memory. It has had its turn at the scheduler already. */
+  #onGranted(): void {
+    const costly = this.#costly!;
+    if (this.discardsInput) {
+      costly.cancel();
+      return;
+    }
+    this.#parsing = true;
+    const isDone = this.#startCostly(costly, this.#arrivedAt);
+    this.session.inputEnded();
+    this.#parsing = false;
+    if (isDone) this.#host.statistics.recordReplies(this.#arrivedAt, 1);
+    this.progressed();
+  }
+
+  #reject(error: ErrorReply, arrivedAt: number): boolean {
+    if (error === ERROR_OVERFULL) this.countRejected();
+    const ticket = this.#replies.open();
+    this.#host.executor.reject(this.session, error, ticket.complete);
+    return this.#settle(ticket, arrivedAt);
   }
 
   #syncAuthentication(): void {
@@ -408,12 +511,11 @@ export class Connection implements SessionLink, ReplySink, ControlledConnection 
   }
 
   /** A web page has made a browser connect to this port. None of its input may be executed. */
-  #failHttp(): false {
+  #failHttp(): void {
     this.disconnect('client-speaks-http', {
       meaning:
         'a POST or Host: line arrived on the Redis port: possibly a cross-protocol attack; the connection was closed',
     });
-    return false;
   }
 
   // Output.
@@ -496,9 +598,10 @@ export class Connection implements SessionLink, ReplySink, ControlledConnection 
   }
 
   whenWritable(callback: () => void): void {
-    if (this.session.closed) return;
-    if (this.#control.hasRoom()) callback();
+    if (this.session.closed) this.#costly?.suspend();
+    else if (this.#control.hasRoom()) callback();
     else {
+      this.#costly?.suspend();
       this.#control.pauseUntilWritable(callback);
       this.#host.scheduler.release(this.#flow);
       this.#markDirty();
@@ -531,6 +634,10 @@ export class Connection implements SessionLink, ReplySink, ControlledConnection 
     if (!this.#parsing) this.#follow();
     if (this.session.authenticated !== this.#authenticated) this.#syncAuthentication();
     this.#markDirty();
+  }
+
+  held(): void {
+    this.#account();
   }
 
   #markDirty(): void {
@@ -585,11 +692,18 @@ export class Connection implements SessionLink, ReplySink, ControlledConnection 
       this.disconnect('client-output-unauthenticated', { outputBytes: unsent });
     } else if (unsent > limits.outputBytesHard) {
       this.disconnectForOutput('client-output-over-hard-limit');
-    }
+    } else this.#account();
+  }
+
+  /** The memory that the connection may hold for any time, beside the bytes of its input and output. */
+  get #heldBytes(): number {
+    const argumentCount = Math.max(0, this.#parser.heldArguments - uncountedArgumentsMax);
+    const commandBytes = argumentCount * ARGUMENT_BYTES + (this.#costly?.suspendedBytes ?? 0);
+    return commandBytes + this.session.heldBytes + this.#replies.heldBytes;
   }
 
   #account(): void {
-    const bytes = this.#socketClosed ? 0 : this.#parser.bufferedBytes + this.outputBytesQueued;
+    const bytes = this.#socketClosed ? 0 : this.inputBytesQueued + this.outputBytesQueued + this.#heldBytes;
     const difference = bytes - this.#bufferedBytes;
     if (difference === 0) return;
     this.#bufferedBytes = bytes;
@@ -624,6 +738,7 @@ export class Connection implements SessionLink, ReplySink, ControlledConnection 
     this.#messageBytes = 0;
     this.#following = [];
     this.#control.stop();
+    this.#costly?.cancel();
     this.#host.scheduler.release(this.#flow);
     this.#output.clear();
     const writer = this.#writer;

@@ -113,6 +113,11 @@ export class FlowControl {
     return !this.#hasBacklog || this.#mayBufferMore();
   }
 
+  /** True from `pauseUntilWritable` until its callback runs. */
+  get awaitsClient(): boolean {
+    return this.#onWritable !== undefined;
+  }
+
   pause(): void {
     this.#isPaused = true;
   }

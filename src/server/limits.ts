@@ -3,6 +3,7 @@
  * docs/internals/resp-server.md describes what happens at each limit.
  */
 
+import { REQUEST_BYTES_MAX_DEFAULT } from '../node/api/request-cost.ts';
 import {
   REQUEST_LIMITS_DEFAULT,
   REQUEST_LIMITS_UNAUTHENTICATED,
@@ -41,10 +42,12 @@ export interface ServerLimits {
   /** Maximum unread output before authentication. */
   readonly outputBytesUnauthenticated: number;
   /**
-   * Maximum input and output buffered for all connections; beyond it commands are rejected, including those
-   * not yet read.
+   * Maximum input, output, queued commands and watched keys of all connections; beyond it commands are rejected,
+   * including those not yet read.
    */
   readonly bufferedBytesMax: number;
+  /** The heap that one command or transaction may take (`src/node/api/request-cost.ts`). It also sizes `CommandBudget`. */
+  readonly requestBytesMax: number;
   /** The parser's limits after and before authentication. */
   readonly request: RequestLimits;
   readonly requestUnauthenticated: RequestLimits;
@@ -66,6 +69,7 @@ export const SERVER_LIMITS_DEFAULT: ServerLimits = {
   outputSoftMs: 30_000,
   outputBytesUnauthenticated: KiB,
   bufferedBytesMax: 256 * MiB,
+  requestBytesMax: REQUEST_BYTES_MAX_DEFAULT,
   request: REQUEST_LIMITS_DEFAULT,
   requestUnauthenticated: REQUEST_LIMITS_UNAUTHENTICATED,
   lingerMs: 2000,

@@ -8,6 +8,7 @@
  */
 
 import { assert } from '../base/assert.ts';
+import { replyBytes } from '../commands/monitoring/call-size.ts';
 import type { RespValue } from '../resp/value.ts';
 
 /** Unused, or its command is being dispatched, so a completion now is synchronous. */
@@ -32,6 +33,8 @@ export interface ReplySink {
   replyLate(value: RespValue, protocol: Protocol, arrivedAt: number): void;
   /** Called when the queue has shrunk, even if no reply was written. */
   progressed(): void;
+  /** Called when `heldBytes` has grown. */
+  held(): void;
 }
 
 export class Ticket {
@@ -42,6 +45,8 @@ export class Ticket {
   value: Reply | (() => void) = undefined;
   protocol: Protocol = 2;
   arrivedAt = 0;
+  /** Its part of `ReplyQueue.heldBytes`. */
+  heldBytes = 0;
   /** The owning queue; undefined while pooled. */
   queue: ReplyQueue | undefined = undefined;
   next: Ticket | undefined = undefined;
@@ -55,6 +60,8 @@ export class Ticket {
 }
 
 const freeTicketsMax = 8192;
+/** The limits on the commands in flight bound smaller replies. */
+const countedBytesMin = 16 * 1024;
 
 /** Free tickets of all connections of a server. */
 export class TicketPool {
@@ -85,6 +92,8 @@ export class TicketPool {
 export class ReplyQueue {
   /** Number of commands in flight, plus completed ones that wait for an earlier one. */
   length = 0;
+  /** The size of the large replies that wait for an earlier one. */
+  heldBytes = 0;
   readonly #pool: TicketPool;
   readonly #sink: ReplySink;
   #first: Ticket | undefined;
@@ -162,6 +171,15 @@ export class ReplyQueue {
     ticket.value = value;
     ticket.protocol = this.#sink.protocol;
     if (waited && ticket === this.#first) this.#drain();
+    else if (this.#first !== undefined && value !== undefined)
+      this.#hold(ticket, Math.ceil(replyBytes(value)));
+  }
+
+  #hold(ticket: Ticket, bytes: number): void {
+    if (bytes < countedBytesMin) return;
+    ticket.heldBytes = bytes;
+    this.heldBytes += bytes;
+    this.#sink.held();
   }
 
   #drain(): void {
@@ -170,6 +188,8 @@ export class ReplyQueue {
       const next: Ticket | undefined = ticket.next;
       const { value, protocol, arrivedAt } = ticket;
       this.length--;
+      this.heldBytes -= ticket.heldBytes;
+      ticket.heldBytes = 0;
       this.#first = next;
       if (next === undefined) this.#last = undefined;
       this.#pool.release(ticket);

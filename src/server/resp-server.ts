@@ -17,6 +17,7 @@ import type { Log } from '../ports/log.ts';
 import type { Account } from '../users/account.ts';
 import { PROTECTED_MODE_ADVICE } from '../users/protected-mode.ts';
 import { ClientScheduler } from './client-scheduler.ts';
+import { CommandBudget } from './command-budget.ts';
 import { Connection, type ConnectionHost, type Executor, type RetirePoint } from './connection.ts';
 import type { ServerLimits } from './limits.ts';
 import { Refusals } from './refusals.ts';
@@ -66,6 +67,7 @@ export class RespServer implements ConnectionHost {
   readonly statistics: ServerStatistics = new ServerStatistics();
   readonly tickets: TicketPool = new TicketPool();
   readonly scheduler: ClientScheduler;
+  readonly budget: CommandBudget;
   readonly log: Log;
   overfull = false;
   isUnderMemoryPressure = false;
@@ -101,6 +103,7 @@ export class RespServer implements ConnectionHost {
       () => performance.now(),
       () => eventLoop.wake(),
     );
+    this.budget = new CommandBudget(this, () => eventLoop.wake());
     this.#server = createServer(
       {
         noDelay: true,
@@ -217,6 +220,7 @@ export class RespServer implements ConnectionHost {
    */
   flush(): void {
     this.#flushConnections();
+    this.budget.endIteration();
     this.scheduler.endIteration();
   }
 

@@ -158,6 +158,7 @@ export class ConnectionWorld {
       {
         replyBytesMax: this.#uniformBytes ?? random.pick([0, MiB]),
         execute: (session, args, complete) => this.#execute(session, args, complete),
+        reject: (_session, error, complete) => complete(error),
       },
       { write: (_level, event, fields = {}) => this.#onClosed(event, fields) },
       { wake: () => (this.#isAwake = true) },

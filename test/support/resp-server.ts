@@ -89,6 +89,10 @@ export class HoldingExecutor implements Executor {
     }
   }
 
+  reject(_session: Session, error: ErrorReply, complete: (reply: Reply) => void): void {
+    complete(error);
+  }
+
   /** Completes the held command that has this argument, with the reply `+argument`. */
   release(argument: string): void {
     const index = this.held.findIndex((held) => held.words[1] === argument);

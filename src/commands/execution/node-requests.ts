@@ -267,7 +267,9 @@ export function gather<T>(
       call.readsAgain(false);
       request(keys[index]!, index, (error, result) => {
         if (error !== undefined) errors.push(error);
-        results[index] = result;
+        // The requests that are still in flight after an error may bring large values.
+        if (errors.length > 0) results.length = 0;
+        else results[index] = result;
         ended++;
         begin();
       });
@@ -294,11 +296,11 @@ export function gather<T>(
 }
 
 /** Bounds the memory of one multi-key read, which buffers all values before it replies. */
-const valuesBytesMax = 512 * 1024 * 1024;
+const valuesBytesMax = 128 * 1024 * 1024;
 
 /** Returns the limit on the values of a read that replies with all of them. */
 export function replyValuesBytesMax({ session }: Call): number {
-  return Math.min(valuesBytesMax, session.link.replyBytesMax ?? valuesBytesMax);
+  return session.link.replyBytesMax ?? valuesBytesMax;
 }
 
 export function tooManyValuesError(bytesMax: number): CodedError {
@@ -306,7 +308,10 @@ export function tooManyValuesError(bytesMax: number): CodedError {
   return new CodedError('invalid', 'none', message);
 }
 
-/** Like `gather`, for values or rows. Fails if they exceed `bytesMax` in total. */
+/**
+ * Like `gather`, for values or rows. Fails if they exceed `bytesMax` in total, or do so together with those of other
+ * commands. A read of few bytes does not fail for the others.
+ */
 export function gatherValues<T extends Uint8Array | undefined>(
   call: Call,
   keys: readonly ByteString[],
@@ -314,14 +319,33 @@ export function gatherValues<T extends Uint8Array | undefined>(
   then: (results: readonly T[]) => void,
   bytesMax: number = valuesBytesMax,
 ): boolean {
+  // A transaction may be abandoned at any key, so nothing would end its share. Its batch bounds it instead.
+  const shared = call.isInTransaction ? { gatheredBytes: 0 } : call.context.statistics;
   let bytes = 0;
+  let left = keys.length;
+  let failure: CodedError | undefined;
+  const add = (error: CodedError | undefined, length: number): void => {
+    bytes += length;
+    shared.gatheredBytes += length;
+    const isCrowded =
+      bytes > LARGE_BYTES && shared.gatheredBytes > Math.max(bytesMax, replyValuesBytesMax(call));
+    failure =
+      error ?? (bytes > bytesMax ? tooManyValuesError(bytesMax) : isCrowded ? errorCrowded : undefined);
+    if (failure !== undefined || --left === 0) shared.gatheredBytes -= bytes;
+  };
   const counting: typeof request = (key, index, done) =>
     request(key, index, (error, value) => {
-      bytes += value?.length ?? 0;
-      done(bytes > bytesMax ? tooManyValuesError(bytesMax) : error, value);
+      if (failure === undefined) add(error, value?.length ?? 0);
+      done(failure, value);
     });
   return gather(call, keys, counting, then);
 }
+
+const errorCrowded = new CodedError(
+  'overloaded',
+  'none',
+  'this node has no memory for the values, because other commands read many too; try again, or request less data at a time',
+);
 
 /**
  * Returns the reply for a command of which some parts failed: their error if no part can have been applied,

@@ -35,6 +35,8 @@ export class Statistics {
   readonly #milliseconds: Float64Array;
   /** The requests that multi-key commands have in flight; see `gather`. Never reset. */
   partsInFlight = 0;
+  /** The values that they have gathered so far; see `gatherValues`. Never reset. */
+  gatheredBytes = 0;
   commandsProcessed = 0;
   errorReplies = 0;
   keyspaceHits = 0;

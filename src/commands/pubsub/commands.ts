@@ -98,12 +98,12 @@ function subscribing(kind: TopicKind, word: string): (call: Call) => void {
     const { subscriptions } = session;
     const all = requests.flatMap(({ names }) => names);
     node.pubsub.subscribe(kind, all, subscriptions, (error) => {
-      const answers = requests.map(({ names, problem }): readonly RespValue[] => {
+      const answers = requests.map(({ call, names, problem }): readonly RespValue[] => {
         const failure = problem ?? (error === undefined ? undefined : replyOfError(error));
         if (failure !== undefined) return [failure];
-        return names.map((name) => {
+        return names.map((name, at) => {
           subscriptions.names[kind]!.add(name);
-          return new PushReply([word, bytesOf(name), subscriptions.countOf(kind)]);
+          return new PushReply([word, call.args[at + 1]!, subscriptions.countOf(kind)]);
         });
       });
       // Register all subscriptions before the first reply, because a reply lets later commands start.

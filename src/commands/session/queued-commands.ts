@@ -1,10 +1,11 @@
 /**
  * The commands between MULTI and EXEC. Each is validated and answered with `QUEUED` on arrival, and executed
- * by EXEC.
+ * by EXEC. A client may wait any time before that, so the commands are packed meanwhile, outside the heap.
  */
 
-import type { ByteString } from '../../base/bytes.ts';
-import { copyArguments } from '../../resp/feed.ts';
+import { type ByteString, byteString } from '../../base/bytes.ts';
+import { ARGUMENT_BYTES, COMMAND_BYTES } from '../../node/api/request-cost.ts';
+import { PackedArguments } from '../../resp/packed-arguments.ts';
 
 export interface QueuedCommand {
   /** `Command.index`. */
@@ -21,38 +22,81 @@ export interface QueuedCommand {
  */
 export const TRANSACTION_BYTES_MAX: number = 20 * 1024 * 1024;
 
+/** A packed command has so many numbers in `#shapes`: its index, its database, and the counts of its arguments and keys. */
+const shapeLength = 4;
+
 export class QueuedCommands {
-  readonly list: QueuedCommand[] = [];
   /** A command was rejected, so EXEC will abort. */
   isAborted = false;
   /** The database of the next command, and of the connection after EXEC. A queued SELECT changes it. */
   database: number;
   /** The session's database changes while EXEC runs, even if it is the same afterwards. */
   hasSelect = false;
-  #bytes = 0;
-  /** The number of commands whose arguments have a buffer of their own. */
-  #detached = 0;
+  /** The heap that the commands take when they run. */
+  costBytes = 0;
+  /** Their arguments, as they are sent to a leader. */
+  argumentBytes = 0;
+  #packed: PackedArguments | undefined = undefined;
+  #shapes: number[] = [];
+  /** The commands after the packed ones. A short transaction that arrives whole has no others. */
+  #unpacked: QueuedCommand[] = [];
 
   constructor(database: number) {
     this.database = database;
   }
 
-  /** Queues a command. Returns false if the transaction would be too large. */
-  add(queued: QueuedCommand): boolean {
-    for (const arg of queued.args) this.#bytes += arg.length + 4;
-    if (this.#bytes > TRANSACTION_BYTES_MAX) return false;
-    this.list.push(queued);
-    return true;
+  /** The memory of the packed commands. */
+  get heldBytes(): number {
+    return (this.#packed?.bytes ?? 0) + 8 * this.#shapes.length;
+  }
+
+  /** All commands. Only EXEC may ask, once it has its share of memory. */
+  get list(): readonly QueuedCommand[] {
+    if (this.#packed === undefined) return this.#unpacked;
+    const next = this.#packed.reader();
+    const nextKey = (): ByteString => byteString(next());
+    const shapes = this.#shapes;
+    const list: QueuedCommand[] = [];
+    for (let at = 0; at < shapes.length; at += shapeLength) {
+      const args = Array.from({ length: shapes[at + 2]! }, next);
+      const keys = Array.from({ length: shapes[at + 3]! }, nextKey);
+      list.push({ index: shapes[at]!, args, keys, database: shapes[at + 1]! });
+    }
+    this.#unpacked = list.concat(this.#unpacked);
+    this.#packed = undefined;
+    this.#shapes = [];
+    return this.#unpacked;
+  }
+
+  /** Queues a command. The caller checks `costBytes` and `argumentBytes` afterwards. */
+  add(queued: QueuedCommand): void {
+    if (this.isAborted) return;
+    for (const arg of queued.args) this.argumentBytes += arg.length + 4;
+    this.costBytes += COMMAND_BYTES + queued.args.length * ARGUMENT_BYTES;
+    this.#unpacked.push(queued);
+  }
+
+  /** Makes EXEC fail, and frees the commands. */
+  abort(): void {
+    this.isAborted = true;
+    this.costBytes = this.argumentBytes = 0;
+    this.#packed = undefined;
+    this.#shapes = [];
+    this.#unpacked = [];
   }
 
   /**
-   * Copies the arguments out of their slab. Call it when the connection's input ends before EXEC, which may then take any time.
-   * A slow client could otherwise retain a whole slab for each command.
+   * Call it when the connection's input ends before EXEC, which it does at least for each chunk that is read. Packing also
+   * frees the slabs of the arguments, of which a slow client could otherwise retain one for each command.
    */
-  detach(): void {
-    for (; this.#detached < this.list.length; this.#detached++) {
-      const queued = this.list[this.#detached]!;
-      this.list[this.#detached] = { ...queued, args: copyArguments(queued.args) };
+  pack(): void {
+    if (this.#unpacked.length === 0) return;
+    this.#packed ??= new PackedArguments();
+    for (const { index, database, args, keys } of this.#unpacked) {
+      this.#shapes.push(index, database, args.length, keys.length);
+      for (const arg of args) this.#packed.push(arg);
+      for (const key of keys) this.#packed.pushText(key);
     }
+    this.#unpacked = [];
   }
 }

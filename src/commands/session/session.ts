@@ -9,6 +9,7 @@ import type { ByteString } from '../../base/bytes.ts';
 import type { RequestOptions, WriteProgress } from '../../node/api/api.ts';
 import { ConnectionOrder } from '../../node/api/connection-order.ts';
 import type { KeyWait } from '../../node/api/key-wait.ts';
+import { ARGUMENT_BYTES, KEY_BYTES } from '../../node/api/request-cost.ts';
 import type { LogFields } from '../../ports/log.ts';
 import { type Account, OWNER } from '../../users/account.ts';
 import type { WatchedKey } from '../transactions/codec.ts';
@@ -44,6 +45,10 @@ export interface SessionLink {
   readonly replyBytesMax?: number;
   /** True if the client has closed its sending side, and so is probably gone. */
   readonly hasInputEnded?: boolean;
+  /** The heap that a transaction may take. Defaults to `REQUEST_BYTES_MAX_DEFAULT`. */
+  readonly requestBytesMax?: number;
+  /** Returns true if the node's client buffers are over half full. */
+  isUnderMemoryPressure?(): boolean;
   /** Bytes received but not yet executed, and reply bytes that the client has not yet read. */
   readonly inputBytesQueued: number;
   readonly outputBytesQueued: number;
@@ -128,6 +133,7 @@ export class Session {
   queued: QueuedCommands | undefined = undefined;
   /** The key versions that WATCH recorded for the next EXEC. */
   readonly watched: Map<ByteString, WatchedKey> = new Map();
+  #watchedKeyBytes = 0;
   /** The subscriptions, or undefined before the first one. */
   subscriptions: Subscriptions | undefined = undefined;
   /** The client-side caching state, or undefined if tracking is off. */
@@ -234,7 +240,7 @@ export class Session {
   /** Starts the held commands once all buffered input has been dispatched. */
   inputEnded(): void {
     this.hasMoreInput = false;
-    this.queued?.detach();
+    this.queued?.pack();
     for (let call = this.held.shift(); call !== undefined; call = this.held.shift())
       this.pipeline.resume(call);
   }
@@ -331,6 +337,28 @@ export class Session {
   /** Discards the queued commands and the watched keys. */
   endTransaction(): void {
     this.queued = undefined;
+    this.unwatch();
+  }
+
+  /** A key that is already watched keeps the state that the first WATCH recorded. */
+  watch(watched: WatchedKey): void {
+    if (this.watched.has(watched.key)) return;
+    this.watched.set(watched.key, watched);
+    this.#watchedKeyBytes += watched.key.length + watched.context.length;
+  }
+
+  unwatch(): void {
     this.watched.clear();
+    this.#watchedKeyBytes = 0;
+  }
+
+  /** The memory of the queued commands and the watched keys. */
+  get heldBytes(): number {
+    return (this.queued?.heldBytes ?? 0) + this.#watchedKeyBytes + this.watched.size * ARGUMENT_BYTES;
+  }
+
+  /** The heap that EXEC would take. */
+  get execBytes(): number {
+    return (this.queued?.costBytes ?? 0) + this.#watchedKeyBytes + this.watched.size * KEY_BYTES;
   }
 }

@@ -23,7 +23,7 @@ import type { UpdateReply } from '../../node/api/api.ts';
 import { encodeLossless, writeArrayHeader } from '../../resp/encoder.ts';
 import { LONG_REPLY_BYTES_MAX, OWN_REPLY_LIMITS, replyTooLongError } from '../../resp/long-reply.ts';
 import { ReplyParser } from '../../resp/reply-parser.ts';
-import { EncodedReply, OK, type RespValue, SimpleString } from '../../resp/value.ts';
+import { EncodedReply, MapReply, OK, type RespValue, SetReply, SimpleString } from '../../resp/value.ts';
 import { DATABASE_COUNT } from '../../ring/databases.ts';
 import {
   type CallerPermissions,
@@ -254,6 +254,8 @@ export class ReplyList {
   /** The segments that precede `#writer`, and their bytes. */
   #segments: (number | Uint8Array)[][] | undefined = undefined;
   #segmentBytes = 0;
+  /** Those of the replies that were not encoded when they were added. */
+  #plainBytes = 0;
 
   /** An `EncodedReply` is returned as a segment, and counts towards a higher limit */
   constructor(bytesMax: number) {
@@ -268,13 +270,33 @@ export class ReplyList {
       return;
     }
     if (this.#count > 0 && mayBeLarge(this.#pending.at(-1)!)) this.#encodePending();
+    if (this.#plainBytes + (this.#writer?.length ?? 0) > decodedBytesMax && isAggregate(reply)) {
+      this.#addUndecoded(reply);
+      return;
+    }
+    this.addDecoded(reply);
+  }
+
+  /** Like `add`, for a value that the origin must read. */
+  addDecoded(reply: RespValue): void {
     this.#pending.push(reply);
     this.#count++;
+  }
+
+  /** Adds a reply as a long one, which the origin passes to its client without decoding it. */
+  #addUndecoded(reply: RespValue): void {
+    this.#endSegment();
+    this.#pending = [reply];
+    const encoded = this.#encodePending();
+    this.#writer = undefined;
+    this.#plainBytes += encoded.length;
+    this.#addSegment([0, encoded], encoded.length);
   }
 
   #endSegment(): void {
     if (this.#count === 0) return;
     const encoded = this.#encodePending();
+    this.#plainBytes += encoded.length;
     this.#addSegment([this.#count, encoded], encoded.length);
     this.#writer = undefined;
     this.#count = 0;
@@ -312,10 +334,17 @@ export class ReplyList {
     } catch (error) {
       throw error instanceof WriterFull ? replyTooLongError(this.#bytesMax) : error;
     }
-    if (writer.length > this.#bytesMax) throw replyTooLongError(this.#bytesMax);
+    if (this.#plainBytes + writer.length > this.#bytesMax) throw replyTooLongError(this.#bytesMax);
     this.#pending = [];
     return writer.view();
   }
+}
+
+/** The origin decodes the lists in so many bytes of replies. Their elements take up to 20 times as much heap. */
+const decodedBytesMax = 1024 * 1024;
+
+function isAggregate(reply: RespValue): boolean {
+  return Array.isArray(reply) ? reply.length > 0 : reply instanceof MapReply || reply instanceof SetReply;
 }
 
 function mayBeLarge(reply: RespValue): boolean {

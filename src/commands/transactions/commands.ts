@@ -1,13 +1,15 @@
 /** MULTI, EXEC, DISCARD, WATCH and UNWATCH. The dispatcher queues the commands between MULTI and EXEC, and `execution.ts` runs them. */
 
-import type { Versions } from '../../node/api/api.ts';
+import { KEY_BYTES } from '../../node/api/request-cost.ts';
 import { OK } from '../../resp/value.ts';
 import { refuse } from '../arguments.ts';
 import { errorReply } from '../error-replies.ts';
 import { areInOneSlot, maySpanSlots, mixedKeysErrorOf } from '../execution/key-groups.ts';
 import { gather } from '../execution/node-requests.ts';
+import { transactionSizeErrorOf } from '../session/admission.ts';
 import { withoutValue } from '../session/option-variants.ts';
 import type { Call, HandlerTable } from '../table/command.ts';
+import type { WatchedKey } from './codec.ts';
 import { ERROR_WATCH_SLOTS } from './division.ts';
 import { Execution } from './execution.ts';
 
@@ -37,24 +39,28 @@ function watch(call: Call): void {
   const all = [first, ...keys];
   if (!areInOneSlot(all) && !maySpanSlots(call, all))
     refuse(mixedKeysErrorOf(call, all) ?? ERROR_WATCH_SLOTS);
-  gather<Versions | undefined>(
+  const addedBytes = keys.reduce(
+    (sum, key) => sum + (session.watched.has(key) ? 0 : KEY_BYTES + key.length),
+    0,
+  );
+  const tooLarge = transactionSizeErrorOf(session, addedBytes);
+  if (tooLarge !== undefined) refuse(tooLarge);
+  gather<WatchedKey | undefined>(
     call,
     keys,
-    (key, _, done) => call.data.readVersions(key, withoutValue(call.requestOptions), done),
+    (key, _, done) =>
+      call.data.readVersions(key, withoutValue(call.requestOptions), (error, read) =>
+        done(error, read && { key, context: read.context, exists: read.versions.length > 0 }),
+      ),
     (seen) => {
-      for (const [index, key] of keys.entries()) {
-        // A key that is already watched keeps the state recorded by the first WATCH.
-        if (session.watched.has(key)) continue;
-        const { context, versions } = seen[index]!;
-        session.watched.set(key, { key, context, exists: versions.length > 0 });
-      }
+      for (const watched of seen) session.watch(watched!);
       call.reply(OK);
     },
   );
 }
 
 function unwatch(call: Call): void {
-  call.session.watched.clear();
+  call.session.unwatch();
   call.reply(OK);
 }
 

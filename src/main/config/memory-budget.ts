@@ -1,5 +1,6 @@
 /** Divides a node's memory budget among its caches, buffers and indexes. See "Memory" in docs/operating/sizing.md. */
 
+import { getHeapStatistics } from 'node:v8';
 import { availableMemory } from '../../adapters/cgroup.ts';
 import { LONG_REPLY_BYTES_MAX } from '../../resp/long-reply.ts';
 import type { LimitsConfig, StorageConfig } from './schema.ts';
@@ -79,12 +80,9 @@ export function budgetWarning(
   return `the process and its storage engine may take ${needed} MiB, and the memory budget is ${budget} MiB, so the system may kill the node: lower ${settings}, or give the node more memory`;
 }
 
-/**
- * Returns `NodeLimits.requestBytesMax`.
- * @param heapLimit see `collectionHeapBytes`
- */
-export function requestHeapBytes(budgetBytes: number, heapLimit: number): number {
-  return Math.floor(Math.min(heapLimit, budgetBytes / 2) / 2);
+/** Returns `NodeLimits.requestBytesMax`: half of the heap. */
+export function requestHeapBytes(budgetBytes: number): number {
+  return Math.floor(Math.min(getHeapStatistics().heap_size_limit, budgetBytes / 2) / 2);
 }
 
 /**

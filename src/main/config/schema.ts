@@ -318,7 +318,7 @@ const limits = z.strictObject({
   bufferedBytesMax: setting(
     bytes(MiB),
     serverDefaults.bufferedBytesMax,
-    'limit on the query and output buffers of all clients together',
+    'limit on the query buffers, output buffers and open transactions of all clients together',
   ),
 });
 

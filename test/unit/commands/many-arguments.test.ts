@@ -50,7 +50,7 @@ it('MGET of more than fits in memory is refused', () => {
     const ask = makeAsk(node);
     ask(['SET', 'large', 'x'.repeat(1_000_000)]);
     const keys = new Array(node.mayCrossSlots ? 100_000 : 200_000).fill('large');
-    assert.match(ask(['MGET', ...keys]), /^-ERR the values are more than 536870912 bytes/);
+    assert.match(ask(['MGET', ...keys]), /^-ERR the values are more than 134217728 bytes/);
   }
 });
 

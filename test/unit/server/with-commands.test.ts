@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Prng } from '../../../src/base/prng.ts';
 import { Dispatcher } from '../../../src/commands/dispatcher.ts';
+import { ARGUMENT_BYTES, COMMAND_BYTES } from '../../../src/node/api/request-cost.ts';
 import { LOG_SILENT } from '../../../src/ports/log.ts';
 import { SERVER_LIMITS_DEFAULT, type ServerLimits } from '../../../src/server/limits.ts';
 import { ProcessContext } from '../../../src/server/process-context.ts';
@@ -255,10 +256,8 @@ test('a transaction that waits for more input retains no more than its arguments
     client.send(`${command('MULTI')}${command('SET', 'a', '1')}${command('SET', 'b', '2')}*1\r\n`);
     await client.expect('+OK\r\n+QUEUED\r\n+QUEUED\r\n');
     const [session] = server.sessions();
-    assert.deepEqual(
-      session!.queued!.list.map(({ args }) => args[0]!.buffer.byteLength),
-      [5, 5],
-    );
+    assert.ok(server.bufferedBytes > session!.heldBytes && session!.heldBytes > 0);
+    for (const { args } of session!.queued!.list) assert.ok(args[0]!.buffer.byteLength <= 64);
   }));
 
 test('a client that disconnects during WAIT leaves no session behind', () =>
@@ -322,4 +321,62 @@ test('pipelined updates of one leaderless key are batched, in order', () =>
       assert.deepEqual(node.log, ['read other', 'exec text', 'exec count']);
     },
     { pendingBytesMax: 64 * MiB },
+  ));
+
+const incr = command('INCR', 'a');
+const smallRequests = { requestBytesMax: 200 * (COMMAND_BYTES + 2 * ARGUMENT_BYTES) };
+
+test('a transaction beyond the memory of a request gets one error, is freed, and writes nothing', () =>
+  withServer(
+    undefined,
+    async ({ connect, server }) => {
+      const client = await connect();
+      client.send(command('MULTI') + incr.repeat(1000));
+      await client.until(() => client.received.split('\r\n').length === 1002, 'the replies');
+      assert.match(
+        client.received,
+        /^\+OK\r\n(\+QUEUED\r\n){200}-ERR the transaction has too many[^\r]*\r\n\+Q/,
+      );
+      await until(() => server.bufferedBytes === 0, 'the commands are freed');
+      client.received = '';
+      client.send(command('EXEC') + command('MULTI') + incr.repeat(200) + command('EXEC'));
+      await client.until(() => client.received.endsWith(':200\r\n'), 'the second transaction');
+      assert.match(client.received, /^-EXECABORT [^*]*\*200\r\n:1\r\n/);
+    },
+    smallRequests,
+  ));
+
+test('a command with too many arguments aborts its transaction, and watched keys count towards it', () =>
+  withServer(
+    undefined,
+    async ({ connect }) => {
+      const client = await connect();
+      const keys = (count: number): string[] => Array.from({ length: count }, (_, at) => `{a}${at}`);
+      client.send(command('MULTI') + incr + command('SADD', 's', ...keys(1000)) + command('EXEC'));
+      client.send(command('WATCH', ...keys(150)) + command('WATCH', ...keys(300)) + command('GET', 'a'));
+      await client.until(() => client.received.endsWith('$-1\r\n'), 'the replies');
+      assert.match(
+        client.received,
+        /-ERR a command may have at most.*\r\n-EXECABORT.*\r\n\+OK\r\n-ERR .*not watched/,
+      );
+    },
+    smallRequests,
+  ));
+
+test('long transactions of several connections run one at a time', () =>
+  withServer(
+    undefined,
+    async ({ connect, node, server }) => {
+      const clients = [await connect(), await connect()];
+      node.holdsReplies = true;
+      for (const client of clients) client.send(command('MULTI') + incr.repeat(100) + command('EXEC'));
+      await until(() => server.statistics.commands === 2 * 102, 'both are read');
+      for (const _ of clients) {
+        await until(() => node.held.length > 0, 'a transaction runs');
+        assert.equal(node.held.length, 1);
+        node.release();
+      }
+      await until(() => clients.some(({ received }) => received.endsWith(':200\r\n')), 'both have run');
+    },
+    smallRequests,
   ));

@@ -6,7 +6,6 @@ import type { ListingRequests } from '../../api/api.ts';
 import { foreignCollectionError } from '../../api/foreign-collection.ts';
 import type { Condition } from '../../execution/batches/job.ts';
 import type { Lookup, RowSource } from '../../execution/batches/ports.ts';
-import { FETCH_STRING_NAME } from '../../execution/transactions/fetch-string.ts';
 import type { KeyState } from '../../execution/transactions/transaction-view.ts';
 import type { LoggedLane } from '../dependencies.ts';
 import type { AwaitedLoans } from './cross-group/awaited-loans.ts';
@@ -29,7 +28,7 @@ export class LeaderSource implements RowSource<Job, LoggedLane> {
 
   lookUp(batch: LeaderBatch, job: Job, state: KeyState, isDeclared: boolean): Lookup {
     const { lane } = batch;
-    if (job.operation.operation === FETCH_STRING_NAME) this.#draft.replies.checkRoom(job);
+    this.#draft.replies.checkRow(job, lane.replica, state.rowKey);
     state.pending = this.#draft.overlay;
     const access = this.#loans.access(lane, job, state);
     if (typeof access === 'function')

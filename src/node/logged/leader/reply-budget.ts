@@ -5,15 +5,18 @@
  * no memory and uses no timeout, and a read with a small reply never waits.
  */
 
+import type { Replica } from '../../../replica/replica.ts';
+import type { RowKey } from '../../../rows/key.ts';
 import type { UpdateReply } from '../../api/api.ts';
 import { LARGE_BYTES } from '../../api/large-values.ts';
 import { bytesOfReply } from '../../execution/remote/call-codec.ts';
 import { returnedFor } from '../../execution/remote/returned-request.ts';
+import { FETCH_STRING_NAME } from '../../execution/transactions/fetch-string.ts';
 import type { Job, OriginSession } from './job.ts';
 
 const heldBytesMaxDefault = 16 * 1024 * 1024;
 /** A reply that is being built in steps has no size yet, so only so many may be. */
-const pausedBatchesMax = 4;
+const pausedBatchesMax = 2;
 /** The replies to an origin that has been silent for longer, in milliseconds, no longer delay the reads of the others. */
 const silentMsMax = 2000;
 
@@ -21,6 +24,9 @@ export class ReplyBudget {
   readonly #bytesMax: number;
   /** The sizes of the large replies that each origin has not acknowledged, by request number. */
   readonly #held: Map<OriginSession, Map<number, number>> = new Map();
+  /** The job that `checkRow` saw last, and the bytes of its rows. */
+  #reader: Job | undefined = undefined;
+  #readBytes = 0;
 
   constructor(bytesMax: number = heldBytesMaxDefault) {
     this.#bytesMax = bytesMax;
@@ -49,6 +55,20 @@ export class ReplyBudget {
       throw returnedFor('large-reply');
   }
 
+  /**
+   * Call it before a job reads a row. While the budget is used up, a read of large rows is returned without that work.
+   * @throws ReturnedRequest
+   */
+  checkRow(job: Job, replica: Replica, rowKey: RowKey): void {
+    if (job.attempt.mayDefer !== true || this.#held.size === 0) return;
+    if (job !== this.#reader) this.#readBytes = 0;
+    this.#reader = job;
+    this.#readBytes += replica.sizeOf(rowKey);
+    const isLarge = this.#readBytes > LARGE_BYTES && !job.attempt.isSmallOnly;
+    // The row of a chunked string is small.
+    if (isLarge || job.operation.operation === FETCH_STRING_NAME) this.checkRoom(job);
+  }
+
   /** Forgets the replies that their origins have received. */
   release(): void {
     if (this.#held.size === 0) return;
@@ -56,6 +76,7 @@ export class ReplyBudget {
       for (const number of held.keys()) if (session.isAnswered(number)) held.delete(number);
       if (held.size === 0 || session.silentMs > silentMsMax) this.#held.delete(session);
     }
+    if (this.#held.size === 0) this.#reader = undefined;
   }
 
   #heldBytes(): number {

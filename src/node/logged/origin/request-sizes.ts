@@ -6,8 +6,8 @@ import { ARGUMENT_BYTES, MANY_ARGUMENTS } from '../../api/request-cost.ts';
 import { bytesOfReply } from '../../execution/remote/call-codec.ts';
 import type { LogRequest } from './request.ts';
 
-/** A leader does not say how large the reply of a returned read would be. Two such reads use up the budget. */
-const returnedReadBytes = 8 * 1024 * 1024;
+/** A leader does not say how large the reply of a returned read would be. It may be 96 MiB, so such a read uses up the budget. */
+const returnedReadBytes = 16 * 1024 * 1024;
 
 /** Returns the bytes that a request must take from the budget for large values before it is sent, or 0. */
 export function largeBytesOf(request: LogRequest): number {

@@ -52,7 +52,7 @@ import { hasWaitedForSlow, SLOW_WAIT_MS } from '../../cluster/peers/slow-waits.t
 import type { Groups } from '../../logged/groups.ts';
 import { DeliveryQueue } from './delivery-queue.ts';
 import { Interest, type PeerInterest } from './interest.ts';
-import { SubscriptionTable } from './subscription-table.ts';
+import { bytesOfSubscriptions, SubscriptionTable } from './subscription-table.ts';
 
 /**
  * Maximum bytes of messages in flight to peers; this much fits in the connection queues alongside other
@@ -152,9 +152,10 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
     done: (error: CodedError | undefined) => void,
   ): void {
     const { tableBytesMax } = this.#context.limits;
-    if (this.#own.bytes > tableBytesMax) {
-      const message = `the subscriptions of this node take ${tableBytesMax} bytes, which is the limit`;
-      done(new CodedError('overloaded', 'none', message));
+    const bytes = bytesOfSubscriptions(names);
+    if (this.#own.bytes + bytes > tableBytesMax) {
+      const message = `the subscriptions of this node would take more than ${tableBytesMax} bytes, which is the limit; none was added`;
+      done(new CodedError(bytes > tableBytesMax ? 'invalid' : 'overloaded', 'none', message));
       return;
     }
     for (const name of names) if (this.#own.expect(kind, name)) this.#markChanged(kind, name);

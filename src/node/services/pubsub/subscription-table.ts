@@ -12,8 +12,12 @@ import {
   type TopicKind,
 } from '../../api/pubsub.ts';
 
-/** Estimated memory per subscription, excluding its name. */
-const subscriptionBytes = 128;
+/** The heap that a subscription takes, without its name: its topic, that topic's set, and the entry of its connection. */
+const subscriptionBytes = 384;
+
+export function bytesOfSubscriptions(names: readonly ByteString[]): number {
+  return names.reduce((sum, { length }) => sum + length + subscriptionBytes, 0);
+}
 
 /** A name with active or pending subscriptions. */
 interface Topic {
