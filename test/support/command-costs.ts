@@ -79,7 +79,7 @@ export const COST_SAMPLES: readonly string[] = [
 ];
 
 export interface CommandCost {
-  /** Searches of in-memory indexes, and the items of their ranges. */
+  /** Searches of in-memory indexes, the items of their ranges, and the rows that scans of storage ask for. */
   visits: number;
   bytesRead: number;
   bytesWritten: number;
@@ -128,6 +128,9 @@ export function costOf(action: () => void): CommandCost {
   });
   count(ManualStorage.prototype, 'get', (row?: Uint8Array) => {
     cost.bytesRead += row?.length ?? 0;
+  });
+  count(ManualStorage.prototype, 'range', (_, [query]: Parameters<ManualStorage['range']>) => {
+    cost.visits += query.limit;
   });
   count(ManualStorage.prototype, 'write', (_, [batch]: Parameters<ManualStorage['write']>) => {
     for (const { key, value } of batch) cost.bytesWritten += key.length + (value?.length ?? 0);

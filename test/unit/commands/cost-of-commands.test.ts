@@ -47,6 +47,23 @@ describe('the cost of a command', () => {
     assert.deepEqual(grown, []);
   });
 
+  it('does not grow with a list that the wide leader does not store, and that its owner has changed', () => {
+    const cluster = new PumpedCluster({ nodes: 5, updates: OPERATIONS });
+    const client = new PumpedClient(cluster, 'n2');
+    const wideLeader = cluster.table.preferenceList(0)[0]!;
+    const [queue, taken] = [cluster.keyNotAt(wideLeader), cluster.keyOf(wideLeader)];
+    const move = (): string => client.askAndWait(`LMOVE ${queue} ${taken} RIGHT LEFT`);
+    const fill = (): string => client.askAndWait(['RPUSH', queue, ...Array(400).fill('v'.repeat(3000))]);
+    fill();
+    move();
+    client.askAndWait(`RPUSH ${queue} job`);
+    const { visits } = costOf(() => assert.equal(move(), '$3|job|'));
+    assert.ok(visits < 100, `${visits} visits`);
+    // The replicas do not remember so many changed parts.
+    fill();
+    assert.equal(client.askAndWait('MULTI', `LLEN ${queue}`, `RPUSH ${taken} v`, 'EXEC'), '*2|:799|:3|');
+  });
+
   it('is one read of each source for BITOP, although their indexes must be loaded first', () => {
     const cluster = new PumpedCluster({ updates: OPERATIONS });
     const client = new PumpedClient(cluster, 'n2');

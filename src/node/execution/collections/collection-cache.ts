@@ -154,6 +154,8 @@ export class CachedCollection {
    * The timestamp of the head row whose parts are known to be all present; undefined until that is verified.
    */
   timestamp: Timestamp | undefined = undefined;
+  /** The latest value of `timestamp` other than undefined. */
+  lastTimestamp: Timestamp | undefined = undefined;
   /** Parts whose rows have changed. */
   readonly changed: Set<ByteString> = new Set();
   /** Rows from quorum reads, or written on top of those, that this replica has not stored yet. */

@@ -29,6 +29,7 @@ import { FAMILY_PARTS, writeRefused } from '../../../wire/messages.ts';
 import {
   CACHED,
   LIST,
+  LIST_CHANGED,
   LIST_REPLY,
   PREPARE,
   PREPARED,
@@ -51,6 +52,7 @@ import { IndexHandover } from './index-handover.ts';
 import { InternalRedirect } from './internal-redirect.ts';
 import { PartFetch } from './part-fetch.ts';
 import { NO_ROW, PartScan } from './part-scan.ts';
+import { RecentParts } from './recent-parts.ts';
 import { IDLE_MS, StandbyCollections } from './standby-collections.ts';
 
 /** The number of parts read per event-loop iteration: about a thousand values. */
@@ -78,6 +80,7 @@ export class OpenCollections implements Collections {
   readonly #budget: IndexBudget;
   readonly #standbys: StandbyCollections;
   readonly #handover: IndexHandover;
+  readonly #recent = new RecentParts();
   readonly #users: Map<number, SlotUser> = new Map();
   /** The latest wall time at which cached values may have been expired, in milliseconds. */
   #wallMax = 0;
@@ -117,6 +120,7 @@ export class OpenCollections implements Collections {
 
   /** Reports that a part row has changed. @param row undefined if storage failed to store the previous change */
   partChanged(rowKey: RowKey, row: Row | undefined): void {
+    if (row !== undefined) this.#recent.partChanged(rowKey, row);
     if (this.#cache.isEmpty) return;
     const element = rowKeyElement(rowKey);
     const head = rowKey.slice(0, -element.length);
@@ -329,7 +333,7 @@ export class OpenCollections implements Collections {
 
   /** Records that all parts covered by a head row are present. */
   complete(cached: CachedCollection, { row }: Pick<Head, 'row'>): void {
-    cached.timestamp = rowTimestamp(row!).slice();
+    cached.timestamp = cached.lastTimestamp = rowTimestamp(row!).slice();
   }
 
   /**
@@ -483,6 +487,7 @@ export class OpenCollections implements Collections {
     else if (type === PREPARE) this.#handover.prepare(link, readHeadKey(reader));
     else if (type === PREPARED) this.#handover.prepared(link, readHeadKey(reader));
     else if (type === LIST) this.#list(link, id, reader.u8() === 1, reader.text());
+    else if (type === LIST_CHANGED) this.#list(link, id, reader.u8() === 1, reader.text(), reader.u48());
     else if (type === LIST_REPLY) {
       const parts = readListed(reader);
       const request = inFlight.get(id);
@@ -490,8 +495,8 @@ export class OpenCollections implements Collections {
     } else throw new CodedError('protocol', 'none', `message of unknown type ${type}`);
   }
 
-  /** Handles LIST: sends the timestamps of the local parts of a series. */
-  #list(link: Link, id: number, linearizable: boolean, prefix: ByteString): void {
+  /** Handles LIST and LIST_CHANGED: sends the timestamps of the local parts of a series. */
+  #list(link: Link, id: number, linearizable: boolean, prefix: ByteString, since?: number): void {
     const { links, readiness, plans } = this.#lane();
     const element = isRowKey(prefix) ? rowKeyElement(prefix) : '';
     if (element === '') throw new CodedError('protocol', 'none', 'a LIST with an invalid series');
@@ -507,6 +512,13 @@ export class OpenCollections implements Collections {
     }
     const parts: Map<ByteString, Timestamp> = new Map();
     const rowKey = prefix.slice(0, -element.length);
+    this.#recent.watch(rowKey);
+    if (since !== undefined) {
+      answer((writer) =>
+        writeListed(writer, id, this.#recent.changedSince(rowKey, seriesOf(element), since)),
+      );
+      return;
+    }
     this.#scanner.scan(
       rowKey,
       [seriesOf(element)],

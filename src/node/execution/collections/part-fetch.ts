@@ -2,6 +2,8 @@
  * Completes a cached large collection, so that it contains every part that its head row covers. The local
  * parts are applied first. If some are missing, the other replicas list the timestamps of their parts, and
  * each part that differs is read from a quorum. If R+W≤N, parts may still be missing (`Layout.mayLackParts`).
+ *
+ * A remote collection that was complete before first asks only for the parts that have changed since (`recent-parts.ts`).
  */
 
 import type { ByteString } from '../../../base/bytes.ts';
@@ -11,7 +13,7 @@ import type { NodeId } from '../../../ports/transport.ts';
 import { AcknowledgementTracker } from '../../../quorum/acknowledgement-tracker.ts';
 import { type Plan, policyIn } from '../../../quorum/plan.ts';
 import { rowKeySlot } from '../../../rows/key.ts';
-import type { Timestamp } from '../../../rows/row.ts';
+import { type Timestamp, timestampTime } from '../../../rows/row.ts';
 import { writeList } from '../../../wire/part-messages.ts';
 import { backgroundConcurrency, InFlightRequest } from '../../runtime/in-flight-requests.ts';
 import { deadlineError, quorumError } from '../../runtime/request-errors.ts';
@@ -51,6 +53,8 @@ export class PartFetch extends InFlightRequest {
   #awaitedUntil = Number.POSITIVE_INFINITY;
   /** Parts whose version on another replica differs from the indexed one. */
   readonly #differing: Set<ByteString> = new Set();
+  /** While set, only the parts that have changed since this time are listed. Such lists do not count as a comparison. */
+  #since: number | undefined;
 
   constructor(
     lane: CollectionsLane,
@@ -69,6 +73,9 @@ export class PartFetch extends InFlightRequest {
     this.#pending = pending;
     this.#reader = reader;
     this.#done = done;
+    const { isRemote, lastTimestamp } = cached;
+    const mayListChanged = isRemote && lastTimestamp !== undefined && !lane.links.hasOlderMember;
+    this.#since = mayListChanged ? timestampTime(lastTimestamp) : undefined;
     this.#listed = new AcknowledgementTracker(this.#plan, 0, 0);
   }
 
@@ -137,7 +144,8 @@ export class PartFetch extends InFlightRequest {
       const writer = peer !== self && links.isLive(peer) ? links.writerTo(peer) : undefined;
       if (writer === undefined) continue;
       this.#outstanding.set(peer, series.length);
-      for (const one of series) writeList(writer, this.id, linearizable, this.#head.rowKey + one);
+      for (const one of series)
+        writeList(writer, this.id, linearizable, this.#head.rowKey + one, this.#since);
     }
     this.#check();
   }
@@ -221,7 +229,13 @@ export class PartFetch extends InFlightRequest {
     else {
       const elements = [...this.#differing];
       this.#differing.clear();
-      this.#read(elements, Math.min(have, this.#sufficient), () => this.#refresh(true));
+      const isCompared = this.#since === undefined;
+      this.#read(elements, Math.min(have, this.#sufficient), () => {
+        // A late list of changed parts must not be taken for the complete list that may be requested next.
+        if (!isCompared) this.#lane.inFlight.renumber(this);
+        this.#since = undefined;
+        this.#refresh(isCompared);
+      });
     }
   }
 
