@@ -12,7 +12,12 @@ import type { KeysApi, RequestOptions, ValuesView, WriteProgress } from '../../n
 import type { NodeOptions } from '../../node/api/options.ts';
 import { ErrorReply } from '../../resp/value.ts';
 import { BODY_DELETE_UNSEEN, KIND_STRING, KIND_TOMBSTONE, type RowBody } from '../../rows/row.ts';
-import { decodeReplies, EXEC_TRANSACTION, encodeTransaction } from '../transactions/codec.ts';
+import {
+  decodeReplies,
+  EXEC_TRANSACTION,
+  encodeTransaction,
+  type WatchedKey,
+} from '../transactions/codec.ts';
 import { type Step, sendBatch } from '../transactions/conditional-batch.ts';
 import { isCommandError } from '../transactions/transaction-keys.ts';
 import { decodeOutboxMessage, emitKeyEvent } from './outbox.ts';
@@ -49,6 +54,29 @@ export function writeIf(
       done(error, result?.failed.length === 0, progress),
     );
   }
+}
+
+/**
+ * Replaces the value of an existing key and keeps its expiry, as `SET … XX KEEPTTL` does. Not for use inside a transaction.
+ * @param context if given, the key must be unchanged since the read that returned it
+ */
+export function replaceValue(
+  data: KeysApi,
+  key: ByteString,
+  value: Uint8Array,
+  context: Uint8Array | undefined,
+  options: RequestOptions,
+  done: WriteIfDone,
+): void {
+  const command = [bytesOf('SET'), bytesOf(key), value, bytesOf('XX'), bytesOf('KEEPTTL')];
+  sendCommand(
+    data,
+    key,
+    command,
+    options,
+    done,
+    context === undefined ? [] : [{ key, context, exists: true }],
+  );
 }
 
 /** See `NodeOptions.writeAsUpdate`. */
@@ -115,11 +143,13 @@ function sendCommand(
   command: readonly Uint8Array[],
   options: RequestOptions,
   done: WriteIfDone,
+  watched: readonly WatchedKey[] = [],
 ): void {
   const eventClasses = options.isSilent === true ? 0 : data.eventClasses;
-  const args = encodeTransaction({ database: 0, watched: [], eventClasses, commands: [command] });
+  const args = encodeTransaction({ database: 0, watched, eventClasses, commands: [command] });
   data.update(key, EXEC_TRANSACTION, args, options, (error, replies, progress) => {
-    if (error !== undefined) {
+    // The reply is null if a watched key has changed.
+    if (error !== undefined || replies === null) {
       done(error, false, progress);
       return;
     }

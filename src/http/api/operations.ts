@@ -151,6 +151,35 @@ export async function putValue(
 }
 
 /**
+ * Replaces the value of an existing key, and keeps its expiry or its lack of one. Under `siblings` that is the expiry of
+ * the newest version.
+ * @throws Problem `precondition-failed`; CodedError
+ */
+export async function putKeepingExpiry(
+  node: UserNode,
+  key: ByteString,
+  value: Uint8Array,
+  condition: Precondition,
+  options: ResolvedRequestOptions,
+): Promise<void> {
+  if (condition.kind === 'absent')
+    throw new Problem('invalid', 'ttl=keep needs an existing key; nothing was written', 'fail');
+  if (isSiblings(options)) {
+    const [newest] = (await readVersions(node, key, options)).versions;
+    if (newest === undefined) throw preconditionFailed(missing);
+    const policy = { ...options.policy, ttlMs: 0 };
+    return putValue(node, key, value, newest.expireAt, condition, { ...options, policy });
+  }
+  const context = condition.kind === 'seen' ? await contextOf(node, key, condition, options) : undefined;
+  const isApplied = await new Promise<boolean>((resolve, reject) => {
+    node.replaceValue(key, value, context, options, (error, result) =>
+      error === undefined ? resolve(result) : reject(toHttpError(error)),
+    );
+  });
+  if (!isApplied) throw preconditionFailed(context === undefined ? missing : changedSince);
+}
+
+/**
  * Deletes a key. Under `last-write-wins` an unconditional delete is a blind write. Under `siblings` a blind
  * delete would have an empty context and delete nothing, so it deletes the siblings that its coordinator
  * reads.

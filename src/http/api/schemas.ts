@@ -143,6 +143,17 @@ const duration = z
 const ttl = duration.meta({
   description: 'Time to live. Without it the default of the key’s policy applies.',
 });
+const ttlOrKeep = z
+  .string()
+  .regex(
+    /^(\d{1,12}(ms|s|m|h|d)|keep)$/,
+    'expected a time with its unit, such as 500ms, 30s, 15m, 12h or 7d, or keep',
+  )
+  .meta({
+    description:
+      'Time to live. Without it the default of the key’s policy applies. With keep, the key must exist, and its expiry stays as it is.',
+    example: '30s',
+  });
 const as = z
   .enum(['json', 'text', 'bytes'])
   .meta({ description: 'The representation of the value. Overrides Accept.' });
@@ -178,7 +189,7 @@ export interface Queries {
 /** The query schema of each route. */
 export const QUERIES: Queries = {
   get: z.strictObject({ as: as.optional(), siblings: siblings.optional(), ...consistency }),
-  put: z.strictObject({ ttl: ttl.optional(), ...consistency }),
+  put: z.strictObject({ ttl: ttlOrKeep.optional(), ...consistency }),
   delete: z.strictObject(consistency),
   list: z.strictObject({
     prefix: z.string().optional().meta({ description: 'Return only keys with this prefix.' }),

@@ -32,6 +32,7 @@ import { compactJson, MEDIA_TYPES, negotiateRepresentation, WHITESPACE_BYTES_MAX
 import {
   deleteKey,
   isIdempotent,
+  putKeepingExpiry,
   putValue,
   type ResolvedRequestOptions,
   readVersions,
@@ -104,7 +105,16 @@ async function put(node: UserNode, request: FastifyRequest, reply: FastifyReply)
   const options = optionsFor(node, key, query, request);
   if (isIdempotent(condition, options)) markIdempotent(request);
   const once = node.onceFor(request);
-  if (once !== undefined) await writeOnce(once, 0, { key, value, ttl: requestedTtl, condition }, options);
+  if (requestedTtl === 'keep') {
+    if (once !== undefined)
+      throw new Problem(
+        'invalid',
+        'ttl=keep takes no Idempotency-Key: use If-Match; nothing was written',
+        'fail',
+      );
+    await putKeepingExpiry(node, key, value, condition, options);
+  } else if (once !== undefined)
+    await writeOnce(once, 0, { key, value, ttl: requestedTtl, condition }, options);
   else await putValue(node, key, value, expireAtOf(node, requestedTtl), condition, options);
   return reply.code(condition.kind === 'absent' ? 201 : 204).send();
 }

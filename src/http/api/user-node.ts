@@ -9,7 +9,7 @@ import { assert } from '../../base/assert.ts';
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
 import { accessRequestsOf, firstDenial } from '../../commands/acl/authorization.ts';
 import type { WriteCondition, WriteIfDone } from '../../commands/execution/write-if.ts';
-import { writeIf } from '../../commands/execution/write-if.ts';
+import { replaceValue, writeIf } from '../../commands/execution/write-if.ts';
 import { mayReceive } from '../../commands/session/subscriptions.ts';
 import type { CommandContext, Requester } from '../../commands/table/command.ts';
 import {
@@ -224,6 +224,20 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
   ): void {
     const auditOutcome = this.#authorizeWrite(key, body);
     writeIf(this.#node, key, body, condition, options, (error, isApplied, progress) => {
+      auditOutcome?.(error?.code);
+      done(error, isApplied, progress);
+    });
+  }
+
+  replaceValue(
+    key: ByteString,
+    value: Uint8Array,
+    context: Uint8Array | undefined,
+    options: RequestOptions,
+    done: WriteIfDone,
+  ): void {
+    const auditOutcome = this.#authorize('set', keyInDatabase(key), '');
+    replaceValue(this.#node, key, value, context, options, (error, isApplied, progress) => {
       auditOutcome?.(error?.code);
       done(error, isApplied, progress);
     });

@@ -139,6 +139,24 @@ test('an ETag matches nothing once its value has expired, although no write foll
     assert.equal(await put(api, 'session', { 'if-none-match': '*' }), 201);
   }));
 
+test('ttl=keep replaces the value of an existing key, and leaves its expiry as it is', () =>
+  withHttpApi(async (api) => {
+    const expiryOf = async (): Promise<string | null> =>
+      (await api.ask('/v1/keys/session')).headers.get('dure-expires-at');
+    assert.equal(await put(api, 'session?ttl=keep'), 412);
+    await put(api, 'session?ttl=30s');
+    const [expiry, tag] = [await expiryOf(), await tagOf(api, 'session')];
+    api.node.now += 10_000;
+    assert.equal(await put(api, 'session?ttl=keep', { 'if-match': tag }), 204);
+    assert.equal(await put(api, 'session?ttl=keep', { 'if-match': tag }), 412);
+    assert.equal(await put(api, 'session?ttl=keep'), 204);
+    assert.equal(await put(api, 'session?ttl=keep', { 'if-none-match': '*' }), 400);
+    assert.equal(await put(api, 'session?ttl=keep', { 'idempotency-key': 'a' }), 400);
+    assert.equal(await expiryOf(), expiry);
+    api.node.now += 20_000;
+    assert.equal(await put(api, 'session?ttl=keep'), 412, 'an expired key does not come back');
+  }));
+
 test('the context of a 404 allows one conditional write of the missing key', () =>
   withHttpApi(async (api) => {
     const context = (await api.ask('/v1/keys/k')).headers.get('dure-context')!;
