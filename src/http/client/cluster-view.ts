@@ -19,9 +19,12 @@ import { machineOf } from '../../ring/machines.ts';
 import { HIDDEN_PREFIX } from '../key-names.ts';
 import type { StatusResponse } from '../status.ts';
 import { groupsOf, type WithoutMajorityView, withoutMajorityOf } from './log-view.ts';
+import { type SharedReason, withPartitions } from './partition-view.ts';
 import { differencesOf } from './policy-differences.ts';
 import { type SiteView, siteViewsOf } from './site-view.ts';
 import type { ClusterReport, NodeReport } from './status-fetch.ts';
+
+export type { SharedReason } from './partition-view.ts';
 
 /** A node as its peers see it. */
 export interface PeerObservations {
@@ -53,13 +56,6 @@ export interface NodeView {
   readonly answer: StatusResponse | undefined;
   readonly problem: string;
   readonly others: PeerObservations;
-}
-
-/** A reason for the verdict, with the nodes that report it. */
-export interface SharedReason extends Omit<StatusReason, 'code'> {
-  readonly code: ReasonCode | 'no-answer' | 'not-serving' | 'policies-differ';
-  /** IDs of the reporting nodes; empty if the reason is visible only from outside. */
-  readonly saidBy: readonly string[];
 }
 
 export interface ClusterView {
@@ -107,7 +103,7 @@ export function clusterView({ nodes }: ClusterReport): ClusterView {
   const first = answers[0];
   const views = nodes.map((report) => nodeView(report, answers));
   const clusterId = answers.find(({ clusterState }) => clusterState?.id)?.clusterState?.id;
-  const shared = sharedReasons(answers);
+  const shared = withPartitions(sharedReasons(answers), answers, nodes.length);
   const found = mergeMutual([
     ...nodes.flatMap((node) => foreignFindings(node, clusterId, shared)),
     ...shared,

@@ -46,6 +46,27 @@ describe('the text of dure status', () => {
     );
   });
 
+  it('advises to fix the network, and to start no node, if nodes that consider each other down both answer', () => {
+    const partitioned = (count: number, ...sides: readonly (readonly string[])[]): readonly string[] => {
+      const statuses = new Statuses(count);
+      const sideOf = (id: string): number => sides.findIndex((side) => side.includes(id));
+      for (const { node, members, partitions } of statuses.answers) {
+        if (sideOf(node) >= 0) partitions.withoutQuorum = partitions.count;
+        for (const member of members)
+          if (sideOf(member.id) !== sideOf(node)) Object.assign(member, { status: 'down', reachable: false });
+      }
+      const { reasons } = clusterView(statuses.report());
+      for (const { action } of reasons) assert.match(action, /^fix the network/);
+      return reasons.filter(({ code }) => code !== 'quorum-lost').map(({ what }) => what);
+    };
+    assert.deepEqual(partitioned(3, ['n2']), ['n2 is running, but cut off from n1, n3']);
+    assert.deepEqual(partitioned(5, ['n4', 'n5']), ['n4, n5 are running, but cut off from n1, n2, n3']);
+    assert.deepEqual(partitioned(4, ['n1'], ['n2']), [
+      'n1 is running, but cut off from n2, n3, n4',
+      'n2 is running, but cut off from n1, n3, n4',
+    ]);
+  });
+
   it('shows storage statistics, also for a node without them and for an idle one', () => {
     const statuses = new Statuses();
     const idle = {
