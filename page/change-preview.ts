@@ -6,9 +6,11 @@
 import { html } from 'htm/preact';
 import type { ComponentChildren, VNode } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
-import { checkResponse, describeError } from './key-api.ts';
 import type { Say } from './messages.ts';
+import { type Notice, NoticeView } from './notice.ts';
 import { fetchFromNode } from './polling.ts';
+import { checkResponse, describeError } from './problems.ts';
+import { useSingleAction } from './single-action.ts';
 
 /** The API request that makes the change. */
 export interface ChangeRequest {
@@ -16,15 +18,16 @@ export interface ChangeRequest {
   readonly path: string;
   readonly method: 'POST' | 'PUT' | 'DELETE';
   readonly body?: object | string | undefined;
+  readonly headers?: Readonly<Record<string, string>>;
 }
 
 /** Longer than the usual timeout, because a change waits for the other nodes. */
 const changeTimeoutMs = 20_000;
 
 /** @throws ApiError */
-export async function send({ path, method, body }: ChangeRequest): Promise<Response> {
+export async function send({ path, method, body, headers: given }: ChangeRequest): Promise<Response> {
   const sent = body === undefined ? {} : { body: JSON.stringify(body) };
-  const headers: Record<string, string> = body === undefined ? {} : { 'content-type': 'application/json' };
+  const headers = { ...given, ...(body === undefined ? {} : { 'content-type': 'application/json' }) };
   return checkResponse(
     await fetchFromNode(path, { method, headers, ...sent, signal: AbortSignal.timeout(changeTimeoutMs) }),
   );
@@ -47,35 +50,33 @@ interface ChangePreviewProps<Plan> {
 export function ChangePreview<Plan>(props: ChangePreviewProps<Plan>): VNode {
   const { request, command, typed, say, children, show, execute, leave } = props;
   const [plan, setPlan] = useState<Plan | undefined>(undefined);
-  const [errorText, setErrorText] = useState('');
+  const [notice, setNotice] = useState<Notice | undefined>(undefined);
   const [name, setName] = useState('');
-  const [isBusy, setBusy] = useState(false);
+  const [isBusy, runAlone] = useSingleAction();
   useEffect(() => {
     let isCancelled = false;
-    const showResult = (result: Plan | undefined, message: string): void => {
+    const showResult = (result: Plan | undefined, failure: Notice | undefined): void => {
       if (isCancelled) return;
       setPlan(result);
-      setErrorText(message);
+      setNotice(failure);
     };
     send({ ...request, path: `${request.path}plan=true` })
       .then((response) => response.json() as Promise<Plan>)
       .then(
-        (result) => showResult(result, ''),
-        (error: unknown) => showResult(undefined, describeError(error, say)),
+        (result) => showResult(result, undefined),
+        (error: unknown) => showResult(undefined, describeError(error)),
       );
     return () => {
       isCancelled = true;
     };
   }, [request.path, request.method, JSON.stringify(request.body)]);
-  const submit = async (event: SubmitEvent): Promise<void> => {
+  const submit = (event: SubmitEvent): void => {
     event.preventDefault();
-    setBusy(true);
-    await execute().catch((error: unknown) => setErrorText(describeError(error, say)));
-    setBusy(false);
+    runAlone(() => execute().catch((error: unknown) => setNotice(describeError(error))));
   };
   return html`<form class="intent" aria-label=${say('planned')} onSubmit=${submit}>
     ${children} ${plan !== undefined && show(plan)}
-    ${errorText !== '' && html`<p class="waits" role="alert">${errorText}</p>`}
+    <${NoticeView} ...${{ notice, isAlert: true, say }} />
     <p class="dim">${say('sameCommand')}<br /><code>${command}</code></p>
     ${typed !== '' && html`<${Field} ...${{ label: say('typeName', typed), value: name, change: setName }} />`}
     <p class="buttons">

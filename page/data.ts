@@ -3,10 +3,12 @@
 import { html } from 'htm/preact';
 import type { VNode } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
-import { describeError, type KeyName, type KeysPage, listKeys, nameOfText } from './key-api.ts';
+import { type KeyName, type KeysPage, listKeys, nameOfText } from './key-api.ts';
 import { KeyView } from './key-view.ts';
 import type { Say } from './messages.ts';
+import { type Notice, NoticeView } from './notice.ts';
 import type { ViewProps } from './overview.ts';
+import { describeError } from './problems.ts';
 import { unavailableNodes, useTopology } from './ring.ts';
 import type { Route } from './route.ts';
 
@@ -16,6 +18,8 @@ export function Data({ overview, history, say, route }: ViewProps & { readonly r
   const topology = useTopology({ overview, history });
   const [db, setDb] = useState(route.db);
   const [key, setKey] = useState<KeyName | undefined>(undefined);
+  /** The last key that was read and did not exist. */
+  const [missing, setMissing] = useState<KeyName | undefined>(undefined);
   // A link can preselect a key. When the view is opened from the menu, the route has none.
   useEffect(() => {
     if (route.key !== '') setKey(nameOfText(route.key));
@@ -25,6 +29,7 @@ export function Data({ overview, history, say, route }: ViewProps & { readonly r
     setDb(Number((event.target as HTMLSelectElement).value));
     setKey(undefined);
   };
+  const onRead = (exists: boolean): void => setMissing(exists ? undefined : key);
   return html`<div class="data">
     <section class="table">
       <label>
@@ -33,12 +38,12 @@ export function Data({ overview, history, say, route }: ViewProps & { readonly r
           ${databases.map((each) => html`<option key=${each} value=${each}>${each}</option>`)}
         </select>
       </label>
-      <${KeyList} key=${db} ...${{ db, say, chosen: key, choose: setKey }} />
+      <${KeyList} key=${db} ...${{ db, say, chosen: key, missing, choose: setKey }} />
     </section>
     ${
       key === undefined
         ? html`<section class="table"><p class="dim">${say('chooseKey')}</p></section>`
-        : html`<${KeyView} key=${`${db} ${key.path}`} ...${{ name: key, db, topology, away: unavailableNodes(overview), say }} />`
+        : html`<${KeyView} key=${`${db} ${key.path}`} ...${{ name: key, db, topology, away: unavailableNodes(overview), say, onRead }} />`
     }
   </div>`;
 }
@@ -47,6 +52,7 @@ interface KeyListProps {
   readonly db: number;
   readonly say: Say;
   readonly chosen: KeyName | undefined;
+  readonly missing: KeyName | undefined;
   readonly choose: (key: KeyName) => void;
 }
 
@@ -55,10 +61,10 @@ const keysPerLoad = 50;
 const pagesMax = 64;
 const emptyPage: KeysPage = { keys: [], cursor: null };
 
-function KeyList({ db, say, chosen, choose }: KeyListProps): VNode {
+function KeyList({ db, say, chosen, missing, choose }: KeyListProps): VNode {
   const [prefix, setPrefix] = useState('');
   const [page, setPage] = useState<KeysPage | undefined>(undefined);
-  const [errorText, setErrorText] = useState('');
+  const [notice, setNotice] = useState<Notice | undefined>(undefined);
 
   const load = async (before: KeysPage): Promise<void> => {
     try {
@@ -72,12 +78,17 @@ function KeyList({ db, say, chosen, choose }: KeyListProps): VNode {
         cursor = next.cursor;
       } while (cursor !== null && keys.length < before.keys.length + keysPerLoad && ++pages < pagesMax);
       setPage({ keys, cursor });
-      setErrorText('');
+      setNotice(undefined);
     } catch (error) {
-      setErrorText(describeError(error, say));
+      setNotice(describeError(error));
     }
   };
   useEffect(() => void load(emptyPage), []);
+  useEffect(() => {
+    setPage(
+      (before) => before && { ...before, keys: before.keys.filter(({ path }) => path !== missing?.path) },
+    );
+  }, [missing]);
   const find = (event: SubmitEvent): void => {
     event.preventDefault();
     load(emptyPage);
@@ -99,7 +110,7 @@ function KeyList({ db, say, chosen, choose }: KeyListProps): VNode {
         <button type="button" disabled=${prefix === ''} onClick=${open}>${say('open')}</button>
       </p>
     </form>
-    ${errorText !== '' && html`<p class="waits" role="alert">${errorText}</p>`}
+    <${NoticeView} ...${{ notice, isAlert: true, say }} />
     ${page?.keys.length === 0 && html`<p class="dim">${say('noneFound')}</p>`}
     <ul class="keys">
       ${page?.keys.map(

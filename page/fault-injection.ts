@@ -1,6 +1,6 @@
 /**
  * The fault injection view, available only under `dure dev`. It kills, freezes, isolates, slows down and
- * revives nodes while the page generates load. It shows how many replicas writes still reach, who leads,
+ * revives nodes while the page generates load. It shows how many replicas are still reachable, who leads,
  * and how far the followers lag.
  */
 
@@ -10,13 +10,17 @@ import { useEffect, useState } from 'preact/hooks';
 import { formatDuration } from '../src/base/format.ts';
 import type { SiteView } from '../src/http/client/site-view.ts';
 import type { ClusterOverview, PageNode } from '../src/http/page/cluster-overview.ts';
+import { send } from './change-preview.ts';
 import { Groups } from './groups.ts';
 import type { Say } from './messages.ts';
 import { Nodes } from './nodes.ts';
+import { type Notice, NoticeView } from './notice.ts';
 import { Verdict, type ViewProps } from './overview.ts';
 import { fetchFromNode } from './polling.ts';
+import { describeError } from './problems.ts';
 import { useTopology } from './ring.ts';
-import type { Fault, InjectFault } from './tour-cluster.ts';
+import type { Fault } from './tour-cluster.ts';
+import { useTourRun } from './tour-run.ts';
 import { Tours } from './tours.ts';
 import { Trees } from './trees.ts';
 
@@ -26,9 +30,6 @@ const ticksAveraged = 12;
 /** Limit on in-flight batches, so that load does not pile up on a slow cluster. */
 const inFlightMax = 6;
 const keys = 1000;
-
-/** Nodes that this page has isolated or slowed down. */
-const nodesWithLinkFault = new Set<string>();
 
 /** Request counts of one batch, or their rates per second over the last three seconds. */
 interface Outcome {
@@ -58,7 +59,7 @@ function useLoad(rate: number): Outcome {
       const began = performance.now();
       const ended = (outcome: Pick<Outcome, 'done' | 'failed'>): void =>
         record({ ...outcome, tookMs: performance.now() - began });
-      send(count).then(ended, () => ended({ done: 0, failed: count }));
+      sendLoad(count).then(ended, () => ended({ done: 0, failed: count }));
     };
     const timer = setInterval(tick, tickMs);
     return () => clearInterval(timer);
@@ -75,7 +76,7 @@ function useLoad(rate: number): Outcome {
   };
 }
 
-async function send(count: number): Promise<Pick<Outcome, 'done' | 'failed'>> {
+async function sendLoad(count: number): Promise<Pick<Outcome, 'done' | 'failed'>> {
   const operations = Array.from({ length: count }, (_, index) => {
     const key = `trial:${Math.floor(Math.random() * keys)}`;
     return index % 2 === 0 ? { op: 'put', key, value: Date.now(), ttl: '1h' } : { op: 'get', key };
@@ -97,39 +98,36 @@ function isCutOff({ to }: SiteView): boolean {
   return to.length > 0 && to.every(({ roundTripMs }) => roundTripMs === null);
 }
 
-/** Returns the nodes that are running, except those in sites that the page's own site does not reach. */
-function reachedNodes({ node, nodes, sites }: ClusterOverview): ReadonlySet<string> {
-  const ownSite = nodes.find(({ id }) => id === node)?.site;
-  const links = sites?.find(({ name }) => name === ownSite)?.to ?? [];
-  const unreached = links.filter(({ roundTripMs }) => roundTripMs === null).map(({ site }) => site);
-  const reached = nodes.filter(({ own, site = '' }) => own !== undefined && !unreached.includes(site));
-  return new Set(reached.map(({ id }) => id));
+/** Returns the nodes that the page's own node reaches. Its peers may take a moment to notice that one has stopped. */
+function reachedNodes({ node, nodes }: ClusterOverview): ReadonlySet<string> {
+  const reaches = nodes.find(({ id }) => id === node)?.own?.reaches ?? [];
+  return new Set(
+    nodes.filter(({ id, own }) => own !== undefined && reaches.includes(id)).map(({ id }) => id),
+  );
 }
 
 export function FaultInjection(props: ViewProps): VNode {
   const { overview, history, say } = props;
   const [rate, setRate] = useState(0);
-  const [hasFailed, setFailed] = useState(false);
+  const [notice, setNotice] = useState<Notice | undefined>(undefined);
   const { done, failed, tookMs } = useLoad(rate);
-  const inject: InjectFault = async (id, fault) => {
-    if (fault === 'cut' || fault === 'slow') nodesWithLinkFault.add(id);
-    else if (fault !== 'freeze') nodesWithLinkFault.delete(id);
-    const headers = { 'content-type': 'application/json' };
-    const body = JSON.stringify({ id, treatment: fault });
-    const response = await fetchFromNode('app/nodes', { method: 'POST', headers, body }).catch(
-      () => undefined,
+  const phase = useTourRun()?.phase;
+  // A fault from outside a tour would end it.
+  const isInTour = phase === 'ready' || phase === 'stepping';
+  const inject = (id: string, fault: Fault): Promise<void> =>
+    send({ path: 'app/nodes', method: 'POST', body: { id, treatment: fault } }).then(
+      () => setNotice(undefined),
+      (error: unknown) => setNotice(describeError(error)),
     );
-    setFailed(response?.ok !== true);
-  };
-  // The nodes of a site that is cut off consider the others down, and the others them.
-  const hasCutSite = overview.sites?.some(isCutOff) === true;
-  const more = ({ id, own, others }: PageNode): VNode | undefined => {
+  const more = ({ id, own }: PageNode): VNode | undefined => {
     const button = (fault: Exclude<Fault, `${string}-site`>): VNode =>
-      html`<button key=${fault} onClick=${() => inject(id, fault)}>${say(fault === 'slow' ? 'slowDown' : fault)}</button>`;
+      html`<button key=${fault} disabled=${isInTour} onClick=${() => inject(id, fault)}>${say(fault === 'slow' ? 'slowDown' : fault)}</button>`;
     if (own === undefined) return html`<p class="buttons">${button('revive')}</p>`;
     // Do not offer to kill or freeze the node that serves this page.
     const processButtons = id === overview.node ? [] : [button('kill'), button('freeze')];
-    const hasLinkFault = nodesWithLinkFault.has(id) || (others.down > 0 && !hasCutSite);
+    const injected = overview.dev?.faults[id];
+    if (injected === 'external') return html`<p class="buttons">${processButtons}</p>`;
+    const hasLinkFault = injected === 'cut' || injected === 'slow';
     const linkButtons = hasLinkFault ? [button('mend')] : [button('cut'), button('slow')];
     return html`<p class="buttons">${processButtons} ${linkButtons}</p>`;
   };
@@ -156,20 +154,17 @@ export function FaultInjection(props: ViewProps): VNode {
           ${say('answered', done, formatDuration(tookMs))}, <span class=${failed > 0 ? 'waits' : ''}>${say('unanswered', failed)}</span>
         </p>`
       }
-      ${hasFailed && html`<p class="waits" role="alert">${say('notAnswered')}</p>`}
+      <${NoticeView} ...${{ notice, isAlert: true, say }} />
       <${ReplicaAvailability} ...${props} />
     </section>
     <${Nodes} ...${{ overview, rates: history.at(-1), say, more, moreOfSite }} />
     <${Groups} ...${{ overview, say }} />
-    <${Tours} ...${{ overview, inject, say, language: props.language }} />
+    <${Tours} ...${{ overview, say }} />
     <${Trees} ...${{ overview, say }} />
     <${Verdict} ...${props} />`;
 }
 
-/**
- * Shows the share of keys by their number of available replicas, which is how many a write reaches
- * immediately.
- */
+/** Shows the share of keys by the number of their replicas that the page's node reaches. */
 function ReplicaAvailability({ overview, history, say }: ViewProps & { readonly say: Say }): VNode | null {
   const topology = useTopology({ overview, history });
   if (topology === undefined) return null;
@@ -178,7 +173,7 @@ function ReplicaAvailability({ overview, history, say }: ViewProps & { readonly 
   const shares = new Map<string, number>();
   for (const owners of read) {
     const reached = owners.filter((index) => available.has(ids[index]!)).length;
-    const label = say('reach', reached, owners.length);
+    const label = say('reach', reached, owners.length, overview.node);
     shares.set(label, (shares.get(label) ?? 0) + 1 / read.length);
   }
   return html`<ul class="reach">

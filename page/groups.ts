@@ -42,6 +42,18 @@ export function Groups({
   const [showsAll, setShowsAll] = useState(false);
   const { groups } = overview;
   if (groups.length === 0) return null;
+  /** Returns why the leader's record of a follower says nothing about its present state. */
+  const absenceOf = (leader: string, id: string): MessageId | undefined => {
+    const [leading, following] = [leader, id].map((each) => overview.nodes.find((node) => node.id === each));
+    if (following === undefined) return undefined;
+    if (following.own === undefined) return 'silent';
+    return leading?.own?.reaches.includes(id) === false ? 'unreached' : undefined;
+  };
+  const lags = ({ leader, followers = [] }: Group): number =>
+    Number(followers.some((each) => isNotable(each) || absenceOf(leader, each.id) !== undefined));
+  // Groups with a lagging follower come first, then those whose leader changed last.
+  const byInterest = (a: Group, b: Group): number =>
+    lags(b) - lags(a) || (b.lastChange?.at ?? 0) - (a.lastChange?.at ?? 0);
   const notable = new Set(groups.toSorted(byInterest).slice(0, groupsShown));
   // The rows keep their order, so that they do not jump when a leader changes.
   const shown = groups.filter((group) => showsAll || notable.has(group));
@@ -57,8 +69,8 @@ export function Groups({
         ${shown.map(
           ({ members, leader, followers, lastChange }) => html`<tr key=${members.join()}>
             <th>${members.join(', ')}</th>
-            <td>${leader === '' ? html`<span class="dim">${say('noLeader')}</span>` : html`<b>${leader}</b>`}</td>
-            <td>${followers?.map((follower) => html`<${Lag} key=${follower.id} ...${{ follower, say }} />`) ?? '–'}</td>
+            <td>${leader === '' ? html`<span class="dim">${say('noLeader')}</span>` : html`<b>${leader}</b>${absenceOf(leader, leader) && ` (${say('silent')})`}`}</td>
+            <td>${followers?.map((follower) => html`<${Lag} key=${follower.id} ...${{ follower, absence: absenceOf(leader, follower.id), say }} />`) ?? '–'}</td>
             <td>${lastChange === undefined ? '–' : describeChange(lastChange, say)}</td>
           </tr>`,
         )}
@@ -78,20 +90,22 @@ function isNotable({ lagMs }: Follower): boolean {
   return lagMs >= lagNotableMs;
 }
 
-/** Groups with a lagging follower come first, then those whose leader changed last. */
-function byInterest(a: Group, b: Group): number {
-  const lags = ({ followers = [] }: Group): number => Number(followers.some(isNotable));
-  return lags(b) - lags(a) || (b.lastChange?.at ?? 0) - (a.lastChange?.at ?? 0);
+interface LagProps {
+  readonly follower: Follower;
+  readonly absence: MessageId | undefined;
+  readonly say: Say;
 }
 
-function Lag({ follower, say }: { readonly follower: Follower; readonly say: Say }): VNode {
+function Lag({ follower, absence, say }: LagProps): VNode {
   const { id, lagMs, lagEntries } = follower;
   const time = formatDuration(lagMs);
-  let text = say('upToDate');
+  let text = say(absence ?? 'upToDate');
   if (lagEntries === null) text = lagMs > 0 ? say('lagUnanswered', time) : say('silent');
-  else if (lagEntries > 0)
-    text = say(lagEntries === 1 ? 'lagEntry' : 'lagEntries', time, formatCount(lagEntries));
-  return html`<div class=${isNotable(follower) ? 'waits' : ''}>${id}: ${text}</div>`;
+  else if (lagEntries > 0) {
+    const lag = say(lagEntries === 1 ? 'lagEntry' : 'lagEntries', time, formatCount(lagEntries));
+    text = absence === undefined ? lag : `${text}, ${lag}`;
+  }
+  return html`<div class=${isNotable(follower) || absence !== undefined ? 'waits' : ''}>${id}: ${text}</div>`;
 }
 
 function describeChange({ ageMs, leader, previous, reason }: LeaderChange, say: Say): string {

@@ -3,8 +3,8 @@
  * privileges.
  */
 
-import type { Say } from './messages.ts';
 import { fetchFromNode } from './polling.ts';
+import { checkResponse } from './problems.ts';
 
 /** A key name. `path` is percent-encoded for URLs, because a key may contain any bytes. */
 export interface KeyName {
@@ -40,30 +40,6 @@ export interface KeyState {
   readonly etag: string;
   /** Newest first. There are several if the key has siblings. */
   readonly values: readonly KeyValue[];
-}
-
-/** An error response from the node, with its problem code and detail. */
-export class ApiError extends Error {
-  readonly code: string;
-
-  constructor(code: string, detail: string) {
-    super(detail);
-    this.code = code;
-  }
-}
-
-/** Returns the message to display for a failed request. */
-export function describeError(error: unknown, say: Say): string {
-  if (!(error instanceof ApiError)) return say('notAnswered');
-  if (error.code === 'unauthorized') return say('unauthorized');
-  return error.code === 'precondition-failed' ? say('changedMeanwhile') : error.message;
-}
-
-/** Returns the response if it is a success or a 300 (siblings). @throws ApiError otherwise */
-export async function checkResponse(response: Response): Promise<Response> {
-  if (response.ok || response.status === 300) return response;
-  const problem = (await response.json().catch(() => ({}))) as { code?: string; detail?: string };
-  throw new ApiError(problem.code ?? '', problem.detail ?? `HTTP ${response.status}`);
 }
 
 const parseTime = (text: string | null | undefined): number | undefined =>
@@ -124,7 +100,7 @@ function preconditionHeaders(expected: Precondition): Readonly<Record<string, st
 }
 
 /**
- * @param ttl such as `30s`; if empty, the policy's default applies
+ * @param ttl such as `30s`, or `keep`; if empty, the policy's default applies
  * @throws ApiError
  */
 export async function writeKey(

@@ -7,7 +7,6 @@ import { formatBytes, formatDuration } from '../src/base/format.ts';
 import type { TopologyResponse } from '../src/http/api/topology-json.ts';
 import {
   deleteKey,
-  describeError,
   type KeyName,
   type KeyState,
   type KeyValue,
@@ -15,9 +14,13 @@ import {
   readKey,
   writeKey,
 } from './key-api.ts';
-import type { Say } from './messages.ts';
+import { displayed, lineBreakOf, withEdit } from './line-breaks.ts';
+import { type MessageId, phrase, type Say } from './messages.ts';
+import { type Notice, NoticeView } from './notice.ts';
+import { describeError } from './problems.ts';
 import { locateKey } from './ring.ts';
 import { hrefOf } from './route.ts';
+import { useSingleAction } from './single-action.ts';
 
 interface KeyProps {
   readonly name: KeyName;
@@ -27,14 +30,22 @@ interface KeyProps {
   readonly say: Say;
 }
 
-export function KeyView({ name, db, topology, away, say }: KeyProps): VNode {
+interface KeyViewProps extends KeyProps {
+  /** Called after each read. */
+  readonly onRead: (exists: boolean) => void;
+}
+
+export function KeyView({ name, db, topology, away, say, onRead }: KeyViewProps): VNode {
   const [state, setState] = useState<KeyState | undefined>(undefined);
-  const [message, setMessage] = useState('');
+  const [notice, setNotice] = useState<Notice | undefined>(undefined);
+  const [isBusy, runAlone] = useSingleAction();
   const read = async (): Promise<void> => {
     try {
-      setState(await readKey(name, db));
+      const found = await readKey(name, db);
+      setState(found);
+      onRead(found.type !== undefined);
     } catch (error) {
-      setMessage(describeError(error, say));
+      setNotice(describeError(error));
     }
   };
   useEffect(() => void read(), []);
@@ -42,26 +53,28 @@ export function KeyView({ name, db, topology, away, say }: KeyProps): VNode {
   const section = useRef<HTMLElement>(null);
   useEffect(() => void section.current?.scrollIntoView({ block: 'nearest' }), [state === undefined]);
   const reload = (): void => {
-    setMessage('');
-    read();
+    setNotice(undefined);
+    runAlone(read);
   };
-  /** Runs a write, displays its outcome, and reloads the key. */
-  const change = async (write: () => Promise<void>, done: string): Promise<void> => {
-    try {
-      await write();
-      setMessage(done);
-      await read();
-    } catch (error) {
-      setMessage(describeError(error, say));
-    }
-  };
+  /** Runs a write, displays its outcome, and reloads the key. Until then, a second write would carry the old ETag. */
+  const change = (write: () => Promise<void>, done: MessageId): void =>
+    runAlone(async () => {
+      setNotice(undefined);
+      try {
+        await write();
+        setNotice({ text: phrase(done) });
+        await read();
+      } catch (error) {
+        setNotice(describeError(error));
+      }
+    });
   return html`<section ref=${section} class="table value" aria-label=${name.text}>
     <h2>${name.text === '' ? '""' : name.text} <button class="plain" onClick=${reload}>${say('readAgain')}</button></h2>
-    ${message !== '' && html`<p class="notice" role="status">${message}</p>`}
+    <${NoticeView} ...${{ notice, say }} />
     ${
       state !== undefined &&
       html`<${KeyDetails} ...${{ state, name, db, topology, away, say }} />
-        <${Editor} key=${state.etag} ...${{ state, name, db, say, change }} />`
+        <${Editor} key=${state.etag} ...${{ state, name, db, say, isBusy, change }} />`
     }
   </section>`;
 }
@@ -83,7 +96,7 @@ function KeyDetails({
     details.push([say('type'), state.type ?? '']);
     details.push([say('size'), formatBytes(sizeOf(base64))]);
     details.push([say('written'), say('ago', formatDuration(now - writtenAt))]);
-    details.push([say('expires'), expiresAt === undefined ? say('never') : formatDuration(expiresAt - now)]);
+    details.push([say('expires'), describeExpiry(expiresAt, now, say)]);
     details.push([say('versions'), String(state.values.length)]);
   }
   // In other databases the stored key has a prefix that also affects its slot.
@@ -98,6 +111,11 @@ function KeyDetails({
   </dl>`;
 }
 
+function describeExpiry(expiresAt: number | undefined, now: number, say: Say): string {
+  if (expiresAt === undefined) return say('never');
+  return expiresAt > now ? formatDuration(expiresAt - now) : say('expired');
+}
+
 function sizeOf(base64: string): number {
   return (base64.length / 4) * 3 - (base64.endsWith('==') ? 2 : base64.endsWith('=') ? 1 : 0);
 }
@@ -107,43 +125,49 @@ interface EditorProps {
   readonly name: KeyName;
   readonly db: number;
   readonly say: Say;
-  readonly change: (write: () => Promise<void>, done: string) => Promise<void>;
+  readonly isBusy: boolean;
+  readonly change: (write: () => Promise<void>, done: MessageId) => void;
 }
 
-/** Returns the remaining TTL in request syntax, so that saving the value keeps its expiry. */
-function ttlOf(value: KeyValue | undefined): string {
-  if (value?.expiresAt === undefined) return '';
-  return `${Math.max(1, Math.round((value.expiresAt - Date.now()) / 1000))}s`;
-}
-
-function Editor({ state, name, db, say, change }: EditorProps): VNode {
+function Editor({ state, name, db, say, isBusy, change }: EditorProps): VNode {
   const { type, values, etag } = state;
   const [newest] = values;
-  const [text, setText] = useState(newest?.text ?? '');
-  const [ttl, setTtl] = useState(() => ttlOf(newest));
+  /** The value that the edit began with: the newest, or a sibling. */
+  const [original, setOriginal] = useState(newest?.text);
+  const [text, setText] = useState(original ?? '');
+  const [ttl, setTtl] = useState(newest === undefined ? '' : 'keep');
   const [isConditional, setConditional] = useState(true);
   const [isConfirming, setConfirming] = useState(false);
   const exists = newest !== undefined;
-  const isWritable = !exists || (type === 'string' && newest.text !== undefined);
+  const isWritable = !exists || (type === 'string' && original !== undefined);
   const expected: Precondition = !isConditional ? 'anything' : exists ? { etag } : 'absent';
   const save = (event: SubmitEvent): void => {
     event.preventDefault();
-    change(() => writeKey(name, db, text, ttl.trim(), expected), say('saved'));
+    change(() => writeKey(name, db, text, ttl.trim(), expected), 'saved');
   };
   const remove = (): void => {
-    if (isConfirming) change(() => deleteKey(name, db, expected), say('removed'));
-    setConfirming(!isConfirming);
+    setConfirming(false);
+    change(() => deleteKey(name, db, expected), 'removed');
+  };
+  const take = (sibling: string): void => {
+    setOriginal(sibling);
+    setText(sibling);
+  };
+  const edit = ({ target }: InputEvent): void => {
+    const { value, selectionEnd } = target as HTMLTextAreaElement;
+    const base = original ?? '';
+    // An edit that was undone restores the line breaks that it had removed.
+    setText((before) =>
+      value === displayed(base) ? base : withEdit(before, value, selectionEnd, lineBreakOf(base)),
+    );
   };
   return html`<form class="editor" onSubmit=${save}>
-    ${values.length > 1 && html`<${Siblings} ...${{ values, say, take: setText }} />`}
+    ${values.length > 1 && html`<${Siblings} ...${{ values, say, take }} />`}
     ${
       isWritable
         ? html`<label>
               ${say('value')}
-              <textarea
-                rows="10" spellcheck=${false} value=${text}
-                onInput=${(event: InputEvent) => setText((event.target as HTMLTextAreaElement).value)}
-              ></textarea>
+              <textarea rows="10" spellcheck=${false} value=${displayed(text)} onInput=${edit}></textarea>
             </label>
             <label>
               ${say('ttl')} <small>${say('ttlHint')}</small>
@@ -162,14 +186,19 @@ function Editor({ state, name, db, say, change }: EditorProps): VNode {
       </label>`
     }
     <p class="buttons">
-      ${isWritable && html`<button class="main">${say(exists ? 'save' : 'create')}</button>`}
+      ${isWritable && html`<button class="main" disabled=${isBusy}>${say(exists ? 'save' : 'create')}</button>`}
       ${
         exists &&
-        html`<button type="button" class=${isConfirming ? 'danger' : ''} onClick=${remove}>
-          ${say(isConfirming ? 'reallyRemove' : 'deleteKey')}
+        html`<button type="button" disabled=${isBusy} onClick=${() => setConfirming(!isConfirming)}>
+          ${say(isConfirming ? 'cancel' : 'deleteKey')}
         </button>`
       }
     </p>
+    ${
+      // On a line of its own, so that it never appears under the pointer.
+      isConfirming &&
+      html`<p class="buttons"><button type="button" class="danger" onClick=${remove}>${say('reallyRemove')}</button></p>`
+    }
   </form>`;
 }
 

@@ -16,6 +16,9 @@ import { Overview } from './overview.ts';
 import { credentials, logIn, logOut, useClusterOverview } from './polling.ts';
 import { Ring } from './ring.ts';
 import { hrefOf, useRoute, VIEWS } from './route.ts';
+import { ignoreRepeatedClicks } from './single-action.ts';
+import { cancelTour } from './tour-run.ts';
+import { TourBanner } from './tours.ts';
 
 const views = { overview: Overview, ring: Ring, data: Data, manage: Manage, trial: FaultInjection } as const;
 
@@ -38,7 +41,7 @@ function App(): VNode {
         html`<span>${say('cluster', overview.cluster)} <small>${overview.versions.join(', ')}</small></span>`
       }
       <nav>
-        ${VIEWS.filter((view) => view !== 'trial' || overview?.mayBreak).map(
+        ${VIEWS.filter((view) => view !== 'trial' || overview?.dev !== undefined).map(
           (
             view,
           ) => html`<a key=${view} href=${hrefOf(view)} aria-current=${view === route.view ? 'page' : undefined}>
@@ -51,6 +54,7 @@ function App(): VNode {
       <button class="plain" onClick=${switchLanguage}>${say('language')}</button>
     </header>
     <main>
+      ${route.view !== 'trial' && html`<${TourBanner} say=${say} />`}
       ${silentSince !== undefined && html`<${UnresponsiveBanner} ...${{ overview, silentSince, say }} />`}
       ${
         overview === undefined
@@ -74,6 +78,7 @@ function Login({ overview, login, setLogin, say }: LoginProps): VNode | null {
   if (!needsLogin && login === null) return null;
   if (!needsLogin) {
     const handleLogOut = (): void => {
+      cancelTour();
       logOut();
       setLogin(null);
     };
@@ -117,4 +122,7 @@ function UnresponsiveBanner({ overview, silentSince, say }: UnresponsiveBannerPr
   </section>`;
 }
 
+ignoreRepeatedClicks();
+// A page that the browser keeps for the back button may keep its connections too.
+addEventListener('pagehide', cancelTour);
 render(html`<${App} />`, document.getElementById('app')!);

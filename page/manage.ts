@@ -10,5 +10,5 @@ import { Policies } from './policies.ts';
 export function Manage(props: ViewProps): VNode {
   const { overview, say } = props;
   return html`<${Members} ...${props} />
-    ${overview.locked === undefined ? html`<${Policies} say=${say} />` : html`<p class="locked">${say(overview.locked)}</p>`}`;
+    ${overview.locked === undefined ? html`<${Policies} ...${props} />` : html`<p class="locked">${say(overview.locked)}</p>`}`;
 }

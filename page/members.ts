@@ -8,10 +8,12 @@ import type { TopologyResponse } from '../src/http/api/topology-json.ts';
 import type { TopologyPlan } from '../src/http/api/topology-plan.ts';
 import { machineOf } from '../src/ring/machines.ts';
 import { ChangePreview, type ChangeRequest, Field, send } from './change-preview.ts';
-import { describeError } from './key-api.ts';
-import type { MessageId, Say } from './messages.ts';
+import { type MessageId, phrase, type Say, type Translated } from './messages.ts';
+import { type Notice, NoticeView } from './notice.ts';
 import { Change, type ViewProps } from './overview.ts';
-import { useTopology } from './ring.ts';
+import { describeError, describeWarning } from './problems.ts';
+import { unavailableNodes, useTopology } from './ring.ts';
+import { useSingleAction } from './single-action.ts';
 
 /** A membership change that is being edited and has not been submitted. */
 interface ChangeDraft {
@@ -24,7 +26,8 @@ export function Members(props: ViewProps): VNode {
   const { overview, say } = props;
   const topology = useTopology(props);
   const [intent, setIntent] = useState<ChangeDraft | undefined>(undefined);
-  const [message, setMessage] = useState('');
+  const [notice, setNotice] = useState<Notice | undefined>(undefined);
+  const [isCancelling, runAlone] = useSingleAction();
   if (topology === undefined) return html`<p class="dim">${say('loading')}</p>`;
   const { phase, partitions } = topology;
   const members = [...Map.groupBy(topology.members, ({ id }) => machineOf(id)).values()].map((processes) => ({
@@ -32,26 +35,25 @@ export function Members(props: ViewProps): VNode {
     replicas: processes.reduce((sum, { replicas }) => sum + replicas, 0),
   }));
   const mayChange = overview.locked === undefined;
-  const away = new Set(overview.nodes.map(({ id }) => id));
+  const away = new Set(unavailableNodes(overview));
   for (const { id, own } of overview.nodes) if (own !== undefined) away.delete(machineOf(id));
-  const end = (text: string): void => {
-    setMessage(text);
+  const end = (text?: Translated): void => {
+    setNotice(text && { text });
     setIntent(undefined);
   };
-  const cancel = (): void => {
+  const cancel = (): Promise<void> =>
     send({ path: 'v1/topology/cancel', method: 'POST' }).then(
-      () => setMessage(say('changeCancelled')),
-      (error: unknown) => setMessage(describeError(error, say)),
+      () => setNotice({ text: phrase('changeCancelled') }),
+      (error: unknown) => setNotice(describeError(error)),
     );
-  };
   const button = (word: MessageId, kind: ChangeDraft['kind'], id: string): VNode =>
     html`<button class="plain" disabled=${phase !== 'steady'} onClick=${() => setIntent({ kind, id })}>
       ${say(word)}
     </button>`;
   return html`<${Change} ...${props} />
-    <section class="table" aria-label=${say('members')}>
+    <section class="table members" aria-label=${say('members')}>
       <h2>${say('members')}</h2>
-      ${message !== '' && html`<p class="notice" role="status">${message}</p>`}
+      <${NoticeView} ...${{ notice, say }} />
       <table>
         <thead>
           <tr><th>${say('node')}</th><th>${say('weightWord')}</th><th>${say('holds')}</th><th></th></tr>
@@ -75,7 +77,7 @@ export function Members(props: ViewProps): VNode {
       </table>
       <p class="buttons">
         ${mayChange && button('addNode', 'join', '')}
-        ${mayChange && (phase === 'enrol' || phase === 'copy') && html`<button onClick=${cancel}>${say('cancelChange')}</button>`}
+        ${mayChange && (phase === 'enrol' || phase === 'copy') && html`<button disabled=${isCancelling} onClick=${() => runAlone(cancel)}>${say('cancelChange')}</button>`}
       </p>
       ${
         intent !== undefined &&
@@ -130,18 +132,20 @@ function requestOf({ kind, id }: ChangeDraft, fields: Fields): [request: ChangeR
 interface ChangeFormProps extends Pick<ViewProps, 'overview' | 'say'> {
   readonly intent: ChangeDraft;
   readonly topology: TopologyResponse;
-  readonly end: (text: string) => void;
+  readonly end: (text?: Translated) => void;
 }
 
 function ChangeForm({ intent, topology, overview, say, end }: ChangeFormProps): VNode {
   const { kind, id } = intent;
   const [fields, setFields] = useState(() => fieldsOf(intent, topology));
   // `dure dev` starts the new node itself. Otherwise the operator enters its address here and then starts it.
-  const isDevCluster = kind === 'join' && overview.mayBreak === true;
+  const isDevCluster = kind === 'join' && overview.dev !== undefined;
   const [request, command] = requestOf(intent, fields);
   const execute = async (): Promise<void> => {
     await send(isDevCluster ? { path: 'app/nodes', method: 'POST', body: { treatment: 'add' } } : request);
-    end(kind === 'join' && !isDevCluster ? say('startIt', startCommand(fields, topology)) : say('begun'));
+    end(
+      kind === 'join' && !isDevCluster ? phrase('startIt', startCommand(fields, topology)) : phrase('begun'),
+    );
   };
   const shown = {
     request,
@@ -150,7 +154,7 @@ function ChangeForm({ intent, topology, overview, say, end }: ChangeFormProps): 
     command: isDevCluster ? `npx dure dev --nodes ${topology.members.length + 1}` : command,
     typed: kind === 'remove' ? id : '',
     show: (plan: TopologyPlan) => html`<${Plan} ...${{ plan, say }} />`,
-    leave: () => end(''),
+    leave: () => end(),
   };
   return html`<${ChangePreview} ...${shown}>
     <h3>${say(kind, kind === 'join' ? fields.id! : id)}</h3>
@@ -184,5 +188,5 @@ function Plan({ plan, say }: { readonly plan: TopologyPlan; readonly say: Say })
           </li>`,
         )}
     </ul>
-    ${warnings.map((warning) => html`<p class="waits">${warning}</p>`)}`;
+    ${warnings.map((warning) => html`<${NoticeView} ...${{ notice: describeWarning(warning), isAlert: true, say }} />`)}`;
 }

@@ -1,6 +1,7 @@
 /** The page's messages in English and Korean. The browser's language applies until the user chooses one. */
 
 export type Language = 'en' | 'ko';
+export type Translated = readonly [en: string, ko: string];
 
 /** `{0}`, `{1}` and so on are placeholders for arguments. */
 const messages = {
@@ -76,7 +77,50 @@ const messages = {
     '노드를 죽이거나 얼리고 나머지가 어떻게 하는지 보세요. 가십 프로토콜이 장애를 감지하고, 그 노드가 리더였다면 새 리더를 선출합니다. 돌아온 노드는 복제 로그로 따라잡습니다. 과반수가 없으면 기본 정책은 요청을 거부합니다. 단서 후 임시 위탁(힌트)은 가용성 우선(PA) 정책이나 리더 없는 정책을 지정한 키에만 쓰입니다. 이 노드들은 이 컴퓨터에서 "dure dev"로 실행됩니다.',
   ],
   tours: ['Guided tours', '안내 실험'],
-  toursNeed: ['They need {0} nodes.', '노드 {0}개가 필요합니다.'],
+  toursNeed: [
+    'Tours need a cluster of one site, with at least {0} nodes and N={0}.',
+    '사이트가 하나이고 노드가 {0}개 이상이며 N={0}인 클러스터가 필요합니다.',
+  ],
+  toursNeedDev: [
+    'Tours inject faults, so they run only on the cluster of "npm start" or "dure dev".',
+    '장애를 일으키는 실험이므로 "npm start" 또는 "dure dev"로 띄운 클러스터에서만 실행됩니다.',
+  ],
+  tourChecking: ['Checking the cluster…', '클러스터를 확인하는 중…'],
+  tourWaits: ['The tour starts when the cluster is ready for it.', '클러스터가 준비되면 실험이 시작됩니다.'],
+  tourNodeDown: ['{0} is not running. Revive it above.', '{0} 노드가 멈춰 있습니다. 위에서 되살리세요.'],
+  tourLinkFault: [
+    'The links of {0} are cut or slow. Restore them above.',
+    '{0} 노드의 연결이 끊겼거나 느립니다. 위에서 복구하세요.',
+  ],
+  tourNodeExternal: [
+    '{0} was started by hand, so its links cannot be cut. Kill and revive it above.',
+    '{0} 노드는 직접 시작한 것이라 연결을 끊을 수 없습니다. 위에서 죽였다가 되살리세요.',
+  ],
+  tourChange: ['A membership change is in progress.', '구성원 변경이 진행 중입니다.'],
+  tourUnhealthy: [
+    'Not every node serves and reaches all others yet. See the verdict below.',
+    '아직 요청을 받지 않거나 다른 노드에 닿지 못하는 노드가 있습니다. 아래의 진단을 보세요.',
+  ],
+  tourElsewhere: [
+    'Another tab runs a tour. Cancel it there, or close that tab.',
+    '다른 탭에서 실험이 진행 중입니다. 그 탭에서 중단하거나 탭을 닫으세요.',
+  ],
+  tourRestoring: [
+    'The faults, nodes and keys of the last tour are being removed.',
+    '지난 실험이 만든 장애, 노드, 키를 정리하는 중입니다.',
+  ],
+  tourCancelled: ['The tour was cancelled.', '실험을 중단했습니다.'],
+  tourInterrupted: [
+    'The tour has ended, because a node stopped, or was broken or added outside the tour.',
+    '노드가 멈추었거나, 실험 밖에서 노드에 장애를 일으키거나 노드를 추가해서 실험이 끝났습니다.',
+  ],
+  tourTimedOut: [
+    'The cluster did not reach the expected state in time. Check the nodes above, and start the tour again.',
+    '클러스터가 제시간에 예상한 상태가 되지 않았습니다. 위의 노드를 확인하고 실험을 다시 시작하세요.',
+  ],
+  tourReturn: ['Return to the running tour: {0}', '진행 중인 실험으로 돌아가기: {0}'],
+  cancelTour: ['Cancel the tour', '실험 중단'],
+  explanation: ['Explanation: {0}', '설명: {0}'],
   runStep: ['Run this step', '해 보기'],
   trees: ['Merkle trees', '머클 트리'],
   treesWords: [
@@ -96,7 +140,7 @@ const messages = {
   load: ['Load', '부하'],
   answered: ['{0} requests per second, answered within {1}', '초당 응답 {0}개({1} 안에)'],
   unanswered: ['{0} failed', '실패 {0}개'],
-  reach: ['writes reach {0} of {1} replicas', '쓰기가 복제본 {1}개 중 {0}개에 도달'],
+  reach: ['{2} reaches {0} of {1} replicas', '{2}에서 복제본 {1}개 중 {0}개에 도달'],
   ofKeys: ['{0} % of the keys', '키의 {0} %'],
   kill: ['Kill', '죽이기'],
   freeze: ['Freeze', '얼리기'],
@@ -178,6 +222,8 @@ const messages = {
   up: ['up {0}', '가동 {0}'],
   down: ['down', '중단됨'],
   silent: ['no answer', '응답 없음'],
+  isolated: ['running, but cut off', '가동 중이나 연결 끊김'],
+  unreached: ['unreachable', '연결 안 됨'],
   notServing: ['not serving', '요청을 받지 않음'],
   joining: ['joining', '참가 중'],
   leaving: ['leaving', '탈퇴 중'],
@@ -292,6 +338,7 @@ const messages = {
     'A key hashes to one of {0} fixed partitions, which do the work of virtual nodes. The wide bands show the {1} replicas of each, the first outermost. The thin band around them shows its leader. Pale: the node is unavailable. Two colours: the partition is moving to the outer one. Select a node to see only its partitions.',
     '키는 해시 값에 따라 고정된 파티션 {0}개 중 하나에 속하며, 파티션이 가상 노드의 역할을 합니다. 굵은 고리는 바깥부터 차례로 각 파티션의 복제본 {1}개이고, 맨 바깥의 가는 고리는 리더입니다. 흐림: 중단된 노드. 두 색: 바깥 색 노드로 옮겨 가는 중. 노드를 고르면 그 노드의 부분만 보입니다.',
   ],
+  ringDrawing: ['A ring of {0} partitions', '파티션 {0}개로 이루어진 링'],
   siteLeaders: [
     'These are the leaders of linearizable keys. Other keys have a leader in each site.',
     '선형화 키의 리더입니다. 다른 키는 사이트마다 리더가 있습니다.',
@@ -309,6 +356,7 @@ const messages = {
   type: ['Type', '종류'],
   written: ['Written', '기록'],
   expires: ['TTL', '만료까지'],
+  expired: ['expired', '만료됨'],
   never: ['no expiry', '만료 없음'],
   size: ['Size', '크기'],
   versions: ['Versions', '값의 수'],
@@ -325,7 +373,10 @@ const messages = {
     '{0}은(는) JSON으로 표시됩니다. 일부는 Redis 명령으로 바꿉니다.',
   ],
   ttl: ['Time to live', '유효 기간'],
-  ttlHint: ["30s, 15m, 2h, 7d; empty: the policy's default", '30s, 15m, 2h, 7d, 비우면 정책대로'],
+  ttlHint: [
+    "30s, 15m, 2h, 7d; keep: unchanged; empty: the policy's default",
+    '30s, 15m, 2h, 7d. keep: 그대로 유지. 비우면 정책대로',
+  ],
   onlyUnchanged: ['Only if unchanged since it was read', '그동안 바뀌지 않았을 때만'],
   save: ['Save', '저장'],
   create: ['Create', '만들기'],
@@ -335,22 +386,36 @@ const messages = {
   removed: ['Deleted.', '삭제했습니다.'],
   readAgain: ['Reload', '다시 읽기'],
   changedMeanwhile: [
-    'Another client has changed it; nothing was written.',
-    '다른 쪽에서 바꿔서 저장하지 않았습니다.',
+    'The key has changed or expired since it was read; nothing was written.',
+    '읽은 뒤에 키가 바뀌었거나 만료되어 아무것도 쓰지 않았습니다.',
   ],
+  dotName: [
+    'A browser cannot send the names "." and ".."; nothing was done. Use a Redis client.',
+    '브라우저는 "."과 ".."이라는 이름을 보낼 수 없어 아무것도 하지 않았습니다. Redis 클라이언트를 쓰세요.',
+  ],
+  original: ["The node's message", '노드가 보낸 원문(영어)'],
   notAnswered: [
     'The node did not answer; the operation may or may not have been applied.',
     '노드가 응답하지 않았습니다. 처리되었을 수도 있습니다.',
   ],
-} satisfies Readonly<Record<string, readonly [en: string, ko: string]>>;
+} satisfies Readonly<Record<string, Translated>>;
 
 export type MessageId = keyof typeof messages;
+type Part = string | number;
 /** Returns a message in the current language, with its placeholders filled in. */
-export type Say = (id: MessageId, ...parts: readonly (string | number)[]) => string;
+export type Say = (message: MessageId | Translated, ...parts: readonly Part[]) => string;
+
+/** Returns a message in both languages, with its placeholders filled in. */
+export function phrase(id: MessageId, ...parts: readonly Part[]): Translated {
+  const fill = (text: string): string =>
+    text.replace(/\{(\d)\}/g, (_, index) => String(parts[Number(index)]));
+  const [en, ko] = messages[id];
+  return [fill(en), fill(ko)];
+}
 
 export function translatorFor(language: Language): Say {
-  return (id, ...parts) =>
-    messages[id][language === 'ko' ? 1 : 0].replace(/\{(\d)\}/g, (_, index) => String(parts[Number(index)]));
+  return (message, ...parts) =>
+    (typeof message === 'string' ? phrase(message, ...parts) : message)[language === 'ko' ? 1 : 0];
 }
 
 /** Reads a preference from local storage, which the browser may have disabled. */

@@ -101,7 +101,7 @@ function NodeCard({
   </li>`;
 }
 
-/** Says whether a machine leads. Shows nothing if it is a member of no reported group. */
+/** Says whether a machine leads. Shows nothing if none of its groups has a leader. */
 function Role({
   machine,
   overview,
@@ -110,6 +110,7 @@ function Role({
   const groups = overview.groups.filter(({ members }) => members.some((id) => machineOf(id) === machine));
   if (groups.length === 0) return null;
   const led = groups.filter(({ leader }) => machineOf(leader) === machine).length;
+  if (groups.every(({ leader }) => leader === '')) return null;
   if (led === 0) return html`<p>${say('follower')}</p>`;
   return html`<p><b>${groups.length === 1 ? say('leader') : say('leadsGroups', led, groups.length)}</b></p>`;
 }
@@ -122,11 +123,12 @@ function gossipOf({ others }: PageNode, say: Say): string | undefined {
   return suspect > 0 ? say('seenSuspect', suspect, voices) : undefined;
 }
 
-/** Returns the node's state as `dure status` reports it. */
+/** Returns the node's state. One that answers here, although all its peers mark it down, is cut off from them. */
 function stateOf({ own, others }: PageNode, say: Say): [state: string, tone: Tone] {
   if (own === undefined)
     return others.down + others.left > 0 ? [say('down'), 'bad'] : [say('silent'), 'warn'];
   if (own.fault !== '') return [say('notServing'), 'warn'];
+  if (others.voices > 0 && others.down === others.voices) return [say('isolated'), 'warn'];
   if (own.state === 'joining' || own.state === 'leaving') return [say(own.state), 'warn'];
   return [say('up', formatDuration(own.uptimeMs)), 'good'];
 }

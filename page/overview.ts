@@ -8,6 +8,7 @@ import { Chart, type Line } from './chart.ts';
 import { Groups } from './groups.ts';
 import type { Language, Say } from './messages.ts';
 import { Nodes } from './nodes.ts';
+import { Original } from './notice.ts';
 import type { Rates } from './rates.ts';
 import { adviceInKorean, detailsInKorean, REASONS_IN_KOREAN } from './reasons.ts';
 import { hrefOf } from './route.ts';
@@ -45,22 +46,24 @@ export function Verdict({ overview, language, say }: ViewProps): VNode {
   const title = verdict === 'well' && settled ? 'settled' : verdict;
   return html`<section class="verdict ${isAfterFallback ? 'degraded' : verdict}" role="status">
     <h2>${say(isAfterFallback ? 'wellAfterFallback' : title)}</h2>
-    ${reasons.map(({ code, subject, severity, what, meaning, action, saidBy }) => {
+    ${reasons.map(({ code, subject, severity, what, meaning, action, saidBy, isNetworkFault }) => {
       const korean = language === 'ko' ? REASONS_IN_KOREAN.get(code) : undefined;
       const koreanDetails = korean === undefined ? '' : detailsInKorean({ what, meaning });
-      // Name the reporting nodes only if not all nodes report this reason.
+      // A reason that not all nodes report may hold only on their side of a network partition, so name them.
       const reporters = saidBy.length === answering ? [] : saidBy.filter((id) => id !== subject);
       return html`<article key=${`${code} ${subject} ${saidBy[0]}`} class=${severity}>
         <h3>
           ${korean === undefined ? what : `${korean.title}${subject === '' ? '' : `: ${subject}`}`}
-          ${korean !== undefined && html` <small lang=${koreanDetails === '' ? 'en' : 'ko'}>${koreanDetails || what}</small>`}
+          ${koreanDetails !== '' && html` <small>${koreanDetails}</small>`}
+          ${reporters.length > 0 && ` (${say('saidBy', reporters.join(', '))})`}
         </h3>
         <dl>
           <dt>${say('do')}</dt>
-          <dd class="do">${korean?.action ?? action}</dd>
+          <dd class="do">${(korean && isNetworkFault ? REASONS_IN_KOREAN.get('partitioned') : korean)?.action ?? action}</dd>
           <dt>${say('means')}</dt>
-          <dd>${korean?.meaning ?? meaning}${reporters.length === 0 ? '' : ` (${say('saidBy', reporters.join(', '))})`}</dd>
+          <dd>${korean?.meaning ?? meaning}</dd>
         </dl>
+        ${korean !== undefined && html`<${Original} ...${{ original: what, say }} />`}
       </article>`;
     })}
     ${withoutMajority !== null && html`<${WithoutMajority} ...${{ record: withoutMajority, language, say }} />`}
@@ -158,7 +161,7 @@ interface RatesProps {
 
 function Commands({ rates, say }: RatesProps): VNode {
   const commands = (rates?.commands ?? []).slice(0, commandsShown);
-  return html`<section class="table" aria-label=${say('commands')}>
+  return html`<section class="table commands" aria-label=${say('commands')}>
     <h2>${say('commands')}</h2>
     ${
       commands.length === 0

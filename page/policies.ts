@@ -11,9 +11,11 @@ import type {
   PolicyPlan,
 } from '../src/http/api/policies.ts';
 import { ChangePreview, type ChangeRequest, Field, send } from './change-preview.ts';
-import { checkResponse, describeError } from './key-api.ts';
-import type { Say } from './messages.ts';
+import { phrase, type Say, type Translated } from './messages.ts';
+import { type Notice, NoticeView } from './notice.ts';
+import type { ViewProps } from './overview.ts';
 import { fetchFromNode } from './polling.ts';
+import { checkResponse, describeError } from './problems.ts';
 
 /** A policy change that is being edited and has not been submitted. */
 interface Draft {
@@ -25,27 +27,30 @@ interface Draft {
 
 const presets = ['PC/EC', 'PC/EL', 'PA/EC', 'PA/EL', 'PA/EC LEADERLESS', 'PA/EL SIBLINGS', 'PC/EC TTL=15m'];
 
-export function Policies({ say }: { readonly say: Say }): VNode {
+export function Policies({ overview, say }: ViewProps): VNode {
   const [answer, setAnswer] = useState<PoliciesResponse | undefined>(undefined);
-  const [message, setMessage] = useState('');
+  const [notice, setNotice] = useState<Notice | undefined>(undefined);
+  const [failure, setFailure] = useState<Notice | undefined>(undefined);
   const [draft, setDraft] = useState<Draft | undefined>(undefined);
   const read = async (): Promise<void> => {
     try {
       setAnswer((await (await checkResponse(await fetchFromNode('v1/policies'))).json()) as PoliciesResponse);
+      setFailure(undefined);
     } catch (error) {
-      setMessage(describeError(error, say));
+      setFailure(describeError(error));
     }
   };
-  useEffect(() => void read(), []);
-  const end = (text: string): void => {
-    setMessage(text);
+  // Another client may change them, so they are read again at each poll.
+  useEffect(() => void read(), [overview]);
+  const end = (text?: Translated): void => {
+    setNotice(text && { text });
     setDraft(undefined);
     read();
   };
   const { policies = [], replicas = 0 } = answer ?? {};
   return html`<section class="table" aria-label=${say('policies')}>
     <h2>${say('policies')}</h2>
-    ${message !== '' && html`<p class="notice" role="status">${message}</p>`}
+    <${NoticeView} ...${{ notice: failure ?? notice, say }} />
     <table>
       <tbody>
         ${policies.map((each) => {
@@ -54,7 +59,7 @@ export function Policies({ say }: { readonly say: Say }): VNode {
             setDraft({ prefix: prefix ?? '', db, policy: wanted });
           return html`<tr key=${`${db} ${prefix ?? each.prefixBase64}`}>
             <th>${nameOf(each, say)} <small>${describePolicy(each, replicas, say)}</small></th>
-            <td>
+            <td class="actions">
               ${prefix !== undefined && html`<button class="plain" onClick=${edit(policy)}>${say('changeIt')}</button>`}
               ${
                 prefix !== undefined &&
@@ -98,7 +103,7 @@ interface PolicyFormProps {
   /** The replication factor N. */
   readonly replicas: number;
   readonly say: Say;
-  readonly end: (text: string) => void;
+  readonly end: (text?: Translated) => void;
 }
 
 function PolicyForm({ draft, replicas, say, end }: PolicyFormProps): VNode {
@@ -109,7 +114,7 @@ function PolicyForm({ draft, replicas, say, end }: PolicyFormProps): VNode {
   const request: ChangeRequest = { path, method: policy === undefined ? 'DELETE' : 'PUT', body: policy };
   const execute = async (): Promise<void> => {
     const { missed } = (await (await send(request)).json()) as PolicyChangeResponse;
-    end(missed.length === 0 ? say('policySet') : say('policyMissed', missed.join(', ')));
+    end(missed.length === 0 ? phrase('policySet') : phrase('policyMissed', missed.join(', ')));
   };
   const show = (plan: PolicyPlan): VNode => {
     const { next } = plan;
@@ -117,7 +122,7 @@ function PolicyForm({ draft, replicas, say, end }: PolicyFormProps): VNode {
       <p>${next === undefined ? say('asConfigured') : `${say('thenIs')} ${describePolicy(next, replicas, say)}`}</p>
       <p class="dim">${say('policyHolds')} ${next !== undefined && next.w > plan.now.w && say('policyEarlier')}</p>`;
   };
-  const shown = { request, say, execute, show, command: commandOf(now), typed: '', leave: () => end('') };
+  const shown = { request, say, execute, show, command: commandOf(now), typed: '', leave: () => end() };
   return html`<${ChangePreview} ...${shown}>
     <${Field} ...${{ label: say('prefix'), value: prefix, change: setPrefix, placeholder: say('allOthers') }} />
     ${

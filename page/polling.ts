@@ -6,6 +6,7 @@
 import { useEffect, useRef, useState } from 'preact/hooks';
 import type { ClusterOverview } from '../src/http/page/cluster-overview.ts';
 import { CHART_SECONDS } from './overview.ts';
+import { checkResponse, DotNameError } from './problems.ts';
 import { type Rates, ratesBetween } from './rates.ts';
 
 const intervalMs = 2000;
@@ -30,13 +31,20 @@ export function logOut(): void {
 /**
  * Sends a request to the node with the stored credentials.
  * @param path relative to the page's URL
+ * @throws DotNameError
  */
-export function fetchFromNode(path: string, init: RequestInit = {}): Promise<Response> {
+export async function fetchFromNode(path: string, init: RequestInit = {}): Promise<Response> {
+  // The request would reach another resource: the policy of the prefix "." would become that of all keys.
+  if (/\/\.\.?(?:[/?]|$)/.test(path)) throw new DotNameError();
   const headers = new Headers(init.headers);
   const login = credentials();
   if (login !== null) headers.set('authorization', login);
   const signal = init.signal ?? AbortSignal.timeout(requestTimeoutMs);
   return fetch(path, { ...init, headers, signal, credentials: 'omit' });
+}
+
+export async function fetchOverview(): Promise<ClusterOverview> {
+  return (await (await checkResponse(await fetchFromNode('app/look'))).json()) as ClusterOverview;
 }
 
 /** The latest cluster overview and the rates derived from earlier ones. */
@@ -62,9 +70,7 @@ export function useClusterOverview(login: string | null): PollState {
       clearTimeout(timer);
       if (isCancelled || document.hidden) return;
       try {
-        const response = await fetchFromNode('app/look');
-        if (!response.ok) throw new Error(`HTTP ${response.status}`);
-        const overview = (await response.json()) as ClusterOverview;
+        const overview = await fetchOverview();
         answeredAt.current = Date.now();
         if (!isCancelled) setState((before) => nextState(before, overview));
       } catch {

@@ -99,8 +99,13 @@ const rows: Readonly<Record<Code, Row>> = {
   ],
   'member-down': [
     '노드 중단',
-    '이 노드의 키는 다른 복제본이 처리합니다. 닿는 복제본이 하나 적습니다.',
+    '이 노드의 키는 닿는 복제본이 하나 적습니다.',
     '노드를 다시 시작하세요. 놓친 데이터는 저절로 따라잡습니다.',
+  ],
+  partitioned: [
+    '네트워크 분할',
+    '노드는 가동 중이지만 양쪽이 서로를 중단으로 판단합니다. 과반수가 없는 쪽은 과반수가 필요한 요청을 거부합니다.',
+    '노드 사이 네트워크를 복구하세요. 놓친 데이터는 저절로 따라잡습니다.',
   ],
   'member-suspect': [
     '노드 응답이 의심스러움',
@@ -239,6 +244,7 @@ const detailPatterns: readonly (readonly [english: string, korean: string])[] = 
   [`it adds ${time} or more`, '요청마다 $1 이상 지연'],
   [`expires in ${count} days`, '$1일 후 만료'],
   [String.raw`(\S+) cannot reach (\S+?)(?: directly)?[,;]`, '$1 → $2'],
+  ['^(.+) (?:is|are) running, but cut off from ([^;]+)', '$1 ↔ $2'],
   [String.raw`(\S+) and (\S+) cannot reach each other`, '$1 ↔ $2'],
 ];
 const patterns = detailPatterns.map(([english, korean]) => [new RegExp(english), korean] as const);

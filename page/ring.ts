@@ -64,9 +64,10 @@ export function locateKey(key: string, { lists, partitions }: TopologyResponse):
   };
 }
 
-/** Returns the ids of the nodes that do not respond. */
+/** Returns the ids of the nodes that are down: they do not respond, and their peers have lost them too. */
 export function unavailableNodes(overview: ViewProps['overview']): ReadonlySet<string> {
-  return new Set(overview.nodes.filter(({ own }) => own === undefined).map(({ id }) => id));
+  const down = overview.nodes.filter(({ own, others }) => own === undefined && others.down + others.left > 0);
+  return new Set(down.map(({ id }) => id));
 }
 
 export function Ring({ overview, history, say, route }: ViewProps & { readonly route: Route }): VNode {
@@ -79,7 +80,7 @@ export function Ring({ overview, history, say, route }: ViewProps & { readonly r
   const place = key === '' ? undefined : locateKey(key, topology);
   const away = unavailableNodes(overview);
   return html`<section class="ring">
-    <div class="half drawing"><${Drawing} ...${{ topology, place, away, chosen }} /></div>
+    <div class="half drawing"><${Drawing} ...${{ topology, place, away, chosen, say }} /></div>
     <div class="half">
       <label class="find">
         ${say('whereIs')}
@@ -175,10 +176,11 @@ interface DrawingProps {
   readonly away: ReadonlySet<string>;
   /** If set, only this node's partitions are drawn in full colour. */
   readonly chosen: string | undefined;
+  readonly say: Say;
 }
 
 /** Draws the ring on a canvas, which is fast enough for thousands of arcs. */
-function Drawing({ topology, place, away, chosen }: DrawingProps): VNode {
+function Drawing({ topology, place, away, chosen, say }: DrawingProps): VNode {
   const canvas = useRef<HTMLCanvasElement>(null);
   const unavailableKey = [...away].join();
   useEffect(() => {
@@ -195,7 +197,7 @@ function Drawing({ topology, place, away, chosen }: DrawingProps): VNode {
     if (place !== undefined) drawKeyMarker(context, place, topology, getComputedStyle(element));
   }, [topology, place?.partition, unavailableKey, chosen]);
   const owners = place === undefined ? '' : `: ${place.owners.join(', ')}`;
-  return html`<canvas ref=${canvas} role="img" aria-label=${`${topology.partitions} partitions${owners}`}></canvas>`;
+  return html`<canvas ref=${canvas} role="img" aria-label=${say('ringDrawing', topology.partitions) + owners}></canvas>`;
 }
 
 /** Slot 0 is at the top, and slots increase clockwise. */

@@ -1,25 +1,32 @@
 /**
  * Drives the `dure dev` cluster for one run of a guided tour: sends requests to individual nodes, and isolates, kills,
  * revives and adds them. Injecting a fault completes only when the other nodes have detected it, so each step
- * starts from a known state. `close` undoes what the tour has changed.
+ * starts from a known state. Each request names the tour, so that `dure dev` can undo it (`tour-run.ts`).
  */
 
+import type { ProblemBody } from '../src/http/api/problem.ts';
 import type { TopologyResponse } from '../src/http/api/topology-json.ts';
 import type { ClusterOverview } from '../src/http/page/cluster-overview.ts';
 import type { InspectionRequest } from '../src/http/page/inspection.ts';
 import type { StatusResponse } from '../src/http/status.ts';
 import { type ChangeRequest, send } from './change-preview.ts';
-import { ApiError, checkResponse } from './key-api.ts';
-import { fetchFromNode } from './polling.ts';
+import type { Translated } from './messages.ts';
+import { fetchFromNode, fetchOverview } from './polling.ts';
+import { ApiError, checkResponse, problemInKorean } from './problems.ts';
 import { locateKey } from './ring.ts';
 
 export type Fault = 'kill' | 'freeze' | 'revive' | 'cut' | 'slow' | 'mend' | 'cut-site' | 'mend-site';
-export type InjectFault = (id: string, fault: Fault | 'add') => Promise<void>;
 
 /** The outcome of a command. `text` is formatted as `redis-cli` would show it. */
 interface CommandOutcome {
   readonly result: 'ok' | 'refused' | 'unknown';
-  readonly text: string;
+  readonly text: Translated;
+}
+
+/** A command and its reply. */
+export interface Transcript {
+  readonly line: Translated;
+  readonly result: CommandOutcome['result'];
 }
 
 /** One result of a batch or transaction (docs/reference/http.md). */
@@ -29,12 +36,7 @@ interface OperationResult {
   readonly value?: number;
   readonly etag?: string;
   readonly siblings?: readonly { readonly text: string }[];
-  readonly problem?: ProblemJson;
-}
-interface ProblemJson {
-  readonly detail: string;
-  readonly outcome: string;
-  readonly retryable: boolean;
+  readonly problem?: ProblemBody;
 }
 
 /**
@@ -57,7 +59,9 @@ const transientCodes: ReadonlySet<string> = new Set([
 export class TourTimeout extends Error {}
 
 export class TourCluster {
-  readonly #inject: InjectFault;
+  readonly #headers: Readonly<Record<string, string>>;
+  /** Aborted when the tour ends. A step that is still running then stops. */
+  readonly #ended: AbortSignal;
   /** A hash tag that places all keys of a tour on the same replicas. */
   #tag = '';
   partition = 0;
@@ -69,18 +73,15 @@ export class TourCluster {
   /** The replicas of the tour's keys. */
   replicaIds: readonly string[] = [];
   readonly #addedIds: string[] = [];
-  /** Settles when the node that was added last has joined. */
-  #joining: Promise<unknown> = Promise.resolve();
-  readonly #keysWritten: Set<string> = new Set();
-  /** Set by `close`. A step that is still running then injects no further fault. */
-  #isClosed = false;
+  readonly #numbers: Map<string, Set<number>> = new Map();
   /** The fault currently injected into each node. */
   readonly #faults: Map<string, Fault> = new Map();
   /** The ETag of the last read, used as the causal context of a `SEEN` write. */
   #lastEtag = '';
 
-  constructor(inject: InjectFault) {
-    this.#inject = inject;
+  constructor(tourId: string, ended: AbortSignal) {
+    this.#headers = { 'dure-tour': tourId };
+    this.#ended = ended;
   }
 
   /** Picks a hash tag for which this node is a replica, and orders the nodes accordingly. */
@@ -95,8 +96,14 @@ export class TourCluster {
     this.nodeIds = [...new Set([topology.node, ...owners, ...topology.lists!.ids])];
   }
 
-  async overview(): Promise<ClusterOverview> {
-    return (await (await fetchFromNode('app/look')).json()) as ClusterOverview;
+  /**
+   * Returns the rank of a number among those of its series that the tour has seen, from 1. Ballots, incarnations and the
+   * counters of clocks skip ahead by thousands or millions, and only their order matters.
+   */
+  rankOf(series: string, value: number): number {
+    const seen = this.#numbers.get(series) ?? new Set();
+    this.#numbers.set(series, seen.add(value));
+    return [...seen].filter((each) => each <= value).length;
   }
 
   async topology(): Promise<TopologyResponse> {
@@ -123,7 +130,6 @@ export class TourCluster {
 
   /** Injects or clears a fault, without waiting for its effect. */
   async apply(fault: Fault, id: string): Promise<void> {
-    this.#throwIfClosed();
     if (fault === 'revive' || fault === 'mend') this.#faults.delete(id);
     else this.#faults.set(id, fault);
     await this.#inject(id, fault);
@@ -148,21 +154,9 @@ export class TourCluster {
     );
   }
 
-  /** Clears all faults, decommissions the nodes that the tour has added, and deletes its keys. */
-  async close(): Promise<void> {
-    if (this.#isClosed) return;
-    this.#isClosed = true;
-    const faults = [...this.#faults];
-    this.#faults.clear();
-    for (const [id, fault] of faults) await this.#inject(id, fault === 'kill' ? 'revive' : 'mend');
-    if (faults.length > 0) await this.settle();
-    await this.removeAddedNodes();
-    const operations = [...this.#keysWritten].map((key) => ({ op: 'delete', key }));
-    if (operations.length > 0) await send({ path: 'v1/batch', method: 'POST', body: { operations } });
-  }
-
-  #throwIfClosed(): void {
-    if (this.#isClosed) throw new Error('the tour has ended');
+  async #inject(id: string, treatment: Fault | 'add'): Promise<void> {
+    this.#ended.throwIfAborted();
+    await send({ path: 'app/nodes', method: 'POST', body: { id, treatment }, headers: this.#headers });
   }
 
   /** Adds nodes until the cluster has `count`. */
@@ -174,15 +168,11 @@ export class TourCluster {
   /** Starts a node, and returns its id when it has joined. */
   async addNode(): Promise<string> {
     const before = (await this.topology()).members.map(({ id }) => id);
-    this.#throwIfClosed();
-    const joined = this.#inject('', 'add').then(async () => {
-      const { members } = await this.#whenSteady((topology) => topology.members.length > before.length);
-      const { id } = members.find((member) => !before.includes(member.id))!;
-      this.#addedIds.push(id);
-      return id;
-    });
-    this.#joining = joined.catch(() => {});
-    return joined;
+    await this.#inject('', 'add');
+    const { members } = await this.#whenSteady((topology) => topology.members.length > before.length);
+    const { id } = members.find((member) => !before.includes(member.id))!;
+    this.#addedIds.push(id);
+    return id;
   }
 
   /** Changes the weight of a node that the tour has added, and waits until the data has moved. */
@@ -192,7 +182,6 @@ export class TourCluster {
   }
 
   async removeAddedNodes(): Promise<void> {
-    await this.#joining;
     for (const id of this.#addedIds.splice(0)) {
       await this.#change({ path: `v1/nodes/${id}/leave`, method: 'POST' });
       await this.#whenSteady(({ members }) => members.every((each) => each.id !== id));
@@ -204,7 +193,7 @@ export class TourCluster {
     await this.#whenSteady(() => true);
     await this.until(() =>
       send(request).catch((error: unknown) => {
-        if (error instanceof ApiError && !transientCodes.has(error.code)) throw error;
+        if (error instanceof ApiError && !transientCodes.has(error.problem.code ?? '')) throw error;
         return undefined;
       }),
     );
@@ -225,7 +214,7 @@ export class TourCluster {
   /** Polls the cluster overview until the condition holds. @throws TourTimeout */
   wait(isExpected: (overview: ClusterOverview) => boolean): Promise<ClusterOverview> {
     return this.until(async () => {
-      const overview = await this.overview().catch(() => undefined);
+      const overview = await fetchOverview().catch(() => undefined);
       return overview?.nodes !== undefined && isExpected(overview) ? overview : undefined;
     });
   }
@@ -233,38 +222,40 @@ export class TourCluster {
   /** Calls `attempt` until it returns a result. @throws TourTimeout */
   async until<Result>(attempt: () => Promise<Result | undefined>): Promise<Result> {
     for (const end = Date.now() + waitTimeoutMs; Date.now() <= end; await pause()) {
+      this.#ended.throwIfAborted();
       const result = await attempt();
+      this.#ended.throwIfAborted();
       if (result !== undefined) return result;
     }
     throw new TourTimeout();
   }
 
   /**
-   * Sends a command to a node, retrying until it has the expected outcome or the wait times out.
+   * Sends a command to a node, retrying until it has the expected outcome.
    * @param command `SET key value`, optionally with `NX` or `SEEN` (the context of the last GET); `GET key`;
    *   `DEL key`; or `INCR key`
    * @param expected the expected `result` or reply text. If omitted, the first reply is returned and the
    *   default timeout applies.
-   * @returns a transcript line
+   * @throws TourTimeout
    */
-  async run(id: string, policy: string, command: string, expected = ''): Promise<string> {
-    for (const end = Date.now() + waitTimeoutMs; ; ) {
-      this.#throwIfClosed();
+  run(id: string, policy: string, command: string, expected = ''): Promise<Transcript> {
+    const [verb, key, ...rest] = command.split(' ');
+    const prompt = `${id}> ${[verb, this.keyOf(key!), ...rest].join(' ')} (${policy}) → `;
+    return this.until(async () => {
       const timeout = expected === '' ? '' : `&timeout=${longTimeout}`;
       const answer = await this.#send(id, policy, command, timeout).catch(() => undefined);
-      const isExpected = expected === '' || expected === answer?.result || expected === answer?.text;
-      if (answer !== undefined && (isExpected || Date.now() > end)) {
-        const [verb, key, ...rest] = command.split(' ');
-        return `${id}> ${[verb, this.keyOf(key!), ...rest].join(' ')} (${policy}) → ${answer.text}`;
-      }
-      await pause();
-    }
+      if (answer === undefined) return undefined;
+      const {
+        result,
+        text: [en, ko],
+      } = answer;
+      return ['', result, en].includes(expected) ? { line: [prompt + en, prompt + ko], result } : undefined;
+    });
   }
 
   async #send(id: string, policy: string, command: string, timeout: string): Promise<CommandOutcome> {
     const [verb, name, text, option] = command.split(' ');
     const key = this.keyOf(name!);
-    if (verb !== 'GET') this.#keysWritten.add(key);
     const conditions = { NX: { ifNoneMatch: '*' }, SEEN: { ifMatch: this.#lastEtag } }[option ?? ''];
     const operation = {
       SET: { op: 'put', key, text, ttl: '1h', ...conditions },
@@ -276,31 +267,33 @@ export class TourCluster {
     const query = `consistency=${encodeURIComponent(policy)}${timeout}`;
     const response = await fetchFromNode(`app/nodes/${id}/${route}?${query}`, {
       method: 'POST',
-      headers: { 'content-type': 'application/json' },
+      headers: { 'content-type': 'application/json', ...this.#headers },
       body: JSON.stringify({ operations: [operation] }),
       signal: AbortSignal.timeout(responseTimeoutMs),
     });
-    const sent = (await response.json()) as { results?: readonly OperationResult[] } & ProblemJson;
+    const sent = (await response.json()) as { results?: readonly OperationResult[] } & ProblemBody;
     const [answer] = sent.results ?? [{ status: response.status, problem: sent }];
     this.#lastEtag = answer!.etag ?? this.#lastEtag;
-    return outcomeOf(answer!, verb !== 'GET');
+    return outcomeOf(answer!);
   }
 }
 
-function outcomeOf(
-  { status, text, value, siblings, problem }: OperationResult,
-  isWrite: boolean,
-): CommandOutcome {
-  if (status === 404 || status === 412) return { result: 'ok', text: '(nil)' };
+function outcomeOf({ status, text, value, siblings, problem }: OperationResult): CommandOutcome {
+  if (status === 404 || status === 412) return { result: 'ok', text: ['(nil)', '(nil)'] };
   if (problem !== undefined) {
     const { detail, outcome, retryable } = problem;
-    if (outcome === 'unknown') return { result: 'unknown', text: `UNKNOWN ${detail}` };
-    const end = isWrite ? '; nothing was written' : '';
-    return { result: 'refused', text: `${retryable ? 'TRYAGAIN' : 'ERR'} ${detail}${end}` };
+    const code = outcome === 'unknown' ? 'UNKNOWN' : retryable ? 'TRYAGAIN' : 'ERR';
+    const korean = problemInKorean({ ...problem, outcome: outcome === 'fail' ? 'none' : outcome });
+    const end: Translated =
+      outcome === 'fail' ? ['; nothing was written', ' 아무것도 쓰지 않았습니다.'] : ['', ''];
+    return {
+      result: outcome === 'unknown' ? 'unknown' : 'refused',
+      text: [`${code} ${detail.replace(end[0], '')}${end[0]}`, `${code} ${korean}${end[1]}`],
+    };
   }
   const values = siblings?.map((each) => each.text) ?? (text === undefined ? [] : [text]);
-  const quoted = values.map((each) => `"${each}"`).join(' and ');
-  return { result: 'ok', text: quoted || String(value ?? 'OK') };
+  const reply = values.map((each) => `"${each}"`).join(', ') || String(value ?? 'OK');
+  return { result: 'ok', text: [reply, reply] };
 }
 
 function pause(): Promise<void> {

@@ -2,6 +2,7 @@
 
 import { formatDuration } from '../src/base/format.ts';
 import type { StatusResponse } from '../src/http/status.ts';
+import type { Translated } from './messages.ts';
 import type { TourCluster } from './tour-cluster.ts';
 import {
   type Action,
@@ -13,7 +14,6 @@ import {
   type Output,
   type Table,
   type Tour,
-  type Translated,
 } from './tour-steps.ts';
 
 type Group = NonNullable<StatusResponse['groups']>[number];
@@ -44,18 +44,18 @@ function leaderView(views: ReadonlyMap<string, Group | undefined>): Group | unde
   return others.length === 0 ? views.get(leader) : undefined;
 }
 
-function describeLag(follower: Follower | undefined): Cell {
+function describeLag(follower: Follower | undefined, isRunning: boolean): Cell {
   if (follower === undefined) return '';
   const { lagEntries, lagMs } = follower;
   const time = formatDuration(lagMs);
   if (lagEntries === null)
     return [`${time}, has not answered this leader`, `${time}, 이 리더에게 응답한 적 없음`];
-  if (lagEntries === 0) return ['up to date', '최신'];
+  if (lagEntries === 0) return isRunning ? ['up to date', '최신'] : NO_ANSWER;
   return [`${time}, entries missing: ${lagEntries}`, `${time}, 빠진 항목 ${lagEntries}개`];
 }
 
 /** Waits until the members agree on a leader. Returns it, and a table of their views. */
-function agreed(cluster: TourCluster): Promise<{ readonly leader: string; readonly table: Table }> {
+function agreed(cluster: TourCluster): Promise<{ readonly leader: string; readonly table: () => Table }> {
   return cluster.until(async () => {
     const views = await viewsOf(cluster);
     const led = leaderView(views);
@@ -64,14 +64,19 @@ function agreed(cluster: TourCluster): Promise<{ readonly leader: string; readon
       if (group === undefined) return NO_ANSWER;
       return id === led.leader ? ['leader', '리더'] : ['follower', '팔로워'];
     };
-    const rows = [...views].map(([id, group]) => [
-      id,
-      roleOf(id, group),
-      String(group?.ballot ?? ''),
-      describeLag(led.followers?.find((follower) => follower.id === id)),
-    ]);
+    // Only the ballots that are shown get a number.
+    const rows = (): Cell[][] =>
+      [...views].map(([id, group]) => [
+        id,
+        roleOf(id, group),
+        group?.leader ? String(cluster.rankOf('ballot', group.ballot)) : '',
+        describeLag(
+          led.followers?.find((follower) => follower.id === id),
+          group !== undefined,
+        ),
+      ]);
     const head: Cell[] = [NODE, ['Role', '역할'], ['Ballot (term)', '임기 번호'], lagHead];
-    return { leader: led.leader, table: { head, rows } };
+    return { leader: led.leader, table: () => ({ head, rows: rows() }) };
   });
 }
 
@@ -85,7 +90,7 @@ async function leaderToKill(cluster: TourCluster): Promise<{ leader: string; out
   return cluster.until(async () => {
     const line = await cluster.run(self, policy, 'SET page 0', 'ok');
     const { leader, table } = await agreed(cluster);
-    if (leader !== self) return { leader, outputs: [...notes, line, table] };
+    if (leader !== self) return { leader, outputs: [...notes, line, table()] };
     notes[0] = note(
       `${self} was the leader, but it serves this page and must stay alive. It was isolated briefly, so that another node leads.`,
       `${self} 노드가 리더였지만 이 페이지를 제공하므로 죽일 수 없습니다. 잠시 연결을 끊어 다른 노드가 리더가 되게 했습니다.`,
@@ -112,16 +117,14 @@ const killLeader: Action = async (cluster) => {
     `${leader} has replaced ${oldLeader}. The write was acknowledged ${took} after the kill.`,
     `리더가 바뀌었습니다: ${oldLeader} → ${leader}. 리더를 죽이고 ${took} 뒤에 쓰기가 성공했습니다.`,
   );
-  return [line, table, result];
+  return [line, table(), result];
 };
 
 const writeMore: Action = async (cluster, preview) => {
-  let line = '';
-  for (let page = 2; page <= writesMissed; page++) {
-    line = await cluster.run(cluster.nodeIds[0]!, policy, `SET page ${page}`, 'ok');
-    preview([line]);
-  }
-  return [line, (await agreed(cluster)).table];
+  const write = (page: number): Promise<Output> =>
+    cluster.run(cluster.nodeIds[0]!, policy, `SET page ${page}`, 'ok');
+  for (let page = 2; page < writesMissed; page++) preview([await write(page)]);
+  return [await write(writesMissed), (await agreed(cluster)).table()];
 };
 
 const catchUp: Action = async (cluster, preview) => {
@@ -136,7 +139,7 @@ const catchUp: Action = async (cluster, preview) => {
     // In a larger cluster, a member that has caught up may get its leadership back.
     if (follower === undefined) return groups.every((group) => group?.leader === oldLeader) || undefined;
     if (follower.lagEntries !== lastLag) {
-      changes.push([formatDuration(performance.now() - began), oldLeader, describeLag(follower)]);
+      changes.push([formatDuration(performance.now() - began), oldLeader, describeLag(follower, true)]);
       preview([timeline]);
     }
     lastLag = follower.lagEntries;
@@ -144,7 +147,7 @@ const catchUp: Action = async (cluster, preview) => {
   });
   await cluster.settle();
   const line = await cluster.run(oldLeader, 'PA/EL', 'GET page', `"${writesMissed}"`);
-  return [timeline, line, (await agreed(cluster)).table];
+  return [timeline, line, (await agreed(cluster)).table()];
 };
 
 export const ELECTION_TOUR: Tour = {
@@ -154,8 +157,8 @@ export const ELECTION_TOUR: Tour = {
   steps: [
     {
       description: [
-        'The replicas of a key form a group with one log. Its leader orders the writes, and acknowledges each when a majority has stored it. Write a key, and ask each member who leads.',
-        '키의 복제본들은 로그 하나를 함께 쓰는 그룹입니다. 리더가 쓰기의 순서를 정하고, 과반수가 저장하면 성공으로 답합니다. 키를 쓰고, 각 멤버에게 누가 리더인지 묻습니다.',
+        'The replicas of a key form a group with one log. Its leader orders the writes, and acknowledges each when a majority has stored it. Write a key, and ask each member who leads. The tour numbers the ballots from 1.',
+        '키의 복제본들은 로그 하나를 함께 쓰는 그룹입니다. 리더가 쓰기의 순서를 정하고, 과반수가 저장하면 성공으로 답합니다. 키를 쓰고, 각 멤버에게 누가 리더인지 묻습니다. 임기 번호는 이 실험에서 1부터 매겨 표시합니다.',
       ],
       actions: [async (cluster) => (await leaderToKill(cluster)).outputs],
     },

@@ -2,16 +2,9 @@
 
 import { formatDuration } from '../src/base/format.ts';
 import type { StatusResponse } from '../src/http/status.ts';
+import type { Translated } from './messages.ts';
 import type { TourCluster } from './tour-cluster.ts';
-import {
-  type Action,
-  type Cell,
-  ELAPSED,
-  NO_ANSWER,
-  type Table,
-  type Tour,
-  type Translated,
-} from './tour-steps.ts';
+import { type Action, type Cell, ELAPSED, NO_ANSWER, type Table, type Tour } from './tour-steps.ts';
 
 type Member = StatusResponse['members'][number];
 /** The member list of each node, by its id; undefined if the node does not answer. */
@@ -32,24 +25,33 @@ async function memberLists(cluster: TourCluster): Promise<MemberLists> {
   return new Map(await Promise.all(entries));
 }
 
-function describe({ status, incarnation, silenceMs }: Member, isSelf: boolean): Translated {
+function describe(
+  cluster: TourCluster,
+  { id, status, incarnation, silenceMs }: Member,
+  isSelf: boolean,
+): Translated {
   const [en, ko] = statusNames[status];
-  const details = isSelf ? ` #${incarnation}` : ` #${incarnation}, ${formatDuration(silenceMs)}`;
+  // A node that has just started knows no incarnation of the others.
+  const number = incarnation === 0 ? '' : ` #${cluster.rankOf(id, incarnation)}`;
+  const details = isSelf ? number : `${number}, ${formatDuration(silenceMs)}`;
   return [en + details, ko + details];
 }
 
-function tableOf(lists: MemberLists): Table {
+function tableOf(cluster: TourCluster, lists: MemberLists): Table {
+  // Nodes may know different incarnations of a member, and a rank depends on the lower ones.
+  for (const { id, incarnation } of [...lists.values()].flatMap((members) => members ?? []))
+    if (incarnation > 0) cluster.rankOf(id, incarnation);
   const ids = [...lists.keys()];
   const cellsOf = (owner: string, members: readonly Member[]): Cell[] =>
     ids.map((id) => {
       const member = members.find((each) => each.id === id);
-      return member === undefined ? '' : describe(member, id === owner);
+      return member === undefined ? '' : describe(cluster, member, id === owner);
     });
   return {
     head: [listOwner, ...ids],
     rows: [...lists].map(([id, members]) => [
       id,
-      ...(members === undefined ? [NO_ANSWER] : cellsOf(id, members)),
+      ...(members === undefined ? ids.map(() => NO_ANSWER) : cellsOf(id, members)),
     ]),
   };
 }
@@ -70,11 +72,14 @@ function follow(fault: 'kill' | 'revive', last: Member['status']): Action {
         statusAt.set(owner, status);
         changes.push([formatDuration(performance.now() - began), owner, statusNames[status]]);
       }
-      preview([tableOf(lists), { head: [ELAPSED, listOwner, subject], rows: changes }]);
+      preview([tableOf(cluster, lists), { head: [ELAPSED, listOwner, subject], rows: changes }]);
       return [...lists.keys()].every((id) => id === subject || statusAt.get(id) === last) || undefined;
     });
     await cluster.settle();
-    return [tableOf(await memberLists(cluster)), { head: [ELAPSED, listOwner, subject], rows: changes }];
+    return [
+      tableOf(cluster, await memberLists(cluster)),
+      { head: [ELAPSED, listOwner, subject], rows: changes },
+    ];
   };
 }
 
@@ -85,10 +90,10 @@ export const GOSSIP_TOUR: Tour = {
   steps: [
     {
       description: [
-        "Every node keeps its own member list. Five times a second it sends a heartbeat to two peers, with some entries of that list. Ask each node for its list: a member's state, its incarnation number (#), and the time since its last message.",
-        '노드마다 자기 멤버 목록을 관리하고, 1초에 다섯 번 다른 노드 둘에게 목록의 일부를 실은 하트비트를 보냅니다. 각 노드의 목록을 봅니다. 멤버의 상태, 인카네이션 번호(#), 마지막 메시지 이후 지난 시간입니다.',
+        "Every node keeps its own member list. Five times a second it sends a heartbeat to two peers, with some entries of that list. Ask each node for its list: a member's state, its incarnation (#, numbered from 1 in this tour), and the time since its last message.",
+        '노드마다 자기 멤버 목록을 관리하고, 1초에 다섯 번 다른 노드 둘에게 목록의 일부를 실은 하트비트를 보냅니다. 각 노드의 목록을 봅니다. 멤버의 상태, 인카네이션 번호(#, 이 실험에서 1부터 표시), 마지막 메시지 이후 지난 시간입니다.',
       ],
-      actions: [async (cluster) => [tableOf(await memberLists(cluster))]],
+      actions: [async (cluster) => [tableOf(cluster, await memberLists(cluster))]],
     },
     {
       description: [

@@ -7,8 +7,9 @@ import type { TopologyResponse } from '../src/http/api/topology-json.ts';
 import type { TopologyPlan } from '../src/http/api/topology-plan.ts';
 import { SLOT_COUNT } from '../src/ring/slots.ts';
 import { send } from './change-preview.ts';
+import type { Translated } from './messages.ts';
 import { locateKey } from './ring.ts';
-import { type Action, type Cell, NODE, note, type Table, type Tour, type Translated } from './tour-steps.ts';
+import { type Action, type Cell, NODE, note, type Table, type Tour } from './tour-steps.ts';
 
 /** Returns the replicas of the keys with a hash, first choice first. */
 type Placement = (hash: number) => readonly string[];
@@ -186,8 +187,8 @@ export const HASHING_TOUR: Tour = {
     },
     {
       description: [
-        'Partitions do the work of virtual nodes: a node gets them roughly in proportion to its weight. Halve the weight of the new node, as for a smaller machine.',
-        '파티션이 가상 노드의 역할을 합니다. 노드는 가중치에 대략 비례해 파티션을 맡습니다. 더 작은 서버인 것처럼 새 노드의 가중치를 절반으로 줄입니다.',
+        'Partitions do the work of virtual nodes: a node gets them in proportion to its weight, within a few percent, but never two replicas of one. Halve the weight of the new node, as for a smaller machine.',
+        '파티션이 가상 노드의 역할을 합니다. 노드는 몇 퍼센트 오차 안에서 가중치에 비례해 파티션을 맡되, 한 파티션의 복제본을 둘 갖지는 않습니다. 더 작은 서버인 것처럼 새 노드의 가중치를 절반으로 줄입니다.',
       ],
       actions: [reweigh],
     },

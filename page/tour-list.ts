@@ -6,7 +6,7 @@
 
 import { formatDuration } from '../src/base/format.ts';
 import type { ClusterOverview } from '../src/http/page/cluster-overview.ts';
-import type { TourCluster } from './tour-cluster.ts';
+import type { TourCluster, Transcript } from './tour-cluster.ts';
 import { ELECTION_TOUR } from './tour-election.ts';
 import { GOSSIP_TOUR } from './tour-gossip.ts';
 import { HASHING_TOUR } from './tour-hashing.ts';
@@ -30,7 +30,7 @@ const partitionOutcomes = [
   ['PA/EC', 'refused', '"ann"'],
   ['PC/EL', 'refused', '"ann"'],
   ['PC/EC', 'refused', '"ann"'],
-  ['PA/EL SIBLINGS', 'ok', '"bob" and "ann"'],
+  ['PA/EL SIBLINGS', 'ok', '"bob", "ann"'],
 ] as const;
 const repeats = 5;
 /** Round-trip time over a slowed link. */
@@ -51,11 +51,10 @@ const timePresets: Action = async (cluster) => {
     for (let i = 0; i < repeats; i++) times.push(await timed(cluster, policy, command));
     return formatDuration(times.sort((a, b) => a - b)[repeats >> 1]!);
   };
-  const lines: string[] = [];
+  const lines: Output[] = [];
   for (const policy of ['PA/EL', 'PA/EC', 'PC/EL', 'PC/EC']) {
-    lines.push(
-      `${policy}: SET ${await median(policy, 'SET time now')}, GET ${await median(policy, 'GET time')}`,
-    );
+    const [write, read] = [await median(policy, 'SET time now'), await median(policy, 'GET time')];
+    lines.push({ line: `${policy}: SET ${write}, GET ${read}` });
   }
   return lines;
 };
@@ -78,21 +77,23 @@ let uncertainValue = '';
  */
 const writeDuringIsolation: Action = async (cluster) => {
   const id = cluster.nodeIds[1]!;
-  let line = '';
+  let line: Transcript | undefined;
   let detected: Promise<void> | undefined;
-  for (let attempt = 1; attempt <= triesMax && !line.includes('→ UNKNOWN'); attempt++) {
-    if (line.includes('→ TRYAGAIN')) {
+  for (let attempt = 1; attempt <= triesMax && line?.result !== 'unknown'; attempt++) {
+    if (line?.result === 'refused') {
       // The node detected the network partition before the write arrived. Heal it and try again.
       await detected;
       await cluster.inject('mend', [id]);
       detected = undefined;
     }
     detected ??= cluster.inject('cut', [id]);
+    // It is awaited only later, and fails earlier if the tour is cancelled.
+    detected.catch(() => {});
     uncertainValue = `"bob${attempt}"`;
     line = await cluster.run(id, leaderless, `SET name bob${attempt}`);
   }
   await detected;
-  return [line];
+  return [line!];
 };
 
 /** Waits until anti-entropy has found the keys that a node is missing. */

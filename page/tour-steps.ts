@@ -1,8 +1,8 @@
 /** What a guided tour consists of: steps, their actions, and the output that an action shows. */
 
+import type { Translated } from './messages.ts';
 import type { Fault, TourCluster } from './tour-cluster.ts';
 
-export type Translated = readonly [en: string, ko: string];
 /** A string is the same in both languages. */
 export type Cell = string | Translated;
 
@@ -12,7 +12,7 @@ export interface Table {
 }
 
 /** A line of a transcript, a sentence about a measurement, or a table. */
-export type Output = string | { readonly note: Translated } | Table;
+export type Output = { readonly line: Cell } | { readonly note: Translated } | Table;
 
 /**
  * One action of a step.

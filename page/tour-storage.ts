@@ -2,8 +2,9 @@
 
 import { formatBytes, formatCount } from '../src/base/format.ts';
 import type { TraceResponse } from '../src/http/page/inspection.ts';
+import type { Translated } from './messages.ts';
 import type { TourCluster } from './tour-cluster.ts';
-import { type Action, at, type Cell, note, type Table, type Tour, type Translated } from './tour-steps.ts';
+import { type Action, at, type Cell, note, type Table, type Tour } from './tour-steps.ts';
 
 type Lookup = TraceResponse['lookups'][number];
 

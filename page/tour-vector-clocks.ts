@@ -21,8 +21,10 @@ function storedVersions(cluster: TourCluster): Promise<VersionsResponse> {
   return cluster.inspect<VersionsResponse>({ action: 'versions', key: cluster.keyOf('cart') });
 }
 
-function formatClock(clock: readonly Dot[]): string {
-  const pairs = clock.map(({ actor, counter }) => `[${nodeOfActor.get(actor) ?? actor}, ${counter}]`);
+function formatClock(cluster: TourCluster, clock: readonly Dot[]): string {
+  const pairs = clock.map(
+    ({ actor, counter }) => `[${nodeOfActor.get(actor) ?? actor}, ${cluster.rankOf(String(actor), counter)}]`,
+  );
   return pairs.sort().join(' ');
 }
 
@@ -69,7 +71,7 @@ const showVersions: Action = async (cluster) => {
     ],
     rows: versions
       .toReversed()
-      .map(({ text, dot }) => [`"${text}"`, formatClock(clockOfValue.get(text) ?? [dot])]),
+      .map(({ text, dot }) => [`"${text}"`, formatClock(cluster, clockOfValue.get(text) ?? [dot])]),
   };
   return [table];
 };
@@ -81,8 +83,8 @@ export const VECTOR_CLOCKS_TOUR: Tour = {
   steps: [
     {
       description: [
-        'Write a cart on {0}. The vector clock of this version is one pair: the node that coordinated the write, and its counter. A node numbers its writes from 0, across all keys, and skips ahead when it restarts.',
-        '{0}에 장바구니를 씁니다. 이 버전의 벡터 시계는 쓰기를 중재한 노드와 그 노드의 카운터, 한 쌍입니다. 노드는 키와 상관없이 자기 쓰기에 0부터 번호를 매기고, 재시작하면 번호를 건너뜁니다.',
+        'Write a cart on {0}. The vector clock of this version is one pair: the node that coordinated the write, and its counter. Only the order of the counters of a node matters, so the tour numbers them from 1.',
+        '{0}에 장바구니를 씁니다. 이 버전의 벡터 시계는 쓰기를 중재한 노드와 그 노드의 카운터, 한 쌍입니다. 카운터는 순서만 중요하므로 이 실험에서는 노드마다 1부터 매겨 표시합니다.',
       ],
       actions: [reset, write(0, 'milk'), showVersions],
     },

@@ -14,6 +14,7 @@ import type { ClusterOverview } from '../../src/http/page/cluster-overview.ts';
 import type { StatusResponse } from '../../src/http/status.ts';
 import { BROWSER_MS, openBrowser, openPage, skipWithoutBrowser } from '../support/browser.ts';
 import { TestCluster } from '../support/cluster.ts';
+import { assertFitsScreen, assertOnKoreanPhone, assertTranslated } from '../support/page-checks.ts';
 import { DURE, isAlive } from '../support/process.ts';
 import { RedisClient } from '../support/redis-client.ts';
 import { until } from '../support/wait.ts';
@@ -145,7 +146,7 @@ describe('the status page', { skip: skipWithoutBrowser }, () => {
     await client.ask(['SET', key, 'of somebody else']);
     await value.fill('of one who has not seen that');
     await page.getByRole('button', { name: 'Save' }).click();
-    await page.getByText('Another client has changed it').waitFor();
+    await page.getByText('The key has changed or expired since it was read').waitFor();
     assert.equal(textOf(await client.ask(['GET', key])), 'of somebody else');
     await page.getByRole('button', { name: 'Reload' }).click();
     const isRead = async (): Promise<boolean> => (await value.inputValue()) === 'of somebody else';
@@ -155,6 +156,102 @@ describe('the status page', { skip: skipWithoutBrowser }, () => {
     await page.getByText('Deleted.').waitFor();
     assert.equal(await client.ask(['GET', key]), null);
     assert.equal(await page.title(), 'Dure');
+    client.end();
+  });
+
+  /** Opens a key, runs an edit, saves, and waits until the key has been read again. */
+  const save = async (key: string, edit: (value: Locator) => Promise<void>): Promise<void> => {
+    await page.goto(`${pageOf(0)}#data/${encodeURIComponent(key)}`);
+    const view = page.getByRole('region', { name: key, exact: true });
+    await edit(view.getByLabel('Value'));
+    await view.getByRole('button', { name: 'Save' }).click();
+    await view.getByText('Saved.').waitFor();
+    await view.getByRole('button', { name: 'Save', disabled: false }).waitFor();
+  };
+
+  test('saving keeps the line breaks and the expiry that the user did not change', async () => {
+    const client = new RedisClient(cluster.respPort(1));
+    const stateOf = async (key: string): Promise<readonly unknown[]> => [
+      textOf(await client.ask(['GET', key])),
+      Number(await client.ask(['PEXPIRETIME', key])),
+    ];
+    const expiry = Date.now() + 3_600_123;
+    await client.ask(['SET', 'mail', Buffer.from('\ufeffone\r\ntwo\nthree\r\0\r\n'), 'PXAT', String(expiry)]);
+    await save('mail', async (value) => {
+      await value.press('Control+Home');
+      await value.press('End');
+      await value.pressSequentially('!\nnew');
+      await value.press('Control+End');
+      await value.pressSequentially('end');
+    });
+    assert.deepEqual(await stateOf('mail'), ['\ufeffone!\r\nnew\r\ntwo\nthree\r\0\r\nend', expiry]);
+
+    await client.ask(['DURE.POLICY', 'SET', 'session:', 'PC/EC', 'TTL=15m']);
+    await client.ask(['DURE.POLICY', 'SET', 'session:cart:', 'PA/EC', 'SIBLINGS', 'TTL=15m']);
+    for (const key of ['session:1', 'session:cart:1']) {
+      await client.ask(['SET', key, 'a\r\n', 'PXAT', String(expiry)]);
+      await save(key, (value) => value.fill('b\n'));
+      assert.deepEqual(await stateOf(key), ['b\r\n', expiry], key);
+      const lasting = `${key}:lasting`;
+      await client.ask(['SET', lasting, 'a']);
+      await client.ask(['PERSIST', lasting]);
+      await save(lasting, (value) => value.fill('b'));
+      assert.deepEqual(await stateOf(lasting), ['b', -1], `${lasting} does not get the policy's TTL`);
+    }
+    await save('session:1', async (value) => {
+      await value.fill('c');
+      await page.getByLabel('Only if unchanged').uncheck();
+      await client.ask(['PEXPIREAT', 'session:1', String(expiry + 5000)]);
+    });
+    assert.deepEqual(await stateOf('session:1'), ['c', expiry + 5000]);
+
+    await save('mail', () =>
+      page.getByRole('region', { name: 'mail' }).getByLabel('Time to live').fill('7d'),
+    );
+    const [text, later] = await stateOf('mail');
+    assert.match(String(text), /^\ufeffone!\r\nnew\r\ntwo\nthree\r/);
+    assert.ok(Number(later) > expiry + 86_400_000);
+    for (const prefix of ['session:', 'session:cart:']) await client.ask(['DURE.POLICY', 'UNSET', prefix]);
+    client.end();
+  });
+
+  test('a double click or a repeated key saves once, and confirms no deletion', async () => {
+    const client = new RedisClient(cluster.respPort(1));
+    await client.ask(['SET', 'twice', 'v']);
+    await page.goto(`${pageOf(0)}#data/twice`);
+    const view = page.getByRole('region', { name: 'twice' });
+    const writes: string[] = [];
+    let gate = Promise.withResolvers<void>();
+    await page.route('**/v1/keys/twice*', async (route) => {
+      const method = route.request().method();
+      if (method !== 'GET') {
+        writes.push(method);
+        await gate.promise;
+      }
+      await route.continue();
+    });
+    const button = view.getByRole('button', { name: 'Save' });
+    const submitTwice = "for (const _ of [1, 2]) document.querySelector('.editor').requestSubmit()";
+    for (const repeat of [() => button.dblclick(), () => page.evaluate(submitTwice)]) {
+      gate = Promise.withResolvers();
+      await button.waitFor();
+      await repeat();
+      gate.resolve();
+      await view.getByRole('button', { name: 'Save', disabled: false }).waitFor();
+      assert.equal((await contentOf(view.getByRole('status'))).trim(), 'Saved.');
+    }
+    await view.getByRole('button', { name: 'Delete', exact: true }).dblclick();
+    const confirm = view.getByRole('button', { name: 'Delete it permanently?' });
+    await confirm.waitFor();
+    assert.deepEqual(writes, ['PUT', 'PUT']);
+    await page.getByLabel('Keys that begin with').fill('twice');
+    await page.getByRole('button', { name: 'Find' }).click();
+    await page.locator('.keys').getByText('twice').waitFor();
+    await confirm.dblclick();
+    await page.locator('.keys').getByText('twice').waitFor({ state: 'detached' });
+    assert.equal((await contentOf(view.getByRole('status'))).trim(), 'Deleted.');
+    assert.deepEqual(writes, ['PUT', 'PUT', 'DELETE']);
+    await page.unrouteAll();
     client.end();
   });
 
@@ -170,6 +267,7 @@ describe('the status page', { skip: skipWithoutBrowser }, () => {
     assert.match((await page.locator('pre').textContent()) ?? '', /"name": "Ada"/);
     await page.goto(`${pageOf(0)}#data/basket`);
     await page.getByText('This key has 2 siblings').waitFor();
+    await assertFitsScreen(page);
     assert.deepEqual((await page.locator('.siblings code').allInnerTexts()).sort(), ['eggs', 'milk']);
     await page.getByRole('link', { name: 'Overview' }).click();
     client.end();
@@ -179,13 +277,13 @@ describe('the status page', { skip: skipWithoutBrowser }, () => {
     await page.getByRole('link', { name: 'Fault injection' }).click();
     await page.getByRole('slider').fill('80');
     await page.getByText(/^[1-9]\d* requests per second/).waitFor();
-    await page.getByText('writes reach 3 of 3 replicas: 100 % of the keys').waitFor();
+    await page.getByText('n1 reaches 3 of 3 replicas: 100 % of the keys').waitFor();
     const { pid } = cluster.node(1);
     await node('n2').getByRole('button', { name: 'Kill' }).click();
     await until(() => !isAlive(pid), 'n2 is killed', BROWSER_MS);
     const lag = node('n2').getByText(/ behind/);
     await lag.waitFor();
-    await page.getByText('writes reach 2 of 3 replicas: 100 % of the keys').waitFor();
+    await page.getByText('n1 reaches 2 of 3 replicas: 100 % of the keys').waitFor();
     await node('n2').getByRole('button', { name: 'Revive' }).click();
     await lag.waitFor({ state: 'hidden' });
     await node('n2').getByRole('button', { name: 'Freeze' }).click();
@@ -201,6 +299,39 @@ describe('the status page', { skip: skipWithoutBrowser }, () => {
     await lag.waitFor({ state: 'hidden' });
     await page.getByRole('slider').fill('0');
     await page.getByRole('link', { name: 'Overview' }).click();
+  });
+
+  test('describes a network partition as such, and calls no absent follower up to date', async () => {
+    await page.getByRole('link', { name: 'Fault injection' }).click();
+    const leaders = page.getByRole('region', { name: 'Leaders' });
+    await leaders.getByText(': up to date').nth(1).waitFor();
+    const leader = await contentOf(leaders.getByRole('cell').first());
+    const follower = leader === 'n2' ? 'n3' : 'n2';
+    // Nothing is written, so the follower misses no entry.
+    await node(follower).getByRole('button', { name: 'Kill' }).dblclick();
+    await node(follower).getByText('down', { exact: true }).waitFor();
+    assert.match(await contentOf(leaders), new RegExp(`${follower}: [^:]*no answer`));
+    await node(follower).getByRole('button', { name: 'Revive' }).click();
+    await leaders.getByText(': up to date').nth(1).waitFor();
+
+    for (const [id, others, reached] of [
+      [follower, follower === 'n2' ? 'n1, n3' : 'n1, n2', 2],
+      ['n1', 'n2, n3', 1],
+    ] as const) {
+      await node(id).getByRole('button', { name: 'Isolate' }).click();
+      await page.getByRole('heading', { name: `${id} is running, but cut off from ${others}` }).waitFor();
+      await node(id).getByText('running, but cut off').waitFor();
+      await page.getByRole('heading', { name: new RegExp(`^too few nodes.*reported by ${id}`) }).waitFor();
+      await page.getByText(`n1 reaches ${reached} of 3 replicas: 100 % of the keys`).waitFor();
+      assert.doesNotMatch(await contentOf(page.locator('.verdict')), /\bstart |is down/);
+      assert.doesNotMatch(await contentOf(leaders), new RegExp(`${id}: up to date`));
+      await assertOnKoreanPhone(page);
+      await page.reload();
+      await node(id).getByRole('button', { name: 'Restore links' }).waitFor();
+      assert.equal(await page.getByRole('button', { name: 'Restore links' }).count(), 1);
+      await node(id).getByRole('button', { name: 'Restore links' }).click();
+      await page.getByRole('heading', { name: /^All is well/ }).waitFor();
+    }
   });
 
   test('delays the links of a node, and restores them', async () => {
@@ -243,7 +374,7 @@ describe('the status page', { skip: skipWithoutBrowser }, () => {
     const plan = page.getByRole('form', { name: 'Planned change' });
     await page.getByRole('button', { name: 'Add a node…' }).click();
     await plan.getByText('n4: holds 0 % of the keys now, 75 % afterwards').waitFor();
-    await plan.getByRole('button', { name: 'Apply' }).click();
+    await plan.getByRole('button', { name: 'Apply' }).dblclick();
     await member('n4').getByText('75 %').waitFor();
     await page.getByText('Membership change in progress').waitFor({ state: 'hidden' });
 
@@ -268,6 +399,7 @@ describe('the status page', { skip: skipWithoutBrowser }, () => {
     await plan.getByLabel(/Type n4 to continue/).fill('n4');
     await button.click();
     await member('n4').waitFor({ state: 'detached' });
+    assert.equal(cluster.dev.stdout.match(/n\d joins, at port/g)?.length, 1, 'a double click adds one node');
     for (const done of ['node|add', 'node|kill', 'members|remove']) {
       assert.ok(cluster.dev.stdout.includes(`"action":"${done}"`), `the audit log has ${done}`);
     }
@@ -312,7 +444,11 @@ describe('the status page', { skip: skipWithoutBrowser }, () => {
       .getByText(/PC\/XX/)
       .waitFor();
     assert.ok(await plan.getByRole('button', { name: 'Apply' }).isDisabled());
+    await assertOnKoreanPhone(page);
     await plan.getByLabel('Policy').fill('R=1 W=3 STRICT');
+    await plan.getByLabel('Keys that begin with').fill('.');
+    await plan.getByText('A browser cannot send the names').waitFor();
+    await plan.getByLabel('Keys that begin with').fill('lock:');
     await plan.getByText('a read needs 1 and a write needs 3 of 3 replicas').waitFor();
     await plan.getByRole('button', { name: 'Apply' }).click();
     await policies.getByText('Applied on all nodes.').waitFor();
@@ -327,6 +463,41 @@ describe('the status page', { skip: skipWithoutBrowser }, () => {
     await page.getByRole('link', { name: 'Overview' }).click();
   });
 
+  test('every view is translated, and shows all columns of its tables on a phone', async () => {
+    const client = new RedisClient(cluster.respPort(0));
+    const long = 'x'.repeat(60);
+    await page.goto(`${pageOf(0)}#overview`);
+    await client.ask(['DURE.POLICY', 'SET', long, 'PC/EC']);
+    let isOver = false;
+    const load = (async () => {
+      while (!isOver) await client.ask(['INCRBYFLOAT', long, '1']);
+    })();
+    try {
+      await page.getByRole('region', { name: 'Hot keys' }).getByText(long).waitFor();
+      await page.getByRole('rowheader', { name: 'incrbyfloat' }).waitFor();
+      await assertOnKoreanPhone(page);
+    } finally {
+      isOver = true;
+      await load;
+    }
+    await page.goto(`${pageOf(0)}#ring/${long}`);
+    await page.locator('.place').waitFor();
+    await assertOnKoreanPhone(page);
+    await page.goto(`${pageOf(0)}#manage`);
+    await page.getByRole('rowheader', { name: long }).waitFor();
+    await page.locator('[data-member="n3"]').getByRole('button', { name: 'Decommission…' }).click();
+    await page.getByText('Only 2 members will be left').waitFor();
+    await assertOnKoreanPhone(page);
+    await page.goto(`${pageOf(0)}#data/${long}`);
+    await page.getByLabel('Time to live').fill('soon');
+    await page.getByRole('button', { name: 'Save' }).click();
+    await page.getByText('expected a time with its unit').waitFor();
+    await assertOnKoreanPhone(page);
+    await client.ask(['DURE.POLICY', 'UNSET', long]);
+    client.end();
+    await page.getByRole('link', { name: 'Overview' }).click();
+  });
+
   test('is in Korean for a Korean browser, fits a phone, and switches to English on request', async () => {
     const phone = { locale: 'ko-KR', viewport: { width: 360, height: 740 }, colorScheme: 'dark' } as const;
     const { page: korean } = await openPage(browser, pageOf(1), phone);
@@ -334,6 +505,10 @@ describe('the status page', { skip: skipWithoutBrowser }, () => {
     await cluster.kill(2);
     await korean.getByText('노드를 다시 시작하세요.').waitFor();
     await korean.getByRole('heading', { name: /노드 중단: n3 .+ 동안 응답 없음/ }).waitFor();
+    await korean.goto(`${pageOf(1)}#trial`);
+    await korean.getByRole('button', { name: '되살리기' }).waitFor();
+    await assertTranslated(korean);
+    await korean.goto(`${pageOf(1)}#overview`);
     await cluster.restart(2);
     const width = await korean.evaluate('document.documentElement.scrollWidth');
     assert.ok(Number(width) <= 360, `nothing is wider than the phone: ${width}`);

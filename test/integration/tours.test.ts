@@ -6,10 +6,13 @@
 import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
 import { after, before, describe, test } from 'node:test';
+import { isDeepStrictEqual } from 'node:util';
 import type { Browser, Locator, Page } from 'playwright-core';
 import type { TopologyResponse } from '../../src/http/api/topology-json.ts';
+import type { ClusterOverview } from '../../src/http/page/cluster-overview.ts';
 import { BROWSER_MS, openBrowser, openPage, skipWithoutBrowser } from '../support/browser.ts';
 import { TestCluster } from '../support/cluster.ts';
+import { assertOnKoreanPhone } from '../support/page-checks.ts';
 import { until } from '../support/wait.ts';
 
 const refused = /→ TRYAGAIN only \d of 3 replicas/;
@@ -20,15 +23,10 @@ const tours: readonly (readonly [id: string, results: readonly (readonly RegExp[
   [
     'vector-clocks',
     [
-      [/→ OK/, /"milk" \[n1, \d+\]$/],
-      [/→ "milk"/, /counter\]\n"bread" \[n1, \d+\]$/],
-      [
-        /counter\]\n"bread\+eggs" \[n1, (\d+)\] \[(n[23]), \d+\]\n"bread\+tea" \[n1, \1\] \[(?!\2)n[23], \d+\]$/,
-      ],
-      [
-        /→ "bread\+tea" and "bread\+eggs"/,
-        /counter\]\n"bread\+eggs\+tea" \[n1, \d+\] \[n2, \d+\] \[n3, \d+\]$/,
-      ],
+      [/→ OK/, /"milk" \[n1, 1\]$/],
+      [/→ "milk"/, /counter\]\n"bread" \[n1, 2\]$/],
+      [/counter\]\n"bread\+eggs" \[n1, 2\] \[(n[23]), 1\]\n"bread\+tea" \[n1, 2\] \[(?!\1)n[23], 1\]$/],
+      [/→ "bread\+tea", "bread\+eggs"/, /counter\]\n"bread\+eggs\+tea" \[n1, 3\] \[n2, 1\] \[n3, 1\]$/],
     ],
   ],
   [
@@ -51,25 +49,28 @@ const tours: readonly (readonly [id: string, results: readonly (readonly RegExp[
         /Consistent hashing [23]\d % 2\d %\nhash mod 3 → 4 75 % 25 %\n/,
         /for 5 nodes copies 2\d % of the replicas; modulo would copy 40 %\.$/,
       ],
-      [/n4 1 → 0\.5 .* 75 % → [45]\d %/],
+      // In proportion to the weights: 2/7 and 1/7 of the first replicas, and 6/7 and 3/7 of the keys.
+      [
+        /(n[1-3] 1 2[4-6] % → (2[7-9]|30) % 7\d % → (8[1-9]|90) %\n){3}n4 1 → 0\.5 2[4-6] % → 1[345] % 7\d % → 4[1-5] %/,
+      ],
       [/n1 1 .* → 100 %/, /n4 0\.5 → 0 .* → 0 %/],
     ],
   ],
   [
     'election',
     [
-      [/→ OK/, /n[23] leader \d+/],
+      [/→ OK/, /n[23] leader 1\b/],
       [/→ OK/, /no answer/, /(n\d) has replaced (?!\1)n[23]\./],
       [/SET page.* 20 .*→ OK/, /no answer .*(has not answered|entries missing)/],
-      [/(n[23]) up to date\n\1> GET page.*→ "20"[\s\S]*\1 follower \d+/],
+      [/(n[23]) up to date\n\1> GET page.*→ "20"[\s\S]*\1 follower [2-9]\b/],
     ],
   ],
   [
     'gossip',
     [
-      [/n3 (\w+ #\d+, \S+ ){2}alive #\d+$/],
+      [/n3 (\w+ #\d, \S+ ){2}alive #\d$/],
       [/n1 .*down #/, /no answer/, /(n\d) suspect\n[\s\S]*\1 down/],
-      [/n3 (\w+ #\d+, \S+ ){2}alive #\d+\n/, /n1 down/, /n1 alive/],
+      [/n3 (\w+ #\d, \S+ ){2}alive #\d\n/, /n1 down/, /n1 alive/],
     ],
   ],
   ['sloppy-quorum', [[/first .*→ OK/], [/second .*→ OK/], [/→ "first"/], [/→ "second"/]]],
@@ -94,7 +95,7 @@ const tours: readonly (readonly [id: string, results: readonly (readonly RegExp[
     'policies',
     [
       [/bob \(PA\/EL\) → OK/, refused, refused, refused, /bob \(PA\/EL SIBLINGS\) → OK/],
-      [/→ "bob"/, /→ "ann"/, /→ "ann"/, /→ "ann"/, /→ "bob" and "ann"/],
+      [/→ "bob"/, /→ "ann"/, /→ "ann"/, /→ "ann"/, /→ "bob", "ann"/],
     ],
   ],
   ['hinted-handoff', [[/→ OK/], [/→ "bread"/]]],
@@ -154,14 +155,20 @@ describe('guided tours', { skip: skipWithoutBrowser }, () => {
 
   async function open(id: string): Promise<void> {
     await page.goto(`${url}#trial/${id}`);
-    await region().locator(`button[value="${id}"][aria-pressed="true"]:enabled`).waitFor();
+    await region().locator(`button[value="${id}"][aria-pressed="true"]`).waitFor();
   }
 
   async function isRestored(): Promise<boolean> {
+    if (!isDeepStrictEqual(await devState(), { faults: {} })) return false;
     const { members } = await api<TopologyResponse>('v1/topology');
     const { keys } = await api<{ keys: readonly unknown[] }>('v1/keys');
     return members.length === 3 && members.every(({ live }) => live) && keys.length === 0;
   }
+
+  const devState = async (): Promise<ClusterOverview['dev']> => (await api<ClusterOverview>('app/look')).dev;
+  const untilRestored = (): Promise<void> =>
+    until(isRestored, 'three live members, no faults and no keys', BROWSER_MS);
+  const cardOf = (id: string): Locator => page.locator(`[data-node="${id}"]`);
 
   test('every tour is tested', async () => {
     await region().waitFor();
@@ -185,9 +192,11 @@ describe('guided tours', { skip: skipWithoutBrowser }, () => {
           new RegExp(parts.map(({ source }) => source).join(String.raw`[\s\S]*`)),
         );
       }
+      assert.equal(await region().getByRole('alert').count(), 0);
       const manual = (await region().getByText('Explanation:').textContent()) ?? '';
       assert.ok(existsSync(new URL(`../../${manual.split(' ').at(-1)}`, import.meta.url)), manual);
-      await until(isRestored, 'three live members and no keys');
+      await assertOnKoreanPhone(page);
+      await untilRestored();
     });
   }
 
@@ -201,12 +210,76 @@ describe('guided tours', { skip: skipWithoutBrowser }, () => {
     assert.ok((await trees.locator('rect.differs').count()) >= 5, 'each level has a differing hash');
   });
 
-  test('leaving the view restores the cluster', async () => {
+  test('a double click runs one step, the tour survives a change of view, and Cancel restores the cluster', async () => {
     await open('cap');
+    const step = region().getByRole('button', { name: 'Run this step' });
+    await step.click();
+    await region().locator('.tour > li').nth(1).waitFor();
+    // The second click of a double click, which arrives when a fast step has already ended.
+    await step.dispatchEvent('click', { detail: 2 });
+    assert.ok(await step.isEnabled());
+    assert.ok(await cardOf('n1').getByRole('button').first().isDisabled(), 'no other fault is offered');
+    await page.getByRole('link', { name: 'Ring', exact: true }).click();
+    await page.getByText('Shares of all keys').waitFor();
+    await assertOnKoreanPhone(page);
+    await page.getByRole('link', { name: 'Return to the running tour' }).click();
+    assert.match(await runStep(1), refused);
+    await region().getByRole('button', { name: 'Cancel the tour' }).click();
+    await region().getByText('The tour was cancelled.').waitFor();
+    await untilRestored();
+  });
+
+  test('a tour breaks nothing while a node is down, and starts when it is back', async () => {
+    await cardOf('n3').getByRole('button', { name: 'Kill' }).click();
+    await cardOf('n3').getByRole('button', { name: 'Revive' }).waitFor();
+    await open('hinted-handoff');
+    await region().getByText('n3 is not running. Revive it above.').waitFor();
+    assert.ok(await region().getByRole('button', { name: 'Run this step' }).isDisabled());
+    assert.deepEqual(await devState(), { faults: { n3: 'kill' } });
+    await assertOnKoreanPhone(page);
+    await cardOf('n3').getByRole('button', { name: 'Revive' }).click();
+    assert.match(await runStep(0), /→ OK/);
+  });
+
+  test('a reload revives the node that the tour has killed', async () => {
+    assert.deepEqual(Object.values((await devState())!.faults), ['kill']);
+    await page.reload();
+    await region().getByRole('button', { name: 'Run this step', disabled: false }).waitFor();
+    assert.deepEqual(
+      await devState(),
+      { faults: {}, tour: 'running' },
+      'the link has started the tour again',
+    );
+    await region().getByRole('button', { name: 'Cancel the tour' }).click();
+    await untilRestored();
+  });
+
+  test('a second tab waits for the first, whose closing removes the node that is still joining', async () => {
+    const { page: other } = await openPage(browser, `${url}#trial/consistent-hashing`);
+    const step = other.getByRole('button', { name: 'Run this step' });
+    await step.click();
+    await open('tombstones');
+    await region().getByText('Another tab runs a tour.').waitFor();
+    const joins = (): number => cluster.dev.stdout.split('joins, at port').length;
+    const before = joins();
+    await step.click();
+    await until(() => joins() > before, 'a node is started', BROWSER_MS);
+    await other.context().close();
+    await region().getByRole('button', { name: 'Run this step', disabled: false }).waitFor();
+    assert.equal((await api<TopologyResponse>('v1/topology')).members.length, 3);
+    await until(() => cluster.file().nodes.length === 3, 'its process has exited', BROWSER_MS);
+  });
+
+  test('a tour ends when another node dies, and undoes only its own fault', async () => {
     await runStep(0);
-    assert.equal(await isRestored(), false);
-    await page.goto(`${url}#ring`);
-    await until(isRestored, 'three live members and no keys');
+    const victim = 'n2' in (await devState())!.faults ? 'n3' : 'n2';
+    await cluster.kill(Number(victim.slice(1)) - 1);
+    await region().getByText('The tour has ended, because a node stopped').waitFor();
+    const isUndone = async (): Promise<boolean> =>
+      isDeepStrictEqual(await devState(), { faults: { [victim]: 'kill' } });
+    await until(isUndone, 'the isolated node is connected again', BROWSER_MS);
+    await cardOf(victim).getByRole('button', { name: 'Revive' }).click();
+    await untilRestored();
     assert.deepEqual(errors, []);
   });
 });

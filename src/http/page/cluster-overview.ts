@@ -15,6 +15,7 @@ import { fetchClusterStatus } from '../client/status-fetch.ts';
 import { withKeyNames } from '../client/status-login.ts';
 import type { HIDDEN_PREFIX } from '../key-names.ts';
 import type { StatusResponse } from '../status.ts';
+import type { DevState } from './fault-injection.ts';
 
 /** A node's entry in the view, with a summary in place of its full status. */
 export interface PageNode extends Omit<NodeView, 'answer'> {
@@ -24,6 +25,8 @@ export interface PageNode extends Omit<NodeView, 'answer'> {
     /** The number of hints (rows) that it holds for other nodes. */
     readonly hintsKept: number;
     readonly descents: readonly DescentStatus[];
+    /** The members that it reaches, including itself. */
+    readonly reaches: readonly string[];
   };
   /** Absent if the node did not report it. */
   readonly activity?: ActivityResponse;
@@ -36,8 +39,8 @@ export interface ClusterOverview extends Omit<ClusterView, 'nodes'> {
   /** Why client activity is hidden: the visitor is not logged in, or lacks administrator permissions. */
   readonly locked?: LockedReason;
   readonly nodes: readonly PageNode[];
-  /** True if fault injection is available, which it is under `dure dev`. */
-  readonly mayBreak?: boolean;
+  /** Present if fault injection is available, which it is under `dure dev`. */
+  readonly dev?: DevState;
 }
 
 /** Stands for the key prefixes that the visitor may not see. */
@@ -148,6 +151,7 @@ function summaryOf(answer: StatusResponse): NonNullable<PageNode['own']> {
     hintsKept: hints?.count ?? 0,
     // Older versions do not report them.
     descents: repair?.descents ?? [],
+    reaches: members.filter(({ id, reachable }) => reachable || id === node).map(({ id }) => id),
     ...(change === undefined ? {} : { change }),
   };
 }

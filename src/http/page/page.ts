@@ -75,9 +75,8 @@ export function addPageRoutes(
     const data = (await authenticator.hasBadCredentials(request))
       ? { ...(await overview(undefined)), locked: 'unauthorized' }
       : await overview(request.headers.authorization);
-    return reply
-      .header('cache-control', 'no-store')
-      .send({ ...data, mayBreak: faultInjector?.isAvailable === true });
+    const dev = faultInjector?.isAvailable === true ? { dev: faultInjector.state } : {};
+    return reply.header('cache-control', 'no-store').send({ ...data, ...dev });
   });
   app.get('/app/*', sendFile);
 }

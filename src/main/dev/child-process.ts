@@ -33,6 +33,8 @@ export class ManagedChild implements Child {
   isRestartPending = false;
   /** True if the process was sent SIGKILL and is about to exit. */
   isKilled = false;
+  isFrozen = false;
+  linkFault: 'cut' | 'slow' | undefined = undefined;
   starts = 0;
   #settled: PromiseWithResolvers<void> = Promise.withResolvers();
   #ended: PromiseWithResolvers<void> = Promise.withResolvers();
@@ -61,6 +63,8 @@ export class ManagedChild implements Child {
     this.hasExited = false;
     this.isRestartPending = false;
     this.isKilled = false;
+    this.isFrozen = false;
+    this.linkFault = undefined;
     this.starts++;
   }
 

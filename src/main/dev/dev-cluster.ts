@@ -296,17 +296,19 @@ async function runCluster(cluster: Cluster): Promise<number> {
     // The reader closed the pipe (`dure dev | head`).
     process.stdout.on('error', () => done());
   });
+  const tls = callTlsOf(config.tls);
   const supervisor = new Supervisor({
     dataDir,
     port: plan.port,
     settings,
     environment: nodeEnvironment(),
     isPretty,
+    tls,
     interSiteDelayMs: cluster.delayMs,
   });
   supervisor.start(plan.specs);
   await Promise.race([Promise.all(supervisor.children.map(({ settled }) => settled)), stopped]);
-  const login = { password: config.password, tls: callTlsOf(config.tls) };
+  const login = { password: config.password, tls };
   if (supervisor.children.some(({ isReady }) => isReady))
     process.stdout.write(welcome(cluster, supervisor, await siteCostOf(cluster, supervisor, login)));
   const resize = new Resize({ supervisor, login, out: process.stdout });

@@ -14,20 +14,24 @@ import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { lockOwner } from '../../adapters/storage/directory-lock.ts';
+import type { CallTls } from '../../http/client/call-tls.ts';
+import type { DevState, FaultAction } from '../../http/page/fault-injection.ts';
 import { EXIT } from '../exit-codes.ts';
 import { CLI_SCRIPT, describeExit, type NodeReport, terminate } from '../process/node-child.ts';
 import { type Child, ManagedChild } from './child-process.ts';
 import { commandOf, restartCommand } from './command-hints.ts';
-import type { FaultRequest } from './fault-injection.ts';
+import type { FaultRequest, ParentMessage, TourRequest } from './fault-injection.ts';
 import { dataOf, departedFrom, writeClusterFile } from './files.ts';
 import { type NodeSpec, nextNodeSpec, nodeOf, writeNodeConfig } from './node-specs.ts';
 import { claimRestartRequest, finishRestartRequest } from './restart.ts';
+import { TourKeeper } from './tour-keeper.ts';
 
 export type { Child } from './child-process.ts';
 
 /** An IPC message from a node to `dure dev`. */
 interface NodeMessage extends NodeReport {
   readonly fault?: FaultRequest;
+  readonly tour?: TourRequest;
 }
 
 /** The link faults that can be injected. The delay applies in each direction. */
@@ -54,6 +58,7 @@ export interface SupervisorOptions {
   readonly environment: NodeJS.ProcessEnv;
   /** Use human-readable logs, and prefix each line with its node ID. */
   readonly isPretty: boolean;
+  readonly tls: CallTls;
 }
 
 export class Supervisor {
@@ -67,9 +72,14 @@ export class Supervisor {
   #hasStarted = false;
   readonly #failed: PromiseWithResolvers<void> = Promise.withResolvers();
   readonly #pollTimer: NodeJS.Timeout;
+  readonly #tours: TourKeeper;
+  /** The state that the nodes were last sent, as JSON. */
+  #announced = '';
 
   constructor(options: SupervisorOptions) {
     this.#options = options;
+    const apply = (id: string, action: FaultAction): Child | undefined => this.#applyFault(id, action);
+    this.#tours = new TourKeeper({ supervisor: this, apply, tls: options.tls });
     this.#pollTimer = setInterval(() => this.#poll(), pollIntervalMs);
   }
 
@@ -84,6 +94,21 @@ export class Supervisor {
 
   get isStopping(): boolean {
     return this.#isStopping;
+  }
+
+  get faults(): DevState['faults'] {
+    const faultOf = (child: ManagedChild): DevState['faults'][string] | undefined => {
+      if (child.hasExited || child.isKilled) return 'kill';
+      if (child.isFrozen) return 'freeze';
+      if (child.subprocess === undefined) return 'external';
+      return child.linkFault ?? (this.#cutSites.has(child.node.site) ? 'cut-site' : undefined);
+    };
+    return Object.fromEntries(
+      this.#members.flatMap((child) => {
+        const fault = faultOf(child);
+        return fault === undefined ? [] : [[child.node.id, fault]];
+      }),
+    );
   }
 
   /** Resolves when there is nothing to supervise: all nodes have exited before any was ready, or have left the cluster. */
@@ -122,6 +147,7 @@ export class Supervisor {
   /** Stops all processes with SIGTERM, and kills those that have not exited after ten seconds. */
   async stop(): Promise<void> {
     this.#isStopping = true;
+    this.#tours.end();
     for (const child of this.#children) if (!child.hasExited) this.#terminate(child);
     await Promise.all(this.#children.map(({ ended }) => ended));
     clearInterval(this.#pollTimer);
@@ -142,18 +168,24 @@ export class Supervisor {
   #run(child: ManagedChild): void {
     const subprocess = this.#spawn(child);
     child.onStarted(subprocess.pid ?? 0, subprocess);
+    const notify = (message: ParentMessage): void => void subprocess.send(message, () => {});
     subprocess.on('message', (message: NodeMessage) => {
-      if (message.fault !== undefined) this.#injectFault(message.fault);
-      if (message.departed !== undefined) child.departed = message.departed;
+      if (message.fault !== undefined) this.#tours.onFault(message.fault);
+      if (message.tour !== undefined) this.#tours.onRequest(message.tour, notify);
+      this.#announce();
+      if (message.departed !== undefined) {
+        child.departed = message.departed;
+        this.#tours.onDeparted(child);
+      }
       if (message.ready !== true) return;
       child.onReady();
       this.#hasStarted = true;
       finishRestartRequest(this.#options.dataDir, child.node.id);
       // Enable fault injection on the node's status page.
-      subprocess.send({ mayBreak: true }, () => {});
+      notify({ dev: this.#state });
     });
     // Before its first heartbeat, which measures the round trip.
-    if (child.node.site !== undefined) this.#setLinks(child, 'mend');
+    if (child.node.site !== undefined) this.#sendLinks(child);
     const onExit = (code: number | null, signal: string | null): void => {
       if (code === EXIT.notMember) child.departed ??= 'removed';
       this.#onExit(child, describeExit(code, signal), code !== 0);
@@ -194,6 +226,7 @@ export class Supervisor {
    * @param hasFailed true unless it exited cleanly
    */
   #onExit(child: ManagedChild, how: string, hasFailed: boolean): void {
+    if (!child.isKilled && !child.isJoining && child.departed === undefined) this.#tours.end();
     if (!this.#isStopping && child.departed === undefined) {
       if (child.isRestartPending) {
         this.#run(child);
@@ -214,30 +247,47 @@ export class Supervisor {
     if (this.#hasFailed) this.#failed.resolve();
   }
 
-  /** Executes a fault-injection request from the status page. */
-  #injectFault({ id, action }: FaultRequest): void {
-    if (action === 'add') {
-      if (!this.#isStopping) this.#add();
-      return;
-    }
+  get #state(): DevState {
+    return { faults: this.faults, tour: this.#tours.phase };
+  }
+
+  /** Sends the state to the nodes' status pages if it has changed. */
+  #announce(): void {
+    const dev = this.#state;
+    const text = JSON.stringify(dev);
+    if (text === this.#announced) return;
+    this.#announced = text;
+    for (const { subprocess, isReady } of this.#members) if (isReady) subprocess?.send({ dev }, () => {});
+  }
+
+  /** Executes a fault-injection request from the status page. Returns the node that `add` has started. */
+  #applyFault(id: string, action: FaultAction): Child | undefined {
+    if (this.#isStopping) return undefined;
+    if (action === 'add') return this.#add();
     const child = this.#members.find(({ node }) => node.id === id);
-    if (child === undefined || this.#isStopping) return;
+    if (child === undefined) return undefined;
     if (action === 'kill') {
       child.isKilled = true;
       this.#signal(child, 'SIGKILL');
-    } else if (action === 'freeze') this.#signal(child, 'SIGSTOP');
-    else if (action === 'cut-site' || action === 'mend-site')
+    } else if (action === 'cut-site' || action === 'mend-site')
       this.#setSiteLinks(child, action === 'cut-site');
-    else if (action !== 'revive') this.#setLinks(child, action);
-    else if (child.hasExited) this.#restart(child);
-    else if (child.isKilled) child.isRestartPending = true;
-    else this.#signal(child, 'SIGCONT');
+    else if (action !== 'revive' && action !== 'freeze') {
+      child.linkFault = action === 'mend' ? undefined : action;
+      this.#sendLinks(child);
+    } else if (action === 'revive' && child.hasExited) this.#restart(child);
+    else if (action === 'revive' && child.isKilled) child.isRestartPending = true;
+    else {
+      child.isFrozen = action === 'freeze';
+      this.#signal(child, child.isFrozen ? 'SIGSTOP' : 'SIGCONT');
+    }
+    return undefined;
   }
 
-  #setLinks({ node: { site }, subprocess }: ManagedChild, fault: keyof typeof linkFaults): void {
+  #sendLinks({ node: { site }, subprocess, linkFault }: ManagedChild): void {
     const interSite = { isCut: this.#cutSites.has(site), delayMs: this.#options.interSiteDelayMs ?? 0 };
+    const own = linkFaults[linkFault ?? 'mend'];
     subprocess?.send(
-      { links: { ...linkFaults[fault], ...(interSite.isCut || interSite.delayMs > 0 ? { interSite } : {}) } },
+      { links: { ...own, ...(interSite.isCut || interSite.delayMs > 0 ? { interSite } : {}) } },
       () => {},
     );
   }
@@ -247,17 +297,19 @@ export class Supervisor {
     if (isCut) this.#cutSites.add(site);
     else this.#cutSites.delete(site);
     for (const child of this.#members)
-      if (child.node.site === site && !child.hasExited) this.#setLinks(child, 'mend');
+      if (child.node.site === site && !child.hasExited) this.#sendLinks(child);
   }
 
   /** Adds a node on request from the status page. */
-  #add(): void {
+  #add(): Child | undefined {
     try {
       const child = this.addNode();
       process.stdout.write(`${child.node.id} joins, at port ${child.node.respPort}.\n`);
       child.settled.then(() => this.markJoined(child));
+      return child;
     } catch (error) {
       process.stderr.write(`dure: ${(error as Error).message}\n`);
+      return undefined;
     }
   }
 
@@ -290,6 +342,7 @@ export class Supervisor {
       if (departedFrom(dataDir, ids).has(id)) child.departed = 'removed';
       this.#onExit(child, 'has exited', false);
     }
+    this.#announce();
   }
 
   /** Stops a node's process if it is running, and starts a new one. */

@@ -22,6 +22,9 @@ describe('routes of the guided tours', () => {
   const proxied: (readonly unknown[])[] = [];
   const faultInjector = {
     isAvailable: true,
+    state: { faults: {} },
+    beginTour: async () => undefined,
+    recordKeys: (): void => {},
     inject: (): void => {},
     proxy: async (_member: unknown, ...request: readonly unknown[]) => {
       proxied.push(request);
@@ -73,6 +76,21 @@ describe('routes of the guided tours', () => {
       assert.equal(await inspect(body), 200);
     }
     assert.equal(flush.mock.callCount(), 1);
+  });
+
+  test('only an administrator begins a tour, under "dure dev", and not while another runs', async (t) => {
+    const begin = t.mock.method(faultInjector, 'beginTour');
+    const request = async (headers: Readonly<Record<string, string>>): Promise<number> =>
+      (await sendRaw(port, '/app/tour', { method: 'POST', headers })).status;
+    assert.equal(await request({}), 401);
+    assert.equal(await request(loginOf('reader')), 403);
+    assert.equal(await request({ ...loginOf('admin'), origin: 'https://other.example' }), 403);
+    faultInjector.isAvailable = false;
+    assert.equal(await request(loginOf('admin')), 404);
+    faultInjector.isAvailable = true;
+    assert.equal(begin.mock.callCount(), 0);
+    assert.equal(await request(loginOf('admin')), 503);
+    assert.deepEqual(begin.mock.calls[0]!.arguments, [loginOf('admin').authorization]);
   });
 
   test('the user must be allowed to read each key', async () => {

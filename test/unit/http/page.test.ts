@@ -18,6 +18,9 @@ describe('routes of the page', () => {
   const proxied: (readonly unknown[])[] = [];
   const faultInjector = {
     isAvailable: true,
+    state: { faults: {} },
+    beginTour: async () => undefined,
+    recordKeys: (): void => {},
     inject: (id: string, fault: string): void => void injected.push(`${fault} ${id}`),
     proxy: async (...request: readonly unknown[]) => {
       proxied.push(request);
