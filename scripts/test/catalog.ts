@@ -334,6 +334,10 @@ export const AREAS: readonly Area[] = [
   { paths: ['test/scenarios'], tests: ['sim/scenarios'] },
   { paths: ['test/compat'], tests: ['compat/*'] },
   { paths: ['src/node/services/upgrade', 'test/released', 'test/fixtures/released'], tests: ['released/*'] },
+  {
+    paths: under('src/main/dev', 'fault-injection.ts supervisor.ts tour-keeper.ts'),
+    tests: under('integration', 'page tours'),
+  },
   // Tests that follow a page of the manual
   { paths: ['docs/concepts/consistency.md'], tests: under('integration', 'examples presets') },
   {
