@@ -380,3 +380,18 @@ test('long transactions of several connections run one at a time', () =>
     },
     smallRequests,
   ));
+
+test('blocked commands with many keys leave room in the buffers for other clients', () =>
+  withServer(
+    undefined,
+    async ({ connect, server }) => {
+      const blpop = command('BLPOP', ...Array.from({ length: 2000 }, (_, at) => `{a}${at}`), '0');
+      (await connect()).send(blpop);
+      await until(() => server.isUnderMemoryPressure, 'the first is blocked');
+      const client = await connect();
+      client.send(blpop + command('GET', 'a'));
+      await client.until(() => client.received.endsWith('$-1\r\n'), 'the replies');
+      assert.match(client.received, /^-TRYAGAIN /);
+    },
+    { bufferedBytesMax: MiB },
+  ));
