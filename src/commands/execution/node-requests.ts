@@ -333,11 +333,19 @@ export function gatherValues<T extends Uint8Array | undefined>(
       error ?? (bytes > bytesMax ? tooManyValuesError(bytesMax) : isCrowded ? errorCrowded : undefined);
     if (failure !== undefined || --left === 0) shared.gatheredBytes -= bytes;
   };
-  const counting: typeof request = (key, index, done) =>
-    request(key, index, (error, value) => {
+  // A command may name a large key many times. In a transaction it cannot change meanwhile, so one copy serves them all.
+  const isRepeatable = call.isInTransaction && keys === call.keys;
+  let large: Map<ByteString, T> | undefined;
+  const counting: typeof request = (key, index, done) => {
+    const onValue: typeof done = (error, value) => {
       if (failure === undefined) add(error, value?.length ?? 0);
+      if (isRepeatable && (value?.length ?? 0) > LARGE_BYTES) large = (large ?? new Map()).set(key, value);
       done(failure, value);
-    });
+    };
+    const known = large?.get(key);
+    if (known === undefined) request(key, index, onValue);
+    else onValue(undefined, known);
+  };
   return gather(call, keys, counting, then);
 }
 

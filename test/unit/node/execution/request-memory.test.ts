@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { LARGE_BYTES } from '../../../../src/node/api/large-values.ts';
 import { ARGUMENT_BYTES, KEY_BYTES, MANY_ARGUMENTS } from '../../../../src/node/api/request-cost.ts';
+import { ChunkedString } from '../../../../src/rows/chunked-string.ts';
 import { PART_LIMITS } from '../../../../src/rows/parts.ts';
 import type { Answer } from '../../../support/fake-server.ts';
 import { nodesWithMutant } from '../../../support/mutant-nodes.ts';
@@ -80,6 +81,14 @@ describe('large replies', () => {
 
   it('pile up without the budget', async () => {
     assert.ok((await repliesHeld(chunked, ['GET key'], 'replies-unbounded')) > 3);
+  });
+
+  it('take one copy of a key that MGET names many times', (context) => {
+    const client = new PumpedClient(begin(), 'n2');
+    client.askAndWait(chunked);
+    const copies = context.mock.method(ChunkedString.prototype, 'whole').mock;
+    assert.match(client.askAndWait(`MGET${' key'.repeat(2000)}`), /^-ERR the values are more than/);
+    assert.equal(copies.callCount(), 1);
   });
 
   it('keep their place in a pipeline', () => {
