@@ -36,7 +36,10 @@ class OrderedSet<T> {
   }
 
   add(item: T): void {
-    const spot = this.#list.find((other) => this.#isBefore(other, item));
+    // Most items come in order, and then need only one comparison.
+    const last = this.#list.at(-1);
+    const isLast = last === undefined || this.#isBefore(last, item);
+    const spot = this.#list.find(isLast ? () => true : (other) => this.#isBefore(other, item));
     if (this.#list.get(spot) !== item) this.#list.insert(spot, item);
   }
 
@@ -103,13 +106,13 @@ export class PendingIndex {
 
   /** Reads the entries that the index lacks. If it is abandoned or throws, the next call goes on from there. */
   *update(stream: Stream, group: ByteString): Steps<void> {
-    let count = 0;
-    for (const pending of this.#scanFrom === undefined ? [] : stream.pendingFrom(group, this.#scanFrom)) {
-      this.#add(pending);
-      this.#scanFrom = `${pending.id}\0`;
-      if (++count % STEP_ITEMS === 0) yield;
+    while (this.#scanFrom !== undefined) {
+      const page = stream.pendingPage(group, this.#scanFrom, STEP_ITEMS);
+      for (const pending of page) this.#add(pending);
+      this.#scanFrom = page.length < STEP_ITEMS ? undefined : `${page.at(-1)!.id}\0`;
+      if (this.#scanFrom !== undefined) yield;
     }
-    this.#scanFrom = undefined;
+    let count = 0;
     for (const id of this.#unread) {
       const pending = stream.pendingOf(group, id);
       if (pending !== undefined) this.#add(pending);

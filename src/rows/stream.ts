@@ -276,6 +276,13 @@ export function pendingRecord(
   return { name: groupPrefix('p', group) + id, value };
 }
 
+function decodePending(name: ByteString, value: Uint8Array): PendingEntry {
+  const reader = new ByteReader(value);
+  const deliveredAt = reader.u48();
+  const deliveries = reader.u48();
+  return { id: idOfName(name), consumer: reader.text(), deliveredAt, deliveries };
+}
+
 /**
  * Returns true if a record has the layout of a restored stream, so that `Stream` can read it.
  * @throws CodedError `protocol` if the value is truncated
@@ -671,6 +678,17 @@ export class Stream {
       yield this.#pendingAt(name);
   }
 
+  /** Returns up to `countMax` of a group's pending entries from an ID on. It is faster than `pendingFrom` for many. */
+  pendingPage(group: ByteString, id: StreamId, countMax: number): PendingEntry[] {
+    const values = this.#values;
+    const prefix = groupPrefix('p', group);
+    const begin = values.rankOf(prefix + id);
+    return values
+      .entriesBetween(begin, begin + countMax)
+      .filter(({ name }) => name.startsWith(prefix))
+      .map((entry) => decodePending(entry.name, values.valueOfEntry(entry).value));
+  }
+
   pendingCount(group: ByteString): number {
     const [begin, end] = this.#ranksOfPending(group);
     return end - begin;
@@ -687,10 +705,7 @@ export class Stream {
   }
 
   #pendingAt(name: ByteString): PendingEntry {
-    const reader = new ByteReader(this.#values.get(name)!.value);
-    const deliveredAt = reader.u48();
-    const deliveries = reader.u48();
-    return { id: name.slice(-idBytes), consumer: reader.text(), deliveredAt, deliveries };
+    return decodePending(name, this.#values.get(name)!.value);
   }
 
   setPending(group: ByteString, entry: PendingEntry): void {
