@@ -35,6 +35,10 @@ export class BatchFootprint {
     this.#limits = limits;
   }
 
+  get rowBytes(): number {
+    return this.#rowBytes;
+  }
+
   get #heapBytes(): number {
     return this.#keyCount * KEY_BYTES + this.#collectionBytes;
   }

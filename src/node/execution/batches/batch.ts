@@ -418,6 +418,10 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
     return [...this.#states.values(), ...this.#guesses.states];
   }
 
+  get rowBytes(): number {
+    return this.#footprint.rowBytes;
+  }
+
   get listings(): ListingRequests {
     return this.#owner.source.listings(this);
   }

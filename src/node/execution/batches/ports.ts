@@ -21,6 +21,8 @@ export interface BatchHandle<J extends BatchJob, L extends ExecutionLane> extend
   readonly states: readonly KeyState[];
   readonly wall: number;
   readonly bytes: number;
+  /** The bytes of the rows that it has loaded. */
+  readonly rowBytes: number;
   readonly deadline: number;
   readonly hasWaited: boolean;
   readonly isStale: boolean;

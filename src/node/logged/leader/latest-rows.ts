@@ -11,6 +11,7 @@ import { rowKeySlot } from '../../../rows/key.ts';
 import type { Row } from '../../../rows/row.ts';
 import { rowTimestamp } from '../../../rows/row.ts';
 import type { ReadDone } from '../../api/api.ts';
+import { LARGE_BYTES } from '../../api/large-values.ts';
 import type { Lane } from '../../cluster/sites/lane.ts';
 import { rowBytesMaxOf, tooManyRowBytesError } from '../../execution/admission/batch-footprint.ts';
 import { Prefetch } from '../../execution/admission/prefetch.ts';
@@ -27,6 +28,8 @@ import type { Draft } from './draft.ts';
 import type { LeaderBatch } from './job.ts';
 
 const parallelReadsMax = 256;
+/** With this growth, `pacedFetch` takes five round trips for a full window of small rows. */
+const readsPerSmallRow = 3;
 
 function setRow(
   { replica }: LoggedLane,
@@ -135,13 +138,47 @@ export function fetchRows(
       if (grant.index > fetch.grant.index) fetch.grant = grant;
       fetch.states.push(state);
     }
-    for (const fetch of byOwner.values()) fetchFromOwner(draft, loans, lane, fetch, fetched, fetchAlone);
+    const fetchMissed = pacedFetch(draft, lane, batch, fetched);
+    for (const fetch of byOwner.values()) fetchFromOwner(draft, loans, lane, fetch, fetched, fetchMissed);
     if (window.length > 0) return;
     for (const [at, { rowKey, row, error }] of states.entries())
       if (error === undefined) caches[at]?.set(rowKey, row);
     done();
   };
   fetchFrom(0);
+}
+
+/**
+ * Returns a function that fetches a row which its owner has not sent, usually because it is large. Many large rows at once would
+ * fill the links and outlast the deadline. So they are fetched one at a time, and each small row allows more in flight.
+ */
+function pacedFetch(
+  draft: Draft,
+  lane: LoggedLane,
+  batch: Pick<LeaderBatch, 'deadline' | 'noteFetched'>,
+  fetched: () => void,
+): (state: KeyState) => void {
+  const waiting: KeyState[] = [];
+  let inFlight = 0;
+  let inFlightMax = 1;
+  const start = (): void => {
+    while (waiting.length > 0 && inFlight < inFlightMax) {
+      const state = waiting.shift()!;
+      inFlight++;
+      fetchRow(draft, lane, state, batch.deadline, () => {
+        const isLarge = (state.row?.length ?? 0) > LARGE_BYTES;
+        if (isLarge) batch.noteFetched();
+        inFlightMax = isLarge ? 1 : inFlightMax + readsPerSmallRow;
+        inFlight--;
+        start();
+        fetched();
+      });
+    }
+  };
+  return (state) => {
+    waiting.push(state);
+    start();
+  };
 }
 
 /** The keys that one request fetches from their owner, and the latest of their loans. */

@@ -1,9 +1,12 @@
 /** How a leader's batches fetch rows: from its own replica and overlay, or from a majority (`latest-rows.ts`). */
 
+import type { ByteString } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
+import type { Steps } from '../../../base/steps.ts';
 import type { Policy } from '../../../policy/policy.ts';
 import type { ListingRequests } from '../../api/api.ts';
 import { foreignCollectionError } from '../../api/foreign-collection.ts';
+import { LARGE_BYTES } from '../../api/large-values.ts';
 import type { Condition } from '../../execution/batches/job.ts';
 import type { Lookup, RowSource } from '../../execution/batches/ports.ts';
 import type { KeyState } from '../../execution/transactions/transaction-view.ts';
@@ -15,10 +18,18 @@ import type { Job, LeaderBatch } from './job.ts';
 import { fetchRows, loadCollection, readAtOnce } from './latest-rows.ts';
 import { lockedListings } from './locked-listings.ts';
 
+/** Once a batch has loaded so many bytes of rows, a job with many keys loads its further large rows in steps. */
+const unpausedRowBytesMax = 4 * 1024 * 1024;
+
+/** Says of each key whether it belongs to this leader's group or is borrowed. */
+type PostponedKeys = Map<ByteString, 'own' | 'borrowed'>;
+
 export class LeaderSource implements RowSource<Job, LoggedLane> {
   readonly #draft: Draft;
   readonly #loans: Borrower;
   readonly #awaitedLoans: AwaitedLoans;
+  /** The keys whose rows this node has, and that `lookUp` has left to the batch's next `fetch` for their size. */
+  readonly #postponed: WeakMap<LeaderBatch, PostponedKeys> = new WeakMap();
 
   constructor(draft: Draft, loans: Borrower, awaitedLoans: AwaitedLoans) {
     this.#draft = draft;
@@ -35,6 +46,13 @@ export class LeaderSource implements RowSource<Job, LoggedLane> {
       return !isDeclared && this.#awaitedLoans.add(batch, state, access) ? 'remote' : access;
     state.isBlind = isDeclared && job.transaction!.isBlind;
     if (state.isBlind) return 'loaded';
+    const hasLoadedMuch =
+      isDeclared && batch.rowBytes > unpausedRowBytesMax && job.transaction!.keys.length > 2;
+    if (hasLoadedMuch && lane.replica.sizeOf(state.rowKey) > LARGE_BYTES) {
+      const postponed: PostponedKeys = this.#postponed.get(batch) ?? new Map();
+      this.#postponed.set(batch, postponed.set(state.key, access === 'own' ? 'own' : 'borrowed'));
+      return 'remote';
+    }
     return readAtOnce(this.#draft, lane, state, access === 'own', isDeclared, this.#loans)
       ? 'loaded'
       : 'remote';
@@ -53,15 +71,52 @@ export class LeaderSource implements RowSource<Job, LoggedLane> {
   }
 
   fetch(batch: LeaderBatch, states: readonly KeyState[], done: () => void): void {
+    const { lane } = batch;
+    const postponed = this.#postponed.get(batch);
+    this.#postponed.delete(batch);
+    const giveUp = (): void => {
+      batch.invalidate();
+      done();
+    };
+    const fetchRest = (rest: readonly KeyState[]): void => {
+      const lacking = rest.filter((state) => !this.#readBorrowed(lane, state));
+      fetchRows({ draft: this.#draft, loans: this.#loans }, lane, lacking, batch, done);
+    };
     this.#awaitedLoans.wait(batch, (areHeld) => {
-      if (areHeld) {
-        const lacking = states.filter((state) => !this.#readBorrowed(batch.lane, state));
-        fetchRows({ draft: this.#draft, loans: this.#loans }, batch.lane, lacking, batch, done);
-      } else {
-        batch.invalidate();
-        done();
+      if (!areHeld) giveUp();
+      else if (postponed === undefined) fetchRest(states);
+      else {
+        lane.steps.finish(this.#readPostponed(batch, states, postponed), undefined, (thrown, rest) => {
+          if (thrown !== undefined && !(thrown instanceof CodedError)) throw thrown;
+          if (rest === undefined) giveUp();
+          else fetchRest(rest);
+        });
       }
     });
+  }
+
+  /** Reads one large row in each step. Returns the keys that still lack their rows, or undefined if the batch is outdated. */
+  *#readPostponed(
+    batch: LeaderBatch,
+    states: readonly KeyState[],
+    postponed: PostponedKeys,
+  ): Steps<KeyState[] | undefined> {
+    const { lane } = batch;
+    const rest: KeyState[] = [];
+    for (const state of states) {
+      const access = postponed.get(state.key);
+      if (access === undefined) {
+        rest.push(state);
+        continue;
+      }
+      if (batch.isStale) return undefined;
+      const isRead =
+        access === 'own' ? readAtOnce(this.#draft, lane, state, true, true) : this.#readBorrowed(lane, state);
+      if (!isRead) rest.push(state);
+      batch.noteFetched();
+      yield;
+    }
+    return rest;
   }
 
   /** A loan that a batch has awaited may have brought the row, or lets this node's replica answer. */
