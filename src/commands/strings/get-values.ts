@@ -6,6 +6,7 @@
 import type { ByteString } from '../../base/bytes.ts';
 import { byteString } from '../../base/bytes.ts';
 import type { KeysView, TransactionFunction, UpdateReply } from '../../node/api/api.ts';
+import { KIND_CHUNKED } from '../../rows/names.ts';
 import { KIND_STRING } from '../../rows/row.ts';
 
 export const GET_VALUES_TRANSACTION = 'values';
@@ -17,7 +18,11 @@ function valuesOf(view: KeysView, keys: readonly ByteString[]): UpdateReply {
   const values: (Uint8Array | null)[] = new Array(keys.length);
   let bytes = 0;
   for (let at = 0; at < keys.length; at++) {
-    const body = view.get(keys[at]!);
+    let body = view.peek(keys[at]!);
+    if (body?.kind === KIND_CHUNKED) {
+      if (bytes + view.chunks(keys[at]!).length > valueBytesMax) return null;
+      body = view.get(keys[at]!);
+    }
     const value = body?.kind === KIND_STRING ? body.value : null;
     bytes += value?.length ?? 0;
     if (bytes > valueBytesMax) return null;

@@ -158,7 +158,7 @@ function decodeSteps(args: readonly Uint8Array[]): readonly Step[] {
  * from several siblings.
  */
 function exists(view: KeysView, key: ByteString): boolean {
-  return view.versions(key).versions.length > 0;
+  return view.versions(key, true).versions.length > 0;
 }
 
 /** Returns true if a step's precondition held before the batch, or if the step is not a precondition. */
@@ -170,7 +170,7 @@ function preconditionHolds(view: KeysView, { key, name, argument }: Step): boole
       return !exists(view, key);
     case 'VERSION':
       // A value that no reader has seen yet has an empty context, which must never match.
-      return argument.length > 0 && equalBytes(view.versions(key).context, argument);
+      return argument.length > 0 && equalBytes(view.versions(key, true).context, argument);
     case 'VALUE': {
       const current = view.get(key);
       return current?.kind === KIND_STRING && equalBytes(current.value, argument);

@@ -7,7 +7,8 @@ import { COMMANDS } from '../../../src/commands/metadata.ts';
 import { VALUE_GROUPS } from '../../../src/commands/multi-key.ts';
 import { COST_SAMPLES, costOf, measureSamples } from '../../support/command-costs.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
-import { PumpedClient } from '../../support/pumped-commands.ts';
+import { PumpedClient, shown } from '../../support/pumped-commands.ts';
+import { advanceUntil } from '../../support/pumped-faults.ts';
 
 /** These read or write a whole value, or apply only to a small one. */
 const wholeValueCommands = `
@@ -63,6 +64,33 @@ describe('the cost of a command', () => {
     fill();
     assert.equal(client.askAndWait('MULTI', `LLEN ${queue}`, `RPUSH ${taken} v`, 'EXEC'), '*2|:799|:3|');
   });
+
+  for (const nodes of [3, 5]) {
+    it(`is spread over many iterations for BITOP of large rows, on ${nodes} nodes`, () => {
+      const cluster = new PumpedCluster({ nodes, updates: OPERATIONS, limits: { stepsPerSlice: 1 } });
+      const client = new PumpedClient(cluster, 'n2');
+      const value = new Uint8Array(1_000_000).fill(1);
+      const days = Array.from({ length: 24 }, (_, day) => `day${day}`);
+      for (const day of days) {
+        const answer = client.client.send(['SET', day, value]);
+        advanceUntil(cluster, () => !answer.pending);
+      }
+      cluster.advance(100);
+      const answer = client.send(['BITOP', 'OR', 'all', ...days]);
+      let mostBytes = 0;
+      for (let round = 0; answer.pending && round < 5000; round++) {
+        const { bytesRead } = costOf(() => {
+          cluster.endIterations();
+          for (const from of cluster.ids)
+            for (const to of cluster.ids)
+              if (to !== from && cluster.waiting(from, to).length > 0) cluster.deliver(from, to);
+        });
+        mostBytes = Math.max(mostBytes, bytesRead);
+      }
+      assert.equal(shown(answer), ':1000000|');
+      assert.ok(mostBytes < 12 * value.length, `${mostBytes} bytes were read in one iteration`);
+    });
+  }
 
   it('is one read of each source for BITOP, although their indexes must be loaded first', () => {
     const cluster = new PumpedCluster({ updates: OPERATIONS });

@@ -67,6 +67,30 @@ describe('a string above the limit for one value', () => {
     });
   }
 
+  it('is a source of every operation of BITOP, beside shorter, plain and missing ones', () => {
+    const { ask } = begin();
+    const texts = [sparseText(70_001), sparseText(140_003, 2), 'plain', ''];
+    for (const [at, text] of texts.entries()) ask('SETRANGE', `k${at}`, '0', text);
+    const union = (bytes: readonly number[]): number => bytes.reduce((a, b) => a | b);
+    const operations: Record<string, (bytes: readonly number[]) => number> = {
+      OR: union,
+      XOR: (bytes) => bytes.reduce((a, b) => a ^ b),
+      ONE: (bytes) => union(bytes.map((byte, at) => byte & ~union(bytes.with(at, 0)))),
+      DIFF: (bytes) => bytes[0]! & ~union(bytes.slice(1)),
+      DIFF1: (bytes) => ~bytes[0]! & union(bytes.slice(1)),
+      ANDOR: (bytes) => bytes[0]! & union(bytes.slice(1)),
+      AND: (bytes) => bytes[0]! & bytes[1]!,
+    };
+    for (const [name, apply] of Object.entries(operations)) {
+      const sources = name === 'AND' ? ['k0', 'k1'] : ['k0', 'k1', 'k2', 'k3'];
+      const bytes = Uint8Array.from({ length: 140_003 }, (_, at) =>
+        apply(texts.map((text) => text.charCodeAt(at) || 0)),
+      );
+      assert.equal(ask('BITOP', name, 'result', ...sources), ':140003|');
+      assert.ok(ask('GET', 'result') === bulk(Buffer.from(bytes).toString('latin1')), name);
+    }
+  });
+
   it('has up to 64 MiB, and stores only the chunks that were written', () => {
     const { cluster, client, ask } = begin({});
     const last = 8 * CHUNKED_BYTES_MAX - 1;
