@@ -16,20 +16,20 @@ import type { CodedError } from '../../base/errors.ts';
 import { isSteps, type Steps, type Stepwise, stepsOf, thenInSteps } from '../../base/steps.ts';
 import type { KeysView, PreparedTransaction, TransactionFunction, UpdateReply } from '../../node/api/api.ts';
 import type { KeyWait } from '../../node/api/key-wait.ts';
+import { isLoggedPolicy } from '../../policy/policy.ts';
 import { isNullReply, type RespValue } from '../../resp/value.ts';
 import {
   areInOneSlot,
   groupOfCall,
   hasLinearizablePolicy,
   isOneGroup,
-  isOrdered,
   maySpanSlots,
+  policyOf,
   withSpan,
 } from '../execution/key-groups.ts';
 import { performWith } from '../execution/node-requests.ts';
 import { decodeOutboxMessage, publishAll } from '../execution/outbox.ts';
 import { encodeStep } from '../once/exec-steps.ts';
-import { GROUP_WIDE } from '../session/pipeline-order.ts';
 import { type Claim, claimableAt } from '../streams/claim-time.ts';
 import type { Call, Handler } from '../table/command.ts';
 import { storedKeysOf } from '../table/key-specs.ts';
@@ -114,15 +114,19 @@ export function prepareWait(exec: TransactionFunction): NonNullable<TransactionF
 
 /**
  * Returns true if a log orders the writes to all keys of a call, and one transaction can access them. The wide leader keeps a
- * call with keys of several groups, and their partitions. An XREAD takes nothing from other clients, so it is not worth that.
+ * call with keys of several groups, and their partitions. An XREAD takes nothing from other clients, so it waits only where a
+ * single leader would answer it anyway.
  *
  * With sites, only a linearizable key has one log. A wait for any other could stay in a site that no longer runs its requests.
  */
 export function mayWaitAtLeader(call: Call): boolean {
   const { command, keys, node } = call;
-  if (!keys.every((key) => isOrdered(call, key))) return false;
-  if (node.topology.hasSites && !keys.every((key) => hasLinearizablePolicy(call, key))) return false;
-  if (command.flags.has('readonly') && groupOfCall(call) === GROUP_WIDE) return false;
+  const hasOneLog = (key: ByteString): boolean =>
+    node.topology.hasSites
+      ? hasLinearizablePolicy(call, key)
+      : isLoggedPolicy(policyOf(call, key), node.table.siteListLength);
+  if (!keys.every(hasOneLog)) return false;
+  if (command.flags.has('readonly') && groupOfCall(call) < 0) return false;
   return areInOneSlot(keys) ? isOneGroup(call) : maySpanSlots(call);
 }
 

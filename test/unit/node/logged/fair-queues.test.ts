@@ -86,6 +86,7 @@ function begin(cluster: PumpedCluster, key: string, { given, workers, add }: Wor
 const clusters: Record<string, PumpedOptions> = {
   'three nodes': { nodes: 3 },
   'five nodes': { nodes: 5 },
+  'five nodes that read at R=1': { nodes: 5, policy: 'PC/EL' },
   'three sites': { nodes: 6, sites: ['a', 'a', 'b', 'b', 'c', 'c'] },
 };
 
