@@ -14,8 +14,8 @@ export class ArgumentBudget {
   /** A job with more runs alone. Its keys may cost three times as much as its arguments. */
   readonly #argumentsMax: number;
   readonly #admitted: Set<Job> = new Set();
-  /** The job that has the next turn. */
-  #next: Job | undefined = undefined;
+  /** The jobs that wait, in the order of their turns. */
+  readonly #waiting: Set<Job> = new Set();
   /** Extends the deadlines of the waiting jobs while the admitted ones make progress. */
   readonly #blocker: RunningBatch;
 
@@ -35,19 +35,22 @@ export class ArgumentBudget {
     if (argumentCountOf(job.operation) <= MANY_ARGUMENTS || this.#admitted.has(job)) return true;
     if (job.previous?.phase === 'pending') return false;
     if (!this.#hasTurn(job)) {
-      this.#next ??= job;
+      this.#waiting.add(job);
       job.waitsFor = () => this.#hasTurn(job);
       job.blockedBy = this.#blocker;
       return false;
     }
-    this.#next = undefined;
+    this.#waiting.delete(job);
     this.#admitted.add(job);
     return true;
   }
 
   /** Forgets the jobs that have ended or are parked, and frees their decoded arguments. */
   release(): void {
-    if (this.#next?.phase !== 'pending') this.#next = undefined;
+    for (const job of this.#waiting) {
+      if (job.phase === 'pending') break;
+      this.#waiting.delete(job);
+    }
     if (this.#admitted.size === 0) return;
     for (const job of this.#admitted) {
       if (job.phase === 'pending') continue;
@@ -58,7 +61,8 @@ export class ArgumentBudget {
 
   #hasTurn(job: Job): boolean {
     this.release();
-    if ((this.#next ?? job) !== job) return false;
+    const [next = job] = this.#waiting;
+    if (next !== job) return false;
     let count = argumentCountOf(job.operation);
     for (const { operation } of this.#admitted) count += argumentCountOf(operation);
     return this.#admitted.size === 0 || count <= this.#argumentsMax;

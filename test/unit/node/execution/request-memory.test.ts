@@ -150,6 +150,18 @@ describe('requests with many arguments', () => {
     assert.ok(most < (await preparedMax('long-requests-together')), `${most} were prepared at once`);
   });
 
+  it('get their turns in the order of their arrival', () => {
+    const cluster = begin({ limits: { requestBytesMax: 4 * count * ARGUMENT_BYTES, stepsPerSlice: 1 } });
+    const pipelines = ['n1', 'n2', 'n3', 'n2'].map((id) => {
+      const client = new PumpedClient(cluster, id);
+      return [0, 1].map(() => client.send(['RPUSH', 'key', ...names(count)]));
+    });
+    awaitAll(cluster, pipelines.flat());
+    const firstLengths = pipelines.map(([first]) => shown(first!));
+    assert.deepEqual(new Set(firstLengths), new Set([1, 2, 3, 4].map((turn) => `:${turn * count}|`)));
+    cluster.finish();
+  });
+
   it('may add more elements than a command without them may change', () => {
     const parts = { ...PART_LIMITS, indexBytesMax: 2 * 1024 * 1024 };
     const client = new PumpedClient(begin({ limits: { parts } }), 'n2');
