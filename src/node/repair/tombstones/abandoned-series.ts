@@ -26,6 +26,7 @@ import { elementsOf, isFirstPart, seriesIn } from '../../../rows/parts.ts';
 import { isTombstone, type Row, rowKind, rowTime } from '../../../rows/row.ts';
 import { partsDeletedAt, registerTimeOf, seriesNamedBy } from '../../../rows/row-summary.ts';
 import { isSiblingsRow, liveSet, versionsOfRow } from '../../../rows/siblings.ts';
+import { isActingReplica } from './acting-replica.ts';
 import type { TombstonesContext } from './dependencies.ts';
 import { readableRowOf } from './expiry-schedule.ts';
 
@@ -251,7 +252,7 @@ export class AbandonedSeries {
   }
 
   #countPage(series: Series): void {
-    const { replica, plans, self, throttle, now } = this.#context;
+    const { replica, plans, throttle, now } = this.#context;
     const { count } = series;
     if (count === undefined || count.isReading) return;
     const to = series.head + elementsOf(series.id)[1];
@@ -278,7 +279,7 @@ export class AbandonedSeries {
       const isFirst = series.passes++ === 0;
       if (error !== undefined) this.pause(series);
       else if (series.bytes === 0 && !isFirst) this.#remove(series);
-      else if (plans.of(rowKeySlot(series.head)).primary === self) this.ready.add(series);
+      else if (isActingReplica(this.#context, plans.of(rowKeySlot(series.head)))) this.ready.add(series);
       else this.pause(series);
     });
   }

@@ -2,7 +2,7 @@
  * Acts on the expiries that a row's header does not settle: those of hash fields, and those of large collections. See
  * "Expiry" in docs/internals/background-deletion.md.
  *
- * Every replica schedules its rows. When fields are due, the first live replica has them removed by a transaction. That is an
+ * Every replica schedules its rows. When fields are due, one (`acting-replica.ts`) has them removed by a transaction. That is an
  * ordinary write, so it frees their space everywhere, invalidates caches and aborts a WATCH. It removes only the values that
  * it has seen, and a renewal is a new value, so it cannot undo one.
  *
@@ -30,6 +30,7 @@ import { EXPIRE_FIELDS_NAME, expireFieldsArguments } from '../../execution/trans
 import type { Updates } from '../../requests/updates.ts';
 import { backgroundConcurrency } from '../../runtime/in-flight-requests.ts';
 import type { AbandonedSeries } from './abandoned-series.ts';
+import { isActingReplica } from './acting-replica.ts';
 import type { TombstonesContext } from './dependencies.ts';
 import { ExpirySchedule, readableRowOf } from './expiry-schedule.ts';
 
@@ -139,7 +140,7 @@ export class ExpiryReaper {
   }
 
   #examine(rowKey: RowKey, wall: number): void {
-    const { replica, plans, self } = this.#context;
+    const { replica, plans } = this.#context;
     const plan = plans.of(rowKeySlot(rowKey));
     const row = plan.selfIsTarget ? readableRowOf(replica, rowKey) : undefined;
     const time = row === undefined ? 0 : dueTimeOf(rowKey, row);
@@ -154,7 +155,7 @@ export class ExpiryReaper {
       if (keyAt !== 0 && keyAt <= wall) return;
     }
     this.#schedule.add(rowKey, wall + Math.min(Math.max(wall - time, pauseMinMs), pauseMaxMs));
-    if (plan.primary !== self || !this.#deps.mayRemove()) return;
+    if (!isActingReplica(this.#context, plan) || !this.#deps.mayRemove()) return;
     // The part cleaner empties the parts of a hash that is gone.
     if (element !== '' && abandoned.check(head, seriesOf(element))) return;
     const elements = this.#waiting.get(head) ?? new Set();

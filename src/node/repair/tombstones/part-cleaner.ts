@@ -1,7 +1,7 @@
 /**
  * Empties the parts of large collections that were deleted, overwritten, expired or never committed (`abandoned-series.ts`).
- * A delete changes only the head row. The first live replica empties the parts afterwards, within the budget for reclaiming
- * (`throttle.ts`).
+ * A delete changes only the head row. One replica (`acting-replica.ts`) empties the parts afterwards, within the budget for
+ * reclaiming (`throttle.ts`).
  *
  * Removing a value from a part is a replicated write, so acting on a stale view would destroy the value
  * everywhere. There are two safe cases:

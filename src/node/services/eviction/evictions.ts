@@ -101,8 +101,11 @@ export class Evictions {
     return this.#transactions >= backgroundConcurrency(transactionsMax, this.#context.limits.requestsMax);
   }
 
-  /** Starts to evict a key, unless it has changed since the sweep passed it. Returns true if it did. */
-  evict(victim: Victim): boolean {
+  /**
+   * Starts to evict a key, unless it has changed since the sweep passed it. Returns true if it did.
+   * @param needsRoom if false, an expired collection is protected, as if the policy could not evict it
+   */
+  evict(victim: Victim, needsRoom = true): boolean {
     const { replica, groups, n } = this.#context;
     const { rowKey, header } = victim;
     const timestamp = rowTimestamp(header);
@@ -111,9 +114,9 @@ export class Evictions {
     if (current === undefined || isTombstone(current) || compareRowTimestamp(current, timestamp) !== 0)
       return false;
     const policy = this.#deps.policies.policyOf(rowKeyUserKey(rowKey));
-    if (rowKind(header) !== KIND_STRING) return this.#delete(victim, policy);
+    if (rowKind(header) !== KIND_STRING) return this.#delete(victim, policy, needsRoom);
     if (mayDropRow(this.#context, rowKey)) this.#drop(rowKey, timestamp);
-    else if (isLinearizablePolicy(policy, n)) return this.#delete(victim, policy);
+    else if (isLinearizablePolicy(policy, n)) return this.#delete(victim, policy, needsRoom);
     else if (!this.#evictString(rowKey, timestamp)) return false;
     replica.size.reservedBytes -= victim.bytes;
     return true;
@@ -183,14 +186,14 @@ export class Evictions {
     return tombstone;
   }
 
-  #delete(victim: Victim, policy: Policy): boolean {
+  #delete(victim: Victim, policy: Policy, needsRoom: boolean): boolean {
     const { capacity, n } = this.#context;
     const { rowKey, bytes, partBytes } = victim;
     const key = rowKeyUserKey(rowKey);
     const isVolatile = !capacity.limit.policy.startsWith('allkeys');
     const condition = isExpiredVictim(victim) ? 'expired' : isVolatile ? 'volatile' : 'any';
     if (condition === 'volatile' && this.#hasOnlyFieldExpiries(victim)) return false;
-    const options = this.#optionsOf(key, policy);
+    const options = this.#optionsOf(key, policy, needsRoom);
     if (options === undefined || !this.#isReachable(rowKey, options.policy ?? policy)) return false;
     // A delete of any other string could supersede a concurrent SET, which may have no expiry.
     const mayBeString = condition === 'any' || isLinearizablePolicy(policy, n) || isSiblingsPolicy(policy);
@@ -221,15 +224,18 @@ export class Evictions {
    * Returns the options of a key's transaction. If it depends on the key's expiry, it must see every acknowledged change
    * of that. Returns undefined if no quorum would.
    */
-  #optionsOf(key: ByteString, policy: Policy): RequestOptions | undefined {
+  #optionsOf(key: ByteString, policy: Policy, needsRoom: boolean): RequestOptions | undefined {
     const { topology, capacity, n } = this.#context;
     const { policies } = this.#deps;
-    const isEvictable = capacity.evicts && policies.mayEvict(key);
+    const isEvictable = needsRoom && capacity.evicts && policies.mayEvict(key);
     if ((isEvictable && capacity.limit.policy.startsWith('allkeys')) || isLinearizablePolicy(policy, n))
       return {};
-    // A fallback node may hold the only copy of a write that extended the expiry, and no quorum of replicas would see
-    // it. Deleting the collection now could delete a live key, so it is left until the horizon has passed its expiry.
-    if (!isEvictable && !policy.strict && topology.members.length > n) return undefined;
+    // A fallback node or another site may hold the only copy of a write that extended the expiry, and no quorum of this site's
+    // replicas would see it. Deleting the collection now could delete a live key, so it is left until the horizon has passed its
+    // expiry.
+    const hasFallbackNodes = !policy.strict && topology.members.length > n;
+    const hasOtherSites = topology.read.sites.length > 1;
+    if (!isEvictable && (hasFallbackNodes || hasOtherSites)) return undefined;
     const r = isEvictable ? Math.max(policy.r, n + 1 - Math.min(n, policies.leastW(key))) : n;
     return { policy: { ...policy, r: Math.min(r, n) }, needsMajority: true };
   }

@@ -209,7 +209,7 @@ export class Evictor implements FamilyHandler {
   deleteExpired(head: RowKey): void {
     const header = this.#context.replica.currentHeader(head);
     if (header === undefined || !this.#deps.mayEvict() || this.#evictions.isSaturated) return;
-    this.#evictions.evict(expiredVictim(head, header));
+    this.#evictions.evict(expiredVictim(head, header), this.isUnderPressure);
   }
 
   /** Records that a hint has arrived. The other replicas may have evicted its row since. */

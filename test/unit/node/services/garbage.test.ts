@@ -2,11 +2,14 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { CodedError } from '../../../../src/base/errors.ts';
 import type { EvictionPolicy } from '../../../../src/node/api/eviction.ts';
+import { slotOf } from '../../../../src/ring/slots.ts';
 import { isHeadKey, isRowKey } from '../../../../src/rows/key.ts';
 import { isTombstone } from '../../../../src/rows/row.ts';
 import { PumpedCluster, type PumpedOptions } from '../../../support/pumped-cluster.ts';
 import { PumpedClient } from '../../../support/pumped-commands.ts';
+import { MultiSiteCluster, us } from '../../../support/pumped-sites.ts';
 import { OPERATIONS } from '../../../support/scripts.ts';
 
 const bytesMax = 200_000;
@@ -107,6 +110,19 @@ describe('abandoned parts', () => {
     assert.equal(partBytesOf(cluster), 0);
   });
 
+  it('and expired fields leave the other disks while that of the first replica is full', () => {
+    const [cluster, client] = begin({});
+    const key = cluster.keyOf('n1');
+    cluster.machine('n1').storage.writeError = new CodedError('storage-full', 'fail', 'no space');
+    client.askAndWait('SET other small');
+    cluster.advance(3000, 50);
+    assert.equal(client.askAndWait(`HSET {${key}}deleted ${fields}`), ':60|');
+    assert.equal(client.askAndWait(`HSET ${key} stays 1`, `HSETEX ${key} PX 500 FIELDS 60 ${fields}`), ':1|');
+    client.askAndWait(`DEL {${key}}deleted`);
+    cluster.advance(2000, 50);
+    assert.ok(partBytesOf(cluster) < 300, `${partBytesOf(cluster)}`);
+  });
+
   it('do not count after a restart of all nodes, and leave storage', () => {
     const [cluster, client] = begin({}, 'noeviction');
     for (const key of ['a', 'b', 'c']) client.askAndWait(`HSET ${key} ${fields}`, `PEXPIRE ${key} 500`);
@@ -126,5 +142,36 @@ describe('abandoned parts', () => {
     run(cluster, client, ROUNDS['the expiry of a key']!);
     const replies = ['a', 'b', 'c', 'd'].map((key) => client.askAndWait(`SET ${key} ${text}`).slice(0, 4));
     assert.deepEqual(replies, ['+OK|', '+OK|', '+OK|', '-OOM']);
+  });
+});
+
+describe('a large collection that was renewed across a network partition', () => {
+  /** Returns the size of the hash after the partition, in which the first replica has seen it expire over a minute ago. */
+  function sizeAfter(cluster: PumpedCluster, key: string, renewer: string, isolate: () => void): string {
+    const client = new PumpedClient(cluster, 'n1');
+    client.askAndWait(`HSET ${key} ${fields}`, `PEXPIRE ${key} 5000`);
+    cluster.advance(500, 50);
+    isolate();
+    cluster.advance(2000, 50);
+    assert.equal(new PumpedClient(cluster, renewer).askAndWait(`PERSIST ${key}`), ':1|');
+    cluster.advance(70_000, 250);
+    cluster.healAll();
+    cluster.advance(10_000, 250);
+    return client.askAndWait(`HLEN ${key}`);
+  }
+
+  it('stays if another site has renewed it', () => {
+    const cluster = new MultiSiteCluster(undefined, { policy: 'PC/EL', limits: {} });
+    const size = sizeAfter(cluster, cluster.keyOf('n1'), 'n4', () => cluster.isolateSite(us));
+    assert.equal(size, ':60|');
+  });
+
+  it('stays in a cache that is far from full', () => {
+    const sizeLimit = { bytesMax: 100 * bytesMax, policy: 'allkeys-lru' } as const;
+    const [cluster] = begin({ nodes: 5, policy: 'PA/EL', sizeLimit });
+    const key = cluster.keyOf('n1');
+    const renewer = cluster.table.preferenceList(slotOf(key))[2]!;
+    const size = sizeAfter(cluster, key, renewer, () => cluster.isolate(renewer));
+    assert.equal(size, ':60|');
   });
 });
