@@ -74,6 +74,8 @@ export class ReplicaSurvey extends InFlightRequest {
 
   start(): void {
     this.#lane.inFlight.add(this);
+    // Its count or scan already takes a place among the node's requests.
+    this.#lane.inFlight.markAnswered(this);
     this.#askAll();
   }
 
