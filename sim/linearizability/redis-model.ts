@@ -58,6 +58,19 @@ export function valuesReadBy({
   );
 }
 
+/** Returns the keys of the store that a step has found absent. */
+export function keysMissedBy({ database, words: [name, ...args], reply }: Step): string[] {
+  if (!['GET', 'MGET', 'HGET', 'LRANGE'].includes(name!)) return [];
+  const isEmpty = Array.isArray(reply) && reply.length === 0;
+  const values = name === 'LRANGE' ? [isEmpty ? null : reply] : [reply].flat();
+  return values.flatMap((value, at) => (value === null ? storeKeyOf(database, args[at]!) : []));
+}
+
+export function mayDelete({ database, words: [name, ...args] }: Step, key: string): boolean {
+  if (name === 'DEL') return args.some((each) => storeKeyOf(database, each) === key);
+  return name === 'FLUSHALL' || (name === 'FLUSHDB' && key.startsWith(storeKeyOf(database, '')));
+}
+
 /** Executes a step on the store. Returns the reply of Redis if the step had another, and otherwise undefined. */
 export function mismatchOf(store: Store, step: Step): Reply | undefined {
   const { database, words, reply } = step;

@@ -8,6 +8,7 @@
  *
  * - A read that matches the state is ordered at once.
  * - A value is not replaced while a remaining request must read it, since no other request writes its first token.
+ * - A key is not written while a remaining request must find it absent, and no remaining request can delete it in time.
  * - An optional request is ordered only where it changes the state, and of identical ones only the first.
  *
  * Most optional requests never took effect, and a depth-first search would try all their subsets at every dead end. This
@@ -17,7 +18,16 @@
 import { ErrorReply } from '../../src/resp/value.ts';
 import type { Reply } from '../resp.ts';
 import { UNDECIDED } from './checker.ts';
-import { isRead, mismatchOf, type Step, type Store, tokensOf, valuesReadBy } from './redis-model.ts';
+import {
+  isRead,
+  keysMissedBy,
+  mayDelete,
+  mismatchOf,
+  type Step,
+  type Store,
+  tokensOf,
+  valuesReadBy,
+} from './redis-model.ts';
 
 /** A command or a transaction. A precedes B in real time if and only if `A.return < B.invoke`. */
 export interface Request {
@@ -73,6 +83,9 @@ class Search {
     string,
     { readonly at: number; readonly value: string; readonly first: string }[]
   > = new Map();
+  /** By key: the requests that have found it absent, each with those that can delete it before. */
+  readonly #missesOfKey: Map<string, { readonly at: number; readonly deleters: readonly number[] }[]> =
+    new Map();
   readonly #visited: Set<string> = new Set();
   /** Short names of keys with their values, for `#visited`. */
   readonly #numbers: Map<string, number> = new Map();
@@ -95,6 +108,14 @@ class Search {
         this.#readsOfKey.set(key, reads);
         reads.push({ at, value, first: firstTokenOf(value) });
         for (const token of tokensOf(value)) seen.add(token);
+      }
+    }
+    for (const [at, request] of requests.entries()) {
+      for (const key of new Set(request.steps.flatMap(keysMissedBy))) {
+        const deleters = requests.flatMap(({ invoke, steps }, index) =>
+          invoke <= request.return && steps.some((step) => mayDelete(step, key)) ? index : [],
+        );
+        this.#missesOfKey.set(key, [...(this.#missesOfKey.get(key) ?? []), { at, deleters }]);
       }
     }
     const isSeen = ({ steps }: Request): boolean =>
@@ -173,6 +194,10 @@ class Search {
 
   /** Returns true if a key's change leaves a remaining request no way to read its value. */
   #preventsRead(isOrdered: Uint8Array, key: string, before: string | undefined, after = ''): boolean {
+    const isMissedInVain = (this.#missesOfKey.get(key) ?? []).some(
+      ({ at, deleters }) => isOrdered[at] === 0 && deleters.every((deleter) => isOrdered[deleter] === 1),
+    );
+    if (after !== '' && isMissedInVain) return true;
     const firsts = [firstTokenOf(before), firstTokenOf(after)];
     return (this.#readsOfKey.get(key) ?? []).some(
       ({ at, value, first }) =>
