@@ -16,9 +16,9 @@ export const USAGE = `npm run sim -- [options]
                               check that a second process produces the same trace hash
   --defaults                  the product's default settings in every plan
   --churn                     topology changes in every plan
-  --state                     changes of the cluster state in every plan (sim/state-plan.ts)
-  --failover                  only failover plans (sim/failover-plan.ts)
-  --liveness                  only liveness plans (sim/liveness-plan.ts); combines with --defaults, --churn and --transfers
+  --state                     changes of the cluster state in every plan (sim/plans/state-plan.ts)
+  --failover                  only failover plans (sim/plans/failover-plan.ts)
+  --liveness                  only liveness plans (sim/plans/liveness-plan.ts); combines with --defaults, --churn and --transfers
   --transfers                 transactions over several slots in every plan
   --sites                     sites in every plan
   --eviction                  a cache beside protected keys in every plan

@@ -12,20 +12,20 @@ import { setImmediate as nextIteration } from 'node:timers/promises';
 import { crc32 as platformCrc32 } from 'node:zlib';
 import { accelerateCrc32 } from '../src/base/crc32.ts';
 import { bundleSimulator } from './bundle.ts';
-import { livenessBias, ordinaryBias } from './features.ts';
 import { type Flags, readFlags, USAGE, UsageError } from './flags.ts';
+import { mutantNamed } from './mutants/load.ts';
+import { livenessBias, ordinaryBias } from './plans/features.ts';
+import { drawPlan, hasDefaultSettings, type Plan, readPlan, writePlan } from './plans/plan.ts';
+import { type RunResult, runPlan } from './run.ts';
 import {
   MUTANT_SEARCHES,
   mutantRunner,
   mutantSearchOf,
   recordSeed,
   runMutantSearch,
-} from './mutant-search.ts';
-import { mutantNamed } from './mutants/load.ts';
-import { drawPlan, hasDefaultSettings, type Plan, readPlan, writePlan } from './plan.ts';
-import { type RunResult, runPlan } from './run.ts';
-import { shrinkPlan } from './shrink.ts';
-import { type SeedOutcome, SweepStats, sweepInWorkers } from './sweep.ts';
+} from './search/mutant-search.ts';
+import { shrinkPlan } from './search/shrink.ts';
+import { type SeedOutcome, SweepStats, sweepInWorkers } from './search/sweep.ts';
 
 const flags = parseFlagsOrExit();
 

@@ -44,7 +44,7 @@ function readTestFile(file: string, mutants: readonly Mutant[]): TestFile {
 export async function loadSuite(files: readonly string[]): Promise<Suite> {
   // These imports load the whole simulation, which plain `npm test` does not need here.
   const { MUTANTS } = await import('../../sim/mutants/load.ts');
-  const { MUTANT_SEARCHES } = await import('../../sim/mutant-search.ts');
+  const { MUTANT_SEARCHES } = await import('../../sim/search/mutant-search.ts');
   return {
     tests: files.map((file) => readTestFile(file, MUTANTS)),
     mutants: MUTANTS,

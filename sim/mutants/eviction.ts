@@ -1,4 +1,4 @@
-/** Mutants of eviction (`sim/eviction.ts`, `sim/memory-cache.ts`). */
+/** Mutants of eviction (`sim/workloads/eviction.ts`, `sim/studies/memory-cache.ts`). */
 
 import { type Mutant, mutant } from './mutant.ts';
 

@@ -1,4 +1,4 @@
-/** Mutants of a cluster with several sites (`sim/site-plan.ts`). */
+/** Mutants of a cluster with several sites (`sim/plans/site-plan.ts`). */
 
 import type { Mutant } from './mutant.ts';
 

@@ -1,4 +1,4 @@
-/** Mutants of snapshots that lose an acknowledged write or show half a transaction (`sim/backups.ts`). */
+/** Mutants of snapshots that lose an acknowledged write or show half a transaction (`sim/workloads/backups.ts`). */
 
 import type { Mutant } from './mutant.ts';
 

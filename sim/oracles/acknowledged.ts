@@ -18,10 +18,10 @@ import {
   type Timestamp,
   timestampTime,
 } from '../../src/rows/row.ts';
-import { EPOCH_MS } from '../clock.ts';
-import { hasLargeClockJumps, mustConverge } from '../faults.ts';
-import { formatTimestamp, type OpRecord } from '../history.ts';
-import { keyOf } from '../keys.ts';
+import { hasLargeClockJumps, mustConverge } from '../faults/faults.ts';
+import { formatTimestamp, type OpRecord } from '../monitors/history.ts';
+import { keyOf } from '../plans/keys.ts';
+import { EPOCH_MS } from '../world/clock.ts';
 import { describeOp, type Finding, type KeyState, type RunRecord } from './oracle.ts';
 import { mayBeAbandonedAttempt, timestampsFollowTime } from './order.ts';
 

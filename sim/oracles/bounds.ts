@@ -7,10 +7,10 @@
 import { NODE_LIMITS_DEFAULT } from '../../src/node/api/options.ts';
 import { INTER_SITE_ROUND_TRIP_MS_MAX } from '../../src/node/cluster/peers/links.ts';
 import { INTER_SITE_TRIPS } from '../../src/node/execution/admission/admission.ts';
-import type { OpRecord } from '../history.ts';
-import type { Plan } from '../plan.ts';
-import { isLinearizablePlan, isWrittenBySeveralSites } from '../plan.ts';
-import { CLOCK_OFFSET_MAX_MS } from '../plan-types.ts';
+import type { OpRecord } from '../monitors/history.ts';
+import type { Plan } from '../plans/plan.ts';
+import { isLinearizablePlan, isWrittenBySeveralSites } from '../plans/plan.ts';
+import { CLOCK_OFFSET_MAX_MS } from '../plans/plan-types.ts';
 import { isFaultFree } from './fault-free.ts';
 import { describeOp, type Finding, type RunRecord } from './oracle.ts';
 

@@ -17,12 +17,12 @@
  */
 
 import { compareTimestamps } from '../../src/rows/row.ts';
-import { EPOCH_MS } from '../clock.ts';
-import { dependsOnWrongClocks } from '../clock-plan.ts';
-import { familyOf, TRIM_LENGTH } from '../collection-plan.ts';
-import { mustConverge } from '../faults.ts';
-import { type Element, formatElements, type OpRecord } from '../history.ts';
-import { isLinearizablePlan, isWrittenBySeveralSites } from '../plan.ts';
+import { mustConverge } from '../faults/faults.ts';
+import { type Element, formatElements, type OpRecord } from '../monitors/history.ts';
+import { dependsOnWrongClocks } from '../plans/clock-plan.ts';
+import { familyOf, TRIM_LENGTH } from '../plans/collection-plan.ts';
+import { isLinearizablePlan, isWrittenBySeveralSites } from '../plans/plan.ts';
+import { EPOCH_MS } from '../world/clock.ts';
 import { isFaultFree } from './fault-free.ts';
 import { describeOp, type Finding, type RunRecord } from './oracle.ts';
 

@@ -1,13 +1,13 @@
 /**
  * P3: after healing, all replicas of a key converge. Hinted handoff and anti-entropy must achieve this
- * without reads, within the time limit of `sim/recovery.ts`, and a read at R=N always does. A row that was
+ * without reads, within the time limit of `sim/faults/recovery.ts`, and a read at R=N always does. A row that was
  * flushed, or that died before the tombstone horizon, counts as missing. All nodes have the same flush mark.
  */
 
 import { compareTimestamps } from '../../src/rows/row.ts';
-import { expiredBy, mustConverge } from '../faults.ts';
-import { formatTimestamp } from '../history.ts';
-import { differenceOf, type KeyState } from '../inspection.ts';
+import { expiredBy, mustConverge } from '../faults/faults.ts';
+import { formatTimestamp } from '../monitors/history.ts';
+import { differenceOf, type KeyState } from '../world/inspection.ts';
 import type { Finding, RunRecord } from './oracle.ts';
 
 export function checkConvergence(run: RunRecord): Finding[] {

@@ -6,8 +6,8 @@
  * With sites, it includes every acknowledged increment, wherever it ran, unless a single site could have lost one.
  */
 
-import { hasDataLoss, hasLargeClockJumps } from '../faults.ts';
-import { isLinearizablePlan, isLoggedPlan } from '../plan.ts';
+import { hasDataLoss, hasLargeClockJumps } from '../faults/faults.ts';
+import { isLinearizablePlan, isLoggedPlan } from '../plans/plan.ts';
 import { isAlwaysExact, keysOfOp } from './fallbacks.ts';
 import { isFaultFree } from './fault-free.ts';
 import { describeOp, type Finding, mayHaveApplied, type RunRecord } from './oracle.ts';

@@ -11,9 +11,9 @@ import {
   rowTimestamp,
   type Timestamp,
 } from '../../src/rows/row.ts';
-import { mustConverge } from '../faults.ts';
-import { formatTimestamp, type OpRecord } from '../history.ts';
-import { isGone } from '../inspection.ts';
+import { mustConverge } from '../faults/faults.ts';
+import { formatTimestamp, type OpRecord } from '../monitors/history.ts';
+import { isGone } from '../world/inspection.ts';
 import { describeOp, type Finding, type RunRecord } from './oracle.ts';
 
 interface Deletion {

@@ -11,17 +11,23 @@
  * - Keys that would take too long to search are skipped and counted (`../coverage.ts`).
  */
 
-import { hasDataLoss } from '../faults.ts';
-import type { OpRecord } from '../history.ts';
-import { keyOf } from '../keys.ts';
-import { checkKey } from '../linearizability/checker.ts';
-import { COLLECTION } from '../linearizability/collections.ts';
-import { type KeyValue, type Model, UPDATES, type UpdateAction } from '../linearizability/model.ts';
-import { type Operation, SEARCH_LIMITS_DEFAULT } from '../linearizability/search.ts';
-import { hasLoggedReads, hasLoggedWrites, hasQuorumOverlap, isLinearizablePlan, type Plan } from '../plan.ts';
-import { isReadOnly } from '../workload.ts';
+import { hasDataLoss } from '../faults/faults.ts';
+import type { OpRecord } from '../monitors/history.ts';
+import { keyOf } from '../plans/keys.ts';
+import {
+  hasLoggedReads,
+  hasLoggedWrites,
+  hasQuorumOverlap,
+  isLinearizablePlan,
+  type Plan,
+} from '../plans/plan.ts';
+import { isReadOnly } from '../workloads/workload.ts';
 import { opsWithin, withoutStaleReads } from './fallbacks.ts';
 import { isFaultFree } from './fault-free.ts';
+import { checkKey } from './linearizability/checker.ts';
+import { COLLECTION } from './linearizability/collections.ts';
+import { type KeyValue, type Model, UPDATES, type UpdateAction } from './linearizability/model.ts';
+import { type Operation, SEARCH_LIMITS_DEFAULT } from './linearizability/search.ts';
 import {
   collectionOperations,
   counterViolation,

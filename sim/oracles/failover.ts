@@ -10,12 +10,12 @@
  */
 
 import { machineOf } from '../../src/ring/machines.ts';
-import { faultEndMs, REJOIN_MS } from '../failover-plan.ts';
-import type { Fallback } from '../fallbacks.ts';
-import type { OpRecord } from '../history.ts';
-import { type Plan, startMsOf } from '../plan-types.ts';
-import { idOfNode } from '../process-plan.ts';
-import { isReadOnly } from '../workload.ts';
+import type { Fallback } from '../monitors/fallbacks.ts';
+import type { OpRecord } from '../monitors/history.ts';
+import { faultEndMs, REJOIN_MS } from '../plans/failover-plan.ts';
+import { type Plan, startMsOf } from '../plans/plan-types.ts';
+import { idOfNode } from '../plans/process-plan.ts';
+import { isReadOnly } from '../workloads/workload.ts';
 import { describeOp, type Finding, type RunRecord } from './oracle.ts';
 
 /** A node waits a second for a majority. Ticks and clock drift make that a little less. */

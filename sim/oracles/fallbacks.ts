@@ -6,11 +6,11 @@
  * - A write is not ordered with the log, so they do not check its keys until it has reached every replica.
  */
 
-import type { Fallback } from '../fallbacks.ts';
-import type { OpRecord } from '../history.ts';
-import { isOnRegister, keyOf, twinOf } from '../keys.ts';
-import type { Micros } from '../schedule.ts';
-import { isReadOnly } from '../workload.ts';
+import type { Fallback } from '../monitors/fallbacks.ts';
+import type { OpRecord } from '../monitors/history.ts';
+import { isOnRegister, keyOf, twinOf } from '../plans/keys.ts';
+import { isReadOnly } from '../workloads/workload.ts';
+import type { Micros } from '../world/schedule.ts';
 import { type Finding, mayHaveApplied, type RunRecord } from './oracle.ts';
 
 type Run = Pick<RunRecord, 'fallbacks'>;

@@ -1,6 +1,6 @@
 /** Identifies fault-free plans, which the oracles check more strictly. */
 
-import type { Plan } from '../plan-types.ts';
+import type { Plan } from '../plans/plan-types.ts';
 
 /** Returns true if the plan has no faults, and nothing slow enough to look like one. */
 export function isFaultFree(plan: Plan): boolean {

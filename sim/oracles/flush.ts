@@ -11,9 +11,9 @@ import {
   rowKind,
   type Timestamp,
 } from '../../src/rows/row.ts';
-import { hasLargeClockJumps } from '../faults.ts';
-import { idOf } from '../history.ts';
-import { hasDefaultSettings, hasQuorumOverlap } from '../plan.ts';
+import { hasLargeClockJumps } from '../faults/faults.ts';
+import { idOf } from '../monitors/history.ts';
+import { hasDefaultSettings, hasQuorumOverlap } from '../plans/plan.ts';
 import { describeOp, type Finding, type RunRecord } from './oracle.ts';
 
 export function checkFlush(run: RunRecord): Finding[] {

@@ -6,9 +6,9 @@
  */
 
 import { slotOf } from '../../src/ring/slots.ts';
-import type { OpRecord } from '../history.ts';
-import { keyOf } from '../keys.ts';
-import { isLoggedPlan } from '../plan.ts';
+import type { OpRecord } from '../monitors/history.ts';
+import { keyOf } from '../plans/keys.ts';
+import { isLoggedPlan } from '../plans/plan.ts';
 import { describeOp, type Finding, type RunRecord } from './oracle.ts';
 
 export function checkUpdatesHaveReplica(run: RunRecord): Finding[] {

@@ -10,7 +10,7 @@
  * is linearizable if and only if no read ends before its write begins, no two forward zones overlap, and no
  * backward zone lies within a forward one. Sorting decides this in O(n log n).
  *
- * The second checker is the search in `sim/linearizability/`. Where both apply they must agree, and a
+ * The second checker is the search in `sim/oracles/linearizability/`. Where both apply they must agree, and a
  * disagreement is a finding. Only the search can check keys with deletes, because all deletes write the same
  * value. A key that the search cannot decide fails.
  *
@@ -24,22 +24,12 @@
  * - Keys that would take too long to search are skipped and counted (`coverage.ts`).
  */
 
-import { familyOf } from '../collection-plan.ts';
-import { hasLargeClockJumps } from '../faults.ts';
-import type { OpRecord } from '../history.ts';
-import { isOnRegister, keyOf } from '../keys.ts';
-import { checkKey, type KeyVerdict } from '../linearizability/checker.ts';
-import { COLLECTION, type CollectionAction } from '../linearizability/collections.ts';
-import {
-  COUNTER,
-  REGISTER,
-  type RegisterAction,
-  UPDATES,
-  type UpdateAction,
-} from '../linearizability/model.ts';
-import { type Operation, SEARCH_LIMITS_DEFAULT } from '../linearizability/search.ts';
-import { hasDefaultSettings, hasLoggedReads, hasQuorumOverlap, isLinearizablePlan } from '../plan.ts';
-import { isReadOnly } from '../workload.ts';
+import { hasLargeClockJumps } from '../faults/faults.ts';
+import type { OpRecord } from '../monitors/history.ts';
+import { familyOf } from '../plans/collection-plan.ts';
+import { isOnRegister, keyOf } from '../plans/keys.ts';
+import { hasDefaultSettings, hasLoggedReads, hasQuorumOverlap, isLinearizablePlan } from '../plans/plan.ts';
+import { isReadOnly } from '../workloads/workload.ts';
 import {
   asUnknown,
   exactPeriods,
@@ -49,6 +39,16 @@ import {
   type Period,
   withoutStaleReads,
 } from './fallbacks.ts';
+import { checkKey, type KeyVerdict } from './linearizability/checker.ts';
+import { COLLECTION, type CollectionAction } from './linearizability/collections.ts';
+import {
+  COUNTER,
+  REGISTER,
+  type RegisterAction,
+  UPDATES,
+  type UpdateAction,
+} from './linearizability/model.ts';
+import { type Operation, SEARCH_LIMITS_DEFAULT } from './linearizability/search.ts';
 import {
   CLOCK_UNCERTAINTY_MS,
   describeOp,

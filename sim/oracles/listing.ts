@@ -8,8 +8,8 @@ import { isIdempotencyRecordKey } from '../../src/ring/idempotency-record-keys.t
 import { rowKeyElement } from '../../src/rows/key.ts';
 import { compareRowTimestamp, isRowLive, type Row, rowExpireAt, TIMESTAMP_NONE } from '../../src/rows/row.ts';
 import { isSiblingsRow, liveVersions } from '../../src/rows/siblings.ts';
-import { hasLargeClockJumps } from '../faults.ts';
-import { hasTwins, twinOf } from '../keys.ts';
+import { hasLargeClockJumps } from '../faults/faults.ts';
+import { hasTwins, twinOf } from '../plans/keys.ts';
 import type { Finding, KeyState, RunRecord } from './oracle.ts';
 
 /** Upper bound on clock differences, in milliseconds. */

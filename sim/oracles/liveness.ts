@@ -10,10 +10,10 @@
  * If all nodes are slow alike, no member is better than its leader, so each group may change its leader at most once.
  */
 
-import type { LivenessRecord, Onset } from '../gray-nemesis.ts';
-import { addedMsOf, PAUSE_MS_MAX } from '../liveness-plan.ts';
-import { raceWindowMsOf } from '../plan-types.ts';
-import type { Micros } from '../schedule.ts';
+import type { LivenessRecord, Onset } from '../faults/gray-nemesis.ts';
+import { addedMsOf, PAUSE_MS_MAX } from '../plans/liveness-plan.ts';
+import { raceWindowMsOf } from '../plans/plan-types.ts';
+import type { Micros } from '../world/schedule.ts';
 import { describeOp, type Finding, type RunRecord } from './oracle.ts';
 import { describeTransfer } from './serializable.ts';
 

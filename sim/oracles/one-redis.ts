@@ -13,13 +13,13 @@
 
 import { INDEPENDENT_KEYS_MAX } from '../../src/commands/execution/key-groups.ts';
 import { ErrorReply } from '../../src/resp/value.ts';
-import type { OpRecord } from '../history.ts';
-import type { Step } from '../linearizability/redis-model.ts';
-import { formatReply, type Request, serialOrderViolation } from '../linearizability/serial-order.ts';
-import { SMALL_PAIR_BYTES_MAX, WIDE_COMMAND_KEYS } from '../pipeline-commands.ts';
-import type { ConnectionRecord, PipelinedCommand } from '../pipelines.ts';
-import type { Plan } from '../plan-types.ts';
-import type { CommandLine, Reply } from '../resp.ts';
+import type { OpRecord } from '../monitors/history.ts';
+import type { Plan } from '../plans/plan-types.ts';
+import { SMALL_PAIR_BYTES_MAX, WIDE_COMMAND_KEYS } from '../workloads/pipeline-commands.ts';
+import type { ConnectionRecord, PipelinedCommand } from '../workloads/pipelines.ts';
+import type { CommandLine, Reply } from '../world/resp.ts';
+import type { Step } from './linearizability/redis-model.ts';
+import { formatReply, type Request, serialOrderViolation } from './linearizability/serial-order.ts';
 import { type Finding, mayHaveApplied, type RunRecord } from './oracle.ts';
 
 type Run = Pick<RunRecord, 'plan' | 'history' | 'pipelines' | 'coverage'>;

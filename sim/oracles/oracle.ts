@@ -5,19 +5,19 @@
 
 import type { Timestamp } from '../../src/rows/row.ts';
 import type { Topology } from '../../src/topology/topology.ts';
-import { EPOCH_MS } from '../clock.ts';
-import type { Coverage } from '../coverage.ts';
-import type { Fallback } from '../fallbacks.ts';
-import type { LivenessRecord } from '../gray-nemesis.ts';
-import type { DiskMonitor, OpRecord } from '../history.ts';
-import type { KeyState } from '../inspection.ts';
-import { keyOf } from '../keys.ts';
-import type { Overwrite } from '../overwrites.ts';
-import type { ConnectionRecord } from '../pipelines.ts';
-import type { Plan } from '../plan.ts';
-import type { Micros } from '../schedule.ts';
-import type { ExpiryEvent } from '../subscriber.ts';
-import type { TransferRecord } from '../transfers.ts';
+import type { LivenessRecord } from '../faults/gray-nemesis.ts';
+import type { Coverage } from '../monitors/coverage.ts';
+import type { Fallback } from '../monitors/fallbacks.ts';
+import type { DiskMonitor, OpRecord } from '../monitors/history.ts';
+import { keyOf } from '../plans/keys.ts';
+import type { Plan } from '../plans/plan.ts';
+import type { Overwrite } from '../workloads/overwrites.ts';
+import type { ConnectionRecord } from '../workloads/pipelines.ts';
+import type { ExpiryEvent } from '../workloads/subscriber.ts';
+import type { TransferRecord } from '../workloads/transfers.ts';
+import { EPOCH_MS } from '../world/clock.ts';
+import type { KeyState } from '../world/inspection.ts';
+import type { Micros } from '../world/schedule.ts';
 
 /** A violation of a guarantee. */
 export interface Finding {

@@ -8,12 +8,12 @@
  */
 
 import { compareTimestamps, type Timestamp } from '../../src/rows/row.ts';
-import { hasDataLoss } from '../faults.ts';
-import { formatTimestamp, type OpRecord } from '../history.ts';
-import { keyOf } from '../keys.ts';
-import type { Plan } from '../plan.ts';
-import { hasQuorumOverlap } from '../plan.ts';
-import { isReadOnly } from '../workload.ts';
+import { hasDataLoss } from '../faults/faults.ts';
+import { formatTimestamp, type OpRecord } from '../monitors/history.ts';
+import { keyOf } from '../plans/keys.ts';
+import type { Plan } from '../plans/plan.ts';
+import { hasQuorumOverlap } from '../plans/plan.ts';
+import { isReadOnly } from '../workloads/workload.ts';
 import { describeOp, type Finding, mayHaveApplied, type RunRecord } from './oracle.ts';
 
 /**

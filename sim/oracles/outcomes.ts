@@ -4,8 +4,8 @@
  */
 
 import { compareTimestamps } from '../../src/rows/row.ts';
-import type { OpRecord } from '../history.ts';
-import { isReadKind } from '../workload.ts';
+import type { OpRecord } from '../monitors/history.ts';
+import { isReadKind } from '../workloads/workload.ts';
 import { describeOp, type Finding, type RunRecord } from './oracle.ts';
 
 export function checkOutcomes(run: RunRecord): Finding[] {

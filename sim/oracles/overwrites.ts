@@ -10,15 +10,15 @@
  * Unless the settings are the defaults, checks 2 and 3 skip runs with a flush and, where clocks order the writes, runs with wrong clocks.
  */
 
-import { type Call, describeCall } from '../client.ts';
-import { hasLargeClockJumps } from '../faults.ts';
-import type { OpRecord } from '../history.ts';
-import { checkKey } from '../linearizability/checker.ts';
-import { UPDATES, type UpdateAction } from '../linearizability/model.ts';
-import { type Operation, SEARCH_LIMITS_DEFAULT } from '../linearizability/search.ts';
-import { OVERWRITTEN_KEYS, type Overwrite } from '../overwrites.ts';
-import { hasDefaultSettings, hasLoggedWrites, isLinearizablePlan } from '../plan.ts';
+import { hasLargeClockJumps } from '../faults/faults.ts';
+import type { OpRecord } from '../monitors/history.ts';
+import { hasDefaultSettings, hasLoggedWrites, isLinearizablePlan } from '../plans/plan.ts';
+import { type Call, describeCall } from '../workloads/client.ts';
+import { OVERWRITTEN_KEYS, type Overwrite } from '../workloads/overwrites.ts';
 import { exactPeriods, isAlwaysExact, type Period } from './fallbacks.ts';
+import { checkKey } from './linearizability/checker.ts';
+import { UPDATES, type UpdateAction } from './linearizability/model.ts';
+import { type Operation, SEARCH_LIMITS_DEFAULT } from './linearizability/search.ts';
 import { CLOCK_UNCERTAINTY_MS, type Finding, mayHaveApplied, type RunRecord } from './oracle.ts';
 
 type Run = Pick<RunRecord, 'plan' | 'overwrites' | 'history' | 'fallbacks' | 'coverage'>;

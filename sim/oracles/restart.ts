@@ -4,7 +4,7 @@
  */
 
 import { compareTimestamps, rowExpireAt, type Timestamp } from '../../src/rows/row.ts';
-import { keyOf } from '../keys.ts';
+import { keyOf } from '../plans/keys.ts';
 import type { Finding, RunRecord } from './oracle.ts';
 
 export function checkRestart(run: RunRecord): Finding[] {

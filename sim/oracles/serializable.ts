@@ -13,21 +13,21 @@
  * a flush are skipped.
  */
 
-import { hasDataLoss } from '../faults.ts';
-import type { Step } from '../linearizability/redis-model.ts';
-import { type Request, serialOrderViolation } from '../linearizability/serial-order.ts';
+import { hasDataLoss } from '../faults/faults.ts';
 import {
   hasDefaultSettings,
   hasLoggedReads,
   hasLoggedWrites,
   isLinearizablePlan,
   type Plan,
-} from '../plan.ts';
-import { startMsOf } from '../plan-types.ts';
-import type { Micros } from '../schedule.ts';
-import { type Access, accountKeyOf, PAIR_KEYS, type TransferRecord } from '../transfers.ts';
+} from '../plans/plan.ts';
+import { startMsOf } from '../plans/plan-types.ts';
+import { type Access, accountKeyOf, PAIR_KEYS, type TransferRecord } from '../workloads/transfers.ts';
+import type { Micros } from '../world/schedule.ts';
 import { exactPeriods, hasReadFallenBack } from './fallbacks.ts';
 import { isFaultFree } from './fault-free.ts';
+import type { Step } from './linearizability/redis-model.ts';
+import { type Request, serialOrderViolation } from './linearizability/serial-order.ts';
 import { flushRequestsOf } from './one-redis.ts';
 import type { Finding, RunRecord } from './oracle.ts';
 

@@ -4,10 +4,10 @@
  * for each expired session.
  */
 
-import { hasLargeClockJumps } from '../faults.ts';
-import type { OpRecord } from '../history.ts';
-import { keyOf } from '../keys.ts';
-import { RENEWAL_GAP_MS } from '../session-plan.ts';
+import { hasLargeClockJumps } from '../faults/faults.ts';
+import type { OpRecord } from '../monitors/history.ts';
+import { keyOf } from '../plans/keys.ts';
+import { RENEWAL_GAP_MS } from '../plans/session-plan.ts';
 import { isFaultFree } from './fault-free.ts';
 import {
   CLOCK_UNCERTAINTY_MS,

@@ -18,11 +18,11 @@ import { versionsOf } from '../../src/causality/version-set.ts';
 import type { Row } from '../../src/rows/row.ts';
 import { compareTimestamps, type Timestamp } from '../../src/rows/row.ts';
 import { liveVersions, versionsOfRow } from '../../src/rows/siblings.ts';
-import { dependsOnWrongClocks } from '../clock-plan.ts';
-import { mustConverge } from '../faults.ts';
-import { idOf, type OpRecord } from '../history.ts';
-import { keyOf } from '../keys.ts';
-import { hasQuorumOverlap } from '../plan.ts';
+import { mustConverge } from '../faults/faults.ts';
+import { idOf, type OpRecord } from '../monitors/history.ts';
+import { dependsOnWrongClocks } from '../plans/clock-plan.ts';
+import { keyOf } from '../plans/keys.ts';
+import { hasQuorumOverlap } from '../plans/plan.ts';
 import { describeOp, type Finding, type RunRecord } from './oracle.ts';
 
 /** Upper bound on clock differences, in milliseconds. */

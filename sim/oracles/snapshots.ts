@@ -5,9 +5,9 @@
  * both. `linearizable.ts` checks that each snapshot is also current.
  */
 
-import type { OpRecord } from '../history.ts';
-import { hasTwins, isOnRegister, keyOf } from '../keys.ts';
-import { hasLoggedReads, isLinearizablePlan } from '../plan.ts';
+import type { OpRecord } from '../monitors/history.ts';
+import { hasTwins, isOnRegister, keyOf } from '../plans/keys.ts';
+import { hasLoggedReads, isLinearizablePlan } from '../plans/plan.ts';
 import { orderedHistory, orderedPeriods } from './linearizable.ts';
 import { describeOp, type Finding, type RunRecord } from './oracle.ts';
 

@@ -5,8 +5,8 @@
  * A fallback node may replace a replica in a quorum, so this is checked only if every node holds every key.
  */
 
-import { hasDataLoss } from '../faults.ts';
-import type { OpRecord } from '../history.ts';
+import { hasDataLoss } from '../faults/faults.ts';
+import type { OpRecord } from '../monitors/history.ts';
 import { describeOp, type Finding, type RunRecord } from './oracle.ts';
 
 /** Kinds of request that remove values. */

@@ -1,5 +1,5 @@
 /**
- * Histories of strict keys through the client, on real processes, checked for linearizability (`sim/linearizability`).
+ * Histories of strict keys through the client, on real processes, checked for linearizability (`sim/oracles/linearizability`).
  * Retrying a write of unknown outcome with its request id keeps the history linearizable, and a blind retry does not
  * (docs/internals/client.md).
  */

@@ -5,9 +5,9 @@
 
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
-import { checkKey } from '../../sim/linearizability/checker.ts';
-import { UPDATES, type UpdateAction } from '../../sim/linearizability/model.ts';
-import type { Operation } from '../../sim/linearizability/search.ts';
+import { checkKey } from '../../sim/oracles/linearizability/checker.ts';
+import { UPDATES, type UpdateAction } from '../../sim/oracles/linearizability/model.ts';
+import type { Operation } from '../../sim/oracles/linearizability/search.ts';
 import { TestCluster } from '../support/cluster.ts';
 import { RedisClient, show } from '../support/redis-client.ts';
 

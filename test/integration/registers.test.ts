@@ -1,5 +1,5 @@
 /**
- * Histories of keys on real processes, checked for linearizability (`sim/linearizability`). With a strict quorum and
+ * Histories of keys on real processes, checked for linearizability (`sim/oracles/linearizability`). With a strict quorum and
  * R+W>N, no read is stale or goes backwards under any fault. With a sloppy quorum of the same sizes, a stale read can
  * be produced on purpose. With default settings, the same network partition causes errors instead.
  */

@@ -9,9 +9,9 @@
  * | P6 strict keys are linearizable | the linearizability search, and separately that reads are monotonic |
  */
 
-import { checkKey } from '../../sim/linearizability/checker.ts';
-import { REGISTER, type RegisterAction } from '../../sim/linearizability/model.ts';
-import type { Operation } from '../../sim/linearizability/search.ts';
+import { checkKey } from '../../sim/oracles/linearizability/checker.ts';
+import { REGISTER, type RegisterAction } from '../../sim/oracles/linearizability/model.ts';
+import type { Operation } from '../../sim/oracles/linearizability/search.ts';
 import { byKey, endOf, mayApply, type Op } from './history.ts';
 
 /**

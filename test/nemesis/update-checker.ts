@@ -11,9 +11,9 @@
  * | locks are exclusive | no two holds overlap, and a client that releases in time finds its own token |
  */
 
-import { checkKey } from '../../sim/linearizability/checker.ts';
-import { UPDATES, type UpdateAction } from '../../sim/linearizability/model.ts';
-import type { Operation } from '../../sim/linearizability/search.ts';
+import { checkKey } from '../../sim/oracles/linearizability/checker.ts';
+import { UPDATES, type UpdateAction } from '../../sim/oracles/linearizability/model.ts';
+import type { Operation } from '../../sim/oracles/linearizability/search.ts';
 import { examplesMax, timeText, type Violation } from './checker.ts';
 import type { Count, Hold, KeyPolicy, UpdateHistory } from './update-history.ts';
 

@@ -10,9 +10,9 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import fc from 'fast-check';
-import { checkKey } from '../../sim/linearizability/checker.ts';
-import { REGISTER, type RegisterAction } from '../../sim/linearizability/model.ts';
-import type { Operation } from '../../sim/linearizability/search.ts';
+import { checkKey } from '../../sim/oracles/linearizability/checker.ts';
+import { REGISTER, type RegisterAction } from '../../sim/oracles/linearizability/model.ts';
+import type { Operation } from '../../sim/oracles/linearizability/search.ts';
 import { Prng } from '../../src/base/prng.ts';
 import type { NodeId } from '../../src/ports/transport.ts';
 import { STRICT_QUORUMS } from '../support/leaderless-policies.ts';

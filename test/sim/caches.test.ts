@@ -2,11 +2,11 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { Caches } from '../../sim/caches.ts';
-import { hasLargeClockJumps } from '../../sim/faults.ts';
-import { mutantRunner } from '../../sim/mutant-search.ts';
-import { drawPlan, type PlanBias } from '../../sim/plan.ts';
+import { hasLargeClockJumps } from '../../sim/faults/faults.ts';
+import { drawPlan, type PlanBias } from '../../sim/plans/plan.ts';
 import { runPlan } from '../../sim/run.ts';
+import { mutantRunner } from '../../sim/search/mutant-search.ts';
+import { Caches } from '../../sim/workloads/caches.ts';
 
 /** N=1 on four nodes. While a key's replica is down, fallback nodes answer, and they may lack the key. */
 const singleReplica: PlanBias = { n: 1, r: 1, w: 1, strict: false, nodes: [4], keys: 6, ops: 150 };

@@ -2,10 +2,10 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { HotReaders } from '../../sim/hot-readers.ts';
-import { mutantRunner } from '../../sim/mutant-search.ts';
-import { drawPlan, type PlanBias } from '../../sim/plan.ts';
+import { drawPlan, type PlanBias } from '../../sim/plans/plan.ts';
 import { runPlan } from '../../sim/run.ts';
+import { mutantRunner } from '../../sim/search/mutant-search.ts';
+import { HotReaders } from '../../sim/workloads/hot-readers.ts';
 
 const bias: PlanBias = {
   ...{ n: 3, r: 1, w: 1, strict: false, nodes: [5], ops: 50, durationMs: 1500 },

@@ -2,8 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { runMemoryCache } from '../../sim/memory-cache.ts';
 import { loadMutant } from '../../sim/mutants/load.ts';
+import { runMemoryCache } from '../../sim/studies/memory-cache.ts';
 
 const { DURE_TEST_RUNS: runs = '7' } = process.env;
 
@@ -24,7 +24,7 @@ describe('a simulated memory cache with an unreachable member', () => {
     it(`fails with the mutant ${mutant}`, async () => {
       const mutated = await loadMutant<{ runMemoryCache: typeof runMemoryCache }>(
         mutant,
-        'sim/memory-cache.ts',
+        'sim/studies/memory-cache.ts',
       );
       assert.match(mutated.runMemoryCache(seed).findings.join(), finding);
     });

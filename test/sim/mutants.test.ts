@@ -3,8 +3,8 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { describe, it } from 'node:test';
-import { MUTANT_SEARCHES, mutantSearchOf, seedsToTry } from '../../sim/mutant-search.ts';
 import { applyMutant, loadMutant, MUTANTS, mutantNamed } from '../../sim/mutants/load.ts';
+import { MUTANT_SEARCHES, mutantSearchOf, seedsToTry } from '../../sim/search/mutant-search.ts';
 
 const sourceOf = (file: string): string => readFileSync(new URL(`../../${file}`, import.meta.url), 'utf8');
 

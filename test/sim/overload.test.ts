@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { runOverload } from '../../sim/overload.ts';
+import { runOverload } from '../../sim/studies/overload.ts';
 
 const { DURE_TEST_RUNS: runs } = process.env;
 /** The default seeds cover each workload once. */

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { it, type TestContext } from 'node:test';
-import { measureScale, type ScaleOptions, type ScaleResult, type Traffic } from '../../sim/scale.ts';
+import { measureScale, type ScaleOptions, type ScaleResult, type Traffic } from '../../sim/studies/scale.ts';
 
 function measure(test: TestContext, options: ScaleOptions): ScaleResult {
   const result = measureScale(options);

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { readdirSync, readFileSync } from 'node:fs';
 import { describe, it } from 'node:test';
 import { loadMutant } from '../../sim/mutants/load.ts';
-import { runScenario, ScenarioError, variantsOf } from '../../sim/scenario.ts';
+import { runScenario, ScenarioError, variantsOf } from '../../sim/scenarios/scenario.ts';
 
 const folder = new URL('../scenarios/', import.meta.url);
 
@@ -134,7 +134,10 @@ describe('scenarios', () => {
     ['rebuild-from-damaged-row', 'horizon-adopted-despite-damage'],
   ] as const) {
     it(`${name} fails with the mutant ${mutant}`, async () => {
-      const mutated = await loadMutant<typeof import('../../sim/scenario.ts')>(mutant, 'sim/scenario.ts');
+      const mutated = await loadMutant<typeof import('../../sim/scenarios/scenario.ts')>(
+        mutant,
+        'sim/scenarios/scenario.ts',
+      );
       const text = readFileSync(new URL(`${name}.txt`, folder), 'utf8');
       assert.throws(() => {
         for (const variant of variantsOf(text)) mutated.runScenario(text, variant);

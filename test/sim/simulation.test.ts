@@ -3,12 +3,12 @@
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { describe, it } from 'node:test';
-import { causesDataLoss, FAULT_KINDS, isAllowed } from '../../sim/faults.ts';
-import { mutantRunner, mutantSearchOf } from '../../sim/mutant-search.ts';
+import { causesDataLoss, FAULT_KINDS, isAllowed } from '../../sim/faults/faults.ts';
 import { isFaultFree } from '../../sim/oracles/fault-free.ts';
-import { drawPlan, isLinearizablePlan, type Plan, readPlan, writePlan } from '../../sim/plan.ts';
+import { drawPlan, isLinearizablePlan, type Plan, readPlan, writePlan } from '../../sim/plans/plan.ts';
 import { runPlan } from '../../sim/run.ts';
-import { shrinkPlan } from '../../sim/shrink.ts';
+import { mutantRunner, mutantSearchOf } from '../../sim/search/mutant-search.ts';
+import { shrinkPlan } from '../../sim/search/shrink.ts';
 
 const main = new URL('../../sim/main.ts', import.meta.url).pathname;
 

@@ -6,8 +6,13 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { crc32 } from 'node:zlib';
-import { MUTANT_SEARCHES, mutantSearchOf, recordedSeeds, runMutantSearch } from '../../sim/mutant-search.ts';
 import { mutantNamed } from '../../sim/mutants/load.ts';
+import {
+  MUTANT_SEARCHES,
+  mutantSearchOf,
+  recordedSeeds,
+  runMutantSearch,
+} from '../../sim/search/mutant-search.ts';
 import { accelerateCrc32 } from '../../src/base/crc32.ts';
 
 accelerateCrc32((bytes, seed) => crc32(bytes, seed));

@@ -7,7 +7,7 @@
  */
 
 import assert from 'node:assert/strict';
-import { OPERATIONS } from '../../sim/resp.ts';
+import { OPERATIONS } from '../../sim/world/resp.ts';
 import { SortedList } from '../../src/base/sorted-list.ts';
 import { ManualStorage } from './manual-storage.ts';
 import { PumpedCluster } from './pumped-cluster.ts';

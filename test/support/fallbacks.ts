@@ -1,6 +1,6 @@
 /** Written fallbacks, for the tests of the simulation's oracles. */
 
-import type { Fallback } from '../../sim/fallbacks.ts';
+import type { Fallback } from '../../sim/monitors/fallbacks.ts';
 
 /** Returns a justified fallback at node 0. Times are in microseconds. */
 export function fallbackOf(

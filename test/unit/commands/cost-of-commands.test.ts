@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { OPERATIONS } from '../../../sim/resp.ts';
+import { OPERATIONS } from '../../../sim/world/resp.ts';
 import { COMMANDS } from '../../../src/commands/metadata.ts';
 import { VALUE_GROUPS } from '../../../src/commands/multi-key.ts';
 import { COST_SAMPLES, costOf, measureSamples } from '../../support/command-costs.ts';

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { OPERATIONS } from '../../../sim/resp.ts';
+import { OPERATIONS } from '../../../sim/world/resp.ts';
 import { Prng } from '../../../src/base/prng.ts';
 import { policyFor } from '../../../src/policy/policy.ts';
 import { dumpOfString } from '../../../src/rdb/value-writer.ts';

@@ -2,8 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { SimVolume } from '../../../sim/disk-volume.ts';
 import { loadMutant } from '../../../sim/mutants/load.ts';
+import type { SimVolume } from '../../../sim/world/disk-volume.ts';
 import { seed } from '../../support/seed.ts';
 import { crashAtEveryStep, runCrashes } from './crash-runs.ts';
 

@@ -1,7 +1,7 @@
 /** A storage engine on a simulated volume, under virtual time. */
 
-import { SimVolume, VOLUME_PROFILE_IDLE, type VolumeProfile } from '../../../sim/disk-volume.ts';
-import { Schedule } from '../../../sim/schedule.ts';
+import { SimVolume, VOLUME_PROFILE_IDLE, type VolumeProfile } from '../../../sim/world/disk-volume.ts';
+import { Schedule } from '../../../sim/world/schedule.ts';
 import { blockCompression } from '../../../src/adapters/storage/block-compression.ts';
 import type { CodedError } from '../../../src/base/errors.ts';
 import { Prng } from '../../../src/base/prng.ts';

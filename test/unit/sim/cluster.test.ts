@@ -2,12 +2,12 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { Cluster, type SimulatedNode } from '../../../sim/cluster.ts';
-import { DISK_PROFILE_IDLE } from '../../../sim/disk.ts';
-import { drawPlan } from '../../../sim/plan.ts';
+import { drawPlan } from '../../../sim/plans/plan.ts';
 import { simMembers, simOptions } from '../../../sim/run.ts';
-import { Schedule } from '../../../sim/schedule.ts';
-import { Trace } from '../../../sim/trace.ts';
+import { Cluster, type SimulatedNode } from '../../../sim/world/cluster.ts';
+import { DISK_PROFILE_IDLE } from '../../../sim/world/disk.ts';
+import { Schedule } from '../../../sim/world/schedule.ts';
+import { Trace } from '../../../sim/world/trace.ts';
 
 const openedAtMs = 1000;
 

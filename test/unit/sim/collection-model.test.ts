@@ -2,9 +2,13 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { type CollectionOperation, type Family, TRIM_LENGTH } from '../../../sim/collection-plan.ts';
-import { COLLECTION, type CollectionAction } from '../../../sim/linearizability/collections.ts';
-import { type Operation, SEARCH_LIMITS_DEFAULT, search } from '../../../sim/linearizability/search.ts';
+import { COLLECTION, type CollectionAction } from '../../../sim/oracles/linearizability/collections.ts';
+import {
+  type Operation,
+  SEARCH_LIMITS_DEFAULT,
+  search,
+} from '../../../sim/oracles/linearizability/search.ts';
+import { type CollectionOperation, type Family, TRIM_LENGTH } from '../../../sim/plans/collection-plan.ts';
 import { Prng } from '../../../src/base/prng.ts';
 
 interface Step {

@@ -2,8 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { checkOrder, type SentCommand } from '../../../sim/connections.ts';
-import type { Reply } from '../../../sim/resp.ts';
+import { checkOrder, type SentCommand } from '../../../sim/workloads/connections.ts';
+import type { Reply } from '../../../sim/world/resp.ts';
 import { ErrorReply } from '../../../src/resp/value.ts';
 
 const set = (value: string, reply: Reply = 'OK'): SentCommand => ({ name: 'SET', key: 'k', value, reply });

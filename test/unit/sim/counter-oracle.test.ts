@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { OpRecord } from '../../../sim/history.ts';
+import type { OpRecord } from '../../../sim/monitors/history.ts';
 import { counterViolation } from '../../../sim/oracles/linearizable.ts';
 
 /** Builds a history from each increment's invocation, return and reply. The return is `undefined` if there was none. */

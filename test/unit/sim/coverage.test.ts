@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { Coverage, type CoveredOracle, SHARES_MIN, SweepCoverage } from '../../../sim/coverage.ts';
+import { Coverage, type CoveredOracle, SHARES_MIN, SweepCoverage } from '../../../sim/monitors/coverage.ts';
 
 /** Returns a sweep in which all oracles check all keys, except that `linearizable` skips its keys in every n-th run. */
 function sweepOf(runs: number, skipsEvery: number): SweepCoverage {

@@ -2,8 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { SimVolume, VOLUME_PROFILE_IDLE } from '../../../sim/disk-volume.ts';
-import { Schedule } from '../../../sim/schedule.ts';
+import { SimVolume, VOLUME_PROFILE_IDLE } from '../../../sim/world/disk-volume.ts';
+import { Schedule } from '../../../sim/world/schedule.ts';
 import { byteString, bytesOf } from '../../../src/base/bytes.ts';
 import { Prng } from '../../../src/base/prng.ts';
 import { diskConformance } from '../../conformance/disk.ts';

@@ -5,8 +5,8 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { DISK_PROFILE_IDLE, type DiskProfile, SimDisk, type SimStorage } from '../../../sim/disk.ts';
-import { Schedule } from '../../../sim/schedule.ts';
+import { DISK_PROFILE_IDLE, type DiskProfile, SimDisk, type SimStorage } from '../../../sim/world/disk.ts';
+import { Schedule } from '../../../sim/world/schedule.ts';
 import { byteString, bytesOf } from '../../../src/base/bytes.ts';
 import type { CodedError } from '../../../src/base/errors.ts';
 import { Prng } from '../../../src/base/prng.ts';

@@ -2,8 +2,14 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { drawFeatures, EXCLUSIONS, FEATURES, type Feature, ordinaryBias } from '../../../sim/features.ts';
-import { drawPlan, hasDefaultSettings, type Plan } from '../../../sim/plan.ts';
+import {
+  drawFeatures,
+  EXCLUSIONS,
+  FEATURES,
+  type Feature,
+  ordinaryBias,
+} from '../../../sim/plans/features.ts';
+import { drawPlan, hasDefaultSettings, type Plan } from '../../../sim/plans/plan.ts';
 
 /** Recognises each feature in the finished plan, so that a step which drops one is noticed. */
 const isIn: Readonly<Record<Feature, (plan: Plan) => boolean>> = {

@@ -6,7 +6,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { checkKey, checkKeys } from '../../../sim/linearizability/checker.ts';
+import { checkKey, checkKeys } from '../../../sim/oracles/linearizability/checker.ts';
 import {
   COUNTER,
   type KeyValue,
@@ -15,8 +15,12 @@ import {
   type RegisterAction,
   UPDATES,
   type UpdateAction,
-} from '../../../sim/linearizability/model.ts';
-import { type Operation, SEARCH_LIMITS_DEFAULT, search } from '../../../sim/linearizability/search.ts';
+} from '../../../sim/oracles/linearizability/model.ts';
+import {
+  type Operation,
+  SEARCH_LIMITS_DEFAULT,
+  search,
+} from '../../../sim/oracles/linearizability/search.ts';
 import { type RegisterOp, registerViolation } from '../../../sim/oracles/linearizable.ts';
 import { Prng } from '../../../src/base/prng.ts';
 

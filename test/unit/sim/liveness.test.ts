@@ -2,12 +2,12 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { livenessBias } from '../../../sim/features.ts';
-import type { Onset } from '../../../sim/gray-nemesis.ts';
+import type { Onset } from '../../../sim/faults/gray-nemesis.ts';
 import { checkLiveness } from '../../../sim/oracles/liveness.ts';
 import type { RunRecord } from '../../../sim/oracles/oracle.ts';
-import { drawPlan } from '../../../sim/plan.ts';
-import type { GrayFault, LivenessMode } from '../../../sim/plan-types.ts';
+import { livenessBias } from '../../../sim/plans/features.ts';
+import { drawPlan } from '../../../sim/plans/plan.ts';
+import type { GrayFault, LivenessMode } from '../../../sim/plans/plan-types.ts';
 import { fallbackOf } from '../../support/fallbacks.ts';
 
 const plans = Array.from({ length: 600 }, (_, at) => drawPlan(at + 1));

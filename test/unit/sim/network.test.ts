@@ -2,9 +2,9 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { type LinkFaults, type NetworkProfile, SimNetwork } from '../../../sim/network.ts';
-import { Schedule } from '../../../sim/schedule.ts';
-import { Trace } from '../../../sim/trace.ts';
+import { type LinkFaults, type NetworkProfile, SimNetwork } from '../../../sim/world/network.ts';
+import { Schedule } from '../../../sim/world/schedule.ts';
+import { Trace } from '../../../sim/world/trace.ts';
 import { Prng } from '../../../src/base/prng.ts';
 import type { NodeId, Transport, TransportHandler } from '../../../src/ports/transport.ts';
 import {

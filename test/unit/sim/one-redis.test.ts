@@ -2,13 +2,13 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { Coverage } from '../../../sim/coverage.ts';
-import { mismatchOf, type Step, type Store } from '../../../sim/linearizability/redis-model.ts';
-import { type Request, serialOrderViolation } from '../../../sim/linearizability/serial-order.ts';
+import { Coverage } from '../../../sim/monitors/coverage.ts';
+import { mismatchOf, type Step, type Store } from '../../../sim/oracles/linearizability/redis-model.ts';
+import { type Request, serialOrderViolation } from '../../../sim/oracles/linearizability/serial-order.ts';
 import { checkOneRedis } from '../../../sim/oracles/one-redis.ts';
-import { SMALL_PAIR_BYTES_MAX } from '../../../sim/pipeline-commands.ts';
-import { drawPlan } from '../../../sim/plan.ts';
-import type { CommandLine, Reply } from '../../../sim/resp.ts';
+import { drawPlan } from '../../../sim/plans/plan.ts';
+import { SMALL_PAIR_BYTES_MAX } from '../../../sim/workloads/pipeline-commands.ts';
+import type { CommandLine, Reply } from '../../../sim/world/resp.ts';
 import { Prng } from '../../../src/base/prng.ts';
 import { ErrorReply } from '../../../src/resp/value.ts';
 

@@ -2,11 +2,9 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { EPOCH_MS } from '../../../sim/clock.ts';
-import { requestOf } from '../../../sim/commands.ts';
-import { Coverage } from '../../../sim/coverage.ts';
-import type { Fallback } from '../../../sim/fallbacks.ts';
-import type { OpRecord } from '../../../sim/history.ts';
+import { Coverage } from '../../../sim/monitors/coverage.ts';
+import type { Fallback } from '../../../sim/monitors/fallbacks.ts';
+import type { OpRecord } from '../../../sim/monitors/history.ts';
 import { checkBounds } from '../../../sim/oracles/bounds.ts';
 import { checkCounters } from '../../../sim/oracles/counters.ts';
 import { checkExactlyOnce } from '../../../sim/oracles/exactly-once.ts';
@@ -14,7 +12,9 @@ import { checkLinearizable } from '../../../sim/oracles/linearizable.ts';
 import type { Oracle, RunRecord } from '../../../sim/oracles/oracle.ts';
 import { checkSessions } from '../../../sim/oracles/sessions.ts';
 import { checkSnapshots } from '../../../sim/oracles/snapshots.ts';
-import { drawPlan } from '../../../sim/plan.ts';
+import { drawPlan } from '../../../sim/plans/plan.ts';
+import { requestOf } from '../../../sim/workloads/commands.ts';
+import { EPOCH_MS } from '../../../sim/world/clock.ts';
 import { fallbackOf } from '../../support/fallbacks.ts';
 
 type Step = Partial<OpRecord> & Pick<OpRecord, 'kind'>;

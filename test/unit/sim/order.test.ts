@@ -4,7 +4,7 @@
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { DiskMonitor } from '../../../sim/history.ts';
+import { DiskMonitor } from '../../../sim/monitors/history.ts';
 import type { RunRecord } from '../../../sim/oracles/oracle.ts';
 import { checkOrder } from '../../../sim/oracles/order.ts';
 import { encodeTimestamp } from '../../../src/rows/row.ts';

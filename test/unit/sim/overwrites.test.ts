@@ -2,11 +2,11 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { Call } from '../../../sim/client.ts';
-import { Coverage } from '../../../sim/coverage.ts';
+import { Coverage } from '../../../sim/monitors/coverage.ts';
 import { checkOverwrites } from '../../../sim/oracles/overwrites.ts';
-import { OVERWRITTEN_KEYS, type Overwrite } from '../../../sim/overwrites.ts';
-import { drawPlan, type PlanBias } from '../../../sim/plan.ts';
+import { drawPlan, type PlanBias } from '../../../sim/plans/plan.ts';
+import type { Call } from '../../../sim/workloads/client.ts';
+import { OVERWRITTEN_KEYS, type Overwrite } from '../../../sim/workloads/overwrites.ts';
 import { fallbackOf } from '../../support/fallbacks.ts';
 
 /** A request that takes 10 ms, and writes its position. `seen` is the position that it returns. */

@@ -2,12 +2,12 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { Churn } from '../../../sim/churn.ts';
-import type { Cluster } from '../../../sim/cluster.ts';
-import { drawPlan } from '../../../sim/plan.ts';
-import { Recovery } from '../../../sim/recovery.ts';
-import { Schedule } from '../../../sim/schedule.ts';
-import type { Workload } from '../../../sim/workload.ts';
+import type { Churn } from '../../../sim/faults/churn.ts';
+import { Recovery } from '../../../sim/faults/recovery.ts';
+import { drawPlan } from '../../../sim/plans/plan.ts';
+import type { Workload } from '../../../sim/workloads/workload.ts';
+import type { Cluster } from '../../../sim/world/cluster.ts';
+import { Schedule } from '../../../sim/world/schedule.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { encodeRow, type Row } from '../../../src/rows/row.ts';
 import { textBody } from '../../support/pumped-values.ts';

@@ -2,9 +2,9 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { EPOCH_MS, SimClock } from '../../../sim/clock.ts';
-import { Schedule } from '../../../sim/schedule.ts';
-import { EVENT, Trace } from '../../../sim/trace.ts';
+import { EPOCH_MS, SimClock } from '../../../sim/world/clock.ts';
+import { Schedule } from '../../../sim/world/schedule.ts';
+import { EVENT, Trace } from '../../../sim/world/trace.ts';
 import { Prng } from '../../../src/base/prng.ts';
 
 describe('schedule', () => {

@@ -2,11 +2,11 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { type CollectionOperation, collectionKey } from '../../../sim/collection-plan.ts';
-import { Coverage } from '../../../sim/coverage.ts';
-import type { Element } from '../../../sim/history.ts';
+import { Coverage } from '../../../sim/monitors/coverage.ts';
+import type { Element } from '../../../sim/monitors/history.ts';
 import { checkCollections } from '../../../sim/oracles/collections.ts';
 import type { RunRecord } from '../../../sim/oracles/oracle.ts';
+import { type CollectionOperation, collectionKey } from '../../../sim/plans/collection-plan.ts';
 
 interface Step {
   readonly operation: CollectionOperation;

@@ -175,6 +175,10 @@ export class KeyspaceRequests {
     if (!open) return new CodedError('unavailable', 'none', `${refusalReason}; nothing was done`);
     if (!this.#lane.admission.isFull) return this.#lane.replica.failure;
     this.#lane.counters.failuresOverload++;
-    return new CodedError('overloaded', 'none', 'too many requests are in progress at this node; nothing was done');
+    return new CodedError(
+      'overloaded',
+      'none',
+      'too many requests are in progress at this node; nothing was done',
+    );
   }
 }

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { describe, it } from 'node:test';
-import { smallParts } from '../../../../sim/collection-plan.ts';
+import { smallParts } from '../../../../sim/plans/collection-plan.ts';
 import { byteString, bytesOf } from '../../../../src/base/bytes.ts';
 import { Prng } from '../../../../src/base/prng.ts';
 import { REQUEST_DEFAULTS } from '../../../../src/node/api/api.ts';

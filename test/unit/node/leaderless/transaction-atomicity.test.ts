@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { OPERATIONS } from '../../../../sim/resp.ts';
+import { OPERATIONS } from '../../../../sim/world/resp.ts';
 import { eventClassesOf } from '../../../../src/node/api/events.ts';
 import { Node } from '../../../../src/node/node.ts';
 import { slotOf } from '../../../../src/ring/slots.ts';

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { OPERATIONS } from '../../../../sim/resp.ts';
+import { OPERATIONS } from '../../../../sim/world/resp.ts';
 import { ABBREVIATIONS } from '../../../../src/adapters/abbreviations.ts';
 import { byteString } from '../../../../src/base/bytes.ts';
 import { Prng } from '../../../../src/base/prng.ts';

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { loadMutant } from '../../../../sim/mutants/load.ts';
-import { OPERATIONS } from '../../../../sim/resp.ts';
+import { OPERATIONS } from '../../../../sim/world/resp.ts';
 import { byteString, bytesOf } from '../../../../src/base/bytes.ts';
 import { CodedError } from '../../../../src/base/errors.ts';
 import { Prng } from '../../../../src/base/prng.ts';
