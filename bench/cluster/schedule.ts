@@ -2,7 +2,7 @@
  * The jobs of a suite, in the order in which they run: filling, then each workload's warm-up and rounds.
  *
  * A transaction over several groups leaves its partitions lent to the wide leader, which changes the path of all their
- * keys (docs/internals/cross-slot.md). So no job spans slots until every single-slot workload has finished all its rounds.
+ * keys (docs/internals/wide-requests.md). So no job spans slots until every single-slot workload has finished all its rounds.
  */
 
 import { fillingOf, spansSlots } from '../load/commands.ts';

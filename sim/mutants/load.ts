@@ -14,7 +14,7 @@ import { CLOCK_MUTANTS } from './clocks.ts';
 import { COLLECTION_MUTANTS } from './collections.ts';
 import { COMMAND_MUTANTS } from './commands.ts';
 import { CONNECTION_MUTANTS } from './connections.ts';
-import { CROSS_SLOT_MUTANTS } from './cross-slot.ts';
+import { CROSS_SLOT_MUTANTS } from './wide-requests.ts';
 import { ENGINE_MUTANTS } from './engine.ts';
 import { EVICTION_MUTANTS } from './eviction.ts';
 import { GROUP_MUTANTS } from './groups.ts';

@@ -14,7 +14,7 @@ export const SLOT_COUNT = 16384;
 /** A scan position is a slot times this, plus a 32-bit hash of the key. */
 export const POSITIONS_PER_SLOT: number = 2 ** 32;
 
-/** The slot whose group also runs the transactions over several groups. See docs/internals/cross-slot.md. */
+/** The slot whose group also runs the transactions over several groups. See docs/internals/wide-requests.md. */
 export const WIDE_SLOT = 0;
 /** A key of `WIDE_SLOT`, by which requests without keys are routed there. */
 export const WIDE_KEY: ByteString = '';

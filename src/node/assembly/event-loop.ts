@@ -5,7 +5,7 @@
 
 import type { NodeId } from '../../ports/transport.ts';
 import type { NodePorts } from '../api/options.ts';
-import type { Jobs } from './jobs.ts';
+import type { Jobs } from './services.ts';
 import type { Lanes } from './lanes.ts';
 import type { SharedParts } from './shared-parts.ts';
 

@@ -1,4 +1,4 @@
-/** Determines whether transactions over several slots are atomic. See "Modes" in docs/internals/cross-slot.md. */
+/** Determines whether transactions over several slots are atomic. See "Modes" in docs/internals/wide-requests.md. */
 
 import { BYTES_EMPTY, type ByteString, byteString } from '../../../base/bytes.ts';
 import {

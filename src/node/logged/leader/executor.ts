@@ -15,8 +15,8 @@ import type { TransactionView } from '../../execution/transactions/transaction-v
 import { sharedWriteCountOf } from '../../execution/transactions/write-many.ts';
 import type { LoggedLane } from '../dependencies.ts';
 import { slotsOfDatabases, unitOf } from '../layout.ts';
-import { AwaitedLoans } from './cross-group/awaited-loans.ts';
-import { Borrower } from './cross-group/borrower.ts';
+import { AwaitedLoans } from './wide/awaited-loans.ts';
+import { Borrower } from './wide/borrower.ts';
 import type { Draft } from './draft.ts';
 import type { Job, LeaderBatch } from './job.ts';
 import { LeaderSource } from './leader-source.ts';

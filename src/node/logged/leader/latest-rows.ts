@@ -22,8 +22,8 @@ import { returnedFor } from '../../execution/remote/returned-request.ts';
 import type { KeyState } from '../../execution/transactions/transaction-view.ts';
 import type { LoggedLane } from '../dependencies.ts';
 import type { Group } from '../layout.ts';
-import type { Borrower } from './cross-group/borrower.ts';
-import type { Grant, OwnerRow } from './cross-group/owner-rows.ts';
+import type { Borrower } from './wide/borrower.ts';
+import type { Grant, OwnerRow } from './wide/owner-rows.ts';
 import type { Draft } from './draft.ts';
 import type { LeaderBatch } from './job.ts';
 

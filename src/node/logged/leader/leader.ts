@@ -23,7 +23,7 @@ import type { GroupReplica } from '../replica/group-replica.ts';
 import { CANNOT_STORE, FITNESS_MASK } from '../replica/group-replica.ts';
 import type { ControlledLeader } from './control.ts';
 import { runControl } from './control.ts';
-import { Transfers } from './cross-group/transfers.ts';
+import { Transfers } from './wide/transfers.ts';
 import { Draft } from './draft.ts';
 import type { ExecutorListener } from './executor.ts';
 import { Executor } from './executor.ts';

@@ -11,7 +11,7 @@ import { internalErrorOf } from '../../execution/command-failure.ts';
 import type { KeyState } from '../../execution/transactions/transaction-view.ts';
 import type { LoggedLane } from '../dependencies.ts';
 import { slotsOfDatabases } from '../layout.ts';
-import type { Borrower } from './cross-group/borrower.ts';
+import type { Borrower } from './wide/borrower.ts';
 import type { Draft } from './draft.ts';
 import type { Job, LeaderBatch } from './job.ts';
 import { errorOfFetch } from './latest-rows.ts';

@@ -1,5 +1,5 @@
 /**
- * Tracks how much of a leader's log its own disk has fsynced. See "Power loss" in docs/internals/cross-slot.md.
+ * Tracks how much of a leader's log its own disk has fsynced. See "Power loss" in docs/internals/wide-requests.md.
  *
  * Under the durability `interval`, a power loss takes another tail from each disk. One log then still agrees with itself, but
  * two logs could each keep half of what they did together. So a leader syncs an entry before another group acts on it. One

@@ -1,4 +1,4 @@
-/** Where the wide leader reads borrowed keys; see "Reading borrowed keys" in docs/internals/cross-slot.md. */
+/** Where the wide leader reads borrowed keys; see "Reading borrowed keys" in docs/internals/wide-requests.md. */
 
 import assert from 'node:assert/strict';
 import { describe, it, type TestContext } from 'node:test';
@@ -6,7 +6,7 @@ import { loadMutant } from '../../../../sim/mutants/load.ts';
 import { ByteReader, ByteWriter } from '../../../../src/base/bytes.ts';
 import { TransactionView } from '../../../../src/node/execution/transactions/transaction-view.ts';
 import { QuorumRead } from '../../../../src/node/leaderless/quorum/quorum-read.ts';
-import { answerFetch, OwnerRows } from '../../../../src/node/logged/leader/cross-group/owner-rows.ts';
+import { answerFetch, OwnerRows } from '../../../../src/node/logged/leader/wide/owner-rows.ts';
 import { Leader } from '../../../../src/node/logged/leader/leader.ts';
 import { flushesBeyond } from '../../../../src/node/logged/replica/group-state.ts';
 import { FlushMarks } from '../../../../src/replica/flush-marks.ts';
@@ -196,7 +196,7 @@ describe('borrowed keys of other nodes', () => {
     assert.deepEqual(answerTo({ flushes: [] }), []);
     const mutated = await loadMutant<{ answerFetch: typeof answerFetch }>(
       'fetch-ignores-flush',
-      'src/node/logged/leader/cross-group/owner-rows.ts',
+      'src/node/logged/leader/wide/owner-rows.ts',
     );
     assert.deepEqual(mutated.answerFetch(draft, { ...fetch, flushes: [] }, new ByteReader(keys.view())), [
       null,

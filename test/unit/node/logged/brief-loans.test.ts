@@ -1,9 +1,9 @@
-/** Loans that bring their rows, and end with a delivery; see "Loans" in docs/internals/cross-slot.md. */
+/** Loans that bring their rows, and end with a delivery; see "Loans" in docs/internals/wide-requests.md. */
 
 import assert from 'node:assert/strict';
 import { describe, it, type TestContext } from 'node:test';
-import { Lender } from '../../../../src/node/logged/leader/cross-group/lender.ts';
-import { OwnerRows } from '../../../../src/node/logged/leader/cross-group/owner-rows.ts';
+import { Lender } from '../../../../src/node/logged/leader/wide/lender.ts';
+import { OwnerRows } from '../../../../src/node/logged/leader/wide/owner-rows.ts';
 import { Leader } from '../../../../src/node/logged/leader/leader.ts';
 import { beginLoans, type LoanFixture } from '../../../support/loans.ts';
 import { nodesWithMutant } from '../../../support/mutant-nodes.ts';

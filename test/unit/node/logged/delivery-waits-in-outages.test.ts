@@ -1,4 +1,4 @@
-/** Replies that wait for deliveries while members are down; see docs/internals/cross-slot.md. */
+/** Replies that wait for deliveries while members are down; see docs/internals/wide-requests.md. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';

@@ -1,4 +1,4 @@
-/** Updates of leaderless keys beside the loans of their partition; see "Loans" in docs/internals/cross-slot.md. */
+/** Updates of leaderless keys beside the loans of their partition; see "Loans" in docs/internals/wide-requests.md. */
 
 import assert from 'node:assert/strict';
 import { describe, it, type TestContext } from 'node:test';

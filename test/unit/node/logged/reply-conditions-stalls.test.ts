@@ -1,4 +1,4 @@
-/** A stalled member delays or fails only the replies whose conditions need it; see docs/internals/cross-slot.md. */
+/** A stalled member delays or fails only the replies whose conditions need it; see docs/internals/wide-requests.md. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';

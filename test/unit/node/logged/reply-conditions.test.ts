@@ -1,4 +1,4 @@
-/** The owners and members that a leader tells an origin to wait for; see docs/internals/cross-slot.md. */
+/** The owners and members that a leader tells an origin to wait for; see docs/internals/wide-requests.md. */
 
 import assert from 'node:assert/strict';
 import { describe, it, type TestContext } from 'node:test';

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { describe, it, type TestContext } from 'node:test';
 import type { TransactionFunction } from '../../../../src/node/api/api.ts';
 import { sharedWriteCountOf } from '../../../../src/node/execution/transactions/write-many.ts';
-import { Borrower } from '../../../../src/node/logged/leader/cross-group/borrower.ts';
+import { Borrower } from '../../../../src/node/logged/leader/wide/borrower.ts';
 import { Stream } from '../../../../src/node/logged/origin/stream.ts';
 import { PumpedCluster, type PumpedOptions, textBody } from '../../../support/pumped-cluster.ts';
 import { PumpedClient, shown } from '../../../support/pumped-commands.ts';

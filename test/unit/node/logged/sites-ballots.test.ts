@@ -6,7 +6,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { Links } from '../../../../src/node/cluster/peers/links.ts';
-import { Borrower } from '../../../../src/node/logged/leader/cross-group/borrower.ts';
+import { Borrower } from '../../../../src/node/logged/leader/wide/borrower.ts';
 import { slotOf, WIDE_SLOT } from '../../../../src/ring/slots.ts';
 import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
 import { advanceUntil } from '../../../support/pumped-faults.ts';

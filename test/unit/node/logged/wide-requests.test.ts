@@ -1,4 +1,4 @@
-/** Transactions over several slots (docs/internals/cross-slot.md), in schedules that a random search rarely finds. */
+/** Transactions over several slots (docs/internals/wide-requests.md), in schedules that a random search rarely finds. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -7,7 +7,7 @@ import { CodedError } from '../../../../src/base/errors.ts';
 import type { TransactionFunction } from '../../../../src/node/api/api.ts';
 import { CROSS_SLOT_METADATA_KEY } from '../../../../src/node/api/options.ts';
 import { TransactionView } from '../../../../src/node/execution/transactions/transaction-view.ts';
-import { OwnerRows } from '../../../../src/node/logged/leader/cross-group/owner-rows.ts';
+import { OwnerRows } from '../../../../src/node/logged/leader/wide/owner-rows.ts';
 import { slotOf, WIDE_SLOT } from '../../../../src/ring/slots.ts';
 import { PumpedCluster, type PumpedOptions, textBody, textOf } from '../../../support/pumped-cluster.ts';
 import { PumpedClient, shown } from '../../../support/pumped-commands.ts';

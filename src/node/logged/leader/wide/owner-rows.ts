@@ -1,6 +1,6 @@
 /**
  * Reads borrowed keys from one replica of their owner instead of a majority: from this node's if it has one, and otherwise
- * from the leader's, with one request for all keys. See "Reading borrowed keys" in docs/internals/cross-slot.md.
+ * from the leader's, with one request for all keys. See "Reading borrowed keys" in docs/internals/wide-requests.md.
  */
 
 import type { ByteReader } from '../../../../base/bytes.ts';

@@ -1,5 +1,5 @@
 /**
- * Decides whether a leader may access a key, and borrows partitions if it is the wide leader (docs/internals/cross-slot.md).
+ * Decides whether a leader may access a key, and borrows partitions if it is the wide leader (docs/internals/wide-requests.md).
  * Only the owner logs a loan. A new leader or epoch borrows again, which the owner grants at once.
  */
 

@@ -4,13 +4,13 @@ import { type Mutant, mutant } from './mutant.ts';
 
 const replica = 'src/node/logged/replica/group-replica.ts';
 const control = 'src/node/logged/leader/control.ts';
-const transfers = 'src/node/logged/leader/cross-group/transfers.ts';
-const borrower = 'src/node/logged/leader/cross-group/borrower.ts';
+const transfers = 'src/node/logged/leader/wide/transfers.ts';
+const borrower = 'src/node/logged/leader/wide/borrower.ts';
 const committer = 'src/node/logged/leader/log-committer.ts';
 const state = 'src/node/logged/replica/group-state.ts';
-const ownerRows = 'src/node/logged/leader/cross-group/owner-rows.ts';
-const lender = 'src/node/logged/leader/cross-group/lender.ts';
-const lendRequest = 'src/node/logged/leader/cross-group/lend-request.ts';
+const ownerRows = 'src/node/logged/leader/wide/owner-rows.ts';
+const lender = 'src/node/logged/leader/wide/lender.ts';
+const lendRequest = 'src/node/logged/leader/wide/lend-request.ts';
 const latestRows = 'src/node/logged/leader/latest-rows.ts';
 
 export const CROSS_SLOT_MUTANTS: readonly Mutant[] = [

@@ -1,7 +1,7 @@
 /**
  * A leader's duties towards other groups: it logs each epoch, acquires the partitions that move here, recalls those that
  * it has lent, and delivers rows. Each step follows from the group state alone and may be repeated, so the next leader
- * simply continues. See "Handover" in docs/internals/consensus.md, and docs/internals/cross-slot.md.
+ * simply continues. See "Handover" in docs/internals/consensus.md, and docs/internals/wide-requests.md.
  */
 
 import { assert } from '../../../../base/assert.ts';

@@ -1,5 +1,5 @@
 /**
- * A leader's record of its own partitions for their loans (docs/internals/cross-slot.md). It counts their requests, by which
+ * A leader's record of its own partitions for their loans (docs/internals/wide-requests.md). It counts their requests, by which
  * the wide leader decides whether to keep a loan, and knows which loans may end with a delivery.
  */
 
