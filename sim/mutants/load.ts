@@ -14,7 +14,6 @@ import { CLOCK_MUTANTS } from './clocks.ts';
 import { COLLECTION_MUTANTS } from './collections.ts';
 import { COMMAND_MUTANTS } from './commands.ts';
 import { CONNECTION_MUTANTS } from './connections.ts';
-import { CROSS_SLOT_MUTANTS } from './wide-requests.ts';
 import { ENGINE_MUTANTS } from './engine.ts';
 import { EVICTION_MUTANTS } from './eviction.ts';
 import { GROUP_MUTANTS } from './groups.ts';
@@ -36,6 +35,7 @@ import { STATE_MUTANTS } from './state.ts';
 import { TOPOLOGY_MUTANTS } from './topology.ts';
 import { TRACKING_MUTANTS } from './tracking.ts';
 import { USER_MUTANTS } from './users.ts';
+import { WIDE_REQUEST_MUTANTS } from './wide-requests.ts';
 
 export const MUTANTS: readonly Mutant[] = [
   ...REPLICA_MUTANTS,
@@ -47,7 +47,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...RETRY_MUTANTS,
   ...LIVENESS_MUTANTS,
   ...POLICY_MUTANTS,
-  ...CROSS_SLOT_MUTANTS,
+  ...WIDE_REQUEST_MUTANTS,
   ...HINT_MUTANTS,
   ...REPAIR_MUTANTS,
   ...TOPOLOGY_MUTANTS,

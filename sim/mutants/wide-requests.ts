@@ -13,7 +13,7 @@ const lender = 'src/node/logged/leader/wide/lender.ts';
 const lendRequest = 'src/node/logged/leader/wide/lend-request.ts';
 const latestRows = 'src/node/logged/leader/latest-rows.ts';
 
-export const CROSS_SLOT_MUTANTS: readonly Mutant[] = [
+export const WIDE_REQUEST_MUTANTS: readonly Mutant[] = [
   mutant(
     'lent-slot-runs-updates',
     'the owner of a lent partition goes on executing its requests',
@@ -53,7 +53,7 @@ export const CROSS_SLOT_MUTANTS: readonly Mutant[] = [
     'loan-used-after-return',
     'the wide leader goes on using a loan that it has returned',
     borrower,
-    'this.#loans.delete(unit);\n    this.#dispensable',
+    'this.#loans.delete(loanKey);\n    this.#dispensable',
     'this.#dispensable',
   ),
   mutant(
@@ -67,7 +67,7 @@ export const CROSS_SLOT_MUTANTS: readonly Mutant[] = [
     'delivery-returns-later-loan',
     'a deposed wide leader returns a loan that its successor uses',
     lender,
-    'this.#returnable.delete(unit);',
+    'this.#returnable.delete(loanKey);',
     ';',
   ),
   mutant(

@@ -2,8 +2,9 @@
 
 import assert from 'node:assert/strict';
 import type { TestContext } from 'node:test';
-import { type Group, unitOf } from '../../src/node/logged/layout.ts';
+import type { Group } from '../../src/node/logged/layout.ts';
 import type { Leader } from '../../src/node/logged/leader/leader.ts';
+import { type LoanKey, loanKeyOf } from '../../src/node/logged/loan-key.ts';
 import { slotOf, WIDE_SLOT } from '../../src/ring/slots.ts';
 import { PumpedCluster, type PumpedOptions } from './pumped-cluster.ts';
 import { PumpedClient, shown } from './pumped-commands.ts';
@@ -31,7 +32,7 @@ export interface LoanFixture {
   readonly beside: string;
   /** A key of a third group, of which `wide` has a replica. */
   readonly local: string;
-  unitOfKey(key: string): number;
+  loanKeyOfKey(key: string): LoanKey;
   at(id: string): PumpedClient;
   /** Sends the commands as a transaction. */
   send(id: string, ...commands: string[]): Answer;
@@ -66,9 +67,9 @@ export function beginLoans(options: PumpedOptions = {}): LoanFixture {
   })!;
   const ownerGroup = groupOf(slotOf(far));
   const owner = ownerGroup.candidates[0]!;
-  const unitOfKey = (key: string) => unitOf(lane('cluster'), slotOf(key));
+  const loanKeyOfKey = (key: string) => loanKeyOf(lane('cluster'), slotOf(key));
   const beside = names.find(
-    (key) => groupOf(slotOf(key)) === ownerGroup && unitOfKey(key) !== unitOfKey(far),
+    (key) => groupOf(slotOf(key)) === ownerGroup && loanKeyOfKey(key) !== loanKeyOfKey(far),
   )!;
   const local = names.find(
     (key) => groupOf(slotOf(key)) !== wideGroup && groupOf(slotOf(key)).members.includes(wide),
@@ -117,7 +118,7 @@ export function beginLoans(options: PumpedOptions = {}): LoanFixture {
     far,
     beside,
     local,
-    unitOfKey,
+    loanKeyOfKey,
     at,
     send,
     sendBoth,

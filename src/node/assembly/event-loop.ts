@@ -5,8 +5,8 @@
 
 import type { NodeId } from '../../ports/transport.ts';
 import type { NodePorts } from '../api/options.ts';
-import type { Jobs } from './services.ts';
 import type { Lanes } from './lanes.ts';
+import type { Jobs } from './services.ts';
 import type { SharedParts } from './shared-parts.ts';
 
 /** With more unanswered requests than this, background jobs that have no work in progress get fewer ticks. */

@@ -14,9 +14,9 @@ import { QuorumResponder } from '../leaderless/quorum/quorum-responder.ts';
 import { ForwardedRequests } from '../requests/forwarded-requests.ts';
 import { checkFlushMark, KeyspaceResponder } from '../services/keyspace/keyspace-responder.ts';
 import type { LocalScans } from '../services/keyspace/local-scans.ts';
-import type { Jobs } from './services.ts';
 import type { NodeLane } from './lane.ts';
 import type { Lanes } from './lanes.ts';
+import type { Jobs } from './services.ts';
 
 /**
  * Returns the dispatcher of the cluster's lane, through which the site lane's dispatcher is reached.

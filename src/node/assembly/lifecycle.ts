@@ -7,9 +7,9 @@ import type { Topology } from '../../topology/topology.ts';
 import type { NodePorts } from '../api/options.ts';
 import { raiseBootNumber } from '../cluster/identity/boot-number.ts';
 import { clockMark } from '../cluster/identity/identity.ts';
-import type { Jobs } from './services.ts';
 import type { NodeLane } from './lane.ts';
 import type { Lanes } from './lanes.ts';
+import type { Jobs } from './services.ts';
 import type { SharedParts } from './shared-parts.ts';
 
 export class Lifecycle {

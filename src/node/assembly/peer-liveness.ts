@@ -1,8 +1,8 @@
 /** Tells plans, in-flight requests and jobs that a peer's liveness or slowness has changed. */
 
 import type { Link, LinkEvents } from '../cluster/peers/links.ts';
-import type { Jobs } from './services.ts';
 import type { Lanes } from './lanes.ts';
+import type { Jobs } from './services.ts';
 import type { SharedParts } from './shared-parts.ts';
 
 export class PeerLiveness implements LinkEvents {

@@ -2,8 +2,8 @@
 
 import type { RowKey } from '../../rows/key.ts';
 import { isTombstone, type Row } from '../../rows/row.ts';
-import type { Jobs } from './services.ts';
 import type { Lanes } from './lanes.ts';
+import type { Jobs } from './services.ts';
 import type { SharedParts } from './shared-parts.ts';
 
 export class RowChanges {

@@ -13,16 +13,17 @@ import type { GroupsContext } from './context.ts';
 import type { LoggedLane } from './dependencies.ts';
 import type { Elections } from './elections.ts';
 import type { Group, GroupLayout } from './layout.ts';
+import type { LoanKey } from './loan-key.ts';
 import type { Answer, RequestBatch } from './messages.ts';
 import type { FallbackRecord } from './origin/fallback-record.ts';
 
 /**
- * What an owner reports of a lent unit: the epoch of the loan, its requests since the last report, and a number that changes
+ * What an owner reports of a lent partition: the epoch of the loan, its requests since the last report, and a number that changes
  * whenever one of its rows arrives around the log.
  */
-export type LoanReport = readonly [unit: number, epoch: number, requests: number, unloggedChange: number];
+export type LoanReport = readonly [loanKey: LoanKey, epoch: number, requests: number, unloggedChange: number];
 
-/** The index of the loans' entry, the owner's recent requests for each unit, the reply of a `fetch`, and the owner's flush marks. */
+/** The index of the loans' entry, the owner's recent requests for each partition, the reply of a `fetch`, and the owner's flush marks. */
 export type LendReply = readonly [
   index: number,
   requests: readonly number[],
@@ -31,7 +32,7 @@ export type LendReply = readonly [
 ];
 
 /** A loan that the wide leader has stopped using, and whose last rows are in this delivery. */
-export type ReturnedLoan = readonly [unit: number, id: number];
+export type ReturnedLoan = readonly [loanKey: LoanKey, id: number];
 
 type KnownFlushes = readonly { readonly database?: number | undefined; readonly mark: ByteString }[];
 
@@ -51,7 +52,7 @@ export type Control =
   /** Replies with the index of its entry, as `deliver` does. With an `id`, it replies with a `LendReply`. */
   | {
       readonly type: 'lend';
-      readonly units: readonly number[];
+      readonly units: readonly LoanKey[];
       readonly to: number;
       readonly epoch: number;
       /** A random number, by which a delivery can return these loans. */

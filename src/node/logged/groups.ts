@@ -33,8 +33,9 @@ import { mayCommit } from './environment.ts';
 import { GroupMember } from './group-member.ts';
 import { groupStatusOf } from './group-status.ts';
 import type { Group } from './layout.ts';
-import { GroupLayout, unitOf } from './layout.ts';
+import { GroupLayout } from './layout.ts';
 import { LeaderDirectory } from './leader-directory.ts';
+import { loanKeyOf } from './loan-key.ts';
 import { Messenger } from './messenger.ts';
 import { FallbackRecord } from './origin/fallback-record.ts';
 import { type CommitFlush, flushGroups } from './origin/flush.ts';
@@ -496,15 +497,15 @@ export class Groups implements Environment, FamilyHandler {
   isLent(lane: Lane, slot: number): boolean {
     const replica = this.#replicaOf(lane, slot);
     if (replica === undefined) return false;
-    const unit = unitOf(lane, slot);
+    const loanKey = loanKeyOf(lane, slot);
     // After a restart, the end is only known to precede the checkpoint, which a node without a majority may never apply.
-    const end = Math.min(replica.lastLoanEndOf(unit), replica.log.commit);
-    return replica.state.loans.has(unit) || replica.applied < end;
+    const end = Math.min(replica.lastLoanEndOf(loanKey), replica.log.commit);
+    return replica.state.loans.has(loanKey) || replica.applied < end;
   }
 
   /** Returns a number that changes whenever a loan of the slot's partition ends. */
   lastLoanEndOf(lane: Lane, slot: number): number {
-    return this.#replicaOf(lane, slot)?.lastLoanEndOf(unitOf(lane, slot)) ?? 0;
+    return this.#replicaOf(lane, slot)?.lastLoanEndOf(loanKeyOf(lane, slot)) ?? 0;
   }
 
   /** Returns the live replicas that lead the slot's group or would do so next, in that order. */

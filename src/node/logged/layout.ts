@@ -126,11 +126,6 @@ function nameOf(list: readonly NodeId[]): string {
   return list.toSorted().join('\0');
 }
 
-/** Returns the unit of a loan: a partition in one lane. */
-export function unitOf({ topology, scope }: Lane, slot: number): number {
-  return 2 * topology.read.partitionOfSlot(slot) + Number(scope === 'site');
-}
-
 /** Returns a slot of each partition that can hold keys of these databases. */
 export function slotsOfDatabases({ topology: { read } }: Lane, databases: ReadonlySet<number>): number[] {
   if (!databases.has(0)) return [...databases].map(databaseSlot);

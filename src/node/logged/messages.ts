@@ -26,6 +26,7 @@ import {
   writeWriteCall,
 } from '../execution/remote/call-codec.ts';
 import type { ScriptRegistry } from '../execution/script-registry.ts';
+import type { LoanKey } from './loan-key.ts';
 
 /** A message of `src/log/`. */
 export const LOG: number = FAMILY_GROUPS * 10;
@@ -98,8 +99,8 @@ export interface RequestBatch extends Answered {
   readonly ballot: Ballot;
   /** If not 0, asks for the commit index on behalf of the local reads up to this number. */
   readonly readsUpTo: number;
-  /** The units (`unitOf`) of those reads, if there are several groups. They count against loans. */
-  readonly readUnits: readonly number[];
+  /** The partitions (`loanKeyOf`) of those reads, if there are several groups. They count against loans. */
+  readonly readLoanKeys: readonly LoanKey[];
   /** The sender is a member, and has promised no higher ballot. */
   readonly isConfirmation: boolean;
   readonly includesSources: boolean;
@@ -219,8 +220,8 @@ export function writeRequestBatch(writer: ByteWriter, batch: RequestBatch, scrip
   writer.u48(batch.origin);
   writer.f64(batch.ballot);
   writer.u48(batch.readsUpTo);
-  writer.u32(batch.readUnits.length);
-  for (const unit of batch.readUnits) writer.u16(unit);
+  writer.u32(batch.readLoanKeys.length);
+  for (const loanKey of batch.readLoanKeys) writer.u16(loanKey);
   writer.u8(Number(batch.isConfirmation));
   writeAnswered(writer, batch);
   writer.u32(batch.attempts.length);
@@ -298,7 +299,7 @@ export function readRequestBatch(reader: ByteReader, scripts: ScriptRegistry): R
     origin: reader.u48(),
     ballot: reader.f64(),
     readsUpTo: reader.u48(),
-    readUnits: readUnits(reader),
+    readLoanKeys: readLoanKeys(reader),
     isConfirmation: reader.u8() === 1,
     floor: reader.u48(),
     open: readOpenNumbers(reader),
@@ -328,10 +329,10 @@ export function readRequestBatch(reader: ByteReader, scripts: ScriptRegistry): R
   return { ...batch, waits: { withdrawn: readNumbers(reader), closed: readNumbers(reader) } };
 }
 
-function readUnits(reader: ByteReader): readonly number[] {
-  const units: number[] = [];
-  for (let left = reader.u32(); left > 0; left--) units.push(reader.u16());
-  return units;
+function readLoanKeys(reader: ByteReader): readonly LoanKey[] {
+  const loanKeys: LoanKey[] = [];
+  for (let left = reader.u32(); left > 0; left--) loanKeys.push(reader.u16() as LoanKey);
+  return loanKeys;
 }
 
 /** A leader runs nothing under `siblings`. */

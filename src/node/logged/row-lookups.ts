@@ -19,7 +19,7 @@ import { readRowReply } from '../execution/remote/call-codec.ts';
 import { committedHeaderOf, committedRowOf } from './committed-rows.ts';
 import type { LoggedLane } from './dependencies.ts';
 import type { Environment } from './environment.ts';
-import { unitOf } from './layout.ts';
+import { type LoanKey, loanKeyOf } from './loan-key.ts';
 import type { GroupReplica } from './replica/group-replica.ts';
 
 /** Once a reply has so many bytes, its remaining keys are unknown. */
@@ -88,14 +88,14 @@ export function decodeLookupReply(reply: Uint8Array, count: number): LookupReply
 /**
  * Answers the request at a leader, from its committed rows. The reply is sent only once the leader's ballot is confirmed, so
  * the rows were the latest when they were read.
- * @param onRead called with the unit of each key whose value is read
+ * @param onRead called with the partition of each key whose value is read
  * @throws CodedError `protocol`
  */
 export function lookUpRows(
   environment: Environment,
   replica: GroupReplica,
   request: Uint8Array,
-  onRead: (unit: number) => void,
+  onRead: (loanKey: LoanKey) => void,
 ): Uint8Array {
   const writer = transientWriter(4096);
   const { replica: rows, links } = environment.context;
@@ -126,7 +126,7 @@ export function lookUpRows(
     const isUnchanged = isOwnCount && rows.changes.isUnchangedSince(slot, changes.count);
     writer.u8(status.known | (row === null ? 0 : status.found) | (isUnchanged ? status.unchanged : 0));
     if (row !== null) writer.blob(isHeaderEnough ? row.subarray(0, ROW_HEADER_BYTES) : row);
-    if (!isHeaderEnough) onRead(unitOf(lane, slot));
+    if (!isHeaderEnough) onRead(loanKeyOf(lane, slot));
   }
   return writer.view();
 }

@@ -11,6 +11,7 @@ import type { Row } from '../../rows/row.ts';
 import { rowTime } from '../../rows/row.ts';
 import type { Environment } from './environment.ts';
 import { liveCountOf } from './environment.ts';
+import { partitionOf } from './loan-key.ts';
 import type { Change, LoggedRow } from './replica/entry.ts';
 import type { GroupReplica } from './replica/group-replica.ts';
 
@@ -58,7 +59,7 @@ export class ApplyBarriers {
     // may thus be missing from this node's logs, so each borrower is asked to deliver them first.
     const borrowers = new Set(
       replicas.flatMap(({ state }) =>
-        [...state.loans].flatMap(([unit, { to }]) => (includes(unit >> 1) ? [to] : [])),
+        [...state.loans].flatMap(([loanKey, { to }]) => (includes(partitionOf(loanKey)) ? [to] : [])),
       ),
     );
     let left = borrowers.size + 1;

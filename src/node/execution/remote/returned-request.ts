@@ -7,7 +7,7 @@ import { CodedError } from '../../../base/errors.ts';
  *
  * - `moved`: the group neither owns the partition nor has borrowed it.
  * - `lent`: the partition is lent to the wide group.
- * - `cross-group`: the request accesses a key of another group.
+ * - `wide`: the request accesses a key of another group.
  * - `unavailable`: a key that it needs has no majority.
  * - `siblings`: it accesses a key with siblings, which no leader can write.
  * - `needs-log`: it runs without a leader, and accesses a key that only a leader may change.
@@ -17,7 +17,7 @@ import { CodedError } from '../../../base/errors.ts';
 export const RETURN_REASONS = [
   'moved',
   'lent',
-  'cross-group',
+  'wide',
   'unavailable',
   'siblings',
   'needs-log',

@@ -18,17 +18,18 @@ import type { Condition } from '../../execution/batches/job.ts';
 import type { GroupsContext } from '../context.ts';
 import type { Control, Environment, LendReply } from '../environment.ts';
 import { liveCountOf, mayCommit } from '../environment.ts';
+import { type LoanKey, laneOf, partitionOf } from '../loan-key.ts';
 import type { Delivery } from '../replica/entry.ts';
 import { parseObject, readRows, timeOfMark, timeOfRow } from '../replica/entry.ts';
 import type { GroupState } from '../replica/group-state.ts';
 import { lookUpRows } from '../row-lookups.ts';
+import type { Draft } from './draft.ts';
+import type { Executor } from './executor.ts';
+import type { LeaderBatch } from './job.ts';
 import { RECALLED } from './wide/borrower.ts';
 import { carriedFlushesOf } from './wide/carried-flushes.ts';
 import { answerFetch } from './wide/owner-rows.ts';
 import type { Transfers } from './wide/transfers.ts';
-import type { Draft } from './draft.ts';
-import type { Executor } from './executor.ts';
-import type { LeaderBatch } from './job.ts';
 
 type ControlSteps<T = UpdateReply> = Generator<Condition, T, void>;
 
@@ -58,7 +59,7 @@ export function* runControl(
     case 'lend':
       return yield* lend(leader, control, rows);
     case 'recall': {
-      const used = leader.executor.lockedUnits();
+      const used = leader.executor.lockedLoanKeys();
       const answers = control.loans.map((report) =>
         leader.executor.loans.recall(report, used.has(report[0])),
       );
@@ -71,7 +72,7 @@ export function* runControl(
       for (const { mark, database } of control.flushes ?? [])
         if (state.flushes.wouldRaise(bytesOf(mark), database)) logFlush(leader, bytesOf(mark), database);
       draft.write(received, control.isCopy ? 'copied' : 'delivered');
-      const units = leader.executor.loans.lender.unitsReturnedBy(control.returned ?? []);
+      const units = leader.executor.loans.lender.loanKeysReturnedBy(control.returned ?? []);
       if (units.length > 0) draft.change({ type: 'reclaim', units });
       // The sender forgets the rows after this reply. If a power loss then took this group's entry, no log would have them.
       return yield* durable(leader, draft.index);
@@ -88,7 +89,9 @@ export function* runControl(
       yield* delivered(draft, draft.index, control.to);
       return carriedFlushesOf(state);
     case 'look-up':
-      return lookUpRows(draft.environment, replica, rows, (unit) => leader.executor.loans.lender.count(unit));
+      return lookUpRows(draft.environment, replica, rows, (loanKey) =>
+        leader.executor.loans.lender.count(loanKey),
+      );
     case 'await-resume':
       yield () => state.pauses.size === 0;
       return null;
@@ -207,31 +210,26 @@ function* lend(
   const { draft, executor } = leader;
   const { state, replica, environment } = draft;
   const { context } = environment;
-  const isAwaited = (unit: number): boolean => {
-    const earlier = state.loans.get(unit);
+  const isAwaited = (loanKey: LoanKey): boolean => {
+    const earlier = state.loans.get(loanKey);
     if (earlier !== undefined && earlier.to !== loan.to) return true;
-    const slot = context.topology.read.firstSlotOf(unit >> 1);
-    const access = state.accessTo(
-      environment.lane((unit & 1) === 1 ? 'site' : 'cluster'),
-      slot,
-      replica.group,
-      environment.layout,
-    );
+    const slot = context.topology.read.firstSlotOf(partitionOf(loanKey));
+    const access = state.accessTo(environment.lane(laneOf(loanKey)), slot, replica.group, environment.layout);
     return access === 'awaited' && earlier === undefined;
   };
   const usersOf = (): LeaderBatch[] =>
     loan.to === replica.group.id
       ? []
       : [...executor.running].filter((batch) => {
-          const used = executor.unitsUsedBy([batch]);
-          return loan.units.some((unit) => used.has(unit));
+          const used = executor.loanKeysUsedBy([batch]);
+          return loan.units.some((loanKey) => used.has(loanKey));
         });
   yield () =>
     state.epoch !== loan.epoch ||
     !(loan.units.some(isAwaited) || usersOf().some(({ mode }) => mode === 'long'));
   requireEpoch(state, loan.epoch);
   for (const batch of usersOf()) batch.invalidate();
-  const requests = loan.units.map((unit) => executor.loans.lender.grant(unit, id));
+  const requests = loan.units.map((loanKey) => executor.loans.lender.grant(loanKey, id));
   draft.coverLocalRows();
   draft.change(loan);
   // The borrower reads the lent keys from a majority, so a majority must have stored all earlier rows. The loan must also

@@ -107,8 +107,8 @@ export class Draft {
     this.state.change(change);
     this.#changes.push(change);
     if (change.type === 'epoch') this.overlay.clearDerivations();
-    if (change.type === 'epoch' || change.type === 'flush') this.parked.wakeUnits();
-    else if (change.type === 'lend') this.parked.wakeUnits(change.units);
+    if (change.type === 'epoch' || change.type === 'flush') this.parked.wakePartitions();
+    else if (change.type === 'lend') this.parked.wakePartitions(change.units);
   }
 
   /** Logs a flush mark. The leader then executes nothing until that is committed, and its node has the mark. */

@@ -14,9 +14,8 @@ import { returnedFor } from '../../execution/remote/returned-request.ts';
 import type { TransactionView } from '../../execution/transactions/transaction-view.ts';
 import { sharedWriteCountOf } from '../../execution/transactions/write-many.ts';
 import type { LoggedLane } from '../dependencies.ts';
-import { slotsOfDatabases, unitOf } from '../layout.ts';
-import { AwaitedLoans } from './wide/awaited-loans.ts';
-import { Borrower } from './wide/borrower.ts';
+import { slotsOfDatabases } from '../layout.ts';
+import { type LoanKey, loanKeyOf } from '../loan-key.ts';
 import type { Draft } from './draft.ts';
 import type { Job, LeaderBatch } from './job.ts';
 import { LeaderSource } from './leader-source.ts';
@@ -24,6 +23,8 @@ import { LogCommitter } from './log-committer.ts';
 import { hasFoundNothing } from './parked-jobs.ts';
 import { setStatus } from './reply-conditions.ts';
 import { KeyWakeups } from './wakeups.ts';
+import { AwaitedLoans } from './wide/awaited-loans.ts';
+import { Borrower } from './wide/borrower.ts';
 
 /** Nothing is executed while the entries that a majority has not applied exceed so many bytes. */
 const unstableBytesMaxDefault = 32 * 1024 * 1024;
@@ -270,20 +271,20 @@ export class Executor implements BatchOwner<Job, LoggedLane> {
   }
 
   /**
-   * Returns the units whose loans must not end now. A stale batch commits nothing, so it does not count. Its script may be listing
+   * Returns the partitions whose loans must not end now. A stale batch commits nothing, so it does not count. Its script may be listing
    * keys, and waiting for a handover that needs the loan to end. If the batch kept the loan, each would wait for the other.
    */
-  lockedUnits(): ReadonlySet<number> {
-    return this.unitsUsedBy([...this.running].filter(({ isStale }) => !isStale));
+  lockedLoanKeys(): ReadonlySet<LoanKey> {
+    return this.loanKeysUsedBy([...this.running].filter(({ isStale }) => !isStale));
   }
 
-  unitsUsedBy(batches: readonly LeaderBatch[]): ReadonlySet<number> {
+  loanKeysUsedBy(batches: readonly LeaderBatch[]): ReadonlySet<LoanKey> {
     return new Set(
       batches.flatMap((batch) =>
         [
           ...this.awaitedLoans.slotsUsedBy(batch),
           ...(batch.lock === undefined ? [] : slotsOfDatabases(batch.lane, batch.lock.databases)),
-        ].map((slot) => unitOf(batch.lane, slot)),
+        ].map((slot) => loanKeyOf(batch.lane, slot)),
       ),
     );
   }

@@ -22,10 +22,10 @@ import { returnedFor } from '../../execution/remote/returned-request.ts';
 import type { KeyState } from '../../execution/transactions/transaction-view.ts';
 import type { LoggedLane } from '../dependencies.ts';
 import type { Group } from '../layout.ts';
-import type { Borrower } from './wide/borrower.ts';
-import type { Grant, OwnerRow } from './wide/owner-rows.ts';
 import type { Draft } from './draft.ts';
 import type { LeaderBatch } from './job.ts';
+import type { Borrower } from './wide/borrower.ts';
+import type { Grant, OwnerRow } from './wide/owner-rows.ts';
 
 const parallelReadsMax = 256;
 /** With this growth, `pacedFetch` takes five round trips for a full window of small rows. */

@@ -11,12 +11,12 @@ import type { Condition } from '../../execution/batches/job.ts';
 import type { Lookup, RowSource } from '../../execution/batches/ports.ts';
 import type { KeyState } from '../../execution/transactions/transaction-view.ts';
 import type { LoggedLane } from '../dependencies.ts';
-import type { AwaitedLoans } from './wide/awaited-loans.ts';
-import type { Borrower } from './wide/borrower.ts';
 import type { Draft } from './draft.ts';
 import type { Job, LeaderBatch } from './job.ts';
 import { fetchRows, loadCollection, readAtOnce } from './latest-rows.ts';
 import { lockedListings } from './locked-listings.ts';
+import type { AwaitedLoans } from './wide/awaited-loans.ts';
+import type { Borrower } from './wide/borrower.ts';
 
 /** Once a batch has loaded so many bytes of rows, a job with many keys loads its further large rows in steps. */
 const unpausedRowBytesMax = 4 * 1024 * 1024;

@@ -23,13 +23,13 @@ import type { GroupReplica } from '../replica/group-replica.ts';
 import { CANNOT_STORE, FITNESS_MASK } from '../replica/group-replica.ts';
 import type { ControlledLeader } from './control.ts';
 import { runControl } from './control.ts';
-import { Transfers } from './wide/transfers.ts';
 import { Draft } from './draft.ts';
 import type { ExecutorListener } from './executor.ts';
 import { Executor } from './executor.ts';
 import { Job, OriginSession } from './job.ts';
 import type { Overlay } from './overlay.ts';
 import { resultsOf } from './receipt-codec.ts';
+import { Transfers } from './wide/transfers.ts';
 
 /** The receipts of an origin are dropped after it has been silent for so many milliseconds. */
 export const RECEIPTS_KEPT_MS = 30_000;
@@ -145,7 +145,7 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
     if (this.draft.receipts.release(session) > LARGE_BYTES && this.#writeRefusal() === undefined)
       this.draft.addAcknowledgement(session);
     if (batch.readsUpTo > 0) {
-      for (const unit of batch.readUnits) this.executor.loans.lender.count(unit);
+      for (const loanKey of batch.readLoanKeys) this.executor.loans.lender.count(loanKey);
       // A replica that asks has confirmed the ballot by asking. If it and this leader are a majority, no other confirmation
       // is needed. A question from this node itself adds no second member, so it proves nothing.
       const round = batch.isConfirmation && from !== self && quorum <= 2 ? 0 : log.confirm();

@@ -11,10 +11,10 @@ import { internalErrorOf } from '../../execution/command-failure.ts';
 import type { KeyState } from '../../execution/transactions/transaction-view.ts';
 import type { LoggedLane } from '../dependencies.ts';
 import { slotsOfDatabases } from '../layout.ts';
-import type { Borrower } from './wide/borrower.ts';
 import type { Draft } from './draft.ts';
 import type { Job, LeaderBatch } from './job.ts';
 import { errorOfFetch } from './latest-rows.ts';
+import type { Borrower } from './wide/borrower.ts';
 import { rowsOfWrites } from './written-rows.ts';
 
 export class LogCommitter implements Committer<Job, LoggedLane> {

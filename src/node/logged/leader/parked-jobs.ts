@@ -9,7 +9,7 @@ import type { ByteString } from '../../../base/bytes.ts';
 import { slotOf } from '../../../ring/slots.ts';
 import type { RunningBatch } from '../../execution/batches/job.ts';
 import type { GroupsContext } from '../context.ts';
-import { unitOf } from '../layout.ts';
+import { type LoanKey, loanKeyOf } from '../loan-key.ts';
 import type { Job } from './job.ts';
 
 /** The keys are checked for writes around the log at most so often, in milliseconds. */
@@ -29,7 +29,7 @@ interface WaitQueue {
 
 interface KeyQueues {
   readonly slot: number;
-  readonly unit: number;
+  readonly loanKey: LoanKey;
   /** By `queueKey`. None is empty. */
   readonly queues: Map<string, WaitQueue>;
 }
@@ -55,9 +55,9 @@ export class ParkedJobs {
   readonly woken: Job[] = [];
   readonly #context: GroupsContext;
   readonly #byKey: Map<ByteString, KeyQueues> = new Map();
-  readonly #keysByUnit: Map<number, Set<ByteString>> = new Map();
-  /** By unit: how many queued jobs await one of its keys, and can run only at the wide leader. */
-  readonly #wideWaits: Map<number, number> = new Map();
+  readonly #keysByLoanKey: Map<LoanKey, Set<ByteString>> = new Map();
+  /** By partition: how many queued jobs await one of its keys, and can run only at the wide leader. */
+  readonly #wideWaits: Map<LoanKey, number> = new Map();
   /** By key: the wall-clock time at which a job may find something without a write. */
   readonly #dueAt: Map<ByteString, number> = new Map();
   #latest = 0;
@@ -80,18 +80,18 @@ export class ParkedJobs {
   }
 
   /**
-   * Returns true if the wide leader must keep the loan of a unit. A job with keys of several groups can wait only here. If the
+   * Returns true if the wide leader must keep the loan of a partition. A job with keys of several groups can wait only here. If the
    * key that it awaits went back to its owner, the clients of only that key would follow, and take every element first.
    */
-  needsLoanOf(unit: number): boolean {
-    return this.#wideWaits.has(unit);
+  needsLoanOf(loanKey: LoanKey): boolean {
+    return this.#wideWaits.has(loanKey);
   }
 
-  #countWideWait({ attempt }: Job, unit: number, change: 1 | -1): void {
+  #countWideWait({ attempt }: Job, loanKey: LoanKey, change: 1 | -1): void {
     if (!attempt.mayBorrow) return;
-    const count = (this.#wideWaits.get(unit) ?? 0) + change;
-    if (count > 0) this.#wideWaits.set(unit, count);
-    else this.#wideWaits.delete(unit);
+    const count = (this.#wideWaits.get(loanKey) ?? 0) + change;
+    if (count > 0) this.#wideWaits.set(loanKey, count);
+    else this.#wideWaits.delete(loanKey);
   }
 
   /** Queues a job that has found nothing, unless it is queued already. */
@@ -109,11 +109,11 @@ export class ParkedJobs {
       let entry = this.#byKey.get(key);
       if (entry === undefined) {
         const slot = slotOf(key);
-        entry = { slot, unit: unitOf(transaction.lane, slot), queues: new Map() };
+        entry = { slot, loanKey: loanKeyOf(transaction.lane, slot), queues: new Map() };
         this.#byKey.set(key, entry);
-        this.#keysByUnit.set(
-          entry.unit,
-          (this.#keysByUnit.get(entry.unit) ?? new Set<ByteString>()).add(key),
+        this.#keysByLoanKey.set(
+          entry.loanKey,
+          (this.#keysByLoanKey.get(entry.loanKey) ?? new Set<ByteString>()).add(key),
         );
       }
       const queue: WaitQueue = entry.queues.get(wait.queueKey) ?? {
@@ -123,7 +123,7 @@ export class ParkedJobs {
       };
       entry.queues.set(wait.queueKey, queue);
       queue.jobs.add(job);
-      this.#countWideWait(job, entry.unit, 1);
+      this.#countWideWait(job, entry.loanKey, 1);
       queue.isSorted &&= wait.since >= queue.latest;
       queue.latest = Math.max(queue.latest, wait.since);
     }
@@ -137,13 +137,13 @@ export class ParkedJobs {
       const entry = this.#byKey.get(key);
       const queue = entry?.queues.get(wait.queueKey);
       if (entry === undefined || queue?.jobs.delete(job) !== true) continue;
-      this.#countWideWait(job, entry.unit, -1);
+      this.#countWideWait(job, entry.loanKey, -1);
       if (queue.jobs.size > 0) continue;
       entry.queues.delete(wait.queueKey);
       if (entry.queues.size > 0) continue;
       this.#byKey.delete(key);
       this.#dueAt.delete(key);
-      this.#keysByUnit.get(entry.unit)?.delete(key);
+      this.#keysByLoanKey.get(entry.loanKey)?.delete(key);
     }
   }
 
@@ -222,9 +222,10 @@ export class ParkedJobs {
     for (const job of heads.sort((a, b) => sinceOf(a) - sinceOf(b))) this.#wake(job);
   }
 
-  /** Wakes the keys of some units. If another leader now serves those, all their jobs are returned, one after the other. */
-  wakeUnits(units: Iterable<number> = this.#keysByUnit.keys()): void {
-    for (const unit of units) for (const key of this.#keysByUnit.get(unit) ?? []) this.wakeFirst(key);
+  /** Wakes the keys of some partitions. If another leader now serves those, all their jobs are returned, one after the other. */
+  wakePartitions(units: Iterable<LoanKey> = this.#keysByLoanKey.keys()): void {
+    for (const loanKey of units)
+      for (const key of this.#keysByLoanKey.get(loanKey) ?? []) this.wakeFirst(key);
   }
 
   /** Wakes the jobs that are due, and those whose keys may have changed other than by a job of this leader. */

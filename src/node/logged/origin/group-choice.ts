@@ -7,8 +7,9 @@ import type { ReturnReason } from '../../execution/remote/returned-request.ts';
 import type { Environment } from '../environment.ts';
 import { roundTripMsOf } from '../environment.ts';
 import type { Group } from '../layout.ts';
-import { slotsOfDatabases, unitOf } from '../layout.ts';
+import { slotsOfDatabases } from '../layout.ts';
 import { comparesReplicas } from '../leader/latest-rows.ts';
+import { type LoanKey, loanKeyOf } from '../loan-key.ts';
 import type { GroupReplica } from '../replica/group-replica.ts';
 import { joinConnection } from './connection-queue.ts';
 import type { LogRequest, RequestMode } from './request.ts';
@@ -26,8 +27,8 @@ const snapshotKeysMax = 1024;
 export class GroupChoice {
   readonly #environment: Environment;
   readonly #table: RequestTable;
-  /** The units that this origin's writes across groups have had the wide leader borrow, until it reports otherwise. */
-  readonly #borrowed: Set<number> = new Set();
+  /** The partitions that this origin's writes across groups have had the wide leader borrow, until it reports otherwise. */
+  readonly #borrowed: Set<LoanKey> = new Set();
 
   constructor(environment: Environment, table: RequestTable) {
     this.#environment = environment;
@@ -59,7 +60,7 @@ export class GroupChoice {
       request.mayBorrow = maySpan && keys.some((key) => this.#ownerOf(request, slotOf(key)) !== home);
       const databases = request.transaction?.databases ?? NO_DATABASES;
       if (request.mayBorrow && !operation.isReadOnly)
-        for (const key of keys) this.#borrowed.add(unitOf(lane, slotOf(key)));
+        for (const key of keys) this.#borrowed.add(loanKeyOf(lane, slotOf(key)));
       // A read-only transaction of one key goes to the leader. It may be the read of a large collection, whose index only the
       // leader has.
       request.mayReadLocally = keys.length > 1 && keys.length <= snapshotKeysMax && databases.size === 0;
@@ -91,8 +92,8 @@ export class GroupChoice {
    */
   #seemsLent({ lane, slot, options, operation }: LogRequest, home: Group): boolean {
     const { lent } = this.#table.streamOf(home);
-    if (lent.size > 0 && lent.has(unitOf(lane, slot))) return true;
-    return options.spansSlots === true && !operation.isReadOnly && this.#borrowed.has(unitOf(lane, slot));
+    if (lent.size > 0 && lent.has(loanKeyOf(lane, slot))) return true;
+    return options.spansSlots === true && !operation.isReadOnly && this.#borrowed.has(loanKeyOf(lane, slot));
   }
 
   /** @param replica this node's replica of the request's group */
@@ -116,14 +117,14 @@ export class GroupChoice {
     const { context } = this.#environment;
     const home = this.homeOf(request);
     const lent = home && this.#table.streamOf(home).lent;
-    const unit = unitOf(request.lane, request.slot);
+    const loanKey = loanKeyOf(request.lane, request.slot);
     if (reason === 'out-of-order') return;
     request.returnReason = reason;
     // If one of those loans has ended, the others are probably brief too.
-    if (reason === 'moved' && this.#borrowed.has(unit)) this.#borrowed.clear();
-    if (reason === 'lent') lent?.add(unit);
-    else if (reason === 'moved') lent?.delete(unit);
-    else if (reason === 'cross-group') request.mayBorrow = true;
+    if (reason === 'moved' && this.#borrowed.has(loanKey)) this.#borrowed.clear();
+    if (reason === 'lent') lent?.add(loanKey);
+    else if (reason === 'moved') lent?.delete(loanKey);
+    else if (reason === 'wide') request.mayBorrow = true;
     if (++request.returns <= 2) return;
     request.resumeAt = context.now() + (reason === 'unavailable' ? unavailablePauseMs : pauseMs);
     request.mayBorrow ||=

@@ -20,7 +20,7 @@ import {
 import type { LoggedLane } from '../dependencies.ts';
 import type { Environment, Scheduled } from '../environment.ts';
 import type { Group } from '../layout.ts';
-import { unitOf } from '../layout.ts';
+import { type LoanKey, loanKeyOf } from '../loan-key.ts';
 import type { GroupReplica } from '../replica/group-replica.ts';
 
 /** More rows would leave the processor's cache again before they are read. */
@@ -29,7 +29,7 @@ const preloadedRowsMax = 512;
 /** Sends the question of a barrier. */
 export interface BarrierSender {
   /** @param done gets the commit index, or undefined if no leader has named it promptly */
-  askPosition(group: Group, units: readonly number[], done: (index: number | undefined) => void): void;
+  askPosition(group: Group, units: readonly LoanKey[], done: (index: number | undefined) => void): void;
 }
 
 export class GroupBarrier implements ReadBarrier {
@@ -38,8 +38,8 @@ export class GroupBarrier implements ReadBarrier {
   readonly replica: GroupReplica;
   /** `Replica.unloggedCount` when it was opened. */
   readonly unloggedCount: number;
-  /** With several groups, the unit of each read; see `RequestBatch.readUnits`. */
-  readonly units: number[] = [];
+  /** With several groups, the partition of each read; see `RequestBatch.readLoanKeys`. */
+  readonly units: LoanKey[] = [];
   /** The rows that its first reads will want; see `Replica.preload`. */
   readonly rowKeys: RowKey[] = [];
   #index = 0;
@@ -92,7 +92,7 @@ export class ReadBarriers implements Scheduled {
   /** Returns the open barrier of a replica, for one more read. */
   join(lane: LoggedLane, replica: GroupReplica, rowKey: RowKey): GroupBarrier {
     const barrier = this.#openBarrierOf(replica);
-    if (this.#environment.layout.groups.size > 1) barrier.units.push(unitOf(lane, rowKeySlot(rowKey)));
+    if (this.#environment.layout.groups.size > 1) barrier.units.push(loanKeyOf(lane, rowKeySlot(rowKey)));
     if (barrier.rowKeys.length < preloadedRowsMax) barrier.rowKeys.push(rowKey);
     return barrier;
   }

@@ -18,6 +18,7 @@ import type { LoggedLane } from '../dependencies.ts';
 import type { Control } from '../environment.ts';
 import type { ResultTransfer } from '../large-results.ts';
 import type { Group } from '../layout.ts';
+import type { LoanKey } from '../loan-key.ts';
 
 /** A shared read is abandoned after this share of the request timeout. Its reads have the rest. */
 export const SHARED_TIMEOUT_SHARE: number = 1 / 8;
@@ -136,8 +137,8 @@ export class LogRequest {
   isAdmitted = false;
   /** It counts towards `limits.requestsMax`. */
   isCounted = false;
-  /** Of a barrier: the units of its reads. */
-  readUnits: readonly number[] | undefined = undefined;
+  /** Of a barrier: the partitions of its reads. */
+  readLoanKeys: readonly LoanKey[] | undefined = undefined;
   transfer: ResultTransfer | undefined = undefined;
 
   constructor(

@@ -9,7 +9,7 @@ import type { LoggedLane } from '../dependencies.ts';
 import type { Environment } from '../environment.ts';
 import { roundTripMsOf } from '../environment.ts';
 import type { Group } from '../layout.ts';
-import { unitOf } from '../layout.ts';
+import { type LoanKey, loanKeyOf } from '../loan-key.ts';
 import type { GroupReplica } from '../replica/group-replica.ts';
 import type { Outages } from './outages.ts';
 import type { BarrierSender, GroupBarrier } from './read-barriers.ts';
@@ -66,16 +66,16 @@ export class SharedRequests implements BarrierSender, SharedSender, WriteSender 
     if (replica === undefined || !this.isPrompt(group) || !replica.serves(lane, slot)) return undefined;
     // No leader will return this read to say that a loan has ended, so the origin learns it from its own replica.
     const { lent } = this.#table.streamOf(group);
-    if (lent.size > 0) lent.delete(unitOf(lane, slot));
+    if (lent.size > 0) lent.delete(loanKeyOf(lane, slot));
     return this.#barriers.join(lane, replica, rowKey);
   }
 
-  askPosition(group: Group, units: readonly number[], done: (index: number | undefined) => void): void {
+  askPosition(group: Group, units: readonly LoanKey[], done: (index: number | undefined) => void): void {
     const request = this.#newRead(barrierOperation, (_, reply) =>
       done(typeof reply === 'number' ? reply : undefined),
     );
     request.mode = 'local';
-    request.readUnits = units;
+    request.readLoanKeys = units;
     this.send(request, group);
   }
 

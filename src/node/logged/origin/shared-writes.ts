@@ -18,7 +18,7 @@ import { bytesOfWrite, writeManyOperation } from '../../execution/transactions/w
 import type { LoggedLane } from '../dependencies.ts';
 import type { Environment, Scheduled } from '../environment.ts';
 import type { Group } from '../layout.ts';
-import { unitOf } from '../layout.ts';
+import { loanKeyOf } from '../loan-key.ts';
 import type { LogRequest } from './request.ts';
 import type { RequestTable } from './request-table.ts';
 
@@ -109,7 +109,8 @@ export class SharedWrites implements Scheduled {
     const slot = slotOf(write.key);
     const group = context.topology.hasSites ? undefined : layout.ownerOf(lane.plans.of(slot));
     if (group === undefined) return undefined;
-    if (layout.groups.size > 1 && this.#table.streamOf(group).lent.has(unitOf(lane, slot))) return undefined;
+    if (layout.groups.size > 1 && this.#table.streamOf(group).lent.has(loanKeyOf(lane, slot)))
+      return undefined;
     for (const batch of this.#open) {
       if (batch.group !== group) continue;
       return batch.policy === write.policy && batch.bytes + writeBytesMax < LARGE_BYTES ? batch : undefined;

@@ -14,8 +14,8 @@ import { compareMarks } from '../../cluster/identity/identity.ts';
 import { clockSkewError, observeTime } from '../../cluster/identity/timestamps.ts';
 import type { Environment, Scheduled } from '../environment.ts';
 import type { Group } from '../layout.ts';
-import { unitOf } from '../layout.ts';
 import { RECEIPTS_KEPT_MS } from '../leader/leader.ts';
+import { type LoanKey, loanKeyOf } from '../loan-key.ts';
 import type { Answer, Attempt, Result } from '../messages.ts';
 import { valueOfError } from '../messages.ts';
 import { LeaderSearch } from './leader-search.ts';
@@ -52,8 +52,8 @@ export class Stream implements Scheduled {
   requests: Map<number, LogRequest> = new Map();
   /** The requests that the current leader has parked. They are not among `requests`. */
   readonly parked: ParkedRequests = new ParkedRequests();
-  /** The units that the group has reported as lent. */
-  readonly lent: Set<number> = new Set();
+  /** The partitions that the group has reported as lent. */
+  readonly lent: Set<LoanKey> = new Set();
   isScheduled = false;
   readonly #environment: Environment;
   readonly #listener: StreamListener;
@@ -192,7 +192,7 @@ export class Stream implements Scheduled {
       origin: this.origin,
       ballot,
       readsUpTo: 0,
-      readUnits: [],
+      readLoanKeys: [],
       isConfirmation: false,
       floor: this.#number + 1,
       open: [],
@@ -206,7 +206,7 @@ export class Stream implements Scheduled {
     const { leader, group } = this.search;
     if (leader === undefined) return unsent.length;
     const attempts: Attempt[] = [];
-    const readUnits: number[] = [];
+    const readLoanKeys: LoanKey[] = [];
     let readsUpTo = 0;
     let at = first;
     for (let bytes = 0; at < unsent.length && bytes < messageBytesMax; at++) {
@@ -220,8 +220,10 @@ export class Stream implements Scheduled {
       if (request.mode === 'local') {
         readsUpTo = Math.max(readsUpTo, request.number);
         this.#reads.push(request.number);
-        if (request.readUnits !== undefined) for (const unit of request.readUnits) readUnits.push(unit);
-        else if (this.#environment.layout.groups.size > 1) readUnits.push(unitOf(request.lane, request.slot));
+        if (request.readLoanKeys !== undefined)
+          for (const loanKey of request.readLoanKeys) readLoanKeys.push(loanKey);
+        else if (this.#environment.layout.groups.size > 1)
+          readLoanKeys.push(loanKeyOf(request.lane, request.slot));
       } else {
         request.attempts++;
         if (request.options.wait !== undefined) request.sentAt = now;
@@ -229,11 +231,16 @@ export class Stream implements Scheduled {
         attempts.push(attemptOf(request, now));
       }
     }
-    if (attempts.length > 0 || readsUpTo > 0) this.#send(attempts, readsUpTo, readUnits, now);
+    if (attempts.length > 0 || readsUpTo > 0) this.#send(attempts, readsUpTo, readLoanKeys, now);
     return at;
   }
 
-  #send(attempts: readonly Attempt[], readsUpTo: number, readUnits: readonly number[], now: number): void {
+  #send(
+    attempts: readonly Attempt[],
+    readsUpTo: number,
+    readLoanKeys: readonly LoanKey[],
+    now: number,
+  ): void {
     const { leader, ballot, group } = this.search;
     if (leader === undefined) return;
     assert(this.#isSorted, 'the floor is that of the lowest number');
@@ -250,7 +257,7 @@ export class Stream implements Scheduled {
       origin,
       ballot,
       readsUpTo,
-      readUnits,
+      readLoanKeys,
       isConfirmation,
       floor,
       open,

@@ -15,6 +15,7 @@ import type { ValuePlace } from '../../../ports/storage.ts';
 import type { RowKey } from '../../../rows/key.ts';
 import type { Row, Timestamp } from '../../../rows/row.ts';
 import { rowLogical, rowTime, TIMESTAMP_BYTES, timestampLogical, timestampTime } from '../../../rows/row.ts';
+import type { LoanKey } from '../loan-key.ts';
 import type { Answered } from '../messages.ts';
 import { readOpenNumbers, TIME_NONE, writeAnswered } from '../messages.ts';
 
@@ -47,8 +48,8 @@ export type Change =
       readonly hasSwitched: boolean;
     }
   | { readonly type: 'acquire'; readonly from: number }
-  | { readonly type: 'lend'; readonly units: readonly number[]; readonly to: number; readonly epoch: number }
-  | { readonly type: 'reclaim'; readonly units: readonly number[] }
+  | { readonly type: 'lend'; readonly units: readonly LoanKey[]; readonly to: number; readonly epoch: number }
+  | { readonly type: 'reclaim'; readonly units: readonly LoanKey[] }
   | Delivery
   | { readonly type: 'delivered'; readonly to: number; readonly count: number }
   | { readonly type: 'pause'; readonly id: number; readonly timeoutMs: number; readonly time: HlcReading }

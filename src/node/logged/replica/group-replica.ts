@@ -51,6 +51,7 @@ import type { GroupsContext } from '../context.ts';
 import type { Environment } from '../environment.ts';
 import { isSlowIn, liveCountOf, roundTripMsOf } from '../environment.ts';
 import type { Group } from '../layout.ts';
+import type { LoanKey } from '../loan-key.ts';
 import { LOG, sendMessage, TIME_NONE } from '../messages.ts';
 import { Completion, type Incompleteness } from './completion.ts';
 import { CONTENT_NONE, decodeEntry, encodeContent, GroupEntry } from './entry.ts';
@@ -105,8 +106,8 @@ export class GroupReplica implements LogHost<GroupEntry>, LogWriterHost {
   #statePosition: Position = POSITION_NONE;
   /** The index of the checkpoint from which `state` began. */
   #stateStart = 0;
-  /** By unit: the last entry since then that has ended a loan of it. */
-  readonly #loanEnds: Map<number, number> = new Map();
+  /** By partition: the last entry since then that has ended a loan of it. */
+  readonly #loanEnds: Map<LoanKey, number> = new Map();
   /** Set while the replica is incomplete. */
   #completion: Completion | undefined = undefined;
   /** The last entries from a leader were too far ahead of this node's clock. */
@@ -183,9 +184,9 @@ export class GroupReplica implements LogHost<GroupEntry>, LogWriterHost {
     return this.#statePosition.index;
   }
 
-  /** Returns an index at or above that of the entry that has ended the unit's last loan. It changes whenever one ends. */
-  lastLoanEndOf(unit: number): number {
-    return this.#loanEnds.get(unit) ?? this.#stateStart;
+  /** Returns an index at or above that of the entry that has ended the partition's last loan. It changes whenever one ends. */
+  lastLoanEndOf(loanKey: LoanKey): number {
+    return this.#loanEnds.get(loanKey) ?? this.#stateStart;
   }
 
   /** Why the last write failed. */
@@ -418,7 +419,7 @@ export class GroupReplica implements LogHost<GroupEntry>, LogWriterHost {
         if (change.type === 'epoch') this.epochIndex = entry.index;
         else if (change.type === 'flush') this.#raiseFlushMarks();
         else if (change.type === 'reclaim')
-          for (const unit of change.units) this.#loanEnds.set(unit, entry.index);
+          for (const loanKey of change.units) this.#loanEnds.set(loanKey, entry.index);
       }
     }
     if (this.log.role !== 'leader' || !this.#context.topology.hasSites) return;

@@ -8,7 +8,7 @@ import { compareMarks } from '../../cluster/identity/identity.ts';
 import type { ExecutionLane } from '../../execution/dependencies.ts';
 import type { GroupsContext } from '../context.ts';
 import type { Group, GroupLayout } from '../layout.ts';
-import { unitOf } from '../layout.ts';
+import { inOtherLane, type LoanKey, loanKeyOf } from '../loan-key.ts';
 import type { Answered } from '../messages.ts';
 import { TIME_NONE } from '../messages.ts';
 import type { Change, Delivery, EntryContent, Receipts } from './entry.ts';
@@ -25,8 +25,8 @@ export class GroupState {
   awaited: readonly number[] = [];
   /** The group has logged a `switch` of the change in progress. */
   hasSwitched = false;
-  /** The lent units (`unitOf`). */
-  readonly loans: Map<number, ChangeOf<'lend'>> = new Map();
+  /** The lent partitions (`loanKeyOf`). */
+  readonly loans: Map<LoanKey, ChangeOf<'lend'>> = new Map();
   /** The undelivered rows by recipient, oldest first. */
   readonly deliveries: Map<number, Delivery[]> = new Map();
   /** The flushes that are choosing their mark. The group serves nothing meanwhile. */
@@ -65,10 +65,10 @@ export class GroupState {
         this.awaited = this.awaited.filter((id) => id !== change.from);
         return;
       case 'lend':
-        for (const unit of change.units) this.loans.set(unit, change);
+        for (const loanKey of change.units) this.loans.set(loanKey, change);
         return;
       case 'reclaim':
-        for (const unit of change.units) this.loans.delete(unit);
+        for (const loanKey of change.units) this.loans.delete(loanKey);
         return;
       case 'send': {
         const queue = this.deliveries.get(change.to) ?? [];
@@ -100,7 +100,7 @@ export class GroupState {
   /** Returns the content of an entry that leads from an empty state to this one. */
   checkpoint(): EntryContent {
     const { time, epoch, awaited, hasSwitched } = this;
-    const loans = Map.groupBy(this.loans.keys(), (unit) => this.loans.get(unit)!);
+    const loans = Map.groupBy(this.loans.keys(), (loanKey) => this.loans.get(loanKey)!);
     const changes: Change[] = [
       { type: 'epoch', epoch, awaited, hasSwitched },
       ...[...loans].map(([loan, units]) => ({ ...loan, units })),
@@ -144,11 +144,11 @@ export class GroupState {
     if (this.awaited.length > 0 && this.awaited.includes(layout.mirrorOf(lane.plans.of(slot))?.id ?? 0))
       return 'awaited';
     if (this.loans.size === 0) return 'served';
-    const unit = unitOf(lane, slot);
+    const loanKey = loanKeyOf(lane, slot);
     // A loan from before the first site covers the keys of both lanes.
-    for (const loan of [this.loans.get(unit), this.loans.get(unit ^ 1)])
+    for (const loan of [this.loans.get(loanKey), this.loans.get(inOtherLane(loanKey))])
       if (loan !== undefined && loan.to !== group.id && loan.epoch < this.epoch) return 'awaited';
-    return (this.loans.get(unit)?.to ?? group.id) === group.id ? 'served' : 'lent';
+    return (this.loans.get(loanKey)?.to ?? group.id) === group.id ? 'served' : 'lent';
   }
 }
 

@@ -2,9 +2,9 @@
 
 import assert from 'node:assert/strict';
 import { describe, it, type TestContext } from 'node:test';
+import { Leader } from '../../../../src/node/logged/leader/leader.ts';
 import { Lender } from '../../../../src/node/logged/leader/wide/lender.ts';
 import { OwnerRows } from '../../../../src/node/logged/leader/wide/owner-rows.ts';
-import { Leader } from '../../../../src/node/logged/leader/leader.ts';
 import { beginLoans, type LoanFixture } from '../../../support/loans.ts';
 import { nodesWithMutant } from '../../../support/mutant-nodes.ts';
 import { shown } from '../../../support/pumped-commands.ts';
@@ -26,7 +26,7 @@ describe('a loan that most requests do not need', () => {
   it('takes neither a fetch nor a recall', (t) => {
     const { cluster, owner, far, at, sendBoth, wait, isLent } = beginLoans();
     const fetches = t.mock.method(OwnerRows.prototype, 'fetch');
-    const returns = t.mock.method(Lender.prototype, 'unitsReturnedBy');
+    const returns = t.mock.method(Lender.prototype, 'loanKeysReturnedBy');
     assert.equal(wait(sendBoth()), '*2|:1|:9|');
     assert.ok(advanceUntil(cluster, () => !isLent()) <= 10);
     assert.equal(returns.mock.calls[0]!.result!.length, 1);
@@ -65,17 +65,17 @@ describe('a loan that most requests do not need', () => {
       while (!isLent()) assert.ok(deliverOne(cluster));
       const { draft, executor } = leaderAt(owner, ownerGroup);
       const { lender } = executor.loans;
-      const [unit] = draft.state.loans.keys();
-      const loan = draft.state.loans.get(unit!)!;
+      const [loanKey] = draft.state.loans.keys();
+      const loan = draft.state.loans.get(loanKey!)!;
       const grantAnew = (id: number) => {
-        draft.state.loans.delete(unit!);
-        lender.grant(unit!, id);
-        draft.state.loans.set(unit!, loan);
+        draft.state.loans.delete(loanKey!);
+        lender.grant(loanKey!, id);
+        draft.state.loans.set(loanKey!, loan);
       };
-      const returnedBy = (id: number) => lender.unitsReturnedBy([[unit!, id]]).map(() => 1);
+      const returnedBy = (id: number) => lender.loanKeysReturnedBy([[loanKey!, id]]).map(() => 1);
       grantAnew(1);
-      // The successor of a deposed wide leader asks for the same unit.
-      lender.grant(unit!, 2);
+      // The successor of a deposed wide leader asks for the same partition.
+      lender.grant(loanKey!, 2);
       const results = [returnedBy(1), returnedBy(2)];
       grantAnew(3);
       return [...results, returnedBy(3)];
@@ -149,8 +149,20 @@ describe('a loan that most requests do not need', () => {
 
 describe('the wait for a brief loan', () => {
   it('ends for a request over two partitions whose loans overlap', (t) => {
-    const { cluster, wide, wideGroup, owner, ownerGroup, near, far, at, send, leaderAt, beside, unitOfKey } =
-      beginLoans();
+    const {
+      cluster,
+      wide,
+      wideGroup,
+      owner,
+      ownerGroup,
+      near,
+      far,
+      at,
+      send,
+      leaderAt,
+      beside,
+      loanKeyOfKey,
+    } = beginLoans();
     const { draft } = leaderAt(wide, wideGroup);
     const { loans } = leaderAt(owner, ownerGroup).draft.state;
     // A delivery takes 10 ms.
@@ -165,7 +177,7 @@ describe('the wait for a brief loan', () => {
       cluster.pump();
       send(wide, `INCR ${near}`, `INCR ${key}`);
       cluster.pump();
-      assert.ok(loans.has(unitOfKey(key)));
+      assert.ok(loans.has(loanKeyOfKey(key)));
     };
     borrow(far);
     const both = send(owner, `INCR ${far}`, `INCR ${beside}`);

@@ -6,9 +6,9 @@
 import assert from 'node:assert/strict';
 import { describe, it, type TestContext } from 'node:test';
 import { decodeTransaction, encodeTransaction } from '../../../../src/commands/transactions/codec.ts';
-import { OwnerRows } from '../../../../src/node/logged/leader/wide/owner-rows.ts';
 import { Executor } from '../../../../src/node/logged/leader/executor.ts';
 import type { Job } from '../../../../src/node/logged/leader/job.ts';
+import { OwnerRows } from '../../../../src/node/logged/leader/wide/owner-rows.ts';
 import { beginLoans } from '../../../support/loans.ts';
 import { PumpedCluster } from '../../../support/pumped-cluster.ts';
 import { PumpedClient, shown } from '../../../support/pumped-commands.ts';

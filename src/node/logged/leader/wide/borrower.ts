@@ -18,7 +18,8 @@ import type { LoggedLane } from '../../dependencies.ts';
 import type { LoanReport, ReturnedLoan } from '../../environment.ts';
 import { liveCountOf, roundTripMsOf } from '../../environment.ts';
 import type { Group } from '../../layout.ts';
-import { slotsOfDatabases, unitOf } from '../../layout.ts';
+import { slotsOfDatabases } from '../../layout.ts';
+import { type LoanKey, loanKeyOf } from '../../loan-key.ts';
 import { bytesOfRows } from '../../replica/entry.ts';
 import type { Draft } from '../draft.ts';
 import type { Job, LeaderBatch } from '../job.ts';
@@ -70,15 +71,15 @@ export class Borrower {
   readonly lender: Lender;
   readonly ownerRows: OwnerRows;
   readonly #draft: Draft;
-  /** By unit. */
-  readonly #loans: Map<number, Loan> = new Map();
-  /** By unit: its recent requests that spanned groups, less the others. */
-  readonly #balances: Map<number, number> = new Map();
-  #wanted: number[] = [];
-  /** The units whose balance was not positive after their last use, so that their next delivery may return them. */
-  readonly #dispensable: Set<number> = new Set();
-  /** The units whose loans have been refused. They may be requested again after the next full tick. */
-  readonly #refused: Set<number> = new Set();
+  /** By partition. */
+  readonly #loans: Map<LoanKey, Loan> = new Map();
+  /** By partition: its recent requests that spanned groups, less the others. */
+  readonly #balances: Map<LoanKey, number> = new Map();
+  #wanted: LoanKey[] = [];
+  /** The partitions whose balance was not positive after their last use, so that their next delivery may return them. */
+  readonly #dispensable: Set<LoanKey> = new Set();
+  /** The partitions whose loans have been refused. They may be requested again after the next full tick. */
+  readonly #refused: Set<LoanKey> = new Set();
   /** The groups that take their rows too slowly. */
   #congested: readonly number[] = [];
   #now: number;
@@ -116,7 +117,7 @@ export class Borrower {
     for (const slot of slotsOfDatabases(lane, databases)) {
       const access = this.#access(lane, job, slot, undefined);
       if (typeof access === 'function') awaited.push(access);
-      const loan = this.#loans.get(unitOf(lane, slot));
+      const loan = this.#loans.get(loanKeyOf(lane, slot));
       if (loan === undefined) continue;
       loan.needsRecall = true;
       if (!loan.jobs.includes(job)) loan.jobs.push(job);
@@ -139,7 +140,7 @@ export class Borrower {
       this.#checkBacklog(owner === group ? layout.mirrorOf(plan) : owner);
     const isRouted =
       state === undefined ? slot === slotOf(job.operation.key) : state.key === job.operation.key;
-    const unit = unitOf(lane, slot);
+    const loanKey = loanKeyOf(lane, slot);
     if (owner === group) {
       const access = this.#draft.state.accessTo(lane, slot, group, layout);
       // Updates of a leaderless key stay away only from a lent partition, so the group borrows it from itself.
@@ -149,21 +150,21 @@ export class Borrower {
         job.operation.isReadOnly
       );
       if (access === 'lent') {
-        const hasEnded = needsLoan ? undefined : this.lender.endOfBriefLoan(unit, job);
-        if (hasEnded === undefined) throw returnedFor(isRouted ? 'lent' : 'cross-group');
+        const hasEnded = needsLoan ? undefined : this.lender.endOfBriefLoan(loanKey, job);
+        if (hasEnded === undefined) throw returnedFor(isRouted ? 'lent' : 'wide');
         return hasEnded;
       }
       if (access === 'awaited') return this.#endOfHandover(lane, slot);
       if (!needsLoan) return 'own';
     }
-    const loan = this.#loans.get(unit);
+    const loan = this.#loans.get(loanKey);
     if (loan?.phase === 'held') return owner === group ? 'own' : 'borrowed';
     if (loan?.phase === 'refused') throw returnedFor('unavailable');
     if (loan !== undefined) return awaitLoan(lane, loan, job, state?.rowKey);
     const isWide = layout.ownerOf(lane.plans.of(WIDE_SLOT)) === group;
     if (owner === undefined || !isWide || !job.attempt.mayBorrow)
-      throw returnedFor(isRouted && owner !== group ? 'moved' : 'cross-group');
-    return awaitLoan(lane, this.#want(unit, owner), job, state?.rowKey);
+      throw returnedFor(isRouted && owner !== group ? 'moved' : 'wide');
+    return awaitLoan(lane, this.#want(loanKey, owner), job, state?.rowKey);
   }
 
   #endOfHandover(lane: LoggedLane, slot: number): Condition {
@@ -174,7 +175,7 @@ export class Borrower {
   }
 
   /** Adds a loan to those that this iteration asks for. */
-  #want(unit: number, owner: Group): Loan {
+  #want(loanKey: LoanKey, owner: Group): Loan {
     const loan: Loan = {
       owner,
       index: Number.POSITIVE_INFINITY,
@@ -188,14 +189,14 @@ export class Borrower {
       cache: undefined,
       unloggedChange: 0,
     };
-    this.#loans.set(unit, loan);
-    this.#wanted.push(unit);
+    this.#loans.set(loanKey, loan);
+    this.#wanted.push(loanKey);
     return loan;
   }
 
   /** Returns true if a row's partition has been requested from another group, and that has a live majority. */
   isExpected(lane: LoggedLane, rowKey: RowKey): boolean {
-    const owner = this.#loans.get(unitOf(lane, rowKeySlot(rowKey)))?.owner;
+    const owner = this.#loans.get(loanKeyOf(lane, rowKeySlot(rowKey)))?.owner;
     return (
       owner !== undefined &&
       owner.id !== this.#draft.replica.group.id &&
@@ -209,7 +210,7 @@ export class Borrower {
   }
 
   #heldLoanOf(lane: LoggedLane, rowKey: RowKey): Loan | undefined {
-    const loan = this.#loans.size === 0 ? undefined : this.#loans.get(unitOf(lane, rowKeySlot(rowKey)));
+    const loan = this.#loans.size === 0 ? undefined : this.#loans.get(loanKeyOf(lane, rowKeySlot(rowKey)));
     return loan?.phase === 'held' && loan.owner.id !== this.#draft.replica.group.id ? loan : undefined;
   }
 
@@ -235,7 +236,7 @@ export class Borrower {
   /** Counts a job that has run, for the partitions of its keys. */
   used(lane: ExecutionLane, { attempt, wait }: Job, keys: readonly KeyState[]): void {
     if (this.#loans.size === 0) {
-      for (const { rowKey } of keys) this.lender.count(unitOf(lane, rowKeySlot(rowKey)));
+      for (const { rowKey } of keys) this.lender.count(loanKeyOf(lane, rowKeySlot(rowKey)));
       return;
     }
     const spansGroups = attempt.mayBorrow || this.#haveSeveralOwners(lane, keys);
@@ -243,17 +244,17 @@ export class Borrower {
     // to the owner and back, and miss their turns on the way.
     const weight = !spansGroups ? -1 : wait === undefined ? 1 : BALANCE_MAX;
     for (const { rowKey, policy } of keys) {
-      const unit = unitOf(lane, rowKeySlot(rowKey));
-      const loan = this.#loans.get(unit);
+      const loanKey = loanKeyOf(lane, rowKeySlot(rowKey));
+      const loan = this.#loans.get(loanKey);
       if (loan === undefined) {
-        this.lender.count(unit);
+        this.lender.count(loanKey);
         continue;
       }
       if (!isLoggedPolicy(policy, lane.n)) loan.needsRecall = true;
       loan.usedIndex = this.#nextIndex;
       if (spansGroups) loan.usedAt = this.#now;
-      if (this.#addToBalance(unit, weight) <= 0) this.#dispensable.add(unit);
-      else if (this.#dispensable.size > 0) this.#dispensable.delete(unit);
+      if (this.#addToBalance(loanKey, weight) <= 0) this.#dispensable.add(loanKey);
+      else if (this.#dispensable.size > 0) this.#dispensable.delete(loanKey);
     }
   }
 
@@ -274,26 +275,26 @@ export class Borrower {
   }
 
   #haveSeveralOwners(lane: ExecutionLane, keys: readonly KeyState[]): boolean {
-    const owners = keys.map(({ rowKey }) => this.#loans.get(unitOf(lane, rowKeySlot(rowKey)))?.owner);
+    const owners = keys.map(({ rowKey }) => this.#loans.get(loanKeyOf(lane, rowKeySlot(rowKey)))?.owner);
     return owners.some((owner) => owner !== owners[0]);
   }
 
-  #addToBalance(unit: number, count: number): number {
-    const balance = Math.max(-BALANCE_MAX, Math.min(BALANCE_MAX, (this.#balances.get(unit) ?? 0) + count));
-    this.#balances.set(unit, balance);
+  #addToBalance(loanKey: LoanKey, count: number): number {
+    const balance = Math.max(-BALANCE_MAX, Math.min(BALANCE_MAX, (this.#balances.get(loanKey) ?? 0) + count));
+    this.#balances.set(loanKey, balance);
     return balance;
   }
 
   /** @throws ReturnedRequest if the owner should rather serve a large collection, which it need not fetch */
   beforeLoading(lane: LoggedLane, job: Job, rowKey: RowKey): void {
-    const unit = unitOf(lane, rowKeySlot(rowKey));
-    const loan = this.#loans.get(unit);
+    const loanKey = loanKeyOf(lane, rowKeySlot(rowKey));
+    const loan = this.#loans.get(loanKey);
     if (
       loan === undefined ||
       job.attempt.mayBorrow ||
-      this.#isAwaited(unit, loan) ||
+      this.#isAwaited(loanKey, loan) ||
       // The origin would send it here again.
-      unit !== unitOf(lane, slotOf(job.operation.key)) ||
+      loanKey !== loanKeyOf(lane, slotOf(job.operation.key)) ||
       loan.owner.members.includes(lane.self) ||
       lane.collections.isCached(rowKey)
     )
@@ -305,8 +306,8 @@ export class Borrower {
   /** Asks for the loans that jobs have wanted in this iteration. */
   request(wake: () => void): void {
     if (this.#wanted.length === 0) return;
-    for (const [owner, units] of Map.groupBy(this.#wanted, (unit) => this.#loans.get(unit)!.owner)) {
-      const loans = units.map((unit) => this.#loans.get(unit)!);
+    for (const [owner, units] of Map.groupBy(this.#wanted, (loanKey) => this.#loans.get(loanKey)!.owner)) {
+      const loans = units.map((loanKey) => this.#loans.get(loanKey)!);
       for (const loan of loans) loan.phase = 'requested';
       requestLoans(
         this.#draft,
@@ -327,11 +328,11 @@ export class Borrower {
     this.#wanted = [];
   }
 
-  #onGranted(unit: number, loan: Loan, { index, id, rows }: GrantedLoans, requests: number): void {
+  #onGranted(loanKey: LoanKey, loan: Loan, { index, id, rows }: GrantedLoans, requests: number): void {
     loan.index = index;
     loan.id = id;
     this.#draft.environment.context.counters.loans++;
-    this.#addToBalance(unit, -requests);
+    this.#addToBalance(loanKey, -requests);
     for (const rowKey of loan.rowKeys) {
       if (!rows.has(rowKey)) continue;
       loan.cache ??= new BorrowedRows(this.#cacheBudget);
@@ -343,35 +344,36 @@ export class Borrower {
   /**
    * Gives up those loans of an owner that most requests do not need, so that a delivery returns them.
    * @param upTo a loan stays if a later entry has used it
-   * @param lockedUnits see `Executor.lockedUnits`
+   * @param lockedLoanKeys see `Executor.lockedLoanKeys`
    */
-  giveUpDispensable(owner: number, upTo: number, lockedUnits: () => ReadonlySet<number>): ReturnedLoan[] {
+  giveUpDispensable(owner: number, upTo: number, lockedLoanKeys: () => ReadonlySet<LoanKey>): ReturnedLoan[] {
     const returned: ReturnedLoan[] = [];
-    let locked: ReadonlySet<number> | undefined;
-    for (const unit of this.#dispensable) {
-      const loan = this.#loans.get(unit);
+    let locked: ReadonlySet<LoanKey> | undefined;
+    for (const loanKey of this.#dispensable) {
+      const loan = this.#loans.get(loanKey);
       // A loan that has not been used yet is not the one that was dispensable.
-      if (loan?.id === undefined || loan.needsRecall || loan.usedIndex === 0) this.#dispensable.delete(unit);
-      else if (this.#isAwaited(unit, loan)) this.#dispensable.delete(unit);
+      if (loan?.id === undefined || loan.needsRecall || loan.usedIndex === 0)
+        this.#dispensable.delete(loanKey);
+      else if (this.#isAwaited(loanKey, loan)) this.#dispensable.delete(loanKey);
       else if (loan.owner.id === owner && loan.usedIndex <= upTo) {
-        locked ??= lockedUnits();
-        if (this.#giveUp(unit, loan, locked.has(unit))) returned.push([unit, loan.id]);
+        locked ??= lockedLoanKeys();
+        if (this.#giveUp(loanKey, loan, locked.has(loanKey))) returned.push([loanKey, loan.id]);
       }
     }
     return returned;
   }
 
   /** See `ParkedJobs.needsLoanOf`. */
-  #isAwaited(unit: number, { owner }: Loan): boolean {
-    return owner.id !== this.#draft.replica.group.id && this.#draft.parked.needsLoanOf(unit);
+  #isAwaited(loanKey: LoanKey, { owner }: Loan): boolean {
+    return owner.id !== this.#draft.replica.group.id && this.#draft.parked.needsLoanOf(loanKey);
   }
 
   /** Returns false if the loan is still in use. */
-  #giveUp(unit: number, loan: Loan, isLocked: boolean): boolean {
+  #giveUp(loanKey: LoanKey, loan: Loan, isLocked: boolean): boolean {
     if (isLocked || loan.phase !== 'held' || loan.jobs.some(({ phase }) => phase === 'pending')) return false;
-    this.#draft.parked.wakeUnits([unit]);
-    this.#loans.delete(unit);
-    this.#dispensable.delete(unit);
+    this.#draft.parked.wakePartitions([loanKey]);
+    this.#loans.delete(loanKey);
+    this.#dispensable.delete(loanKey);
     return true;
   }
 
@@ -381,16 +383,16 @@ export class Borrower {
    * this recall.
    * @param isLocked a running batch uses the partition
    */
-  recall([unit, epoch, requests, unloggedChange]: LoanReport, isLocked: boolean): Recalled {
+  recall([loanKey, epoch, requests, unloggedChange]: LoanReport, isLocked: boolean): Recalled {
     const { environment, replica, state } = this.#draft;
     const { context } = environment;
-    const loan = this.#loans.get(unit);
-    const balance = this.#addToBalance(unit, -requests);
+    const loan = this.#loans.get(loanKey);
+    const balance = this.#addToBalance(loanKey, -requests);
     if (loan === undefined || epoch < state.epoch) return isLocked ? 'busy' : 'returned';
     if (loan.unloggedChange !== unloggedChange) {
       // A write around the log has reached the owner, and may not reach this node.
       loan.cache = undefined;
-      this.#draft.parked.wakeUnits([unit]);
+      this.#draft.parked.wakePartitions([loanKey]);
     }
     loan.unloggedChange = unloggedChange;
     loan.jobs = loan.jobs.filter(({ phase }) => phase === 'pending');
@@ -399,30 +401,30 @@ export class Borrower {
       INTER_SITE_TRIPS * roundTripMsOf(context, loan.owner);
     // A loan from this group itself moves no request to another leader.
     const isWanted = balance > 0 || loan.owner.id === replica.group.id;
-    if (this.#isAwaited(unit, loan) || (isWanted && this.#now - loan.usedAt < idleMs)) return 'kept';
-    return this.#giveUp(unit, loan, isLocked) ? 'returned' : 'busy';
+    if (this.#isAwaited(loanKey, loan) || (isWanted && this.#now - loan.usedAt < idleMs)) return 'kept';
+    return this.#giveUp(loanKey, loan, isLocked) ? 'returned' : 'busy';
   }
 
   /** Borrows a member's partitions again before their next use. */
   distrust(member: NodeId): void {
-    this.#draft.parked.wakeUnits(this.#loans.keys());
-    for (const [unit, { owner, phase }] of this.#loans)
-      if (phase === 'held' && owner.members.includes(member)) this.#loans.delete(unit);
+    this.#draft.parked.wakePartitions(this.#loans.keys());
+    for (const [loanKey, { owner, phase }] of this.#loans)
+      if (phase === 'held' && owner.members.includes(member)) this.#loans.delete(loanKey);
   }
 
   /** Stops using all loans. */
   clear(): void {
-    for (const unit of this.#wanted) this.#loans.get(unit)!.phase = 'refused';
+    for (const loanKey of this.#wanted) this.#loans.get(loanKey)!.phase = 'refused';
     this.#loans.clear();
     this.#wanted = [];
   }
 
   tick(now: number): void {
-    for (const unit of this.#refused) {
-      const loan = this.#loans.get(unit);
+    for (const loanKey of this.#refused) {
+      const loan = this.#loans.get(loanKey);
       if (loan?.phase === 'refused' && loan.usedAt >= this.#now) continue;
-      if (loan?.phase === 'refused') this.#loans.delete(unit);
-      this.#refused.delete(unit);
+      if (loan?.phase === 'refused') this.#loans.delete(loanKey);
+      this.#refused.delete(loanKey);
     }
     this.#now = now;
     // In an outage, an owner may be unable to report the writes that fall back.

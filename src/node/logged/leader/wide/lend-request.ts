@@ -6,6 +6,7 @@ import type { Row } from '../../../../rows/row.ts';
 import { withPending } from '../../../execution/collections/collections.ts';
 import type { LendReply } from '../../environment.ts';
 import type { Group } from '../../layout.ts';
+import type { LoanKey } from '../../loan-key.ts';
 import { flushesBeyond } from '../../replica/group-state.ts';
 import type { Draft } from '../draft.ts';
 import { adoptFlushes } from './carried-flushes.ts';
@@ -19,7 +20,7 @@ export interface GrantedLoans {
   readonly index: number;
   /** Undefined if no delivery can return them. */
   readonly id: number | undefined;
-  /** For each unit, its owner's requests since it last reported them. */
+  /** For each partition, its owner's requests since it last reported them. */
   readonly requests: readonly number[];
   /** The latest versions of those keys that the owner could answer for. */
   readonly rows: ReadonlyMap<RowKey, Row | undefined>;
@@ -29,7 +30,7 @@ export interface GrantedLoans {
 export function requestLoans(
   { environment, replica, state, overlay }: Draft,
   owner: Group,
-  units: readonly number[],
+  units: readonly LoanKey[],
   wantedKeys: readonly RowKey[],
   done: (granted: GrantedLoans | undefined) => void,
 ): void {

@@ -10,6 +10,7 @@ import type { CodedError } from '../../../../base/errors.ts';
 import { FlushMarks } from '../../../../replica/flush-marks.ts';
 import type { UpdateReply } from '../../../api/api.ts';
 import type { Control, ReturnedLoan } from '../../environment.ts';
+import type { LoanKey } from '../../loan-key.ts';
 import type { Delivery } from '../../replica/entry.ts';
 import { writeRows } from '../../replica/entry.ts';
 import { flushesBeyond } from '../../replica/group-state.ts';
@@ -157,7 +158,7 @@ export class Transfers {
     const { replica, overlay } = this.#draft;
     const executor = this.#executor;
     const upTo = Math.min(replica.log.commit, (next?.index ?? Number.POSITIVE_INFINITY) - 1);
-    const returned = executor.loans.giveUpDispensable(to, upTo, () => executor.lockedUnits());
+    const returned = executor.loans.giveUpDispensable(to, upTo, () => executor.lockedLoanKeys());
     if (returned.length === 0) return undefined;
     // The owner may write these keys as soon as it has the rows, while its reply is lost or late.
     for (const { rows } of sent) overlay.clearDerivationsOf(rows);
@@ -178,15 +179,15 @@ export class Transfers {
       const lent = [...loans].filter(([, loan]) => loan.to === to);
       this.#recalledAt = now;
       this.#isRecallDue = [...loans.values()].some((loan) => loan.epoch < epoch);
-      const units = lent.map(([unit]) => unit);
-      const reports = lent.map(([unit, loan]) => lender.recall(unit, loan.epoch));
+      const units = lent.map(([loanKey]) => loanKey);
+      const reports = lent.map(([loanKey, loan]) => lender.recall(loanKey, loan.epoch));
       this.#ask(to, { type: 'recall', loans: reports, owner: draft.replica.group.id, epoch }, (reply) => {
-        const returned: number[] = [];
-        for (const [at, unit] of units.entries()) {
-          if (loans.get(unit)?.to !== to || !lender.recalled.delete(unit)) continue;
+        const returned: LoanKey[] = [];
+        for (const [at, loanKey] of units.entries()) {
+          if (loans.get(loanKey)?.to !== to || !lender.recalled.delete(loanKey)) continue;
           const answer = reply === null ? 'returned' : RECALLED[(reply as readonly number[])[at]!];
-          if (answer === 'returned') returned.push(unit);
-          else if (answer === 'kept') lender.kept(unit);
+          if (answer === 'returned') returned.push(loanKey);
+          else if (answer === 'kept') lender.kept(loanKey);
         }
         if (returned.length > 0) draft.change({ type: 'reclaim', units: returned });
       });
