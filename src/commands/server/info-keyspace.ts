@@ -81,17 +81,29 @@ export class OtherDatabases {
   }
 }
 
-/** Counts and samples databases 1 to 15, omitting any that cannot be counted in time. */
+/**
+ * Counts and samples databases 1 to 15, omitting any that cannot be counted in time. The counts together may exceed a low
+ * `limits.requestsMax`. A count that the node refuses for that reason starts again when another has ended.
+ */
 function countDatabases(sources: KeySources, done: KeyspaceCallback): void {
   const { node } = sources;
   const found = new Map<number, KeyStats>();
+  const refused: number[] = [];
+  let running = 0;
   let left = DATABASE_COUNT - 1;
   const end = (): void => {
+    running--;
+    const next = refused.shift();
     if (--left === 0) done(found);
+    else if (next !== undefined) count(next);
   };
-  for (let database = 1; database < DATABASE_COUNT; database++) {
+  const count = (database: number): void => {
+    running++;
     node.countDatabase(database, { ...statisticsOptions(node), timeoutMs: countTimeoutMs }, (error, keys) => {
-      if (error !== undefined || keys === 0) end();
+      if (error?.code === 'overloaded' && running > 1) {
+        running--;
+        refused.push(database);
+      } else if (error !== undefined || keys === 0) end();
       else {
         const sampled = (stats: KeyStats): void => {
           found.set(database, stats);
@@ -100,7 +112,8 @@ function countDatabases(sources: KeySources, done: KeyspaceCallback): void {
         sampleKeys(sources, keys, sampled, database);
       }
     });
-  }
+  };
+  for (let database = 1; database < DATABASE_COUNT; database++) count(database);
 }
 
 /**

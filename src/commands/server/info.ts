@@ -341,10 +341,6 @@ function findKeyspace(call: Call, isNamed: boolean, reply: (keyspace?: Keyspace)
   const endIfComplete = (): void => {
     if (first !== undefined && others !== undefined) end(new Map([[0, first], ...others]));
   };
-  otherDatabases.count(context, (found) => {
-    others = found;
-    endIfComplete();
-  });
   const counted = (keys: KeyStats | CodedError | undefined): void => {
     if (keys instanceof CodedError) {
       countEnded();
@@ -357,6 +353,11 @@ function findKeyspace(call: Call, isNamed: boolean, reply: (keyspace?: Keyspace)
   };
   if (isNamed) keyCount.stats(context, statisticsOptions(context.node), counted);
   else keyCount.estimate(context, counted);
+  // These counts start last, so that they cannot use up the node's limit of requests and fail the count of database 0.
+  otherDatabases.count(context, (found) => {
+    others = found;
+    endIfComplete();
+  });
 }
 
 function sectionText(title: string, fields: readonly Field[]): string {
