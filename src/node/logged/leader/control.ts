@@ -61,7 +61,7 @@ export function* runControl(
     case 'recall': {
       const used = leader.executor.lockedLoanKeys();
       const answers = control.loans.map((report) =>
-        leader.executor.loans.recall(report, used.has(report[0])),
+        leader.executor.ownership.ensureBorrower().recall(report, used.has(report[0])),
       );
       if (answers.includes('returned')) yield* delivered(draft, draft.index, control.owner);
       return answers.map((answer) => RECALLED.indexOf(answer));
@@ -72,8 +72,8 @@ export function* runControl(
       for (const { mark, database } of control.flushes ?? [])
         if (state.flushes.wouldRaise(bytesOf(mark), database)) logFlush(leader, bytesOf(mark), database);
       draft.write(received, control.isCopy ? 'copied' : 'delivered');
-      const units = leader.executor.loans.lender.loanKeysReturnedBy(control.returned ?? []);
-      if (units.length > 0) draft.change({ type: 'reclaim', units });
+      const returned = leader.executor.ownership.lender.loanKeysReturnedBy(control.returned ?? []);
+      if (returned.length > 0) draft.change({ type: 'reclaim', units: returned });
       // The sender forgets the rows after this reply. If a power loss then took this group's entry, no log would have them.
       return yield* durable(leader, draft.index);
     }
@@ -90,7 +90,7 @@ export function* runControl(
       return carriedFlushesOf(state);
     case 'look-up':
       return lookUpRows(draft.environment, replica, rows, (loanKey) =>
-        leader.executor.loans.lender.count(loanKey),
+        leader.executor.ownership.requests.add(loanKey),
       );
     case 'await-resume':
       yield () => state.pauses.size === 0;
@@ -229,7 +229,7 @@ function* lend(
     !(loan.units.some(isAwaited) || usersOf().some(({ mode }) => mode === 'long'));
   requireEpoch(state, loan.epoch);
   for (const batch of usersOf()) batch.invalidate();
-  const requests = loan.units.map((loanKey) => executor.loans.lender.grant(loanKey, id));
+  const requests = loan.units.map((loanKey) => executor.ownership.lender.grant(loanKey, id));
   draft.coverLocalRows();
   draft.change(loan);
   // The borrower reads the lent keys from a majority, so a majority must have stored all earlier rows. The loan must also

@@ -20,11 +20,12 @@ import type { Draft } from './draft.ts';
 import type { Job, LeaderBatch } from './job.ts';
 import { LeaderSource } from './leader-source.ts';
 import { LogCommitter } from './log-committer.ts';
+import { Ownership } from './ownership.ts';
 import { hasFoundNothing } from './parked-jobs.ts';
 import { setStatus } from './reply-conditions.ts';
 import { KeyWakeups } from './wakeups.ts';
 import { AwaitedLoans } from './wide/awaited-loans.ts';
-import { Borrower } from './wide/borrower.ts';
+import type { Borrower } from './wide/borrower.ts';
 
 /** Nothing is executed while the entries that a majority has not applied exceed so many bytes. */
 const unstableBytesMaxDefault = 32 * 1024 * 1024;
@@ -48,7 +49,7 @@ interface Continuation {
 
 export class Executor implements BatchOwner<Job, LoggedLane> {
   readonly draft: Draft;
-  readonly loans: Borrower;
+  readonly ownership: Ownership;
   readonly awaitedLoans: AwaitedLoans;
   readonly source: LeaderSource;
   readonly committer: LogCommitter;
@@ -64,14 +65,18 @@ export class Executor implements BatchOwner<Job, LoggedLane> {
 
   constructor(draft: Draft, listener: ExecutorListener) {
     this.draft = draft;
-    this.loans = new Borrower(draft);
-    this.awaitedLoans = new AwaitedLoans(this.loans, (batch, proceed, isDue) =>
+    this.ownership = new Ownership(draft);
+    this.awaitedLoans = new AwaitedLoans(this.ownership, (batch, proceed, isDue) =>
       this.later(batch, proceed, isDue),
     );
-    this.source = new LeaderSource(draft, this.loans, this.awaitedLoans);
-    this.committer = new LogCommitter(draft, this.loans);
+    this.source = new LeaderSource(draft, this.ownership, this.awaitedLoans);
+    this.committer = new LogCommitter(draft, this.ownership);
     this.#listener = listener;
     this.#limit = new RunLimit(draft.environment.context);
+  }
+
+  get loans(): Borrower {
+    return this.ownership.ensureBorrower();
   }
 
   get pending(): readonly Job[] {
@@ -119,7 +124,7 @@ export class Executor implements BatchOwner<Job, LoggedLane> {
       if (this.queue.length > 0) this.#runBatches('fetching');
       if (this.queue.length > 0) this.#runBatches('long');
     }
-    this.loans.request(this.#listener.wake);
+    this.ownership.borrower?.request(this.#listener.wake);
   }
 
   #runBatches(mode: BatchMode): void {
@@ -215,7 +220,7 @@ export class Executor implements BatchOwner<Job, LoggedLane> {
     job.value = reply;
     job.flush = view.flushed;
     if (error !== undefined) job.fail(error);
-    this.loans.used(lane, job, view.touched);
+    this.ownership.used(lane, job, view.touched);
     if (hasFoundNothing(job)) this.draft.parked.add(job);
     // A flush wakes all blocked clients, for a later batch. In this one they would see the flushed keys.
     else if (!this.draft.parked.isEmpty && job.flush === undefined) this.#noteWakeups(job, view);
@@ -260,7 +265,7 @@ export class Executor implements BatchOwner<Job, LoggedLane> {
     // It may have read the overlay in an earlier iteration, whose `dependsOn` has been reset.
     if (batch.hasWaited) {
       draft.dependsOn = draft.index;
-      this.loans.finished(batch);
+      this.ownership.borrower?.finished(batch);
     }
     for (const job of batch.jobs) {
       if (error !== undefined) job.fail(error);

@@ -24,6 +24,7 @@ import type { LoggedLane } from '../dependencies.ts';
 import type { Group } from '../layout.ts';
 import type { Draft } from './draft.ts';
 import type { LeaderBatch } from './job.ts';
+import type { Ownership } from './ownership.ts';
 import type { Borrower } from './wide/borrower.ts';
 import type { Grant, OwnerRow } from './wide/owner-rows.ts';
 
@@ -53,11 +54,11 @@ function hasOtherWriters(policy: Policy, lane: LoggedLane): boolean {
 }
 
 /** Returns a borrowed row from the cache or from this node's replica. */
-function borrowedRowOf(loans: Borrower, lane: LoggedLane, rowKey: RowKey): OwnerRow {
-  const cache = loans.cacheOf(lane, rowKey);
+function borrowedRowOf(borrower: Borrower, lane: LoggedLane, rowKey: RowKey): OwnerRow {
+  const cache = borrower.cacheOf(lane, rowKey);
   if (cache !== undefined) return cache.get(rowKey);
-  const grant = loans.grantOf(lane, rowKey);
-  return grant && loans.ownerRows.readLocally(grant, rowKey);
+  const grant = borrower.grantOf(lane, rowKey);
+  return grant && borrower.ownerRows.readLocally(grant, rowKey);
 }
 
 /**
@@ -70,7 +71,7 @@ export function readAtOnce(
   state: KeyState,
   isOwn: boolean,
   mayPrefetch: boolean,
-  loans?: Borrower,
+  borrower?: Borrower,
 ): boolean {
   const { replica } = lane;
   const { rowKey, policy } = state;
@@ -81,7 +82,7 @@ export function readAtOnce(
   if (!isOwn || !draft.replica.isComplete) {
     if (hasOtherWriters(policy, lane)) return false;
     if (pending?.derivedAt === undefined) {
-      const known = loans && borrowedRowOf(loans, lane, rowKey);
+      const known = borrower && borrowedRowOf(borrower, lane, rowKey);
       if (known === undefined) return false;
       stored = withPending(replica, rowKey, undefined, known ?? undefined);
     }
@@ -103,14 +104,14 @@ export function readAtOnce(
  * The keys must be locked.
  */
 export function fetchRows(
-  { draft, loans }: { readonly draft: Draft; readonly loans: Borrower },
+  { draft, ownership }: { readonly draft: Draft; readonly ownership: Ownership },
   lane: LoggedLane,
   states: readonly KeyState[],
   batch: Pick<LeaderBatch, 'deadline' | 'noteFetched'>,
   done: () => void,
 ): void {
   // A loan may end and begin again meanwhile.
-  const caches = states.map(({ rowKey }) => loans.cacheOf(lane, rowKey));
+  const caches = states.map(({ rowKey }) => ownership.borrower?.cacheOf(lane, rowKey));
   let rowBytes = 0;
   const fetchFrom = (first: number): void => {
     for (const { row } of states.slice(Math.max(0, first - parallelReadsMax), first))
@@ -124,12 +125,13 @@ export function fetchRows(
       if (--left === 0) fetchFrom(first + window.length);
     };
     const fetchAlone = (state: KeyState): void => fetchRow(draft, lane, state, batch.deadline, fetched);
+    const { borrower } = ownership;
     const byOwner: Map<Group, OwnerFetch> = new Map();
     for (const state of window) {
       const { rowKey, policy } = state;
       const needsMajority = comparesReplicas(policy, lane) || hasOtherWriters(policy, lane);
-      const grant = needsMajority ? undefined : loans.grantOf(lane, rowKey);
-      if (grant === undefined || !loans.ownerRows.mayFetch(grant)) {
+      const grant = needsMajority ? undefined : borrower?.grantOf(lane, rowKey);
+      if (grant === undefined || !borrower?.ownerRows.mayFetch(grant)) {
         fetchAlone(state);
         continue;
       }
@@ -139,7 +141,9 @@ export function fetchRows(
       fetch.states.push(state);
     }
     const fetchMissed = pacedFetch(draft, lane, batch, fetched);
-    for (const fetch of byOwner.values()) fetchFromOwner(draft, loans, lane, fetch, fetched, fetchMissed);
+    if (borrower !== undefined)
+      for (const fetch of byOwner.values())
+        fetchFromOwner(draft, borrower, lane, fetch, fetched, fetchMissed);
     if (window.length > 0) return;
     for (const [at, { rowKey, row, error }] of states.entries())
       if (error === undefined) caches[at]?.set(rowKey, row);

@@ -15,8 +15,8 @@ import type { Draft } from './draft.ts';
 import type { Job, LeaderBatch } from './job.ts';
 import { fetchRows, loadCollection, readAtOnce } from './latest-rows.ts';
 import { lockedListings } from './locked-listings.ts';
+import type { Ownership } from './ownership.ts';
 import type { AwaitedLoans } from './wide/awaited-loans.ts';
-import type { Borrower } from './wide/borrower.ts';
 
 /** Once a batch has loaded so many bytes of rows, a job with many keys loads its further large rows in steps. */
 const unpausedRowBytesMax = 4 * 1024 * 1024;
@@ -26,14 +26,14 @@ type PostponedKeys = Map<ByteString, 'own' | 'borrowed'>;
 
 export class LeaderSource implements RowSource<Job, LoggedLane> {
   readonly #draft: Draft;
-  readonly #loans: Borrower;
+  readonly #ownership: Ownership;
   readonly #awaitedLoans: AwaitedLoans;
   /** The keys whose rows this node has, and that `lookUp` has left to the batch's next `fetch` for their size. */
   readonly #postponed: WeakMap<LeaderBatch, PostponedKeys> = new WeakMap();
 
-  constructor(draft: Draft, loans: Borrower, awaitedLoans: AwaitedLoans) {
+  constructor(draft: Draft, ownership: Ownership, awaitedLoans: AwaitedLoans) {
     this.#draft = draft;
-    this.#loans = loans;
+    this.#ownership = ownership;
     this.#awaitedLoans = awaitedLoans;
   }
 
@@ -41,7 +41,7 @@ export class LeaderSource implements RowSource<Job, LoggedLane> {
     const { lane } = batch;
     this.#draft.replies.checkRow(job, lane.replica, state.rowKey);
     state.pending = this.#draft.overlay;
-    const access = this.#loans.access(lane, job, state);
+    const access = this.#ownership.access(lane, job, state);
     if (typeof access === 'function')
       return !isDeclared && this.#awaitedLoans.add(batch, state, access) ? 'remote' : access;
     state.isBlind = isDeclared && job.transaction!.isBlind;
@@ -53,7 +53,7 @@ export class LeaderSource implements RowSource<Job, LoggedLane> {
       this.#postponed.set(batch, postponed.set(state.key, access === 'own' ? 'own' : 'borrowed'));
       return 'remote';
     }
-    return readAtOnce(this.#draft, lane, state, access === 'own', isDeclared, this.#loans)
+    return readAtOnce(this.#draft, lane, state, access === 'own', isDeclared, this.#ownership.borrower)
       ? 'loaded'
       : 'remote';
   }
@@ -62,7 +62,7 @@ export class LeaderSource implements RowSource<Job, LoggedLane> {
     // The origin may not be connected to that member. As an owner, it would take its partitions back without the mark.
     if (job.transaction!.mayFlush && lane.links.hasOlderMember)
       throw new CodedError('unsupported', 'fail', 'a node runs release 0.5.0; nothing was written');
-    return this.#loans.claim(lane, job, job.transaction!.databases);
+    return this.#ownership.claim(lane, job, job.transaction!.databases);
   }
 
   /** A larger R needs more replicas. The origin of a job waits for its W. */
@@ -80,7 +80,7 @@ export class LeaderSource implements RowSource<Job, LoggedLane> {
     };
     const fetchRest = (rest: readonly KeyState[]): void => {
       const lacking = rest.filter((state) => !this.#readBorrowed(lane, state));
-      fetchRows({ draft: this.#draft, loans: this.#loans }, lane, lacking, batch, done);
+      fetchRows({ draft: this.#draft, ownership: this.#ownership }, lane, lacking, batch, done);
     };
     this.#awaitedLoans.wait(batch, (areHeld) => {
       if (!areHeld) giveUp();
@@ -121,15 +121,19 @@ export class LeaderSource implements RowSource<Job, LoggedLane> {
 
   /** A loan that a batch has awaited may have brought the row, or lets this node's replica answer. */
   #readBorrowed(lane: LoggedLane, state: KeyState): boolean {
+    const { borrower } = this.#ownership;
     return (
-      this.#loans.isHeld(lane, state.rowKey) && readAtOnce(this.#draft, lane, state, false, true, this.#loans)
+      borrower?.isHeld(lane, state.rowKey) === true &&
+      readAtOnce(this.#draft, lane, state, false, true, borrower)
     );
   }
 
   checkCollection({ lane }: LeaderBatch, job: Job, { key, rowKey }: KeyState): void {
-    const isForeign = this.#loans.isHeld(lane, rowKey) && !lane.collections.isCached(rowKey);
+    const { borrower } = this.#ownership;
+    if (borrower === undefined) return;
+    const isForeign = borrower.isHeld(lane, rowKey) && !lane.collections.isCached(rowKey);
     if (isForeign && job.transaction!.avoidsForeignCollections) throw foreignCollectionError(key);
-    this.#loans.beforeLoading(lane, job, rowKey);
+    borrower.beforeLoading(lane, job, rowKey);
   }
 
   checkPause(job: Job, pausedCount: number): void {

@@ -29,6 +29,7 @@ import { Executor } from './executor.ts';
 import { Job, OriginSession } from './job.ts';
 import type { Overlay } from './overlay.ts';
 import { resultsOf } from './receipt-codec.ts';
+import { StateUpdater } from './state-updater.ts';
 import { Transfers } from './wide/transfers.ts';
 
 /** The receipts of an origin are dropped after it has been silent for so many milliseconds. */
@@ -70,6 +71,7 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
   readonly wake: () => void;
   readonly #environment: Environment;
   readonly #replica: GroupReplica;
+  readonly #stateUpdater: StateUpdater;
   readonly #ballot: Ballot;
   /** An `ended` leader may still get a last tick, and the completions of work that it has started. It logs nothing. */
   #status: 'leading' | 'ended' = 'leading';
@@ -97,6 +99,7 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
     this.overlay = this.draft.overlay;
     this.executor = new Executor(this.draft, this);
     this.transfers = new Transfers(this.draft, this.executor, wake);
+    this.#stateUpdater = new StateUpdater(this.draft, this.executor, this.transfers);
     this.#tickedAt = environment.context.now();
     for (const [origin, receipts] of replica.state.receipts) {
       const session = this.#sessionOf(origin);
@@ -145,7 +148,7 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
     if (this.draft.receipts.release(session) > LARGE_BYTES && this.#writeRefusal() === undefined)
       this.draft.addAcknowledgement(session);
     if (batch.readsUpTo > 0) {
-      for (const loanKey of batch.readLoanKeys) this.executor.loans.lender.count(loanKey);
+      for (const loanKey of batch.readLoanKeys) this.executor.ownership.requests.add(loanKey);
       // A replica that asks has confirmed the ballot by asking. If it and this leader are a majority, no other confirmation
       // is needed. A question from this node itself adds no second member, so it proves nothing.
       const round = batch.isConfirmation && from !== self && quorum <= 2 ? 0 : log.confirm();
@@ -319,6 +322,7 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
     const { draft } = this;
     const { log } = this.#replica;
     this.transfers.run();
+    this.#stateUpdater.run();
     for (const job of draft.receipts.excessOf(this.executor.queue)) this.refuse(job, undefined);
     this.executor.run();
     if (this.#controls.length > 0) this.#controls = this.#controls.filter((job) => !this.#runControl(job));
@@ -463,7 +467,7 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
     const elapsedMs = now - this.#tickedAt;
     if (elapsedMs < tickEveryMs) return;
     this.#tickedAt = now;
-    this.executor.loans.tick(now);
+    this.executor.ownership.tick(now);
     for (const job of [...this.executor.pending, ...this.#controls]) this.#checkDeadline(job, now);
     this.#reportStorageFailure();
     this.draft.parked.tick(now);

@@ -14,16 +14,16 @@ import { slotsOfDatabases } from '../layout.ts';
 import type { Draft } from './draft.ts';
 import type { Job, LeaderBatch } from './job.ts';
 import { errorOfFetch } from './latest-rows.ts';
-import type { Borrower } from './wide/borrower.ts';
+import type { Ownership } from './ownership.ts';
 import { rowsOfWrites } from './written-rows.ts';
 
 export class LogCommitter implements Committer<Job, LoggedLane> {
   readonly #draft: Draft;
-  readonly #loans: Borrower;
+  readonly #ownership: Ownership;
 
-  constructor(draft: Draft, loans: Borrower) {
+  constructor(draft: Draft, ownership: Ownership) {
     this.#draft = draft;
-    this.#loans = loans;
+    this.#ownership = ownership;
   }
 
   /**
@@ -41,8 +41,10 @@ export class LogCommitter implements Committer<Job, LoggedLane> {
       return (done) => {
         if (batch.lock !== undefined) this.#logFlush(lane, batch.jobs[0]?.flush);
         this.#draft.write(rows, batch.hasWaited ? 'executed' : 'fresh');
-        for (const { rowKey, row } of rows)
-          if (isHeadKey(rowKey)) this.#loans.cacheOf(lane, rowKey)?.set(rowKey, row);
+        const { borrower } = this.#ownership;
+        if (borrower !== undefined)
+          for (const { rowKey, row } of rows)
+            if (isHeadKey(rowKey)) borrower.cacheOf(lane, rowKey)?.set(rowKey, row);
         for (const state of states) if (state.isDeletedUnseen) deferDelete(lane, state);
         done();
       };

@@ -223,8 +223,8 @@ export class ParkedJobs {
   }
 
   /** Wakes the keys of some partitions. If another leader now serves those, all their jobs are returned, one after the other. */
-  wakePartitions(units: Iterable<LoanKey> = this.#keysByLoanKey.keys()): void {
-    for (const loanKey of units)
+  wakePartitions(loanKeys: Iterable<LoanKey> = this.#keysByLoanKey.keys()): void {
+    for (const loanKey of loanKeys)
       for (const key of this.#keysByLoanKey.get(loanKey) ?? []) this.wakeFirst(key);
   }
 

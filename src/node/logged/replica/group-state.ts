@@ -103,7 +103,7 @@ export class GroupState {
     const loans = Map.groupBy(this.loans.keys(), (loanKey) => this.loans.get(loanKey)!);
     const changes: Change[] = [
       { type: 'epoch', epoch, awaited, hasSwitched },
-      ...[...loans].map(([loan, units]) => ({ ...loan, units })),
+      ...[...loans].map(([loan, loanKeys]) => ({ ...loan, units: loanKeys })),
       ...this.undelivered,
       ...this.pauses.values(),
       ...flushesBeyond(this.flushes, new FlushMarks()),

@@ -162,11 +162,11 @@ describe('borrowed keys of other nodes', () => {
         .groups.context.replica.current(rowKeyOf(far))!
         .slice();
       // A new leader has neither a cache nor derivations, but has the undelivered rows.
-      t.mock.method(executor.loans, 'cacheOf', () => undefined);
+      t.mock.method(executor.ownership.ensureBorrower(), 'cacheOf', () => undefined);
       cluster.hold(wide, leaderOf(cluster, far)!);
       at(wide).askAndWait(`MSET ${near} 0 ${far} 5`);
       overlay.clearDerivations();
-      const fetches = t.mock.method(executor.loans.ownerRows, 'fetch', () => {});
+      const fetches = t.mock.method(executor.ownership.ensureBorrower().ownerRows, 'fetch', () => {});
       const client = at(wide);
       const answer = increments(far)
         .map((line) => client.send(line))

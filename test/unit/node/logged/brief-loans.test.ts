@@ -59,12 +59,12 @@ describe('a loan that most requests do not need', () => {
   itGives(
     'is not returned by an old delivery once it has been granted again',
     'delivery-returns-later-loan',
-    [[], [], [1]],
+    { deposedBorrower: 'kept', secondBorrower: 'kept', currentLoan: 'returned' },
     ({ cluster, owner, ownerGroup, sendBoth, isLent, leaderAt }) => {
       sendBoth();
       while (!isLent()) assert.ok(deliverOne(cluster));
       const { draft, executor } = leaderAt(owner, ownerGroup);
-      const { lender } = executor.loans;
+      const { lender } = executor.ownership;
       const [loanKey] = draft.state.loans.keys();
       const loan = draft.state.loans.get(loanKey!)!;
       const grantAnew = (id: number) => {
@@ -72,13 +72,14 @@ describe('a loan that most requests do not need', () => {
         lender.grant(loanKey!, id);
         draft.state.loans.set(loanKey!, loan);
       };
-      const returnedBy = (id: number) => lender.loanKeysReturnedBy([[loanKey!, id]]).map(() => 1);
+      const deliver = (id: number) =>
+        lender.loanKeysReturnedBy([[loanKey!, id]]).length > 0 ? 'returned' : 'kept';
       grantAnew(1);
       // The successor of a deposed wide leader asks for the same partition.
       lender.grant(loanKey!, 2);
-      const results = [returnedBy(1), returnedBy(2)];
+      const results = { deposedBorrower: deliver(1), secondBorrower: deliver(2) };
       grantAnew(3);
-      return [...results, returnedBy(3)];
+      return { ...results, currentLoan: deliver(3) };
     },
   );
 
@@ -111,7 +112,8 @@ describe('a loan that most requests do not need', () => {
       send(wide, `INCR ${near}`, `GET ${far}`);
       cluster.pump();
       assert.ok(
-        executor.loans.count === 1 && draft.replica.log.commit < draft.replica.log.entries.last.index,
+        executor.ownership.borrower?.count === 1 &&
+          draft.replica.log.commit < draft.replica.log.entries.last.index,
       );
       delayed.mock.restore();
       cluster.advance(30);

@@ -8,25 +8,25 @@ import { rowKeySlot } from '../../../../rows/key.ts';
 import type { Condition } from '../../../execution/batches/job.ts';
 import type { KeyState } from '../../../execution/transactions/transaction-view.ts';
 import type { LeaderBatch } from '../job.ts';
-import type { Borrower } from './borrower.ts';
+import type { Ownership } from '../ownership.ts';
 
 /** Calls `proceed` at the end of the first iteration in which `isDue` holds, unless the leader has been deposed. */
 type Later = (batch: LeaderBatch, proceed: () => void, isDue: Condition) => void;
 
 export class AwaitedLoans {
-  readonly #loans: Borrower;
+  readonly #ownership: Ownership;
   readonly #later: Later;
   /** The guessed keys whose partitions have been requested, each with the condition that its owner has answered. */
   readonly #answers: WeakMap<KeyState, Condition> = new WeakMap();
 
-  constructor(loans: Borrower, later: Later) {
-    this.#loans = loans;
+  constructor(ownership: Ownership, later: Later) {
+    this.#ownership = ownership;
     this.#later = later;
   }
 
   /** Returns false if the job must wait outside the batch, because the loan may take long, or the batch cannot wait. */
   add({ lane, mode }: LeaderBatch, guess: KeyState, isAnswered: Condition): boolean {
-    if (mode === 'immediate' || !this.#loans.isExpected(lane, guess.rowKey)) return false;
+    if (mode === 'immediate' || !this.#ownership.borrower?.isExpected(lane, guess.rowKey)) return false;
     this.#answers.set(guess, isAnswered);
     return true;
   }
@@ -40,7 +40,9 @@ export class AwaitedLoans {
     }
     const proceed = (): void => {
       for (const state of awaited) this.#answers.delete(state);
-      done(!batch.isStale && awaited.every(({ rowKey }) => this.#loans.isHeld(batch.lane, rowKey)));
+      done(
+        !batch.isStale && awaited.every(({ rowKey }) => this.#ownership.borrower?.isHeld(batch.lane, rowKey)),
+      );
     };
     this.#later(batch, proceed, () => batch.isStale || awaited.every((state) => this.#answers.get(state)!()));
   }

@@ -1,12 +1,11 @@
 /**
- * Decides whether a leader may access a key, and borrows partitions if it is the wide leader (docs/internals/wide-requests.md).
+ * The wide leader's side of loans: it borrows partitions, and gives them up (docs/internals/wide-requests.md).
  * Only the owner logs a loan. A new leader or epoch borrows again, which the owner grants at once.
  */
 
-import { CodedError } from '../../../../base/errors.ts';
 import { isLoggedPolicy } from '../../../../policy/policy.ts';
 import type { NodeId } from '../../../../ports/transport.ts';
-import { slotOf, WIDE_SLOT } from '../../../../ring/slots.ts';
+import { slotOf } from '../../../../ring/slots.ts';
 import type { RowKey } from '../../../../rows/key.ts';
 import { rowKeySlot } from '../../../../rows/key.ts';
 import { INTER_SITE_TRIPS } from '../../../execution/admission/admission.ts';
@@ -18,25 +17,19 @@ import type { LoggedLane } from '../../dependencies.ts';
 import type { LoanReport, ReturnedLoan } from '../../environment.ts';
 import { liveCountOf, roundTripMsOf } from '../../environment.ts';
 import type { Group } from '../../layout.ts';
-import { slotsOfDatabases } from '../../layout.ts';
 import { type LoanKey, loanKeyOf } from '../../loan-key.ts';
-import { bytesOfRows } from '../../replica/entry.ts';
 import type { Draft } from '../draft.ts';
 import type { Job, LeaderBatch } from '../job.ts';
+import { BALANCE_MAX, type RequestCounts } from '../request-counts.ts';
 import type { CacheBudget } from './borrowed-rows.ts';
 import { BorrowedRows } from './borrowed-rows.ts';
 import type { GrantedLoans } from './lend-request.ts';
 import { requestLoans } from './lend-request.ts';
-import { BALANCE_MAX, Lender } from './lender.ts';
 import type { Grant } from './owner-rows.ts';
 import { OwnerRows } from './owner-rows.ts';
 
 /** A loan that no request across groups has used for so many milliseconds is given up when its owner asks. */
 const idleMsByMode = { atomic: 10_000, split: 1000 };
-/** The limit on undelivered rows. Writes for a group that exceeds its share are refused. */
-const backlogBytesMax = 64 * 1024 * 1024;
-/** What a delivery counts besides its rows. */
-const deliveryBytes = 2048;
 /** All caches are dropped once so many bytes have been added to them. */
 const cacheBytesMax = 8 * 1024 * 1024;
 
@@ -68,9 +61,9 @@ interface Loan extends Grant {
 }
 
 export class Borrower {
-  readonly lender: Lender;
   readonly ownerRows: OwnerRows;
   readonly #draft: Draft;
+  readonly #requests: RequestCounts;
   /** By partition. */
   readonly #loans: Map<LoanKey, Loan> = new Map();
   /** By partition: its recent requests that spanned groups, less the others. */
@@ -80,16 +73,18 @@ export class Borrower {
   readonly #dispensable: Set<LoanKey> = new Set();
   /** The partitions whose loans have been refused. They may be requested again after the next full tick. */
   readonly #refused: Set<LoanKey> = new Set();
-  /** The groups that take their rows too slowly. */
-  #congested: readonly number[] = [];
   #now: number;
   #cacheBudget: CacheBudget = { bytes: cacheBytesMax };
 
-  constructor(draft: Draft) {
+  constructor(draft: Draft, requests: RequestCounts, tickedAt: number) {
     this.#draft = draft;
-    this.lender = new Lender(draft);
+    this.#requests = requests;
     this.ownerRows = new OwnerRows(draft);
-    this.#now = draft.environment.context.now();
+    this.#now = tickedAt;
+  }
+
+  get hasLoans(): boolean {
+    return this.#loans.size > 0;
   }
 
   /** The number of partitions that other groups have lent. */
@@ -100,82 +95,35 @@ export class Borrower {
   }
 
   /**
-   * Returns where a key's row is, or what the job must wait for.
-   * @throws CodedError if the job must run elsewhere, or not at all
+   * Returns `held` if a job may use a partition, a condition if it must wait for the owner's answer, and undefined if this leader
+   * has not asked for the partition.
+   * @throws ReturnedRequest if the request for the loan has just failed
    */
-  access(lane: LoggedLane, job: Job, state: KeyState): 'own' | 'borrowed' | Condition {
-    return this.#access(lane, job, rowKeySlot(state.rowKey), state);
+  access(
+    lane: LoggedLane,
+    job: Job,
+    loanKey: LoanKey,
+    rowKey: RowKey | undefined,
+  ): 'held' | Condition | undefined {
+    const loan = this.#loans.get(loanKey);
+    if (loan?.phase === 'refused') throw returnedFor('unavailable');
+    if (loan === undefined) return undefined;
+    return loan.phase === 'held' ? 'held' : awaitLoan(lane, loan, job, rowKey);
   }
 
   /**
-   * Returns what a job must wait for until this leader serves all partitions of its databases. The job keeps each loan that it
-   * has found, or their owners would recall some while it waits for others.
-   * @throws CodedError as `access`
+   * Keeps a loan until a job that needs whole databases has run. The owners would otherwise recall some of the job's partitions
+   * while it waits for the others, and it might never have all of them at once.
    */
-  claim(lane: LoggedLane, job: Job, databases: ReadonlySet<number>): Condition | undefined {
-    const awaited: Condition[] = [];
-    for (const slot of slotsOfDatabases(lane, databases)) {
-      const access = this.#access(lane, job, slot, undefined);
-      if (typeof access === 'function') awaited.push(access);
-      const loan = this.#loans.get(loanKeyOf(lane, slot));
-      if (loan === undefined) continue;
-      loan.needsRecall = true;
-      if (!loan.jobs.includes(job)) loan.jobs.push(job);
-    }
-    return awaited.length === 0 ? undefined : () => awaited.every((isOver) => isOver());
-  }
-
-  /** @param state undefined for all keys of the slot's partition */
-  #access(
-    lane: LoggedLane,
-    job: Job,
-    slot: number,
-    state: KeyState | undefined,
-  ): 'own' | 'borrowed' | Condition {
-    const { layout } = this.#draft.environment;
-    const { group } = this.#draft.replica;
-    const plan = lane.plans.of(slot);
-    const owner = layout.ownerOf(plan);
-    if (this.#congested.length > 0 && !job.operation.isReadOnly)
-      this.#checkBacklog(owner === group ? layout.mirrorOf(plan) : owner);
-    const isRouted =
-      state === undefined ? slot === slotOf(job.operation.key) : state.key === job.operation.key;
-    const loanKey = loanKeyOf(lane, slot);
-    if (owner === group) {
-      const access = this.#draft.state.accessTo(lane, slot, group, layout);
-      // Updates of a leaderless key stay away only from a lent partition, so the group borrows it from itself.
-      const needsLoan = !(
-        state === undefined ||
-        isLoggedPolicy(state.policy, lane.n) ||
-        job.operation.isReadOnly
-      );
-      if (access === 'lent') {
-        const hasEnded = needsLoan ? undefined : this.lender.endOfBriefLoan(loanKey, job);
-        if (hasEnded === undefined) throw returnedFor(isRouted ? 'lent' : 'wide');
-        return hasEnded;
-      }
-      if (access === 'awaited') return this.#endOfHandover(lane, slot);
-      if (!needsLoan) return 'own';
-    }
+  keepFor(job: Job, loanKey: LoanKey): void {
     const loan = this.#loans.get(loanKey);
-    if (loan?.phase === 'held') return owner === group ? 'own' : 'borrowed';
-    if (loan?.phase === 'refused') throw returnedFor('unavailable');
-    if (loan !== undefined) return awaitLoan(lane, loan, job, state?.rowKey);
-    const isWide = layout.ownerOf(lane.plans.of(WIDE_SLOT)) === group;
-    if (owner === undefined || !isWide || !job.attempt.mayBorrow)
-      throw returnedFor(isRouted && owner !== group ? 'moved' : 'wide');
-    return awaitLoan(lane, this.#want(loanKey, owner), job, state?.rowKey);
+    if (loan === undefined) return;
+    loan.needsRecall = true;
+    if (!loan.jobs.includes(job)) loan.jobs.push(job);
   }
 
-  #endOfHandover(lane: LoggedLane, slot: number): Condition {
-    const { state, replica, environment } = this.#draft;
-    const { group } = replica;
-    const { layout } = environment;
-    return () => state.accessTo(lane, slot, group, layout) !== 'awaited';
-  }
-
-  /** Adds a loan to those that this iteration asks for. */
-  #want(loanKey: LoanKey, owner: Group): Loan {
+  /** Adds a partition to those that this iteration asks for. Returns the condition that its owner has answered. */
+  borrow(lane: LoggedLane, job: Job, loanKey: LoanKey, owner: Group, rowKey: RowKey | undefined): Condition {
     const loan: Loan = {
       owner,
       index: Number.POSITIVE_INFINITY,
@@ -191,7 +139,7 @@ export class Borrower {
     };
     this.#loans.set(loanKey, loan);
     this.#wanted.push(loanKey);
-    return loan;
+    return awaitLoan(lane, loan, job, rowKey);
   }
 
   /** Returns true if a row's partition has been requested from another group, and that has a live majority. */
@@ -227,18 +175,8 @@ export class Borrower {
     return loan.cache;
   }
 
-  #checkBacklog(recipient: Group | undefined): void {
-    if (recipient === undefined || !this.#congested.includes(recipient.id)) return;
-    const message = `the replicas ${recipient.members.join(', ')} are too far behind; nothing was written; try again later`;
-    throw new CodedError('overloaded', 'fail', message);
-  }
-
   /** Counts a job that has run, for the partitions of its keys. */
   used(lane: ExecutionLane, { attempt, wait }: Job, keys: readonly KeyState[]): void {
-    if (this.#loans.size === 0) {
-      for (const { rowKey } of keys) this.lender.count(loanKeyOf(lane, rowKeySlot(rowKey)));
-      return;
-    }
     const spansGroups = attempt.mayBorrow || this.#haveSeveralOwners(lane, keys);
     // A worker that has been served soon waits again. If the loan ended in between, all other clients of its queue would move
     // to the owner and back, and miss their turns on the way.
@@ -247,7 +185,7 @@ export class Borrower {
       const loanKey = loanKeyOf(lane, rowKeySlot(rowKey));
       const loan = this.#loans.get(loanKey);
       if (loan === undefined) {
-        this.lender.count(loanKey);
+        this.#requests.add(loanKey);
         continue;
       }
       if (!isLoggedPolicy(policy, lane.n)) loan.needsRecall = true;
@@ -306,20 +244,20 @@ export class Borrower {
   /** Asks for the loans that jobs have wanted in this iteration. */
   request(wake: () => void): void {
     if (this.#wanted.length === 0) return;
-    for (const [owner, units] of Map.groupBy(this.#wanted, (loanKey) => this.#loans.get(loanKey)!.owner)) {
-      const loans = units.map((loanKey) => this.#loans.get(loanKey)!);
+    for (const [owner, loanKeys] of Map.groupBy(this.#wanted, (loanKey) => this.#loans.get(loanKey)!.owner)) {
+      const loans = loanKeys.map((loanKey) => this.#loans.get(loanKey)!);
       for (const loan of loans) loan.phase = 'requested';
       requestLoans(
         this.#draft,
         owner,
-        units,
+        loanKeys,
         loans.flatMap(({ rowKeys }) => [...rowKeys]),
         (granted) => {
           for (const [at, loan] of loans.entries()) {
             loan.phase = granted === undefined ? 'refused' : 'held';
             loan.usedAt = this.#now;
-            if (granted === undefined) this.#refused.add(units[at]!);
-            else this.#onGranted(units[at]!, loan, granted, granted.requests[at] ?? 0);
+            if (granted === undefined) this.#refused.add(loanKeys[at]!);
+            else this.#onGranted(loanKeys[at]!, loan, granted, granted.requests[at] ?? 0);
           }
           wake();
         },
@@ -432,13 +370,6 @@ export class Borrower {
       for (const loan of this.#loans.values()) loan.cache = undefined;
       this.#cacheBudget = { bytes: cacheBytesMax };
     }
-    const queues = [...this.#draft.state.deliveries].map(([to, queue]) => ({
-      to,
-      bytes: queue.reduce((sum, { rows }) => sum + deliveryBytes + bytesOfRows(rows), 0),
-    }));
-    this.#congested = queues
-      .filter(({ bytes }) => bytes > backlogBytesMax / queues.length)
-      .map(({ to }) => to);
   }
 }
 

@@ -30,7 +30,7 @@ export interface GrantedLoans {
 export function requestLoans(
   { environment, replica, state, overlay }: Draft,
   owner: Group,
-  units: readonly LoanKey[],
+  loanKeys: readonly LoanKey[],
   wantedKeys: readonly RowKey[],
   done: (granted: GrantedLoans | undefined) => void,
 ): void {
@@ -43,7 +43,7 @@ export function requestLoans(
   const undelivered = rowKeys.map((rowKey) => overlay.pendingRow(rowKey));
   environment.control(
     owner,
-    { type: 'lend', units, to: replica.group.id, epoch: state.epoch, id, flushes },
+    { type: 'lend', units: loanKeys, to: replica.group.id, epoch: state.epoch, id, flushes },
     (error, reply) => {
       if (error !== undefined) {
         done(undefined);

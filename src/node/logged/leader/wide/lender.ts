@@ -9,9 +9,7 @@ import type { LoanReport, ReturnedLoan } from '../../environment.ts';
 import { type LoanKey, partitionOf } from '../../loan-key.ts';
 import type { Draft } from '../draft.ts';
 import type { Job } from '../job.ts';
-
-/** The most that the recent requests for a partition count, in either direction. */
-export const BALANCE_MAX = 16;
+import type { RequestCounts } from '../request-counts.ts';
 
 /** A loan that this leader has granted while the partition was its own, and that has not been asked for again. */
 interface ReturnableLoan {
@@ -24,20 +22,15 @@ export class Lender {
   /** The partitions whose recall is in flight. Lending one again removes it, which voids the reply. */
   readonly recalled: Set<LoanKey> = new Set();
   readonly #draft: Draft;
-  /** By partition: the requests since its last recall. */
-  readonly #requests: Uint8Array;
+  readonly #requests: RequestCounts;
   /** By partition. An entry outlasts its loan, until the partition is lent again. */
   readonly #returnable: Map<LoanKey, ReturnableLoan> = new Map();
   /** The brief loans for whose end a job waits. */
   readonly #awaited: Set<LoanKey> = new Set();
 
-  constructor(draft: Draft) {
+  constructor(draft: Draft, requests: RequestCounts) {
     this.#draft = draft;
-    this.#requests = new Uint8Array(2 * draft.environment.context.topology.partitionCount);
-  }
-
-  count(loanKey: LoanKey): void {
-    if (this.#requests[loanKey]! < BALANCE_MAX) this.#requests[loanKey]!++;
+    this.#requests = requests;
   }
 
   /**
@@ -48,9 +41,9 @@ export class Lender {
    */
   grant(loanKey: LoanKey, id: number | undefined): number {
     const { state, replica, environment } = this.#draft;
-    const requests = this.#requests[loanKey]!;
+    const requests = this.#requests.of(loanKey);
     this.recalled.delete(loanKey);
-    if (id !== undefined) this.#requests[loanKey] = 0;
+    if (id !== undefined) this.#requests.reset(loanKey);
     if (id !== undefined && !state.loans.has(loanKey)) {
       const isBrief = requests > 0 && !environment.context.topology.hasSites;
       this.#returnable.set(loanKey, {
@@ -108,9 +101,9 @@ export class Lender {
   recall(loanKey: LoanKey, epoch: number): LoanReport {
     const { topology, replica } = this.#draft.environment.context;
     const first = topology.read.firstSlotOf(partitionOf(loanKey));
-    const requests = this.#requests[loanKey]!;
+    const requests = this.#requests.of(loanKey);
     const changes = replica.unloggedChanges.subarray(first, first + topology.read.slotsPerPartition);
-    this.#requests[loanKey] = 0;
+    this.#requests.reset(loanKey);
     this.recalled.add(loanKey);
     return [loanKey, epoch, requests, changes.reduce((a, b) => Math.max(a, b))];
   }

@@ -1,11 +1,11 @@
 /**
- * A leader's duties towards other groups: it logs each epoch, acquires the partitions that move here, recalls those that
+ * A leader's duties towards other groups: it acquires the partitions that move here, recalls those that
  * it has lent, and delivers rows. Each step follows from the group state alone and may be repeated, so the next leader
  * simply continues. See "Handover" in docs/internals/consensus.md, and docs/internals/wide-requests.md.
  */
 
 import { assert } from '../../../../base/assert.ts';
-import { ByteWriter, bytesOf } from '../../../../base/bytes.ts';
+import { ByteWriter } from '../../../../base/bytes.ts';
 import type { CodedError } from '../../../../base/errors.ts';
 import { FlushMarks } from '../../../../replica/flush-marks.ts';
 import type { UpdateReply } from '../../../api/api.ts';
@@ -37,8 +37,6 @@ export class Transfers {
    * nothing. So its effect waits for the next `run`, which a former leader does not get.
    */
   readonly #due: (() => void)[] = [];
-  /** For each pause of the group, when this leader first saw it. */
-  readonly #pausedAt: Map<number, number> = new Map();
   #recalledAt = Number.NEGATIVE_INFINITY;
   #isRecallDue = false;
 
@@ -49,42 +47,13 @@ export class Transfers {
     this.#wake = wake;
   }
 
-  /** Logs what the node has learned. */
+  /** Logs the effects of the replies that have arrived. */
   run(): void {
-    const draft = this.#draft;
-    const {
-      state,
-      environment: { context },
-    } = draft;
-    assert(draft.replica.log.isEstablished, 'only an established leader logs the progress of transfers');
+    assert(
+      this.#draft.replica.log.isEstablished,
+      'only an established leader logs the progress of transfers',
+    );
     if (this.#due.length > 0) for (const step of this.#due.splice(0)) step();
-    if (state.isCurrentAt(context)) return;
-    this.#executor.invalidate();
-    if (state.epoch < context.topology.epoch) this.#logEpoch();
-    for (const { mark, database } of flushesBeyond(context.replica.flushes, state.flushes))
-      draft.flush(bytesOf(mark), database);
-    for (const id of this.#pausedAt.keys()) if (!state.pauses.has(id)) this.#pausedAt.delete(id);
-    for (const { id, timeoutMs } of state.pauses.values()) {
-      const pausedAt = this.#pausedAt.get(id) ?? context.now();
-      this.#pausedAt.set(id, pausedAt);
-      if (context.now() - pausedAt >= timeoutMs) draft.change({ type: 'resume', id });
-    }
-  }
-
-  /**
-   * Logs the node's epoch, with the groups that must release their partitions before this one serves them. From `switch` on,
-   * the other replica sets of the change may be serving those. In `copy` they have never served, so none is awaited, unless
-   * the change is being rolled back from `switch`.
-   */
-  #logEpoch(): void {
-    const draft = this.#draft;
-    const { epoch, phase, change } = draft.environment.context.topology;
-    const wasSwitched = draft.state.hasSwitched && draft.state.epoch >= (change?.epoch ?? 0);
-    const hasSwitched = phase === 'switch' || (phase === 'copy' && wasSwitched);
-    const awaited = hasSwitched ? [...draft.replica.group.mirrors].map(({ id }) => id) : [];
-    draft.change({ type: 'epoch', epoch, awaited, hasSwitched });
-    this.#executor.loans.clear();
-    this.recallSoon();
   }
 
   recallSoon(): void {
@@ -134,7 +103,7 @@ export class Transfers {
     }
     const delivered = (reply: UpdateReply): void => {
       draft.change({ type: 'delivered', to, count: sent.length });
-      this.#executor.loans.ownerRows.delivered(to, indexOfReply(reply));
+      this.#executor.ownership.ensureBorrower().ownerRows.delivered(to, indexOfReply(reply));
       if (!isCopy) for (const { rows } of sent) draft.overlay.remove(rows);
     };
     const returned = isCopy ? undefined : this.#returnLoans(to, sent, queue[sent.length]);
@@ -158,7 +127,9 @@ export class Transfers {
     const { replica, overlay } = this.#draft;
     const executor = this.#executor;
     const upTo = Math.min(replica.log.commit, (next?.index ?? Number.POSITIVE_INFINITY) - 1);
-    const returned = executor.loans.giveUpDispensable(to, upTo, () => executor.lockedLoanKeys());
+    const returned = executor.ownership
+      .ensureBorrower()
+      .giveUpDispensable(to, upTo, () => executor.lockedLoanKeys());
     if (returned.length === 0) return undefined;
     // The owner may write these keys as soon as it has the rows, while its reply is lost or late.
     for (const { rows } of sent) overlay.clearDerivationsOf(rows);
@@ -167,7 +138,7 @@ export class Transfers {
 
   #recall(): void {
     const draft = this.#draft;
-    const { lender } = this.#executor.loans;
+    const { lender } = this.#executor.ownership;
     const { loans, epoch } = draft.state;
     const now = draft.environment.context.now();
     const intervalMs = this.#isRecallDue || lender.hasAwaitedLoans ? retryMs : recallEveryMs;
@@ -179,11 +150,11 @@ export class Transfers {
       const lent = [...loans].filter(([, loan]) => loan.to === to);
       this.#recalledAt = now;
       this.#isRecallDue = [...loans.values()].some((loan) => loan.epoch < epoch);
-      const units = lent.map(([loanKey]) => loanKey);
+      const loanKeys = lent.map(([loanKey]) => loanKey);
       const reports = lent.map(([loanKey, loan]) => lender.recall(loanKey, loan.epoch));
       this.#ask(to, { type: 'recall', loans: reports, owner: draft.replica.group.id, epoch }, (reply) => {
         const returned: LoanKey[] = [];
-        for (const [at, loanKey] of units.entries()) {
+        for (const [at, loanKey] of loanKeys.entries()) {
           if (loans.get(loanKey)?.to !== to || !lender.recalled.delete(loanKey)) continue;
           const answer = reply === null ? 'returned' : RECALLED[(reply as readonly number[])[at]!];
           if (answer === 'returned') returned.push(loanKey);
