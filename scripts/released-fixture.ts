@@ -1,5 +1,5 @@
 /**
- * Makes `test/fixtures/released/COMMIT/`: packs the release as users got it, runs nodes of that package, has them write
+ * Makes `test/fixtures/released/COMMIT/` for a new release: packs the release as users got it, runs nodes of that package, has them write
  * whatever a user may have stored, and keeps their data directories, with a manifest of what must be read back.
  *
  *   node scripts/released-fixture.ts COMMIT           # all of it
@@ -24,16 +24,7 @@ import {
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type Directories, type Manifest, readManifest } from '../test/released/manifest.ts';
-import {
-  FIRST_RELEASE,
-  fixtureOf,
-  hasChunksAndReferences,
-  hasReplicatedLogs,
-  installReleased,
-  releaseNamed,
-  SECOND_RELEASE,
-  THIRD_RELEASE,
-} from '../test/released/package.ts';
+import { fixtureOf, installReleased, releaseNamed } from '../test/released/package.ts';
 import { until } from '../test/support/wait.ts';
 import { pack } from './released/archive.ts';
 import { writeBackups } from './released/backup.ts';
@@ -44,32 +35,18 @@ import {
   writeChunkedStrings,
   writeReferences,
 } from './released/chunks-and-references.ts';
-import {
-  type Command,
-  UPDATES,
-  writeCollections,
-  writeUnapplied,
-  writeWhileAway,
-} from './released/collections.ts';
+import { type Command, UPDATES, writeCollections, writeWhileAway } from './released/collections.ts';
 import { RowHold } from './released/held-writes.ts';
-import { writeJournal } from './released/journal.ts';
 import { writeLogs } from './released/logs.ts';
 import { writeSites } from './released/sites.ts';
 import { writeSizeLimit } from './released/size-limit.ts';
 import { FAR_AWAY, noise, Writer } from './released/writer.ts';
 
 const release = releaseNamed(process.argv[2]);
-/** The first release has strings in one database, and nothing else. */
-const hasCollections = release !== FIRST_RELEASE;
-/** Later releases store such writes in a consensus journal or in replicated logs, which have fixtures of their own. */
-const hasRedoRecords = release === SECOND_RELEASE;
-const hasJournal = release === THIRD_RELEASE;
-const hasLogs = hasReplicatedLogs(release);
-const hasFormat4 = hasChunksAndReferences(release);
 const root = join(import.meta.dirname, '..');
 const scratch = mkdtempSync(join(tmpdir(), 'dure-released-'));
 /** So that the directories hold SSTables and value logs beside the write-ahead log. */
-const smallLog = hasCollections ? { storage: { writeBufferBytes: '1MiB' } } : {};
+const smallLog = { storage: { writeBufferBytes: '1MiB' } };
 
 /** The locked dependencies, without the entry of the package itself. */
 function dependenciesOf(directory: string): string {
@@ -82,7 +59,6 @@ function packPackage(): void {
   mkdirSync(checkout);
   const tree = execFileSync('git', ['-C', root, 'archive', release.commit], { maxBuffer: 2 ** 30 });
   execFileSync('tar', ['-C', checkout, '-x'], { input: tree });
-  if (release.guides) pack(fixtureOf(release, 'guides.tar.br'), checkout, Object.values(release.guides));
   if (dependenciesOf(checkout) === dependenciesOf(root))
     symlinkSync(join(root, 'node_modules'), join(checkout, 'node_modules'));
   else execFileSync('npm', ['ci'], { cwd: checkout, stdio: 'inherit' });
@@ -154,17 +130,12 @@ async function change(nodes: Writer, at: (i: number) => string): Promise<void> {
 /** Has the release open the directories that were just packed, and records its replies to reads and updates. */
 async function reopened(nodes: Writer, reads: readonly Command[]): Promise<Directories> {
   const { found } = nodes;
-  if (!hasCollections) return found;
   await nodes.begin();
   const [name] = found.nodes as [string];
   await until(() => nodes.attempt(name, 'DBSIZE'), 'the nodes serve all partitions', 60_000);
   // The order matters: `reads` ends logged in as a restricted user, and `backup.ts` takes the reads at the end of the updates.
-  const [allReads, updates] = hasFormat4
-    ? [
-        [...CHUNK_READS, ...reads],
-        [...CHUNK_UPDATES, ...UPDATES, ...CHUNK_READS],
-      ]
-    : [reads, UPDATES];
+  const allReads = [...CHUNK_READS, ...reads];
+  const updates = [...CHUNK_UPDATES, ...UPDATES, ...CHUNK_READS];
   return { ...found, reads: await nodes.record(name, allReads), updates: await nodes.record(name, updates) };
 }
 
@@ -189,8 +160,8 @@ async function writeLone(command: readonly string[]): Promise<Directories> {
     delete nodes.policies['gone:'];
     await writeStrings(nodes, lone);
     await nodes.siblings(['lone'], 'cart:1', ['milk', 'rice', 'tea']);
-    if (hasFormat4) await writeChunkedStrings(nodes, lone);
-    const reads = hasCollections ? await writeCollections(nodes, lone) : [];
+    await writeChunkedStrings(nodes, lone);
+    const reads = await writeCollections(nodes, lone);
     // What is in the log becomes a table when the node starts again.
     await nodes.end('lone', 'SIGTERM');
     await nodes.start('lone');
@@ -198,8 +169,8 @@ async function writeLone(command: readonly string[]): Promise<Directories> {
     await nodes.set('lone', 'large noise', noise(100_000, 'c'));
     await nodes.siblings(['lone'], 'cart:2', ['eggs', 'bread']);
     await change(nodes, lone);
-    if (hasCollections) await writeWhileAway(nodes, lone);
-    if (hasFormat4) await changeChunkedStrings(nodes, lone);
+    await writeWhileAway(nodes, lone);
+    await changeChunkedStrings(nodes, lone);
     await nodes.end('lone', 'SIGKILL');
     nodes.pack(fixtureOf(release, 'lone.tar.br'));
     return await reopened(nodes, reads);
@@ -227,8 +198,8 @@ async function writeCluster(command: readonly string[]): Promise<Directories> {
     await nodes.policy('n3', 'cart:', 'PA/EC SIBLINGS');
     await writeStrings(nodes, anywhere);
     for (let i = 0; i < 6; i++) await nodes.siblings(names, `cart:${i}`, ['milk', 'rice', 'tea']);
-    if (hasFormat4) await writeChunkedStrings(nodes, anywhere);
-    const reads = hasCollections ? await writeCollections(nodes, anywhere) : [];
+    await writeChunkedStrings(nodes, anywhere);
+    const reads = await writeCollections(nodes, anywhere);
     await nodes.end('n3', 'SIGTERM');
     // From here on there are hints for n3, and its own directory is behind.
     await nodes.policy('n1', 'lock:', 'PA/EL');
@@ -241,15 +212,12 @@ async function writeCluster(command: readonly string[]): Promise<Directories> {
       const [, context] = /context, ([^,\]]+), values/.exec(await nodes.ask('n1', 'DURE.GET', `cart:${i}`))!;
       nodes.note(`cart:${i}`, 'figs', { siblings, context: context! });
     }
-    if (hasCollections) await writeWhileAway(nodes, left);
-    if (hasFormat4) {
-      await changeChunkedStrings(nodes, left);
-      await writeReferences(nodes, left);
-    }
-    const unapplied = hasRedoRecords ? { unapplied: await writeUnapplied(nodes, 'n1') } : {};
+    await writeWhileAway(nodes, left);
+    await changeChunkedStrings(nodes, left);
+    await writeReferences(nodes, left);
     await nodes.crash(['n1', 'n2']);
     nodes.pack(fixtureOf(release, 'cluster.tar.br'));
-    return { ...(await reopened(nodes, reads)), ...unapplied };
+    return await reopened(nodes, reads);
   } finally {
     nodes.kill();
   }
@@ -257,7 +225,7 @@ async function writeCluster(command: readonly string[]): Promise<Directories> {
 
 /** One line for each entry and probe. */
 function textOf(manifest: Manifest): string {
-  return `${JSON.stringify(manifest).replace(/\{"(key|words|request)":|"(lone|cluster|journal|logs|multiSite|sizeLimit|backups)":\{/g, '\n$&')}\n`;
+  return `${JSON.stringify(manifest).replace(/\{"(key|words|request)":|"(lone|cluster|logs|multiSite|sizeLimit|backups)":\{/g, '\n$&')}\n`;
 }
 
 try {
@@ -265,21 +233,15 @@ try {
   const chosen = process.argv.slice(3);
   const isChosen = (part: string): boolean => chosen.length === 0 || chosen.includes(part);
   if (isChosen('package')) packPackage();
-  const { command, root: installed } = installReleased(release, join(scratch, 'program'));
-  const hook = new URL('./released/hold-records.ts', import.meta.url);
-  hook.searchParams.set('package', installed);
-  const holding = hasRedoRecords ? command.toSpliced(1, 0, '--import', hook.href) : command;
-  const hold = new RowHold(scratch, command, hasLogs ? 'hold-entries.ts' : 'hold-rows.ts');
+  const { command } = installReleased(release, join(scratch, 'program'));
+  const hold = new RowHold(scratch, command);
   const writers = {
     lone: () => writeLone(command),
-    cluster: () => writeCluster(holding),
-    ...(hasJournal && { journal: () => writeJournal(scratch, hold, fixtureOf(release, 'journal.tar.br')) }),
-    ...(hasLogs && { logs: () => writeLogs(scratch, hold, fixtureOf(release, 'logs.tar.br')) }),
-    ...((hasJournal || hasLogs) && {
-      multiSite: () => writeSites(scratch, hold, fixtureOf(release, 'sites.tar.br')),
-      sizeLimit: () => writeSizeLimit(scratch, command, fixtureOf(release, 'size-limit.tar.br')),
-      backups: () => writeBackups(scratch, command, release, readManifest(release).cluster),
-    }),
+    cluster: () => writeCluster(command),
+    logs: () => writeLogs(scratch, hold, fixtureOf(release, 'logs.tar.br')),
+    multiSite: () => writeSites(scratch, hold, fixtureOf(release, 'sites.tar.br')),
+    sizeLimit: () => writeSizeLimit(scratch, command, fixtureOf(release, 'size-limit.tar.br')),
+    backups: () => writeBackups(scratch, command, release, readManifest(release).cluster),
   };
   const file = fixtureOf(release, 'manifest.json');
   for (const [part, write] of Object.entries(writers)) {

@@ -1,9 +1,8 @@
 /**
- * What releases since 0.2.0 store beside strings: collections of every type and size, streams with consumer groups,
- * databases, users, functions and redo records.
+ * What a release stores beside strings: collections of every type and size, streams with consumer groups,
+ * databases, users and functions.
  */
 
-import assert from 'node:assert/strict';
 import type { Probe } from '../../test/released/manifest.ts';
 import { until } from '../../test/support/wait.ts';
 import { FAR_AWAY, type Writer } from './writer.ts';
@@ -212,34 +211,6 @@ export async function writeWhileAway(nodes: Writer, at: At): Promise<void> {
       `XADD stream:${size} 1000-1 item late`,
     ]);
   }
-}
-
-/**
- * A strict transaction that is acknowledged, and stored only in a redo record (`hold-records.ts`).
- * @returns what must be read of its keys
- */
-export async function writeUnapplied(nodes: Writer, name: string): Promise<Probe[]> {
-  await nodes.policy(name, 'strict:', 'PC/EC');
-  // One replica is down: only slots of the other two accept strict writes.
-  let tag = 0;
-  while (!(await nodes.attempt(name, 'SET', `strict:{${tag}}changed`, 'before'))) assert.ok(++tag < 100);
-  const [changed, deleted, added] = ['changed', 'deleted', 'added'].map((each) => `strict:{${tag}}${each}`);
-  await run(nodes, () => name, [
-    `SET ${deleted} before`,
-    'MULTI',
-    `SET ${changed} unapplied`,
-    `DEL ${deleted}`,
-    `HSET ${added} field unapplied`,
-  ]);
-  assert.equal(await nodes.ask(name, 'EXEC'), '[OK, (integer) 1, (integer) 1]');
-  nodes.note(changed!, 'unapplied');
-  nodes.note(deleted!, null);
-  nodes.collections.push(added!);
-  return [
-    { ...command(`GET ${changed}`), reply: 'unapplied' },
-    { ...command(`EXISTS ${deleted}`), reply: '(integer) 0' },
-    { ...command(`HGET ${added} field`), reply: 'unapplied' },
-  ];
 }
 
 /** Changes every stored collection, and reads it again. */

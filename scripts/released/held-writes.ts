@@ -1,4 +1,4 @@
-/** Writes that a release acknowledges while `hold-rows.ts` or `hold-entries.ts` keeps their rows out of its key space. */
+/** Writes that a release acknowledges while `hold-entries.ts` keeps their rows out of its key space. */
 
 import assert from 'node:assert/strict';
 import { rmSync, writeFileSync } from 'node:fs';
@@ -27,9 +27,9 @@ export class RowHold {
   readonly command: readonly string[];
   readonly #flag: string;
 
-  constructor(scratch: string, released: readonly string[], hookFile: 'hold-rows.ts' | 'hold-entries.ts') {
+  constructor(scratch: string, released: readonly string[]) {
     this.#flag = join(scratch, 'hold-rows');
-    const hook = new URL(hookFile, import.meta.url);
+    const hook = new URL('hold-entries.ts', import.meta.url);
     hook.searchParams.set('flag', this.#flag);
     this.command = released.toSpliced(1, 0, '--import', hook.href);
   }

@@ -1,5 +1,5 @@
 /**
- * Preloaded into nodes of releases from 0.4.0 on. While the file named by the URL parameter `flag` exists, a node applies no entry
+ * Preloaded into nodes of a release. While the file named by the URL parameter `flag` exists, a node applies no entry
  * of its logs. It still stores and commits entries and acknowledges their writes, so a kill leaves what a crash leaves
  * between a commit and its application. Every byte is still written by the release.
  *
@@ -12,8 +12,7 @@ const flag = new URL(import.meta.url).searchParams.get('flag')!;
 
 const patch = `{
   const { existsSync } = process.getBuiltinModule('node:fs');
-  // In 0.4.0, the replica applies entries itself.
-  const { prototype } = 'apply' in GroupReplica.prototype ? GroupReplica : LogWriter;
+  const { prototype } = LogWriter;
   const { apply } = prototype;
   prototype.apply = function () {
     if (!existsSync(${JSON.stringify(flag)})) apply.call(this);

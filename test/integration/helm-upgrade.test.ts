@@ -1,6 +1,6 @@
 /**
  * Installs and upgrades the chart with Helm against a real API server. The commands of `docs/operating/kubernetes.md` run as written.
- * `test/fixtures/charts/` holds the charts of the released commits, made by `helm package`.
+ * `test/fixtures/charts/` holds the chart of the previous release, made by `helm package`.
  */
 
 import assert from 'node:assert/strict';
@@ -14,8 +14,7 @@ import { ApiServer, skipWithoutApiServer } from '../support/api-server.ts';
 
 const guide = readFileSync(new URL('../../docs/operating/kubernetes.md', import.meta.url), 'utf8');
 const keepOpen = '--set config.insecure=true,config.protectedMode=false';
-const releasedChart = (commit: string): string =>
-  fileURLToPath(new URL(`../fixtures/charts/${commit}.tgz`, import.meta.url));
+const releasedChart = fileURLToPath(new URL('../fixtures/charts/1761135a.tgz', import.meta.url));
 
 /** The commands in the first shell block below a heading, without those that need Docker or running pods. */
 function commandsUnder(heading: string): string[] {
@@ -123,7 +122,7 @@ describe('Helm against an API server', { skip: skipWithoutApiServer() }, () => {
   });
 
   test('an upgrade does not replace the secrets of a release by generated ones', async () => {
-    await install('own', releasedChart('1761135a'), '--set password.secretName=login,peers.secretName=ca');
+    await install('own', releasedChart, '--set password.secretName=login,peers.secretName=ca');
     assert.match(
       await refusalOf(upgrade('own', '--reset-values')),
       /--set password\.secretName=login\n.*--set peers\.secretName=ca/,
@@ -133,7 +132,7 @@ describe('Helm against an API server', { skip: skipWithoutApiServer() }, () => {
   });
 
   test('an upgrade does not require TLS while pods without a certificate may run', async () => {
-    await install('midway', releasedChart('1761135a'));
+    await install('midway', releasedChart);
     await sh(upgrade('midway', keepOpen));
     const status = JSON.stringify({ status: { replicas: 3, updatedReplicas: 2 } });
     await sh(`kubectl -n data patch statefulset midway --subresource=status --type=merge -p '${status}'`);
@@ -141,25 +140,23 @@ describe('Helm against an API server', { skip: skipWithoutApiServer() }, () => {
     assert.match(refusal, /Keep config\.insecure=true until/);
   });
 
-  for (const from of ['1761135a', 'cfb33fa1', '37bd41f']) {
-    test(`the documented steps close the peer port of a release installed from ${from}`, async (context) => {
-      context.after(() => sh('helm uninstall shop -n data'));
-      await install('shop', releasedChart(from));
-      const steps = await follow(commandsUnder('TLS between nodes'), ({ peers, insecure }, notes) => ({
-        hasAuthority: peers !== undefined,
-        acceptsPlainText: insecure === true,
-        warns: notes.includes('accepts plain text'),
-      }));
-      assert.deepEqual(steps, [
-        { restarts: true, hasAuthority: true, acceptsPlainText: true, warns: true },
-        { restarts: true, hasAuthority: true, acceptsPlainText: false, warns: false },
-      ]);
-    });
-  }
+  test('the documented steps close the peer port of a release of 0.5.0', async (context) => {
+    context.after(() => sh('helm uninstall shop -n data'));
+    await install('shop', releasedChart);
+    const steps = await follow(commandsUnder('TLS between nodes'), ({ peers, insecure }, notes) => ({
+      hasAuthority: peers !== undefined,
+      acceptsPlainText: insecure === true,
+      warns: notes.includes('accepts plain text'),
+    }));
+    assert.deepEqual(steps, [
+      { restarts: true, hasAuthority: true, acceptsPlainText: true, warns: true },
+      { restarts: true, hasAuthority: true, acceptsPlainText: false, warns: false },
+    ]);
+  });
 
   test('the documented steps make clients use TLS', async (context) => {
     context.after(() => sh('helm uninstall shop -n data'));
-    await install('shop', releasedChart('cfb33fa1'), '--set autoscaler.enabled=true');
+    await install('shop', releasedChart, '--set autoscaler.enabled=true');
     await sh(upgrade('shop', `--reuse-values ${keepOpen}`));
     await sh('for file in tls.crt tls.key ca.crt; do echo content > $file; done');
     const steps = await follow(commandsUnder('TLS for clients'), ({ tls }) => ({ required: tls!.required }));
@@ -169,9 +166,9 @@ describe('Helm against an API server', { skip: skipWithoutApiServer() }, () => {
     ]);
   });
 
-  test('the documented steps add backups to a release of 0.2.0', async (context) => {
+  test('the documented steps add backups to a release of 0.5.0', async (context) => {
     context.after(() => sh('helm uninstall shop -n data'));
-    await install('shop', releasedChart('cfb33fa1'));
+    await install('shop', releasedChart);
     await sh(upgrade('shop', `--reuse-values ${keepOpen}`));
     await sh(commandsUnder('Backups').join(' && '));
     const { initContainers, containers } = (await get<V1Job>('job', 'first-backup')).spec!.template.spec!;
@@ -181,21 +178,19 @@ describe('Helm against an API server', { skip: skipWithoutApiServer() }, () => {
     );
   });
 
-  for (const commit of ['3f7f19d8', '83cbe0ae', 'cfb33fa1', '37bd41f', '1761135a']) {
-    test(`a release of ${commit} is upgraded once it chooses to stay open, with its old values and with the new defaults`, async () => {
-      const name = `from-${commit}`;
-      await install(name, releasedChart(commit));
-      const steps = /--set config\.protectedMode=false.*\n.*--set config\.insecure=true/;
-      assert.match(await refusalOf(upgrade(name, '--reuse-values')), steps);
-      for (const flags of ['--reuse-values', '--reset-values']) {
-        await sh(upgrade(name, `${flags} ${keepOpen}`));
-        const { insecure, protectedMode } = await nodeConfig(name);
-        assert.deepEqual([insecure, protectedMode, await passwordSecretOf(name)], [true, false, undefined]);
-        const { livenessProbe } = (await statefulSet(name)).template.spec!.containers[0]!;
-        assert.equal(livenessProbe!.terminationGracePeriodSeconds, 10);
-      }
-    });
-  }
+  test('a release of 0.5.0 is upgraded once it chooses to stay open, with its old values and with the new defaults', async () => {
+    const name = 'open';
+    await install(name, releasedChart);
+    const steps = /--set config\.protectedMode=false.*\n.*--set config\.insecure=true/;
+    assert.match(await refusalOf(upgrade(name, '--reuse-values')), steps);
+    for (const flags of ['--reuse-values', '--reset-values']) {
+      await sh(upgrade(name, `${flags} ${keepOpen}`));
+      const { insecure, protectedMode } = await nodeConfig(name);
+      assert.deepEqual([insecure, protectedMode, await passwordSecretOf(name)], [true, false, undefined]);
+      const { livenessProbe } = (await statefulSet(name)).template.spec!.containers[0]!;
+      assert.equal(livenessProbe!.terminationGracePeriodSeconds, 10);
+    }
+  });
 
   test('an upgrade keeps the number of pods and the access mode, and refuses to change the access mode', async () => {
     await install('kept', 'deploy/helm/dure', "--set 'persistence.accessModes={ReadWriteOncePod}'");

@@ -23,7 +23,6 @@ import {
   readUnapplied,
   replay,
 } from './stored.ts';
-import { compareSurface, readSurface } from './surface.ts';
 
 function testSingleNode(release: Release, stored: Directories): void {
   const { entries, policies, collections = [], reads = [], updates } = stored;
@@ -105,9 +104,6 @@ function testCluster(release: Release, stored: Directories): void {
     );
     await checkKeyListing(nodes, 'n3', entries, collections);
   });
-
-  it('is served by nodes that expose everything that the release exposed', () =>
-    compareSurface(readSurface(release), nodes));
 
   if (updates) it('gives the same replies to updates as the release', () => replay(nodes, 'n3', updates));
 

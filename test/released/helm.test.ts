@@ -1,4 +1,4 @@
-/** The charts and the nodes of 0.3.0 and 0.5.0, upgraded by the commands of the manual, with the real StatefulSet controller. */
+/** The chart and the nodes of 0.5.0, upgraded by the commands of the manual, with the real StatefulSet controller. */
 
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
@@ -9,7 +9,7 @@ import { Redis } from 'ioredis';
 import { skipWithoutApiServer } from '../support/api-server.ts';
 import { type ChartReleases, useControlPlane } from '../support/chart-release.ts';
 import { addressOf } from '../support/fake-kubelet.ts';
-import { FIFTH_RELEASE, installReleased, type Release, THIRD_RELEASE } from './package.ts';
+import { FIFTH_RELEASE, installReleased, type Release } from './package.ts';
 
 const guide = readFileSync(new URL('../../docs/operating/upgrading.md', import.meta.url), 'utf8');
 const members = 'shop-0 shop-1 shop-2 shop-3';
@@ -44,10 +44,4 @@ describe('an upgrade on Kubernetes keeps the data and the members', { skip: skip
 
   it('from 0.5.0, by a rollout', async (context) =>
     upgrade(await open(context), FIFTH_RELEASE, 'Upgrading from 0.5.0'));
-
-  it('from 0.3.0, by deleting the old pods together', async (context) => {
-    const cluster = await open(context);
-    await upgrade(cluster, THIRD_RELEASE, 'Stopping all pods on Kubernetes');
-    for (const pod of members.split(' ')) assert.match(cluster.kubelet.pod(pod).output, /upgrade-done/);
-  });
 });

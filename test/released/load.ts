@@ -1,12 +1,11 @@
 /**
- * A light load on a cluster that is being upgraded, from the released client, the present client, and a plain connection
+ * A light load on a cluster whose nodes restart, from `dure/client` and from a plain connection
  * to each node. Every call must succeed, except on a connection to a stopping node.
  */
 
-import type * as Client from '../../client/index.ts';
+import { type Client, connect, type DureError, textCodec } from '../../client/index.ts';
 import { delay, until } from '../support/wait.ts';
 import type { Nodes } from './nodes.ts';
-import type { Modules } from './programs.ts';
 
 const keysEach = 60;
 /** The pause between two rounds. */
@@ -23,17 +22,12 @@ export class Load {
   #isOver = false;
   readonly #idle: Set<number> = new Set();
   readonly #workers: Promise<void>[] = [];
-  readonly #clients: Client.Client<string>[] = [];
+  readonly #clients: Client<string>[] = [];
 
-  async addClient(
-    { client }: Pick<Modules, 'client'>,
-    name: string,
-    nodes: readonly string[],
-  ): Promise<void> {
-    const codec = client.textCodec;
+  async addClient(name: string, nodes: readonly string[]): Promise<void> {
     // A node that a busy machine stalls for seconds is not dead.
     const timeouts = { deadlineMs: 30_000, silenceMsMax: 30_000 };
-    const connected = await client.connect({ nodes, codec, clientName: name, ...timeouts });
+    const connected = await connect({ nodes, codec: textCodec, clientName: name, ...timeouts });
     this.#clients.push(connected);
     this.work(async (i) => {
       const [key, value] = [`${name}:${i % keysEach}`, `${name} ${i}`];
@@ -44,16 +38,16 @@ export class Load {
         if (read !== value) this.failures.push(`${name}: ${key} is ${read}, acknowledged was ${value}`);
       } catch (error) {
         this.acknowledged.delete(key);
-        if (!this.#isLostToStop(error as Client.DureError)) this.failures.push(`${name}: ${key}: ${error}`);
+        if (!this.#isLostToStop(error as DureError)) this.failures.push(`${name}: ${key}: ${error}`);
       }
     });
   }
 
   /**
    * Returns true for a request that was sent to a stopping node just as it closed the connection. Its outcome
-   * is unknown (docs/operating/upgrading.md#draining-and-restarting).
+   * is unknown (docs/operating/rolling-restart.md).
    */
-  #isLostToStop({ code, message }: Client.DureError): boolean {
+  #isLostToStop({ code, message }: DureError): boolean {
     const nodes = this.#nodes;
     if (nodes === undefined || code !== 'connection-lost') return false;
     return [...nodes.processes.keys()].some(

@@ -13,7 +13,7 @@ import { readIdentity } from '../../src/main/process/identity-file.ts';
 import { testKilledCluster } from './killed-cluster.ts';
 import { format4CountsOf, type LogContents, logContentsOf } from './log-contents.ts';
 import { type Probe, readManifest, releasesWith } from './manifest.ts';
-import { hasChunksAndReferences, installReleased, type Release, unpack } from './package.ts';
+import { FOURTH_RELEASE, installReleased, type Release, unpack } from './package.ts';
 import { temporaryNodes } from './stored.ts';
 
 function testStoredLogs(release: Release): void {
@@ -49,7 +49,7 @@ function testStoredLogs(release: Release): void {
     assertUnapplied(await contentsOf('sites.tar.br', multiSite!.nodes), multiSite!.journaled);
   });
 
-  if (!hasChunksAndReferences(release)) return;
+  if (release === FOURTH_RELEASE) return;
   it('have data format 4, with WAL references and chunked strings', async () => {
     const folder = join(directory, 'cluster');
     unpack(release, 'cluster.tar.br', folder);

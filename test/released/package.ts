@@ -1,6 +1,6 @@
 /**
  * Installs the package of a release (`test/fixtures/released/COMMIT/package.tar.br`) as `node_modules/dure` of a folder.
- * Its dependencies come from this checkout.
+ * Its dependencies come from this checkout. Releases 0.1.0 and 0.2.0 have data only.
  */
 
 import assert from 'node:assert/strict';
@@ -9,7 +9,6 @@ import { existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { brotliDecompressSync } from 'node:zlib';
-import { programOf } from '../support/guide.ts';
 
 const ownModules = fileURLToPath(new URL('../../node_modules/', import.meta.url));
 
@@ -17,37 +16,13 @@ export interface Release {
   readonly version: string;
   /** Also the name of its folder of fixtures. */
   readonly commit: string;
-  /** The latest peer protocol that it speaks. */
-  readonly protocol: number;
-  /** The paths in `guides.tar.br`, if it has one. */
-  readonly guides?: { readonly client: string; readonly embedding: string };
 }
 
-export const FIRST_RELEASE: Release = { version: '0.1.0', commit: '37bd41f', protocol: 5 };
-export const SECOND_RELEASE: Release = {
-  version: '0.2.0',
-  commit: 'cfb33fa1',
-  protocol: 6,
-  guides: { client: 'docs/client.md', embedding: 'docs/embedding.md' },
-};
-export const THIRD_RELEASE: Release = {
-  version: '0.3.0',
-  commit: '83cbe0ae',
-  protocol: 7,
-  guides: { client: 'docs/coding/typescript-client.md', embedding: 'docs/coding/embedding.md' },
-};
-export const FOURTH_RELEASE: Release = {
-  version: '0.4.0',
-  commit: '3f7f19d8',
-  protocol: 8,
-  guides: { client: 'docs/coding/typescript-client.md', embedding: 'docs/coding/embedding.md' },
-};
-export const FIFTH_RELEASE: Release = {
-  version: '0.5.0',
-  commit: '1761135a',
-  protocol: 9,
-  guides: { client: 'docs/coding/typescript-client.md', embedding: 'docs/coding/embedding.md' },
-};
+export const FIRST_RELEASE: Release = { version: '0.1.0', commit: '37bd41f' };
+export const SECOND_RELEASE: Release = { version: '0.2.0', commit: 'cfb33fa1' };
+export const THIRD_RELEASE: Release = { version: '0.3.0', commit: '83cbe0ae' };
+export const FOURTH_RELEASE: Release = { version: '0.4.0', commit: '3f7f19d8' };
+export const FIFTH_RELEASE: Release = { version: '0.5.0', commit: '1761135a' };
 export const RELEASES: readonly Release[] = [
   FIRST_RELEASE,
   SECOND_RELEASE,
@@ -55,21 +30,6 @@ export const RELEASES: readonly Release[] = [
   FOURTH_RELEASE,
   FIFTH_RELEASE,
 ];
-
-/** Returns true if new clusters of the release run transactions across slots, which came with peer protocol 7. */
-export function crossesSlots({ protocol }: Release): boolean {
-  return protocol >= 7;
-}
-
-/** Returns true if the release keeps a replicated log for each replica set, which came with peer protocol 8. */
-export function hasReplicatedLogs({ protocol }: Release): boolean {
-  return protocol >= 8;
-}
-
-/** Returns true if the release writes chunked strings and WAL references (data format 4), which came with peer protocol 9. */
-export function hasChunksAndReferences({ protocol }: Release): boolean {
-  return protocol >= 9;
-}
 
 export function releaseNamed(commit: string | undefined): Release {
   const release = RELEASES.find((each) => each.commit === commit);
@@ -82,25 +42,11 @@ export function fixtureOf({ commit }: Release, name: string): string {
   return fileURLToPath(new URL(`../fixtures/released/${commit}/${name}`, import.meta.url));
 }
 
-/** Only its autoscaler on Kubernetes loads it. */
-const optional = new Set(['@kubernetes/client-node']);
-
 /** Unpacks an archive of the fixtures into a folder, which it creates. */
 export function unpack(release: Release, name: string, directory: string): void {
   mkdirSync(directory, { recursive: true });
   const input = brotliDecompressSync(readFileSync(fixtureOf(release, name)));
   execFileSync('tar', ['-C', directory, '-x'], { input });
-}
-
-/** Returns the programs that the code samples of its guides make. @param directory gets the guides */
-export function guidePrograms(
-  release: Release,
-  directory: string,
-): { client: string; embedding: string } | undefined {
-  if (release.guides === undefined) return undefined;
-  unpack(release, 'guides.tar.br', directory);
-  const programIn = (guide: string): string => programOf(readFileSync(join(directory, guide), 'utf8'), 6);
-  return { client: programIn(release.guides.client), embedding: programIn(release.guides.embedding) };
 }
 
 export interface ReleasedPackage {
@@ -125,7 +71,6 @@ export function installReleased(release: Release, directory: string): ReleasedPa
   };
   for (const name of [...Object.keys({ ...dependencies, ...optionalDependencies }), '@types/node']) {
     const found = existsSync(join(ownModules, name));
-    if (!found && optional.has(name)) continue;
     assert.ok(found, `the released package needs ${name} to run: keep it among the devDependencies`);
     mkdirSync(dirname(join(modules, name)), { recursive: true });
     symlinkSync(join(ownModules, name), join(modules, name));

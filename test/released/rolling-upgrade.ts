@@ -13,8 +13,11 @@ import { ExactLoad } from '../support/exact-load.ts';
 import { DURE, run } from '../support/process.ts';
 import { delay, until } from '../support/wait.ts';
 import { installReleased, type Release } from './package.ts';
-import { DAMAGE } from './stop-all-upgrade.ts';
 import { temporaryNodes } from './stored.ts';
+
+/** A node that rebuilt from its peers would hide that it could not read its data. */
+const damage =
+  /disk-lost-rows|storage-quarantined|storage-set-aside|-damaged|upgrade-stalled|"event":"crashed"/;
 
 /** Adds the tests to the enclosing suite. */
 export function testRollingUpgrade(release: Release, count: number): void {
@@ -30,8 +33,6 @@ export function testRollingUpgrade(release: Release, count: number): void {
     policies: [{ prefix: 'strict:', policy: 'PC/EC' }],
     // A busy machine may stall a node for a second, which would be a second fault.
     limits: { requestTimeoutMs: '10s', silenceMaxMs: '3s' },
-    // A configuration may spell out the default of its release.
-    protocolVersionMax: release.protocol,
   };
   const { directory, nodes } = temporaryNodes({ nodes: names, settings });
   const released = installReleased(release, join(directory, 'program')).command;
@@ -46,7 +47,7 @@ export function testRollingUpgrade(release: Release, count: number): void {
   async function restart(name: string, command: readonly string[]): Promise<void> {
     await load.detach(nodes.redisPort(name));
     const { stdout, stderr } = await nodes.stop(name);
-    assert.doesNotMatch(stdout + stderr, DAMAGE);
+    assert.doesNotMatch(stdout + stderr, damage);
     // The node misses these writes, and must catch up from peers of either release.
     await load.progress();
     await nodes.start([name], command);
@@ -170,7 +171,7 @@ export function testRollingUpgrade(release: Release, count: number): void {
     for (const name of names.slice(1)) await load.verify(nodes.redisPort(name));
     test.diagnostic(await load.verify(nodes.redisPort('n1')));
     await nodes.settled();
-    for (const { stdout, stderr } of nodes.processes.values()) assert.doesNotMatch(stdout + stderr, DAMAGE);
+    for (const { stdout, stderr } of nodes.processes.values()) assert.doesNotMatch(stdout + stderr, damage);
   });
 
   it('keeps the users, policies and functions, and changes them again', async () => {

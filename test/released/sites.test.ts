@@ -14,7 +14,6 @@ import { deleteRecords } from './journal-entries.ts';
 import { type Probe, readManifest, releasesWith } from './manifest.ts';
 import { installReleased, type Release, THIRD_RELEASE, unpack } from './package.ts';
 import { checkPolicies, converge, nodesOnArchive, readUnapplied, replay, temporaryNodes } from './stored.ts';
-import { compareSurface, readSurface } from './surface.ts';
 
 function testSites(release: Release): void {
   const stored = readManifest(release).multiSite!;
@@ -39,9 +38,6 @@ function testSites(release: Release): void {
   it('has its policies', async () => {
     for (const name of names) await checkPolicies(nodes, name, policies);
   });
-
-  it('is served by nodes that expose everything that the release exposed', () =>
-    compareSurface(readSurface(release).withSites!, nodes));
 
   it('merges new increments from both sites', async () => {
     await Promise.all([

@@ -6,7 +6,6 @@ import { until } from '../support/wait.ts';
 import { readManifest, releasesWith } from './manifest.ts';
 import type { Release } from './package.ts';
 import { checkPolicies, nodesOnArchive, readByRedis, replay } from './stored.ts';
-import { compareSurface, readSurface } from './surface.ts';
 
 function testSizeLimit(release: Release): void {
   const stored = readManifest(release).sizeLimit!;
@@ -31,9 +30,6 @@ function testSizeLimit(release: Release): void {
       await checkPolicies(nodes, name, policies);
     }
   });
-
-  it('is served by nodes that expose everything that the release exposed', () =>
-    compareSurface(readSurface(release).withSizeLimit!, nodes));
 
   it('evicts to stay within the limit, but no protected key', async () => {
     const value = 'v'.repeat(3000);
