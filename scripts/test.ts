@@ -6,31 +6,32 @@
  * The last line is `N passed, N failed`. Exit codes: 0 passed, 1 failed, 2 invalid arguments.
  */
 
-import { existsSync, mkdtempSync, rmSync } from 'node:fs';
+import { appendFileSync, existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, relative } from 'node:path';
 import { type Job, killJobs, type Outcome, runJob } from './test/job.ts';
-import { runPool } from './test/pool.ts';
+import { expectedSeconds, runPool } from './test/pool.ts';
+import { rotationOf } from './test/rotation.ts';
 import { BUNDLE, type Part, type Step, stepsOfFiles, stepsOfLevel } from './test/steps.ts';
-import { type Level, recordDurations } from './test/suite.ts';
+import { type Level, recordDuration } from './test/suite.ts';
 import { Summary } from './test/summary.ts';
 
 // The arguments are positional, because npm would consume flags.
 const usage = `npm test                the quick level
 npm test ci             what CI runs
-npm test all [2/4]      everything, or one of several parts
+npm test all            everything
+npm test all 2/4        one of several parts of everything but the sweep
+npm test all sweep      the sweep
 npm test [all] FILE…    only these files; with "all", at full length, and a missing program is a failure`;
-
-/** No optional job starts that is expected to end later. That leaves CI time for `npm ci`, and for a job that runs long. */
-const budgetSeconds = 16.5 * 60;
 
 function exitWithUsage(problem: string): never {
   console.error(`npm test: ${problem}\n\n${usage}`);
   process.exit(2);
 }
 
-function readArguments([...words]: readonly string[]): { level: Level; part: Part; files: string[] } {
+function readArguments([...words]: readonly string[]): { level: Level; part?: Part; files: string[] } {
   const level = words[0] === 'ci' || words[0] === 'all' ? (words.shift() as Level) : 'quick';
+  if (level === 'all' && words.join(' ') === 'sweep') return { level, part: 'sweep', files: [] };
   const fraction = level === 'all' && words.length === 1 ? /^(\d{1,3})\/(\d{1,3})$/.exec(words[0]!) : null;
   if (fraction !== null) {
     const part = { index: Number(fraction[1]), count: Number(fraction[2]) };
@@ -38,12 +39,25 @@ function readArguments([...words]: readonly string[]): { level: Level; part: Par
     return { level, part, files: [] };
   }
   for (const file of words) if (!existsSync(file)) exitWithUsage(`there is no file ${file}`);
-  return { level, part: { index: 1, count: 1 }, files: words.map((file) => relative('.', file)) };
+  return { level, files: words.map((file) => relative('.', file)) };
 }
 
 const { level, part, files } = readArguments(process.argv.slice(2));
-const planned = files.length > 0 ? stepsOfFiles(level, files) : await stepsOfLevel(level, part);
-const steps = planned.filter(({ jobs }) => jobs.length > 0);
+const planned =
+  files.length > 0
+    ? stepsOfFiles(level, files)
+    : await stepsOfLevel(level, rotationOf('.', process.env.DURE_CI_RUN), part);
+
+/** The file that lists the jobs that have passed, one name in each line. A resumed run skips them. */
+const resumeFile = process.env.DURE_TEST_RESUME;
+const passed =
+  resumeFile !== undefined && existsSync(resumeFile) ? readFileSync(resumeFile, 'utf8').split('\n') : [];
+const steps = planned.flatMap((step) => {
+  const jobs = step.jobs.filter(({ name }) => step.isPreparation || !passed.includes(name));
+  const skipped = step.jobs.length - jobs.length;
+  const name = skipped === 0 ? step.name : `${step.name}, without ${skipped} that passed earlier`;
+  return step.jobs.length === 0 ? [] : { name, jobs };
+});
 
 const scratch = mkdtempSync(join(tmpdir(), 'dure-npm-test-'));
 process.once('exit', () => {
@@ -61,18 +75,12 @@ const env: NodeJS.ProcessEnv = {
   DURE_TEST_LEVEL: level,
   // Some tests start this runner themselves.
   DURE_TEST_RECORD: undefined,
+  DURE_TEST_RESUME: undefined,
 };
-const summary = new Summary(level !== 'quick');
+const summary = new Summary(level);
 const elapsedSeconds = (): number => performance.now() / 1000;
 
-/** Returns how many times longer than recorded the test files of this run have taken. */
-function slowness(): number {
-  const tests = summary.outcomes.filter(({ job }) => 'files' in job.work);
-  const sum = (values: readonly number[]): number => values.reduce((a, b) => a + b, 1);
-  return sum(tests.map(({ seconds }) => seconds)) / sum(tests.map(({ job }) => job.seconds));
-}
-
-async function runStep({ name, jobs, isOptional }: Step): Promise<void> {
+async function runStep({ name, jobs }: Step): Promise<void> {
   const startedAt = elapsedSeconds();
   const outcomes: Outcome[] = [];
   const running = new Set<string>();
@@ -89,17 +97,20 @@ async function runStep({ name, jobs, isOptional }: Step): Promise<void> {
     if (hasFailed || files.includes(job.name)) process.stdout.write(outcome.output);
     if (job === BUNDLE && !hasFailed) env.DURE_TEST_CLI = outcome.output.trim().split('\n').at(-1);
     console.log(summary.line(job.name, outcome.seconds, [outcome]));
+    if (hasFailed) return console.log(summary.replay(outcome, seed));
+    if (resumeFile !== undefined) appendFileSync(resumeFile, `${job.name}\n`);
+    if (process.env.DURE_TEST_RECORD !== undefined) recordDuration(outcome, level);
   };
-  const fits = (job: Job): boolean => elapsedSeconds() + job.seconds * slowness() <= budgetSeconds;
-  const leftOut = await runPool(jobs, run, isOptional ? fits : undefined);
+  await runPool(jobs, run);
   clearInterval(progress);
-  summary.add({ name, seconds: elapsedSeconds() - startedAt, outcomes, leftOut });
+  summary.add({ name, seconds: elapsedSeconds() - startedAt, outcomes });
 }
 
 for (const [at, step] of steps.entries()) {
-  console.log(`\n[${at + 1}/${steps.length}] ${step.name}`);
+  console.log(
+    `\n[${at + 1}/${steps.length}] ${step.name}: about ${Math.round(expectedSeconds(step.jobs))} s`,
+  );
   await runStep(step);
 }
-if (process.env.DURE_TEST_RECORD !== undefined) recordDurations(summary.outcomes);
 console.log(`\n${summary.format(elapsedSeconds(), seed)}`);
 process.exitCode = summary.failedIn(summary.outcomes) === 0 ? 0 : 1;

@@ -13,6 +13,8 @@ export interface Job {
   readonly env?: Readonly<Record<string, string>>;
   /** The expected duration. */
   readonly seconds: number;
+  /** The expected CPU time of the job and its descendants, divided by its duration. */
+  readonly cores: number;
   /** True if no other job may run at the same time. */
   readonly isAlone?: boolean;
 }
@@ -20,6 +22,8 @@ export interface Job {
 export interface Outcome {
   readonly job: Job;
   readonly seconds: number;
+  /** The CPU time of the job and of the descendants whose exit their parents awaited. */
+  readonly cpuSeconds: number;
   /** A job that fails has at least one result of the kind `failed`. */
   readonly results: readonly Result[];
   /** Standard output and standard error, unless they were shown while the job ran. */
@@ -98,6 +102,16 @@ function execute(
   });
 }
 
+/** Wraps a command in a shell that writes the command's CPU time to a file. Node.js does not report that of a child. */
+function timed(argv: readonly string[], file: string): string[] {
+  return ['/bin/sh', '-c', '"$@"; code=$?; times > "$0"; exit $code', file, ...argv];
+}
+
+function readCpuSeconds(file: string): number {
+  const times = existsSync(file) ? readFileSync(file, 'utf8').matchAll(/(\d+)m([\d.]+)s/g) : [];
+  return [...times].reduce((sum, [, minutes, seconds]) => sum + 60 * Number(minutes) + Number(seconds), 0);
+}
+
 function readResults(file: string): Result[] {
   // A process that was killed may leave no report, or an incomplete last line.
   const lines = existsSync(file) ? readFileSync(file, 'utf8').split('\n').slice(0, -1) : [];
@@ -109,9 +123,14 @@ export async function runJob(job: Job, { scratch, env, showsOutput }: JobContext
   const directory = mkdtempSync(join(scratch, 'job-'));
   const argv = 'files' in work ? testCommand(work.files, directory) : work.argv;
   const log = join(directory, 'output');
+  const times = join(directory, 'times');
   const descriptor = openSync(log, 'w');
   const startedAt = performance.now();
-  let problem = await execute(argv, { ...env, ...job.env }, showsOutput ? 'inherit' : descriptor);
+  let problem = await execute(
+    timed(argv, times),
+    { ...env, ...job.env },
+    showsOutput ? 'inherit' : descriptor,
+  );
   const seconds = (performance.now() - startedAt) / 1000;
   closeSync(descriptor);
 
@@ -120,5 +139,5 @@ export async function runJob(job: Job, { scratch, env, showsOutput }: JobContext
   if ('argv' in work && problem === undefined) results.push({ kind: 'passed' });
   if (!has('passed') && !has('skipped')) problem ??= 'ran no test';
   if (problem !== undefined && !has('failed')) results.push({ kind: 'failed', text: `${name} ${problem}` });
-  return { job, seconds, results, output: readFileSync(log, 'utf8') };
+  return { job, seconds, cpuSeconds: readCpuSeconds(times), results, output: readFileSync(log, 'utf8') };
 }

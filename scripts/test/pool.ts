@@ -1,34 +1,41 @@
-/** Runs jobs in order, several at a time. */
+/** Runs jobs in order, as many at a time as two cores can serve. */
 
 import type { Job } from './job.ts';
 
-/** Most jobs keep a core busy or run a whole cluster, and the recorded durations assume two at a time. */
-export const JOBS_AT_ONCE = 2;
+/** Two jobs always run together. More of them start only while the running ones leave half a core idle. */
+const jobsMin = 2;
+const jobsMax = 4;
+const busyCores = 1.5;
 
-/**
- * Starts each job when there is room for it, and resolves when all have ended.
- * @param mayStart is asked when a job is next, and again if the job had to wait for others to end
- * @returns the jobs that `mayStart` refused
- */
-export async function runPool(
-  jobs: readonly Job[],
-  run: (job: Job) => Promise<void>,
-  mayStart: (job: Job) => boolean = () => true,
-): Promise<Job[]> {
+function hasRoom(running: readonly Job[], job: Job): boolean {
+  if (running.length === 0) return true;
+  if (running.length === jobsMax || [job, ...running].some(({ isAlone }) => isAlone)) return false;
+  return running.length < jobsMin || running.reduce((sum, { cores }) => sum + cores, 0) < busyCores;
+}
+
+/** Starts each job when there is room for it, and resolves when all have ended. */
+export async function runPool(jobs: readonly Job[], run: (job: Job) => Promise<void>): Promise<void> {
   const running = new Map<Job, Promise<unknown>>();
-  const hasRoomFor = (job: Job): boolean =>
-    running.size === 0 ||
-    (running.size < JOBS_AT_ONCE && ![job, ...running.keys()].some(({ isAlone }) => isAlone));
-  const refused: Job[] = [];
   for (const job of jobs) {
-    while (!hasRoomFor(job) && mayStart(job)) await Promise.race(running.values());
-    if (!hasRoomFor(job) || !mayStart(job)) refused.push(job);
-    else
-      running.set(
-        job,
-        run(job).then(() => running.delete(job)),
-      );
+    while (!hasRoom([...running.keys()], job)) await Promise.race(running.values());
+    running.set(
+      job,
+      run(job).then(() => running.delete(job)),
+    );
   }
   await Promise.all(running.values());
-  return refused;
+}
+
+/** Returns how long `runPool` takes if every job takes its expected time. */
+export function expectedSeconds(jobs: readonly Job[]): number {
+  const ends = new Map<Job, number>();
+  let now = 0;
+  for (const job of jobs) {
+    while (!hasRoom([...ends.keys()], job)) {
+      now = Math.min(...ends.values());
+      for (const [other, end] of ends) if (end === now) ends.delete(other);
+    }
+    ends.set(job, now + job.seconds);
+  }
+  return Math.max(now, ...ends.values());
 }

@@ -1,29 +1,27 @@
 /** The steps of a test run at each level. */
 
 import { join, resolve, sep } from 'node:path';
-import { recentChanges } from './changes.ts';
+import { SHARES } from './catalog.ts';
 import type { Job } from './job.ts';
-import { divide, loadSuite, selectForCi } from './selection.ts';
-import { fileJob, fileJobs, isInProcess, type Level, levelOf, searchJobs, testFiles } from './suite.ts';
+import { divideIntoShares, type Rotation } from './rotation.ts';
+import { fileJob, fileJobs, type Level, levelOf, searchJobs, testFiles } from './suite.ts';
 
 export interface Step {
   readonly name: string;
   readonly jobs: readonly Job[];
-  /** If true, a job starts only if it is expected to end within the run's time budget. */
-  readonly isOptional?: boolean;
+  /** True if later steps depend on the jobs, so that a resumed run repeats them. */
+  readonly isPreparation?: boolean;
 }
 
-/** The `index`th of `count` parts, from 1. */
-export interface Part {
-  readonly index: number;
-  readonly count: number;
-}
+/** A part of the level `all`: its sweep, or the `index`th of `count` parts of the other jobs, from 1. */
+export type Part = 'sweep' | { readonly index: number; readonly count: number };
 
 const node = process.execPath;
 const bin = (name: string): string => join('node_modules', '.bin', name);
 const command = (name: string, seconds: number, ...argv: string[]): Job => ({
   name,
   seconds,
+  cores: 1,
   work: { argv },
 });
 
@@ -47,13 +45,13 @@ const staticChecks = [
 ];
 const compatTypes = command('types of test/compat', 10, bin('tsc'), '--noEmit', '-p', compat);
 
-const sweepSeeds: Readonly<Record<Level, number>> = { quick: 20, ci: 200, all: 1000 };
+const sweepSeeds: Readonly<Record<Level, number>> = { quick: 20, ci: 150, all: 1000 };
 
-function sweep(level: Level): Job {
+function sweep(level: Level, { firstSeed }: Rotation): Job {
   const seeds = sweepSeeds[level];
-  const argv = [node, 'sim/main.ts', '--seeds', String(seeds), '--ci'];
+  const argv = [node, 'sim/main.ts', '--seeds', String(seeds), '--from', String(firstSeed), '--ci'];
   // A sweep has its own workers.
-  return { ...command(`${seeds} seeds`, seeds * 0.7, ...argv), isAlone: true };
+  return { ...command(`${seeds} seeds from ${firstSeed}`, seeds * 0.7, ...argv), isAlone: true };
 }
 
 /** Longest first, so that no core idles at the end of the step. */
@@ -62,40 +60,37 @@ function step(name: string, jobs: readonly Job[]): Step {
   return { name, jobs: jobs.toSorted((a, b) => rank(a) - rank(b) || b.seconds - a.seconds) };
 }
 
-async function stepsOfCi(files: readonly string[]): Promise<Step[]> {
-  const changes = recentChanges('.', process.env.DURE_TEST_SINCE);
-  console.log(
-    changes === undefined
-      ? 'This is no git repository, so no test is chosen for recent changes.'
-      : `Files changed recently: ${changes.files.length} (DURE_TEST_SINCE=REVISION sets the start).`,
-  );
-  const { required, optional } = selectForCi(await loadSuite(files), changes ?? { files: [], commit: '' });
-  return [
-    step('mutants of changed files', required),
-    { name: 'tests of changed folders, and a rotating share of the rest', jobs: optional, isOptional: true },
-  ];
+function preparation(jobs: readonly Job[]): Step {
+  return { ...step('preparation', jobs), isPreparation: true };
 }
 
-export async function stepsOfLevel(level: Level, part: Part): Promise<Step[]> {
-  const files = testFiles();
-  const chosen = files.filter((file) => level === 'all' || [level, 'quick'].includes(levelOf(file)));
-  const tests = [
-    step('in-process tests', fileJobs(chosen.filter(isInProcess))),
-    step('process tests', fileJobs(chosen.filter((file) => !isInProcess(file)))),
-    step('simulation', [sweep(level)]),
-    step('mutant searches', level === 'all' ? searchJobs((await loadSuite(files)).searches) : []),
-  ];
-  const own = divide(
-    tests.flatMap(({ jobs }) => jobs),
-    part.count,
-  )[part.index - 1]!;
-  const checks = level === 'quick' ? staticChecks : [...staticChecks, compatTypes];
-  return [
-    step('installation', level === 'quick' ? [] : [installPrograms, installCompat]),
-    step('static checks and bundle', [...(part.index === 1 ? checks : []), BUNDLE]),
-    ...tests.map(({ name, jobs }) => ({ name, jobs: jobs.filter((job) => own.includes(job)) })),
-    ...(level === 'ci' ? await stepsOfCi(files) : []),
-  ];
+/** All tests are one step, so that those that mostly wait run beside those that compute. */
+async function testStep(level: Level, { run }: Rotation): Promise<Step> {
+  const jobsOf = (...levels: Level[]): Job[] =>
+    fileJobs(testFiles().filter((file) => levels.includes(levelOf(file))));
+  if (level === 'quick') return step('tests', jobsOf('quick'));
+  const fixed = jobsOf('quick', 'ci');
+  const rotating = [...jobsOf('all'), ...(await searchJobs())];
+  if (level === 'all') return step('tests', [...fixed, ...rotating]);
+  const share = divideIntoShares(rotating)[run % SHARES]!;
+  const name = `mandatory tests, and share ${(run % SHARES) + 1} of ${SHARES} of the others (DURE_CI_RUN=${run})`;
+  return step(name, [...fixed, ...share]);
+}
+
+/** @param part if given, only the steps of this part are returned */
+export async function stepsOfLevel(level: Level, rotation: Rotation, part?: Part): Promise<Step[]> {
+  const simulation = step('simulation', [sweep(level, rotation)]);
+  if (part === 'sweep') return [simulation];
+  const isQuick = level === 'quick';
+  const prepared = preparation(isQuick ? [BUNDLE] : [installPrograms, installCompat, BUNDLE]);
+  const checks = step('static checks', isQuick ? staticChecks : [...staticChecks, compatTypes]);
+  const tests = await testStep(level, rotation);
+  if (part === undefined) return [prepared, checks, tests, simulation];
+  // The parts must not depend on the durations, because an earlier part may have recorded new ones.
+  const names = tests.jobs.map(({ name }) => name).sort();
+  const own = tests.jobs.filter(({ name }) => names.indexOf(name) % part.count === part.index - 1);
+  const name = `tests, part ${part.index} of ${part.count} (npm test all sweep runs the sweep)`;
+  return [prepared, ...(part.index === 1 ? [checks] : []), step(name, own)];
 }
 
 export function stepsOfFiles(level: Level, files: readonly string[]): Step[] {
@@ -103,7 +98,7 @@ export function stepsOfFiles(level: Level, files: readonly string[]): Step[] {
     files.some((file) => resolve(file).startsWith(resolve(folder) + sep));
   const startsNodes = [compat, 'test/integration', 'test/released'].some(isIn);
   return [
-    step('preparation', [
+    preparation([
       ...(level !== 'quick' && isIn(compat) ? [installCompat] : []),
       ...(startsNodes ? [BUNDLE] : []),
     ]),

@@ -2,7 +2,8 @@
 
 import { globSync, readFileSync, writeFileSync } from 'node:fs';
 import { posix } from 'node:path';
-import { ALONE, ALWAYS_IN_CI, IN_PROCESS_FOLDERS, QUICK, SLOW_IN_PROCESS } from './catalog.ts';
+import { crc32 } from 'node:zlib';
+import { ALONE, ALWAYS_IN_CI, IN_PROCESS_FOLDERS, PROMISES, QUICK, SLOW_IN_PROCESS } from './catalog.ts';
 import type { Job, Outcome } from './job.ts';
 
 /** Each level runs all that the level before it runs. */
@@ -10,13 +11,15 @@ export type Level = 'quick' | 'ci' | 'all';
 
 /** This file runs the mutant searches that `DURE_TEST_MUTANTS` names, so it becomes several jobs. */
 export const SEARCHES_FILE = 'test/sim/targeted-search.test.ts';
-const searchesInJob = 10;
-const searchSeconds = 3;
+const searchJobNames = Array.from({ length: 12 }, (_, at) => `mutant searches, set ${at + 1}`);
+
+/** The `seconds` and the `cores` of each job, by its name. */
+type Durations = Record<string, readonly [number, number]>;
 
 const durationsFile = new URL('./durations.json', import.meta.url);
-const durations: Readonly<Record<string, number>> = JSON.parse(readFileSync(durationsFile, 'utf8'));
-/** The expected duration of a job without a record. It is high, so that CI does not start such a job late. */
-const defaultSeconds = 180;
+const readDurations = (): Durations => JSON.parse(readFileSync(durationsFile, 'utf8'));
+const durations = readDurations();
+const defaultDuration = [30, 1] as const;
 
 /** Returns all test files but `SEARCHES_FILE`. */
 export function testFiles(): string[] {
@@ -32,58 +35,63 @@ export function isListed(file: string, names: readonly string[]): boolean {
   });
 }
 
-export function isInProcess(file: string): boolean {
-  return IN_PROCESS_FOLDERS.includes(file.split('/')[1]!);
+/** Fast in-process tests share a job, because many take less time than loading the code under test. */
+function sharesProcess(file: string): boolean {
+  return IN_PROCESS_FOLDERS.includes(file.split('/')[1]!) && !isListed(file, SLOW_IN_PROCESS);
 }
 
 /** Returns the lowest level that always runs the file. */
 export function levelOf(file: string): Level {
   if (isListed(file, QUICK)) return 'quick';
-  if (isListed(file, SLOW_IN_PROCESS)) return 'all';
-  if (isListed(file, ALWAYS_IN_CI)) return 'ci';
-  return isInProcess(file) ? 'quick' : 'all';
+  if (sharesProcess(file)) return isListed(file, ALWAYS_IN_CI) ? 'ci' : 'quick';
+  return isListed(file, Object.values(PROMISES).flat()) ? 'ci' : 'all';
 }
 
 function testJob(name: string, files: readonly string[]): Job {
-  return {
-    name,
-    work: { files },
-    seconds: durations[name] ?? defaultSeconds,
-    isAlone: isListed(name, ALONE),
-  };
+  const [seconds, cores] = durations[name] ?? defaultDuration;
+  return { name, work: { files }, seconds, cores, isAlone: isListed(name, ALONE) };
+}
+
+export function isRecorded({ name }: Job): boolean {
+  return name in durations;
 }
 
 export function fileJob(file: string): Job {
   return testJob(file, [file]);
 }
 
-/** In-process tests of one folder and level share a job, because many take less time than loading the code under test. */
 function jobNameOf(file: string): string {
-  const level = levelOf(file);
-  if (!isInProcess(file) || level === 'all') return file;
-  return `${posix.dirname(file).split('/', 3).join('/')}/, level ${level}`;
+  if (!sharesProcess(file)) return file;
+  return `${posix.dirname(file).split('/', 3).join('/')}/, level ${levelOf(file)}`;
 }
 
 export function fileJobs(files: readonly string[]): Job[] {
   return [...Map.groupBy(files, jobNameOf)].map(([name, members]) => testJob(name, members));
 }
 
-export function searchJobs(mutants: readonly string[]): Job[] {
-  const batches = Map.groupBy(mutants, (_, at) => Math.floor(at / searchesInJob));
-  return [...batches.values()].map((batch) => ({
-    name: `mutant ${batch[0]}${batch.length === 1 ? '' : ` and ${batch.length - 1} more`}`,
-    work: { files: [SEARCHES_FILE] },
-    env: { DURE_TEST_MUTANTS: batch.join(',') },
-    seconds: batch.length * searchSeconds,
+/** A mutant's name decides its job, so that a new mutant moves no other to another job. */
+export async function searchJobs(): Promise<Job[]> {
+  // This import loads the whole simulation, which plain `npm test` does not need here.
+  const { MUTANT_SEARCHES } = await import('../../sim/search/mutant-search.ts');
+  const mutants = MUTANT_SEARCHES.map(({ mutant }) => mutant);
+  const sets = Map.groupBy(mutants, (mutant) => searchJobNames[crc32(mutant) % searchJobNames.length]!);
+  return [...sets].map(([name, set]) => ({
+    ...testJob(name, [SEARCHES_FILE]),
+    env: { DURE_TEST_MUTANTS: set.join(',') },
   }));
 }
 
-/** Stores the durations of the jobs that passed, and drops those of files that no longer exist. */
-export function recordDurations(outcomes: readonly Outcome[]): void {
-  const measured = outcomes
-    .filter(({ results }) => !results.some(({ kind }) => kind === 'failed'))
-    .map(({ job, seconds }) => [job.name, Math.ceil(seconds)]);
-  const names = fileJobs(testFiles()).map(({ name }) => name);
-  const text = JSON.stringify({ ...durations, ...Object.fromEntries(measured) }, names.sort(), 2);
-  writeFileSync(durationsFile, `${text}\n`);
+/**
+ * Stores the duration and the CPU use of a job, and drops those of jobs that no longer exist. The level `all` lengthens
+ * some tests that CI always runs, so it leaves their records unchanged.
+ */
+export function recordDuration({ job, seconds, cpuSeconds }: Outcome, level: Level): void {
+  if ('argv' in job.work) return;
+  const isRotating = job.work.files[0] === SEARCHES_FILE || levelOf(job.work.files[0]!) === 'all';
+  if (level === 'all' && !isRotating) return;
+  const stored = readDurations();
+  stored[job.name] = [Math.ceil(seconds), Math.ceil((10 * cpuSeconds) / seconds) / 10];
+  const names = [...fileJobs(testFiles()).map(({ name }) => name), ...searchJobNames].sort();
+  const lines = names.flatMap((name) => (name in stored ? `  "${name}": [${stored[name]!.join(', ')}]` : []));
+  writeFileSync(durationsFile, `{\n${lines.join(',\n')}\n}\n`);
 }

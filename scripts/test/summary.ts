@@ -1,14 +1,13 @@
 /** Counts the results of a test run, and formats its summary. */
 
-import type { Job, Outcome } from './job.ts';
+import type { Outcome } from './job.ts';
 import type { Result } from './reporter.ts';
+import type { Level } from './suite.ts';
 
 export interface FinishedStep {
   readonly name: string;
   readonly seconds: number;
   readonly outcomes: readonly Outcome[];
-  /** The jobs for which the time budget had no room. */
-  readonly leftOut: readonly Job[];
 }
 
 /** Matches the reason of a test that was skipped for a missing program, and not for a limit of this machine. */
@@ -37,11 +36,11 @@ function fileDurations({ job, seconds, results }: Outcome): [string, number][] {
 
 export class Summary {
   readonly #steps: FinishedStep[] = [];
-  readonly #requiresPrograms: boolean;
+  readonly #level: Level;
 
-  /** @param requiresPrograms if true, a test that is skipped for a missing program counts as failed */
-  constructor(requiresPrograms: boolean) {
-    this.#requiresPrograms = requiresPrograms;
+  /** @param level above `quick`, a test that is skipped for a missing program counts as failed */
+  constructor(level: Level) {
+    this.#level = level;
   }
 
   add(step: FinishedStep): void {
@@ -53,7 +52,7 @@ export class Summary {
   }
 
   #isFailedSkip(reason: string): boolean {
-    return this.#requiresPrograms && missingProgram.test(reason);
+    return this.#level !== 'quick' && missingProgram.test(reason);
   }
 
   failedIn(outcomes: readonly Outcome[]): number {
@@ -72,6 +71,15 @@ export class Summary {
     return `  ${verdict.padEnd(6)} ${formatSeconds(seconds).padStart(8)}  ${name} (${this.#counts(outcomes)})`;
   }
 
+  /** Returns a line with the command that runs a job again. */
+  replay({ job: { work, env } }: Outcome, seed: string): string {
+    if ('argv' in work) return `  replay: ${work.argv.join(' ').replace(process.execPath, 'npx node')}`;
+    const variables = Object.entries({ DURE_TEST_SEED: seed, ...env }).map((entry) => entry.join('='));
+    const level = this.#level === 'quick' ? [] : [this.#level];
+    const files = work.files.length === 1 ? work.files : ['FILE'];
+    return `  replay: ${[...variables, 'npm test', ...level, ...files].join(' ')}`;
+  }
+
   /** Returns the summary. Its last line is `N passed, N failed`. */
   format(totalSeconds: number, seed: string): string {
     const { outcomes } = this;
@@ -84,10 +92,8 @@ export class Summary {
         .map(([file, seconds]) => `  ${formatSeconds(seconds).padStart(15)}  ${file}`),
       '',
       `Total time ${formatSeconds(totalSeconds)}, seed ${seed} (set DURE_TEST_SEED to change it)`,
-      ...this.#steps.map(({ name, seconds, outcomes, leftOut }) => {
-        const rest = `; no time for ${leftOut.length} of ${leftOut.length + outcomes.length} jobs`;
-        return this.line(name, seconds, outcomes) + (leftOut.length === 0 ? '' : rest);
-      }),
+      ...this.#steps.map(({ name, seconds, outcomes }) => this.line(name, seconds, outcomes)),
+      ...outcomes.flatMap((outcome) => (this.failedIn([outcome]) > 0 ? this.replay(outcome, seed) : [])),
       ...textsOf(outcomes, 'note').map((note) => `  ${note}`),
       ...textsOf(outcomes, 'skipped').map(
         (reason) => `  skipped: ${reason}${this.#isFailedSkip(reason) ? ' (counted as FAILED)' : ''}`,

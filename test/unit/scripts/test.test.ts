@@ -31,6 +31,16 @@ test('equal seeds give equal random values, different seeds different ones, and 
   assert.notEqual(other.drew, '');
   assert.equal(other.code, 1);
   assert.match(other.out, /seed -7 [\s\S]*\n {2}failed: .*\n *error: [\s\S]*\n0 passed, 1 failed\n$/);
+  assert.match(other.out, /replay: DURE_TEST_SEED=-7 npm test test\/fixtures\/seed\/draws\.ts\n/);
+});
+
+test('a resumed run repeats a job that failed, and skips one that passed', (context) => {
+  const directory = mkdtempSync(join(tmpdir(), 'dure-resume-'));
+  context.after(() => rmSync(directory, { recursive: true, force: true }));
+  const env = { DURE_TEST_RESUME: join(directory, 'passed') };
+  assert.equal(npmTest({ ...env, DURE_FIXTURE_FAILS: 'yes' }).code, 1);
+  assert.match(npmTest(env).out, /\n1 passed, 0 failed\n$/);
+  assert.match(npmTest(env).out, /without 1 that passed earlier[\s\S]*\n0 passed, 0 failed\n$/);
 });
 
 test('the summary names an error that occurs after its test has ended', () => {
