@@ -113,7 +113,7 @@ export function checkPartialOutage(client: Client, plan: Plan, coverage: Coverag
 }
 
 function isLentAt({ node }: Machine, slot: number): boolean {
-  return node !== undefined && groupsOf(node).isLent(groupsOf(node).lane('cluster'), slot);
+  return node !== undefined && groupsOf(node).bypass.isLent(groupsOf(node).environment.lane('cluster'), slot);
 }
 
 function quorumOf({ r, w }: Plan, replicas: number): number {

@@ -88,15 +88,15 @@ export class FallbackMonitor {
 
   #attach(machine: Machine, node: SimulatedNode): void {
     const groups = groupsOf(node);
-    groups.onFallback = (lane, operation) => {
+    groups.environment.onFallback = (lane, operation) => {
       this.#reported.set(node, (this.#reported.get(node) ?? 0) + 1);
       const keys = keysOf(lane, operation);
       this.#record(machine, lane, kindOf(operation, keys), false, keys, operation.policy);
     };
     node.onSplit = (keys, policy, isReadOnly) => {
       // Without a log, nothing isolates the keys of one slot anyway.
-      if (!isLoggedPolicy(policy, groups.context.n) && !spansSlots(keys)) return;
-      const context = groups.lane(scopeOf(groups.context, policy));
+      if (!isLoggedPolicy(policy, groups.environment.context.n) && !spansSlots(keys)) return;
+      const context = groups.environment.lane(scopeOf(groups.environment.context, policy));
       this.#record(machine, context, isReadOnly ? 'snapshot' : 'update', true, keys, policy);
     };
   }
@@ -150,7 +150,7 @@ export class FallbackMonitor {
     return this.#cluster.machines.some(
       ({ node }) =>
         node !== undefined &&
-        keys.some((key) => groupsOf(node).isLent(groupsOf(node).lane(scope), slotOf(key))),
+        keys.some((key) => groupsOf(node).bypass.isLent(groupsOf(node).environment.lane(scope), slotOf(key))),
     );
   }
 

@@ -15,7 +15,7 @@ export function withIndexCheck(factory: NodeFactory, findings: Finding[]): NodeF
   return (options, ports) => {
     const node = factory(options, ports);
     if (!(node instanceof Node)) return node;
-    const { collections } = node.groups.context;
+    const { collections } = node.groups.environment.context;
     const adopt = collections.topologyChanged!.bind(collections);
     collections.topologyChanged = (before, next) => {
       const isStored = (key: string, topology: Topology): boolean =>

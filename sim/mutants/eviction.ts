@@ -11,7 +11,7 @@ export const EVICTION_MUTANTS: readonly Mutant[] = [
     'full-while-catching-up',
     'a replica that replays evicted values announces that it is full',
     'src/node/services/eviction/evictor.ts',
-    'isReceivingHints || this.#context.groups.catchingUpCount > 0',
+    'isReceivingHints || this.#context.groups.report.catchingUpCount > 0',
     'false',
   ),
   mutant(

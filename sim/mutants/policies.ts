@@ -37,8 +37,8 @@ export const POLICY_MUTANTS: readonly Mutant[] = [
   mutant(
     'switch-trusts-leader',
     'a leader reads only its own rows, although leaderless writes may have missed it',
-    'src/node/logged/groups.ts',
-    "this.markIncomplete('unverified');",
+    'src/node/cluster/policies/policy-switch.ts',
+    "this.#context.groups.members.markIncomplete('unverified');",
     '',
   ),
   mutant(

@@ -102,7 +102,7 @@ export const WIDE_REQUEST_MUTANTS: readonly Mutant[] = [
     'update-spans-loan',
     'a leaderless update commits although a loan has begun and ended since its read',
     'src/node/leaderless/updates/slot-queue.ts',
-    'lane.groups.lastLoanEndOf(lane, slot) !== this.#loanEnd',
+    'lane.groups.bypass.lastLoanEndOf(lane, slot) !== this.#loanEnd',
     'false',
   ),
   mutant('loan-never-recalled', 'an owner never recalls a loan', transfers, 'this.#recall();', ';'),

@@ -306,12 +306,12 @@ class Scenario {
   }
 
   #withComparisonSwitch(node: Node): Node {
-    const original = node.groups.compare;
+    const original = node.groups.environment.compare;
     const compare: typeof original = (partition, peer, done) => {
       if (this.#mayCompare) original(partition, peer, done);
       else done(new CodedError('unavailable', 'none', 'comparisons are off'));
     };
-    Object.assign(node.groups, { compare });
+    node.groups.environment.compare = compare;
     return node;
   }
 

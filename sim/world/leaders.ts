@@ -52,7 +52,8 @@ export function watchLeaders(schedule: Schedule, cluster: Cluster): readonly Lea
   const latest: Map<number, { readonly ballot: number; readonly leader: string }> = new Map();
   const poll = (): void => {
     for (const { id, node } of cluster.machines) {
-      for (const [groupId, { leader, replica }] of node === undefined ? [] : groupsOf(node).members) {
+      for (const { leader, replica } of node === undefined ? [] : groupsOf(node).members.values()) {
+        const groupId = replica.group.id;
         const known = latest.get(groupId);
         if (leader === undefined || replica.log.promised <= (known?.ballot ?? 0)) continue;
         latest.set(groupId, { ballot: replica.log.promised, leader: id });

@@ -123,7 +123,7 @@ class Run {
     this.#cluster.advanceClocks(20);
     for (const { node, clock } of this.#cluster.machines.values()) {
       node.groups.onTick(clock.monotonicMs);
-      node.groups.context.replica.submitDeferred();
+      node.groups.environment.context.replica.submitDeferred();
     }
   }
 
@@ -131,12 +131,12 @@ class Run {
   #areLogsSettled(epoch: number): boolean {
     const nodes = this.#cluster.ids.map((id) => this.#cluster.node(id));
     if (nodes.some(({ topology }) => topology.epoch > epoch)) return true;
-    if (epoch !== 2 || this.#isCopied) return nodes.every(({ groups }) => groups.isSettled);
+    if (epoch !== 2 || this.#isCopied) return nodes.every(({ groups }) => groups.epochs.isSettled);
     for (const id of this.#owners.next.filter((each) => !this.#mayCopy.has(each))) {
       this.#mayCopy.set(id, false);
       this.#cluster
         .node(id)
-        .groups.beforeCopy(0, (error) =>
+        .groups.epochs.beforeCopy(0, (error) =>
           error === undefined ? this.#mayCopy.set(id, true) : this.#mayCopy.delete(id),
         );
     }

@@ -68,7 +68,7 @@ export function setPolicy(
 
 /** Puts an entry in force on one node, as if only that node had received a decree. */
 export function applyAt(cluster: PumpedCluster, id: string, name: ByteString, value: Uint8Array): void {
-  const policies = cluster.node(id).groups.context.policies as Policies;
+  const policies = cluster.node(id).groups.environment.context.policies as Policies;
   policies.use(new Map([...policies.metadata, [name, value]]));
 }
 

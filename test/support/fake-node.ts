@@ -170,7 +170,7 @@ export class FakeNode implements NodeApi {
       plans,
       nearPlans: plans,
       limits: NODE_LIMITS_DEFAULT,
-      groups: { leadersOf: () => [this.id] },
+      groups: { directory: { leadersOf: () => [this.id] } },
     };
     const context = { ...own, links, now: wall, wall, replica, readiness };
     this.pubsub = new PubSubHandler(context, () => {});

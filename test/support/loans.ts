@@ -56,7 +56,7 @@ export function beginLoans(options: PumpedOptions = {}): LoanFixture {
     ...options,
   });
   cluster.advance(50, 50);
-  const { layout, lane } = cluster.node('n1').groups;
+  const { layout, lane } = cluster.node('n1').groups.environment;
   const groupOf = (slot: number) => layout.ownerOf(lane('cluster').plans.of(slot))!;
   const wideGroup = groupOf(WIDE_SLOT);
   const wide = wideGroup.candidates[0]!;

@@ -90,7 +90,7 @@ export class MovingPartitionCluster extends PumpedCluster {
       const { node, storage } = this.machine(id);
       if (node.topology.epoch >= epoch) continue;
       // A peer sends `switch` only after this node's logs have done their part of `copy`, which takes time.
-      node.groups.hasApplied = () => true;
+      node.groups.epochs.hasApplied = () => true;
       const from = this.ids.find((other) => other !== id)!;
       node.frame(
         from,

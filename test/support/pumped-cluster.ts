@@ -266,7 +266,7 @@ export class PumpedCluster extends PumpedNetwork {
   disableDetours(): void {
     this.#hasDetours = false;
     for (const { node } of this.machines.values())
-      Object.assign(node.groups.context.limits, { hasDetours: false });
+      Object.assign(node.groups.environment.context.limits, { hasDetours: false });
   }
 
   /** Ends the iteration of each node that has asked for it. Returns false if none had. */

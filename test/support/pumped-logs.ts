@@ -11,7 +11,7 @@ import { advanceUntil } from './pumped-faults.ts';
 function memberOf(cluster: PumpedCluster, id: NodeId, key: string, isSiteLane = false) {
   const { groups } = cluster.node(id);
   return groups.members.get(
-    groups.layout.ownerOf(groups.lane(isSiteLane ? 'site' : 'cluster').plans.of(slotOf(key)))!.id,
+    groups.layout.ownerOf(groups.environment.lane(isSiteLane ? 'site' : 'cluster').plans.of(slotOf(key)))!.id,
   );
 }
 

@@ -61,7 +61,7 @@ export class Lanes {
     this.#host = host;
     const flushBarrier = new FlushBarrier(() => this.clusterLane);
     this.scans = new LocalScans(storage, shared.replica, shared.wall, wake, {
-      afterApplied: (...wait) => this.clusterLane.groups.afterApplied(...wait),
+      afterApplied: (...wait) => this.clusterLane.groups.unapplied.afterApplied(...wait),
       afterFlushes: (proceed) => flushBarrier.pass(proceed),
       afterBarrier: (proceed) => new WriteBarrier(this.listingLane(), proceed).start(),
       hasFlushedRows: host.hasFlushedRows,

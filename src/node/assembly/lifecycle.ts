@@ -49,7 +49,7 @@ export class Lifecycle {
     this.#try(() => {
       shared.identity.loadOffset(storage);
       replica.start(clockMark(storage));
-      groups.load();
+      groups.members.load();
       this.#startParts();
     });
   }
@@ -84,14 +84,14 @@ export class Lifecycle {
       stepDone(error);
     });
     jobs.diskLoss.start(stepDone);
-    groups.start();
+    groups.members.start();
     jobs.topologyHandler.start(stepDone);
   }
 
   /** Stops admitting requests. Those in flight continue, waits are withdrawn, and peers are still served. */
   drain(): void {
     for (const { admission } of this.#lanes.all) admission.drain();
-    this.#lanes.clusterLane.groups.drain();
+    this.#lanes.clusterLane.groups.router.drain();
   }
 
   /** Stops admitting requests and fails those in flight. */
@@ -163,7 +163,7 @@ export class Lifecycle {
     const { isPending, isConverting } = jobs.upgrade;
     jobs.upgrade.open = this.#isRunning;
     jobs.repair.open = this.#isRunning && !isPending;
-    groups.isSuspended = isConverting;
+    groups.environment.isSuspended = isConverting;
     const memberReason = isPending
       ? 'this node waits until all members are upgraded'
       : jobs.topologyHandler.rejectionReason;

@@ -201,11 +201,11 @@ export class Jobs {
     this.diskLoss = new DiskLossDetector(clusterLane, random, storage, rebuild, {
       onLoss: (isOnlyTail) => {
         this.state.store.rewrite();
-        groups.lostData(isOnlyTail);
+        groups.members.lostData(isOnlyTail);
       },
       onAllLost: () => {
         this.agreement.votes.markLost();
-        groups.markIncomplete();
+        groups.members.markIncomplete();
       },
     });
     this.hints = new HintHandler(clusterLane, hintRegistry, storage, wake);
@@ -236,10 +236,10 @@ export class Jobs {
     this.upgrade = new Upgrade(clusterLane, {
       storage,
       sealDirectory: options.sealDirectory,
-      markIncomplete: () => groups.markIncomplete(),
+      markIncomplete: () => groups.members.markIncomplete(),
       pendingChanged: () => host.updateAdmission(),
     });
-    groups.isSuspended = this.upgrade.isConverting;
+    groups.environment.isSuspended = this.upgrade.isConverting;
     this.reporter = this.#makeReporter();
 
     // Ticks and membership changes reach the listeners in this order.
@@ -318,7 +318,7 @@ export class Jobs {
           }
           repair.compare(partition, peer, done, compareOptions);
         };
-        if (compareOptions.moves) clusterLane.groups.beforeCopy(partition, compare);
+        if (compareOptions.moves) clusterLane.groups.epochs.beforeCopy(partition, compare);
         else compare();
       },
     };
@@ -398,8 +398,13 @@ export class Jobs {
       beforeStore: (before, topology) => {
         const { readiness } = clusterLane;
         const { changes } = readiness;
-        rebuild.beforeTopologyChange(before, topology, clusterLane.groups.hasApplied(before?.epoch ?? 1));
-        if (readiness.changes !== changes && readiness.reason === 'lost') clusterLane.groups.markIncomplete();
+        rebuild.beforeTopologyChange(
+          before,
+          topology,
+          clusterLane.groups.epochs.hasApplied(before?.epoch ?? 1),
+        );
+        if (readiness.changes !== changes && readiness.reason === 'lost')
+          clusterLane.groups.members.markIncomplete();
       },
       adopt: (topology) => host.adopt(topology),
       isSettled: () =>
@@ -407,8 +412,8 @@ export class Jobs {
         // The voters of the next epoch must have every earlier decree, or it could leave with the departing members.
         this.state.isCaughtUp &&
         this.rebalancing.isSettled &&
-        (clusterLane.groups.isSettled ||
-          (mayPassDisk(clusterLane.topology) && clusterLane.groups.needsNoReceipts)),
+        (clusterLane.groups.epochs.isSettled ||
+          (mayPassDisk(clusterLane.topology) && clusterLane.groups.epochs.needsNoReceipts)),
       mayPassDisk,
       removalContext: () => ({
         rebuilding: this.reporter

@@ -13,7 +13,7 @@ import type { Collections } from './collections/collections.ts';
 import type { Hints } from './hints.ts';
 import type { SiblingComposer } from './versions/sibling-composer.ts';
 
-/** `logged/groups.ts` implements and describes it. */
+/** `logged/bypass.ts` implements and describes it. */
 export interface Loans {
   isLent(lane: Lane, slot: number): boolean;
   lastLoanEndOf(lane: Lane, slot: number): number;
@@ -33,5 +33,5 @@ export interface ExecutionLane extends Lane, TimestampContext {
   readonly accesses: KeyAccesses;
   /** True while writes may exist that only fallback nodes hold. */
   readonly unseenWrites: { readonly mayExist: boolean };
-  readonly groups: Loans;
+  readonly groups: { readonly bypass: Loans };
 }

@@ -14,7 +14,7 @@ import type { LoggedLane } from './dependencies.ts';
 import type { Elections } from './elections.ts';
 import type { Group, GroupLayout } from './layout.ts';
 import type { LoanKey } from './loan-key.ts';
-import type { Answer, RequestBatch } from './messages.ts';
+import type { Answer, RequestMessage } from './messages.ts';
 import type { FallbackRecord } from './origin/fallback-record.ts';
 
 /**
@@ -127,7 +127,7 @@ export interface Scheduled {
 /** Sends a message to a member, which may be this node. `messenger.ts` implements it. */
 export interface GroupMessages {
   sendFind(to: NodeId, group: Group, suspected: Ballot): void;
-  sendRequests(to: NodeId, group: Group, batch: RequestBatch): void;
+  sendRequests(to: NodeId, group: Group, batch: RequestMessage): void;
   sendAnswer(to: NodeId, groupId: number, answer: Answer): void;
 }
 
@@ -139,7 +139,7 @@ export interface Environment {
   readonly messenger: GroupMessages;
   readonly elections: Elections;
   readonly fallbacks: FallbackRecord;
-  /** See `Groups.isSuspended`. */
+  /** While it is set, this node neither votes nor takes entries. */
   readonly isSuspended: boolean;
   /** The number of groups that this node leads. */
   leaderships: number;

@@ -9,7 +9,7 @@ import type { Environment, Scheduled } from './environment.ts';
 import { liveCountOf } from './environment.ts';
 import type { Group } from './layout.ts';
 import { Leader } from './leader/leader.ts';
-import type { RequestBatch } from './messages.ts';
+import type { RequestMessage } from './messages.ts';
 import { refusalOf } from './messages.ts';
 import type { GroupEntry } from './replica/entry.ts';
 import type { ReplicaListener } from './replica/group-replica.ts';
@@ -42,6 +42,7 @@ export class GroupMember implements ReplicaListener, Scheduled {
   /** The last election that this process has won. */
   lastWon: LeaderChange | undefined = undefined;
   isScheduled = false;
+  isRetired = false;
   /** Since when the log has had unstable entries, and none has become stable. */
   stalledSince: number = Number.POSITIVE_INFINITY;
   /** `log.stable` at the previous tick. */
@@ -54,7 +55,7 @@ export class GroupMember implements ReplicaListener, Scheduled {
   #transferAt = 0;
   /** The earliest time for a transfer by a leader that is fit to lead. */
   #balanceAt = 0;
-  #isRetired = false;
+
   /** `replica.health` at the previous tick. */
   #health = 0;
 
@@ -70,7 +71,7 @@ export class GroupMember implements ReplicaListener, Scheduled {
   /** Checks that the member's state agrees with its log's role. `deposed` keeps them in step. */
   #assertStatus(): void {
     const { log } = this.replica;
-    assert(!this.#isRetired, 'a retired member gets no input');
+    assert(!this.isRetired, 'a retired member gets no input');
     assert(this.leader === undefined || log.isEstablished, 'only an established log has a leader');
     assert(this.#transfer === undefined || log.role === 'leader', 'only the leader transfers leadership');
   }
@@ -78,7 +79,7 @@ export class GroupMember implements ReplicaListener, Scheduled {
   retire(): void {
     this.#assertStatus();
     this.replica.retire();
-    this.#isRetired = true;
+    this.isRetired = true;
   }
 
   /** Handles FIND_LEADER. */
@@ -101,7 +102,7 @@ export class GroupMember implements ReplicaListener, Scheduled {
    * Handles REQUESTS. Only the leader of the batch's ballot runs it. The batch may have waited in a socket while its origin
    * repeated the requests at another leader, and they would otherwise run twice.
    */
-  receive(from: NodeId, batch: RequestBatch): void {
+  receive(from: NodeId, batch: RequestMessage): void {
     this.#assertStatus();
     const { promised } = this.replica.log;
     if (this.leader !== undefined && batch.ballot === promised) this.leader.receive(from, batch);
@@ -109,7 +110,7 @@ export class GroupMember implements ReplicaListener, Scheduled {
     this.schedule();
   }
 
-  #notify(to: NodeId, ballot: Ballot, batch?: RequestBatch): void {
+  #notify(to: NodeId, ballot: Ballot, batch?: RequestMessage): void {
     this.#environment.messenger.sendAnswer(
       to,
       this.replica.group.id,
@@ -145,14 +146,14 @@ export class GroupMember implements ReplicaListener, Scheduled {
   }
 
   run(): void {
-    if (this.#isRetired) return;
+    if (this.isRetired) return;
     this.#assertStatus();
     if (this.#transfer === undefined) this.leader?.run();
     this.replica.save();
   }
 
   send(): void {
-    if (this.#isRetired) return;
+    if (this.isRetired) return;
     this.#assertStatus();
     const { replica } = this;
     const { log } = replica;

@@ -5,22 +5,23 @@
  */
 
 import type { ByteReader, ByteWriter } from '../../base/bytes.ts';
-import type { Ballot } from '../../log/messages.ts';
+import { type Ballot, ownerOf } from '../../log/messages.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { Table } from '../../ring/table.ts';
+import type { LaneScope } from '../../wire/messages.ts';
 import type { Routes } from '../api/api.ts';
 import { type LeaderChange, numberOfReason, reasonOfNumber } from '../api/leader-changes.ts';
 import type { Link } from '../cluster/peers/link.ts';
 import type { Environment, Inability } from './environment.ts';
-import type { GroupMember } from './group-member.ts';
 import type { Group } from './layout.ts';
+import type { Members } from './members.ts';
 import { ROLES, sendMessage } from './messages.ts';
 
-/** By group id: the ballot that a node leads, or `incomplete`. A complete follower has no entry. */
+/** By group id, the ballot in which a node leads, or `incomplete` if its replica lacks rows. A complete follower has no entry. */
 type Roles = ReadonlyMap<number, Ballot>;
 const incomplete = 0;
 
-/** By group id: a set of the bits below. A replica with none has no entry. */
+/** By group id, what impairs a node's replica, as a set of the bits below. A healthy replica has no entry. */
 type Conditions = ReadonlyMap<number, number>;
 const catchingUp = 1;
 const lostData = 2;
@@ -30,11 +31,12 @@ const storageFull = 4;
 type Wins = ReadonlyMap<number, LeaderChange>;
 
 export class LeaderDirectory {
-  /** Called once after each result of `routesOf`, when that may have become outdated. */
+  /** Called when the last result of `routesOf` may have become outdated, and at most once for each result. */
   onChanged: () => void = () => {};
   /** The number of groups that this node has last reported to lead. */
   leaderships = 0;
   readonly #environment: Environment;
+  readonly #members: Members;
   readonly #roles: Map<NodeId, Roles> = new Map();
   #own: Roles = new Map();
   readonly #conditions: Map<NodeId, Conditions> = new Map();
@@ -42,16 +44,17 @@ export class LeaderDirectory {
   readonly #wins: Map<NodeId, Wins> = new Map();
   #cached: { readonly table: Table; readonly routes: Routes } | undefined = undefined;
 
-  constructor(environment: Environment) {
+  constructor(environment: Environment, members: Members) {
     this.#environment = environment;
+    this.#members = members;
   }
 
   /** Reports this node's roles if they have changed. */
-  update(members: ReadonlyMap<number, GroupMember>): void {
+  update(): void {
     const { context, leaderships } = this.#environment;
     const own = new Map<number, Ballot>();
     const conditions = new Map<number, number>();
-    for (const { leader, replica } of members.values()) {
+    for (const { leader, replica } of this.#members.values()) {
       const condition =
         (replica.isCatchingUp ? catchingUp : 0) |
         (replica.log.isRecovering || !replica.log.isVoter ? lostData : 0) |
@@ -67,7 +70,8 @@ export class LeaderDirectory {
     this.#conditions.set(context.self, conditions);
     this.#roles.set(context.self, own);
     const wins = new Map<number, LeaderChange>();
-    for (const [id, { lastWon }] of members) if (lastWon !== undefined) wins.set(id, lastWon);
+    for (const { replica, lastWon } of this.#members.values())
+      if (lastWon !== undefined) wins.set(replica.group.id, lastWon);
     this.#wins.set(context.self, wins);
     for (const link of context.links.all()) this.sendTo(link);
     this.invalidate();
@@ -93,9 +97,7 @@ export class LeaderDirectory {
     const roles = new Map<number, Ballot>();
     for (let left = reader.u32(); left > 0; left--) roles.set(reader.u48(), reader.f64());
     const conditions = new Map<number, number>();
-    // Release 0.4.0 ends the message before this list and the next.
-    for (let left = reader.remaining > 0 ? reader.u32() : 0; left > 0; left--)
-      conditions.set(reader.u48(), reader.u8());
+    for (let left = reader.u32(); left > 0; left--) conditions.set(reader.u48(), reader.u8());
     this.#roles.set(from, roles);
     this.#conditions.set(from, conditions);
     this.#wins.set(from, readWins(reader, from));
@@ -119,6 +121,13 @@ export class LeaderDirectory {
     return (condition & lostData) === 0 ? undefined : 'lost-data';
   }
 
+  /** Returns true if a member has reported that one of its replicas cannot store. */
+  hasFullDisk(member: NodeId): boolean {
+    return [...this.#environment.layout.groups.values()].some(
+      (group) => this.inabilityOf(member, group) === 'storage-full',
+    );
+  }
+
   /** Call it when liveness or the topology changes. */
   invalidate(): void {
     if (this.#cached === undefined) return;
@@ -137,6 +146,26 @@ export class LeaderDirectory {
     });
     this.#cached = { table, routes };
     return routes;
+  }
+
+  /**
+   * Returns the live replicas that lead a slot's group or would do so next, in that order, as this node's own replica knows them.
+   * The list is empty if this node is not a member of the group.
+   */
+  leadersOf(scope: LaneScope, slot: number): readonly NodeId[] {
+    const { lane, context } = this.#environment;
+    const replica = this.#members.replicaOfSlot(lane(scope), slot);
+    if (replica === undefined) return [];
+    const { members, candidates } = replica.group;
+    return [...new Set([members[ownerOf(replica.log.promised)]!, ...candidates])].filter((id) =>
+      context.links.isLive(id),
+    );
+  }
+
+  /** Returns the live member that has reported to lead the group of a replica set, if any. */
+  reportedLeaderOf(replicas: readonly NodeId[]): NodeId | undefined {
+    const group = this.#environment.layout.groupOf(replicas);
+    return group && this.leaderOf(group);
   }
 
   leaderOf(group: Group): NodeId | undefined {
@@ -158,7 +187,10 @@ export class LeaderDirectory {
       .sort((a, b) => b.at - a.at)[0];
   }
 
-  /** A deposed leader may not know it yet, so the highest ballot wins. Members of equal rank stay in order of preference. */
+  /**
+   * Returns a group's live and complete members, the leader first and the others in order of preference. A deposed leader may still
+   * report that it leads, so the member with the highest ballot counts as the leader.
+   */
   #routeOf({ id, candidates }: Group): readonly NodeId[] {
     const { links } = this.#environment.context;
     const roleOf = (node: NodeId): Ballot | undefined => this.#roles.get(node)?.get(id);
@@ -179,7 +211,7 @@ function writeWins(writer: ByteWriter, wins: Wins): void {
 
 function readWins(reader: ByteReader, leader: NodeId): Wins {
   const wins = new Map<number, LeaderChange>();
-  for (let left = reader.remaining > 0 ? reader.u32() : 0; left > 0; left--) {
+  for (let left = reader.u32(); left > 0; left--) {
     const id = reader.u48();
     wins.set(id, { at: reader.f64(), leader, previous: reader.text(), reason: reasonOfNumber(reader.u8()) });
   }

@@ -92,7 +92,7 @@ export interface WaitChanges {
 }
 
 /** What an origin sends to a leader in one event-loop iteration. */
-export interface RequestBatch extends Answered {
+export interface RequestMessage extends Answered {
   /** A random number that identifies the stream. */
   readonly origin: number;
   /** Only the leader of this ballot may run the attempts. */
@@ -175,7 +175,7 @@ export interface Answer {
 export const TIME_NONE: HlcReading = { time: 0, logical: 0 };
 
 /** Returns the answer of a node that does not lead the ballot of `batch`, which refuses all its attempts. */
-export function refusalOf(ballot: Ballot, isLeader = false, batch?: RequestBatch): Answer {
+export function refusalOf(ballot: Ballot, isLeader = false, batch?: RequestMessage): Answer {
   const results = (batch?.attempts ?? []).map(
     ({ number }): Result => ({ number, status: 'refused', value: null }),
   );
@@ -216,7 +216,11 @@ const flag = {
   defer: 1024,
 } as const;
 
-export function writeRequestBatch(writer: ByteWriter, batch: RequestBatch, scripts: ScriptRegistry): void {
+export function writeRequestMessage(
+  writer: ByteWriter,
+  batch: RequestMessage,
+  scripts: ScriptRegistry,
+): void {
   writer.u48(batch.origin);
   writer.f64(batch.ballot);
   writer.u48(batch.readsUpTo);
@@ -293,7 +297,7 @@ function readNumbers(reader: ByteReader): readonly number[] {
 }
 
 /** @throws CodedError `protocol` */
-export function readRequestBatch(reader: ByteReader, scripts: ScriptRegistry): RequestBatch {
+export function readRequestMessage(reader: ByteReader, scripts: ScriptRegistry): RequestMessage {
   const attempts: Attempt[] = [];
   const batch = {
     origin: reader.u48(),

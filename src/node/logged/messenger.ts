@@ -9,12 +9,12 @@ import type { NodeId } from '../../ports/transport.ts';
 import type { Link } from '../cluster/peers/link.ts';
 import { sharedWriteCountOf } from '../execution/transactions/write-many.ts';
 import type { GroupsContext } from './context.ts';
-import type { GroupMessages } from './environment.ts';
-import type { GroupMember } from './group-member.ts';
+import type { Environment, GroupMessages } from './environment.ts';
 import { receiveFragment, sendLargeResults } from './large-results.ts';
-import type { Group, GroupLayout } from './layout.ts';
+import type { Group } from './layout.ts';
 import type { LeaderDirectory } from './leader-directory.ts';
-import type { Answer, RequestBatch } from './messages.ts';
+import type { Members } from './members.ts';
+import type { Answer, RequestMessage } from './messages.ts';
 import {
   ANSWER,
   FIND_LEADER,
@@ -24,29 +24,29 @@ import {
   REQUESTS,
   ROLES,
   readAnswer,
-  readRequestBatch,
+  readRequestMessage,
   refusalOf,
   sendMessage,
   writeAnswer,
-  writeRequestBatch,
+  writeRequestMessage,
 } from './messages.ts';
 import type { Router } from './origin/router.ts';
 
-/** The recipients of messages on this node. */
+/** The parts of this node that receive messages. They are constructed after the messenger, which reads these fields only later. */
 export interface Recipients {
-  readonly context: GroupsContext;
-  readonly layout: GroupLayout;
-  readonly members: ReadonlyMap<number, GroupMember>;
+  readonly environment: Pick<Environment, 'layout'>;
+  readonly members: Members;
+  readonly router: Router;
   readonly directory: LeaderDirectory;
 }
 
 export class Messenger implements GroupMessages {
-  readonly #groups: Recipients;
-  readonly #router: Router;
+  readonly #context: GroupsContext;
+  readonly #local: Recipients;
 
-  constructor(groups: Recipients, router: Router) {
-    this.#groups = groups;
-    this.#router = router;
+  constructor(context: GroupsContext, local: Recipients) {
+    this.#context = context;
+    this.#local = local;
   }
 
   receive(link: Link, type: number, frame: ByteReader): void {
@@ -54,27 +54,28 @@ export class Messenger implements GroupMessages {
     const reader = frame.blobReader();
     const from = link.member.id;
     if (type === LOG) {
-      const member = this.#groups.members.get(id);
+      const member = this.#local.members.get(id);
       member?.replica.receive(link, reader);
       member?.schedule();
     } else if (type === REQUESTS)
-      this.#onRequests(from, id, readRequestBatch(reader, this.#groups.context.scripts));
+      this.#onRequests(from, id, readRequestMessage(reader, this.#context.scripts));
     else if (type === ANSWER) this.#onAnswer(from, id, readAnswer(reader));
     else if (type === FIND_LEADER) this.#onFind(from, id, reader.f64());
     else if (type === REPLY_FRAGMENT) this.#onFragment(from, id, reader);
     else if (type === FRAMES_LOST) this.#resendTo(link);
-    else if (type === ROLES) this.#groups.directory.receive(from, reader);
+    else if (type === ROLES) this.#local.directory.receive(from, reader);
   }
 
   #onFind(from: NodeId, id: number, suspected: Ballot): void {
-    const member = this.#groups.members.get(id);
+    const member = this.#local.members.get(id);
     if (member === undefined) this.sendAnswer(from, id, refusalOf(0));
     else member.findLeader(from, suspected);
   }
 
-  #onRequests(from: NodeId, id: number, batch: RequestBatch): void {
-    const { self, counters } = this.#groups.context;
-    // A forwarded request counts at both nodes, so that a node's load is its requests less its forwards.
+  #onRequests(from: NodeId, id: number, batch: RequestMessage): void {
+    const { self, counters } = this.#context;
+    // A forwarded request counts as a request at both nodes, and as a forward at its origin. The requests that a node executes
+    // are thus its requests less its forwards.
     for (const { operation } of from === self ? [] : batch.attempts) {
       const sharedWrites = sharedWriteCountOf(operation);
       if (sharedWrites > 0) counters.writes += sharedWrites;
@@ -82,47 +83,44 @@ export class Messenger implements GroupMessages {
       else if (operation?.kind === 'write') counters.writes++;
       else if (operation?.kind !== 'control') counters.updates++;
     }
-    const member = this.#groups.members.get(id);
+    const member = this.#local.members.get(id);
     if (member === undefined) this.sendAnswer(from, id, refusalOf(0, false, batch));
     else member.receive(from, batch);
   }
 
   #onAnswer(from: NodeId, id: number, answer: Answer): void {
-    const group = this.#groups.layout.groups.get(id);
-    if (group !== undefined) this.#router.streamOf(group).receive(from, answer);
+    const group = this.#local.environment.layout.groups.get(id);
+    if (group !== undefined) this.#local.router.streamOf(group).receive(from, answer);
   }
 
   #onFragment(from: NodeId, id: number, reader: ByteReader): void {
-    const stream = this.#router.streams.get(id);
+    const stream = this.#local.router.streams.get(id);
     const request = reader.u48() === stream?.origin ? stream.find(reader.u48()) : undefined;
     const answer =
       request === undefined || from !== stream?.search.leader ? undefined : receiveFragment(request, reader);
     if (answer !== undefined) stream?.receive(from, answer);
     else if (request !== undefined && request.options.timeoutMs === undefined)
-      request.extend(this.#groups.context.limits.requestTimeoutMs);
+      request.extend(this.#context.limits.requestTimeoutMs);
   }
 
   sendFind(to: NodeId, { id }: Group, suspected: Ballot): void {
-    if (to === this.#groups.context.self) this.#onFind(to, id, suspected);
-    else
-      sendMessage(this.#groups.context.links.writerTo(to), FIND_LEADER, id, (writer) =>
-        writer.f64(suspected),
-      );
+    if (to === this.#context.self) this.#onFind(to, id, suspected);
+    else sendMessage(this.#context.links.writerTo(to), FIND_LEADER, id, (writer) => writer.f64(suspected));
   }
 
-  sendRequests(to: NodeId, { id }: Group, batch: RequestBatch): void {
-    const { self, links, scripts, counters } = this.#groups.context;
+  sendRequests(to: NodeId, { id }: Group, batch: RequestMessage): void {
+    const { self, links, scripts, counters } = this.#context;
     if (to === self) {
       this.#onRequests(to, id, batch);
       return;
     }
     for (const { operation } of batch.attempts)
       if (operation?.kind !== 'control') counters.forwards += Math.max(1, sharedWriteCountOf(operation));
-    sendMessage(links.writerTo(to), REQUESTS, id, (writer) => writeRequestBatch(writer, batch, scripts));
+    sendMessage(links.writerTo(to), REQUESTS, id, (writer) => writeRequestMessage(writer, batch, scripts));
   }
 
   sendAnswer(to: NodeId, id: number, answer: Answer): void {
-    const { context } = this.#groups;
+    const context = this.#context;
     const link = context.links.get(to);
     if (to === context.self) this.#onAnswer(to, id, answer);
     else if (link !== undefined) {
@@ -131,15 +129,19 @@ export class Messenger implements GroupMessages {
     }
   }
 
-  /** The frames may have held requests as well as answers. */
+  /**
+   * Call it when frames between this node and a peer were lost. They may have held requests or answers of either node, so this node
+   * sends its unanswered requests again, and tells the peer to do the same.
+   */
   framesLost(link: Link): void {
-    sendMessage(this.#groups.context.links.oneWayWriter(link), FRAMES_LOST, 0, () => {});
+    sendMessage(this.#context.links.oneWayWriter(link), FRAMES_LOST, 0, () => {});
     this.#resendTo(link);
   }
 
   #resendTo(link: Link): void {
     const peer = link.member.id;
-    this.#groups.directory.sendTo(link);
-    for (const stream of this.#router.streams.values()) if (stream.search.leader === peer) stream.resend();
+    this.#local.directory.sendTo(link);
+    for (const stream of this.#local.router.streams.values())
+      if (stream.search.leader === peer) stream.resend();
   }
 }

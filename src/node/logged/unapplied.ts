@@ -6,12 +6,14 @@
 import { CodedError } from '../../base/errors.ts';
 import type { Position } from '../../log/messages.ts';
 import { isLinearizablePolicy } from '../../policy/policy.ts';
-import type { RowKey } from '../../rows/key.ts';
+import { SLOT_COUNT } from '../../ring/slots.ts';
+import { type RowKey, rowKeySlot } from '../../rows/key.ts';
 import type { Row } from '../../rows/row.ts';
 import { rowTime } from '../../rows/row.ts';
 import type { Environment } from './environment.ts';
 import { liveCountOf } from './environment.ts';
 import { partitionOf } from './loan-key.ts';
+import type { Members } from './members.ts';
 import type { Change, LoggedRow } from './replica/entry.ts';
 import type { GroupReplica } from './replica/group-replica.ts';
 
@@ -26,30 +28,59 @@ const errorUndelivered = new CodedError(
   'recent writes to these keys are in a log that does not answer; try again',
 );
 
-export class ApplyBarriers {
+export class UnappliedWrites {
   readonly #environment: Environment;
+  readonly #members: Members;
   readonly #waits: Wait[] = [];
 
-  constructor(environment: Environment) {
+  constructor(environment: Environment, members: Members) {
     this.#environment = environment;
+    this.#members = members;
   }
 
-  get count(): number {
+  includes(rowKey: RowKey): boolean {
+    const partition = this.#environment.context.topology.read.partitionOfSlot(rowKeySlot(rowKey));
+    for (const each of unappliedRowsOf(this.#members.replicas, partition))
+      if (each.rowKey === rowKey) return true;
+    return false;
+  }
+
+  /** Returns the timestamp time of the oldest row of a partition that this node has logged but not applied. */
+  oldestTimeIn(partition: number): number {
+    return oldestTimeOf(unappliedRowsOf(this.#members.replicas, partition));
+  }
+
+  /** The timestamp time of the oldest row that a group of this node has logged for another group, and not yet delivered. */
+  get oldestUndeliveredTime(): number {
+    return oldestTimeOf(this.#members.replicas.flatMap(undeliveredRowsOf));
+  }
+
+  /** Returns the ends of this node's logs, which a snapshot adds to the stored rows. */
+  tails(): readonly LogTail[] {
+    return this.#members.replicas.map((replica) => ({
+      group: replica.group.id,
+      last: replica.log.entries.last,
+      rows: [...replica.tail.flatMap(({ content }) => content.rows), ...undeliveredRowsOf(replica)],
+      // A node of 0.5.0 would take a flush mark for a row. While such a member is live, no transaction has both rows and a flush.
+      flushes: this.#environment.context.links.hasOlderMember ? [] : flushesWithRowsOf(replica),
+    }));
+  }
+
+  /** The number of callers that wait in `afterApplied`. */
+  get waitCount(): number {
     return this.#waits.length;
   }
 
-  /** See `Groups.afterApplied`. */
-  add(
-    all: readonly GroupReplica[],
-    slotFirst: number,
-    slotEnd: number,
-    proceed: (error?: CodedError) => void,
-  ): void {
+  /**
+   * Calls `proceed` once the entries that this node has received for a range of slots are in its storage, or that has taken too long.
+   * It reports an error if the default policy is linearizable, and acknowledged rows may still be at the borrower of a partition.
+   */
+  afterApplied(proceed: (error?: CodedError) => void, slotFirst = 0, slotEnd: number = SLOT_COUNT): void {
     const { context, layout } = this.#environment;
     const { read } = context.topology;
     const includes = (partition: number): boolean =>
       read.partitionOfSlot(slotFirst) <= partition && read.firstSlotOf(partition) < slotEnd;
-    const replicas = all.filter(
+    const replicas = this.#members.replicas.filter(
       ({ group, log, applied, state }) =>
         (applied < log.entries.last.index || state.needsLeader) && [...group.partitions].some(includes),
     );
@@ -103,27 +134,27 @@ export class ApplyBarriers {
 }
 
 /** Yields the unapplied rows of the groups that hold a partition. */
-export function* unappliedRowsOf(replicas: readonly GroupReplica[], partition: number): Generator<LoggedRow> {
+function* unappliedRowsOf(replicas: readonly GroupReplica[], partition: number): Generator<LoggedRow> {
   for (const { group, log } of replicas) {
     if (log.storedApplied >= log.entries.last.index || !group.partitions.has(partition)) continue;
     for (const entry of log.entries.inMemory) if (entry.index > log.storedApplied) yield* entry.content.rows;
   }
 }
 
-export function undeliveredRowsOf({ state, tail }: GroupReplica): readonly LoggedRow[] {
+function undeliveredRowsOf({ state, tail }: GroupReplica): readonly LoggedRow[] {
   const changes = [...state.undelivered, ...tail.flatMap(({ content }) => content.changes)];
   return changes.flatMap((change) => (change.type === 'send' ? change.rows : []));
 }
 
-/** Returns the flushes of the entries in memory that also have rows, for this group or another. */
-export function flushesWithRowsOf({ tail }: GroupReplica): LogTail['flushes'] {
+/** Returns the flushes of those entries in memory that also write rows, whether for this group or for another. */
+function flushesWithRowsOf({ tail }: GroupReplica): LogTail['flushes'] {
   return tail.flatMap(({ content: { rows, changes } }) => {
     const hasRows = rows.length > 0 || changes.some((each) => each.type === 'send' && each.rows.length > 0);
     return hasRows ? changes.filter((each) => each.type === 'flush') : [];
   });
 }
 
-export function oldestTimeOf(rows: Iterable<LoggedRow>): number {
+function oldestTimeOf(rows: Iterable<LoggedRow>): number {
   let oldest = Number.POSITIVE_INFINITY;
   for (const { row } of rows) oldest = Math.min(oldest, rowTime(row));
   return oldest;
@@ -134,6 +165,6 @@ export interface LogTail {
   readonly group: number;
   readonly last: Position;
   readonly rows: readonly { readonly rowKey: RowKey; readonly row: Row }[];
-  /** See `flushesWithRowsOf`. The rows of a transaction must not appear without its flush. */
+  /** The flushes that were logged together with rows. A backup with those rows but not the flush would hold half a transaction. */
   readonly flushes: readonly Extract<Change, { type: 'flush' }>[];
 }

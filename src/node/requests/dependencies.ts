@@ -8,8 +8,5 @@ import type { Groups } from '../logged/groups.ts';
 export interface RequestLane extends LoggedLane {
   readonly policies: Policies;
   readonly unsafeUpdates: UnsafeUpdates;
-  readonly groups: Pick<
-    Groups,
-    'submit' | 'joinBarrier' | 'mayReadLocally' | 'mayWriteLocally' | 'isLent' | 'lastLoanEndOf'
-  >;
+  readonly groups: Pick<Groups, 'router' | 'bypass'>;
 }

@@ -43,7 +43,7 @@ export class PathChoice implements Fallback {
   /** A read at R=1 needs no leader if the local replica is up to date. It then runs as a quorum of one. */
   readsThroughLog(key: ByteString, policy: Policy, options: RequestOptions): boolean {
     const lane = this.#lane;
-    return readsThroughLog(policy, lane.n) && !lane.groups.mayReadLocally(lane, key, policy, options);
+    return readsThroughLog(policy, lane.n) && !lane.groups.bypass.mayRead(lane, key, policy, options);
   }
 
   writesThroughLog(policy: Policy): boolean {
@@ -60,7 +60,7 @@ export class PathChoice implements Fallback {
     const lane = this.#lane;
     const { key, policy, body } = operation;
     if (this.writesThroughLog(policy)) {
-      lane.groups.submit(lane, operation, options, (error, _, progress) => done(error, progress));
+      lane.groups.router.submit(lane, operation, options, (error, _, progress) => done(error, progress));
       return;
     }
     const deadline = lane.admission.deadline(options, body.value.length);
@@ -76,11 +76,11 @@ export class PathChoice implements Fallback {
     const lane = this.#lane;
     const { policy, spansSlots } = operation;
     if (this.writesThroughLog(policy) || (spansSlots && !isSiblingsPolicy(policy))) {
-      lane.groups.submit(lane, operation, options, done);
+      lane.groups.router.submit(lane, operation, options, done);
       return;
     }
     this.#leaderless.updates.submit(operation, options, done, (left, deadline, onDone) =>
-      lane.groups.submit(lane, operation, left, onDone, deadline),
+      lane.groups.router.submit(lane, operation, left, onDone, deadline),
     );
   }
 

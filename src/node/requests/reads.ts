@@ -72,7 +72,7 @@ export class Reads {
     }
     lane.counters.reads++;
     const onRow = replyingWithRow(lane, rowKeyOf(key), policy, raw, options.isUntouched !== true, done);
-    lane.groups.submit(lane, readOperation(key, policy), options, (error, row) =>
+    lane.groups.router.submit(lane, readOperation(key, policy), options, (error, row) =>
       onRow(error, (row ?? undefined) as Row | undefined),
     );
   }
@@ -84,7 +84,7 @@ export class Reads {
     if (options.timeoutMs !== undefined || !this.#paths.readsThroughLog(key, policy, options))
       return undefined;
     return lane.admission.refusal(key, false) === undefined
-      ? lane.groups.joinBarrier(lane, key, policy)
+      ? lane.groups.router.joinBarrier(lane, key, policy)
       : undefined;
   }
 

@@ -31,7 +31,7 @@ export class Writes {
   /** See `NodeApi.writeNow`. */
   writeNow(key: ByteString, given: RowBody, options: RequestOptions): WriteProgress | undefined {
     const lane = this.#lane;
-    if (!lane.groups.mayWriteLocally || options.context !== undefined || this.#lane.large.holdsWriteOf(key))
+    if (!lane.groups.bypass.mayWrite || options.context !== undefined || this.#lane.large.holdsWriteOf(key))
       return undefined;
     if (this.#lane.admission.refusal(key, true) !== undefined) return undefined;
     if (pairError(key, given, lane.limits.pairBytesMax) !== undefined) return undefined;

@@ -133,7 +133,7 @@ describe('a pipeline across groups', () => {
   it('borrows nothing for two writes', () => {
     const { cluster, client, keys } = start();
     assert.deepEqual(requestsOf(cluster, client, [`incr ${keys[0]}`, `incr ${keys[1]}`]), [1, 1]);
-    for (const id of cluster.ids) assert.equal(cluster.node(id).groups.context.counters.loans, 0);
+    for (const id of cluster.ids) assert.equal(cluster.node(id).groups.environment.context.counters.loans, 0);
   });
 
   it('lets each command succeed or fail alone', () => {
@@ -194,7 +194,7 @@ describe('a pipeline across groups', () => {
     const increments = [...keys, ...keys].map((key) => `incr ${key}`);
     const lines = [...increments, `hset ${large} f1 new`, ...increments];
     assert.ok(requestsOf(cluster, client, lines).length > lines.length / 2);
-    const { collections } = cluster.node(leaderOf(cluster, WIDE_KEY)!).groups.lane('cluster');
+    const { collections } = cluster.node(leaderOf(cluster, WIDE_KEY)!).groups.environment.lane('cluster');
     assert.equal(collections.isCached(makeRowKey(large)), false);
     assert.equal(requestsOf(cluster, client, lines).length, 3);
     assert.equal(client.askAndWait(`get ${keys[0]}`), '$1|8|');

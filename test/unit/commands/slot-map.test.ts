@@ -35,7 +35,7 @@ function assertNamesLeaders(cluster: PumpedCluster, ids = runningOf(cluster)): v
   for (const id of ids) {
     const map = mapAt(cluster, id);
     const { layout } = cluster.node(id).groups;
-    const { plans } = cluster.node(id).groups.lane('site');
+    const { plans } = cluster.node(id).groups.environment.lane('site');
     for (let slot = 1; slot < SLOT_COUNT; slot += cluster.table.slotsPerPartition) {
       const group = layout.ownerOf(plans.of(slot))!;
       const live = group.members.filter((each) => ids.includes(each));
@@ -55,7 +55,7 @@ function useAllGroups(cluster: PumpedCluster, id: string): void {
 
 function untilEven(cluster: PumpedCluster): void {
   const isEven = (): boolean => {
-    const all = cluster.ids.map((id) => cluster.node(id).groups);
+    const all = cluster.ids.map((id) => cluster.node(id).groups.environment);
     const { shares, groups } = all[0]!.layout;
     return (
       all.reduce((sum, { leaderships }) => sum + leaderships, 0) === groups.size &&
@@ -79,7 +79,7 @@ describe('the slot map', () => {
     cluster.advance(1000, 50);
     assertNamesLeaders(cluster);
     untilEven(cluster);
-    assert.ok(cluster.node('n1').groups.leaderships > 0);
+    assert.ok(cluster.node('n1').groups.environment.leaderships > 0);
     assertNamesLeaders(cluster);
   });
 
@@ -145,7 +145,7 @@ describe('the slot map', () => {
     const [stale, other] = cluster.ids.filter((id) => id !== leader) as [string, string];
     // It cannot compare its rows with those of the other follower.
     cluster.hold(other, stale);
-    cluster.node(stale).groups.markIncomplete();
+    cluster.node(stale).groups.members.markIncomplete();
     cluster.advance(100);
     assert.deepEqual(mapAt(cluster, leader)[1], [leader, other]);
     cluster.releaseAll();

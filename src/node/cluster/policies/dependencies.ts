@@ -9,8 +9,8 @@ import type { TimestampContext } from '../identity/timestamps.ts';
 /** What a change of policy asks of the replicated logs. `src/node/logged/groups.ts` implements and describes it. */
 export interface PolicyGroups {
   settleAll(done: (isSettled: boolean) => void): void;
-  markUnverified(): void;
-  hasFullDisk(member: NodeId): boolean;
+  readonly members: { markIncomplete(cause: 'unverified'): void };
+  readonly directory: { hasFullDisk(member: NodeId): boolean };
 }
 
 export interface PoliciesContext extends TimestampContext {

@@ -126,7 +126,7 @@ export class PolicySwitch {
    * or update, an outdated value. A node calls this with each question of step 3, and so before any node uses the new path.
    */
   distrustOwnRows(): void {
-    if (this.#entersLog) this.#context.groups.markUnverified();
+    if (this.#entersLog) this.#context.groups.members.markIncomplete('unverified');
   }
 
   /**
@@ -299,7 +299,7 @@ export class PolicySwitch {
     if (question === 'replicated') return isReplicated;
     const time = timestampNow(this.#context);
     const isRepaired = ({ live, member: { id } }: Link): boolean =>
-      !live || links.isSlow(id) || groups.hasFullDisk(id) || !this.#host.mayLack(id, time);
+      !live || links.isSlow(id) || groups.directory.hasFullDisk(id) || !this.#host.mayLack(id, time);
     return () => isReplicated() && [...links.all()].every(isRepaired);
   }
 }

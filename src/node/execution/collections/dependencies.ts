@@ -9,7 +9,7 @@ import type { Lane } from '../../cluster/sites/lane.ts';
 import type { InFlightRequests } from '../../runtime/in-flight-requests.ts';
 import type { Collections } from './collections.ts';
 
-/** Which nodes run a slot's commands. `logged/groups.ts` implements and describes it. */
+/** Which nodes run a slot's commands. `logged/leader-directory.ts` implements and describes it. */
 export interface GroupLeaders {
   leadersOf(scope: LaneScope, slot: number): readonly NodeId[];
   reportedLeaderOf(replicas: readonly NodeId[]): NodeId | undefined;
@@ -21,5 +21,5 @@ export interface CollectionsLane extends Lane {
   readonly readiness: PartitionReadiness;
   readonly inFlight: InFlightRequests;
   readonly collections: Collections;
-  readonly groups: GroupLeaders;
+  readonly groups: { readonly directory: GroupLeaders };
 }

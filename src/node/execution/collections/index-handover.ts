@@ -51,7 +51,7 @@ export class IndexHandover {
   #awaitedFor({ rowKey, pending }: CachedCollection): readonly Link[] {
     const { topology, groups, links } = this.#lane();
     const replicas = topology.next.preferenceList(rowKeySlot(rowKey));
-    const leader = pending === undefined ? undefined : groups.reportedLeaderOf(replicas);
+    const leader = pending === undefined ? undefined : groups.directory.reportedLeaderOf(replicas);
     const ordered = new Set(leader === undefined ? replicas : [leader, ...replicas]);
     const successors = [...ordered].filter((id) => links.isLive(id)).slice(0, 2);
     return successors

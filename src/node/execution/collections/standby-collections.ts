@@ -97,7 +97,7 @@ export class StandbyCollections {
     const slot = rowKeySlot(rowKey);
     const live =
       pending !== undefined
-        ? groups.leadersOf(scope, slot)
+        ? groups.directory.leadersOf(scope, slot)
         : plans.of(slot).replicas.filter((id) => links.isLive(id));
     return live.slice(0, 2).filter((id) => id !== self);
   }

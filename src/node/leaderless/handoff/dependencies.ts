@@ -19,6 +19,6 @@ export interface HandoffContext extends TimestampContext {
   readonly throttle: Throttle;
   /** For quorum requests among all members. */
   readonly clusterLane: QuorumLane;
-  /** `logged/groups.ts` implements and describes it. */
-  readonly groups: { readonly oldestUndeliveredTime: number };
+  /** `logged/unapplied.ts` implements and describes it. */
+  readonly groups: { readonly unapplied: { readonly oldestUndeliveredTime: number } };
 }

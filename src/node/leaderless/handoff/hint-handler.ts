@@ -317,7 +317,7 @@ export class HintHandler implements FamilyHandler {
     // A group's log may hold rows that it has yet to deliver to another group, whose replicas do not know of them. The
     // watermark stays below those rows as it does below hints. Otherwise the replicas could collect a later tombstone, and
     // the delivery would bring the deleted value back.
-    const beforeDelivery = groups.oldestUndeliveredTime - 1 + limits.horizonMarginMs;
+    const beforeDelivery = groups.unapplied.oldestUndeliveredTime - 1 + limits.horizonMarginMs;
     if (links.isClockConfirmed(this.#context.now(), wall))
       hints.raiseWatermark(Math.min(timestampNow(this.#context), beforeDelivery));
     return hints.hintsClosedUpTo;

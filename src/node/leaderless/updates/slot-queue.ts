@@ -86,7 +86,7 @@ export class SlotQueue implements BatchOwner<QueuedUpdate, LeaderlessLane>, Dead
       return;
     }
     this.#flushes = lane.replica.flushes.ofSlot(this.#slot);
-    this.#loanEnd = lane.groups.lastLoanEndOf(lane, this.#slot);
+    this.#loanEnd = lane.groups.bypass.lastLoanEndOf(lane, this.#slot);
     // The whole slot waits for any batch, so a faster kind would gain nothing.
     this.#batch = new Batch<QueuedUpdate, LeaderlessLane>(this, lane, 'long');
     this.#limit.begin();
@@ -128,7 +128,8 @@ export class SlotQueue implements BatchOwner<QueuedUpdate, LeaderlessLane>, Dead
   #needsLog(update: QueuedUpdate): boolean {
     const lane = this.#lane;
     const slot = this.#slot;
-    const wasLent = lane.groups.isLent(lane, slot) || lane.groups.lastLoanEndOf(lane, slot) !== this.#loanEnd;
+    const wasLent =
+      lane.groups.bypass.isLent(lane, slot) || lane.groups.bypass.lastLoanEndOf(lane, slot) !== this.#loanEnd;
     if (wasLent && update.transaction.respectsLoans) update.hasOverlappedLoan = true;
     return update.hasOverlappedLoan;
   }

@@ -17,7 +17,7 @@ import type { RunningBatch } from '../../execution/batches/job.ts';
 import { bytesOfReply } from '../../execution/remote/call-codec.ts';
 import { RETURN_REASONS, returnedFor } from '../../execution/remote/returned-request.ts';
 import type { Environment } from '../environment.ts';
-import type { Attempt, RequestBatch, Result, ResultStatus, WaitChanges } from '../messages.ts';
+import type { Attempt, RequestMessage, Result, ResultStatus, WaitChanges } from '../messages.ts';
 import { isWriteStatus, valueOfError } from '../messages.ts';
 import type { GroupReplica } from '../replica/group-replica.ts';
 import { CANNOT_STORE, FITNESS_MASK } from '../replica/group-replica.ts';
@@ -136,7 +136,7 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
     );
   }
 
-  receive(from: NodeId, batch: RequestBatch): void {
+  receive(from: NodeId, batch: RequestMessage): void {
     this.#assertLeading();
     assert(batch.ballot === this.#ballot, 'an attempt runs only under the ballot that it names');
     const { log, quorum } = this.#replica;

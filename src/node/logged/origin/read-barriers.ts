@@ -38,7 +38,7 @@ export class GroupBarrier implements ReadBarrier {
   readonly replica: GroupReplica;
   /** `Replica.unloggedCount` when it was opened. */
   readonly unloggedCount: number;
-  /** With several groups, the partition of each read; see `RequestBatch.readLoanKeys`. */
+  /** With several groups, the partition of each read; see `RequestMessage.readLoanKeys`. */
   readonly units: LoanKey[] = [];
   /** The rows that its first reads will want; see `Replica.preload`. */
   readonly rowKeys: RowKey[] = [];

@@ -92,7 +92,7 @@ type Phase = 'asking' | 'alone' | 'reconnected' | 'answered';
 
 /** Both are called before the write batch that records the loss is committed. */
 export interface DiskLossListener {
-  /** Called for every loss; see `Groups.lostData`. */
+  /** Called for every loss; see `Members.lostData`. */
   onLoss(isOnlyTail: boolean): void;
   /** Called if more than the last writes is missing. */
   onAllLost(): void;

@@ -8,6 +8,6 @@ import type { TombstonesContext } from './dependencies.ts';
  * disk is live, but never stores the rows that would tell it what to remove.
  */
 export function isActingReplica({ self, links, groups }: TombstonesContext, plan: Plan): boolean {
-  const canAct = (id: string): boolean => links.isLive(id) && !groups.hasFullDisk(id);
+  const canAct = (id: string): boolean => links.isLive(id) && !groups.directory.hasFullDisk(id);
   return (plan.replicas.find(canAct) ?? plan.primary) === self;
 }

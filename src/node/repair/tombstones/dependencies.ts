@@ -17,7 +17,7 @@ export interface TombstonesContext extends TimestampContext {
   readonly throttle: Throttle;
   /** For quorum requests among all members. */
   readonly clusterLane: QuorumLane;
-  readonly groups: Pick<Groups, 'oldestUnappliedTime' | 'hasFullDisk'>;
+  readonly groups: Pick<Groups, 'unapplied' | 'directory'>;
   /** For `SiblingComposer.composeChange`. */
   readonly hints: Hints;
 }

@@ -417,7 +417,7 @@ export class HorizonHandler implements FamilyHandler {
    * only applied rows, so it could find the replicas equal although that row is still to appear behind the fence.
    */
   #hasUnappliedRowBelow(partition: number, time: number): boolean {
-    return this.#context.groups.oldestUnappliedTime(partition) <= time;
+    return this.#context.groups.unapplied.oldestTimeIn(partition) <= time;
   }
 
   /**

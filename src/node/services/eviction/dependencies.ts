@@ -22,6 +22,6 @@ export interface EvictionContext extends TimestampContext {
   readonly capacity: Capacity;
   readonly accesses: KeyAccesses;
   readonly throttle: Throttle;
-  readonly groups: Pick<Groups, 'hasUnappliedWrite' | 'catchingUpCount'>;
+  readonly groups: Pick<Groups, 'unapplied' | 'report'>;
   readonly peerRecords: PeerRecords;
 }

@@ -7,6 +7,6 @@ import type { EvictionContext } from './dependencies.ts';
 /** Returns true if neither this version of the key nor an older one can return once the row is gone. */
 export function mayDropRow(context: EvictionContext, rowKey: RowKey): boolean {
   return (
-    isSoleMember(context) && context.topology.phase === 'steady' && !context.groups.hasUnappliedWrite(rowKey)
+    isSoleMember(context) && context.topology.phase === 'steady' && !context.groups.unapplied.includes(rowKey)
   );
 }

@@ -109,7 +109,7 @@ export class Evictions {
     const { replica, groups, n } = this.#context;
     const { rowKey, header } = victim;
     const timestamp = rowTimestamp(header);
-    if (this.#pending.has(rowKey) || groups.hasUnappliedWrite(rowKey)) return false;
+    if (this.#pending.has(rowKey) || groups.unapplied.includes(rowKey)) return false;
     const current = replica.currentHeader(rowKey);
     if (current === undefined || isTombstone(current) || compareRowTimestamp(current, timestamp) !== 0)
       return false;

@@ -183,7 +183,7 @@ export class Evictor implements FamilyHandler {
     if (capacity.limit.bytesMax === 0 && this.#announced === undefined) return;
     if (this.#context.topology.read !== this.#table) this.#configure(this.#metadata);
     const isReceivingHints = capacity.evicts && now - this.#hintedAt < handoffQuietMs;
-    capacity.isCatchingUp = isReceivingHints || this.#context.groups.catchingUpCount > 0;
+    capacity.isCatchingUp = isReceivingHints || this.#context.groups.report.catchingUpCount > 0;
     capacity.tick();
     if (replica.size.isCounting) this.#deps.wake();
     // An admitted write may have failed before it reached the replica.

@@ -14,9 +14,6 @@ export interface KeyspaceLane extends Lane, TimestampContext {
   readonly inFlight: InFlightRequests;
   readonly policies: Policies;
   readonly admission: Admission;
-  readonly groups: Pick<
-    Groups,
-    'flush' | 'afterApplied' | 'mayAllCommit' | 'settleAll' | 'layout' | 'directory' | 'progress'
-  >;
+  readonly groups: Pick<Groups, 'flush' | 'settleAll' | 'layout' | 'directory' | 'unapplied' | 'report'>;
   readonly quorums: Pick<Quorums, 'readRow'>;
 }

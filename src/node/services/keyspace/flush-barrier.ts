@@ -45,7 +45,7 @@ export class FlushBarrier {
     let isWhole = true;
     const settle = (left: number, failures: number): void => {
       if (left > 0 && failures < failuresMax) {
-        isWhole &&= groups.mayAllCommit;
+        isWhole &&= groups.report.mayAllCommit;
         groups.settleAll((isSettled) =>
           isSettled ? settle(left - 1, failures) : settle(left, failures + 1),
         );

@@ -66,7 +66,11 @@ export class FlushRequests {
     if (links.hasOlderMember) return false;
     if (override === undefined ? policies.linearizable !== 'none' : isLinearizablePolicy(override, n))
       return true;
-    return !topology.hasSites && isLoggedPolicy(override ?? policies.defaultPolicy, n) && groups.mayAllCommit;
+    return (
+      !topology.hasSites &&
+      isLoggedPolicy(override ?? policies.defaultPolicy, n) &&
+      groups.report.mayAllCommit
+    );
   }
 
   /** @param deadline undefined for that of any update */

@@ -28,7 +28,7 @@ import { HASH_SPAN } from './slot-order.ts';
 
 export interface KeyspaceResponderLane extends TimestampContext {
   readonly readiness: PartitionReadiness;
-  readonly groups: Pick<Groups, 'progress'>;
+  readonly groups: Pick<Groups, 'report'>;
 }
 
 /**
@@ -97,7 +97,7 @@ export class KeyspaceResponder {
 
   survey(link: Link, id: number): void {
     const writer = this.#lane.links.writer(link);
-    if (writer !== undefined) writeSurveyReply(writer, id, this.#lane.groups.progress());
+    if (writer !== undefined) writeSurveyReply(writer, id, this.#lane.groups.report.progress());
   }
 
   flushedUpTo(link: Link, id: number, timestamp: Uint8Array, database: number | undefined): void {

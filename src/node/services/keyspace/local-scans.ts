@@ -32,7 +32,7 @@ import {
 import { isSiblingsRow, liveVersions, visibleKind } from '../../../rows/siblings.ts';
 import type { ScanRow } from '../../../wire/messages.ts';
 import type { CountDone } from '../../api/api.ts';
-import type { Groups } from '../../logged/groups.ts';
+import type { UnappliedWrites } from '../../logged/unapplied.ts';
 import {
   CACHED_ROWS_MAX,
   HASH_SPAN,
@@ -100,7 +100,7 @@ function databaseRangesIn(ranges: readonly number[]): readonly number[] {
 
 /** What scans ask of the node's other parts. */
 export interface ScanHost {
-  readonly afterApplied: Groups['afterApplied'];
+  readonly afterApplied: UnappliedWrites['afterApplied'];
   /** See `FlushBarrier`. */
   afterFlushes?(proceed: (error?: CodedError) => void): void;
   /** See `WriteBarrier`. */

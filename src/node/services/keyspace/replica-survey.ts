@@ -87,7 +87,7 @@ export class ReplicaSurvey extends InFlightRequest {
     for (const member of new Set(this.#needs.flatMap(({ group }) => group.candidates)))
       if (member !== self && links.isLive(member) && this.#ask(member)) this.#waiting.add(member);
     this.#waiting.add(self);
-    this.surveyReply(self, groups.progress());
+    this.surveyReply(self, groups.report.progress());
   }
 
   #ask(peer: NodeId): boolean {

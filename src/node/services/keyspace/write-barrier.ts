@@ -64,6 +64,6 @@ export class WriteBarrier extends InFlightRequest {
     const { inFlight, groups } = this.#lane;
     this.#waiting.clear();
     inFlight.remove(this);
-    groups.afterApplied(this.#proceed);
+    groups.unapplied.afterApplied(this.#proceed);
   }
 }

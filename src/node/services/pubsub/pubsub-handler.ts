@@ -67,7 +67,7 @@ const kinds = [TOPIC_CHANNEL, TOPIC_PATTERN, TOPIC_SHARD, TOPIC_NODES] as const;
 /** The parts of the node that the handler uses. */
 export interface PubSubContext {
   readonly self: NodeId;
-  readonly groups: Pick<Groups, 'leadersOf'>;
+  readonly groups: { readonly directory: Pick<Groups['directory'], 'leadersOf'> };
   readonly links: Pick<Links, 'all' | 'writer' | 'isNear' | 'isSlow'>;
   readonly limits: Pick<NodeLimits, 'requestsMax' | 'requestTimeoutMs' | 'tableBytesMax'>;
   /** Monotonic time in milliseconds. */
@@ -272,7 +272,7 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
     const { groups, self } = this.#context;
     const name = topicOfKey(rowKeyUserKey(rowKey));
     if (!this.#own.has(TOPIC_NODES, name) && !this.#interest.isWanted(TOPIC_NODES, name)) return;
-    if (groups.leadersOf('site', rowKeySlot(rowKey))[0] !== self) return;
+    if (groups.directory.leadersOf('site', rowKeySlot(rowKey))[0] !== self) return;
     this.#changedKeys.add(name);
     this.#wake();
   }

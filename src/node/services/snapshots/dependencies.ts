@@ -17,5 +17,5 @@ export interface SnapshotsContext extends NodeContext {
   readonly readiness: PartitionReadiness;
   readonly inFlight: InFlightRequests;
   readonly capacity: Capacity;
-  readonly groups: Pick<Groups, 'tails'>;
+  readonly groups: Pick<Groups, 'unapplied'>;
 }

@@ -135,7 +135,7 @@ export class LocalSnapshots {
       throw new CodedError('overloaded', 'none', message);
     }
     if (replica.failure !== undefined) throw replica.failure;
-    const tails = groups.tails();
+    const tails = groups.unapplied.tails();
     const snapshot: OpenSnapshot = {
       storage: undefined,
       tails: rangeOfTails(tails),

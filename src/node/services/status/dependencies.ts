@@ -19,8 +19,5 @@ export interface StatusContext extends TimestampContext {
   readonly inFlight: InFlightRequests;
   readonly siblings: SiblingComposer;
   readonly unsafeUpdates: UnsafeUpdates;
-  readonly groups: Pick<
-    Groups,
-    'isUnsettled' | 'lagMs' | 'leadershipsToTransfer' | 'slotsBorrowed' | 'status'
-  >;
+  readonly groups: Pick<Groups, 'report'>;
 }

@@ -126,11 +126,11 @@ export class NodeReporter {
       ...counters,
       ...hints.stats(),
       ...repair.stats(),
-      slotsBorrowed: context.groups.slotsBorrowed,
+      slotsBorrowed: context.groups.report.slotsBorrowed,
       rowsDamaged: replica.rowsDamaged,
       siblingsMost: siblings.siblingsMost,
       requestsInFlight:
-        Math.max(...admissions().map(({ waiting }) => waiting)) + context.groups.leadershipsToTransfer,
+        Math.max(...admissions().map(({ waiting }) => waiting)) + context.groups.report.leadershipsToTransfer,
       writesUnsettled: inFlight.answered,
       framesSent: links.framesSent,
       messagesSent: links.messagesSent,
@@ -145,7 +145,7 @@ export class NodeReporter {
   status(node: NodeApi): NodeStatus {
     const { context, storage, hints, repair, horizon, diskLoss, policies } = this.#sources;
     const { links, replica, siblings, unsafeUpdates, limits } = context;
-    const lagMs = (peer: string): number => Math.max(repair.lagMs(peer), context.groups.lagMs(peer));
+    const lagMs = (peer: string): number => Math.max(repair.lagMs(peer), context.groups.report.lagMs(peer));
     return nodeStatus({
       node,
       uptimeMs: context.now() - this.#startedAt,
@@ -158,7 +158,7 @@ export class NodeReporter {
       upgradeWaitsFor: node.upgradeWaitsFor,
       clockSetBackMs: clockSetBackMs(context),
       isOverloaded: context.now() - this.#overloadedAt < REFUSED_RECENTLY_MS,
-      isLogUnsettled: context.groups.isUnsettled,
+      isLogUnsettled: context.groups.report.isUnsettled,
       clockOffsetOf: (id) => links.clockOffsetOf(id, context.now(), context.wall()),
       hints: hints.status(),
       diskLoss: diskLoss.stats(),
@@ -169,7 +169,7 @@ export class NodeReporter {
       siblings: siblings.status(context),
       unsafeUpdates: unsafeUpdates.status((key) => policies.policyOf(key), context.n),
       policies: policies.status(),
-      logs: context.groups.status(),
+      logs: context.groups.report.status(),
       wideShare: this.#wideShare,
       sites: sitesStatus(context, { ...this.#sources, differenceAgeMs: lagMs }),
     });

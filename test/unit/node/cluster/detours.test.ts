@@ -19,7 +19,7 @@ function begin(options: PumpedOptions = {}) {
   const key = Array.from({ length: 100 }, (_, at) => `key${at}`).find(
     (each) => leaderOf(cluster, each) === 'n1',
   )!;
-  const viaOf = (from: string, to: string) => cluster.node(from).groups.context.links.viaOf(to);
+  const viaOf = (from: string, to: string) => cluster.node(from).groups.environment.context.links.viaOf(to);
   const fallbacks = (): number =>
     cluster.ids.reduce((sum, id) => {
       const { updatesWithoutMajority, requestsWithoutMajority } = cluster.node(id).stats();
@@ -107,7 +107,7 @@ describe('a detour', () => {
     cutBetween(cluster, 'n1', 'n3', 'n4');
     cutBetween(cluster, 'n2', 'n4');
     cluster.advance(1000, 10);
-    assert.ok(cluster.node('n4').groups.context.links.isLive('n1'));
+    assert.ok(cluster.node('n4').groups.environment.context.links.isLive('n1'));
     assert.deepEqual([replyOf(cluster, cluster.update('n4', key, 'incr')), fallbacks()], [1, 0]);
   });
 
@@ -124,7 +124,7 @@ describe('a detour', () => {
 
   it('ends at once when the peer dies, and reaches its next process', () => {
     const { cluster, key, viaOf } = begin();
-    const isLive = (): boolean => cluster.node('n2').groups.context.links.isLive('n1');
+    const isLive = (): boolean => cluster.node('n2').groups.environment.context.links.isLive('n1');
     cutBetween(cluster, 'n1', 'n2');
     cluster.advance(100);
     cluster.kill('n1');

@@ -399,7 +399,7 @@ describe('a switch', () => {
     for (let left = 1000; answer.pending && left > 0; left--) deliverOne(cluster);
     for (const id of cluster.ids) if (!wide.includes(id)) cluster.kill(id);
     cluster.advance(6000, 100);
-    assert.ok(cluster.node(leader).groups.oldestUndeliveredTime < Number.POSITIVE_INFINITY);
+    assert.ok(cluster.node(leader).groups.unapplied.oldestUndeliveredTime < Number.POSITIVE_INFINITY);
     cluster.change(leader, 'PA/EL', true);
     cluster.pump();
     assert.equal(cluster.ask(leader, `SET ${key} 1`), '+OK|');

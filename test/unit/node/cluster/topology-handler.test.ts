@@ -196,7 +196,7 @@ describe('joining and leaving', () => {
     const cluster = new TopologyCluster({ nodes: 4 });
     cluster.mustBegin('n1', { kind: 'leave', id: 'n4' });
     const { groups } = cluster.node('n4');
-    const hasHandedOver = (): boolean => groups.layout.topology.phase === 'switch' && groups.isSettled;
+    const hasHandedOver = (): boolean => groups.layout.topology.phase === 'switch' && groups.epochs.isSettled;
     for (let steps = 0; !hasHandedOver(); steps++) {
       assert.ok(steps < 5000, 'n4 hands its groups over in switch');
       if (!cluster.step()) cluster.advance(5);

@@ -73,7 +73,9 @@ class Hashes {
     storage.range = (query, done) => {
       const key = [...this.sizes.keys()].find((each) => query.to.startsWith(rowKeyOf(each)));
       const isLoad =
-        key !== undefined && !query.headsOnly && node.groups.context.collections.isCached(rowKeyOf(key));
+        key !== undefined &&
+        !query.headsOnly &&
+        node.groups.environment.context.collections.isCached(rowKeyOf(key));
       if (isLoad && !firstPages.has(key)) firstPages.set(key, query.from);
       const isFirst = isLoad && firstPages.get(key) === query.from;
       if (isFirst) this.loads.push(`${id} ${key}`);
@@ -113,7 +115,7 @@ class Hashes {
   indexes(): readonly string[] {
     return this.cluster.ids.flatMap((id) =>
       [...this.sizes.keys()]
-        .filter((key) => this.cluster.node(id).groups.context.collections.isCached(rowKeyOf(key)))
+        .filter((key) => this.cluster.node(id).groups.environment.context.collections.isCached(rowKeyOf(key)))
         .map((key) => `${id} ${key}`),
     );
   }

@@ -42,7 +42,7 @@ describe('large requests', () => {
       cluster.write('n1', 'c', 'small'),
     ];
     cluster.endIteration('n1');
-    const isLogged = (key: string): boolean => cluster.node('n1').groups.hasUnappliedWrite(rowKeyOf(key));
+    const isLogged = (key: string): boolean => cluster.node('n1').groups.unapplied.includes(rowKeyOf(key));
     assert.deepEqual(['a', 'b', 'c'].map(isLogged), [true, false, true]);
     cluster.pump();
     for (const call of calls) assert.deepEqual([call.isDone, call.error], [true, undefined]);

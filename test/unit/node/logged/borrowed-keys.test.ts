@@ -32,7 +32,7 @@ function begin(options: PumpedOptions = {}) {
     ...options,
   });
   cluster.advance(50, 50);
-  const { layout, lane } = cluster.node('n1').groups;
+  const { layout, lane } = cluster.node('n1').groups.environment;
   const ownerOf = (slot: number) => layout.ownerOf(lane('cluster').plans.of(slot))!;
   const wideGroup = ownerOf(WIDE_SLOT);
   const wide = wideGroup.candidates[0]!;
@@ -110,7 +110,7 @@ describe("a borrowed key that the wide leader's node stores", () => {
     ({ cluster, wide, stored, at, increments }, t) => {
       at(wide).askAndWait(...increments(stored));
       cluster.advance(50);
-      const { replica } = cluster.node(wide).groups.context;
+      const { replica } = cluster.node(wide).groups.environment.context;
       const current = replica.current.bind(replica);
       t.mock.method(replica, 'current', (key: RowKey) =>
         key === rowKeyOf(stored) ? undefined : current(key),
@@ -159,7 +159,7 @@ describe('borrowed keys of other nodes', () => {
       const { overlay, executor } = cluster.node(wide).groups.members.get(ownerOf(WIDE_SLOT).id)!.leader!;
       const old = cluster
         .node(leaderOf(cluster, far)!)
-        .groups.context.replica.current(rowKeyOf(far))!
+        .groups.environment.context.replica.current(rowKeyOf(far))!
         .slice();
       // A new leader has neither a cache nor derivations, but has the undelivered rows.
       t.mock.method(executor.ownership.ensureBorrower(), 'cacheOf', () => undefined);

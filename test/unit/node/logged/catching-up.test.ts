@@ -147,7 +147,7 @@ describe('a node that restarts', () => {
   it('becomes ready in the end if its group can elect no leader', () => {
     const world = new Returning();
     for (const id of ['n1', 'n3']) world.cluster.kill(id);
-    world.cluster.node('n2').groups.isSuspended = true;
+    world.cluster.node('n2').groups.environment.isSuspended = true;
     world.restart();
     world.stepUntil(() => world.isReady, 13_000);
     assert.equal(leaderOf(world.cluster, 'counter'), undefined);

@@ -34,7 +34,7 @@ function missedFlush() {
 /** In a rolling upgrade, a flush of several groups from n4 has paused the counter's group, and its further frames wait. */
 function pausedFlush() {
   const { cluster, key } = counter(4);
-  for (const id of ['n2', 'n4']) cluster.node(id).groups.context.links.clusterVersion = 9;
+  for (const id of ['n2', 'n4']) cluster.node(id).groups.environment.context.links.clusterVersion = 9;
   const flush = cluster.flush('n4');
   while (replicaOf(cluster, 'n1', key).state.pauses.size === 0) assert.ok(deliverOne(cluster));
   for (const id of ['n1', 'n2', 'n3']) cluster.hold('n4', id);

@@ -96,11 +96,11 @@ describe('with an owner that fills up after the commit', () => {
     fixture.holdDeliveries(t);
     const script = at(wide).send(['EVAL', "return redis.call('INCR', ARGV[1])", '1', near, `l:{${far}}`]);
     const { groups } = cluster.node(wide);
-    const control = groups.control.bind(groups);
+    const { control } = groups.environment;
     const inabilityOf = (_id: string, group: Group) =>
       group.id === fixture.ownerGroup.id ? 'storage-full' : undefined;
-    t.mock.method(groups, 'control', ((group, request, done, options) => {
-      if (request.type === 'settle') t.mock.method(groups, 'inabilityOf', inabilityOf);
+    t.mock.method(groups.environment, 'control', ((group, request, done, options) => {
+      if (request.type === 'settle') t.mock.method(groups.environment, 'inabilityOf', inabilityOf);
       control(group, request, done, options);
     }) as typeof control);
     assert.match(wait(script), /^-UNKNOWN/);

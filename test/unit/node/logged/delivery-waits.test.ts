@@ -27,7 +27,7 @@ function begin(policy: Policy = quorum, options: PumpedOptions = {}) {
   const { cluster, owner, far, at, wait } = fixture;
   const key = `l:{${far}}`;
   const replicasOf = (name: string) =>
-    cluster.node(owner).groups.lane('cluster').plans.of(slotOf(name)).replicas;
+    cluster.node(owner).groups.environment.lane('cluster').plans.of(slotOf(name)).replicas;
   const [coordinator, peer, leader] = replicasOf(key) as [string, string, string];
   elect(cluster, leader, far);
   for (let count = 0; count < 8; count++) at(leader).askAndWait(`INCR ${far}`);
@@ -110,9 +110,9 @@ describe('an acknowledged transaction on a borrowed leaderless key with R+W>N', 
     cluster.advance(20);
     holdDeliveries(t);
     const { groups } = cluster.node(wide);
-    const control = groups.control.bind(groups);
+    const { control } = groups.environment;
     const loans: (() => void)[] = [];
-    t.mock.method(groups, 'control', ((group, request, done, options) => {
+    t.mock.method(groups.environment, 'control', ((group, request, done, options) => {
       if (request.type === 'lend') loans.push(() => control(group, request, done, options));
       else control(group, request, done, options);
     }) as typeof control);
@@ -120,7 +120,7 @@ describe('an acknowledged transaction on a borrowed leaderless key with R+W>N', 
     cluster.advance(10);
 
     // The declared key is on a slow disk, so the script runs in a batch that may guess.
-    const { replica } = groups.lane('cluster');
+    const { replica } = groups.environment.lane('cluster');
     t.mock.method(replica, 'wouldBlock', (rowKey: string) => rowKey.includes('cold'));
     t.mock.method(replica, 'prefetch', (_key: string, _extent: string, done: () => void) => done());
     const script = at(wide).send([
@@ -225,7 +225,7 @@ describe('a committed transaction gets its reply', () => {
     const { cluster, far, coordinator, peer, at, wait } = begin();
     const origins = [coordinator, peer];
     for (const id of origins) at(id).askAndWait(`INCR e:{${far}}`);
-    const controls = origins.map((id) => t.mock.method(cluster.node(id).groups, 'control'));
+    const controls = origins.map((id) => t.mock.method(cluster.node(id).groups.environment, 'control'));
     const answers = origins.map((id) => at(id).send(`INCR e:{${far}}`));
     assert.deepEqual(answers.map(wait).sort(), [':3|', ':4|']);
     const types = controls.flatMap(({ mock }) => mock.calls.map((call) => call.arguments[1].type));

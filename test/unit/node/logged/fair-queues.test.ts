@@ -111,7 +111,8 @@ describe('workers get jobs in the order in which they began to wait', () => {
     const cluster = clusterOf({ nodes: 5 });
     const key = `{${cluster.keyOf('n3', 'n4', 'n5')}}`;
     const { ask, serveRound } = begin(cluster, key, untagged);
-    const loanCount = () => cluster.node(leaderOf(cluster, WIDE_KEY)!).groups.context.counters.loans;
+    const loanCount = () =>
+      cluster.node(leaderOf(cluster, WIDE_KEY)!).groups.environment.context.counters.loans;
     for (let round = 0; round < 2; round++) {
       for (let left = 40; left > 0; left--) ask('INCR @count');
       const loans = loanCount();

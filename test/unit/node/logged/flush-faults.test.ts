@@ -116,7 +116,7 @@ for (const [nodes, name, lines] of [
 /** Commits FLUSHALL at a node, and lets neither its origin nor heartbeats spread the mark. */
 function flushOnlyInLogs(cluster: PumpedCluster, id: string): void {
   for (const each of cluster.ids) {
-    const { links } = cluster.node(each).groups.context;
+    const { links } = cluster.node(each).groups.environment.context;
     const tick = links.tick.bind(links);
     links.tick = (now, wall) => tick(now, wall, new FlushMarks());
   }
@@ -270,7 +270,7 @@ it('a listing fails while the rows of a reload are in a group without a majority
   elect(cluster, owner, databasePrefix(database));
   holdAll(cluster);
   for (const line of ['MULTI', 'FLUSHALL', 'SET key 2', 'EXEC']) client.send(line);
-  for (let step = 0; cluster.node(leader).groups.context.replica.flushes.changes === 0; step++) {
+  for (let step = 0; cluster.node(leader).groups.environment.context.replica.flushes.changes === 0; step++) {
     assert.ok(step < 500, 'the flush is committed');
     if (!deliverOne(cluster)) cluster.advance(1, 1);
   }

@@ -28,7 +28,7 @@ function copying() {
   const topology = (first: Topology) => beginCopy(first, { kind: 'weight', id: 'n4', weight: 3 });
   const cluster = new PumpedCluster({ ...options, nodes: 5, partitionCount: 16, topology });
   cluster.advance(50, 50);
-  const { layout, lane } = cluster.node('n1').groups;
+  const { layout, lane } = cluster.node('n1').groups.environment;
   const keys = names.map((key) => {
     const plan = lane('cluster').plans.of(slotOf(key));
     return { key, from: layout.ownerOf(plan)!, to: layout.mirrorOf(plan) };

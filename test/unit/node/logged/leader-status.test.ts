@@ -59,7 +59,7 @@ describe('the last change of leader', () => {
         cluster.machine('n1').clock.wallMs -= 60_000;
       },
     ],
-    ['incomplete', 'lacks rows', (cluster) => cluster.node('n1').groups.markIncomplete()],
+    ['incomplete', 'lacks rows', (cluster) => cluster.node('n1').groups.members.markIncomplete()],
     [
       'restarted',
       'restarts while the group is idle',

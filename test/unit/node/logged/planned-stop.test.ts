@@ -20,7 +20,7 @@ describe('a leader that drains', () => {
       const { cluster, groups } = begin(nodes);
       const keys = Array.from({ length: 30 }, (_, at) => `counter ${at}`);
       cluster.node('n1').drain();
-      assert.equal(groups.leadershipsToTransfer, groups.leaderships);
+      assert.equal(groups.report.leadershipsToTransfer, groups.environment.leaderships);
       for (let round = 1; round <= 12; round++) {
         const calls = keys.map((key, at) =>
           cluster.update(cluster.ids[1 + (at % (nodes - 1))]!, key, 'incr'),
@@ -29,7 +29,7 @@ describe('a leader that drains', () => {
         for (const call of calls) assert.equal(replyOf(cluster, call), round);
         cluster.advance(10);
         if (round !== 10) continue;
-        assert.deepEqual([groups.leaderships, groups.leadershipsToTransfer], [0, 0]);
+        assert.deepEqual([groups.environment.leaderships, groups.report.leadershipsToTransfer], [0, 0]);
         cluster.kill('n1');
       }
       cluster.finish();
@@ -39,8 +39,9 @@ describe('a leader that drains', () => {
   it('hands over an idle group, and does not take it back', () => {
     const { cluster, groups } = begin(5);
     cluster.node('n1').drain();
-    advanceUntil(cluster, () => groups.leaderships === 0, 100);
-    const elections = (): number => Object.values(groups.elections.counts).reduce((a, b) => a + b);
+    advanceUntil(cluster, () => groups.environment.leaderships === 0, 100);
+    const elections = (): number =>
+      Object.values(groups.environment.elections.counts).reduce((a, b) => a + b);
     const before = elections();
     cluster.advance(6000, 50);
     assert.equal(elections(), before);
@@ -77,7 +78,7 @@ describe('a leader that drains', () => {
     for (const id of cluster.ids) cluster.node(id).drain();
     cluster.advance(200);
     assert.deepEqual(
-      cluster.ids.map((id) => cluster.node(id).groups.leadershipsToTransfer),
+      cluster.ids.map((id) => cluster.node(id).groups.report.leadershipsToTransfer),
       [0, 0, 0],
     );
   });

@@ -192,9 +192,9 @@ describe('reads across groups', () => {
     const lookUp = (changes: ChangeCount) => {
       const writer = new ByteWriter();
       writeChangeCount(writer, changes);
-      writeLookup(writer, groups.lane('cluster'), rowKeyOf(key), false);
+      writeLookup(writer, groups.environment.lane('cluster'), rowKeyOf(key), false);
       return decodeLookupReply(
-        lookUpRows(groups, replicaOf(cluster, leader, key), writer.view(), () => {}),
+        lookUpRows(groups.environment, replicaOf(cluster, leader, key), writer.view(), () => {}),
         1,
       )!;
     };

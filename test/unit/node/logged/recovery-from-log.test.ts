@@ -239,7 +239,7 @@ describe('linearizable keys', () => {
         assertNeverIncomplete(cluster, id);
       }
       assert.ok(
-        order.some((id) => !cluster.node(id).groups.context.readiness.isFull),
+        order.some((id) => !cluster.node(id).groups.environment.context.readiness.isFull),
         'the rebuild has not ended',
       );
       resumeScans();

@@ -49,7 +49,7 @@ describe('with one hung disk at the owner of a sloppy leaderless W=3 key', () =>
     const fixture = beginLoans({ nodes: 8, rules });
     const { cluster, wide, wideGroup, ownerGroup, near, far, send, wait } = fixture;
     const victim = outsiders(fixture)[0]!;
-    const { layout, lane } = cluster.node(wide).groups;
+    const { layout, lane } = cluster.node(wide).groups.environment;
     const keyOfThirdGroup = (hasVictim: boolean) =>
       Array.from({ length: 1000 }, (_, number) => `key${number}`).find((key) => {
         const { id, members, candidates } = layout.ownerOf(lane('cluster').plans.of(slotOf(key)))!;
@@ -203,9 +203,9 @@ describe('a write to a borrowed strict W=3 key, whose owner is replaced while th
     const leaver = ownerGroup.members.find((id) => id !== owner && !wideGroup.members.includes(id))!;
     // The question to the owner is late, and is sent only after the change.
     const { groups } = cluster.node(wide);
-    const control = groups.control.bind(groups);
+    const { control } = groups.environment;
     const held: (() => void)[] = [];
-    t.mock.method(groups, 'control', ((group, request, done, options) => {
+    t.mock.method(groups.environment, 'control', ((group, request, done, options) => {
       const ask = () => control(group, request, done, options);
       if (request.type === 'settle' && request.count === 3 && group.id === ownerGroup.id) held.push(ask);
       else ask();

@@ -78,7 +78,10 @@ describe('shared writes', () => {
     });
     for (let index = 0; index < 20; index++) at(origin).askAndWait(['SET', `fill${index}`, 'v'.repeat(2000)]);
     for (const id of cluster.ids)
-      cluster.node(id).groups.lane('cluster').capacity.use({ bytesMax: 10_000, policy: 'noeviction' });
+      cluster
+        .node(id)
+        .groups.environment.lane('cluster')
+        .capacity.use({ bytesMax: 10_000, policy: 'noeviction' });
     cluster.advance(1000);
     const answers = [at(origin).send('SET fill0 small'), at(origin).send(['SET', 'new', 'v'.repeat(1000)])];
     assert.deepEqual(awaitCodes(answers), ['+OK', '-OOM']);

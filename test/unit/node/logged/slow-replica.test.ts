@@ -20,7 +20,7 @@ function begin(isWideLeaderReplica: boolean) {
     limits: { hedgeShareMax: 0, parts: { headBytes: 150, partBytes: 200, standbyBytes: 100_000 } },
   });
   cluster.advance(50, 50);
-  const { layout, lane } = cluster.node('n1').groups;
+  const { layout, lane } = cluster.node('n1').groups.environment;
   const groupOf = (slot: number) => layout.ownerOf(lane('cluster').plans.of(slot))!;
   const near = names.find((key) => groupOf(slotOf(key)) === groupOf(WIDE_SLOT))!;
   const wide = leaderOf(cluster, near)!;

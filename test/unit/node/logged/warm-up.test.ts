@@ -76,7 +76,7 @@ describe('the warm-up of a restarted node', () => {
     assert.ok(untilFirstLeads() >= warmUpMs);
     assert.ok(reachesFirst('n3') && reachesFirst('n2'));
     assert.deepEqual(
-      cluster.ids.map((id) => cluster.node(id).groups.leaderships),
+      cluster.ids.map((id) => cluster.node(id).groups.environment.leaderships),
       [1, 1, 1, 1],
     );
     cluster.finish();
@@ -105,7 +105,7 @@ describe('the warm-up of a restarted node', () => {
     const resumeScans = stallScans(cluster);
     cluster.releaseAll();
     cluster.advance(2 * balanceMs, 50);
-    assert.ok(cluster.node('n1').groups.isWarm && !replicaOf(cluster, 'n1', key).isComplete);
+    assert.ok(cluster.node('n1').groups.environment.isWarm && !replicaOf(cluster, 'n1', key).isComplete);
     assert.ok(!reachesFirst('n3'));
     resumeScans();
     advanceUntil(cluster, () => replicaOf(cluster, 'n1', key).isComplete, 10_000);

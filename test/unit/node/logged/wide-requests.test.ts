@@ -24,7 +24,7 @@ function begin(options: PumpedOptions = {}) {
     updates: OPERATIONS,
     ...options,
   });
-  const { layout, lane } = cluster.node('n1').groups;
+  const { layout, lane } = cluster.node('n1').groups.environment;
   const candidatesOf = (slot: number) => layout.ownerOf(lane('cluster').plans.of(slot))!.candidates;
   /** Returns the keys of the group of these members. */
   const keysOf = (...members: string[]) =>
@@ -538,7 +538,7 @@ describe('a read across groups', () => {
     cluster.update(lender, far, 'slow');
     cluster.pump();
     const answer = at(second).send(`MGET ${near} ${far}`);
-    cluster.advance(2 * cluster.node(second).groups.context.limits.requestTimeoutMs, 20);
+    cluster.advance(2 * cluster.node(second).groups.environment.context.limits.requestTimeoutMs, 20);
     assert.ok(answer.pending);
     resume();
     advanceUntil(cluster, () => !answer.pending);

@@ -59,7 +59,7 @@ describe('while no majority is down, requests fail instead of leaving the log', 
     const updates = new Map([...OPERATIONS, ['endless', endless]]);
     const cluster = new PumpedCluster({ nodes: 5, partitionCount: 16, policy: 'PA/EC', updates });
     cluster.advance(1000, 50);
-    const { layout, lane } = cluster.node('n1').groups;
+    const { layout, lane } = cluster.node('n1').groups.environment;
     const groupOf = (slot: number) => layout.ownerOf(lane('cluster').plans.of(slot))!;
     const keys = Array.from({ length: 50 }, (_, at) => `key${at}`);
     const near = keys.find((key) => groupOf(slotOf(key)) === groupOf(WIDE_SLOT))!;

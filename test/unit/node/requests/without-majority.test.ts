@@ -286,12 +286,12 @@ describe('the record of updates without a majority', () => {
     const { storage } = cluster.machine('n1');
     cluster.advance(3000, 50);
     storage.writeError = new CodedError('storage-full', 'fail', 'full');
-    cluster.node('n1').groups.fallbacks.add(['a:1']);
+    cluster.node('n1').groups.environment.fallbacks.add(['a:1']);
     cluster.advance(600, 50);
     storage.writeError = undefined;
     cluster.advance(300, 50);
     assert.ok(storage.entries.has(FALLBACK_RECORD_KEY));
-    cluster.node('n1').groups.fallbacks.add([`${databasePrefix(3)}a:2`, 'a:3']);
+    cluster.node('n1').groups.environment.fallbacks.add([`${databasePrefix(3)}a:2`, 'a:3']);
     cluster.node('n1').stop();
     cluster.pump();
     cluster.kill('n1');

@@ -1,0 +1,87 @@
+/** Decides whether a request may use this node's rows without passing through a log. */
+
+import type { ByteString } from '../../base/bytes.ts';
+import type { Policy } from '../../policy/policy.ts';
+import { slotOf } from '../../ring/slots.ts';
+import type { RequestOptions } from '../api/api.ts';
+import type { Lane } from '../cluster/sites/lane.ts';
+import { isHomeElsewhere } from '../cluster/sites/site-choice.ts';
+import type { Loans } from '../execution/dependencies.ts';
+import type { LoggedLane } from './dependencies.ts';
+import type { Environment } from './environment.ts';
+import { loanKeyOf } from './loan-key.ts';
+import type { Members } from './members.ts';
+import type { Router } from './origin/router.ts';
+
+export class Bypass implements Loans {
+  readonly #environment: Environment;
+  readonly #members: Members;
+  readonly #router: Pick<Router, 'count' | 'hasParked'>;
+
+  constructor(environment: Environment, members: Members, router: Pick<Router, 'count' | 'hasParked'>) {
+    this.#environment = environment;
+    this.#members = members;
+    this.#router = router;
+  }
+
+  /** Returns true if the local row of a key is as current as the policy demands, so that a read need not ask a leader. */
+  mayRead(lane: LoggedLane, key: ByteString, policy: Policy, { order }: RequestOptions): boolean {
+    const { r, strict } = policy;
+    if (lane.n > 1 && (r > 1 || strict)) return false;
+    // The read must not overtake the requests that its connection has in the log.
+    if ((order?.requests ?? 0) > 0) return false;
+    if (isHomeElsewhere(lane, key, policy)) return false;
+    // A single node has every acknowledged write.
+    const { context, layout } = this.#environment;
+    if (context.topology.members.length === 1 && layout.groups.size === 1) return !this.#isFlushing;
+    const slot = slotOf(key);
+    const replica = this.#members.replicaOfSlot(lane, slot);
+    if (replica === undefined || (strict && !replica.isSole)) return false;
+    // With R=1, the local row suffices if the W replicas of a write include this one. But of two replicas, W=2 is only a
+    // majority, so a write is acknowledged before the follower learns that it is committed. The follower's row could miss
+    // that write, so it is read only while the follower has no uncommitted entry.
+    const { group, log } = replica;
+    return (
+      (group.members.length !== 2 || log.commit === log.entries.last.index) && replica.serves(lane, slot)
+    );
+  }
+
+  /**
+   * True while a single node commits a transaction with a flush. The node has then applied the transaction's rows but not its flush
+   * mark, so a local read would see half of the transaction. If a full disk blocks the commit, the node has applied neither, and
+   * reads go on.
+   */
+  get #isFlushing(): boolean {
+    for (const { leader, replica } of this.#members.values())
+      if (leader?.executor.mayExecute === false && replica.canStore) return true;
+    return false;
+  }
+
+  /**
+   * True if this node is the only member and its log is idle. A write outside the log can then neither overtake a request in the log
+   * nor leave a blocked client waiting.
+   */
+  get mayWrite(): boolean {
+    const router = this.#router;
+    return router.count === 0 && this.#environment.context.topology.members.length === 1 && !router.hasParked;
+  }
+
+  /**
+   * Returns true if the slot's partition is lent, so that even updates of leaderless keys must take the log. A loan lasts until
+   * this node has applied its end, because an update under R=1 would otherwise read a row from before the borrower's writes.
+   */
+  isLent(lane: Lane, slot: number): boolean {
+    const replica = this.#members.replicaOfSlot(lane, slot);
+    if (replica === undefined) return false;
+    const loanKey = loanKeyOf(lane, slot);
+    // A restarted replica knows only that the last loan ended before its checkpoint. Without a majority it may never learn that
+    // the checkpoint is committed, and would count the partition as lent for good. So it waits for committed entries only.
+    const end = Math.min(replica.lastLoanEndOf(loanKey), replica.log.commit);
+    return replica.state.loans.has(loanKey) || replica.applied < end;
+  }
+
+  /** Returns a number that changes whenever a loan of the slot's partition ends. */
+  lastLoanEndOf(lane: Lane, slot: number): number {
+    return this.#members.replicaOfSlot(lane, slot)?.lastLoanEndOf(loanKeyOf(lane, slot)) ?? 0;
+  }
+}
