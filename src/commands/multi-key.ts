@@ -46,8 +46,8 @@ import { replyBytes } from './monitoring/call-size.ts';
 import type { Call, Command, CommandSpec, Handler } from './table/command.ts';
 import { executeBatch, sendTransaction } from './transactions/send.ts';
 
-/** The command groups that operate on the values of their keys. */
-export const VALUE_GROUPS: ReadonlySet<string> = new Set([
+/** The command families that operate on the values of their keys. */
+export const VALUE_FAMILIES: ReadonlySet<string> = new Set([
   'string',
   'generic',
   'hash',
@@ -96,12 +96,12 @@ export function atomicityErrorOf(call: Call): ErrorReply | undefined {
   const keysMax = isDivisible(command) ? INDEPENDENT_KEYS_MAX : COMMAND_KEYS_MAX;
   if (keys.length > keysMax && isIndivisible(call)) return manyKeysError(keysMax);
   // A read of mixed keys is still a snapshot of the linearizable ones.
-  const isRead = command.flags.has('readonly') && command.spec.group !== 'scripting';
+  const isRead = command.flags.has('readonly') && command.spec.family !== 'scripting';
   return isRead || isDivisible(command) ? undefined : mixedKeysErrorOf(call);
 }
 
-function isSentWhole({ spec: { group } }: Command): boolean {
-  return VALUE_GROUPS.has(group) || group === 'scripting';
+function isSentWhole({ spec: { family } }: Command): boolean {
+  return VALUE_FAMILIES.has(family) || family === 'scripting';
 }
 
 /** The most parts of one command in flight. Each reply may be up to 32 MiB. */
@@ -111,8 +111,8 @@ const partsInFlightMax = 16;
  * Wraps a handler to be atomic if its command may name several keys. Blocking commands are not wrapped,
  * because they run other commands that are. Nor is SORT, which finds its keys as it runs.
  */
-export function atomically({ name, keys, group, flags }: CommandSpec, byKey: Handler): Handler {
-  if (keys === undefined || !VALUE_GROUPS.has(group) || flags.includes('blocking') || keys.isIncomplete)
+export function atomically({ name, keys, family, flags }: CommandSpec, byKey: Handler): Handler {
+  if (keys === undefined || !VALUE_FAMILIES.has(family) || flags.includes('blocking') || keys.isIncomplete)
     return byKey;
   const namesOneKey = keys.first === keys.last && keys.countAt === undefined && keys.after === undefined;
   // MOVE accesses its key in two databases.

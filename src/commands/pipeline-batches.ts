@@ -16,7 +16,7 @@ import { areInOneSlot, maySpanSlots } from './execution/key-groups.ts';
 import { hasLargeKey, noteLargeKey } from './execution/large-keys.ts';
 import { replyCounted } from './execution/lookups.ts';
 import { trackExpiry } from './execution/snapshot.ts';
-import { mayShareTransaction, VALUE_GROUPS } from './multi-key.ts';
+import { mayShareTransaction, VALUE_FAMILIES } from './multi-key.ts';
 import { admitToBatch } from './once/commands.ts';
 import { type Footprint, GROUP_NONE, GROUP_WIDE } from './session/pipeline-order.ts';
 import { TRANSACTION_BYTES_MAX } from './session/queued-commands.ts';
@@ -166,13 +166,13 @@ function isInSlot({ keys }: Call, slot: number): boolean {
 
 /** Returns true if a call only accesses the values or row metadata of its keys. */
 function isValueCommand({ command, keys, mode, barrier, isOverridden }: Call): boolean {
-  if (keys.length === 0 || barrier || isOverridden || !VALUE_GROUPS.has(command.spec.group)) return false;
+  if (keys.length === 0 || barrier || isOverridden || !VALUE_FAMILIES.has(command.spec.family)) return false;
   return mode !== 'read' || !command.fullName.includes('|');
 }
 
 /** Returns true if a call runs a script or function with declared keys. */
 function isScript({ command, keys, isOverridden }: Call): boolean {
-  return command.spec.group === 'scripting' && keys.length > 0 && !isOverridden;
+  return command.spec.family === 'scripting' && keys.length > 0 && !isOverridden;
 }
 
 /** Returns a function that adds a call to the batch of `first`, and returns false once that is too large. */

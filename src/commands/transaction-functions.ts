@@ -486,14 +486,14 @@ class CommandSequence implements PreparedTransaction {
     const { watched, eventClasses } = this.#decoded;
     const isPlainWrite = ({ command, args, record }: Step): boolean =>
       command.mode === 'write' &&
-      command.spec.group === 'string' &&
+      command.spec.family === 'string' &&
       args.length <= command.plainArguments &&
       record === undefined;
     return watched.length === 0 && eventClasses === 0 && this.#steps.every(isPlainWrite);
   }
 
   get declaresAllKeys(): boolean {
-    return this.#steps.every(({ command }) => command.spec.group !== 'scripting');
+    return this.#steps.every(({ command }) => command.spec.family !== 'scripting');
   }
 
   *run(view: KeysView): Steps<UpdateReply> {
@@ -504,7 +504,7 @@ class CommandSequence implements PreparedTransaction {
     const { outbox } = context;
     const data = new TransactionKeys(view, this.#transactions, eventClasses, outbox, this.#inputs);
     const hasScript =
-      permissions !== undefined && steps.some(({ command }) => command.spec.group === 'scripting');
+      permissions !== undefined && steps.some(({ command }) => command.spec.family === 'scripting');
     const session = hasScript ? sessionOf(permissions, database) : undefined;
     const execution = {
       context,

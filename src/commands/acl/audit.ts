@@ -95,7 +95,7 @@ export class Audit implements AuditLog {
     if (this.#level === 'off') return false;
     if (adminCommands.has(fullName)) return true;
     if (!this.includesKeyCommands || spec.keys === undefined || spec.keys.flags === 'not_key') return false;
-    return this.#level === 'all' || flags.has('write') || spec.group === 'scripting';
+    return this.#level === 'all' || flags.has('write') || spec.family === 'scripting';
   }
 
   /** Records a completed command. @param args including the command name */

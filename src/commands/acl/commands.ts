@@ -12,6 +12,7 @@ import { clampedIntegerOf, isWord, refuse } from '../arguments.ts';
 import { arityError, errorReply } from '../error-replies.ts';
 import { changeMetadata } from '../execution/metadata-change.ts';
 import { type Call, findCommand, type HandlerTable, matchesArity, replying } from '../table/command.ts';
+import { CATEGORY_NAMES } from '../table/families.ts';
 import { accessRequestsOf, firstDenial, mayReadAll } from './authorization.ts';
 
 const errorPassword = errorReply(
@@ -21,34 +22,9 @@ const passwordBits = 256;
 const passwordBitsMax = 4096;
 const logCountDefault = 10;
 
-/** ACL categories, in the order that Redis lists them. */
-const categoryNames = [
-  'keyspace',
-  'read',
-  'write',
-  'set',
-  'sortedset',
-  'list',
-  'hash',
-  'string',
-  'bitmap',
-  'hyperloglog',
-  'geo',
-  'stream',
-  'pubsub',
-  'admin',
-  'fast',
-  'slow',
-  'blocking',
-  'dangerous',
-  'connection',
-  'transaction',
-  'scripting',
-];
-
 /** ACL CAT: lists the categories, or the commands in one category. */
 function categories({ args, context }: Call): RespValue {
-  if (args.length === 2) return categoryNames;
+  if (args.length === 2) return CATEGORY_NAMES;
   const wanted = byteString(args[2]!).toLowerCase();
   const found = context.table.all.filter((command) => categoriesOfCommand(command).has(wanted));
   if (found.length > 0) return found.map(({ fullName }) => fullName);

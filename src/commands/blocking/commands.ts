@@ -49,7 +49,7 @@ const errorInputEnded = errorReply(
 /** A command continues a wait that has timed out for at most so many milliseconds (`Session.wait`). */
 const placeKeptMs = 500;
 
-/** The data type that the commands of each group wait for. */
+/** The data type that the commands of each family wait for. */
 const awaitedKinds: ReadonlyMap<string, number> = new Map([
   ['list', KIND_LIST],
   ['sorted-set', KIND_SORTED_SET],
@@ -138,7 +138,7 @@ function retry(
     }
     const named = new Set(storedKeysOf(context.table.find(attempt[0]!)!, attempt, session.database));
     const keys = awaited.filter((key) => named.has(key));
-    const kind = awaitedKinds.get(command.spec.group);
+    const kind = awaitedKinds.get(command.spec.family);
     let remaining = keys.length;
     let exists = false;
     const found: CollectionDone = (_, collection) => {
@@ -189,7 +189,7 @@ function sinceOf({ session: { wait }, keys, node }: Call, queueKey: string): num
 export function block(call: Call, request: BlockingRequest): void {
   const { attempts, keys, timeout, render, putBack, claim } = request;
   const { blockedClients, command, session } = call;
-  const { queueKey = command.spec.group } = request;
+  const { queueKey = command.spec.family } = request;
   const timeoutMs = typeof timeout === 'number' ? timeout : timeoutOf(timeout, call.data.wall());
   const answer = (reply: RespValue): void => {
     const isPlain = render === undefined || isNullReply(reply) || reply instanceof ErrorReply;
@@ -242,7 +242,7 @@ export function block(call: Call, request: BlockingRequest): void {
       const attempt: LeaderAttempt = {
         args: attempts[0]!,
         // XREADGROUP fails at once if its stream is deleted.
-        kind: command.fullName === 'xreadgroup' ? 0 : awaitedKinds.get(command.spec.group)!,
+        kind: command.fullName === 'xreadgroup' ? 0 : awaitedKinds.get(command.spec.family)!,
         claim,
         isPassedOn: passingOn.has(command.fullName),
       };

@@ -1,23 +1,21 @@
 /** Metadata of the blocking commands. The fields are described in `src/commands/table/command.ts`. */
 
 import type { CommandSpec } from '../table/command.ts';
+import { commandFamily } from '../table/families.ts';
 
 const wakeUp =
   'With keys of several replica sets, leaderless keys, a request id or sites, a blocked client is served shortly after the write that adds an element, so the next command of the writer may still see that element. The timeout must be decimal, not hexadecimal.';
 
-export const BLOCKING_COMMANDS: readonly CommandSpec[] = [
+export const BLOCKING_COMMANDS: readonly CommandSpec[] = commandFamily('list', [
   {
     name: 'blpop',
     arity: -3,
     flags: 'write blocking',
     keys: { first: 1, last: -2, step: 1, flags: 'RW access delete' },
-    categories: 'write list slow blocking',
-    group: 'list',
     since: '2.0.0',
     summary: 'Remove and get the first element in a list, or block until one is available',
     complexity: 'O(N) where N is the number of provided keys',
     syntax: 'key... timeout:double',
-    order: 'update',
     differs: wakeUp,
   },
   {
@@ -25,13 +23,10 @@ export const BLOCKING_COMMANDS: readonly CommandSpec[] = [
     arity: -3,
     flags: 'write blocking',
     keys: { first: 1, last: -2, step: 1, flags: 'RW access delete' },
-    categories: 'write list slow blocking',
-    group: 'list',
     since: '2.0.0',
     summary: 'Remove and get the last element in a list, or block until one is available',
     complexity: 'O(N) where N is the number of provided keys',
     syntax: 'key... timeout:double',
-    order: 'update',
     differs: wakeUp,
   },
   {
@@ -39,14 +34,11 @@ export const BLOCKING_COMMANDS: readonly CommandSpec[] = [
     arity: 6,
     flags: 'write denyoom blocking',
     keys: { first: 1, last: 2, step: 1, flags: 'RW access delete; RW insert' },
-    categories: 'write list slow blocking',
-    group: 'list',
     since: '6.2.0',
     summary:
       'Pop an element from a list, push it to another list and return it; or block until one is available',
     complexity: 'O(1)',
     syntax: 'source destination (wherefrom=LEFT|RIGHT) (whereto=LEFT|RIGHT) timeout:double',
-    order: 'update',
     differs: wakeUp,
   },
   {
@@ -54,14 +46,11 @@ export const BLOCKING_COMMANDS: readonly CommandSpec[] = [
     arity: 4,
     flags: 'write denyoom blocking',
     keys: { first: 1, last: 2, step: 1, flags: 'RW access delete; RW insert' },
-    categories: 'write list slow blocking',
-    group: 'list',
     since: '2.2.0',
     summary:
       'Pop an element from a list, push it to another list and return it; or block until one is available',
     complexity: 'O(1)',
     syntax: 'source destination timeout:double',
-    order: 'update',
     differs: wakeUp,
   },
   {
@@ -69,13 +58,10 @@ export const BLOCKING_COMMANDS: readonly CommandSpec[] = [
     arity: -5,
     flags: 'write blocking movablekeys',
     keys: { first: 0, last: 0, step: 0, countAt: 2, flags: 'RW access delete' },
-    categories: 'write list slow blocking',
-    group: 'list',
     since: '7.0.0',
     summary: 'Pop elements from a list, or block until one is available',
     complexity: 'O(N+M) where N is the number of provided keys and M is the number of elements returned',
     syntax: 'timeout:double numkeys:integer key... (where=LEFT|RIGHT) [COUNT count]',
-    order: 'update',
     differs: wakeUp,
   },
   {
@@ -83,14 +69,12 @@ export const BLOCKING_COMMANDS: readonly CommandSpec[] = [
     arity: -3,
     flags: 'write blocking fast',
     keys: { first: 1, last: -2, step: 1, flags: 'RW access delete' },
-    categories: 'write sortedset fast blocking',
-    group: 'sorted-set',
+    family: 'sorted-set',
     since: '5.0.0',
     summary:
       'Remove and return the member with the lowest score from one or more sorted sets, or block until one is available',
     complexity: 'O(log(N)) with N being the number of elements in the sorted set',
     syntax: 'key... timeout:double',
-    order: 'update',
     differs: wakeUp,
   },
   {
@@ -98,14 +82,12 @@ export const BLOCKING_COMMANDS: readonly CommandSpec[] = [
     arity: -3,
     flags: 'write blocking fast',
     keys: { first: 1, last: -2, step: 1, flags: 'RW access delete' },
-    categories: 'write sortedset fast blocking',
-    group: 'sorted-set',
+    family: 'sorted-set',
     since: '5.0.0',
     summary:
       'Remove and return the member with the highest score from one or more sorted sets, or block until one is available',
     complexity: 'O(log(N)) with N being the number of elements in the sorted set',
     syntax: 'key... timeout:double',
-    order: 'update',
     differs: wakeUp,
   },
   {
@@ -113,14 +95,12 @@ export const BLOCKING_COMMANDS: readonly CommandSpec[] = [
     arity: -5,
     flags: 'write blocking movablekeys',
     keys: { first: 0, last: 0, step: 0, countAt: 2, flags: 'RW access delete' },
-    categories: 'write sortedset slow blocking',
-    group: 'sorted-set',
+    family: 'sorted-set',
     since: '7.0.0',
     summary: 'Remove and return members with scores in a sorted set or block until one is available',
     complexity:
       'O(K) + O(M*log(N)) where K is the number of provided keys, N being the number of elements in the sorted set, and M being the number of elements popped',
     syntax: 'timeout:double numkeys:integer key... (where=MIN|MAX) [COUNT count]',
-    order: 'update',
     differs: wakeUp,
   },
-];
+]);

@@ -4,18 +4,16 @@
 
 import type { CommandSpec } from '../table/command.ts';
 import { helpSubcommand } from '../table/containers.ts';
+import { commandFamily } from '../table/families.ts';
 
-export const SENTINEL_COMMANDS: readonly CommandSpec[] = [
+export const SENTINEL_COMMANDS: readonly CommandSpec[] = commandFamily('cluster', [
   {
     name: 'sentinel',
     arity: -2,
     flags: 'admin',
-    categories: 'admin slow dangerous',
-    group: 'cluster',
     since: '2.8.4',
     summary: 'A container for Sentinel commands',
     complexity: 'Depends on subcommand',
-    syntax: '',
     differs:
       'Every node acts as a Sentinel on its Redis port. A non-cluster client that is given one or more nodes as its Sentinels fails over to another node when its own is lost. All nodes name the same master to an application, which is a client host with a library name. When that member fails, is decommissioned or drains, they publish `+sdown` and `+switch-master` to the subscribers of that application. No other event is published.',
     subcommands: [
@@ -23,8 +21,6 @@ export const SENTINEL_COMMANDS: readonly CommandSpec[] = [
         name: 'get-master-addr-by-name',
         arity: 3,
         flags: 'admin loading stale',
-        categories: 'admin slow dangerous',
-        group: 'cluster',
         since: '2.8.4',
         summary: 'Get the address of a node that accepts reads and writes',
         complexity: 'O(1)',
@@ -37,12 +33,9 @@ export const SENTINEL_COMMANDS: readonly CommandSpec[] = [
         name: 'masters',
         arity: 2,
         flags: 'admin loading stale',
-        categories: 'admin slow dangerous',
-        group: 'cluster',
         since: '2.8.4',
         summary: 'List the monitored masters',
         complexity: 'O(1)',
-        syntax: '',
         order: 'free',
         differs:
           'Lists one master, that of `SENTINEL GET-MASTER-ADDR-BY-NAME`, under the name of the cluster (`clusterName`, by default `dure`).',
@@ -51,8 +44,6 @@ export const SENTINEL_COMMANDS: readonly CommandSpec[] = [
         name: 'master',
         arity: 3,
         flags: 'admin loading stale',
-        categories: 'admin slow dangerous',
-        group: 'cluster',
         since: '2.8.4',
         summary: 'Return the state of a master',
         complexity: 'O(1)',
@@ -64,8 +55,6 @@ export const SENTINEL_COMMANDS: readonly CommandSpec[] = [
         name: 'sentinels',
         arity: 3,
         flags: 'admin loading stale',
-        categories: 'admin slow dangerous',
-        group: 'cluster',
         since: '2.8.4',
         summary: 'List the other nodes, each of which also acts as a Sentinel',
         complexity: 'O(N) where N is the number of nodes',
@@ -76,8 +65,6 @@ export const SENTINEL_COMMANDS: readonly CommandSpec[] = [
         name: 'replicas',
         arity: 3,
         flags: 'admin loading stale',
-        categories: 'admin slow dangerous',
-        group: 'cluster',
         since: '5.0.0',
         summary: 'List the monitored replicas',
         complexity: 'O(1)',
@@ -90,8 +77,6 @@ export const SENTINEL_COMMANDS: readonly CommandSpec[] = [
         name: 'slaves',
         arity: 3,
         flags: 'admin loading stale',
-        categories: 'admin slow dangerous',
-        group: 'cluster',
         since: '2.8.0',
         summary: 'List the monitored replicas',
         complexity: 'O(1)',
@@ -103,8 +88,6 @@ export const SENTINEL_COMMANDS: readonly CommandSpec[] = [
         name: 'ckquorum',
         arity: 3,
         flags: 'admin loading stale',
-        categories: 'admin slow dangerous',
-        group: 'cluster',
         since: '2.8.4',
         summary: 'Check for a quorum',
         complexity: 'O(N) where N is the number of partitions',
@@ -116,15 +99,12 @@ export const SENTINEL_COMMANDS: readonly CommandSpec[] = [
         name: 'myid',
         arity: 2,
         flags: 'admin loading stale',
-        categories: 'admin slow dangerous',
-        group: 'cluster',
         since: '6.2.0',
         summary: 'Return the node id',
         complexity: 'O(1)',
-        syntax: '',
         order: 'free',
       },
-      { ...helpSubcommand('cluster', '6.2.0', 'admin slow dangerous'), flags: 'admin loading stale' },
+      { ...helpSubcommand('6.2.0'), flags: 'admin loading stale' },
     ],
   },
-];
+]);

@@ -4,30 +4,27 @@
  */
 
 import type { CommandSpec } from '../table/command.ts';
+import { commandFamily } from '../table/families.ts';
 
 const restore = {
   arity: -4,
   keys: { first: 1, last: 1, step: 1, flags: 'OW update' },
-  categories: 'keyspace write slow dangerous',
   complexity: 'O(N*log(N)) where N is the number of elements',
   syntax: 'key ttl:integer serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency:integer]',
-  order: 'update',
+  categories: 'keyspace write slow dangerous',
 } as const;
 
-export const DUMP_COMMANDS: readonly CommandSpec[] = [
+export const DUMP_COMMANDS: readonly CommandSpec[] = commandFamily('generic', [
   {
     name: 'dump',
     arity: 2,
     flags: 'readonly',
     tips: 'nondeterministic_output',
     keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
-    categories: 'keyspace read slow',
-    group: 'generic',
     since: '2.6.0',
     summary: 'Return the value of a key in the Redis serialization format',
     complexity: 'O(N) where N is the length of the value',
     syntax: 'key',
-    order: 'read',
     differs:
       'Redis 5 and later and Valkey can restore the payload; a stream needs Redis 7. The bytes differ from what Redis produces for the same value. Two kinds of values have no payload that every server accepts, so use `DURE.DUMP` for them: a hash with field expiry restores only on Redis 7.4 and later, and Redis 8.8 and Valkey 9 reject a stream with a field or value of exactly 16,378 or 2,097,146 bytes.',
   },
@@ -38,12 +35,11 @@ export const DUMP_COMMANDS: readonly CommandSpec[] = [
     tips: 'nondeterministic_output',
     keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
     categories: 'keyspace read slow',
-    group: 'dure',
+    family: 'dure',
     since: '0.1.0',
     summary: 'Return the value of a key in the format that a given version of Redis or Valkey restores',
     complexity: 'O(N) where N is the length of the value',
     syntax: 'key (server=REDIS|VALKEY) version',
-    order: 'read',
     differs:
       'Like `DUMP`, for the server that will restore the payload: `DURE.DUMP cart VALKEY 9.1.0`. Give its actual version, because a payload for another version can crash it. A hash with field expiry is rejected for Redis before 7.4 and Valkey before 9.0.',
   },
@@ -51,7 +47,6 @@ export const DUMP_COMMANDS: readonly CommandSpec[] = [
     ...restore,
     name: 'restore',
     flags: 'write denyoom',
-    group: 'generic',
     since: '2.6.0',
     summary: 'Create a key from a DUMP payload of Dure or Redis',
     differs:
@@ -61,7 +56,7 @@ export const DUMP_COMMANDS: readonly CommandSpec[] = [
     ...restore,
     name: 'restore-asking',
     flags: 'write denyoom asking',
-    group: 'server',
+    family: 'server',
     since: '3.0.0',
     summary: 'An alias of RESTORE, which Redis Cluster nodes send during MIGRATE',
   },
@@ -71,7 +66,6 @@ export const DUMP_COMMANDS: readonly CommandSpec[] = [
     flags: 'write',
     tips: 'nondeterministic_output',
     categories: 'keyspace write slow dangerous',
-    group: 'generic',
     since: '2.6.0',
     summary: 'Move keys to another server',
     complexity: 'O(1)',
@@ -80,4 +74,4 @@ export const DUMP_COMMANDS: readonly CommandSpec[] = [
     refusal:
       'MIGRATE is not supported: use DUMP here and RESTORE on the target; MIGRATE on a Redis server can move keys into Dure',
   },
-];
+]);

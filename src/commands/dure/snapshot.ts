@@ -5,6 +5,7 @@ import { ErrorReply } from '../../resp/value.ts';
 import { mayReadAll } from '../acl/authorization.ts';
 import { refuse } from '../arguments.ts';
 import type { Call, CommandSpec, HandlerTable } from '../table/command.ts';
+import { commandFamily } from '../table/families.ts';
 
 const errorKeys = new ErrorReply('NOPERM', 'a snapshot needs read access to all keys (%R~*)');
 
@@ -24,13 +25,11 @@ function snapshot(call: Call): void {
 
 export const SNAPSHOT_HANDLERS: HandlerTable = { 'dure.snapshot': snapshot };
 
-export const SNAPSHOT_COMMANDS: readonly CommandSpec[] = [
+export const SNAPSHOT_COMMANDS: readonly CommandSpec[] = commandFamily('dure', [
   {
     name: 'dure.snapshot',
     arity: 3,
     flags: 'admin noscript no_multi',
-    categories: 'admin slow dangerous',
-    group: 'dure',
     since: '0.3.0',
     summary: "Open, read or close a node's part of a snapshot",
     complexity: 'O(N) for N rows in a page',
@@ -39,4 +38,4 @@ export const SNAPSHOT_COMMANDS: readonly CommandSpec[] = [
     differs:
       'Internal to `dure backup` and `dure export`, and their permission. It also needs read access to all keys. The request and reply are binary, and may change between releases.',
   },
-];
+]);

@@ -1,6 +1,7 @@
 /** Metadata of the geospatial commands. The fields are described in `src/commands/table/command.ts`. */
 
 import type { CommandSpec, KeySpec } from '../table/command.ts';
+import { commandFamily } from '../table/families.ts';
 
 const order =
   'Without `ASC` or `DESC` members are returned in score order, and `ANY` returns the first matches in that order.';
@@ -12,19 +13,16 @@ function storesAfter(from: number): KeySpec {
   return { first: 1, last: 1, step: 1, after, flags: 'RO access; OW update; OW update' };
 }
 
-export const GEO_COMMANDS: readonly CommandSpec[] = [
+export const GEO_COMMANDS: readonly CommandSpec[] = commandFamily('geo', [
   {
     name: 'geoadd',
     arity: -5,
     flags: 'write denyoom',
     keys: { first: 1, last: 1, step: 1, flags: 'RW update' },
-    categories: 'write geo slow',
-    group: 'geo',
     since: '3.2.0',
     summary: 'Add one or more geospatial items in the geospatial index represented using a sorted set',
     complexity: 'O(log(N)) for each item added, where N is the number of elements in the sorted set.',
     syntax: 'key [condition=NX|XX] [change=CH] (data=longitude:double latitude:double member)...',
-    order: 'update',
     event: 'zadd',
   },
   {
@@ -32,47 +30,36 @@ export const GEO_COMMANDS: readonly CommandSpec[] = [
     arity: -4,
     flags: 'readonly',
     keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
-    categories: 'read geo slow',
-    group: 'geo',
     since: '3.2.0',
     summary: 'Returns the distance between two members of a geospatial index',
     complexity: 'O(log(N))',
     syntax: 'key member1 member2 [unit=M|KM|FT|MI]',
-    order: 'read',
   },
   {
     name: 'geohash',
     arity: -2,
     flags: 'readonly',
     keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
-    categories: 'read geo slow',
-    group: 'geo',
     since: '3.2.0',
     summary: 'Returns members of a geospatial index as standard geohash strings',
     complexity: 'O(log(N)) for each member requested, where N is the number of elements in the sorted set.',
     syntax: 'key [member]...',
-    order: 'read',
   },
   {
     name: 'geopos',
     arity: -2,
     flags: 'readonly',
     keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
-    categories: 'read geo slow',
-    group: 'geo',
     since: '3.2.0',
     summary: 'Returns longitude and latitude of members of a geospatial index',
     complexity: 'O(N) where N is the number of members requested.',
     syntax: 'key [member]...',
-    order: 'read',
   },
   {
     name: 'geosearch',
     arity: -7,
     flags: 'readonly',
     keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
-    categories: 'read geo slow',
-    group: 'geo',
     since: '6.2.0',
     summary:
       'Query a sorted set representing a geospatial index to fetch members inside an area of a box or a circle',
@@ -80,7 +67,6 @@ export const GEO_COMMANDS: readonly CommandSpec[] = [
       'O(N+log(M)) where N is the number of elements in the grid-aligned bounding box area around the shape provided as the filter and M is the number of items inside the shape',
     syntax:
       'key [from=FROMMEMBER member|(fromlonlat=FROMLONLAT longitude:double latitude:double)] (by=(circle=(BYRADIUS radius:double) (unit=M|KM|FT|MI))|(box=(BYBOX width:double) height:double (unit=M|KM|FT|MI))|(polygon=(BYPOLYGON num-vertices:integer) (vertices=longitude:double latitude:double)...)) [order=ASC|DESC] [count-block=(COUNT count) [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]',
-    order: 'read',
     differs: `${order} ${polygon}`,
   },
   {
@@ -88,8 +74,6 @@ export const GEO_COMMANDS: readonly CommandSpec[] = [
     arity: -8,
     flags: 'write denyoom',
     keys: { first: 1, last: 2, step: 1, flags: 'OW update; RO access' },
-    categories: 'write geo slow',
-    group: 'geo',
     since: '6.2.0',
     summary:
       'Query a sorted set representing a geospatial index to fetch members inside an area of a box or a circle, and store the result in another key',
@@ -97,7 +81,6 @@ export const GEO_COMMANDS: readonly CommandSpec[] = [
       'O(N+log(M)) where N is the number of elements in the grid-aligned bounding box area around the shape provided as the filter and M is the number of items inside the shape',
     syntax:
       'destination source [from=FROMMEMBER member|(fromlonlat=FROMLONLAT longitude:double latitude:double)] (by=(circle=(BYRADIUS radius:double) (unit=M|KM|FT|MI))|(box=(BYBOX width:double) height:double (unit=M|KM|FT|MI))|(polygon=(BYPOLYGON num-vertices:integer) (vertices=longitude:double latitude:double)...)) [order=ASC|DESC] [count-block=(COUNT count) [ANY]] [STOREDIST]',
-    order: 'update',
     differs: `${order} ${polygon}`,
   },
   {
@@ -105,8 +88,6 @@ export const GEO_COMMANDS: readonly CommandSpec[] = [
     arity: -6,
     flags: 'write denyoom movablekeys',
     keys: storesAfter(6),
-    categories: 'write geo slow',
-    group: 'geo',
     since: '3.2.0',
     summary:
       'Query a sorted set representing a geospatial index to fetch members matching a given maximum distance from a point',
@@ -114,7 +95,6 @@ export const GEO_COMMANDS: readonly CommandSpec[] = [
       'O(N+log(M)) where N is the number of elements inside the bounding box of the circular area delimited by center and radius and M is the number of items inside the index.',
     syntax:
       'key longitude:double latitude:double radius:double (unit=M|KM|FT|MI) [WITHCOORD] [WITHDIST] [WITHHASH] [count-block=(COUNT count) [ANY]] [order=ASC|DESC] [store=(storekey=STORE key)|(storedistkey=STOREDIST key)]',
-    order: 'update',
     event: 'georadiusstore',
     differs: order,
   },
@@ -123,15 +103,12 @@ export const GEO_COMMANDS: readonly CommandSpec[] = [
     arity: -6,
     flags: 'readonly',
     keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
-    categories: 'read geo slow',
-    group: 'geo',
     since: '3.2.10',
     summary: 'A read-only variant for GEORADIUS',
     complexity:
       'O(N+log(M)) where N is the number of elements inside the bounding box of the circular area delimited by center and radius and M is the number of items inside the index.',
     syntax:
       'key longitude:double latitude:double radius:double (unit=M|KM|FT|MI) [WITHCOORD] [WITHDIST] [WITHHASH] [count-block=(COUNT count) [ANY]] [order=ASC|DESC]',
-    order: 'read',
     differs: order,
   },
   {
@@ -139,8 +116,6 @@ export const GEO_COMMANDS: readonly CommandSpec[] = [
     arity: -5,
     flags: 'write denyoom movablekeys',
     keys: storesAfter(5),
-    categories: 'write geo slow',
-    group: 'geo',
     since: '3.2.0',
     summary:
       'Query a sorted set representing a geospatial index to fetch members matching a given maximum distance from a member',
@@ -148,7 +123,6 @@ export const GEO_COMMANDS: readonly CommandSpec[] = [
       'O(N+log(M)) where N is the number of elements inside the bounding box of the circular area delimited by center and radius and M is the number of items inside the index.',
     syntax:
       'key member radius:double (unit=M|KM|FT|MI) [WITHCOORD] [WITHDIST] [WITHHASH] [count-block=(COUNT count) [ANY]] [order=ASC|DESC] [store=(storekey=STORE key)|(storedistkey=STOREDIST key)]',
-    order: 'update',
     event: 'georadiusstore',
     differs: order,
   },
@@ -157,15 +131,12 @@ export const GEO_COMMANDS: readonly CommandSpec[] = [
     arity: -5,
     flags: 'readonly',
     keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
-    categories: 'read geo slow',
-    group: 'geo',
     since: '3.2.10',
     summary: 'A read-only variant for GEORADIUSBYMEMBER',
     complexity:
       'O(N+log(M)) where N is the number of elements inside the bounding box of the circular area delimited by center and radius and M is the number of items inside the index.',
     syntax:
       'key member radius:double (unit=M|KM|FT|MI) [WITHCOORD] [WITHDIST] [WITHHASH] [count-block=(COUNT count) [ANY]] [order=ASC|DESC]',
-    order: 'read',
     differs: order,
   },
-];
+]);

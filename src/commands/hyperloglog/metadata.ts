@@ -1,10 +1,10 @@
 /** Metadata of the HyperLogLog commands. The fields are described in `src/commands/table/command.ts`. */
 
 import type { CommandSpec } from '../table/command.ts';
+import { commandFamily } from '../table/families.ts';
 
 /** Listed so that ACL rules written for Redis can name them. */
 const redisInternal = {
-  group: 'hyperloglog',
   since: '2.8.9',
   summary: 'Not supported: an internal command of the Redis test suite',
   refusal: 'it is an internal command of the Redis test suite',
@@ -12,32 +12,26 @@ const redisInternal = {
   order: 'free',
 } as const;
 
-export const HYPERLOGLOGS_COMMANDS: readonly CommandSpec[] = [
+export const HYPERLOGLOGS_COMMANDS: readonly CommandSpec[] = commandFamily('hyperloglog', [
   {
     name: 'pfadd',
     arity: -2,
     flags: 'write denyoom fast',
     keys: { first: 1, last: 1, step: 1, flags: 'RW insert' },
-    categories: 'write hyperloglog fast',
-    group: 'hyperloglog',
     since: '2.8.9',
     summary: 'Add elements to a HyperLogLog, which estimates the number of distinct elements',
     complexity: 'O(1) to add every element',
     syntax: 'key [element]...',
-    order: 'update',
   },
   {
     name: 'pfcount',
     arity: -2,
     flags: 'readonly',
     keys: { first: 1, last: -1, step: 1, flags: 'RW access' },
-    categories: 'read hyperloglog slow',
-    group: 'hyperloglog',
     since: '2.8.9',
     summary: 'Estimate the number of distinct elements in the union of HyperLogLogs',
     complexity: 'O(N) where N is the number of keys',
     syntax: 'key...',
-    order: 'read',
     differs: 'Never writes: the estimate is not cached in the value.',
   },
   {
@@ -45,13 +39,10 @@ export const HYPERLOGLOGS_COMMANDS: readonly CommandSpec[] = [
     arity: -2,
     flags: 'write denyoom',
     keys: { first: 1, last: -1, step: 1, flags: 'RW access insert; RO access' },
-    categories: 'write hyperloglog slow',
-    group: 'hyperloglog',
     since: '2.8.9',
     summary: 'Merge HyperLogLogs into the destination key',
     complexity: 'O(N) to merge N HyperLogLogs',
     syntax: 'destkey:key [sourcekey:key]...',
-    order: 'update',
     differs: 'Elements added to the destination concurrently are preserved.',
   },
   {
@@ -60,7 +51,6 @@ export const HYPERLOGLOGS_COMMANDS: readonly CommandSpec[] = [
     arity: 3,
     flags: 'write denyoom admin',
     keys: { first: 2, last: 2, step: 1, flags: 'RW access' },
-    categories: 'write hyperloglog admin slow dangerous',
     syntax: 'subcommand key',
     order: 'update',
   },
@@ -69,7 +59,5 @@ export const HYPERLOGLOGS_COMMANDS: readonly CommandSpec[] = [
     name: 'pfselftest',
     arity: 1,
     flags: 'admin',
-    categories: 'hyperloglog admin slow dangerous',
-    syntax: '',
   },
-];
+]);

@@ -2,12 +2,12 @@
 
 import type { CommandSpec } from '../table/command.ts';
 import { CONTAINER } from '../table/containers.ts';
+import { commandFamily } from '../table/families.ts';
 
-export const LOAD_COMMANDS: readonly CommandSpec[] = [
+export const LOAD_COMMANDS: readonly CommandSpec[] = commandFamily('dure', [
   {
     ...CONTAINER,
     name: 'dure.load',
-    group: 'dure',
     since: '0.3.0',
     summary: 'A container for the commands that `dure restore` and `dure import` send',
     subcommands: [
@@ -17,12 +17,10 @@ export const LOAD_COMMANDS: readonly CommandSpec[] = [
         flags: 'readonly admin noscript no_multi',
         keys: { first: 3, last: -1, step: 1, flags: 'RO' },
         categories: 'admin slow dangerous',
-        group: 'dure',
         since: '0.3.0',
         summary: 'Return for each key whether it exists in a database',
         complexity: 'O(N) where N is the number of keys',
         syntax: 'database:integer key...',
-        order: 'read',
       },
       {
         name: 'siblings',
@@ -30,19 +28,15 @@ export const LOAD_COMMANDS: readonly CommandSpec[] = [
         flags: 'readonly admin noscript no_multi',
         keys: { first: 3, last: -1, step: 1, flags: 'RO' },
         categories: 'admin slow dangerous',
-        group: 'dure',
         since: '0.3.0',
         summary: 'Return for each key whether its policy in a database keeps siblings',
         complexity: 'O(N) where N is the number of keys',
         syntax: 'database:integer key...',
-        order: 'read',
       },
       {
         name: 'isempty',
         arity: 3,
         flags: 'admin noscript no_multi',
-        categories: 'admin slow dangerous',
-        group: 'dure',
         since: '0.3.0',
         summary: 'Return whether a database has no keys',
         complexity: 'As DBSIZE',
@@ -53,12 +47,9 @@ export const LOAD_COMMANDS: readonly CommandSpec[] = [
         name: 'limits',
         arity: 2,
         flags: 'admin noscript no_multi',
-        categories: 'admin slow dangerous',
-        group: 'dure',
         since: '0.3.0',
         summary: 'Return the time of this node and the size limits of loaded keys',
         complexity: 'O(1)',
-        syntax: '',
         order: 'free',
       },
       {
@@ -67,12 +58,10 @@ export const LOAD_COMMANDS: readonly CommandSpec[] = [
         flags: 'write denyoom admin noscript no_multi',
         keys: { first: 4, last: -1, step: 2, flags: 'RW access update' },
         categories: 'admin slow dangerous',
-        group: 'dure',
         since: '0.5.0',
         summary: 'Like STEPS, but may exceed maxmemory by so many bytes, at most 10 % plus 32 MiB',
         complexity: 'O(N*log(N)) where N is the number of elements',
         syntax: 'deadline:integer bytes:integer (key step)...',
-        order: 'update',
       },
       {
         name: 'steps',
@@ -80,15 +69,13 @@ export const LOAD_COMMANDS: readonly CommandSpec[] = [
         flags: 'write denyoom admin noscript no_multi',
         keys: { first: 3, last: -1, step: 2, flags: 'RW access update' },
         categories: 'admin slow dangerous',
-        group: 'dure',
         since: '0.3.0',
         summary: 'Write a batch of keys, or the next elements of large collections',
         complexity: 'O(N*log(N)) where N is the number of elements',
         syntax: 'deadline:integer (key step)...',
-        order: 'update',
         differs:
           'The format of a step is internal. Only `+dure.load`, `+@admin` or `+@dangerous` grants the command; `+@write` does not.',
       },
     ],
   },
-];
+]);

@@ -4,22 +4,22 @@
  */
 
 import type { CommandSpec } from '../table/command.ts';
-import { helpSubcommand, serverContainer } from '../table/containers.ts';
+import { container, helpSubcommand } from '../table/containers.ts';
+import { type CommandDefinition, commandFamily } from '../table/families.ts';
 
-const common = { group: 'server', complexity: 'O(1)', order: 'free' } as const;
-const adminCommand = { ...common, flags: 'admin noscript loading stale', categories: 'admin slow dangerous' };
+const common = { complexity: 'O(1)', order: 'free' } as const;
+const adminCommand = { ...common, flags: 'admin noscript loading stale' };
 const logCommand = { ...adminCommand, flags: 'admin loading stale' };
 const onAll = 'request_policy:all_nodes';
 const special = `nondeterministic_output ${onAll} response_policy:special`;
 const resets = `${onAll} response_policy:all_succeeded`;
 
-const latency = serverContainer('latency', '2.8.13', 'A container for latency diagnostics commands', [
+const latency = container('latency', '2.8.13', 'A container for latency diagnostics commands', [
   {
     ...adminCommand,
     name: 'latest',
     arity: 2,
     since: '2.8.13',
-    syntax: '',
     tips: special,
     summary: 'Return the latest latency samples for all events',
     differs:
@@ -69,17 +69,16 @@ const latency = serverContainer('latency', '2.8.13', 'A container for latency di
     name: 'doctor',
     arity: 2,
     since: '2.8.13',
-    syntax: '',
     tips: special,
     summary: 'Return a human-readable latency report',
   },
-  helpSubcommand('server', '2.8.13'),
+  helpSubcommand('2.8.13'),
 ]);
 
 const slowLogDiffers =
   'Per node. By default it keeps the last 128 commands that took at least 10 ms from start to reply. That includes waiting for other nodes; blocking commands (`BLPOP`) are not logged. Commands that wait for no other node are sampled, one in eight.';
 
-const slowlog = serverContainer('slowlog', '2.2.12', 'A container for slow log commands', [
+const slowlog = container('slowlog', '2.2.12', 'A container for slow log commands', [
   {
     ...logCommand,
     name: 'get',
@@ -95,7 +94,6 @@ const slowlog = serverContainer('slowlog', '2.2.12', 'A container for slow log c
     name: 'len',
     arity: 2,
     since: '2.2.12',
-    syntax: '',
     tips: `${onAll} response_policy:agg_sum nondeterministic_output`,
     summary: 'Return the number of entries in the slow log',
   },
@@ -104,16 +102,15 @@ const slowlog = serverContainer('slowlog', '2.2.12', 'A container for slow log c
     name: 'reset',
     arity: 2,
     since: '2.2.12',
-    syntax: '',
     tips: resets,
     summary: 'Clear the slow log',
   },
-  helpSubcommand('server', '6.2.0'),
+  helpSubcommand('6.2.0'),
 ]);
 
 const logType = '(type=SLOW|LARGE-REQUEST|LARGE-REPLY)';
 
-const commandlog = serverContainer('commandlog', '8.1.0', 'A container for command log commands', [
+const commandlog = container('commandlog', '8.1.0', 'A container for command log commands', [
   {
     ...logCommand,
     name: 'get',
@@ -143,10 +140,10 @@ const commandlog = serverContainer('commandlog', '8.1.0', 'A container for comma
     tips: resets,
     summary: 'Clear a command log',
   },
-  helpSubcommand('server', '8.1.0'),
+  helpSubcommand('8.1.0'),
 ]);
 
-const hotkeys = serverContainer('hotkeys', '8.6.0', 'A container for hotkeys tracking commands', [
+const hotkeys = container('hotkeys', '8.6.0', 'A container for hotkeys tracking commands', [
   {
     ...adminCommand,
     name: 'start',
@@ -164,7 +161,6 @@ const hotkeys = serverContainer('hotkeys', '8.6.0', 'A container for hotkeys tra
     name: 'stop',
     arity: 2,
     since: '8.6.0',
-    syntax: '',
     tips: special,
     summary: 'Stop tracking hot keys, and keep the results',
   },
@@ -173,7 +169,6 @@ const hotkeys = serverContainer('hotkeys', '8.6.0', 'A container for hotkeys tra
     name: 'get',
     arity: 2,
     since: '8.6.0',
-    syntax: '',
     tips: special,
     summary: 'Return the hottest keys and the tracking totals',
     differs:
@@ -184,23 +179,27 @@ const hotkeys = serverContainer('hotkeys', '8.6.0', 'A container for hotkeys tra
     name: 'reset',
     arity: 2,
     since: '8.6.0',
-    syntax: '',
     tips: special,
     summary: 'Discard the hot key results',
   },
-  helpSubcommand('server', '8.6.0'),
+  helpSubcommand('8.6.0'),
 ]);
 
-const monitor: CommandSpec = {
+const monitor: CommandDefinition = {
   ...adminCommand,
   name: 'monitor',
   arity: 1,
   since: '1.0.0',
-  syntax: '',
   order: 'barrier',
   summary: 'Listen for all requests received by the server in real time',
   differs:
     'Per node. It shows the commands of Redis clients, those of a transaction when they are queued, and not the calls inside a script. A line shows at most 64 KiB of arguments. A user who may not read all keys sees only their own commands.',
 };
 
-export const MONITORING_COMMANDS: readonly CommandSpec[] = [latency, slowlog, commandlog, hotkeys, monitor];
+export const MONITORING_COMMANDS: readonly CommandSpec[] = commandFamily('server', [
+  latency,
+  slowlog,
+  commandlog,
+  hotkeys,
+  monitor,
+]);

@@ -12,7 +12,7 @@ import { isWord } from '../arguments.ts';
 import { mayNeedSteps } from '../dump/restore-steps.ts';
 import { errorReply } from '../error-replies.ts';
 import { isOneGroup, maySpanSlots, policyOf } from '../execution/key-groups.ts';
-import { isDivisible, VALUE_GROUPS } from '../multi-key.ts';
+import { isDivisible, VALUE_FAMILIES } from '../multi-key.ts';
 import type { Call, Command, Handler, RequestId } from '../table/command.ts';
 import { executeBatch } from '../transactions/send.ts';
 import { noIdError, supportsRequestIds } from './idempotency-records.ts';
@@ -43,9 +43,9 @@ export function parseRequestId(args: readonly Uint8Array[]): RequestId | ErrorRe
 /** Dure's own writes, whose handlers keep the idempotency record themselves. */
 const ownWrites: ReadonlySet<string> = new Set(['dure.set', 'dure.del', 'dure.transact']);
 
-function isSlotWrite({ spec: { group }, flags, fullName }: Command): boolean {
-  if (group === 'scripting' || ownWrites.has(fullName)) return true;
-  return VALUE_GROUPS.has(group) && flags.has('write') && !flags.has('no_multi');
+function isSlotWrite({ spec: { family }, flags, fullName }: Command): boolean {
+  if (family === 'scripting' || ownWrites.has(fullName)) return true;
+  return VALUE_FAMILIES.has(family) && flags.has('write') && !flags.has('no_multi');
 }
 
 function policiesSupportRequestIds(call: Call): boolean {

@@ -2,15 +2,14 @@
 
 import type { CommandSpec } from '../table/command.ts';
 import { helpSubcommand } from '../table/containers.ts';
+import { commandFamily } from '../table/families.ts';
 
-export const PUBSUB_COMMANDS: readonly CommandSpec[] = [
+export const PUBSUB_COMMANDS: readonly CommandSpec[] = commandFamily('pubsub', [
   {
     name: 'subscribe',
     arity: -2,
     flags: 'pubsub noscript loading stale',
     channels: 'subscribe',
-    categories: 'pubsub slow',
-    group: 'pubsub',
     since: '2.0.0',
     summary: 'Listen for messages published to the given channels',
     complexity: 'O(N) where N is the number of channels to subscribe to.',
@@ -23,8 +22,6 @@ export const PUBSUB_COMMANDS: readonly CommandSpec[] = [
     name: 'unsubscribe',
     arity: -1,
     flags: 'pubsub noscript loading stale',
-    categories: 'pubsub slow',
-    group: 'pubsub',
     since: '2.0.0',
     summary: 'Stop listening for messages posted to the given channels',
     complexity: 'O(N) where N is the number of clients already subscribed to a channel.',
@@ -36,8 +33,6 @@ export const PUBSUB_COMMANDS: readonly CommandSpec[] = [
     arity: -2,
     flags: 'pubsub noscript loading stale',
     channels: 'pattern',
-    categories: 'pubsub slow',
-    group: 'pubsub',
     since: '2.0.0',
     summary: 'Listen for messages published to channels matching the given patterns',
     complexity: 'O(N) where N is the number of patterns the client is already subscribed to.',
@@ -49,8 +44,6 @@ export const PUBSUB_COMMANDS: readonly CommandSpec[] = [
     name: 'punsubscribe',
     arity: -1,
     flags: 'pubsub noscript loading stale',
-    categories: 'pubsub slow',
-    group: 'pubsub',
     since: '2.0.0',
     summary: 'Stop listening for messages posted to channels matching the given patterns',
     complexity:
@@ -63,8 +56,6 @@ export const PUBSUB_COMMANDS: readonly CommandSpec[] = [
     arity: 3,
     flags: 'pubsub loading stale fast',
     channels: 'publish',
-    categories: 'pubsub fast',
-    group: 'pubsub',
     since: '2.0.0',
     summary: 'Post a message to a channel',
     complexity:
@@ -80,8 +71,6 @@ export const PUBSUB_COMMANDS: readonly CommandSpec[] = [
     flags: 'pubsub noscript loading stale',
     channels: 'subscribe',
     keys: { first: 1, last: -1, step: 1, flags: 'not_key' },
-    categories: 'pubsub slow',
-    group: 'pubsub',
     since: '7.0.0',
     summary: 'Listen for messages published to the given shard channels',
     complexity: 'O(N) where N is the number of shard channels to subscribe to.',
@@ -94,8 +83,6 @@ export const PUBSUB_COMMANDS: readonly CommandSpec[] = [
     arity: -1,
     flags: 'pubsub noscript loading stale',
     keys: { first: 1, last: -1, step: 1, flags: 'not_key' },
-    categories: 'pubsub slow',
-    group: 'pubsub',
     since: '7.0.0',
     summary: 'Stop listening for messages posted to the given shard channels',
     complexity: 'O(N) where N is the number of clients already subscribed to a shard channel.',
@@ -108,8 +95,6 @@ export const PUBSUB_COMMANDS: readonly CommandSpec[] = [
     flags: 'pubsub loading stale fast',
     channels: 'publish',
     keys: { first: 1, last: 1, step: 1, flags: 'not_key' },
-    categories: 'pubsub fast',
-    group: 'pubsub',
     since: '7.0.0',
     summary: 'Post a message to a shard channel',
     complexity: 'O(N) where N is the number of clients subscribed to the receiving shard channel.',
@@ -121,19 +106,14 @@ export const PUBSUB_COMMANDS: readonly CommandSpec[] = [
     name: 'pubsub',
     arity: -2,
     flags: '',
-    categories: 'slow',
-    group: 'pubsub',
     since: '2.8.0',
     summary: 'A container for Pub/Sub commands',
     complexity: 'Depends on subcommand.',
-    syntax: '',
     subcommands: [
       {
         name: 'channels',
         arity: -2,
         flags: 'pubsub loading stale',
-        categories: 'pubsub slow',
-        group: 'pubsub',
         since: '2.8.0',
         summary: 'List active channels',
         complexity:
@@ -146,8 +126,6 @@ export const PUBSUB_COMMANDS: readonly CommandSpec[] = [
         name: 'numsub',
         arity: -2,
         flags: 'pubsub loading stale',
-        categories: 'pubsub slow',
-        group: 'pubsub',
         since: '2.8.0',
         summary: 'Get the count of subscribers for channels',
         complexity: 'O(N) for the NUMSUB subcommand, where N is the number of requested channels',
@@ -160,12 +138,9 @@ export const PUBSUB_COMMANDS: readonly CommandSpec[] = [
         name: 'numpat',
         arity: 2,
         flags: 'pubsub loading stale',
-        categories: 'pubsub slow',
-        group: 'pubsub',
         since: '2.8.0',
         summary: 'Get the count of unique pattern subscriptions',
         complexity: 'O(1)',
-        syntax: '',
         order: 'free',
         differs: 'Covers the whole cluster.',
       },
@@ -173,8 +148,6 @@ export const PUBSUB_COMMANDS: readonly CommandSpec[] = [
         name: 'shardchannels',
         arity: -2,
         flags: 'pubsub loading stale',
-        categories: 'pubsub slow',
-        group: 'pubsub',
         since: '7.0.0',
         summary: 'List active shard channels',
         complexity:
@@ -187,8 +160,6 @@ export const PUBSUB_COMMANDS: readonly CommandSpec[] = [
         name: 'shardnumsub',
         arity: -2,
         flags: 'pubsub loading stale',
-        categories: 'pubsub slow',
-        group: 'pubsub',
         since: '7.0.0',
         summary: 'Get the count of subscribers for shard channels',
         complexity: 'O(N) for the SHARDNUMSUB subcommand, where N is the number of requested shard channels',
@@ -197,7 +168,7 @@ export const PUBSUB_COMMANDS: readonly CommandSpec[] = [
         differs:
           'Only the master of the slot reports the cluster-wide count. Other nodes return 0, so that cluster clients can sum the replies.',
       },
-      helpSubcommand('pubsub', '6.2.0'),
+      helpSubcommand('6.2.0'),
     ],
   },
-];
+]);

@@ -2,15 +2,16 @@
 
 import type { CommandSpec, KeySpec } from '../table/command.ts';
 import { helpSubcommand } from '../table/containers.ts';
+import { commandFamily } from '../table/families.ts';
 
 const keysCounted = (flags: string): KeySpec => ({ first: 0, last: 0, step: 0, countAt: 2, flags });
 const complexity = 'Depends on the function that is executed.';
 const syntax = 'function numkeys:integer [key...] [arg...]';
 const flags = 'noscript stale skip_monitor no_mandatory_keys movablekeys';
-const common = { categories: 'slow scripting', group: 'scripting', since: '7.0.0' };
-const mutating = { ...common, categories: 'write slow scripting', order: 'barrier' } as const;
+const common = { since: '7.0.0' };
+const mutating = { ...common, order: 'barrier' } as const;
 
-export const FUNCTIONS_COMMANDS: readonly CommandSpec[] = [
+export const FUNCTIONS_COMMANDS: readonly CommandSpec[] = commandFamily('scripting', [
   {
     ...common,
     name: 'fcall',
@@ -32,7 +33,6 @@ export const FUNCTIONS_COMMANDS: readonly CommandSpec[] = [
     summary: 'Invoke a read-only function',
     complexity,
     syntax,
-    order: 'read',
     differs: 'As `EVAL`.',
   },
   {
@@ -40,11 +40,9 @@ export const FUNCTIONS_COMMANDS: readonly CommandSpec[] = [
     arity: -2,
     flags: '',
     categories: 'slow',
-    group: 'scripting',
     since: '7.0.0',
     summary: 'A container for function commands',
     complexity: 'Depends on subcommand.',
-    syntax: '',
     subcommands: [
       {
         ...mutating,
@@ -62,7 +60,6 @@ export const FUNCTIONS_COMMANDS: readonly CommandSpec[] = [
         flags: 'noscript',
         summary: 'Dump all functions into a serialized binary payload',
         complexity: 'O(N) where N is the number of functions',
-        syntax: '',
       },
       {
         ...mutating,
@@ -73,7 +70,7 @@ export const FUNCTIONS_COMMANDS: readonly CommandSpec[] = [
         complexity: 'O(N) where N is the number of functions deleted',
         syntax: '[flush-type=ASYNC|SYNC]',
       },
-      helpSubcommand('scripting', '7.0.0', 'slow scripting'),
+      helpSubcommand('7.0.0'),
       {
         ...common,
         name: 'kill',
@@ -81,7 +78,6 @@ export const FUNCTIONS_COMMANDS: readonly CommandSpec[] = [
         flags: 'noscript allow_busy',
         summary: 'Kill the function currently in execution',
         complexity: 'O(1)',
-        syntax: '',
         differs: 'As `SCRIPT KILL`.',
       },
       {
@@ -122,9 +118,8 @@ export const FUNCTIONS_COMMANDS: readonly CommandSpec[] = [
         tips: 'nondeterministic_output',
         summary: 'Return information about the function currently running (name, description, duration)',
         complexity: 'O(1)',
-        syntax: '',
         differs: '`running_script` is always null, because a node reads no commands while a function runs.',
       },
     ],
   },
-];
+]);

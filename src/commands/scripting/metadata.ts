@@ -2,6 +2,7 @@
 
 import type { CommandSpec, KeySpec } from '../table/command.ts';
 import { CONTAINER, helpSubcommand } from '../table/containers.ts';
+import { commandFamily } from '../table/families.ts';
 
 const keysCounted = (flags: string): KeySpec => ({ first: 0, last: 0, step: 0, countAt: 2, flags });
 const updated: KeySpec = keysCounted('RW access update');
@@ -13,11 +14,8 @@ const flags = 'noscript stale skip_monitor no_mandatory_keys movablekeys';
 const differs =
   'A script that ends with an error keeps its earlier writes, as in Redis. One that exceeds `limits.scriptTimeMs` (5 s by default) is aborted and writes nothing. See [scripts](../coding/scripts.md).';
 
-const common = { categories: 'slow scripting', group: 'scripting' };
-
-export const SCRIPTING_COMMANDS: readonly CommandSpec[] = [
+export const SCRIPTING_COMMANDS: readonly CommandSpec[] = commandFamily('scripting', [
   {
-    ...common,
     name: 'eval',
     arity: -3,
     flags,
@@ -30,7 +28,6 @@ export const SCRIPTING_COMMANDS: readonly CommandSpec[] = [
     differs,
   },
   {
-    ...common,
     name: 'evalsha',
     arity: -3,
     flags,
@@ -43,7 +40,6 @@ export const SCRIPTING_COMMANDS: readonly CommandSpec[] = [
     differs: 'As `EVAL`.',
   },
   {
-    ...common,
     name: 'eval_ro',
     arity: -3,
     flags: `readonly ${flags}`,
@@ -52,11 +48,9 @@ export const SCRIPTING_COMMANDS: readonly CommandSpec[] = [
     summary: 'Execute a read-only Lua script server side',
     complexity,
     syntax: bySource,
-    order: 'read',
     differs: 'As `EVAL`.',
   },
   {
-    ...common,
     name: 'evalsha_ro',
     arity: -3,
     flags: `readonly ${flags}`,
@@ -65,18 +59,15 @@ export const SCRIPTING_COMMANDS: readonly CommandSpec[] = [
     summary: 'Execute a read-only Lua script server side',
     complexity,
     syntax: byHash,
-    order: 'read',
     differs: 'As `EVAL`.',
   },
   {
     ...CONTAINER,
     name: 'script',
-    group: 'scripting',
     since: '2.6.0',
     summary: 'A container for Lua scripts management commands',
     subcommands: [
       {
-        ...common,
         name: 'debug',
         arity: 3,
         flags: 'noscript',
@@ -87,7 +78,6 @@ export const SCRIPTING_COMMANDS: readonly CommandSpec[] = [
         differs: 'There is no debugger: `YES` and `SYNC` are rejected.',
       },
       {
-        ...common,
         name: 'exists',
         arity: -3,
         flags: 'noscript',
@@ -98,7 +88,6 @@ export const SCRIPTING_COMMANDS: readonly CommandSpec[] = [
         differs: 'A script that is found is kept like a loaded one.',
       },
       {
-        ...common,
         name: 'show',
         arity: 3,
         flags: 'noscript',
@@ -109,7 +98,6 @@ export const SCRIPTING_COMMANDS: readonly CommandSpec[] = [
         differs: 'A command of Valkey.',
       },
       {
-        ...common,
         name: 'flush',
         arity: -2,
         flags: 'noscript',
@@ -119,21 +107,18 @@ export const SCRIPTING_COMMANDS: readonly CommandSpec[] = [
         syntax: '[flush-type=ASYNC|SYNC]',
         order: 'barrier',
       },
-      helpSubcommand('scripting', '5.0.0', 'slow scripting'),
+      helpSubcommand('5.0.0'),
       {
-        ...common,
         name: 'kill',
         arity: 2,
         flags: 'noscript allow_busy',
         since: '2.6.0',
         summary: 'Kill the script currently in execution',
         complexity: 'O(1)',
-        syntax: '',
         differs:
           'Kills the long script that runs on this node, which is the leader of its keys, even if it has written: nothing of it is stored.',
       },
       {
-        ...common,
         name: 'load',
         arity: 3,
         flags: 'noscript stale',
@@ -146,4 +131,4 @@ export const SCRIPTING_COMMANDS: readonly CommandSpec[] = [
       },
     ],
   },
-];
+]);

@@ -61,5 +61,5 @@ export function keylessHandlerOf({ fullName, handler }: Command): Handler | unde
 
 /** Returns true if the handler reads the state of the node. */
 export function needsServer({ spec, fullName }: Command): boolean {
-  return fullName === 'info' || spec.group === 'cluster' || spec.group === 'pubsub';
+  return fullName === 'info' || spec.family === 'cluster' || spec.family === 'pubsub';
 }

@@ -4,16 +4,17 @@
  */
 
 import type { CommandSpec } from '../table/command.ts';
-import { helpSubcommand, serverContainer } from '../table/containers.ts';
+import { container, helpSubcommand } from '../table/containers.ts';
+import { type CommandDefinition, commandFamily } from '../table/families.ts';
 import { UNSUPPORTED_ACL_SUBCOMMANDS, UNSUPPORTED_MODULE_SUBCOMMANDS } from './unsupported-metadata.ts';
 
-const common = { group: 'server', complexity: 'O(1)', order: 'free' } as const;
-const adminCommand = { ...common, flags: 'admin noscript loading stale', categories: 'admin slow dangerous' };
-const publicCommand = { ...common, flags: 'noscript loading stale', categories: 'slow' };
+const common = { complexity: 'O(1)', order: 'free' } as const;
+const adminCommand = { ...common, flags: 'admin noscript loading stale' };
+const publicCommand = { ...common, flags: 'noscript loading stale' };
 
 const onShards = 'request_policy:all_shards response_policy:special';
 
-const acl = serverContainer('acl', '6.0.0', 'A container for access control commands', [
+const acl = container('acl', '6.0.0', 'A container for access control commands', [
   {
     ...publicCommand,
     name: 'cat',
@@ -27,7 +28,6 @@ const acl = serverContainer('acl', '6.0.0', 'A container for access control comm
     name: 'whoami',
     arity: 2,
     since: '6.0.0',
-    syntax: '',
     summary: 'Return the username of the connection',
   },
   {
@@ -43,7 +43,6 @@ const acl = serverContainer('acl', '6.0.0', 'A container for access control comm
     name: 'list',
     arity: 2,
     since: '6.0.0',
-    syntax: '',
     summary: 'List the users and their rules',
   },
   { ...adminCommand, name: 'users', arity: 2, since: '6.0.0', syntax: '', summary: 'List the usernames' },
@@ -81,7 +80,6 @@ const acl = serverContainer('acl', '6.0.0', 'A container for access control comm
     name: 'save',
     arity: 2,
     since: '6.0.0',
-    syntax: '',
     summary: 'Do nothing: users are persisted when they are changed',
   },
   {
@@ -102,25 +100,24 @@ const acl = serverContainer('acl', '6.0.0', 'A container for access control comm
     differs: 'Per node. A denial inside a script is logged on the node that ran the script.',
   },
   ...UNSUPPORTED_ACL_SUBCOMMANDS,
-  helpSubcommand('server', '6.0.0'),
+  helpSubcommand('6.0.0'),
 ]);
 
-const modules = serverContainer('module', '4.0.0', 'A container for module commands', [
+const modules = container('module', '4.0.0', 'A container for module commands', [
   {
     ...adminCommand,
     name: 'list',
     arity: 2,
     flags: 'admin noscript',
     since: '4.0.0',
-    syntax: '',
     tips: 'nondeterministic_output_order',
     summary: 'List the loaded modules (always empty)',
   },
   ...UNSUPPORTED_MODULE_SUBCOMMANDS,
-  helpSubcommand('server', '5.0.0'),
+  helpSubcommand('5.0.0'),
 ]);
 
-export const DIAGNOSTICS_COMMANDS: readonly CommandSpec[] = [
+export const DIAGNOSTICS_COMMANDS: readonly CommandSpec[] = commandFamily('server', [
   acl,
   modules,
   {
@@ -128,7 +125,6 @@ export const DIAGNOSTICS_COMMANDS: readonly CommandSpec[] = [
     name: 'debug',
     arity: -2,
     since: '1.0.0',
-    syntax: '',
     summary: 'Describe how a key is stored: `DEBUG OBJECT key`',
     order: 'barrier',
     differs:
@@ -139,23 +135,20 @@ export const DIAGNOSTICS_COMMANDS: readonly CommandSpec[] = [
     name: 'lolwut',
     arity: -1,
     flags: 'readonly fast',
-    categories: 'read fast',
     since: '5.0.0',
     summary: 'Return the server version',
     syntax: '[VERSION version:integer]',
   },
-];
+]);
 
 /** The subcommands of MEMORY other than USAGE. */
-export const MEMORY_DIAGNOSTICS: readonly CommandSpec[] = [
+export const MEMORY_DIAGNOSTICS: readonly CommandDefinition[] = [
   {
     ...common,
     name: 'doctor',
     arity: 2,
     flags: '',
-    categories: 'slow',
     since: '4.0.0',
-    syntax: '',
     tips: `nondeterministic_output ${onShards}`,
     summary: 'Return a human-readable memory report',
   },
@@ -164,9 +157,7 @@ export const MEMORY_DIAGNOSTICS: readonly CommandSpec[] = [
     name: 'malloc-stats',
     arity: 2,
     flags: '',
-    categories: 'slow',
     since: '4.0.0',
-    syntax: '',
     tips: `nondeterministic_output ${onShards}`,
     summary: 'Return allocator statistics (not available)',
   },
@@ -175,9 +166,7 @@ export const MEMORY_DIAGNOSTICS: readonly CommandSpec[] = [
     name: 'purge',
     arity: 2,
     flags: '',
-    categories: 'slow',
     since: '4.0.0',
-    syntax: '',
     tips: 'request_policy:all_shards response_policy:all_succeeded',
     summary: 'Ask the allocator to release memory (no effect)',
   },
@@ -186,9 +175,7 @@ export const MEMORY_DIAGNOSTICS: readonly CommandSpec[] = [
     name: 'stats',
     arity: 2,
     flags: '',
-    categories: 'slow',
     since: '4.0.0',
-    syntax: '',
     tips: `nondeterministic_output ${onShards}`,
     summary: 'Return the memory usage of the process',
     differs: 'Returns only the fields that Dure measures.',

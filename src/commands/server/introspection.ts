@@ -173,7 +173,7 @@ function docsOf(command: Command): MapReply {
   const pairs: [RespValue, RespValue][] = [
     ['summary', spec.summary],
     ['since', spec.since],
-    ['group', spec.group],
+    ['group', spec.family],
     ['complexity', spec.complexity],
   ];
   const args = parseSyntax(spec.syntax);

@@ -4,6 +4,7 @@
  */
 
 import type { CommandSpec } from '../table/command.ts';
+import { type CommandDefinition, commandFamily } from '../table/families.ts';
 
 type Row = readonly [
   name: string,
@@ -14,17 +15,15 @@ type Row = readonly [
   tips?: string,
 ];
 
-function unsupported(group: string, refusal: string, rows: readonly Row[], categories = ''): CommandSpec[] {
+function unsupported(refusal: string, rows: readonly Row[]): CommandDefinition[] {
   return rows.map(([name, arity, flags, since, syntax, tips = '']) => ({
     name,
     arity,
     flags,
     tips,
-    group,
     since,
     syntax,
     refusal,
-    categories: `admin ${flags.endsWith('fast') ? 'fast' : 'slow'} dangerous${categories}`,
     summary: `Not supported: ${refusal}`,
     complexity: 'O(1)',
     order: 'free',
@@ -39,9 +38,8 @@ export const REPLICA_REFUSAL =
   'there is no master-replica replication: every node accepts writes and replicates them itself; use `dure import` and `dure export` to move data from and to Redis';
 
 /** Unsupported top-level commands. */
-export const UNSUPPORTED_COMMANDS: readonly CommandSpec[] = [
+export const UNSUPPORTED_COMMANDS: readonly CommandSpec[] = commandFamily('server', [
   ...unsupported(
-    'server',
     'a node writes no RDB or AOF file: use `dure backup` to back up the cluster, or `dure export` for one RDB file',
     [
       ['save', 1, `${adminFlags} no_multi`, '1.0.0', ''],
@@ -49,7 +47,7 @@ export const UNSUPPORTED_COMMANDS: readonly CommandSpec[] = [
       ['bgrewriteaof', 1, adminFlags, '1.0.0', ''],
     ],
   ),
-  ...unsupported('server', REPLICA_REFUSAL, [
+  ...unsupported(REPLICA_REFUSAL, [
     ['replicaof', 3, replicationFlags, '5.0.0', replicaofSyntax],
     ['slaveof', 3, replicationFlags, '1.0.0', replicaofSyntax],
     [
@@ -61,26 +59,23 @@ export const UNSUPPORTED_COMMANDS: readonly CommandSpec[] = [
     ],
     ['psync', -3, `${adminFlags} no_multi`, '2.8.0', 'replicationid:string offset:integer'],
   ]),
-  ...unsupported('server', 'to stop a node, send SIGTERM to its process', [
+  ...unsupported('to stop a node, send SIGTERM to its process', [
     [
       ...(['shutdown', -1, 'admin noscript loading stale no_multi allow_busy', '7.0.0'] as const),
       '[save-selector=NOSAVE|SAVE] [NOW] [FORCE] [ABORT]',
     ],
   ]),
-];
+]);
 
-export const UNSUPPORTED_CLIENT_SUBCOMMANDS: readonly CommandSpec[] = unsupported(
-  'connection',
+export const UNSUPPORTED_CLIENT_SUBCOMMANDS: readonly CommandDefinition[] = unsupported(
   'clients cannot be paused: there is no master failover to pause them for',
   [
     ['pause', -3, 'admin noscript loading stale', '2.9.50', 'timeout [mode=WRITE|ALL]'],
     ['unpause', 2, 'admin noscript loading stale', '6.2.0', ''],
   ],
-  ' connection',
 );
 
-export const UNSUPPORTED_CONFIG_SUBCOMMANDS: readonly CommandSpec[] = unsupported(
-  'server',
+export const UNSUPPORTED_CONFIG_SUBCOMMANDS: readonly CommandDefinition[] = unsupported(
   'the configuration file is never rewritten: edit it to keep a CONFIG SET change across restarts',
   [
     [
@@ -94,14 +89,12 @@ export const UNSUPPORTED_CONFIG_SUBCOMMANDS: readonly CommandSpec[] = unsupporte
   ],
 );
 
-export const UNSUPPORTED_ACL_SUBCOMMANDS: readonly CommandSpec[] = unsupported(
-  'server',
+export const UNSUPPORTED_ACL_SUBCOMMANDS: readonly CommandDefinition[] = unsupported(
   'there is no ACL file: ACL SETUSER replicates users to all nodes, which persist them',
   [['load', 2, 'admin noscript loading stale', '6.0.0', '']],
 );
 
-export const UNSUPPORTED_MODULE_SUBCOMMANDS: readonly CommandSpec[] = unsupported(
-  'server',
+export const UNSUPPORTED_MODULE_SUBCOMMANDS: readonly CommandDefinition[] = unsupported(
   'modules are not supported',
   [
     ['load', -3, adminFlags, '4.0.0', 'path [arg]...'],
@@ -112,8 +105,7 @@ export const UNSUPPORTED_MODULE_SUBCOMMANDS: readonly CommandSpec[] = unsupporte
 
 const clusterFlags = 'admin stale no_async_loading';
 
-export const UNSUPPORTED_CLUSTER_SUBCOMMANDS: readonly CommandSpec[] = unsupported(
-  'cluster',
+export const UNSUPPORTED_CLUSTER_SUBCOMMANDS: readonly CommandDefinition[] = unsupported(
   'slots are assigned automatically; use `dure node` to change the membership',
   [
     ['addslots', -3, clusterFlags, '3.0.0', 'slot...'],

@@ -14,7 +14,7 @@ import type { KeyMode } from './pipeline-order.ts';
 /** The part of `Command` that tracking needs. */
 export interface CommandTraits {
   readonly fullName: string;
-  readonly spec: { readonly group: string };
+  readonly spec: { readonly family: string };
   readonly flags: ReadonlySet<string>;
 }
 

@@ -78,7 +78,7 @@ export class Tracking implements CachingClient {
     this.isExcepted = false;
     if (!isTracked) return;
     if (fullName === 'exec') this.#trackQueued(call);
-    else if (spec.group === 'scripting' || call.command.flags.has('readonly')) {
+    else if (spec.family === 'scripting' || call.command.flags.has('readonly')) {
       for (const key of call.keys) this.#track(key);
     }
   }
@@ -87,7 +87,7 @@ export class Tracking implements CachingClient {
     const { table } = context;
     for (const { index, keys } of this.#session.queued?.list ?? []) {
       const { flags, spec } = table.all[index]!;
-      if (flags.has('readonly') || spec.group === 'scripting') for (const key of keys) this.#track(key);
+      if (flags.has('readonly') || spec.family === 'scripting') for (const key of keys) this.#track(key);
     }
   }
 

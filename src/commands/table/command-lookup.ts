@@ -76,8 +76,8 @@ const indexWrites = new Set(['sadd', 'smove', 'zadd', 'zincrby', 'geoadd']);
 const queueWrites = new Set(['lpush', 'rpush', 'lpushx', 'rpushx', 'linsert', 'lmove', 'rpoplpush', 'xadd']);
 
 /** A script may write data as well as a queue. */
-function rankOf({ name, group }: CommandSpec): WriteRank {
-  return queueWrites.has(name) ? 2 : indexWrites.has(name) || group === 'scripting' ? 1 : 0;
+function rankOf({ name, family }: CommandSpec): WriteRank {
+  return queueWrites.has(name) ? 2 : indexWrites.has(name) || family === 'scripting' ? 1 : 0;
 }
 
 function prepare(
@@ -147,8 +147,8 @@ function equalIgnoringCase(known: Uint8Array, name: Uint8Array): boolean {
   return true;
 }
 
-/** The read commands of other groups run as transactions, or ask other nodes. */
-const rowReadingGroups: ReadonlySet<string> = new Set([
+/** The read commands of other families run as transactions, or ask other nodes. */
+const rowReadingFamilies: ReadonlySet<string> = new Set([
   'string',
   'bitmap',
   'hash',
@@ -157,9 +157,9 @@ const rowReadingGroups: ReadonlySet<string> = new Set([
   'sorted-set',
 ]);
 
-function readsOneKey({ order, keys, group, flags }: CommandSpec, fullName: string): boolean {
+function readsOneKey({ order, keys, family, flags }: CommandSpec, fullName: string): boolean {
   const hasOneKey =
     keys?.first === 1 && keys.last === 1 && keys.countAt === undefined && keys.after === undefined;
-  const isOfRow = rowReadingGroups.has(group) || ['ttl', 'pttl', 'type'].includes(fullName);
+  const isOfRow = rowReadingFamilies.has(family) || ['ttl', 'pttl', 'type'].includes(fullName);
   return order === 'read' && hasOneKey && isOfRow && !flags.includes('blocking');
 }

@@ -66,7 +66,7 @@ export interface KeySpec {
   readonly flags: string;
 }
 
-/** The metadata of a command or subcommand. */
+/** The metadata of a command or subcommand. A metadata file may omit some fields; see `CommandDefinition`. */
 export interface CommandSpec {
   /** Lower case. A subcommand omits the name of its container. */
   readonly name: string;
@@ -86,6 +86,8 @@ export interface CommandSpec {
   readonly channels?: 'publish' | 'subscribe' | 'pattern';
   /** ACL categories without `@`, separated by spaces. */
   readonly categories: string;
+  /** For example `string` or `server`. COMMAND DOCS reports it under Redis's name for it, `group`. */
+  readonly family: string;
   readonly group: string;
   readonly since: string;
   readonly summary: string;
@@ -350,7 +352,7 @@ export class Call implements Footprint {
 
   /** A read-only script may still publish. */
   get isRepeatable(): boolean {
-    return this.mode === 'read' && this.command.spec.group !== 'scripting';
+    return this.mode === 'read' && this.command.spec.family !== 'scripting';
   }
 
   get keepsOrder(): boolean {

@@ -136,7 +136,7 @@ export class Division {
     const { keys, database } = this.#queued[at]!;
     if (keys.length > 0) return this.#slotOf(keys);
     // A script without declared keys may access any.
-    return this.#commandAt(at).spec.group === 'scripting' && this.#isSpanned(database)
+    return this.#commandAt(at).spec.family === 'scripting' && this.#isSpanned(database)
       ? WIDE_SLOT
       : undefined;
   }

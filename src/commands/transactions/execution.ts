@@ -164,7 +164,7 @@ export class Execution {
     const { protocol } = session;
     const { eventClasses } = data;
     const hasScript = part.some(
-      (at) => context.table.all[this.#queued[at]!.index]!.spec.group === 'scripting',
+      (at) => context.table.all[this.#queued[at]!.index]!.spec.family === 'scripting',
     );
     const seed = hasScript ? this.#call.seed() : undefined;
     const permissions = callerPermissionsOf(session);

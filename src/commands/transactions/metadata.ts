@@ -1,30 +1,25 @@
 /** Metadata of the transaction commands. See `commands.ts`. */
 
 import type { CommandSpec } from '../table/command.ts';
+import { commandFamily } from '../table/families.ts';
 
-export const TRANSACTIONS_COMMANDS: readonly CommandSpec[] = [
+export const TRANSACTIONS_COMMANDS: readonly CommandSpec[] = commandFamily('transactions', [
   {
     name: 'multi',
     arity: 1,
     flags: 'noscript loading stale fast allow_busy',
-    categories: 'fast transaction',
-    group: 'transactions',
     since: '1.2.0',
     summary: 'Mark the start of a transaction block',
     complexity: 'O(1)',
-    syntax: '',
     order: 'barrier',
   },
   {
     name: 'exec',
     arity: 1,
     flags: 'noscript loading stale skip_slowlog',
-    categories: 'slow transaction',
-    group: 'transactions',
     since: '1.2.0',
     summary: 'Execute all commands issued after MULTI',
     complexity: 'Depends on commands in the transaction',
-    syntax: '',
     order: 'barrier',
     differs: 'Atomic unless it is [split by slot](../coding/transactions.md#transactions-across-slots).',
   },
@@ -32,12 +27,9 @@ export const TRANSACTIONS_COMMANDS: readonly CommandSpec[] = [
     name: 'discard',
     arity: 1,
     flags: 'noscript loading stale fast allow_busy',
-    categories: 'fast transaction',
-    group: 'transactions',
     since: '2.0.0',
     summary: 'Discard all commands issued after MULTI',
     complexity: 'O(1)',
-    syntax: '',
     order: 'barrier',
   },
   {
@@ -45,8 +37,6 @@ export const TRANSACTIONS_COMMANDS: readonly CommandSpec[] = [
     arity: -2,
     flags: 'noscript loading stale fast allow_busy',
     keys: { first: 1, last: -1, step: 1, flags: 'RO' },
-    categories: 'fast transaction',
-    group: 'transactions',
     since: '2.2.0',
     summary: 'Watch the given keys to determine execution of the MULTI/EXEC block',
     complexity: 'O(1)',
@@ -59,12 +49,9 @@ export const TRANSACTIONS_COMMANDS: readonly CommandSpec[] = [
     name: 'unwatch',
     arity: 1,
     flags: 'noscript loading stale fast allow_busy',
-    categories: 'fast transaction',
-    group: 'transactions',
     since: '2.2.0',
     summary: 'Forget about all watched keys',
     complexity: 'O(1)',
-    syntax: '',
     order: 'free',
   },
-];
+]);

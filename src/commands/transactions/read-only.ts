@@ -17,7 +17,7 @@ export function isReadOnly(command: Command, args: readonly Uint8Array[]): boole
   if (flags.has('readonly')) return true;
   // SORT and GEORADIUS write only to a destination key.
   if (spec.keys?.after !== undefined) return keysOf(command, args).length === 1;
-  if (spec.group !== 'scripting') return false;
+  if (spec.family !== 'scripting') return false;
   if (fullName === 'fcall') return isPackedReadOnly(args[1]!);
   try {
     return readScript(args[1]!).isReadOnly;

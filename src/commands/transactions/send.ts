@@ -41,7 +41,7 @@ export function sendTransaction(
   // A batch across groups fails rather than move a large value or collection, and its commands then run one by one.
   const isBatched = first.stage === 'batched';
   const name = isBatched && first.node.hasOlderMember !== true ? PIPELINE_TRANSACTION : EXEC_TRANSACTION;
-  const hasScript = calls.some(({ command }) => command.spec.group === 'scripting');
+  const hasScript = calls.some(({ command }) => command.spec.family === 'scripting');
   const send = (commands: readonly (readonly Uint8Array[])[]): void => {
     const { database, protocol } = session;
     const { eventClasses } = data;
@@ -87,7 +87,7 @@ export function sendTransaction(
 
 /** Returns true for scripts and SORT, which find keys as they run, so the leader checks permissions. */
 function findsKeys({ command: { spec } }: Call): boolean {
-  return spec.group === 'scripting' || spec.keys?.isIncomplete === true;
+  return spec.family === 'scripting' || spec.keys?.isIncomplete === true;
 }
 
 /**

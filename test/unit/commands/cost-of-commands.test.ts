@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { OPERATIONS } from '../../../sim/world/resp.ts';
 import { COMMANDS } from '../../../src/commands/metadata.ts';
-import { VALUE_GROUPS } from '../../../src/commands/multi-key.ts';
+import { VALUE_FAMILIES } from '../../../src/commands/multi-key.ts';
 import { COST_SAMPLES, costOf, measureSamples } from '../../support/command-costs.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
 import { PumpedClient, shown } from '../../support/pumped-commands.ts';
@@ -27,7 +27,7 @@ describe('the cost of a command', () => {
       ...wholeValueCommands.split(/\s+/),
     ]);
     const onValues = COMMANDS.filter(
-      ({ group, keys, refusal }) => VALUE_GROUPS.has(group) && keys && !refusal,
+      ({ family, keys, refusal }) => VALUE_FAMILIES.has(family) && keys && !refusal,
     );
     assert.deepEqual(
       onValues.map(({ name }) => name).filter((name) => !known.has(name)),

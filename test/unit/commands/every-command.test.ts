@@ -144,7 +144,7 @@ describe('every command', () => {
     const mismatched: string[] = [];
     for (const command of commands) {
       const { fullName, flags, spec } = command;
-      if (!hasKeys(command) || spec.group === 'scripting' || spec.refusal !== undefined) continue;
+      if (!hasKeys(command) || spec.family === 'scripting' || spec.refusal !== undefined) continue;
       // BITFIELD writes nothing without further arguments.
       const extraArgs = fullName === 'bitfield' ? ['SET', 'u8', '0', '1'] : [];
       const args = [...callOf(command, foreign, slot), ...extraArgs].map(bytesOf);

@@ -86,7 +86,7 @@ describe('fuzzed input', () => {
   });
 });
 
-/** The commands that create a key of each type, by command group. The element names are those of `invocationsOf`. */
+/** The commands that create a key of each type, by command family. The element names are those of `invocationsOf`. */
 const contents: Readonly<Record<string, Words>> = {
   missing: [],
   string: ['SET # 10'],
@@ -149,8 +149,8 @@ function makeSender(): (words: Words, kind: string, isQueued: boolean) => void {
 /** Describes the first invocation of the command that throws or gets no reply, if there is one. */
 function faultOf(command: Command, random: Prng): string | undefined {
   const send = makeSender();
-  const { group, keys } = command.spec;
-  const ownKind = group === 'bitmap' ? 'string' : group;
+  const { family, keys } = command.spec;
+  const ownKind = family === 'bitmap' ? 'string' : family;
   const all = keys === undefined ? ['missing'] : kinds;
   const tried = new Set<string>();
   for (const whole of invocationsOf(command, random)) {

@@ -73,7 +73,7 @@ describe('the command table', () => {
       );
       const writes = spec.flags.split(' ').includes('write');
       // The writes of a script are not known in advance.
-      if (spec.group !== 'scripting') assert.equal(spec.order !== 'read', writes, `${fullName}: flag write`);
+      if (spec.family !== 'scripting') assert.equal(spec.order !== 'read', writes, `${fullName}: flag write`);
     });
   });
 
