@@ -41,7 +41,7 @@ const utf8Decoder = new TextDecoder();
 
 /** From this length on, the platform's UTF-8 codec converts ASCII faster than a loop. */
 const codecBytesMin = 256;
-/** Binary data nearly always has a byte above 127 among so many. */
+/** A sample of this length nearly always contains a byte above 127 if the data is binary. */
 const sampledBytes = 16;
 
 /** Converts byte strings of more than 64 bytes. The arguments are those of `byteString` and `writeText`. */

@@ -54,7 +54,7 @@ export function* forEachInSteps<T>(items: readonly T[], visit: (item: T, at: num
   }
 }
 
-/** Up to so many items are visited at once, which saves a typical command the cost of its generators. */
+/** The most items that are visited without a pause, which saves a typical command the cost of its generators. */
 const unpausedItems = 4 * STEP_ITEMS;
 
 /** Visits the items, in steps if they are many, and then returns `result()`. */
@@ -91,7 +91,7 @@ export function* filterInSteps<T>(items: readonly T[], isKept: (item: T, at: num
   return kept;
 }
 
-/** Up to so many items are sorted at once. A longer sort merges as many in one step. */
+/** The most items that are sorted without a pause. A longer sort merges as many in one step. */
 const sortedItems = 4096;
 
 /** Returns the items in order, and may reorder `items`. The sort is stable only for a few thousand items. */

@@ -10,7 +10,7 @@
  * keys and once for the others.
  *
  * In the mode `split` and under weaker policies, a command that one transaction cannot run is divided. Those four are divided
- * into the groups of `src/commands/execution/key-groups.ts`, and the handler of any other runs here, key by key.
+ * into the transactions of `src/commands/execution/key-groups.ts`, and the handler of any other runs here, key by key.
  */
 
 import type { ByteString } from '../base/bytes.ts';
@@ -19,12 +19,12 @@ import { mayNeedSteps } from './dump/restore-steps.ts';
 import {
   areInOneSlot,
   COMMAND_KEYS_MAX,
+  divideKeys,
+  fitsSlotTransaction,
   hasLinearizablePolicy,
   INDEPENDENT_KEYS_MAX,
   isIndivisible,
-  isOneGroup,
   isTooLarge,
-  keyBatchesOf,
   lacksMajority,
   manyKeysError,
   maySpanSlots,
@@ -44,7 +44,7 @@ import {
 import { readSnapshot, readsSnapshotOfSlots } from './execution/snapshot.ts';
 import { replyBytes } from './monitoring/call-size.ts';
 import type { Call, Command, CommandSpec, Handler } from './table/command.ts';
-import { executeBatch, sendTransaction } from './transactions/send.ts';
+import { executeAsTransaction, sendTransaction } from './transactions/send.ts';
 
 /** The command families that operate on the values of their keys. */
 export const VALUE_FAMILIES: ReadonlySet<string> = new Set([
@@ -129,7 +129,7 @@ export function atomically({ name, keys, family, flags }: CommandSpec, byKey: Ha
       if (combine !== undefined && mixedKeysErrorOf(call) !== undefined)
         performEachKind(call, handler, byKey, combine);
       else if (call.mode === 'read') readSnapshot(call, byKey);
-      else executeBatch([call]);
+      else executeAsTransaction([call]);
     } else if (isInOneSlot(call) || !isAtomicAcrossSlots(call, combine !== undefined)) bySlot(call);
     else if (call.mode === 'read') readSnapshot(call, byKey);
     else writeAcrossSlots(call, bySlot, combine !== undefined || mixesDatabases(call, call.keys));
@@ -173,7 +173,8 @@ function writeAcrossSlots(call: Call, bySlot: Handler, canDivide: boolean): void
  * one transaction anyway.
  */
 export function mayShareTransaction(call: Call): boolean {
-  if (call.keys.length > 1) return !isBlind(call) && isOneGroup(call) && !mixesDatabases(call, call.keys);
+  if (call.keys.length > 1)
+    return !isBlind(call) && fitsSlotTransaction(call) && !mixesDatabases(call, call.keys);
   if (mayNeedSteps(call)) return false;
   // SET with an expiry is ordered as an update, but adds a sibling; a transaction would replace all siblings.
   return call.command.spec.order !== 'plain-write' || policyOf(call, call.key).conflicts !== 'siblings';
@@ -187,7 +188,7 @@ function isBlind({ command }: Call): boolean {
 function performInSlot(call: Call, byKey: Handler): void {
   if (call.mode === 'read') readSnapshot(call, byKey);
   else if (isBlind(call)) writeTogether(call, byKey);
-  else executeBatch([call]);
+  else executeAsTransaction([call]);
 }
 
 /**
@@ -228,12 +229,12 @@ function performDivided(call: Call, byKey: Handler, combine: Combine): void {
   }
   // A blind write adds a sibling; a transaction would replace all siblings.
   const keepsSiblings = (key: ByteString): boolean => policyOf(call, key).conflicts === 'siblings';
-  const { groups, singles } = keyBatchesOf(call, isBlind(call) ? keepsSiblings : undefined);
-  if (groups.length === 0) byKey(call);
-  else if (groups[0]!.length === keys.length) performInSlot(call, byKey);
+  const { shared, singles } = divideKeys(call, isBlind(call) ? keepsSiblings : undefined);
+  if (shared.length === 0) byKey(call);
+  else if (shared[0]!.length === keys.length) performInSlot(call, byKey);
   else {
-    const inSlot: Handler = (group) => performInSlot(group, byKey);
-    const parts = singles.length === 0 ? groups : [singles, ...groups];
+    const inSlot: Handler = (part) => performInSlot(part, byKey);
+    const parts = singles.length === 0 ? shared : [singles, ...shared];
     performParts(call, parts, (part) => (part === singles ? byKey : inSlot), combine);
   }
 }

@@ -1,5 +1,5 @@
 /**
- * Runs consecutive commands of a pipeline as one transaction, where each would otherwise wait a round trip for the one before.
+ * Combines consecutive commands of a pipeline into one transaction, where each would otherwise wait a round trip for the one before.
  * Each command succeeds or fails alone, as in EXEC. There are two such cases:
  *
  * - Commands on logged keys of several groups, which `session/pipeline-order.ts` keeps in order.
@@ -17,15 +17,15 @@ import { hasLargeKey, noteLargeKey } from './execution/large-keys.ts';
 import { replyCounted } from './execution/lookups.ts';
 import { trackExpiry } from './execution/snapshot.ts';
 import { mayShareTransaction, VALUE_FAMILIES } from './multi-key.ts';
-import { admitToBatch } from './once/commands.ts';
+import { admitCombinedId } from './once/commands.ts';
 import { type Footprint, GROUP_NONE, GROUP_WIDE } from './session/pipeline-order.ts';
 import { TRANSACTION_BYTES_MAX } from './session/queued-commands.ts';
 import { Call } from './table/command.ts';
-import { executeBatch, sendTransaction } from './transactions/send.ts';
+import { executeAsTransaction, sendTransaction } from './transactions/send.ts';
 
-/** The most scripts in one batch. Each may block the node until it moves to a thread. */
+/** The most scripts in one transaction. Each may block the node until it moves to a thread. */
 const scriptsMax = 16;
-/** The limits of a batch across groups. One node runs all such batches, and a larger one would delay the others. */
+/** The limits of a wide transaction. One node runs all of them, and a larger one would delay the others. */
 const keysMax = 256;
 const bytesMax = 1024 * 1024;
 /**
@@ -34,63 +34,63 @@ const bytesMax = 1024 * 1024;
  */
 const groupChangesMin = 8;
 
-/** Each command of a batch would meet these errors too, after another wait. */
+/** Each command of a transaction would meet these errors too, after another wait. */
 const sharedErrors: ReadonlySet<ErrorCode> = new Set(['deadline-exceeded', 'unavailable']);
 
 /** These commands may take an element for which a blocked client waits. */
 const takesElements = /pop|lmove/;
 
-/** Counts and logs a call that has joined the batch of `first`. */
+/** Counts and logs a call that has joined the transaction of `first`. */
 export type AdmitCall = (call: Call, first: Call) => void;
 
-/** Lets a call wait for the rest of the buffered input if that may join its batch, and returns true in that case. */
+/** Lets a call wait for the rest of the buffered input if that may join its transaction, and returns true in that case. */
 export function holdForInput(call: Call): boolean {
   const { hasMoreInput, replyMode, queued, subscriptions, held, pipeline } = call.session;
   if (!hasMoreInput || replyMode !== 'on' || queued !== undefined) return false;
   // A subscriber's commands must start in order; see `src/commands/session/message-order.ts`.
   if (subscriptions !== undefined && subscriptions.size > 0) return false;
-  if (pipeline.pending === 1 && mayLeadAcrossGroups(call)) call.stage = 'batched';
+  if (pipeline.pending === 1 && mayLeadWide(call)) call.stage = 'combined';
   else if (!mayLeadLeaderless(call)) return false;
   held.push(call);
   return true;
 }
 
-/** Runs a call together with commands that are queued behind it. Returns false if there is nothing to batch. */
-export function runInBatch(first: Call, admit: AdmitCall): boolean {
+/** Runs a call together with commands that are queued behind it. Returns false if no command can join it. */
+export function runCombined(first: Call, admit: AdmitCall): boolean {
   if (first.session.pipeline.waiting === 0) return false;
   const isLeaderless = first.group === GROUP_NONE;
-  const others = isLeaderless ? takeLeaderless(first) : takeAcrossGroups(first);
+  const others = isLeaderless ? takeLeaderless(first) : takeWide(first);
   if (others.length === 0) return false;
   for (const other of others) admit(other, first);
-  if (isLeaderless) executeBatch([first, ...others]);
-  else executeAcrossGroups([first, ...others]);
+  if (isLeaderless) executeAsTransaction([first, ...others]);
+  else executeWide([first, ...others]);
   return true;
 }
 
-// Across groups.
+// Wide transactions.
 
-function mayLeadAcrossGroups(call: Call): boolean {
+function mayLeadWide(call: Call): boolean {
   if (call.group === GROUP_NONE) return false;
   const { members, replicaCount } = call.node.table;
-  return members.length > replicaCount && mayRunAcrossGroups(call);
+  return members.length > replicaCount && mayRunWide(call);
 }
 
-function mayRunAcrossGroups(call: Call): boolean {
+function mayRunWide(call: Call): boolean {
   if (!(call.group >= 0 || call.group === GROUP_WIDE) || !call.keepsOrder) return false;
   if (hasLargeKey(call)) return false;
   return call.requestId === undefined && (isScript(call) || isValueCommand(call)) && !mayNeedSteps(call);
 }
 
-function takeAcrossGroups(first: Call): readonly Call[] {
-  if (!mayLeadAcrossGroups(first)) return [];
+function takeWide(first: Call): readonly Call[] {
+  if (!mayLeadWide(first)) return [];
   const { session, node } = first;
   const fits = sizeLimitOf(first, bytesMax);
   let keyCount = first.keys.length;
   const filled = new Set(first.rank > 0 ? first.keys : []);
   const joins = (next: Footprint): boolean => {
-    if (!(next instanceof Call) || !mayRunAcrossGroups(next) || !isPermitted(next)) return false;
+    if (!(next instanceof Call) || !mayRunWide(next) || !isPermitted(next)) return false;
     if (node.topology.hasSites && !maySpanSlots(first, [first.key, ...next.keys])) return false;
-    // Blocked clients are served after the batch. As in Redis, they must come before the next command that takes an element.
+    // Blocked clients are served after the transaction. As in Redis, they must come before the next command that takes an element.
     if (next.keys.some((key) => filled.has(key)) && takesElements.test(next.command.fullName)) return false;
     if (next.rank > 0) for (const key of next.keys) filled.add(key);
     keyCount += next.keys.length;
@@ -103,12 +103,12 @@ function takeAcrossGroups(first: Call): readonly Call[] {
   if (changes < (isReadOnly ? 1 : groupChangesMin)) return [];
   let left = others.length;
   session.pipeline.takeNext(() => left-- > 0);
-  for (const call of calls) call.stage = 'batched';
+  for (const call of calls) call.stage = 'combined';
   return others;
 }
 
-/** If the batch fails without an effect, each command runs alone, so that one key or command does not fail the others. */
-function executeAcrossGroups(calls: readonly Call[]): void {
+/** If the transaction fails without an effect, each command runs alone, so that one key or command does not fail the others. */
+function executeWide(calls: readonly Call[]): void {
   for (const call of calls) if (call.mode === 'read') trackExpiry(call);
   sendTransaction(calls, (error, replies) => {
     if (error !== undefined) noteForeignCollection(calls, error);
@@ -138,7 +138,7 @@ function mayLeadLeaderless(call: Call): boolean {
 
 function takeLeaderless(first: Call): readonly Call[] {
   const { session } = first;
-  // Batched reads would bypass client-side caching tracking.
+  // Combined reads would bypass client-side caching tracking.
   if (!mayLeadLeaderless(first) || session.tracking !== undefined) return [];
   const slot = slotOf(first.key);
   const isAlike = isInSlot(first, slot)
@@ -149,9 +149,9 @@ function takeLeaderless(first: Call): readonly Call[] {
   const joins = (next: Footprint): boolean => {
     if (!(next instanceof Call) || !(isScript(next) || (isValueCommand(next) && next.mode !== 'write')))
       return false;
-    return isPermitted(next) && isAlike(next) && admitToBatch(first, next) && fits(next);
+    return isPermitted(next) && isAlike(next) && admitCombinedId(first, next) && fits(next);
   };
-  return session.pipeline.takeBatch(first, joins) as Call[];
+  return session.pipeline.takeCombinable(first, joins) as Call[];
 }
 
 function isScriptAcrossSlots(call: Call): boolean {
@@ -162,7 +162,7 @@ function isInSlot({ keys }: Call, slot: number): boolean {
   return keys.every((key) => slotOf(key) === slot);
 }
 
-// The commands that any batch may hold. A transaction has one policy, so `DURE.WITH` keeps a command out.
+// The commands that any transaction may hold. A transaction has one policy, so `DURE.WITH` keeps a command out.
 
 /** Returns true if a call only accesses the values or row metadata of its keys. */
 function isValueCommand({ command, keys, mode, barrier, isOverridden }: Call): boolean {
@@ -175,7 +175,7 @@ function isScript({ command, keys, isOverridden }: Call): boolean {
   return command.spec.family === 'scripting' && keys.length > 0 && !isOverridden;
 }
 
-/** Returns a function that adds a call to the batch of `first`, and returns false once that is too large. */
+/** Returns a function that adds a call to the transaction of `first`, and returns false once that is too large. */
 function sizeLimitOf(first: Call, argumentBytesMax: number): (next: Call) => boolean {
   let bytes = 0;
   let scripts = 0;

@@ -13,7 +13,7 @@ import type { ReadBarrier } from '../node/api/read-barrier.ts';
 import { copyArguments } from '../resp/feed.ts';
 import type { RespValue } from '../resp/value.ts';
 import { databasePrefix } from '../ring/databases.ts';
-import { keepsOrderAcrossGroups } from './cluster/cluster-clients.ts';
+import { keepsOrderBetweenGroups } from './cluster/cluster-clients.ts';
 import { internalErrorReply } from './error-replies.ts';
 import type { CallRecorder } from './monitoring/call-recorder.ts';
 import { admissionErrorOf } from './session/admission.ts';
@@ -61,7 +61,7 @@ export class Shortcuts {
     const barrier = this.#context.node.joinBarrier(key, options);
     if (barrier === undefined) return false;
     session.barrierQueue ??= new BarrierQueue();
-    if (session.barrierQueue.hasOtherGroup(barrier) && keepsOrderAcrossGroups(this.#context, session, key))
+    if (session.barrierQueue.hasOtherGroup(barrier) && keepsOrderBetweenGroups(this.#context, session, key))
       return false;
     session.barrierQueue.add(
       new BarrierRead(this, session, command, copyArguments(args, slab), key, barrier, complete),

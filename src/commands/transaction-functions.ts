@@ -41,10 +41,10 @@ import { Statistics } from './monitoring/statistics.ts';
 import { executeStepOnce, recordOfStep } from './once/exec-steps.ts';
 import type { IdempotencyRecord } from './once/idempotency-records.ts';
 import {
-  BATCH_ONCE_TRANSACTION,
-  batchOnceTransaction,
   CLAIM,
   CLAIM_TRANSACTION,
+  CONDITIONAL_ONCE_TRANSACTION,
+  conditionalOnceTransaction,
 } from './once/transactions.ts';
 import { type CallerPermissions, NO_CLIENT } from './scripting/caller.ts';
 import {
@@ -90,7 +90,7 @@ import {
 import {
   CONDITIONAL_BATCH_TRANSACTION,
   type CommandRunner,
-  conditionalBatchTransaction,
+  conditionalTransaction,
 } from './transactions/conditional-batch.ts';
 import { FixedInputs } from './transactions/fixed-inputs.ts';
 import { TransactionKeys } from './transactions/transaction-keys.ts';
@@ -608,14 +608,14 @@ export function transactionFunctionsOf(scripts: ScriptsContext): ReadonlyMap<str
     Object.assign(exec.prepare!(args, key), { avoidsForeignCollections: true }),
   );
   const runner = commandRunner(scripts);
-  const batch = conditionalBatchTransaction(runner);
+  const conditional = conditionalTransaction(runner);
   return new Map<string, TransactionFunction>([
     [EXEC_TRANSACTION, exec],
     [PIPELINE_TRANSACTION, pipeline],
     [WAIT_TRANSACTION, transactionOf(prepareWait(exec))],
     [SCRIPT_TRANSACTION, script],
-    [CONDITIONAL_BATCH_TRANSACTION, batch],
-    [BATCH_ONCE_TRANSACTION, batchOnceTransaction(batch)],
+    [CONDITIONAL_BATCH_TRANSACTION, conditional],
+    [CONDITIONAL_ONCE_TRANSACTION, conditionalOnceTransaction(conditional)],
     [GET_VALUES_TRANSACTION, GET_VALUES],
     [CLAIM_TRANSACTION, CLAIM],
     [LOAD_TRANSACTION, LOAD],

@@ -6,7 +6,7 @@
  * from the next key on (`from`). Other jobs can run in between, a restart loses little work, and at most one
  * SSTable is stored twice.
  *
- * A compaction in progress is therefore a group of runs with the same `from`, directly followed by the output
+ * A compaction in progress is therefore a sequence of runs with the same `from`, directly followed by the output
  * so far. Newer runs may be compacted meanwhile, or too many would pile up during a long compaction.
  */
 

@@ -25,10 +25,10 @@ const KEY_LENGTH = 2;
 const LENGTH = 3;
 const KEY_END = 4;
 
-const rowsPerGroupingStep = 512;
+const rowsPerBucketingStep = 512;
 const rowsPerSortingStep = 256;
-/** The rows of a batch are loaded together, so that their cache misses overlap. */
-const batchRowsMin = 32;
+/** The rows of a slice are loaded together, so that their cache misses overlap. */
+const sliceRowsMin = 32;
 const cacheLineBytes = 64;
 /** Receives what `#preload` reads, so that the compiler cannot omit the reads. */
 const preloaded = new Uint8Array(1);
@@ -77,9 +77,9 @@ export class FlushRows {
   /** Groups rows by their keys' prefixes. @param memory the contents of the WAL file */
   static *of(memory: Uint8Array, locations: RowLocations): Job<FlushRows> {
     const rows = new FlushRows(memory);
-    const prefixes = new Uint16Array(rowsPerGroupingStep);
-    for (let first = 0; first < locations.offsets.length; first += rowsPerGroupingStep) {
-      const count = Math.min(rowsPerGroupingStep, locations.offsets.length - first);
+    const prefixes = new Uint16Array(rowsPerBucketingStep);
+    for (let first = 0; first < locations.offsets.length; first += rowsPerBucketingStep) {
+      const count = Math.min(rowsPerBucketingStep, locations.offsets.length - first);
       rows.#add(locations, first, count, prefixes);
       yield count / 8;
     }
@@ -112,32 +112,32 @@ export class FlushRows {
   }
 
   /** Returns the next rows in key order, or none at the end. */
-  *nextBatch(): Job<readonly number[]> {
-    const groups: number[][] = [];
+  *nextSlice(): Job<readonly number[]> {
+    const buckets: number[][] = [];
     let count = 0;
-    while (count < batchRowsMin) {
+    while (count < sliceRowsMin) {
       const prefix = this.#rows.prefixes.next(this.#prefix);
       if (prefix < 0) break;
       this.#prefix = prefix + 1;
-      const group = this.#rows.rowsOf(prefix);
-      groups.push(group);
-      count += group.length;
+      const bucket = this.#rows.rowsOf(prefix);
+      buckets.push(bucket);
+      count += bucket.length;
     }
-    for (const group of groups) if (group.length <= rowsPerSortingStep) this.#preload(group);
-    const batch: number[] = [];
-    for (let group of groups) {
-      if (group.length <= rowsPerSortingStep) sortRows(group, this.#isBefore);
-      else group = yield* this.#sortInSteps(group);
-      for (const row of group) batch.push(row);
+    for (const bucket of buckets) if (bucket.length <= rowsPerSortingStep) this.#preload(bucket);
+    const slice: number[] = [];
+    for (let bucket of buckets) {
+      if (bucket.length <= rowsPerSortingStep) sortRows(bucket, this.#isBefore);
+      else bucket = yield* this.#sortInSteps(bucket);
+      for (const row of bucket) slice.push(row);
     }
-    return batch;
+    return slice;
   }
 
-  /** Sorting a large group at once would block the node, if the job runs on the main thread. */
-  *#sortInSteps(group: readonly number[]): Job<number[]> {
+  /** Sorting a large bucket at once would block the node, if the job runs on the main thread. */
+  *#sortInSteps(bucket: readonly number[]): Job<number[]> {
     const sorted: number[] = [];
-    for (let first = 0; first < group.length; first += rowsPerSortingStep) {
-      const added = group.slice(first, first + rowsPerSortingStep);
+    for (let first = 0; first < bucket.length; first += rowsPerSortingStep) {
+      const added = bucket.slice(first, first + rowsPerSortingStep);
       sortRows(added, this.#isBefore);
       mergeRowsInto(sorted, added, this.#isBefore);
       yield added.length;
@@ -146,11 +146,11 @@ export class FlushRows {
   }
 
   /** Reads each cache line of the rows' keys and inlined values. */
-  #preload(group: readonly number[]): void {
+  #preload(bucket: readonly number[]): void {
     const memory = this.#memory;
     const rows = this.#rows;
     let sum = 0;
-    for (const row of group) {
+    for (const row of bucket) {
       const at = rows.get(row, KEY_END);
       const last = at + Math.min(rows.get(row, LENGTH), INLINE_VALUE_BYTES_MAX) - 2;
       for (let line = at - rows.get(row, KEY_LENGTH); line < last; line += cacheLineBytes)

@@ -48,8 +48,8 @@ export function* flushMemtable(
   const find = sequentialFinder(yield* context.tables.open(tree.runs), host.store);
   let count = 0;
   let reads = host.fileReads;
-  for (let batch = yield* rows.nextBatch(); batch.length > 0; batch = yield* rows.nextBatch()) {
-    for (const row of batch) {
+  for (let slice = yield* rows.nextSlice(); slice.length > 0; slice = yield* rows.nextSlice()) {
+    for (const row of slice) {
       const key = rows.keyOf(row);
       const value = rows.valueOf(row);
       const old = find(key);

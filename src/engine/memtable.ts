@@ -2,7 +2,7 @@
  * The memtable: the newest version of each row in one unflushed WAL file. Keys and values are not copied;
  * they stay in the WAL's write buffers, which are never reused, so views of them remain valid.
  *
- * Point lookups use a hash index. For ordered access, rows are grouped by two-byte key prefix. A small group
+ * Point lookups use a hash index. For ordered access, rows are grouped by two-byte key prefix. A small bucket
  * is sorted only when it is scanned, so writes do not pay for ordering. A large one is sorted as it grows, since sorting it at
  * once would block the node.
  */
@@ -14,7 +14,7 @@ import type { Cursor } from './cursor.ts';
 import { type IsBefore, mergeRowsInto, sortRows } from './ordered-keys.ts';
 import { PackedRows } from './packed-rows.ts';
 import { prefixOf } from './prefix.ts';
-import { GROUP_KEYS_MAX, preloadBytes } from './preload.ts';
+import { PRELOAD_KEYS_MAX, preloadBytes } from './preload.ts';
 import type { RowLocations, WalRow } from './worker-port.ts';
 
 /** A buffer that holds part of a WAL file. */
@@ -49,11 +49,11 @@ interface Sorted {
 
 /** The order of fewer rows than this is not cached. */
 const sortedMin = 32;
-/** One new key in so many, chosen by its hash, has its group sorted if that has as many unsorted rows. */
+/** The sampling interval of new keys, which are chosen by hash. The bucket of a sampled key is sorted if it has as many unsorted rows. */
 const sortEvery = 256;
 
 /** Receives what `preload` reads, so that the compiler cannot omit the reads. */
-const preloaded = { rows: new Int32Array(GROUP_KEYS_MAX), ends: new Int32Array(GROUP_KEYS_MAX) };
+const preloaded = { rows: new Int32Array(PRELOAD_KEYS_MAX), ends: new Int32Array(PRELOAD_KEYS_MAX) };
 
 export type OrderedMemtable = Pick<Memtable, 'cursor'>;
 
@@ -111,7 +111,7 @@ export class Memtable {
     return undefined;
   }
 
-  /** Reads the memory that `find` needs for a group of keys; see `preload.ts`. */
+  /** Reads the memory that `find` needs for several keys; see `preload.ts`. */
   preload(hashes: Int32Array, count: number): void {
     const { rows, ends } = preloaded;
     for (let i = 0; i < count; i++) rows[i] = this.#index.find(hashes[i]!) - 1;

@@ -3,8 +3,8 @@
  * before the next, the processor waits for their misses together.
  */
 
-/** The most keys of one group. A processor tracks about so many cache misses at a time. */
-export const GROUP_KEYS_MAX = 16;
+/** The most keys that are preloaded together. A processor tracks about this number of cache misses at a time. */
+export const PRELOAD_KEYS_MAX = 16;
 
 const cacheLineBytes = 64;
 /** The processor finds the later lines of a long value by itself. */

@@ -8,7 +8,7 @@ import type { DiskFile, FileRange } from '../ports/disk.ts';
 import { type Frame, parseFrame, readFrame, readOrZero } from './frame.ts';
 
 const windowBytesMax = 64 * 1024;
-/** A read continues the previous one if it skips at most so many bytes. */
+/** The most bytes that a read may skip and still count as continuing the previous one. */
 const gapBytesMax = 10 * 1024;
 
 export class ReadAhead {

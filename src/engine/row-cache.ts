@@ -11,7 +11,7 @@ import { type ByteString, isTextAt, readU32, writeU32 } from '../base/bytes.ts';
 import type { PackedKey } from '../base/packed-key.ts';
 import { RowIndex } from '../base/row-index.ts';
 import { AdmissionFilter } from './cache.ts';
-import { GROUP_KEYS_MAX, preloadBytes } from './preload.ts';
+import { PRELOAD_KEYS_MAX, preloadBytes } from './preload.ts';
 
 /** An entry is key length, value length, key and value, aligned to 8 bytes. */
 const entryHeaderBytes = 8;
@@ -21,7 +21,7 @@ const offsetBits = 15;
 const pagesMax = 2 ** (31 - offsetBits) - 1;
 /** The length of an entry is unknown until its first cache line has arrived. */
 const preloadedEntryBytes = 160;
-const preloaded = new Int32Array(GROUP_KEYS_MAX);
+const preloaded = new Int32Array(PRELOAD_KEYS_MAX);
 
 class Generation {
   readonly #index: RowIndex = new RowIndex();
@@ -133,7 +133,7 @@ export class RowCache {
     return old === 0 ? undefined : this.#add(key, hash, this.#old.valueOf(old));
   }
 
-  /** Reads the memory that `get` usually needs for a group of keys; see `preload.ts`. */
+  /** Reads the memory that `get` usually needs for several keys; see `preload.ts`. */
   preload(hashes: Int32Array, count: number): void {
     this.#recent.preload(hashes, count);
   }

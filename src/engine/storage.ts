@@ -46,7 +46,7 @@ import { type Job, JobRunner } from './job.ts';
 import type { LsmTree } from './lsm-tree.ts';
 import { Memtable, type WalBuffer } from './memtable.ts';
 import { coldRangeOf, prefetchAll } from './prefetch.ts';
-import { GROUP_KEYS_MAX } from './preload.ts';
+import { PRELOAD_KEYS_MAX } from './preload.ts';
 import { readEntries } from './range-reader.ts';
 import { openStore, type UnflushedWal } from './recovery.ts';
 import { RowCache } from './row-cache.ts';
@@ -109,7 +109,7 @@ type Done = (error?: CodedError) => void;
 const spaceProbeKey: ByteString = '\xff\x00space';
 /** Writes stall with more memtables than this, including the active one. */
 const memtablesMax = 4;
-/** An fsync in the background delays no request, so it is overdue only after so many milliseconds. */
+/** How long a background fsync may take before it is overdue. The limit is generous, because it delays no request. */
 const syncMsMax = 1000;
 /** One that a caller of `afterSync` waits for is overdue much sooner. */
 const awaitedSyncMsMax = 20;
@@ -141,7 +141,7 @@ export class EngineStorage implements Storage, Prefetcher, StorageInspector {
   /** Rows read from the tree lately. */
   readonly #rowCache: RowCache;
   readonly #keys: PackedKey;
-  readonly #groupHashes: Int32Array = new Int32Array(GROUP_KEYS_MAX);
+  readonly #preloadHashes: Int32Array = new Int32Array(PRELOAD_KEYS_MAX);
   readonly #slab: Slab = new Slab();
   readonly #snapshots: Set<EngineSnapshot> = new Set();
   /** The unflushed WAL files with their memtables, newest first. */
@@ -268,9 +268,9 @@ export class EngineStorage implements Storage, Prefetcher, StorageInspector {
   }
 
   preload(keys: readonly ByteString[]): void {
-    const hashes = this.#groupHashes;
-    for (let first = 0; first < keys.length; first += GROUP_KEYS_MAX) {
-      const count = Math.min(GROUP_KEYS_MAX, keys.length - first);
+    const hashes = this.#preloadHashes;
+    for (let first = 0; first < keys.length; first += PRELOAD_KEYS_MAX) {
+      const count = Math.min(PRELOAD_KEYS_MAX, keys.length - first);
       for (let i = 0; i < count; i++) hashes[i] = this.#keys.hashOf(keys[first + i]!);
       this.#rowCache.preload(hashes, count);
       this.#active?.memtable.preloadValues(hashes, count);
@@ -376,13 +376,13 @@ export class EngineStorage implements Storage, Prefetcher, StorageInspector {
       }
       done(error, entries);
     };
-    // An empty write acts as a barrier behind all earlier batches.
+    // An empty write acts as a barrier behind all earlier write batches.
     if (this.#wal.hasQueued) this.#wal.write([], 'interval', read);
     else read();
   }
 
   /**
-   * Reads a range synchronously, ignoring batches that are still queued for the WAL.
+   * Reads a range synchronously, ignoring write batches that are still queued for the WAL.
    * @throws CodedError
    */
   readRange(query: RangeQuery): StorageEntry[] {
@@ -537,9 +537,9 @@ export class EngineStorage implements Storage, Prefetcher, StorageInspector {
   ): void {
     const { memtable } = this.#active!;
     let at = start;
-    const hashes = this.#groupHashes;
-    for (let first = 0; first < rows.length; first += GROUP_KEYS_MAX) {
-      const count = Math.min(GROUP_KEYS_MAX, rows.length - first);
+    const hashes = this.#preloadHashes;
+    for (let first = 0; first < rows.length; first += PRELOAD_KEYS_MAX) {
+      const count = Math.min(PRELOAD_KEYS_MAX, rows.length - first);
       for (let i = 0; i < count; i++) hashes[i] = this.#keys.hashOf(rows[first + i]!.key);
       memtable.preload(hashes, count);
       for (let i = 0; i < count; i++) {

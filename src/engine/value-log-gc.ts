@@ -105,16 +105,16 @@ export function* valueLogGc(
   const { prefixes } = rows;
   let memory = new Uint8Array(valueBytes);
   for (let prefix = prefixes.next(0); prefix >= 0; prefix = prefixes.next(prefix + 1)) {
-    const group = rows.rowsOf(prefix);
-    const keys = group.map((row) => rows.keyOf(row));
-    const order = group.map((_, i) => i);
+    const bucket = rows.rowsOf(prefix);
+    const keys = bucket.map((row) => rows.keyOf(row));
+    const order = bucket.map((_, i) => i);
     sortRows(order, (one, other) => keys[one]! < keys[other]!);
-    let cost = group.length;
+    let cost = bucket.length;
     // A row that was written again may refer to the same value twice. Both candidates then look live, and moving both
     // would write the key twice, and count its bytes twice.
     let lastMoved: ByteString | undefined;
     for (const i of order) {
-      const candidate = group[i]!;
+      const candidate = bucket[i]!;
       const key = keys[i]!;
       const reads = context.host.fileReads + host.fileReads;
       const row = key === lastMoved ? undefined : find(key);

@@ -1,8 +1,8 @@
 /**
- * The write-ahead log (WAL): appends batches, fsyncs them, and acknowledges each at the durability that it
+ * The write-ahead log (WAL): appends write batches, fsyncs them, and acknowledges each at the durability that it
  * requested.
  *
- * Batches that queue up during a write form the next commit, and share one fsync (group commit). They
+ * Write batches that queue up during a write form the next commit, and share one fsync (group commit). They
  * complete in submission order. A full WAL file is rotated, and later serves as a value log file.
  */
 
@@ -76,7 +76,7 @@ export interface WriteAheadLogOptions {
 }
 
 /**
- * A file is also full when it has one key per so many bytes of its size limit: small rows still use memory, and
+ * A file is also full when its number of keys reaches its size limit divided by this: small rows still use memory, and
  * deletes leave space to reclaim. An overwrite does neither.
  */
 const keyBytesMin = 256;
@@ -106,13 +106,13 @@ function writeRows(
 }
 
 export class WriteAheadLog {
-  /** While true, batches stay queued. */
+  /** While true, write batches stay queued. */
   isPaused = true;
   /** If true, the next commit starts a new file although the current one is not full. */
   isRotationRequested = false;
   /** The size of a commit that was rejected for lack of space; reset once one as large succeeds. */
   bytesRejected = 0;
-  /** Bytes of queued batches. */
+  /** Bytes of queued write batches. */
   bytesQueued = 0;
   commits = 0;
   syncs = 0;
@@ -142,15 +142,15 @@ export class WriteAheadLog {
   readonly #recentSyncsMs: number[] = [0, 0];
   #isDirectorySynced = false;
   #isWatermarkSynced = false;
-  /** The number of queued batches that need an fsync. */
+  /** The number of queued write batches that need an fsync. */
   #syncBatchesQueued = 0;
   /**
-   * The expected size of the next commit group: the batches that the last fsync served, plus those queued
+   * The expected size of the next group commit: the write batches that the last fsync served, plus those queued
    * behind it.
    */
-  #expectedGroupSize = 0;
-  /** True while batches are delayed so that the commit group can fill. */
-  #isGroupDelayed = false;
+  #expectedCommitSize = 0;
+  /** True while write batches are delayed so that more of them share the next group commit. */
+  #isCommitDelayed = false;
   /** The last fsync took longer than that delay. Otherwise delaying would cost more than it saves. */
   #isSyncSlow = false;
   #unsynced: DiskFile[] = [];
@@ -184,7 +184,7 @@ export class WriteAheadLog {
     return Math.max(this.syncingMs, Math.min(...this.#recentSyncsMs));
   }
 
-  /** True if some batches are not written yet. */
+  /** True if some write batches are not written yet. */
   get hasQueued(): boolean {
     return this.#isWriting || this.#queue.length > 0;
   }
@@ -195,12 +195,12 @@ export class WriteAheadLog {
     const mustSync = durability === 'always';
     this.#queue = appended(this.#queue, { rows, bytes, mustSync, done });
     this.bytesQueued += bytes;
-    if (mustSync && ++this.#syncBatchesQueued >= this.#expectedGroupSize) this.#isGroupDelayed = false;
-    else if (mustSync && this.#syncBatchesQueued === 1) this.#limitGroupDelay();
+    if (mustSync && ++this.#syncBatchesQueued >= this.#expectedCommitSize) this.#isCommitDelayed = false;
+    else if (mustSync && this.#syncBatchesQueued === 1) this.#limitCommitDelay();
     this.drainQueue();
   }
 
-  /** Writes queued batches, as far as allowed. */
+  /** Writes queued write batches, as far as allowed. */
   drainQueue(): void {
     if (this.#isDraining) return;
     this.#isDraining = true;
@@ -209,19 +209,19 @@ export class WriteAheadLog {
   }
 
   /**
-   * True if the next batch cannot be written yet.
+   * True if the next write batch cannot be written yet.
    *
-   * A batch that needs an fsync waits for the fsync in flight, and then commits with all that arrived
+   * A write batch that needs an fsync waits for the fsync in flight, and then commits with all that arrived
    * meanwhile. If it were written at once, a power loss could keep it but lose the previous commit, which
    * would look like data loss.
    *
    * Clients that were just acknowledged often write again immediately. An fsync started at once would miss
-   * them, making each wait for two. So it starts when the group is as large as the last one, or after a
+   * them, making each wait for two. So it starts when the commit is as large as the last one, or after a
    * millisecond.
    */
   get #mustWait(): boolean {
     const next = this.#queue[0];
-    const isBehindSync = this.#isSyncing || this.#isCompleting || this.#isGroupDelayed;
+    const isBehindSync = this.#isSyncing || this.#isCompleting || this.#isCommitDelayed;
     return next === undefined || this.#isWriting || this.isPaused || (isBehindSync && next.mustSync);
   }
 
@@ -276,7 +276,7 @@ export class WriteAheadLog {
     this.#options.durable.file.close();
   }
 
-  /** Fails all pending batches and waits. */
+  /** Fails all pending write batches and waits. */
   fail(error: CodedError): void {
     this.#failure = error;
     const waiting = [...this.#completions.splice(this.#completed), ...this.#queue, ...this.#durableWaits];
@@ -349,7 +349,7 @@ export class WriteAheadLog {
     });
   }
 
-  /** Dequeues the batches of the next commit: at least one. */
+  /** Dequeues the write batches of the next commit: at least one. */
   #dequeue(): Batch[] {
     let count = 0;
     let bytes = 0;
@@ -427,23 +427,23 @@ export class WriteAheadLog {
   #synced(commit: number): void {
     this.#durableCommit = commit;
     this.#options.durable.write(this.#options.store, commit);
-    this.#startGroupDelay(commit);
+    this.#startCommitDelay(commit);
     this.#complete();
   }
 
-  #startGroupDelay(commit: number): void {
+  #startCommitDelay(commit: number): void {
     let served = 0;
     for (const each of this.#completions) if (each.mustSync && each.commit <= commit) served++;
-    this.#expectedGroupSize = served + this.#syncBatchesQueued;
-    this.#isGroupDelayed = this.#isSyncSlow && this.#expectedGroupSize > 1 && served > 0;
-    if (this.#syncBatchesQueued > 0) this.#limitGroupDelay();
+    this.#expectedCommitSize = served + this.#syncBatchesQueued;
+    this.#isCommitDelayed = this.#isSyncSlow && this.#expectedCommitSize > 1 && served > 0;
+    if (this.#syncBatchesQueued > 0) this.#limitCommitDelay();
   }
 
-  /** Limits the group commit delay, now that a batch is waiting. */
-  #limitGroupDelay(): void {
-    if (!this.#isGroupDelayed) return;
+  /** Limits the group commit delay, now that a write batch is waiting. */
+  #limitCommitDelay(): void {
+    if (!this.#isCommitDelayed) return;
     this.#soonUnlessSynced(() => {
-      this.#isGroupDelayed = false;
+      this.#isCommitDelayed = false;
       this.drainQueue();
     });
   }
@@ -456,7 +456,7 @@ export class WriteAheadLog {
     });
   }
 
-  /** Acknowledges, in order, the batches that have reached their requested durability. */
+  /** Acknowledges, in order, the write batches that have reached their requested durability. */
   #complete(): void {
     if (this.#isCompleting) return;
     this.#isCompleting = true;

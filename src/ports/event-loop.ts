@@ -1,5 +1,5 @@
 /**
- * The event-loop port. Each iteration is a batch: the node handles all input that arrived together, then
+ * The event-loop port. In each iteration, the node handles all input that arrived together, then
  * commits once and writes once to each peer. A node with pending output calls `wake`, and its driver calls
  * `endIteration` when the available input is exhausted.
  */

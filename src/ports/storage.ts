@@ -1,7 +1,7 @@
 /**
  * The storage port: an ordered map from byte strings to bytes, with atomic write batches.
  *
- * Point reads (`get`) are synchronous, batches (`write`) are acknowledged once durable, and ranges (`range`)
+ * Point reads (`get`) are synchronous, write batches (`write`) are acknowledged once durable, and ranges (`range`)
  * are read in pages. Every engine, real or simulated, passes `test/conformance/storage.ts`.
  *
  * Callbacks (`done`) run in a later event-loop iteration or, if the engine has nothing to wait for, before
@@ -12,8 +12,8 @@ import type { ByteString } from '../base/bytes.ts';
 import type { CodedError } from '../base/errors.ts';
 
 /**
- * How durable a batch is when `done` is called.
- * - `always`: fsynced, with one fsync for the whole batch. Survives a power loss.
+ * How durable a write batch is when `done` is called.
+ * - `always`: fsynced, with one fsync for the whole write batch. Survives a power loss.
  * - `interval`: written to the operating system, and fsynced within the engine's interval. Survives
  *   `kill -9`, but not a power loss within the interval.
  */
@@ -29,7 +29,7 @@ export interface StorageWrite {
   /** Receives the location of the value, so that later writes can name it as their `source`. */
   readonly place?: ValuePlace;
   /**
-   * States that the value equals a part of one that was submitted earlier, possibly in this batch. The engine may then store a
+   * States that the value equals a part of one that was submitted earlier, possibly in this write batch. The engine may then store a
    * reference instead of a copy. It makes no difference whether the earlier write has failed, or its key has changed since.
    */
   readonly source?: ValueSource | undefined;
@@ -113,7 +113,7 @@ export interface StorageStats {
   readonly bytesMemory: number;
   /** Bytes on disk, 0 for a memory engine. Approximate. */
   readonly bytesDisk: number;
-  /** Batches committed, and fsyncs issued. */
+  /** Write batches committed, and fsyncs issued. */
   readonly commits: number;
   readonly syncs: number;
   /** True while writes are rejected for lack of space. Omitted by engines that cannot fill up. */
@@ -196,18 +196,18 @@ export interface Storage {
    * `lossRecorded` is called.
    */
   readonly loss?: string | undefined;
-  /** False if only unsynced batches may be missing, so that the store is in a state that it once had. */
+  /** False if only unsynced write batches may be missing, so that the store is in a state that it once had. */
   readonly isLossCertain?: boolean;
   /** Confirms that the loss is durably recorded elsewhere, so the next open need not report it. */
   lossRecorded?(): void;
   /**
    * Set by the node. Called when the engine reopens its files at runtime: either a full disk has space again,
-   * and rejected batches may have been stored after all, or damaged files were repaired, and `loss` describes
+   * and rejected write batches may have been stored after all, or damaged files were repaired, and `loss` describes
    * what is gone.
    */
   onReopened?: (() => void) | undefined;
   /**
-   * Returns the value of `key`, or undefined. Sees every acknowledged batch, and may see one in flight. The
+   * Returns the value of `key`, or undefined. Sees every acknowledged write batch, and may see one in flight. The
    * returned bytes are read-only.
    * @param isBrief the caller uses the bytes only until the next write, so the engine may then overwrite them
    * @throws CodedError `corrupt` or `storage-failed` if the engine cannot guarantee a correct result
@@ -228,7 +228,7 @@ export interface Storage {
   /** Returns the last time that `touch` noted, or 0. */
   touchedAt?(key: ByteString): number;
   /**
-   * By how many milliseconds fsyncs are overdue, which is sooner if `afterSync` waits for them. On a slow or hung device, batches
+   * By how many milliseconds fsyncs are overdue, which is sooner if `afterSync` waits for them. On a slow or hung device, write batches
    * of durability `interval` still complete, and only this shows it. Omitted by engines that write no files.
    */
   readonly syncOverdueMs?: number;
@@ -241,22 +241,22 @@ export interface Storage {
    * @throws CodedError as `get`
    */
   sizeOf?(key: ByteString): number;
-  /** Applies `batch` atomically. Batches are applied in submission order. */
+  /** Applies `batch` atomically. Write batches are applied in submission order. */
   write(batch: readonly StorageWrite[], durability: Durability, done: (error?: CodedError) => void): void;
   /**
-   * Calls `done` once all acknowledged batches are fsynced, or the engine has failed for good. Unlike a batch of durability
-   * `always`, it delays no later batch. Omitted by engines that write no files.
+   * Calls `done` once all acknowledged write batches are fsynced, or the engine has failed for good. Unlike a write batch of durability
+   * `always`, it delays no later write batch. Omitted by engines that write no files.
    */
   afterSync?(done: (error?: CodedError) => void): void;
   /**
-   * Announces that about so many of the stored bytes will soon be deleted, which replaces the previous estimate. It affects only
+   * Announces that about `bytes` of the stored data will soon be deleted, which replaces the previous estimate. It affects only
    * how the engine arranges its files. Omitted by engines that write none.
    */
   expectDeletions?(bytes: number): void;
   /** Stores one value synchronously. Omitted by engines that must wait for durability. */
   put?(key: ByteString, value: Uint8Array): void;
   /**
-   * Reads a key range in byte order. Sees every batch submitted before the call. Returns all entries up to
+   * Reads a key range in byte order. Sees every write batch submitted before the call. Returns all entries up to
    * the limits, or an error: unreadable entries are never skipped silently.
    */
   range(
@@ -264,7 +264,7 @@ export interface Storage {
     done: (error: CodedError | undefined, entries: readonly StorageEntry[]) => void,
   ): void;
   /**
-   * Returns a snapshot of all acknowledged batches. No batch may be in flight.
+   * Returns a snapshot of all acknowledged write batches. No write batch may be in flight.
    * @throws CodedError `storage-failed`
    */
   snapshot(): StorageSnapshot;

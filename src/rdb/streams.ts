@@ -159,7 +159,7 @@ function skipProducers(reader: RdbReader): void {
   skip(2);
 }
 
-/** A group's pending entries, in id order. They stay in the payload, because there may be millions. */
+/** A consumer group's pending entries, in id order. They stay in the payload, because there may be millions. */
 class PendingList {
   readonly #reader: RdbReader;
   /** The offset of each entry: its id, delivery time and delivery count. */

@@ -24,7 +24,7 @@ const stringBytesMax = 64 * 1024 * 1024;
 /** Limits what cannot be cut: one item. */
 const pieceBytesMax = stringBytesMax + 1024 * 1024;
 /**
- * Limits the last piece of a stream, which has its consumer groups whole: a group lists all its pending entries
+ * Limits the last piece of a stream, which has its consumer groups whole: a consumer group lists all its pending entries
  * before their consumers. An entry takes about 41 bytes here, and several times as much in a node's heap.
  */
 const groupsBytesMax = 2 * 1024 * 1024 * 1024;
@@ -99,7 +99,7 @@ const layoutsOfValkey: Readonly<Record<number, Layout>> = { 22: counted('string'
 const typeModule = 7;
 const typeArray = 28;
 const streamIdBytes = 16;
-/** A pending entry has an id, a time and a count in its group, and the id again in its consumer. */
+/** A pending entry has an id, a time and a count in its consumer group, and the id again in its consumer. */
 const pendingBytesMax = 2 * streamIdBytes + 8 + 9;
 
 function layoutOf(version: number, type: number): Layout | undefined {
@@ -400,7 +400,7 @@ function lengthBytesOf(count: number): number[] {
   return count < 0x40 ? [count] : [0x40 | (count >> 8), count & 0xff];
 }
 
-/** Returns the number of integers that follow the entries of a stream without groups and producers. */
+/** Returns the number of integers that follow the entries of a stream without consumer groups and producers. */
 function streamMetadataCountOf(type: number): number {
   return type >= TYPE.stream86 ? 14 : type >= TYPE.stream70 ? 9 : 4;
 }

@@ -141,10 +141,10 @@ export class DataSize {
     });
   }
 
-  /** Call it just before a batch is written, while no other is in flight. */
+  /** Call it just before a write batch is written, while no other is in flight. */
   beforeBatch(batch: readonly StorageWrite[]): void {
     if (this.#cursor === undefined) return;
-    // A row may be deleted and written again in one batch.
+    // A row may be deleted and written again in one write batch.
     const latest = new Map<RowKey, Row | undefined>();
     for (const { key, value } of batch) latest.set(key, value);
     for (const [key, value] of latest) this.beforeWrite(key, value);

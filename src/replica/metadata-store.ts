@@ -2,7 +2,7 @@
  * Read-your-writes access to the node's metadata records, such as hints and topology votes. Changes join
  * the replica's write batches, so they become durable atomically with the rows of the same iteration.
  *
- * A read checks the open write batch, then the batch in flight, then storage. If a batch fails, its records
+ * A read checks the open write batch, then the write batch in flight, then storage. If a write batch fails, its records
  * revert to their previous values, and `onLost` is notified so that derived counts can be corrected.
  */
 
@@ -91,7 +91,7 @@ export class MetadataStore {
   }
 
   /**
-   * Adds a record to the next write batch, but starts none. `value` is called when that batch is submitted, and `get` returns
+   * Adds a record to the next write batch, but starts none. `value` is called when that write batch is submitted, and `get` returns
    * the record only once it is stored.
    */
   putWithNextBatch(key: ByteString, value: () => Uint8Array, waiter: StoredWaiter): void {

@@ -9,7 +9,7 @@ import type { StorageWrite } from '../ports/storage.ts';
 import type { RowKey } from '../rows/key.ts';
 import type { Timestamp } from '../rows/row.ts';
 
-/** All results are dropped every so many ticks. A commit rarely takes a quarter of that time. */
+/** The interval, in ticks, at which all results are dropped. A commit rarely takes a quarter of that time. */
 const keptTicks = 8;
 
 export class RecentLookups {

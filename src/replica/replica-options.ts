@@ -42,9 +42,9 @@ export interface ReplicaOptions {
   readonly now?: () => number;
   /** Schedules the end of the event-loop iteration. */
   readonly wake: () => void;
-  /** Returns the metadata record to store with every batch: the clock's high-water mark. */
+  /** Returns the metadata record to store with every write batch: the clock's high-water mark. */
   readonly commitMetadata: () => StorageWrite | undefined;
-  /** Called when a batch, including that record, is durable. */
+  /** Called when a write batch, including that record, is durable. */
   readonly committed?: () => void;
   /**
    * Called when a read finds a row that fails its checksum. Returns false if the damage was already known.

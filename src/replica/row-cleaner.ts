@@ -62,7 +62,7 @@ export class RowCleaner {
   }
 
   /**
-   * Deletes rows with the next batch, skipping any that changed since they were read. Used when anti-entropy
+   * Deletes rows with the next write batch, skipping any that changed since they were read. Used when anti-entropy
    * finds that other replicas deleted them and collected the tombstones.
    * @returns the number of rows deleted
    */

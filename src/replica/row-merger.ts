@@ -199,7 +199,7 @@ export class RowMerger {
     rules: MergeRules,
   ): void {
     if (merged === old) {
-      // The local row subsumes the incoming one. It may not be durable yet, so the waiter shares the result of its batch.
+      // The local row subsumes the incoming one. It may not be durable yet, so the waiter shares the result of its write batch.
       const writeBatch = this.#pipeline.batchOf(rowKey);
       if (writeBatch === undefined) waiter?.stored(undefined);
       else this.#pipeline.waitFor(writeBatch, waiter);
@@ -211,7 +211,7 @@ export class RowMerger {
     }
   }
 
-  /** Adds the merged row to the batch, unless the fence or horizon rules out the incoming row. */
+  /** Adds the merged row to the write batch, unless the fence or horizon rules out the incoming row. */
   #stageIfAdmitted(
     rowKey: RowKey,
     row: Row,
@@ -227,7 +227,7 @@ export class RowMerger {
   // The memory engine.
 
   /**
-   * Returns true if the row can bypass batching: the engine writes synchronously, and no batch affects the
+   * Returns true if the row can bypass batching: the engine writes synchronously, and no write batch affects the
    * row.
    */
   mayPut(rowKey: RowKey): boolean {
@@ -287,7 +287,7 @@ export class RowMerger {
    * nothing if the stored row is intact.
    * @param now the current timestamp time, in milliseconds; Infinity if no write can be in flight
    *   (`src/node/repair/recovery/row-repair.ts`)
-   * @returns true if the next batch repairs the row
+   * @returns true if the next write batch repairs the row
    */
   replaceDamaged(rowKey: RowKey, row: Row | undefined, now: number): boolean {
     if (

@@ -1,5 +1,5 @@
 /**
- * Finds the local version of a row: in the open write batch, in the batch in flight, or in storage. A row from a
+ * Finds the local version of a row: in the open write batch, in the write batch in flight, or in storage. A row from a
  * persistent engine is verified against its checksum, and damage is reported.
  */
 

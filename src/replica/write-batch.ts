@@ -8,7 +8,7 @@ import type { CodedError } from '../base/errors.ts';
 import type { StorageWrite, ValueSource } from '../ports/storage.ts';
 
 /**
- * Backpressure limits, so that stalled storage cannot make a batch grow without bound. Further rows are
+ * Backpressure limits, so that stalled storage cannot make a write batch grow without bound. Further rows are
  * rejected.
  */
 const batchBytesMax = 64 * 1024 * 1024;
@@ -29,19 +29,19 @@ export interface WriteBatch {
   rows: Map<ByteString, RowWrite>;
   /** Changes made through `metadata-store.ts`, readable by key; undefined deletes. Allocated on first use. */
   metadata: Map<ByteString, Uint8Array | undefined> | undefined;
-  /** Writes that are not read back from the batch: node metadata and row deletions. */
+  /** Writes that are not read back from the write batch: node metadata and row deletions. */
   blindWrites: StorageWrite[];
-  /** Adds writes that are encoded only when the batch is submitted: those of the replicated logs. */
+  /** Adds writes that are encoded only when the write batch is submitted: those of the replicated logs. */
   readonly journals: ((writes: StorageWrite[]) => void)[];
   waiters: StoredWaiter[];
-  /** Bytes added to the batch, including rows that were replaced within it. */
+  /** Bytes added to the write batch, including rows that were replaced within it. */
   bytes: number;
-  /** The batch must be fsynced regardless of the configured durability. */
+  /** The write batch must be fsynced regardless of the configured durability. */
   isSynced: boolean;
   /** All its changes can wait. See `WritePipeline.deferring`. */
   isDeferred: boolean;
   hasSkippedTick: boolean;
-  /** Set if a logged row could not be merged. The batch then fails, because it may hold a part of that row's entry. */
+  /** Set if a logged row could not be merged. The write batch then fails, because it may hold a part of that row's entry. */
   failure: CodedError | undefined;
 }
 
@@ -60,25 +60,25 @@ export function emptyBatch(): WriteBatch {
   };
 }
 
-/** Adds a row, or replaces the batch's earlier version of it. */
+/** Adds a row, or replaces the write batch's earlier version of it. */
 export function putRow(writeBatch: WriteBatch, key: ByteString, value: Uint8Array): void {
   writeBatch.rows.set(key, { key, value, source: undefined });
 }
 
-/** Returns true if the batch has no changes and no waiters. */
+/** Returns true if the write batch has no changes and no waiters. */
 export function isBatchEmpty(writeBatch: WriteBatch): boolean {
   const { waiters, rows, blindWrites, metadata } = writeBatch;
   return waiters.length === 0 && rows.size === 0 && blindWrites.length === 0 && metadata === undefined;
 }
 
-/** Returns true if the open batch has reached its limits. Waiters of the batch in flight count too. */
+/** Returns true if the open write batch has reached its limits. Waiters of the write batch in flight count too. */
 export function isBatchFull(filling: WriteBatch, inFlight: WriteBatch | undefined): boolean {
   const waiters = filling.waiters.length + (inFlight?.waiters.length ?? 0);
   return filling.bytes > batchBytesMax || waiters > batchWaitersMax;
 }
 
 /**
- * Flattens the batch for storage. Deletions come first, so that a row rewritten in the same iteration
+ * Flattens the write batch for storage. Deletions come first, so that a row rewritten in the same iteration
  * survives its cleanup.
  */
 export function toStorageWrites(writeBatch: WriteBatch): StorageWrite[] {
@@ -86,7 +86,7 @@ export function toStorageWrites(writeBatch: WriteBatch): StorageWrite[] {
   if (writeBatch.metadata !== undefined)
     for (const [key, value] of writeBatch.metadata) batch.push({ key, value });
   for (const addWrites of writeBatch.journals) addWrites(batch);
-  // The rows follow the journals, because an entry's record in this batch may be their source.
+  // The rows follow the journals, because an entry's record in this write batch may be their source.
   for (const write of writeBatch.rows.values()) batch.push(write);
   return batch;
 }

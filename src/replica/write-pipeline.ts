@@ -1,9 +1,9 @@
 /**
  * Group commit: the only writer of the node's storage, apart from the memory engine's `RowMerger.put`.
  *
- * Changes collect in the *open* write batch. At the end of the event-loop iteration the batch is written atomically, and
- * its waiters are notified once it is durable. One batch is *in flight* at a time while the next one fills, so one fsync
- * serves many requests. A batch that holds only deferred changes waits for a later iteration (`deferring`).
+ * Changes collect in the *open* write batch. At the end of the event-loop iteration the write batch is written atomically, and
+ * its waiters are notified once it is durable. One write batch is *in flight* at a time while the next one fills, so one fsync
+ * serves many requests. A write batch that holds only deferred changes waits for a later iteration (`deferring`).
  */
 
 import { assert } from '../base/assert.ts';
@@ -26,7 +26,7 @@ import { WriteTime } from './write-time.ts';
 
 /**
  * Where the current flush marks are: in storage, in a write batch that is open or in flight, or only in memory because
- * they were just raised or their batch failed.
+ * they were just raised or their write batch failed.
  */
 type FlushState = 'durable' | WriteBatch | 'unwritten';
 
@@ -121,12 +121,12 @@ export class WritePipeline {
     this.schedule();
   }
 
-  /** Adds a write that is not read back from the batch; an undefined value deletes. The caller schedules the batch. */
+  /** Adds a write that is not read back from the write batch; an undefined value deletes. The caller schedules the write batch. */
   addBlindWrite(key: ByteString, value: Uint8Array | undefined): void {
     this.#open.blindWrites.push({ key, value });
   }
 
-  /** Notifies `waiter` when the batch is durable or has failed. A deferred batch is scheduled. */
+  /** Notifies `waiter` when the write batch is durable or has failed. A deferred write batch is scheduled. */
   waitFor(writeBatch: WriteBatch, waiter: StoredWaiter | undefined): void {
     assert(
       writeBatch === this.#open || writeBatch === this.#inFlight,
@@ -177,7 +177,7 @@ export class WritePipeline {
     return writeBatch;
   }
 
-  // Submitting a batch.
+  // Submitting a write batch.
 
   /** Has the open write batch submitted at the end of this iteration. */
   schedule(): void {
@@ -201,7 +201,7 @@ export class WritePipeline {
     }
   }
 
-  /** @param mayWait another change is likely before the next tick, so the batch may skip this one */
+  /** @param mayWait another change is likely before the next tick, so the write batch may skip this one */
   submitDeferred(mayWait = false): void {
     const writeBatch = this.#open;
     if (!writeBatch.isDeferred) return;
@@ -260,7 +260,7 @@ export class WritePipeline {
     // `toStorageWrites` has appended the rows.
     this.lookups.invalidate(writeBatch.blindWrites);
     this.#isLastBatchLost = error !== undefined;
-    // Tell the watchers that the batch's changes did not happen.
+    // Tell the watchers that the write batch's changes did not happen.
     if (error !== undefined) {
       this.size.recount();
       this.#notifyWatcher(writeBatch.blindWrites);

@@ -15,7 +15,7 @@ import type { Collection } from './collection.ts';
 import { KIND_CHUNKED } from './names.ts';
 import type { PartLimits } from './parts.ts';
 
-/** About so many bytes of a chunked string are read in one step. */
+/** The approximate number of bytes of a chunked string that are read in one step. */
 export const STRING_STEP_BYTES: number = 64 * 1024;
 
 /** The longest chunked string. Backups, GET and COPY hold a whole string in memory. */

@@ -36,7 +36,7 @@ import {
 import { AbbreviatedEntry, fullNameOf } from './abbreviations.ts';
 import { changedCounter } from './counter.ts';
 import { EncodedValues } from './encoded-values.ts';
-import type { DerivedIndex, Grouping } from './entry-index.ts';
+import type { Bucketing, DerivedIndex } from './entry-index.ts';
 import type { RowKey } from './key.ts';
 import type { NameSet } from './layout.ts';
 import { type IsAlive, indexBytesOf, Layout } from './layout.ts';
@@ -137,7 +137,7 @@ export type ExpiredFields = 'none' | 'some' | 'last';
 
 /** The heap bytes of a change until it is written: its undo entry, its value, and the tables of `rowsInSteps`. */
 const changeBytes = 300;
-/** About so many bytes of long names are read in one step. */
+/** The approximate number of bytes of long names that are read in one step. */
 const stepBytes = 256 * 1024;
 
 /** Counts the bytes of long names that a transaction has read from part rows, in all its collections. */
@@ -437,9 +437,9 @@ export class Collection {
     return this.#layout.entries.scoreRankOf(entry);
   }
 
-  /** Returns all entries of a list or stream, ordered by their group and then by name. */
-  byGroup(grouping: Grouping): Steps<SortedList<Entry>> {
-    return this.#layout.entries.byGroup(grouping);
+  /** Returns all entries of a list or stream, ordered by their bucket and then by name. */
+  byBucket(bucketing: Bucketing): Steps<SortedList<Entry>> {
+    return this.#layout.entries.byBucket(bucketing);
   }
 
   /** It lasts as long as the index of the entries. */

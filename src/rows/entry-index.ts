@@ -1,5 +1,5 @@
 /**
- * The in-memory index of a collection's entries: by name, and on demand by score, hash, full name or group. A write replaces an
+ * The in-memory index of a collection's entries: by name, and on demand by score, hash, full name or bucket. A write replaces an
  * entry instead of modifying it, so that a rollback can restore the old one.
  */
 
@@ -54,18 +54,18 @@ const isBeforeByHash: IsBefore = (one, other) => {
 };
 
 /** An order by a function of the name, then by name. Only for an index without abbreviations. */
-export interface Grouping {
-  groupOf(name: ByteString): ByteString;
+export interface Bucketing {
+  bucketOf(name: ByteString): ByteString;
   readonly isBefore: IsBefore;
 }
 
-export function groupingBy(groupOf: Grouping['groupOf']): Grouping {
+export function bucketingBy(bucketOf: Bucketing['bucketOf']): Bucketing {
   const isBefore: IsBefore = (one, other) => {
-    const a = groupOf(one.name);
-    const b = groupOf(other.name);
+    const a = bucketOf(one.name);
+    const b = bucketOf(other.name);
     return a < b || (a === b && one.name < other.name);
   };
-  return { groupOf, isBefore };
+  return { bucketOf, isBefore };
 }
 
 /** Orders the positions of entries by a number for each. The entries are in name order, so no names need comparing. */
@@ -104,15 +104,15 @@ function* sortedByHash(entries: readonly Entry[]): Steps<Entry[]> {
 }
 
 /** @param entries in name order; overwritten with the result */
-function* sortedByGroup(entries: Entry[], groupOf: Grouping['groupOf']): Steps<Entry[]> {
-  const groups: Map<ByteString, Entry[]> = new Map();
+function* sortedByBucket(entries: Entry[], bucketOf: Bucketing['bucketOf']): Steps<Entry[]> {
+  const buckets: Map<ByteString, Entry[]> = new Map();
   yield* forEachInSteps(entries, (entry) => {
-    const group = groupOf(entry.name);
-    if (groups.get(group)?.push(entry) === undefined) groups.set(group, [entry]);
+    const bucket = bucketOf(entry.name);
+    if (buckets.get(bucket)?.push(entry) === undefined) buckets.set(bucket, [entry]);
   });
   let at = 0;
-  for (const group of [...groups.keys()].sort()) {
-    yield* forEachInSteps(groups.get(group)!, (entry) => {
+  for (const bucket of [...buckets.keys()].sort()) {
+    yield* forEachInSteps(buckets.get(bucket)!, (entry) => {
       entries[at++] = entry;
     });
   }
@@ -184,8 +184,8 @@ export class EntryIndex {
     return this.#indexBy(isBeforeByHash, sortedByHash);
   }
 
-  byGroup({ groupOf, isBefore }: Grouping): Steps<SortedList<Entry>> {
-    return this.#indexBy(isBefore, (entries) => sortedByGroup(entries, groupOf));
+  byBucket({ bucketOf, isBefore }: Bucketing): Steps<SortedList<Entry>> {
+    return this.#indexBy(isBefore, (entries) => sortedByBucket(entries, bucketOf));
   }
 
   /** Builds the score index, which is maintained from then on. */

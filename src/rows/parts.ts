@@ -55,7 +55,7 @@ export interface PartLimits {
   readonly partsPerIteration?: number;
   /** A new collection with more parts stores them ahead of its log entry. Simulations lower it. */
   readonly unstagedPartsMax?: number;
-  /** Parts beyond so many bytes go ahead in continued log entries. Simulations lower it. */
+  /** Parts beyond this total size go ahead in continued log entries. Simulations lower it. */
   readonly entryFragmentBytes?: number;
 }
 

@@ -1,5 +1,5 @@
 /**
- * Reads from an encoded row (format: `siblings.ts`) what background jobs must know of it, without decoding its values. These
+ * Reads from an encoded row (format: `siblings.ts`) what background services must know of it, without decoding its values. These
  * functions run for rows on their way to storage, so they never throw: a malformed row has none of what they look for.
  */
 

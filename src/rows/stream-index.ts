@@ -68,7 +68,7 @@ const isBeforeByConsumer: IsBefore<PendingEntry> = (one, other) =>
   one.consumer < other.consumer || (one.consumer === other.consumer && one.id < other.id);
 
 /**
- * One group's pending entries by delivery time and by consumer. An entry that changes leaves the index, and returns with the
+ * One consumer group's pending entries by delivery time and by consumer. An entry that changes leaves the index, and returns with the
  * next `update`. A caller can therefore change entries while it visits them, and meets each once.
  */
 export class PendingIndex {
@@ -174,7 +174,7 @@ export class PendingIndex {
 
 /**
  * Remembers which entries a trim has found pending, so that the next trim need not visit them. Every entry up to `#last` is
- * pending in some group, or its ID is among the candidates.
+ * pending in some consumer group, or its ID is among the candidates.
  */
 export class PendingPrefix {
   #last: StreamId = ID_MIN;
@@ -184,7 +184,7 @@ export class PendingPrefix {
     return this.#candidates.size * idIndexBytes;
   }
 
-  /** Reports that an entry may not be pending in any group. */
+  /** Reports that an entry may not be pending in any consumer group. */
   release(id: StreamId): void {
     if (id <= this.#last) this.#candidates.add(id);
   }
@@ -222,7 +222,7 @@ class StreamIndex implements DerivedIndex {
       this.prefix?.release(id);
     } else if (name[0] === 'g' && !exists) {
       this.groups.delete(name.slice(1));
-      // After a network partition, pending entries may outlast their group, and keep nothing.
+      // After a network partition, pending entries may outlast their consumer group, and keep nothing.
       this.prefix = undefined;
     }
   }
@@ -234,7 +234,7 @@ function indexOf({ values }: Stream): StreamIndex {
   return index;
 }
 
-/** Returns the current index of a group, which must exist. */
+/** Returns the current index of a consumer group, which must exist. */
 export function* pendingIndexOf(stream: Stream, group: ByteString): Steps<PendingIndex> {
   const { groups } = indexOf(stream);
   const index = groups.get(group) ?? new PendingIndex();

@@ -23,12 +23,12 @@ export function entriesUpTo(stream: Pick<Stream, 'metadata' | 'length' | 'firstI
   return id === firstId ? entriesAdded - length + 1 : READ_UNKNOWN;
 }
 
-/** Returns the number of entries that a group has not read, or null if that is unknown. */
+/** Returns the number of entries that a consumer group has not read, or null if that is unknown. */
 export function lagOf(stream: Stream, { lastId, entriesRead }: Group): number | null {
   const { entriesAdded, maxDeletedId } = stream.metadata;
   const { length, firstId } = stream;
   if (entriesAdded === 0 || length === 0) return 0;
-  // Trimming removed entries that the group never read.
+  // Trimming removed entries that the consumer group never read.
   if (lastId < firstId && maxDeletedId < firstId) return length;
   const isCounted = entriesRead !== READ_UNKNOWN && !hasGaps(stream, lastId);
   const read = isCounted ? entriesRead : entriesUpTo(stream, lastId);

@@ -11,16 +11,16 @@
  *
  * An ID is 16 big-endian bytes, so name order is entry order. Two nodes separated by a network partition may
  * assign the same ID to two entries; the writer in the name keeps both. One node may also add entries below
- * the IDs that the other has already delivered, so a group tracks its position per writer.
+ * the IDs that the other has already delivered, so a consumer group tracks its position per writer.
  *
  * The part rows of a large stream may arrive in any order, so an entry may be missing between two that are
- * present. A group records a gap when it passes one, and delivers entries that appear there later.
+ * present. A consumer group records a gap when it passes one, and delivers entries that appear there later.
  */
 
 import { ByteReader, type ByteString, ByteWriter, byteString, bytesOf } from '../base/bytes.ts';
 import type { Steps } from '../base/steps.ts';
 import type { Collection } from './collection.ts';
-import { type Grouping, groupingBy } from './entry-index.ts';
+import { type Bucketing, bucketingBy } from './entry-index.ts';
 
 /** Milliseconds and a sequence number, 8 bytes each. */
 export type StreamId = ByteString;
@@ -35,7 +35,7 @@ const storedMax = 2 ** 48 - 1;
 export const ID_MIN: StreamId = '\0'.repeat(idBytes);
 export const ID_MAX: StreamId = '\xff'.repeat(idBytes);
 
-/** The number of entries that a group has read is unknown. */
+/** The number of entries that a consumer group has read is unknown. */
 export const READ_UNKNOWN = -1;
 
 function u64Text(value: bigint): ByteString {
@@ -123,7 +123,7 @@ export interface Group {
   /** `READ_UNKNOWN` after an XDEL, or if ENTRIESREAD was not given. */
   readonly entriesRead: number;
   /**
-   * The group's start, and its position in each writer's entries. If omitted, all entries up to `lastId`
+   * The consumer group's start, and its position in each writer's entries. If omitted, all entries up to `lastId`
    * count as delivered.
    */
   readonly progress?: GroupProgress;
@@ -136,7 +136,7 @@ export interface GroupProgress {
 }
 
 /**
- * A range of one writer's IDs that a group has passed without delivery, because the entries were deleted or
+ * A range of one writer's IDs that a consumer group has passed without delivery, because the entries were deleted or
  * have not arrived yet.
  */
 interface Gap {
@@ -145,7 +145,7 @@ interface Gap {
   readonly upTo: StreamId;
 }
 
-/** A group keeps only its latest gaps, because those of deleted entries never close. */
+/** A consumer group keeps only its latest gaps, because those of deleted entries never close. */
 const gapsMax = 16;
 /** The most entries scanned from each end of a gap, which may contain entries of other writers. */
 const gapScanMax = 256;
@@ -171,15 +171,15 @@ function writerOf(name: ByteString): ByteString {
   return name.slice(1 + idBytes);
 }
 
-/** Returns true if a group has delivered an entry, or started after it. */
+/** Returns true if a consumer group has delivered an entry, or started after it. */
 export function isDelivered({ start, byWriter, gaps }: GroupProgress, { name, id }: Entry): boolean {
   const writer = writerOf(name);
   if (id > greater(start, byWriter.get(writer) ?? start)) return false;
   return !gaps.some((gap) => gap.writer === writer && gap.after < id && id <= gap.upTo);
 }
 
-/** Groups the entries by their writer. Other records join the entries that have none. */
-const writers: Grouping = groupingBy((name) => (name[0] === 'e' ? writerOf(name) : ''));
+/** Has one bucket for the entries of each writer. Other records join the entries that have none. */
+const writers: Bucketing = bucketingBy((name) => (name[0] === 'e' ? writerOf(name) : ''));
 
 function encoded(write: (writer: ByteWriter) => void): Uint8Array {
   const writer = new ByteWriter(64);
@@ -188,7 +188,7 @@ function encoded(write: (writer: ByteWriter) => void): Uint8Array {
 }
 
 /**
- * Returns the name prefix of a group's records. It includes the length of the group name, so that each
+ * Returns the name prefix of a consumer group's records. It includes the length of the consumer group name, so that each
  * group's records are contiguous.
  */
 function groupPrefix(tag: string, group: ByteString): ByteString {
@@ -463,7 +463,7 @@ export class Stream {
 
   /**
    * Returns this node's writer ID: its actor and a start time. A node that finds no record of itself starts a
-   * new writer, because it may have added entries as a fallback node and handed them off. A group that
+   * new writer, because it may have added entries as a fallback node and handed them off. A consumer group that
    * receives the later entries must not treat those as delivered.
    */
   #ownWriter(): ByteString {
@@ -476,7 +476,7 @@ export class Stream {
     this.#values.delete(name);
   }
 
-  // Groups.
+  // Consumer groups.
 
   #names(prefix: ByteString): readonly ByteString[] {
     return this.#values.namesBetween(...this.#ranksOfPrefix(prefix));
@@ -518,7 +518,7 @@ export class Stream {
   }
 
   /**
-   * Returns a group's undelivered entries in ID order, and its progress after them. `progress` is the same
+   * Returns a consumer group's undelivered entries in ID order, and its progress after them. `progress` is the same
    * object if it did not advance.
    */
   *unread(progress: GroupProgress, countMax: number): Steps<{ entries: Entry[]; progress: GroupProgress }> {
@@ -567,7 +567,7 @@ export class Stream {
   }
 
   /**
-   * Returns the entries beyond a group's position, and its new position per writer. Returns undefined if
+   * Returns the entries beyond a consumer group's position, and its new position per writer. Returns undefined if
    * nothing was added.
    */
   *#ahead(
@@ -604,17 +604,17 @@ export class Stream {
 
   /** Returns the first entries that are beyond an ID for each writer, without visiting the others. */
   *#entriesAfter(idOfWriter: (writer: ByteString) => StreamId, countMax: number): Steps<Entry[]> {
-    const order = yield* this.#values.byGroup(writers);
+    const order = yield* this.#values.byBucket(writers);
     const rankOf = (writer: ByteString, name: ByteString): number =>
       order.rankOf(
         order.find((other) => {
-          const own = writers.groupOf(other.name);
+          const own = writers.bucketOf(other.name);
           return own < writer || (own === writer && other.name < name);
         }),
       );
     const names: ByteString[] = [];
     for (let rank = 0; rank < order.size; ) {
-      const writer = writers.groupOf(order.at(rank)!.name);
+      const writer = writers.bucketOf(order.at(rank)!.name);
       const first = idAfter(idOfWriter(writer));
       const end = rankOf(writer, 'f');
       const begin = first === undefined ? end : rankOf(writer, `e${first}`);
@@ -657,7 +657,7 @@ export class Stream {
     this.#values.delete(groupPrefix('c', group) + name);
   }
 
-  /** Returns the IDs of a group's first and last pending entries, if it has any. */
+  /** Returns the IDs of a consumer group's first and last pending entries, if it has any. */
   pendingBounds(group: ByteString): readonly [first: StreamId, last: StreamId] | undefined {
     const [begin, end] = this.#ranksOfPending(group);
     if (begin === end) return undefined;
@@ -670,7 +670,7 @@ export class Stream {
   }
 
   /**
-   * Lazily yields a group's pending entries from an ID on. The caller may modify them during the iteration.
+   * Lazily yields a consumer group's pending entries from an ID on. The caller may modify them during the iteration.
    */
   *pendingFrom(group: ByteString, id: StreamId): Generator<PendingEntry> {
     const prefix = groupPrefix('p', group);
@@ -678,7 +678,7 @@ export class Stream {
       yield this.#pendingAt(name);
   }
 
-  /** Returns up to `countMax` of a group's pending entries from an ID on. It is faster than `pendingFrom` for many. */
+  /** Returns up to `countMax` of a consumer group's pending entries from an ID on. It is faster than `pendingFrom` for many. */
   pendingPage(group: ByteString, id: StreamId, countMax: number): PendingEntry[] {
     const values = this.#values;
     const prefix = groupPrefix('p', group);

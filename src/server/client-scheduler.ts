@@ -16,7 +16,7 @@ const quantum = 16;
 export const ITERATION_COMMANDS_MAX = 2048;
 
 /**
- * So many idle connections may each start one command beyond the limit, without waiting. Otherwise one pipeline that is
+ * The number of idle connections that may each start one command beyond the limit, without waiting. Otherwise one pipeline that is
  * stuck behind a slow command or a frozen peer would hold up all clients.
  */
 export const RESERVE = 32;

@@ -101,7 +101,7 @@ const queuedRepliesMax = 32_768;
 
 /** The EXEC of a cheaper transaction needs no claim, as a command that is not packed needs none. */
 const unclaimedBytesMax = UNPACKED_ARGUMENTS_MAX * ARGUMENT_BYTES;
-/** So many arguments of an incomplete command are part of what any connection costs. */
+/** The number of arguments of an incomplete command that are part of what any connection costs. */
 const uncountedArgumentsMax = 8;
 
 export class Connection implements SessionLink, ReplySink, ControlledConnection {

@@ -131,7 +131,7 @@ function sourceOf(host: string): string {
   if (host.includes('.')) return host.replace(/^::ffff:/, '');
   const [head = [], tail = []] = host
     .split('::')
-    .map((half) => half.split(':').filter((group) => group !== ''));
+    .map((half) => half.split(':').filter((field) => field !== ''));
   const zeros = new Array<string>(Math.max(0, 8 - head.length - tail.length)).fill('0');
   return [...head, ...zeros, ...tail].slice(0, 4).join(':');
 }

@@ -26,7 +26,7 @@ interface Entry extends DenialEvent {
 }
 
 const entriesMax = 128;
-const groupedMs = 60_000;
+const mergedMs = 60_000;
 /** Number of recent entries searched for an identical denial. */
 const mergeWindow = 10;
 /** Key and channel names are truncated to this length. */
@@ -48,7 +48,7 @@ export class DenialLog {
       entry.context === context &&
       entry.object === object &&
       entry.user === user &&
-      wall - entry.updatedAt <= groupedMs;
+      wall - entry.updatedAt <= mergedMs;
     const existing = this.#entries.slice(0, mergeWindow).find(isSame);
     if (existing === undefined) {
       const times = { createdAt: wall, updatedAt: wall };

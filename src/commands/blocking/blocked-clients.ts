@@ -24,7 +24,7 @@ import type { Session } from '../session/session.ts';
 const retryMs = 1000;
 /** The most queues retried in one interval. With more queues, each is retried less often. */
 const retriesMax = 500;
-/** A client that its leader could not keep asks it again after so many milliseconds. */
+/** How long a client waits before it asks its leader again, if the leader could not keep it. */
 const leaderRetryMs = 3000;
 
 /** A blocked command. */

@@ -46,7 +46,7 @@ const errorInputEnded = errorReply(
   'ERR the client has closed its side of the connection, so the blocking command was not executed; keep the connection open until the reply',
 );
 
-/** A command continues a wait that has timed out for at most so many milliseconds (`Session.wait`). */
+/** How long after a wait has timed out the next command may still continue it (`Session.wait`). */
 const placeKeptMs = 500;
 
 /** The data type that the commands of each family wait for. */

@@ -20,9 +20,9 @@ import { isLoggedPolicy } from '../../policy/policy.ts';
 import { isNullReply, type RespValue } from '../../resp/value.ts';
 import {
   areInOneSlot,
+  fitsSlotTransaction,
   groupOfCall,
   hasLinearizablePolicy,
-  isOneGroup,
   maySpanSlots,
   policyOf,
   withSpan,
@@ -127,7 +127,7 @@ export function mayWaitAtLeader(call: Call): boolean {
       : isLoggedPolicy(policyOf(call, key), node.table.siteListLength);
   if (!keys.every(hasOneLog)) return false;
   if (command.flags.has('readonly') && groupOfCall(call) < 0) return false;
-  return areInOneSlot(keys) ? isOneGroup(call) : maySpanSlots(call);
+  return areInOneSlot(keys) ? fitsSlotTransaction(call) : maySpanSlots(call);
 }
 
 export interface LeaderAttempt extends Pick<Header, 'kind' | 'claim'> {

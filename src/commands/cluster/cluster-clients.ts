@@ -27,7 +27,7 @@ export const CLUSTER_CLIENT_COMMANDS: ReadonlySet<string> = new Set([
 const mistakenShareMax = 1e-6;
 /** Keys tell nothing at the master of a larger share of the slots, such as the leader of three nodes. */
 const ownShareMax = 0.9;
-/** Keys are observed for at most so many commands, which bounds the cost for a client with few slots. */
+/** The most commands whose keys are observed, which bounds the cost for a client with few slots. */
 const commandsMax = 10_000;
 /**
  * These libraries fail their calls in flight when a connection closes, so a mistaken redirection does their plain clients little
@@ -60,7 +60,11 @@ export function observeSlot(context: CommandContext, session: Session, slot: num
  * for all keys. Any other client counts only for the keys that it has sent to their leader, because it may have been mistaken for
  * a cluster client.
  */
-export function keepsOrderAcrossGroups({ node }: CommandContext, session: Session, key: ByteString): boolean {
+export function keepsOrderBetweenGroups(
+  { node }: CommandContext,
+  session: Session,
+  key: ByteString,
+): boolean {
   if (!node.mayCrossSlots || session.isDureClient) return false;
   if (session.routing !== 'cluster') return true;
   const { table } = node;

@@ -180,9 +180,9 @@ export class SentinelMasters {
     const self = members.get(this.#self);
     const rankOf = (member: MemberView): number => {
       if (member.id === named?.id) return -1;
-      const group = member.id === self?.id ? 2 : member.zone === self?.zone ? 0 : 1;
+      const tier = member.id === self?.id ? 2 : member.zone === self?.zone ? 0 : 1;
       // A checksum alone is linear, so its order would depend on few bits of the application's name.
-      return group * 2 ** 32 + (Math.imul(crc32Text(`${member.id} ${name}`), 0x9e3779b1) >>> 0);
+      return tier * 2 ** 32 + (Math.imul(crc32Text(`${member.id} ${name}`), 0x9e3779b1) >>> 0);
     };
     return candidates.toSorted((a, b) => rankOf(a) - rankOf(b))[0];
   }

@@ -2,7 +2,7 @@
 
 import type { MemberView } from '../../node/api/api.ts';
 
-/** Clients are directed to a member until it has been slow for so many milliseconds. */
+/** How long a member may be slow before clients are directed away from it. */
 const slowMsMax = 4000;
 
 /**

@@ -15,7 +15,7 @@ import { CommandError, crossSlotError, errorReply } from '../error-replies.ts';
 import { areInOneSlot, COMMAND_KEYS_MAX, manyKeysError, maySpanSlots } from '../execution/key-groups.ts';
 import { ERROR_WRONG_TYPE, gather, type KeyRequest } from '../execution/node-requests.ts';
 import type { Call, Handler } from '../table/command.ts';
-import { executeBatch, executeUpdate } from '../transactions/send.ts';
+import { executeAsTransaction, executeUpdate } from '../transactions/send.ts';
 import { type CollectionBefore, emitCollectionEvents } from './collection-events.ts';
 import { replyAfterSteps } from './long-commands.ts';
 
@@ -88,7 +88,7 @@ export function readingValues(
     data.readValues(key, requestOptions, (error, values) => {
       try {
         if (values === undefined) call.fail(error!);
-        else if (values.isClosed) executeBatch([call]);
+        else if (values.isClosed) executeAsTransaction([call]);
         else {
           countLookup(call, key, values.kind);
           call.reply(values.kind === 0 || values.kind === kind ? run(call, values) : ERROR_WRONG_TYPE);
@@ -115,12 +115,12 @@ function countLookup({ context: { statistics }, data }: Call, key: ByteString, k
 export function readingAny(run: CollectionRun): Handler {
   return (call) => {
     if (isBeforeWrite(call)) {
-      executeBatch([call]);
+      executeAsTransaction([call]);
       return;
     }
     withCollections(call, areInOneSlot(call.keys), (collections) => {
       if (collections.some(({ isClosed }) => isClosed)) {
-        executeBatch([call]);
+        executeAsTransaction([call]);
         return;
       }
       for (const [at, { kind }] of collections.entries()) countLookup(call, call.keys[at]!, kind);

@@ -21,7 +21,7 @@ import { readContent, silent } from '../execution/node-requests.ts';
 import { replaceAll } from '../sets/commands.ts';
 import { fitsOneRow, longStringError, readChunkedString } from '../strings/long-strings.ts';
 import type { Call, HandlerTable } from '../table/command.ts';
-import { executeBatch } from '../transactions/send.ts';
+import { executeAsTransaction } from '../transactions/send.ts';
 import { dumpOf } from './payload.ts';
 import { ERROR_BUSY_KEY, ERROR_DATA_FORMAT, type RestoreRequest, reject } from './restore-request.ts';
 import { mayNeedSteps, restoreInSteps } from './restore-steps.ts';
@@ -40,7 +40,7 @@ function dump(call: Call, target: DumpTarget): void {
     if (content === undefined) call.reply(null);
     else afterSteps(call, dumpOf(content, target), (payload) => replyAfterSteps(call, bulkReply(payload)));
   };
-  if (!readChunkedString(call, reply)) readContent(call, reply, call.key, () => executeBatch([call]));
+  if (!readChunkedString(call, reply)) readContent(call, reply, call.key, () => executeAsTransaction([call]));
 }
 
 /** Parses the target server of DURE.DUMP. */

@@ -44,7 +44,7 @@ const retryDelayMs = 100;
 /** Allows for the leader's clock being behind. */
 const clockMarginMs = 1000;
 
-/** Returns true for a RESTORE that must not be batched into a transaction before its payload is examined. */
+/** Returns true for a RESTORE that must not be combined into a transaction before its payload is examined. */
 export function mayNeedSteps({ command: { fullName }, args, data }: Call): boolean {
   if (fullName !== 'restore' && fullName !== 'restore-asking') return false;
   const payload = args[3]!;

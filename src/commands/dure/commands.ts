@@ -1,6 +1,6 @@
 /**
  * Dure's own data commands: reading siblings with their causal context, writing with a context, conditional
- * batches (DURE.TRANSACT), the policy of a connection, and the end of its wait.
+ * transactions (DURE.TRANSACT), the policy of a connection, and the end of its wait.
  */
 
 import { assertInCommand } from '../../base/assert.ts';

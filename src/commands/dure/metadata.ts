@@ -1,5 +1,5 @@
 /**
- * Metadata of Dure's own commands: siblings, conditional batches, the topology, the last backup, and policies
+ * Metadata of Dure's own commands: siblings, conditional transactions, the topology, the last backup, and policies
  * per connection, command or key prefix.
  */
 

@@ -147,7 +147,7 @@ export function isTooLarge({ code, outcome }: CodedError): boolean {
 }
 
 /** Returns true if one transaction in one slot can access all keys of a call. */
-export function isOneGroup(call: Call): boolean {
+export function fitsSlotTransaction(call: Call): boolean {
   return areInOneSlot(call.keys) && areOfOneClass(call, call.keys);
 }
 
@@ -169,18 +169,18 @@ export function mixedKeysErrorOf(
 }
 
 /** Positions in `Call.keys`, ascending. */
-export interface KeyGroups {
-  /** Each has at least two keys. */
-  readonly groups: readonly (readonly number[])[];
+export interface KeyDivision {
+  /** The keys of each transaction, which are at least two. */
+  readonly shared: readonly (readonly number[])[];
   readonly singles: readonly number[];
 }
 
 /**
- * Divides the keys of a call into groups. In a cross-slot command, keys without a hash tag stay single: they
+ * Divides the keys of a call among transactions in one slot. If the keys are in several slots, those without a hash tag stay single: they
  * share a slot by chance, and would make the command depend on their leader or coordinator.
  * @param staysSingle selects keys that must not join a transaction
  */
-export function keyBatchesOf(call: Call, staysSingle?: (key: ByteString) => boolean): KeyGroups {
+export function divideKeys(call: Call, staysSingle?: (key: ByteString) => boolean): KeyDivision {
   const { keys } = call;
   const isOneSlot = areInOneSlot(keys);
   const classOf = classifierOf(call, keys);
@@ -192,14 +192,14 @@ export function keyBatchesOf(call: Call, staysSingle?: (key: ByteString) => bool
       continue;
     }
     const id = (isOneSlot ? 0 : slotOf(key)) + classOf(key) * SLOT_COUNT;
-    const group = byId.get(id);
-    if (group === undefined) byId.set(id, [at]);
-    else group.push(at);
+    const positions = byId.get(id);
+    if (positions === undefined) byId.set(id, [at]);
+    else positions.push(at);
   }
-  const groups: number[][] = [];
-  for (const group of byId.values()) {
-    if (group.length > 1) groups.push(group);
-    else singles.push(group[0]!);
+  const shared: number[][] = [];
+  for (const positions of byId.values()) {
+    if (positions.length > 1) shared.push(positions);
+    else singles.push(positions[0]!);
   }
-  return { groups, singles: groups.length === 0 ? singles : singles.sort((a, b) => a - b) };
+  return { shared, singles: shared.length === 0 ? singles : singles.sort((a, b) => a - b) };
 }

@@ -1,6 +1,6 @@
 /**
- * Remembers, for each node, the keys that have held a large value or collection. A batch across groups fails on such a key, so
- * its commands run alone from then on, and do not fail every batch of a connection (`src/commands/pipeline-batches.ts`).
+ * Remembers, for each node, the keys that have held a large value or collection. A wide transaction of pipelined commands fails on such a key, so
+ * its commands run alone from then on, and do not fail every such transaction of a connection (`src/commands/pipeline-batches.ts`).
  */
 
 import type { ByteString } from '../../base/bytes.ts';

@@ -248,7 +248,7 @@ export function gather<T>(
   let begun = 0;
   let ended = 0;
   let beginning = false;
-  // In a transaction the requests complete at once, so many of them must be made in steps.
+  // In a transaction the requests complete at once, so a large number of them must be made in steps.
   let allowed = call.isInTransaction ? Math.min(keys.length, unpausedKeysMax) : keys.length;
   const { statistics } = call.context;
   /** This command's share of `statistics.partsInFlight`. */

@@ -23,8 +23,8 @@ import { sendTransaction } from '../transactions/send.ts';
 import {
   areInOneSlot,
   COMMAND_KEYS_MAX,
+  fitsSlotTransaction,
   isIndivisible,
-  isOneGroup,
   isOrdered,
   isTooLarge,
   maySpanSlots,
@@ -54,7 +54,7 @@ export function readSnapshot(call: Call, byKey: Handler): void {
   const { keys } = call;
   const isTooLong = keys.length > COMMAND_KEYS_MAX && !isIndivisible(call);
   if (isLocalRead(call, keys)) byKey(call);
-  else if (isTooLong || !(isOneGroup(call) || maySpanSlots(call))) readValidated(call, byKey);
+  else if (isTooLong || !(fitsSlotTransaction(call) || maySpanSlots(call))) readValidated(call, byKey);
   else {
     trackExpiry(call);
     if (isUsualMget(call)) sendMget(call, byKey);

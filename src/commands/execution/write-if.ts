@@ -3,7 +3,7 @@
  * conditional request over HTTP.
  *
  * Inside a transaction it acts on the view. Otherwise the key's leader receives it as SET or DEL, or as a
- * conditional batch if it compares with an earlier read.
+ * conditional transaction if it compares with an earlier read.
  */
 
 import { BYTES_EMPTY, type ByteString, bytesOf, equalBytes } from '../../base/bytes.ts';
@@ -18,7 +18,7 @@ import {
   encodeTransaction,
   type WatchedKey,
 } from '../transactions/codec.ts';
-import { type Step, sendBatch } from '../transactions/conditional-batch.ts';
+import { type Step, sendConditional } from '../transactions/conditional-batch.ts';
 import { isCommandError } from '../transactions/transaction-keys.ts';
 import { decodeOutboxMessage, emitKeyEvent } from './outbox.ts';
 
@@ -50,7 +50,7 @@ export function writeIf(
   else if (typeof condition === 'string')
     sendCommand(data, key, commandOf(key, body, condition), options, done);
   else {
-    sendBatch(data, stepsOf(key, body, condition, data.wall()), options, (error, result, progress) =>
+    sendConditional(data, stepsOf(key, body, condition, data.wall()), options, (error, result, progress) =>
       done(error, result?.failed.length === 0, progress),
     );
   }

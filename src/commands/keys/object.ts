@@ -11,7 +11,7 @@ import { errorReply } from '../error-replies.ts';
 import { readContent, readRow, untouched } from '../execution/node-requests.ts';
 import { withoutValue } from '../session/option-variants.ts';
 import type { Call, HandlerTable } from '../table/command.ts';
-import { executeBatch } from '../transactions/send.ts';
+import { executeAsTransaction } from '../transactions/send.ts';
 import { encodingOf } from './encodings.ts';
 
 const errorNoFrequency = errorReply(
@@ -49,7 +49,7 @@ function describe(call: Call, render: (content: Uint8Array | Collection | Chunke
     call.reply(content === undefined ? null : render(content));
   const { view } = call.data;
   if (view?.peek(call.key)?.kind === KIND_CHUNKED) call.reply(render(view.chunks(call.key)));
-  else readContent(call, answer, call.key, () => executeBatch([call]), withoutValue(untouched(call)));
+  else readContent(call, answer, call.key, () => executeAsTransaction([call]), withoutValue(untouched(call)));
 }
 
 function memoryUsage(call: Call): void {

@@ -41,7 +41,7 @@ import {
 import { replaceAll } from '../sets/commands.ts';
 import type { Call, HandlerTable } from '../table/command.ts';
 import { validateKey } from '../table/key-specs.ts';
-import { executeBatch, sendTransaction } from '../transactions/send.ts';
+import { executeAsTransaction, sendTransaction } from '../transactions/send.ts';
 
 const errorNumber = errorReply("ERR One or more scores can't be converted into double");
 const errorBy = errorReply('ERR BY option of SORT denied due to insufficient ACL permissions.');
@@ -56,7 +56,7 @@ const errorManyValues = errorReply(
 const lookupsMax = 250_000;
 /** The heap that a transaction holds for each key that it has read. */
 const lookupBytes = 640;
-/** A run requests up to so many missing keys before it ends. Otherwise a transaction would run again for each large hash. */
+/** The most missing keys that a run requests before it ends. If it ended at the first, a transaction would run again for each large hash. */
 const unloadedKeysMax = 256;
 /** With more lookups, a SORT that may be divided runs key by key, so that it locks no keys. */
 const divisibleLookupsMax = 5000;
@@ -351,7 +351,7 @@ function sort(call: Call): void {
 /** @param keys those known to be accessed. The leader refuses any other key that cannot join them */
 function sortAtomically(call: Call, keys: readonly ByteString[]): void {
   const refusal = mixedKeysErrorOf(call, keys);
-  if (refusal === undefined) executeBatch([call]);
+  if (refusal === undefined) executeAsTransaction([call]);
   else call.reply(refusal);
 }
 
@@ -423,7 +423,7 @@ function sortByKey(call: Call, options: Options): void {
   const onCollection: CollectionDone = (error, collection) => {
     if (collection?.kind === 0) call.data.notifyKeyspaceEvent(call.key, 'keymiss');
     if (error !== undefined) call.fail(error);
-    else if (collection!.isClosed) executeBatch([call]);
+    else if (collection!.isClosed) executeAsTransaction([call]);
     else
       afterSteps(call, elementsOf(collection!, ranksOf(collection!, options)), (elements) =>
         onElements(collection!, elements),

@@ -114,27 +114,27 @@ function prepareStep(call: Call, at: number): PreparedStep {
 }
 
 /**
- * Groups steps by slot and policy, because a transaction cannot mix linearizable keys with others. Overwrites form
- * groups of their own, which read no key.
+ * Divides steps into transactions by slot and policy, because a transaction cannot mix linearizable keys with others. Overwrites form
+ * transactions of their own, which read no key.
  */
-function keyBatchesOf(steps: readonly PreparedStep[]): PreparedStep[][] {
-  const groups: PreparedStep[][] = [];
+function transactionsOf(steps: readonly PreparedStep[]): PreparedStep[][] {
+  const transactions: PreparedStep[][] = [];
   const bySlot = new Map<number, PreparedStep[][]>();
   for (const step of steps) {
     const { slot } = step;
     const inSlot = bySlot.get(slot) ?? [];
-    const group = inSlot.find(
+    const transaction = inSlot.find(
       ([first]) => first!.policy === step.policy && isOverwrite(first!.bytes) === isOverwrite(step.bytes),
     );
-    if (group !== undefined) group.push(step);
+    if (transaction !== undefined) transaction.push(step);
     else {
       const created = [step];
-      groups.push(created);
+      transactions.push(created);
       inSlot.push(created);
       bySlot.set(slot, inSlot);
     }
   }
-  return groups;
+  return transactions;
 }
 
 /** Returns a lower bound of what steps add to keys that are new or being loaded. */
@@ -148,7 +148,7 @@ function contentBytesOf(steps: readonly PreparedStep[]): number {
 }
 
 /** One DURE.LOAD STEPS or OVERFILL. */
-class StepBatch {
+class LoadRequest {
   readonly #call: Call;
   readonly #deadline: number;
   /** By how much the steps may take a node above its size limit. */
@@ -165,35 +165,35 @@ class StepBatch {
   /** Runs the steps, and replies with this node's time and the outcome or error of each. */
   run(steps: readonly PreparedStep[]): void {
     const call = this.#call;
-    const groups = keyBatchesOf(steps);
+    const transactions = transactionsOf(steps);
     gather<undefined>(
       call,
-      groups.map(([first]) => first!.key),
-      (_, at, done) => this.#runGroup(groups[at]!, () => done(undefined, undefined)),
+      transactions.map(([first]) => first!.key),
+      (_, at, done) => this.#runTransaction(transactions[at]!, () => done(undefined, undefined)),
       () => call.reply([Math.floor(call.node.wall()), this.#outcomes]),
     );
   }
 
-  #runGroup(group: readonly PreparedStep[], done: () => void): void {
+  #runTransaction(transaction: readonly PreparedStep[], done: () => void): void {
     const onOutcomes = (error: CodedError | undefined, outcomes: readonly number[]): void => {
-      let left = group.length;
+      let left = transaction.length;
       const stepDone = (): void => {
         if (--left === 0) done();
       };
-      for (const [index, step] of group.entries()) {
+      for (const [index, step] of transaction.entries()) {
         if (error === undefined) this.#finish(step, outcomes[index]!, stepDone);
-        else if (group.length > 1 && errorsOfOneKey.has(error.code)) {
+        else if (transaction.length > 1 && errorsOfOneKey.has(error.code)) {
           // Find the key that failed the transaction.
           if (error.outcome === 'unknown') markRetry(step.bytes);
-          this.#runGroup([step], stepDone);
+          this.#runTransaction([step], stepDone);
         } else this.#fail(step, error, stepDone);
       }
     };
     // Steps beyond the allowance take the usual admission, which passes those that add nothing.
     const isAdmitted =
       this.#excessBytesMax > 0 &&
-      this.#call.node.admitExcess(group[0]!.key, contentBytesOf(group), this.#excessBytesMax);
-    sendSteps(this.#call, group, this.#deadline, onOutcomes, isAdmitted);
+      this.#call.node.admitExcess(transaction[0]!.key, contentBytesOf(transaction), this.#excessBytesMax);
+    sendSteps(this.#call, transaction, this.#deadline, onOutcomes, isAdmitted);
   }
 
   #finish(prepared: PreparedStep, outcome: number, done: () => void): void {
@@ -270,7 +270,7 @@ function overfill(call: Call): void {
 function runSteps(call: Call, excessBytesMax: number): void {
   const deadline = Math.max(0, Math.min(clampedIntegerOf(call.args[2]!), EXPIRE_AT_MAX));
   const steps = call.keys.map((_, at) => prepareStep(call, at));
-  new StepBatch(call, deadline, excessBytesMax, steps.length).run(steps);
+  new LoadRequest(call, deadline, excessBytesMax, steps.length).run(steps);
 }
 
 /** Replies with the time, `LoadLimits`, and the fields of INFO that show whether a load fits, since its user may lack INFO. */

@@ -11,10 +11,10 @@ import type { ErrorReply } from '../../resp/value.ts';
 import { isWord } from '../arguments.ts';
 import { mayNeedSteps } from '../dump/restore-steps.ts';
 import { errorReply } from '../error-replies.ts';
-import { isOneGroup, maySpanSlots, policyOf } from '../execution/key-groups.ts';
+import { fitsSlotTransaction, maySpanSlots, policyOf } from '../execution/key-groups.ts';
 import { isDivisible, VALUE_FAMILIES } from '../multi-key.ts';
 import type { Call, Command, Handler, RequestId } from '../table/command.ts';
-import { executeBatch } from '../transactions/send.ts';
+import { executeAsTransaction } from '../transactions/send.ts';
 import { noIdError, supportsRequestIds } from './idempotency-records.ts';
 
 /** The index of the command name after the prefix. */
@@ -57,7 +57,7 @@ function obstacleOf(call: Call): ErrorReply | undefined {
   const { command, keys } = call;
   if (keys.length === 0 || !isSlotWrite(command) || mayNeedSteps(call)) return errorCommand;
   // A command that is split without a majority must not depend on an idempotency record.
-  if (!isOneGroup(call) && (isDivisible(command) || !maySpanSlots(call))) return errorCommand;
+  if (!fitsSlotTransaction(call) && (isDivisible(command) || !maySpanSlots(call))) return errorCommand;
   return policiesSupportRequestIds(call) ? undefined : errorPolicy;
 }
 
@@ -77,13 +77,13 @@ export function admitRequestId(call: Call): ErrorReply | undefined {
  * Admits a pipelined call, and returns true if it may join the transaction of `first`. Idempotency records are
  * stored under the policy of the first call, and a weaker policy of another could take the transaction off the leader.
  */
-export function admitToBatch(first: Call, next: Call): boolean {
+export function admitCombinedId(first: Call, next: Call): boolean {
   if (admitRequestId(next) !== undefined) return false;
   if (first.requestId === undefined) return next.requestId === undefined;
   return next.requestId !== undefined || policiesSupportRequestIds(next);
 }
 
-const inTransaction: Handler = (call) => executeBatch([call]);
+const inTransaction: Handler = (call) => executeAsTransaction([call]);
 
 /** Returns the handler of an admitted call with a request id. */
 export function onceHandlerOf({ flags, fullName, handler }: Command): Handler {

@@ -4,7 +4,7 @@ import type { RespValue } from '../../resp/value.ts';
 import { performWith } from '../execution/node-requests.ts';
 import type { Call, Handler, RequestId } from '../table/command.ts';
 import { storedKeysOf } from '../table/key-specs.ts';
-import { executeBatch } from '../transactions/send.ts';
+import { executeAsTransaction } from '../transactions/send.ts';
 
 /**
  * Executes a write to keys of one slot on behalf of a call, and passes its reply to `done`. Its idempotency record holds
@@ -20,7 +20,7 @@ export function performOnce(
   const keys = storedKeysOf(command, args, call.session.database);
   const handler: Handler = (inner) => {
     inner.requestId = requestId;
-    executeBatch([inner]);
+    executeAsTransaction([inner]);
   };
   performWith(call, handler, done, { command, args, keys });
 }

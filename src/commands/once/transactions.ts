@@ -1,5 +1,5 @@
 /**
- * The transactions that keep idempotency records outside `exec`: a conditional batch with a request id, for DURE.TRANSACT
+ * The transactions that keep idempotency records outside `exec`: a conditional transaction with a request id, for DURE.TRANSACT
  * and HTTP, and the claim that binds an HTTP idempotency key to one request.
  */
 
@@ -27,19 +27,22 @@ import {
 } from './idempotency-records.ts';
 
 /** The names in the peer protocol. */
-export const BATCH_ONCE_TRANSACTION = 'transact-once';
+export const CONDITIONAL_ONCE_TRANSACTION = 'transact-once';
 export const CLAIM_TRANSACTION = 'claim';
 
-/** Wraps the conditional batch. The first argument is the idempotency record, and the others are the batch's. */
-export function batchOnceTransaction(batch: TransactionFunction): TransactionFunction {
+/** Wraps the conditional transaction. The first argument is the idempotency record, and the others are the transaction's. */
+export function conditionalOnceTransaction(conditional: TransactionFunction): TransactionFunction {
   return {
-    keysOf: ([record = BYTES_EMPTY, ...args], key) => [...batch.keysOf(args, key), decodeRecord(record).key],
+    keysOf: ([record = BYTES_EMPTY, ...args], key) => [
+      ...conditional.keysOf(args, key),
+      decodeRecord(record).key,
+    ],
     run(view, [encoded = BYTES_EMPTY, ...args], key): UpdateReply {
       const record = decodeRecord(encoded);
       const recorded = readRecord(view, record);
       if (recorded instanceof ErrorReply) return new UpdateError(recorded.text);
       if (recorded !== undefined) return readReply(new ByteReader(recorded));
-      const reply = runToEnd(batch.run(view, args, key)) as readonly UpdateReply[];
+      const reply = runToEnd(conditional.run(view, args, key)) as readonly UpdateReply[];
       const writer = transientWriter(64);
       // The keyspace events are left out, so that a retry does not publish them again.
       writeReply(writer, reply.slice(0, 2));
@@ -60,14 +63,14 @@ export const CLAIM: TransactionFunction = {
   },
 };
 
-/** @param error an `ErrorReply` if the idempotency record kept the batch from running (`readRecord`) */
+/** @param error an `ErrorReply` if the idempotency record kept the transaction from running (`readRecord`) */
 export type TransactOnceDone = (
   error: CodedError | ErrorReply | undefined,
   transacted: TransactResult | undefined,
   progress: WriteProgress | undefined,
 ) => void;
 
-/** Like `transact`, for a batch with a request id. */
+/** Like `transact`, for a transaction with a request id. */
 export function transactOnce(
   node: NodeApi,
   record: IdempotencyRecord,
@@ -79,11 +82,11 @@ export function transactOnce(
     mayCrossSlots: node.mayCrossSlots,
     eventClasses: node.eventClasses,
     notifyKeyspaceEvent: (key, event) => node.notifyKeyspaceEvent(key, event),
-    // The options of the caller are used, because even a batch that only reads writes its idempotency record.
+    // The options of the caller are used, because even a transaction that only reads writes its idempotency record.
     update: (key, _operation, args, _options, updated) =>
       node.update(
         key,
-        BATCH_ONCE_TRANSACTION,
+        CONDITIONAL_ONCE_TRANSACTION,
         [encodeRecord(record), ...args],
         options,
         (error, reply, progress) => {

@@ -7,7 +7,7 @@
  * < $EOF:<40 random characters> CRLF, the file, the same 40 characters
  * ```
  *
- * The file is encoded when a batch of keys arrives and on the server's tick, for a few milliseconds at a time, and only
+ * The file is encoded when a page of keys arrives and on the server's tick, for a few milliseconds at a time, and only
  * while the client keeps up.
  */
 
@@ -121,7 +121,7 @@ class FileTransfer {
   #reader: SnapshotReader | undefined;
   /** Set once the reply has begun. From then on a failure can only close the connection. */
   #encoder: ExportEncoder | undefined;
-  /** The rest of the current batch. */
+  /** The rest of the current page. */
   #chunks: Iterator<Uint8Array> | undefined;
   /** True while a request to the node is in flight. */
   #isWaiting = false;
@@ -189,7 +189,7 @@ class FileTransfer {
         this.#hadRoomAt = now;
         if (this.#isWaiting || now >= deadline) return;
         const next = this.#chunks?.next();
-        if (next === undefined || next.done === true) this.#readBatch();
+        if (next === undefined || next.done === true) this.#readPage();
         else if (next.value.length > 0) session.link.push(next.value);
       }
     } catch (error) {
@@ -197,7 +197,7 @@ class FileTransfer {
     }
   }
 
-  #readBatch(): void {
+  #readPage(): void {
     this.#chunks = undefined;
     this.#isWaiting = true;
     let isLate = false;
@@ -207,7 +207,7 @@ class FileTransfer {
       if (error !== undefined) this.#fail(replyOfError(error));
       else if (keys === undefined) this.#complete();
       else this.#chunks = this.#encoder!.encode(keys);
-      // Waiting for the next tick would add its interval to every batch.
+      // Waiting for the next tick would add its interval to every page.
       if (isLate) this.#step();
     });
     isLate = true;

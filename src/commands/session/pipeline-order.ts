@@ -11,10 +11,10 @@
  * start beside it anyway, but their replies wait. If the second request comes, they have overtaken it, and run again.
  * A write cannot run again, so it waits.
  *
- * **Across groups**, a command waits until the earlier ones are done, because no node orders the requests of two logs. Commands
- * that would take turns in this way run as one batch instead (`pipeline-batches.ts`).
+ * **Between groups**, a command waits until the earlier ones are done, because no node orders the requests of two logs. Commands
+ * that would take turns in this way are combined into one transaction instead (`pipeline-batches.ts`).
  *
- * **For leaderless keys**, and across groups for commands without `keepsOrder`, only two orders are kept. Commands on one key
+ * **For leaderless keys**, and between groups for commands without `keepsOrder`, only two orders are kept. Commands on one key
  * run serially, except for reads, and for blind writes whose order the node preserves. And a write waits for the earlier writes
  * of a lower rank, so that a queue or an index never names data that cannot be read yet. Unrelated commands pass it
  * meanwhile.
@@ -31,7 +31,7 @@ export type WriteRank = 0 | 1 | 2;
 
 /** No log orders any of the command's keys. */
 export const GROUP_NONE = -1;
-/** The command is one request across groups. The node orders such requests only among themselves. */
+/** The command is one wide request. The node orders such requests only among themselves. */
 export const GROUP_WIDE = -2;
 /** The command makes separate requests to several groups. */
 export const GROUP_SPLIT = -3;
@@ -44,8 +44,8 @@ export type Stage =
   | 'started'
   /** A read that has overtaken an earlier one, and must run again. */
   | 'stale'
-  /** It waits for more input that may join it, or runs in a batch. Later commands on logged keys wait for it. */
-  | 'batched'
+  /** It waits for more input that may join it, or runs in a combined transaction. Later commands on logged keys wait for it. */
+  | 'combined'
   /** It makes further requests only as an exception, as a divided write does. They keep only the order of each key. */
   | 'sent-tentatively'
   /** It has made its last request. */
@@ -226,7 +226,7 @@ export class PipelineOrder {
     return false;
   }
 
-  // Batches.
+  // Combined commands.
 
   /**
    * Dequeues commands while `joins` accepts them, and marks them as started without starting them. The caller
@@ -248,7 +248,7 @@ export class PipelineOrder {
    * Like `takeNext`, for a transaction on leaderless keys that begins with the running command `first`. It takes no command
    * that waits for one outside the transaction.
    */
-  takeBatch(first: Footprint, joins: (next: Footprint) => boolean): Footprint[] {
+  takeCombinable(first: Footprint, joins: (next: Footprint) => boolean): Footprint[] {
     const at = this.#active.indexOf(first);
     const outside = this.#active.slice(0, at);
     const mayJoin = (next: Footprint): boolean =>
@@ -266,7 +266,7 @@ export class PipelineOrder {
 
   /**
    * Returns the queued commands that `joins` accepts in a row. It returns none if another command than `first` is running on
-   * keys, because a batch across groups could overtake that.
+   * keys, because a wide transaction could overtake that.
    */
   peekAfter(first: Footprint, joins: (next: Footprint) => boolean): Footprint[] {
     const found: Footprint[] = [];
@@ -286,10 +286,10 @@ export class PipelineOrder {
     this.#advance();
   }
 
-  /** Starts the commands of a batch again, each in its turn. The batch must have had no effect. */
-  restart(batch: Iterable<Footprint>): void {
-    for (const command of batch) {
-      assert(command.stage === 'batched', 'only the commands of a batch start again');
+  /** Starts the combined commands again, each in its turn. Their transaction must have had no effect. */
+  restart(combined: Iterable<Footprint>): void {
+    for (const command of combined) {
+      assert(command.stage === 'combined', 'only combined commands start again');
       command.stage = 'waiting';
       this.#postponed.set(command, undefined);
     }
@@ -360,7 +360,7 @@ export class PipelineOrder {
     this.#headObstacle = this.#isBarrierActive ? undefined : obstacleOf(command, active, active.length);
     if (this.#headObstacle === undefined) return true;
     const { earlier } = this.#headObstacle;
-    // No command on logged keys could pass it, and it may join a batch while it is in the queue.
+    // No command on logged keys could pass it, and it may be combined with others while it is in the queue.
     if (command.group !== GROUP_NONE && command.keepsOrder) return false;
     return command.mode !== 'read' && (earlier.stage === 'waiting' || outranks(command, earlier));
   }
@@ -391,7 +391,7 @@ function start(command: Footprint): void {
 }
 
 function isRunningAlone({ stage }: Footprint): boolean {
-  return stage !== 'waiting' && stage !== 'batched';
+  return stage !== 'waiting' && stage !== 'combined';
 }
 
 function holds(obstacle: Obstacle | undefined): boolean {

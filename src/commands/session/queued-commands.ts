@@ -22,7 +22,7 @@ export interface QueuedCommand {
  */
 export const TRANSACTION_BYTES_MAX: number = 20 * 1024 * 1024;
 
-/** A packed command has so many numbers in `#shapes`: its index, its database, and the counts of its arguments and keys. */
+/** The number of elements of `#shapes` for each packed command: its index, its database, and the counts of its arguments and keys. */
 const shapeLength = 4;
 
 export class QueuedCommands {

@@ -156,10 +156,10 @@ export class Session {
     else this.link.whenWritable(callback);
   });
   /**
-   * True if more input follows the current command. It may hold commands that can be batched with it.
+   * True if more input follows the current command. It may hold commands that can be combined with it.
    */
   hasMoreInput = false;
-  /** Commands that are ready to run, but wait for the rest of the input so that they can be batched. */
+  /** Commands that are ready to run, but wait for the rest of the input so that they can be combined. */
   readonly held: Footprint[] = [];
 
   /** The last write to each log, by `WriteProgress.source`. */

@@ -325,7 +325,7 @@ export interface ReadOptions {
   readonly minIdleMs: number | undefined;
   /** The BLOCK timeout in milliseconds. 0 blocks forever. */
   readonly timeoutMs: number | undefined;
-  /** The index of the group name, which the consumer name follows. 0 for XREAD. */
+  /** The index of the consumer group name, which the consumer name follows. 0 for XREAD. */
   readonly groupAt: number;
   /** The index of the first key. */
   readonly streamsAt: number;
@@ -377,7 +377,7 @@ export function readOptionsOf({ args, command, data }: Call): ReadOptions {
     refuse(errorReply(`ERR Unbalanced '${command.fullName}' list of streams: ${wanted}`));
   }
   if (isGroup && groupAt === 0) refuse(errorNoGroup);
-  // Key extraction looks for the first STREAMS that can be the keyword, and would mistake a group or consumer
+  // Key extraction looks for the first STREAMS that can be the keyword, and would mistake a consumer group or consumer
   // name this late for it.
   if (groupAt > 2 && args.slice(groupAt, groupAt + 2).some((name) => isWord(name, 'STREAMS'))) syntaxError();
   return {

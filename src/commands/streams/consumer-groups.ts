@@ -123,7 +123,7 @@ function create(call: Call, values: Collection): RespValue {
   return OK;
 }
 
-/** Returns the group that an XGROUP subcommand names. Throws if it does not exist. */
+/** Returns the consumer group that an XGROUP subcommand names. Throws if it does not exist. */
 function groupOf(call: Call, stream: Stream): ByteString {
   if (!stream.exists) refuse(errorNoStream);
   const group = call.text(3);
@@ -131,7 +131,7 @@ function groupOf(call: Call, stream: Stream): ByteString {
   return group;
 }
 
-/** Returns the handler of an XGROUP subcommand on an existing group. */
+/** Returns the handler of an XGROUP subcommand on an existing consumer group. */
 function groupHandler(run: (call: Call, stream: Stream, group: ByteString) => Stepwise<RespValue>) {
   return writing(KIND_STREAM, (call, values) => {
     const stream = new Stream(values!);
@@ -197,7 +197,7 @@ function announceConsumer(
     data.notifyKeyspaceEvent(key, 'xgroup-createconsumer');
 }
 
-/** Delivers a group's new entries, and returns their names. */
+/** Delivers a consumer group's new entries, and returns their names. */
 function* deliver(
   stream: Stream,
   group: ByteString,
@@ -214,7 +214,7 @@ function* deliver(
     const unread = yield* stream.unread(progress, wanted - names.length);
     ({ progress } = unread);
     for (const { name, id } of unread.entries) {
-      // If the group's position lies before the first entry, a trim may have removed entries that it never read.
+      // If the consumer group's position lies before the first entry, a trim may have removed entries that it never read.
       const isCounted = entriesRead !== READ_UNKNOWN && lastId >= firstId && !hasGaps(stream, lastId);
       entriesRead = isCounted ? entriesRead + 1 : entriesUpTo(stream, id);
       if (id > lastId) lastId = id;
@@ -300,7 +300,7 @@ function* claimAndDeliver(
 
 /**
  * Returns when the longest idle entry that CLAIM could take was delivered, in wall-clock milliseconds. Returns undefined if
- * there is none, or no such group. Only its first call for a large stream takes more than a few steps.
+ * there is none, or no such consumer group. Only its first call for a large stream takes more than a few steps.
  */
 export function* oldestDeliveryOf(values: Collection, group: ByteString): Steps<number | undefined> {
   const stream = new Stream(values);

@@ -39,7 +39,7 @@ function deleteOptionsOf(args: readonly Uint8Array[], from: number): DeleteOptio
   return { references: references ?? 'KEEPREF', ids: ids ?? refuse(errorNoIds) };
 }
 
-/** @param group for XACKDEL, the group in which an entry must be pending, and is acknowledged first */
+/** @param group for XACKDEL, the consumer group in which an entry must be pending, and is acknowledged first */
 function deleteEntries(call: Call, stream: Stream, group: string | undefined): RespValue {
   const options = deleteOptionsOf(call.args, group === undefined ? 2 : 3);
   const exists = group === undefined ? stream.exists : stream.group(group) !== undefined;

@@ -119,7 +119,7 @@ function blockingHandler(plain: Handler): Handler {
       resolveIds(call, options, (known) => wait(known, [call.keys, known.map((id) => byteString(id))]));
       return;
     }
-    // The blocked consumers of a group compete for the same entries, whatever their other options.
+    // The blocked consumers of a consumer group compete for the same entries, whatever their other options.
     const group = call.text(groupAt);
     wait(ids, [group, minIdleMs], minIdleMs === undefined ? undefined : { group, minIdleMs });
   };

@@ -1,6 +1,6 @@
 /**
  * The options KEEPREF, DELREF and ACKED, which say how a deletion treats the consumer groups that still refer to
- * an entry. A group refers to the entries that it has not delivered yet, and to its pending entries.
+ * an entry. A consumer group refers to the entries that it has not delivered yet, and to its pending entries.
  */
 
 import type { ByteString } from '../../base/bytes.ts';
@@ -22,11 +22,11 @@ export function referenceOptionOf(arg: Uint8Array): ReferenceOption | undefined 
   return referenceOptions.find((option) => isWord(arg, option));
 }
 
-/** Applies an option to the entries that one command deletes. The groups must not advance meanwhile. */
+/** Applies an option to the entries that one command deletes. The consumer groups must not advance meanwhile. */
 export class References {
   readonly #stream: Stream;
   readonly #option: ReferenceOption;
-  /** Empty under KEEPREF, which ignores the groups. */
+  /** Empty under KEEPREF, which ignores the consumer groups. */
   readonly #groups: Map<ByteString, Required<Group>> = new Map();
   #lastIdMin: StreamId = ID_MAX;
 
@@ -41,12 +41,12 @@ export class References {
     }
   }
 
-  /** Returns true if ACKED keeps every entry from this ID on, because a group has not reached it. */
+  /** Returns true if ACKED keeps every entry from this ID on, because a consumer group has not reached it. */
   keepsAllFrom(id: StreamId): boolean {
     return this.#option === 'ACKED' && id > this.#lastIdMin;
   }
 
-  /** Returns true if ACKED keeps the entries with this ID, because it is pending in a group. */
+  /** Returns true if ACKED keeps the entries with this ID, because it is pending in a consumer group. */
   keepsPending(id: StreamId): boolean {
     if (this.#option !== 'ACKED') return false;
     for (const name of this.#groups.keys()) if (this.#stream.isPending(name, id)) return true;
@@ -54,10 +54,10 @@ export class References {
   }
 
   /**
-   * Returns false if ACKED keeps an entry. Under DELREF, removes its ID from every group's pending
+   * Returns false if ACKED keeps an entry. Under DELREF, removes its ID from every consumer group's pending
    * entries.
    *
-   * After a network partition, an entry may lie below a group's last ID although the group has not delivered it.
+   * After a network partition, an entry may lie below a consumer group's last ID although the consumer group has not delivered it.
    * ACKED keeps such an entry too; otherwise no consumer would ever receive it.
    * @param entry undefined if the stream has no entry with the ID
    */

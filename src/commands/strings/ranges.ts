@@ -11,7 +11,7 @@ import { ERROR_WRONG_TYPE, readRow } from '../execution/node-requests.ts';
 import { changeString, currentString, emit } from '../execution/updates.ts';
 import { withoutValue } from '../session/option-variants.ts';
 import type { Call } from '../table/command.ts';
-import { executeBatch } from '../transactions/send.ts';
+import { executeAsTransaction } from '../transactions/send.ts';
 import { fitsOneRow, longStringError } from './long-strings.ts';
 
 export const STRING_EMPTY: StringBytes = new PlainString(BYTES_EMPTY);
@@ -22,7 +22,7 @@ export const STRING_EMPTY: StringBytes = new PlainString(BYTES_EMPTY);
  */
 export function sendIfBeforeWrite(call: Call): boolean {
   if (!call.session.pipeline.isBeforeWrite(call)) return false;
-  executeBatch([call]);
+  executeAsTransaction([call]);
   return true;
 }
 
@@ -33,7 +33,7 @@ export function readRanges(call: Call, then: (string: StringBytes | undefined) =
     if (row === undefined) then(undefined);
     else if (rowKind(row) === KIND_STRING) then(new PlainString(rowValue(row)));
     else if (rowKind(row) !== KIND_CHUNKED) call.reply(ERROR_WRONG_TYPE);
-    else if (view === undefined) executeBatch([call]);
+    else if (view === undefined) executeAsTransaction([call]);
     else then(view.chunks(call.key));
   };
   if (!sendIfBeforeWrite(call)) readRow(call, onRow, withoutValue(call.requestOptions), false);

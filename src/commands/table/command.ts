@@ -295,7 +295,7 @@ export class Call implements Footprint {
   group: number = GROUP_NONE;
   #overlaps: boolean | undefined;
   #keepsOrder: boolean | undefined;
-  /** The dispatcher has admitted and counted it. It starts a second time if its batch fails. */
+  /** The dispatcher has admitted and counted it. It starts a second time if the transaction that combines it with others fails. */
   isAdmitted = false;
   requestId: RequestId | undefined;
   /** The connection's options, and what the call has gained and spent by waiting for a read barrier. */

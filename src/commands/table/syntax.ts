@@ -7,7 +7,7 @@
  * ```
  *
  * Lower case names an argument, and upper case is a literal token. `[…]` is optional, `a|b` is a choice,
- * `(…)` groups, and `…...` repeats. `name=` names a group or its only argument. `name:type` overrides the
+ * `(…)` encloses a block, and `…...` repeats. `name=` names a block or its only argument. `name:type` overrides the
  * default type, which comes from `defaultTypes` or is `string`.
  */
 
@@ -90,15 +90,15 @@ class SyntaxReader {
   #part(): Argument {
     let part = this.#one();
     if (this.#next === '...') {
-      const isGroup = /^[\])]$/.test(this.#tokens[this.#at++ - 1]!);
-      part = { ...part, multiple: true, multipleToken: isGroup && part.token !== undefined };
+      const isBlock = /^[\])]$/.test(this.#tokens[this.#at++ - 1]!);
+      part = { ...part, multiple: true, multipleToken: isBlock && part.token !== undefined };
     }
     return part;
   }
 
   #one(): Argument {
     const word = this.#tokens[this.#at++]!;
-    if (word === '[' || word === '(') return this.#group(word === '[');
+    if (word === '[' || word === '(') return this.#block(word === '[');
     if (!isToken(word)) return plain(word, undefined);
     const next = this.#next;
     if (next !== undefined && /^[a-z]/.test(next) && this.#tokens[this.#at + 1] !== '=') {
@@ -109,10 +109,10 @@ class SyntaxReader {
   }
 
   /**
-   * Parses a group after `[` or `(`. A leading token belongs to the group if another token follows it, or an
-   * optional part in a named group.
+   * Parses a block after `[` or `(`. A leading token belongs to the block if another token follows it, or an
+   * optional part in a named block.
    */
-  #group(optional: boolean): Argument {
+  #block(optional: boolean): Argument {
     let name: string | undefined;
     let token: string | undefined;
     if (this.#tokens[this.#at + 1] === '=') {
@@ -120,15 +120,15 @@ class SyntaxReader {
       this.#at += 2;
     }
     const after = this.#tokens[this.#at + 1]!;
-    const isGroupToken = isToken(after) || (name !== undefined && after === '[');
-    if (isToken(this.#next!) && isGroupToken) token = this.#tokens[this.#at++]!;
-    const startsWithGroup = this.#next === '(';
+    const isBlockToken = isToken(after) || (name !== undefined && after === '[');
+    if (isToken(this.#next!) && isBlockToken) token = this.#tokens[this.#at++]!;
+    const startsWithBlock = this.#next === '(';
     const alternatives = [this.sequence()];
     while (this.#next === '|') {
       this.#at++;
       alternatives.push(this.sequence());
     }
-    assert(this.#next === ']' || this.#next === ')', 'a group of syntax is closed');
+    assert(this.#next === ']' || this.#next === ')', 'a block of syntax is closed');
     this.#at++;
     if (alternatives.length > 1) {
       const choices = alternatives.map((parts) => (parts.length === 1 ? parts[0]! : block('block', parts)));
@@ -136,7 +136,7 @@ class SyntaxReader {
     }
     const [first, ...rest] = alternatives[0]!;
     if (rest.length === 0) return { ...first!, name: name ?? first!.name, optional };
-    if (first!.optional || startsWithGroup)
+    if (first!.optional || startsWithBlock)
       return { ...block(name ?? 'data', [first!, ...rest]), token, optional };
     token = first!.token;
     return { ...block(name ?? 'data', [{ ...first!, token: undefined }, ...rest]), token, optional };
@@ -164,7 +164,7 @@ function block(name: string, parts: readonly Argument[]): Argument {
 }
 
 /**
- * Formats a syntax line for documentation, without group names, types and parentheses that only carry a name.
+ * Formats a syntax line for documentation, without block names, types and parentheses that only carry a name.
  */
 export function formatSyntax(syntax: string): string {
   return syntax

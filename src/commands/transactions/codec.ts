@@ -340,7 +340,7 @@ export class ReplyList {
   }
 }
 
-/** The origin decodes the lists in so many bytes of replies. Their elements take up to 20 times as much heap. */
+/** The most bytes of replies whose lists the origin decodes. Their elements take up to 20 times as much heap. */
 const decodedBytesMax = 1024 * 1024;
 
 function isAggregate(reply: RespValue): boolean {

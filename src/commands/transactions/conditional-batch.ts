@@ -1,7 +1,7 @@
 /**
- * Conditional batches: steps that are executed atomically if all their preconditions hold.
+ * Conditional transactions: steps that are executed atomically if all their preconditions hold.
  * They implement DURE.TRANSACT, `POST /v1/transactions` and the transactions of an embedded node. Unlike
- * MULTI/EXEC, which continues after a failed command, one failed step aborts the batch.
+ * MULTI/EXEC, which continues after a failed command, one failed step aborts the transaction.
  *
  * | Step              | Precondition or action                                                 | Result        |
  * |-------------------|------------------------------------------------------------------------|---------------|
@@ -16,7 +16,7 @@
  * | `INCRBY` number   | adds to a 64-bit integer; a missing key counts as 0                    | the sum       |
  * | `COMMAND` tokens  | runs a collection command: its name and its arguments, without the key | its reply     |
  *
- * Preconditions are evaluated first, against the state before the batch. The actions then run in order, and
+ * Preconditions are evaluated first, against the state before the transaction. The actions then run in order, and
  * each sees the effects of the earlier ones. Steps are part of the peer protocol, so only additive changes
  * are allowed.
  */
@@ -87,7 +87,7 @@ export interface TransactResult {
    * INCRBY on the wrong type). If empty, all steps were applied; otherwise none was.
    */
   readonly failed: readonly number[];
-  /** One result per step, if the batch was applied. */
+  /** One result per step, if the transaction was applied. */
   readonly results: readonly StepResult[];
 }
 
@@ -132,7 +132,7 @@ export type CommandRunner = (
   readonly error: CodedError | undefined;
 };
 
-/** Limits the total size of the values that one batch returns. */
+/** Limits the total size of the values that one transaction returns. */
 const resultBytesMax = 20 * 1024 * 1024;
 
 function encodeSteps(steps: readonly Step[]): readonly Uint8Array[] {
@@ -161,7 +161,7 @@ function exists(view: KeysView, key: ByteString): boolean {
   return view.versions(key, true).versions.length > 0;
 }
 
-/** Returns true if a step's precondition held before the batch, or if the step is not a precondition. */
+/** Returns true if a step's precondition held before the transaction, or if the step is not a precondition. */
 function preconditionHolds(view: KeysView, { key, name, argument }: Step): boolean {
   switch (name) {
     case 'EXISTS':
@@ -200,7 +200,7 @@ function isWrite({ name }: Step): boolean {
   return name === 'COMMAND' || name in events;
 }
 
-/** Buffers the writes of a batch, which are applied only after its last step succeeds. */
+/** Buffers the writes of a transaction, which are applied only after its last step succeeds. */
 class WriteBuffer {
   readonly #view: KeysView;
   /** Keyspace events, as alternating keys and event names. */
@@ -313,7 +313,7 @@ class WriteBuffer {
  * Replies with the indices of the failed steps and the results. If an extra argument follows the steps, the
  * reply includes keyspace events.
  */
-export const conditionalBatchTransaction = (perform: CommandRunner): TransactionFunction => ({
+export const conditionalTransaction = (perform: CommandRunner): TransactionFunction => ({
   keysOf: (args) => [...new Set(decodeSteps(args).map(({ key }) => key))],
   run(view, args): UpdateReply {
     const steps = decodeSteps(args);
@@ -351,7 +351,7 @@ type TransactDone = (
 ) => void;
 
 /**
- * Submits a batch to a node.
+ * Submits a transaction to a node.
  * @param steps must not be empty
  */
 export function transact(
@@ -361,12 +361,12 @@ export function transact(
   done: TransactDone,
 ): void {
   const refusal = validateSteps(node, steps);
-  if (refusal === undefined) sendBatch(node, steps, options, done);
+  if (refusal === undefined) sendConditional(node, steps, options, done);
   else done(refusal, undefined, undefined);
 }
 
 /** Like `transact`, for steps that are known to be valid. */
-export function sendBatch(
+export function sendConditional(
   node: Pick<KeysApi, 'update' | 'mayCrossSlots' | 'eventClasses' | 'notifyKeyspaceEvent'>,
   steps: readonly Step[],
   options: RequestOptions,

@@ -38,9 +38,9 @@ export function sendTransaction(
 ): void {
   const [first] = calls as [Call];
   const { data, requestOptions, session } = first;
-  // A batch across groups fails rather than move a large value or collection, and its commands then run one by one.
-  const isBatched = first.stage === 'batched';
-  const name = isBatched && first.node.hasOlderMember !== true ? PIPELINE_TRANSACTION : EXEC_TRANSACTION;
+  // A wide transaction of pipelined commands fails rather than move a large value or collection, and its commands then run one by one.
+  const isCombined = first.stage === 'combined';
+  const name = isCombined && first.node.hasOlderMember !== true ? PIPELINE_TRANSACTION : EXEC_TRANSACTION;
   const hasScript = calls.some(({ command }) => command.spec.family === 'scripting');
   const send = (commands: readonly (readonly Uint8Array[])[]): void => {
     const { database, protocol } = session;
@@ -56,11 +56,11 @@ export function sendTransaction(
       seed: hasScript ? first.seed() : undefined,
       commands: steps,
     });
-    const readOptions: ReadOptions = { ...readOnlyOptions(requestOptions), isSmallOnly: isBatched };
+    const readOptions: ReadOptions = { ...readOnlyOptions(requestOptions), isSmallOnly: isCombined };
     const isRead = ({ command, requestId }: Call, at: number): boolean =>
       requestId === undefined && isReadOnly(command, commands[at]!);
     const own = withSpan(calls.every(isRead) ? readOptions : optionsOfSteps(calls), calls);
-    const options = isBatched ? { ...own, commandCount: calls.length } : own;
+    const options = isCombined ? { ...own, commandCount: calls.length } : own;
     first.readsAgain(true);
     data.update(routingKeyOf(first, calls), name, args, options, (error, reply, progress) => {
       if (progress !== undefined) session.recordWrite(progress);
@@ -109,7 +109,7 @@ export function routingKeyOf(call: Call, commands: readonly Pick<Call, 'keys'>[]
 export function executeUpdate(call: Call): void {
   const { data, session, keys } = call;
   if (keys.length > 1 || data.eventClasses !== 0 || call.requestId !== undefined) {
-    executeBatch([call]);
+    executeAsTransaction([call]);
     return;
   }
   const args = encodePlainCommand(session.database, session.protocol, call.args);
@@ -129,7 +129,7 @@ export function executeUpdate(call: Call): void {
  * Executes calls as one transaction, and replies to each.
  * @param then called afterwards
  */
-export function executeBatch(calls: readonly Call[], then: () => void = () => {}): void {
+export function executeAsTransaction(calls: readonly Call[], then: () => void = () => {}): void {
   sendTransaction(
     calls,
     (error, replies) => {
@@ -146,10 +146,10 @@ export function executeBatch(calls: readonly Call[], then: () => void = () => {}
 }
 
 /**
- * Executes the calls one at a time after their batch was rejected. Nothing was written, and one invalid call
+ * Executes the calls one at a time after their transaction was rejected. Nothing was written, and one invalid call
  * or combination, or a bug in one command, should not fail the others.
  */
 function executeSequentially([call, ...others]: readonly Call[], then: () => void): void {
   if (call === undefined) then();
-  else executeBatch([call], () => executeSequentially(others, then));
+  else executeAsTransaction([call], () => executeSequentially(others, then));
 }

@@ -194,7 +194,7 @@ export class InFlightRequests {
 }
 
 /**
- * Returns how many requests a background job may have in flight: `wanted`, but at most a sixteenth of
+ * Returns how many requests a background service may have in flight: `wanted`, but at most a sixteenth of
  * `limits.requestsMax`, so that clients are still admitted.
  */
 export function backgroundConcurrency(wanted: number, requestsMax: number): number {

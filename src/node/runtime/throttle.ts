@@ -47,7 +47,7 @@ const fetchBytes = 32 * 1024;
 
 /** The share of time for reclaiming, in addition to the work that writes pay for. */
 const reclaimingShare = 1 / 4;
-/** Work is counted in rows read. Removing a row counts as so many more, and a written row pays for so many. */
+/** Work is counted in rows read. These are the extra cost of removing a row, and the work that a written row pays for. */
 const workPerRemoval = 4;
 const workPerWrite = 16;
 /** The most work that writes may have paid for in advance, which bounds one step. */
@@ -90,7 +90,7 @@ export class Budget {
     this.#balance = Math.min(burstMax, this.#balance + ms * perMs * Math.max(least, share));
   }
 
-  /** Allows so many rows of work whatever the balance. Call it on every tick: half of the unused work lapses. */
+  /** Allows `work`, in rows, whatever the balance. Call it on every tick: half of the unused work lapses. */
   prepay(work: number): void {
     const left = this.#prepaidWork > 0 ? Math.floor(this.#prepaidWork / 2) : this.#prepaidWork;
     this.#prepaidWork = Math.min(prepaidWorkMax, left + work);
@@ -184,14 +184,14 @@ export class Throttle {
   }
 
   /**
-   * Counts rows that changed in storage, each of which pays for some reclaiming. A reclaiming job subtracts the rows that it
-   * changes itself. Otherwise each of its steps would pay for the next, and the job would never be throttled.
+   * Counts rows that changed in storage, each of which pays for some reclaiming. A reclaiming service subtracts the rows that it
+   * changes itself. Otherwise each of its steps would pay for the next, and the service would never be throttled.
    */
   countWrites(rows: number): void {
     this.#writes += rows;
   }
 
-  /** Charges a step of a reclaiming job. */
+  /** Charges a step of a reclaiming service. */
   reclaimed(ms: number, rowsRead: number, rowsRemoved: number): void {
     const work = 1 + rowsRead + rowsRemoved * workPerRemoval;
     this.reclaiming.spend(ms + work * workCostMs, work);

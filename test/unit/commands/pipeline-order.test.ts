@@ -152,7 +152,7 @@ describe('the order of a pipeline', () => {
     const enter = (key: string, rank: WriteRank): void => {
       const command = Object.assign(new FakeCommand(key, 'update', [key]), { rank });
       command.start = () =>
-        inFlight.push(command, ...pipeline.takeBatch(command, ({ keys }) => keys[0] === key));
+        inFlight.push(command, ...pipeline.takeCombinable(command, ({ keys }) => keys[0] === key));
       pipeline.enter(command);
     };
     for (let job = 0; job < 640; job++) {

@@ -46,7 +46,7 @@ test('a pipeline releases the commands that were batched with another', () => {
     const first = update();
     pipeline.enter(first);
     pipeline.enter(update());
-    for (const command of [first, ...pipeline.takeBatch(first, () => true)]) pipeline.leave(command);
+    for (const command of [first, ...pipeline.takeCombinable(first, () => true)]) pipeline.leave(command);
     assert.equal(pipeline.pending, 0);
   });
 });

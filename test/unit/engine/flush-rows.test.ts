@@ -6,7 +6,7 @@ import { FlushRows, restoreWalRows } from '../../../src/engine/flush-rows.ts';
 import type { Job } from '../../../src/engine/job.ts';
 import type { WalRow } from '../../../src/engine/worker-port.ts';
 
-test('rows come in key order, and a large group is sorted in short steps', () => {
+test('rows come in key order, and a large bucket is sorted in short steps', () => {
   const keys = ['', '\0', '\0\0', '\0\0\0', 'a', '\xff\xff', '\xff\xff\xff'];
   for (let i = 0; i < 3000; i++) {
     keys.push(`ab${(i * 7) % 3000}`);
@@ -35,8 +35,8 @@ test('rows come in key order, and a large group is sorted in short steps', () =>
   );
   steps = 0;
   const found: Omit<WalRow, 'keyEnd'>[] = [];
-  for (let batch = run(rows.nextBatch()); batch.length > 0; batch = run(rows.nextBatch()))
-    for (const row of batch)
+  for (let slice = run(rows.nextSlice()); slice.length > 0; slice = run(rows.nextSlice()))
+    for (const row of slice)
       found.push({ key: rows.keyOf(row), value: rows.valueOf(row), at: rows.walOffsetOf(row) });
   assert.deepEqual(
     found,

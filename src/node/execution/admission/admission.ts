@@ -19,7 +19,7 @@ export interface AdmissionLane extends Lane, TimestampContext {
 /** The lowest rate at which a large write is expected to reach the replicas' disks: 4 MiB/s. */
 const transferBytesPerMs = 4096;
 
-/** The default timeout allows so many more round trips between sites: elections and loans take several each. */
+/** The number of round trips between sites that are added to the default timeout: elections and loans take several each. */
 export const INTER_SITE_TRIPS = 12;
 
 /** Holds admitted requests that are not among the in-flight ones. */

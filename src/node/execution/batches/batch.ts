@@ -77,7 +77,7 @@ type Results = 'valid' | 'incomplete' | 'stale';
  */
 type Obstacle = 'none' | 'wait' | 'next-batch';
 
-/** So many blocked clients run after a write even if the batch has no room, so that a full batch does not pass them over. */
+/** The number of blocked clients that run after a write even if the batch has no room, so that a full batch does not pass them over. */
 const wakeupsMin = 16;
 
 /** What became of a job in a run. */

@@ -8,7 +8,7 @@ import type { ByteString } from '../../../base/bytes.ts';
 import type { Replica } from '../../../replica/replica.ts';
 import { KeyState } from '../transactions/transaction-view.ts';
 
-/** A job may guess at least so many keys in one run. */
+/** The number of keys that a job may always guess in one run. */
 const jobGuessesMin = 1024;
 
 export class Guesses {

@@ -53,7 +53,7 @@ export interface BatchOwner<J extends BatchJob, L extends ExecutionLane> {
   /** True if no job may overtake another, so that a run ends at the first job that is handed back. */
   readonly keepsOrder: boolean;
 
-  /** Returns false if a batch of so many bytes should take no more jobs; see `RunLimit`. */
+  /** Returns false if a batch of this size should take no more jobs; see `RunLimit`. */
   hasRoom(bytes: number): boolean;
   /** Decides whether a job runs now, is handed back, or fails without running. */
   admit(job: J, batch: BatchHandle<J, L>): 'run' | 'wait' | CodedError;

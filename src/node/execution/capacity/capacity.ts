@@ -12,7 +12,7 @@ import type { DataSize } from '../../../replica/data-size.ts';
 import { type FullReason, NO_SIZE_LIMIT, type SizeLimit } from '../../api/eviction.ts';
 import type { NodeLimits } from '../../api/options.ts';
 
-/** While eviction makes progress, and for a restore, the data may exceed the limit by this share, plus so many bytes. */
+/** While eviction makes progress, and for a restore, the data may exceed the limit by this share, plus a fixed number of bytes. */
 const overshootShare = 0.1;
 const overshootBytes = 32 * 1024 * 1024;
 const overdueShare = 0.01;
@@ -112,7 +112,7 @@ export class Capacity {
     return Math.max(tombstoneBytesMin, Math.floor((memoryBudgetBytes - this.limit.bytesMax) / 2));
   }
 
-  /** Returns why this node has no room for so many more bytes, or undefined if it has. */
+  /** Returns why this node has no room to add `bytes`, or undefined if it has. */
   fullReason(bytes: number): FullReason | undefined {
     const { bytesMax } = this.limit;
     if (bytesMax === 0 || this.isCatchingUp) return undefined;

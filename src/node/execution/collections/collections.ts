@@ -81,7 +81,7 @@ export interface Collections extends FamilyHandler {
   isCatchingUp(): boolean;
   /** Returns false until the next epoch's coordinators have indexed the large collections that this node uses. */
   isHandedOver(): boolean;
-  /** Evicts idle indexes until so many bytes of their limit are free, for a request that needs much memory. */
+  /** Evicts idle indexes until `bytes` of their limit are free, for a request that needs much memory. */
   makeRoom(bytes: number): void;
   /** Evicts a collection whose write may have failed. */
   evict(rowKey: RowKey): void;

@@ -22,7 +22,7 @@ import type { Collections, Head, PartReader, PendingRows } from './collections.t
 import type { CollectionsLane } from './dependencies.ts';
 
 const concurrentReadsMax = 64;
-/** The parts of a remote collection are indexed in groups of this many, as they arrive. */
+/** The parts of a remote collection are indexed in steps of this many, as they arrive. */
 const remotePartsPerStep = 24;
 
 /** The subset of `open-collections.ts` that this file needs. */

@@ -19,7 +19,7 @@ import type { MissedRows } from './missed-rows.ts';
 /** The most that may be unanswered for one site. At a round trip of 150 ms, that is 200,000 rows a second. */
 const windowMax = { rows: 32_768, bytes: 32 * 1024 * 1024 };
 const messageMax = { rows: 512, bytes: 256 * 1024 };
-/** A relay is sent to so many replicas in turn. */
+/** The most replicas to which a relay is sent, one after the other. */
 const attemptsMax = 3;
 
 /** The relays to one site. */

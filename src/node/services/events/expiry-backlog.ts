@@ -34,7 +34,7 @@ const sendIntervalMs = 100;
 const reviewIntervalMs = 500;
 /** The period that a replica waits for each one ahead of it, as a multiple of `limits.silenceMaxMs`. */
 const takeoverSilences = 2;
-/** A key is dropped once so many reads have found another row than the local one. */
+/** The number of reads that must find a row other than the local one before the key is dropped. */
 const mismatchesMax = 60;
 /** The pause after a key's failed report doubles up to this many milliseconds. */
 const pauseMaxMs = 30_000;

@@ -39,7 +39,7 @@ import { TombstoneFlush, type TombstoneFlushDependencies } from './tombstone-flu
 import { expiredVictim, type SweepDependencies, type SweptPage, VictimSweep } from './victim-sweep.ts';
 
 /** Eviction frees this share of the limit more than it must, so that one message carries several keys. */
-const batchShare = 1 / 512;
+const marginShare = 1 / 512;
 /** Evictions in progress free at most this share of the limit, since other replicas evict for the same excess. */
 const pendingShare = 1 / 32;
 /** Above this excess, as a share of the limit, the sweep does not pause between pages without victims. */
@@ -47,19 +47,19 @@ const urgentShare = 1 / 50;
 /** The most pages in one event-loop iteration, normally and when urgent. */
 const pagesMax = 8;
 const urgentPagesMax = 64;
-/** After a page that has freed so many rows, the sweep does not pause. */
+/** After a page that has freed at least this number of rows, the sweep does not pause. */
 const manyFreedRows = 16;
 /** The pause between other pages, while more than half of the limit is used. In milliseconds. */
 const idlePauseMs = 100;
 /**
- * Eviction has failed after so many passes without progress: a partial one, one with outdated ranks, and a complete one.
- * If evictable keys exist, they may only be in use, so it must also have lasted so many milliseconds.
+ * Eviction has failed after three passes without progress: a partial one, one with outdated ranks, and a complete one.
+ * If evictable keys exist, they may only be in use, so it must also have lasted for a minimum time.
  */
 const futilePassesMax = 3;
 const futileMsMax = 250;
 /** The node counts as full for this long after it has refused a write. */
 const refusedRecentlyMs = 1000;
-/** While writes lack room, each tick pays for as much reclaiming as so many writes would (`Throttle.countWrites`). */
+/** While writes lack room, each tick pays for as much reclaiming as this number of writes would (`Throttle.countWrites`). */
 const fullWritesPerTick = 64;
 /** FULL is a lease, so that a lost message cannot block writes for good. */
 const renewEveryMs = 200;
@@ -86,7 +86,7 @@ export class Evictor implements FamilyHandler {
   readonly #sweep: VictimSweep;
   readonly #evictions: Evictions;
   readonly #tombstoneFlush: TombstoneFlush;
-  /** True from when the data exceeds the limit until it is `batchShare` below. */
+  /** True from when the data exceeds the limit until it is `marginShare` below. */
   #isEvicting = false;
   /** Whether the last page had a victim, and whether it had many dead rows. */
   #hasPageEvicted = false;
@@ -94,7 +94,7 @@ export class Evictor implements FamilyHandler {
   /** True if no further page may be read in this iteration. */
   #mustYield = false;
   /** True until the rows that the sweep has freed are gone from storage. */
-  #isAwaitingBatch = false;
+  #isAwaitingWriteBatch = false;
   /** The passes that have ended since the data last shrank or fitted. */
   #futilePasses = 0;
   /** All times are monotonic milliseconds. */
@@ -228,7 +228,7 @@ export class Evictor implements FamilyHandler {
   #bytesToEvict(): number {
     const { capacity, now } = this.#context;
     const excess = capacity.excessBytes - this.#evictions.pendingBytes;
-    const bytes = excess + capacity.limit.bytesMax * batchShare;
+    const bytes = excess + capacity.limit.bytesMax * marginShare;
     this.#isEvicting = capacity.evicts && (excess > 0 || (this.#isEvicting && bytes > 0));
     if (excess <= 0) this.#progressed(now());
     return this.#isEvicting && !capacity.isInDoubt ? bytes : 0;
@@ -269,7 +269,7 @@ export class Evictor implements FamilyHandler {
     const { capacity, now } = this.#context;
     const isNeeded = bytesToEvict > 0 && !capacity.isExhausted;
     const isUrgent = isNeeded && bytesToEvict > capacity.limit.bytesMax * urgentShare;
-    if (this.#mustYield || this.#isAwaitingBatch) return false;
+    if (this.#mustYield || this.#isAwaitingWriteBatch) return false;
     if (pages >= (isUrgent ? urgentPagesMax : pagesMax)) return false;
     if (isUrgent || (isNeeded && this.#hasPageEvicted)) return true;
     if (!isTick || !this.isUnderPressure) return false;
@@ -285,17 +285,17 @@ export class Evictor implements FamilyHandler {
     // The size reflects freed values only with the write batch, and the next pass would meet the same rows.
     this.#mustYield = page === undefined || page.valuesFreed > 0 || page.endsPass;
     if (page === undefined) return;
-    if (this.#mustYield) this.#awaitBatch();
+    if (this.#mustYield) this.#awaitWriteBatch();
     // Rows that are moving are evicted by their replicas, and leave this node or become its own when the move ends.
     if (page.valuesFreed > 0 || page.hasMovingRows) this.#progressed(now());
     else if (page.endsPass && ++this.#futilePasses >= futilePassesMax)
       capacity.isExhausted = this.#sweep.keysOfLastPass === 0 || now() - this.#progressedAt > futileMsMax;
   }
 
-  #awaitBatch(): void {
-    this.#isAwaitingBatch = true;
+  #awaitWriteBatch(): void {
+    this.#isAwaitingWriteBatch = true;
     this.#context.replica.afterWrites(() => {
-      this.#isAwaitingBatch = false;
+      this.#isAwaitingWriteBatch = false;
     });
   }
 

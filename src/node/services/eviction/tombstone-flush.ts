@@ -12,7 +12,7 @@ import type { EvictionContext } from './dependencies.ts';
 
 /** The flush begins at this share of the tombstones' limit, so that no write is refused meanwhile. */
 const flushShare = 0.8;
-/** A flush that has failed is tried again after so many milliseconds. */
+/** The delay before a failed flush is tried again. */
 const retryMs = 1000;
 /** The longest wait for the sweep after a flush, in milliseconds. */
 const sweepMsMax = 60_000;

@@ -153,7 +153,7 @@ export class ClusterSnapshot implements SnapshotReader {
     this.#readAhead();
   }
 
-  /** Returns the keys of the current page. A large collection ends the batch, because the next one reuses its store. */
+  /** Returns the keys of the current page. A large collection ends the result early, because the next one reuses its store. */
   #assemble(): SnapshotKey[] {
     const keys: SnapshotKey[] = [];
     const assembler = this.#assembler;

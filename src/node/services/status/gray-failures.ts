@@ -12,7 +12,7 @@ import type { StatusContext } from './dependencies.ts';
 const reviewEveryMs = 100;
 /** A disk that completes a write now and then counts as stalled for so long after each stall. Milliseconds. */
 const stallKeptMs = 5000;
-/** A disk is compared with what the others have reported within so many milliseconds, since they stall at other moments. */
+/** The period of the other nodes' reports with which a disk is compared, since disks stall at other moments. */
 const comparedMs = 10_000;
 
 /** All times are monotonic milliseconds. */

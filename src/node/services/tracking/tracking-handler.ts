@@ -52,7 +52,7 @@ const watchMs = 500;
 const topic = 'changes';
 /** The one that nodes also subscribe to if their clients track prefixes. */
 const prefixTopic = 'prefixes';
-/** A tracked key whose expiry no read has shown after so many milliseconds is read for it. */
+/** How long the node waits for a read to show a tracked key's expiry, before it reads the key itself. */
 const probeAfterMs = 50;
 const probesMax = 256;
 
