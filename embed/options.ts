@@ -98,9 +98,7 @@ export interface NodeOptions<T> {
   /** Keeps data in memory only. Give either this or `dataDir`. */
   readonly memory?: true;
   /** The `storage` settings; see docs/reference/settings.md. */
-  readonly storage?: Loose<Omit<StorageConfig, 'engine' | 'evictionPolicy'>> & {
-    readonly evictionPolicy?: StorageConfig['evictionPolicy'] | 'none' | 'lru' | 'lfu';
-  };
+  readonly storage?: Loose<Omit<StorageConfig, 'engine'>>;
   /** The replication factor N. Default 3, or the number of members if that is smaller. */
   readonly replicas?: number;
   /** The number of ring partitions: a power of two, fixed when the cluster is created. Default 1024. */
@@ -110,7 +108,7 @@ export interface NodeOptions<T> {
   /** Policies for key prefixes. */
   readonly policies?: readonly PolicyRuleOption[];
   /** Whether commands are atomic across slots; see docs/reference/settings.md. */
-  readonly crossSlot?: 'auto' | 'atomic' | 'split';
+  readonly crossSlot?: 'atomic' | 'split';
   /** The `limits` settings; see docs/reference/settings.md. */
   readonly limits?: Loose<LimitsConfig>;
   /** The `http` settings; see docs/reference/settings.md. */

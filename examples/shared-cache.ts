@@ -87,7 +87,7 @@ async function runApplication(n: number): Promise<void> {
     clusterName: 'shared-cache',
     members,
     memory: true,
-    storage: { memoryBytesMax: '64MiB', evictionPolicy: 'lru' },
+    storage: { memoryBytesMax: '64MiB', evictionPolicy: 'allkeys-lru' },
     policy: 'PA/EL TTL=1h',
   });
   node.on('member', ({ id, live, reason }) =>

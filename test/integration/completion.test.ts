@@ -68,11 +68,7 @@ for (const [shell, argumentsFor] of Object.entries(shells)) {
 
     test('offers the allowed values of a setting, and files for a path', () => {
       const engines = completed('dure', 'start', '--node-id', 'n4', '--storage-engine', '');
-      assert.deepEqual([...engines].filter((word) => word !== '').sort(), [
-        'classic-level',
-        'disk',
-        'memory',
-      ]);
+      assert.deepEqual([...engines].filter((word) => word !== '').sort(), ['disk', 'memory']);
       assert.ok(completed('dure', 'start', '--config', 'package').includes('package.json'));
     });
   });

@@ -255,7 +255,7 @@ describe('the package', {
     `run "npm install ${name}@${manifest.peerDependencies[name]![1]}" where Dure is installed`;
 
   test('says how to install the Kubernetes client if it is missing', async () => {
-    const words = ['autoscale', '--kubernetes', 'shop', '--through', '127.0.0.1:1'];
+    const words = ['autoscale', '--kubernetes', 'shop', '--node', '127.0.0.1:1'];
     const { code, stderr } = await run([process.execPath, join(installed, manifest.bin.dure!), ...words]);
     assert.equal(code, 1);
     assert.ok(stderr.includes(installAdvice('@kubernetes/client-node')), stderr);

@@ -25,7 +25,7 @@ replicas: 3
 # Under "helm upgrade --reuse-values", null does not remove a setting: give it the value that you want.
 config:
   storage:
-    # disk or memory. classic-level is an alias of disk, and the only name for it in images before 0.3.0.
+    # disk or memory.
     engine: disk
     durability: always
 

@@ -47,7 +47,6 @@ export function localAutoscaleOf(command: Command): {
 export function autoscaleCommand(): Command {
   const command = addSeedOptions(new Command('autoscale'))
     .description('scale a cluster out and in with its load')
-    .option('--through <host:port>', 'alias of --node: the HTTP address of a member')
     .option('--kubernetes <name>', 'add and remove nodes by scaling this StatefulSet')
     .option(
       '--namespace <name>',
@@ -66,7 +65,7 @@ export function autoscaleCommand(): Command {
     const { runAutoscale } = await import('./autoscale.ts');
     process.exitCode = await runAutoscale(
       {
-        ...seedOptionsOf({ ...options, node: options.through ?? options.node }),
+        ...seedOptionsOf(options),
         settings: text(options.autoscaleSettings),
         flags: flagsOf(command, AUTOSCALE_SETTINGS),
         statefulSet: text(options.kubernetes),

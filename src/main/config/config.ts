@@ -72,7 +72,7 @@ export interface NodeConfig {
   readonly policyRuleSpecs: readonly PolicyRuleConfig[];
   /** Keyspace event classes; see `src/node/api/events.ts`. */
   readonly notifyKeyspaceEvents: number;
-  readonly crossSlot: RawConfig['crossSlot'];
+  readonly crossSlot: 'atomic' | 'split' | 'auto';
   /** One process's share of `limits.memoryBudgetBytes`. It has been applied to the sizes in `storage` and `limits`. */
   readonly memoryBudgetBytes: number;
   readonly storage: StorageConfig;
@@ -436,7 +436,7 @@ function complete(
     replicas: values.replicas,
     sites: bootstrapSites(values, members),
     notifyKeyspaceEvents: eventClassesOf(values.notifyKeyspaceEvents)!,
-    crossSlot: values.crossSlot,
+    crossSlot: values.crossSlot ?? 'auto',
     policy: resolvePolicy(values.policy, values.replicas),
     isPolicyNamed:
       (merged.tree.policy ?? undefined) !== undefined ||

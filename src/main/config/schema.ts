@@ -18,7 +18,6 @@ import { DATABASE_COUNT } from '../../ring/databases.ts';
 import { SERVER_LIMITS_DEFAULT } from '../../server/limits.ts';
 import { PROCESSES_MAX } from '../../topology/processes.ts';
 import type { TopologyMember } from '../../topology/topology.ts';
-import { PROTOCOL_VERSION } from '../../wire/frame.ts';
 import { leadingName, mayHoldSecret } from './secrets.ts';
 import { PEERS_SECTION, type PeersConfig, TLS_SECTION, type TlsConfig } from './tls.ts';
 import {
@@ -155,9 +154,9 @@ const ports = z.strictObject({
 
 const storage = z.strictObject({
   engine: setting(
-    choice(['disk', 'memory'], { 'classic-level': 'disk' }),
+    choice(['disk', 'memory']),
     'disk',
-    'storage engine: disk (an LSM tree; classic-level is an alias) or memory (not persistent)',
+    'storage engine: disk (an LSM tree) or memory (not persistent)',
   ),
   durability: setting(
     choice(['always', 'interval']),
@@ -183,9 +182,9 @@ const storage = z.strictObject({
     "limit on each node's data, in memory or on disk (maxmemory); 0 for no limit",
   ),
   evictionPolicy: setting(
-    choice(EVICTION_POLICIES, { none: 'noeviction', lru: 'allkeys-lru', lfu: 'allkeys-lfu' }),
+    choice(EVICTION_POLICIES),
     'noeviction',
-    'what happens at that limit (maxmemory-policy); none, lru and lfu are aliases of noeviction, allkeys-lru and allkeys-lfu',
+    'what happens at that limit (maxmemory-policy)',
   ),
 });
 
@@ -500,10 +499,10 @@ const tree: { readonly [K in keyof RawConfig]: z.ZodType<RawConfig[K]> } = {
     '',
     'keyspace notifications to publish, until changed by CONFIG SET; use the same value on all nodes',
   ),
-  crossSlot: setting(
-    choice(['auto', 'atomic', 'split']),
-    'auto',
-    'commands over several slots, until changed by CONFIG SET cross-slot: atomic, or split by slot; auto is atomic',
+  crossSlot: optional(
+    choice(['atomic', 'split']),
+    'atomic',
+    'commands over several slots, until changed by CONFIG SET cross-slot: atomic, or split by slot',
   ),
   storage,
   limits,
@@ -529,11 +528,6 @@ const tree: { readonly [K in keyof RawConfig]: z.ZodType<RawConfig[K]> } = {
     FLAG,
     true,
     'while the default user has no password, serve Redis and HTTP clients on loopback only',
-  ),
-  protocolVersionMax: setting(
-    integer(4, PROTOCOL_VERSION),
-    PROTOCOL_VERSION,
-    'has no effect: two nodes speak the latest protocol that both know',
   ),
   log,
 };
@@ -676,7 +670,7 @@ export interface RawConfig {
   readonly policy: PolicySpec;
   readonly policies: readonly PolicyRuleConfig[];
   readonly notifyKeyspaceEvents: string;
-  readonly crossSlot: 'auto' | 'atomic' | 'split';
+  readonly crossSlot: 'atomic' | 'split' | undefined;
   readonly storage: StorageConfig;
   readonly limits: LimitsConfig;
   readonly http: HttpConfig;
@@ -686,7 +680,6 @@ export interface RawConfig {
   readonly protectedMode: boolean;
   readonly password: string | undefined;
   readonly passwordFile: string | undefined;
-  readonly protocolVersionMax: number;
   readonly log: LogConfig;
 }
 

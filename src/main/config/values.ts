@@ -176,19 +176,14 @@ export const ADDRESSES: ValueType<readonly string[]> = {
   read: (value) => (value === '' ? undefined : addresses.read(value)),
 };
 
-/** @param aliases former names that are still accepted, with the value each stands for */
-export function choice<const T extends string>(
-  values: readonly T[],
-  aliases: Readonly<Record<string, NoInfer<T>>> = {},
-): ValueType<T> {
-  const byName = new Map([...values.map((each) => [each, each] as const), ...Object.entries(aliases)]);
+export function choice<const T extends string>(values: readonly T[]): ValueType<T> {
   return {
     expected: `one of ${values.join(', ')}`,
     text: true,
-    schema: { enum: [...byName.keys()] },
+    schema: { enum: [...values] },
     read: (value) => {
       const word = normalized(value);
-      return typeof word === 'string' ? byName.get(word.toLowerCase()) : undefined;
+      return typeof word === 'string' ? values.find((each) => each === word.toLowerCase()) : undefined;
     },
   };
 }

@@ -467,7 +467,7 @@ describe('the Helm chart', { skip: skipWithout('helm') }, () => {
       .containers[0]!;
     assert.deepEqual(args.slice(0, 4), [
       'autoscale',
-      '--through=shop.data.svc:8371',
+      '--node=shop.data.svc:8371',
       '--kubernetes=shop',
       '--namespace=data',
     ]);

@@ -23,10 +23,10 @@ const values: readonly unknown[] = [
     'http://10.0.0.1:8371',
     'AKE',
     'memory',
-    'lru',
+    'allkeys-lru',
     'always',
   ],
-  ...['debug', 'json', 'changes', 'PC/EC', 'PA/EC SIBLINGS', 'XX/EC', 'disk', 'classic-level', 'split'],
+  ...['debug', 'json', 'changes', 'PC/EC', 'PA/EC SIBLINGS', 'XX/EC', 'disk', 'split'],
   ...[
     [],
     ['n1'],

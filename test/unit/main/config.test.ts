@@ -91,14 +91,13 @@ describe('configuration', () => {
     for (const { message } of problems) assert.match(message, /linearizable keys cannot have a HOME/);
   });
 
-  it('accepts classic-level as an alias of the disk engine, from every source', () => {
-    const sources: Sources[] = [
-      { file: file('storage: {engine: classic-level}') },
-      { flags: new Map([['storage-engine', 'classic-level']]) },
-      { environment: { DURE_STORAGE_ENGINE: 'Classic-Level' } },
-      { values: { storage: { engine: 'classic-level' } } },
-    ];
-    for (const source of sources) assert.equal(validConfig(source).storage.engine, 'disk');
+  it('refuses the former names of values, and lists the present ones', () => {
+    const storage = { engine: 'classic-level', evictionPolicy: 'lru' };
+    const { problems } = loadConfig({ values: { storage, crossSlot: 'auto' } });
+    const messageAt = (path: string): string => problems.find(({ where }) => where === path)!.message;
+    assert.match(messageAt('storage.engine'), /one of disk, memory/);
+    assert.match(messageAt('storage.evictionPolicy'), /allkeys-lru/);
+    assert.match(messageAt('crossSlot'), /one of atomic, split/);
   });
 
   it('accepts settings from a program, and port 0 for no port', () => {
@@ -130,7 +129,7 @@ policies:
   - {prefix: "cache:", policy: PA/EL}
   - {prefix: "é:", r: 1, w: 3, quorum: strict}
   - {prefix: "cache:", database: 3, policy: PC/EC}
-storage: {engine: memory, memoryBytesMax: 64mb, evictionPolicy: lru, syncIntervalMs: 2s}
+storage: {engine: memory, memoryBytesMax: 64mb, evictionPolicy: allkeys-lru, syncIntervalMs: 2s}
 limits: {requestTimeoutMs: 250ms, pairBytesMax: 1MiB}
 `),
     });
@@ -179,14 +178,13 @@ limits: {requestTimeoutMs: 250ms, pairBytesMax: 1MiB}
       witnessSite: 'us',
       partitions: '64',
       replicas: '5',
-      protocolVersionMax: '4',
       notifyKeyspaceEvents: 'KEg$',
       crossSlot: 'split',
       policy: '{r: 1, w: 1, quorum: strict}',
       policies: '[{prefix: a, policy: PA/EL}]',
       'storage.engine': 'memory',
       'storage.durability': 'always',
-      'storage.evictionPolicy': 'lfu',
+      'storage.evictionPolicy': 'allkeys-lfu',
       'storage.memoryBytesMax': '1GiB',
       password: '1234',
       insecure: 'true',

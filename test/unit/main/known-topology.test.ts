@@ -174,7 +174,6 @@ describe('a starting node', () => {
     const identity = JSON.parse(readFileSync(join(config.dataDir, 'identity.json'), 'utf8'));
     assert.equal(identity.engine, 'classic-level');
     checkIdentity(config);
-    checkIdentity(configOf({ storage: { engine: 'classic-level' }, dataDir: config.dataDir }));
   });
 
   it('restores a corrupt identity.json from the database, and still refuses another identity', async () => {

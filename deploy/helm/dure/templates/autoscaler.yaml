@@ -54,7 +54,7 @@ spec:
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           args:
             - autoscale
-            - --through={{ include "dure.name" . }}.{{ .Release.Namespace }}.svc:{{ .Values.ports.http }}
+            - --node={{ include "dure.name" . }}.{{ .Release.Namespace }}.svc:{{ .Values.ports.http }}
             - --kubernetes={{ include "dure.name" . }}
             - --namespace={{ .Release.Namespace }}
             {{- with (.Values.site).name }}
