@@ -136,8 +136,7 @@ export class Link {
         // The nodes recognize this client by its library name too, since an application may rename its connections.
         // The reply is ignored, because the user may lack the permission.
         readyConnection.send(new InternalRequest(['CLIENT', 'SETINFO', 'LIB-NAME', 'dure-client'], () => {}));
-        // Enable tracking before any read. The reply is ignored, because older releases do not know the
-        // command.
+        // Enable tracking before any read.
         if (this.#options.isTracking)
           readyConnection.send(new InternalRequest(['CLIENT', 'TRACKING', 'ON'], () => {}));
         this.#ready.push(readyConnection);

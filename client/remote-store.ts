@@ -26,8 +26,8 @@ import {
 } from './operations.ts';
 import type { Store } from './store.ts';
 
-/** A node's refusal of a transaction over several slots. Nodes of 0.2.0 say "lie". */
-const oneSlotOnly = /must (?:be|lie) in one slot/;
+/** A node's refusal of a transaction over several slots. */
+const oneSlotOnly = 'must be in one slot';
 
 export class RemoteStore implements Store {
   readonly #dispatcher: Dispatcher;
@@ -104,7 +104,7 @@ export class RemoteStore implements Store {
       .call(transactOperation(consistency, steps, isRepeatable), options)
       .catch((error) => {
         // Whether keys may span slots depends on the cluster's mode, so only a node can tell.
-        const isSplit = error instanceof DureError && oneSlotOnly.test(error.message);
+        const isSplit = error instanceof DureError && error.message.includes(oneSlotOnly);
         throw isSplit ? new DureError('invalid', error.outcome, false, error.message) : error;
       });
   }

@@ -86,11 +86,10 @@ export function withRequestId(
 }
 
 /**
- * Returns true if an attempt was not executed, and might have been without its id. A node of an earlier release
- * does not know the prefix. A node with full storage cannot record the reply, but may still delete.
+ * Returns true if an attempt was not executed, and might have been without its id. A node with full storage
+ * cannot record the reply, but may still delete.
  */
 export function isIdRejection({ code, text }: Pick<ErrorReply, 'code' | 'text'>): boolean {
   if (code === 'NOID') return text.endsWith('this attempt was not executed');
-  if (code === 'OOM') return text.includes('nothing was written');
-  return text.startsWith("ERR unknown command 'DURE.ONCE'");
+  return code === 'OOM' && text.includes('nothing was written');
 }

@@ -419,7 +419,7 @@ export function translatorFor(language: Language): Say {
 }
 
 /** Reads a preference from local storage, which the browser may have disabled. */
-export function loadPreference(name: string): string | null {
+function loadPreference(name: string): string | null {
   try {
     return localStorage.getItem(name);
   } catch {

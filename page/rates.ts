@@ -64,7 +64,7 @@ export function ratesBetween(before: ClusterOverview, now: ClusterOverview, at: 
   });
   if (pairs.length === 0) return undefined;
   const sum = (name: 'reads' | 'writes' | 'failures' | 'evictions' | 'hits' | 'misses'): number =>
-    pairs.reduce((all, pair) => all + rate(pair, ([one, other]) => (other[name] ?? 0) - (one[name] ?? 0)), 0);
+    pairs.reduce((all, pair) => all + rate(pair, ([one, other]) => other[name] - one[name]), 0);
   const lookups = sum('hits') + sum('misses');
   return {
     at,

@@ -12,7 +12,7 @@ import type { FastifyReply, FastifyRequest } from 'fastify';
 import { isLoopback } from '../base/loopback.ts';
 import { Problem } from './api/problem.ts';
 
-/** Nodes of earlier releases send neither header, but answer 426 on this path if they require TLS of the caller. */
+/** Every response on this path has the two headers below, also a refusal. */
 export const TLS_PROBE_PATH = '/v1/activity';
 /** `required` if `tls.required` is set. */
 export const TLS_HEADER = 'dure-tls';
@@ -51,7 +51,7 @@ export function checkPlainText(request: FastifyRequest, reply: FastifyReply, rul
   }
   const isRead = method === 'GET' || method === 'HEAD';
   if (isRead && (url === '/v1/topology' || !url.startsWith('/v1/'))) {
-    // These need no login. Nodes of earlier releases send the password anyway, so it is ignored rather than refused.
+    // These need no login. A password that crossed the network in plain text must grant nothing, so it is ignored.
     delete headers.authorization;
     return false;
   }

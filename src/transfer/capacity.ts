@@ -7,9 +7,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { byteString } from '../base/bytes.ts';
 import { formatBytes, plural } from '../base/format.ts';
 import type { NodeFill } from '../node/api/snapshot.ts';
-import { type Cluster, isRetryable } from './cluster.ts';
+import type { Cluster } from './cluster.ts';
 import { infoField } from './replies.ts';
-import { type Argument, ConnectionError, type RespConnection } from './resp-connection.ts';
+import { ConnectionError, type RespConnection } from './resp-connection.ts';
 
 export interface NodeCapacity {
   /** 0 without a limit. */
@@ -26,8 +26,8 @@ export interface CapacitySource extends Pick<Cluster, 'nodes'> {
   connection(node: string): Promise<Pick<RespConnection, 'call'>>;
 }
 
-/** `refused`: the node has release 0.3.0, and the user may not run INFO. */
-type Reading = NodeCapacity | 'unreachable' | 'refused';
+/** By node. Undefined for a node that has not reported its capacity. */
+type Readings = ReadonlyMap<string, NodeCapacity | undefined>;
 
 const callTimeoutMs = 10_000;
 /** A restored node may need this share more than the original. */
@@ -36,12 +36,11 @@ const pollMs = 200;
 /** A node evicts shortly after a write has taken it above the limit. */
 const settleMsDefault = 10_000;
 
-async function readNode(cluster: CapacitySource, node: string): Promise<Reading> {
-  const call = async (...args: Argument[]) => (await cluster.connection(node)).call(args, callTimeoutMs);
+async function readNode(cluster: CapacitySource, node: string): Promise<NodeCapacity | undefined> {
   try {
-    const limits = await call('DURE.LOAD', 'LIMITS');
-    const reply = (Array.isArray(limits) ? limits[3] : undefined) ?? (await call('INFO'));
-    if (!(reply instanceof Uint8Array)) return isRetryable(reply) ? 'unreachable' : 'refused';
+    const limits = await (await cluster.connection(node)).call(['DURE.LOAD', 'LIMITS'], callTimeoutMs);
+    const reply = Array.isArray(limits) ? limits[3] : undefined;
+    if (!(reply instanceof Uint8Array)) return undefined;
     const field = (name: string): string => infoField(byteString(reply), name) ?? '';
     const bytesMax = Number(field('maxmemory'));
     return {
@@ -53,19 +52,19 @@ async function readNode(cluster: CapacitySource, node: string): Promise<Reading>
       runId: field('run_id'),
     };
   } catch (error) {
-    if (error instanceof ConnectionError) return 'unreachable';
+    if (error instanceof ConnectionError) return undefined;
     throw error;
   }
 }
 
-async function readNodes(cluster: CapacitySource): Promise<Map<string, Reading>> {
+async function readNodes(cluster: CapacitySource): Promise<Readings> {
   return new Map(
     await Promise.all(cluster.nodes.map(async (node) => [node, await readNode(cluster, node)] as const)),
   );
 }
 
-function known(readings: ReadonlyMap<string, Reading>): NodeCapacity[] {
-  return [...readings.values()].filter((reading) => typeof reading !== 'string');
+function known(readings: Readings): NodeCapacity[] {
+  return [...readings.values()].filter((reading) => reading !== undefined);
 }
 
 /** Returns the capacity of the nodes that have a limit and report it. */
@@ -100,12 +99,9 @@ export const EVICTION_ADVICE =
 /** Call it before a load. The function that it returns reports the evictions since then. */
 export async function watchEvictions(
   cluster: CapacitySource,
-  warn: (message: string) => void,
   settleMs: number = settleMsDefault,
 ): Promise<() => Promise<Evictions | undefined>> {
   const before = await readNodes(cluster);
-  if ([...before.values()].includes('refused'))
-    warn('evictions cannot be detected at nodes of release 0.3.0 without the permission +info');
   return async () => {
     const deadline = performance.now() + settleMs;
     for (let wasClear = false; ; await sleep(pollMs)) {
@@ -127,7 +123,7 @@ export async function watchEvictions(
   };
 }
 
-function evictedBetween(before: ReadonlyMap<string, Reading>, after: ReadonlyMap<string, Reading>): number {
+function evictedBetween(before: Readings, after: Readings): number {
   const earlier = new Map(known(before).map(({ runId, evictedKeys }) => [runId, evictedKeys]));
   return known(after).reduce(
     (sum, { runId, evictedKeys }) => sum + evictedKeys - (earlier.get(runId) ?? 0),
@@ -136,15 +132,11 @@ function evictedBetween(before: ReadonlyMap<string, Reading>, after: ReadonlyMap
 }
 
 /** Returns why the counters of a cluster that evicts may miss evictions. */
-function doubtOf(
-  before: ReadonlyMap<string, Reading>,
-  after: ReadonlyMap<string, Reading>,
-): string | undefined {
+function doubtOf(before: Readings, after: Readings): string | undefined {
   for (const [node, now] of after) {
     const old = before.get(node);
-    if (typeof now === 'object' && now.evicts && now.usedBytes > now.bytesMax)
-      return `${node} holds ${formatBytes(now.usedBytes)}`;
-    if (typeof old === 'object' && (typeof now === 'string' || now.runId !== old.runId))
+    if (now?.evicts && now.usedBytes > now.bytesMax) return `${node} holds ${formatBytes(now.usedBytes)}`;
+    if (old !== undefined && now?.runId !== old.runId)
       return `${node} has stopped or restarted, so its count of evictions is lost`;
   }
   return undefined;

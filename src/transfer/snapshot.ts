@@ -221,9 +221,7 @@ class SnapshotRequests {
         const advice = `ACL SETUSER ${this.#cluster.user} +dure.snapshot %R~*`;
         throw new TransferError(`${reply.message}. To grant it: ${advice}`);
       }
-      return reply.message.startsWith('unknown command')
-        ? 'its release has no snapshots; upgrade it'
-        : reply.message;
+      return reply.message;
     } catch (error) {
       if (error instanceof TransferError) this.refusal = error;
       else if (!(error instanceof ConnectionError)) throw error;

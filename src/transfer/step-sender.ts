@@ -97,8 +97,8 @@ export class StepSender<Request extends StepRequest> {
   /** The cluster's wall time minus `clock.now()`. It comes from replies, so it is never too high. */
   #clockOffsetMs: number;
   #clockReadAt: number;
-  /** Steps may exceed the size limit once one has met it, unless a node's release cannot do that. */
-  #limit: 'not-met' | 'met' | 'strict' = 'not-met';
+  /** Steps may exceed the size limit once one has met it. */
+  #hasMetLimit = false;
   /** When a step last had an outcome, in monotonic time. */
   #progressedAt = Number.NEGATIVE_INFINITY;
   #hasFailed = false;
@@ -154,7 +154,7 @@ export class StepSender<Request extends StepRequest> {
       const connection = await this.#cluster.connection(lane.node);
       sentAt = this.#clock.now();
       const deadline = Math.floor(sentAt + this.#clockOffsetMs + deadlineMs);
-      const excessBytesMax = this.#limit === 'met' ? this.#listener.excessBytesMax() : 0;
+      const excessBytesMax = this.#hasMetLimit ? this.#listener.excessBytesMax() : 0;
       const args: Argument[] =
         excessBytesMax > 0
           ? ['DURE.LOAD', 'OVERFILL', deadline, excessBytesMax]
@@ -185,14 +185,8 @@ export class StepSender<Request extends StepRequest> {
       this.#observeTime(Number(reply[0]));
       return reply[1];
     }
-    let error = reply instanceof ErrorReply ? reply : new ErrorReply('ERR', 'unexpected reply');
+    const error = reply instanceof ErrorReply ? reply : new ErrorReply('ERR', 'unexpected reply');
     if (error.code === 'NOPERM') throw new PermissionError(error, this.#cluster.user);
-    if (error.message.startsWith('unknown command'))
-      error = new ErrorReply('TRYAGAIN', 'its release cannot load keys; upgrade it');
-    if (error.message.startsWith("unknown subcommand 'OVERFILL'")) {
-      this.#limit = 'strict';
-      error = new ErrorReply('TRYAGAIN', 'its release cannot exceed maxmemory; upgrade it');
-    }
     if (isRetryable(error)) return new Array(count).fill(error);
     throw new TransferError(`${node} refused to load keys: ${error.text}. Some keys may have been loaded`);
   }
@@ -221,7 +215,7 @@ export class StepSender<Request extends StepRequest> {
     for (const { request, error } of failed) {
       request.failedAt ??= now;
       const failingMs = now - request.failedAt;
-      if (isOverLimit(error) && this.#limit === 'not-met') this.#limit = 'met';
+      if (isOverLimit(error)) this.#hasMetLimit = true;
       request.fullAt = isOverLimit(error) ? (request.fullAt ?? now) : undefined;
       if (now - Math.max(request.fullAt ?? now, this.#progressedAt) > fullForMs) {
         throw new TransferError(

@@ -64,9 +64,9 @@ export interface ActivityResponse {
   /** Requests that failed for lack of a quorum, by timeout, or because of overload. */
   readonly failures: number;
   readonly evictions: number;
-  /** Redis commands that found their key, and that did not. Nodes of older releases omit them. */
-  readonly hits?: number;
-  readonly misses?: number;
+  /** Redis commands that found their key, and that did not. */
+  readonly hits: number;
+  readonly misses: number;
   readonly memoryBytes: number;
   /** CPU time since startup. */
   readonly processorMs: number;
@@ -74,8 +74,8 @@ export interface ActivityResponse {
   readonly keys: readonly KeyActivity[];
   /** Newest first. */
   readonly slow: readonly SlowCommand[];
-  /** Largest first. Nodes of older releases omit it. */
-  readonly large?: readonly LargeCommand[];
+  /** Largest first. */
+  readonly large: readonly LargeCommand[];
   /** The user who requested the latest membership change, if this node received that request. */
   readonly changeAskedBy?: { readonly user: string; readonly from: string };
 }

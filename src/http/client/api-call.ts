@@ -108,7 +108,7 @@ function errorReply(
   }
   // If the data API is disabled, the route itself is missing.
   if (status === 404 && (code === undefined || code === 'no-such-page')) {
-    const message = 'does not serve the data API (http.api), or runs an older version';
+    const message = 'does not serve the data API (http.api)';
     const advice = redisCommand === undefined ? '' : `; ${redisCommand} at its Redis port does the same`;
     return { problem: `${nodeLabel} ${message}${advice}`, mayTryAnother: true };
   }

@@ -82,7 +82,7 @@ export interface ClusterView {
   readonly notes: readonly string[];
   /** The latest backup that any node knows of. */
   readonly backup: BackupStatus | null;
-  /** The groups of the responding nodes. Nodes of release 0.4.0 report none. */
+  /** The groups of the responding nodes. */
   readonly groups: readonly GroupStatus[];
   /** Does not affect the verdict. */
   readonly withoutMajority: WithoutMajorityView | null;

@@ -105,9 +105,9 @@ function send(url: string, options: RequestOptions, text?: string): Promise<Inco
 /** Asks a node, without credentials, whether it requires TLS. */
 export async function probeTls(address: string, signal: AbortSignal | undefined): Promise<TlsOffer> {
   const response = await send(`http://${address}${TLS_PROBE_PATH}`, { method: 'HEAD', agent: false, signal });
-  const { statusCode, headers } = response.resume();
+  const { headers } = response.resume();
   return {
-    isRequired: statusCode === 426 || headers[TLS_HEADER] === 'required',
+    isRequired: headers[TLS_HEADER] === 'required',
     peerAddress: headers[PEER_ADDRESS_HEADER]?.toString(),
   };
 }

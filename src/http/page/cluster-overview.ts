@@ -88,7 +88,6 @@ export function makeOverviewFetcher({ self, tls }: OverviewOptions): FetchOvervi
       const text = await readBodyText(response);
       const locked = lockedBy.get(response.status);
       if (locked !== undefined) rejected = { authorization, at: performance.now(), locked };
-      // Older versions lack this route.
       return response.status === 200 ? (JSON.parse(text) as T) : undefined;
     } catch {
       return undefined;
@@ -149,7 +148,6 @@ function summaryOf(answer: StatusResponse): NonNullable<PageNode['own']> {
     partitions,
     state: members.find(({ id }) => id === node)?.state ?? '',
     hintsKept: hints?.count ?? 0,
-    // Older versions do not report them.
     descents: repair?.descents ?? [],
     reaches: members.filter(({ id, reachable }) => reachable || id === node).map(({ id }) => id),
     ...(change === undefined ? {} : { change }),

@@ -239,7 +239,7 @@ export class Import {
     // Fails before the source makes a snapshot if the user may not load keys.
     await readLoadLimits(target.cluster);
     await this.#file?.prepare(this.#host);
-    const evictionsSince = await watchEvictions(target.cluster, (message) => this.#output.warn(message));
+    const evictionsSince = await watchEvictions(target.cluster);
     const before = compare === 'none' ? new Map() : await this.#countKeys(target, DATABASES);
     const sample =
       this.#source === undefined && compare === 'sample' ? new FileSample(SAMPLE_KEYS) : undefined;
@@ -267,7 +267,7 @@ export class Import {
     const findings = this.#findings;
     const target = await this.#openTarget();
     await readLoadLimits(target.cluster);
-    const evictionsSince = await watchEvictions(target.cluster, (message) => output.warn(message));
+    const evictionsSince = await watchEvictions(target.cluster);
     const context = { source, target, findings, output, replace: this.#options.replace };
     const mirrored = await mirroredDatabases(context);
     const before = await this.#countKeys(

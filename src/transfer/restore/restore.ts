@@ -88,7 +88,7 @@ export async function restoreBackup(
   try {
     const sections = await writer.write(plan);
     if (selection === undefined) return { keys: noKeys, evictions: undefined, sections };
-    const evictionsSince = await watchEvictions(cluster, listener.warn);
+    const evictionsSince = await watchEvictions(cluster);
     const keys = await loadKeys(cluster, backup, selection, existing === 'replace', listener);
     return { keys, evictions: await evictionsSince(), sections };
   } finally {

@@ -43,7 +43,6 @@ async function sentBy(
 const push = async (client: Client<unknown>): Promise<void> =>
   assert.equal(await client.list('l').push(1), 7);
 const noId = noIdError('a reason');
-const unknownCommand = new ErrorReply('ERR', "unknown command 'DURE.ONCE'");
 
 test('a write is retried with its id, which says whether an attempt may have run', async () => {
   const replies = [new ErrorReply('TRYAGAIN', ''), 'close', new ErrorReply('UNKNOWN', ''), 7];
@@ -52,7 +51,7 @@ test('a write is retried with its id, which says whether an attempt may have run
 
 test('a rejected first attempt and the writes after it go without ids', async () => {
   const full = new ErrorReply('OOM', 'memory is full; nothing was written');
-  for (const rejection of [noId, full, unknownCommand]) {
+  for (const rejection of [noId, full]) {
     const sent = await sentBy([rejection, 7, 7], (client) => push(client).then(() => push(client)));
     assert.deepEqual(sent, ['FIRST RPUSH', 'RPUSH', 'RPUSH']);
   }

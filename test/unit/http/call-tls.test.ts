@@ -1,10 +1,7 @@
 /** Passwords and join tokens on the HTTP port: what the caller sends and what the node accepts, by the bytes on the wire. */
 
 import assert from 'node:assert/strict';
-import { once } from 'node:events';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { createServer as createHttpServer } from 'node:http';
-import type { AddressInfo, Server } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
@@ -23,11 +20,6 @@ import { type HttpApiOptions, idleRespServer, withHttpApi } from '../../support/
 import { startRelay } from '../../support/relay.ts';
 
 const password = 'open-sesame';
-
-async function listen(server: Server): Promise<number> {
-  await once(server.listen(0, '127.0.0.1'), 'listening');
-  return (server.address() as AddressInfo).port;
-}
 
 describe('a call that carries a secret', () => {
   const folder = mkdtempSync(join(tmpdir(), 'dure-call-tls-'));
@@ -121,21 +113,6 @@ describe('a call that carries a secret', () => {
     );
   });
 
-  it('treats the 426 of an earlier release as a requirement for TLS', async () => {
-    const seen: (string | undefined)[] = [];
-    const server = createHttpServer(({ headers }, response) => {
-      seen.push(headers.authorization);
-      response.writeHead(426).end();
-    });
-    const address = `127.0.0.1:${await listen(server)}`;
-    await assert.rejects(
-      httpCall(address, '/repair', { method: 'POST', login: password }),
-      /TLS handshake failed/,
-    );
-    server.close();
-    assert.deepEqual(seen, [undefined]);
-  });
-
   it('requires TLS because of https://, a CA file or the configuration', () => {
     const requiredFor = (more: object): unknown => {
       const login = loginOf({ node: '', config: '', dataDir: folder, environment: {}, ...more });
@@ -177,7 +154,7 @@ describe('a node that requires TLS, called in plain text from another machine', 
     );
   });
 
-  it('serves routes that need no login, also to earlier releases that send the password', async () => {
+  it('serves routes that need no login, and ignores a password there', async () => {
     await withHttpApi(
       async ({ ask }) => {
         for (const path of ['/v1/topology?encoded=true', '/status', '/members', '/health/live']) {

@@ -14,6 +14,9 @@ const idle: Omit<ActivityResponse, 'node' | 'clockMs'> = {
   commands: [],
   keys: [],
   slow: [],
+  hits: 0,
+  misses: 0,
+  large: [],
 };
 
 function overviewOf(
@@ -40,7 +43,7 @@ describe('rates of the page', () => {
     assert.deepEqual(rates.nodes.get('a'), { requests: 10, processor: 0.25 });
   });
 
-  test('include the hit ratio and the evictions, without nodes that report no lookups', () => {
+  test('include the hit ratio and the evictions', () => {
     const before = overviewOf({ node: 'a', clockMs: 0, hits: 10, misses: 10 }, { node: 'b', clockMs: 0 });
     const now = overviewOf(
       { node: 'a', clockMs: 1000, hits: 40, misses: 20, evictions: 7 },

@@ -9,7 +9,6 @@ import { ConnectionError } from '../../../src/transfer/resp-connection.ts';
 /** Undefined for a node that is down. */
 type State = Readonly<Record<string, string | number>> | undefined;
 
-/** n1 has release 0.3.0, and reports only in INFO. */
 async function verdict(before: readonly State[], after: readonly State[]): Promise<string | undefined> {
   let states = before;
   const connection = async (node: string) => {
@@ -24,12 +23,9 @@ async function verdict(before: readonly State[], after: readonly State[]): Promi
     };
     const lines = Object.entries(fields).map(([name, value]) => `${name}:${value}\r\n`);
     const info = bytesOf(lines.join(''));
-    return {
-      call: async ([name]: readonly unknown[]) =>
-        name === 'INFO' ? info : node === 'n1' ? [0, 0, 0] : [0, 0, 0, info],
-    };
+    return { call: async () => [0, 0, 0, info] };
   };
-  const evictionsSince = await watchEvictions({ nodes: ['n1', 'n2'], connection }, assert.fail, 0);
+  const evictionsSince = await watchEvictions({ nodes: ['n1', 'n2'], connection }, 0);
   states = after;
   return (await evictionsSince())?.message ?? 'none';
 }
