@@ -1,41 +1,39 @@
-/** Formats the measured behaviour of policies in a network partition as tables for docs/concepts/consistency.md. */
+/** Formats the measured behaviour of policies in a network partition as a table for docs/concepts/consistency.md. */
 
-import { type Measured, type Outcome, POLICIES, SITUATIONS, type Situation } from './measure.ts';
+import { type Measured, type Outcome, POLICIES, SITUATIONS, type SideOutcome } from './measure.ts';
 
-/** Describes the value after healing, and any acknowledged write that was lost. */
-function healedText(outcome: Outcome, situation: Situation): string {
-  const names = situation.sides.map((_, i) => `side ${i + 1}`);
-  const seen = outcome.healed.split(' + ');
-  const shown = seen.length > 1 ? `${seen.join(' and ')}, as siblings` : outcome.healed;
-  const lost = names.filter((name, i) => outcome.sides[i]!.write === 'ok' && !seen.includes(name));
-  return lost.length === 0 ? shown : `${shown}; ${lost.join(' and ')} lost`;
+/** The page's word for the replies to one side's write and read. */
+const sideWords: Readonly<Record<string, string>> = {
+  'ok own': 'serves',
+  'ok TRYAGAIN': 'write-only',
+  'TRYAGAIN old': 'stale',
+  'TRYAGAIN TRYAGAIN': 'rejects',
+};
+
+/** Replies for which the page has no word are shown as they are. */
+function sideText({ write, read }: SideOutcome): string {
+  const replies = `${write} ${read}`;
+  return sideWords[replies] ?? replies;
 }
 
-function codeText(outcome: string): string {
-  return /^[A-Z]+$/.test(outcome) ? `\`${outcome}\`` : outcome;
+/**
+ * Describes the value after healing. The usual one needs no description: that of the last acknowledged write, or the
+ * old value if there was none.
+ */
+function healedText({ sides, healed }: Outcome): string {
+  const written = sides.flatMap(({ write }, i) => (write === 'ok' ? [`side ${i + 1}`] : []));
+  if (healed === (written.at(-1) ?? 'old')) return written.length > 1 ? '; **loss**' : '';
+  return healed === written.join(' + ') ? '; siblings' : `; then ${healed}`;
 }
 
-/** Formats one situation: a row for each policy, two columns for each side. */
-function tableOf(measured: Measured, situation: Situation): string {
-  const headers = situation.sides.flatMap((side, i) => {
-    const nodes = side.map((node) => `n${node}`).join(' ');
-    return [`side ${i + 1} (${nodes}): write`, 'read'];
-  });
-  const lines = [
-    `| ${['Policy', ...headers, 'after healing'].join(' | ')} |`,
-    `|${'---|'.repeat(headers.length + 2)}`,
-  ];
-  for (const policy of POLICIES) {
-    const outcome = measured.get(policy)!.get(situation.name)!;
-    const cells = outcome.sides.flatMap(({ write, read }) => [codeText(write), codeText(read)]);
-    lines.push(`| ${[`\`${policy}\``, ...cells, healedText(outcome, situation)].join(' | ')} |`);
-  }
-  return lines.join('\n');
-}
-
-/** All tables, each under its heading. */
+/** A row for each policy, and a column for each network partition. */
 export function presetTables(measured: Measured): string {
-  return SITUATIONS.map(
-    (situation) => `**${situation.name.replaceAll('|', '\\|')}**\n\n${tableOf(measured, situation)}`,
-  ).join('\n\n');
+  const rowOf = (cells: readonly string[]): string => `| ${cells.join(' | ')} |`;
+  const rows = POLICIES.map((policy) => {
+    const outcomes = SITUATIONS.map(({ name }) => measured.get(policy)!.get(name)!);
+    const cells = outcomes.map((outcome) => outcome.sides.map(sideText).join(', ') + healedText(outcome));
+    return rowOf([`\`${policy}\``, ...cells]);
+  });
+  const header = rowOf(['Policy', ...SITUATIONS.map(({ name }) => name.replaceAll('|', '\\|'))]);
+  return [header, `|${'---|'.repeat(SITUATIONS.length + 1)}`, ...rows].join('\n');
 }
