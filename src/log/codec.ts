@@ -1,12 +1,12 @@
 /**
- * Encodes the log's messages. The caller frames each one, so a later release can add fields at the end, and a reader
- * ignores a type that it does not know.
+ * Encodes the messages of the replicated log. The caller frames each message, so a later release can add fields at the end of
+ * one, and a reader can skip a type that it does not know.
  */
 
 import type { ByteReader, ByteWriter } from '../base/bytes.ts';
 import type { Entry, Message, Position } from './messages.ts';
 
-/** Indexed by their number on the wire. Append only. */
+/** The message types, indexed by their number on the wire. New types must be added at the end. */
 const types = ['append', 'appended', 'poll', 'status', 'campaign', 'request-vote', 'vote'] as const;
 
 export type EntryDecoder<E> = (position: Position, isContinued: boolean, payload: Uint8Array) => E;
@@ -77,7 +77,7 @@ export function writeMessage(writer: ByteWriter, message: Message<Entry>): void 
   }
 }
 
-/** @throws CodedError `protocol` */
+/** Returns undefined for a type of a later release. @throws CodedError `protocol` if the message is malformed */
 export function readMessage<E extends Entry>(
   reader: ByteReader,
   decode: EntryDecoder<E>,
@@ -115,7 +115,7 @@ export function readMessage<E extends Entry>(
         common: reader.u48(),
         health: reader.u8(),
         resumeAfter: reader.u8() === 1 ? readPosition(reader) : undefined,
-        // Release 0.4.0 ends the message before this field.
+        // A sender that omits this field has skipped no entries.
         skipped: reader.remaining > 0 ? reader.u48() : 0,
       };
     case 'poll':

@@ -15,14 +15,14 @@ export class Entries<E extends Entry> {
   evicted: Position;
   /** The entries up to this index are on disk. */
   stored: number;
-  /** The payloads in memory. */
+  /** The total size of the payloads in memory, in bytes. */
   bytes = 0;
   #memory: E[] = [];
-  /** What `stored` becomes if the write in flight succeeds. */
+  /** The value that `stored` takes if the write in flight succeeds. */
   #storing = 0;
   readonly #load: (index: number) => E | undefined;
 
-  /** @param load reads an entry from disk; undefined if it is unreadable */
+  /** @param load reads an entry from the disk, or returns undefined if the entry is unreadable */
   constructor(
     base: Position,
     evicted: Position,
@@ -40,19 +40,19 @@ export class Entries<E extends Entry> {
     return this.#memory.at(-1) ?? this.evicted;
   }
 
-  /** The entries after `evicted`. */
+  /** The entries after `evicted`, oldest first. */
   get inMemory(): readonly E[] {
     return this.#memory;
   }
 
-  /** Returns an entry after `evicted`. */
+  /** Returns an entry that is in memory. The index must be above `evicted`. */
   at(index: number): E {
     const entry = this.#memory[index - this.evicted.index - 1];
     assert(entry !== undefined, 'the entry is in memory');
     return entry;
   }
 
-  /** Returns an entry if it is retained and readable. */
+  /** Returns an entry from memory or from the disk, or undefined if it was dropped, is unreadable or does not exist. */
   find(index: number): E | undefined {
     if (index > this.evicted.index) return this.#memory[index - this.evicted.index - 1];
     return index > this.base.index ? this.#load(index) : undefined;
@@ -63,7 +63,7 @@ export class Entries<E extends Entry> {
     return index === this.base.index ? this.base.ballot : this.find(index)?.ballot;
   }
 
-  /** Returns a position from `evicted` on. It does not retain the entry. */
+  /** Returns the position at `evicted` or a later index. The result is a copy, so it keeps no payload in memory. */
   positionAt(index: number): Position {
     return index === this.evicted.index ? this.evicted : { index, ballot: this.at(index).ballot };
   }
@@ -83,6 +83,7 @@ export class Entries<E extends Entry> {
     assert(index >= this.evicted.index, 'only entries in memory are replaced');
     this.#forget(this.#memory.splice(index - this.evicted.index));
     this.stored = Math.min(this.stored, index);
+    // The write in flight may hold removed entries. Its success must not mark their replacements as stored.
     this.#storing = Math.min(this.#storing, index);
   }
 

@@ -3,25 +3,31 @@
 /** A member's index in its group. */
 export type Member = number;
 
-/** Raft's term, except that only one member can use it. 0 is below all ballots. */
+/**
+ * Raft's term, with the index of one member in its low bits. Only that member, the ballot's owner, may campaign in it, so a
+ * replica need not store whom it has voted for. The value 0 is below all ballots.
+ */
 export type Ballot = number;
 
 const membersMax = 64;
 const ballotsPerEpoch = membersMax * 2 ** 20;
-/** Keeps ballots below 2^53, above which a number loses their owner. */
+/** The limit that keeps ballots below 2^53. A larger number would lose its low bits, which name the owner. */
 const epochMax = 2 ** 26;
 
 export function ownerOf(ballot: Ballot): Member {
   return ballot % membersMax;
 }
 
-/** @param epoch the topology's. A replica set that is formed again thus outbids what remains of its former log */
+/**
+ * Returns a ballot of `owner` that is above `ballot`. Ballots also rise with the topology's epoch. If a group is retired and
+ * later formed again, the leftovers of its former log therefore cannot outrank the new log.
+ */
 export function ballotAfter(ballot: Ballot, owner: Member, epoch: number): Ballot {
   const least = Math.min(epoch, epochMax) * ballotsPerEpoch;
   return Math.max(ballot - ownerOf(ballot), least) + membersMax + owner;
 }
 
-/** Identifies an entry, and with it all entries before it. */
+/** Identifies an entry. Two logs that have the same position also agree on all entries before it (Raft's log matching). */
 export interface Position {
   readonly index: number;
   readonly ballot: Ballot;
@@ -35,16 +41,19 @@ export function comparePositions(a: Position, b: Position): number {
 }
 
 export interface Entry extends Position {
-  /** It takes effect only together with the next entry, and is void if that has another ballot. */
+  /**
+   * True if the entry takes effect only together with the next one, which lets a leader split a large transaction. If the
+   * next entry has another ballot, the leader was deposed before it had logged the rest, and this entry is void.
+   */
   readonly isContinued: boolean;
   readonly payload: Uint8Array;
 }
 
-/** Asks for a `Status`, before an election or after data loss. */
+/** Asks a member for its `Status`. A replica polls before an election, and after it may have lost data. */
 export interface Poll {
   readonly type: 'poll';
   readonly round: number;
-  /** The sender may have lost entries that it had acknowledged. */
+  /** True if the sender may have lost entries that it had acknowledged. */
   readonly hasLostData: boolean;
 }
 
@@ -53,14 +62,14 @@ export interface Status {
   readonly round: number;
   readonly promised: Ballot;
   readonly last: Position;
-  /** The sender votes for no lower log. After data loss it may be above `last`. */
+  /** The lowest log that the sender would vote for. It equals `last`, except after data loss, when it may be higher. */
   readonly required: Position;
   readonly isVoter: boolean;
-  /** The sender trusts the owner of `promised`, or is that owner and leads or campaigns. */
+  /** True if the sender trusts the owner of `promised`, or is that owner and leads or campaigns. */
   readonly hasLeader: boolean;
 }
 
-/** Tells the receiver to start an election, unless it has promised more than `ballot`. */
+/** Tells the receiver to start an election (Raft's TimeoutNow), unless it has promised more than `ballot`. */
 export interface Campaign {
   readonly type: 'campaign';
   readonly ballot: Ballot;
@@ -72,7 +81,7 @@ export interface RequestVote {
   readonly last: Position;
 }
 
-/** Also the answer to any message of a lower ballot. */
+/** The reply to `RequestVote`. A refusal also answers an `Append` of a lower ballot, so that a deposed leader steps down. */
 export interface Vote {
   readonly type: 'vote';
   readonly ballot: Ballot;
@@ -83,33 +92,34 @@ export interface Vote {
 export interface Append<E extends Entry> {
   readonly type: 'append';
   readonly ballot: Ballot;
-  /** Rises with each transmission. The reply echoes it, which confirms the ballot as of that time. */
+  /** A number that rises with each transmission. A reply that echoes it proves that the follower still accepted the ballot then. */
   readonly round: number;
   readonly previous: Position;
   readonly entries: readonly E[];
-  /** See the fields of `ReplicatedLog`. */
+  /** The leader's `commit`, `stable` and `common`; see `ReplicatedLog`. */
   readonly commit: number;
   readonly stable: number;
   readonly common: number;
-  /** A request waits for the reply, or for the follower to apply the committed entries. */
+  /** True if the leader waits for a reply, or a request waits for the follower to apply the committed entries. */
   readonly isUrgent: boolean;
-  /** The group state, for a follower whose log the leader cannot continue. Its log then begins after `previous`. */
+  /** The group state, for a follower that cannot catch up from entries. The follower's log then begins after `previous`. */
   readonly checkpoint: Uint8Array | undefined;
 }
 
+/** A follower's reply to `Append`. The follower also sends one unasked when it has stored more, or its health has changed. */
 export interface Appended {
   readonly type: 'appended';
   readonly ballot: Ballot;
   readonly round: number;
-  /** The sender's stored log equals the leader's up to here. */
+  /** The index up to which the sender has stored entries that match the leader's. */
   readonly match: number;
-  /** The sender has stored the rows up to here. */
+  /** The index up to which the sender has applied the entries and stored their rows. */
   readonly applied: number;
   readonly stable: number;
   readonly common: number;
   /** See `LogHost.health`. */
   readonly health: number;
-  /** Set if the entries did not continue the sender's log: its last committed position. */
+  /** The sender's last committed position, if it has rejected the entries because they did not continue its log. */
   readonly resumeAfter: Position | undefined;
   /** See `ReplicatedLog.skipped`. */
   readonly skipped: number;

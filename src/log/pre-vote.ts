@@ -17,16 +17,16 @@ export interface PollingMember {
 }
 
 export interface PreVoteOutcome {
-  /** The highest ballot among the voters. */
+  /** The highest ballot that any of the voters has promised. */
   readonly ballot: Ballot;
-  /** Undefined if the owner of that ballot stays. */
+  /** The member that should campaign, or undefined if the owner of `ballot` should not be replaced. */
   readonly candidate: Member | undefined;
 }
 
 type OwnStatus = Pick<Status, 'promised' | 'last' | 'required'>;
 type Voter = readonly [Member, Status];
 
-/** Returns undefined while the outcome depends on further statuses. */
+/** Returns the outcome of a pre-vote, or undefined if the polling member must wait for further statuses. */
 export function preVoteOutcome(
   host: PollingMember,
   own: OwnStatus,
@@ -39,10 +39,12 @@ export function preVoteOutcome(
   const ownerStatus = statuses.get(owner);
   const isClaimed = ownerStatus === undefined || (ownerStatus.promised === ballot && ownerStatus.hasLeader);
   const mayBeLed = ballot > 0 && owner !== host.self && isClaimed;
-  // The others know only that the owner's node responds. The owner itself says whether it still leads.
+  // This member trusts the presumed leader, but knows only that the leader's node responds. That node may have restarted or
+  // stepped down, so the outcome waits for its own statement that it still leads.
   if (mayBeLed && host.trusts(owner))
     return ownerStatus === undefined ? undefined : { ballot, candidate: undefined };
 
+  // A member objects to an election if it is the presumed leader or trusts that leader. A majority must not object.
   const objects = (member: Member): boolean => {
     const status = statuses.get(member);
     return mayBeLed && (member === owner || (status?.promised === ballot && status.hasLeader));
@@ -50,7 +52,7 @@ export function preVoteOutcome(
   const possible = host.peers.filter((peer) => host.isLive(peer) && !objects(peer));
   if (1 + possible.length < host.quorum) return { ballot, candidate: undefined };
 
-  // A slow member would delay the election, or lead slowly. It takes part only if the others cannot do without it.
+  // A slow member would delay the election, or lead slowly. It takes part only if the others have no majority without it.
   const supporters = voters.filter(([member]) => !objects(member));
   const prompt = supporters.filter(([member]) => !host.isSlow(member));
   const havePromptAnswered = possible.every((peer) => statuses.has(peer) || host.isSlow(peer));

@@ -3,31 +3,32 @@
 import { Fifo } from '../base/fifo.ts';
 import type { Appended } from './messages.ts';
 
-/** No entries are sent while so many bytes are unacknowledged. */
+/** The leader sends a follower no further entries while this many bytes are unacknowledged. */
 const windowBytes = 4 * 1024 * 1024;
 
 export class Progress {
   /**
-   * - `probing`: the leader does not know whether the follower holds the entry before `next`, and sends one message at a time.
-   * - `replicating`: the leader sends entries as they come.
-   * - `checkpointing`: like `probing`, but the message carries a checkpoint.
+   * - `probing`: the leader does not know whether the follower holds the entry before `next`. It sends one message at a time.
+   * - `replicating`: the follower's log matches, and the leader sends new entries without waiting for replies.
+   * - `checkpointing`: the follower cannot catch up from entries. The next message carries a checkpoint, and is then a probe.
    */
   state: 'probing' | 'replicating' | 'checkpointing' = 'probing';
   /** The index of the next entry to send. */
   next: number;
-  /** A rejection of an earlier round is outdated. */
+  /** The first round since the last `restart`. Replies to earlier rounds describe a state that no longer holds. */
   probedFrom = 0;
-  /** The follower's commit index at its last rejection. */
+  /** The commit index that the follower reported with its last rejection. */
   rejectedAt = -1;
-  /** A message is due although there may be nothing new. */
+  /** True if the next `flush` must send a message, even one without new entries or a new commit index. */
   isDue = true;
   sentAt = 0;
   sentCommit = 0;
+  /** False while the follower reports that it is recovering or cannot take part, so that it counts towards no quorum. */
   isVoter = true;
-  /** Set while the follower receives a backlog and no majority has the entry after `index`. */
+  /** Set while the follower receives a backlog and no majority has the entry after `index`. See `#skipBacklogIfAwaited`. */
   stall: { readonly index: number; readonly since: number } | undefined = undefined;
 
-  // As reported by the follower.
+  // The follower has reported these values; see `Appended`.
   match = 0;
   applied = 0;
   skipped = 0;
@@ -71,7 +72,7 @@ export class Progress {
     }
   }
 
-  /** Starts again at `next`, from the round after `round`. */
+  /** Forgets the messages in flight, and sends from `next` again. Replies up to `round` are ignored from now on. */
   restart(state: 'probing' | 'checkpointing', next: number, round: number): void {
     this.state = state;
     this.next = next;

@@ -28,94 +28,105 @@ import {
 import { preVoteOutcome } from './pre-vote.ts';
 import { Progress } from './progress.ts';
 
-/** A `recovering` replica may have lost promises or entries, and asks all other members before it takes part again. */
+/**
+ * Raft's roles, and one more. A `recovering` replica may have lost promises or entries that others rely on. It neither votes
+ * nor acknowledges entries until it has polled all other members (invariant 5).
+ */
 export type Role = 'recovering' | 'follower' | 'pre-candidate' | 'candidate' | 'leader';
 
+/** The storage, network and failure detector of a log. `node/logged/replica/group-replica.ts` implements it. */
 export interface LogHost<E extends Entry> {
   readonly self: Member;
   /** The other members, without those that were removed from the cluster. */
   readonly peers: readonly Member[];
   readonly quorum: number;
   readonly epoch: number;
-  /** False while the node cannot tell whether its disk has lost data. */
+  /** False while the node cannot tell whether its disk has lost data. The replica then takes no part in the protocol. */
   readonly mayVote: boolean;
-  /** False while writes fail, so that no promise could be stored. */
+  /** False while the node's writes fail. The replica could store no promise, so it starts and supports no election. */
   readonly canStore?: boolean;
-  /** A byte that followers report to the leader's host. */
+  /** A byte that each follower reports to the leader. The log does not interpret it; the host chooses successors by it. */
   readonly health: number;
-  /** After so many milliseconds an unanswered message is repeated. */
+  /** How long the log waits for a reply before it repeats a message, in milliseconds. */
   readonly retryMs: number;
   isLive(member: Member): boolean;
   /** Returns true if a member, which may be this one, is clearly slower than a quorum of the others. */
   isSlow(member: Member): boolean;
   /** Returns false if a leader or candidate should be replaced, because it is down, unresponsive or slow. */
   trusts(leader: Member): boolean;
-  /** Messages may be lost, but are neither reordered nor repeated. */
+  /**
+   * Sends a message. The transport may lose messages, but must neither reorder nor repeat them.
+   * @param mayWait true if the message may be held back until another one is sent to that member
+   */
   send(to: Member, message: Message<E>, mayWait: boolean): void;
   emptyEntry(position: Position): E;
-  /** Called once for each entry, in order. @param isVoid see `Entry.isContinued` */
+  /** Called once for each committed entry, in order. @param isVoid true if it must have no effect; see `Entry.isContinued` */
   committed(entry: E, isVoid: boolean): void;
   /** Returns the group state as of `commit`. */
   checkpoint(): Uint8Array;
-  /** The log has skipped to `commit`. The rows of the skipped entries are missing. */
+  /** Called when the log has skipped to a leader's checkpoint at `commit`. The host lacks the rows of the skipped entries. */
   restore(checkpoint: Uint8Array): void;
-  /** Called before a former leader's log changes. */
+  /** Called when this replica stops leading, before another leader can replace any of its entries. */
   deposed(): void;
 }
 
 const messageBytesMax = 512 * 1024;
-/** How often a replica that is below `#required` asks again, in units of `retryMs`. */
+/** How long a replica whose log is below `#required` waits before it polls again, in multiples of `retryMs`. */
 const requiredRetries = 5;
-/** How long commits wait for a follower's backlog before the follower skips it, in units of `retryMs`. */
+/** How long a follower's backlog may hold up commits before the follower skips it, in multiples of `retryMs`. */
 const backlogRetries = 4;
 
 export class ReplicatedLog<E extends Entry> {
   readonly entries: Entries<E>;
   role: Role = 'follower';
-  /** The highest ballot seen. Its owner is the presumed leader. */
+  /** The highest ballot that this replica has seen (Raft's currentTerm). Its owner is the presumed leader. */
   promised: Ballot;
-  /** The entries up to here are committed. */
+  /** The index of the last entry that is known to be committed. */
   commit: number;
-  /** A majority has stored the rows of the entries up to here. */
+  /** The index up to which a majority has applied the entries and stored their rows. */
   stable: number;
-  /** All members have. */
+  /** The index up to which all members have applied the entries and stored their rows. */
   common = 0;
-  /** A request waits for the entries up to here to be applied, so nothing about them is deferred. */
+  /** A request waits for the entries up to this index to be applied, so their rows are stored and reported without delay. */
   urgentUpTo = 0;
-  /** A checkpoint has replaced the entries up to here. The host resets it once it has fetched their rows. */
+  /** The index up to which a checkpoint has replaced the entries. The host resets it to 0 once it has fetched their rows. */
   skipped = 0;
 
-  // What the host has stored, besides `entries.stored`.
+  // The host sets these two fields, and `entries.stored`, when a write has succeeded.
   storedPromise: Ballot;
   storedApplied = 0;
 
   readonly #host: LogHost<E>;
-  /** Numbers polls and appends. */
+  /** The number of the current poll or transmission of entries. Replies echo it, which tells them from outdated ones. */
   #round: number;
   #now = 0;
   #retryAt = 0;
-  /** After data loss, the highest log among the members. This replica may have acknowledged any entry up to there. */
+  /**
+   * After data loss, the highest log among the members, until this replica has caught up with it. The replica may have
+   * acknowledged any entry up to there, so it votes as if it still had them all.
+   */
   #required: Position | undefined = undefined;
 
-  // Recovering, pre-candidate and candidate.
+  // The replies that a recovering replica, a pre-candidate or a candidate has collected.
   readonly #statuses: Map<Member, Status> = new Map();
   readonly #votes: Map<Member, boolean> = new Map();
 
-  // Follower.
-  /** The log equals that of the leader of `promised` up to here; -1 until one of its messages has matched. */
+  // The state of a follower.
+  /** The index up to which the log is known to match that of the leader of `promised`, or -1 before the first match. */
   #verified = -1;
   #leaderRound = 0;
+  /** The message that the follower owes the owner of `promised`. `#reply` sends it. */
   #due: 'nothing' | 'vote' | 'reply' = 'nothing';
   #replied: Appended | undefined = undefined;
 
-  // Leader.
+  // The state of a leader.
   readonly followers: Map<Member, Progress> = new Map();
-  /** The index of this ballot's first entry. */
+  /** The index of the first entry of this leader's ballot. */
   #first = 0;
-  /** The latest round that a read waits for. */
+  /** The latest round whose confirmation a read waits for. */
   #awaitedRound = 0;
 
-  /** @param firstRound random, so that a reply to an earlier process matches no poll */
+  /** @param firstRound a random number, so that a late reply to an earlier process of this node matches no poll */
   constructor(host: LogHost<E>, entries: Entries<E>, promised: Ballot, firstRound: number) {
     this.#host = host;
     this.entries = entries;
@@ -124,7 +135,7 @@ export class ReplicatedLog<E extends Entry> {
     this.#round = firstRound;
   }
 
-  /** The host stores it, and calls `recover` again after a restart. */
+  /** The host stores this flag, and calls `recover` again after a restart, so that a restart cannot cut a recovery short. */
   get isRecovering(): boolean {
     return this.role === 'recovering' || this.#required !== undefined;
   }
@@ -146,6 +157,10 @@ export class ReplicatedLog<E extends Entry> {
     return true;
   }
 
+  /**
+   * Handles a message. As in Raft, a higher ballot makes this replica a follower, and a lower one is rejected. A poll
+   * carries no ballot at all, so a pre-vote alone cannot depose a healthy leader.
+   */
   step(from: Member, message: Message<E>): void {
     if (message.type === 'poll') this.#onPoll(from, message);
     else if (message.type === 'status') this.#onStatus(from, message);
@@ -166,6 +181,7 @@ export class ReplicatedLog<E extends Entry> {
   flush(now: number): void {
     this.#now = now;
     const { last, stored } = this.entries;
+    // A recovery ends once the replica has stored everything that it may have acknowledged before the loss.
     if (this.#required !== undefined && stored === last.index && comparePositions(last, this.#required) >= 0)
       this.#required = undefined;
     if (this.role === 'candidate') this.#requestVotes();
@@ -179,11 +195,13 @@ export class ReplicatedLog<E extends Entry> {
   /** Repeats unanswered messages. Also call it when a member's liveness or the quorum changes. */
   tick(now: number): void {
     this.#now = now;
+    // A leader without a live majority steps down (Raft's CheckQuorum), so that requests do not wait for it in vain.
     const isActive = this.role !== 'follower' && this.role !== 'recovering';
     if (isActive && !this.#reachesQuorum) this.#become('follower');
     if (this.role === 'leader') {
       const isUnconfirmed = this.confirmedRound < this.#awaitedRound;
       for (const progress of this.followers.values()) {
+        // `confirm` has asked only a bare majority. If one of those is late, a read should not wait a whole retry for it.
         const isAwaited = isUnconfirmed && progress.round < this.#awaitedRound;
         const waitMs = isAwaited ? this.#host.retryMs / 8 : this.#host.retryMs;
         if ((isAwaited || this.#isBehind(progress)) && now - progress.sentAt >= waitMs) progress.isDue = true;
@@ -225,7 +243,7 @@ export class ReplicatedLog<E extends Entry> {
 
   // Recovery and pre-vote.
 
-  /** Call it if stored promises or entries may be lost (invariant 5). */
+  /** Starts a recovery. The host calls it if the disk may have lost promises or entries (invariant 5). */
   recover(): void {
     this.#verified = -1;
     this.#due = 'nothing';
@@ -248,7 +266,7 @@ export class ReplicatedLog<E extends Entry> {
     const poll: Poll = { type: 'poll', round: this.#round, hasLostData: this.role === 'recovering' };
     for (const peer of host.peers) {
       const status = this.#statuses.get(peer);
-      // A member is asked again while its answer is one that changes with time.
+      // A member is polled again as long as its answer may change: it cannot vote yet, trusts a leader, or is catching up.
       if (!status?.isVoter || status.hasLeader || comparePositions(status.last, status.required) < 0)
         host.send(peer, poll, false);
     }
@@ -256,6 +274,7 @@ export class ReplicatedLog<E extends Entry> {
   }
 
   #onPoll(from: Member, { round, hasLostData }: Poll): void {
+    // The sender's earlier acknowledgements must commit nothing further, because it may no longer have those entries.
     if (hasLostData && this.followers.get(from)?.isVoter === true) this.forget(from);
     this.#sendStatus(from, round);
   }
@@ -289,8 +308,12 @@ export class ReplicatedLog<E extends Entry> {
   }
 
   /**
-   * Whatever this replica had promised or acknowledged, the candidate or leader of then knows it too. The question is
-   * repeated until this replica has caught up, because the holder of the highest log may lose an uncommitted end of it.
+   * Ends the role `recovering` once all other members have answered. A majority of the answers would not do: the only other
+   * member that knows of a lost vote or entry may be the candidate or leader that received it, and that may be any member.
+   *
+   * The replica adopts the highest ballot, so that it breaks no forgotten promise. It votes for no log below the highest
+   * one, so it elects no candidate that lacks an entry that it helped to commit. It repeats the poll until it has caught
+   * up, because the end of that log may be uncommitted and be replaced. No candidate might then ever meet the requirement.
    */
   #endRecovery(): void {
     const statuses = [...this.#statuses.values()];
@@ -331,7 +354,8 @@ export class ReplicatedLog<E extends Entry> {
 
   #requestVotes(): void {
     const host = this.#host;
-    // A restart must not use the ballot again (invariant 1).
+    // The candidate stores its ballot before it asks for votes. After a restart it could otherwise win the same ballot again,
+    // and append different entries at the same positions (invariant 1).
     if (this.storedPromise !== this.promised) return;
     if (1 + host.peers.filter((peer) => this.#votes.get(peer)).length >= host.quorum) this.#lead();
     else if (this.#now >= this.#retryAt) {
@@ -344,6 +368,7 @@ export class ReplicatedLog<E extends Entry> {
   #onRequestVote(from: Member, { ballot, last }: RequestVote): void {
     assert(from === ownerOf(ballot), 'a candidate uses its own ballot');
     if (this.role === 'pre-candidate') this.#become('follower');
+    // The vote is sent only after the host has stored the promise; see `#reply`.
     if (this.#mayElect(last)) this.#due = 'vote';
     else this.#sendVote(from, false);
   }
@@ -362,6 +387,7 @@ export class ReplicatedLog<E extends Entry> {
     this.#first = this.entries.last.index + 1;
     this.#awaitedRound = 0;
     for (const peer of this.#host.peers) this.followers.set(peer, new Progress(this.#first));
+    // Committing this entry commits all earlier ones, and so tells the new leader the true commit index (invariant 3).
     this.append(this.#host.emptyEntry({ index: this.#first, ballot: this.promised }));
   }
 
@@ -380,13 +406,15 @@ export class ReplicatedLog<E extends Entry> {
       this.#due = 'reply';
       this.urgentUpTo = message.commit;
     }
+    // The entries after `#verified` may be a deposed leader's, so the new leader's commit index says nothing about them.
     this.commitUpTo(Math.min(message.commit, this.#verified));
     this.stable = Math.max(this.stable, Math.min(message.stable, this.commit));
     this.common = Math.min(message.common, this.stable);
   }
 
   #restore(position: Position, checkpoint: Uint8Array): void {
-    // The entries after a matching position may have been acknowledged, and must stay.
+    // If the log already has this position, the checkpoint is not needed. Discarding the log would also lose the entries
+    // after the position, which the follower may have acknowledged.
     if (position.index >= this.commit && this.entries.has(position)) return;
     this.entries.reset(position);
     this.commit = this.stable = position.index;
@@ -402,7 +430,8 @@ export class ReplicatedLog<E extends Entry> {
     for (const entry of received) {
       if (entry.index <= entries.last.index) {
         if (entry.index <= this.#verified || entries.has(entry)) continue;
-        // Committed entries conflict only if a majority has lost them, or was removed by force. A checkpoint follows.
+        // A committed entry can conflict only if a majority has lost it, or was removed by force. The entry may have been
+        // applied, so truncating it is not enough. The rejection makes the leader send a checkpoint.
         if (entry.index <= this.commit) {
           this.#verified = -1;
           return false;
@@ -415,7 +444,9 @@ export class ReplicatedLog<E extends Entry> {
     return true;
   }
 
-  /** Sends the vote or acknowledgement that is due. Both report only what is stored (invariant 1). */
+  /**
+   * Sends the vote or acknowledgement that is due. Both report only what is stored, so a crash cannot revoke them (invariant 1).
+   */
   #reply(): void {
     if (this.#due === 'vote' && this.storedPromise === this.promised) {
       this.#due = 'nothing';
@@ -450,7 +481,11 @@ export class ReplicatedLog<E extends Entry> {
     this.#host.send(ownerOf(this.promised), this.#replied, mayWait);
   }
 
-  /** Passes committed entries to the host. The host itself calls it only with the stored commit index, at startup. */
+  /**
+   * Advances `commit`, and passes the newly committed entries to the host. It never stops inside a series of continued
+   * entries, because only the entry that ends the series shows whether they take effect. The host calls this method only at
+   * startup.
+   */
   commitUpTo(index: number): void {
     for (let end = this.commit + 1; end <= index; end++) {
       const { isContinued, ballot } = this.entries.at(end);
@@ -469,8 +504,12 @@ export class ReplicatedLog<E extends Entry> {
   }
 
   /**
-   * Raft's ReadIndex. Returns a round: once `confirmedRound` reaches it, no other leader had committed anything at the
-   * time of this call (invariant 4). Only as many followers as necessary are asked, and `tick` asks the others.
+   * Starts a confirmation of the ballot, as in Raft's ReadIndex, and returns its round. Once `confirmedRound` reaches that
+   * round, a majority has accepted this ballot after the call. No later leader can therefore have committed anything before
+   * the call, and a read that the leader executed then is not stale (invariant 4).
+   *
+   * Only a bare majority is asked, beginning with the followers that answered last time. `tick` asks the others if those are
+   * late.
    */
   confirm(): number {
     assert(this.isEstablished, 'only an established leader serves reads');
@@ -486,19 +525,19 @@ export class ReplicatedLog<E extends Entry> {
     return this.#reached(this.#host.quorum, Number.POSITIVE_INFINITY, roundOf);
   }
 
-  /** Returns how many members have stored the rows of an entry. Those that skipped it do not count. */
+  /** Returns how many members have stored the rows of an entry. A member that has skipped the entry does not count. */
   holdersOf(index: number): number {
     const own = { applied: this.storedApplied, skipped: this.skipped };
     const members = [own, ...this.#host.peers.flatMap((peer) => this.followers.get(peer) ?? [])];
     return members.filter(({ applied, skipped }) => skipped < index && index <= applied).length;
   }
 
-  /** Returns the index up to which so many members have stored the rows, or skipped them. */
+  /** Returns the index up to which `count` members have stored the rows of the entries, or have skipped the entries. */
   appliedBy(count: number): number {
     return this.#reached(count, this.storedApplied, appliedOf);
   }
 
-  /** Makes all followers apply the entries so far without delay, and report it. */
+  /** Makes all members store the rows of the entries so far as soon as those are committed, and report that at once. */
   expedite(): void {
     if (this.urgentUpTo === this.entries.last.index) return;
     this.urgentUpTo = this.entries.last.index;
@@ -535,7 +574,8 @@ export class ReplicatedLog<E extends Entry> {
     }
     if (this.entries.has(resumeAfter)) progress.restart('probing', resumeAfter.index + 1, this.#round);
     else progress.restart('checkpointing', 1, this.#round);
-    // A follower that takes nothing is tried again by `tick`.
+    // If the follower has made no progress since its last rejection, the next attempt waits for `tick`. The two would
+    // otherwise exchange probes and rejections as fast as the network allows.
     progress.isDue = resumeAfter.index !== progress.rejectedAt;
     progress.rejectedAt = resumeAfter.index;
   }
@@ -555,7 +595,7 @@ export class ReplicatedLog<E extends Entry> {
     progress.stall = undefined;
     if (progress.next > entries.evicted.index) return;
     assert(entries.evicted.index <= this.stable, 'only stable entries are skipped');
-    // Unlike `commit`, this advances during a series of continued entries.
+    // Progress is measured by what a majority has stored, because `commit` stands still during a series of continued entries.
     const index = Math.max(this.commit, this.#reached(this.#host.quorum, entries.stored, matchOf));
     if (index === entries.last.index) return;
     if (stall?.index !== index) progress.stall = { index, since: this.#now };
@@ -563,16 +603,18 @@ export class ReplicatedLog<E extends Entry> {
     else progress.restart('checkpointing', 1, this.#round);
   }
 
+  /** Advances the leader's `commit`, `stable` and `common` by what the members have reported. */
   #advance(): void {
     const { quorum, peers } = this.#host;
     const stored = this.#reached(quorum, this.entries.stored, matchOf);
-    // An entry of an earlier ballot can be replaced although a majority holds it (figure 8 of the Raft paper).
+    // Only an entry of this ballot is committed by counting replicas. One of an earlier ballot can still be replaced although
+    // a majority holds it (figure 8 of the Raft paper), so it commits only together with a later entry of this ballot.
     if (stored >= this.#first) this.commitUpTo(stored);
     this.stable = Math.max(this.stable, Math.min(this.commit, this.appliedBy(quorum)));
     this.common = Math.min(this.stable, this.appliedBy(peers.length + 1));
   }
 
-  /** Returns the highest value that `count` members have reached. */
+  /** Returns the highest value that at least `count` members have reached. @param own the value of this member */
   #reached(count: number, own: number, select: (progress: Progress) => number): number {
     const values = [own];
     for (const peer of this.#host.peers) {
@@ -585,6 +627,7 @@ export class ReplicatedLog<E extends Entry> {
     return values[count - 1] ?? 0;
   }
 
+  /** Returns true if a follower has yet to apply an entry, learn a position or confirm a round. `tick` then repeats a message. */
   #isBehind({ applied, stable, common, round }: Progress): boolean {
     if (applied < this.entries.last.index || stable < this.stable || common !== this.common) return true;
     return round < this.#awaitedRound;
@@ -601,7 +644,8 @@ export class ReplicatedLog<E extends Entry> {
 
   #sendAppend(to: Member, progress: Progress): void {
     const { entries, commit, stable, common, promised: ballot } = this;
-    // A majority has the rows of all evicted entries, so the follower can get them by anti-entropy (invariant 6).
+    // With a checkpoint, the follower skips the evicted entries. A majority has stored their rows, so the follower can fetch
+    // those by anti-entropy (invariant 6).
     if (progress.state === 'checkpointing') progress.next = entries.evicted.index + 1;
     const index = progress.next - 1;
     const previousBallot = entries.ballotAt(index);
@@ -617,6 +661,7 @@ export class ReplicatedLog<E extends Entry> {
       previousBallot === undefined ||
       (progress.hasRoom && sent.length === 0 && index < entries.last.index)
     ) {
+      // The entries that the follower needs were dropped or are unreadable, so it can only continue from a checkpoint.
       progress.restart('checkpointing', 1, this.#round - 1);
       this.#sendAppend(to, progress);
       return;
