@@ -1,9 +1,11 @@
 /**
- * Makes an incomplete replica complete, by comparing each of its group's partitions with all other members. A majority
- * held the rows that it lacks before the pass began, and the log brings all later ones.
+ * Makes an incomplete replica complete, by comparing each of its group's partitions with all other members (anti-entropy).
+ * That is enough, because a majority had stored the missing rows before the comparisons began, and the log brings all later
+ * rows.
  *
- * While a member is down, the partitions are compared once with the live ones. The rows would otherwise stay on a single
- * live disk for as long as that member is absent. The replica stays incomplete, because a live member may have lost data.
+ * While a member is down, each partition is compared once with the live members. The rows would otherwise stay on a single
+ * live disk for as long as that member is absent. The replica nevertheless stays incomplete, because a live member may have
+ * lost data too, and the absent one may have the only copy.
  */
 
 import type { NodeId } from '../../../ports/transport.ts';
@@ -13,9 +15,10 @@ import type { Group } from '../layout.ts';
 const comparisonsMax = 8;
 
 /**
- * - `lacks-entries`: the replica lacks rows of its log.
- * - `unverified`: it has those, but may lack rows that were written without the log. It has nothing to catch up with, and is
- *   as fit to lead as the other replicas, which are in the same state.
+ * The reason why a replica is incomplete.
+ * - `lacks-entries`: the replica lacks the rows of some entries of its log.
+ * - `unverified`: the replica has all logged rows, but may lack rows that were written without the log. It has nothing to
+ *   catch up with, and is as fit to lead as the other replicas, which are in the same state.
  */
 export type Incompleteness = 'lacks-entries' | 'unverified';
 
@@ -24,9 +27,9 @@ export class Completion {
   readonly #environment: Environment;
   readonly #peers: readonly NodeId[];
   readonly #quorum: number;
-  /** The partitions that were not compared with any majority. */
+  /** The partitions that have not yet been compared with a majority of the members. */
   readonly #unfetched: Set<number>;
-  /** The partitions that were not compared with all members, and are not being compared. */
+  /** The partitions that have not yet been compared with all members, except those whose comparison is running. */
   readonly #left: Set<number>;
   #running = 0;
   #isCancelled = false;
@@ -49,13 +52,13 @@ export class Completion {
     return this.#unfetched.size === 0;
   }
 
-  /** Starts comparisons. A rebuild goes first, since it would fetch the same rows. */
+  /** Starts further comparisons. None starts while the node rebuilds from its peers, because both would fetch the same rows. */
   advance(): void {
     const { readiness, links } = this.#environment.context;
     const live = this.#peers.filter((id) => links.isLive(id));
     if (this.#isCancelled || !readiness.isFull || live.length + 1 < this.#quorum) return;
     const prompt = live.filter((id) => !links.isSlow(id));
-    // A slow member holds up completion, but not the first pass, on which readiness depends.
+    // The first pass leaves out slow members if a majority remains, because the node is not ready until that pass ends.
     const peers = this.isFetched || prompt.length + 1 < this.#quorum ? live : prompt;
     const due = [...this.#left].filter(
       (partition) => peers.length === this.#peers.length || this.#unfetched.has(partition),
@@ -71,7 +74,10 @@ export class Completion {
     this.#isCancelled = true;
   }
 
-  /** After a failure all peers are compared again, because a row may have moved to an earlier one by then. */
+  /**
+   * Compares a partition with one peer after the other. After a failure, the next attempt begins with the first peer again,
+   * because a missing row may have moved meanwhile to a peer that was already compared.
+   */
   #compare(partition: number, peers: readonly NodeId[], at: number): void {
     this.#environment.compare(partition, peers[at]!, (error) => {
       if (error === undefined && at + 1 < peers.length) return this.#compare(partition, peers, at + 1);

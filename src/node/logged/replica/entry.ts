@@ -22,24 +22,32 @@ import { readOpenNumbers, TIME_NONE, writeAnswered } from '../messages.ts';
 export interface LoggedRow {
   readonly rowKey: RowKey;
   readonly row: Row;
-  /** The timestamp of the row from which it was derived; see `Replica.merge`. */
+  /** The timestamp of the version from which the leader derived this row; see `Replica.merge`. */
   readonly base: Timestamp | undefined;
-  /** It was written in the site lane, and is relayed to the other sites. */
+  /** True if the row was written in a site's lane. The leader relays such a row to the other sites once it is committed. */
   readonly isSiteRow: boolean;
 }
 
-/** Rows for another group's log: those of a borrowed partition, or copies of those of a moving one. */
+/** Rows that this group must pass to the log of group `to`: its writes to a borrowed partition, or copies for a moving one. */
 export interface Delivery {
   readonly type: 'send';
   readonly to: number;
-  /** The index of its entry. */
+  /** The index of the entry that logs this delivery. The rows must not be sent before that entry is committed. */
   readonly index: number;
   readonly epoch: number;
   readonly isCopy: boolean;
   readonly rows: readonly LoggedRow[];
 }
 
-/** A change of the `GroupState`. */
+/**
+ * A change of the `GroupState`. Changes are stored as JSON, so their field names are part of the format.
+ * - `epoch`, `acquire`: the group enters an epoch, and a group that it awaits has released its moving partitions.
+ * - `lend`, `reclaim`: the loans of some partitions begin and end. The field `units` holds their loan keys.
+ * - `send`, `delivered`: a delivery joins the queue of its recipient, and the recipient has confirmed the oldest `count`.
+ * - `pause`, `resume`: the group stops and resumes executing requests, while the origin of a flush chooses its mark.
+ * - `flush`: a flush mark rises.
+ * - `forget`: the receipts of an origin that has gone silent are dropped.
+ */
 export type Change =
   | {
       readonly type: 'epoch';
@@ -57,7 +65,10 @@ export type Change =
   | { readonly type: 'flush'; readonly database?: number | undefined; readonly mark: ByteString }
   | { readonly type: 'forget'; readonly origin: number };
 
-/** The results of one origin's requests in one entry. Followers keep them encoded. */
+/**
+ * The results of one origin's requests in one entry, with the range of their request numbers. Only a new leader decodes them.
+ * The fields of `Answered` tell the replicas which earlier receipts of that origin they may drop.
+ */
 export interface Receipts extends Answered {
   readonly origin: number;
   readonly lowest: number;
@@ -66,7 +77,7 @@ export interface Receipts extends Answered {
 }
 
 export interface EntryContent {
-  /** No row of this or an earlier entry is later. */
+  /** An upper bound on the timestamps of the rows in this and all earlier entries. */
   readonly time: HlcReading;
   readonly changes: readonly Change[];
   readonly receipts: readonly Receipts[];
@@ -80,7 +91,7 @@ export class GroupEntry implements Entry {
   readonly ballot: Ballot;
   readonly isContinued: boolean;
   readonly payload: Uint8Array;
-  /** Where this node's engine has written its record, if rows may refer to that. See `LogStore.addSources`. */
+  /** The place at which the storage engine has written the entry's record, if rows refer to it. See `LogStore.addSources`. */
   place: ValuePlace | undefined = undefined;
   #content: EntryContent | undefined;
 
@@ -102,7 +113,7 @@ export class GroupEntry implements Entry {
     return this.#content;
   }
 
-  /** See `Entry.isContinued`. */
+  /** Drops the content of a continued entry whose leader was deposed before it had logged the rest (`Entry.isContinued`). */
   makeVoid(): void {
     this.#content = CONTENT_NONE;
   }
@@ -111,7 +122,7 @@ export class GroupEntry implements Entry {
 export const decodeEntry: EntryDecoder<GroupEntry> = (position, isContinued, payload) =>
   new GroupEntry(position, isContinued, payload);
 
-/** The flags and the two lengths of a row. */
+/** The size of a row's flags, the length of its key and its own length. */
 const rowHeaderBytes = 7;
 
 export function bytesOfRows(rows: readonly LoggedRow[]): number {

@@ -64,22 +64,22 @@ import { LogWriter, type LogWriterHost } from './log-writer.ts';
 import { Retention } from './retention.ts';
 import { Succession } from './succession.ts';
 
-/** How well a replica could lead: the low bits of its health. */
+/** How well a replica could lead. The low two bits of its health byte hold one of these values. */
 export const FITNESS = { unfit: 0, incomplete: 1, cold: 2, ready: 3 } as const;
 export const FITNESS_MASK = 3;
-/** Why it takes no entries. */
+/** The other bits of the health byte say why a replica accepts no entries: its writes fail, or their time is too far ahead. */
 export const CANNOT_STORE = 4;
 export const REJECTS_TIME = 8;
 
-/** `LogHost.retryMs` within one site. */
+/** The value of `LogHost.retryMs` for a group within one site. */
 const retryMs = 100;
 const retentionEveryMs = 250;
 
 export interface ReplicaListener {
-  /** The replica has something to store or send. */
+  /** Called when the replica has something to store or send. */
   schedule(): void;
   deposed(): void;
-  /** A majority and this replica have stored the rows. */
+  /** Called when an entry leaves memory, because a majority and this replica have stored its rows. */
   evicted(entry: GroupEntry): void;
 }
 
@@ -89,7 +89,7 @@ export class GroupReplica implements LogHost<GroupEntry>, LogWriterHost {
   group: Group;
   peers: readonly Member[] = [];
   state: GroupState = new GroupState();
-  /** An index at or above that of the entry with `state.epoch`. */
+  /** An upper bound on the index of the entry that logged `state.epoch`. */
   epochIndex = 0;
   /** True if the stored log was unreadable. */
   readonly wasDamaged: boolean;
@@ -104,20 +104,20 @@ export class GroupReplica implements LogHost<GroupEntry>, LogWriterHost {
   readonly #trust: LeaderTrust;
   /** The last entry that `state` includes. After a checkpoint it may be above `log.commit`. */
   #statePosition: Position = POSITION_NONE;
-  /** The index of the checkpoint from which `state` began. */
+  /** The index of the checkpoint from which `state` was built. */
   #stateStart = 0;
-  /** By partition: the last entry since then that has ended a loan of it. */
+  /** For each loan key, the index of the last entry after `#stateStart` that ended a loan of that partition. */
   readonly #loanEnds: Map<LoanKey, number> = new Map();
-  /** Set while the replica is incomplete. */
+  /** The comparisons that fetch the missing rows, or undefined if the replica is complete. */
   #completion: Completion | undefined = undefined;
-  /** The last entries from a leader were too far ahead of this node's clock. */
+  /** True if the last entries from a leader were too far ahead of this node's clock. */
   #rejectsTime = false;
-  /** Cached for `readiness.changes`: the disk check has passed for all partitions of the group. */
+  /** True if the check for lost data has passed for all partitions of the group. It is cached until `readiness.changes` moves. */
   #mayVote = false;
   #readinessChanges = -1;
   #retentionAt = 0;
 
-  /** @param isNew the group was formed just now, so any stored log is that of a former group with the same members */
+  /** @param isNew true if the group was formed just now. Any stored log is then that of a former group, and is ignored. */
   constructor(environment: Environment, group: Group, listener: ReplicaListener, isNew: boolean) {
     const { context, storage, random } = environment;
     this.#environment = environment;
@@ -157,7 +157,7 @@ export class GroupReplica implements LogHost<GroupEntry>, LogWriterHost {
     if (header.isRecovering) log.recover();
   }
 
-  /** Checks the order in this file's header. It holds between any two calls of the log or the writer. */
+  /** Checks the order of the positions in this file's header. The order holds between any two calls of the log or the writer. */
   #assertPositions(): void {
     const { entries, common, stable, commit, storedApplied } = this.log;
     const { applied, applyLimit, checkpointIndex } = this.#writer;
@@ -175,7 +175,7 @@ export class GroupReplica implements LogHost<GroupEntry>, LogWriterHost {
     assert(this.epochIndex <= this.stateIndex, 'the group state includes the entry of its epoch');
   }
 
-  /** The rows of the entries up to here are merged into the node's replica, but possibly not stored yet. */
+  /** The index up to which the rows of the entries are merged into the node's key space. They may not be stored yet. */
   get applied(): number {
     return this.#writer.applied;
   }
@@ -184,12 +184,12 @@ export class GroupReplica implements LogHost<GroupEntry>, LogWriterHost {
     return this.#statePosition.index;
   }
 
-  /** Returns an index at or above that of the entry that has ended the partition's last loan. It changes whenever one ends. */
+  /** Returns an upper bound on the index of the entry that ended a partition's last loan. It changes whenever a loan ends. */
   lastLoanEndOf(loanKey: LoanKey): number {
     return this.#loanEnds.get(loanKey) ?? this.#stateStart;
   }
 
-  /** Why the last write failed. */
+  /** The error of the last write batch, if that has failed. */
   get failure(): CodedError | undefined {
     return this.#writer.failure;
   }
@@ -198,12 +198,12 @@ export class GroupReplica implements LogHost<GroupEntry>, LogWriterHost {
     return this.#writer.storedHeader !== undefined;
   }
 
-  /** The node's count of disk losses when the log was last stored. */
+  /** The number of times that the node had lost data when this log was last stored. */
   get storedGeneration(): number {
     return this.#writer.storedHeader?.generation ?? 0;
   }
 
-  /** Follows a new epoch. */
+  /** Adopts the group as a new epoch describes it. Members may have been removed or reinstated, and partitions may have moved. */
   setGroup(group: Group): void {
     const before = this.peers;
     this.group = group;
@@ -215,7 +215,7 @@ export class GroupReplica implements LogHost<GroupEntry>, LogWriterHost {
     if (!this.isComplete) this.markIncomplete(this.#completion?.cause);
   }
 
-  /** A group of one applies an entry in the write batch that commits it, so its entries need not hold their rows. */
+  /** True for a group of one member. It stores an entry and its rows in one write batch, so the entry omits the rows. */
   get isSole(): boolean {
     return this.group.members.length === 1;
   }
@@ -224,14 +224,14 @@ export class GroupReplica implements LogHost<GroupEntry>, LogWriterHost {
     return this.#completion === undefined;
   }
 
-  /** True if it is complete, or has at least fetched the missing rows from a majority. */
+  /** True if the replica is complete, or has at least fetched its missing rows from a majority. */
   get hasRows(): boolean {
     return this.#completion?.isFetched ?? true;
   }
 
   /**
-   * True while the replica lacks committed rows that it can get from live members, or has not found out whether it does.
-   * One that refuses entries is not catching up, and neither is a rebuild: the node reports those conditions separately.
+   * True while the replica lacks committed rows that it can get from live members, or has not found out whether it does. A
+   * replica that refuses entries or is being rebuilt does not count: the node reports those conditions separately.
    */
   get isCatchingUp(): boolean {
     const context = this.#context;
@@ -254,7 +254,11 @@ export class GroupReplica implements LogHost<GroupEntry>, LogWriterHost {
     return this.#completion?.cause === 'lacks-entries';
   }
 
-  /** @param isConsistent the disk has only lost its last writes, so that its log and its rows still agree */
+  /**
+   * Starts the recovery from a possible loss of data (invariant 5).
+   * @param isConsistent true if the disk has lost only its last writes, as after a power loss. The log and the rows then lack
+   *   the same tail, so the replica stays complete.
+   */
   lostData(isConsistent: boolean): void {
     const { log } = this;
     log.recover();
@@ -265,7 +269,7 @@ export class GroupReplica implements LogHost<GroupEntry>, LogWriterHost {
     this.#assertPositions();
   }
 
-  /** The group no longer exists. */
+  /** Stops the replica, because its group no longer exists. */
   retire(): void {
     this.log.recover();
     this.#completion?.cancel();
@@ -273,19 +277,20 @@ export class GroupReplica implements LogHost<GroupEntry>, LogWriterHost {
     this.#writer.leaveBatch();
   }
 
-  /** Returns true if the local rows of a slot are those of the committed log. */
+  /** Returns true if the group serves a slot, and this node's rows of that slot are exactly those of the committed log. */
   serves(lane: ExecutionLane, slot: number): boolean {
     const { state, group, log } = this;
     const { layout } = this.#environment;
     if (!this.isComplete || this.applied !== log.commit || !state.isCurrentAt(lane)) return false;
-    // A failed write sets `applied` back, while the next batch may still hold the rows of uncommitted entries.
+    // A group of one merges rows before their entry commits. After a failed write, `applied` is back at `commit`, but the
+    // next write batch may still hold the rows of uncommitted entries. A read must not see those.
     if (this.isSole && log.commit < log.entries.last.index) return false;
     return (
       layout.ownerOf(lane.plans.of(slot)) === group && state.accessTo(lane, slot, group, layout) === 'served'
     );
   }
 
-  // The log's host.
+  // The members of `LogHost`.
 
   get quorum(): number {
     return this.group.quorum;
@@ -312,7 +317,7 @@ export class GroupReplica implements LogHost<GroupEntry>, LogWriterHost {
     return this.failure === undefined;
   }
 
-  /** Why this replica should not lead at all, if so. */
+  /** The reason why this replica should not lead at all, or undefined if it may lead. */
   get unfitness(): 'storage' | 'clock' | 'drained' | undefined {
     const { links } = this.#context;
     if (this.failure !== undefined) return 'storage';
@@ -327,7 +332,7 @@ export class GroupReplica implements LogHost<GroupEntry>, LogWriterHost {
     return refusals | (this.#environment.isWarm ? FITNESS.ready : FITNESS.cold);
   }
 
-  /** A peer takes part once it has answered this node's disk check (docs/internals/lost-disks.md). */
+  /** Returns the link to a peer, once that peer has answered this node's check for lost data (docs/internals/lost-disks.md). */
   #linkTo(member: Member): Link | undefined {
     const link = this.#context.links.get(this.group.members[member] ?? '');
     return link?.withheld === undefined ? link : undefined;
@@ -369,8 +374,9 @@ export class GroupReplica implements LogHost<GroupEntry>, LogWriterHost {
     let message = readMessage(reader, decodeEntry);
     if (message === undefined || from < 0 || link.withheld !== undefined) return;
     if (message.type === 'append' && message.ballot >= log.promised && !this.#observe(message)) {
-      // The message is too far ahead of this node's clock. Its entries are left out, so the leader sends them again later.
-      // A message with a checkpoint is ignored instead: a rejection would make the leader resend it at once.
+      // The message is too far ahead of this node's clock, which must not adopt such a time (invariant 7). The replica drops
+      // the entries, and the leader sends them again later. If the message has a checkpoint, the replica ignores it
+      // altogether, because a rejection would make the leader send the checkpoint again at once.
       if (message.checkpoint !== undefined) return;
       message = { ...message, entries: [] };
     }
@@ -389,12 +395,12 @@ export class GroupReplica implements LogHost<GroupEntry>, LogWriterHost {
       const { time, logical } = log.entries.at(message.match).content.time;
       if (time > 0) this.#context.peerRecords.acknowledged(link.member.id, time, logical);
     }
-    // The replies to local clients may follow in the same frame.
+    // The rows are applied now, because the same frame may go on with replies to local clients, who may then read them.
     this.#writer.apply();
     this.#assertPositions();
   }
 
-  /** Advances the clock past a message's entries. Returns false if one is too far ahead, which only delays it. */
+  /** Advances the node's clock past the entries of a message. Returns false if their time is too far ahead to be adopted. */
   #observe({ entries, checkpoint }: Append<GroupEntry>): boolean {
     if (entries.length === 0 && checkpoint === undefined) return true;
     let time = checkpoint === undefined ? TIME_NONE : decodeCheckpoint(checkpoint).content.time;
@@ -412,6 +418,7 @@ export class GroupReplica implements LogHost<GroupEntry>, LogWriterHost {
   committed(entry: GroupEntry, isVoid: boolean): void {
     if (isVoid) entry.makeVoid();
     const { content } = entry;
+    // After a restart or a skip, the state comes from a checkpoint, which may include this entry already.
     if (entry.index > this.#statePosition.index) {
       this.#statePosition = { index: entry.index, ballot: entry.ballot };
       this.state.apply(content);
@@ -466,7 +473,7 @@ export class GroupReplica implements LogHost<GroupEntry>, LogWriterHost {
     this.#listener.deposed();
   }
 
-  // Storage.
+  // Storage and retention.
 
   schedule(): void {
     this.#listener.schedule();
@@ -478,7 +485,7 @@ export class GroupReplica implements LogHost<GroupEntry>, LogWriterHost {
     this.#writer.save();
   }
 
-  /** Returns true if a stored record of its log is in use, or about to be. */
+  /** Returns true if a stored record belongs to this log, or is about to. `deleteUnusedRecords` deletes all others. */
   uses(key: ByteString): boolean {
     const { base, last } = this.log.entries;
     return this.#store.uses(key, (index) => base.index < index && index <= last.index);
@@ -494,7 +501,7 @@ export class GroupReplica implements LogHost<GroupEntry>, LogWriterHost {
     this.#assertPositions();
   }
 
-  /** Returns the age of the oldest stable entry that a member lacks, in milliseconds. Only the leader knows any. */
+  /** Returns the age of the oldest stable entry that a member lacks, in milliseconds. At a follower it always returns 0. */
   lagMsOf(member: Member): number {
     const { followers, entries } = this.log;
     const match = followers.get(member)?.match ?? entries.last.index;

@@ -1,4 +1,7 @@
-/** What a group's log says besides rows. Every replica derives it from the committed entries, and a leader from all. */
+/**
+ * The state that a group's log defines besides rows. Every replica derives it from the committed entries. A leader has a
+ * second copy in its `Draft`, which includes the uncommitted entries too.
+ */
 
 import { assert } from '../../../base/assert.ts';
 import { byteString, bytesOf } from '../../../base/bytes.ts';
@@ -19,22 +22,22 @@ type ChangeOf<Type> = Extract<Change, { type: Type }>;
 export class GroupState {
   /** The latest time of any entry. */
   time: HlcReading = TIME_NONE;
-  /** The group serves the partitions that this epoch's table gives it, and only at nodes in the same epoch. */
+  /** The last epoch in the log. The group serves the partitions that this epoch gives it, and only at nodes in the same epoch. */
   epoch = 0;
-  /** The groups that may still serve some of those. */
+  /** The ids of the groups that may still serve some of those partitions. This group waits until they have released them. */
   awaited: readonly number[] = [];
-  /** The group has logged a `switch` of the change in progress. */
+  /** True if the group has logged the phase `switch` of the membership change in progress. */
   hasSwitched = false;
-  /** The lent partitions (`loanKeyOf`). */
+  /** The partitions that the group has lent, by loan key. */
   readonly loans: Map<LoanKey, ChangeOf<'lend'>> = new Map();
-  /** The undelivered rows by recipient, oldest first. */
+  /** The deliveries that their recipients have not confirmed, by the id of the recipient, oldest first. */
   readonly deliveries: Map<number, Delivery[]> = new Map();
-  /** The flushes that are choosing their mark. The group serves nothing meanwhile. */
+  /** The pauses of the flushes that are choosing their marks, by id. The group serves nothing while there is one. */
   readonly pauses: Map<number, ChangeOf<'pause'>> = new Map();
   readonly flushes: FlushMarks = new FlushMarks();
-  /** By origin: the results that it may still ask for. */
+  /** For each origin, the receipts of the requests that it may still repeat. */
   readonly receipts: Map<number, Receipts[]> = new Map();
-  /** The sum of both `FlushMarks.changes` when the marks were last found equal. */
+  /** The sum of the node's and the log's `FlushMarks.changes` when their marks were last equal. It saves comparing them again. */
   #flushesEqualAt = 0;
 
   constructor(checkpoint: EntryContent = CONTENT_NONE) {
@@ -97,7 +100,7 @@ export class GroupState {
     }
   }
 
-  /** Returns the content of an entry that leads from an empty state to this one. */
+  /** Returns the content of an entry that would turn an empty state into this one. */
   checkpoint(): EntryContent {
     const { time, epoch, awaited, hasSwitched } = this;
     const loans = Map.groupBy(this.loans.keys(), (loanKey) => this.loans.get(loanKey)!);
@@ -115,14 +118,15 @@ export class GroupState {
     return [...this.deliveries.values()].flat();
   }
 
-  /** True if the group waits for something that only its leader can bring about. */
+  /** True if a handover, a loan, a delivery or a pause is unfinished. Only a leader can finish it, even if no client waits. */
   get needsLeader(): boolean {
     return this.awaited.length + this.loans.size + this.deliveries.size + this.pauses.size > 0;
   }
 
   /**
-   * Returns true if the node's epoch and flush marks are those of the log. Both also spread by gossip, and would
-   * otherwise take effect at different points of the log on different replicas.
+   * Returns true if the group is not paused, and the node's epoch and flush marks are those of the log. A replica serves
+   * requests only then. Epochs and marks also spread by gossip, and would otherwise take effect at a different position of
+   * the log on each replica.
    */
   isCurrentAt({ topology, replica: { flushes } }: Pick<GroupsContext, 'topology' | 'replica'>): boolean {
     if (this.epoch !== topology.epoch || this.pauses.size > 0) return false;
@@ -134,7 +138,13 @@ export class GroupState {
     return true;
   }
 
-  /** Returns whether `group` may execute requests for a slot that its epoch's table gives it. */
+  /**
+   * Returns whether `group` may execute requests for a slot that it owns in its epoch.
+   * - `served`: it may. That includes a partition which the group has lent to itself.
+   * - `lent`: the wide leader executes the requests.
+   * - `awaited`: the requests must wait, until the previous owner has released the partition or a loan of an earlier epoch
+   *   has ended.
+   */
   accessTo(
     lane: ExecutionLane,
     slot: number,
@@ -145,13 +155,14 @@ export class GroupState {
       return 'awaited';
     if (this.loans.size === 0) return 'served';
     const loanKey = loanKeyOf(lane, slot);
-    // A loan from before the first site covers the keys of both lanes.
+    // A loan from before the cluster had sites covers the keys of both lanes, so the other lane's loan key is checked too.
     for (const loan of [this.loans.get(loanKey), this.loans.get(inOtherLane(loanKey))])
       if (loan !== undefined && loan.to !== group.id && loan.epoch < this.epoch) return 'awaited';
     return (this.loans.get(loanKey)?.to ?? group.id) === group.id ? 'served' : 'lent';
   }
 }
 
+/** Returns true if the origin has not acknowledged all of these receipts, and so may still repeat one of their requests. */
 function isNeeded({ lowest, highest }: Receipts, { floor, open }: Answered): boolean {
   return highest >= floor || open.some((number) => lowest <= number && number <= highest);
 }

@@ -6,18 +6,18 @@
  * bytes would need a threshold that depends on the load.
  */
 
-/** A replica lags once it has not been current for so many milliseconds. */
+/** A replica lags once it has not been current for this long, in milliseconds. */
 const lagMsMax = 1000;
-/** After so many milliseconds without a message, a lagging replica looks for a leader. */
+/** How long a lagging replica waits for a message before it looks for a leader, in milliseconds. */
 const searchAfterMs = 500;
-/** After so many, it concludes that the group can elect none, so that there is nothing to catch up with. */
+/** After this long without a message, the replica concludes that the group can elect no leader, and stops counting as lagging. */
 const silenceMsMax = 10_000;
 
 export class Lag {
-  /** `unknown` until a leader is heard: a process cannot tell what it has missed before its start. */
+  /** The state is `unknown` until a leader is heard, because a process cannot tell what it has missed before its start. */
   #state: 'unknown' | 'behind' | 'current' = 'unknown';
   #currentAt: number = Number.NEGATIVE_INFINITY;
-  /** Since when a leader could have been heard, and was not. */
+  /** The time of the last message of a leader, or the last time at which no majority was live, whichever is later. */
   #silentSince: number;
 
   constructor(now: number) {
@@ -41,7 +41,7 @@ export class Lag {
     return now - this.#currentAt > lagMsMax && now - this.#silentSince < silenceMsMax;
   }
 
-  /** True if only an election can end the lag, since an idle group may have no leader. */
+  /** Returns true if the replica should look for a leader. An idle group may have none, and the lag would then never end. */
   needsLeader(now: number): boolean {
     return this.isLagging(now) && now - this.#silentSince >= searchAfterMs;
   }

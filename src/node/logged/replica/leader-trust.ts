@@ -1,6 +1,7 @@
 /**
- * A member's opinion of the leader, or candidate, of its group. A member that trusts it supports no election, so a leader is
- * replaced only if a majority finds it down, unresponsive or slow. One origin's trouble changes nothing.
+ * Decides whether a member trusts the leader or candidate of its group. A member that does objects in every pre-vote. A
+ * leader is therefore replaced only if a majority finds it down, unresponsive or slow, and not because one origin cannot
+ * reach it.
  */
 
 import type { NodeId } from '../../../ports/transport.ts';
@@ -8,18 +9,18 @@ import type { GroupsContext } from '../context.ts';
 import { isSlowIn, usualDelayMsOf } from '../environment.ts';
 import type { Group } from '../layout.ts';
 
-/** A leader that turns slow within so many milliseconds of its predecessor may have become slow by leading. */
+/** If a leader turns slow within this many milliseconds of its predecessor, the load of leading may be the cause. */
 const successionMs = 3000;
-/** It is then kept for so many. */
+/** How long to keep a leader that became slow by leading, in milliseconds. */
 const keptMs = 30_000;
-/** A delay above this share of `limits.silenceMaxMs` is never put down to the load of leading. */
+/** A leader whose delay exceeds this share of `limits.silenceMaxMs` is replaced even if the load of leading may be the cause. */
 const loadDelayShareMax = 0.4;
 
 export class LeaderTrust {
   readonly #context: Pick<GroupsContext, 'links' | 'limits' | 'now'>;
   /** The last leader that this member found slow, and when, in monotonic milliseconds. */
   #slowLeader: { readonly id: NodeId; readonly at: number } | undefined = undefined;
-  /** The leader that has become slow by leading, and until when it is kept. */
+  /** The leader that has become slow by leading, and the monotonic time until which this member keeps trusting it. */
   #kept: { readonly id: NodeId; readonly until: number } | undefined = undefined;
 
   constructor(context: Pick<GroupsContext, 'links' | 'limits' | 'now'>) {
@@ -41,7 +42,7 @@ export class LeaderTrust {
     return 'slow';
   }
 
-  /** Silence alone is no evidence, because the members of an idle group send each other nothing. */
+  /** Returns false if the leader has left a ping unanswered for too long. Silence alone is no evidence: an idle group is silent. */
   #isResponsive(leader: NodeId, group: Group, now: number): boolean {
     const { links, limits } = this.#context;
     const link = links.get(leader);

@@ -1,6 +1,7 @@
 /**
- * The metadata records of one replica's log, each with a CRC-32: a header, a checkpoint of the group state, one for
- * each entry, and those of `stored-receipts.ts`. They share the node's write batches, so the applied index is stored atomically with the rows.
+ * Reads and writes the records of one replica's log: a header, a checkpoint of the group state, one record for each entry,
+ * and the records of `stored-receipts.ts`. Each has a CRC-32. The records go into the same write batches as the node's rows,
+ * so after a crash the applied index in the header agrees with the rows on the disk.
  */
 
 import type { ByteString } from '../../../base/bytes.ts';
@@ -25,13 +26,16 @@ import { decodeContent, decodeEntry, encodeContent, forEachRowOffset } from './e
 import { StoredReceipts } from './stored-receipts.ts';
 
 export const LOG_PREFIX: ByteString = `${META_PREFIX}group`;
-/** In a key, the group's number is followed by the kind of record: `h`, `c`, `e` or `r`. */
+/**
+ * The offset in a key of the kind of record, after the group's id: `h` (header), `c` (checkpoint), `e` (entry) or `r` (receipts).
+ */
 const kindAt = LOG_PREFIX.length + 6;
 /** The offset of the payload in an entry's record. */
 const payloadAt = 13;
 /** The bytes of an entry's record besides its payload. */
 const entryOverheadBytes = payloadAt + CHECKSUM_BYTES;
 
+/** The positions and flags from which a replica resumes. `group-replica.ts` defines the positions. */
 export interface LogHeader {
   readonly promised: Ballot;
   readonly base: Position;
@@ -41,7 +45,7 @@ export interface LogHeader {
   readonly applied: number;
   readonly isComplete: boolean;
   readonly isRecovering: boolean;
-  /** The node's count of disk losses. */
+  /** The number of times that the node had lost data when it wrote this header. */
   readonly generation: number;
 }
 
@@ -54,7 +58,7 @@ export interface Checkpoint {
 export interface StoredLog {
   readonly header: LogHeader;
   readonly checkpoint: Checkpoint;
-  /** The entries after this position, which are all that the state or the rows may lack. */
+  /** The position before the first of `entries`. Both the checkpoint and the stored rows include everything up to it. */
   readonly start: Position;
   readonly entries: readonly GroupEntry[];
 }
@@ -91,15 +95,15 @@ export class LogStore {
   readonly #storage: Pick<Storage, 'get'>;
   readonly #prefix: ByteString;
   readonly #headerKey: ByteString;
-  /** With the memory engine, the entries. Nothing else need be stored. */
+  /** The retained entries, if the node uses the memory engine. No log survives a restart then, so no records are written. */
   readonly #volatile: Map<number, GroupEntry> | undefined;
   readonly #receipts: StoredReceipts = new StoredReceipts(
     ({ origin, lowest }) => `${this.#prefix}r${keyOfNumber(origin)}${keyOfNumber(lowest)}`,
   );
-  /** Holds the entries' records of one write. It is reused, because new buffers start major garbage collections. */
+  /** The buffer for the entries of one write. It is reused, because allocating one each time causes major garbage collections. */
   #records: ByteWriter | undefined = undefined;
   readonly #referenceBytesMin: number;
-  /** The range of the stored entries. */
+  /** The disk holds the entries after `#base`, up to and including `#last`. */
   #base = 0;
   #last = 0;
 
@@ -111,7 +115,7 @@ export class LogStore {
     this.#volatile = storage.durable ? undefined : new Map();
   }
 
-  /** Returns undefined if nothing was ever stored. */
+  /** Reads the log at startup. Returns undefined if none was ever stored, and `damaged` if a necessary record is unreadable. */
   load(): StoredLog | 'damaged' | undefined {
     const headerBody = this.#read(this.#headerKey);
     const checkpointBody = this.#read(`${this.#prefix}c`);
@@ -122,7 +126,8 @@ export class LogStore {
     const receipts = this.#receipts.load(content.receipts, (key) => this.#read(key));
     const checkpoint = { position, content: { ...content, receipts } };
     this.written(header);
-    // A write that drops entries also stores a checkpoint, so one write is lost.
+    // Every write that drops entries also stores a checkpoint that includes them. An older checkpoint means that the disk has
+    // lost a write, and the group state cannot be rebuilt.
     if (checkpoint.position.index < header.base.index) return 'damaged';
     const start = checkpoint.position.index < header.evicted.index ? checkpoint.position : header.evicted;
     const entries: GroupEntry[] = [];
@@ -141,7 +146,7 @@ export class LogStore {
     return body ? readEntry(new ByteReader(body), index, decodeEntry) : undefined;
   }
 
-  /** Returns null for an unreadable record. */
+  /** Returns the body of a record, undefined if there is none, or null if it is unreadable or fails its checksum. */
   #read(key: ByteString): Uint8Array | null | undefined {
     try {
       const record = this.#storage.get(key);
@@ -157,8 +162,8 @@ export class LogStore {
   }
 
   /**
-   * Adds the records to a batch, and the deletions of the entries that the header no longer covers. The batch of the previous
-   * call must have completed, because this call overwrites its records.
+   * Adds the log's records to a write batch, and deletes the entries that the header no longer covers. The write batch of the
+   * previous call must have completed, because this call reuses the buffer that holds its records.
    */
   write(
     writes: StorageWrite[],
@@ -197,8 +202,8 @@ export class LogStore {
   }
 
   /**
-   * Names an entry's record as the source of its rows in the batch, so that the engine need not write their bytes again. A row
-   * that its merge has changed gets none.
+   * Tells the storage engine that rows of a write batch are already in an entry's record, so that it can store references
+   * instead of a second copy. A row that the merge has changed differs from the logged bytes, and is stored in full.
    */
   addSources(batch: WriteBatch, entry: GroupEntry): void {
     if (entry.payload.length < this.#referenceBytesMin) return;
@@ -209,7 +214,7 @@ export class LogStore {
     });
   }
 
-  /** Frees the buffer of the records. Call it from time to time, so that a burst does not cost memory for good. */
+  /** Frees the buffer of the records. Call it periodically, so that one burst of writes does not hold memory for good. */
   dropBuffer(): void {
     this.#records = undefined;
   }
@@ -238,7 +243,7 @@ export class LogStore {
     return (this.#base < index && index <= this.#last) || isRetained(index);
   }
 
-  /** Reports that the batch of `write` is stored. */
+  /** Call it when the write batch that `write` has added to is stored. */
   written({ base, last }: LogHeader): void {
     this.#base = base.index;
     this.#last = last;

@@ -17,12 +17,12 @@ import type { GroupEntry } from './entry.ts';
 import type { Checkpoint, LogHeader, LogStore, StoredLog } from './log-store.ts';
 import type { Retention } from './retention.ts';
 
-/** One write batch takes about so many bytes of entries, and as many of rows. */
+/** The approximate limit on the bytes of entries that one log adds to a write batch. The same limit applies to its rows. */
 const batchBytesMax = 1024 * 1024;
 /** The pause after a failed write, in milliseconds. */
 const retryMs = 100;
 const checkpointEveryMs = 1000;
-/** As `checkpointIndex`: no stored checkpoint counts, so the next write includes one. */
+/** The value of `checkpointIndex` that makes the next write include a checkpoint. */
 const checkpointDue = -1;
 
 /** What the writer needs from its replica. */
@@ -33,18 +33,18 @@ export interface LogWriterHost {
   /** The index of the last entry that the group state includes. */
   readonly stateIndex: number;
   currentCheckpoint(): Checkpoint;
-  /** The writer has something to store, or the log has something to send. */
+  /** Called when the writer has something to store, or the log has something to send. */
   schedule(): void;
 }
 
 /** This log's part of the write batch in flight. */
 interface WriteInFlight {
   readonly header: LogHeader;
-  /** The index of its checkpoint, if it has one. */
+  /** The index of the checkpoint in this write, if it has one. */
   readonly checkpointIndex: number | undefined;
   /**
-   * The log or the rows were discarded after the write was submitted. Its success must then advance no position, or the
-   * replica would acknowledge entries and rows that it no longer has.
+   * True if the log or the rows were discarded after the write was submitted. Its success must then advance no position, or
+   * the replica would acknowledge entries and rows that it no longer has.
    */
   isOutdated: boolean;
 }
@@ -59,7 +59,7 @@ export class LogWriter implements StoredWaiter {
   #storedHeader: LogHeader | undefined = undefined;
   /** The write batch that this writer has joined, until it is submitted. */
   #batch: WriteBatch | undefined = undefined;
-  /** The bytes of the rows that it has merged into that batch. */
+  /** The bytes of the rows that this writer has merged into `#batch`. */
   #batchBytes = 0;
   #writing: WriteInFlight | undefined = undefined;
   #checkpointIndex: number = checkpointDue;
@@ -73,7 +73,7 @@ export class LogWriter implements StoredWaiter {
     this.#retention = retention;
   }
 
-  /** The rows of the entries up to here are merged into the node's replica, but possibly not stored yet. */
+  /** The index up to which the rows of the entries are merged into the node's key space. They may not be stored yet. */
   get applied(): number {
     return this.#applied;
   }
@@ -84,12 +84,12 @@ export class LogWriter implements StoredWaiter {
     return isSole ? log.entries.last.index : log.commit;
   }
 
-  /** The index of the stored checkpoint; negative if another is due. */
+  /** The index of the stored checkpoint, or a negative number if a new checkpoint is due. */
   get checkpointIndex(): number {
     return this.#checkpointIndex;
   }
 
-  /** Why the last write failed. */
+  /** The error of the last write batch, if that has failed. */
   get failure(): CodedError | undefined {
     return this.#failure;
   }
@@ -136,14 +136,17 @@ export class LogWriter implements StoredWaiter {
     if (this.#writing !== undefined) this.#writing.isOutdated = true;
   }
 
-  /** Adds no records to the batch that it has joined. Call it when the group no longer exists. */
+  /** Keeps the writer from adding records to the write batch that it has joined. Call it when the group no longer exists. */
   leaveBatch(): void {
     this.#batch = undefined;
   }
 
   // Applying.
 
-  /** Merges the rows of committed entries. They start no write of their own, unless something waits for them. */
+  /**
+   * Merges the rows of committed entries into the key space, where reads see them at once. Storing them is deferred until
+   * another write comes along or a request waits for them. The stored log can replay them after a crash.
+   */
   apply(): void {
     const target = this.applyLimit;
     if (this.#applied >= target) return;
@@ -172,9 +175,10 @@ export class LogWriter implements StoredWaiter {
   }
 
   /**
-   * A merge adds nothing to the open batch if the batch in flight has the row already, for example from anti-entropy. This
-   * writer may not have joined that batch, and would not learn of its failure. The next header would then count an entry as
-   * applied although its row was never stored.
+   * Learns of the failure of a row that is stored by another write batch than the open one. A merge adds nothing to the open
+   * write batch if the one in flight has the row already, for example from anti-entropy. This writer may not have joined that
+   * one, and would not learn of its failure. The next header would then count an entry as applied although its row was never
+   * stored.
    */
   readonly #rowWaiter: StoredWaiter = {
     stored: (error) => {
@@ -184,7 +188,10 @@ export class LogWriter implements StoredWaiter {
     },
   };
 
-  /** Goes back to the rows that are stored. After a skip `storedApplied` is 0, but the skipped entries cannot be applied. */
+  /**
+   * Sets `applied` back after a failed write, so that the rows which were not stored are merged again. It stops at `evicted`:
+   * after a skip to a checkpoint `storedApplied` is 0, but the replica does not have the skipped entries.
+   */
   #rewindApplied(): void {
     const { log } = this.#host;
     this.#applied = Math.max(log.storedApplied, log.entries.evicted.index);
@@ -192,7 +199,7 @@ export class LogWriter implements StoredWaiter {
 
   // Storing.
 
-  /** Has the next write batch store what has changed. */
+  /** Applies the committed entries, and joins the next write batch if the log has changed. */
   save(): void {
     this.apply();
     if (this.#hasUnsavedChanges) this.#joinBatch();
@@ -202,12 +209,12 @@ export class LogWriter implements StoredWaiter {
     const { log, isComplete } = this.#host;
     const header = this.#writing?.header ?? this.#storedHeader;
     if (header === undefined) return true;
-    // During a write, new entries and a due checkpoint can wait: `stored` schedules the replica, which saves again.
+    // While a write is in flight, new entries and a due checkpoint can wait, because `stored` schedules another `save`.
     if (this.#writing === undefined) {
       if (log.entries.stored !== log.entries.last.index) return true;
       if (this.#checkpointIndex === checkpointDue) return true;
     }
-    // Applied rows stay in their deferred batch, unless a request waits for them.
+    // Newly applied rows justify a write only if a request waits for them. Otherwise they stay in the deferred write batch.
     if (header.applied < Math.min(this.#applied, log.urgentUpTo)) return true;
     return (
       header.promised !== log.promised ||
@@ -218,7 +225,7 @@ export class LogWriter implements StoredWaiter {
     );
   }
 
-  /** Returns false if no batch takes writes now. */
+  /** Joins the open write batch. Returns false if the node accepts no writes now, or the last failure is too recent. */
   #joinBatch(): boolean {
     if (this.#failure !== undefined && this.#context.now() < this.#retryAt) return false;
     const batch = this.#context.replica.metadata.openBatch();
@@ -235,7 +242,7 @@ export class LogWriter implements StoredWaiter {
     return true;
   }
 
-  /** Called when the batch is submitted. The previous one has succeeded or failed by then. */
+  /** Adds the log's records when the write batch is submitted. The previous write batch has succeeded or failed by then. */
   readonly #write = (writes: StorageWrite[]): void => {
     if (this.#batch === undefined) return;
     this.#batch = undefined;
@@ -243,7 +250,7 @@ export class LogWriter implements StoredWaiter {
     const { log, isSole } = host;
     const { entries } = log;
     const written: GroupEntry[] = [];
-    // The stored entries of a group of one omit their rows, so each must be in the same batch as those rows.
+    // The entries of a group of one omit their rows. If such an entry were stored before its rows, a crash would lose the write.
     const end = isSole ? this.#applied : entries.last.index;
     let last = Math.max(entries.stored, entries.evicted.index);
     let bytes = 0;
@@ -264,7 +271,8 @@ export class LogWriter implements StoredWaiter {
       isRecovering: log.isRecovering,
       generation: this.#context.identity.generation,
     };
-    // A restart rebuilds the group state from the checkpoint and the entries after it, so none of those may be dropped.
+    // A restart rebuilds the group state from the stored checkpoint and the entries after it. A write that drops any of those
+    // entries must therefore store a new checkpoint.
     const hasCheckpoint = this.#checkpointIndex < entries.base.index;
     this.#store.write(writes, header, written, hasCheckpoint ? () => host.currentCheckpoint() : undefined);
     this.#writing = {
@@ -295,7 +303,7 @@ export class LogWriter implements StoredWaiter {
     }
   }
 
-  /** Renews the checkpoint from time to time, because a restart reads all entries after it. */
+  /** Renews the checkpoint periodically, which bounds the number of entries that a restart must read. */
   tick(now: number): void {
     this.#store.dropBuffer();
     if (now < this.#checkpointAt || this.#checkpointIndex >= this.#host.log.entries.evicted.index) return;

@@ -1,6 +1,6 @@
 /**
- * Decides which entries a replica drops. It keeps those that some member may lack, so that the member catches up from the
- * log instead of comparing all rows. Dropping any stable entry is safe.
+ * Decides when a replica drops entries from its disk. It keeps those that some member may lack, so that the member can catch
+ * up from the log instead of comparing all rows. That is only an optimization: a majority has the rows of every stable entry.
  */
 
 import type { Position } from '../../../log/messages.ts';
@@ -8,33 +8,34 @@ import type { ReplicatedLog } from '../../../log/replicated-log.ts';
 import type { Environment } from '../environment.ts';
 import type { GroupEntry } from './entry.ts';
 
-/** A member's engine has synced an entry so many milliseconds after storing it. A power cut may lose it until then. */
+/** The time within which a member fsyncs an entry that it has stored, in milliseconds. Until then a power loss may take it. */
 const syncMs = 2500;
-/** The limits for an absent member. The bytes are for all groups of the node. */
+/** The limits on the entries that are kept for an absent member. The limits in bytes apply to all groups of the node together. */
 const absenceMsMax = 300_000;
 const diskBytesMax = 512 * 1024 * 1024;
 const memoryShareMax = 1 / 64;
-/** Each dropped entry is a write, so a backlog shrinks by so many entries in a tick. */
+/** How many old entries a tick may drop beyond the rate of new ones. Each is a deletion, and too many would stall the node. */
 const droppedEntriesMaxDefault = 4096;
 
 /** The entries that left memory between two ticks. */
 interface Segment {
   readonly end: Position;
-  /** The number of its entries, without those that the process found on its disk. */
+  /** The number of entries in the segment, not counting those that were already evicted when the process started. */
   readonly gained: number;
   readonly bytes: number;
   readonly at: number;
+  /** The time at which all members were first known to have applied the segment, or infinity until then. */
   commonAt: number;
 }
 
 export class Retention {
   readonly #environment: Environment;
   #segments: Segment[] = [];
-  /** The bytes stored since the last segment. */
+  /** The bytes of the entries that were stored since the last segment was added. */
   newBytes = 0;
   /** The index of the last evicted entry at the previous tick. */
   #evicted: number = Number.POSITIVE_INFINITY;
-  /** The time of the oldest dropped segment that some member still lacks. */
+  /** The time at which the oldest segment was added that has been dropped although some member still lacks it. */
   #missedAt: number = Number.POSITIVE_INFINITY;
 
   constructor(environment: Environment) {
@@ -86,7 +87,9 @@ export class Retention {
     return end;
   }
 
-  /** Returns since when a member that has the entries up to `match` lacks a stable one; infinity if it lacks none. */
+  /**
+   * Returns the time since which a member with the entries up to `match` has lacked a stable entry, or infinity if it lacks none.
+   */
   missingSince(match: number, base: Position): number {
     const first = this.#segments.find(({ end }) => end.index > match)?.at ?? Number.POSITIVE_INFINITY;
     return match < base.index ? Math.min(first, this.#missedAt) : first;

@@ -1,10 +1,10 @@
 /**
- * Keeps the replies of receipts out of a replica's stored checkpoints, which are written several times a second. The first
- * checkpoint that has a receipt writes it to a record of its own, and the first that lacks it deletes that record.
+ * Keeps the replies in receipts out of a replica's stored checkpoints, which are rewritten several times a second. The first
+ * checkpoint that has a receipt writes the reply to a record of its own, and the first that lacks it deletes that record.
  *
- * The checkpoint itself holds a *reference*: the same receipts with the status `unkept`, eight bytes for each request.
- * It is therefore safe without the record. A node that cannot read that, or has gone back to 0.4.0, still knows that the
- * request has run, and answers a retry with an unknown outcome.
+ * The checkpoint itself holds a *reference*: the same receipts with the status `unkept`, at eight bytes for each request. If
+ * the record turns out to be unreadable, the node therefore still knows that the request has run. It answers a retry with an
+ * unknown outcome instead of running the write twice.
  */
 
 import type { ByteString } from '../../../base/bytes.ts';
@@ -15,10 +15,10 @@ import type { Answered } from '../messages.ts';
 import { readResult, writeResult } from '../messages.ts';
 import type { Receipts } from './entry.ts';
 
-/** Results of so many bytes cost less than the key of a record, and stay in the checkpoint. */
+/** Results up to this size stay in the checkpoint, because the key of a separate record would cost more. */
 const inlineBytesMax = 32;
 
-/** A checkpoint has only the receipts that are needed, so it does not repeat what their origin has acknowledged. */
+/** A checkpoint holds only receipts that are still needed, so it omits the acknowledgements by which others were dropped. */
 const answeredNone: Answered = { floor: 0, open: [] };
 
 interface ReceiptRecord {
@@ -28,7 +28,7 @@ interface ReceiptRecord {
 
 export class StoredReceipts {
   readonly #keyOf: (receipts: Receipts) => ByteString;
-  /** The records of the checkpoint on disk, and of the one that is being written. */
+  /** The records that the checkpoint on the disk refers to. `#writing` holds those of the checkpoint in flight. */
   #stored: ReadonlyMap<ByteString, ReceiptRecord> = new Map();
   #writing: ReadonlyMap<ByteString, ReceiptRecord> = this.#stored;
 
@@ -50,12 +50,12 @@ export class StoredReceipts {
     });
   }
 
-  /** Call it for every write batch. A batch without a checkpoint changes no record, also after one that has failed. */
+  /** Call it for every write batch. It discards the records of a failed write, which `written` would otherwise take for stored. */
   beginWrite(): void {
     this.#writing = this.#stored;
   }
 
-  /** Adds the new records and the deletions to a batch. Returns what its checkpoint holds in place of `receipts`. */
+  /** Adds the new records and the deletions to a write batch. Returns what the checkpoint must hold in place of `receipts`. */
   write(writes: StorageWrite[], receipts: readonly Receipts[]): Receipts[] {
     const records: Map<ByteString, ReceiptRecord> = new Map();
     const keys = this.#keysOf(receipts);
@@ -76,7 +76,10 @@ export class StoredReceipts {
     return references;
   }
 
-  /** The fragments of a large result follow each other and are dropped together, so their position tells them apart. */
+  /**
+   * Returns the key of each record. The fragments of a large result have the same origin and request number, so a key ends
+   * with the fragment's position. That position never changes, because the fragments are adjacent and are dropped together.
+   */
   #keysOf(receipts: readonly Receipts[]): ByteString[] {
     let position = 0;
     return receipts.map((each, at) => {
@@ -86,7 +89,7 @@ export class StoredReceipts {
     });
   }
 
-  /** Reports that the batch is stored. */
+  /** Call it when the write batch is stored. */
   written(): void {
     this.#stored = this.#writing;
   }

@@ -1,10 +1,10 @@
 /**
  * Finds out why a group's leader changed. It only informs the operator: no decision of the log depends on it.
  *
- * The winner of an election often cannot see the cause. Only the old leader knows why it handed over or stepped down, and
- * the member that found it silent may have asked another to stand. So a replica notes what it learns about each member, and
- * adds one byte to two messages of the log: to `campaign`, why the owner of its ballot is replaced, and to `status`, why the
- * sender does not lead. Release 0.4.0 neither sends nor reads that byte.
+ * The winner of an election often cannot see the cause. Only the old leader knows why it handed over or stepped down, and the
+ * member that found it silent may have asked another to campaign. So a replica notes what it learns about each member, and
+ * adds an optional byte to two messages of the log. In `campaign`, the byte says why the owner of the ballot is replaced. In
+ * `status`, it says why the sender does not lead.
  */
 
 import type { ByteReader, ByteWriter } from '../../../base/bytes.ts';
@@ -13,16 +13,18 @@ import { ownerOf } from '../../../log/messages.ts';
 import { type LeaderChangeReason, numberOfReason, reasonOfNumber } from '../../api/leader-changes.ts';
 
 export interface Predecessor {
-  /** Undefined in a group's first election. */
+  /** The previous leader, or undefined in a group's first election. */
   readonly member: Member | undefined;
   readonly reason: LeaderChangeReason;
 }
 
 export class Succession {
   readonly #self: Member;
-  /** Why each member would no longer lead. The latest evidence counts, and only since a leader was last heard. */
+  /** For each member, the latest known reason why it would no longer lead. A message from a current leader clears them all. */
   readonly #causes: Map<Member, LeaderChangeReason> = new Map();
-  /** Set from winning an election until serving. A leader that never serves has succeeded nobody. */
+  /**
+   * The leader that this member replaces, from its election until it serves. If it must win again first, the first record stays.
+   */
   #predecessor: Predecessor | undefined = undefined;
 
   constructor(self: Member) {
@@ -44,7 +46,7 @@ export class Succession {
     this.#predecessor = undefined;
   }
 
-  /** @param last the ballot of the last entry before the winner's first */
+  /** Call it when this member wins an election. @param last the ballot of the last entry before the winner's first */
   won(last: Ballot, isLive: (member: Member) => boolean): void {
     const member = ownerOf(last);
     const isPresent = member === this.#self || isLive(member);
@@ -60,7 +62,7 @@ export class Succession {
     return predecessor;
   }
 
-  /** Call it after the message's own fields. */
+  /** Appends the cause to a message, if one is known. Call it after writing the message's own fields. */
   writeCause(writer: ByteWriter, message: Message<Entry>): void {
     const member = subjectOf(message, this.#self);
     const cause = member === undefined ? undefined : this.#causes.get(member);
