@@ -1,7 +1,9 @@
 /**
- * Lets a batch of the wide leader wait for the loans of keys that its scripts have come upon, with its keys locked. If it
- * released them, the scripts of a queue would all find the same next job, and all but one would then need the loan for the
- * job after it.
+ * Lets a batch of the wide leader keep its keys locked while it waits for the loans of keys that its scripts did not declare.
+ *
+ * Consider scripts that each pop the next item of a queue and then access that item's key. If the batch released the queue's
+ * key during the wait, all scripts would find the same item. Once its loan arrived, one script would take the item, and all
+ * others would have to start again and wait for the loan of the next one.
  */
 
 import { rowKeySlot } from '../../../../rows/key.ts';
@@ -16,7 +18,7 @@ type Later = (batch: LeaderBatch, proceed: () => void, isDue: Condition) => void
 export class AwaitedLoans {
   readonly #ownership: Ownership;
   readonly #later: Later;
-  /** The guessed keys whose partitions have been requested, each with the condition that its owner has answered. */
+  /** The undeclared keys whose partitions have been requested. Each has a condition that holds once its owner has answered. */
   readonly #answers: WeakMap<KeyState, Condition> = new WeakMap();
 
   constructor(ownership: Ownership, later: Later) {
@@ -24,14 +26,20 @@ export class AwaitedLoans {
     this.#later = later;
   }
 
-  /** Returns false if the job must wait outside the batch, because the loan may take long, or the batch cannot wait. */
+  /**
+   * Has a batch wait for a key's loan. Returns false if the job must wait outside: the loan may take long, or the batch
+   * cannot wait.
+   */
   add({ lane, mode }: LeaderBatch, guess: KeyState, isAnswered: Condition): boolean {
     if (mode === 'immediate' || !this.#ownership.borrower?.isExpected(lane, guess.rowKey)) return false;
     this.#answers.set(guess, isAnswered);
     return true;
   }
 
-  /** Calls `done` once the owners have answered for all keys of a batch, or the batch is stale. */
+  /**
+   * Calls `done` once the owners have answered for all keys of a batch, or the batch is stale. `areHeld` says whether it may
+   * go on.
+   */
   wait(batch: LeaderBatch, done: (areHeld: boolean) => void): void {
     const awaited = batch.states.filter((state) => this.#answers.has(state));
     if (awaited.length === 0) {
@@ -48,8 +56,9 @@ export class AwaitedLoans {
   }
 
   /**
-   * Returns the slot of each key that a batch has accessed, except those whose loans it awaits. The owner may grant such a
-   * loan only after it has recalled an earlier one, which the batch must therefore not keep in use.
+   * Returns the slot of each key that a batch has accessed, except those whose loans it still awaits. The owner may have to
+   * recall an earlier loan of such a partition before it grants the new one. If the batch counted as using it, neither would
+   * proceed.
    */
   slotsUsedBy(batch: LeaderBatch): readonly number[] {
     return batch.states.filter((state) => !this.#answers.has(state)).map(({ rowKey }) => rowKeySlot(rowKey));

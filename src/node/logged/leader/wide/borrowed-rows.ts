@@ -1,21 +1,22 @@
 /**
- * The wide leader's cache of the rows of one loan, so that a queue's keys are not fetched for every transaction. No logged
- * request can change them elsewhere. Writes around the log can, so the cache is dropped when the owner reports one.
+ * The wide leader's cache of the rows of one loan, so that it does not fetch a hot key for every transaction. During the
+ * loan, no other leader logs writes to these keys. Writes around the log can change them, so the cache is dropped when the
+ * owner reports one.
  */
 
 import type { RowKey } from '../../../../rows/key.ts';
 import type { Row } from '../../../../rows/row.ts';
 
-/** What an entry counts besides its row, in bytes. */
+/** The overhead that is counted for each cached key, besides the key and its row. */
 const entryBytes = 128;
 
-/** The bytes that the caches of all loans may still take. */
+/** The bytes that the caches of all loans may still take. Once that is negative, `Borrower.tick` drops all caches. */
 export interface CacheBudget {
   bytes: number;
 }
 
 export class BorrowedRows {
-  /** Null for an absent key. */
+  /** The cached rows. Null means that the key is known to be absent. */
   readonly #rows: Map<RowKey, Row | null> = new Map();
   readonly #budget: CacheBudget;
 
@@ -27,7 +28,9 @@ export class BorrowedRows {
     return this.#rows.get(rowKey);
   }
 
-  /** Call it with every version that the leader fetches or writes. It copies the row, which would retain its whole frame. */
+  /**
+   * Call it with every version that the leader fetches or writes. It copies the row, because a view would retain its whole frame.
+   */
   set(rowKey: RowKey, row: Row | undefined): void {
     const known = this.#rows.get(rowKey);
     this.#budget.bytes -=

@@ -1,6 +1,8 @@
 /**
- * The wide leader's side of loans: it borrows partitions, and gives them up (docs/internals/wide-requests.md).
- * Only the owner logs a loan. A new leader or epoch borrows again, which the owner grants at once.
+ * The wide leader's side of loans: it borrows partitions, and decides when to give them up (docs/internals/wide-requests.md).
+ *
+ * Only the owner logs a loan. The borrower's records are in memory, so after a change of leader or epoch it asks again, and
+ * the owner grants a partition that is already lent to the same group at once.
  */
 
 import { isLoggedPolicy } from '../../../../policy/policy.ts';
@@ -28,35 +30,44 @@ import { requestLoans } from './lend-request.ts';
 import type { Grant } from './owner-rows.ts';
 import { OwnerRows } from './owner-rows.ts';
 
-/** A loan that no request across groups has used for so many milliseconds is given up when its owner asks. */
+/** If no wide request has used a loan for this many milliseconds, the borrower gives it up at the next recall. */
 const idleMsByMode = { atomic: 10_000, split: 1000 };
-/** All caches are dropped once so many bytes have been added to them. */
+/** All caches are dropped once they hold this many bytes together. */
 const cacheBytesMax = 8 * 1024 * 1024;
 
-/** The answers to a recall, indexed by their number on the wire. A `busy` loan can soon be recalled again. */
+/**
+ * The answers to a recall, indexed by their number on the wire. `busy` means that the loan is unwanted, but a job still uses it.
+ */
 export const RECALLED = ['returned', 'kept', 'busy'] as const;
 type Recalled = (typeof RECALLED)[number];
 
 interface Loan extends Grant {
   index: number;
   phase: 'wanted' | 'requested' | 'held' | 'refused';
-  /** See `GrantedLoans`. */
+  /** The id by which a delivery can return the loan; see `GrantedLoans.id`. */
   id: number | undefined;
   /**
-   * A job has used a leaderless key, possibly by a guess before the grant. A coordinator resumes its updates as soon as it learns
-   * that the loan has ended, and its quorum read must then find the borrower's rows. A delivery would end the loan before a
-   * majority has applied them. It is also set once a job has locked the partition's database, which `used` does not count.
+   * True if only a recall may end the loan, and not a delivery.
+   *
+   * That is so once a job has used a leaderless key, even by a guess before the grant. A coordinator resumes its updates as
+   * soon as it learns that the loan has ended, and its quorum read must then find the borrower's rows. A delivery would end
+   * the loan before a majority has applied them. It is also so once a job has locked the partition's database, which `used`
+   * does not count.
    */
   needsRecall: boolean;
+  /** The time of the grant, or of the last wide request that has used the loan. */
   usedAt: number;
-  /** The entry of the last job that has used it; 0 before the first. */
+  /** The index of the entry of the last job that has used the loan, or 0 if none has. */
   usedIndex: number;
-  /** The keys whose rows are to come with it. */
+  /** The keys whose rows the owner is asked to send with the grant. */
   readonly rowKeys: Set<RowKey>;
-  /** The jobs that have waited for it. It stays until they have run, or two loans could take turns for ever. */
+  /**
+   * The jobs that have waited for the loan. It is kept until they have run, or a job with two loans might never have both at
+   * once.
+   */
   jobs: Job[];
   cache: BorrowedRows | undefined;
-  /** That of the owner's last `LoanReport`. */
+  /** The number in the owner's last `LoanReport` that changes with each write around the log. */
   unloggedChange: number;
 }
 
@@ -64,14 +75,14 @@ export class Borrower {
   readonly ownerRows: OwnerRows;
   readonly #draft: Draft;
   readonly #requests: RequestCounts;
-  /** By partition. */
+  /** The loans that this leader wants, has requested or holds, and those that have just been refused. */
   readonly #loans: Map<LoanKey, Loan> = new Map();
-  /** By partition: its recent requests that spanned groups, less the others. */
+  /** For each partition, its recent wide requests minus its other requests. A loan is worth keeping while that is positive. */
   readonly #balances: Map<LoanKey, number> = new Map();
   #wanted: LoanKey[] = [];
-  /** The partitions whose balance was not positive after their last use, so that their next delivery may return them. */
+  /** The partitions whose balance was not positive after their last use. The next delivery to the owner may return them. */
   readonly #dispensable: Set<LoanKey> = new Set();
-  /** The partitions whose loans have been refused. They may be requested again after the next full tick. */
+  /** The partitions whose loans were refused. Their jobs are returned, and a new request is allowed after the next full tick. */
   readonly #refused: Set<LoanKey> = new Set();
   #now: number;
   #cacheBudget: CacheBudget = { bytes: cacheBytesMax };
@@ -142,7 +153,7 @@ export class Borrower {
     return awaitLoan(lane, loan, job, rowKey);
   }
 
-  /** Returns true if a row's partition has been requested from another group, and that has a live majority. */
+  /** Returns true if a row's partition has been requested from another group, and that group has a live majority to grant it. */
   isExpected(lane: LoggedLane, rowKey: RowKey): boolean {
     const owner = this.#loans.get(loanKeyOf(lane, rowKeySlot(rowKey)))?.owner;
     return (
@@ -162,12 +173,12 @@ export class Borrower {
     return loan?.phase === 'held' && loan.owner.id !== this.#draft.replica.group.id ? loan : undefined;
   }
 
-  /** Returns the loan of a row's partition, if it `isHeld`. */
+  /** Returns the loan of a row's partition if `isHeld` is true for the row. */
   grantOf(lane: LoggedLane, rowKey: RowKey): Grant | undefined {
     return this.#heldLoanOf(lane, rowKey);
   }
 
-  /** Returns the cache for a row, if its loan `isHeld` and this node does not store it. */
+  /** Returns the cache for a borrowed row. There is none if this node has a replica of the owner, which it reads instead. */
   cacheOf(lane: LoggedLane, rowKey: RowKey): BorrowedRows | undefined {
     const loan = this.#heldLoanOf(lane, rowKey);
     if (loan === undefined || loan.owner.members.includes(lane.self)) return undefined;
@@ -175,11 +186,13 @@ export class Borrower {
     return loan.cache;
   }
 
-  /** Counts a job that has run, for the partitions of its keys. */
+  /**
+   * Counts a job that has run: a wide job raises the balance of each borrowed partition that it used, and another job lowers it.
+   */
   used(lane: ExecutionLane, { attempt, wait }: Job, keys: readonly KeyState[]): void {
     const spansGroups = attempt.mayBorrow || this.#haveSeveralOwners(lane, keys);
-    // A worker that has been served soon waits again. If the loan ended in between, all other clients of its queue would move
-    // to the owner and back, and miss their turns on the way.
+    // A blocked client that has been served usually waits again soon, so it gets the full weight. If the loan ended in
+    // between, all other clients of its queue would move to the owner and back, and miss their turns on the way.
     const weight = !spansGroups ? -1 : wait === undefined ? 1 : BALANCE_MAX;
     for (const { rowKey, policy } of keys) {
       const loanKey = loanKeyOf(lane, rowKeySlot(rowKey));
@@ -197,8 +210,9 @@ export class Borrower {
   }
 
   /**
-   * Call it when a batch that has waited ends. Its rows and results are in a later entry than `used` has noted. That matters
-   * only for a dispensable loan, and `used` notes the entry again whenever a loan becomes one.
+   * Call it when a batch that has waited ends. Its rows and results are in a later entry than the one that `used` noted, and
+   * a delivery must not return its loans before that entry is committed. Only dispensable loans can be returned that way, and
+   * `used` notes the entry again whenever a loan becomes dispensable, so nothing needs doing while there are none.
    */
   finished(batch: LeaderBatch): void {
     if (this.#dispensable.size === 0) return;
@@ -223,7 +237,11 @@ export class Borrower {
     return balance;
   }
 
-  /** @throws ReturnedRequest if the owner should rather serve a large collection, which it need not fetch */
+  /**
+   * Call it before a job loads a large collection. If the job is not wide, the owner can run it without fetching the
+   * collection. The borrower then marks the loan as idle, so that the next recall ends it, and returns the job.
+   * @throws ReturnedRequest in that case
+   */
   beforeLoading(lane: LoggedLane, job: Job, rowKey: RowKey): void {
     const loanKey = loanKeyOf(lane, rowKeySlot(rowKey));
     const loan = this.#loans.get(loanKey);
@@ -231,7 +249,7 @@ export class Borrower {
       loan === undefined ||
       job.attempt.mayBorrow ||
       this.#isAwaited(loanKey, loan) ||
-      // The origin would send it here again.
+      // The origin routes by the request's own key. If that is in another partition, it would send the job here again.
       loanKey !== loanKeyOf(lane, slotOf(job.operation.key)) ||
       loan.owner.members.includes(lane.self) ||
       lane.collections.isCached(rowKey)
@@ -280,8 +298,8 @@ export class Borrower {
   }
 
   /**
-   * Gives up those loans of an owner that most requests do not need, so that a delivery returns them.
-   * @param upTo a loan stays if a later entry has used it
+   * Gives up the loans of one owner that most requests do not need, and returns them for a delivery to carry back.
+   * @param upTo the last entry that is committed and covered by the delivery. A loan stays if a later entry has used it.
    * @param lockedLoanKeys see `Executor.lockedLoanKeys`
    */
   giveUpDispensable(owner: number, upTo: number, lockedLoanKeys: () => ReadonlySet<LoanKey>): ReturnedLoan[] {
@@ -289,7 +307,8 @@ export class Borrower {
     let locked: ReadonlySet<LoanKey> | undefined;
     for (const loanKey of this.#dispensable) {
       const loan = this.#loans.get(loanKey);
-      // A loan that has not been used yet is not the one that was dispensable.
+      // The mark is dropped if no delivery may return the loan. An unused loan means that the partition was returned and
+      // borrowed again, so the mark belongs to the earlier loan.
       if (loan?.id === undefined || loan.needsRecall || loan.usedIndex === 0)
         this.#dispensable.delete(loanKey);
       else if (this.#isAwaited(loanKey, loan)) this.#dispensable.delete(loanKey);
@@ -301,12 +320,14 @@ export class Borrower {
     return returned;
   }
 
-  /** See `ParkedJobs.needsLoanOf`. */
+  /** Returns true if a blocked client needs the loan; see `ParkedJobs.needsLoanOf`. */
   #isAwaited(loanKey: LoanKey, { owner }: Loan): boolean {
     return owner.id !== this.#draft.replica.group.id && this.#draft.parked.needsLoanOf(loanKey);
   }
 
-  /** Returns false if the loan is still in use. */
+  /**
+   * Stops using a loan, and wakes its blocked clients so that they move to the owner. Returns false if the loan is still in use.
+   */
   #giveUp(loanKey: LoanKey, loan: Loan, isLocked: boolean): boolean {
     if (isLocked || loan.phase !== 'held' || loan.jobs.some(({ phase }) => phase === 'pending')) return false;
     this.#draft.parked.wakePartitions([loanKey]);
@@ -316,10 +337,13 @@ export class Borrower {
   }
 
   /**
-   * Gives up a loan, unless most requests for its partition span groups, or a blocked client needs it. This leader uses no loan of
-   * an earlier epoch. It may have asked for the partition again, but that request can be waiting for a handover, which waits for
-   * this recall.
-   * @param isLocked a running batch uses the partition
+   * Answers an owner's recall. The borrower keeps the loan if most recent requests for the partition are wide, or a blocked
+   * client needs it.
+   *
+   * A loan of an earlier epoch is never kept, because this leader no longer uses it. The leader may have asked for the
+   * partition again, but that must not keep the old loan: the new request can be waiting for a handover, which waits for this
+   * recall.
+   * @param isLocked true if a running batch uses the partition
    */
   recall([loanKey, epoch, requests, unloggedChange]: LoanReport, isLocked: boolean): Recalled {
     const { environment, replica, state } = this.#draft;
@@ -328,7 +352,7 @@ export class Borrower {
     const balance = this.#addToBalance(loanKey, -requests);
     if (loan === undefined || epoch < state.epoch) return isLocked ? 'busy' : 'returned';
     if (loan.unloggedChange !== unloggedChange) {
-      // A write around the log has reached the owner, and may not reach this node.
+      // A write around the log has reached the owner, and may never reach this node. The cached rows may be outdated.
       loan.cache = undefined;
       this.#draft.parked.wakePartitions([loanKey]);
     }
@@ -337,20 +361,23 @@ export class Borrower {
     const idleMs =
       (context.limits.loanIdleMs ?? idleMsByMode[context.crossSlot]) +
       INTER_SITE_TRIPS * roundTripMsOf(context, loan.owner);
-    // A loan from this group itself moves no request to another leader.
+    // A loan from this group itself draws no requests away from another leader, so it is kept whatever its balance.
     const isWanted = balance > 0 || loan.owner.id === replica.group.id;
     if (this.#isAwaited(loanKey, loan) || (isWanted && this.#now - loan.usedAt < idleMs)) return 'kept';
     return this.#giveUp(loanKey, loan, isLocked) ? 'returned' : 'busy';
   }
 
-  /** Borrows a member's partitions again before their next use. */
+  /**
+   * Forgets the loans of the groups of a member that has restarted, so that they are borrowed again before their next use. If
+   * all members of such a group have lost entries, it may have forgotten the loan, and be serving the partition itself.
+   */
   distrust(member: NodeId): void {
     this.#draft.parked.wakePartitions(this.#loans.keys());
     for (const [loanKey, { owner, phase }] of this.#loans)
       if (phase === 'held' && owner.members.includes(member)) this.#loans.delete(loanKey);
   }
 
-  /** Stops using all loans. */
+  /** Stops using all loans. Call it with each new epoch, in which their partitions may have other owners. */
   clear(): void {
     for (const loanKey of this.#wanted) this.#loans.get(loanKey)!.phase = 'refused';
     this.#loans.clear();
@@ -365,7 +392,8 @@ export class Borrower {
       this.#refused.delete(loanKey);
     }
     this.#now = now;
-    // In an outage, an owner may be unable to report the writes that fall back.
+    // The caches are dropped when they are full, and during an outage. Writes may then fall back to leaderless quorums, and
+    // an owner may be unable to report them.
     if (this.#cacheBudget.bytes < 0 || this.#draft.environment.context.unseenWrites.mayExist) {
       for (const loan of this.#loans.values()) loan.cache = undefined;
       this.#cacheBudget = { bytes: cacheBytesMax };

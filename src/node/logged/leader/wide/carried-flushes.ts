@@ -1,6 +1,7 @@
 /**
- * Flush marks travel with partitions. The reply that lends or releases a partition has the sender's marks, so no group serves a
- * partition without the flushes that its previous user has committed. See "Flushes" in docs/internals/consensus.md.
+ * Carries flush marks along with partitions. The reply that lends or releases a partition includes the sender's marks. The
+ * recipient could otherwise serve keys that the sender has flushed, until gossip brought the mark. See "Flushes" in
+ * docs/internals/consensus.md.
  */
 
 import { bytesOf } from '../../../../base/bytes.ts';
@@ -13,7 +14,7 @@ import { flushesBeyond } from '../../replica/group-state.ts';
 
 type CarriedFlush = readonly [mark: Timestamp, database: number | null];
 
-/** The reply must be sent only once this state is committed. */
+/** Returns a group's marks for a reply. The reply must wait until that state is committed, because a flush cannot be undone. */
 export function carriedFlushesOf({ flushes }: GroupState): readonly CarriedFlush[] {
   return flushesBeyond(flushes, new FlushMarks()).map(({ mark, database }) => [
     bytesOf(mark),
@@ -22,9 +23,10 @@ export function carriedFlushesOf({ flushes }: GroupState): readonly CarriedFlush
 }
 
 /**
- * Raises this node's marks, after which its leaders execute nothing until they have logged them. Its clock is above them
- * already, because a control request fails unless its origin has adopted the time of the answering log.
- * @param carried a leader of 0.5.0 sends none
+ * Raises this node's flush marks to those of a reply. The leaders on this node then execute nothing until they have logged
+ * them. The node's clock is already above the marks, so no new write is flushed by mistake: a control request fails unless
+ * its origin has adopted the time of the answering log.
+ * @param carried undefined from a leader of 0.5.0, which sends no marks
  */
 export function adoptFlushes({ replica }: GroupsContext, carried: UpdateReply | undefined): void {
   for (const [mark, database] of (carried ?? []) as readonly CarriedFlush[])

@@ -1,4 +1,4 @@
-/** The wide leader's request for the loans of one owner. The rows that its jobs wait for come with the reply. */
+/** The wide leader's request for loans from one owner. The reply includes the rows that the waiting jobs need, to save a fetch. */
 
 import { FlushMarks } from '../../../../replica/flush-marks.ts';
 import type { RowKey } from '../../../../rows/key.ts';
@@ -12,21 +12,21 @@ import type { Draft } from '../draft.ts';
 import { adoptFlushes } from './carried-flushes.ts';
 import { encodeKeys, indexOfReply, rowsOfFetch } from './owner-rows.ts';
 
-/** Further keys are fetched afterwards. */
+/** The limit on the keys whose rows come with the loans. The rows of further keys are fetched afterwards. */
 const keysMax = 256;
 
 export interface GrantedLoans {
-  /** See `Grant.index`. */
+  /** The index of the loans' entry in the owner's log. */
   readonly index: number;
-  /** Undefined if no delivery can return them. */
+  /** A random number by which a delivery can return the loans. It is undefined if the group borrows from itself. */
   readonly id: number | undefined;
-  /** For each partition, its owner's requests since it last reported them. */
+  /** For each partition, the number of requests that its owner has served since its last report. */
   readonly requests: readonly number[];
   /** The latest versions of those keys that the owner could answer for. */
   readonly rows: ReadonlyMap<RowKey, Row | undefined>;
 }
 
-/** @param done gets undefined if the request has failed */
+/** @param done called with undefined if the request has failed */
 export function requestLoans(
   { environment, replica, state, overlay }: Draft,
   owner: Group,
@@ -39,7 +39,8 @@ export function requestLoans(
   const id = hasId ? (random.u32() & 0xffff) * 2 ** 32 + random.u32() : undefined;
   const rowKeys = hasId ? wantedKeys.slice(0, keysMax) : [];
   const flushes = rowKeys.length > 0 ? flushesBeyond(state.flushes, new FlushMarks()) : undefined;
-  // A row of an earlier loan may be delivered after the owner has read its key, and leave the overlay before the reply arrives.
+  // The overlay is read before the request. A row of an earlier loan may be delivered after the owner has read its key, and
+  // leave the overlay before the reply arrives. It would then be in neither.
   const undelivered = rowKeys.map((rowKey) => overlay.pendingRow(rowKey));
   environment.control(
     owner,

@@ -1,6 +1,6 @@
 /**
- * A leader's record of its own partitions for their loans (docs/internals/wide-requests.md). It counts their requests, by which
- * the wide leader decides whether to keep a loan, and knows which loans may end with a delivery.
+ * The owner's side of loans (docs/internals/wide-requests.md). The loans themselves are in the group state. This leader's
+ * memory adds which of them a delivery may end, which are expected to end soon, and which are being recalled.
  */
 
 import type { Condition } from '../../../execution/batches/job.ts';
@@ -11,19 +11,19 @@ import type { Draft } from '../draft.ts';
 import type { Job } from '../job.ts';
 import type { RequestCounts } from '../request-counts.ts';
 
-/** A loan that this leader has granted while the partition was its own, and that has not been asked for again. */
+/** A loan that a delivery may end: this leader granted it while the partition was not lent, and nobody has asked for it since. */
 interface ReturnableLoan {
   readonly id: number;
-  /** Until this monotonic time, it is expected to end with its first delivery. */
+  /** Until this monotonic time, the loan is *brief*: it is expected to end with its first delivery, so requests wait for that. */
   briefUntil: number;
 }
 
 export class Lender {
-  /** The partitions whose recall is in flight. Lending one again removes it, which voids the reply. */
+  /** The partitions whose recall is in flight. A new grant removes its partition, so that the old reply cannot end the new loan. */
   readonly recalled: Set<LoanKey> = new Set();
   readonly #draft: Draft;
   readonly #requests: RequestCounts;
-  /** By partition. An entry outlasts its loan, until the partition is lent again. */
+  /** The returnable loans. A record outlasts its loan, and is replaced or removed when the partition is lent again. */
   readonly #returnable: Map<LoanKey, ReturnableLoan> = new Map();
   /** The brief loans for whose end a job waits. */
   readonly #awaited: Set<LoanKey> = new Set();
@@ -34,10 +34,11 @@ export class Lender {
   }
 
   /**
-   * Call it just before a loan is logged. Returns the partition's requests since its last report.
+   * Call it just before a loan is logged. Returns the number of the partition's requests since its last report.
    *
-   * A delivery returns a loan without a confirmation of the sender's ballot. So it may do that only if nobody has asked for the
-   * partition since: a deposed wide leader could otherwise return a loan that its successor is using.
+   * A delivery returns a loan without any confirmation of the sender's ballot. So it may do that only if nobody has asked for
+   * the partition since the grant. A deposed wide leader could otherwise return a loan that its successor is using, and the
+   * owner and the successor would both write the partition.
    */
   grant(loanKey: LoanKey, id: number | undefined): number {
     const { state, replica, environment } = this.#draft;
@@ -54,7 +55,7 @@ export class Lender {
     return requests;
   }
 
-  /** Returns the partitions that a delivery gives back. The other loans end by a recall. */
+  /** Returns the partitions whose loans a delivery may end, of those that it offers. The other loans end by a recall. */
   loanKeysReturnedBy(returned: readonly ReturnedLoan[]): LoanKey[] {
     const { loans } = this.#draft.state;
     return returned
@@ -63,10 +64,11 @@ export class Lender {
   }
 
   /**
-   * Returns what a request for a lent partition waits for, if the loan is likely to end soon. Returning the request instead would cost
-   * an entry, and another when its origin next sends one for that partition to the wide leader.
-   * @throws ReturnedRequest if the job has waited too long. The loans of its partitions may overlap for ever, so it must run at
-   *   the wide leader.
+   * Returns the condition that a brief loan has ended, for which a job then waits, or undefined if the loan is not brief.
+   * Waiting is cheaper than returning the job, which costs an entry now, and another when the wide leader later returns a
+   * request in turn.
+   * @throws ReturnedRequest if the job has waited too long. The loans of its partitions may overlap for ever, so it must run
+   *   at the wide leader.
    */
   endOfBriefLoan(loanKey: LoanKey, job: Job): Condition | undefined {
     if (!this.#isBrief(loanKey)) return undefined;
@@ -85,19 +87,21 @@ export class Lender {
     );
   }
 
-  /** True if a job waits for a loan. One without a delivery ends only by a recall. */
+  /**
+   * True if a job waits for a brief loan. The owner then recalls sooner, because a loan without writes has no delivery to end it.
+   */
   get hasAwaitedLoans(): boolean {
     for (const loanKey of this.#awaited) if (!this.#isBrief(loanKey)) this.#awaited.delete(loanKey);
     return this.#awaited.size > 0;
   }
 
-  /** The wide leader has answered a recall by keeping the loan. */
+  /** Call it when the wide leader has answered a recall by keeping the loan. Requests then stop waiting for its end. */
   kept(loanKey: LoanKey): void {
     const loan = this.#returnable.get(loanKey);
     if (loan !== undefined) loan.briefUntil = 0;
   }
 
-  /** Begins the recall of a loan. */
+  /** Begins the recall of a loan, and returns the report by which the wide leader decides whether to keep it. */
   recall(loanKey: LoanKey, epoch: number): LoanReport {
     const { topology, replica } = this.#draft.environment.context;
     const first = topology.read.firstSlotOf(partitionOf(loanKey));

@@ -1,6 +1,10 @@
 /**
- * Reads borrowed keys from one replica of their owner instead of a majority: from this node's if it has one, and otherwise
- * from the leader's, with one request for all keys. See "Reading borrowed keys" in docs/internals/wide-requests.md.
+ * Reads borrowed keys from one replica of their owner instead of a majority. The wide leader uses its own node's replica if
+ * it has one, and otherwise asks the owner's leader, with one request for all keys.
+ *
+ * One replica is enough, because only the wide leader logs writes to a lent partition. Every row is therefore in its overlay,
+ * or in the owner's log up to the loan or the last confirmed delivery. See "Reading borrowed keys" in
+ * docs/internals/wide-requests.md.
  */
 
 import type { ByteReader } from '../../../../base/bytes.ts';
@@ -18,9 +22,9 @@ import type { Group } from '../../layout.ts';
 import { flushesBeyond } from '../../replica/group-state.ts';
 import type { Draft } from '../draft.ts';
 
-/** After a failed `fetch`, the keys of that owner are read from a majority for so many milliseconds. */
+/** After a failed `fetch`, the keys of that owner are read from a majority for this many milliseconds. */
 const avoidMs = 1000;
-/** In the reply to a `fetch`: the key must be read from a majority. */
+/** The value in the reply to a `fetch` for a key that must be read from a majority. */
 const unread = 0;
 
 /** A key's row, null if it has none, or undefined if it must be read from a majority. */
@@ -29,32 +33,35 @@ export type OwnerRow = Row | null | undefined;
 /** A loan that another group has granted. */
 export interface Grant {
   readonly owner: Group;
-  /** Its entry in the owner's log; see `indexOfReply`. */
+  /** The index of the loan's entry in the owner's log, or infinity if that is unknown. */
   readonly index: number;
 }
 
-/** Returns the index in the reply to `lend` or `deliver`. Without one, no replica is known to have the entry. */
+/** Returns the index in the reply to `lend` or `deliver`. If there is none, it returns infinity, which no replica has applied. */
 export function indexOfReply(reply: unknown): number {
   return typeof reply === 'number' ? reply : Number.POSITIVE_INFINITY;
 }
 
 export class OwnerRows {
   readonly #draft: Draft;
-  /** By owner: the entry in its log with the last delivery that it has confirmed. */
+  /** For each owner, the index in its log of the last delivery that it has confirmed. */
   readonly #deliveredAt: Map<number, number> = new Map();
-  /** By owner: the earliest time for another `fetch`. */
+  /** For each owner whose `fetch` has failed, the earliest time for another. */
   readonly #avoidedUntil: Map<number, number> = new Map();
 
   constructor(draft: Draft) {
     this.#draft = draft;
   }
 
-  /** Call it when delivered rows leave the overlay. An owner has one delivery in flight, so its entry follows all earlier ones. */
+  /**
+   * Call it when delivered rows leave the overlay. Only one delivery to an owner is in flight, so `index` covers all earlier
+   * ones.
+   */
   delivered(owner: number, index: number): void {
     this.#deliveredAt.set(owner, index);
   }
 
-  /** Returns the entry from which on an owner's replica has all rows of a loan that the overlay lacks. */
+  /** Returns the index that an owner's replica must have applied in order to have all rows of a loan that the overlay lacks. */
   #indexFor({ owner, index }: Grant): number {
     return Math.max(index, this.#deliveredAt.get(owner.id) ?? 0);
   }
@@ -78,8 +85,8 @@ export class OwnerRows {
   }
 
   /**
-   * Reads keys from the leader of their owner.
-   * @param grant the latest of their loans
+   * Reads keys from the leader of their owner. If the request fails, `done` gets no rows.
+   * @param grant the most recent of the keys' loans
    */
   fetch(grant: Grant, rowKeys: readonly RowKey[], done: (rows: readonly OwnerRow[]) => void): void {
     const { environment, replica, state } = this.#draft;
@@ -125,8 +132,8 @@ export function answerFetch(
 ): readonly (Row | null | typeof unread)[] {
   const known = new FlushMarks();
   for (const { mark, database } of flushes) known.raise(bytesOf(mark), database);
-  // The borrower would see a flush that it does not know in these keys, but not in the other keys of its transaction. A read
-  // from a majority tells it of the flush instead.
+  // This node knows of a flush that the borrower does not. The borrower's transaction would see that flush in these keys, but
+  // not in its other keys. The empty reply makes the borrower read a majority, which tells it of the flush.
   if (flushesBeyond(context.replica.flushes, known).length > 0) return [];
   if (replica.state.epoch !== epoch || !hasRowsUpTo(context, replica, index)) return [];
   const rows: (Row | null | typeof unread)[] = [];
@@ -140,7 +147,7 @@ export function answerFetch(
   return rows;
 }
 
-/** Returns true if a replica's rows include the entries up to `index`. In an outage, they may lack writes around the log. */
+/** Returns true if a replica can answer alone as of `index`. In an outage none can, because writes may have bypassed the log. */
 function hasRowsUpTo(context: GroupsContext, replica: ReplicaProgress, index: number): boolean {
   return (
     replica.isComplete &&

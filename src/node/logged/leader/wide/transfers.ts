@@ -1,6 +1,6 @@
 /**
- * A leader's duties towards other groups: it acquires the partitions that move here, recalls those that
- * it has lent, and delivers rows. Each step follows from the group state alone and may be repeated, so the next leader
+ * Sends a leader's requests to other groups: it acquires the partitions that move to its group, delivers rows, and recalls
+ * the partitions that it has lent. Each step follows from the group state alone and may be repeated, so the next leader
  * simply continues. See "Handover" in docs/internals/consensus.md, and docs/internals/wide-requests.md.
  */
 
@@ -30,7 +30,7 @@ export class Transfers {
   readonly #draft: Draft;
   readonly #executor: Executor;
   readonly #wake: () => void;
-  /** For each type of request and group, when the next may be sent; infinity while one is unanswered. */
+  /** For each type of request and recipient, the earliest time for the next request. It is infinity while one is unanswered. */
   readonly #nextAt: Map<string, number> = new Map();
   /**
    * The effects of the replies that have arrived. A reply may arrive after this leader was deposed, and must then change
@@ -90,7 +90,7 @@ export class Transfers {
     return this.sync.covers(index) && index <= this.#draft.replica.log.commit;
   }
 
-  /** Sends the oldest deliveries of a queue, as long as they are of one kind. */
+  /** Sends the oldest deliveries of a queue in one request. A request holds either copies or borrowed rows, but not both. */
   #deliver(to: number, queue: readonly Delivery[], isCopy: boolean): void {
     const draft = this.#draft;
     const writer = new ByteWriter();
@@ -107,7 +107,8 @@ export class Transfers {
       if (!isCopy) for (const { rows } of sent) draft.overlay.remove(rows);
     };
     const returned = isCopy ? undefined : this.#returnLoans(to, sent, queue[sent.length]);
-    // See `Draft.sendFlushes`. The node's marks are committed, which those of the draft's state may not be.
+    // A delivery without rows stands for a flush (`Draft.sendFlushes`). It carries the node's marks, which are committed, and
+    // not those of the draft's state, which may not be. The recipient could not undo a flush that never commits here.
     const flushes = sent.some(({ rows }) => rows.length === 0)
       ? flushesBeyond(draft.environment.context.replica.flushes, new FlushMarks())
       : undefined;
@@ -115,9 +116,10 @@ export class Transfers {
   }
 
   /**
-   * Gives up the dispensable loans of an owner that these deliveries complete. All that has used such a loan must be committed, even
-   * if it only read. Its writes to other keys could otherwise become visible after the owner's next write, which it did not see.
-   * @param next the first delivery that stays behind
+   * Gives up the dispensable loans of an owner whose last rows are in these deliveries. Every transaction that has used such
+   * a loan must be committed, even if it only read the partition. Its writes to other keys could otherwise become visible
+   * after the owner's next write, although it did not see that write.
+   * @param next the first delivery that is not sent now
    */
   #returnLoans(
     to: number,
@@ -131,11 +133,13 @@ export class Transfers {
       .ensureBorrower()
       .giveUpDispensable(to, upTo, () => executor.lockedLoanKeys());
     if (returned.length === 0) return undefined;
-    // The owner may write these keys as soon as it has the rows, while its reply is lost or late.
+    // The owner may write these keys as soon as it has the rows. If its reply is lost or late, the rows stay in the overlay,
+    // and this leader must not take them for the latest versions when it borrows the partition again.
     for (const { rows } of sent) overlay.clearDerivationsOf(rows);
     return returned;
   }
 
+  /** Asks the borrower of each loan to give it up. The borrower decides, and the owner logs the end of those that it returns. */
   #recall(): void {
     const draft = this.#draft;
     const { lender } = this.#executor.ownership;
@@ -169,7 +173,10 @@ export class Transfers {
     return this.#draft.environment.context.now() >= (this.#nextAt.get(`${type} ${to}`) ?? 0);
   }
 
-  /** A group that is retired, or whose members were all removed, serves nothing. It counts as having replied null. */
+  /**
+   * Sends a request. A group that is retired, or whose members were all removed, serves nothing, and counts as having replied
+   * null.
+   */
   #ask(to: number, control: Control, succeeded: (reply: UpdateReply) => void, rows?: Uint8Array): void {
     const { environment } = this.#draft;
     const name = `${control.type} ${to}`;
