@@ -1,8 +1,10 @@
 /**
- * Makes the jobs with many arguments take turns at their leader. Each origin bounds its own, but all send them to one
- * leader. A job that waits here keeps its arguments in their frame, outside the heap (`call-codec.ts`).
+ * Limits the memory of decoded arguments at a leader, by making the jobs with many arguments take turns. Each origin bounds
+ * its own requests, but all origins send theirs to the same leader. A job that waits here leaves its arguments encoded in
+ * their frame, outside the heap (`call-codec.ts`).
  *
- * A job gets its turn only after the earlier jobs of its connection have run, so it never waits for one that needs a turn.
+ * A job joins the line only after the earlier jobs of its connection have run. It could otherwise take the turn that one of
+ * those needs, and then wait for that job for ever.
  */
 
 import { ARGUMENT_BYTES, MANY_ARGUMENTS } from '../../api/request-cost.ts';
@@ -11,12 +13,12 @@ import { argumentCountOf } from '../../execution/operation.ts';
 import type { Job } from './job.ts';
 
 export class ArgumentBudget {
-  /** A job with more runs alone. Its keys may cost three times as much as its arguments. */
+  /** The limit on the arguments of all admitted jobs. A larger job runs alone. It allows for keys costing three times as much. */
   readonly #argumentsMax: number;
   readonly #admitted: Set<Job> = new Set();
   /** The jobs that wait, in the order of their turns. */
   readonly #waiting: Set<Job> = new Set();
-  /** Extends the deadlines of the waiting jobs while the admitted ones make progress. */
+  /** Stands in for a batch that the waiting jobs are blocked by, so that their deadlines extend while admitted jobs progress. */
   readonly #blocker: RunningBatch;
 
   constructor(requestBytesMax: number) {
@@ -30,7 +32,7 @@ export class ArgumentBudget {
     };
   }
 
-  /** Call it before a job is prepared. Returns false if it must stay in the queue. */
+  /** Call it before a job is prepared, which decodes its arguments. Returns false if the job must stay in the queue. */
   admit(job: Job): boolean {
     if (argumentCountOf(job.operation) <= MANY_ARGUMENTS || this.#admitted.has(job)) return true;
     if (job.previous?.phase === 'pending') return false;

@@ -1,7 +1,9 @@
 /**
- * Executes the `Control` requests at a leader. Each is a generator that yields the conditions it waits for. Except for
- * `settle`, `deliver`, `fetch` and `await-resume`, its reply is sent once all that it has seen is committed, and the ballot is
- * confirmed. Only `Leader.run` resumes a generator, so each step runs at an established leader.
+ * Executes the `Control` requests that other groups and origins send to a leader. Each request is a generator that yields the
+ * conditions it waits for. Only `Leader.run` resumes a generator, so each step runs at an established leader.
+ *
+ * The reply is sent once all entries that the request has seen are committed and the ballot is confirmed. The exceptions are
+ * `settle`, `deliver`, `fetch` and `await-resume`; see `unconfirmedControls` in `leader.ts`.
  */
 
 import { assert } from '../../../base/assert.ts';
@@ -39,7 +41,7 @@ export interface ControlledLeader {
   readonly transfers: Transfers;
 }
 
-/** @throws CodedError */
+/** Returns the steps of one control request. They begin once the log has reached the request's epoch. @throws CodedError */
 export function* runControl(
   leader: ControlledLeader,
   [json = BYTES_EMPTY, rows = BYTES_EMPTY]: readonly Uint8Array[],
@@ -63,6 +65,7 @@ export function* runControl(
       const answers = control.loans.map((report) =>
         leader.executor.ownership.ensureBorrower().recall(report, used.has(report[0])),
       );
+      // The owner serves a returned partition as soon as it has this reply, so it must have all rows of the loan by then.
       if (answers.includes('returned')) yield* delivered(draft, draft.index, control.owner);
       return answers.map((answer) => RECALLED.indexOf(answer));
     }
@@ -74,14 +77,14 @@ export function* runControl(
       draft.write(received, control.isCopy ? 'copied' : 'delivered');
       const returned = leader.executor.ownership.lender.loanKeysReturnedBy(control.returned ?? []);
       if (returned.length > 0) draft.change({ type: 'reclaim', units: returned });
-      // The sender forgets the rows after this reply. If a power loss then took this group's entry, no log would have them.
+      // The sender forgets the rows once it has this reply. If a power loss then took this group's entry, no log would have them.
       return yield* durable(leader, draft.index);
     }
     case 'fetch':
       return answerFetch(draft, control, new ByteReader(rows));
     case 'release':
-      // This group may be in a later epoch without ever having logged the requested one. It then still serves the
-      // partitions, and a reply would let the other group serve them too.
+      // This group may have passed over the requested epoch and be in a later one, in which it serves the partitions again. A
+      // reply would then let the other group serve them too.
       requireEpoch(state, control.epoch);
       yield () =>
         state.pauses.size === 0 && [...state.loans.values()].every(({ epoch }) => epoch >= control.epoch);
@@ -104,6 +107,7 @@ export function* runControl(
       draft.change({ type: 'resume', id: control.id });
       if (control.mark === undefined) return 0;
       const time = logFlush(leader, bytesOf(control.mark), control.database);
+      // The flush is ordered only if the pause has lasted until now, and the mark is above all that the group wrote before.
       return Number(pause !== undefined && compareMarks(time, pause.time) > 0);
     }
     case 'flush': {
@@ -139,7 +143,7 @@ function logFlush(
   return time;
 }
 
-/** Waits until a majority has stored the rows up to an entry and its continuations. Returns the index of the last. */
+/** Waits until a majority has stored the rows up to an entry, which may be the draft. Returns the last index that it awaited. */
 function* stable({ replica: { log } }: Draft, index: number): ControlSteps<number> {
   const isSealed = index <= log.entries.last.index;
   yield () => index <= log.entries.last.index;
@@ -150,21 +154,22 @@ function* stable({ replica: { log } }: Draft, index: number): ControlSteps<numbe
   return end;
 }
 
-/** Like `stable`, and waits until the entries would survive a power loss of all members. */
+/** Like `stable`, but also waits until this leader has fsynced the entries, so that they survive a power loss of all members. */
 function* durable({ draft, transfers }: ControlledLeader, index: number): ControlSteps<number> {
   const end = yield* stable(draft, index);
   yield () => transfers.sync.covers(end);
   return end;
 }
 
-/** Waits until the rows up to an entry have reached a group. */
+/** Waits until group `to` has confirmed all deliveries that were logged up to an entry. */
 function* delivered({ state }: Draft, index: number, to: number): ControlSteps<void> {
   yield () => state.deliveries.get(to)?.some((delivery) => delivery.index <= index) !== true;
 }
 
 /**
- * Waits until the borrowed rows up to an entry have reached some owners. By default it omits only those that cannot commit,
- * whose queues would delay the transactions of all others.
+ * Waits until the owners have confirmed the borrowed rows that were logged up to an entry.
+ * @param owners the groups to wait for. The default is all groups that can commit. One without a majority confirms nothing,
+ *   and would hold up requests that do not concern it.
  */
 function* deliveredToOwners(
   { state, environment }: Draft,
@@ -186,6 +191,10 @@ function isResponsive(environment: Environment, id: NodeId): boolean {
   return links.isLive(id) && !links.isSlow(id);
 }
 
+/**
+ * Waits until an entry is stable, its borrowed rows are delivered, and `count` members (at most the live ones) have applied
+ * it. Returns how many members have its rows. Origins use it for WAIT and for write quorums above a majority.
+ */
 function* settle(draft: Draft, request: Extract<Control, { type: 'settle' }>): ControlSteps {
   const { index = Number.POSITIVE_INFINITY, count, owners, awaitsPromptMembers = false } = request;
   const { replica, environment } = draft;
@@ -202,6 +211,11 @@ function* settle(draft: Draft, request: Extract<Control, { type: 'settle' }>): C
   return log.holdersOf(end);
 }
 
+/**
+ * Grants loans as the owner. It first waits until the partitions have been handed over to this group, their loans to any
+ * other group have ended, and no long command uses them. Other batches that use them start again, and then find the
+ * partitions lent.
+ */
 function* lend(
   leader: ControlledLeader,
   { id, flushes = [], ...loan }: Extract<Control, { type: 'lend' }>,
@@ -232,11 +246,11 @@ function* lend(
   const requests = loan.units.map((loanKey) => executor.ownership.lender.grant(loanKey, id));
   draft.coverLocalRows();
   draft.change(loan);
-  // The borrower reads the lent keys from a majority, so a majority must have stored all earlier rows. The loan must also
-  // survive a power loss, or this group would serve the keys again while the borrower's new rows are still undelivered.
+  // The borrower reads the lent keys from this group's replicas, so a majority must have stored all earlier rows. The loan
+  // must also survive a power loss, or this group would serve the keys again while the borrower's new rows are undelivered.
   const end = yield* durable(leader, draft.index);
-  // A replica that has not applied the loan may still be coordinating updates of leaderless keys, concurrently with the
-  // borrower. So the reply waits for all responsive replicas, but only for a bounded time.
+  // A replica that has not applied the loan may still coordinate updates of leaderless keys, and those would race with the
+  // borrower's. So the reply waits for all responsive replicas, but only for a bounded time.
   const until = context.now() + replica.retryMs;
   const responsiveCount = (): number =>
     replica.group.candidates.filter((id) => isResponsive(environment, id)).length;

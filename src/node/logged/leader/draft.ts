@@ -1,4 +1,7 @@
-/** A leader's next entry, and the group state and the rows as they will be once that is committed. */
+/**
+ * A leader's next log entry, which collects the effects of one event-loop iteration. The draft also holds the group state and
+ * the recent rows as they will be once that entry is committed, so that later jobs can run without waiting for the commit.
+ */
 
 import { assert } from '../../../base/assert.ts';
 import { byteString } from '../../../base/bytes.ts';
@@ -32,17 +35,17 @@ import { ReceiptBudget } from './receipt-budget.ts';
 import { receiptFragmentsOf, takeReceipts } from './receipt-codec.ts';
 import { ReplyBudget } from './reply-budget.ts';
 
-/** The largest reply that is logged: twice the largest value that `limits.pairBytesMax` can allow. */
+/** The largest reply that a receipt can hold. It is twice the largest value that `limits.pairBytesMax` can allow. */
 export const RECEIPT_BYTES_MAX: number = 32 * 1024 * 1024;
-/** The parts of collections beyond so many bytes go ahead in entries of that size, which no node blocks on for long. */
+/** Large writes and receipts are split into entries of about this size, so that no single entry blocks a node for long. */
 const fragmentBytesDefault = 512 * 1024;
 
 /**
  * Where the rows of `Draft.write` come from.
- * - `fresh`: this leader's transactions, and nothing can have changed the stored rows since they read them.
- * - `executed`: this leader's transactions, which have waited since they read.
- * - `delivered`: the transactions of a group that has borrowed their partition.
- * - `copied`: the group that owns their moving partition. They are not sent on.
+ * - `fresh`: a batch of this leader that has not waited, so the stored rows cannot have changed since it read them.
+ * - `executed`: a batch of this leader that has waited since it read.
+ * - `delivered`: the wide leader, which has written them while it had borrowed their partition.
+ * - `copied`: the group that serves their moving partition. These rows are not sent on, or they would circle between the groups.
  */
 export type RowOrigin = 'fresh' | 'executed' | 'delivered' | 'copied';
 
@@ -61,9 +64,9 @@ export class Draft {
   readonly replies: ReplyBudget;
   readonly arguments: ArgumentBudget;
   readonly parked: ParkedJobs;
-  /** The bytes of its rows and results. */
+  /** The bytes of the rows and results that this iteration has produced. */
   bytes = 0;
-  /** This iteration's results have seen the rows of the entries up to here, and must wait for their commit. */
+  /** The last entry whose rows this iteration's jobs have read from the overlay. Their results must wait for its commit. */
   dependsOn = 0;
   /** The last entry that changed the group state. Every result depends on that state, and waits for its commit too. */
   changedAt = 0;
@@ -98,11 +101,12 @@ export class Draft {
     );
   }
 
-  /** An index that is committed and applied only if everything so far is. */
+  /** The index that the draft will get, or that of the last entry if the draft is empty. */
   get index(): number {
     return this.replica.log.entries.last.index + (this.isEmpty ? 0 : 1);
   }
 
+  /** Logs a change of the group state. If it may move partitions or flush keys, the affected blocked clients run again. */
   change(change: Change): void {
     this.state.change(change);
     this.#changes.push(change);
@@ -111,13 +115,13 @@ export class Draft {
     else if (change.type === 'lend') this.parked.wakePartitions(change.units);
   }
 
-  /** Logs a flush mark. The leader then executes nothing until that is committed, and its node has the mark. */
+  /** Logs a flush mark. The leader then executes nothing until the entry is committed, which gives its node the mark. */
   flush(mark: Timestamp, database: number | undefined): void {
     this.state.advanceTo(timeOfMark(mark));
     this.change({ type: 'flush', database, mark: byteString(mark) });
   }
 
-  /** Queues a delivery without rows, which takes the flush marks to a group. Its loans end only after that. */
+  /** Queues a delivery without rows, which carries the flush marks to an owner. The owner's loans end only after it. */
   sendFlushes({ id }: Group): void {
     const index = this.replica.log.entries.last.index + 1;
     this.change({ type: 'send', to: id, index, epoch: this.state.epoch, isCopy: false, rows: [] });
@@ -135,9 +139,12 @@ export class Draft {
   }
 
   /**
-   * Call it while the job can still be rolled back. A read needs a receipt only behind an unanswered write of its connection,
-   * so it is returned, and runs again after that. A job that may have waited is also returned if the budget was used up meanwhile.
-   * @throws CodedError if the job needs a receipt, and none can hold its reply, or if `ReplyBudget` returns it
+   * Checks that the leader can keep a job's reply. Call it while the job can still be rolled back.
+   *
+   * A write whose reply fits no receipt fails, because a retry could not be answered. A read has a receipt only because an
+   * earlier write of its connection is unanswered, so it is returned, and runs again without one. A job that may have waited
+   * is also returned if its origin has meanwhile used up its share of `ReceiptBudget`.
+   * @throws CodedError in these cases, or if `ReplyBudget` returns the job
    */
   checkReply(job: Job, reply: UpdateReply): void {
     const { attempt, operation, mode } = job;
@@ -151,6 +158,7 @@ export class Draft {
     throw new CodedError('invalid', 'fail', message);
   }
 
+  /** Logs a job's result as a receipt, in the same entry as its rows. A large result goes ahead in fragments. */
   addResult(job: Job): void {
     assert(job.phase === 'executed' && job.attempt.hasReceipt, 'only a final result gets a receipt');
     const { session } = job;
@@ -168,14 +176,15 @@ export class Draft {
     this.#changes = this.#changes.filter((each) => each.type !== 'forget' || each.origin !== session.origin);
   }
 
-  /** Logs which results an origin has received, so that the replicas drop their receipts although it writes no more. */
+  /** Logs which results an origin has received, so that the replicas can drop those receipts even if it sends no further write. */
   addAcknowledgement(session: OriginSession): void {
     this.#sessions.add(session);
   }
 
   /**
-   * Adds the rows of whole transactions. Those of borrowed partitions are sent to their owners, and those of moving
-   * partitions are copied to the other replica set.
+   * Adds the rows of whole transactions to the entry and to the overlay. Rows of borrowed partitions are logged as deliveries
+   * to their owners instead of being applied here. Rows of moving partitions are also copied to the other group of the
+   * handover.
    */
   write(rows: readonly LoggedRow[], source: RowOrigin): void {
     const { environment, overlay, replica } = this;
@@ -216,7 +225,9 @@ export class Draft {
       if (rows.length > 0) this.change({ type: 'send', to, index, epoch: this.state.epoch, isCopy, rows });
   }
 
-  /** Divides rows into fragments. The last has all head rows, which make the others visible. */
+  /**
+   * Splits rows into fragments. All head rows go into the last one, because a head row makes the parts of its collection visible.
+   */
   #fragmentsOf(rows: readonly LoggedRow[]): (readonly LoggedRow[])[] {
     const fragmentBytes = this.environment.context.limits.parts?.entryFragmentBytes ?? fragmentBytesDefault;
     if (this.bytes <= fragmentBytes) return [rows];
@@ -235,7 +246,7 @@ export class Draft {
     return fragments;
   }
 
-  /** Appends the entry to the log. Returns false if it is empty. */
+  /** Appends the draft to the log, and begins the next one. Returns false if there was nothing to append. */
   seal(): boolean {
     const { isEmpty } = this;
     this.arguments.release();
@@ -246,7 +257,7 @@ export class Draft {
     return !isEmpty;
   }
 
-  /** Large rows, receipts and deliveries go ahead in continued entries, which take effect only with the last entry. */
+  /** Appends the entry. Large rows, receipts and deliveries go ahead in continued entries, which take effect only with the last. */
   #appendEntries(): void {
     const { time } = this.state;
     const fragments = this.replica.isSole ? [this.#rows] : this.#fragmentsOf(this.#rows);

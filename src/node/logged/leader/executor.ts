@@ -1,6 +1,6 @@
 /**
- * Queues a leader's jobs, and gives each to the fastest kind of batch that can run it (`execution/batches/batch.ts`). The jobs of
- * one connection run in order. Others may overtake a job that waits.
+ * Queues a leader's jobs, and gives each to the fastest kind of batch that can run it (`execution/batches/batch.ts`). The
+ * jobs of one connection run in order, but a job that waits does not hold up those of other connections.
  */
 
 import { CodedError } from '../../../base/errors.ts';
@@ -27,20 +27,20 @@ import { KeyWakeups } from './wakeups.ts';
 import { AwaitedLoans } from './wide/awaited-loans.ts';
 import type { Borrower } from './wide/borrower.ts';
 
-/** Nothing is executed while the entries that a majority has not applied exceed so many bytes. */
+/** No job starts while the entries in memory exceed this size. They stay there until a majority has stored their rows. */
 const unstableBytesMaxDefault = 32 * 1024 * 1024;
 
 export interface ExecutorListener {
   wake(): void;
-  /** The job has its result. */
+  /** Called when a job has its final result. */
   executed(job: Job): void;
-  /** The job has found nothing, and waits for a write. */
+  /** Called when the job of a blocked client has found nothing, and must wait for a write. */
   park(job: Job): void;
-  /** @param error undefined if the origin should just send it again */
+  /** Called when a job has not run and will not. @param error undefined if the origin should just send the request again */
   refuse(job: Job, error: CodedError | undefined): void;
 }
 
-/** A batch whose wait has ended, or will have once `isDue` holds. */
+/** The next step of a waiting batch. It runs at the end of the first iteration in which `isDue` holds. */
 interface Continuation {
   readonly batch: LeaderBatch;
   readonly proceed: () => void;
@@ -58,7 +58,7 @@ export class Executor implements BatchOwner<Job, LoggedLane> {
   /** The pending jobs that are in no batch. */
   queue: Job[] = [];
   readonly #listener: ExecutorListener;
-  /** It applies to all batches of an iteration together, since they share an entry. */
+  /** The limit on the work of one iteration. It applies to all its batches together, since they share an entry. */
   readonly #limit: RunLimit;
   readonly #continuations: Continuation[] = [];
   #isEnded = false;
@@ -110,6 +110,7 @@ export class Executor implements BatchOwner<Job, LoggedLane> {
     return this.mayExecute && this.draft.replica.log.entries.bytes < unstableBytesMax;
   }
 
+  /** Continues the batches whose waits have ended, starts batches for the queued jobs, and asks for the loans that they need. */
   run(): void {
     const { woken } = this.draft.parked;
     if (woken.length > 0) this.queue = woken.splice(0).concat(this.queue);
@@ -130,20 +131,23 @@ export class Executor implements BatchOwner<Job, LoggedLane> {
   #runBatches(mode: BatchMode): void {
     const jobs = this.#take(mode);
     let at = 0;
-    // A flush stops the execution until it is committed.
+    // If a batch logs a flush, `mayExecute` turns false until that is committed. Later jobs would still see the flushed keys.
     while (at < jobs.length && (at === 0 || this.hasRoom(0)) && this.mayExecute) {
       const batch = new Batch<Job, LoggedLane>(
         this,
         this.draft.environment.lane(jobs[at]!.transaction!.lane.scope),
         mode,
       );
-      // A long batch gets one job, so that it locks no keys of others.
+      // A long batch gets a single job, because the keys of any other job would stay locked for as long as it runs.
       at = mode === 'long' ? at + batch.run([jobs[at]!]) : batch.run(jobs, at);
     }
     if (at < jobs.length) this.queue = this.queue.concat(jobs.slice(at));
   }
 
-  /** Removes the jobs for a kind of batch from the queue. A job may follow its predecessor into a fetching batch. */
+  /**
+   * Removes the jobs that a kind of batch can run now from the queue, and returns them. A fetching batch also takes an
+   * immediate job whose predecessor is pending, so that a pipeline does not need one batch for each of its commands.
+   */
   #take(mode: BatchMode): readonly Job[] {
     const { queue } = this;
     const taken: Job[] = [];
@@ -154,7 +158,8 @@ export class Executor implements BatchOwner<Job, LoggedLane> {
       if (previous?.phase === 'answered' && previous.status === 'refused')
         this.#listener.refuse(job, undefined);
       else if (!isReady(job) && sharedWriteCountOf(job.operation) > 0) {
-        // Its writes are of many clients, which must not all wait for the lock on one key. The origin sends each by itself.
+        // This job holds the SETs of many clients, which must not all wait because one key is locked or lent. The leader
+        // returns it, and the origin sends each SET as a request of its own.
         job.fail(returnedFor('out-of-order'));
         this.#listener.executed(job);
       } else {
@@ -162,8 +167,9 @@ export class Executor implements BatchOwner<Job, LoggedLane> {
         if ((job.mode !== mode && !follows) || !isReady(job) || !this.draft.arguments.admit(job))
           this.queue.push(job);
         else if (this.#prepare(job)) {
-          // A script would otherwise run once only to find that it must fetch a borrowed key. Any other job finds that out
-          // before it runs, and in a fetching batch it would run twice whenever another job lacks a key.
+          // A wide script starts in a fetching batch. In an immediate one, it would run once only to find that it must fetch
+          // a borrowed key. A job that declares all its keys finds that out before it runs, so it stays immediate: in a
+          // fetching batch it would run twice whenever another job lacks a key.
           const mayFindKeys = job.attempt.mayBorrow && !job.transaction!.declaresAllKeys;
           if (mayFindKeys && job.mode === 'immediate') job.mode = 'fetching';
           if (job.mode === mode || follows) taken.push(job);
@@ -174,7 +180,7 @@ export class Executor implements BatchOwner<Job, LoggedLane> {
     return taken;
   }
 
-  /** Returns false if the job has failed. */
+  /** Gives a job its transaction. Returns false if that fails, for example because its arguments are invalid. */
   #prepare(job: Job): boolean {
     const { environment } = this.draft;
     const { operation } = job;
@@ -186,7 +192,7 @@ export class Executor implements BatchOwner<Job, LoggedLane> {
       return true;
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
-      // Its successors must not run before its predecessor.
+      // The job fails only once its predecessor has run. Its successors wait only for this job, and would overtake that one.
       if (job.previous?.phase === 'pending') this.queue.push(job);
       else {
         job.fail(job.previous?.status === 'returned' ? returnedFor('out-of-order') : error);
@@ -196,13 +202,13 @@ export class Executor implements BatchOwner<Job, LoggedLane> {
     }
   }
 
-  // See `BatchOwner`.
+  // The members of `BatchOwner`.
 
   hasRoom(bytes: number): boolean {
     return this.#limit.allows(Math.max(bytes, this.draft.bytes));
   }
 
-  /** A job runs only after its predecessor, and shares its fate if that is refused or returned. */
+  /** Keeps a pipeline in order: a job runs only after its predecessor, and is refused or returned if the predecessor is. */
   admit({ previous }: Job, batch: LeaderBatch): 'run' | 'wait' | CodedError {
     if (previous === undefined) return 'run';
     if (previous.status === 'refused' || (previous.phase === 'pending' && previous.batch !== batch))
@@ -222,11 +228,14 @@ export class Executor implements BatchOwner<Job, LoggedLane> {
     if (error !== undefined) job.fail(error);
     this.ownership.used(lane, job, view.touched);
     if (hasFoundNothing(job)) this.draft.parked.add(job);
-    // A flush wakes all blocked clients, for a later batch. In this one they would see the flushed keys.
+    // A flush wakes the blocked clients only in a later batch, because in this one they would still see the flushed keys.
     else if (!this.draft.parked.isEmpty && job.flush === undefined) this.#noteWakeups(job, view);
   }
 
-  /** A blocked client that is served may not have written, as with XREAD, and the clients behind it must run all the same. */
+  /**
+   * Has the batch run the blocked clients of the keys that a job has written. If the job is itself a blocked client that was
+   * served, its keys count too. It may have written nothing, as with XREAD, and the clients behind it must run all the same.
+   */
   #noteWakeups({ batch, wait }: Job, { hasWritten, touched }: TransactionView): void {
     const { parked } = this.draft;
     const own = batch as LeaderBatch;
@@ -262,7 +271,8 @@ export class Executor implements BatchOwner<Job, LoggedLane> {
   finish(batch: LeaderBatch, error: CodedError | undefined): void {
     const { draft } = this;
     draft.bytes = Math.max(draft.bytes, batch.bytes);
-    // It may have read the overlay in an earlier iteration, whose `dependsOn` has been reset.
+    // The batch may have read uncommitted rows in an earlier iteration, and `dependsOn` has been reset since. Its results
+    // therefore wait for all entries so far.
     if (batch.hasWaited) {
       draft.dependsOn = draft.index;
       this.ownership.borrower?.finished(batch);
@@ -276,8 +286,9 @@ export class Executor implements BatchOwner<Job, LoggedLane> {
   }
 
   /**
-   * Returns the partitions whose loans must not end now. A stale batch commits nothing, so it does not count. Its script may be listing
-   * keys, and waiting for a handover that needs the loan to end. If the batch kept the loan, each would wait for the other.
+   * Returns the partitions that running batches use, and whose loans must therefore not end now. A stale batch commits
+   * nothing, so it does not count. If it did, there could be a deadlock: its script may be listing keys, the listing may be
+   * waiting for a handover, and the handover waits for the loan to end.
    */
   lockedLoanKeys(): ReadonlySet<LoanKey> {
     return this.loanKeysUsedBy([...this.running].filter(({ isStale }) => !isStale));
@@ -294,7 +305,7 @@ export class Executor implements BatchOwner<Job, LoggedLane> {
     );
   }
 
-  /** Makes the running batches start again. */
+  /** Marks the running batches as stale, so that they commit nothing and their jobs start again. */
   invalidate(): void {
     for (const batch of this.running) batch.invalidate();
   }

@@ -1,4 +1,4 @@
-/** A request at its leader, and the leader's record of the stream that it came in. */
+/** A request while its leader executes it (`Job`), and the leader's record of the origin's stream (`OriginSession`). */
 
 import { assert } from '../../../base/assert.ts';
 import type { ByteString } from '../../../base/bytes.ts';
@@ -17,19 +17,20 @@ import { valueOfError } from '../messages.ts';
 
 export type LeaderBatch = BatchHandle<Job, LoggedLane>;
 
-/** The state of a job that may wait. */
+/** The state of a blocked client's job, which is parked while it finds nothing. `WaitTerms` describes the copied fields. */
 export class JobWait {
   readonly keys: readonly ByteString[];
   readonly queueKey: string;
   since: number;
   hasWaited: boolean;
   isWithdrawn: boolean;
+  /** True while the job is in the queues of `ParkedJobs`. */
   isQueued = false;
-  /** The leader has arranged to tell the origin that the job is parked. */
+  /** True once the leader has arranged to tell the origin that the job is parked. */
   isAnnounced = false;
-  /** A write of the job's batch has taken it out of the phase `parked`. */
+  /** True if a batch has unparked the job to serve it after a write. If that run is discarded, the job is parked again. */
   isPulled = false;
-  /** Its keys may have changed since its latest run, so it runs again before it is parked. */
+  /** True if the job's keys may have changed since its latest run. It must then run again instead of being parked. */
   isOutdated = false;
 
   constructor(terms: WaitTerms) {
@@ -49,16 +50,16 @@ export class Job implements BatchJob, Result {
   status: ResultStatus = 'refused';
   value: UpdateReply = null;
   conditions: ReplyConditions | undefined = undefined;
-  /** The flushes of its latest run. */
+  /** The flush that the job's latest run has made, if any. */
   flush: Flush | undefined = undefined;
-  /** The request of its connection that runs first. */
+  /** The preceding job of the same connection, which must run before this one. */
   previous: Job | undefined = undefined;
-  /** After this monotonic time, it begins no further wait for the end of a loan. Parking resets it. */
+  /** The monotonic time after which the job starts no further wait for a brief loan to end. Parking the job resets it. */
   awaitsLoansUntil: number | undefined = undefined;
-  /** Of a control request. */
+  /** The remaining steps, if the job is a control request that has begun (`control.ts`). */
   steps: Generator<Condition, UpdateReply, void> | undefined = undefined;
 
-  // See `BatchJob`.
+  // The members of `BatchJob`.
   phase: JobPhase = 'pending';
   transaction: Transaction | undefined = undefined;
   deadline: number;
@@ -90,20 +91,22 @@ export class Job implements BatchJob, Result {
 
 export class OriginSession implements Answered {
   readonly origin: number;
-  /** Undefined until the origin has sent this leader anything. */
+  /** The origin's node. It is undefined while the leader knows the stream only from the receipts of earlier leaders. */
   node: NodeId | undefined = undefined;
   floor = 0;
   open: readonly number[] = [];
+  /** The jobs by request number. An answered job stays until the origin acknowledges it, so that a retry gets the same result. */
   jobs: Map<number, Job> = new Map();
-  /** The jobs with a `wait`. They are not among `jobs`, and stay until the origin closes them, whatever its `floor`. */
+  /** The jobs of blocked clients. They are not in `jobs`, because they stay until the origin closes them, whatever its `floor`. */
   readonly waits: Map<number, Job> = new Map();
-  /** The numbers of those that have a receipt. The log lists them as open, so that the replicas keep that. */
+  /** The numbers of the `waits` that have a receipt. Each entry lists them as open, so that the replicas keep those receipts. */
   readonly served: Set<number> = new Set();
   /** The results that earlier leaders have logged. */
   readonly inherited: Map<number, Result> = new Map();
-  /** The results for the next entry, and for the next ANSWER. */
+  /** The results that the next entry logs as receipts. `unsent` holds the results for the next ANSWER message. */
   unlogged: Result[] = [];
   unsent: Result[] = [];
+  /** How long the origin has sent nothing and has had no pending job, in milliseconds. */
   silentMs = 0;
 
   constructor(origin: number) {

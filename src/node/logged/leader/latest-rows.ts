@@ -1,6 +1,7 @@
 /**
- * Finds the latest version of a key for a leader: its overlay, merged with its own row. It reads a majority of the replicas
- * instead if its replica is incomplete or its row is damaged, or if no single replica can answer for a borrowed key.
+ * Finds the latest version of a key for a leader. Normally that is the row in its overlay, merged with the row of its own
+ * replica. The leader reads a majority of the replicas instead if its replica is incomplete, if its row is damaged, or if no
+ * single replica can answer for a borrowed key.
  */
 
 import { CodedError } from '../../../base/errors.ts';
@@ -29,7 +30,7 @@ import type { Borrower } from './wide/borrower.ts';
 import type { Grant, OwnerRow } from './wide/owner-rows.ts';
 
 const parallelReadsMax = 256;
-/** With this growth, `pacedFetch` takes five round trips for a full window of small rows. */
+/** Each small row raises the limit of `pacedFetch` by this many reads. A full window of small rows then takes five round trips. */
 const readsPerSmallRow = 3;
 
 function setRow(
@@ -43,7 +44,7 @@ function setRow(
   state.timestamp = row === undefined ? replica.flushes.of(state.rowKey) : rowTimestamp(row);
 }
 
-/** Returns true if a policy asks for more replicas than its consistency needs, in order to compare them. */
+/** Returns true if a policy's R exceeds a majority. The user then wants the replicas compared, so one replica is not enough. */
 export function comparesReplicas({ r }: Policy, { n }: Lane): boolean {
   return Math.min(r, n) > (n >> 1) + 1;
 }
@@ -62,8 +63,9 @@ function borrowedRowOf(borrower: Borrower, lane: LoggedLane, rowKey: RowKey): Ow
 }
 
 /**
- * Loads a key's row into `state`, or returns false if that takes waiting.
- * @param mayPrefetch false if it is better to block on a slow disk than to run the transaction again
+ * Loads a key's row into `state`, or returns false if the row must be fetched from other nodes or from a slow disk.
+ * @param isOwn true if the key belongs to this leader's group, and false if it is borrowed
+ * @param mayPrefetch false if blocking on a slow disk is cheaper than running the transaction again
  */
 export function readAtOnce(
   draft: Draft,
@@ -100,8 +102,8 @@ export function readAtOnce(
 }
 
 /**
- * Loads the rows for which `readAtOnce` has returned false, or sets their errors, and caches the borrowed ones.
- * The keys must be locked.
+ * Loads the rows for which `readAtOnce` has returned false, or sets their errors, and caches the borrowed ones. The batch
+ * must have locked the keys, so that no other job of this leader changes them meanwhile.
  */
 export function fetchRows(
   { draft, ownership }: { readonly draft: Draft; readonly ownership: Ownership },
@@ -110,7 +112,8 @@ export function fetchRows(
   batch: Pick<LeaderBatch, 'deadline' | 'noteFetched'>,
   done: () => void,
 ): void {
-  // A loan may end and begin again meanwhile.
+  // The caches are chosen before the fetch. If a loan ends and is granted again meanwhile, the owner may have written the key
+  // in between, and the fetched row must not enter the cache of the new loan.
   const caches = states.map(({ rowKey }) => ownership.borrower?.cacheOf(lane, rowKey));
   let rowBytes = 0;
   const fetchFrom = (first: number): void => {
@@ -185,7 +188,7 @@ function pacedFetch(
   };
 }
 
-/** The keys that one request fetches from their owner, and the latest of their loans. */
+/** The keys that one request fetches from their owner, and the most recent of their loans. */
 interface OwnerFetch {
   grant: Grant;
   readonly states: KeyState[];
@@ -201,7 +204,8 @@ function fetchFromOwner(
   missed: (state: KeyState) => void,
 ): void {
   const rowKeys = states.map(({ rowKey }) => rowKey);
-  // A row may be delivered after the owner has read its key, and leave the overlay before the reply arrives.
+  // The overlay is read before the request. A row may be delivered after the owner has read its key, and leave the overlay
+  // before the reply arrives. It would then be in neither.
   const pendingRows = rowKeys.map((rowKey) => overlay.pendingRow(rowKey));
   ownerRows.fetch(grant, rowKeys, (rows) => {
     for (const [at, state] of states.entries()) {
@@ -252,7 +256,8 @@ function readMajority(
   deadline: number,
   done: ReadDone,
 ): void {
-  // The row may leave the overlay before the replies arrive.
+  // The overlay is read before the replicas. A row may become stable after they have answered, and leave the overlay before
+  // their replies arrive. It would then be in neither.
   const pending = draft.overlay.pendingRow(rowKey);
   const request = {
     rowKey,
@@ -281,13 +286,14 @@ export function loadCollection(
     read: (rowKey, replicasMin, onRead) => readMajority(draft, lane, rowKey, replicasMin, deadline(), onRead),
   };
   lane.collections.open(state, draft.overlay, reader, (error) => {
-    // A peer that has the index cannot run the job for this leader, so the next run waits again.
+    // A redirect names a peer that has indexed the collection. No peer can run the job in this leader's place, so the leader
+    // ignores the redirect, and the job's next run waits for the collection again.
     if (!(error instanceof InternalRedirect)) state.error = error && errorOfFetch(error);
     done();
   });
 }
 
-/** Without a majority the origin decides whether to wait, to fall back or to fail. */
+/** Returns a job's error for a failed fetch. Without a majority the job is returned, and its origin waits, falls back or fails. */
 export function errorOfFetch({ code, message }: CodedError): CodedError {
   return code === 'quorum-unreachable' || code === 'unavailable'
     ? returnedFor('unavailable')

@@ -1,4 +1,7 @@
-/** How a leader's batches fetch rows: from its own replica and overlay, or from a majority (`latest-rows.ts`). */
+/**
+ * Supplies a leader's batches with rows. It checks that the group may access a key (`ownership.ts`), and then loads the key's
+ * latest version (`latest-rows.ts`).
+ */
 
 import type { ByteString } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
@@ -18,7 +21,7 @@ import { lockedListings } from './locked-listings.ts';
 import type { Ownership } from './ownership.ts';
 import type { AwaitedLoans } from './wide/awaited-loans.ts';
 
-/** Once a batch has loaded so many bytes of rows, a job with many keys loads its further large rows in steps. */
+/** Once a batch has loaded this many bytes, a job with many keys loads further large rows in steps, so as not to stall the node. */
 const unpausedRowBytesMax = 4 * 1024 * 1024;
 
 /** Says of each key whether it belongs to this leader's group or is borrowed. */
@@ -28,7 +31,7 @@ export class LeaderSource implements RowSource<Job, LoggedLane> {
   readonly #draft: Draft;
   readonly #ownership: Ownership;
   readonly #awaitedLoans: AwaitedLoans;
-  /** The keys whose rows this node has, and that `lookUp` has left to the batch's next `fetch` for their size. */
+  /** For each batch, the keys with large local rows that `lookUp` has left to the next `fetch`, which loads them in steps. */
   readonly #postponed: WeakMap<LeaderBatch, PostponedKeys> = new WeakMap();
 
   constructor(draft: Draft, ownership: Ownership, awaitedLoans: AwaitedLoans) {
@@ -59,13 +62,14 @@ export class LeaderSource implements RowSource<Job, LoggedLane> {
   }
 
   claimDatabases({ lane }: LeaderBatch, job: Job): Condition | undefined {
-    // The origin may not be connected to that member. As an owner, it would take its partitions back without the mark.
+    // The origin makes the same check, but may not be connected to the older member. As the leader of an owner, that member
+    // would ignore the delivered flush mark, take its partitions back, and serve the flushed keys.
     if (job.transaction!.mayFlush && lane.links.hasOlderMember)
       throw new CodedError('unsupported', 'fail', 'a node runs release 0.5.0; nothing was written');
     return this.#ownership.claim(lane, job, job.transaction!.databases);
   }
 
-  /** A larger R needs more replicas. The origin of a job waits for its W. */
+  /** Only R matters here, because a larger R reads more replicas. The origin of each job waits for that job's W. */
   satisfies(used: Policy, wanted: Policy): boolean {
     return wanted.r <= used.r;
   }
@@ -119,7 +123,7 @@ export class LeaderSource implements RowSource<Job, LoggedLane> {
     return rest;
   }
 
-  /** A loan that a batch has awaited may have brought the row, or lets this node's replica answer. */
+  /** Tries to load a borrowed row without a fetch. The row may have come with the loan, or this node may have a replica of it. */
   #readBorrowed(lane: LoggedLane, state: KeyState): boolean {
     const { borrower } = this.#ownership;
     return (
@@ -144,7 +148,10 @@ export class LeaderSource implements RowSource<Job, LoggedLane> {
     loadCollection(this.#draft, batch.lane, states[0]!, () => batch.deadline, done);
   }
 
-  /** A script's listing must include the earlier writes of its connection, which may not be committed yet. */
+  /**
+   * Returns the scans and counts for a batch's scripts. A listing reads stored rows, but must include the earlier writes of
+   * its connection, which may be only in the overlay. So it first waits until the entries so far are stable.
+   */
   listings({ lane, lock, wall }: LeaderBatch): ListingRequests {
     if (lock !== undefined) return lockedListings(this.#draft, lane, lock, wall);
     const { listings } = lane;

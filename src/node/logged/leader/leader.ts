@@ -1,6 +1,10 @@
 /**
- * A group's leader for one ballot. It admits the origins' requests, has them executed into one entry for each event-loop
- * iteration, and answers them once that is committed. See "Exactly once, in order" in docs/internals/consensus.md.
+ * A group's leader for one ballot. See "Exactly once, in order" in docs/internals/consensus.md. A request passes three steps:
+ *
+ * 1. `receive` admits it as a job, unless it is a retry whose result is known.
+ * 2. `run`, at the end of the event-loop iteration, executes the jobs (`executor.ts`), and appends their rows and receipts as
+ *    one entry (`draft.ts`).
+ * 3. `answer` sends the results once that entry is committed.
  */
 
 import { assert } from '../../../base/assert.ts';
@@ -32,27 +36,27 @@ import { resultsOf } from './receipt-codec.ts';
 import { StateUpdater } from './state-updater.ts';
 import { Transfers } from './wide/transfers.ts';
 
-/** The receipts of an origin are dropped after it has been silent for so many milliseconds. */
+/** The leader drops the receipts of an origin that has been silent for this long. Origins stop repeating writes well before. */
 export const RECEIPTS_KEPT_MS = 30_000;
 const tickEveryMs = 10;
-/** The parked jobs of an origin are dropped after it has been silent for so many milliseconds. It sends a heartbeat each second. */
+/** The leader refuses the parked jobs of an origin that has been silent for this long. Origins send a heartbeat each second. */
 const parkedSilenceMsMax = 5000;
-/** An entry lists fewer than 2^16 open requests for an origin, and all its waits may be served at once. */
+/** The limit on an origin's blocked clients. All may be served at once, and an entry can list fewer than 2^16 open requests. */
 const waitsMax = 60_000;
-/** One tick adds at most so many milliseconds to the silence of an origin. */
+/** The most that one tick adds to the silence of an origin, in milliseconds. */
 const silencePerTickMsMax = 500;
 /**
- * The control requests that are answered without waiting for a commit or a confirmation of the ballot. Their results stay
- * true under any later leader, or are only advice.
+ * The control requests that are answered without waiting for a commit or a confirmation of the ballot. A deposed leader may
+ * answer them too, because their results stay true under any later leader, or are only advice.
  */
 const unconfirmedControls: ReadonlySet<string> = new Set(['settle', 'deliver', 'fetch', 'await-resume']);
 
-/** Results that are sent once `index` is committed and `round` confirmed. */
+/** The results of one iteration. They are sent once the entry `index` is committed and the round `round` is confirmed. */
 interface Outstanding {
   readonly index: number;
   readonly round: number;
   readonly jobs: Job[];
-  /** The jobs whose origins then learn that they are parked. */
+  /** The jobs that were parked in that iteration. Their origins are told so together with the results. */
   readonly parked: readonly Job[];
 }
 
@@ -73,12 +77,12 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
   readonly #replica: GroupReplica;
   readonly #stateUpdater: StateUpdater;
   readonly #ballot: Ballot;
-  /** An `ended` leader may still get a last tick, and the completions of work that it has started. It logs nothing. */
+  /** An `ended` leader may still get a last tick, and the callbacks of work that it has started. It logs nothing. */
   #status: 'leading' | 'ended' = 'leading';
   readonly #sessions: Map<number, OriginSession> = new Map();
   /** The pending control requests. */
   #controls: Job[] = [];
-  /** The jobs whose results the next `run` makes outstanding. */
+  /** The jobs that have been executed in this iteration. `run` moves them to `#outstanding`. */
   #executed: Job[] = [];
   /** The jobs that have been parked for the first time since the last `run`. */
   #newlyParked: Job[] = [];
@@ -101,6 +105,7 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
     this.transfers = new Transfers(this.draft, this.executor, wake);
     this.#stateUpdater = new StateUpdater(this.draft, this.executor, this.transfers);
     this.#tickedAt = environment.context.now();
+    // The receipts of earlier leaders answer the retries of requests that those have executed.
     for (const [origin, receipts] of replica.state.receipts) {
       const session = this.#sessionOf(origin);
       const { inherited } = session;
@@ -136,6 +141,7 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
     );
   }
 
+  /** Handles an origin's REQUESTS: its acknowledgements, its question for the commit index, and its attempts. */
   receive(from: NodeId, batch: RequestMessage): void {
     this.#assertLeading();
     assert(batch.ballot === this.#ballot, 'an attempt runs only under the ballot that it names');
@@ -149,8 +155,8 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
       this.draft.addAcknowledgement(session);
     if (batch.readsUpTo > 0) {
       for (const loanKey of batch.readLoanKeys) this.executor.ownership.requests.add(loanKey);
-      // A replica that asks has confirmed the ballot by asking. If it and this leader are a majority, no other confirmation
-      // is needed. A question from this node itself adds no second member, so it proves nothing.
+      // The sender is a member that had promised no higher ballot when it asked, after its reads had begun. If it and this
+      // leader are a majority, that confirms the ballot without a round trip. This node's own question adds no second member.
       const round = batch.isConfirmation && from !== self && quorum <= 2 ? 0 : log.confirm();
       this.#positions.push({
         session,
@@ -168,8 +174,8 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
     const { number, after, operation } = attempt;
     const jobs = attempt.wait === undefined ? session.jobs : session.waits;
     const known = jobs.get(number);
-    // A repeated request gets the result of its first run, under this leader or an earlier one. One without a receipt is a
-    // read, and may simply run again.
+    // A repeated request gets the result of its first run, under this leader or an earlier one. A request without a receipt
+    // is a read, and may simply run again.
     const result = known?.phase === 'answered' && attempt.hasReceipt ? known : session.inherited.get(number);
     if (result !== undefined) {
       this.#send(session, result);
@@ -197,11 +203,13 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
     if (refusal !== undefined && needsEntry) {
       this.refuse(job, refusal);
     } else if (job.wait !== undefined && (job.wait.isWithdrawn || jobs.size > waitsMax)) {
-      // The origin cannot tell whether an earlier attempt may still be served. The receipt of this null settles that.
+      // The wait is withdrawn or over the limit, but its origin cannot tell whether an earlier attempt may still be served.
+      // The leader logs a null result as its receipt, after which no attempt can take an element for a client that has left.
       job.status = 'read';
       this.executed(job);
     } else if (inherited?.status === 'returned') {
-      // An earlier leader returned the previous request, which will run elsewhere. This one must run after it.
+      // An earlier leader returned the previous request of the connection, which will run at another group. This request must
+      // not overtake it, so it is returned too.
       job.fail(returnedFor('out-of-order'));
       this.executed(job);
     } else if (operation.kind === 'control') {
@@ -222,14 +230,16 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
     }
   }
 
-  /** The origin repeats a wait because a frame was lost, which may have held its withdrawal or the report that it is parked. */
+  /**
+   * Handles a repeated wait. The frame that was lost may have held the origin's withdrawal, or the report that the job is parked.
+   */
   #repeatWait(job: Job, { wait }: Attempt): void {
     if (job.phase !== 'pending' && job.phase !== 'parked') return;
     if (job.wait?.isAnnounced === true) this.#newlyParked.push(job);
     if (wait?.isWithdrawn === true) this.#withdraw(job);
   }
 
-  /** A job that is in a batch may yet be served. If it finds nothing, `park` refuses it. */
+  /** Refuses a wait that is no longer wanted. A job in a batch may yet be served, so `park` refuses it only if it finds nothing. */
   #withdraw(job: Job | undefined): void {
     if (job?.wait === undefined) return;
     job.wait.isWithdrawn = true;
@@ -256,7 +266,10 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
     wait.isOutdated = false;
   }
 
-  /** Takes a job out of its queues. If it was woken and has not been served, the jobs behind it must run instead. */
+  /**
+   * Takes a job out of the queues of its keys. If it was woken and leaves unserved, the next job of each queue is woken
+   * instead. The element for which it was woken would otherwise lie there while other clients wait.
+   */
   #dequeue(job: Job, isServed: boolean): void {
     const { parked } = this.draft;
     if (job.wait?.isQueued !== true) return;
@@ -264,7 +277,7 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
     if (job.phase === 'pending' && !isServed) for (const key of job.wait.keys) parked.wakeFirst(key);
   }
 
-  /** Refuses the waits of a node's streams. If the node is still there, it sends them again. */
+  /** Refuses the waits of a node that may be gone, so that no element is popped for it. A node that is still there repeats them. */
   dropWaitsOf(node: NodeId): void {
     for (const session of this.#sessions.values()) {
       if (session.node !== node || session.waits.size === 0) continue;
@@ -277,7 +290,10 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
     for (const job of waits.values()) this.#withdraw(job);
   }
 
-  /** Returns why no entry could be committed now. A refusal is better than an entry of unknown outcome. */
+  /**
+   * Returns the error for new writes if the clock is wrong, too few members accept entries, or the queue is full. A refusal
+   * tells the client that nothing was written, whereas an entry that cannot commit would leave the outcome unknown.
+   */
   #writeRefusal(): CodedError | undefined {
     const replica = this.#replica;
     const { context } = this.#environment;
@@ -294,7 +310,7 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
     );
   }
 
-  /** An error if too few members accept entries, and a disk or a clock is among the reasons. */
+  /** The error for writes if fewer than a quorum of the members accept entries, and a disk or a clock is among the reasons. */
   get #storageRefusal(): CodedError | undefined {
     const replica = this.#replica;
     let reasons = replica.health & CANNOT_STORE;
@@ -328,8 +344,8 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
     if (this.#controls.length > 0) this.#controls = this.#controls.filter((job) => !this.#runControl(job));
     const isAppended = draft.seal();
     if (this.#executed.length + this.#newlyParked.length === 0) return;
-    // Some policies read a replica's stored rows without asking the leader. Replicas defer storing applied rows for up to
-    // two ticks, and a client would miss even its own write for that long. So such a write is stored at once.
+    // Under some policies, a read uses a replica's stored rows without asking the leader. Replicas defer storing applied rows
+    // for up to two ticks, and a client would miss even its own write for that long. So such a write is stored at once.
     const { n } = this.#environment.lane('site');
     const isReadLocally = (job: Job): boolean =>
       job.status === 'wrote' ? !readsThroughLog(job.operation.policy, n) : isWriteStatus(job.status);
@@ -345,7 +361,7 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
     this.#executed = [];
   }
 
-  /** Returns true once the job has ended. */
+  /** Advances a control request as far as it can go. Returns true once it has ended. */
   #runControl(job: Job): boolean {
     if (job.phase !== 'pending') return true;
     job.steps ??= runControl(this, job.operation.args);
@@ -374,6 +390,7 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
     return true;
   }
 
+  /** Takes a job's final result. Its receipt joins the draft, and its answer waits for the commit. */
   executed(job: Job): void {
     assert(job.phase === 'pending', 'a job is executed once');
     const { attempt, value } = job;
@@ -394,6 +411,7 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
     this.#executed.push(job);
   }
 
+  /** Tells the origin that this attempt has not run and never will. The leader forgets the job, so a later attempt can run. */
   refuse(job: Job, error: CodedError | undefined, status: ResultStatus = 'refused'): void {
     assert(job.phase === 'pending' || job.phase === 'parked', 'only a job that has had no effect is refused');
     this.#dequeue(job, false);
@@ -412,7 +430,10 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
     if (session.unsent.push(result) === 1) this.#answered.push(session);
   }
 
-  /** Sends the results that are committed. Call it after the log has sent its commit index. */
+  /**
+   * Sends the results whose entries are committed and whose rounds are confirmed. Call it after the log has sent its commit
+   * index, so that an origin with a replica applies the rows before it replies to its client.
+   */
   answer(): void {
     this.#assertLeading();
     const { log } = this.#replica;
@@ -479,8 +500,8 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
     }
     for (const session of this.#sessions.values()) {
       if (isRenewed) session.jobs = youngCopy(session.jobs);
-      // A pause of this process does not count as silence. The origin's repeated request may still be unread in a socket,
-      // and it would run a second time if its receipt were dropped now.
+      // A pause of this process does not count as the origin's silence. The origin's repeated request may still be unread in
+      // a socket, and it would run a second time if its receipt were dropped now.
       session.silentMs += Math.min(elapsedMs, silencePerTickMsMax);
       if (session.silentMs > parkedSilenceMsMax && session.waits.size > session.served.size) {
         this.#dropWaits(session);
@@ -504,9 +525,9 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
     this.refuse(job, new CodedError('deadline-exceeded', 'fail', 'the request did not finish in time'));
   }
 
-  /** A job waits for whatever the first pending job of its connection waits for. */
+  /** Returns the batch whose progress extends a job's deadline: the one that holds up the first pending job of its connection. */
   awaitedBy(job: Job): RunningBatch | undefined {
-    // The search is linear in the length of a pipeline, and of no use for a fixed deadline.
+    // The search is linear in the length of the pipeline, so it is skipped for a job whose deadline cannot be extended.
     if (!job.attempt.isExtensible) return undefined;
     let first = job;
     while (first.previous?.phase === 'pending') first = first.previous;
@@ -519,8 +540,9 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
   }
 
   /**
-   * Answers the requests that wait for an entry which too few members can store. The entry stays in the log and commits if
-   * the disks get room, so the outcome of a write is unknown. A request without a receipt has had no effect, and is returned.
+   * Answers the requests that wait for an entry which too few members can store. The entry stays in the log, and commits if
+   * the disks get room again, so the outcome of a write is unknown. A request without a receipt has had no effect, and is
+   * returned.
    */
   #reportStorageFailure(): void {
     const refusal = this.#outstanding.length === 0 ? undefined : this.#storageRefusal;
@@ -543,7 +565,7 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
       if (job.phase === 'pending') this.refuse(job, undefined);
   }
 
-  /** Call it when the node stops, so that requests which have not run do not end in doubt. */
+  /** Refuses the pending jobs when the node stops. Their origins then know that they have not run, and can send them elsewhere. */
   stop(): void {
     this.#assertLeading();
     this.#refusePending();

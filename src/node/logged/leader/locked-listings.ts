@@ -1,6 +1,7 @@
 /**
- * Lists the keys of databases that a batch has locked. No logged request can change them meanwhile. So once a majority of each
- * owner has stored all earlier rows, any majority lists exactly the keys that exist (invariant 6), however many pages that takes.
+ * Lists the keys of databases that a batch has locked. No logged request can change those keys during the lock. The listing
+ * first waits until a majority of each owner has stored all earlier rows. From then on any majority lists exactly the keys
+ * that exist (invariant 6), however many pages that takes.
  */
 
 import type { CodedError } from '../../../base/errors.ts';
@@ -10,10 +11,10 @@ import type { LoggedLane } from '../dependencies.ts';
 import { slotsOfDatabases } from '../layout.ts';
 import type { Draft } from './draft.ts';
 
-/** In the memo of a lock: the earlier rows are stored. */
+/** The entry in a lock's memo which records that the earlier rows are stored, so that later pages need not wait again. */
 const settledName = 'settled';
 
-/** @param wall the time of the batch's run */
+/** @param wall the wall-clock time of the batch's run, as of which keys count as expired */
 export function lockedListings(
   { environment, replica }: Draft,
   lane: LoggedLane,

@@ -1,4 +1,4 @@
-/** How a leader's batches commit: their rows join the next entry of the log, and the overlay shows them to later batches. */
+/** Commits a leader's batches: their rows join the next entry of the log, and the overlay shows them to later batches. */
 
 import { CodedError } from '../../../base/errors.ts';
 import type { Steps } from '../../../base/steps.ts';
@@ -27,8 +27,9 @@ export class LogCommitter implements Committer<Job, LoggedLane> {
   }
 
   /**
-   * A plain row replaces a write that came around the log, while a collection's rows merge with it. A job that is overtaken
-   * again and again commits in the end.
+   * Returns true if the batch must start again in case a write around the log has changed the key while it waited. A string
+   * or tombstone would replace that write, whereas the rows of a collection merge with it. After `RESTARTS_MAX` restarts the
+   * batch commits regardless, so that a stream of such writes cannot starve it.
    */
   mustNotUndo({ jobs }: LeaderBatch, { written }: KeyState): boolean {
     return written?.body !== undefined && jobs[0]!.restarts < RESTARTS_MAX;
@@ -52,14 +53,17 @@ export class LogCommitter implements Committer<Job, LoggedLane> {
       const error = thrown instanceof CodedError ? thrown : internalErrorOf(lane, 'commit', thrown);
       const isPartLost = states.some(({ written }) => written?.collection?.isLost);
       if (batch.jobs.length === 1 && !isPartLost) throw errorOfFetch(error);
-      // Each job gets a batch of its own, so that only the one that causes the error fails. A part that is unreadable
-      // here is fetched in that run.
+      // The jobs run again, each in a batch of its own, so that only the job that causes the error fails. If a part of a
+      // collection was unreadable on this node, that run fetches it from the other replicas.
       for (const job of batch.jobs) job.mode = 'long';
       return undefined;
     }
   }
 
-  /** The commit of this entry is the flush. The other owners have lent their partitions, and get them back only with the mark. */
+  /**
+   * Logs a transaction's flush, which takes effect when this entry commits. The other owners have lent their partitions for
+   * it. Each gets the mark in a delivery before its loans end, or it would serve the flushed keys again.
+   */
   #logFlush(lane: LoggedLane, flush: Flush | undefined): void {
     if (flush === undefined) return;
     const draft = this.#draft;
@@ -71,7 +75,7 @@ export class LogCommitter implements Committer<Job, LoggedLane> {
   }
 }
 
-/** Fallback nodes may hold a key that its replicas lack; see `deferred-deletes.ts`. */
+/** Remembers a delete that found no key, in case a fallback node holds the key and hands it back later (`deferred-deletes.ts`). */
 function deferDelete(lane: LoggedLane, { rowKey, policy, written }: KeyState): void {
   const hasFallbackNodes = !policy.strict && lane.topology.members.length > lane.n;
   if (written === undefined && hasFallbackNodes && lane.unseenWrites.mayExist)

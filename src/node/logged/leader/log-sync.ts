@@ -1,9 +1,10 @@
 /**
  * Tracks how much of a leader's log its own disk has fsynced. See "Power loss" in docs/internals/wide-requests.md.
  *
- * Under the durability `interval`, a power loss takes another tail from each disk. One log then still agrees with itself, but
- * two logs could each keep half of what they did together. So a leader syncs an entry before another group acts on it. One
- * copy of a committed entry is enough, because a replica that has lost power votes for no log below the highest (invariant 5).
+ * Under the durability `interval`, a power loss takes a different tail from each disk. One log is then still consistent, but
+ * the logs of two groups could each keep half of a loan or a transaction. So a leader fsyncs an entry before another group
+ * acts on it. One synced copy of a committed entry is enough, because a replica that has lost power polls all members, and
+ * votes for no log below the highest (invariant 5).
  */
 
 import { assert } from '../../../base/assert.ts';
@@ -12,9 +13,9 @@ import type { Draft } from './draft.ts';
 export class LogSync {
   readonly #draft: Draft;
   readonly #wake: () => void;
-  /** The entries up to here are synced. */
+  /** The index of the last entry that is known to be fsynced. */
   #index = 0;
-  /** `failed` is final: the engine has failed for good, so the leadership moves. */
+  /** The status `failed` is final. An engine does not recover from a failed fsync, so another member takes over the leadership. */
   #status: 'idle' | 'syncing' | 'failed' = 'idle';
 
   constructor(draft: Draft, wake: () => void) {

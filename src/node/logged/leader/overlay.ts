@@ -1,6 +1,7 @@
 /**
- * The rows that a leader has logged, until a majority of their replicas has stored them. Merged with a complete replica's
- * row, or with those of any majority, they give a key's latest version (invariant 6).
+ * The rows that a leader has logged, held in memory until a majority of their replicas has stored them. Uncommitted rows must
+ * not enter the key space, so later jobs see them here. Merged with the row of a complete replica, or with the rows of any
+ * majority, the overlay gives a key's latest version (invariant 6).
  */
 
 import { assert } from '../../../base/assert.ts';
@@ -12,28 +13,32 @@ import type { Row } from '../../../rows/row.ts';
 import type { PendingRows } from '../../execution/collections/collections.ts';
 import type { LoggedRow } from '../replica/entry.ts';
 
-/** As `derivedAt`: the row's transaction has waited since it read, so the stored row may have changed. It equals no count. */
+/** The `derivedAt` of a row whose batch has waited since it read the key. It equals no count, so the stored row is read again. */
 export const DERIVED_BEFORE_WAIT = -1;
 
 export interface OverlayRow {
   row: Row;
-  /** Its entry, or the first of those that commit together. */
+  /**
+   * The index of the entry with the key's latest row, or of the first entry of its series. A read of the row waits for its
+   * commit.
+   */
   index: number;
-  /** How many logged rows it stands for. */
+  /** The number of logged versions of the key that are not stable yet. The key leaves the overlay with the last of them. */
   count: number;
   /**
-   * Set if this leader derived the row from the key's latest version: `Replica.unloggedChanges` of its slot at that time,
-   * or `DERIVED_BEFORE_WAIT`. While the slot's count is unchanged, the stored row adds nothing, and the leader need not read it.
+   * Set if this leader derived the row from the key's latest version. It is the slot's `Replica.unloggedChanges` at that
+   * time, or `DERIVED_BEFORE_WAIT`. While that count is unchanged, no write around the log has reached the slot, so the
+   * leader need not read the stored row.
    *
-   * It is cleared once another group may write the key. A stalled disk keeps rows here for any length of time, and the
-   * leader would otherwise take this row for the latest when the key comes back.
+   * It is cleared once another group may write the key. A stalled disk keeps rows here for any length of time, and when the
+   * partition comes back, the leader would otherwise take this row for the latest and miss the other group's writes.
    */
   derivedAt: number | undefined;
 }
 
 export class Overlay implements PendingRows {
   #rows: Map<RowKey, OverlayRow> = new Map();
-  /** By the key of their head row. */
+  /** The keys of the collection parts in the overlay, by the key of their head row. */
   readonly #parts: Map<RowKey, Set<RowKey>> = new Map();
 
   get(rowKey: RowKey): OverlayRow | undefined {
@@ -71,7 +76,7 @@ export class Overlay implements PendingRows {
     for (const { rowKey, row } of rows) {
       const known = this.#rows.get(rowKey);
       assert(known !== undefined, 'every row that a majority may lack is in the overlay');
-      // If this is a borrowed row, it has been delivered, so its loan may end and the owner may write the key again.
+      // A borrowed row is removed when it has been delivered. Its loan may then end, and the owner may write the key again.
       if (known.row === row) known.derivedAt = undefined;
       if (--known.count > 0) continue;
       this.#rows.delete(rowKey);
@@ -93,7 +98,7 @@ export class Overlay implements PendingRows {
     }
   }
 
-  /** See `young-map.ts`. */
+  /** Replaces the map with a copy, which keeps its high turnover from burdening the garbage collector (`young-map.ts`). */
   renew(): void {
     this.#rows = youngCopy(this.#rows);
   }

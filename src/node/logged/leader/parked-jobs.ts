@@ -12,17 +12,17 @@ import type { GroupsContext } from '../context.ts';
 import { type LoanKey, loanKeyOf } from '../loan-key.ts';
 import type { Job } from './job.ts';
 
-/** The keys are checked for writes around the log at most so often, in milliseconds. */
+/** The interval at which `tick` looks for due jobs and for writes around the log, in milliseconds. */
 const checkEveryMs = 50;
 /**
- * So many keys are tried each second without a known change. An expiry is no write, and a write around the log may have
- * missed this replica.
+ * How many keys are woken each second without a known change. A job may be servable although the leader has seen no write:
+ * its key may have expired, or a write around the log may have missed this replica.
  */
 const retriesPerSecond = 20;
 
 interface WaitQueue {
   jobs: Set<Job>;
-  /** The greatest `since` so far. A job from an earlier leader may arrive with a lesser one. */
+  /** The greatest `since` in the queue. A job that was first parked by an earlier leader may arrive later with a smaller one. */
   latest: number;
   isSorted: boolean;
 }
@@ -30,7 +30,7 @@ interface WaitQueue {
 interface KeyQueues {
   readonly slot: number;
   readonly loanKey: LoanKey;
-  /** By `queueKey`. None is empty. */
+  /** The key's queues, by `JobWait.queueKey`. An empty queue is removed. */
   readonly queues: Map<string, WaitQueue>;
 }
 
@@ -51,17 +51,17 @@ export function hasFoundNothing({ wait, status, value }: Job): boolean {
 }
 
 export class ParkedJobs {
-  /** The jobs that have left the phase `parked` outside a batch. The executor puts them ahead of its queue. */
+  /** The jobs that were woken other than by a write of their batch. The executor runs them ahead of its queue. */
   readonly woken: Job[] = [];
   readonly #context: GroupsContext;
   readonly #byKey: Map<ByteString, KeyQueues> = new Map();
   readonly #keysByLoanKey: Map<LoanKey, Set<ByteString>> = new Map();
-  /** By partition: how many queued jobs await one of its keys, and can run only at the wide leader. */
+  /** For each partition, the number of queued jobs that await one of its keys and can run only at the wide leader. */
   readonly #wideWaits: Map<LoanKey, number> = new Map();
-  /** By key: the wall-clock time at which a job may find something without a write. */
+  /** For each key, the wall-clock time at which a job may find something without a write, as XREADGROUP with CLAIM does. */
   readonly #dueAt: Map<ByteString, number> = new Map();
   #latest = 0;
-  /** `Replica.unloggedCount` at the last check. */
+  /** The value of `Replica.unloggedCount` at the last check. */
   #unloggedCount: number;
   #checkAt = 0;
   #retryAt = 0;
@@ -80,8 +80,9 @@ export class ParkedJobs {
   }
 
   /**
-   * Returns true if the wide leader must keep the loan of a partition. A job with keys of several groups can wait only here. If the
-   * key that it awaits went back to its owner, the clients of only that key would follow, and take every element first.
+   * Returns true if the wide leader must keep the loan of a partition, because a job with keys of several groups awaits one
+   * of its keys. Such a job can wait only at the wide leader. If the partition went back to its owner, the clients that wait
+   * for that key alone would follow it, and would take every element before this job could see it.
    */
   needsLoanOf(loanKey: LoanKey): boolean {
     return this.#wideWaits.has(loanKey);
@@ -156,7 +157,7 @@ export class ParkedJobs {
     });
   }
 
-  /** An element for a node that is down would be lost. */
+  /** Returns false if a job's origin is down. Such a job is passed over, because an element popped for it would be lost. */
   #isReachable({ session: { node } }: Job): boolean {
     return node === this.#context.self || (node !== undefined && this.#context.links.isLive(node));
   }
@@ -170,15 +171,15 @@ export class ParkedJobs {
   }
 
   /**
-   * Yields the jobs that a batch should run after a write to a key, in the order in which they began to wait. The batch must run
-   * each before it asks for the next. A queue ends at the first job that finds nothing. It also ends at one that is handed back,
-   * which wakes the rest later.
+   * Yields the jobs that a batch should run after a write to a key, in the order in which they began to wait. The batch must
+   * run each job before it asks for the next. A queue ends at the first job that finds nothing. It also ends at a job that
+   * the batch hands back, because that job wakes the rest when it runs in a later batch.
    *
-   * The queues are merged, because jobs of different queues can compete: consumers of one stream with and without CLAIM do.
-   * @param tried the jobs that have run since the batch's last write. One that awaits many keys would otherwise run for each.
+   * The queues are merged, because jobs of different queues can compete, as consumers of one stream with and without CLAIM do.
+   * @param tried the jobs that have run since the batch's last write. A job that awaits many keys would otherwise run for each.
    */
   *waitersOf(key: ByteString, batch: RunningBatch, tried: ReadonlySet<Job>): Generator<Job, void, void> {
-    // The earliest job is last.
+    // The cursors are sorted so that `pop` takes the job that has waited longest.
     const cursors: Cursor[] = this.#queuesOf(key)
       .map((rest) => ({ job: rest.next().value!, rest }))
       .sort((a, b) => sinceOf(b.job) - sinceOf(a.job));
@@ -208,7 +209,7 @@ export class ParkedJobs {
     } else job.wait!.isOutdated = true;
   }
 
-  /** Has the first unserved job of each queue of a key run again. If that is served, the next ones follow it. */
+  /** Wakes the first unserved job in each queue of a key. If that job is served, its batch goes on with the jobs behind it. */
   wakeFirst(key: ByteString): void {
     const heads: Job[] = [];
     for (const jobs of this.#queuesOf(key)) {
@@ -222,7 +223,7 @@ export class ParkedJobs {
     for (const job of heads.sort((a, b) => sinceOf(a) - sinceOf(b))) this.#wake(job);
   }
 
-  /** Wakes the keys of some partitions. If another leader now serves those, all their jobs are returned, one after the other. */
+  /** Wakes the jobs of some partitions, by default of all. If another leader now serves one, its jobs are returned one by one. */
   wakePartitions(loanKeys: Iterable<LoanKey> = this.#keysByLoanKey.keys()): void {
     for (const loanKey of loanKeys)
       for (const key of this.#keysByLoanKey.get(loanKey) ?? []) this.wakeFirst(key);

@@ -1,21 +1,23 @@
 /**
- * Bounds the receipts of a group, which every replica holds until their origin acknowledges them.
+ * Bounds the receipts of a group, which every replica holds in memory until their origin acknowledges them.
  *
- * The origins that hold any have equal shares, so one that has died blocks no other. While its share is used up, the leader
- * refuses an origin's requests. The origin sends them again, and with them acknowledges the results that have arrived since.
+ * The origins that hold receipts have equal shares of the budget, so an origin that has died blocks no other. While an
+ * origin's share is used up, the leader refuses its requests. The origin sends them again, and in the same message
+ * acknowledges the results that have arrived since.
  *
- * A request is refused only for the receipts of earlier ones. An origin acknowledges its results in order, apart from a
+ * Only the receipts of earlier requests count against a request. An origin acknowledges its results in order, apart from a
  * limited number of exceptions, so the receipts of later requests may stay until this one has run. If those counted, the
  * request would wait for receipts that wait for it.
  *
- * Any number of jobs may wait for their rows at once, and have no receipts meanwhile. `Draft.checkReply` therefore asks again.
+ * Any number of jobs may pass this check and then wait for their rows, while they have no receipts yet. Together they could
+ * exceed the budget, so `Draft.checkReply` checks each of them again when its reply is known.
  */
 
 import { assert } from '../../../base/assert.ts';
 import { sharedWriteCountOf } from '../../execution/transactions/write-many.ts';
 import type { Job, OriginSession } from './job.ts';
 
-/** Smaller replies are not counted, because `limits.requestsMax` bounds them. */
+/** Smaller replies are not counted, because `limits.requestsMax` already bounds their total size. */
 const countedBytesMin = 256;
 const groupBytesMaxDefault = 64 * 1024 * 1024;
 
@@ -27,7 +29,7 @@ interface Held {
 
 export class ReceiptBudget {
   readonly #bytesMax: number;
-  /** The origins that hold any. */
+  /** The origins that hold at least one counted receipt. */
   readonly #origins: Map<OriginSession, Held> = new Map();
 
   constructor(bytesMax: number = groupBytesMaxDefault) {
@@ -64,12 +66,12 @@ export class ReceiptBudget {
     this.#origins.delete(session);
   }
 
-  /** Returns true if a job that has run may keep a reply of so many bytes. */
+  /** Returns true if a job that has run may keep a reply of this size. */
   hasRoomFor({ session, number }: Job, bytes: number): boolean {
     return bytes < countedBytesMin || number <= (this.#numberThatFills(session) ?? number);
   }
 
-  /** Returns the jobs that must not run now. A SET has no reply to keep. */
+  /** Returns the jobs that the leader must refuse now. A plain SET is never among them, because its receipt holds no value. */
   excessOf(jobs: readonly Job[]): readonly Job[] {
     if (this.#origins.size === 0 || jobs.length === 0) return [];
     const limits: Map<OriginSession, number> = new Map();
@@ -88,7 +90,7 @@ export class ReceiptBudget {
     );
   }
 
-  /** Returns the lowest request number up to which an origin's receipts use up its share, if they do. */
+  /** Returns the number of the request whose receipt fills the origin's share, or undefined if the share is not full. */
   #numberThatFills(session: OriginSession): number | undefined {
     const held = this.#origins.get(session);
     const shareBytes = this.#bytesMax / this.#origins.size;

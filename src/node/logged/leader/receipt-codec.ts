@@ -1,9 +1,9 @@
 /**
  * Encodes results as receipts, and decodes them at a new leader.
  *
- * A large result is divided among continued entries, so that no frame or write batch holds all of it. Each fragment is a result
- * of that request with the status `unkept` and the value `[count of fragments, bytes]`. A node of 0.4.0, or one that lacks a
- * fragment, therefore still knows that the request has run.
+ * A large result is split among continued entries, so that no frame or write batch holds all of it. Each fragment is itself a
+ * result of that request, with the status `unkept` and the value `[count of fragments, bytes]`. A leader that lacks a
+ * fragment therefore still knows that the request has run, and does not run it again.
  */
 
 import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
@@ -31,7 +31,7 @@ export function takeReceipts(session: OriginSession): Receipts {
     writeResult(resultWriter, result);
   }
   session.unlogged = [];
-  // The shared writer must not keep the memory of a large reply.
+  // A large result takes the writer's buffer with it, because the shared writer would otherwise keep that memory for good.
   const results = resultWriter.length > LARGE_BYTES ? resultWriter.take() : slab.copy(resultWriter.view());
   return { origin, lowest, highest, floor, open, results };
 }
@@ -52,8 +52,8 @@ export function receiptFragmentsOf(origin: number, result: Result, fragmentBytes
 }
 
 /**
- * Returns the results in the receipts of one origin. A result with a missing fragment is `unkept`, without a value. That is
- * not asserted against, because the receipts come from peers and from the disk.
+ * Returns the results in the receipts of one origin. A result with a missing fragment has the status `unkept` and no value. A
+ * missing fragment fails no assertion, because the receipts come from peers and from a disk that may be damaged.
  */
 export function resultsOf(receipts: readonly Receipts[]): Iterable<Result> {
   const found: Map<number, Result> = new Map();

@@ -1,8 +1,8 @@
 /**
- * Bounds the large replies to reads that a leader builds and holds. The origin cannot know the size of a reply, so it sends
- * every read at once. A leader that has too many replies undelivered returns such a read, and its origin sends it again
- * under its own budget for large values (`execution/admission/large-requests.ts`). The read thus waits where it holds
- * no memory and uses no timeout, and a read with a small reply never waits.
+ * Bounds the large replies to reads that a leader builds and holds. An origin cannot know the size of a reply in advance, so
+ * it sends every read at once. If too many large replies are unacknowledged, the leader returns the next such read. The
+ * origin sends it again under its own budget for large values (`execution/admission/large-requests.ts`). The read thus waits
+ * at the origin, where it holds no memory and does not use up its timeout. A read with a small reply never waits.
  */
 
 import type { Replica } from '../../../replica/replica.ts';
@@ -15,16 +15,16 @@ import { FETCH_STRING_NAME } from '../../execution/transactions/fetch-string.ts'
 import type { Job, OriginSession } from './job.ts';
 
 const heldBytesMaxDefault = 16 * 1024 * 1024;
-/** A reply that is being built in steps has no size yet, so only so many may be. */
+/** The limit on batches that build their replies in steps. Those replies have no size yet, so the budget cannot count them. */
 const pausedBatchesMax = 2;
-/** The replies to an origin that has been silent for longer, in milliseconds, no longer delay the reads of the others. */
+/** Replies to an origin that has been silent for this long stop counting, so that a dead origin blocks no reads of the others. */
 const silentMsMax = 2000;
 
 export class ReplyBudget {
   readonly #bytesMax: number;
   /** The sizes of the large replies that each origin has not acknowledged, by request number. */
   readonly #held: Map<OriginSession, Map<number, number>> = new Map();
-  /** The job that `checkRow` saw last, and the bytes of its rows. */
+  /** The job of the last call of `checkRow`. `#readBytes` is the size of the rows that this job has read so far. */
   #reader: Job | undefined = undefined;
   #readBytes = 0;
 
@@ -32,10 +32,10 @@ export class ReplyBudget {
     this.#bytesMax = bytesMax;
   }
 
-  /** Counts the reply to a read without a receipt. @throws ReturnedRequest */
+  /** Counts the reply to a read without a receipt. @throws ReturnedRequest if the reply is large and the budget is used up */
   add(job: Job, reply: UpdateReply): void {
     const bytes = bytesOfReply(reply);
-    // The leader answers such a read with an error instead.
+    // A large string is not counted if the read accepts only a small one, because the leader replies with an error instead.
     if (bytes <= LARGE_BYTES || (job.attempt.isSmallOnly && reply instanceof Uint8Array)) return;
     const { session, number } = job;
     const held = this.#held.get(session) ?? new Map<number, number>();
@@ -45,9 +45,9 @@ export class ReplyBudget {
   }
 
   /**
-   * Call it before a reply that may be large is built.
-   * @param pausedCount the batches that work in steps, if the job is about to join them
-   * @throws ReturnedRequest
+   * Call it before a job builds a reply that may be large.
+   * @param pausedCount the number of batches that work in steps, if the job is about to join them
+   * @throws ReturnedRequest if the budget is used up, and the origin allows the read to be deferred
    */
   checkRoom({ attempt }: Job, pausedCount = 0): void {
     if (attempt.mayDefer !== true) return;
@@ -56,8 +56,8 @@ export class ReplyBudget {
   }
 
   /**
-   * Call it before a job reads a row. While the budget is used up, a read of large rows is returned without that work.
-   * @throws ReturnedRequest
+   * Call it before a job reads a row. While the budget is used up, a read of large rows is returned before it loads them.
+   * @throws ReturnedRequest as `checkRoom` does
    */
   checkRow(job: Job, replica: Replica, rowKey: RowKey): void {
     if (job.attempt.mayDefer !== true || this.#held.size === 0) return;
@@ -65,7 +65,7 @@ export class ReplyBudget {
     this.#reader = job;
     this.#readBytes += replica.sizeOf(rowKey);
     const isLarge = this.#readBytes > LARGE_BYTES && !job.attempt.isSmallOnly;
-    // The row of a chunked string is small.
+    // A chunked string has a small head row and a large reply, so the size of the row says nothing about it.
     if (isLarge || job.operation.operation === FETCH_STRING_NAME) this.checkRoom(job);
   }
 

@@ -1,6 +1,7 @@
 /**
- * Tells an origin what its reply must wait for (`origin/write-quorum.ts`). Only the leader knows which keys a transaction has
- * written, and under which policies.
+ * Tells an origin which replicas must have applied a transaction before the client gets its reply (`origin/write-quorum.ts`).
+ * The commit is not enough if a key's W exceeds a majority, or if its reads bypass the log. Only the leader knows which keys
+ * a transaction has written, and under which policies.
  */
 
 import { hasUnloggedQuorumReads, quorumOf } from '../../../policy/policy.ts';
@@ -19,7 +20,8 @@ export function setStatus(draft: Draft, job: Job, view: TransactionView): void {
   const { policy } = job.operation;
   const wMax = Math.max(policy.w, (n >> 1) + 1);
   let hasConditions = view.hasWritten && hasUnloggedQuorumReads(policy, n);
-  // The policy in a key's state may be that of an earlier job of the batch.
+  // The transaction is asked for each key's policy, because the one in the key's state may be that of an earlier job of the
+  // batch.
   for (const { key } of view.changed) hasConditions ||= transaction.usedPolicyOf(key).w > wMax;
   for (const state of view.touched)
     hasConditions ||=
@@ -30,8 +32,8 @@ export function setStatus(draft: Draft, job: Job, view: TransactionView): void {
 }
 
 /**
- * Returns true if some of a key's replicas may lack a row on which the job's reply depends. A row leaves the overlay once a
- * majority has it, so a DEL that finds nothing counts too: a larger W may still lack the tombstone.
+ * Returns true if some replicas of a key may lack a row on which the job's reply depends. A DEL that finds nothing counts
+ * too. An earlier tombstone leaves the overlay once a majority has it, so fewer than W replicas may have it yet.
  */
 function isPending({ overlay }: Draft, { deletedUnseen }: TransactionView, state: KeyState): boolean {
   return (
@@ -42,9 +44,9 @@ function isPending({ overlay }: Draft, { deletedUnseen }: TransactionView, state
 }
 
 /**
- * A key that the job has not changed counts too, if its row is pending. A DEL may have found the key absent only because of a
- * tombstone that is not yet delivered, and a quorum read after the reply would then find the key. The W of such a key is not
- * required, because the job may just have read it.
+ * Returns what the origin must wait for. A key that the job has not changed counts too, if its row is pending. For example, a
+ * DEL may have found the key absent only because of a tombstone that is not yet delivered, and a quorum read after the reply
+ * would still find the key. The origin waits only briefly for the W of such a key, because the job may just have read it.
  */
 function conditionsOf(draft: Draft, job: Job, view: TransactionView): ReplyConditions {
   const { environment, replica } = draft;

@@ -3,10 +3,10 @@
 import { CodedError } from '../../../base/errors.ts';
 import type { NodeContext } from '../../runtime/context.ts';
 
-/** The higher limit needs enough memory. */
+/** The higher limit applies only to a node whose memory for the indexes of collections is at least four times as large. */
 const bytesMax = { lower: 32 * 1024 * 1024, higher: 64 * 1024 * 1024 } as const;
 
-/** @throws CodedError if a command may not rewrite so many bytes */
+/** @throws CodedError if `bytes` exceeds the limit */
 export function checkRewrittenBytes({ limits }: NodeContext, bytes: number): void {
   if (bytes <= bytesMax.lower) return;
   const hasMemory = (limits.parts?.indexBytesMax ?? Number.POSITIVE_INFINITY) >= 4 * bytesMax.higher;

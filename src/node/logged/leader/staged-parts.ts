@@ -1,10 +1,11 @@
 /**
- * Writes the parts of a new large collection ahead of its log entry. No reader sees them until a head row names
- * their series, so the entry, which has only that row, still commits the collection atomically. An entry with all
- * parts would be limited in size (`rewrite-limit.ts`), and every replica would store them twice.
+ * Writes the parts of a new large collection directly to the replicas, ahead of its log entry. An entry with all parts would
+ * be limited in size (`rewrite-limit.ts`), and every replica would store the parts twice. No reader sees them until a head
+ * row names their series, so the entry, which holds only that row, still commits the collection atomically.
  *
- * If the entry never commits, `part-cleaner.ts` deletes the parts once they are behind the horizon. The horizon cannot
- * pass an entry that a replica has accepted, and `batch.ts` logs none whose rows are nearly that old.
+ * If the entry never commits, `part-cleaner.ts` deletes the parts once they are behind the horizon. It cannot delete those of
+ * an entry that commits later: the horizon does not pass an entry that a replica has accepted, and `batch.ts` logs no entry
+ * whose rows are nearly that old.
  */
 
 import { CodedError } from '../../../base/errors.ts';
@@ -14,19 +15,19 @@ import { backgroundConcurrency } from '../../runtime/in-flight-requests.ts';
 import type { LoggedLane } from '../dependencies.ts';
 import type { LoggedRow } from '../replica/entry.ts';
 
-/** The most parts, and about the most bytes, in flight. */
+/** The limits on the parts in flight. The last part of a window may exceed the limit in bytes. */
 const windowRows = 64;
 const windowBytes = 512 * 1024;
 
-/** Returns true if a write has so many new parts that staging is worth its round trips. */
+/** Returns true if a write has enough new parts for staging to be worth its round trips. */
 export function isWorthStaging({ limits }: LoggedLane, partCount: number): boolean {
   return partCount > (limits.parts?.unstagedPartsMax ?? 256);
 }
 
 /**
- * Stores parts on a majority of the replicas, and on at least `w`.
- * @param deadline returns the batch's current one
- * @throws CodedError with the outcome `fail`
+ * Stores parts on a majority of the replicas, and on at least `w` of them.
+ * @param deadline returns the batch's deadline, which may be extended meanwhile
+ * @throws CodedError with the outcome `fail`, because no reader sees the parts without their entry
  */
 export function* stageParts(
   lane: LoggedLane,

@@ -10,9 +10,9 @@ export class KeyWakeups implements Wakeups<Job> {
   readonly #parked: ParkedJobs;
   readonly #batch: RunningBatch;
   readonly #keys: Set<ByteString> = new Set();
-  /** The jobs that have run since the last write. */
+  /** The parked jobs that have run since the batch's last write. Running them again would find nothing new. */
   readonly #tried: Set<Job> = new Set();
-  /** The key that is being served, which is no longer in `#keys`. A job that writes it adds it again. */
+  /** The key whose jobs are being run. It has left `#keys`, so a job that writes it again gives it another turn. */
   #current: { readonly key: ByteString; readonly waiters: Iterator<Job, void> } | undefined = undefined;
 
   constructor(parked: ParkedJobs, batch: RunningBatch) {

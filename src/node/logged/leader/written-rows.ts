@@ -18,8 +18,9 @@ import { checkRewrittenBytes } from './rewrite-limit.ts';
 import { isWorthStaging, stageParts } from './staged-parts.ts';
 
 /**
- * @param deadline returns the batch's current one
- * @throws CodedError
+ * Returns the rows of the keys that a batch has written. Each is later than the key's previous version (invariant 7).
+ * @param deadline returns the batch's deadline, which may be extended meanwhile
+ * @throws CodedError if the clock is wrong, the rows are too large, or parts cannot be staged
  */
 export function* rowsOfWrites(
   lane: LoggedLane,
@@ -89,6 +90,7 @@ function* rowsOfCollection(
   for (const [key, row] of changed)
     rows.push({ rowKey: key, row, base: bases.get(key), isSiteRow: lane.scope === 'site' });
   if (!isNew || !isWorthStaging(lane, rows.length - 1)) return rows;
+  // The parts go to the replicas directly, and only the head row, which is the last, goes into the entry.
   lane.collections.evict(rowKey);
   yield* stageParts(lane, rows.slice(0, -1), policy.w, deadline);
   return rows.slice(-1);
