@@ -9,10 +9,13 @@ import { BATCH_OPERATIONS_MAX, LIST_LIMIT_MAX, QUERIES } from '../../../src/http
 const page = readFileSync(new URL('../../../docs/reference/http.md', import.meta.url), 'utf8');
 
 test('the table of errors in docs/reference/http.md matches the code', () => {
-  const documented = page.split('\n').filter((line) => /^\| [45]\d\d \| /.test(line));
-  const known = Object.entries(PROBLEM_KINDS).map(([code, { status, title, retryable }]) => {
-    return `| ${status} | \`${code}\` | ${title} | ${retryable ? 'yes' : 'no'} |`;
-  });
+  const rows = [...page.matchAll(/^\| ([45]\d\d) \| (.*) \| (.*) \|$/gm)];
+  const documented = rows.flatMap(([, status, codes, retryable]) =>
+    codes!.split(', ').map((code) => `${status} ${code} ${retryable}`),
+  );
+  const known = Object.entries(PROBLEM_KINDS).map(
+    ([code, { status, retryable }]) => `${status} \`${code}\` ${retryable ? 'yes' : 'no'}`,
+  );
   assert.deepEqual(documented.toSorted(), known.toSorted());
 });
 
