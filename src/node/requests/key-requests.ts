@@ -24,8 +24,8 @@ import type { ReadBarrier } from '../api/read-barrier.ts';
 import type { RequestGate } from '../cluster/policies/request-gate.ts';
 import type { KeyEvents } from '../services/events/key-events.ts';
 import type { TrackingHandler } from '../services/tracking/tracking-handler.ts';
-import type { Lanes } from './lanes.ts';
-import type { Jobs } from './services.ts';
+import type { Lanes } from '../assembly/lanes.ts';
+import type { Jobs } from '../assembly/services.ts';
 
 export class KeyRequests {
   readonly #node: KeysApi;
