@@ -89,7 +89,7 @@ export const COLLECTION_MUTANTS: readonly Mutant[] = [
       {
         file: 'src/node/execution/collections/part-fetch.ts',
         original: '!this.#cached.collection.hasPart(element, timestamp)',
-        mutated: '!this.#lane.replica.holdsTimestamp(this.#head.rowKey + element, timestamp)',
+        mutated: '!this.#lane.node.replica.holdsTimestamp(this.#head.rowKey + element, timestamp)',
       },
     ],
   },

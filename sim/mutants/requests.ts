@@ -57,7 +57,7 @@ export const REQUEST_MUTANTS: readonly Mutant[] = [
       { file: 'src/node/leaderless/quorum/quorum-read.ts', original: 'this.#repairAfter();', mutated: '' },
       {
         file: 'src/node/leaderless/quorum/quorum-read.ts',
-        original: 'if (isTooFarAhead(lane, timestamp)) return;',
+        original: 'if (isTooFarAhead(lane.node, timestamp)) return;',
         mutated: 'return;',
       },
     ],

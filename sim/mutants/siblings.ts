@@ -34,7 +34,7 @@ export const SIBLING_MUTANTS: readonly Mutant[] = [
       {
         file: 'src/node/execution/versions/vector-pruning.ts',
         original: 'const horizon = replica.horizons.horizonOf(partition);',
-        mutated: 'const horizon = lane.wall() - 1;',
+        mutated: 'const horizon = lane.node.wall() - 1;',
       },
     ],
   },
@@ -105,7 +105,7 @@ export const SIBLING_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'src/node/leaderless/writes.ts',
-        original: 'plan.selfIsReplica && !lane.readiness.mayServeRead(slot, false)',
+        original: 'plan.selfIsReplica && !lane.node.readiness.mayServeRead(slot, false)',
         mutated: 'false',
       },
     ],

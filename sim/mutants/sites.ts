@@ -12,7 +12,7 @@ export const SITE_MUTANTS: readonly Mutant[] = [
     description: 'linearizable keys are decided by a majority of the own site',
     patches: [
       {
-        file: 'src/node/assembly/lanes.ts',
+        file: 'src/node/requests/lane-choice.ts',
         original: "scopeOf(clusterLane, policy) === 'site'",
         mutated: 'true',
       },

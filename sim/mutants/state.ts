@@ -60,7 +60,7 @@ export const STATE_MUTANTS: readonly Mutant[] = [
     'served-without-state',
     'a node that knows neither users nor policies serves clients',
     'src/node/assembly/lifecycle.ts',
-    '(jobs.state.hasState ? undefined :',
+    '(services.state.hasState ? undefined :',
     '(true ? undefined :',
   ),
   mutant(

@@ -35,9 +35,9 @@ export const TRACKING_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'src/node/assembly/row-changes.ts',
-        original: 'if (jobs.tracking.isWanted) jobs.tracking.rowChanged(rowKey, isDeleted);',
+        original: 'if (services.tracking.isWanted) services.tracking.rowChanged(rowKey, isDeleted);',
         mutated:
-          'if (jobs.tracking.isWanted && shared.inFlight.unanswered > 0) jobs.tracking.rowChanged(rowKey, false);',
+          'if (services.tracking.isWanted && shared.inFlight.unanswered > 0) services.tracking.rowChanged(rowKey, false);',
       },
     ],
   },

@@ -6,10 +6,10 @@
 import type { NodeId } from '../../ports/transport.ts';
 import type { NodePorts } from '../api/options.ts';
 import type { Lanes } from './lanes.ts';
-import type { Jobs } from './services.ts';
+import type { Services } from './services.ts';
 import type { SharedParts } from './shared-parts.ts';
 
-/** With more unanswered requests than this, background jobs that have no work in progress get fewer ticks. */
+/** With more unanswered requests than this, services that have no work in progress get fewer ticks. */
 const busyRequestsMin = 4;
 const busyBackgroundTickMs = 25;
 /** See `isLoaded`. */
@@ -19,19 +19,19 @@ export class NodeLoop {
   readonly #ports: NodePorts;
   readonly #shared: SharedParts;
   readonly #lanes: Lanes;
-  readonly #jobs: Jobs;
+  readonly #services: Services;
   readonly #watermarkOf: (member: NodeId) => number;
   /** True while an iteration ends. Its messages are sent at that end, and need no further iteration. */
   #isAboutToSend = false;
   /** Monotonic milliseconds. */
   #backgroundTickedAt = 0;
 
-  constructor(ports: NodePorts, shared: SharedParts, lanes: Lanes, jobs: Jobs) {
+  constructor(ports: NodePorts, shared: SharedParts, lanes: Lanes, services: Services) {
     this.#ports = ports;
     this.#shared = shared;
     this.#lanes = lanes;
-    this.#jobs = jobs;
-    this.#watermarkOf = (member) => jobs.reporter.hintsClosedUpToOf(member);
+    this.#services = services;
+    this.#watermarkOf = (member) => services.reporter.hintsClosedUpToOf(member);
   }
 
   /** Schedules the end of an iteration, unless the messages of this one are about to be sent. */
@@ -46,7 +46,7 @@ export class NodeLoop {
     const lanes = this.#lanes;
     const { clusterLane } = lanes;
     const { groups } = clusterLane;
-    const jobs = this.#jobs;
+    const services = this.#services;
     const now = this.#ports.clock.monotonic();
 
     // Requests and links are ticked in every state, even during an upgrade.
@@ -55,21 +55,26 @@ export class NodeLoop {
     // Both clocks are read together. Otherwise a slow step above would look like a jump of the wall clock.
     links.tick(shared.now(), shared.wall(), replica.flushes);
     detours.tick(now);
-    if (jobs.upgrade.isPending) {
+    if (services.upgrade.isPending) {
       this.#tickDuringUpgrade(now);
       return;
     }
 
     // These parts receive every tick, even under load.
-    clusterLane.throttle.tick(now, this.#ports.eventLoop.lateMs ?? 0, lanes.waiting, jobs.hasManyTombstones);
+    clusterLane.node.throttle.tick(
+      now,
+      this.#ports.eventLoop.lateMs ?? 0,
+      lanes.waiting,
+      services.hasManyTombstones,
+    );
     // These four spend from one budget. The sweep goes last, because the others soon wait for their writes.
-    jobs.reaper.tick(now);
-    jobs.abandoned.tick(now);
-    jobs.cleaner.tick();
-    jobs.sweep.tick(now);
+    services.reaper.tick(now);
+    services.abandoned.tick(now);
+    services.cleaner.tick();
+    services.sweep.tick(now);
     lanes.scans.tick();
-    jobs.expiries.tick(now);
-    jobs.evictor.onTick(now);
+    services.expiries.tick(now);
+    services.evictor.onTick(now);
     const isBusy = lanes.waiting > busyRequestsMin;
     replica.tick(isBusy);
     groups.onTick(now);
@@ -79,56 +84,57 @@ export class NodeLoop {
     this.#tickBackground(now);
   }
 
-  /** Ticks the remaining jobs. Under load they receive fewer ticks, unless one has work in progress. */
+  /** Ticks the remaining services. Under load they receive fewer ticks, unless one has work in progress. */
   #tickBackground(now: number): void {
     const shared = this.#shared;
     const { links } = shared;
     const lanes = this.#lanes;
     const { clusterLane } = lanes;
-    const jobs = this.#jobs;
+    const services = this.#services;
     if (lanes.siteLane !== undefined) clusterLane.interSiteRoundTripMs = links.interSiteRoundTripMs;
     // A departing node starts no background work. It only waits for the remaining members to adopt the epoch.
-    const { isDeparting } = jobs.topologyHandler;
-    for (const listener of isDeparting ? [jobs.topologyHandler] : jobs.listeners) listener.tick?.(now);
+    const { isDeparting } = services.topologyHandler;
+    for (const listener of isDeparting ? [services.topologyHandler] : services.listeners)
+      listener.tick?.(now);
     if (isDeparting) return;
-    jobs.agreement.advance();
-    jobs.reporter.tick(now);
+    services.agreement.advance();
+    services.reporter.tick(now);
     const time = shared.wall() + shared.identity.offset.ms;
-    clusterLane.unseenWrites.tick(now, time, this.#watermarkOf, shared.self);
-    jobs.rowRepairer.tick(now);
+    clusterLane.node.unseenWrites.tick(now, time, this.#watermarkOf, shared.self);
+    services.rowRepairer.tick(now);
   }
 
   /** Runs only what starts the node, or removes a dead member. */
   #tickDuringUpgrade(now: number): void {
     const { replica } = this.#shared;
-    const jobs = this.#jobs;
+    const services = this.#services;
     replica.tick(false);
     for (const part of [
-      jobs.diskLoss,
-      jobs.state,
-      jobs.policyHandler,
-      jobs.topologyHandler,
-      jobs.reporter,
-      jobs.upgrade,
+      services.diskLoss,
+      services.state,
+      services.policyHandler,
+      services.topologyHandler,
+      services.reporter,
+      services.upgrade,
     ])
       part.tick(now);
-    jobs.agreement.advance();
+    services.agreement.advance();
   }
 
   /** True if no work depends on ticks, so that they may be less frequent. */
   get isQuiet(): boolean {
     const { inFlight } = this.#shared;
     const { groups } = this.#lanes.clusterLane;
-    const jobs = this.#jobs;
+    const services = this.#services;
     const isIdle = inFlight.unanswered + inFlight.answered === 0;
     return (
       isIdle &&
       groups.isQuiet &&
-      jobs.evictor.isQuiet &&
-      jobs.sweep.isQuiet &&
-      jobs.reaper.isQuiet &&
-      jobs.abandoned.isQuiet &&
-      jobs.cleaner.isIdle &&
+      services.evictor.isQuiet &&
+      services.sweep.isQuiet &&
+      services.reaper.isQuiet &&
+      services.abandoned.isQuiet &&
+      services.cleaner.isIdle &&
       this.#isBackgroundQuiet
     );
   }
@@ -138,16 +144,16 @@ export class NodeLoop {
     return this.#lanes.waiting >= loadedRequestsMin;
   }
 
-  /** True if none of the jobs that `#tickBackground` drives has work in progress that needs every tick. */
+  /** True if none of the services that `#tickBackground` drives has work in progress that needs every tick. */
   get #isBackgroundQuiet(): boolean {
-    const jobs = this.#jobs;
+    const services = this.#services;
     return (
-      jobs.snapshots.local.isIdle &&
-      jobs.repair.isQuiet &&
-      jobs.state.isQuiet &&
-      jobs.policyHandler.isQuiet &&
-      jobs.topologyHandler.isQuiet &&
-      jobs.rebalancing.isQuiet
+      services.snapshots.local.isIdle &&
+      services.repair.isQuiet &&
+      services.state.isQuiet &&
+      services.policyHandler.isQuiet &&
+      services.topologyHandler.isQuiet &&
+      services.rebalancing.isQuiet
     );
   }
 
@@ -157,38 +163,38 @@ export class NodeLoop {
     const lanes = this.#lanes;
     const { clusterLane, siteLane, sites } = lanes;
     const { groups } = clusterLane;
-    const jobs = this.#jobs;
+    const services = this.#services;
     this.#isAboutToSend = true;
 
     // Parts that have collected work run it, and add to the write batch and the frames.
-    clusterLane.steps.endIteration();
-    jobs.state.endIteration();
-    jobs.policyHandler.endIteration();
-    jobs.evictor.endIteration();
+    clusterLane.node.steps.endIteration();
+    services.state.endIteration();
+    services.policyHandler.endIteration();
+    services.evictor.endIteration();
     clusterLane.endIteration();
     siteLane?.endIteration();
     lanes.scans.advanceScans();
     // Peer records must be in the same write batch as the rows that advanced them.
-    jobs.diskLoss.endIteration();
-    jobs.hints.endIteration();
-    jobs.topologyHandler.endIteration();
-    jobs.agreement.advance();
+    services.diskLoss.endIteration();
+    services.hints.endIteration();
+    services.topologyHandler.endIteration();
+    services.agreement.advance();
     // The logs run after the steps that submit requests, so that one entry holds all of them.
     groups.run();
-    jobs.pubsub.endIteration();
+    services.pubsub.endIteration();
     clusterLane.collections.endIteration();
     siteLane?.collections.endIteration();
-    jobs.snapshots.endIteration();
+    services.snapshots.endIteration();
 
     // The logs send after the commit, because an engine that needs no fsync has then already stored their entries.
     replica.commit();
     groups.send();
     // A log with one member commits as it sends, which may apply a flush.
-    jobs.tracking.endIteration();
+    services.tracking.endIteration();
     // Blocked clients and caches are notified when a row is stored, which would otherwise wait for a tick.
     // The size limit also counts only stored rows.
-    const isWatched = jobs.pubsub.hasNodeTopics || jobs.tracking.isWanted;
-    if ((isWatched && !this.isLoaded) || clusterLane.capacity.isNearlyFull) replica.submitDeferred();
+    const isWatched = services.pubsub.hasNodeTopics || services.tracking.isWanted;
+    if ((isWatched && !this.isLoaded) || clusterLane.node.capacity.isNearlyFull) replica.submitDeferred();
 
     // The frames leave last. A read that starts afterwards must not join one whose messages have been sent.
     clusterLane.quorums.reads.stopSharing();

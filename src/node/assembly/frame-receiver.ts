@@ -26,7 +26,7 @@ export interface ReceiverContext extends NodeContext {
 /** The recipients of frames and their header events. */
 export interface FrameListeners {
   readonly transport: Transport;
-  readonly dispatcher: MessageHandler<Link>;
+  readonly inbox: MessageHandler<Link>;
   readonly topology: TopologyHandler;
   readonly handlers: readonly NodeListener[];
 }
@@ -45,7 +45,7 @@ export class FrameReceiver {
     const { links, inFlight, counters, now } = this.#context;
     const link = links.get(peer);
     if (link === undefined) return;
-    const { dispatcher, topology, handlers } = this.#listeners;
+    const { inbox, topology, handlers } = this.#listeners;
     try {
       checkFrame(frame);
       if (!link.frameOrder.accept(frame)) {
@@ -59,7 +59,7 @@ export class FrameReceiver {
         for (const handler of handlers) handler.framesLost?.(link);
         if (!link.frameOrder.isFirst || link.frameOrder.hasRestarted) inFlight.framesLost(peer);
       }
-      decodeMessages(frame, link, dispatcher);
+      decodeMessages(frame, link, inbox);
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
       this.reject(peer, error);

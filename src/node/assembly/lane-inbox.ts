@@ -16,48 +16,48 @@ import { checkFlushMark, KeyspaceResponder } from '../services/keyspace/keyspace
 import type { LocalScans } from '../services/keyspace/local-scans.ts';
 import type { NodeLane } from './lane.ts';
 import type { Lanes } from './lanes.ts';
-import type { Jobs } from './services.ts';
+import type { Services } from './services.ts';
 
 /**
- * Returns the dispatcher of the cluster's lane, through which the site lane's dispatcher is reached.
+ * Returns the inbox of the cluster's lane, through which the site lane's inbox is reached.
  * @param startSiteLane see `Lifecycle.startSiteLane`
  */
-export function makeDispatcher(
+export function makeInbox(
   lanes: Lanes,
-  jobs: Jobs,
+  services: Services,
   startSiteLane: () => NodeLane,
 ): MessageHandler<Link> {
   const { clusterLane, scans } = lanes;
-  let siteDispatcher: MessageDispatcher | undefined;
-  const inSite = (): MessageDispatcher => {
+  let siteInbox: LaneInbox | undefined;
+  const inSite = (): LaneInbox => {
     const siteLane = startSiteLane();
-    siteDispatcher ??= new MessageDispatcher(siteLane, {
+    siteInbox ??= new LaneInbox(siteLane, {
       scans,
       handlers: lanes.siteHandlers,
       onHandoff: () => {},
       inSite: undefined,
     });
-    return siteDispatcher;
+    return siteInbox;
   };
-  return new MessageDispatcher(clusterLane, {
+  return new LaneInbox(clusterLane, {
     scans,
-    handlers: jobs.clusterHandlers,
-    onHandoff: (slot) => jobs.hintDelivered(slot),
+    handlers: services.clusterHandlers,
+    onHandoff: (slot) => services.hintDelivered(slot),
     inSite,
   });
 }
 
-interface DispatcherDependencies {
+interface InboxDependencies {
   readonly scans: LocalScans;
   readonly handlers: readonly FamilyHandler[];
   /** See `QuorumResponder`. */
   readonly onHandoff: (slot: number) => void;
-  /** Returns the dispatcher of the site lane. Undefined in that dispatcher itself. */
-  readonly inSite: (() => MessageDispatcher) | undefined;
+  /** Returns the inbox of the site lane. Undefined in that inbox itself. */
+  readonly inSite: (() => LaneInbox) | undefined;
 }
 
-class MessageDispatcher implements MessageHandler<Link> {
-  readonly inSite: (() => MessageDispatcher) | undefined;
+class LaneInbox implements MessageHandler<Link> {
+  readonly inSite: (() => LaneInbox) | undefined;
   readonly #lane: NodeLane;
   readonly #quorums: QuorumResponder;
   readonly #keyspace: KeyspaceResponder;
@@ -65,7 +65,7 @@ class MessageDispatcher implements MessageHandler<Link> {
   /** By family. */
   readonly #handlers: (FamilyHandler | undefined)[] = [];
 
-  constructor(lane: NodeLane, { scans, handlers, onHandoff, inSite }: DispatcherDependencies) {
+  constructor(lane: NodeLane, { scans, handlers, onHandoff, inSite }: InboxDependencies) {
     this.inSite = inSite;
     this.#lane = lane;
     this.#quorums = new QuorumResponder(lane, onHandoff);
@@ -85,12 +85,12 @@ class MessageDispatcher implements MessageHandler<Link> {
   ping(link: Link, sequence: number, _wall: number, flushedUpTo: Uint8Array, gossip: ByteReader): void {
     const lane = this.#lane;
     this.#keyspace.learnFlushMark(flushedUpTo);
-    lane.links.pinged(link, sequence, gossip, lane.now(), lane.wall());
+    lane.node.links.pinged(link, sequence, gossip, lane.node.now(), lane.node.wall());
   }
 
   pong(link: Link, sequence: number, wall: number, gossip: ByteReader): void {
     const lane = this.#lane;
-    lane.links.pong(link, sequence, wall, gossip, lane.now(), lane.wall());
+    lane.node.links.pong(link, sequence, wall, gossip, lane.node.now(), lane.node.wall());
   }
 
   // Requests.
@@ -147,45 +147,45 @@ class MessageDispatcher implements MessageHandler<Link> {
   // Replies.
 
   readEqual(link: Link, id: number): void {
-    this.#lane.inFlight.get(id)?.readEqual(link.member.id);
+    this.#lane.node.inFlight.get(id)?.readEqual(link.member.id);
   }
 
   readTimestamp(link: Link, id: number, timestamp: Uint8Array): void {
-    this.#lane.inFlight.get(id)?.readTimestamp(link.member.id, timestamp);
+    this.#lane.node.inFlight.get(id)?.readTimestamp(link.member.id, timestamp);
   }
 
   readRow(link: Link, id: number, row: Uint8Array, horizon: number): void {
     if (row.length < ROW_HEADER_BYTES)
       throw new CodedError('protocol', 'none', 'a READ_ROW with a malformed row');
-    this.#lane.inFlight.get(id)?.readRow(link.member.id, row, horizon);
+    this.#lane.node.inFlight.get(id)?.readRow(link.member.id, row, horizon);
   }
 
   readFlushedUpTo(link: Link, id: number, timestamp: Uint8Array): void {
     checkFlushMark(timestamp);
-    this.#lane.inFlight.get(id)?.readFlushedUpTo(link.member.id, timestamp);
+    this.#lane.node.inFlight.get(id)?.readFlushedUpTo(link.member.id, timestamp);
   }
 
   stored(link: Link, id: number): void {
-    this.#lane.inFlight.get(id)?.storedBy(link.member.id);
+    this.#lane.node.inFlight.get(id)?.storedBy(link.member.id);
   }
 
   refused(link: Link, id: number, code: ErrorCode): void {
-    this.#lane.inFlight.get(id)?.refusedBy(link.member.id, code);
+    this.#lane.node.inFlight.get(id)?.refusedBy(link.member.id, code);
   }
 
   forwardReply(link: Link, id: number, status: number, body: ByteReader): void {
-    this.#lane.inFlight.get(id)?.forwardReply(link.member.id, status, body);
+    this.#lane.node.inFlight.get(id)?.forwardReply(link.member.id, status, body);
   }
 
   scanReply(link: Link, id: number, cursorNext: number, rows: readonly ScanRow[]): void {
-    this.#lane.inFlight.get(id)?.scanReply(link.member.id, cursorNext, rows);
+    this.#lane.node.inFlight.get(id)?.scanReply(link.member.id, cursorNext, rows);
   }
 
   countReply(link: Link, id: number, count: number): void {
-    this.#lane.inFlight.get(id)?.countReply(link.member.id, count);
+    this.#lane.node.inFlight.get(id)?.countReply(link.member.id, count);
   }
 
   surveyReply(link: Link, id: number, logs: readonly LogProgress[]): void {
-    this.#lane.inFlight.get(id)?.surveyReply(link.member.id, logs);
+    this.#lane.node.inFlight.get(id)?.surveyReply(link.member.id, logs);
   }
 }

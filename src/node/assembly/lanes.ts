@@ -9,14 +9,15 @@ import type { Topology } from '../../topology/topology.ts';
 import type { RequestOptions } from '../api/api.ts';
 import type { NodeOptions, NodePorts } from '../api/options.ts';
 import type { FamilyHandler } from '../cluster/peers/handler.ts';
-import { scopeOf } from '../cluster/sites/lane.ts';
 import type { CompareLater } from '../leaderless/relay/missed-rows.ts';
 import { SiteHandler } from '../leaderless/relay/site-handler.ts';
 import type { GroupsDependencies } from '../logged/groups.ts';
 import { Groups } from '../logged/groups.ts';
+import { laneOfKey } from '../requests/lane-choice.ts';
 import { FlushBarrier } from '../services/keyspace/flush-barrier.ts';
 import { LocalScans } from '../services/keyspace/local-scans.ts';
 import { WriteBarrier } from '../services/keyspace/write-barrier.ts';
+import { contextOf } from './contexts.ts';
 import { type LaneDependencies, NodeLane } from './lane.ts';
 import type { SharedParts } from './shared-parts.ts';
 
@@ -57,6 +58,7 @@ export class Lanes {
     host: LanesHost,
   ) {
     const { storage, random, eventLoop } = ports;
+    const { policies, readiness, peerRecords, inFlight, scripts, unseenWrites } = shared;
     const wake = (): void => eventLoop.wake();
     this.#host = host;
     const flushBarrier = new FlushBarrier(() => this.clusterLane);
@@ -71,9 +73,17 @@ export class Lanes {
       storage,
       updates: options.updates,
       scans: this.scans,
-      makeGroups: (context) =>
+      makeGroups: (lane) =>
         new Groups({
-          context,
+          context: contextOf(lane, {
+            policies,
+            readiness,
+            peerRecords,
+            inFlight,
+            scripts,
+            unseenWrites,
+            collections: lane.collections,
+          }),
           storage,
           random,
           wake,
@@ -90,9 +100,9 @@ export class Lanes {
   addSiteLane(): NodeLane {
     assert(this.siteLane === undefined, 'a node has at most one site lane');
     const { clusterLane } = this;
-    const { policies } = clusterLane;
+    const { policies, inFlight } = clusterLane.node;
     const sites: SiteHandler = new SiteHandler({
-      clusterLane,
+      context: contextOf(clusterLane, { inFlight }),
       siteLane: () => siteLane,
       policies,
       compareLater: this.#host.compareLater,
@@ -137,19 +147,13 @@ export class Lanes {
     this.sites?.plans.livenessChanged();
   }
 
-  /** Returns the lane that serves a key. */
   laneOf(key: ByteString, options: RequestOptions): NodeLane {
-    const { clusterLane, siteLane } = this;
-    if (siteLane === undefined) return clusterLane;
-    const policy = clusterLane.policies.of(key, options.policy);
-    return scopeOf(clusterLane, policy) === 'site' ? siteLane : clusterLane;
+    return laneOfKey(this, key, options);
   }
 
   /** Returns the lane whose replicas list and count keys: that of the default policy, unless the request names another. */
-  listingLane({ policy }: RequestOptions = {}): NodeLane {
-    const { clusterLane, siteLane, sites } = this;
-    if (siteLane === undefined || sites?.plans.isServing !== true) return clusterLane;
-    return scopeOf(clusterLane, clusterLane.policies.of('', policy)) === 'site' ? siteLane : clusterLane;
+  listingLane(options: RequestOptions = {}): NodeLane {
+    return this.sites?.plans.isServing === true ? laneOfKey(this, '', options) : this.clusterLane;
   }
 
   /** The number of unanswered requests in the busier lane. */

@@ -9,24 +9,24 @@ import { raiseBootNumber } from '../cluster/identity/boot-number.ts';
 import { clockMark } from '../cluster/identity/identity.ts';
 import type { NodeLane } from './lane.ts';
 import type { Lanes } from './lanes.ts';
-import type { Jobs } from './services.ts';
+import type { Services } from './services.ts';
 import type { SharedParts } from './shared-parts.ts';
 
 export class Lifecycle {
   readonly #ports: NodePorts;
   readonly #shared: SharedParts;
   readonly #lanes: Lanes;
-  readonly #jobs: Jobs;
+  readonly #services: Services;
   /** Started, and not stopped. */
   #isRunning = false;
   /** Completes the startup in progress. */
   #starting: ((failure: CodedError | undefined) => void) | undefined = undefined;
 
-  constructor(ports: NodePorts, shared: SharedParts, lanes: Lanes, jobs: Jobs) {
+  constructor(ports: NodePorts, shared: SharedParts, lanes: Lanes, services: Services) {
     this.#ports = ports;
     this.#shared = shared;
     this.#lanes = lanes;
-    this.#jobs = jobs;
+    this.#services = services;
     if (lanes.clusterLane.topology.hasSites) this.#addSiteLane();
   }
 
@@ -68,12 +68,12 @@ export class Lifecycle {
     const shared = this.#shared;
     const { replica, links } = shared;
     const { groups } = this.#lanes.clusterLane;
-    const jobs = this.#jobs;
+    const services = this.#services;
     shared.hints.open();
     shared.hints.load();
-    jobs.reaper.start();
-    jobs.agreement.votes.load(this.#ports.storage);
-    jobs.state.start();
+    services.reaper.start();
+    services.agreement.votes.load(this.#ports.storage);
+    services.state.start();
     // All metadata records go to storage in one write batch.
     let waiting = 3;
     const stepDone = (error: CodedError | undefined): void => {
@@ -83,9 +83,9 @@ export class Lifecycle {
       if (error === undefined) links.begin(incarnation, shared.now());
       stepDone(error);
     });
-    jobs.diskLoss.start(stepDone);
+    services.diskLoss.start(stepDone);
     groups.members.start();
-    jobs.topologyHandler.start(stepDone);
+    services.topologyHandler.start(stepDone);
   }
 
   /** Stops admitting requests. Those in flight continue, waits are withdrawn, and peers are still served. */
@@ -99,15 +99,15 @@ export class Lifecycle {
     const { replica, links, inFlight } = this.#shared;
     const lanes = this.#lanes;
     const { groups } = lanes.clusterLane;
-    const jobs = this.#jobs;
+    const services = this.#services;
     this.#isRunning = false;
     for (const { admission } of lanes.all) admission.isServing = false;
     lanes.sites?.sender.endIteration();
-    jobs.repair.open = false;
-    jobs.state.stop();
-    jobs.policyHandler.stop();
-    jobs.topologyHandler.stop();
-    jobs.snapshots.local.closeAll('the node is stopping');
+    services.repair.open = false;
+    services.state.stop();
+    services.policyHandler.stop();
+    services.topologyHandler.stop();
+    services.snapshots.local.closeAll('the node is stopping');
     replica.submitDeferred();
     inFlight.expireAll();
     groups.stop();
@@ -122,7 +122,7 @@ export class Lifecycle {
     const lanes = this.#lanes;
     const { clusterLane } = lanes;
     const { groups } = clusterLane;
-    const jobs = this.#jobs;
+    const services = this.#services;
     const before = clusterLane.topology;
     // The plans change before the links. Dropping a link retries the requests that waited for it, and they must find the
     // new replica sets.
@@ -134,8 +134,8 @@ export class Lifecycle {
     links.epoch = topology.epoch;
     links.setMembers(topology.members, shared.now());
     detours.setPeers(topology.members, topology.epoch);
-    clusterLane.peerRecords.setMembers([...links.all()].map(({ member }) => member.id));
-    for (const listener of jobs.listeners) listener.topologyChanged?.(before, topology);
+    clusterLane.node.peerRecords.setMembers([...links.all()].map(({ member }) => member.id));
+    for (const listener of services.listeners) listener.topologyChanged?.(before, topology);
     inFlight.topologyChanged();
     if (!topology.has(shared.self)) this.#leaveCluster();
   }
@@ -144,11 +144,11 @@ export class Lifecycle {
   #leaveCluster(): void {
     const { links, inFlight } = this.#shared;
     const { groups } = this.#lanes.clusterLane;
-    const jobs = this.#jobs;
+    const services = this.#services;
     this.updateAdmission();
-    jobs.state.stop();
-    jobs.policyHandler.stop();
-    jobs.snapshots.local.closeAll('the node has left the cluster');
+    services.state.stop();
+    services.policyHandler.stop();
+    services.snapshots.local.closeAll('the node has left the cluster');
     inFlight.expireAll();
     groups.stop();
     links.leave();
@@ -159,23 +159,23 @@ export class Lifecycle {
   updateAdmission(): void {
     const lanes = this.#lanes;
     const { groups } = lanes.clusterLane;
-    const jobs = this.#jobs;
-    const { isPending, isConverting } = jobs.upgrade;
-    jobs.upgrade.open = this.#isRunning;
-    jobs.repair.open = this.#isRunning && !isPending;
+    const services = this.#services;
+    const { isPending, isConverting } = services.upgrade;
+    services.upgrade.open = this.#isRunning;
+    services.repair.open = this.#isRunning && !isPending;
     groups.environment.isSuspended = isConverting;
     const memberReason = isPending
       ? 'this node waits until all members are upgraded'
-      : jobs.topologyHandler.rejectionReason;
+      : services.topologyHandler.rejectionReason;
     const rejectionReason =
       memberReason ??
-      (jobs.state.hasState ? undefined : "this node has yet to get the cluster's users and policies");
+      (services.state.hasState ? undefined : "this node has yet to get the cluster's users and policies");
     const isOpen = this.#isRunning && rejectionReason === undefined;
     for (const lane of lanes.all) {
       lane.admission.closedReason = rejectionReason;
       lane.admission.isServing = isOpen;
     }
-    jobs.state.setOpen(this.#isRunning && memberReason === undefined);
+    services.state.setOpen(this.#isRunning && memberReason === undefined);
   }
 
   /** Returns the site lane, and starts it if this node has just learned that the cluster has sites. */
@@ -190,7 +190,7 @@ export class Lifecycle {
 
   #addSiteLane(): NodeLane {
     const siteLane = this.#lanes.addSiteLane();
-    this.#jobs.siteLaneAdded(siteLane);
+    this.#services.siteLaneAdded(siteLane);
     return siteLane;
   }
 }

@@ -1,19 +1,19 @@
-/** Tells plans, in-flight requests and jobs that a peer's liveness or slowness has changed. */
+/** Tells plans, in-flight requests and services that a peer's liveness or slowness has changed. */
 
 import type { Link, LinkEvents } from '../cluster/peers/links.ts';
 import type { Lanes } from './lanes.ts';
-import type { Jobs } from './services.ts';
+import type { Services } from './services.ts';
 import type { SharedParts } from './shared-parts.ts';
 
 export class PeerLiveness implements LinkEvents {
   readonly #shared: SharedParts;
   readonly #lanes: Lanes;
-  readonly #jobs: Jobs;
+  readonly #services: Services;
 
-  constructor(shared: SharedParts, lanes: Lanes, jobs: Jobs) {
+  constructor(shared: SharedParts, lanes: Lanes, services: Services) {
     this.#shared = shared;
     this.#lanes = lanes;
-    this.#jobs = jobs;
+    this.#services = services;
   }
 
   livenessChanged(link: Link): void {
@@ -23,7 +23,7 @@ export class PeerLiveness implements LinkEvents {
     // A peer that announced its shutdown still finishes its requests, so it counts as lost only when its
     // connection closes.
     else if (!link.up || link.status !== 'left') inFlight.peerLost(link.member.id);
-    for (const listener of this.#jobs.listeners) listener.livenessChanged?.(link);
+    for (const listener of this.#services.listeners) listener.livenessChanged?.(link);
   }
 
   slownessChanged(): void {

@@ -3,18 +3,18 @@
 import type { RowKey } from '../../rows/key.ts';
 import { isTombstone, type Row } from '../../rows/row.ts';
 import type { Lanes } from './lanes.ts';
-import type { Jobs } from './services.ts';
+import type { Services } from './services.ts';
 import type { SharedParts } from './shared-parts.ts';
 
 export class RowChanges {
   readonly #shared: SharedParts;
   readonly #lanes: Lanes;
-  readonly #jobs: Jobs;
+  readonly #services: Services;
 
-  constructor(shared: SharedParts, lanes: Lanes, jobs: Jobs) {
+  constructor(shared: SharedParts, lanes: Lanes, services: Services) {
     this.#shared = shared;
     this.#lanes = lanes;
-    this.#jobs = jobs;
+    this.#services = services;
   }
 
   /** @param row undefined if the row was removed from storage */
@@ -22,28 +22,28 @@ export class RowChanges {
     const shared = this.#shared;
     const lanes = this.#lanes;
     const { clusterLane, siteLane } = lanes;
-    const jobs = this.#jobs;
+    const services = this.#services;
     const isDeleted = row === undefined;
     if (isDeleted) shared.counters.rowsRemoved++;
-    if (isDeleted || isTombstone(row)) clusterLane.accesses.forget(rowKey);
-    jobs.repairMarks.rowChanged(rowKey, row);
-    jobs.replacedValues.rowChanged(rowKey, row);
+    if (isDeleted || isTombstone(row)) clusterLane.node.accesses.forget(rowKey);
+    services.repairMarks.rowChanged(rowKey, row);
+    services.replacedValues.rowChanged(rowKey, row);
     lanes.scans.rowChanged(rowKey);
-    jobs.sweep.rowChanged(rowKey, row);
-    clusterLane.throttle.countWrites(1);
-    if (jobs.tracking.isWanted) jobs.tracking.rowChanged(rowKey, isDeleted);
-    jobs.events.rowChanged(rowKey);
-    jobs.expiries.observe(rowKey, row);
-    jobs.reaper.observe(rowKey, row);
-    jobs.prefixExpiries.rowChanged(rowKey, row);
+    services.sweep.rowChanged(rowKey, row);
+    clusterLane.node.throttle.countWrites(1);
+    if (services.tracking.isWanted) services.tracking.rowChanged(rowKey, isDeleted);
+    services.events.rowChanged(rowKey);
+    services.expiries.observe(rowKey, row);
+    services.reaper.observe(rowKey, row);
+    services.prefixExpiries.rowChanged(rowKey, row);
     clusterLane.quorums.rowChanged(rowKey);
     siteLane?.quorums.rowChanged(rowKey);
-    if (jobs.pubsub.hasNodeTopics) jobs.pubsub.rowChanged(rowKey);
+    if (services.pubsub.hasNodeTopics) services.pubsub.rowChanged(rowKey);
   }
 
   /** See `RowWatcher.rowWillChange`. */
   rowWillChange(rowKey: RowKey, row: Row): void {
-    this.#jobs.abandoned.rowWillChange(rowKey, row);
+    this.#services.abandoned.rowWillChange(rowKey, row);
   }
 
   /** See `RowWatcher.partChanged`. */

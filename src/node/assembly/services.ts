@@ -1,12 +1,12 @@
 /**
- * Constructs and connects the jobs: the background work and the services of which a node has one each, whatever its lanes.
- * They are given the cluster's lane.
+ * Constructs and connects the services: the parts that run beside the requests, and of which a node has one each, whatever its lanes.
+ * Each is given a context with the parts that it uses (`contexts.ts`).
  *
- * To add a job:
+ * To add a service:
  *
  * 1. Give it a field, and construct it in the constructor below.
  * 2. Add it to `#listeners` there. It then receives ticks and membership changes (`NodeListener`), and the messages of its
- *    family if it is a `FamilyHandler`. Listeners get fewer ticks under load. A job that must keep pace with writes, like the
+ *    family if it is a `FamilyHandler`. Listeners get fewer ticks under load. A service that must keep pace with writes, like the
  *    sweep, is instead ticked by name in `event-loop.ts`.
  * 3. In `event-loop.ts`, add it to `#isBackgroundQuiet` if its work in progress needs frequent ticks, and to `endIteration` if
  *    it collects work during an iteration.
@@ -23,6 +23,7 @@ import type { Topology } from '../../topology/topology.ts';
 import { NO_SIZE_LIMIT } from '../api/eviction.ts';
 import type { NodeOptions, NodePorts } from '../api/options.ts';
 import { Agreement } from '../cluster/agreement/agreement.ts';
+import type { AgreementContext } from '../cluster/agreement/dependencies.ts';
 import { ClockRecovery } from '../cluster/clocks/clock-recovery.ts';
 import { GossipHandler } from '../cluster/peers/gossip-handler.ts';
 import type { FamilyHandler, NodeListener } from '../cluster/peers/handler.ts';
@@ -30,6 +31,7 @@ import { crossSlotModeOf } from '../cluster/policies/cross-slot-setting.ts';
 import { PolicyHandler } from '../cluster/policies/policy-handler.ts';
 import { isDecree } from '../cluster/state/cluster-state.ts';
 import { StateHandler } from '../cluster/state/state-handler.ts';
+import type { TopologyContext } from '../cluster/topology/dependencies.ts';
 import { isNoReplicaEssential, mayPassOwnDisk } from '../cluster/topology/stalled-disk.ts';
 import { TopologyHandler } from '../cluster/topology/topology-handler.ts';
 import { HintHandler } from '../leaderless/handoff/hint-handler.ts';
@@ -41,6 +43,7 @@ import { DiskLossDetector } from '../repair/recovery/disk-loss-detector.ts';
 import { Rebuild, type RebuildSource } from '../repair/recovery/rebuild.ts';
 import { RowRepairer } from '../repair/recovery/row-repair.ts';
 import { AbandonedSeries } from '../repair/tombstones/abandoned-series.ts';
+import type { TombstonesContext } from '../repair/tombstones/dependencies.ts';
 import { ExpiryReaper } from '../repair/tombstones/expiry-reaper.ts';
 import { HorizonHandler } from '../repair/tombstones/horizon-handler.ts';
 import { PartCleaner } from '../repair/tombstones/part-cleaner.ts';
@@ -48,21 +51,24 @@ import { Sweep } from '../repair/tombstones/sweep.ts';
 import type { Updates } from '../requests/updates.ts';
 import { ExpiryCounter } from '../services/events/expiry-counter.ts';
 import { KeyEvents } from '../services/events/key-events.ts';
+import type { EvictionContext } from '../services/eviction/dependencies.ts';
 import { Evictor } from '../services/eviction/evictor.ts';
 import { PubSubHandler } from '../services/pubsub/pubsub-handler.ts';
 import { type MetadataApi, ScriptHandler } from '../services/scripts/script-handler.ts';
 import { ReplacedValues } from '../services/snapshots/replaced-values.ts';
 import { SnapshotHandler } from '../services/snapshots/snapshot-handler.ts';
+import type { StatusContext } from '../services/status/dependencies.ts';
 import { NodeReporter } from '../services/status/node-reporter.ts';
 import { PrefixExpiries } from '../services/tracking/prefix-expiries.ts';
 import { TrackingHandler } from '../services/tracking/tracking-handler.ts';
 import { Upgrade } from '../services/upgrade/upgrade.ts';
+import { type Context, contextOf } from './contexts.ts';
 import type { NodeLane } from './lane.ts';
 import type { Lanes } from './lanes.ts';
 import type { SharedParts } from './shared-parts.ts';
 
-/** The calls from the jobs to the parts that are constructed later. */
-export interface JobsHost {
+/** The calls from the services to the parts that are constructed later. */
+export interface ServicesHost {
   readonly metadata: MetadataApi;
   /** See `Lifecycle.adopt`. */
   adopt(topology: Topology): void;
@@ -72,7 +78,7 @@ export interface JobsHost {
   drainClients(): boolean;
 }
 
-export class Jobs {
+export class Services {
   // The cluster.
   readonly clocks: ClockRecovery;
   readonly agreement: Agreement;
@@ -93,7 +99,7 @@ export class Jobs {
   readonly reaper: ExpiryReaper;
   readonly rebalancing: RebalanceHandler;
 
-  // Services.
+  // For clients and operators.
   readonly upgrade: Upgrade;
   readonly pubsub: PubSubHandler;
   readonly events: KeyEvents;
@@ -112,13 +118,18 @@ export class Jobs {
   readonly #ports: NodePorts;
   readonly #lanes: Lanes;
 
-  constructor(options: NodeOptions, ports: NodePorts, shared: SharedParts, lanes: Lanes, host: JobsHost) {
+  constructor(options: NodeOptions, ports: NodePorts, shared: SharedParts, lanes: Lanes, host: ServicesHost) {
     this.#ports = ports;
     this.#lanes = lanes;
     const { storage, clock, random, eventLoop } = ports;
-    const { replica, links, policies, hints: hintRegistry } = shared;
+    const { replica, links, policies, hints, readiness, peerRecords, inFlight, throttle } = shared;
+    const { siblings, scripts, capacity, accesses, unsafeUpdates } = shared;
     const { clusterLane } = lanes;
-    const { groups } = clusterLane;
+    const { groups, collections } = clusterLane;
+    const contextWith = <Parts extends object>(parts: Parts): Context<Parts> => contextOf(clusterLane, parts);
+    const base = contextWith({});
+    const tombstones = contextWith({ siblings, throttle, hints, clusterLane, groups });
+    const recovery = contextWith({ readiness, peerRecords, clusterLane });
     const wake = (): void => eventLoop.wake();
     const damaged = (rowKey: RowKey): boolean => this.rowRepairer.damaged(rowKey);
     const forest = new MerkleForest();
@@ -128,7 +139,7 @@ export class Jobs {
 
     const isClockConfirmed = (): boolean => links.isClockConfirmed(clock.monotonic(), clock.wall());
     this.sweep = new Sweep({
-      context: clusterLane,
+      context: tombstones,
       storage,
       isClockConfirmed,
       isUnderPressure: () => this.evictor.isUnderPressure,
@@ -141,10 +152,10 @@ export class Jobs {
         }
       },
     });
-    this.abandoned = new AbandonedSeries(clusterLane, storage, () => this.sweep.requestPass());
+    this.abandoned = new AbandonedSeries(tombstones, storage, () => this.sweep.requestPass());
     this.abandoned.onFound = (head) => this.evictor.partsAbandoned(head);
     this.cleaner = new PartCleaner({
-      context: clusterLane,
+      context: tombstones,
       storage,
       abandoned: this.abandoned,
       onReclaimed: (bytes) => this.sweep.reclaimed(bytes),
@@ -154,7 +165,7 @@ export class Jobs {
       },
     });
     this.reaper = new ExpiryReaper({
-      context: clusterLane,
+      context: tombstones,
       storage,
       abandoned: this.abandoned,
       updates: this.#updates,
@@ -162,9 +173,9 @@ export class Jobs {
       mayRemove: () => this.#mayDelete && isClockConfirmed() && !links.hasOlderMember,
     });
 
-    this.agreement = this.#makeAgreement();
-    this.state = this.#makeStateHandler(options, host);
-    this.policyHandler = new PolicyHandler(clusterLane, policies, this.state, {
+    this.agreement = this.#makeAgreement(base);
+    this.state = this.#makeStateHandler(base, options, host);
+    this.policyHandler = new PolicyHandler(contextWith({ inFlight, groups }), policies, this.state, {
       random,
       wake,
       sendRelays: () => lanes.sites?.sender.endIteration(),
@@ -177,16 +188,16 @@ export class Jobs {
       clusterLane.crossSlot = crossSlotModeOf(policies.metadata);
     });
 
-    this.pubsub = new PubSubHandler(clusterLane, wake);
-    this.scripts = new ScriptHandler(clusterLane, storage, host.metadata);
-    this.tracking = new TrackingHandler(clusterLane, this.pubsub, (key, done) =>
+    this.pubsub = new PubSubHandler(contextWith({ groups }), wake);
+    this.scripts = new ScriptHandler(contextWith({ scripts }), storage, host.metadata);
+    this.tracking = new TrackingHandler(contextWith({ readiness }), this.pubsub, (key, done) =>
       lanes.laneOf(key, {}).requests.reads.read(key, { isUntouched: true }, false, done, true),
     );
-    this.prefixExpiries = new PrefixExpiries(clusterLane, storage, this.tracking);
+    this.prefixExpiries = new PrefixExpiries(contextWith({ throttle }), storage, this.tracking);
     this.#watchCopies(clusterLane);
-    this.expiries = new ExpiryCounter(clusterLane, (bytes) => this.sweep.expired(bytes));
+    this.expiries = new ExpiryCounter(base, (bytes) => this.sweep.expired(bytes));
     this.events = new KeyEvents({
-      context: clusterLane,
+      context: base,
       storage,
       requestsOf: (key, requestOptions) => lanes.laneOf(key, requestOptions).requests,
       policies,
@@ -195,10 +206,10 @@ export class Jobs {
     });
     clusterLane.collections.onFieldsExpired = (head, areLast) => this.events.fieldsExpired(head, areLast);
 
-    this.rowRepairer = new RowRepairer(clusterLane, policies);
-    this.repair = new RepairHandler({ context: clusterLane, storage, forest, random, damaged });
-    const rebuild = new Rebuild(clusterLane, this.#rebuildSource());
-    this.diskLoss = new DiskLossDetector(clusterLane, random, storage, rebuild, {
+    this.rowRepairer = new RowRepairer(recovery, policies);
+    this.repair = new RepairHandler({ context: contextWith({ throttle }), storage, forest, random, damaged });
+    const rebuild = new Rebuild(recovery, this.#rebuildSource());
+    this.diskLoss = new DiskLossDetector(recovery, random, storage, rebuild, {
       onLoss: (isOnlyTail) => {
         this.state.store.rewrite();
         groups.members.lostData(isOnlyTail);
@@ -208,39 +219,52 @@ export class Jobs {
         groups.members.markIncomplete();
       },
     });
-    this.hints = new HintHandler(clusterLane, hintRegistry, storage, wake);
+    this.hints = new HintHandler(
+      contextWith({ hints, peerRecords, inFlight, throttle, clusterLane, groups }),
+      hints,
+      storage,
+      wake,
+    );
 
-    this.snapshots = new SnapshotHandler(clusterLane, hintRegistry, this.replacedValues, random, wake);
+    this.snapshots = new SnapshotHandler(
+      contextWith({ readiness, inFlight, capacity, groups }),
+      hints,
+      this.replacedValues,
+      random,
+      wake,
+    );
     storage.onReopened = () => {
       this.snapshots.local.closeAll('storage was reopened');
       forest.markRange(0, SLOT_COUNT);
       replica.size.recount();
       orphanMarks.storageReopened();
-      hintRegistry.recount();
+      hints.recount();
       this.diskLoss.storageReopened();
     };
-    this.evictor = this.#makeEvictor(options, wake);
+    this.evictor = this.#makeEvictor(
+      contextWith({ inFlight, capacity, accesses, throttle, groups, peerRecords }),
+      options,
+      wake,
+    );
 
-    const gossip = new GossipHandler(links, clusterLane.now);
-    this.horizon = this.#makeHorizonHandler(isClockConfirmed);
-    this.rebalancing = new RebalanceHandler(clusterLane, storage, {
+    const gossip = new GossipHandler(links, clusterLane.node.now);
+    this.horizon = this.#makeHorizonHandler(tombstones, isClockConfirmed);
+    this.rebalancing = new RebalanceHandler(contextWith({ hints, collections, throttle }), storage, {
       rebuild,
       repair: this.repair,
       orphans: orphanMarks,
       areIndexesHandedOver: () => lanes.all.every(({ collections }) => collections.isHandedOver()),
     });
-    this.topologyHandler = this.#makeTopologyHandler(rebuild, host);
-    this.clocks = new ClockRecovery(clusterLane, () =>
-      Math.max(replica.horizons.fenceMax, hintRegistry.rejectedUpTo),
-    );
-    this.upgrade = new Upgrade(clusterLane, {
+    this.topologyHandler = this.#makeTopologyHandler(contextWith({ readiness, inFlight }), rebuild, host);
+    this.clocks = new ClockRecovery(base, () => Math.max(replica.horizons.fenceMax, hints.rejectedUpTo));
+    this.upgrade = new Upgrade(contextWith({ peerRecords }), {
       storage,
       sealDirectory: options.sealDirectory,
       markIncomplete: () => groups.members.markIncomplete(),
       pendingChanged: () => host.updateAdmission(),
     });
     groups.environment.isSuspended = this.upgrade.isConverting;
-    this.reporter = this.#makeReporter();
+    this.reporter = this.#makeReporter(contextWith({ readiness, inFlight, siblings, unsafeUpdates, groups }));
 
     // Ticks and membership changes reach the listeners in this order.
     this.#listeners = [
@@ -324,7 +348,7 @@ export class Jobs {
     };
   }
 
-  /** Runs the transactions of background jobs, each in the lane of its key. */
+  /** Runs the transactions of services, each in the lane of its key. */
   get #updates(): Pick<Updates, 'update'> {
     return {
       update: (key, name, args, options, ...rest) =>
@@ -337,14 +361,18 @@ export class Jobs {
     return this.#lanes.clusterLane.admission.isServing && !this.state.isCatchingUp;
   }
 
-  #makeEvictor({ sizeLimit = NO_SIZE_LIMIT }: NodeOptions, wake: () => void): Evictor {
+  #makeEvictor(
+    context: EvictionContext,
+    { sizeLimit = NO_SIZE_LIMIT }: NodeOptions,
+    wake: () => void,
+  ): Evictor {
     const lanes = this.#lanes;
     const { clusterLane } = lanes;
     return new Evictor({
-      context: clusterLane,
+      context: context,
       storage: this.#ports.storage,
       random: this.#ports.random,
-      policies: clusterLane.policies,
+      policies: clusterLane.node.policies,
       updates: this.#updates,
       configured: sizeLimit,
       mayEvict: () => this.#mayDelete,
@@ -355,9 +383,9 @@ export class Jobs {
     });
   }
 
-  #makeAgreement(): Agreement {
+  #makeAgreement(context: AgreementContext): Agreement {
     const { clusterLane } = this.#lanes;
-    return new Agreement(clusterLane, this.#ports.random, {
+    return new Agreement(context, this.#ports.random, {
       position: () => {
         const { epoch, revision } = clusterLane.topology;
         return { epoch, revision: Math.max(revision, this.state.revision) };
@@ -375,8 +403,8 @@ export class Jobs {
     });
   }
 
-  #makeStateHandler(options: NodeOptions, host: JobsHost): StateHandler {
-    return new StateHandler(this.#lanes.clusterLane, options, this.#ports, this.agreement, {
+  #makeStateHandler(context: AgreementContext, options: NodeOptions, host: ServicesHost): StateHandler {
+    return new StateHandler(context, options, this.#ports, this.agreement, {
       entriesChanged: () => {
         this.policyHandler.entriesChanged();
         host.updateAdmission();
@@ -388,15 +416,15 @@ export class Jobs {
     });
   }
 
-  #makeTopologyHandler(rebuild: Rebuild, host: JobsHost): TopologyHandler {
+  #makeTopologyHandler(context: TopologyContext, rebuild: Rebuild, host: ServicesHost): TopologyHandler {
     const lanes = this.#lanes;
     const { clusterLane } = lanes;
     const { storage, random, eventLoop } = this.#ports;
     const mayPassDisk = (topology: Topology): boolean =>
-      mayPassOwnDisk(clusterLane, topology) && this.#isNoReplicaEssential;
-    return new TopologyHandler(clusterLane, storage, random, this.agreement, {
+      mayPassOwnDisk(context, topology) && this.#isNoReplicaEssential;
+    return new TopologyHandler(context, storage, random, this.agreement, {
       beforeStore: (before, topology) => {
-        const { readiness } = clusterLane;
+        const { readiness } = clusterLane.node;
         const { changes } = readiness;
         rebuild.beforeTopologyChange(
           before,
@@ -419,7 +447,7 @@ export class Jobs {
         rebuilding: this.reporter
           .members()
           .flatMap(({ id, rebuildingSince }) => (rebuildingSince > 0 ? id : [])),
-        hasSiteQuorums: clusterLane.policies
+        hasSiteQuorums: clusterLane.node.policies
           .list()
           .some(({ policy }) => !isLinearizablePolicy(policy, clusterLane.n)),
       }),
@@ -428,19 +456,19 @@ export class Jobs {
       drainClients: () => host.drainClients(),
       gossipChanged: () => {
         this.reporter.updateGossip();
-        clusterLane.links.announce();
+        clusterLane.node.links.announce();
       },
       servingChanged: () => host.updateAdmission(),
       wake: () => eventLoop.wake(),
     });
   }
 
-  #makeHorizonHandler(isClockConfirmed: () => boolean): HorizonHandler {
+  #makeHorizonHandler(context: TombstonesContext, isClockConfirmed: () => boolean): HorizonHandler {
     const { clusterLane } = this.#lanes;
-    return new HorizonHandler(clusterLane, {
+    return new HorizonHandler(context, {
       compare: (partition, peer, compared) => this.repair.compare(partition, peer, compared),
       hintsClosedUpToOf: (member) => this.reporter.hintsClosedUpToOf(member),
-      isReady: (partition) => clusterLane.readiness.isAuthoritativeFor(partition),
+      isReady: (partition) => clusterLane.node.readiness.isAuthoritativeFor(partition),
       isClockConfirmed,
       hasManyTombstones: () => this.hasManyTombstones,
     });
@@ -450,15 +478,15 @@ export class Jobs {
     const { clusterLane } = this.#lanes;
     return isNoReplicaEssential(
       clusterLane,
-      clusterLane.policies.list().map(({ policy }) => policy),
+      clusterLane.node.policies.list().map(({ policy }) => policy),
     );
   }
 
-  #makeReporter(): NodeReporter {
+  #makeReporter(context: StatusContext): NodeReporter {
     const lanes = this.#lanes;
     const { clusterLane } = lanes;
     return new NodeReporter({
-      context: clusterLane,
+      context: context,
       storage: this.#ports.storage,
       oldestUndelivered: (site) => lanes.sites?.oldestUndelivered(site) ?? Number.POSITIVE_INFINITY,
       admissions: () => lanes.all.map(({ admission }) => admission),
@@ -466,7 +494,7 @@ export class Jobs {
       repair: this.repair,
       horizon: this.horizon,
       diskLoss: this.diskLoss,
-      policies: clusterLane.policies,
+      policies: clusterLane.node.policies,
       topologyHandler: this.topologyHandler,
       evictor: this.evictor,
     });

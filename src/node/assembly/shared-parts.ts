@@ -1,4 +1,4 @@
-/** Constructs the parts that all lanes and jobs of a node share: the replica, the links, the in-flight requests and others. */
+/** Constructs the parts that all lanes and services of a node share: the replica, the links, the in-flight requests and others. */
 
 import { assert } from '../../base/assert.ts';
 import type { TimestampOffset } from '../../causality/timestamp-offset.ts';

@@ -19,19 +19,21 @@ export interface Loans {
   lastLoanEndOf(lane: Lane, slot: number): number;
 }
 
-export interface ExecutionLane extends Lane, TimestampContext {
+export interface ExecutionLane extends Lane {
+  readonly node: TimestampContext & {
+    readonly readiness: PartitionReadiness;
+    readonly hints: Hints;
+    readonly inFlight: InFlightRequests;
+    readonly steps: StepScheduler;
+    readonly siblings: SiblingComposer;
+    readonly listings: ListingRequests;
+    readonly capacity: Capacity;
+    readonly accesses: KeyAccesses;
+    /** True while writes may exist that only fallback nodes hold. */
+    readonly unseenWrites: { readonly mayExist: boolean };
+  };
   /** It may change at run time. */
   readonly crossSlot: CrossSlotMode;
-  readonly readiness: PartitionReadiness;
-  readonly hints: Hints;
-  readonly inFlight: InFlightRequests;
-  readonly steps: StepScheduler;
   readonly collections: Collections;
-  readonly siblings: SiblingComposer;
-  readonly listings: ListingRequests;
-  readonly capacity: Capacity;
-  readonly accesses: KeyAccesses;
-  /** True while writes may exist that only fallback nodes hold. */
-  readonly unseenWrites: { readonly mayExist: boolean };
   readonly groups: { readonly bypass: Loans };
 }

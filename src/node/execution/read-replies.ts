@@ -30,7 +30,11 @@ export function replyingWithRow(
   };
 }
 
-export function touch({ accesses }: ExecutionLane, rowKey: RowKey, row: Row | null | undefined): void {
+export function touch(
+  { node: { accesses } }: ExecutionLane,
+  rowKey: RowKey,
+  row: Row | null | undefined,
+): void {
   if (row !== undefined && row !== null && !isTombstone(row)) accesses.touch(rowKey);
 }
 

@@ -9,10 +9,13 @@ import type { TransactionTable } from '../execution/transactions/transaction-tab
 import type { QuorumLane } from './quorum/dependencies.ts';
 
 export interface LeaderlessLane extends ExecutionLane, QuorumLane {
-  /** N as configured, which a small cluster does not reach. */
-  readonly replicaCount: number;
-  readonly scripts: ScriptRegistry;
-  readonly policies: Policies;
+  readonly node: ExecutionLane['node'] &
+    QuorumLane['node'] & {
+      /** N as configured, which a small cluster does not reach. */
+      readonly replicaCount: number;
+      readonly scripts: ScriptRegistry;
+      readonly policies: Policies;
+    };
   readonly admission: Admission;
   readonly large: LargeRequests;
   readonly transactions: TransactionTable;

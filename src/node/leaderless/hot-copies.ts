@@ -90,7 +90,7 @@ export class HotCopies {
   find(key: ByteString, policy: Policy): Row | null | undefined {
     const copy = this.#copies.size === 0 ? undefined : this.#copies.get(key);
     if (copy === undefined || !this.#isEventual(policy) || this.isSuspended()) return undefined;
-    const { now, counters, replica } = this.#lane;
+    const { now, counters, replica } = this.#lane.node;
     const at = now();
     if (at >= copy.refreshAt) this.#refresh(key, policy, copy, at);
     if (at - copy.readAt > COPY_AGE_MAX_MS) return undefined;
@@ -103,7 +103,8 @@ export class HotCopies {
   }
 
   #refresh(key: ByteString, policy: Policy, copy: Copy, sentAt: number): void {
-    const { links, plans } = this.#lane;
+    const { plans } = this.#lane;
+    const { links } = this.#lane.node;
     const { changes } = copy;
     copy.refreshAt = Infinity;
     for (const id of plans.of(slotOf(key)).targets) {

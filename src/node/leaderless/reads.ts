@@ -58,7 +58,7 @@ export class LeaderlessReads {
   stopSharing(): void {
     // Not `clear`: see `young-map.ts`.
     if (this.#shared.size > 0) this.#shared = new Map();
-    this.#framesSent = this.#lane.links.framesSent;
+    this.#framesSent = this.#lane.node.links.framesSent;
   }
 
   /** See `Reads.read`. */
@@ -75,12 +75,12 @@ export class LeaderlessReads {
       return;
     }
     const deadline = this.#lane.admission.deadline(options);
-    new Prefetch(lane, deadline, (error) => {
+    new Prefetch(lane.node, deadline, (error) => {
       if (error !== undefined) done(error, undefined);
       else
         this.#submit(
           key,
-          { ...options, timeoutMs: Math.max(0, deadline - lane.now()) },
+          { ...options, timeoutMs: Math.max(0, deadline - lane.node.now()) },
           forwarded,
           done,
           raw,
@@ -89,7 +89,7 @@ export class LeaderlessReads {
   }
 
   #wouldBlock(key: ByteString): boolean {
-    const { replica } = this.#lane;
+    const { replica } = this.#lane.node;
     return replica.hasSlowReads && replica.wouldBlock(rowKeyOf(key), 'value');
   }
 
@@ -119,7 +119,7 @@ export class LeaderlessReads {
   /** Returns the size of the local row if its read must go through `LargeRequests`, and otherwise undefined. */
   #queuedBytesOf(key: ByteString): number | undefined {
     if (!this.#lane.large.isActive) return undefined;
-    const bytes = this.#lane.replica.sizeOf(rowKeyOf(key));
+    const bytes = this.#lane.node.replica.sizeOf(rowKeyOf(key));
     return bytes > LARGE_BYTES || this.#lane.large.holdsWriteOf(key) ? bytes : undefined;
   }
 
@@ -136,7 +136,7 @@ export class LeaderlessReads {
       done(refusal, undefined);
       return;
     }
-    lane.counters.reads++;
+    lane.node.counters.reads++;
     const rowKey = rowKeyOf(key);
     const slot = rowKeySlot(rowKey);
     const plan = lane.plans.of(slot);
@@ -147,7 +147,7 @@ export class LeaderlessReads {
     }
     const isAccess = !forwarded && options.isUntouched !== true;
     const plans = forwarded ? lane.plans : plansFor(lane, key, 'read', policy);
-    if (!forwarded && coordinatorOf(lane, slot, 'read', policy, NONE_TRIED, plans) !== lane.self) {
+    if (!forwarded && coordinatorOf(lane, slot, 'read', policy, NONE_TRIED, plans) !== lane.node.self) {
       const onRow = replyingWithRow(this.#lane, rowKey, policy, raw, isAccess, done);
       const copy = raw ? undefined : this.copies.find(key, policy);
       if (copy !== undefined) onRow(undefined, copy ?? undefined);
@@ -181,11 +181,11 @@ export class LeaderlessReads {
   /** Starts a quorum read, or joins an equivalent one from this iteration. */
   #readByQuorum(rowKey: RowKey, plan: Plan, policy: Policy, deadline: number, onRow: ReadDone): void {
     const lane = this.#lane;
-    if (lane.links.framesSent !== this.#framesSent) this.stopSharing();
+    if (lane.node.links.framesSent !== this.#framesSent) this.stopSharing();
     const joined = this.#shared.get(rowKey);
     const near = joined !== undefined && Math.abs(joined.deadline - deadline) <= sharedDeadlineMs;
     if (near && !joined.isFinished && joined.policy === policy) {
-      lane.counters.readsShared++;
+      lane.node.counters.readsShared++;
       joined.join(onRow);
       return;
     }
@@ -210,7 +210,7 @@ export class LeaderlessReads {
       plan.selfIsReplica && !isHomeElsewhere(this.#lane, key, policy)
         ? this.#tryReadLocal(rowKey, plan, policy, false, isBrief)
         : this.#tryReadCopy(key, policy);
-    if (row !== undefined) this.#lane.counters.reads++;
+    if (row !== undefined) this.#lane.node.counters.reads++;
     if (options.isUntouched !== true) touch(this.#lane, rowKey, row);
     return row;
   }
@@ -220,7 +220,7 @@ export class LeaderlessReads {
     const row = this.copies.find(key, policy);
     if (row === undefined || row === null) return row;
     if (isSiblingsRow(row)) return undefined;
-    return isRowLive(row, rowExpireAt(row) === 0 ? 0 : this.#lane.wall()) ? row : null;
+    return isRowLive(row, rowExpireAt(row) === 0 ? 0 : this.#lane.node.wall()) ? row : null;
   }
 
   /**
@@ -239,12 +239,12 @@ export class LeaderlessReads {
     const { length } = plan.replicas;
     if (!plan.selfIsReplica || (policy.r > 1 && length > 1)) return undefined;
     if (hasStrictQuorumOverlap(policy, Math.min(length, lane.n)) && !isSoleMember(lane)) return undefined;
-    if (lane.replica.hasUnpersistedChange(rowKey)) return undefined;
-    const { readiness } = lane;
+    if (lane.node.replica.hasUnpersistedChange(rowKey)) return undefined;
+    const { readiness } = lane.node;
     if (!readiness.mayServeRead(rowKeySlot(rowKey), false)) return undefined;
     let row: Row | undefined;
     try {
-      row = lane.replica.peek(rowKey, isBrief);
+      row = lane.node.replica.peek(rowKey, isBrief);
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
       return undefined;
@@ -252,7 +252,7 @@ export class LeaderlessReads {
     if (row !== undefined && isSiblingsRow(row)) return undefined;
     if (row === undefined || (!raw && isTombstone(row))) return null;
     // Read the clock only if the row can expire.
-    if (!raw && rowExpireAt(row) !== 0 && !isRowLive(row, lane.wall())) return null;
+    if (!raw && rowExpireAt(row) !== 0 && !isRowLive(row, lane.node.wall())) return null;
     if (row.length > LARGE_BYTES) this.#lane.large.recordLargeRow();
     return row;
   }

@@ -43,7 +43,7 @@ export class LeaderlessWrites {
 
   /** Returns the error for a write that exceeds the size limit. */
   #capacityError(rowKey: RowKey, body: RowBody, plan: Plan): CodedError | undefined {
-    const { capacity, replica } = this.#lane;
+    const { capacity, replica } = this.#lane.node;
     if (!capacity.isLimited || body.kind === KIND_TOMBSTONE) return undefined;
     const bytes = replica.size.bytesOf(rowKey, ROW_HEADER_BYTES + body.value.length);
     // The row that it replaces is looked up only if that matters.
@@ -59,12 +59,12 @@ export class LeaderlessWrites {
     if (plan.targets.length > 1 || !plan.selfIsReplica || lane.scope === 'site') return undefined;
     if (isSiblingsPolicy(policy)) return undefined;
     if (hasStrictQuorumOverlap(policy, lane.n) && !isSoleMember(lane)) return undefined;
-    const { replica } = lane;
+    const { replica } = lane.node;
     // Eviction runs between iterations of the event loop. An embedding caller that writes in a synchronous loop would keep it
     // from running, so the write takes the asynchronous path while eviction is overdue.
-    if (!replica.mayPut(rowKey) || lane.capacity.isEvictionOverdue) return undefined;
+    if (!replica.mayPut(rowKey) || lane.node.capacity.isEvictionOverdue) return undefined;
     try {
-      const row = encodeRowTransient(rowKey, body, nextTimestamp(lane));
+      const row = encodeRowTransient(rowKey, body, nextTimestamp(lane.node));
       return replica.put(rowKey, row) ? storedHere : undefined;
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
@@ -78,14 +78,14 @@ export class LeaderlessWrites {
     const { key, rowKey, body, policy, deadline, seen } = write;
     const isElsewhere = plansFor(lane, key, 'write', policy) !== lane.plans;
     const route =
-      isElsewhere || seen !== undefined || policy.w === 1 || 2 * policy.w <= lane.replicaCount
+      isElsewhere || seen !== undefined || policy.w === 1 || 2 * policy.w <= lane.node.replicaCount
         ? 'write'
         : 'timestamped-write';
     // Fast path: a quorum write here is never retried elsewhere.
     if (
       !isElsewhere &&
       seen === undefined &&
-      coordinatorOf(lane, rowKeySlot(rowKey), route, policy, NONE_TRIED) === lane.self
+      coordinatorOf(lane, rowKeySlot(rowKey), route, policy, NONE_TRIED) === lane.node.self
     ) {
       this.#writeQuorum(write, done);
       return;
@@ -109,7 +109,7 @@ export class LeaderlessWrites {
     const plan = lane.plans.of(slot);
     // A sibling is built on the local row, so a replica that may have lost data must not coordinate the
     // write.
-    if (seen !== undefined && plan.selfIsReplica && !lane.readiness.mayServeRead(slot, false)) {
+    if (seen !== undefined && plan.selfIsReplica && !lane.node.readiness.mayServeRead(slot, false)) {
       done(notReadyError(), undefined);
       return;
     }
@@ -118,7 +118,7 @@ export class LeaderlessWrites {
       done(refusal, undefined);
       return;
     }
-    lane.accesses.written(rowKey);
+    lane.node.accesses.written(rowKey);
     const progress = this.tryWriteLocal(rowKey, body, plan, policy);
     if (progress !== undefined) done(undefined, progress);
     else new QuorumWrite(lane, { rowKey, content: body, plan, policy, deadline, seen }, done).start(false);

@@ -24,7 +24,7 @@ export function mayReadCommittedRow(lane: LoggedLane, policy: Policy): boolean {
  * @param unloggedCount `Replica.unloggedCount` before the commit index was requested
  */
 export function mayBeAheadOfLog(lane: ExecutionLane, slot: number, unloggedCount: number): boolean {
-  return lane.replica.unloggedChanges[slot]! > unloggedCount || lane.plans.of(slot).otherMask !== 0;
+  return lane.node.replica.unloggedChanges[slot]! > unloggedCount || lane.plans.of(slot).otherMask !== 0;
 }
 
 /**
@@ -36,10 +36,10 @@ export function committedRowOf(
   replica: GroupReplica,
   rowKey: RowKey,
 ): Row | null | undefined {
-  const rows = lane.replica;
+  const rows = lane.node.replica;
   if (!replica.serves(lane, rowKeySlot(rowKey)) || rows.wouldBlock(rowKey, 'value')) return undefined;
   if (lane.large.isActive && rows.sizeOf(rowKey) > LARGE_BYTES) return undefined;
-  const row = intactRowOf(lane, rowKey);
+  const row = intactRowOf(lane.node, rowKey);
   if ((row?.length ?? 0) <= LARGE_BYTES) return row;
   lane.large.recordLargeRow();
   return undefined;
@@ -54,7 +54,7 @@ export function committedHeaderOf(
   replica: GroupReplica,
   rowKey: RowKey,
 ): Row | null | undefined {
-  const rows = lane.replica;
+  const rows = lane.node.replica;
   if (!replica.serves(lane, rowKeySlot(rowKey)) || rows.wouldBlock(rowKey, 'header')) return undefined;
   const header = rows.currentHeader(rowKey);
   // An unreadable row has no header either, and only a full read tells it from an absent one.

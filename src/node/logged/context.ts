@@ -26,5 +26,5 @@ export interface GroupsContext extends TimestampContext {
   readonly inFlight: InFlightRequests;
   readonly scripts: ScriptRegistry;
   readonly collections: Collections;
-  readonly unseenWrites: ExecutionLane['unseenWrites'];
+  readonly unseenWrites: ExecutionLane['node']['unseenWrites'];
 }

@@ -7,7 +7,7 @@ import type { LoggedLane } from './dependencies.ts';
 
 /** Returns this node's row, null if there is none, or undefined if it is damaged or storage has failed. */
 export function intactRowOf(
-  { replica }: Pick<LoggedLane, 'replica'>,
+  { replica }: Pick<LoggedLane['node'], 'replica'>,
   rowKey: RowKey,
 ): Row | null | undefined {
   try {

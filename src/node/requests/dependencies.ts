@@ -6,7 +6,9 @@ import type { LoggedLane } from '../logged/dependencies.ts';
 import type { Groups } from '../logged/groups.ts';
 
 export interface RequestLane extends LoggedLane {
-  readonly policies: Policies;
-  readonly unsafeUpdates: UnsafeUpdates;
+  readonly node: LoggedLane['node'] & {
+    readonly policies: Policies;
+    readonly unsafeUpdates: UnsafeUpdates;
+  };
   readonly groups: Pick<Groups, 'router' | 'bypass'>;
 }

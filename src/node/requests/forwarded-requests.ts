@@ -22,7 +22,9 @@ import { PendingForwardReply } from '../leaderless/forwarding/pending-forward-re
 import type { Requests } from './requests.ts';
 
 export interface ForwardedRequestsLane extends ForwardingLane {
-  readonly scripts: ScriptRegistry;
+  readonly node: ForwardingLane['node'] & {
+    readonly scripts: ScriptRegistry;
+  };
 }
 
 /** Returns the policy that the sender determined for a forwarded request. */
@@ -72,7 +74,7 @@ export class ForwardedRequests {
       this.#receivePlain(header, body, options, reply);
       return;
     }
-    const call = readUpdateCall(body, this.#lane.scripts);
+    const call = readUpdateCall(body, this.#lane.node.scripts);
     if (call === undefined) reply.send(undefined, STATUS_SCRIPT_UNKNOWN);
     else {
       updates.update(key, call.operation, call.args, options, true, (error, value, progress) =>

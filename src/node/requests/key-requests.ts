@@ -1,14 +1,16 @@
 /**
  * The first step of every key request from a client of this node. A request waits here while the policy of its key is being
- * switched. Then keyspace events, client tracking and the copies of hot keys learn of it, and its lane runs it (`requests/`).
+ * switched. Then keyspace events, client tracking and the copies of hot keys learn of it, and its lane runs it.
  * `NodeApi` describes the methods.
  */
 
 import type { ByteString } from '../../base/bytes.ts';
+import type { CodedError } from '../../base/errors.ts';
 import { readsThroughLog } from '../../policy/policy.ts';
 import { slotOf } from '../../ring/slots.ts';
 import { rowKeyOf, rowKeySlot } from '../../rows/key.ts';
 import type { Row, RowBody } from '../../rows/row.ts';
+import type { Values } from '../../rows/values.ts';
 import type {
   CollectionDone,
   KeysApi,
@@ -22,25 +24,59 @@ import type {
 } from '../api/api.ts';
 import type { ReadBarrier } from '../api/read-barrier.ts';
 import type { RequestGate } from '../cluster/policies/request-gate.ts';
-import type { KeyEvents } from '../services/events/key-events.ts';
-import type { TrackingHandler } from '../services/tracking/tracking-handler.ts';
-import type { Lanes } from '../assembly/lanes.ts';
-import type { Jobs } from '../assembly/services.ts';
+import type { LeaderlessPath } from '../leaderless/leaderless-path.ts';
+import type { Groups } from '../logged/groups.ts';
+import type { RequestLane } from './dependencies.ts';
+import { type LanePair, laneOfKey } from './lane-choice.ts';
+import type { Requests } from './requests.ts';
+
+interface KeyLane extends RequestLane {
+  readonly requests: Requests;
+  readonly quorums: LeaderlessPath;
+  readonly groups: Pick<Groups, 'router' | 'bypass' | 'layout'>;
+  /** `services/keyspace/flush-requests.ts` runs the transactions that contain a flush. */
+  readonly keyspace: RequestLane['keyspace'] & { readonly flushes: Pick<KeysApi, 'update'> };
+}
+
+/** Keyspace notifications. `services/events/key-events.ts` implements and describes it. */
+interface Events {
+  readonly classes: number;
+  readonly reportsMisses: boolean;
+  wrapRead(key: ByteString, options: RequestOptions, done: ReadDone): ReadDone;
+  write(node: KeysApi, key: ByteString, body: RowBody, options: RequestOptions, done: WriteDone): void;
+}
+
+/** Client-side caching, which must learn when a value that a client has read expires. See `services/tracking/tracking-handler.ts`. */
+interface Tracking {
+  readonly hasClients: boolean;
+  wrapRead(key: ByteString, done: ReadDone): ReadDone;
+  wrapVersionsRead(key: ByteString, done: VersionsDone): VersionsDone;
+  wrapCollectionRead<T extends Values>(
+    key: ByteString,
+    done: (error: CodedError | undefined, values: T | undefined) => void,
+  ): typeof done;
+}
 
 export class KeyRequests {
   readonly #node: KeysApi;
-  readonly #lanes: Lanes;
+  readonly #lanes: LanePair<KeyLane>;
   readonly #gate: RequestGate;
-  readonly #events: KeyEvents;
-  readonly #tracking: TrackingHandler;
+  readonly #events: Events;
+  readonly #tracking: Tracking;
 
   /** @param node see `NodeOptions.writeAsUpdate` */
-  constructor(node: KeysApi, lanes: Lanes, jobs: Jobs) {
+  constructor(
+    node: KeysApi,
+    lanes: LanePair<KeyLane>,
+    gate: RequestGate,
+    events: Events,
+    tracking: Tracking,
+  ) {
     this.#node = node;
     this.#lanes = lanes;
-    this.#gate = jobs.policyHandler.gate;
-    this.#events = jobs.events;
-    this.#tracking = jobs.tracking;
+    this.#gate = gate;
+    this.#events = events;
+    this.#tracking = tracking;
   }
 
   read(key: ByteString, options: RequestOptions, done: ReadDone): void {
@@ -49,7 +85,7 @@ export class KeyRequests {
       return;
     }
     const callback = this.#events.wrapRead(key, options, done);
-    const { requests } = this.#lanes.laneOf(key, options);
+    const { requests } = laneOfKey(this.#lanes, key, options);
     requests.reads.readWhole(
       key,
       options,
@@ -63,7 +99,7 @@ export class KeyRequests {
       return;
     }
     const tracking = this.#tracking;
-    const { requests } = this.#lanes.laneOf(key, options);
+    const { requests } = laneOfKey(this.#lanes, key, options);
     requests.reads.readWholeVersions(
       key,
       options,
@@ -89,7 +125,7 @@ export class KeyRequests {
       return;
     }
     const callback = this.#tracking.hasClients ? this.#tracking.wrapCollectionRead(key, done) : done;
-    this.#lanes.laneOf(key, options).requests.reads.readCollection(key, options, callback, mayBeClosed);
+    laneOfKey(this.#lanes, key, options).requests.reads.readCollection(key, options, callback, mayBeClosed);
   }
 
   readValues(key: ByteString, options: RequestOptions, done: ValuesDone): void {
@@ -98,12 +134,12 @@ export class KeyRequests {
       return;
     }
     const callback = this.#tracking.hasClients ? this.#tracking.wrapCollectionRead(key, done) : done;
-    this.#lanes.laneOf(key, options).requests.reads.readValues(key, options, callback);
+    laneOfKey(this.#lanes, key, options).requests.reads.readValues(key, options, callback);
   }
 
   joinBarrier(key: ByteString, options: RequestOptions): ReadBarrier | undefined {
     if (this.#gate.holds(key, options)) return undefined;
-    return this.#lanes.laneOf(key, options).requests.reads.joinBarrier(key, options);
+    return laneOfKey(this.#lanes, key, options).requests.reads.joinBarrier(key, options);
   }
 
   readNow(
@@ -113,12 +149,12 @@ export class KeyRequests {
     mayBlock = false,
   ): Row | null | undefined {
     if (this.#events.reportsMisses || this.#gate.holds(key, options)) return undefined;
-    return this.#lanes.laneOf(key, options).requests.reads.readNow(key, options, isBrief, mayBlock);
+    return laneOfKey(this.#lanes, key, options).requests.reads.readNow(key, options, isBrief, mayBlock);
   }
 
   writeNow(key: ByteString, body: RowBody, options: RequestOptions): WriteProgress | undefined {
     if (this.#events.classes !== 0 || this.#gate.holds(key, options)) return undefined;
-    return this.#lanes.laneOf(key, options).requests.writes.writeNow(key, body, options);
+    return laneOfKey(this.#lanes, key, options).requests.writes.writeNow(key, body, options);
   }
 
   write(key: ByteString, body: RowBody, options: RequestOptions, done: WriteDone): void {
@@ -126,7 +162,7 @@ export class KeyRequests {
       this.#gate.hold('write', key, options, done, this.write.bind(this, key, body), undefined);
       return;
     }
-    const { quorums, requests } = this.#lanes.laneOf(key, options);
+    const { quorums, requests } = laneOfKey(this.#lanes, key, options);
     const counted = this.#gate.counted(done);
     quorums.reads.copies.invalidate(key);
     if (this.#events.classes !== 0) this.#events.write(this.#node, key, body, options, counted);
@@ -140,7 +176,7 @@ export class KeyRequests {
     options: RequestOptions,
     done: UpdateDone,
   ): void {
-    const { quorums, requests, transactions, keyspace } = this.#lanes.laneOf(key, options);
+    const { quorums, requests, transactions, keyspace } = laneOfKey(this.#lanes, key, options);
     const isWrite = options.isReadOnly !== true;
     if (!this.#gate.isOpen && this.#gate.holdsAny(transactions.keysOf(key, operation, args), options)) {
       this.#gate.hold(
@@ -166,17 +202,19 @@ export class KeyRequests {
   }
 
   groupOf(key: ByteString, options: RequestOptions): number {
-    const { policies, groups, n } = this.#lanes.clusterLane;
+    const { groups, n } = this.#lanes.clusterLane;
+    const { policies } = this.#lanes.clusterLane.node;
     const policy = policies.expectedOf(key, options.policy);
     if (!readsThroughLog(policy, n)) return -1;
     const { layout } = groups;
     if (layout.groups.size === 1) return 1;
-    const { sites, plans } = this.#lanes.laneOf(key, options);
+    const { sites, plans } = laneOfKey(this.#lanes, key, options);
     return layout.ownerOf((sites?.preferred(key, policy) ?? plans).of(slotOf(key)))?.number ?? -1;
   }
 
   admitExcess(key: ByteString, bytes: number, excessBytesMax: number): boolean {
-    const { capacity, plans } = this.#lanes.clusterLane;
+    const { plans } = this.#lanes.clusterLane;
+    const { capacity } = this.#lanes.clusterLane.node;
     return capacity.admitExcess(plans.of(rowKeySlot(rowKeyOf(key))), bytes, excessBytesMax);
   }
 }

@@ -70,7 +70,7 @@ export class Reads {
       done(refusal, undefined);
       return;
     }
-    lane.counters.reads++;
+    lane.node.counters.reads++;
     const onRow = replyingWithRow(lane, rowKeyOf(key), policy, raw, options.isUntouched !== true, done);
     lane.groups.router.submit(lane, readOperation(key, policy), options, (error, row) =>
       onRow(error, (row ?? undefined) as Row | undefined),
@@ -80,7 +80,7 @@ export class Reads {
   /** See `NodeApi.joinBarrier`. A timeout of the caller's own would have to include the wait for the barrier. */
   joinBarrier(key: ByteString, options: RequestOptions): ReadBarrier | undefined {
     const lane = this.#lane;
-    const policy = lane.policies.of(key, options.policy);
+    const policy = lane.node.policies.of(key, options.policy);
     if (options.timeoutMs !== undefined || !this.#paths.readsThroughLog(key, policy, options))
       return undefined;
     return lane.admission.refusal(key, false) === undefined
@@ -100,7 +100,7 @@ export class Reads {
     const rowKey = rowKeyOf(key);
     const row = rowBehindBarrier(lane, rowKey, policy, options);
     if (row === undefined) return false;
-    lane.counters.reads++;
+    lane.node.counters.reads++;
     replyingWithRow(
       lane,
       rowKey,
@@ -118,10 +118,10 @@ export class Reads {
     const rowKey = makeRowKey(key);
     const row = rowBehindBarrier(lane, rowKey, policy, options);
     if (row === undefined || (row !== null && isSiblingsRow(row))) return undefined;
-    lane.counters.reads++;
+    lane.node.counters.reads++;
     if (options.isUntouched !== true) touch(lane, rowKey, row);
     // Read the clock only if the row can expire.
-    return row !== null && isRowLive(row, rowExpireAt(row) === 0 ? 0 : lane.wall()) ? row : null;
+    return row !== null && isRowLive(row, rowExpireAt(row) === 0 ? 0 : lane.node.wall()) ? row : null;
   }
 
   /** See `NodeApi.readNow`. */
@@ -131,7 +131,8 @@ export class Reads {
     isBrief: boolean,
     mayBlock: boolean,
   ): Row | null | undefined {
-    const { policies, admission, n } = this.#lane;
+    const { admission, n } = this.#lane;
+    const { policies } = this.#lane.node;
     const policy = policies.of(key, options.policy);
     if (options.barrier !== undefined) return this.#liveRowBehindBarrier(key, policy, options);
     if ((policy.r > 1 && n > 1) || admission.refusal(key, false) !== undefined) return undefined;
@@ -142,7 +143,7 @@ export class Reads {
   /** See `NodeApi.readVersions`. */
   readVersions(key: ByteString, options: RequestOptions, done: VersionsDone): void {
     const rowKey = rowKeyOf(key);
-    const policy = this.#lane.policies.of(key, options.policy);
+    const policy = this.#lane.node.policies.of(key, options.policy);
     const onRow: ReadDone = (error, row) => {
       if (error !== undefined) done(error, undefined);
       else answerWith(done, () => visibleVersions(this.#lane, rowKey, row, policy));
@@ -195,7 +196,7 @@ export class Reads {
       if (found?.isClosed !== true || mayBeClosed) done(error, found);
       else {
         const timeout =
-          options.timeoutMs === undefined ? {} : { timeoutMs: Math.max(0, deadline - lane.now()) };
+          options.timeoutMs === undefined ? {} : { timeoutMs: Math.max(0, deadline - lane.node.now()) };
         const left = { ...options, ...timeout, isReadOnly: true };
         options.order?.onSecondRequest();
         this.#updates.update(
@@ -206,7 +207,8 @@ export class Reads {
           false,
           (failure, reply) => {
             if (failure !== undefined) done(failure, undefined);
-            else lane.steps.run(decodeFetchedCollection(reply as Uint8Array, lane.limits.parts, done));
+            else
+              lane.node.steps.run(decodeFetchedCollection(reply as Uint8Array, lane.node.limits.parts, done));
           },
         );
       }
@@ -218,9 +220,9 @@ export class Reads {
           lane,
           rowKeyOf(key),
           row,
-          this.#lane.policies.of(key, options.policy),
+          this.#lane.node.policies.of(key, options.policy),
         );
-        answerWith(onCollection, () => new Collection(lazyVersionsOfRow(row), lane.wall(), flushedUpTo));
+        answerWith(onCollection, () => new Collection(lazyVersionsOfRow(row), lane.node.wall(), flushedUpTo));
       }
     };
     this.read(key, options, false, onRow, true);
@@ -230,15 +232,18 @@ export class Reads {
   readValues(key: ByteString, options: RequestOptions, done: ValuesDone): void {
     const lane = this.#lane;
     const rowKey = rowKeyOf(key);
-    const policy = this.#lane.policies.of(key, options.policy);
+    const policy = this.#lane.node.policies.of(key, options.policy);
     const onRow: ReadDone = (error, row) => {
       if (error !== undefined) done(error, undefined);
-      else answerWith(done, () => valuesOfRow(row, lane.wall(), visibleFlushMark(lane, rowKey, row, policy)));
+      else
+        answerWith(done, () =>
+          valuesOfRow(row, lane.node.wall(), visibleFlushMark(lane, rowKey, row, policy)),
+        );
     };
     const copy = this.#leaderless.copyOf(key, rowKey, policy);
     if (copy === undefined) this.read(key, options, false, onRow, true);
     else {
-      lane.counters.reads++;
+      lane.node.counters.reads++;
       if (options.isUntouched !== true) touch(this.#lane, rowKey, copy);
       onRow(undefined, copy ?? undefined);
     }

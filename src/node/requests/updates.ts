@@ -41,12 +41,12 @@ export class Updates {
       done(refusal, null, undefined);
       return;
     }
-    lane.counters.updates += options.commandCount ?? 1;
+    lane.node.counters.updates += options.commandCount ?? 1;
     const policy = admission.policyOf(key, options, forwarded);
     const operation = updateOperation(key, policy, name, args, options);
     if (forwarded) this.#leaderless.coordinate(operation, options, done);
     else {
-      lane.unsafeUpdates.record(key, policy, lane.n, name, args);
+      lane.node.unsafeUpdates.record(key, policy, lane.n, name, args);
       this.#paths.update(operation, options, done);
     }
   }

@@ -34,17 +34,17 @@ export class Writes {
     if (!lane.groups.bypass.mayWrite || options.context !== undefined || this.#lane.large.holdsWriteOf(key))
       return undefined;
     if (this.#lane.admission.refusal(key, true) !== undefined) return undefined;
-    if (pairError(key, given, lane.limits.pairBytesMax) !== undefined) return undefined;
+    if (pairError(key, given, lane.node.limits.pairBytesMax) !== undefined) return undefined;
     const rowKey = rowKeyOf(key);
-    const policy = this.#lane.policies.of(key, options.policy);
-    const body = policy.ttlMs === undefined ? given : withDefaultExpiry(given, policy, lane.wall());
-    const { capacity, replica } = lane;
+    const policy = this.#lane.node.policies.of(key, options.policy);
+    const body = policy.ttlMs === undefined ? given : withDefaultExpiry(given, policy, lane.node.wall());
+    const { capacity, replica } = lane.node;
     const bytes = replica.size.bytesOf(rowKey, ROW_HEADER_BYTES + body.value.length);
     if (capacity.fullReason(bytes) !== undefined) return undefined;
     const progress = this.#leaderless.tryWriteLocal(rowKey, body, lane.plans.of(rowKeySlot(rowKey)), policy);
     if (progress === undefined) return undefined;
-    lane.counters.writes++;
-    lane.accesses.written(rowKey);
+    lane.node.counters.writes++;
+    lane.node.accesses.written(rowKey);
     return progress;
   }
 
@@ -56,14 +56,14 @@ export class Writes {
     done: WriteDone,
   ): void {
     const bytes = body.value.length;
-    const tooLarge = pairError(key, body, this.#lane.limits.pairBytesMax);
+    const tooLarge = pairError(key, body, this.#lane.node.limits.pairBytesMax);
     if (tooLarge !== undefined) done(this.#lane.admission.refusal(key, true) ?? tooLarge, undefined);
     // A forwarded write has waited at its sender. Waiting again could make two nodes wait for each other.
     // The log has its own place for flow control, which keeps the order of a connection.
     else if (
       forwarded ||
       (bytes <= LARGE_BYTES && !this.#lane.large.holdsWriteOf(key)) ||
-      this.#paths.writesThroughLog(this.#lane.policies.of(key, options.policy))
+      this.#paths.writesThroughLog(this.#lane.node.policies.of(key, options.policy))
     ) {
       this.#write(key, body, options, forwarded, done);
     } else this.#submitLarge(key, body, options, done);
@@ -97,13 +97,13 @@ export class Writes {
       done(refusal, undefined);
       return;
     }
-    lane.counters.writes++;
+    lane.node.counters.writes++;
     const policy = this.#lane.admission.policyOf(key, options, forwarded);
-    const body = policy.ttlMs === undefined ? given : withDefaultExpiry(given, policy, lane.wall());
+    const body = policy.ttlMs === undefined ? given : withDefaultExpiry(given, policy, lane.node.wall());
     let seen: CausalContext | undefined;
     if (options.context !== undefined || isSiblingsPolicy(policy)) {
       try {
-        seen = lane.siblings.seen(lane, rowKeyOf(key), options.context);
+        seen = lane.node.siblings.seen(lane.node, rowKeyOf(key), options.context);
       } catch (error) {
         if (!(error instanceof CodedError)) throw error;
         done(error, undefined);

@@ -6,7 +6,10 @@ import type { Topology } from '../../topology/topology.ts';
 import type { NodeContext } from './context.ts';
 import type { InFlightRequests } from './in-flight-requests.ts';
 
-type QuorumErrorContext = NodeContext & { readonly topology: Topology };
+interface QuorumErrorLane {
+  readonly node: NodeContext;
+  readonly topology: Topology;
+}
 
 /**
  * Returns the code to send to a peer for a row that was not stored. If the disk filled up during a write
@@ -22,23 +25,23 @@ export function refusalCode(error: CodedError): ErrorCode {
  *   rebuilding
  */
 export function quorumError(
-  context: QuorumErrorContext,
+  lane: QuorumErrorLane,
   operation: 'read' | 'write',
   have: number,
   needed: number,
   outcome: 'fail' | 'unknown' | 'none',
   notReady = 0,
 ): CodedError {
-  context.counters.failuresQuorum++;
+  lane.node.counters.failuresQuorum++;
   return new CodedError(
     'quorum-unreachable',
     outcome,
-    quorumMessage(context, operation, have, needed, notReady),
+    quorumMessage(lane, operation, have, needed, notReady),
   );
 }
 
 function quorumMessage(
-  { topology }: QuorumErrorContext,
+  { topology }: QuorumErrorLane,
   operation: 'read' | 'write',
   have: number,
   needed: number,

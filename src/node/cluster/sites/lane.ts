@@ -3,7 +3,7 @@
  * node has a second lane of the members of its own site, so that most requests never wait for another site. Code that runs
  * requests is passed its lane, and is the same for both. See "Two lanes" in docs/internals/sites.md.
  *
- * Each module of the request path extends this interface with the parts that it uses.
+ * Each module of the request path extends this interface, and `node` in it, with the parts that it uses.
  */
 
 import type { Policy } from '../../../policy/policy.ts';
@@ -14,7 +14,9 @@ import type { LaneScope } from '../../../wire/messages.ts';
 import type { NodeContext } from '../../runtime/context.ts';
 import type { Sites } from './sites.ts';
 
-export interface Lane extends NodeContext {
+export interface Lane {
+  /** The parts of the node that its lanes share. */
+  readonly node: NodeContext;
   /** `cluster` for all members; `site` for those of this node's site. */
   readonly scope: LaneScope;
   /** The lane's members as a cluster of their own, in the current epoch. It changes, so do not cache it. */

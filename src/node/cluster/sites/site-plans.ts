@@ -24,7 +24,7 @@ export class SitePlans {
   ownTopology: Topology;
   /** The other sites that have replicas in some table of the epoch. */
   others: ReadonlyMap<string, PlanCache> = new Map();
-  readonly #clusterLane: SitePlansContext;
+  readonly #context: SitePlansContext;
   readonly #policies: Pick<Policies, 'homeOf'>;
   /** The sites that serve requests, this node's first. */
   #serving: ReadonlyMap<string, PlanCache> = new Map();
@@ -32,12 +32,12 @@ export class SitePlans {
   /** Also has removed sites, because requests in flight may still use their plans. */
   readonly #all: Map<string, { readonly plans: PlanCache; topology: Topology }> = new Map();
 
-  /** @param clusterLane the cluster's lane, whose topology and N span all sites */
-  constructor(clusterLane: SitePlansContext, policies: Pick<Policies, 'homeOf'>) {
-    this.#clusterLane = clusterLane;
+  /** @param context its topology and N span all sites */
+  constructor(context: SitePlansContext, policies: Pick<Policies, 'homeOf'>) {
+    this.#context = context;
     this.#policies = policies;
-    this.ownTopology = clusterLane.topology;
-    this.own = this.#first = new PlanCache(clusterLane.self, clusterLane.topology, clusterLane.links);
+    this.ownTopology = context.topology;
+    this.own = this.#first = new PlanCache(context.self, context.topology, context.links);
     this.topologyChanged();
   }
 
@@ -47,7 +47,7 @@ export class SitePlans {
   }
 
   topologyChanged(): void {
-    const { self, topology, links } = this.#clusterLane;
+    const { self, topology, links } = this.#context;
     const ownName = topology.siteOf(self) ?? '';
     const names = new Set([...topology.read.sites, ...topology.next.sites].map(({ name }) => name));
     const others: Map<string, PlanCache> = new Map();
@@ -78,7 +78,7 @@ export class SitePlans {
 
   /** See `Sites.preferred`. A linearizable policy marks a request of the site lane itself, such as for a loan. */
   preferred(key: ByteString, policy: Policy): PlanCache {
-    if (isLinearizablePolicy(policy, this.#clusterLane.n)) return this.own;
+    if (isLinearizablePolicy(policy, this.#context.n)) return this.own;
     return this.#homeOf(key) ?? this.#first;
   }
 
@@ -95,7 +95,7 @@ export class SitePlans {
     };
     const isSuitable = (plans: PlanCache): boolean =>
       isAvailable(plans) && (!prefersReplica || plans.of(slot).primary !== undefined);
-    if (isSuitable(preferred) || isLinearizablePolicy(policy, this.#clusterLane.n)) return preferred;
+    if (isSuitable(preferred) || isLinearizablePolicy(policy, this.#context.n)) return preferred;
     if (policy.strict && this.#homeOf(key) !== undefined) return preferred;
     const serving = [...this.#serving.values()];
     return serving.find(isSuitable) ?? serving.find(isAvailable) ?? preferred;

@@ -33,7 +33,7 @@ export function doAllUseEpoch(context: EpochContext): boolean {
 }
 
 /** Returns true if the disk of a live member, which may be this node, has stalled while most others work. */
-export function hasStalledDisk({ links, self }: EpochContext, id: NodeId): boolean {
+export function hasStalledDisk({ links, self }: Pick<EpochContext, 'links' | 'self'>, id: NodeId): boolean {
   if (!links.isSlow(id)) return false;
   const delays = id === self ? links.slow.own : links.get(id)?.delay.reported;
   return (delays?.storageMs ?? 0) >= STORAGE_STALL_MS;

@@ -13,7 +13,10 @@ import { hasStalledDisk } from './known-epoch.ts';
  * may hold the only copy of an acknowledged write. With a strict leaderless R=1, it could restart with an earlier epoch
  * and answer a read alone, from outdated rows.
  */
-export function isNoReplicaEssential({ n, topology }: TopologyContext, policies: readonly Policy[]): boolean {
+export function isNoReplicaEssential(
+  { n, topology }: Pick<TopologyContext, 'n' | 'topology'>,
+  policies: readonly Policy[],
+): boolean {
   const readsAlone = (policy: Policy): boolean =>
     policy.r === 1 && hasStrictQuorumOverlap(policy, n) && !isLoggedPolicy(policy, n);
   // A site may have fewer replicas than N.

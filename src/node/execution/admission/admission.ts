@@ -12,8 +12,10 @@ import type { Lane } from '../../cluster/sites/lane.ts';
 import type { NodeContext } from '../../runtime/context.ts';
 import type { InFlightRequests } from '../../runtime/in-flight-requests.ts';
 
-export interface AdmissionLane extends Lane, TimestampContext {
-  readonly inFlight: InFlightRequests;
+export interface AdmissionLane extends Lane {
+  readonly node: TimestampContext & {
+    readonly inFlight: InFlightRequests;
+  };
 }
 
 /** The lowest rate at which a large write is expected to reach the replicas' disks: 4 MiB/s. */
@@ -65,39 +67,39 @@ export class Admission {
 
   /** The number of unanswered requests. */
   get waiting(): number {
-    return this.#lane.inFlight.unanswered + this.#queue.waiting;
+    return this.#lane.node.inFlight.unanswered + this.#queue.waiting;
   }
 
   /** True if the node has reached its limit of concurrent requests. */
   get isFull(): boolean {
-    const { inFlight, limits } = this.#lane;
+    const { inFlight, limits } = this.#lane.node;
     return this.waiting >= limits.requestsMax || inFlight.isFull(limits.requestsMax);
   }
 
   /** Returns the error with which to reject a request before it starts, or undefined to admit it. For `isUndo`, see `RequestOptions`. */
   refusal(key: ByteString, forWrite: boolean, isUndo = false): CodedError | undefined {
     const lane = this.#lane;
-    const { links } = lane;
+    const { links } = lane.node;
     const outcome = forWrite ? 'fail' : 'none';
     if (!(isUndo ? this.isServing : this.open)) {
       return new CodedError('unavailable', outcome, `${this.refusalReason}; nothing was done`);
     }
-    if (lane.replica.failure !== undefined) {
+    if (lane.node.replica.failure !== undefined) {
       return new CodedError(
         'unavailable',
         outcome,
-        `the storage of this node failed: ${lane.replica.failure.message}`,
+        `the storage of this node failed: ${lane.node.replica.failure.message}`,
       );
     }
     // Check again, so that a clock that was just corrected is trusted immediately.
-    if (forWrite && links.clockSkewed && links.isClockSkewed(lane.now(), lane.wall()))
-      return clockSkewError(lane, 'written');
+    if (forWrite && links.clockSkewed && links.isClockSkewed(lane.node.now(), lane.node.wall()))
+      return clockSkewError(lane.node, 'written');
     if (this.isFull && !isUndo) {
-      lane.counters.failuresOverload++;
+      lane.node.counters.failuresOverload++;
       return new CodedError(
         'overloaded',
         outcome,
-        `${lane.limits.requestsMax} requests are in progress at this node; nothing was done`,
+        `${lane.node.limits.requestsMax} requests are in progress at this node; nothing was done`,
       );
     }
     if (key.length > KEY_BYTES_MAX) {
@@ -125,7 +127,8 @@ export class Admission {
   timeoutMs(options: RequestOptions, bytes = 0, argumentCount = 0): number {
     const transferMs = bytes > LARGE_BYTES ? Math.ceil(bytes / transferBytesPerMs) : 0;
     const argumentsMs = Math.max(0, Math.min(argumentCount - 256, 10_000));
-    const { limits, interSiteRoundTripMs } = this.#lane;
+    const { interSiteRoundTripMs } = this.#lane;
+    const { limits } = this.#lane.node;
     return (
       options.timeoutMs ??
       limits.requestTimeoutMs + transferMs + argumentsMs + INTER_SITE_TRIPS * interSiteRoundTripMs
@@ -134,7 +137,7 @@ export class Admission {
 
   /** Returns the monotonic deadline of a request that arrives now. */
   deadline(options: RequestOptions, bytes = 0, argumentCount = 0): number {
-    return this.#lane.now() + this.timeoutMs(options, bytes, argumentCount);
+    return this.#lane.node.now() + this.timeoutMs(options, bytes, argumentCount);
   }
 }
 

@@ -121,7 +121,7 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
     this.#owner = owner;
     this.lane = lane;
     this.mode = mode;
-    this.#footprint = new BatchFootprint(lane.limits);
+    this.#footprint = new BatchFootprint(lane.node.limits);
   }
 
   #moveTo(phase: Phase): void {
@@ -135,7 +135,7 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
   /** Runs jobs from `first` on. Returns the position of the first that is left for another batch. */
   run(jobs: readonly J[], first = 0): number {
     assert(this.phase === 'running' && this.#results !== 'stale', 'a batch runs jobs only on current rows');
-    this.wall = this.lock?.wall ?? this.lane.wall();
+    this.wall = this.lock?.wall ?? this.lane.node.wall();
     this.jobs = [];
     this.bytes = 0;
     this.#results = 'valid';
@@ -209,7 +209,7 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
       this.#declare(transaction);
       const work = transaction.run(view);
       if (isSteps(work)) {
-        const step = this.lane.steps.advance(work);
+        const step = this.lane.node.steps.advance(work);
         if (step.done !== true) {
           if (this.mode === 'long' && step.value === undefined) this.#checkPause(job, work);
           return this.#pauseJob(job, view, work, step.value);
@@ -567,7 +567,7 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
   #resume(fetched: readonly KeyState[]): void {
     this.#afterWait(() => {
       this.#moveTo('running');
-      if (this.#results === 'valid' && fetched.every((state) => isAsGuessed(this.lane.replica, state))) {
+      if (this.#results === 'valid' && fetched.every((state) => isAsGuessed(this.lane.node.replica, state))) {
         for (const state of this.#guesses.confirm(fetched)) this.#states.set(state.key, state);
         this.#afterRun();
       } else this.#runAgain(fetched);
@@ -587,7 +587,7 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
   // Waiting.
 
   #lock(): void {
-    if (!this.hasWaited) this.#lockedAt = this.lane.now();
+    if (!this.hasWaited) this.#lockedAt = this.lane.node.now();
     this.#owner.running.add(this);
   }
 
@@ -613,7 +613,7 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
     done: (thrown: unknown, result: T | undefined) => void,
   ): void {
     this.#lock();
-    this.lane.steps.finish(this.#untilStale(steps), wait, (thrown, result) =>
+    this.lane.node.steps.finish(this.#untilStale(steps), wait, (thrown, result) =>
       this.#afterWait(() => done(thrown, result)),
     );
   }
@@ -639,7 +639,8 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
 
   /** True while this node itself is working for the batch, so that a timeout would mean no fault. */
   get isProgressing(): boolean {
-    const { collections, limits, now } = this.lane;
+    const { collections } = this.lane;
+    const { limits, now } = this.lane.node;
     // Tombstone collection assumes that no request is older than the margin.
     if (now() - this.#lockedAt > limits.horizonMarginMs / 2) return false;
     if ((this.jobs[0]?.restarts ?? 0) > RESTARTS_MAX) return false;
@@ -651,7 +652,7 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
 
   /** Reports that a fetch has received some of its rows, and goes on with the next ones. */
   noteFetched(): void {
-    this.#fetchedAt = this.lane.now();
+    this.#fetchedAt = this.lane.node.now();
   }
 
   get isStale(): boolean {
@@ -690,12 +691,12 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
       return;
     }
     this.#moveTo('building');
-    const beganAt = timestampNow(this.lane);
+    const beganAt = timestampNow(this.lane.node);
     let write: Write | undefined;
     try {
       const work = this.#owner.committer.build(this);
       if (isSteps(work)) {
-        const step = this.lane.steps.advance(work);
+        const step = this.lane.node.steps.advance(work);
         if (step.done !== true) {
           this.#pauseBuild(work, step.value, beganAt);
           return;
@@ -714,7 +715,7 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
     const { lane } = this;
     this.#finishSteps(steps, wait, (thrown, write) => {
       // A tombstone horizon could pass such old rows before their replicas have them and hold it back.
-      const areTooOld = timestampNow(lane) - beganAt > 0.75 * lane.limits.horizonMarginMs;
+      const areTooOld = timestampNow(lane.node) - beganAt > 0.75 * lane.node.limits.horizonMarginMs;
       // Together, the same jobs would take as long again.
       if (areTooOld) for (const job of this.jobs) job.mode = 'long';
       if (thrown !== undefined) this.#fail(thrown);
@@ -732,7 +733,7 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
     const { committer } = this.#owner;
     return (
       states.some(({ written }) => written !== undefined) &&
-      states.some((state) => committer.mustNotUndo(this, state) && state.isOlderThanLocal(lane.replica))
+      states.some((state) => committer.mustNotUndo(this, state) && state.isOlderThanLocal(lane.node.replica))
     );
   }
 
@@ -750,7 +751,7 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
   }
 
   #fail(thrown: unknown): void {
-    const error = thrown instanceof CodedError ? thrown : internalErrorOf(this.lane, 'commit', thrown);
+    const error = thrown instanceof CodedError ? thrown : internalErrorOf(this.lane.node, 'commit', thrown);
     this.#owner.finish(this, error);
     this.end();
   }

@@ -16,10 +16,12 @@ export interface GroupLeaders {
 }
 
 export interface CollectionsLane extends Lane {
-  readonly links: Links;
-  readonly replica: Replica;
-  readonly readiness: PartitionReadiness;
-  readonly inFlight: InFlightRequests;
+  readonly node: Lane['node'] & {
+    readonly links: Links;
+    readonly replica: Replica;
+    readonly readiness: PartitionReadiness;
+    readonly inFlight: InFlightRequests;
+  };
   readonly collections: Collections;
   readonly groups: { readonly directory: GroupLeaders };
 }

@@ -41,7 +41,8 @@ export class IndexHandover {
 
   /** Returns the collections to hand over in this epoch. */
   #active(): readonly CachedCollection[] {
-    const { topology, now } = this.#lane();
+    const { topology } = this.#lane();
+    const { now } = this.#lane().node;
     return topology.phase === 'copy' && topology.change?.isCancelled !== true
       ? this.#standbys.active(now())
       : [];
@@ -49,7 +50,8 @@ export class IndexHandover {
 
   /** Returns the next epoch's coordinator and standby, unless they have replied. A group may yield to its first replica. */
   #awaitedFor({ rowKey, pending }: CachedCollection): readonly Link[] {
-    const { topology, groups, links } = this.#lane();
+    const { topology, groups } = this.#lane();
+    const { links } = this.#lane().node;
     const replicas = topology.next.preferenceList(rowKeySlot(rowKey));
     const leader = pending === undefined ? undefined : groups.directory.reportedLeaderOf(replicas);
     const ordered = new Set(leader === undefined ? replicas : [leader, ...replicas]);
@@ -61,7 +63,7 @@ export class IndexHandover {
 
   isDone(): boolean {
     const lane = this.#lane();
-    const isPassed = ({ member: { id } }: Link): boolean => hasStalledDisk(lane, id);
+    const isPassed = ({ member: { id } }: Link): boolean => hasStalledDisk(lane.node, id);
     return this.#active().every(
       (cached) => !this.#awaited.has(cached.rowKey) || this.#awaitedFor(cached).every(isPassed),
     );
@@ -76,7 +78,7 @@ export class IndexHandover {
 
   #send(link: Link, type: typeof PREPARE | typeof PREPARED, rowKey: RowKey): void {
     const lane = this.#lane();
-    const writer = lane.links.oneWayWriter(link);
+    const writer = lane.node.links.oneWayWriter(link);
     if (writer !== undefined) writeHeadKey(markLane(writer, lane.scope), type, rowKey);
   }
 

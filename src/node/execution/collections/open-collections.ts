@@ -104,7 +104,7 @@ export class OpenCollections implements Collections {
     this.#budget = other === undefined ? new IndexBudget(limits?.indexBytesMax) : other.#budget;
     this.onFieldsExpired = other?.onFieldsExpired;
     this.isBeingCopied = other?.isBeingCopied;
-    this.#scanner = new PartScan(() => lane().replica, storage, wake);
+    this.#scanner = new PartScan(() => lane().node.replica, storage, wake);
     this.#standbys = new StandbyCollections(lane, this, this.#cache);
     this.#handover = new IndexHandover(lane, this.#cache, this.#standbys);
   }
@@ -133,7 +133,7 @@ export class OpenCollections implements Collections {
    * time, and the next write of a part would remove those on all replicas.
    */
   #checkClock(): void {
-    const { wall, limits } = this.#lane();
+    const { wall, limits } = this.#lane().node;
     const now = wall();
     const isSetBack = now < this.#wallMax - limits.clockOffsetMaxMs;
     if (isSetBack) this.#cache.clear();
@@ -172,7 +172,7 @@ export class OpenCollections implements Collections {
   }
 
   isLoading(rowKey: RowKey): boolean {
-    const { now, limits } = this.#lane();
+    const { now, limits } = this.#lane().node;
     const cached = this.#cache.get(rowKey);
     if (cached === undefined || (cached.waiting === undefined && !cached.isRemote)) return false;
     return now() - cached.advancedAt < limits.requestTimeoutMs / 4;
@@ -229,20 +229,20 @@ export class OpenCollections implements Collections {
   }
 
   #use(cached: CachedCollection): void {
-    cached.usedAt = this.#lane().now();
+    cached.usedAt = this.#lane().node.now();
     cached.isStandby = false;
   }
 
   /** Returns true if other coordinators have changed more parts than one iteration should apply. */
   #isFarBehind({ changed, isStandby, isRemote, usedAt }: CachedCollection): boolean {
     if (changed.size <= changedMax) return false;
-    return isStandby || (!isRemote && this.#lane().now() - usedAt > IDLE_MS);
+    return isStandby || (!isRemote && this.#lane().node.now() - usedAt > IDLE_MS);
   }
 
   /** Applies a backlog of changed parts, a few per iteration. */
   #followChanged(cached: CachedCollection, { versions }: Head, pending: PendingRows | undefined): void {
     const { rowKey, collection, changed } = cached;
-    const { replica, now, wall } = this.#lane();
+    const { replica, now, wall } = this.#lane().node;
     const isAlive = isAliveInPart(versions, wall(), replica.flushes.of(rowKey));
     collection.rollBack(0);
     cached.setPending(pending);
@@ -279,7 +279,7 @@ export class OpenCollections implements Collections {
    */
   follow(cached: CachedCollection, head: Head, pending: PendingRows | undefined): boolean {
     const { rowKey, collection, changed } = cached;
-    const { replica, wall } = this.#lane();
+    const { replica, wall } = this.#lane().node;
     if (!this.#cache.has(cached)) return false;
     this.#cache.delete(rowKey);
     if (cached.flushes !== replica.flushes.changes || head.row === undefined || collection.isLost)
@@ -294,7 +294,7 @@ export class OpenCollections implements Collections {
     // The whole collection has expired. Values that a fast clock timestamped after the expiry survive,
     // scattered among the dead ones.
     if (collection.expireAt !== 0 && collection.expireAt <= now) return false;
-    if (collection.mayLackParts && this.#lane().now() >= cached.comparedAt + compareAgainMs)
+    if (collection.mayLackParts && this.#lane().node.now() >= cached.comparedAt + compareAgainMs)
       cached.timestamp = undefined;
     const isSame = cached.timestamp !== undefined && compareRowTimestamp(head.row, cached.timestamp) === 0;
     if (!isSame) {
@@ -346,7 +346,7 @@ export class OpenCollections implements Collections {
 
   /** @throws CodedError if the row is corrupt */
   #rowOf(cached: CachedCollection, element: ByteString): Row | undefined {
-    const { replica } = this.#lane();
+    const { replica } = this.#lane().node;
     const rowKey = cached.rowKey + element;
     const fetched = cached.fetched.get(element);
     const pending = cached.pending?.pendingRow(rowKey);
@@ -403,7 +403,8 @@ export class OpenCollections implements Collections {
 
   /** Loads all local parts, a few per iteration. */
   load(head: Head, pending: PendingRows | undefined): CachedCollection {
-    const { limits, replica, plans, wall } = this.#lane();
+    const { plans } = this.#lane();
+    const { limits, replica, wall } = this.#lane().node;
     const { rowKey, versions } = head;
     const flushedUpTo = replica.flushes.of(rowKey);
     const collection = new Collection(versions, wall(), flushedUpTo, limits.parts);
@@ -428,7 +429,7 @@ export class OpenCollections implements Collections {
       this.#finishLoading(cached, error);
     };
     const check = (): CodedError | undefined => {
-      cached.advancedAt = this.#lane().now();
+      cached.advancedAt = this.#lane().node.now();
       const refusal = failure ?? this.#budget.grew(cached);
       if (refusal === undefined) this.#cache.grew(cached);
       return refusal;
@@ -482,7 +483,7 @@ export class OpenCollections implements Collections {
   }
 
   message(link: Link, type: number, id: number, reader: ByteReader): void {
-    const { inFlight } = this.#lane();
+    const { inFlight } = this.#lane().node;
     if (type === CACHED) this.#standbys.announced(link, readHeadKey(reader));
     else if (type === PREPARE) this.#handover.prepare(link, readHeadKey(reader));
     else if (type === PREPARED) this.#handover.prepared(link, readHeadKey(reader));
@@ -497,7 +498,8 @@ export class OpenCollections implements Collections {
 
   /** Handles LIST and LIST_CHANGED: sends the timestamps of the local parts of a series. */
   #list(link: Link, id: number, linearizable: boolean, prefix: ByteString, since?: number): void {
-    const { links, readiness, plans } = this.#lane();
+    const { plans } = this.#lane();
+    const { links, readiness } = this.#lane().node;
     const element = isRowKey(prefix) ? rowKeyElement(prefix) : '';
     if (element === '') throw new CodedError('protocol', 'none', 'a LIST with an invalid series');
     const slot = rowKeySlot(prefix);

@@ -74,13 +74,13 @@ export class PartFetch extends InFlightRequest {
     this.#reader = reader;
     this.#done = done;
     const { isRemote, lastTimestamp } = cached;
-    const mayListChanged = isRemote && lastTimestamp !== undefined && !lane.links.hasOlderMember;
+    const mayListChanged = isRemote && lastTimestamp !== undefined && !lane.node.links.hasOlderMember;
     this.#since = mayListChanged ? timestampTime(lastTimestamp) : undefined;
     this.#listed = new AcknowledgementTracker(this.#plan, 0, 0);
   }
 
   start(): void {
-    this.#lane.inFlight.add(this);
+    this.#lane.node.inFlight.add(this);
     if (this.#cached.waiting === undefined) this.#refresh();
     else this.#wait();
   }
@@ -116,7 +116,7 @@ export class PartFetch extends InFlightRequest {
     if (!isSame) {
       // The collection was written while it was being checked.
       this.#isFinished = true;
-      this.#lane.inFlight.remove(this);
+      this.#lane.node.inFlight.remove(this);
       this.#collections.open(this.#head, this.#pending, this.#reader, this.#done);
     } else if (this.#cached.timestamp !== undefined) this.#finish(undefined);
     else if (isCompared) {
@@ -124,14 +124,15 @@ export class PartFetch extends InFlightRequest {
       const mayBeEarly = this.#lane.sites?.hasOthers === true;
       this.#cached.collection.mayLackParts =
         mayBeEarly || this.#listed.acknowledgementsLeast < this.#sufficient;
-      this.#cached.comparedAt = this.#lane.now();
+      this.#cached.comparedAt = this.#lane.node.now();
       this.#collections.complete(this.#cached, this.#head);
       this.#finish(undefined);
     } else this.#requestLists();
   }
 
   #requestLists(): void {
-    const { links, plans, readiness, self } = this.#lane;
+    const { plans } = this.#lane;
+    const { links, readiness, self } = this.#lane.node;
     const slot = rowKeySlot(this.#head.rowKey);
     const plan = plans.of(slot);
     const linearizable = hasStrictQuorumOverlap(this.#reader.policy, this.#lane.n);
@@ -203,7 +204,7 @@ export class PartFetch extends InFlightRequest {
 
   override topologyChanged(): void {
     if (this.#isFinished || this.#cached.waiting !== undefined) return;
-    this.#lane.inFlight.renumber(this);
+    this.#lane.node.inFlight.renumber(this);
     this.#requestLists();
   }
 
@@ -213,7 +214,8 @@ export class PartFetch extends InFlightRequest {
 
   /** Returns true if the outstanding lists are needed, or may still come soon. A slow replica counts like one that is down. */
   #awaitsLists(): boolean {
-    const { links, now, interSiteRoundTripMs } = this.#lane;
+    const { interSiteRoundTripMs } = this.#lane;
+    const { links, now } = this.#lane.node;
     if (this.#listed.acknowledgementsLeast < this.#needed) return true;
     if ([...this.#outstanding.keys()].every((peer) => links.isSlow(peer))) return false;
     if (!this.#needsOthers)
@@ -232,7 +234,7 @@ export class PartFetch extends InFlightRequest {
       const isCompared = this.#since === undefined;
       this.#read(elements, Math.min(have, this.#sufficient), () => {
         // A late list of changed parts must not be taken for the complete list that may be requested next.
-        if (!isCompared) this.#lane.inFlight.renumber(this);
+        if (!isCompared) this.#lane.node.inFlight.renumber(this);
         this.#since = undefined;
         this.#refresh(isCompared);
       });
@@ -241,7 +243,7 @@ export class PartFetch extends InFlightRequest {
 
   #read(left: ByteString[], replicasMin: number, done: () => void): void {
     let reading = 0;
-    const { requestsMax } = this.#lane.limits;
+    const { requestsMax } = this.#lane.node.limits;
     const concurrency = backgroundConcurrency(concurrentReadsMax, requestsMax);
     const next = (): void => {
       while (left.length > 0 && reading < concurrency && !this.#isFinished) {
@@ -263,7 +265,7 @@ export class PartFetch extends InFlightRequest {
 
   #indexRemoteParts(): void {
     const cached = this.#cached;
-    cached.advancedAt = this.#lane.now();
+    cached.advancedAt = this.#lane.node.now();
     if (cached.changed.size < remotePartsPerStep) return;
     let failure: CodedError | undefined;
     try {
@@ -279,14 +281,14 @@ export class PartFetch extends InFlightRequest {
   override expire(): void {
     const lane = this.#lane;
     this.deadline = this.#reader.deadline();
-    if (lane.inFlight.closed || lane.now() >= this.deadline)
-      this.#finish(deadlineError(lane, 'load of a large collection', 'fail'));
+    if (lane.node.inFlight.closed || lane.node.now() >= this.deadline)
+      this.#finish(deadlineError(lane.node, 'load of a large collection', 'fail'));
   }
 
   #finish(error: CodedError | undefined): void {
     if (this.#isFinished) return;
     this.#isFinished = true;
-    this.#lane.inFlight.remove(this);
+    this.#lane.node.inFlight.remove(this);
     this.#done(error);
   }
 }

@@ -93,7 +93,8 @@ export class StandbyCollections {
 
   /** Returns the peers among the first two live replicas: the coordinator and its successor. */
   #standbysOf({ rowKey, pending }: CachedCollection): readonly NodeId[] {
-    const { links, plans, self, groups, scope } = this.#lane();
+    const { plans, groups, scope } = this.#lane();
+    const { links, self } = this.#lane().node;
     const slot = rowKeySlot(rowKey);
     const live =
       pending !== undefined
@@ -105,14 +106,15 @@ export class StandbyCollections {
   #announce({ rowKey, waiting }: CachedCollection, peers: readonly NodeId[]): void {
     if (waiting !== undefined) return;
     for (const id of peers) {
-      const writer = this.#lane().links.writerTo(id);
+      const writer = this.#lane().node.links.writerTo(id);
       if (writer !== undefined) writeHeadKey(markLane(writer, this.#lane().scope), CACHED, rowKey);
     }
   }
 
   /** Handles CACHED: a peer announces a collection that it has cached. */
   announced(link: Link, rowKey: RowKey): void {
-    const { plans, now } = this.#lane();
+    const { plans } = this.#lane();
+    const { now } = this.#lane().node;
     const { selfIsReplica, replicas } = plans.of(rowKeySlot(rowKey));
     const mayCache = this.#cache.hasRoom && selfIsReplica;
     if (!mayCache && this.#cache.get(rowKey) === undefined) return;
@@ -130,12 +132,13 @@ export class StandbyCollections {
   standBy(rowKey: RowKey): CachedCollection | undefined {
     const cached = this.#cache.get(rowKey);
     if (cached === undefined) return this.#startLoading(rowKey);
-    if (cached.waiting === undefined && this.#lane().now() - cached.usedAt > IDLE_MS) cached.isStandby = true;
+    if (cached.waiting === undefined && this.#lane().node.now() - cached.usedAt > IDLE_MS)
+      cached.isStandby = true;
     return cached;
   }
 
   #startLoading(rowKey: RowKey): CachedCollection | undefined {
-    const { replica } = this.#lane();
+    const { replica } = this.#lane().node;
     if (replica.isDamaged(rowKey)) return undefined;
     const row = newestOf(replica, rowKey, undefined);
     const cached = this.#collections.load({ rowKey, row, versions: versionsOfRow(row) }, undefined);
@@ -149,7 +152,7 @@ export class StandbyCollections {
 
   /** Applies some of the changed parts, so that few remain at failover. */
   #followSome(cached: CachedCollection): void {
-    const { replica, now, wall } = this.#lane();
+    const { replica, now, wall } = this.#lane().node;
     const { rowKey, collection } = cached;
     // Only the next batch may roll back uncommitted changes: the batch that made them may still be running.
     if (cached.waiting !== undefined || collection.changes > 0 || this.#collections.isInUse(rowKey)) return;
@@ -173,7 +176,7 @@ export class StandbyCollections {
 
   /** Returns true if the index has all parts that the local head row covers. Hints bring the missing ones. */
   #isComplete(rowKey: RowKey): boolean {
-    const { replica, wall } = this.#lane();
+    const { replica, wall } = this.#lane().node;
     const cached = this.#cache.get(rowKey);
     if (cached === undefined || cached.waiting !== undefined) return false;
     try {
@@ -192,7 +195,7 @@ export class StandbyCollections {
       if (
         cached.waiting !== undefined &&
         rowKeySlot(cached.rowKey) === slot &&
-        this.#lane().links.isLive(peer)
+        this.#lane().node.links.isLive(peer)
       )
         return new InternalRedirect(loadingMessage);
     }

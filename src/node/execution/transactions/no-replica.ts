@@ -19,7 +19,7 @@ export const ERROR_NO_REPLICA: CodedError = new CodedError(
 );
 
 /** Returns true if this node is a replica of the slot, and has lost nothing that it acknowledged there. */
-export function isAuthoritative({ plans, readiness }: ExecutionLane, slot: number): boolean {
+export function isAuthoritative({ plans, node: { readiness } }: ExecutionLane, slot: number): boolean {
   // A replica with a new disk is fully ready only once all other replicas have confirmed it. A cluster may start without one
   // of them, and would then refuse these updates until that one arrives. So a new disk needs only the weaker readiness.
   const isStrict = readiness.reason !== 'new';

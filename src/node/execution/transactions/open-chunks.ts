@@ -11,7 +11,7 @@ import type { ExecutionLane } from '../dependencies.ts';
 
 /** Implements `KeysView.chunksToChange` for a transaction that is the only writer of the key's chunks. */
 export function openChunks(
-  { limits, links }: ExecutionLane,
+  { node: { limits, links } }: ExecutionLane,
   view: Pick<KeysView, 'peek' | 'put' | 'chunks' | 'collection'>,
   key: ByteString,
   length: number,

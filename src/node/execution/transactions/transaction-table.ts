@@ -52,7 +52,7 @@ export class TransactionTable {
     const known = this.#table.get(name) ?? internalTransactions.get(name);
     if (known !== undefined || !name.startsWith(FLUSHING_PREFIX)) return known;
     const inner = this.#table.get(name.slice(FLUSHING_PREFIX.length));
-    return inner === undefined && name !== FLUSHING_PREFIX ? undefined : flushing(this.#lane, inner);
+    return inner === undefined && name !== FLUSHING_PREFIX ? undefined : flushing(this.#lane.node, inner);
   }
 
   /** Returns the declared keys of an update. */

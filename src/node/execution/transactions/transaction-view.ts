@@ -105,11 +105,11 @@ function bodyOf({ kind, expireAt }: Collection): RowBody | undefined {
  * A separate function, so that a cached collection that retains the closure does not retain the whole batch.
  */
 function marksOf(lane: ExecutionLane): () => WriterMark {
-  const { identity, links, now } = lane;
+  const { identity, links, now } = lane.node;
   let reading: number | undefined;
   return () => {
     if (reading === undefined) {
-      const wall = lane.wall();
+      const wall = lane.node.wall();
       // If peers doubt this node's clock, the write will be refused. The HLC must not absorb the wrong time.
       reading = links.isClockSkewed(now(), wall) ? 0 : wall + identity.offset.ms;
     }
@@ -177,7 +177,7 @@ export class KeyState {
   }
 
   /** Returns the key as a collection, including the batch's changes so far. */
-  collection({ collections, limits, replica }: ExecutionLane, wall: number): Collection {
+  collection({ collections, node: { limits, replica } }: ExecutionLane, wall: number): Collection {
     const read = (): Collection =>
       new Collection(this.versions, wall, replica.flushes.of(this.rowKey), limits.parts);
     this.#collection ??= read();
@@ -334,7 +334,7 @@ export class TransactionView implements KeysView {
   }
 
   get pairBytesMax(): number {
-    return this.#lane.limits.pairBytesMax;
+    return this.#lane.node.limits.pairBytesMax;
   }
 
   get isLong(): boolean {
@@ -351,7 +351,8 @@ export class TransactionView implements KeysView {
 
   /** This node's site, if other sites may change the same keys. */
   get #sharingSite(): string | undefined {
-    const { sites, topology, self } = this.#lane;
+    const { sites, topology } = this.#lane;
+    const { self } = this.#lane.node;
     return sites?.hasOthers === true ? topology.siteOf(self) : undefined;
   }
 
@@ -392,7 +393,7 @@ export class TransactionView implements KeysView {
    */
   #flush(database: number): void {
     assertInCommand(this.#keys.lock?.databases.has(database) === true, 'a flush has locked its database');
-    const mark = this.flushed?.mark ?? encodeTimestamp(nextTimestamp(this.#lane, 'flushed'));
+    const mark = this.flushed?.mark ?? encodeTimestamp(nextTimestamp(this.#lane.node, 'flushed'));
     this.flushed = { mark, databases: [...new Set([...(this.flushed?.databases ?? []), database])] };
     for (const { key } of this.touched) if (databaseOf(key) === database) this.#deleteFlushed(key);
   }
@@ -410,7 +411,7 @@ export class TransactionView implements KeysView {
       const written = this.#writtenOf(state);
       if (written === undefined || databaseOf(key) !== database || isIdempotencyRecordKey(key)) continue;
       if ((written.collection ?? written.body)?.kind !== KIND_TOMBSTONE) change++;
-      if (row !== undefined && isRowLive(row, this.wall) && !this.#lane.replica.isFlushed(rowKey, row))
+      if (row !== undefined && isRowLive(row, this.wall) && !this.#lane.node.replica.isFlushed(rowKey, row))
         change--;
     }
     return change;
@@ -486,7 +487,8 @@ export class TransactionView implements KeysView {
     const state = this.#knownState(key);
     if (state.opened !== undefined) return state.opened.collection;
     const written = this.#writtenOf(state);
-    const { collections, limits, replica, topology, n } = this.#lane;
+    const { collections, topology, n } = this.#lane;
+    const { limits, replica } = this.#lane.node;
     const flushedUpTo = replica.flushes.of(state.rowKey);
     const collection =
       written === undefined
@@ -520,7 +522,7 @@ export class TransactionView implements KeysView {
   chunks(key: ByteString): ChunkedString {
     const collection = this.collection(key);
     const state = this.#state(key);
-    const flushedUpTo = this.#lane.replica.flushes.of(state.rowKey);
+    const flushedUpTo = this.#lane.node.replica.flushes.of(state.rowKey);
     if (collection.hasParts && !collection.hasAll(state.versions, this.wall, flushedUpTo))
       throw missingChunksError();
     return new ChunkedString(collection);
@@ -591,9 +593,9 @@ export class TransactionView implements KeysView {
       this.#deleteAbsent(key, state);
       return;
     }
-    const tooLarge = pairError(key, newBody, lane.limits.pairBytesMax);
+    const tooLarge = pairError(key, newBody, lane.node.limits.pairBytesMax);
     if (tooLarge !== undefined) throw tooLarge;
-    if (state.timestamp !== undefined && isTooFarAhead(lane, state.timestamp, this.wall)) {
+    if (state.timestamp !== undefined && isTooFarAhead(lane.node, state.timestamp, this.wall)) {
       // The new row would have a lower timestamp than the stored one, and would never be visible.
       const message = 'the newest row of this key has a timestamp too far ahead; nothing was written';
       throw new CodedError('clock-offset', 'fail', message);
@@ -626,13 +628,14 @@ export class TransactionView implements KeysView {
     if (written !== undefined && written.counter === undefined) return undefined;
     const before =
       written === undefined
-        ? visibleString(state.versions, this.wall, this.#lane.replica.flushes.of(state.rowKey))
+        ? visibleString(state.versions, this.wall, this.#lane.node.replica.flushes.of(state.rowKey))
         : { ...written.body!, counter: written.counter };
     return stringCounterOf(before, body, isSum ? site : undefined, marksOf(this.#lane)(), this.wall);
   }
 
   #mayMissWrites({ policy }: KeyState): boolean {
-    const { unseenWrites, n } = this.#lane;
+    const { n } = this.#lane;
+    const { unseenWrites } = this.#lane.node;
     return unseenWrites.mayExist && !isLinearizablePolicy(policy, n);
   }
 
@@ -726,7 +729,7 @@ export class TransactionView implements KeysView {
   }
 
   exemptFromSizeLimit(key: ByteString): void {
-    if (this.#lane.capacity.isLimited) this.#exemptKeys = [...(this.#exemptKeys ?? []), key];
+    if (this.#lane.node.capacity.isLimited) this.#exemptKeys = [...(this.#exemptKeys ?? []), key];
   }
 
   /**
@@ -734,7 +737,8 @@ export class TransactionView implements KeysView {
    * @throws CodedError `storage-full`
    */
   #checkCapacity(): void {
-    const { capacity, plans } = this.#lane;
+    const { plans } = this.#lane;
+    const { capacity } = this.#lane.node;
     const growths = this.touched.map((state) => this.#growthOf(state));
     let total = this.#policies.areWritesIndependent
       ? Infinity
@@ -751,7 +755,7 @@ export class TransactionView implements KeysView {
   /** Estimates the bytes that the transaction adds to a key. An idempotency record must not block a delete. */
   #growthOf({ key, rowKey, row, written, uncommitted, opened }: KeyState): number {
     if (this.#exemptKeys?.includes(key) || isIdempotencyRecordKey(key)) return 0;
-    const { size } = this.#lane.replica;
+    const { size } = this.#lane.node.replica;
     const bytesOf = (valueBytes: number): number => size.bytesOf(rowKey, ROW_HEADER_BYTES + valueBytes);
     const bytesOfBody = ({ kind, value }: RowBody): number =>
       kind === KIND_TOMBSTONE ? 0 : bytesOf(value.length);
@@ -776,7 +780,7 @@ export class TransactionView implements KeysView {
    * @throws CodedError if only some of them could be written, or they exceed the size limit
    */
   commit(): void {
-    const { capacity, accesses } = this.#lane;
+    const { capacity, accesses } = this.#lane.node;
     this.#checkWriteQuorums();
     if (capacity.isLimited) this.#checkCapacity();
     if (this.deletedUnseen !== undefined)

@@ -81,7 +81,7 @@ export class Transaction implements KeyPolicies {
       prepared = known?.prepare?.(args, key);
       declared = prepared?.keys ?? known?.keysOf(args, key) ?? [key];
     } catch (thrown) {
-      throw failureOf(lane, operation.operation, thrown);
+      throw failureOf(lane.node, operation.operation, thrown);
     }
     this.lane = lane;
     this.keys = declared.length === 0 || declared.includes(key) ? declared : [key, ...declared];
@@ -173,7 +173,7 @@ export class Transaction implements KeyPolicies {
       const work = this.#prepared === undefined ? known.run(view, args, key) : this.#prepared.run(view);
       return isSteps(work) ? this.#runSteps(work) : work;
     } catch (thrown) {
-      throw failureOf(this.lane, operation, thrown);
+      throw failureOf(this.lane.node, operation, thrown);
     }
   }
 
@@ -181,7 +181,7 @@ export class Transaction implements KeyPolicies {
     try {
       return yield* steps;
     } catch (thrown) {
-      throw failureOf(this.lane, this.#operation.operation, thrown);
+      throw failureOf(this.lane.node, this.#operation.operation, thrown);
     }
   }
 

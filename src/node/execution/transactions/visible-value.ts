@@ -21,7 +21,7 @@ import type { ExecutionLane } from '../dependencies.ts';
  * read is therefore ordered before the flush.
  */
 export function visibleFlushMark(
-  { replica, n }: ExecutionLane,
+  { n, node: { replica } }: ExecutionLane,
   rowKey: RowKey,
   row: Row | undefined,
   policy: Policy,
@@ -39,15 +39,15 @@ export function visibleRow(
   rowKey: RowKey,
   row: Row | undefined,
   policy: Policy,
-  wall: number = lane.wall(),
+  wall: number = lane.node.wall(),
 ): Row | undefined | CodedError {
   if (row === undefined || !isSiblingsRow(row)) return isRowLive(row, wall) ? row : undefined;
   const versions = liveVersions(row, wall, visibleFlushMark(lane, rowKey, row, policy));
-  lane.siblings.monitor.read(lane.now(), rowKey, versions.length);
+  lane.node.siblings.monitor.read(lane.node.now(), rowKey, versions.length);
   const [newest] = versions;
   if (newest === undefined) return undefined;
   if (versions.length > 1) {
-    lane.counters.siblingsMet++;
+    lane.node.counters.siblingsMet++;
     if (policy.siblingsRead === 'error') return siblingsError(versions.length);
   }
   return encodeRow(rowKey, newest.value, newest.event);
@@ -65,15 +65,15 @@ export function visibleVersions(
   row: Row | undefined,
   policy: Policy,
 ): Versions {
-  const versions = liveVersions(row, lane.wall(), visibleFlushMark(lane, rowKey, row, policy));
+  const versions = liveVersions(row, lane.node.wall(), visibleFlushMark(lane, rowKey, row, policy));
   if (row !== undefined && isSiblingsRow(row)) {
-    lane.siblings.monitor.read(lane.now(), rowKey, versions.length);
+    lane.node.siblings.monitor.read(lane.node.now(), rowKey, versions.length);
   }
-  if (versions.length > 1) lane.counters.siblingsMet++;
+  if (versions.length > 1) lane.node.counters.siblingsMet++;
   return {
     versions: versions.map(({ event, value }) => ({
       ...value,
-      time: lane.identity.offset.wallOf(event.time),
+      time: lane.node.identity.offset.wallOf(event.time),
     })),
     context: encodeContext(rowKey, versionsOfRow(row)),
   };

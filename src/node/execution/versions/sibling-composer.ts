@@ -42,7 +42,6 @@ import {
   rowTimestamp,
 } from '../../../rows/row.ts';
 import { type RowVersions, rowOfVersions, siblingsBytesMax, versionsOfRow } from '../../../rows/siblings.ts';
-import type { Topology } from '../../../topology/topology.ts';
 import type { NodeCounters } from '../../api/counters.ts';
 import type { NodeLimits } from '../../api/options.ts';
 import type { SiblingsStatus } from '../../api/status.ts';
@@ -59,7 +58,6 @@ export interface ComposerContext {
   readonly hints: Hints;
   readonly identity: Identity;
   readonly counters: NodeCounters;
-  readonly topology: Pick<Topology, 'epoch'>;
   /** Monotonic milliseconds. */
   now(): number;
   /** Wall-clock milliseconds. */
@@ -181,6 +179,7 @@ export class SiblingComposer {
     { collection, row, seen, prune }: CollectionChange,
     timestamp: TimestampParts,
     replicas: readonly NodeId[],
+    epoch: number,
   ): ChangedRows {
     const isReplica = replicas.includes(context.self);
     const own = isReplica
@@ -193,7 +192,7 @@ export class SiblingComposer {
     const isReaffirming = isReplica && collection.differsSince?.(0) === false;
     const event =
       (isReaffirming
-        ? reaffirmingIn(vector, { ...timestamp, actor: this.#reaffirmingActor(context) })
+        ? reaffirmingIn(vector, { ...timestamp, actor: this.#reaffirmingActor(context, epoch) })
         : undefined) ?? this.#eventOf(context, rowKey, isReplica, vector, timestamp);
     const bases: Map<RowKey, Timestamp> = new Map();
     const rows = collection.rowsOfChange(
@@ -209,7 +208,7 @@ export class SiblingComposer {
     return { rows, bases };
   }
 
-  #reaffirmingActor({ topology: { epoch }, identity, replica: { rowsReplaced } }: ComposerContext): number {
+  #reaffirmingActor({ identity, replica: { rowsReplaced } }: ComposerContext, epoch: number): number {
     const known = this.#reaffirming;
     if (known?.epoch === epoch && known.ownActor === identity.actor && known.rowsReplaced === rowsReplaced)
       return known.actor;

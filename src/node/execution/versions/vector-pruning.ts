@@ -15,9 +15,11 @@ import type { Identity } from '../../cluster/identity/identity.ts';
 import type { Lane } from '../../cluster/sites/lane.ts';
 
 export interface PruningLane extends Lane {
-  readonly replica: Replica;
-  readonly identity: Identity;
-  readonly readiness: PartitionReadiness;
+  readonly node: Lane['node'] & {
+    readonly replica: Replica;
+    readonly identity: Identity;
+    readonly readiness: PartitionReadiness;
+  };
 }
 
 /** Vectors up to this length are not pruned, which covers clusters with stable membership. */
@@ -25,7 +27,7 @@ const vectorEntriesKept = 8;
 
 export function vectorPruner(lane: PruningLane): Prune {
   return (rowKey, set) => {
-    if (set.vector.length <= (lane.limits.vectorEntriesKept ?? vectorEntriesKept)) return set;
+    if (set.vector.length <= (lane.node.limits.vectorEntriesKept ?? vectorEntriesKept)) return set;
     const horizon = horizonFor(lane, rowKey, set);
     return horizon === 0 ? set : withHorizon(set, horizon);
   };
@@ -33,7 +35,8 @@ export function vectorPruner(lane: PruningLane): Prune {
 
 /** Returns the time before which the new row lacks no write, or 0 if this node cannot guarantee that. */
 function horizonFor(lane: PruningLane, rowKey: RowKey, { vector }: RowVersions): number {
-  const { replica, identity, readiness, plans } = lane;
+  const { plans } = lane;
+  const { replica, identity, readiness } = lane.node;
   const slot = rowKeySlot(rowKey);
   const partition = replica.horizons.partitionOf(slot);
   if (!plans.of(slot).selfIsReplica || !readiness.isAuthoritativeFor(partition)) return 0;

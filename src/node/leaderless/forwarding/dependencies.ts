@@ -5,6 +5,8 @@ import type { Lane } from '../../cluster/sites/lane.ts';
 import type { InFlightRequests } from '../../runtime/in-flight-requests.ts';
 
 export interface ForwardingLane extends Lane {
-  readonly links: Links;
-  readonly inFlight: InFlightRequests;
+  readonly node: Lane['node'] & {
+    readonly links: Links;
+    readonly inFlight: InFlightRequests;
+  };
 }

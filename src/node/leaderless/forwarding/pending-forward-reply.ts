@@ -39,7 +39,7 @@ export class PendingForwardReply implements Requester {
 
   #writer(): ByteWriter | undefined {
     const link = this.#link;
-    return link.generation === this.#generation ? this.#lane.links.oneWayWriter(link) : undefined;
+    return link.generation === this.#generation ? this.#lane.node.links.oneWayWriter(link) : undefined;
   }
 
   /** Sends a message that precedes the reply. Returns false if the connection is gone. */
@@ -61,7 +61,7 @@ export class PendingForwardReply implements Requester {
     const strings = stringsAheadOf(reply);
     if (strings === undefined) this.send(error, STATUS_REPLY, undefined, reply, progress);
     else {
-      new FragmentSender(this.#lane, this.#link, strings, {
+      new FragmentSender(this.#lane.node, this.#link, strings, {
         sendFragment: (write) => this.#sendAhead(STATUS_FRAGMENT, write),
         sendRest: () => this.send(error, STATUS_REPLY, undefined, reply, progress, FRAGMENT_BYTES_MIN),
       }).start();

@@ -108,9 +108,9 @@ export class RoutedRequest extends InFlightRequest implements Requester {
     const lane = this.#lane;
     const { route, policy, isExtensible } = this.#request;
     const target = coordinatorOf(lane, this.#slot, route, policy, this.#tried, this.#plans);
-    if (lane.inFlight.closed) this.#finish(deadlineError(lane, this.#operation, 'fail'));
+    if (lane.node.inFlight.closed) this.#finish(deadlineError(lane.node, this.#operation, 'fail'));
     else if (target === undefined) this.#onAllTried();
-    else if (target !== lane.self) this.#send(target);
+    else if (target !== lane.node.self) this.#send(target);
     else {
       this.#target = target;
       this.#request.runHere(this.deadline, isExtensible ? this : undefined, (error, reply, progress, row) => {
@@ -140,7 +140,7 @@ export class RoutedRequest extends InFlightRequest implements Requester {
 
   /** Each attempt gets a new message id, so only the reply to the latest one counts. */
   #send(target: NodeId): void {
-    const { links, inFlight, counters, now } = this.#lane;
+    const { links, inFlight, counters, now } = this.#lane.node;
     const writer = links.isLive(target) ? links.writerTo(target) : undefined;
     if (writer === undefined) {
       this.#skip(target);
@@ -192,14 +192,14 @@ export class RoutedRequest extends InFlightRequest implements Requester {
   }
 
   extendDeadline(milliseconds: number): boolean {
-    this.deadline = Math.max(this.deadline, extendedDeadline(this.#lane, this.#slot, milliseconds));
+    this.deadline = Math.max(this.deadline, extendedDeadline(this.#lane.node, this.#slot, milliseconds));
     return true;
   }
 
   #addFragment(body: ByteReader): void {
     this.#fragments ??= new ReceivedFragments();
     this.#fragments.add(body);
-    if (this.#request.isExtensible) this.extendDeadline(this.#lane.limits.requestTimeoutMs);
+    if (this.#request.isExtensible) this.extendDeadline(this.#lane.node.limits.requestTimeoutMs);
   }
 
   #resendWithSources(target: NodeId): void {
@@ -212,7 +212,7 @@ export class RoutedRequest extends InFlightRequest implements Requester {
 
   #endAttempt(): void {
     this.#target = this.#fragments = undefined;
-    if (this.id !== 0) this.#lane.inFlight.remove(this);
+    if (this.id !== 0) this.#lane.node.inFlight.remove(this);
   }
 
   #onError(error: CodedError): void {
@@ -224,7 +224,7 @@ export class RoutedRequest extends InFlightRequest implements Requester {
     const mayTryAnother =
       error === ERROR_NO_REPLICA ||
       error.code === 'unavailable' ||
-      (error.code === 'quorum-unreachable' && target !== this.#lane.self);
+      (error.code === 'quorum-unreachable' && target !== this.#lane.node.self);
     const isInDoubt = error.outcome === 'unknown' && !this.#request.isReadOnly;
     if (!mayTryAnother || isInDoubt || error instanceof ReturnedRequest) {
       this.#finish(error);
@@ -247,7 +247,8 @@ export class RoutedRequest extends InFlightRequest implements Requester {
   override topologyChanged(): void {
     const target = this.#target;
     if (target === undefined) return;
-    const { topology, links, plans } = this.#lane;
+    const { topology, plans } = this.#lane;
+    const { links } = this.#lane.node;
     const isMember = this.#plans === plans ? topology.has(target) : links.get(target) !== undefined;
     if (!isMember) this.peerLost(target);
   }
@@ -269,7 +270,7 @@ export class RoutedRequest extends InFlightRequest implements Requester {
   }
 
   override expire(): void {
-    this.#finish(deadlineError(this.#lane, this.#operation, 'unknown'));
+    this.#finish(deadlineError(this.#lane.node, this.#operation, 'unknown'));
   }
 
   #finish(

@@ -38,7 +38,7 @@ export function coordinatorOf(
   plans: PlanCache = lane.plans,
 ): NodeId | undefined {
   const plan = plans.of(slot);
-  const { self } = lane;
+  const { self } = lane.node;
   const { replicas, remotesLive, selfIsReplica, primary } = plan;
   const isSerial = route === 'update';
   if (isSerial) {
@@ -68,7 +68,7 @@ export function coordinatorOf(
  * coordinate the slot and its updates are not atomic. The bound must stay below two heartbeat intervals, because the delay
  * estimate shows no more than that for a peer whose last pings are still unanswered.
  */
-function isTooSlow({ links, limits, now }: ForwardingLane, id: NodeId): boolean {
+function isTooSlow({ node: { links, limits, now } }: ForwardingLane, id: NodeId): boolean {
   return links.isSlow(id) && links.slow.delayMsOf(id, now()) >= limits.silenceMaxMs / 3;
 }
 
@@ -78,7 +78,12 @@ function isTooSlow({ links, limits, now }: ForwardingLane, id: NodeId): boolean 
  * A node that is only in the second replica set may: the sender is one epoch ahead or behind. That is safe,
  * because a coordinator counts acknowledgements by its own epoch.
  */
-export function mayCoordinate({ self }: ForwardingLane, plan: Plan, route: Route, policy: Policy): boolean {
+export function mayCoordinate(
+  { node: { self } }: ForwardingLane,
+  plan: Plan,
+  route: Route,
+  policy: Policy,
+): boolean {
   if (plan.selfIsTarget) return true;
   return route === 'update' && plan.primary === undefined && isFallbackNode(self, plan, route, policy);
 }

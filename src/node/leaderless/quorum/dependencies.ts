@@ -9,13 +9,15 @@ import type { Hints } from '../../execution/hints.ts';
 import type { SiblingComposer } from '../../execution/versions/sibling-composer.ts';
 import type { InFlightRequests } from '../../runtime/in-flight-requests.ts';
 
-export interface QuorumLane extends Lane, TimestampContext {
-  readonly hints: Hints;
-  readonly readiness: PartitionReadiness;
-  readonly peerRecords: PeerRecords;
-  readonly inFlight: InFlightRequests;
-  readonly siblings: SiblingComposer;
-  readonly hedgeBudget: HedgeBudget;
+export interface QuorumLane extends Lane {
+  readonly node: TimestampContext & {
+    readonly hints: Hints;
+    readonly readiness: PartitionReadiness;
+    readonly peerRecords: PeerRecords;
+    readonly inFlight: InFlightRequests;
+    readonly siblings: SiblingComposer;
+    readonly hedgeBudget: HedgeBudget;
+  };
   /** Reports that a site lacks a row with this timestamp time. Set only in the cluster's lane, and only with sites. */
   readonly missedAtSite: ((site: string, slot: number, time: number) => void) | undefined;
 }

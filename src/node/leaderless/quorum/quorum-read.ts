@@ -183,26 +183,26 @@ export class QuorumRead extends InFlightRequest {
 
   /** True if this node is a replica, and its own row is among the replies. */
   get includesLocalReplica(): boolean {
-    return this.#plan.selfIsReplica && this.#core.hasAnswered(this.#lane.self);
+    return this.#plan.selfIsReplica && this.#core.hasAnswered(this.#lane.node.self);
   }
 
   start(): void {
     const lane = this.#lane;
     if (!this.#prepare()) return;
-    lane.inFlight.add(this);
-    lane.hedgeBudget.earn();
+    lane.node.inFlight.add(this);
+    lane.node.hedgeBudget.earn();
     this.#readReplicas();
   }
 
   #readReplicas(): void {
     const lane = this.#lane;
-    if (this.#localWaiting) lane.replica.read(this.#rowKey, this.#localReader);
+    if (this.#localWaiting) lane.node.replica.read(this.#rowKey, this.#localReader);
     if (this.#finished) return;
     // The peers can be asked while the local row is still becoming durable.
     this.#askEnough();
     if (this.#finished || this.#writingBack || !this.#localWaiting) return;
-    if (lane.links.isSlow(lane.self)) this.#hedge();
-    else if (this.#waiting.length === 0) this.#awaitReplies(lane.now(), Number.POSITIVE_INFINITY);
+    if (lane.node.links.isSlow(lane.node.self)) this.#hedge();
+    else if (this.#waiting.length === 0) this.#awaitReplies(lane.node.now(), Number.POSITIVE_INFINITY);
   }
 
   /** Determines which nodes may answer. If there are too few, fails the read and returns false. */
@@ -210,7 +210,7 @@ export class QuorumRead extends InFlightRequest {
     const lane = this.#lane;
     // A replica that may have lost data does not count itself.
     const strict = hasStrictQuorumOverlap(this.policy, lane.n);
-    const { readiness } = lane;
+    const { readiness } = lane.node;
     const { selfIsReplica, otherMask } = this.#plan;
     const ready = readiness.mayServeRead(rowKeySlot(this.#rowKey), strict);
     this.#localWaiting = selfIsReplica && ready;
@@ -251,7 +251,7 @@ export class QuorumRead extends InFlightRequest {
     this.#horizon = 0;
     this.#localReader = this.#newLocalReader();
     if (!this.#prepare()) return;
-    lane.inFlight.renumber(this);
+    lane.node.inFlight.renumber(this);
     this.#readReplicas();
   }
 
@@ -274,7 +274,7 @@ export class QuorumRead extends InFlightRequest {
   #askHolders(list: readonly NodeId[]): void {
     const { remotesLive } = this.#plan;
     const needed = holdersNeeded(this.#policyIn(list), list.length);
-    const self = this.#localWaiting && list.includes(this.#lane.self) ? 1 : 0;
+    const self = this.#localWaiting && list.includes(this.#lane.node.self) ? 1 : 0;
     const counts = (id: NodeId): boolean => this.#waiting.includes(id) || this.#core.hasAnswered(id);
     while (list.filter(counts).length + self < needed && this.#nextRemote < remotesLive.length) {
       if (!this.#askNext()) return;
@@ -291,7 +291,7 @@ export class QuorumRead extends InFlightRequest {
     )
       return false;
     if (this.#isReplicatedIn(list)) return false;
-    const { links, self } = this.#lane;
+    const { links, self } = this.#lane.node;
     const isAwaited = (id: NodeId): boolean => list.includes(id) && !links.isSlow(id);
     return (this.#localWaiting && isAwaited(self)) || this.#waiting.some(isAwaited);
   }
@@ -320,7 +320,7 @@ export class QuorumRead extends InFlightRequest {
     }
     if (row !== undefined) this.localRowBytes = row.length;
     if (this.#waiting.length === 0) this.#timestampSent = timestamp;
-    const { replica, self } = this.#lane;
+    const { replica, self } = this.#lane.node;
     // Only a blocking write-back needs the horizon.
     const isReady = row !== undefined && this.policy.strict && this.#plan.selfIsReplica;
     // For a timestamp-only read, ignore the row, so that the greatest timestamp wins even among siblings.
@@ -337,7 +337,7 @@ export class QuorumRead extends InFlightRequest {
     const lane = this.#lane;
     while (this.#nextRemote < this.#plan.remotesLive.length) {
       const peer = this.#plan.remotesLive[this.#nextRemote++]!;
-      const link = lane.links.get(peer);
+      const link = lane.node.links.get(peer);
       if (link !== undefined && this.#ask(link)) return true;
     }
     return false;
@@ -349,12 +349,12 @@ export class QuorumRead extends InFlightRequest {
     const { fallbacks } = this.#plan;
     while (this.#nextFallback < fallbacks.length) {
       const peer = fallbacks[this.#nextFallback++]!;
-      if (peer === lane.self) {
+      if (peer === lane.node.self) {
         this.#localWaiting = true;
-        lane.hints.read(this.#rowKey, this.#plan.replicas, this.#localReader);
+        lane.node.hints.read(this.#rowKey, this.#plan.replicas, this.#localReader);
         return true;
       }
-      const link = lane.links.get(peer);
+      const link = lane.node.links.get(peer);
       if (link !== undefined && this.#ask(link)) return true;
     }
     return false;
@@ -362,10 +362,10 @@ export class QuorumRead extends InFlightRequest {
 
   #ask(link: Link): boolean {
     const lane = this.#lane;
-    const writer = link.live ? lane.links.writer(link) : undefined;
+    const writer = link.live ? lane.node.links.writer(link) : undefined;
     if (writer === undefined) return false;
     const peer = link.member.id;
-    this.#askedAt = lane.now();
+    this.#askedAt = lane.node.now();
     if (this.#askedLast === '') this.#askedFirstAt = this.#askedAt;
     this.#askedLast = peer;
     this.#awaitReplies(this.#askedAt, hedgeDelayMs(link.replyTime.p95Ms));
@@ -379,7 +379,7 @@ export class QuorumRead extends InFlightRequest {
       this.#rowKey,
       // A write that is not linearizable needs the key's timestamp only if that is ahead of this node's clock. So it sends
       // its clock's highest timestamp, and the replica can often rule out a later one without looking up the row.
-      this.#timestampOnly && !isStrict ? lane.identity.highest() : this.#timestampSent,
+      this.#timestampOnly && !isStrict ? lane.node.identity.highest() : this.#timestampSent,
       isStrict,
       // At R=N, every replica reads and verifies its whole row.
       this.policy.r < lane.n,
@@ -394,7 +394,8 @@ export class QuorumRead extends InFlightRequest {
    * @param usualMs the time within which the replica that was just asked usually replies
    */
   #awaitReplies(now: number, usualMs: number): void {
-    const { links, limits, interSiteRoundTripMs } = this.#lane;
+    const { interSiteRoundTripMs } = this.#lane;
+    const { links, limits } = this.#lane.node;
     const spare = this.#plan.remotesLive[this.#nextRemote];
     const spareMs = spare === undefined ? 0 : (links.get(spare)?.replyTime.p95Ms ?? 0);
     const urgentMs = this.#isUrgent ? overdueDelayMs(links.slow.floorMs, spareMs) : Number.POSITIVE_INFINITY;
@@ -410,14 +411,14 @@ export class QuorumRead extends InFlightRequest {
       // late, so the read goes on with the write-back.
       this.#conclude();
     } else if (this.#nextRemote < this.#plan.remotesLive.length) {
-      if (now >= this.#overdueAt || this.#lane.hedgeBudget.spend()) this.#hedge();
+      if (now >= this.#overdueAt || this.#lane.node.hedgeBudget.spend()) this.#hedge();
       else this.#hedgeAt = this.#overdueAt;
     }
   }
 
   /** Asks one more replica. A fallback node cannot answer for a replica that is only slow. */
   #hedge(): void {
-    if (this.#askReplica()) this.#lane.counters.hedges++;
+    if (this.#askReplica()) this.#lane.node.counters.hedges++;
   }
 
   override readEqual(peer: NodeId): void {
@@ -437,8 +438,8 @@ export class QuorumRead extends InFlightRequest {
   }
 
   override readFlushedUpTo(peer: NodeId, timestamp: Timestamp): void {
-    if (!isTooFarAhead(this.#lane, timestamp)) {
-      this.#lane.replica.flushUpTo(timestamp, undefined, databaseOf(this.#rowKey, 2));
+    if (!isTooFarAhead(this.#lane.node, timestamp)) {
+      this.#lane.node.replica.flushUpTo(timestamp, undefined, databaseOf(this.#rowKey, 2));
     }
     this.#onReply(peer, timestamp, undefined);
   }
@@ -448,8 +449,8 @@ export class QuorumRead extends InFlightRequest {
     if (at < 0 || this.#writingBack) return;
     this.#waiting.splice(at, 1);
     const askedAt = peer === this.#askedLast ? this.#askedAt : this.#askedFirstAt;
-    this.#lane.links.get(peer)?.replyTime.sample(this.#lane.now() - askedAt);
-    observeTimestamp(this.#lane, timestamp);
+    this.#lane.node.links.get(peer)?.replyTime.sample(this.#lane.node.now() - askedAt);
+    observeTimestamp(this.#lane.node, timestamp);
     this.#addReply(peer, timestamp, row, horizon);
   }
 
@@ -506,7 +507,7 @@ export class QuorumRead extends InFlightRequest {
     // Fallback nodes need no repair.
     const behind = this.#core.staleReplicas().filter((peer) => this.#plan.replicas.includes(peer));
     if (behind.length === 0) return;
-    this.#lane.counters.repairsAfter += behind.length;
+    this.#lane.node.counters.repairsAfter += behind.length;
     for (const peer of behind) this.#repair(peer, 0);
   }
 
@@ -520,8 +521,8 @@ export class QuorumRead extends InFlightRequest {
       row !== undefined || !isDerivedTimestamp(timestamp),
       'a read repair without a row is a flush mark',
     );
-    if (peer === this.#lane.self) return this.#repairLocally(id !== 0);
-    const writer = this.#lane.links.writerTo(peer);
+    if (peer === this.#lane.node.self) return this.#repairLocally(id !== 0);
+    const writer = this.#lane.node.links.writerTo(peer);
     if (writer === undefined) return false;
     if (row === undefined) writeFlushedUpTo(writer, id, timestamp, databaseOf(this.#rowKey, 2));
     else if (this.#horizon === 0) writeWrite(writer, id, this.#rowKey, row);
@@ -534,44 +535,44 @@ export class QuorumRead extends InFlightRequest {
     const lane = this.#lane;
     const core = this.#core;
     const { row, timestamp } = core;
-    if (isTooFarAhead(lane, timestamp)) return false;
+    if (isTooFarAhead(lane.node, timestamp)) return false;
     const stored = (error?: CodedError): void => {
       // If the read has restarted, this acknowledgement may be for a different row.
       if (core !== this.#core) return;
-      if (error === undefined) this.storedBy(lane.self);
-      else this.refusedBy(lane.self, error.code);
+      if (error === undefined) this.storedBy(lane.node.self);
+      else this.refusedBy(lane.node.self, error.code);
     };
     const waiter = isAwaited ? { stored } : undefined;
     // Observe again: a timestamp that was too far ahead on arrival may be acceptable now, and every stored row
     // must advance the HLC.
     if (row === undefined) {
-      observeTimestamp(lane, timestamp);
-      lane.replica.flushUpTo(timestamp, waiter, databaseOf(this.#rowKey, 2));
+      observeTimestamp(lane.node, timestamp);
+      lane.node.replica.flushUpTo(timestamp, waiter, databaseOf(this.#rowKey, 2));
     } else {
-      observeRow(lane, row);
-      mergeReadRepair(lane.replica, this.#rowKey, row, this.#horizon, waiter);
+      observeRow(lane.node, row);
+      mergeReadRepair(lane.node.replica, this.#rowKey, row, this.#horizon, waiter);
     }
     return true;
   }
 
   #writeBack(): void {
     const lane = this.#lane;
-    if (isTooFarAhead(lane, this.#core.timestamp)) {
+    if (isTooFarAhead(lane.node, this.#core.timestamp)) {
       const message = 'the newest row of this key has a timestamp too far ahead, so no replica accepts it';
       this.#fail(new CodedError('clock-offset', 'none', message));
       return;
     }
     this.#writingBack = true;
-    lane.counters.repairsBlocking++;
+    lane.node.counters.repairsBlocking++;
     // Send the row to every replica not known to hold it: one that has not replied may be needed for the
     // quorum.
     const behind = this.#core.staleReplicas();
     const unasked = this.#plan.remotesLive.slice(this.#nextRemote);
     const { selfIsReplica, selfIsTarget, othersLive } = this.#plan;
-    if (this.#localWaiting || this.#localNotReady) behind.push(lane.self);
+    if (this.#localWaiting || this.#localNotReady) behind.push(lane.node.self);
     const recipients = [...behind, ...this.#waiting, ...unasked];
     if (this.#second !== undefined) {
-      if (selfIsTarget && !selfIsReplica) recipients.push(lane.self);
+      if (selfIsTarget && !selfIsReplica) recipients.push(lane.node.self);
       recipients.push(...othersLive);
     }
     // Register all of them first, because the local replica may acknowledge synchronously.
@@ -586,7 +587,7 @@ export class QuorumRead extends InFlightRequest {
     const at = this.#waiting.indexOf(peer);
     if (!this.#writingBack || this.#finished || at < 0) return;
     this.#waiting.splice(at, 1);
-    this.#lane.peerRecords.acknowledgedTimestamp(peer, this.#core.timestamp);
+    this.#lane.node.peerRecords.acknowledgedTimestamp(peer, this.#core.timestamp);
     this.#core.repaired(peer);
     if (this.#isReplicated()) this.#succeed();
   }
@@ -618,7 +619,7 @@ export class QuorumRead extends InFlightRequest {
       return;
     }
     this.#waiting.splice(at, 1);
-    if (!this.#ask(this.#lane.links.get(peer)!)) this.#askEnough();
+    if (!this.#ask(this.#lane.node.links.get(peer)!)) this.#askEnough();
   }
 
   /**
@@ -628,7 +629,7 @@ export class QuorumRead extends InFlightRequest {
   override peerRestarted(peer: NodeId): void {
     if (!this.#core.onRestart(peer) || !this.#writingBack || this.#finished) return;
     this.#waiting.push(peer);
-    if (!this.#lane.links.isLive(peer) || !this.#repair(peer, this.id)) this.#stopWaitingFor(peer);
+    if (!this.#lane.node.links.isLive(peer) || !this.#repair(peer, this.id)) this.#stopWaitingFor(peer);
   }
 
   #stopWaitingFor(peer: NodeId): void {
@@ -662,7 +663,7 @@ export class QuorumRead extends InFlightRequest {
   }
 
   override expire(): void {
-    this.#fail(deadlineError(this.#lane, 'read', 'none'));
+    this.#fail(deadlineError(this.#lane.node, 'read', 'none'));
   }
 
   #succeed(): void {
@@ -681,7 +682,7 @@ export class QuorumRead extends InFlightRequest {
 
   #finish(): void {
     this.#finished = true;
-    if (this.id !== 0) this.#lane.inFlight.remove(this);
+    if (this.id !== 0) this.#lane.node.inFlight.remove(this);
   }
 }
 
@@ -692,14 +693,15 @@ function replaceCorruptRow(
   { row, timestamp }: ReadCore,
   policy: Policy,
 ): void {
-  if (isTooFarAhead(lane, timestamp)) return;
-  observeTimestamp(lane, timestamp);
+  if (isTooFarAhead(lane.node, timestamp)) return;
+  observeTimestamp(lane.node, timestamp);
   if (hasStrictQuorumOverlap(policy, lane.n)) {
-    if (lane.replica.replaceDamaged(rowKey, row, timestampNow(lane))) lane.counters.repairsAfter++;
+    if (lane.node.replica.replaceDamaged(rowKey, row, timestampNow(lane.node)))
+      lane.node.counters.repairsAfter++;
   } else if (row !== undefined) {
     // A smaller or sloppy quorum may have missed the newest row, so replace the local one only if this is not
     // older.
-    lane.counters.repairsAfter++;
-    lane.replica.merge(rowKey, row, undefined);
+    lane.node.counters.repairsAfter++;
+    lane.node.replica.merge(rowKey, row, undefined);
   }
 }

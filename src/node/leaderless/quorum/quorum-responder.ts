@@ -39,12 +39,14 @@ import type { Hints } from '../../execution/hints.ts';
 import type { InFlightRequests } from '../../runtime/in-flight-requests.ts';
 import { PendingAcknowledgement } from './pending-acknowledgement.ts';
 
-export interface QuorumResponderLane extends TimestampContext {
+export interface QuorumResponderLane {
+  readonly node: TimestampContext & {
+    readonly readiness: PartitionReadiness;
+    readonly hints: Hints;
+    readonly peerRecords: PeerRecords;
+    readonly inFlight: InFlightRequests;
+  };
   readonly plans: PlanCache;
-  readonly readiness: PartitionReadiness;
-  readonly hints: Hints;
-  readonly peerRecords: PeerRecords;
-  readonly inFlight: InFlightRequests;
 }
 
 /** `MessageHandler` describes the parameters of the public methods. */
@@ -70,18 +72,19 @@ export class QuorumResponder {
     isPrefetched = false,
   ): void {
     if (!isRowKey(rowKey)) throw new CodedError('protocol', 'none', 'a READ with an invalid row key');
-    const isPassed = timestampOnly && !strict && this.#lane.replica.holdsNothingAbove(rowKey, timestamp);
+    const isPassed = timestampOnly && !strict && this.#lane.node.replica.holdsNothingAbove(rowKey, timestamp);
     const extent =
       isPrefetched || isPassed ? undefined : this.#coldExtentOf(rowKey, timestamp, isHeaderEnough);
     if (extent !== undefined) {
       const { generation } = link;
-      new Prefetch(this.#lane, this.#lane.now() + timeoutMs, (error) => {
+      new Prefetch(this.#lane.node, this.#lane.node.now() + timeoutMs, (error) => {
         if (error !== undefined || link.generation !== generation) return;
         this.read(link, id, timeoutMs, timestampOnly, rowKey, timestamp, strict, isHeaderEnough, true);
       }).start(rowKey, extent);
       return;
     }
-    const { readiness, plans, replica } = this.#lane;
+    const { plans } = this.#lane;
+    const { readiness, replica } = this.#lane.node;
     const slot = rowKeySlot(rowKey);
     const plan = plans.of(slot);
     // The sender may be one epoch ahead or behind, so a member of either replica set answers as a replica.
@@ -94,10 +97,10 @@ export class QuorumResponder {
       plan.selfIsTarget ? rowKey : undefined,
     );
     // A fallback node answers from its hints.
-    if (!plan.selfIsTarget && !strict) this.#lane.hints.read(rowKey, plan.replicas, reply);
+    if (!plan.selfIsTarget && !strict) this.#lane.node.hints.read(rowKey, plan.replicas, reply);
     // The leftover rows of a former replica must not count towards a strict quorum.
     else if (!plan.selfIsTarget || !readiness.mayServeRead(slot, strict))
-      refuse(this.#lane.links, link, id, 'unavailable');
+      refuse(this.#lane.node.links, link, id, 'unavailable');
     else if (!plan.selfIsReplica && !strict) this.#readRowAndHints(rowKey, plan, reply);
     // The timestamps usually match, and the value need not be read.
     else if (isHeaderEnough && (isPassed || replica.holdsTimestamp(rowKey, timestamp)))
@@ -117,8 +120,8 @@ export class QuorumResponder {
     theirs: Timestamp,
     rowKey: ByteString | undefined,
   ): ReadWaiter {
-    const { links, replica } = this.#lane;
-    const wanted = stillWanted(this.#lane, link, timeoutMs);
+    const { links, replica } = this.#lane.node;
+    const wanted = stillWanted(this.#lane.node, link, timeoutMs);
     const local: ReadWaiter['local'] = (error, timestamp, row) => {
       const writer = wanted() ? links.oneWayWriter(link) : undefined;
       if (writer === undefined) return;
@@ -136,14 +139,14 @@ export class QuorumResponder {
 
   /** Returns how much of a row to prefetch for a READ, if anything. A row that differs is rare, and may block. */
   #coldExtentOf(rowKey: ByteString, timestamp: Timestamp, isHeaderEnough: boolean): ReadExtent | undefined {
-    const { replica } = this.#lane;
+    const { replica } = this.#lane.node;
     const extent = isHeaderEnough && timestampTime(timestamp) !== 0 ? 'header' : 'value';
     return replica.wouldBlock(rowKey, extent) ? extent : undefined;
   }
 
   /** A node that is only in the second replica set may have been a fallback node in the previous epoch. */
   #readRowAndHints(rowKey: ByteString, plan: Plan, reply: ReadWaiter): void {
-    const { replica, hints, self } = this.#lane;
+    const { replica, hints, self } = this.#lane.node;
     const core = new ReadCore(2, rowKey);
     const local: ReadWaiter['local'] = (error, timestamp, row) => {
       if (error !== undefined) return reply.local(error, timestamp, row);
@@ -169,27 +172,27 @@ export class QuorumResponder {
     if (!isRowKey(rowKey) || row.length < ROW_HEADER_BYTES) {
       throw new CodedError('protocol', 'none', 'a WRITE with a malformed row');
     }
-    if (isTooFarAhead(lane, rowTimestamp(row))) {
-      lane.counters.rowsRefusedClock++;
-      lane.log.write('alarm', 'row-refused-clock', {
+    if (isTooFarAhead(lane.node, rowTimestamp(row))) {
+      lane.node.counters.rowsRefusedClock++;
+      lane.node.log.write('alarm', 'row-refused-clock', {
         peer: link.member.id,
         meaning:
           "a row's timestamp is ahead of this node's clock by more than clockOffsetMaxMs: check both clocks",
       });
-      refuse(lane.links, link, id, 'clock-offset');
+      refuse(lane.node.links, link, id, 'clock-offset');
       return;
     }
     if (!isRowIntact(rowKey, row)) {
-      refuse(lane.links, link, id, 'corrupt');
+      refuse(lane.node.links, link, id, 'corrupt');
       return;
     }
-    if (id !== 0 && losesToFuture(lane, rowKey, row)) {
-      refuse(lane.links, link, id, 'clock-offset');
+    if (id !== 0 && losesToFuture(lane.node, rowKey, row)) {
+      refuse(lane.node.links, link, id, 'clock-offset');
       return;
     }
-    const pendingReply = id === 0 ? undefined : new PendingAcknowledgement(lane, link, id);
-    observeRow(lane, row);
-    if (base === undefined) mergeReadRepair(lane.replica, rowKey, row, horizon, pendingReply);
-    else lane.replica.merge(rowKey, row, pendingReply, 'request', base);
+    const pendingReply = id === 0 ? undefined : new PendingAcknowledgement(lane.node, link, id);
+    observeRow(lane.node, row);
+    if (base === undefined) mergeReadRepair(lane.node.replica, rowKey, row, horizon, pendingReply);
+    else lane.node.replica.merge(rowKey, row, pendingReply, 'request', base);
   }
 }

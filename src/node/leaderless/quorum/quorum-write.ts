@@ -166,11 +166,11 @@ export class QuorumWrite extends InFlightRequest implements WriteProgress {
       // for linearizability, it goes ahead even if no replica could answer.
       if (error !== undefined && (isStrict || error.code !== 'quorum-unreachable')) {
         this.#answer(new CodedError(error.code, 'fail', error.message));
-      } else if (isTooFarAhead(lane, timestamp)) {
+      } else if (isTooFarAhead(lane.node, timestamp)) {
         const message = 'the newest row of this key has a timestamp too far ahead; nothing was written';
         this.#answer(new CodedError('clock-offset', 'fail', message));
       } else {
-        lane.identity.observe(timestamp);
+        lane.node.identity.observe(timestamp);
         this.#refreshPlan();
         if (this.#checkReachable()) this.#send();
       }
@@ -221,12 +221,13 @@ export class QuorumWrite extends InFlightRequest implements WriteProgress {
     const row = this.#compose();
     if (row === undefined) return;
     this.#row = row;
-    lane.inFlight.add(this);
+    lane.node.inFlight.add(this);
     this.#isHeldBack = this.#isLocalFirst && plan.selfIsReplica;
     const isSent = !this.#isHeldBack;
     const waiter = plan.selfIsTarget ? this.#newLocalWaiter() : undefined;
     if (isSent) this.#sendToOthers(row);
-    if (waiter !== undefined) lane.replica.merge(this.#rowKey, row, waiter, 'request', this.#request.over);
+    if (waiter !== undefined)
+      lane.node.replica.merge(this.#rowKey, row, waiter, 'request', this.#request.over);
     if (isSent) this.#advance(this.#tracker.state);
   }
 
@@ -236,10 +237,18 @@ export class QuorumWrite extends InFlightRequest implements WriteProgress {
     const { rowKey, content, seen } = this.#request;
     if (content instanceof Uint8Array) return content;
     try {
-      const timestamp = nextTimestamp(lane);
+      const timestamp = nextTimestamp(lane.node);
       if (seen === undefined) return encodeRow(rowKey, content, timestamp);
       const { replicas } = this.#tracker.plan;
-      return lane.siblings.compose(lane, rowKey, content, seen, timestamp, replicas, vectorPruner(lane));
+      return lane.node.siblings.compose(
+        lane.node,
+        rowKey,
+        content,
+        seen,
+        timestamp,
+        replicas,
+        vectorPruner(lane),
+      );
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
       this.#answer(error.outcome === 'fail' ? error : new CodedError(error.code, 'fail', error.message));
@@ -248,13 +257,13 @@ export class QuorumWrite extends InFlightRequest implements WriteProgress {
   }
 
   #sendToOthers(row: Row): void {
-    const { self } = this.#lane;
+    const { self } = this.#lane.node;
     for (const peer of this.#tracker.plan.targets) if (peer !== self) this.#sendTo(peer, row);
   }
 
   /** Returns the writer for a message with the row, or undefined if the peer is not live. */
   #writerTo(peer: NodeId): ByteWriter | undefined {
-    const { links } = this.#lane;
+    const { links } = this.#lane.node;
     return links.isLive(peer) ? links.writerTo(peer, this.#request.staysWithPrevious) : undefined;
   }
 
@@ -299,13 +308,13 @@ export class QuorumWrite extends InFlightRequest implements WriteProgress {
     // A write that has been answered needs no fallback copy.
     if (!this.#sloppy || this.#done === undefined || row === undefined) return false;
     for (let peer = tracker.nextFallback(); peer !== undefined; peer = tracker.nextFallback()) {
-      const here = peer === lane.self;
+      const here = peer === lane.node.self;
       const writer = here ? undefined : this.#writerTo(peer);
       if (!here && writer === undefined) continue;
       tracker.assignFallback(peer, target);
-      lane.counters.fallbackWrites++;
+      lane.node.counters.fallbackWrites++;
       if (writer === undefined) {
-        lane.hints.accept(target, this.#rowKey, row, this.#newLocalWaiter());
+        lane.node.hints.accept(target, this.#rowKey, row, this.#newLocalWaiter());
       } else {
         tracker.sent(peer);
         writeHint(writer, this.id, target, this.#rowKey, row);
@@ -331,12 +340,13 @@ export class QuorumWrite extends InFlightRequest implements WriteProgress {
    * If the local copy is not durable yet, this runs again when it is.
    */
   #end(): void {
-    this.#lane.inFlight.remove(this);
+    this.#lane.node.inFlight.remove(this);
     const { missed, plan } = this.#tracker;
     const isOutside = !plan.selfIsTarget && !this.#tracker.hasNoAcknowledgements;
     if (missed === undefined || !(isOutside || (this.#localHolds && plan.selfIsReplica))) return;
     this.#tracker.missed = undefined;
-    const { topology, self, hints, missedAtSite } = this.#lane;
+    const { topology, missedAtSite } = this.#lane;
+    const { self, hints } = this.#lane.node;
     const rowKey = this.#rowKey;
     const row = this.#row!;
     for (const target of missed) {
@@ -373,7 +383,7 @@ export class QuorumWrite extends InFlightRequest implements WriteProgress {
       this.#isHeldBack = false;
       if (error !== undefined) {
         // No other node was sent the row, but a disk that filled up during the write may hold it.
-        lane.inFlight.remove(this);
+        lane.node.inFlight.remove(this);
         const outcome = error.outcome === 'unknown' || this.#isBuiltUpon(error) ? 'unknown' : 'fail';
         this.#answer(new CodedError(error.code, outcome, error.message));
         return;
@@ -385,18 +395,18 @@ export class QuorumWrite extends InFlightRequest implements WriteProgress {
       this.#localHolds = tracker.plan.selfIsTarget;
       this.#advance(
         this.#localHolds
-          ? tracker.acknowledge(tracker.bitOf(lane.self))
-          : tracker.storedByFallback(lane.self),
+          ? tracker.acknowledge(tracker.bitOf(lane.node.self))
+          : tracker.storedByFallback(lane.node.self),
       );
       return;
     }
-    lane.log.write('warn', 'write-not-stored', { code: error.code });
+    lane.node.log.write('warn', 'write-not-stored', { code: error.code });
     this.#refusedFor(error.code);
     // A disk that filled up during a write batch may hold the row anyway.
     if (error.outcome === 'unknown' || this.#isBuiltUpon(error)) this.#uncertain = true;
     // The failure is irrelevant if this node is no longer a replica or a fallback node.
-    if (tracker.plan.selfIsTarget || tracker.isFallback(lane.self))
-      this.#onTargetFailed(lane.self, error.code);
+    if (tracker.plan.selfIsTarget || tracker.isFallback(lane.node.self))
+      this.#onTargetFailed(lane.node.self, error.code);
   }
 
   /**
@@ -406,7 +416,7 @@ export class QuorumWrite extends InFlightRequest implements WriteProgress {
    */
   #isBuiltUpon(error: CodedError): boolean {
     if (error.code !== 'storage-full') return false;
-    const { replica } = this.#lane;
+    const { replica } = this.#lane.node;
     const isDerived = this.#request.seen !== undefined;
     if (!this.#tracker.plan.selfIsTarget) return isDerived;
     if (!replica.hasUnpersistedChange(this.#rowKey)) return false;
@@ -426,7 +436,7 @@ export class QuorumWrite extends InFlightRequest implements WriteProgress {
     if (!this.#tracker.stopWaitingFor(peer)) return;
     // Track what the peer has acknowledged, so that it can be informed if it restarts with lost data.
     const row = this.#row!;
-    this.#lane.peerRecords.acknowledged(peer, rowTime(row), rowLogical(row));
+    this.#lane.node.peerRecords.acknowledged(peer, rowTime(row), rowLogical(row));
     this.#advance(this.#tracker.storedBy(peer));
   }
 
@@ -453,7 +463,7 @@ export class QuorumWrite extends InFlightRequest implements WriteProgress {
     // with the promise that nothing was written.
     this.#uncertain = true;
     // The restart is usually detected before the outgoing connection is back.
-    if (this.#lane.links.isLive(peer)) this.peerRecovered(peer);
+    if (this.#lane.node.links.isLive(peer)) this.peerRecovered(peer);
   }
 
   override peerRecovered(peer: NodeId): void {
@@ -464,11 +474,11 @@ export class QuorumWrite extends InFlightRequest implements WriteProgress {
   override framesLost(peer: NodeId): void {
     if (this.#done === undefined || !this.#tracker.waiting.includes(peer)) return;
     this.#uncertain = true;
-    if (this.#lane.links.isLive(peer)) this.#resend(peer);
+    if (this.#lane.node.links.isLive(peer)) this.#resend(peer);
   }
 
   #resend(peer: NodeId): void {
-    const writer = this.#lane.links.writerTo(peer, this.#request.staysWithPrevious);
+    const writer = this.#lane.node.links.writerTo(peer, this.#request.staysWithPrevious);
     if (writer === undefined) {
       this.peerLost(peer);
       return;
@@ -496,7 +506,7 @@ export class QuorumWrite extends InFlightRequest implements WriteProgress {
   }
 
   #replan(plan: Plan): void {
-    const { inFlight, replica, self } = this.#lane;
+    const { inFlight, replica, self } = this.#lane.node;
     const before = this.#tracker;
     const tracker = this.#trackerOf(plan);
     this.#tracker = tracker;
@@ -544,7 +554,7 @@ export class QuorumWrite extends InFlightRequest implements WriteProgress {
   }
 
   override expire(): void {
-    if (this.#done !== undefined) this.#answer(deadlineError(this.#lane, 'write', 'unknown'));
+    if (this.#done !== undefined) this.#answer(deadlineError(this.#lane.node, 'write', 'unknown'));
     // Stop waiting for the outstanding replies.
     const tracker = this.#tracker;
     for (const peer of [...tracker.waiting])
@@ -557,7 +567,7 @@ export class QuorumWrite extends InFlightRequest implements WriteProgress {
     const done = this.#done;
     if (done === undefined) return;
     this.#done = undefined;
-    if (!this.#tracker.settled) this.#lane.inFlight.markAnswered(this);
+    if (!this.#tracker.settled) this.#lane.node.inFlight.markAnswered(this);
     const { sites } = this.#lane;
     if (sites !== undefined && !this.#request.isRelayed && !this.#tracker.hasNoAcknowledgements)
       sites.relay(this.#rowKey, this.#row!);
@@ -567,7 +577,7 @@ export class QuorumWrite extends InFlightRequest implements WriteProgress {
 
 /** Returns the number of live replicas in `list`, plus fallback nodes for the rest. */
 function reachableIn(lane: QuorumLane, list: readonly NodeId[], fallbacks: readonly NodeId[]): number {
-  const { links } = lane;
+  const { links } = lane.node;
   let reachable = 0;
   for (const peer of list) if (links.isLive(peer)) reachable++;
   if (reachable === list.length) return reachable;

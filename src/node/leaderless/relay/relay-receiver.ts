@@ -15,14 +15,15 @@ import { QuorumWrite } from '../quorum/quorum-write.ts';
 
 /** @param lane the site lane */
 export function receiveRelay(lane: QuorumLane, link: Link, id: number, rows: readonly RelayedRow[]): void {
-  const { plans, links, limits, inFlight, now } = lane;
+  const { plans } = lane;
+  const { links, limits, inFlight, now } = lane.node;
   const refusal = refusalOf(lane, rows);
   if (refusal !== undefined) {
     const writer = links.writer(link);
     if (writer !== undefined) writeRefused(writer, id, refusal);
     return;
   }
-  const all = new AllStored(rows.length, new PendingAcknowledgement(lane, link, id));
+  const all = new AllStored(rows.length, new PendingAcknowledgement(lane.node, link, id));
   const stored = (error: CodedError | undefined): void => all.stored(error);
   const deadline = now() + limits.requestTimeoutMs;
   for (const [at, { rowKey, row }] of rows.entries()) {
@@ -30,7 +31,7 @@ export function receiveRelay(lane: QuorumLane, link: Link, id: number, rows: rea
     // A site without a majority still serves reads with R=1, so it takes the row too.
     const w = Math.max(1, Math.min((plan.replicas.length >> 1) + 1, reachableNodes(plan, true)));
     const policy = { r: 1, w, strict: false };
-    observeRow(lane, row);
+    observeRow(lane.node, row);
     const request = {
       rowKey,
       content: row,
@@ -49,15 +50,16 @@ export function receiveRelay(lane: QuorumLane, link: Link, id: number, rows: rea
 
 /** @throws CodedError `protocol` if a row is malformed */
 function refusalOf(lane: QuorumLane, rows: readonly RelayedRow[]): ErrorCode | undefined {
-  const { topology, self, inFlight, limits, counters } = lane;
+  const { topology } = lane;
+  const { self, inFlight, limits, counters } = lane.node;
   if (rows.some(({ rowKey, row }) => !isRowKey(rowKey) || row.length < ROW_HEADER_BYTES))
     throw new CodedError('protocol', 'none', 'a RELAY with a malformed row');
   if (!topology.has(self) || inFlight.closed) return 'unavailable';
   // Clients of this site come first. Anti-entropy brings the rows later.
   if (!inFlight.hasRoomForBackground(limits.requestsMax, rows.length)) return 'overloaded';
   if (rows.some(({ rowKey, row }) => !isRowIntact(rowKey, row))) return 'corrupt';
-  const wall = lane.wall();
-  if (!rows.some(({ row }) => isTooFarAhead(lane, rowTimestamp(row), wall))) return undefined;
+  const wall = lane.node.wall();
+  if (!rows.some(({ row }) => isTooFarAhead(lane.node, rowTimestamp(row), wall))) return undefined;
   counters.rowsRefusedClock++;
   return 'clock-offset';
 }

@@ -20,7 +20,7 @@ import { receiveRelay } from './relay-receiver.ts';
 import { RelaySender } from './relay-sender.ts';
 
 export interface SiteDependencies {
-  readonly clusterLane: RelayContext;
+  readonly context: RelayContext;
   readonly siteLane: () => QuorumLane;
   readonly policies: Policies;
   readonly compareLater: CompareLater;
@@ -34,11 +34,11 @@ export class SiteHandler implements FamilyHandler, Sites {
   readonly sender: RelaySender;
   readonly #siteLane: () => QuorumLane;
 
-  constructor({ clusterLane, siteLane, policies, compareLater, wake }: SiteDependencies) {
+  constructor({ context, siteLane, policies, compareLater, wake }: SiteDependencies) {
     this.#siteLane = siteLane;
-    this.plans = new SitePlans(clusterLane, policies);
-    this.missed = new MissedRows(clusterLane, compareLater);
-    this.sender = new RelaySender(clusterLane, this.plans, this.missed, wake);
+    this.plans = new SitePlans(context, policies);
+    this.missed = new MissedRows(context, compareLater);
+    this.sender = new RelaySender(context, this.plans, this.missed, wake);
   }
 
   get hasOthers(): boolean {

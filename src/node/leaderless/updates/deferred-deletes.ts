@@ -53,7 +53,7 @@ export class DeferredDeletes {
   add(rowKey: RowKey): void {
     this.#remove(rowKey);
     try {
-      this.#timestamps.set(rowKey, nextTimestamp(this.#lane));
+      this.#timestamps.set(rowKey, nextTimestamp(this.#lane.node));
       this.#bytes += rowKey.length + entryBytes;
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
@@ -71,7 +71,7 @@ export class DeferredDeletes {
 
   tick(): void {
     if (this.#timestamps.size === 0) return;
-    const writesMax = backgroundConcurrency(writesInFlightMax, this.#lane.limits.requestsMax);
+    const writesMax = backgroundConcurrency(writesInFlightMax, this.#lane.node.limits.requestsMax);
     for (const rowKey of this.#arrived) {
       if (this.#writesInFlight >= writesMax) break;
       this.#arrived.delete(rowKey);
@@ -82,7 +82,7 @@ export class DeferredDeletes {
         if (!(error instanceof CodedError)) throw error;
       }
     }
-    const { horizons } = this.#lane.replica;
+    const { horizons } = this.#lane.node.replica;
     for (const [rowKey, { time }] of this.#timestamps) {
       // No replica accepts a tombstone that is behind the fence.
       if (this.#bytes <= bytesMax && time > horizons.fence(rowKeySlot(rowKey))) break;
@@ -93,19 +93,19 @@ export class DeferredDeletes {
   #apply(rowKey: RowKey): void {
     const lane = this.#lane;
     const timestamp = this.#timestamps.get(rowKey);
-    const current = lane.replica.current(rowKey);
+    const current = lane.node.replica.current(rowKey);
     if (timestamp === undefined || current === undefined || isTombstone(current) || isSiblingsRow(current))
       return;
     this.#remove(rowKey);
     if (compareRowTimestamp(current, encodeTimestamp(timestamp)) > 0) return;
     // No other node has seen the delete's timestamp, so a node with a slower clock can give a later write a
     // lower one. Such a write is recent by both clocks and arrives promptly, so keep it.
-    const { clockOffsetMaxMs, requestTimeoutMs } = lane.limits;
+    const { clockOffsetMaxMs, requestTimeoutMs } = lane.node.limits;
     const isRecent = rowTime(current) >= timestamp.time - clockOffsetMaxMs;
-    if (isRecent && timestampNow(lane) < timestamp.time + clockOffsetMaxMs) return;
+    if (isRecent && timestampNow(lane.node) < timestamp.time + clockOffsetMaxMs) return;
     const row = encodeRow(rowKey, BODY_TOMBSTONE, timestamp);
     const plan = lane.plans.of(rowKeySlot(rowKey));
-    const deadline = lane.now() + requestTimeoutMs;
+    const deadline = lane.node.now() + requestTimeoutMs;
     const request = { rowKey, content: row, plan, policy, deadline };
     this.#writesInFlight++;
     new QuorumWrite(lane, request, () => this.#writesInFlight--).start(true);

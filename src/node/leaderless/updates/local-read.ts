@@ -26,7 +26,7 @@ export class LocalRead extends InFlightRequest implements ReadWaiter {
   }
 
   start(rowKey: RowKey): void {
-    const { inFlight, replica } = this.#lane;
+    const { inFlight, replica } = this.#lane.node;
     if (replica.hasUnpersistedChange(rowKey)) inFlight.add(this);
     replica.read(rowKey, this);
   }
@@ -35,16 +35,16 @@ export class LocalRead extends InFlightRequest implements ReadWaiter {
     const done = this.#done;
     if (done === undefined) return;
     this.#done = undefined;
-    if (this.id !== 0) this.#lane.inFlight.remove(this);
+    if (this.id !== 0) this.#lane.node.inFlight.remove(this);
     done(error, row, timestamp);
   }
 
   override tick(): void {
-    const { links, self } = this.#lane;
+    const { links, self } = this.#lane.node;
     if (links.isSlow(self)) this.local(errorSlowDisk, TIMESTAMP_NONE, undefined);
   }
 
   override expire(): void {
-    this.local(deadlineError(this.#lane, 'read', 'none'), TIMESTAMP_NONE, undefined);
+    this.local(deadlineError(this.#lane.node, 'read', 'none'), TIMESTAMP_NONE, undefined);
   }
 }

@@ -64,7 +64,7 @@ export class QuorumCommitter implements Committer<QueuedUpdate, LeaderlessLane> 
       return this.#compose(state);
     } catch (thrown) {
       const { code, message } =
-        thrown instanceof CodedError ? thrown : internalErrorOf(this.#lane, 'commit', thrown);
+        thrown instanceof CodedError ? thrown : internalErrorOf(this.#lane.node, 'commit', thrown);
       failures.set(state.key, new CodedError(code, 'fail', message));
       return undefined;
     }
@@ -76,14 +76,21 @@ export class QuorumCommitter implements Committer<QueuedUpdate, LeaderlessLane> 
     const { body = BODY_TOMBSTONE, collection, counter } = state.written!;
     const changed = counter === undefined ? collection : counterChangeOf(body, counter);
     if (changed === undefined) return undefined;
-    const timestamp = nextTimestamp(lane);
+    const timestamp = nextTimestamp(lane.node);
     const change = {
       collection: changed,
       row: state.row,
       seen: state.versions,
       prune: vectorPruner(lane),
     };
-    const rows = lane.siblings.composeChange(lane, state.rowKey, change, timestamp, this.#plan.replicas);
+    const rows = lane.node.siblings.composeChange(
+      lane.node,
+      state.rowKey,
+      change,
+      timestamp,
+      this.#plan.replicas,
+      lane.topology.epoch,
+    );
     if (changed instanceof Collection) lane.collections.wrote(state.rowKey, changed, rows.rows);
     return rows;
   }

@@ -35,7 +35,7 @@ export class QuorumSource implements RowSource<QueuedUpdate, LeaderlessLane> {
   lookUp(_batch: UpdateBatch, _update: QueuedUpdate, state: KeyState, isDeclared: boolean): Lookup {
     state.error = this.#damaged.get(state.key);
     if (state.error !== undefined) return 'loaded';
-    if (isDeclared && this.#lane.replica.wouldBlock(state.rowKey, 'value')) return 'remote';
+    if (isDeclared && this.#lane.node.replica.wouldBlock(state.rowKey, 'value')) return 'remote';
     return this.#tryReadLocal(state) ? 'loaded' : 'remote';
   }
 
@@ -52,11 +52,11 @@ export class QuorumSource implements RowSource<QueuedUpdate, LeaderlessLane> {
   fetch({ deadline }: UpdateBatch, states: readonly KeyState[], done: () => void): void {
     const lane = this.#lane;
     readEach(states, done, (state, onRead) => {
-      if (!lane.replica.wouldBlock(state.rowKey, 'value')) {
+      if (!lane.node.replica.wouldBlock(state.rowKey, 'value')) {
         this.#read(state, deadline, onRead);
         return;
       }
-      new Prefetch(lane, deadline, (error) => {
+      new Prefetch(lane.node, deadline, (error) => {
         if (error !== undefined) onRead(error);
         else this.#read(state, deadline, onRead);
       }).start(state.rowKey, 'value');
@@ -96,7 +96,7 @@ export class QuorumSource implements RowSource<QueuedUpdate, LeaderlessLane> {
 
   /** Loads the local row into `state`. Returns false if the row is no read quorum, corrupt, or not durable yet. */
   #tryReadLocal(state: KeyState): boolean {
-    const { replica } = this.#lane;
+    const { replica } = this.#lane.node;
     const { rowKey } = state;
     if (!this.#mayReadLocally(state) || replica.hasUnpersistedChange(rowKey)) return false;
     try {
@@ -113,7 +113,7 @@ export class QuorumSource implements RowSource<QueuedUpdate, LeaderlessLane> {
 
   /** Returns true if the local row is a read quorum by itself. */
   #mayReadLocally({ policy }: KeyState): boolean {
-    const { readiness } = this.#lane;
+    const { readiness } = this.#lane.node;
     const { replicas, selfIsReplica } = this.#lane.plans.of(this.#slot);
     if (policy.strict || quorumOf(policy.r, replicas.length) > 1 || !selfIsReplica) return false;
     return readiness.mayServeRead(this.#slot, false);
@@ -154,7 +154,7 @@ export class QuorumSource implements RowSource<QueuedUpdate, LeaderlessLane> {
   }
 
   listings(): ListingRequests {
-    return this.#lane.listings;
+    return this.#lane.node.listings;
   }
 }
 

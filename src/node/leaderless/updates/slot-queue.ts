@@ -56,7 +56,7 @@ export class SlotQueue implements BatchOwner<QueuedUpdate, LeaderlessLane>, Dead
     this.#host = host;
     this.#lane = host.lane;
     this.#slot = slot;
-    this.#limit = new RunLimit(host.lane);
+    this.#limit = new RunLimit(host.lane.node);
     this.committer = new QuorumCommitter(host.lane, slot);
     this.source = new QuorumSource(host.lane, slot, this.committer.damaged);
     host.schedule(() => this.#startBatch());
@@ -76,7 +76,7 @@ export class SlotQueue implements BatchOwner<QueuedUpdate, LeaderlessLane>, Dead
   #startBatch(): void {
     assert(this.#batch === undefined, 'a slot has one batch at a time');
     const lane = this.#lane;
-    const now = lane.now();
+    const now = lane.node.now();
     // A reply callback may add an update, so this works on a copy.
     const queued = [...this.#updates];
     for (const update of queued) if (update.deadline <= now) this.expire(update);
@@ -85,7 +85,7 @@ export class SlotQueue implements BatchOwner<QueuedUpdate, LeaderlessLane>, Dead
       this.#scheduleNext();
       return;
     }
-    this.#flushes = lane.replica.flushes.ofSlot(this.#slot);
+    this.#flushes = lane.node.replica.flushes.ofSlot(this.#slot);
     this.#loanEnd = lane.groups.bypass.lastLoanEndOf(lane, this.#slot);
     // The whole slot waits for any batch, so a faster kind would gain nothing.
     this.#batch = new Batch<QueuedUpdate, LeaderlessLane>(this, lane, 'long');
@@ -148,7 +148,7 @@ export class SlotQueue implements BatchOwner<QueuedUpdate, LeaderlessLane>, Dead
   }
 
   later(batch: UpdateBatch, proceed: () => void): void {
-    const { inFlight } = this.#lane;
+    const { inFlight } = this.#lane.node;
     const resume = (): void => {
       // The limit covers one run, including its pauses.
       if (this.#batch?.phase !== 'paused') this.#limit.begin();
@@ -169,7 +169,7 @@ export class SlotQueue implements BatchOwner<QueuedUpdate, LeaderlessLane>, Dead
   /** After a flush, some keys were read before it and others possibly after. An update that has failed writes nothing. */
   isCurrent({ jobs }: UpdateBatch): boolean {
     const overlapping = jobs.filter((update) => update.result?.error === undefined && this.#needsLog(update));
-    return overlapping.length === 0 && !this.#lane.replica.flushes.isAbove(this.#slot, this.#flushes);
+    return overlapping.length === 0 && !this.#lane.node.replica.flushes.isAbove(this.#slot, this.#flushes);
   }
 
   finish({ jobs }: UpdateBatch, error: CodedError | undefined): void {
@@ -218,7 +218,7 @@ export class SlotQueue implements BatchOwner<QueuedUpdate, LeaderlessLane>, Dead
 
   tick(now: number): void {
     for (const update of [...this.#updates])
-      if (isPending(update)) checkDeadline(this, update, now, this.#lane.limits);
+      if (isPending(update)) checkDeadline(this, update, now, this.#lane.node.limits);
     this.#updates = this.#updates.filter(isPending);
   }
 
@@ -226,7 +226,12 @@ export class SlotQueue implements BatchOwner<QueuedUpdate, LeaderlessLane>, Dead
     if (!isPending(update)) return;
     const isSent = update.batch !== undefined && this.#batch?.phase === 'writing';
     update.batch?.withdraw(update);
-    this.#answer(update, deadlineError(this.#lane, 'update', isSent ? 'unknown' : 'fail'), null, undefined);
+    this.#answer(
+      update,
+      deadlineError(this.#lane.node, 'update', isSent ? 'unknown' : 'fail'),
+      null,
+      undefined,
+    );
   }
 
   awaitedBy(): UpdateBatch | undefined {

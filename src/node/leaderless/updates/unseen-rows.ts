@@ -38,7 +38,7 @@ function mayBeUnseen(lane: LeaderlessLane, { policy }: KeyState): boolean {
 export function needsAllReplicas(lane: LeaderlessLane, state: KeyState): boolean {
   if (state.silentReplicas !== undefined || !state.isDeletedUnseen) return false;
   if (state.isBlind || state.error !== undefined || isLinearizablePolicy(state.policy, lane.n)) return false;
-  return !isRowLive(state.row, lane.wall()) && mayBeUnseen(lane, state);
+  return !isRowLive(state.row, lane.node.wall()) && mayBeUnseen(lane, state);
 }
 
 /**
@@ -46,7 +46,8 @@ export function needsAllReplicas(lane: LeaderlessLane, state: KeyState): boolean
  * form a write quorum.
  */
 export function needsDeferral(lane: LeaderlessLane, state: KeyState): boolean {
-  const { n, topology, links, plans, self } = lane;
+  const { n, topology, plans } = lane;
+  const { links, self } = lane.node;
   const { policy, silentReplicas } = state;
   if (silentReplicas === undefined || state.written !== undefined || isSiblingsPolicy(policy)) return false;
   const { replicas } = plans.of(rowKeySlot(state.rowKey));
@@ -78,16 +79,17 @@ export class AllReplicasRead extends InFlightRequest {
     deadline: number,
     done: (row: Row | undefined, silent: number) => void,
   ) {
-    super(lane.now() + (deadline - lane.now()) / waitDivisor);
+    super(lane.node.now() + (deadline - lane.node.now()) / waitDivisor);
     this.#lane = lane;
     this.#state = state;
     this.#done = done;
     this.#row = state.row;
-    this.#beganAt = lane.now();
+    this.#beganAt = lane.node.now();
   }
 
   start(): void {
-    const { inFlight, links, plans, readiness, now } = this.#lane;
+    const { plans } = this.#lane;
+    const { inFlight, links, readiness, now } = this.#lane.node;
     const { rowKey, timestamp = TIMESTAMP_NONE } = this.#state;
     const slot = rowKeySlot(rowKey);
     const plan = plans.of(slot);
@@ -121,8 +123,8 @@ export class AllReplicasRead extends InFlightRequest {
   override readRow(peer: NodeId, row: Row): void {
     const { rowKey } = this.#state;
     const isIntact = isRowIntact(rowKey, row);
-    if (isIntact && !this.#lane.replica.isFlushed(rowKey, row)) {
-      observeTimestamp(this.#lane, rowTimestamp(row));
+    if (isIntact && !this.#lane.node.replica.isFlushed(rowKey, row)) {
+      observeTimestamp(this.#lane.node, rowTimestamp(row));
       this.#row = this.#row === undefined ? row : mergeRows(rowKey, this.#row, row);
     }
     this.#onReply(peer, isIntact);
@@ -149,12 +151,12 @@ export class AllReplicasRead extends InFlightRequest {
   }
 
   override tick(now: number): void {
-    if (hasWaitedForSlow(this.#lane.links, this.#waiting, now - this.#beganAt, 'brief')) this.expire();
+    if (hasWaitedForSlow(this.#lane.node.links, this.#waiting, now - this.#beganAt, 'brief')) this.expire();
   }
 
   override expire(): void {
     this.#waiting.clear();
-    this.#lane.inFlight.remove(this);
+    this.#lane.node.inFlight.remove(this);
     this.#done(this.#row, this.#silent);
   }
 }

@@ -38,7 +38,7 @@ export class UpdateBatches implements QueueHost {
 
   enqueue(slot: number, update: QueuedUpdate): void {
     const { lane } = this;
-    const isFirst = lane.plans.of(slot).primary === lane.self;
+    const isFirst = lane.plans.of(slot).primary === lane.node.self;
     const refusal = isFirst ? lane.collections.redirectFor(slot) : undefined;
     if (refusal !== undefined) {
       update.done(refusal, null, undefined);
@@ -50,7 +50,7 @@ export class UpdateBatches implements QueueHost {
       this.#queues.set(slot, queue);
     }
     if (queue.length >= queueMax) {
-      lane.counters.failuresOverload++;
+      lane.node.counters.failuresOverload++;
       const message = `${queueMax} updates of keys in this slot are already queued; nothing was written; try again later`;
       update.done(new CodedError('overloaded', 'fail', message), null, undefined);
       return;

@@ -93,7 +93,8 @@ export class LeaderlessUpdates {
       path,
       isExtensible: options.timeoutMs === undefined,
       isReadOnly,
-      writeBody: (writer, includeSources) => writeUpdateCall(writer, operation, lane.scripts, includeSources),
+      writeBody: (writer, includeSources) =>
+        writeUpdateCall(writer, operation, lane.node.scripts, includeSources),
       runHere: (until, requester, onDone) => this.#enqueue(operation, path, until, requester, onDone),
     };
     return new RoutedRequest(lane, request, done);

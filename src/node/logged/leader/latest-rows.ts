@@ -34,7 +34,7 @@ const parallelReadsMax = 256;
 const readsPerSmallRow = 3;
 
 function setRow(
-  { replica }: LoggedLane,
+  { node: { replica } }: LoggedLane,
   state: KeyState,
   stored: Row | undefined,
   pending: Row | undefined,
@@ -75,7 +75,7 @@ export function readAtOnce(
   mayPrefetch: boolean,
   borrower?: Borrower,
 ): boolean {
-  const { replica } = lane;
+  const { replica } = lane.node;
   const { rowKey, policy } = state;
   const pending = draft.overlay.get(rowKey);
   if (pending !== undefined) draft.dependsOn = Math.max(draft.dependsOn, pending.index);
@@ -119,7 +119,8 @@ export function fetchRows(
   const fetchFrom = (first: number): void => {
     for (const { row } of states.slice(Math.max(0, first - parallelReadsMax), first))
       rowBytes += row?.length ?? 0;
-    const excess = rowBytes > rowBytesMaxOf(lane.limits) ? tooManyRowBytesError(lane.limits) : undefined;
+    const excess =
+      rowBytes > rowBytesMaxOf(lane.node.limits) ? tooManyRowBytesError(lane.node.limits) : undefined;
     if (excess !== undefined) for (const state of states.slice(first)) state.error = excess;
     const window = excess === undefined ? states.slice(first, first + parallelReadsMax) : [];
     let left = window.length;
@@ -217,7 +218,7 @@ function fetchFromOwner(
       setRow(
         lane,
         state,
-        withPending(lane.replica, state.rowKey, undefined, row ?? undefined),
+        withPending(lane.node.replica, state.rowKey, undefined, row ?? undefined),
         pendingRows[at],
       );
       fetched();
@@ -234,9 +235,9 @@ function fetchRow(draft: Draft, lane: LoggedLane, state: KeyState, deadline: num
       setRow(lane, state, row, undefined);
       done();
     });
-  if (!isOwn || !lane.replica.wouldBlock(rowKey, 'value')) readQuorum();
+  if (!isOwn || !lane.node.replica.wouldBlock(rowKey, 'value')) readQuorum();
   else
-    new Prefetch(lane, deadline, (error) => {
+    new Prefetch(lane.node, deadline, (error) => {
       state.error = error && errorOfFetch(error);
       if (error !== undefined || readAtOnce(draft, lane, state, true, false)) done();
       else readQuorum();
@@ -267,8 +268,8 @@ function readMajority(
   };
   lane.quorums.readRow(request, (error, row) => {
     // This node may know of a flush that the replicas had not applied when they answered.
-    const stored = row !== undefined && lane.replica.isFlushed(rowKey, row) ? undefined : row;
-    done(error, withPending(lane.replica, rowKey, stored, pending));
+    const stored = row !== undefined && lane.node.replica.isFlushed(rowKey, row) ? undefined : row;
+    done(error, withPending(lane.node.replica, rowKey, stored, pending));
   });
 }
 

@@ -42,7 +42,7 @@ export class LeaderSource implements RowSource<Job, LoggedLane> {
 
   lookUp(batch: LeaderBatch, job: Job, state: KeyState, isDeclared: boolean): Lookup {
     const { lane } = batch;
-    this.#draft.replies.checkRow(job, lane.replica, state.rowKey);
+    this.#draft.replies.checkRow(job, lane.node.replica, state.rowKey);
     state.pending = this.#draft.overlay;
     const access = this.#ownership.access(lane, job, state);
     if (typeof access === 'function')
@@ -51,7 +51,7 @@ export class LeaderSource implements RowSource<Job, LoggedLane> {
     if (state.isBlind) return 'loaded';
     const hasLoadedMuch =
       isDeclared && batch.rowBytes > unpausedRowBytesMax && job.transaction!.keys.length > 2;
-    if (hasLoadedMuch && lane.replica.sizeOf(state.rowKey) > LARGE_BYTES) {
+    if (hasLoadedMuch && lane.node.replica.sizeOf(state.rowKey) > LARGE_BYTES) {
       const postponed: PostponedKeys = this.#postponed.get(batch) ?? new Map();
       this.#postponed.set(batch, postponed.set(state.key, access === 'own' ? 'own' : 'borrowed'));
       return 'remote';
@@ -64,7 +64,7 @@ export class LeaderSource implements RowSource<Job, LoggedLane> {
   claimDatabases({ lane }: LeaderBatch, job: Job): Condition | undefined {
     // The origin makes the same check, but may not be connected to the older member. As the leader of an owner, that member
     // would ignore the delivered flush mark, take its partitions back, and serve the flushed keys.
-    if (job.transaction!.mayFlush && lane.links.hasOlderMember)
+    if (job.transaction!.mayFlush && lane.node.links.hasOlderMember)
       throw new CodedError('unsupported', 'fail', 'a node runs release 0.5.0; nothing was written');
     return this.#ownership.claim(lane, job, job.transaction!.databases);
   }
@@ -90,7 +90,7 @@ export class LeaderSource implements RowSource<Job, LoggedLane> {
       if (!areHeld) giveUp();
       else if (postponed === undefined) fetchRest(states);
       else {
-        lane.steps.finish(this.#readPostponed(batch, states, postponed), undefined, (thrown, rest) => {
+        lane.node.steps.finish(this.#readPostponed(batch, states, postponed), undefined, (thrown, rest) => {
           if (thrown !== undefined && !(thrown instanceof CodedError)) throw thrown;
           if (rest === undefined) giveUp();
           else fetchRest(rest);
@@ -154,7 +154,7 @@ export class LeaderSource implements RowSource<Job, LoggedLane> {
    */
   listings({ lane, lock, wall }: LeaderBatch): ListingRequests {
     if (lock !== undefined) return lockedListings(this.#draft, lane, lock, wall);
-    const { listings } = lane;
+    const { listings } = lane.node;
     const { environment, replica } = this.#draft;
     const settle = (proceed: () => void): void =>
       environment.control(replica.group, { type: 'settle', count: 1 }, proceed);

@@ -48,5 +48,5 @@ export function lockedListings(
     });
   };
 
-  return { monotonic: () => lane.now(), scan };
+  return { monotonic: () => lane.node.now(), scan };
 }

@@ -50,7 +50,7 @@ export class LogCommitter implements Committer<Job, LoggedLane> {
         done();
       };
     } catch (thrown) {
-      const error = thrown instanceof CodedError ? thrown : internalErrorOf(lane, 'commit', thrown);
+      const error = thrown instanceof CodedError ? thrown : internalErrorOf(lane.node, 'commit', thrown);
       const isPartLost = states.some(({ written }) => written?.collection?.isLost);
       if (batch.jobs.length === 1 && !isPartLost) throw errorOfFetch(error);
       // The jobs run again, each in a batch of its own, so that only the job that causes the error fails. If a part of a
@@ -78,6 +78,6 @@ export class LogCommitter implements Committer<Job, LoggedLane> {
 /** Remembers a delete that found no key, in case a fallback node holds the key and hands it back later (`deferred-deletes.ts`). */
 function deferDelete(lane: LoggedLane, { rowKey, policy, written }: KeyState): void {
   const hasFallbackNodes = !policy.strict && lane.topology.members.length > lane.n;
-  if (written === undefined && hasFallbackNodes && lane.unseenWrites.mayExist)
+  if (written === undefined && hasFallbackNodes && lane.node.unseenWrites.mayExist)
     lane.quorums.deferDelete(rowKey);
 }

@@ -20,7 +20,7 @@ const windowRows = 64;
 const windowBytes = 512 * 1024;
 
 /** Returns true if a write has enough new parts for staging to be worth its round trips. */
-export function isWorthStaging({ limits }: LoggedLane, partCount: number): boolean {
+export function isWorthStaging({ node: { limits } }: LoggedLane, partCount: number): boolean {
   return partCount > (limits.parts?.unstagedPartsMax ?? 256);
 }
 
@@ -35,7 +35,7 @@ export function* stageParts(
   w: number,
   deadline: () => number,
 ): Steps<void> {
-  const rowsMax = backgroundConcurrency(windowRows, lane.limits.requestsMax);
+  const rowsMax = backgroundConcurrency(windowRows, lane.node.limits.requestsMax);
   let failure: CodedError | undefined;
   for (let at = 0; at < parts.length && failure === undefined; ) {
     const from = at;

@@ -34,9 +34,9 @@ export function* rowsOfWrites(
   for (const state of states) {
     const { rowKey, timestamp, written } = state;
     if (written === undefined) continue;
-    if (timestamp !== undefined) observeTimestamp(lane, timestamp);
-    now ??= checkedTimestampNow(lane, 'written');
-    const event = lane.identity.next(now, lane.replica);
+    if (timestamp !== undefined) observeTimestamp(lane.node, timestamp);
+    now ??= checkedTimestampNow(lane.node, 'written');
+    const event = lane.node.identity.next(now, lane.node.replica);
     const { body = BODY_TOMBSTONE, collection, counter } = written;
     if (counter !== undefined) {
       const { versions } = state;
@@ -56,7 +56,7 @@ export function* rowsOfWrites(
         rows.push(each);
         collectionBytes += each.row.length;
       }
-      checkRewrittenBytes(lane, collectionBytes);
+      checkRewrittenBytes(lane.node, collectionBytes);
     }
     if (rows.length % STEP_ITEMS === 0) yield;
   }
@@ -74,7 +74,7 @@ function* rowsOfCollection(
   const leader = { ...event, actor: leaderActorOf(event.actor) };
   const writer = collection.differsSince(0) ? leader : (reaffirmingIn(versions.vector, leader) ?? leader);
   const bases: Map<RowKey, Timestamp> = new Map();
-  const offsetMs = lane.identity.offset.ms;
+  const offsetMs = lane.node.identity.offset.ms;
   const changed = yield* collection.rowsInSteps(
     rowKey,
     versions,

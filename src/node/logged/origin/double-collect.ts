@@ -82,7 +82,7 @@ export class DoubleCollect implements RowReceiver {
     this.#wasSame = this.#isSame;
     this.#isSame = ++this.#count > 1;
     this.#previousWall = this.#wall;
-    this.#wall = lane.wall();
+    this.#wall = lane.node.wall();
     this.#isSnapshot = true;
     this.#left = keys.length;
     const isHeaderEnough = this.#isHeaderEnough;

@@ -48,5 +48,5 @@ function hasAdmittedSuccessor(request: LogRequest): boolean {
 export function admitPrefetched(table: RequestTable, request: LogRequest, rowKey: RowKey): void {
   table.take(request, 'admitting');
   request.isAdmitted = true;
-  new Prefetch(request.lane, request.deadline, () => table.retry(request)).start(rowKey, 'value');
+  new Prefetch(request.lane.node, request.deadline, () => table.retry(request)).start(rowKey, 'value');
 }

@@ -36,22 +36,29 @@ export function readLocally(
   else if (transaction !== undefined) {
     const rowKeys = transaction.keys.map(makeRowKey);
     // While large values are in flight, further ones are read at the leader, which bounds its replies.
-    if (!large.isActive || rowKeys.reduce((sum, each) => sum + lane.replica.sizeOf(each), 0) <= LARGE_BYTES) {
-      lane.replica.preload(rowKeys);
-      reply = runOnSnapshot(transaction, lane.wall(), committedRows(replica, lane, request.unloggedCount));
+    if (
+      !large.isActive ||
+      rowKeys.reduce((sum, each) => sum + lane.node.replica.sizeOf(each), 0) <= LARGE_BYTES
+    ) {
+      lane.node.replica.preload(rowKeys);
+      reply = runOnSnapshot(
+        transaction,
+        lane.node.wall(),
+        committedRows(replica, lane, request.unloggedCount),
+      );
     }
-  } else if (!request.isAdmitted && large.isActive && lane.replica.sizeOf(rowKey) > LARGE_BYTES) {
+  } else if (!request.isAdmitted && large.isActive && lane.node.replica.sizeOf(rowKey) > LARGE_BYTES) {
     if (options.isSmallOnly === true) table.finish(request, ERROR_LARGE_ROW);
-    else admitLarge(table, request, lane.replica.sizeOf(rowKey));
+    else admitLarge(table, request, lane.node.replica.sizeOf(rowKey));
     return;
-  } else if (!request.isAdmitted && lane.replica.wouldBlock(rowKey, 'value')) {
+  } else if (!request.isAdmitted && lane.node.replica.wouldBlock(rowKey, 'value')) {
     admitPrefetched(table, request, rowKey);
     return;
   } else if (
     replica.serves(lane, request.slot) &&
     !mayBeAheadOfLog(lane, request.slot, request.unloggedCount)
   )
-    reply = intactRowOf(lane, rowKey);
+    reply = intactRowOf(lane.node, rowKey);
   if (reply !== undefined && !(reply instanceof CodedError) && bytesOfReply(reply) > LARGE_BYTES)
     large.recordLargeRow();
   request.mayReadLocally = false;

@@ -164,7 +164,7 @@ export class Outages {
       this.#fail(request, down);
       return;
     }
-    lane.counters[request.isUpdate ? 'updatesWithoutMajority' : 'requestsWithoutMajority']++;
+    lane.node.counters[request.isUpdate ? 'updatesWithoutMajority' : 'requestsWithoutMajority']++;
     if (request.isUpdate)
       this.#environment.fallbacks.add([operation.key, ...(request.transaction?.keys ?? [])]);
     this.#environment.onFallback?.(lane, operation);
@@ -190,13 +190,13 @@ export class Outages {
   /** @param group the one that lacks a majority */
   #fail(request: LogRequest, group: Group | undefined): void {
     const { lane } = request;
-    const live = group === undefined ? 0 : liveCountOf(lane, group);
+    const live = group === undefined ? 0 : liveCountOf(lane.node, group);
     const needed = group === undefined ? 0 : request.quorumIn(group);
     if (request.isMajorityDown && request.options.spansSlots === true)
-      lane.counters.crossSlotWithoutMajority++;
+      lane.node.counters.crossSlotWithoutMajority++;
     if (live < needed) this.#table.finish(request, quorumError(lane, request.verb, live, needed, 'fail'));
     else {
-      lane.counters.failuresQuorum++;
+      lane.node.counters.failuresQuorum++;
       this.#table.finish(request, errorNoLeader);
     }
   }
@@ -205,7 +205,8 @@ export class Outages {
   expire(request: LogRequest, now: number): void {
     if (this.#table.abandon(request)) return;
     const { lane } = request;
-    const { interSiteRoundTripMs, inFlight, links } = lane;
+    const { interSiteRoundTripMs } = lane;
+    const { inFlight, links } = lane.node;
     const group = this.#table.streams.get(request.group?.id ?? 0)?.search.group;
     const isLive = this.isLive(request);
     // Between sites, an election or a loan takes several round trips, so a request with a live majority gets more time. It
@@ -222,10 +223,10 @@ export class Outages {
       if (request.phase === 'unsent') this.#table.streamOf(request.group!).resend();
       else if (request.phase === 'waiting') this.#table.retry(request);
     } else if (inFlight.closed || group === undefined)
-      this.#table.finish(request, deadlineError(lane, request.verb, 'fail'));
+      this.#table.finish(request, deadlineError(lane.node, request.verb, 'fail'));
     else if (!isLive) this.#fail(request, group);
     else if (request.refusal?.code === 'clock-offset') this.#table.finish(request, request.refusal);
-    else this.#table.finish(request, deadlineError(lane, request.verb, 'fail'));
+    else this.#table.finish(request, deadlineError(lane.node, request.verb, 'fail'));
   }
 }
 

@@ -173,7 +173,7 @@ export class LogRequest {
 
   /** Gives it at least so many more milliseconds. */
   extend(milliseconds: number): void {
-    this.deadline = Math.max(this.deadline, extendedDeadline(this.lane, this.slot, milliseconds));
+    this.deadline = Math.max(this.deadline, extendedDeadline(this.lane.node, this.slot, milliseconds));
   }
 
   get isInStream(): boolean {

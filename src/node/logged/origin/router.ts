@@ -211,7 +211,7 @@ export class Router implements Dispatcher {
     const shared = request.options.timeoutMs === undefined ? this.#shared.reads : undefined;
     new DoubleCollect(lane, transaction, shared, readAlone, (error, reply) => {
       request.isMajorityDown = error instanceof MajorityDownError;
-      if (request.isMajorityDown) lane.counters.crossSlotWithoutMajority++;
+      if (request.isMajorityDown) lane.node.counters.crossSlotWithoutMajority++;
       // Large values are read at the wide leader, unless the caller has another way.
       const isLarge = error?.code === 'pair-too-large' && request.options.isSmallOnly !== true;
       if (isLarge || (error === undefined && reply === undefined)) this.#table.retry(request);

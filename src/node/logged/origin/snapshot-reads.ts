@@ -34,7 +34,7 @@ class SnapshotKeys implements BatchKeys {
 
   constructor(lane: ExecutionLane, wall: number, rowOf: RowSource) {
     this.wall = wall;
-    this.listings = lane.listings;
+    this.listings = lane.node.listings;
     this.#lane = lane;
     this.#rowOf = rowOf;
   }
@@ -73,7 +73,7 @@ export function runOnSnapshot(
   try {
     let work = transaction.run(view);
     if (isSteps(work)) {
-      const step = lane.steps.advance(work);
+      const step = lane.node.steps.advance(work);
       if (step.done !== true) return void work.return(null);
       work = step.value;
     }
@@ -95,7 +95,7 @@ export function runOnSnapshot(
 export function committedRows(replica: GroupReplica, lane: ExecutionLane, unloggedCount: number): RowSource {
   return ({ rowKey }) => {
     const slot = rowKeySlot(rowKey);
-    if (!replica.serves(lane, slot) || lane.replica.wouldBlock(rowKey, 'value')) return 'unknown';
-    return mayBeAheadOfLog(lane, slot, unloggedCount) ? 'unknown' : lane.replica.current(rowKey);
+    if (!replica.serves(lane, slot) || lane.node.replica.wouldBlock(rowKey, 'value')) return 'unknown';
+    return mayBeAheadOfLog(lane, slot, unloggedCount) ? 'unknown' : lane.node.replica.current(rowKey);
   };
 }

@@ -44,11 +44,11 @@ export function awaitWriteQuorum(
   const { context } = environment;
   const { lane, deadline, done } = request;
   const group = request.group!;
-  const required = (): ControlOptions => ({ timeoutMs: Math.max(0, deadline - lane.now()) });
+  const required = (): ControlOptions => ({ timeoutMs: Math.max(0, deadline - lane.node.now()) });
   /** One stalled member must not delay a reply for long that does not require it. */
   const optional = (asked: Group): ControlOptions => {
     const limitMs = context.limits.silenceMaxMs + roundTripsOfCheck * roundTripMsOf(context, asked);
-    return { timeoutMs: Math.max(0, Math.min(limitMs, deadline - lane.now())) };
+    return { timeoutMs: Math.max(0, Math.min(limitMs, deadline - lane.node.now())) };
   };
   const lackOf = (count: number, w: number): CodedError | undefined =>
     count < w ? quorumError(lane, 'write', count, w, 'unknown') : undefined;
@@ -79,16 +79,16 @@ export function awaitWriteQuorum(
       const ids = owners.map(([id]) => id);
       progress.waitFor(1, ids, required(), (isDelivered) => {
         if (isDelivered) checkAll(owners.flatMap(ownerChecks), next);
-        else next(deadlineError(lane, 'write', 'unknown'));
+        else next(deadlineError(lane.node, 'write', 'unknown'));
       });
     });
   if (awaitsAllOwners)
     checks.push((next) => progress.waitFor(1, undefined, optional(group), () => next(undefined)));
   // It stays in flight, so that a node that stops or leaves waits for it.
-  lane.inFlight.sharedCount++;
+  lane.node.inFlight.sharedCount++;
   request.done = () =>
     checkAll(checks, (error) => {
-      lane.inFlight.sharedCount--;
+      lane.node.inFlight.sharedCount--;
       if (error === undefined) done(undefined, result.value, progress);
       else done(error, null, undefined);
     });
@@ -122,7 +122,9 @@ function waitOf(
     return { needed: quorumOf(w, members.length), owners, awaitsAllOwners };
   }
   const w =
-    status === 'wrote-larger-w' ? Math.max(policy.w + 1, quorum + 1, liveCountOf(lane, group!)) : policy.w;
+    status === 'wrote-larger-w'
+      ? Math.max(policy.w + 1, quorum + 1, liveCountOf(lane.node, group!))
+      : policy.w;
   const needed = quorumOf(w, members.length);
   if (hasUnloggedQuorumReads(policy, lane.n)) {
     // A leader of 0.5.0 may send no conditions. Any group may own a key of a script.

@@ -281,7 +281,8 @@ export class GroupReplica implements LogHost<GroupEntry>, LogWriterHost {
   serves(lane: ExecutionLane, slot: number): boolean {
     const { state, group, log } = this;
     const { layout } = this.#environment;
-    if (!this.isComplete || this.applied !== log.commit || !state.isCurrentAt(lane)) return false;
+    if (!this.isComplete || this.applied !== log.commit || !state.isCurrentAt(this.#environment.context))
+      return false;
     // A group of one merges rows before their entry commits. After a failed write, `applied` is back at `commit`, but the
     // next write batch may still hold the rows of uncommitted entries. A read must not see those.
     if (this.isSole && log.commit < log.entries.last.index) return false;

@@ -222,7 +222,14 @@ export class PartCleaner {
       const rowsOfChange: Collection['rowsOfChange'] = (own, _seen, before, event) =>
         new Map([[own, rowOfVersions(own, changeIn(before, before, event, isAlive, []))!]]);
       const change = { collection: { rowsOfChange }, row: current, seen };
-      const { rows } = context.siblings.composeChange(context, rowKey, change, timestamp, plan.replicas);
+      const { rows } = context.siblings.composeChange(
+        context,
+        rowKey,
+        change,
+        timestamp,
+        plan.replicas,
+        context.topology.epoch,
+      );
       const deadline = context.now() + timeoutMs;
       const request = { rowKey, content: rows.get(rowKey)!, plan, policy, deadline, seen: contextOf(seen) };
       this.#writesInFlight++;

@@ -71,7 +71,7 @@ export class ClusterCount extends InFlightRequest {
   }
 
   start(): void {
-    this.#lane.inFlight.add(this);
+    this.#lane.node.inFlight.add(this);
     this.#survey();
   }
 
@@ -81,7 +81,7 @@ export class ClusterCount extends InFlightRequest {
     // Replicas need sorted ranges. The ranges do not overlap, so sorting their bounds preserves the pairs.
     this.#ranges = [...this.#shares.values()].flat().sort((a, b) => a - b);
     this.#shares = new Map();
-    this.#lane.inFlight.renumber(this);
+    this.#lane.node.inFlight.renumber(this);
     this.#survey();
   }
 
@@ -98,7 +98,7 @@ export class ClusterCount extends InFlightRequest {
     // Without a live quorum, `#ask` fails at once.
     if (
       needs.size === 0 ||
-      lane.links.hasOlderMember ||
+      lane.node.links.hasOlderMember ||
       pieces.some(({ live, quorum }) => live.length < quorum)
     ) {
       this.#ask();
@@ -126,25 +126,25 @@ export class ClusterCount extends InFlightRequest {
       return;
     }
     this.#shares = shares;
-    const own = this.#shares.get(lane.self);
-    for (const [peer, ranges] of [...this.#shares]) if (peer !== lane.self) this.#askPeer(peer, ranges);
-    if (own !== undefined && !mayListAll(lane.readiness, own)) {
-      this.refusedBy(lane.self, 'unavailable');
+    const own = this.#shares.get(lane.node.self);
+    for (const [peer, ranges] of [...this.#shares]) if (peer !== lane.node.self) this.#askPeer(peer, ranges);
+    if (own !== undefined && !mayListAll(lane.node.readiness, own)) {
+      this.refusedBy(lane.node.self, 'unavailable');
     } else if (own !== undefined) {
       const wanted = (): boolean => !this.#finished && this.#timesAsked === asked;
       this.#local.count(own, wanted, (error, count) => {
         if (!wanted()) return;
-        if (error === undefined) this.countReply(lane.self, count);
-        else this.refusedBy(lane.self, error.code);
+        if (error === undefined) this.countReply(lane.node.self, count);
+        else this.refusedBy(lane.node.self, error.code);
       });
     }
     this.#checkDone();
   }
 
   #askPeer(peer: NodeId, ranges: readonly number[]): void {
-    const writer = this.#lane.links.writerTo(peer);
+    const writer = this.#lane.node.links.writerTo(peer);
     if (writer === undefined) this.peerLost(peer);
-    else writeCount(writer, this.id, this.deadline - this.#lane.now(), ranges);
+    else writeCount(writer, this.id, this.deadline - this.#lane.node.now(), ranges);
   }
 
   override framesLost(peer: NodeId): void {
@@ -154,7 +154,8 @@ export class ClusterCount extends InFlightRequest {
 
   #piecesOf(ranges: readonly number[]): Piece[] {
     const lane = this.#lane;
-    const { topology, links, plans, groups } = lane;
+    const { topology, plans, groups } = lane;
+    const { links } = lane.node;
     const needsQuorum = isLinearizablePolicy(this.#policy, lane.n);
     const step = topology.read.slotsPerPartition;
     const pieces: Piece[] = [];
@@ -185,7 +186,7 @@ export class ClusterCount extends InFlightRequest {
       const usable = live
         .filter((id) => ranks?.has(id) !== false && !this.#excluded.includes(id))
         .sort((a, b) => (ranks?.get(a) ?? 0) - (ranks?.get(b) ?? 0));
-      const counter = usable.find((id) => !lane.links.isSlow(id)) ?? usable[0];
+      const counter = usable.find((id) => !lane.node.links.isSlow(id)) ?? usable[0];
       // The nodes that are still live have refused, or are behind.
       if (counter === undefined) return quorumError(lane, 'read', 0, 1, 'none', live.length);
       const share = shares.get(counter) ?? [];
@@ -198,7 +199,7 @@ export class ClusterCount extends InFlightRequest {
 
   /** Takes the share of a replica that has become slow away from it, if others can count all of it. */
   override tick(): void {
-    const { links } = this.#lane;
+    const { links } = this.#lane.node;
     for (const [peer, share] of this.#shares) {
       const counters = links.isSlow(peer) ? this.#divide(share) : undefined;
       if (counters instanceof Map && !counters.has(peer)) this.#countAgain(peer, share, this.#excluded);
@@ -241,13 +242,13 @@ export class ClusterCount extends InFlightRequest {
   }
 
   override expire(): void {
-    this.#finish(deadlineError(this.#lane, 'count', 'none'));
+    this.#finish(deadlineError(this.#lane.node, 'count', 'none'));
   }
 
   #finish(error: CodedError | undefined): void {
     if (this.#finished) return;
     this.#finished = true;
-    this.#lane.inFlight.remove(this);
+    this.#lane.node.inFlight.remove(this);
     this.#done(error, this.#sum);
   }
 }

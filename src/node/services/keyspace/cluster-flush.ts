@@ -39,7 +39,7 @@ import { deadlineError } from '../../runtime/request-errors.ts';
 import type { KeyspaceLane } from './dependencies.ts';
 
 /** Returns true if the members that are down suffice to have acknowledged a write. */
-function mayMissWrites({ links, n }: KeyspaceLane, wLeast: number): boolean {
+function mayMissWrites({ n, node: { links } }: KeyspaceLane, wLeast: number): boolean {
   const down = [...links.all()].filter((link) => !link.live).map(({ member }) => member);
   return machineCountOf(down) >= quorumOf(wLeast, n);
 }
@@ -103,9 +103,9 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
     deadline: number,
     done: FlushDone,
   ) {
-    const { clockOffsetMaxMs } = lane.limits;
+    const { clockOffsetMaxMs } = lane.node.limits;
     super(deadline + (mayMissWrites(lane, wLeast) ? clockOffsetMaxMs : 0));
-    this.#offsetPassedAt = lane.now() + clockOffsetMaxMs;
+    this.#offsetPassedAt = lane.node.now() + clockOffsetMaxMs;
     this.#log = log;
     this.#lane = lane;
     this.#wMost = wMost;
@@ -135,39 +135,40 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
 
   start(): void {
     const lane = this.#lane;
-    if (lane.links.isClockSkewed(lane.now(), lane.wall())) {
-      this.#answer(clockSkewError(lane, 'flushed'));
+    if (lane.node.links.isClockSkewed(lane.node.now(), lane.node.wall())) {
+      this.#answer(clockSkewError(lane.node, 'flushed'));
       return;
     }
-    lane.inFlight.add(this);
+    lane.node.inFlight.add(this);
     this.#collectClocks();
   }
 
   override tick(now: number): void {
     if (this.#isAwaitingOffset && now >= this.#offsetPassedAt) this.#collectClocks();
     if (!this.#hasQuorum || this.answered) return;
-    if (hasWaitedForSlow(this.#lane.links, this.#waiting, now - this.#markSentAt, 'patient')) this.expire();
+    if (hasWaitedForSlow(this.#lane.node.links, this.#waiting, now - this.#markSentAt, 'patient'))
+      this.expire();
   }
 
   /** Phase 1: asks the members for their clocks. */
   #collectClocks(): void {
     const lane = this.#lane;
-    const live = [...lane.links.all()].filter((link) => link.live);
+    const live = [...lane.node.links.all()].filter((link) => link.live);
     const machines = machineCountOf(lane.topology.members);
-    const have = machinesAmong(lane, [lane.self, ...live.map(({ member }) => member.id)]);
+    const have = machinesAmong(lane, [lane.node.self, ...live.map(({ member }) => member.id)]);
     if (have < this.#needed) {
       const message = `only ${have} of ${machines} nodes can be reached and a flush needs ${this.#needed}; nothing was flushed`;
       this.#end(new Coded('quorum-unreachable', 'fail', message));
       return;
     }
-    this.#isAwaitingOffset = lane.now() < this.#offsetPassedAt && mayMissWrites(lane, this.#wLeast);
+    this.#isAwaitingOffset = lane.node.now() < this.#offsetPassedAt && mayMissWrites(lane, this.#wLeast);
     if (this.#isAwaitingOffset) return;
     const least = quorumOf(this.#wLeast, lane.n) - 1;
     const wanted = Math.max(this.#needed, machines - least);
     this.#clocksNeeded = Math.min(wanted, have);
-    this.#clocksOf = [lane.self];
+    this.#clocksOf = [lane.node.self];
     for (const link of live) {
-      const writer = lane.links.writer(link);
+      const writer = lane.node.links.writer(link);
       if (writer === undefined) continue;
       this.#waiting.push(link.member.id);
       this.#writeRequest(writer);
@@ -178,7 +179,8 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
   /** On a new epoch, includes new members, stops waiting for removed ones, and recomputes the quorum. */
   override topologyChanged(): void {
     const lane = this.#lane;
-    const { links, topology } = lane;
+    const { topology } = lane;
+    const { links } = lane.node;
     if (this.#isCollectingClocks) {
       this.#waiting = [];
       this.#needed = this.#neededNow();
@@ -191,7 +193,7 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
     const waited = this.#waiting.filter((id) => topology.has(id));
     this.#waiting = [];
     for (const { id } of topology.members) {
-      if (id === lane.self || this.#storedBy.includes(id)) continue;
+      if (id === lane.node.self || this.#storedBy.includes(id)) continue;
       const writer = links.isLive(id) && !waited.includes(id) ? links.writerTo(id) : undefined;
       if (writer !== undefined) this.#writeRequest(writer);
       if (writer !== undefined || waited.includes(id)) this.#waiting.push(id);
@@ -202,7 +204,7 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
   /** Handles a member's clock. The mark must exceed every timestamp that the member has seen. */
   override readTimestamp(peer: NodeId, timestamp: Timestamp): void {
     if (!this.#isCollectingClocks || !this.#stopWaitingFor(peer)) return;
-    observeTimestamp(this.#lane, timestamp);
+    observeTimestamp(this.#lane.node, timestamp);
     this.#clocksOf.push(peer);
     this.#advanceCollection();
   }
@@ -214,7 +216,8 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
       this.#waiting = [];
       this.#logFlush();
     } else if (machinesAmong(this.#lane, [...this.#clocksOf, ...this.#waiting]) < this.#clocksNeeded) {
-      const { links, topology } = this.#lane;
+      const { topology } = this.#lane;
+      const { links } = this.#lane.node;
       const live = topology.members.map(({ id }) => id).filter((id) => links.isLive(id));
       const liveMachines = machinesAmong(this.#lane, live);
       if (this.#needed <= liveMachines && liveMachines < this.#clocksNeeded) {
@@ -233,12 +236,12 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
   #logFlush(): void {
     const { deadline } = this;
     const lane = this.#lane;
-    const leftMs = deadline - lane.now();
+    const leftMs = deadline - lane.node.now();
     this.deadline = Number.POSITIVE_INFINITY;
     const onFlush = (flush: Flush, isComplete: boolean): void => {
       if (this.answered) return;
       this.#hasQuorum = isComplete;
-      this.deadline = lane.now() + leftMs;
+      this.deadline = lane.node.now() + leftMs;
       this.#sendMark(flush);
     };
     this.#log(deadline, onFlush, (error) => {
@@ -252,23 +255,23 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
 
   #end(error: CodedError | undefined): void {
     this.#answer(error);
-    this.#lane.inFlight.remove(this);
+    this.#lane.node.inFlight.remove(this);
   }
 
   #sendMark(flush: Flush): void {
     const lane = this.#lane;
-    lane.identity.observe(flush.mark);
+    lane.node.identity.observe(flush.mark);
     this.#flush = flush;
-    this.#markSentAt = lane.now();
-    for (const link of lane.links.all()) {
-      const writer = link.live ? lane.links.writer(link) : undefined;
+    this.#markSentAt = lane.node.now();
+    for (const link of lane.node.links.all()) {
+      const writer = link.live ? lane.node.links.writer(link) : undefined;
       if (writer === undefined) continue;
       this.#waiting.push(link.member.id);
       this.#writeRequest(writer);
     }
     const scopes = scopesOfFlush(flush.databases);
     for (const [at, database] of scopes.entries())
-      lane.replica.flushUpTo(flush.mark, at === scopes.length - 1 ? this : undefined, database);
+      lane.node.replica.flushUpTo(flush.mark, at === scopes.length - 1 ? this : undefined, database);
   }
 
   /** Writes the current phase's request. A member stores all its marks together, so it acknowledges only the last. */
@@ -295,7 +298,7 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
     const at = this.#storedBy.indexOf(peer);
     if (at < 0) return;
     this.#storedBy.splice(at, 1);
-    const { links } = this.#lane;
+    const { links } = this.#lane.node;
     const writer = links.isLive(peer) ? links.writerTo(peer) : undefined;
     this.#waiting.push(peer);
     if (writer === undefined) this.peerLost(peer);
@@ -305,7 +308,7 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
   /** Repeats the current phase's message, because its reply may have been lost. */
   override framesLost(peer: NodeId): void {
     if (!this.#waiting.includes(peer)) return;
-    const writer = this.#lane.links.writerTo(peer);
+    const writer = this.#lane.node.links.writerTo(peer);
     if (writer === undefined) this.peerLost(peer);
     else this.#writeRequest(writer);
   }
@@ -331,8 +334,8 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
   #advance(): void {
     if (!this.#isLogged) return;
     const lane = this.#lane;
-    const holders = this.#storedHere === true ? [...this.#storedBy, lane.self] : this.#storedBy;
-    const awaited = this.#storedHere === undefined ? [...this.#waiting, lane.self] : this.#waiting;
+    const holders = this.#storedHere === true ? [...this.#storedBy, lane.node.self] : this.#storedBy;
+    const awaited = this.#storedHere === undefined ? [...this.#waiting, lane.node.self] : this.#waiting;
     if (machinesAmong(lane, holders) >= this.#needed) this.#hasQuorum = true;
     // Wait for the other live members too: one that lacks the mark may timestamp a write below it, unless the
     // write takes the log.
@@ -342,19 +345,19 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
         'too many nodes became unreachable or timed out during the flush; it may take effect, possibly in part; flush again';
       this.#answer(new Coded('quorum-unreachable', 'unknown', message));
     }
-    if (awaited.length === 0) lane.inFlight.remove(this);
+    if (awaited.length === 0) lane.node.inFlight.remove(this);
   }
 
   override expire(): void {
-    const late = deadlineError(this.#lane, 'flush', this.#isCollectingClocks ? 'fail' : 'unknown');
+    const late = deadlineError(this.#lane.node, 'flush', this.#isCollectingClocks ? 'fail' : 'unknown');
     this.#answer(this.#hasQuorum ? undefined : late);
-    this.#lane.inFlight.remove(this);
+    this.#lane.node.inFlight.remove(this);
   }
 
   #answer(error: CodedError | undefined): void {
     const done = this.#done;
     this.#done = undefined;
-    this.#lane.inFlight.markAnswered(this);
+    this.#lane.node.inFlight.markAnswered(this);
     done?.(error);
   }
 }

@@ -125,7 +125,7 @@ export class ClusterScan extends InFlightRequest {
   }
 
   start(): void {
-    this.#lane.inFlight.add(this);
+    this.#lane.node.inFlight.add(this);
     if (this.#cursor < this.#end) this.#askRun();
     else this.#finishAll();
   }
@@ -151,7 +151,8 @@ export class ClusterScan extends InFlightRequest {
    * replica lists what it has rebuilt from the live ones, which may both lack acknowledged writes.
    */
   #groupWithoutQuorum(slot: number): Group | undefined {
-    const { plans, groups, links, n } = this.#lane;
+    const { plans, groups, n } = this.#lane;
+    const { links } = this.#lane.node;
     const group = groups.layout.ownerOf(plans.of(slot));
     if (group === undefined || links.hasOlderMember || !isLinearizablePolicy(this.#policy, n))
       return undefined;
@@ -191,7 +192,7 @@ export class ClusterScan extends InFlightRequest {
   /** Restarts the current run at the cursor, with the new epoch's replicas. */
   override topologyChanged(): void {
     if (this.#finished) return;
-    this.#lane.inFlight.renumber(this);
+    this.#lane.node.inFlight.renumber(this);
     this.#askRun();
   }
 
@@ -210,7 +211,8 @@ export class ClusterScan extends InFlightRequest {
 
   /** Returns the nearest replica that has not been asked for this run. A slow one comes last, and before it one that may be behind. */
   #nextReplica(): NodeId | undefined {
-    const { plans, links, groups, self } = this.#lane;
+    const { plans, groups } = this.#lane;
+    const { links, self } = this.#lane.node;
     const plan = plans.of(Math.floor(this.#cursor / HASH_SPAN));
     const group = groups.layout.ownerOf(plan);
     const replicas = plan.selfIsReplica ? [self, ...plan.remotesLive] : plan.remotesLive;
@@ -229,7 +231,7 @@ export class ClusterScan extends InFlightRequest {
 
   /** Asks one more replica in place of one that has become slow. */
   override tick(): void {
-    const { links } = this.#lane;
+    const { links } = this.#lane.node;
     // Nobody has been asked while a survey is in progress.
     if (this.#asked.length === 0) return;
     if (this.#pages.length + this.#waiting.filter((id) => !links.isSlow(id)).length >= this.#r) return;
@@ -239,8 +241,8 @@ export class ClusterScan extends InFlightRequest {
 
   #ask(peer: NodeId): void {
     const lane = this.#lane;
-    if (peer === lane.self) {
-      if (!lane.readiness.mayList(Math.floor(this.#cursor / HASH_SPAN), this.#slotEnd)) {
+    if (peer === lane.node.self) {
+      if (!lane.node.readiness.mayList(Math.floor(this.#cursor / HASH_SPAN), this.#slotEnd)) {
         this.refusedBy(peer, 'unavailable');
         return;
       }
@@ -248,15 +250,15 @@ export class ClusterScan extends InFlightRequest {
       const wanted = (): boolean => !this.#finished && this.#runsAsked === run;
       const done: LocalScanDone = (error, cursorNext, rows) => {
         if (!wanted()) return;
-        if (error === undefined) this.scanReply(lane.self, cursorNext, rows);
-        else this.refusedBy(lane.self, error.code);
+        if (error === undefined) this.scanReply(lane.node.self, cursorNext, rows);
+        else this.refusedBy(lane.node.self, error.code);
       };
       this.#local.scan(this.#cursor, this.#slotEnd, this.#count, wanted, done, this.#lockedAt);
       return;
     }
-    const writer = lane.links.writerTo(peer);
-    const timeoutMs = this.deadline - lane.now();
-    const wall = lane.links.hasOlderMember ? undefined : this.#lockedAt;
+    const writer = lane.node.links.writerTo(peer);
+    const timeoutMs = this.deadline - lane.node.now();
+    const wall = lane.node.links.hasOlderMember ? undefined : this.#lockedAt;
     if (writer === undefined) this.peerLost(peer);
     else writeScan(writer, this.id, timeoutMs, this.#cursor, this.#slotEnd, this.#count, wall);
   }
@@ -288,7 +290,7 @@ export class ClusterScan extends InFlightRequest {
     let reach = Number.POSITIVE_INFINITY;
     for (const page of this.#pages) reach = Math.min(reach, page.cursorNext);
     assert(reach > this.#cursor, 'a scan makes progress');
-    const { flushes } = this.#lane.replica;
+    const { flushes } = this.#lane.node.replica;
     const newest: Map<ByteString, ScanRow> = new Map();
     for (const page of this.#pages) {
       for (const row of page.rows) {
@@ -353,13 +355,13 @@ export class ClusterScan extends InFlightRequest {
   }
 
   override expire(): void {
-    this.#finish(deadlineError(this.#lane, 'scan', 'none'));
+    this.#finish(deadlineError(this.#lane.node, 'scan', 'none'));
   }
 
   #finish(error: CodedError | undefined): void {
     if (this.#finished) return;
     this.#finished = true;
-    this.#lane.inFlight.remove(this);
+    this.#lane.node.inFlight.remove(this);
     if (error !== undefined) this.#done(error, undefined);
     else this.#done(undefined, { cursor: this.#cursor, entries: this.#entries });
   }

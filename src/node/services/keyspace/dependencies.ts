@@ -9,10 +9,12 @@ import type { Quorums } from '../../logged/dependencies.ts';
 import type { Groups } from '../../logged/groups.ts';
 import type { InFlightRequests } from '../../runtime/in-flight-requests.ts';
 
-export interface KeyspaceLane extends Lane, TimestampContext {
-  readonly readiness: PartitionReadiness;
-  readonly inFlight: InFlightRequests;
-  readonly policies: Policies;
+export interface KeyspaceLane extends Lane {
+  readonly node: TimestampContext & {
+    readonly readiness: PartitionReadiness;
+    readonly inFlight: InFlightRequests;
+    readonly policies: Policies;
+  };
   readonly admission: Admission;
   readonly groups: Pick<Groups, 'flush' | 'settleAll' | 'layout' | 'directory' | 'unapplied' | 'report'>;
   readonly quorums: Pick<Quorums, 'readRow'>;

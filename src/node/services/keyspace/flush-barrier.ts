@@ -29,7 +29,8 @@ export class FlushBarrier {
   }
 
   pass(proceed: (error?: CodedError) => void): void {
-    const { replica, policies, groups } = this.#lane();
+    const { groups } = this.#lane();
+    const { replica, policies } = this.#lane().node;
     const { changes } = replica.flushes;
     if (changes === this.#passed || policies.linearizable === 'none') {
       proceed();

@@ -44,12 +44,12 @@ export class FlushRequests {
       const commit: CommitFlush = (committed) =>
         this.#commit(databases, options.timeoutMs === undefined ? undefined : deadline, committed);
       if (!this.#isTransaction(options.policy)) withPauses();
-      else if (lane.topology.hasSites && lane.policies.linearizable !== 'all')
+      else if (lane.topology.hasSites && lane.node.policies.linearizable !== 'all')
         lane.groups.flush(database, deadline, onMark, ended, commit);
       else
         commit((mark) => {
           if (!(mark instanceof CodedError))
-            onFlush({ mark, databases }, lane.policies.linearizable === 'all');
+            onFlush({ mark, databases }, lane.node.policies.linearizable === 'all');
           ended(mark instanceof CodedError ? mark : undefined);
         });
     };
@@ -62,7 +62,8 @@ export class FlushRequests {
    * succeed, and the rest do not use the logs.
    */
   #isTransaction(override: Policy | undefined): boolean {
-    const { links, policies, topology, groups, n } = this.#lane;
+    const { topology, groups, n } = this.#lane;
+    const { links, policies } = this.#lane.node;
     if (links.hasOlderMember) return false;
     if (override === undefined ? policies.linearizable !== 'none' : isLinearizablePolicy(override, n))
       return true;
@@ -83,7 +84,7 @@ export class FlushRequests {
     const options: RequestOptions = {
       policy: { ...policyFor('PC/EC', lane.n), conflicts: 'last-write-wins', leaderless: false },
       spansSlots: true,
-      ...(deadline === undefined ? {} : { timeoutMs: deadline - lane.now() }),
+      ...(deadline === undefined ? {} : { timeoutMs: deadline - lane.node.now() }),
     };
     const key = databasePrefix(databases[0]!) || WIDE_KEY;
     this.#send(key, '', [], databases, options, (error, reply) =>
@@ -105,7 +106,7 @@ export class FlushRequests {
         if (error === undefined) {
           const { flush, inner } = decodeFlushReply(reply);
           result = [inner, progress];
-          if (flush !== undefined) onFlush(flush, this.#lane.policies.linearizable === 'all');
+          if (flush !== undefined) onFlush(flush, this.#lane.node.policies.linearizable === 'all');
         }
         logged(error?.code === 'unsupported' ? errorOlderMember : error);
       });
@@ -122,7 +123,7 @@ export class FlushRequests {
     options: RequestOptions,
     done: UpdateDone,
   ): void {
-    const header = encodeFlushHeader(this.#lane.identity.highest(), databases);
+    const header = encodeFlushHeader(this.#lane.node.identity.highest(), databases);
     this.#updates.update(key, FLUSHING_PREFIX + name, [header, ...args], options, false, done);
   }
 
@@ -133,9 +134,9 @@ export class FlushRequests {
       done(new CodedError(refusal.code, 'fail', refusal.message));
       return;
     }
-    const { flushW, flushWLeast } = lane.policies;
+    const { flushW, flushWLeast } = lane.node.policies;
     const [most, least] = policy === undefined ? [flushW, flushWLeast] : [flushWOf(policy, lane.n), policy.w];
-    const deadline = lane.now() + (timeoutMs ?? lane.limits.requestTimeoutMs);
+    const deadline = lane.node.now() + (timeoutMs ?? lane.node.limits.requestTimeoutMs);
     new ClusterFlush(lane, log, most, least, deadline, done).start();
   }
 }

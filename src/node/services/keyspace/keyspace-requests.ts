@@ -50,7 +50,7 @@ export class KeyspaceRequests {
       done(undefined, { cursor: 0, entries: [] });
       return;
     }
-    const policy = this.#lane.policies.of('', options.policy);
+    const policy = this.#lane.node.policies.of('', options.policy);
     const { r, w } = policy;
     const bounded = Math.max(1, Math.min(10_000, count));
     const deadline = this.#deadline({ timeoutMs: scanTimeoutMs, ...options });
@@ -119,7 +119,7 @@ export class KeyspaceRequests {
         const plan = lane.plans.of(rowKeySlot(rowKey));
         lane.quorums.readRow({ rowKey, plan, policy, deadline }, (error, row) => {
           failure ??= error;
-          if (row !== undefined && isRowLive(row, wall) && !lane.replica.isFlushed(rowKey, row))
+          if (row !== undefined && isRowLive(row, wall) && !lane.node.replica.isFlushed(rowKey, row))
             entries.push({ key, kind: visibleKind(row) });
           if (--left === 0) readNext();
         });
@@ -131,7 +131,7 @@ export class KeyspaceRequests {
   /** Reads the keys, which also repairs them. After a failure, the keys that are left count as live. */
   #findDead(keys: ByteString[], policy: Policy, done: (dead: ReadonlySet<ByteString>) => void): void {
     const dead: Set<ByteString> = new Set();
-    const concurrency = backgroundConcurrency(readsInFlightMax, this.#lane.limits.requestsMax);
+    const concurrency = backgroundConcurrency(readsInFlightMax, this.#lane.node.limits.requestsMax);
     const readNext = (): void => {
       const next = keys.splice(0, concurrency);
       let left = next.length;
@@ -162,19 +162,19 @@ export class KeyspaceRequests {
     }
     const deadline = this.#deadline({ timeoutMs: scanTimeoutMs, ...options });
     const ranges = [slotFrom, slotTo];
-    const policy = this.#lane.policies.of('', options.policy);
+    const policy = this.#lane.node.policies.of('', options.policy);
     new ClusterCount(this.#lane, this.#scans, ranges, policy, [], deadline, done).start();
   }
 
   #deadline(options: RequestOptions): number {
-    return this.#lane.now() + (options.timeoutMs ?? this.#lane.limits.requestTimeoutMs);
+    return this.#lane.node.now() + (options.timeoutMs ?? this.#lane.node.limits.requestTimeoutMs);
   }
 
   #refusal(): CodedError | undefined {
     const { open, refusalReason } = this.#lane.admission;
     if (!open) return new CodedError('unavailable', 'none', `${refusalReason}; nothing was done`);
-    if (!this.#lane.admission.isFull) return this.#lane.replica.failure;
-    this.#lane.counters.failuresOverload++;
+    if (!this.#lane.admission.isFull) return this.#lane.node.replica.failure;
+    this.#lane.node.counters.failuresOverload++;
     return new CodedError(
       'overloaded',
       'none',

@@ -26,8 +26,10 @@ import type { Groups } from '../../logged/groups.ts';
 import type { LocalScanDone, LocalScans } from './local-scans.ts';
 import { HASH_SPAN } from './slot-order.ts';
 
-export interface KeyspaceResponderLane extends TimestampContext {
-  readonly readiness: PartitionReadiness;
+export interface KeyspaceResponderLane {
+  readonly node: TimestampContext & {
+    readonly readiness: PartitionReadiness;
+  };
   readonly groups: Pick<Groups, 'report'>;
 }
 
@@ -62,15 +64,15 @@ export class KeyspaceResponder {
     if (slotEnd > SLOT_COUNT || cursor >= slotEnd * HASH_SPAN) {
       throw new CodedError('protocol', 'none', `a SCAN of slots up to ${slotEnd} from position ${cursor}`);
     }
-    if (!this.#lane.readiness.mayList(Math.floor(cursor / HASH_SPAN), slotEnd)) {
-      refuse(this.#lane.links, link, id, 'unavailable');
+    if (!this.#lane.node.readiness.mayList(Math.floor(cursor / HASH_SPAN), slotEnd)) {
+      refuse(this.#lane.node.links, link, id, 'unavailable');
       return;
     }
-    const wanted = stillWanted(this.#lane, link, timeoutMs);
+    const wanted = stillWanted(this.#lane.node, link, timeoutMs);
     const done: LocalScanDone = (error, cursorNext, rows) => {
       if (!wanted()) return;
-      const writer = error === undefined ? this.#lane.links.writer(link) : undefined;
-      if (error !== undefined) refuse(this.#lane.links, link, id, error.code);
+      const writer = error === undefined ? this.#lane.node.links.writer(link) : undefined;
+      if (error !== undefined) refuse(this.#lane.node.links, link, id, error.code);
       else if (writer !== undefined) writeScanReply(writer, id, cursorNext, rows);
     };
     this.#scans.scan(cursor, slotEnd, count, wanted, done, wall);
@@ -82,26 +84,26 @@ export class KeyspaceResponder {
     );
     if (!inOrder || ranges.length % 2 !== 0)
       throw new CodedError('protocol', 'none', 'a COUNT with invalid slot ranges');
-    if (!mayListAll(this.#lane.readiness, ranges)) {
-      refuse(this.#lane.links, link, id, 'unavailable');
+    if (!mayListAll(this.#lane.node.readiness, ranges)) {
+      refuse(this.#lane.node.links, link, id, 'unavailable');
       return;
     }
-    const wanted = stillWanted(this.#lane, link, timeoutMs);
+    const wanted = stillWanted(this.#lane.node, link, timeoutMs);
     this.#scans.count(ranges, wanted, (error, count) => {
       if (!wanted()) return;
-      const writer = error === undefined ? this.#lane.links.writer(link) : undefined;
-      if (error !== undefined) refuse(this.#lane.links, link, id, error.code);
+      const writer = error === undefined ? this.#lane.node.links.writer(link) : undefined;
+      if (error !== undefined) refuse(this.#lane.node.links, link, id, error.code);
       else if (writer !== undefined) writeCountReply(writer, id, count);
     });
   }
 
   survey(link: Link, id: number): void {
-    const writer = this.#lane.links.writer(link);
+    const writer = this.#lane.node.links.writer(link);
     if (writer !== undefined) writeSurveyReply(writer, id, this.#lane.groups.report.progress());
   }
 
   flushedUpTo(link: Link, id: number, timestamp: Uint8Array, database: number | undefined): void {
-    const { links, identity } = this.#lane;
+    const { links, identity } = this.#lane.node;
     if (compareTimestamps(timestamp, TIMESTAMP_NONE) === 0) {
       const writer = links.writer(link);
       if (writer !== undefined) writeReadTimestamp(writer, id, identity.highest());
@@ -111,12 +113,12 @@ export class KeyspaceResponder {
     if (database !== undefined && database >= DATABASE_COUNT) {
       throw new CodedError('protocol', 'none', `a flush of database ${database}, which does not exist`);
     }
-    if (isTooFarAhead(this.#lane, timestamp)) refuse(this.#lane.links, link, id, 'clock-offset');
+    if (isTooFarAhead(this.#lane.node, timestamp)) refuse(this.#lane.node.links, link, id, 'clock-offset');
     else {
       this.#flushUpTo(
         timestamp,
         database,
-        id === 0 ? undefined : new PendingAcknowledgement(this.#lane, link, id),
+        id === 0 ? undefined : new PendingAcknowledgement(this.#lane.node, link, id),
       );
     }
   }
@@ -125,13 +127,13 @@ export class KeyspaceResponder {
   learnFlushMark(timestamp: Timestamp): void {
     const lane = this.#lane;
     checkFlushMark(timestamp);
-    if (lane.replica.flushes.wouldRaise(timestamp) && !isTooFarAhead(lane, timestamp)) {
+    if (lane.node.replica.flushes.wouldRaise(timestamp) && !isTooFarAhead(lane.node, timestamp)) {
       this.#flushUpTo(timestamp, undefined, undefined);
     }
   }
 
   #flushUpTo(timestamp: Timestamp, database: number | undefined, waiter: StoredWaiter | undefined): void {
-    observeTimestamp(this.#lane, timestamp);
-    this.#lane.replica.flushUpTo(timestamp, waiter, database);
+    observeTimestamp(this.#lane.node, timestamp);
+    this.#lane.node.replica.flushUpTo(timestamp, waiter, database);
   }
 }

@@ -66,22 +66,23 @@ export class ReplicaSurvey extends InFlightRequest {
 
   constructor(lane: KeyspaceLane, needs: readonly Need[], deadline: number, done: SurveyDone) {
     // The deadline of a listing allows for reading all rows, and would be too long a wait for a quorum.
-    super(Math.min(deadline, lane.now() + lane.limits.requestTimeoutMs));
+    super(Math.min(deadline, lane.node.now() + lane.node.limits.requestTimeoutMs));
     this.#lane = lane;
     this.#needs = needs;
     this.#done = done;
   }
 
   start(): void {
-    this.#lane.inFlight.add(this);
+    this.#lane.node.inFlight.add(this);
     // Its count or scan already takes a place among the node's requests.
-    this.#lane.inFlight.markAnswered(this);
+    this.#lane.node.inFlight.markAnswered(this);
     this.#askAll();
   }
 
   #askAll(): void {
-    const { self, links, groups } = this.#lane;
-    this.#askedAt = this.#lane.now();
+    const { groups } = this.#lane;
+    const { self, links } = this.#lane.node;
+    this.#askedAt = this.#lane.node.now();
     this.#progress.clear();
     this.#waiting.clear();
     for (const member of new Set(this.#needs.flatMap(({ group }) => group.candidates)))
@@ -91,7 +92,7 @@ export class ReplicaSurvey extends InFlightRequest {
   }
 
   #ask(peer: NodeId): boolean {
-    const writer = this.#lane.links.writerTo(peer);
+    const writer = this.#lane.node.links.writerTo(peer);
     if (writer !== undefined) writeSurvey(writer, this.id);
     return writer !== undefined;
   }
@@ -116,9 +117,9 @@ export class ReplicaSurvey extends InFlightRequest {
   override tick(now: number): void {
     const waitedMs = now - this.#askedAt;
     if (this.#waiting.size > 0) {
-      if (hasWaitedForSlow(this.#lane.links, this.#waiting, waitedMs, 'brief')) this.#conclude(false);
+      if (hasWaitedForSlow(this.#lane.node.links, this.#waiting, waitedMs, 'brief')) this.#conclude(false);
     } else if (waitedMs >= repeatAfterMs) {
-      this.#lane.inFlight.renumber(this);
+      this.#lane.node.inFlight.renumber(this);
       this.#askAll();
     }
   }
@@ -136,7 +137,7 @@ export class ReplicaSurvey extends InFlightRequest {
       const voters = reports.filter(({ isVoter }) => isVoter).length;
       if (quorum > 0 && (voters < quorum || current.length === 0)) {
         const have = current.length === 0 ? 0 : voters;
-        if (isFinal || liveCountOf(this.#lane, group) < quorum)
+        if (isFinal || liveCountOf(this.#lane.node, group) < quorum)
           this.#finish(quorumError(this.#lane, 'read', have, quorum, 'none', reports.length - have));
         return;
       }
@@ -157,7 +158,7 @@ export class ReplicaSurvey extends InFlightRequest {
 
   #finish(result: SurveyResult): void {
     this.#waiting.clear();
-    this.#lane.inFlight.remove(this);
+    this.#lane.node.inFlight.remove(this);
     this.#done(result);
   }
 }

@@ -20,21 +20,22 @@ export class WriteBarrier extends InFlightRequest {
   readonly #beganAt: number;
 
   constructor(lane: KeyspaceLane, proceed: (error?: CodedError) => void) {
-    super(lane.now() + lane.limits.requestTimeoutMs / 2);
+    super(lane.node.now() + lane.node.limits.requestTimeoutMs / 2);
     this.#lane = lane;
     this.#proceed = proceed;
-    this.#beganAt = lane.now();
+    this.#beganAt = lane.node.now();
   }
 
   start(): void {
-    const { inFlight, links, self, topology } = this.#lane;
+    const { topology } = this.#lane;
+    const { inFlight, links, self } = this.#lane.node;
     inFlight.add(this);
     this.#waiting.add(self);
     for (const link of inFlight.closed ? [] : links.all()) {
       const writer = link.live && topology.has(link.member.id) ? links.writer(link) : undefined;
       if (writer === undefined) continue;
       this.#waiting.add(link.member.id);
-      writeCount(writer, this.id, this.deadline - this.#lane.now(), []);
+      writeCount(writer, this.id, this.deadline - this.#lane.node.now(), []);
     }
     this.countReply(self);
   }
@@ -44,7 +45,7 @@ export class WriteBarrier extends InFlightRequest {
   }
 
   override tick(now: number): void {
-    if (hasWaitedForSlow(this.#lane.links, this.#waiting, now - this.#beganAt, 'brief')) this.expire();
+    if (hasWaitedForSlow(this.#lane.node.links, this.#waiting, now - this.#beganAt, 'brief')) this.expire();
   }
 
   override refusedBy(peer: NodeId): void {
@@ -61,7 +62,8 @@ export class WriteBarrier extends InFlightRequest {
   }
 
   override expire(): void {
-    const { inFlight, groups } = this.#lane;
+    const { groups } = this.#lane;
+    const { inFlight } = this.#lane.node;
     this.#waiting.clear();
     inFlight.remove(this);
     groups.unapplied.afterApplied(this.#proceed);

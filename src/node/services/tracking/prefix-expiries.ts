@@ -19,13 +19,15 @@ function timeOf(rowKey: RowKey, header: Row | undefined): number {
   return expireAt !== 0 && isHeadKey(rowKey) && !isIdempotencyRecordKey(rowKey, 2) ? expireAt : 0;
 }
 
+type ExpiriesContext = Pick<TombstonesContext, 'limits' | 'now' | 'wall' | 'replica' | 'throttle'>;
+
 export class PrefixExpiries {
-  readonly #context: TombstonesContext;
+  readonly #context: ExpiriesContext;
   readonly #storage: Storage;
   readonly #tracking: TrackingHandler;
   #schedule: ExpirySchedule | undefined = undefined;
 
-  constructor(context: TombstonesContext, storage: Storage, tracking: TrackingHandler) {
+  constructor(context: ExpiriesContext, storage: Storage, tracking: TrackingHandler) {
     this.#context = context;
     this.#storage = storage;
     this.#tracking = tracking;

@@ -177,9 +177,13 @@ for (const [name, quorums] of Object.entries({ 'W=1': policy, LEADERLESS: SLOPPY
 
     it('reroutes only the updates of a key that fails again', (t) => {
       const { cluster, key, ask, race, increment, remove } = withoutPartsAtN1(quorums);
-      t.mock.method(cluster.node('n1').groups.environment.lane('cluster').siblings, 'composeChange', () => {
-        throw new CodedError('unavailable', 'fail', 'a part is missing');
-      });
+      t.mock.method(
+        cluster.node('n1').groups.environment.lane('cluster').node.siblings,
+        'composeChange',
+        () => {
+          throw new CodedError('unavailable', 'fail', 'a part is missing');
+        },
+      );
       assert.deepEqual(race([increment], [remove]), [':1|', ':11|', ':2|']);
       assert.equal(ask(`SCARD ${key}`), ':1|');
       cluster.finish();

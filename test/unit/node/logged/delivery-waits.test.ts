@@ -120,7 +120,7 @@ describe('an acknowledged transaction on a borrowed leaderless key with R+W>N', 
     cluster.advance(10);
 
     // The declared key is on a slow disk, so the script runs in a batch that may guess.
-    const { replica } = groups.environment.lane('cluster');
+    const { replica } = groups.environment.lane('cluster').node;
     t.mock.method(replica, 'wouldBlock', (rowKey: string) => rowKey.includes('cold'));
     t.mock.method(replica, 'prefetch', (_key: string, _extent: string, done: () => void) => done());
     const script = at(wide).send([

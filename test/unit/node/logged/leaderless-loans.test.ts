@@ -98,7 +98,7 @@ describe('an update of a leaderless key', () => {
     ({ cluster, wide, near, far, key, coordinator, leader, at, send, wait, value }, t) => {
       // The update has read `key`, and waits for the disk to read its second key.
       const cold = `${key}cold`;
-      const { replica } = cluster.node(coordinator).groups.environment.lane('cluster');
+      const { replica } = cluster.node(coordinator).groups.environment.lane('cluster').node;
       const wouldBlock = t.mock.method(replica, 'wouldBlock', (rowKey: string) => rowKey.includes('cold'));
       const prefetch = t.mock.method(replica, 'prefetch', () => undefined);
       const update = send(coordinator, `APPEND ${key} u`, `EXISTS ${cold}`);
@@ -153,7 +153,7 @@ describe('an update of a leaderless key', () => {
 
   it('does not undo a transaction after a run that failed on a wrong guess', (t) => {
     const { cluster, wide, near, far, key, coordinator, leader, at, send, wait, value } = begin();
-    const { replica } = cluster.node(coordinator).groups.environment.lane('cluster');
+    const { replica } = cluster.node(coordinator).groups.environment.lane('cluster').node;
     const wouldBlock = t.mock.method(replica, 'wouldBlock', (rowKey: string) => rowKey.includes('cold'));
     const prefetch = t.mock.method(replica, 'prefetch', () => undefined);
     // While `key` is guessed to be absent, the script reads a logged key, and that run ends with `needs-log`.

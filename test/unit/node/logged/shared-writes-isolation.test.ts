@@ -81,7 +81,7 @@ describe('shared writes', () => {
       cluster
         .node(id)
         .groups.environment.lane('cluster')
-        .capacity.use({ bytesMax: 10_000, policy: 'noeviction' });
+        .node.capacity.use({ bytesMax: 10_000, policy: 'noeviction' });
     cluster.advance(1000);
     const answers = [at(origin).send('SET fill0 small'), at(origin).send(['SET', 'new', 'v'.repeat(1000)])];
     assert.deepEqual(awaitCodes(answers), ['+OK', '-OOM']);

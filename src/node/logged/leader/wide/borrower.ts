@@ -159,7 +159,7 @@ export class Borrower {
     return (
       owner !== undefined &&
       owner.id !== this.#draft.replica.group.id &&
-      liveCountOf(lane, owner) >= owner.quorum
+      liveCountOf(lane.node, owner) >= owner.quorum
     );
   }
 
@@ -181,7 +181,7 @@ export class Borrower {
   /** Returns the cache for a borrowed row. There is none if this node has a replica of the owner, which it reads instead. */
   cacheOf(lane: LoggedLane, rowKey: RowKey): BorrowedRows | undefined {
     const loan = this.#heldLoanOf(lane, rowKey);
-    if (loan === undefined || loan.owner.members.includes(lane.self)) return undefined;
+    if (loan === undefined || loan.owner.members.includes(lane.node.self)) return undefined;
     loan.cache ??= new BorrowedRows(this.#cacheBudget);
     return loan.cache;
   }
@@ -251,7 +251,7 @@ export class Borrower {
       this.#isAwaited(loanKey, loan) ||
       // The origin routes by the request's own key. If that is in another partition, it would send the job here again.
       loanKey !== loanKeyOf(lane, slotOf(job.operation.key)) ||
-      loan.owner.members.includes(lane.self) ||
+      loan.owner.members.includes(lane.node.self) ||
       lane.collections.isCached(rowKey)
     )
       return;
@@ -402,7 +402,12 @@ export class Borrower {
 }
 
 /** Notes that a job needs a key of a loan, and returns the condition that the owner has answered. */
-function awaitLoan({ self }: LoggedLane, loan: Loan, job: Job, rowKey: RowKey | undefined): Condition {
+function awaitLoan(
+  { node: { self } }: LoggedLane,
+  loan: Loan,
+  job: Job,
+  rowKey: RowKey | undefined,
+): Condition {
   const isFetched = rowKey !== undefined && !job.transaction!.isBlind && !loan.owner.members.includes(self);
   if (loan.phase === 'wanted' && isFetched) loan.rowKeys.add(rowKey);
   if (loan.jobs.at(-1) !== job) loan.jobs.push(job);
