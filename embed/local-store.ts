@@ -30,7 +30,7 @@ import { readVersionsAsJson } from '../src/commands/collection-json.ts';
 import { writeIf } from '../src/commands/execution/write-if.ts';
 import { SCRIPT_TRANSACTION } from '../src/commands/scripting/codec.ts';
 import type { ScriptsContext } from '../src/commands/scripting/scripts-context.ts';
-import { transact } from '../src/commands/transactions/conditional-batch.ts';
+import { transact } from '../src/commands/transactions/conditional.ts';
 import {
   type NodeApi,
   REQUEST_DEFAULTS,

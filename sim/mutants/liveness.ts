@@ -43,7 +43,7 @@ export const LIVENESS_MUTANTS: readonly Mutant[] = [
   mutant(
     'timeout-causes-split',
     'a transaction across slots is split after any definite failure, such as a timeout',
-    'src/commands/execution/key-groups.ts',
+    'src/commands/execution/transaction-scope.ts',
     "!(error instanceof MajorityDownError) || error.outcome === 'unknown'",
     "error.outcome === 'unknown'",
   ),

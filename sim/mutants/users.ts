@@ -19,7 +19,7 @@ export const USER_MUTANTS: readonly Mutant[] = [
     description: 'pipelined commands that are batched with an earlier one skip the permission check',
     patches: [
       {
-        file: 'src/commands/pipeline-batches.ts',
+        file: 'src/commands/pipeline-transactions.ts',
         original: 'return isPermitted(next) && isAlike(next)',
         mutated: 'return isAlike(next)',
       },

@@ -11,7 +11,7 @@
  * - Without faults, every request succeeds, unless it has an oversized command.
  */
 
-import { INDEPENDENT_KEYS_MAX } from '../../src/commands/execution/key-groups.ts';
+import { INDEPENDENT_KEYS_MAX } from '../../src/commands/execution/transaction-scope.ts';
 import { ErrorReply } from '../../src/resp/value.ts';
 import type { OpRecord } from '../monitors/history.ts';
 import type { Plan } from '../plans/plan-types.ts';

@@ -1,7 +1,7 @@
 /** The commands of `pipelines.ts`: few keys in three databases, with values that are tokens of `linearizability/redis-model.ts`. */
 
 import type { Prng } from '../../src/base/prng.ts';
-import { INDEPENDENT_KEYS_MAX } from '../../src/commands/execution/key-groups.ts';
+import { INDEPENDENT_KEYS_MAX } from '../../src/commands/execution/transaction-scope.ts';
 import { databasePrefix } from '../../src/ring/databases.ts';
 import type { CommandLine } from '../world/resp.ts';
 import { transaction } from './client.ts';

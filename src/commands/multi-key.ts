@@ -10,12 +10,20 @@
  * keys and once for the others.
  *
  * In the mode `split` and under weaker policies, a command that one transaction cannot run is divided. Those four are divided
- * into the transactions of `src/commands/execution/key-groups.ts`, and the handler of any other runs here, key by key.
+ * into the transactions of `src/commands/execution/transaction-scope.ts`, and the handler of any other runs here, key by key.
  */
 
 import type { ByteString } from '../base/bytes.ts';
 import { ErrorReply, OK, type RespValue } from '../resp/value.ts';
 import { mayNeedSteps } from './dump/restore-steps.ts';
+import {
+  gather,
+  type KeyRequest,
+  performWith,
+  replyValuesBytesMax,
+  tooManyValuesError,
+} from './execution/node-requests.ts';
+import { readSnapshot, readsSnapshotOfSlots } from './execution/snapshot.ts';
 import {
   areInOneSlot,
   COMMAND_KEYS_MAX,
@@ -33,15 +41,7 @@ import {
   needsAtomicity,
   policyOf,
   reportSplit,
-} from './execution/key-groups.ts';
-import {
-  gather,
-  type KeyRequest,
-  performWith,
-  replyValuesBytesMax,
-  tooManyValuesError,
-} from './execution/node-requests.ts';
-import { readSnapshot, readsSnapshotOfSlots } from './execution/snapshot.ts';
+} from './execution/transaction-scope.ts';
 import { replyBytes } from './monitoring/call-size.ts';
 import type { Call, Command, CommandSpec, Handler } from './table/command.ts';
 import { executeAsTransaction, sendTransaction } from './transactions/send.ts';

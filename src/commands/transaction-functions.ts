@@ -91,7 +91,7 @@ import {
   CONDITIONAL_BATCH_TRANSACTION,
   type CommandRunner,
   conditionalTransaction,
-} from './transactions/conditional-batch.ts';
+} from './transactions/conditional.ts';
 import { FixedInputs } from './transactions/fixed-inputs.ts';
 import { TransactionKeys } from './transactions/transaction-keys.ts';
 import { accessesAllKeys, databasesOf, performOnAllKeys } from './transactions/whole-database-steps.ts';

@@ -10,11 +10,11 @@ import type { Random } from '../ports/random.ts';
 import type { StorageEntry } from '../ports/storage.ts';
 import { OutputFiles } from './file-output.ts';
 import type { IsCounted } from './flush.ts';
-import type { Job } from './job.ts';
 import { LiveAccounting } from './live-accounting.ts';
 import type { LsmTree } from './lsm-tree.ts';
 import { successorOf } from './range-reader.ts';
 import { openStore } from './recovery.ts';
+import type { Job } from './task.ts';
 import type { Compression } from './value-log-file.ts';
 import { ValueLogWriter } from './value-log-writer.ts';
 

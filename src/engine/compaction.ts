@@ -11,10 +11,10 @@
  */
 
 import { nextCursor } from './cursor.ts';
-import type { Job } from './job.ts';
-import type { JobContext } from './job-context.ts';
 import type { TreeInfo } from './manifest.ts';
 import { SSTableWriter } from './sstable-writer.ts';
+import type { Job } from './task.ts';
+import type { JobContext } from './task-context.ts';
 
 export interface CompactionWindow {
   readonly first: number;

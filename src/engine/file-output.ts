@@ -3,7 +3,7 @@
 import { ByteWriter } from '../base/bytes.ts';
 import type { Disk, DiskFile } from '../ports/disk.ts';
 import { FRAME_HEADER_BYTES, type FrameKind, frameBytes, saltOf, sealFrame } from './frame.ts';
-import type { Job } from './job.ts';
+import type { Job } from './task.ts';
 
 const writeChunkBytes = 256 * 1024;
 

@@ -9,9 +9,9 @@
 import { type ByteString, byteString, writeText } from '../base/bytes.ts';
 import type { DiskFile } from '../ports/disk.ts';
 import { FRAME_KIND, parseFrame, readOrZero, saltOf } from './frame.ts';
-import type { Job } from './job.ts';
 import { type IsBefore, mergeRowsInto, sortRows } from './ordered-keys.ts';
 import { PackedRows } from './packed-rows.ts';
+import type { Job } from './task.ts';
 import { INLINE_VALUE_BYTES_MAX, WAL_FIRST_COMMIT_OFFSET, type WalEnd } from './wal-format.ts';
 import type { RowLocations, WalRow } from './worker-port.ts';
 

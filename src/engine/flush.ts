@@ -8,12 +8,12 @@
 import type { ByteString } from '../base/bytes.ts';
 import { crc32 } from '../base/crc32.ts';
 import type { FlushRows } from './flush-rows.ts';
-import { type Job, READ_COST } from './job.ts';
-import type { JobContext } from './job-context.ts';
 import { LiveAccounting } from './live-accounting.ts';
 import type { TreeInfo } from './manifest.ts';
 import { RunWriter } from './run-writer.ts';
 import { sequentialFinder } from './sorted-run.ts';
+import { type Job, READ_COST } from './task.ts';
+import type { JobContext } from './task-context.ts';
 import { ValueLogWriter } from './value-log-writer.ts';
 import { INLINE_VALUE_BYTES_MAX, type WalEnd } from './wal-format.ts';
 

@@ -14,7 +14,6 @@ import type { Disk } from '../ports/disk.ts';
 import { Cache } from './cache.ts';
 import { fileName, parseFileName } from './file-output.ts';
 import { FilePins } from './file-pins.ts';
-import type { Job } from './job.ts';
 import {
   type Manifest,
   type ManifestFiles,
@@ -28,6 +27,7 @@ import type { SortedRun } from './sorted-run.ts';
 import type { SSTable, SSTableHost } from './sstable.ts';
 import { SSTABLE_BLOCK_BYTES, type SSTableRow } from './sstable-row.ts';
 import { runOf, TableCache } from './table-cache.ts';
+import type { Job } from './task.ts';
 import { type Compression, ValueLogFile } from './value-log-file.ts';
 
 export interface TreeState {

@@ -17,9 +17,9 @@ import { CodedError } from '../base/errors.ts';
 import type { Disk, DiskFile } from '../ports/disk.ts';
 import { fileName } from './file-output.ts';
 import { FRAME_HEADER_BYTES, FRAME_KIND, FrameScanner, frameBytes, saltOf, sealFrame } from './frame.ts';
-import type { Job } from './job.ts';
 import { type PlainCounts, PrefixCounts } from './prefix.ts';
 import type { DamagedBlock, SSTableInfo } from './sstable.ts';
+import type { Job } from './task.ts';
 
 /** A sorted run: SSTables in key order. Keys below `from` have been compacted away and are ignored. */
 export interface RunInfo {

@@ -27,10 +27,10 @@ import {
   SECTOR_BYTES_MIN,
   saltOf,
 } from './frame.ts';
-import type { Job } from './job.ts';
 import { LsmTree, type TreeOptions, type TreeState } from './lsm-tree.ts';
 import { ManifestFiles } from './manifest.ts';
 import { Memtable } from './memtable.ts';
+import type { Job } from './task.ts';
 import {
   matchesReference,
   readWalHeader,

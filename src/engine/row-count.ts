@@ -6,9 +6,9 @@
 import type { ByteString } from '../base/bytes.ts';
 import type { RowCount } from '../ports/storage.ts';
 import type { IsCounted } from './flush.ts';
-import { type Job, READ_COST } from './job.ts';
 import type { LsmTree } from './lsm-tree.ts';
 import type { Memtable } from './memtable.ts';
+import { type Job, READ_COST } from './task.ts';
 
 /** The number of memtable rows to sample for the estimate, across all memtables. */
 const sampleRows = 100;

@@ -2,10 +2,10 @@
 
 import type { ByteString } from '../base/bytes.ts';
 import type { OutputFiles } from './file-output.ts';
-import type { Job } from './job.ts';
 import type { SSTableInfo } from './sstable.ts';
 import type { ValuePointer } from './sstable-row.ts';
 import { SSTableWriter } from './sstable-writer.ts';
+import type { Job } from './task.ts';
 
 export class RunWriter {
   readonly #files: OutputFiles;

@@ -5,9 +5,9 @@ import { murmur3 } from '../base/murmur3.ts';
 import { emptyFilter, fillFilter } from './bloom-filter.ts';
 import { FileOutput, type OutputFiles } from './file-output.ts';
 import { FRAME_KIND } from './frame.ts';
-import type { Job } from './job.ts';
 import type { BlockIndex, SSTableInfo } from './sstable.ts';
 import { SSTABLE_BLOCK_BYTES, type SSTableRow, type ValuePointer, writeRow } from './sstable-row.ts';
+import type { Job } from './task.ts';
 
 /** Hashes added to the Bloom filter per job step. */
 const hashesPerYield = 4000;

@@ -5,10 +5,10 @@
 
 import type { ByteString } from '../base/bytes.ts';
 import type { Disk, DiskFile } from '../ports/disk.ts';
-import { type Job, READ_COST } from './job.ts';
 import type { RunInfo } from './manifest.ts';
 import { SortedRun } from './sorted-run.ts';
 import { type DamagedBlock, SSTable, type SSTableHost, type SSTableInfo } from './sstable.ts';
+import { type Job, READ_COST } from './task.ts';
 
 export class TableCache {
   readonly #disk: Disk;

@@ -5,12 +5,12 @@
 import { type ByteString, ByteWriter } from '../base/bytes.ts';
 import { FileOutput, type OutputFiles } from './file-output.ts';
 import { FRAME_KIND } from './frame.ts';
-import type { Job } from './job.ts';
 import type { LiveAccounting } from './live-accounting.ts';
 import type { ValueLogFileInfo } from './manifest.ts';
 import { RunWriter } from './run-writer.ts';
 import type { SSTableInfo } from './sstable.ts';
 import type { ValuePointer } from './sstable-row.ts';
+import type { Job } from './task.ts';
 import type { Compression } from './value-log-file.ts';
 import { INLINE_VALUE_BYTES_MAX, WAL_ROW_HEADER_BYTES, walRowBytes, writeWalRow } from './wal-format.ts';
 

@@ -14,8 +14,8 @@ import type { Durability, StorageWrite } from '../ports/storage.ts';
 import type { DurableWatermark } from './durable-watermark.ts';
 import { fileName } from './file-output.ts';
 import { FRAME_HEADER_BYTES, FRAME_KIND, frameBytes, saltOf, sealFrame } from './frame.ts';
-import type { Wait } from './job.ts';
 import type { WalBuffer } from './memtable.ts';
+import type { Wait } from './task.ts';
 import {
   WAL_FIRST_COMMIT_OFFSET,
   WAL_HEADER_BYTES,

@@ -25,7 +25,7 @@ import {
   findSubcommand,
 } from '../table/command.ts';
 import { keysOf } from '../table/key-specs.ts';
-import { collectionCommandOf, type Step } from '../transactions/conditional-batch.ts';
+import { collectionCommandOf, type Step } from '../transactions/conditional.ts';
 import type { DenialContext } from './denial-log.ts';
 
 /** The command whose permissions apply to each DURE.TRANSACT step. */

@@ -18,6 +18,8 @@ import type { KeysView, PreparedTransaction, TransactionFunction, UpdateReply } 
 import type { KeyWait } from '../../node/api/key-wait.ts';
 import { isLoggedPolicy } from '../../policy/policy.ts';
 import { isNullReply, type RespValue } from '../../resp/value.ts';
+import { performWith } from '../execution/node-requests.ts';
+import { decodeOutboxMessage, publishAll } from '../execution/outbox.ts';
 import {
   areInOneSlot,
   fitsSlotTransaction,
@@ -26,9 +28,7 @@ import {
   maySpanSlots,
   policyOf,
   withSpan,
-} from '../execution/key-groups.ts';
-import { performWith } from '../execution/node-requests.ts';
-import { decodeOutboxMessage, publishAll } from '../execution/outbox.ts';
+} from '../execution/transaction-scope.ts';
 import { encodeStep } from '../once/exec-steps.ts';
 import { type Claim, claimableAt } from '../streams/claim-time.ts';
 import type { Call, Handler } from '../table/command.ts';

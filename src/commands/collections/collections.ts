@@ -12,8 +12,13 @@ import type { Collection } from '../../rows/collection.ts';
 import type { Values } from '../../rows/values.ts';
 import { refuse } from '../arguments.ts';
 import { CommandError, crossSlotError, errorReply } from '../error-replies.ts';
-import { areInOneSlot, COMMAND_KEYS_MAX, manyKeysError, maySpanSlots } from '../execution/key-groups.ts';
 import { ERROR_WRONG_TYPE, gather, type KeyRequest } from '../execution/node-requests.ts';
+import {
+  areInOneSlot,
+  COMMAND_KEYS_MAX,
+  manyKeysError,
+  maySpanSlots,
+} from '../execution/transaction-scope.ts';
 import type { Call, Handler } from '../table/command.ts';
 import { executeAsTransaction, executeUpdate } from '../transactions/send.ts';
 import { type CollectionBefore, emitCollectionEvents } from './collection-events.ts';

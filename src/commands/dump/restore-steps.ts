@@ -11,8 +11,8 @@ import { ErrorReply, OK } from '../../resp/value.ts';
 import { keyInDatabase } from '../../ring/databases.ts';
 import { CHUNKED_BYTES_MAX } from '../../rows/chunked-string.ts';
 import { errorReply, replyOfError, replyOrRefusal } from '../error-replies.ts';
-import { hasLinearizablePolicy } from '../execution/key-groups.ts';
 import { performWith } from '../execution/node-requests.ts';
+import { hasLinearizablePolicy } from '../execution/transaction-scope.ts';
 import { loadLimitsOf, notifyRestored, sendSteps } from '../load/commands.ts';
 import {
   markRetry,

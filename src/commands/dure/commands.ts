@@ -22,13 +22,13 @@ import {
 } from '../arguments.ts';
 import { readVersionsAsJson } from '../collection-json.ts';
 import { errorReply } from '../error-replies.ts';
-import { withSpan } from '../execution/key-groups.ts';
 import { writeBody } from '../execution/node-requests.ts';
+import { withSpan } from '../execution/transaction-scope.ts';
 import { idempotencyRecordOf, optionsOfSteps } from '../once/exec-steps.ts';
 import { performOnce } from '../once/perform.ts';
 import { type TransactOnceDone, transactOnce } from '../once/transactions.ts';
 import type { Call, HandlerTable, RequestId } from '../table/command.ts';
-import { collectionCommandOf, STEP_NAMES, type Step, transact } from '../transactions/conditional-batch.ts';
+import { collectionCommandOf, STEP_NAMES, type Step, transact } from '../transactions/conditional.ts';
 import { BACKUP_HANDLERS } from './backup.ts';
 
 /** The longest causal context in base64url characters. */

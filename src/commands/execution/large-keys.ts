@@ -1,6 +1,6 @@
 /**
  * Remembers, for each node, the keys that have held a large value or collection. A wide transaction of pipelined commands fails on such a key, so
- * its commands run alone from then on, and do not fail every such transaction of a connection (`src/commands/pipeline-batches.ts`).
+ * its commands run alone from then on, and do not fail every such transaction of a connection (`src/commands/pipeline-transactions.ts`).
  */
 
 import type { ByteString } from '../../base/bytes.ts';

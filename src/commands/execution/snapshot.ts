@@ -20,6 +20,8 @@ import { withoutValue } from '../session/option-variants.ts';
 import { GET_VALUES_TRANSACTION } from '../strings/get-values.ts';
 import type { Call, Handler } from '../table/command.ts';
 import { sendTransaction } from '../transactions/send.ts';
+import { replyCounted } from './lookups.ts';
+import { gather, performWith, silent } from './node-requests.ts';
 import {
   areInOneSlot,
   COMMAND_KEYS_MAX,
@@ -31,9 +33,7 @@ import {
   needsAtomicity,
   policyOf,
   reportSplit,
-} from './key-groups.ts';
-import { replyCounted } from './lookups.ts';
-import { gather, performWith, silent } from './node-requests.ts';
+} from './transaction-scope.ts';
 
 /** The most double collects before the command fails. */
 const attemptsMax = 4;

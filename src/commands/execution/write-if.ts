@@ -18,7 +18,7 @@ import {
   encodeTransaction,
   type WatchedKey,
 } from '../transactions/codec.ts';
-import { type Step, sendConditional } from '../transactions/conditional-batch.ts';
+import { type Step, sendConditional } from '../transactions/conditional.ts';
 import { isCommandError } from '../transactions/transaction-keys.ts';
 import { decodeOutboxMessage, emitKeyEvent } from './outbox.ts';
 

@@ -25,19 +25,19 @@ import { clampedIntegerOf, isWord, refuse, syntaxError } from '../arguments.ts';
 import { afterSteps, listReply, replyAfterSteps } from '../collections/long-commands.ts';
 import { errorReply, replyOfError } from '../error-replies.ts';
 import {
-  areInOneSlot,
-  isIndivisible,
-  maySpanSlots,
-  mixedKeysErrorOf,
-  needsAtomicity,
-} from '../execution/key-groups.ts';
-import {
   ERROR_WRONG_TYPE,
   gatherValues,
   type KeyRequest,
   tooManyValuesError,
   updateKey,
 } from '../execution/node-requests.ts';
+import {
+  areInOneSlot,
+  isIndivisible,
+  maySpanSlots,
+  mixedKeysErrorOf,
+  needsAtomicity,
+} from '../execution/transaction-scope.ts';
 import { replaceAll } from '../sets/commands.ts';
 import type { Call, HandlerTable } from '../table/command.ts';
 import { validateKey } from '../table/key-specs.ts';
@@ -380,7 +380,7 @@ function sortDivisibly(call: Call, options: Options): void {
 
 /**
  * Returns true if a failed transaction may be retried key by key. `invalid` means that it mixes linearizable
- * and other keys (`src/commands/execution/key-groups.ts`), or that its reply is too large.
+ * and other keys (`src/commands/execution/transaction-scope.ts`), or that its reply is too large.
  */
 function mayFallBack(call: Call, { store }: Options, error: CodedError): boolean {
   if (error.code === 'internal' || (error.outcome === 'unknown' && store !== undefined)) return false;

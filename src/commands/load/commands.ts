@@ -16,8 +16,8 @@ import { COLLECTION_BYTES_MAX } from '../../rows/collection.ts';
 import { BODY_TOMBSTONE, EXPIRE_AT_MAX, KIND_STRING } from '../../rows/row.ts';
 import { clampedIntegerOf, refuse, syntaxError } from '../arguments.ts';
 import { errorReply, replyOfError } from '../error-replies.ts';
-import { policyOf } from '../execution/key-groups.ts';
 import { gather } from '../execution/node-requests.ts';
+import { policyOf } from '../execution/transaction-scope.ts';
 import type { Call, HandlerTable } from '../table/command.ts';
 import {
   encodeStep,

@@ -11,7 +11,7 @@ import type { ErrorReply } from '../../resp/value.ts';
 import { isWord } from '../arguments.ts';
 import { mayNeedSteps } from '../dump/restore-steps.ts';
 import { errorReply } from '../error-replies.ts';
-import { fitsSlotTransaction, maySpanSlots, policyOf } from '../execution/key-groups.ts';
+import { fitsSlotTransaction, maySpanSlots, policyOf } from '../execution/transaction-scope.ts';
 import { isDivisible, VALUE_FAMILIES } from '../multi-key.ts';
 import type { Call, Command, Handler, RequestId } from '../table/command.ts';
 import { executeAsTransaction } from '../transactions/send.ts';

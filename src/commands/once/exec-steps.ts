@@ -9,7 +9,7 @@ import { bytesOf, equalBytes } from '../../base/bytes.ts';
 import { type Steps, type Stepwise, stepsOf } from '../../base/steps.ts';
 import type { KeysView, RequestOptions } from '../../node/api/api.ts';
 import { ErrorReply, isNullReply, type RespValue } from '../../resp/value.ts';
-import { policyOf } from '../execution/key-groups.ts';
+import { policyOf } from '../execution/transaction-scope.ts';
 import type { Call } from '../table/command.ts';
 import { decodeReplies, encodeReplies } from '../transactions/codec.ts';
 import {

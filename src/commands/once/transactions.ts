@@ -17,7 +17,7 @@ import {
 import { readReply, writeReply } from '../../node/execution/remote/call-codec.ts';
 import { ErrorReply } from '../../resp/value.ts';
 import { errorReply } from '../error-replies.ts';
-import { type Step, type TransactResult, transact } from '../transactions/conditional-batch.ts';
+import { type Step, type TransactResult, transact } from '../transactions/conditional.ts';
 import {
   decodeRecord,
   encodeRecord,

@@ -12,7 +12,7 @@
  * A write cannot run again, so it waits.
  *
  * **Between groups**, a command waits until the earlier ones are done, because no node orders the requests of two logs. Commands
- * that would take turns in this way are combined into one transaction instead (`pipeline-batches.ts`).
+ * that would take turns in this way are combined into one transaction instead (`pipeline-transactions.ts`).
  *
  * **For leaderless keys**, and between groups for commands without `keepsOrder`, only two orders are kept. Commands on one key
  * run serially, except for reads, and for blind writes whose order the node preserves. And a write waits for the earlier writes

@@ -20,7 +20,7 @@ import {
   maySpanSlots,
   mixedKeysErrorOf,
   mixesDatabases,
-} from '../execution/key-groups.ts';
+} from '../execution/transaction-scope.ts';
 import { abortedBy } from '../session/admission.ts';
 import type { QueuedCommand } from '../session/queued-commands.ts';
 import type { Call, Command } from '../table/command.ts';

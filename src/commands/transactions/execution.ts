@@ -12,9 +12,15 @@ import { EncodedReply, NULL_ARRAY, type RespValue } from '../../resp/value.ts';
 import { databasePrefix } from '../../ring/databases.ts';
 import { permissionErrorInTransaction } from '../acl/authorization.ts';
 import { replyOfError } from '../error-replies.ts';
-import { areInOneSlot, isTooLarge, lacksMajority, reportSplit, withSpan } from '../execution/key-groups.ts';
 import { gather } from '../execution/node-requests.ts';
 import { decodeOutboxMessage, publishAll } from '../execution/outbox.ts';
+import {
+  areInOneSlot,
+  isTooLarge,
+  lacksMajority,
+  reportSplit,
+  withSpan,
+} from '../execution/transaction-scope.ts';
 import { callerPermissionsOf, inlineSources } from '../scripting/commands.ts';
 import type { QueuedCommand, QueuedCommands } from '../session/queued-commands.ts';
 import { Call, type CallRunner } from '../table/command.ts';

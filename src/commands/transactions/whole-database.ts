@@ -7,7 +7,7 @@ import type { RequestOptions } from '../../node/api/api.ts';
 import type { ErrorReply } from '../../resp/value.ts';
 import { databasePrefix } from '../../ring/databases.ts';
 import { errorReply } from '../error-replies.ts';
-import { hasLinearizablePolicy } from '../execution/key-groups.ts';
+import { hasLinearizablePolicy } from '../execution/transaction-scope.ts';
 import type { QueuedCommand } from '../session/queued-commands.ts';
 import type { Call, Command } from '../table/command.ts';
 import { accessesAllKeys, databasesOf, isFlush } from './whole-database-steps.ts';

@@ -18,7 +18,7 @@ import {
   UNTIMED,
 } from '../../commands/once/idempotency-records.ts';
 import { CLAIM_TRANSACTION, transactOnce } from '../../commands/once/transactions.ts';
-import type { Step, TransactResult } from '../../commands/transactions/conditional-batch.ts';
+import type { Step, TransactResult } from '../../commands/transactions/conditional.ts';
 import { type NodeApi, type RequestOptions, UpdateError } from '../../node/api/api.ts';
 import { isLinearizablePolicy, type Policy, policyFor } from '../../policy/policy.ts';
 import { ErrorReply } from '../../resp/value.ts';

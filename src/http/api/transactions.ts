@@ -4,7 +4,7 @@
  *
  * All preconditions are evaluated first, against the state before the transaction. Each operation becomes one
  * or more steps of a transaction that their leader or coordinator runs
- * (`src/commands/transactions/conditional-batch.ts`).
+ * (`src/commands/transactions/conditional.ts`).
  */
 
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
@@ -16,7 +16,7 @@ import {
   type StepResult,
   type TransactResult,
   transact,
-} from '../../commands/transactions/conditional-batch.ts';
+} from '../../commands/transactions/conditional.ts';
 import type { RequestOptions } from '../../node/api/api.ts';
 import type { Authenticator } from './authentication.ts';
 import { type Precondition, preconditionOf } from './etag.ts';

@@ -16,7 +16,7 @@ import {
   CONDITIONAL_BATCH_TRANSACTION,
   type Step,
   type TransactResult,
-} from '../../commands/transactions/conditional-batch.ts';
+} from '../../commands/transactions/conditional.ts';
 import type {
   CollectionDone,
   NodeApi,

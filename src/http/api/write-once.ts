@@ -1,7 +1,7 @@
 /** Puts and deletes of a request with an `Idempotency-Key`, expressed as the steps of a conditional batch. */
 
 import { BYTES_EMPTY, type ByteString, bytesOf } from '../../base/bytes.ts';
-import type { Step, StepName } from '../../commands/transactions/conditional-batch.ts';
+import type { Step, StepName } from '../../commands/transactions/conditional.ts';
 import type { Precondition } from './etag.ts';
 import { NO_USABLE_ETAG, type ResolvedRequestOptions } from './operations.ts';
 import { Problem } from './problem.ts';

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { COMMAND_KEYS_MAX } from '../../../src/commands/execution/key-groups.ts';
+import { COMMAND_KEYS_MAX } from '../../../src/commands/execution/transaction-scope.ts';
 import { POLICY_PRESETS } from '../../../src/policy/policy.ts';
 import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
 import { PumpedClient, shown } from '../../support/pumped-commands.ts';

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { LocalCommands } from '../../../embed/local-commands.ts';
-import { COMMAND_KEYS_MAX, INDEPENDENT_KEYS_MAX } from '../../../src/commands/execution/key-groups.ts';
+import { COMMAND_KEYS_MAX, INDEPENDENT_KEYS_MAX } from '../../../src/commands/execution/transaction-scope.ts';
 import { POLICY_PRESETS } from '../../../src/policy/policy.ts';
 import { showReply } from '../../support/fake-server.ts';
 import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';

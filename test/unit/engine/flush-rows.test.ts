@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { FlushRows, restoreWalRows } from '../../../src/engine/flush-rows.ts';
-import type { Job } from '../../../src/engine/job.ts';
+import type { Job } from '../../../src/engine/task.ts';
 import type { WalRow } from '../../../src/engine/worker-port.ts';
 
 test('rows come in key order, and a large bucket is sorted in short steps', () => {

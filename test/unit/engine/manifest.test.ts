@@ -2,9 +2,9 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { JobRunner } from '../../../src/engine/job.ts';
 import { type Manifest, ManifestFiles } from '../../../src/engine/manifest.ts';
 import { PrefixCounts } from '../../../src/engine/prefix.ts';
+import { JobRunner } from '../../../src/engine/task.ts';
 import { EngineWorld } from './engine-world.ts';
 
 function manifestOf(version: number, slots: number): Manifest {

@@ -12,7 +12,7 @@ import { join } from 'node:path';
 import { CodedError } from '../../../base/errors.ts';
 import { bulkLoad } from '../../../engine/bulk-load.ts';
 import type { IsCounted } from '../../../engine/flush.ts';
-import type { Job } from '../../../engine/job.ts';
+import type { Job } from '../../../engine/task.ts';
 import type { Log } from '../../../ports/log.ts';
 import type { Random } from '../../../ports/random.ts';
 import { blockCompression } from '../block-compression.ts';

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { bytesOf } from '../../../../src/base/bytes.ts';
 import { packArguments } from '../../../../src/base/packed-arguments.ts';
-import { type Step, transact } from '../../../../src/commands/transactions/conditional-batch.ts';
+import { type Step, transact } from '../../../../src/commands/transactions/conditional.ts';
 import { REQUEST_DEFAULTS } from '../../../../src/node/api/api.ts';
 import { EVENTS_METADATA_KEY } from '../../../../src/node/api/events.ts';
 import { policyFromText } from '../../../../src/policy/policy-text.ts';

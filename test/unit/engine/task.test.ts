@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { type Job, JobRunner } from '../../../src/engine/job.ts';
+import { type Job, JobRunner } from '../../../src/engine/task.ts';
 
 test('a slice of a job ends when its cost budget or its time is used up', () => {
   let now = 0;

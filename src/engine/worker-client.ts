@@ -5,9 +5,9 @@
 
 import { assert } from '../base/assert.ts';
 import { CodedError } from '../base/errors.ts';
-import type { Job } from './job.ts';
 import type { LsmTree } from './lsm-tree.ts';
 import type { UnflushedWal } from './recovery.ts';
+import type { Job } from './task.ts';
 import type { JobSpec, JobWorker, Task, TaskResult } from './worker-port.ts';
 
 export interface TaskDispatcherOptions {
