@@ -14,7 +14,7 @@ import { LiveAccounting } from './live-accounting.ts';
 import type { LsmTree } from './lsm-tree.ts';
 import { successorOf } from './range-reader.ts';
 import { openStore } from './recovery.ts';
-import type { Job } from './task.ts';
+import type { Task } from './task.ts';
 import type { Compression } from './value-log-file.ts';
 import { ValueLogWriter } from './value-log-writer.ts';
 
@@ -35,7 +35,7 @@ export interface BulkLoadOptions {
 }
 
 /** Loads the store and closes it. */
-export function* bulkLoad(options: BulkLoadOptions): Job {
+export function* bulkLoad(options: BulkLoadOptions): Task {
   const { disk, random, compression } = options;
   const { tree, durable, finishRecovery } = openStore(disk, random, {
     compression,
@@ -75,7 +75,7 @@ function* loadChunk(
   files: OutputFiles,
   start: ByteString,
   { read, isCounted, chunkBytes, onChunk }: BulkLoadOptions,
-): Job<ByteString | undefined> {
+): Task<ByteString | undefined> {
   const before = tree.info;
   const accounting = new LiveAccounting(before);
   const writer = new ValueLogWriter(files, tree.compression, accounting, chunkBytes / 4);

@@ -12,7 +12,7 @@ import type { CompactionWindow } from './compaction.ts';
 import type { LsmTree, TreeState } from './lsm-tree.ts';
 import type { SortedRun } from './sorted-run.ts';
 import type { ValueLogFile } from './value-log-file.ts';
-import type { JobSpec } from './worker-port.ts';
+import type { TaskSpec } from './worker-port.ts';
 
 /** The properties of a run that the compaction picker needs. */
 export type CompactionRun = Pick<SortedRun, 'bytes' | 'from'>;
@@ -70,7 +70,7 @@ export interface SpaceTargets {
 
 /**
  * Returns the disk usage at which value-log GC starts, and at which writes stall. They are about one WAL file
- * apart, because a job frees nothing until it ends. A running job's output, up to two WAL files, comes on
+ * apart, because a task frees nothing until it ends. A running task's output, up to two WAL files, comes on
  * top.
  */
 export function spaceTargets(
@@ -95,9 +95,9 @@ export function spaceTargets(
 export const largeStoreWalFiles = 8;
 
 /**
- * Returns the job that reclaims the most space: value-log GC, or a compaction if most garbage is in SSTables.
+ * Returns the task that reclaims the most space: value-log GC, or a compaction if most garbage is in SSTables.
  */
-export function pickSpaceReclamation(tree: LsmTree, walBytes: number): JobSpec | undefined {
+export function pickSpaceReclamation(tree: LsmTree, walBytes: number): TaskSpec | undefined {
   const { state } = tree;
   const { inTables, inValues } = tree.bytesDead;
   if (inTables > inValues) {

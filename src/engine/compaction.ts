@@ -3,7 +3,7 @@
  * not moved.
  *
  * It is incremental. Each output SSTable is installed when it is full, and the input runs then count only
- * from the next key on (`from`). Other jobs can run in between, a restart loses little work, and at most one
+ * from the next key on (`from`). Other tasks can run in between, a restart loses little work, and at most one
  * SSTable is stored twice.
  *
  * A compaction in progress is therefore a sequence of runs with the same `from`, directly followed by the output
@@ -13,8 +13,8 @@
 import { nextCursor } from './cursor.ts';
 import type { TreeInfo } from './manifest.ts';
 import { SSTableWriter } from './sstable-writer.ts';
-import type { Job } from './task.ts';
-import type { JobContext } from './task-context.ts';
+import type { Task } from './task.ts';
+import type { TaskContext } from './task-context.ts';
 
 export interface CompactionWindow {
   readonly first: number;
@@ -24,7 +24,7 @@ export interface CompactionWindow {
 const rowsPerYield = 64;
 
 /** Runs one step of a compaction, which writes one SSTable. */
-export function* compact(context: JobContext, { first, count }: CompactionWindow): Job<TreeInfo> {
+export function* compact(context: TaskContext, { first, count }: CompactionWindow): Task<TreeInfo> {
   const { tree, files, tableBytes } = context;
   const { runs } = tree;
   const inputs = yield* context.tables.open(runs.slice(first, first + count));

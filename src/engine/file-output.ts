@@ -3,7 +3,7 @@
 import { ByteWriter } from '../base/bytes.ts';
 import type { Disk, DiskFile } from '../ports/disk.ts';
 import { FRAME_HEADER_BYTES, type FrameKind, frameBytes, saltOf, sealFrame } from './frame.ts';
-import type { Job } from './task.ts';
+import type { Task } from './task.ts';
 
 const writeChunkBytes = 256 * 1024;
 
@@ -20,14 +20,14 @@ export function parseFileName(name: string): { type: FileType; number: number } 
 }
 
 /**
- * Returns the first file number for this type that is at least `least`. WAL files are odd and job output is
+ * Returns the first file number for this type that is at least `least`. WAL files are odd and task output is
  * even, so both threads can create files without coordinating.
  */
 export function fileNumberFrom(least: number, type: FileType): number {
   return least % 2 === (type === 'log' ? 1 : 0) ? least : least + 1;
 }
 
-/** Creates the output files of one job. */
+/** Creates the output files of one task. */
 export class OutputFiles {
   readonly store: number;
   /** Bytes written to those files. */
@@ -36,7 +36,7 @@ export class OutputFiles {
   readonly #files: DiskFile[] = [];
   #least: number;
 
-  /** @param least a number above that of every existing job file */
+  /** @param least a number above that of every existing task file */
   constructor(disk: Disk, store: number, least: number) {
     this.#disk = disk;
     this.store = store;
@@ -89,7 +89,7 @@ export class FileOutput {
   }
 
   /** Writes out the buffer if it holds at least `bytesMin`. */
-  *drain(bytesMin: number = writeChunkBytes): Job {
+  *drain(bytesMin: number = writeChunkBytes): Task {
     const out = this.#buffer;
     if (out.length < bytesMin || out.length === 0) return;
     yield (done) => this.file.write(this.size - out.length, out.view(), done);
@@ -99,7 +99,7 @@ export class FileOutput {
   }
 
   /** Writes the rest and fsyncs the file, but not the directory. */
-  *finish(): Job {
+  *finish(): Task {
     yield* this.drain(1);
     yield (done) => this.file.sync(done);
   }

@@ -11,12 +11,12 @@ import type { DiskFile } from '../ports/disk.ts';
 import { FRAME_KIND, parseFrame, readOrZero, saltOf } from './frame.ts';
 import { type IsBefore, mergeRowsInto, sortRows } from './ordered-keys.ts';
 import { PackedRows } from './packed-rows.ts';
-import type { Job } from './task.ts';
+import type { Task } from './task.ts';
 import { INLINE_VALUE_BYTES_MAX, WAL_FIRST_COMMIT_OFFSET, type WalEnd } from './wal-format.ts';
 import type { RowLocations, WalRow } from './worker-port.ts';
 
 const readChunkBytes = 256 * 1024;
-/** Bytes read or checksummed per unit of job cost. */
+/** Bytes read or checksummed per unit of task cost. */
 const bytesPerCost = 2048;
 
 /** The fields of a row; see `RowLocations`. */
@@ -37,7 +37,7 @@ const preloaded = new Uint8Array(1);
  * Reads a WAL file, and verifies every commit. Returns false if it is damaged.
  * @param memory a buffer at least as long as the file
  */
-export function* loadWalFile(file: DiskFile, store: number, end: WalEnd, memory: Uint8Array): Job<boolean> {
+export function* loadWalFile(file: DiskFile, store: number, end: WalEnd, memory: Uint8Array): Task<boolean> {
   const salt = saltOf(store, end.log);
   let verified = WAL_FIRST_COMMIT_OFFSET;
   for (let at = WAL_FIRST_COMMIT_OFFSET; at < end.bytes; at += readChunkBytes) {
@@ -75,7 +75,7 @@ export class FlushRows {
   }
 
   /** Groups rows by their keys' prefixes. @param memory the contents of the WAL file */
-  static *of(memory: Uint8Array, locations: RowLocations): Job<FlushRows> {
+  static *of(memory: Uint8Array, locations: RowLocations): Task<FlushRows> {
     const rows = new FlushRows(memory);
     const prefixes = new Uint16Array(rowsPerBucketingStep);
     for (let first = 0; first < locations.offsets.length; first += rowsPerBucketingStep) {
@@ -112,7 +112,7 @@ export class FlushRows {
   }
 
   /** Returns the next rows in key order, or none at the end. */
-  *nextSlice(): Job<readonly number[]> {
+  *nextSlice(): Task<readonly number[]> {
     const buckets: number[][] = [];
     let count = 0;
     while (count < sliceRowsMin) {
@@ -133,8 +133,8 @@ export class FlushRows {
     return slice;
   }
 
-  /** Sorting a large bucket at once would block the node, if the job runs on the main thread. */
-  *#sortInSteps(bucket: readonly number[]): Job<number[]> {
+  /** Sorting a large bucket at once would block the node, if the task runs on the main thread. */
+  *#sortInSteps(bucket: readonly number[]): Task<number[]> {
     const sorted: number[] = [];
     for (let first = 0; first < bucket.length; first += rowsPerSortingStep) {
       const added = bucket.slice(first, first + rowsPerSortingStep);

@@ -12,8 +12,8 @@ import { LiveAccounting } from './live-accounting.ts';
 import type { TreeInfo } from './manifest.ts';
 import { RunWriter } from './run-writer.ts';
 import { sequentialFinder } from './sorted-run.ts';
-import { type Job, READ_COST } from './task.ts';
-import type { JobContext } from './task-context.ts';
+import { READ_COST, type Task } from './task.ts';
+import type { TaskContext } from './task-context.ts';
 import { ValueLogWriter } from './value-log-writer.ts';
 import { INLINE_VALUE_BYTES_MAX, type WalEnd } from './wal-format.ts';
 
@@ -30,14 +30,14 @@ export interface FlushInput {
 /** A WAL file becomes a value log file only if this share of it is live. */
 const keptShareMin = 1 / 8;
 
-/** The job yields after this many rows, or block reads. */
+/** The task yields after this many rows, or block reads. */
 const rowsPerYield = 16;
 const readsPerYield = 4;
 
 export function* flushMemtable(
-  context: JobContext,
+  context: TaskContext,
   { rows, end, isCounted, isLarge }: FlushInput,
-): Job<TreeInfo> {
+): Task<TreeInfo> {
   const { tree, files, compression, tableBytes, host } = context;
   const accounting = new LiveAccounting(tree);
   const run = new RunWriter(files, tableBytes);

@@ -1,5 +1,5 @@
 /**
- * Live-data accounting during a job: row counts, total live bytes, and live bytes per value log file. Each
+ * Live-data accounting during a task: row counts, total live bytes, and live bytes per value log file. Each
  * flushed row looks up the row that it replaces, so the numbers are exact except for unflushed writes.
  */
 

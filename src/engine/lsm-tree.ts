@@ -2,7 +2,7 @@
  * The on-disk LSM tree: sorted runs of SSTables, newest first, and the value log files. A lookup returns the
  * first row found.
  *
- * A `TreeState` is immutable, like a RocksDB `Version`. Jobs produce the next state, which is installed
+ * A `TreeState` is immutable, like a RocksDB `Version`. Tasks produce the next state, which is installed
  * atomically once its manifest is durable; obsolete files are then deleted. Only the main thread installs
  * states; the worker just reads files and creates new ones.
  */
@@ -27,7 +27,7 @@ import type { SortedRun } from './sorted-run.ts';
 import type { SSTable, SSTableHost } from './sstable.ts';
 import { SSTABLE_BLOCK_BYTES, type SSTableRow } from './sstable-row.ts';
 import { runOf, TableCache } from './table-cache.ts';
-import type { Job } from './task.ts';
+import type { Task } from './task.ts';
 import { type Compression, ValueLogFile } from './value-log-file.ts';
 
 export interface TreeState {
@@ -73,7 +73,7 @@ export class LsmTree implements SSTableHost {
   readonly #disk: Disk;
   readonly tables: TableCache;
   readonly pins: FilePins = new FilePins();
-  /** A number above that of every existing job file. */
+  /** A number above that of every existing task file. */
   fileNumberLeast: number;
   /** A description of lost data, kept until the node has recorded the loss. */
   loss: string | undefined;
@@ -93,7 +93,7 @@ export class LsmTree implements SSTableHost {
   readonly blockScratch: ScratchBlock;
   readonly #valueScratch = new ScratchBlock();
   state: TreeState;
-  /** Bytes that the current job has written and that are not installed yet. */
+  /** Bytes that the current task has written and that are not installed yet. */
   bytesUninstalled = 0;
   /** The number of file reads for rows. */
   fileReads = 0;
@@ -107,7 +107,7 @@ export class LsmTree implements SSTableHost {
   };
   /** Bytes of obsolete files that are not deleted yet. */
   #bytesObsolete = 0;
-  /** Bytes of the job output that replaced those files. */
+  /** Bytes of the task output that replaced those files. */
   #bytesLastInstalled = 0;
   readonly #manifests: ManifestFiles;
   readonly #onLoss: () => void;
@@ -211,7 +211,7 @@ export class LsmTree implements SSTableHost {
   }
 
   /**
-   * The size of all files of the tree, including uninstalled job output and obsolete files not yet deleted.
+   * The size of all files of the tree, including uninstalled task output and obsolete files not yet deleted.
    */
   get bytesDisk(): number {
     const { state } = this;
@@ -223,7 +223,7 @@ export class LsmTree implements SSTableHost {
     return this.#measured.bytes + this.bytesUninstalled + this.#bytesObsolete;
   }
 
-  /** The transient part of `bytesDisk`: a job's output, until the files that it replaces are deleted. */
+  /** The transient part of `bytesDisk`: a task's output, until the files that it replaces are deleted. */
   get bytesTransient(): number {
     return this.bytesUninstalled + Math.min(this.#bytesLastInstalled, this.#bytesObsolete);
   }
@@ -250,7 +250,7 @@ export class LsmTree implements SSTableHost {
    * fsynced.
    * @param onInstalled called when the state takes effect
    */
-  *install(result: TreeInfo, onInstalled: () => void = () => {}): Job {
+  *install(result: TreeInfo, onInstalled: () => void = () => {}): Task {
     const valueLogFiles = result.valueLogFiles.filter(
       (info) => this.isAccountingUnreliable || info.liveBytes > 0,
     );
@@ -294,9 +294,9 @@ export class LsmTree implements SSTableHost {
   }
 
   /**
-   * Deletes the output of a failed job. Lists the directory, because a dead worker cannot report its files.
+   * Deletes the output of a failed task. Lists the directory, because a dead worker cannot report its files.
    */
-  *discard(): Job {
+  *discard(): Task {
     const used = new Map(filesOf(this.info));
     for (const name of this.#disk.list()) {
       const type = parseFileName(name)?.type;
@@ -317,7 +317,7 @@ export class LsmTree implements SSTableHost {
     this.fileNumberLeast = Math.max(this.fileNumberLeast, parseFileName(name)!.number + 1);
   }
 
-  *#remove(name: string): Job {
+  *#remove(name: string): Task {
     // A file that cannot be deleted now is deleted at the next open.
     yield (done) => this.#disk.remove(name, () => done());
   }

@@ -19,7 +19,7 @@ import { fileName } from './file-output.ts';
 import { FRAME_HEADER_BYTES, FRAME_KIND, FrameScanner, frameBytes, saltOf, sealFrame } from './frame.ts';
 import { type PlainCounts, PrefixCounts } from './prefix.ts';
 import type { DamagedBlock, SSTableInfo } from './sstable.ts';
-import type { Job } from './task.ts';
+import type { Task } from './task.ts';
 
 /** A sorted run: SSTables in key order. Keys below `from` have been compacted away and are ignored. */
 export interface RunInfo {
@@ -43,7 +43,7 @@ export function valueLogFileName({ isWal, number }: ValueLogFileInfo): string {
   return fileName(isWal ? 'log' : 'cold', number);
 }
 
-/** A tree state as plain data: the input and the output of a job. */
+/** A tree state as plain data: the input and the output of a task. */
 export interface TreeInfo {
   /** The number of the last flushed WAL file. Later ones are replayed on open. */
   readonly lastFlushedWal: number;
@@ -75,7 +75,7 @@ export interface Manifest extends TreeInfo {
 const fileNames = ['manifest-0', 'manifest-1'] as const;
 /** An upper bound on the sector size, so that the two copies never share a sector. */
 const sectorBytes = 4096;
-/** A manifest with rows in every slot is 128 KiB, so it is encoded and checksummed in two job steps. */
+/** A manifest with rows in every slot is 128 KiB, so it is encoded and checksummed in two task steps. */
 const stepCost = 200;
 /** The manifest is read before the store id is known. */
 const salt = saltOf(0, 1);
@@ -98,7 +98,7 @@ export class ManifestFiles {
   }
 
   /** Writes and fsyncs a version. */
-  *write(manifest: Manifest): Job {
+  *write(manifest: Manifest): Task {
     const payload = encodeManifest(manifest);
     yield stepCost;
     const number = manifest.version;
@@ -123,7 +123,7 @@ export class ManifestFiles {
   }
 
   /** Fsyncs both files. */
-  *sync(): Job {
+  *sync(): Task {
     for (const file of this.#files) yield (done) => file.sync(done);
   }
 

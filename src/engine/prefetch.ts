@@ -9,7 +9,7 @@ import type { FileRange } from '../ports/disk.ts';
 import type { ReadExtent } from '../ports/storage.ts';
 import type { LsmTree } from './lsm-tree.ts';
 
-/** Jobs may replace the files meanwhile, so a prefetch gives up after this many reads. */
+/** Tasks may replace the files meanwhile, so a prefetch gives up after this many reads. */
 const readsMax = 8;
 
 /**

@@ -41,7 +41,7 @@ export interface PlainCounts {
 }
 
 /**
- * Row counts by prefix. Every job copies them, and copying an array is 40 times faster than a Map of all
+ * Row counts by prefix. Every task copies them, and copying an array is 40 times faster than a Map of all
  * slots.
  */
 export class PrefixCounts {

@@ -1,6 +1,6 @@
 /**
- * Reads the blocks of SSTables for a job that visits them in order. A system call costs several times as much as copying
- * one block from the page cache, so each read that continues the previous one is twice as long. A job that skips many
+ * Reads the blocks of SSTables for a task that visits them in order. A system call costs several times as much as copying
+ * one block from the page cache, so each read that continues the previous one is twice as long. A task that skips many
  * blocks reads only those that it needs.
  */
 

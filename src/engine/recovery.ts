@@ -30,7 +30,7 @@ import {
 import { LsmTree, type TreeOptions, type TreeState } from './lsm-tree.ts';
 import { ManifestFiles } from './manifest.ts';
 import { Memtable } from './memtable.ts';
-import type { Job } from './task.ts';
+import type { Task } from './task.ts';
 import {
   matchesReference,
   readWalHeader,
@@ -101,12 +101,12 @@ class StoreFiles {
   }
 
   /**
-   * Fsyncs the recovered state, then deletes unreferenced files (unfinished job output, or files whose
+   * Fsyncs the recovered state, then deletes unreferenced files (unfinished task output, or files whose
    * deletion was not durable). The order matters: the recovered state may be only in the page cache, while an
    * older manifest on disk still needs those files.
    * @param logs the WAL files that contain rows
    */
-  *finishRecovery(state: TreeState, logs: readonly UnflushedWal[]): Job {
+  *finishRecovery(state: TreeState, logs: readonly UnflushedWal[]): Task {
     for (const { file, end } of logs)
       if (end.commit > this.#commitDurable) yield* rewriteAndSync(file, end.bytes);
     yield* this.manifests.sync();
@@ -134,13 +134,13 @@ const rewriteChunkBytes = 1024 * 1024;
  * Rewrites a file with its own contents and fsyncs it. After a failed fsync, the kernel may treat unwritten
  * pages as clean and never write them.
  */
-function* rewriteAndSync(file: DiskFile, bytes: number): Job {
+function* rewriteAndSync(file: DiskFile, bytes: number): Task {
   yield* rewriteRange(file, 0, bytes, rewriteChunkBytes);
   yield (done) => file.sync(done);
 }
 
 /** Rewrites a range in chunks, skipping unreadable sectors. */
-function* rewriteRange(file: DiskFile, from: number, to: number, size: number): Job {
+function* rewriteRange(file: DiskFile, from: number, to: number, size: number): Task {
   for (let at = from; at < to; at += size) {
     const end = Math.min(to, at + size);
     const chunk = new Uint8Array(end - at);
@@ -272,7 +272,7 @@ export interface OpenedStore extends WalReplay {
   /** The highest commit number ever used. */
   readonly commit: number;
   /** Must run before the first write: fsyncs the recovered state and deletes unreferenced files. */
-  readonly finishRecovery: () => Job;
+  readonly finishRecovery: () => Task;
   /** True if this open detected a loss that earlier ones did not. */
   readonly isLossNew: boolean;
 }

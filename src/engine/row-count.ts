@@ -8,7 +8,7 @@ import type { RowCount } from '../ports/storage.ts';
 import type { IsCounted } from './flush.ts';
 import type { LsmTree } from './lsm-tree.ts';
 import type { Memtable } from './memtable.ts';
-import { type Job, READ_COST } from './task.ts';
+import { READ_COST, type Task } from './task.ts';
 
 /** The number of memtable rows to sample for the estimate, across all memtables. */
 const sampleRows = 100;
@@ -86,7 +86,11 @@ function lookUpCount(
 }
 
 /** Determines the effect of every memtable row on the counts. @param memtables newest first */
-export function* countMemtableRows(memtables: readonly Memtable[], tree: LsmTree, isCounted: IsCounted): Job {
+export function* countMemtableRows(
+  memtables: readonly Memtable[],
+  tree: LsmTree,
+  isCounted: IsCounted,
+): Task {
   for (const [i, memtable] of memtables.entries()) {
     if (memtable.uncounted === 0) continue;
     const older = memtables.slice(i + 1);

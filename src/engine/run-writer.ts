@@ -5,7 +5,7 @@ import type { OutputFiles } from './file-output.ts';
 import type { SSTableInfo } from './sstable.ts';
 import type { ValuePointer } from './sstable-row.ts';
 import { SSTableWriter } from './sstable-writer.ts';
-import type { Job } from './task.ts';
+import type { Task } from './task.ts';
 
 export class RunWriter {
   readonly #files: OutputFiles;
@@ -31,19 +31,19 @@ export class RunWriter {
   }
 
   /** Writes out buffered data, and ends the SSTable if it is full. */
-  *drain(): Job {
+  *drain(): Task {
     if (this.#writer === undefined) return;
     yield* this.#writer.drain();
     if (this.#writer.bytes >= this.#tableBytes) yield* this.#endTable();
   }
 
   /** Completes the run and fsyncs its SSTables. */
-  *finish(): Job<readonly SSTableInfo[]> {
+  *finish(): Task<readonly SSTableInfo[]> {
     yield* this.#endTable();
     return this.#tables;
   }
 
-  *#endTable(): Job {
+  *#endTable(): Task {
     if (this.#writer !== undefined) this.#tables.push(yield* this.#writer.finish());
     this.#writer = undefined;
   }

@@ -7,9 +7,9 @@ import { FileOutput, type OutputFiles } from './file-output.ts';
 import { FRAME_KIND } from './frame.ts';
 import type { BlockIndex, SSTableInfo } from './sstable.ts';
 import { SSTABLE_BLOCK_BYTES, type SSTableRow, type ValuePointer, writeRow } from './sstable-row.ts';
-import type { Job } from './task.ts';
+import type { Task } from './task.ts';
 
-/** Hashes added to the Bloom filter per job step. */
+/** Hashes added to the Bloom filter per task step. */
 const hashesPerYield = 4000;
 
 export class SSTableWriter {
@@ -56,12 +56,12 @@ export class SSTableWriter {
   }
 
   /** Writes out buffered data. */
-  drain(): Job {
+  drain(): Task {
     return this.#output.drain();
   }
 
   /** Writes the index and the filter, and fsyncs the file, but not the directory. */
-  *finish(): Job<SSTableInfo> {
+  *finish(): Task<SSTableInfo> {
     this.#endBlock();
     const output = this.#output;
     const indexOffset = output.size;

@@ -150,7 +150,7 @@ export class SSTable {
     return frame.payload;
   }
 
-  /** Like `block`, for a job that visits blocks in order. It bypasses the cache, and is valid until the next use of `reader`. */
+  /** Like `block`, for a task that visits blocks in order. It bypasses the cache, and is valid until the next use of `reader`. */
   blockInOrder(index: number, reader: ReadAhead): Uint8Array {
     const at = this.#blocks.offsets[index]!;
     if (this.damaged.size > 0 && this.damaged.has(at)) return this.reportDamage(at);

@@ -4,7 +4,7 @@
  *
  * A write goes to the write-ahead log (WAL) and a memtable. When a WAL file is full, its memtable is flushed
  * to SSTables. Compaction merges sorted runs, and value-log garbage collection (GC) rewrites files with many
- * dead values. A worker runs these jobs, and writes are throttled when it falls behind.
+ * dead values. A worker runs these tasks, and writes are throttled when it falls behind.
  */
 
 import { assert } from '../base/assert.ts';
@@ -52,14 +52,14 @@ import { RowCache } from './row-cache.ts';
 import { countMemtableRows, countRows } from './row-count.ts';
 import { SCRATCH_BYTES_MAX } from './scratch-block.ts';
 import { EngineSnapshot } from './snapshot.ts';
-import { type Job, JobRunner } from './task.ts';
+import { type Task, TaskRunner } from './task.ts';
 import { traceLookup } from './trace.ts';
 import type { Compression } from './value-log-file.ts';
 import { WAL_REFERENCE_BYTES, WAL_ROW_HEADER_BYTES, type WalEnd } from './wal-format.ts';
 import type { CommitLayout } from './wal-references.ts';
 import { LocalWorker } from './worker.ts';
-import { TaskDispatcher } from './worker-client.ts';
-import type { JobSpec, JobWorker } from './worker-port.ts';
+import { WorkerClient } from './worker-client.ts';
+import type { TaskSpec, TaskWorker } from './worker-port.ts';
 import { WriteAheadLog } from './write-ahead-log.ts';
 import { WriteThrottle } from './write-throttle.ts';
 
@@ -78,7 +78,7 @@ export interface EngineOptions {
   readonly now?: () => number;
   /** The machine went down while commits may have been unsynced. The caller reports that as a possible loss. */
   readonly hasLostPower?: boolean;
-  /** See `JobRunner`. */
+  /** See `TaskRunner`. */
   readonly clock?: () => number;
   /** The size of a WAL file (default 32 MiB). Up to five may be in memory. Other file sizes derive from it. */
   readonly logBytes?: number;
@@ -93,10 +93,10 @@ export interface EngineOptions {
   /** Selects the rows that `countRows` counts. Defaults to all. */
   readonly isCounted?: IsCounted;
   /**
-   * Runs the background jobs, with the same files and the same `isCounted`. By default they run on this
+   * Runs the background tasks, with the same files and the same `isCounted`. By default they run on this
    * thread.
    */
-  readonly worker?: JobWorker;
+  readonly worker?: TaskWorker;
   /** See `Storage.referenceBytesMin` (default 64). */
   readonly referenceBytesMin?: number;
   /** Called with the reason when the engine fails permanently. */
@@ -113,8 +113,8 @@ const memtablesMax = 4;
 const syncMsMax = 1000;
 /** One that a caller of `afterSync` waits for is overdue much sooner. */
 const awaitedSyncMsMax = 20;
-/** The job cost that the main thread spends per iteration. */
-const jobCostPerIteration = 200;
+/** The task cost that the main thread spends per iteration. */
+const taskCostPerIteration = 200;
 
 export class EngineStorage implements Storage, Prefetcher, StorageInspector {
   /** The engine's name in INFO and in the configuration. */
@@ -136,8 +136,8 @@ export class EngineStorage implements Storage, Prefetcher, StorageInspector {
   readonly #isCounted: IsCounted;
   readonly #tree: LsmTree;
   readonly #wal: WriteAheadLog;
-  readonly #jobs: JobRunner;
-  readonly #dispatcher: TaskDispatcher;
+  readonly #tasks: TaskRunner;
+  readonly #workerClient: WorkerClient;
   /** Rows read from the tree lately. */
   readonly #rowCache: RowCache;
   readonly #keys: PackedKey;
@@ -150,13 +150,13 @@ export class EngineStorage implements Storage, Prefetcher, StorageInspector {
   #active: UnflushedWal | undefined;
   /** True until the recovered state is durable. Writes wait meanwhile. */
   #isOpening = true;
-  readonly #finishRecovery: () => Job;
+  readonly #finishRecovery: () => Task;
   #failure: CodedError | undefined;
   #isClosing = false;
   /** The callback of `close`. */
   #onClosed: Done = () => {};
   #isScheduled = false;
-  /** A job ran out of disk space, so none starts before the next tick. */
+  /** A task ran out of disk space, so none starts before the next tick. */
   #isOutOfSpace = false;
   /** The `storage-full` alarm has been logged and not cleared. */
   #isFullReported = false;
@@ -200,9 +200,9 @@ export class EngineStorage implements Storage, Prefetcher, StorageInspector {
     this.#throttle = new WriteThrottle(this.#walBytes);
     this.#queueBytesMax = options.queueBytesMax ?? 64 * mebibyte;
     this.#isCounted = options.isCounted ?? (() => true);
-    this.#jobs = new JobRunner(
-      () => this.#nextJob(),
-      (error) => this.#jobFailed(error),
+    this.#tasks = new TaskRunner(
+      () => this.#nextTask(),
+      (error) => this.#taskFailed(error),
       () => this.#wake(),
       options.clock,
     );
@@ -217,7 +217,7 @@ export class EngineStorage implements Storage, Prefetcher, StorageInspector {
     this.#tree = found.tree;
     this.#finishRecovery = found.finishRecovery;
     const largeBytes = options.largeBytes ?? largeStoreWalFiles * this.#walBytes;
-    this.#dispatcher = new TaskDispatcher({
+    this.#workerClient = new WorkerClient({
       tree: found.tree,
       worker: options.worker ?? new LocalWorker({ ...options, isCounted: this.#isCounted }),
       tableBytes: this.#walBytes / 4,
@@ -465,7 +465,7 @@ export class EngineStorage implements Storage, Prefetcher, StorageInspector {
         gets: this.#gets,
         getsFromFiles: this.#getsFromFiles,
         bytesTaken: this.#wal.bytesTaken,
-        bytesWritten: this.#wal.bytesWritten + this.#dispatcher.bytesWritten,
+        bytesWritten: this.#wal.bytesWritten + this.#workerClient.bytesWritten,
         stalls: this.#stalls,
       },
     };
@@ -480,8 +480,8 @@ export class EngineStorage implements Storage, Prefetcher, StorageInspector {
   }
 
   #endWriting(): void {
-    this.#jobs.stop();
-    this.#dispatcher.stop();
+    this.#tasks.stop();
+    this.#workerClient.stop();
     this.#wal.isPaused = false;
     this.#wal.write([], 'always', (error) => this.#closeFiles(error));
   }
@@ -493,7 +493,7 @@ export class EngineStorage implements Storage, Prefetcher, StorageInspector {
     this.#wal.close();
     this.#tree.close();
     for (const { file } of this.#unflushed) file.close();
-    this.#dispatcher.whenStopped(() => this.#onClosed(error));
+    this.#workerClient.whenStopped(() => this.#onClosed(error));
   }
 
   // ---- inspection ----
@@ -592,8 +592,8 @@ export class EngineStorage implements Storage, Prefetcher, StorageInspector {
       `storage has failed: ${error.message}; ${advice}`,
     );
     this.#events.write('alarm', 'storage-failed', { error: error.message });
-    this.#jobs.stop();
-    this.#dispatcher.stop();
+    this.#tasks.stop();
+    this.#workerClient.stop();
     this.#failSnapshots(this.#failure);
     this.#wal.fail(this.#failure);
     this.#onFail(error.message);
@@ -623,7 +623,7 @@ export class EngineStorage implements Storage, Prefetcher, StorageInspector {
     this.onReopened?.();
   }
 
-  // ---- background jobs ----
+  // ---- background tasks ----
 
   #wake(): void {
     if (this.#isScheduled || (this.#isClosing && !this.#isOpening)) return;
@@ -634,7 +634,7 @@ export class EngineStorage implements Storage, Prefetcher, StorageInspector {
       if (this.#failure !== undefined) return;
       this.#reportLoss();
       this.#throttle.startIteration();
-      if (this.#jobs.step(jobCostPerIteration).hasMore) this.#wake();
+      if (this.#tasks.step(taskCostPerIteration).hasMore) this.#wake();
       if (!this.#isOpening && this.#wal.isPaused) this.#updateWriteStall();
     });
   }
@@ -644,9 +644,9 @@ export class EngineStorage implements Storage, Prefetcher, StorageInspector {
     if (this.#wal.isPaused) this.#updateWriteStall();
   }
 
-  #nextJob(): Job | undefined {
+  #nextTask(): Task | undefined {
     if (this.#isClosing && !this.#isOpening) return undefined;
-    if (this.#dispatcher.hasUninstalledFiles) return this.#dispatcher.discard();
+    if (this.#workerClient.hasUninstalledFiles) return this.#workerClient.discard();
     if (this.#isOutOfSpace) return undefined;
     this.#updateWriteStall();
     if (this.#isOpening) return this.#endOpening();
@@ -658,37 +658,37 @@ export class EngineStorage implements Storage, Prefetcher, StorageInspector {
     if (oldest !== undefined && oldest !== this.#active) return this.#flush(oldest);
     const { runs } = this.#tree.state;
     const work = runs.length > runsMax ? undefined : this.#reclamationDue();
-    if (work !== undefined) return this.#dispatcher.run(work);
+    if (work !== undefined) return this.#workerClient.run(work);
     const window = pickCompaction(runs);
-    if (window !== undefined) return this.#dispatcher.run({ kind: 'compact', window });
+    if (window !== undefined) return this.#workerClient.run({ kind: 'compact', window });
     const isUncounted = this.#unflushed.some(({ memtable }) => memtable.uncounted > 0);
     if (!this.#isIdle || !isUncounted) return undefined;
     return countMemtableRows(this.#memtables(), this.#tree, this.#isCounted);
   }
 
-  *#endOpening(): Job {
+  *#endOpening(): Task {
     yield* this.#finishRecovery();
     this.#isOpening = false;
     if (this.#isClosing) this.#endWriting();
     else this.#updateWriteStall();
   }
 
-  *#flush(log: UnflushedWal): Job {
+  *#flush(log: UnflushedWal): Task {
     yield this.#wal.durable(log.end.commit);
-    yield* this.#dispatcher.flush(log, () => {
+    yield* this.#workerClient.flush(log, () => {
       this.#unflushed = this.#unflushed.filter((each) => each !== log);
       log.file.close();
     });
   }
 
-  /** Returns the job that reclaims the most space, if disk use is above its target. */
-  #reclamationDue(): JobSpec | undefined {
+  /** Returns the task that reclaims the most space, if disk use is above its target. */
+  #reclamationDue(): TaskSpec | undefined {
     const isDue = this.#bytesDisk() > this.#spaceTargets().gcStart;
     return isDue ? pickSpaceReclamation(this.#tree, this.#walBytes) : undefined;
   }
 
-  /** Handles a failed job. A full disk is retried later; any other error is fatal. */
-  #jobFailed(error: unknown): void {
+  /** Handles a failed task. A full disk is retried later; any other error is fatal. */
+  #taskFailed(error: unknown): void {
     if (!(error instanceof CodedError)) throw error;
     if (error.code !== 'storage-full') {
       this.#fail(error);

@@ -8,7 +8,7 @@ import type { Disk, DiskFile } from '../ports/disk.ts';
 import type { RunInfo } from './manifest.ts';
 import { SortedRun } from './sorted-run.ts';
 import { type DamagedBlock, SSTable, type SSTableHost, type SSTableInfo } from './sstable.ts';
-import { type Job, READ_COST } from './task.ts';
+import { READ_COST, type Task } from './task.ts';
 
 export class TableCache {
   readonly #disk: Disk;
@@ -35,8 +35,8 @@ export class TableCache {
     return table;
   }
 
-  /** Opens the tables of the given runs, one per job step. */
-  *open(runs: readonly RunInfo[]): Job<SortedRun[]> {
+  /** Opens the tables of the given runs, one per task step. */
+  *open(runs: readonly RunInfo[]): Task<SortedRun[]> {
     for (const info of runs.flatMap(({ tables }) => tables)) {
       if (!this.#tables.has(info.number)) yield READ_COST + this.get(info).blockCount;
     }

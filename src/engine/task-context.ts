@@ -1,5 +1,5 @@
 /**
- * The inputs of a background job. Jobs read the tree and create new files; they never modify existing ones.
+ * The inputs of a background task. Tasks read the tree and create new files; they never modify existing ones.
  */
 
 import type { OutputFiles } from './file-output.ts';
@@ -8,7 +8,7 @@ import type { SSTableHost } from './sstable.ts';
 import type { TableCache } from './table-cache.ts';
 import type { Compression } from './value-log-file.ts';
 
-export interface JobContext {
+export interface TaskContext {
   readonly tree: TreeInfo;
   readonly tables: TableCache;
   /** The host of `tables`. */

@@ -17,8 +17,8 @@ import { sortRows } from './ordered-keys.ts';
 import { PackedRows } from './packed-rows.ts';
 import { sequentialFinder } from './sorted-run.ts';
 import type { SSTableRow } from './sstable-row.ts';
-import { type Job, READ_COST } from './task.ts';
-import type { JobContext } from './task-context.ts';
+import { READ_COST, type Task } from './task.ts';
+import type { TaskContext } from './task-context.ts';
 import { type Compression, decodeValueBlock, type ValueHost, type ValueLogFile } from './value-log-file.ts';
 import { ValueLogWriter } from './value-log-writer.ts';
 import { INLINE_VALUE_BYTES_MAX, readWalRows, WAL_FIRST_COMMIT_OFFSET } from './wal-format.ts';
@@ -77,7 +77,7 @@ class CandidateRows extends PackedRows {
 const blocksBytes = 1024 * 1024;
 /** The initial size of the buffer for a value being moved. */
 const valueBytes = 64 * 1024;
-/** The job yields after this much cost. */
+/** The task yields after this much cost. */
 const costPerYield = 50;
 
 export interface ValueLogGcResult {
@@ -88,10 +88,10 @@ export interface ValueLogGcResult {
 
 /** @param isLarge true to compress the values. Those of a small store are assumed to be overwritten soon. */
 export function* valueLogGc(
-  context: JobContext,
+  context: TaskContext,
   victims: readonly ValueLogFile[],
   isLarge: boolean,
-): Job<ValueLogGcResult> {
+): Task<ValueLogGcResult> {
   const { tree, files, compression, tableBytes } = context;
   const accounting = new LiveAccounting(tree);
   const rows = new CandidateRows();
@@ -155,7 +155,7 @@ function* scanVictim(
   victim: ValueLogFile,
   index: number,
   rows: CandidateRows,
-): Job<boolean> {
+): Task<boolean> {
   const { file, salt, info } = victim;
   const scanner = new FrameScanner(file, salt, info.isWal ? WAL_FIRST_COMMIT_OFFSET : 0, info.bytes);
   let isIntact = true;

@@ -10,7 +10,7 @@ import type { ValueLogFileInfo } from './manifest.ts';
 import { RunWriter } from './run-writer.ts';
 import type { SSTableInfo } from './sstable.ts';
 import type { ValuePointer } from './sstable-row.ts';
-import type { Job } from './task.ts';
+import type { Task } from './task.ts';
 import type { Compression } from './value-log-file.ts';
 import { INLINE_VALUE_BYTES_MAX, WAL_ROW_HEADER_BYTES, walRowBytes, writeWalRow } from './wal-format.ts';
 
@@ -60,7 +60,7 @@ export class ValueLogWriter {
     this.#rows = new RunWriter(files, tableBytes);
   }
 
-  *add(row: SortedRow): Job {
+  *add(row: SortedRow): Task {
     const { key, value, counted } = row;
     const bytes = walRowBytes(row);
     this.#bufferedBytes += bytes;
@@ -77,13 +77,13 @@ export class ValueLogWriter {
   }
 
   /** Writes out buffered data. */
-  *drain(): Job {
+  *drain(): Task {
     if (this.#values !== undefined) yield* this.#values.drain();
     yield* this.#rows.drain();
   }
 
   /** Completes the files and fsyncs their contents. */
-  *finish(): Job<WrittenFiles> {
+  *finish(): Task<WrittenFiles> {
     yield* this.#endBlock();
     const output = this.#values;
     if (output !== undefined) yield* output.finish();
@@ -95,7 +95,7 @@ export class ValueLogWriter {
   }
 
   /** Writes the current value block, then adds its rows to the SSTable. */
-  *#endBlock(): Job {
+  *#endBlock(): Task {
     const rows = this.#buffered;
     this.#buffered = [];
     this.#bufferedBytes = 0;

@@ -1,5 +1,5 @@
 /**
- * The main thread's side of background jobs (memtable flush, compaction, value-log GC): sends the worker a
+ * The main thread's side of background tasks (memtable flush, compaction, value-log GC): sends the worker a
  * task, handles its reports, and installs the result.
  */
 
@@ -7,12 +7,12 @@ import { assert } from '../base/assert.ts';
 import { CodedError } from '../base/errors.ts';
 import type { LsmTree } from './lsm-tree.ts';
 import type { UnflushedWal } from './recovery.ts';
-import type { Job } from './task.ts';
-import type { JobSpec, JobWorker, Task, TaskResult } from './worker-port.ts';
+import type { Task } from './task.ts';
+import type { TaskInput, TaskResult, TaskSpec, TaskWorker } from './worker-port.ts';
 
-export interface TaskDispatcherOptions {
+export interface WorkerClientOptions {
   readonly tree: LsmTree;
-  readonly worker: JobWorker;
+  readonly worker: TaskWorker;
   /** The target size of an SSTable. */
   readonly tableBytes: number;
   /** See `largeStoreWalFiles`. */
@@ -21,26 +21,26 @@ export interface TaskDispatcherOptions {
   readonly onProgress: (cost: number, hasMore: boolean) => void;
 }
 
-export class TaskDispatcher {
-  /** Bytes written by all jobs. */
+export class WorkerClient {
+  /** Bytes written by all tasks. */
   bytesWritten = 0;
-  /** True if a job may have left files that were not installed. */
+  /** True if a task may have left files that were not installed. */
   hasUninstalledFiles = false;
-  readonly #options: TaskDispatcherOptions;
+  readonly #options: WorkerClientOptions;
   #state: 'running' | 'stopping' | 'stopped' = 'running';
   #onStopped: () => void = () => {};
 
-  constructor(options: TaskDispatcherOptions) {
+  constructor(options: WorkerClientOptions) {
     this.#options = options;
   }
 
   /** Runs a compaction step or a value-log GC. */
-  *run(spec: JobSpec): Job {
+  *run(spec: TaskSpec): Task {
     yield* this.#finish(yield* this.#runTask(spec));
   }
 
   /** Flushes the memtable of a durable WAL file. @param onInstalled called once its rows are in the tree */
-  *flush({ end, memtable }: UnflushedWal, onInstalled: () => void): Job {
+  *flush({ end, memtable }: UnflushedWal, onInstalled: () => void): Task {
     const spec = { kind: 'flush', end, locations: memtable.locations() } as const;
     let result = yield* this.#runTask(spec);
     // The memtable is still intact, so flush from memory.
@@ -48,8 +48,8 @@ export class TaskDispatcher {
     yield* this.#finish(result, onInstalled);
   }
 
-  /** Deletes the output of an unfinished job. */
-  *discard(): Job {
+  /** Deletes the output of an unfinished task. */
+  *discard(): Task {
     yield* this.#options.tree.discard();
     this.hasUninstalledFiles = false;
   }
@@ -70,12 +70,12 @@ export class TaskDispatcher {
     else this.#onStopped = done;
   }
 
-  *#runTask(spec: JobSpec): Job<TaskResult> {
+  *#runTask(spec: TaskSpec): Task<TaskResult> {
     const { tree, worker, onProgress } = this.#options;
     this.hasUninstalledFiles = true;
     let result: TaskResult | undefined;
     yield (done) =>
-      worker.run(this.#taskOf(spec), (report) => {
+      worker.run(this.#inputOf(spec), (report) => {
         if (report.kind === 'damage') tree.tables.reportDamage(report.table, report.at);
         else if (report.kind === 'progress') {
           this.bytesWritten += report.bytesWritten;
@@ -91,7 +91,7 @@ export class TaskDispatcher {
     return result!;
   }
 
-  #taskOf(spec: JobSpec): Task {
+  #inputOf(spec: TaskSpec): TaskInput {
     const { tree, tableBytes } = this.#options;
     const { store, info, fileNumberLeast } = tree;
     const storeBytes = tree.bytesDisk + (spec.kind === 'flush' ? spec.end.bytes : 0);
@@ -100,7 +100,7 @@ export class TaskDispatcher {
     return { spec, store, isLarge, tree: info, damaged, fileNumberLeast, tableBytes, storeBytes };
   }
 
-  *#finish(result: TaskResult, onInstalled?: () => void): Job {
+  *#finish(result: TaskResult, onInstalled?: () => void): Task {
     const { tree } = this.#options;
     assert(result.kind !== 'log-damaged', 'a flush from memory does not read the WAL');
     if (result.kind === 'failed') throw new CodedError(result.code, 'unknown', result.message);

@@ -13,12 +13,12 @@ import type { TreeInfo, ValueLogFileInfo } from './manifest.ts';
 import type { DamagedBlock } from './sstable.ts';
 import type { WalEnd } from './wal-format.ts';
 
-export interface JobWorker {
+export interface TaskWorker {
   /**
    * Starts a task; the previous one must have ended. Reports arrive in order in later iterations, ending with
    * a `TaskResult`.
    */
-  run(task: Task, onReport: (report: WorkerReport) => void): void;
+  run(input: TaskInput, onReport: (report: WorkerReport) => void): void;
   /**
    * Aborts the current task without further reports. No file is created after `done`, and no calls may
    * follow.
@@ -48,7 +48,7 @@ export interface RowLocations {
   readonly valueLengths: Int32Array;
 }
 
-export type JobSpec =
+export type TaskSpec =
   /** Flushes a durable WAL file. Its rows are read from the file unless `rows` is given. */
   | {
       readonly kind: 'flush';
@@ -59,19 +59,19 @@ export type JobSpec =
   | { readonly kind: 'compact'; readonly window: CompactionWindow }
   | { readonly kind: 'value-log-gc'; readonly victims: readonly ValueLogFileInfo[] };
 
-export interface Task {
-  readonly spec: JobSpec;
+export interface TaskInput {
+  readonly spec: TaskSpec;
   readonly store: number;
   /** See `largeStoreWalFiles`. */
   readonly isLarge: boolean;
   readonly tree: TreeInfo;
   /** The blocks known to be damaged. */
   readonly damaged: readonly DamagedBlock[];
-  /** A number above that of every existing job file. */
+  /** A number above that of every existing task file. */
   readonly fileNumberLeast: number;
   /** The target size of an SSTable. */
   readonly tableBytes: number;
-  /** The size of the tree's files, plus the WAL file being flushed: an upper bound on the job's input. */
+  /** The size of the tree's files, plus the WAL file being flushed: an upper bound on the task's input. */
   readonly storeBytes: number;
 }
 

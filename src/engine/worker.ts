@@ -1,6 +1,6 @@
 /**
  * Runs background tasks on the current thread, in small steps across event-loop iterations. The worker thread
- * uses this class too (`src/adapters/storage/engine-thread.ts`), so the simulation exercises the same jobs
+ * uses this class too (`src/adapters/storage/engine-thread.ts`), so the simulation exercises the same tasks
  * and messages.
  */
 
@@ -16,12 +16,12 @@ import { valueLogFileName } from './manifest.ts';
 import type { SSTableHost } from './sstable.ts';
 import { SSTABLE_BLOCK_BYTES } from './sstable-row.ts';
 import { TableCache } from './table-cache.ts';
-import { type Job, JobRunner } from './task.ts';
-import type { JobContext } from './task-context.ts';
+import { type Task, TaskRunner } from './task.ts';
+import type { TaskContext } from './task-context.ts';
 import { type Compression, ValueLogFile } from './value-log-file.ts';
 import { valueLogGc } from './value-log-gc.ts';
 import type { WalEnd } from './wal-format.ts';
-import type { JobWorker, Task, TaskResult, WorkerReport } from './worker-port.ts';
+import type { TaskInput, TaskResult, TaskWorker, WorkerReport } from './worker-port.ts';
 
 export interface LocalWorkerOptions {
   readonly disk: Disk;
@@ -29,9 +29,9 @@ export interface LocalWorkerOptions {
   readonly isCounted: IsCounted;
   /** Schedules `run` for a later event-loop iteration. */
   readonly later: (run: () => void) => void;
-  /** See `JobRunner`. */
+  /** See `TaskRunner`. */
   readonly clock?: () => number;
-  /** The job cost to spend per iteration. The default is small enough to share the thread with requests. */
+  /** The task cost to spend per iteration. The default is small enough to share the thread with requests. */
   readonly iterationCost?: number;
 }
 
@@ -42,41 +42,41 @@ interface RunningTask {
   /** The WAL and value log files that it has open. */
   readonly opened: DiskFile[];
   /** Set until the runner takes it. */
-  job: Job | undefined;
+  task: Task | undefined;
   bytesReported: number;
   result: TaskResult | undefined;
 }
 
-export class LocalWorker implements JobWorker {
+export class LocalWorker implements TaskWorker {
   readonly #options: LocalWorkerOptions;
-  readonly #runner: JobRunner;
-  #view: Pick<JobContext, 'host' | 'tables'> | undefined;
+  readonly #runner: TaskRunner;
+  #view: Pick<TaskContext, 'host' | 'tables'> | undefined;
   #running: RunningTask | undefined;
   /** A reused buffer for reading WAL files, which avoids faulting in new pages for each. */
   #walBuffer: Uint8Array = new Uint8Array(0);
 
   constructor(options: LocalWorkerOptions) {
     this.#options = options;
-    this.#runner = new JobRunner(
-      () => this.#takeJob(),
+    this.#runner = new TaskRunner(
+      () => this.#takeTask(),
       (error) => this.#failed(error),
       () => this.#wake(),
       options.clock,
     );
   }
 
-  run(task: Task, onReport: (report: WorkerReport) => void): void {
+  run(input: TaskInput, onReport: (report: WorkerReport) => void): void {
     assert(this.#running === undefined, 'the worker has one task at a time');
-    const files = new OutputFiles(this.#options.disk, task.store, task.fileNumberLeast);
+    const files = new OutputFiles(this.#options.disk, input.store, input.fileNumberLeast);
     const running: RunningTask = {
       onReport,
       files,
       opened: [],
-      job: undefined,
+      task: undefined,
       bytesReported: 0,
       result: undefined,
     };
-    running.job = this.#job(task, running);
+    running.task = this.#task(input, running);
     this.#running = running;
     this.#wake();
   }
@@ -106,11 +106,11 @@ export class LocalWorker implements JobWorker {
     });
   }
 
-  #takeJob(): Job | undefined {
+  #takeTask(): Task | undefined {
     const running = this.#running!;
-    const { job } = running;
-    running.job = undefined;
-    return job;
+    const { task } = running;
+    running.task = undefined;
+    return task;
   }
 
   #failed(error: unknown): void {
@@ -124,7 +124,7 @@ export class LocalWorker implements JobWorker {
     this.#running = undefined;
   }
 
-  *#job({ spec, store, isLarge, tree, damaged, tableBytes }: Task, running: RunningTask): Job {
+  *#task({ spec, store, isLarge, tree, damaged, tableBytes }: TaskInput, running: RunningTask): Task {
     const { disk, compression, isCounted } = this.#options;
     this.#view ??= this.#viewOf(store);
     const context = { ...this.#view, tree, files: running.files, compression, tableBytes };
@@ -168,10 +168,10 @@ export class LocalWorker implements JobWorker {
     return this.#walBuffer;
   }
 
-  #viewOf(store: number): Pick<JobContext, 'host' | 'tables'> {
+  #viewOf(store: number): Pick<TaskContext, 'host' | 'tables'> {
     const host: SSTableHost = {
       store,
-      // Jobs read sequentially and cache no blocks.
+      // Tasks read sequentially and cache no blocks.
       blocks: new Cache(0, SSTABLE_BLOCK_BYTES),
       fileReads: 0,
       reportDamage: ({ info }, at, isNew) => {

@@ -1,6 +1,6 @@
 /**
  * Write throttling: slows writes gradually as background work falls behind, instead of stalling them for a
- * whole job.
+ * whole task.
  *
  * Each written row incurs a work debt that grows with the backlog, and the worker's progress reports pay it
  * off. Writes wait while the debt is above a limit.

@@ -6,7 +6,7 @@
 import { getHeapStatistics } from 'node:v8';
 import { parentPort, workerData } from 'node:worker_threads';
 import { LocalWorker } from '../../engine/worker.ts';
-import type { Task } from '../../engine/worker-port.ts';
+import type { TaskInput } from '../../engine/worker-port.ts';
 import { installNativeCrc32 } from '../native-crc32.ts';
 import { engineDependencies } from './engine-dependencies.ts';
 
@@ -20,7 +20,7 @@ const worker = new LocalWorker({
   ...engineDependencies(workerData as string),
   iterationCost: Number.POSITIVE_INFINITY,
 });
-port.on('message', (task: Task) => {
+port.on('message', (task: TaskInput) => {
   if (getHeapStatistics().external_memory > bufferBytesMax) globalThis.gc?.();
   worker.run(task, (report) => port.postMessage(report));
 });

@@ -8,7 +8,7 @@
 import { extname } from 'node:path';
 import { Worker } from 'node:worker_threads';
 import { LocalWorker } from '../../engine/worker.ts';
-import type { JobWorker, Task, WorkerReport } from '../../engine/worker-port.ts';
+import type { TaskInput, TaskWorker, WorkerReport } from '../../engine/worker-port.ts';
 import type { Log } from '../../ports/log.ts';
 import { availableCores } from '../cgroup.ts';
 import { engineDependencies } from './engine-dependencies.ts';
@@ -44,7 +44,7 @@ export function startThread(directory: string): Worker {
   });
 }
 
-export class ThreadWorker implements JobWorker {
+export class ThreadWorker implements TaskWorker {
   readonly #options: ThreadWorkerOptions;
   /** Runs jobs while there is no thread. */
   #local: LocalWorker | undefined;
@@ -57,7 +57,7 @@ export class ThreadWorker implements JobWorker {
     this.#options = options;
   }
 
-  run(task: Task, onReport: (report: WorkerReport) => void): void {
+  run(task: TaskInput, onReport: (report: WorkerReport) => void): void {
     const { directory, storeBytesMin = storeBytesDefault } = this.#options;
     if (this.#thread === undefined && !this.#hasFailed && task.storeBytes >= storeBytesMin) this.#start();
     if (this.#thread === undefined) {

@@ -18,7 +18,7 @@ import type { ByteString } from '../../../src/base/bytes.ts';
 import type { CodedError } from '../../../src/base/errors.ts';
 import { Prng } from '../../../src/base/prng.ts';
 import { EngineStorage } from '../../../src/engine/storage.ts';
-import type { Task, WorkerReport } from '../../../src/engine/worker-port.ts';
+import type { TaskInput, WorkerReport } from '../../../src/engine/worker-port.ts';
 import type { Log } from '../../../src/ports/log.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { seed } from '../../support/seed.ts';
@@ -36,7 +36,7 @@ class Store {
   readonly done = new Set<string>();
   engine!: EngineStorage;
   /** Called right after a task is assigned to a thread. */
-  onTask: (task: Task) => void = () => {};
+  onTask: (task: TaskInput) => void = () => {};
   readonly #model = new Map<ByteString, Uint8Array | undefined>();
   readonly #prng = new Prng(seed);
   #closed: Promise<CodedError | undefined> | undefined;
@@ -102,7 +102,7 @@ class Store {
   #watched(thread: Worker): Worker {
     this.threads.push(thread);
     const post = thread.postMessage.bind(thread);
-    thread.postMessage = (task: Task) => {
+    thread.postMessage = (task: TaskInput) => {
       post(task);
       this.assigned.push(task.spec.kind);
       this.onTask(task);

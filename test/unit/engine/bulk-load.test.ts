@@ -5,7 +5,7 @@ import { describe, test } from 'node:test';
 import { blockCompression } from '../../../src/adapters/storage/block-compression.ts';
 import { Prng } from '../../../src/base/prng.ts';
 import { bulkLoad } from '../../../src/engine/bulk-load.ts';
-import { type Job, JobRunner } from '../../../src/engine/task.ts';
+import { type Task, TaskRunner } from '../../../src/engine/task.ts';
 import type { StorageEntry } from '../../../src/ports/storage.ts';
 import { EngineWorld } from './engine-world.ts';
 
@@ -41,14 +41,14 @@ function fill(world: EngineWorld, rows: readonly StorageEntry[], pagesMax: numbe
     },
   });
   let isDone = false;
-  const runner = new JobRunner(
+  const runner = new TaskRunner(
     () => (isDone ? undefined : wholeJob()),
     (thrown) => {
       error = thrown;
     },
     () => run(),
   );
-  function* wholeJob(): Job {
+  function* wholeJob(): Task {
     yield* job;
     isDone = true;
   }

@@ -7,7 +7,7 @@ import type { CodedError } from '../../../src/base/errors.ts';
 import { Prng } from '../../../src/base/prng.ts';
 import { type EngineOptions, EngineStorage } from '../../../src/engine/storage.ts';
 import type { LocalWorkerOptions } from '../../../src/engine/worker.ts';
-import type { JobWorker } from '../../../src/engine/worker-port.ts';
+import type { TaskWorker } from '../../../src/engine/worker-port.ts';
 import { LOG_SILENT } from '../../../src/ports/log.ts';
 import type { Durability, StorageWrite } from '../../../src/ports/storage.ts';
 
@@ -18,7 +18,7 @@ export class EngineWorld {
   readonly prng: Prng;
   readonly volume: SimVolume;
   /** Creates the worker of each process. By default the engine uses its own. */
-  workerOf: ((options: LocalWorkerOptions) => JobWorker) | undefined;
+  workerOf: ((options: LocalWorkerOptions) => TaskWorker) | undefined;
   readonly #options: Partial<EngineOptions>;
   #engine: EngineStorage | undefined;
   #incarnation = 0;

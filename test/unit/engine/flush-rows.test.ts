@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { FlushRows, restoreWalRows } from '../../../src/engine/flush-rows.ts';
-import type { Job } from '../../../src/engine/task.ts';
+import type { Task } from '../../../src/engine/task.ts';
 import type { WalRow } from '../../../src/engine/worker-port.ts';
 
 test('rows come in key order, and a large bucket is sorted in short steps', () => {
@@ -22,7 +22,7 @@ test('rows come in key order, and a large bucket is sorted in short steps', () =
   const memory = new Uint8Array(end);
   restoreWalRows(written, memory);
   let steps = 0;
-  const run = <Result>(job: Job<Result>): Result => {
+  const run = <Result>(job: Task<Result>): Result => {
     for (let step = job.next(); ; step = job.next(), steps++) if (step.done) return step.value;
   };
   const rows = run(

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { type Manifest, ManifestFiles } from '../../../src/engine/manifest.ts';
 import { PrefixCounts } from '../../../src/engine/prefix.ts';
-import { JobRunner } from '../../../src/engine/task.ts';
+import { TaskRunner } from '../../../src/engine/task.ts';
 import { EngineWorld } from './engine-world.ts';
 
 function manifestOf(version: number, slots: number): Manifest {
@@ -48,7 +48,7 @@ test('the newest manifest is read, although a longer one was in its file before'
     [4, 500],
   ] as const) {
     const jobs = [files.write(manifestOf(version, slots))];
-    const runner = new JobRunner(
+    const runner = new TaskRunner(
       () => jobs.pop(),
       (error) => assert.fail(String(error)),
       () => runner.step(1000),

@@ -1,19 +1,19 @@
-/** A background job yields to requests at the end of its time slice. */
+/** A background task yields to requests at the end of its time slice. */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { type Job, JobRunner } from '../../../src/engine/task.ts';
+import { type Task, TaskRunner } from '../../../src/engine/task.ts';
 
-test('a slice of a job ends when its cost budget or its time is used up', () => {
+test('a slice of a task ends when its cost budget or its time is used up', () => {
   let now = 0;
   let stepMs = 0;
-  function* work(): Job {
+  function* work(): Task {
     for (;;) {
       now += stepMs;
       yield 10;
     }
   }
-  const runner = new JobRunner(
+  const runner = new TaskRunner(
     work,
     (error) => assert.fail(String(error)),
     () => {},

@@ -12,7 +12,7 @@ import { join } from 'node:path';
 import { CodedError } from '../../../base/errors.ts';
 import { bulkLoad } from '../../../engine/bulk-load.ts';
 import type { IsCounted } from '../../../engine/flush.ts';
-import type { Job } from '../../../engine/task.ts';
+import type { Task } from '../../../engine/task.ts';
 import type { Log } from '../../../ports/log.ts';
 import type { Random } from '../../../ports/random.ts';
 import { blockCompression } from '../block-compression.ts';
@@ -140,7 +140,7 @@ function bytesOf(directory: string): number {
 }
 
 /** Runs a job to completion. @throws the job's error */
-async function runToCompletion(job: Job): Promise<void> {
+async function runToCompletion(job: Task): Promise<void> {
   let failure: unknown;
   let until = performance.now() + sliceMs;
   for (;;) {
