@@ -10,7 +10,7 @@ import { REDIS_VERSION } from '../../src/commands/server/versions.ts';
 import type { CommandSpec } from '../../src/commands/table/command.ts';
 import { formatSyntax } from '../../src/commands/table/syntax.ts';
 
-const groups: readonly (readonly [group: string, title: string])[] = [
+const families: readonly (readonly [family: string, title: string])[] = [
   ['string', 'Strings'],
   ['bitmap', 'Bitmaps'],
   ['hyperloglog', 'HyperLogLogs'],
@@ -65,10 +65,10 @@ Each command on keys is marked with its path:
 /** Returns the complete Markdown page. */
 export function commandsDocument(): string {
   const parts = [head + errorRows()];
-  for (const [group, title] of groups) {
+  for (const [family, title] of families) {
     parts.push(`\n## ${title}\n`);
     for (const spec of COMMANDS)
-      if (spec.group === group && spec.refusal === undefined) parts.push(commandText(spec, ''));
+      if (spec.family === family && spec.refusal === undefined) parts.push(commandText(spec, ''));
   }
   parts.push(refusedText());
   return parts.join('\n');
@@ -116,7 +116,7 @@ function commandText(spec: CommandSpec, prefix: string): string {
     `${spec.summary}. ${spec.complexity.replace(/\.$/, '')}.${orderText(spec)}`,
   ];
   if (spec.differs !== undefined)
-    lines.push('', spec.group === 'dure' ? spec.differs : `Differences: ${spec.differs}`);
+    lines.push('', spec.family === 'dure' ? spec.differs : `Differences: ${spec.differs}`);
   lines.push('');
   const subcommands = (spec.subcommands ?? [])
     .filter(({ refusal }) => refusal === undefined)

@@ -226,7 +226,7 @@ export const WIDE_REQUEST_MUTANTS: readonly Mutant[] = [
     'slots-read-one-by-one',
     'MGET reads the keys of several slots separately',
     'src/commands/multi-key.ts',
-    'readSnapshot(call, byKey);\n      else executeBatch([call]);',
-    'byKey(call);\n      else executeBatch([call]);',
+    'readSnapshot(call, byKey);\n      else executeAsTransaction([call]);',
+    'byKey(call);\n      else executeAsTransaction([call]);',
   ),
 ];

@@ -88,7 +88,7 @@ import {
   type WatchedKey,
 } from './transactions/codec.ts';
 import {
-  CONDITIONAL_BATCH_TRANSACTION,
+  CONDITIONAL_TRANSACTION,
   type CommandRunner,
   conditionalTransaction,
 } from './transactions/conditional.ts';
@@ -614,7 +614,7 @@ export function transactionFunctionsOf(scripts: ScriptsContext): ReadonlyMap<str
     [PIPELINE_TRANSACTION, pipeline],
     [WAIT_TRANSACTION, transactionOf(prepareWait(exec))],
     [SCRIPT_TRANSACTION, script],
-    [CONDITIONAL_BATCH_TRANSACTION, conditional],
+    [CONDITIONAL_TRANSACTION, conditional],
     [CONDITIONAL_ONCE_TRANSACTION, conditionalOnceTransaction(conditional)],
     [GET_VALUES_TRANSACTION, GET_VALUES],
     [CLAIM_TRANSACTION, CLAIM],

@@ -150,7 +150,7 @@ describe('commands on large collections', () => {
         .map((line) => /\w+/.exec(line)![0].toLowerCase()),
     );
     const missing = COMMANDS.filter(
-      ({ group, name, refusal }) => group in cases && !refusal && !named.has(name),
+      ({ family, name, refusal }) => family in cases && !refusal && !named.has(name),
     );
     assert.deepEqual(
       missing.map(({ name }) => name),

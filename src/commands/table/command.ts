@@ -88,7 +88,6 @@ export interface CommandSpec {
   readonly categories: string;
   /** For example `string` or `server`. COMMAND DOCS reports it under Redis's name for it, `group`. */
   readonly family: string;
-  readonly group: string;
   readonly since: string;
   readonly summary: string;
   readonly complexity: string;

@@ -13,7 +13,7 @@ type ImpliedField = 'family' | 'categories' | 'syntax';
  * - `syntax`: the command takes no arguments.
  */
 export interface CommandDefinition
-  extends Omit<CommandSpec, ImpliedField | 'subcommands' | 'group'>,
+  extends Omit<CommandSpec, ImpliedField | 'subcommands'>,
     Partial<Pick<CommandSpec, ImpliedField>> {
   readonly subcommands?: readonly CommandDefinition[];
 }
@@ -56,7 +56,6 @@ export function commandFamily(family: string, definitions: readonly CommandDefin
     const flags = definition.flags.split(' ');
     return {
       family: own,
-      group: own,
       categories: impliedCategories(own, flags),
       syntax: '',
       ...(flags.includes('readonly') && { order: 'read' }),

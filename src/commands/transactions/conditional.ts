@@ -56,7 +56,7 @@ import { incremented } from '../strings/integer.ts';
 import { readOnlyOptions } from './read-only.ts';
 
 /** The transaction's name in the peer protocol. */
-export const CONDITIONAL_BATCH_TRANSACTION = 'transact';
+export const CONDITIONAL_TRANSACTION = 'transact';
 
 export const STEP_NAMES = [
   'EXISTS',
@@ -375,7 +375,7 @@ export function sendConditional(
   const wantsEvents = node.eventClasses !== 0 && options.isSilent !== true;
   const args = [...encodeSteps(steps), ...(wantsEvents ? [BYTES_EMPTY] : [])];
   const own = steps.some(isWrite) ? options : readOnlyOptions(options);
-  node.update(steps[0]!.key, CONDITIONAL_BATCH_TRANSACTION, args, own, (error, reply, progress) => {
+  node.update(steps[0]!.key, CONDITIONAL_TRANSACTION, args, own, (error, reply, progress) => {
     if (error !== undefined) done(error, undefined, undefined);
     else {
       const [failed, results, keyEvents = []] = reply as Reply;

@@ -13,7 +13,7 @@ import { replaceValue, writeIf } from '../../commands/execution/write-if.ts';
 import { mayReceive } from '../../commands/session/subscriptions.ts';
 import type { CommandContext, Requester } from '../../commands/table/command.ts';
 import {
-  CONDITIONAL_BATCH_TRANSACTION,
+  CONDITIONAL_TRANSACTION,
   type Step,
   type TransactResult,
 } from '../../commands/transactions/conditional.ts';
@@ -258,7 +258,7 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
     options: RequestOptions,
     done: UpdateDone,
   ): void {
-    assert(operation === CONDITIONAL_BATCH_TRANSACTION, 'an update without an equivalent command');
+    assert(operation === CONDITIONAL_TRANSACTION, 'an update without an equivalent command');
     const tokens = args.map((arg, at) => (at % 3 === 0 ? keyInDatabase(byteString(arg)) : byteString(arg)));
     const auditOutcome = this.#authorize('dure.transact', ...tokens);
     this.#node.update(key, operation, args, options, (error, reply, progress) => {

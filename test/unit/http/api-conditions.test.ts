@@ -7,7 +7,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { ByteString } from '../../../src/base/bytes.ts';
 import { CodedError } from '../../../src/base/errors.ts';
-import { CONDITIONAL_BATCH_TRANSACTION } from '../../../src/commands/transactions/conditional.ts';
+import { CONDITIONAL_TRANSACTION } from '../../../src/commands/transactions/conditional.ts';
 import type { RequestOptions } from '../../../src/node/api/api.ts';
 import { POLICY_PRESETS } from '../../../src/policy/policy.ts';
 import type { RowBody } from '../../../src/rows/row.ts';
@@ -56,7 +56,7 @@ class BrokenNode extends FakeNode {
   }
 
   override update(...[key, operation, args, options, done]: Parameters<FakeNode['update']>): void {
-    if (operation !== CONDITIONAL_BATCH_TRANSACTION) {
+    if (operation !== CONDITIONAL_TRANSACTION) {
       super.update(key, operation, args, options, done);
       return;
     }
