@@ -42,7 +42,7 @@ import { type Readiness, readinessOf, rebuiltReadinessOf } from './health.ts';
 import { withoutKeyNames } from './key-names.ts';
 import { KEEP_ALIVE_MS_DEFAULT } from './limits.ts';
 import { Machine, type Siblings } from './machine.ts';
-import { Metrics, type MetricsSources } from './metrics.ts';
+import { METRICS_CONTENT_TYPE, Metrics, type MetricsSources } from './metrics.ts';
 import { addFaultInjectionRoutes, type FaultInjector } from './page/fault-injection.ts';
 import { addInspectionRoute } from './page/inspection.ts';
 import { addPageRoutes, siteHeaders } from './page/page.ts';
@@ -358,7 +358,7 @@ export class HttpServer {
     );
     app.get('/metrics', async (_request, reply) => {
       const page = await this.#machine.metrics();
-      return reply.type(this.#metrics.registry.contentType).send(page);
+      return reply.type(METRICS_CONTENT_TYPE).send(page);
     });
     app.get('/members', { schema: { response: { 200: membersSchema } } }, () => ({
       node: node.id,

@@ -11,7 +11,7 @@ import { Histogram } from '../../src/base/histogram.ts';
 import { emptySet } from '../../src/causality/version-set.ts';
 import type { PeerCertificateView } from '../../src/http/certificate.ts';
 import { HttpServer, type HttpServerOptions } from '../../src/http/http-server.ts';
-import type { RespServerView } from '../../src/http/metrics.ts';
+import type { RespServerView } from '../../src/http/node-metrics.ts';
 import type { Log } from '../../src/ports/log.ts';
 import { rowKeyOf } from '../../src/rows/key.ts';
 import { KIND_STRING } from '../../src/rows/row.ts';

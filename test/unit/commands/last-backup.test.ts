@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { samplesOf } from '../../../src/http/metric.ts';
 import { STATUS_METRICS } from '../../../src/http/status-metrics.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 import { fakeServer } from '../../support/fake-server.ts';
@@ -9,9 +10,9 @@ import { fakeServer } from '../../support/fake-server.ts';
 const hourMs = 3_600_000;
 
 function metricsOf(node: FakeNode): string[] {
-  const metrics = STATUS_METRICS.filter(({ name }) => name.startsWith('dure_backup_'));
-  return metrics.flatMap(({ name, samples }) =>
-    samples(node.status()).map(([, value]) => `${name} ${value}`),
+  const metrics = STATUS_METRICS.filter(([name]) => name.startsWith('dure_backup_'));
+  return metrics.flatMap(([name, , read]) =>
+    samplesOf(read(node.status())).map(([, value]) => `${name} ${value}`),
   );
 }
 

@@ -3,7 +3,7 @@ import { connect } from 'node:net';
 import { test } from 'node:test';
 import { Histogram } from '../../../src/base/histogram.ts';
 import { HttpServer } from '../../../src/http/http-server.ts';
-import type { RespServerView } from '../../../src/http/metrics.ts';
+import type { RespServerView } from '../../../src/http/node-metrics.ts';
 import type { MemberView, NodeStats } from '../../../src/node/api/api.ts';
 import { LOG_SILENT } from '../../../src/ports/log.ts';
 import { Topology } from '../../../src/topology/topology.ts';

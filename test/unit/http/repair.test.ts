@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { HttpServer } from '../../../src/http/http-server.ts';
-import type { RespServerView } from '../../../src/http/metrics.ts';
+import type { RespServerView } from '../../../src/http/node-metrics.ts';
 import type { RepairLine } from '../../../src/http/repair.ts';
 import type { RepairDone, RepairProgress, RepairRequest } from '../../../src/node/api/repair.ts';
 import { LOG_SILENT } from '../../../src/ports/log.ts';

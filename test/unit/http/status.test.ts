@@ -5,7 +5,7 @@ import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { Histogram } from '../../../src/base/histogram.ts';
 import { HttpServer } from '../../../src/http/http-server.ts';
-import type { RespServerView } from '../../../src/http/metrics.ts';
+import type { RespServerView } from '../../../src/http/node-metrics.ts';
 import { STATUS_SCHEMA, type StatusResponse } from '../../../src/http/status.ts';
 import type { NodeStatus } from '../../../src/node/api/status.ts';
 import { Elections } from '../../../src/node/logged/elections.ts';
