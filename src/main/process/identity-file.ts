@@ -45,7 +45,7 @@ export const UNNAMED_FORMAT = 4;
 /** The format of 0.4.0. It needs no conversion, because format 4 only adds to it. */
 export const LOG_FORMAT = 3;
 
-/** The format with a consensus record for each slot (`src/node/services/upgrade/` converts it). */
+/** The format with a consensus record for each slot (`src/migrate/online/format-2/` converts it). */
 export const SLOT_RECORDS_FORMAT = 2;
 
 /** The disk engine's name in `identity.json`. */

@@ -61,7 +61,6 @@ import type { StatusContext } from '../services/status/dependencies.ts';
 import { NodeReporter } from '../services/status/node-reporter.ts';
 import { PrefixExpiries } from '../services/tracking/prefix-expiries.ts';
 import { TrackingHandler } from '../services/tracking/tracking-handler.ts';
-import { Upgrade } from '../services/upgrade/upgrade.ts';
 import { type Context, contextOf } from './contexts.ts';
 import type { NodeLane } from './lane.ts';
 import type { Lanes } from './lanes.ts';

@@ -13,25 +13,19 @@ import { assert } from '../../../base/assert.ts';
 import type { ByteReader, ByteString } from '../../../base/bytes.ts';
 import { verifiedBody, withChecksum } from '../../../base/checksummed-record.ts';
 import { CodedError } from '../../../base/errors.ts';
+import type { NodeOptions } from '../../../node/api/options.ts';
+import { upgradeReason } from '../../../node/api/verdict.ts';
+import { observeRow } from '../../../node/cluster/identity/timestamps.ts';
+import type { FamilyHandler } from '../../../node/cluster/peers/handler.ts';
+import type { Link } from '../../../node/cluster/peers/links.ts';
 import { PAGE_BYTES, type Storage, type StorageEntry } from '../../../ports/storage.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { readMetadata } from '../../../replica/stored-bytes.ts';
 import { META_PREFIX } from '../../../rows/key.ts';
 import { rowTimestamp } from '../../../rows/row.ts';
 import { FAMILY_UPGRADE, writeFamilyHeader } from '../../../wire/messages.ts';
-import {
-  UPGRADE_FETCH,
-  UPGRADE_PAGE,
-  UPGRADE_STAGE,
-  UPGRADE_STAGES,
-  type UpgradeStage,
-} from '../../../wire/upgrade-messages.ts';
-import type { NodeOptions } from '../../api/options.ts';
-import { upgradeReason } from '../../api/verdict.ts';
-import { observeRow } from '../../cluster/identity/timestamps.ts';
-import type { FamilyHandler } from '../../cluster/peers/handler.ts';
-import type { Link } from '../../cluster/peers/links.ts';
 import type { UpgradeContext } from './dependencies.ts';
+import { UPGRADE_FETCH, UPGRADE_PAGE, UPGRADE_STAGE, UPGRADE_STAGES, type UpgradeStage } from './messages.ts';
 import { RecordExchange } from './record-exchange.ts';
 
 const stageKey: ByteString = `${META_PREFIX}upgrade`;

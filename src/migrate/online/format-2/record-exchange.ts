@@ -5,6 +5,8 @@
 
 import type { ByteReader, ByteString } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
+import { observeTimestamp } from '../../../node/cluster/identity/timestamps.ts';
+import type { Link } from '../../../node/cluster/peers/links.ts';
 import { PAGE_BYTES, type Storage, type StorageEntry } from '../../../ports/storage.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { isLaterFlush, readFlushMarks, writeFlushMarks } from '../../../replica/flush-marks.ts';
@@ -13,10 +15,8 @@ import { SLOT_COUNT } from '../../../ring/slots.ts';
 import { rowKeySlot } from '../../../rows/key.ts';
 import { TIMESTAMP_BYTES, type Timestamp } from '../../../rows/row.ts';
 import { writeFamilyHeader } from '../../../wire/messages.ts';
-import { UPGRADE_FETCH, UPGRADE_PAGE } from '../../../wire/upgrade-messages.ts';
-import { observeTimestamp } from '../../cluster/identity/timestamps.ts';
-import type { Link } from '../../cluster/peers/links.ts';
 import type { UpgradeContext } from './dependencies.ts';
+import { UPGRADE_FETCH, UPGRADE_PAGE } from './messages.ts';
 import { ENTRY_RANGES, EntryDecoder, type SlotRecord, supersedes } from './slot-records.ts';
 
 const pageEntriesMax = 4096;

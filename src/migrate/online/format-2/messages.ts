@@ -1,5 +1,5 @@
 /**
- * Messages of the conversion from data format 2 (`src/node/services/upgrade/`).
+ * Messages of the conversion from data format 2 (`src/migrate/online/format-2/`).
  *
  *   STAGE   u8 index into `UPGRADE_STAGES`; with id 1, it asks for the receiver's STAGE
  *   FETCH   u8 index of a range of consensus entries, text first key suffix; answered by PAGE
@@ -7,7 +7,7 @@
  *           u32 count, then each: text key, blob value. The count is 0 at the end of the range.
  */
 
-import { FAMILY_UPGRADE } from './messages.ts';
+import { FAMILY_UPGRADE } from '../../../wire/messages.ts';
 
 export const UPGRADE_STAGE: number = FAMILY_UPGRADE * 10;
 export const UPGRADE_FETCH: number = FAMILY_UPGRADE * 10 + 1;
