@@ -206,6 +206,7 @@ export const STATUS_SCHEMA: object = objectSchema(
     }),
     wideShare: NUMBER,
     groupsCatchingUp: INTEGER,
+    migration: STRING,
     groups: listSchema(
       objectSchema(
         { members: listSchema(STRING), partitions: INTEGER, leader: STRING, ballot: NUMBER },

@@ -205,7 +205,7 @@ export const FAMILY_CLOCKS = 15;
 export const FAMILY_SNAPSHOTS = 16;
 export const FAMILY_EVICTION = 20;
 export const FAMILY_SITES = 21;
-export const FAMILY_UPGRADE = 22;
+export const FAMILY_MIGRATION = 22;
 export const FAMILY_EXPIRY = 23;
 export const FAMILY_STATE = 24;
 

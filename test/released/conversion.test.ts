@@ -8,6 +8,7 @@ import { after, describe, it } from 'node:test';
 import { pathToFileURL } from 'node:url';
 import { CodedError } from '../../src/base/errors.ts';
 import { Prng } from '../../src/base/prng.ts';
+import { onlineMigration } from '../../src/migrate/online/online-migration.ts';
 import type { NodeOptions, NodePorts } from '../../src/node/api/options.ts';
 import { Node } from '../../src/node/node.ts';
 import { FlushMarks } from '../../src/replica/flush-marks.ts';
@@ -38,7 +39,10 @@ class OldCluster {
           unsealed.delete(options.id);
           done();
         };
-        super(unsealed.has(options.id) ? { ...options, sealDirectory } : options, ports);
+        super(
+          { ...options, migration: onlineMigration(unsealed.has(options.id) ? { sealDirectory } : {}) },
+          ports,
+        );
       }
     }
     this.cluster = new PumpedCluster({ nodes, nodeClass: OldNode, partitionCount: 16 });

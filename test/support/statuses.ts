@@ -106,6 +106,7 @@ function answerOf(id: string, ids: readonly string[]): AnswerDraft {
     replicas: 3,
     wideShare: 0.25,
     groupsCatchingUp: 0,
+    migration: 'The ring has the many replica sets of an earlier release.',
     uptimeMs: 192 * minuteMs,
     verdict: 'well',
     reasons: [],

@@ -94,12 +94,7 @@ export class DirectoryDisk implements Disk {
   }
 
   freeBytes(): number {
-    try {
-      const { bavail, bsize } = statfsSync(this.#directory);
-      return bavail * bsize;
-    } catch {
-      return 0;
-    }
+    return freeBytesOf(this.#directory);
   }
 
   #file(name: string, flags: string): DiskFile {
@@ -267,4 +262,14 @@ function diskError(action: string, path: string, error: unknown): CodedError {
     'unknown',
     `could not ${action} ${path} (${message}); check the disk and its permissions`,
   );
+}
+
+/** Returns the bytes that this process may still write to a directory's file system, or 0 if that is unknown. */
+export function freeBytesOf(directory: string): number {
+  try {
+    const { bavail, bsize } = statfsSync(directory);
+    return bavail * bsize;
+  } catch {
+    return 0;
+  }
 }

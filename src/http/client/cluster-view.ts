@@ -179,7 +179,7 @@ function notesOf(answers: readonly StatusResponse[]): string[] {
         "cluster's values apply. They change once all members have restarted with the same new ones.",
     );
   }
-  return notes;
+  return [...notes, ...new Set(answers.flatMap(({ migration }) => migration ?? []))];
 }
 
 /** Returns a reason for a member at whose address another cluster answers, unless its peers report that. */

@@ -19,7 +19,7 @@ import type { ByteString } from '../../base/bytes.ts';
 import { verifiedBody, withChecksum } from '../../base/checksummed-record.ts';
 import { CodedError } from '../../base/errors.ts';
 import { promised } from '../../http/promised.ts';
-import type { NodeOptions } from '../../node/api/options.ts';
+import type { SealDirectory } from '../../migrate/online/format-2/upgrade.ts';
 import type { ClusterId } from '../../ports/cluster-check.ts';
 import type { Log } from '../../ports/log.ts';
 import type { Storage } from '../../ports/storage.ts';
@@ -232,8 +232,8 @@ export async function copyIdentity(config: NodeConfig, storage: Storage): Promis
   await promised((done) => storage.write([{ key: copyKey, value }], 'always', done));
 }
 
-/** Returns `NodeOptions.sealDirectory`. */
-export function directorySealer(config: NodeConfig, storage: Storage): NodeOptions['sealDirectory'] {
+/** Returns the function that raises a directory from format 2, or undefined if it has another format. */
+export function directorySealer(config: NodeConfig, storage: Storage): SealDirectory | undefined {
   if (dataFormat(config) !== SLOT_RECORDS_FORMAT) return undefined;
   const seal = async (): Promise<void> => {
     // The cluster may have got its id since the start.

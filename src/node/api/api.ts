@@ -578,6 +578,8 @@ export interface NodeApi extends KeysApi {
   readonly hasOlderMember?: boolean;
   /** Set until the data of an earlier release is converted: the members that are down, or still run that release. */
   readonly upgradeWaitsFor?: readonly NodeId[] | undefined;
+  /** Sentences for the operator about a migration that waits while the node serves. */
+  readonly migrationNote?: string | undefined;
   /** The number of groups in which this node has yet to fetch committed writes from live members. */
   readonly groupsCatchingUp: number;
   /** The live peers that are catching up, and that a group would need for its majority if this node stopped. */

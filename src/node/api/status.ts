@@ -529,4 +529,6 @@ export interface NodeStatus extends LogsStatus {
   readonly wideShare?: number;
   /** See `NodeApi.groupsCatchingUp`. Omitted if there are none. */
   readonly groupsCatchingUp?: number;
+  /** See `NodeApi.migrationNote`. */
+  readonly migration?: string;
 }

@@ -55,8 +55,8 @@ export class NodeLoop {
     // Both clocks are read together. Otherwise a slow step above would look like a jump of the wall clock.
     links.tick(shared.now(), shared.wall(), replica.flushes);
     detours.tick(now);
-    if (services.upgrade.isPending) {
-      this.#tickDuringUpgrade(now);
+    if (services.migration.isPending) {
+      this.#tickDuringMigration(now);
       return;
     }
 
@@ -105,7 +105,7 @@ export class NodeLoop {
   }
 
   /** Runs only what starts the node, or removes a dead member. */
-  #tickDuringUpgrade(now: number): void {
+  #tickDuringMigration(now: number): void {
     const { replica } = this.#shared;
     const services = this.#services;
     replica.tick(false);
@@ -115,7 +115,7 @@ export class NodeLoop {
       services.policyHandler,
       services.topologyHandler,
       services.reporter,
-      services.upgrade,
+      services.migration,
     ])
       part.tick(now);
     services.agreement.advance();

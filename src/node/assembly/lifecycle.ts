@@ -160,8 +160,8 @@ export class Lifecycle {
     const lanes = this.#lanes;
     const { groups } = lanes.clusterLane;
     const services = this.#services;
-    const { isPending, isConverting } = services.upgrade;
-    services.upgrade.open = this.#isRunning;
+    const { isPending, isConverting } = services.migration;
+    services.migration.open = this.#isRunning;
     services.repair.open = this.#isRunning && !isPending;
     groups.environment.isSuspended = isConverting;
     const memberReason = isPending

@@ -20,6 +20,7 @@ import { CONFIGURED_POLICIES_ENTRY } from '../../policy/policy-entries.ts';
 import { SLOT_COUNT } from '../../ring/slots.ts';
 import type { RowKey } from '../../rows/key.ts';
 import type { Topology } from '../../topology/topology.ts';
+import type { NodeApi } from '../api/api.ts';
 import { NO_SIZE_LIMIT } from '../api/eviction.ts';
 import type { NodeOptions, NodePorts } from '../api/options.ts';
 import { Agreement } from '../cluster/agreement/agreement.ts';
@@ -53,8 +54,9 @@ import { ExpiryCounter } from '../services/events/expiry-counter.ts';
 import { KeyEvents } from '../services/events/key-events.ts';
 import type { EvictionContext } from '../services/eviction/dependencies.ts';
 import { Evictor } from '../services/eviction/evictor.ts';
+import { type MigratingOptions, type Migration, noMigration } from '../services/migration/migration.ts';
 import { PubSubHandler } from '../services/pubsub/pubsub-handler.ts';
-import { type MetadataApi, ScriptHandler } from '../services/scripts/script-handler.ts';
+import { ScriptHandler } from '../services/scripts/script-handler.ts';
 import { ReplacedValues } from '../services/snapshots/replaced-values.ts';
 import { SnapshotHandler } from '../services/snapshots/snapshot-handler.ts';
 import type { StatusContext } from '../services/status/dependencies.ts';
@@ -68,7 +70,7 @@ import type { SharedParts } from './shared-parts.ts';
 
 /** The calls from the services to the parts that are constructed later. */
 export interface ServicesHost {
-  readonly metadata: MetadataApi;
+  readonly node: NodeApi;
   /** See `Lifecycle.adopt`. */
   adopt(topology: Topology): void;
   /** See `Lifecycle.updateAdmission`. */
@@ -99,7 +101,7 @@ export class Services {
   readonly rebalancing: RebalanceHandler;
 
   // For clients and operators.
-  readonly upgrade: Upgrade;
+  readonly migration: Migration;
   readonly pubsub: PubSubHandler;
   readonly events: KeyEvents;
   readonly expiries: ExpiryCounter;
@@ -117,7 +119,7 @@ export class Services {
   readonly #ports: NodePorts;
   readonly #lanes: Lanes;
 
-  constructor(options: NodeOptions, ports: NodePorts, shared: SharedParts, lanes: Lanes, host: ServicesHost) {
+  constructor(options: MigratingOptions, ports: NodePorts, shared: SharedParts, lanes: Lanes, host: ServicesHost) {
     this.#ports = ports;
     this.#lanes = lanes;
     const { storage, clock, random, eventLoop } = ports;
@@ -188,7 +190,7 @@ export class Services {
     });
 
     this.pubsub = new PubSubHandler(contextWith({ groups }), wake);
-    this.scripts = new ScriptHandler(contextWith({ scripts }), storage, host.metadata);
+    this.scripts = new ScriptHandler(contextWith({ scripts }), storage, host.node);
     this.tracking = new TrackingHandler(contextWith({ readiness }), this.pubsub, (key, done) =>
       lanes.laneOf(key, {}).requests.reads.read(key, { isUntouched: true }, false, done, true),
     );
@@ -256,19 +258,19 @@ export class Services {
     });
     this.topologyHandler = this.#makeTopologyHandler(contextWith({ readiness, inFlight }), rebuild, host);
     this.clocks = new ClockRecovery(base, () => Math.max(replica.horizons.fenceMax, hints.rejectedUpTo));
-    this.upgrade = new Upgrade(contextWith({ peerRecords }), {
+    this.migration = (options.migration ?? noMigration)(contextWith({ peerRecords }), {
       storage,
-      sealDirectory: options.sealDirectory,
+      node: host.node,
       markIncomplete: () => groups.members.markIncomplete(),
       pendingChanged: () => host.updateAdmission(),
     });
-    groups.environment.isSuspended = this.upgrade.isConverting;
+    groups.environment.isSuspended = this.migration.isConverting;
     this.reporter = this.#makeReporter(contextWith({ readiness, inFlight, siblings, unsafeUpdates, groups }));
 
     // Ticks and membership changes reach the listeners in this order.
     this.#listeners = [
       gossip,
-      this.upgrade,
+      this.migration,
       this.clocks,
       this.diskLoss,
       this.hints,
@@ -435,7 +437,7 @@ export class Services {
       },
       adopt: (topology) => host.adopt(topology),
       isSettled: () =>
-        !this.upgrade.isPending &&
+        !this.migration.isPending &&
         // The voters of the next epoch must have every earlier decree, or it could leave with the departing members.
         this.state.isCaughtUp &&
         this.rebalancing.isSettled &&

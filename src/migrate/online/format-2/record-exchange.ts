@@ -7,6 +7,7 @@ import type { ByteReader, ByteString } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import { observeTimestamp } from '../../../node/cluster/identity/timestamps.ts';
 import type { Link } from '../../../node/cluster/peers/links.ts';
+import type { MigrationContext } from '../../../node/services/migration/migration.ts';
 import { PAGE_BYTES, type Storage, type StorageEntry } from '../../../ports/storage.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { isLaterFlush, readFlushMarks, writeFlushMarks } from '../../../replica/flush-marks.ts';
@@ -15,8 +16,7 @@ import { SLOT_COUNT } from '../../../ring/slots.ts';
 import { rowKeySlot } from '../../../rows/key.ts';
 import { TIMESTAMP_BYTES, type Timestamp } from '../../../rows/row.ts';
 import { writeFamilyHeader } from '../../../wire/messages.ts';
-import type { UpgradeContext } from './dependencies.ts';
-import { UPGRADE_FETCH, UPGRADE_PAGE } from './messages.ts';
+import { UPGRADE_FETCH, UPGRADE_PAGE } from '../messages.ts';
 import { ENTRY_RANGES, EntryDecoder, type SlotRecord, supersedes } from './slot-records.ts';
 
 const pageEntriesMax = 4096;
@@ -37,13 +37,13 @@ interface Cursor {
 export class RecordExchange {
   /** The keys of this node's entries that have been read. */
   readonly ownKeys: ByteString[] = [];
-  readonly #context: UpgradeContext;
+  readonly #context: MigrationContext;
   readonly #storage: Storage;
   readonly #cursors: Map<NodeId, Cursor> = new Map();
   /** By slot and site, since each site has logs of its own. */
   readonly #highest: Map<string, SlotRecord> = new Map();
 
-  constructor(context: UpgradeContext, storage: Storage) {
+  constructor(context: MigrationContext, storage: Storage) {
     this.#context = context;
     this.#storage = storage;
   }

@@ -13,19 +13,24 @@ import { assert } from '../../../base/assert.ts';
 import type { ByteReader, ByteString } from '../../../base/bytes.ts';
 import { verifiedBody, withChecksum } from '../../../base/checksummed-record.ts';
 import { CodedError } from '../../../base/errors.ts';
-import type { NodeOptions } from '../../../node/api/options.ts';
 import { upgradeReason } from '../../../node/api/verdict.ts';
 import { observeRow } from '../../../node/cluster/identity/timestamps.ts';
 import type { FamilyHandler } from '../../../node/cluster/peers/handler.ts';
 import type { Link } from '../../../node/cluster/peers/links.ts';
+import type { MigrationContext, MigrationHost } from '../../../node/services/migration/migration.ts';
 import { PAGE_BYTES, type Storage, type StorageEntry } from '../../../ports/storage.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { readMetadata } from '../../../replica/stored-bytes.ts';
 import { META_PREFIX } from '../../../rows/key.ts';
 import { rowTimestamp } from '../../../rows/row.ts';
-import { FAMILY_UPGRADE, writeFamilyHeader } from '../../../wire/messages.ts';
-import type { UpgradeContext } from './dependencies.ts';
-import { UPGRADE_FETCH, UPGRADE_PAGE, UPGRADE_STAGE, UPGRADE_STAGES, type UpgradeStage } from './messages.ts';
+import { FAMILY_MIGRATION, writeFamilyHeader } from '../../../wire/messages.ts';
+import {
+  UPGRADE_FETCH,
+  UPGRADE_PAGE,
+  UPGRADE_STAGE,
+  UPGRADE_STAGES,
+  type UpgradeStage,
+} from '../messages.ts';
 import { RecordExchange } from './record-exchange.ts';
 
 const stageKey: ByteString = `${META_PREFIX}upgrade`;
@@ -33,13 +38,8 @@ const askEveryMs = 100;
 const retryMs = 1000;
 const logEveryMs = 10_000;
 
-export interface UpgradeDependencies extends Pick<NodeOptions, 'sealDirectory'> {
-  readonly storage: Storage;
-  /** Marks the node's replicas incomplete, with the open write batch. */
-  markIncomplete(): void;
-  /** Called when `isPending` changes. */
-  pendingChanged(): void;
-}
+/** Durably makes earlier releases refuse the data directory. */
+export type SealDirectory = (done: (error?: Error) => void) => void;
 
 function isUnfinished(stage: UpgradeStage | undefined): boolean {
   return stage === 'waiting' || stage === 'sealed' || stage === 'merged';
@@ -53,13 +53,14 @@ function storedStage(storage: Storage): UpgradeStage {
 }
 
 export class Upgrade implements FamilyHandler {
-  readonly family: number = FAMILY_UPGRADE;
+  readonly family: number = FAMILY_MIGRATION;
   /** While true, the node must serve no request, and neither copy nor delete rows. */
   isPending: boolean;
   /** Set once the node has started. */
   open = false;
-  readonly #context: UpgradeContext;
-  readonly #deps: UpgradeDependencies;
+  readonly #context: MigrationContext;
+  readonly #host: MigrationHost;
+  readonly #sealDirectory: SealDirectory | undefined;
   #stage: UpgradeStage;
   readonly #peerStages: WeakMap<Link, UpgradeStage> = new WeakMap();
   #exchange: RecordExchange;
@@ -70,14 +71,15 @@ export class Upgrade implements FamilyHandler {
   #askAt = 0;
   #logAt = 0;
 
-  constructor(context: UpgradeContext, deps: UpgradeDependencies) {
+  constructor(context: MigrationContext, host: MigrationHost, sealDirectory: SealDirectory | undefined) {
     this.#context = context;
-    this.#deps = deps;
+    this.#host = host;
+    this.#sealDirectory = sealDirectory;
     // While the directory is not sealed, an earlier release may have run on it and written new records. A stored stage
     // then proves nothing, so the conversion starts again.
-    this.#stage = deps.sealDirectory === undefined ? storedStage(deps.storage) : 'waiting';
+    this.#stage = sealDirectory === undefined ? storedStage(host.storage) : 'waiting';
     this.isPending = this.isConverting;
-    this.#exchange = new RecordExchange(context, deps.storage);
+    this.#exchange = new RecordExchange(context, host.storage);
   }
 
   /** True until this node's own data is converted. */
@@ -129,7 +131,7 @@ export class Upgrade implements FamilyHandler {
     const isPending = this.#stage === 'none' ? isPeerConverting && !this.#isAnyPeerDone : this.isConverting;
     if (isPending === this.isPending) return;
     this.isPending = isPending;
-    this.#deps.pendingChanged();
+    this.#host.pendingChanged();
   }
 
   // Steps.
@@ -150,7 +152,7 @@ export class Upgrade implements FamilyHandler {
    * records.
    */
   #seal(): void {
-    const { sealDirectory } = this.#deps;
+    const sealDirectory = this.#sealDirectory;
     assert(sealDirectory !== undefined, 'only a node with an unsealed directory waits');
     this.#store('sealed', () => sealDirectory(this.#whenStored(() => this.#enter('sealed'))));
   }
@@ -189,11 +191,11 @@ export class Upgrade implements FamilyHandler {
 
   /** The earlier releases kept a row only on a majority, so no replica is known to be complete. */
   #finish(): void {
-    this.#deps.markIncomplete();
+    this.#host.markIncomplete();
     for (const key of this.#exchange.ownKeys)
       this.#context.replica.writeMetadata(key, undefined, { stored: () => {} });
     this.#store('done', () => {
-      this.#exchange = new RecordExchange(this.#context, this.#deps.storage);
+      this.#exchange = new RecordExchange(this.#context, this.#host.storage);
       this.#enter('done');
     });
   }

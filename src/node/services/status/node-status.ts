@@ -70,7 +70,7 @@ function rounded(value: number): number {
 export function nodeStatus(sources: StatusSources): NodeStatus {
   const { node, hints, repair, policies, unsafeUpdates = [], wideShare = 0, sites = [] } = sources;
   const { withoutQuorum, onFallbacks, onRebuilding } = sources.availability;
-  const { groupsCatchingUp } = node;
+  const { groupsCatchingUp, migrationNote } = node;
   const { id, version, revision, hasState, waitsFor, strangers, differingSettings } = node.cluster;
   const findings = {
     node: node.id,
@@ -100,6 +100,7 @@ export function nodeStatus(sources: StatusSources): NodeStatus {
     ...(unsafeUpdates.length === 0 ? {} : { unsafeUpdates }),
     ...(wideShare === 0 ? {} : { wideShare }),
     ...(groupsCatchingUp === 0 ? {} : { groupsCatchingUp }),
+    ...(migrationNote === undefined ? {} : { migration: migrationNote }),
     ...sources.logs,
   };
   const reasons = reasonsOf(findings, sources);
