@@ -19,7 +19,7 @@ import { backupCommand } from './cli/backup-command.ts';
 import { completionScript, SHELLS, type Shell } from './cli/completion.ts';
 import { exportCommand } from './cli/export-command.ts';
 import { importCommand } from './cli/import-command.ts';
-import { nodeCommand, rebalanceCommand, ringCommand } from './cli/node-commands.ts';
+import { nodeCommand, ringCommand } from './cli/node-commands.ts';
 import {
   addSeedOptions,
   configOption,
@@ -384,7 +384,6 @@ async function main(): Promise<void> {
     .addCommand(tuned(exportCommand()))
     .addCommand(nodeCommand())
     .addCommand(siteCommand())
-    .addCommand(rebalanceCommand())
     .addCommand(ringCommand())
     .addCommand(autoscaleCommand())
     .addCommand(podStopCommand())

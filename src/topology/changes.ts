@@ -251,6 +251,25 @@ export function removeDepartedReplicas(
   );
 }
 
+/**
+ * Returns true if the change in progress is a rebalance that must make way for a request. No operator asks for a rebalance, and it
+ * may copy for hours, so it must not delay a join, or the repair after a removal.
+ */
+export function mustYield({ phase, change }: Topology, { kind }: TopologyRequest): boolean {
+  const exempt: readonly TopologyRequest['kind'][] = ['rebalance', 'address', 'cancel', 'force'];
+  return phase !== 'steady' && change?.kind === 'rebalance' && !exempt.includes(kind);
+}
+
+/**
+ * Returns the epoch to which a request applies. That is the given one, or else the next, which cancels a rebalance. A rebalance
+ * whose new replicas may have served is not cancelled, because it has almost ended.
+ */
+export function baseOf(topology: Topology, request: TopologyRequest): Topology {
+  return mustYield(topology, request) && !mayFollowSwitch(topology)
+    ? cancelChange(topology).topology
+    : topology;
+}
+
 /** Returns true if this is the first epoch, and its table, which no release may change, fails to follow unequal weights. */
 export function needsFirstRebalance({ epoch, members, read }: Topology): boolean {
   return epoch === 1 && members.some(({ weight }) => weight !== members[0]!.weight) && !isProportional(read);

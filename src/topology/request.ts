@@ -26,7 +26,7 @@ export type TopologyRequest =
    * first site.
    */
   | { readonly kind: 'site'; readonly name: string; readonly role: SiteRole }
-  /** Makes the table compact and proportional. Succeeds without a change if it is both. */
+  /** Makes the table compact and proportional. Succeeds without a change if it is both. Only the nodes themselves request it. */
   | { readonly kind: 'rebalance' }
   /** Cancels the change in progress, as long as it has not finished copying. */
   | { readonly kind: 'cancel' }

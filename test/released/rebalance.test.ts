@@ -1,4 +1,4 @@
-/** A cluster of 0.3.0 that never changed its members keeps its ring through the upgrade, until the operator converts it. */
+/** A cluster of 0.3.0 that never changed its members keeps its ring through the upgrade, and then compacts it by itself. */
 
 import assert from 'node:assert/strict';
 import { rmSync } from 'node:fs';
@@ -6,16 +6,18 @@ import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import type { ListsJson } from '../../src/http/api/topology-json.ts';
 import { DURE, run } from '../support/process.ts';
+import { delay } from '../support/wait.ts';
 import { installReleased, THIRD_RELEASE } from './package.ts';
 import { temporaryNodes } from './stored.ts';
 
 const keys = Array.from({ length: 60 }, (_, at) => `key:${at}`);
+const counters = Array.from({ length: 12 }, (_, at) => `counter:${at}`);
 
 describe('four nodes of 0.3.0 with two replicas', () => {
   const names = ['n1', 'n2', 'n3', 'n4'];
   const { directory, nodes } = temporaryNodes({ nodes: names, settings: { replicas: 2 } });
   /** Returns the placement, without the leaders, which change by themselves. */
-  async function listsOf(name: string): Promise<unknown> {
+  async function listsOf(name: string): Promise<ListsJson> {
     const response = await fetch(nodes.url(name, '/v1/topology?lists=true'));
     const { leaders, ...placement } = ((await response.json()) as { lists: ListsJson }).lists;
     return placement;
@@ -27,16 +29,9 @@ describe('four nodes of 0.3.0 with two replicas', () => {
       for (const key of keys) assert.equal(await nodes.ask(name, 'GET', key), key);
   }
 
-  async function rebalance(...flags: readonly string[]): Promise<string> {
-    const { code, stdout, stderr } = await run([
-      ...DURE,
-      'rebalance',
-      ...flags,
-      '--node',
-      `127.0.0.1:${nodes.httpPort('n1')}`,
-    ]);
-    assert.equal(code, 0, stdout + stderr);
-    return stdout;
+  async function setCount(): Promise<number> {
+    const { read } = await listsOf('n2');
+    return new Set(read.map((list) => list.toSorted().join())).size;
   }
 
   it('keep their ring, although a node with an empty disk starts first', async () => {
@@ -61,13 +56,28 @@ describe('four nodes of 0.3.0 with two replicas', () => {
     for (const name of names) assert.deepEqual(await listsOf(name), lists);
   });
 
-  it('convert their ring with dure rebalance, and a second run changes nothing', async () => {
-    assert.match(
-      await rebalance('--plan'),
-      /copies of partitions would move[\s\S]*There would be 4 replica sets, not 6\./,
-    );
-    assert.match(await rebalance(), /rebalance: done/);
+  it('compact their ring by themselves, and lose no write that they take meanwhile', async () => {
+    const { stdout } = await run([...DURE, 'status', '--node', `127.0.0.1:${nodes.httpPort('n1')}`]);
+    assert.match(stdout.replace(/\s+/g, ' '), /The cluster compacts it by itself once/);
+    assert.equal(await setCount(), 6);
+    let rounds = 0;
+    let isDone = false;
+    const compacted = nodes.processes
+      .get('n2')!
+      .waitForOutput(/ring-compacted/, 120_000)
+      .finally(() => {
+        isDone = true;
+      });
+    const increment = async (): Promise<void> => {
+      while (!isDone) {
+        rounds++;
+        for (const key of counters) assert.equal(await nodes.ask('n2', 'INCR', key), String(rounds));
+        await delay(50);
+      }
+    };
+    await Promise.all([compacted, increment()]);
+    assert.equal(await setCount(), 4);
     await assertKeys();
-    assert.match(await rebalance(), /already has few replica sets; nothing was changed/);
+    for (const key of counters) assert.equal(await nodes.ask('n3', 'GET', key), String(rounds));
   });
 });

@@ -47,7 +47,6 @@ export const plain: readonly Sample[] = [
   { operation: 'replaceNode', path: '/v1/nodes/n2/replace', sent: post({ member: joiningMember }) },
   { operation: 'weighNode', path: '/v1/nodes/n2/weight', sent: { ...post({ weight: 2 }), method: 'PUT' } },
   { operation: 'cancelChange', path: '/v1/topology/cancel', sent: { method: 'POST' } },
-  { operation: 'rebalance', path: '/v1/topology/rebalance', sent: { method: 'POST' } },
   { operation: 'changeSite', path: '/v1/topology/sites', sent: post({ name: 'eu', role: 'full' }) },
   { operation: 'forceTopology', path: '/v1/topology/force', sent: post({ gone: ['n2', 'n3'] }) },
 ];

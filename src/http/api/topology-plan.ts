@@ -7,7 +7,7 @@ import type { TopologyRequest } from '../../node/api/api.ts';
 import { isLinearizablePolicy } from '../../policy/policy.ts';
 import { setCountOf } from '../../ring/placement.ts';
 import type { Shares, Table } from '../../ring/table.ts';
-import { advanceEpoch, applyRequest } from '../../topology/changes.ts';
+import { advanceEpoch, applyRequest, baseOf } from '../../topology/changes.ts';
 import type { RemovalContext } from '../../topology/removal-check.ts';
 import type { UserNode } from './user-node.ts';
 
@@ -53,7 +53,7 @@ function removalContextOf(node: UserNode): RemovalContext {
 
 /** @throws CodedError if the real change would be rejected */
 export function planOf(node: UserNode, request: TopologyRequest): TopologyPlan {
-  const { topology } = node;
+  const topology = baseOf(node.topology, request);
   const { topology: first, warnings } = applyRequest(
     topology,
     request,

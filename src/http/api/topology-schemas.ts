@@ -315,15 +315,6 @@ export function topologyPaths(problems: Problems, coordinatorErrors: readonly Pr
         'Send this to one node only. Data that only the lost members held is lost.',
       ),
     },
-    '/v1/topology/rebalance': {
-      post: changeOperation(
-        'rebalance',
-        'Move the data onto few replica sets, in proportion to the weights',
-        errorResponses,
-        undefined,
-        'For a ring that an earlier release has computed, or the first ring of unequal zones or machines. Nothing changes if the ring is compact and proportional.',
-      ),
-    },
     '/v1/topology/sites': {
       post: changeOperation(
         'changeSite',

@@ -74,7 +74,6 @@ const changes: readonly (readonly [
   ],
   ['post', '/topology/cancel', (request) => ({ kind: 'cancel', ...parseBody(EMPTY_BODY, request) })],
   ['post', '/topology/sites', (request) => ({ kind: 'site', ...parseBody(SITE, request) })],
-  ['post', '/topology/rebalance', (request) => ({ kind: 'rebalance', ...parseBody(EMPTY_BODY, request) })],
   ['post', '/topology/force', (request) => ({ kind: 'force', ...parseBody(FORCE, request) })],
 ];
 

@@ -51,7 +51,6 @@ export type NodeCommand =
   | { readonly kind: 'weight'; readonly id: string; readonly weight: number }
   | { readonly kind: 'site'; readonly name: string; readonly role: SiteRole }
   | { readonly kind: 'lost-site'; readonly name: string; readonly force: boolean }
-  | { readonly kind: 'rebalance' }
   | { readonly kind: 'cancel' };
 
 const pollTimeoutMs = 2000;
@@ -88,11 +87,7 @@ export async function runNodeChange(command: NodeCommand, options: NodeCommandOp
   const isNoOp =
     command.kind !== 'cancel' && phase === 'steady' && change?.id === snapshot.answers[0]?.change?.id;
   if (isNoOp && !options.json) {
-    const state =
-      command.kind === 'rebalance'
-        ? 'The cluster is balanced, and already has few replica sets'
-        : 'Already in that state';
-    process.stdout.write(`${state}; nothing was changed. Epoch ${epoch}.\n`);
+    process.stdout.write(`Already in that state; nothing was changed. Epoch ${epoch}.\n`);
     return 0;
   }
   if (options.noWait || isNoOp) {
@@ -164,9 +159,8 @@ function callOf(command: Exclude<NodeCommand, { kind: 'lost-site' }>): NodeCall 
       return { path: path(command.id, 'weight'), method: 'PUT', body: { weight: command.weight } };
     case 'site':
       return { path: '/v1/topology/sites', method: 'POST', body: { name: command.name, role: command.role } };
-    case 'rebalance':
     case 'cancel':
-      return { path: `/v1/topology/${command.kind}`, method: 'POST' };
+      return { path: '/v1/topology/cancel', method: 'POST' };
   }
 }
 

@@ -1,4 +1,4 @@
-/** Defines `dure node …`, `dure rebalance` and `dure ring`, and validates their arguments before any node is contacted. */
+/** Defines `dure node …` and `dure ring`, and validates their arguments before any node is contacted. */
 
 import { createInterface } from 'node:readline/promises';
 import { Command } from 'commander';
@@ -270,14 +270,6 @@ function cancelCommand(): Command {
     'cancel',
     'cancel the membership change in progress, while its data is still being copied',
   ).action((options: ParsedOptions) => change({ kind: 'cancel' }, options));
-}
-
-/** Converts the ring of an earlier release. See docs/operating/upgrading.md. */
-export function rebalanceCommand(): Command {
-  return changeCommand(
-    'rebalance',
-    'move the data onto few replica sets, in proportion to the weights',
-  ).action((options: ParsedOptions) => change({ kind: 'rebalance' }, options));
 }
 
 export function ringCommand(): Command {

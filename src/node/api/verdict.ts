@@ -387,7 +387,7 @@ function describeChange({ kind, nodes, gone, cancelled }: ChangeStatus): string 
     weight: 'weight change',
     replace: 'replacement',
     site: 'site change',
-    rebalance: 'rebalance',
+    rebalance: 'automatic rebalance',
   };
   const subjects = kind === 'remove' || kind === 'replace' ? gone : nodes;
   const by = kind === 'replace' ? ` by ${nodes.join(', ')}` : '';

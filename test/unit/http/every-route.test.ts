@@ -34,7 +34,6 @@ const commands: Readonly<Record<string, string>> = {
   replaceNode: membershipCommand,
   weighNode: membershipCommand,
   cancelChange: membershipCommand,
-  rebalance: membershipCommand,
   changeSite: membershipCommand,
   forceTopology: membershipCommand,
   drainNode: 'shutdown',
@@ -45,7 +44,6 @@ const planned: ReadonlySet<string> = new Set([
   'joinNode',
   'leaveNode',
   'weighNode',
-  'rebalance',
   'setPolicy',
   'unsetPolicy',
 ]);

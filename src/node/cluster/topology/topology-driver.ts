@@ -17,9 +17,11 @@ import type { NodeId } from '../../../ports/transport.ts';
 import {
   advanceEpoch,
   applyRequest,
+  baseOf,
   isReturningFromSwitch,
   mayFollowSwitch,
   mustRollBack,
+  mustYield,
   needsFirstRebalance,
   removeDepartedReplicas,
   type Transition,
@@ -67,6 +69,8 @@ export interface DriverActions {
 /** The result of applying a request to a topology, cached because replica placement is expensive. */
 interface Draft {
   readonly of: Topology;
+  /** See `baseOf`. If it differs from `of`, it is proposed first. */
+  readonly base: Topology;
   readonly transition: Transition;
 }
 
@@ -76,7 +80,7 @@ interface QueuedChange {
   readonly changeId: number;
   readonly wall: number;
   readonly deadline: number;
-  readonly confirmUntil: number;
+  confirmUntil: number;
   warnings: readonly string[];
   /** The cached transition, and the topology from which it was computed. */
   draft: Draft | undefined;
@@ -195,32 +199,49 @@ export class TopologyDriver {
     const { topology } = this.#context;
     try {
       if (queued.draft?.of !== topology) {
+        const base = baseOf(topology, queued.request);
         const transition = applyRequest(
-          topology,
+          base,
           queued.request,
           queued.changeId,
           queued.wall,
           this.#actions.removalContext(),
         );
-        queued.draft = { of: topology, transition };
+        queued.draft = { of: topology, base, transition };
       }
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
       // An earlier proposal of this request may have been chosen. `applyRequest` then rejects the request because of
       // the change that it began itself, and the operator would get an error for a change that is under way.
       if (topology.change?.id === queued.changeId) this.#succeed(queued);
-      else this.#answer(queued, error);
+      else if (!this.#awaitsRebalance(queued, error, now)) this.#answer(queued, error);
       return;
     }
+    const { base } = queued.draft;
     const { topology: next } = queued.draft.transition;
-    if (next === topology || topology.change?.id === queued.changeId) {
+    if (next === base || topology.change?.id === queued.changeId) {
       this.#succeed(queued);
       return;
     }
     queued.warnings = queued.draft.transition.warnings;
     if (!this.#areGoneMembersDown(queued, next, now)) return;
     if (queued.request.kind === 'force') this.#force(queued, next, now);
+    // The request is valid, so the rebalance is cancelled for it. Like any return to the former replica sets, that need not wait
+    // until all members know the current epoch. The request stays queued, and is applied again to the new epoch.
+    else if (base !== topology) this.#propose(base, queued.deadline, undefined);
     else if (this.#mayBegin(queued, next, now)) this.#propose(next, queued.deadline, queued);
+  }
+
+  /**
+   * Returns true if a request stays queued for the end of a rebalance that can no longer be cancelled. It waits only while enough
+   * time remains for the members to confirm the epoch that follows.
+   */
+  #awaitsRebalance(queued: QueuedChange, error: CodedError, now: number): boolean {
+    const { topology } = this.#context;
+    if (error.code !== 'unavailable' || topology.phase !== 'switch' || !mustYield(topology, queued.request))
+      return false;
+    queued.confirmUntil = now + confirmWaitMs;
+    return queued.confirmUntil < queued.deadline;
   }
 
   /**
@@ -367,7 +388,7 @@ export class TopologyDriver {
     return isUrgent && doAllKnowEpoch(this.#context);
   }
 
-  /** A new cluster has no data to move yet. An upgraded one keeps its table until the operator changes it. */
+  /** A new cluster has no data to move yet. An upgraded one gets its shares with its next change. */
   get #isFirstRebalanceDue(): boolean {
     const { topology } = this.#context;
     if (topology.epoch > 1 || !this.#actions.isNewCluster()) return false;
