@@ -71,7 +71,7 @@ describe('four nodes of 0.3.0 with two replicas', () => {
     const increment = async (): Promise<void> => {
       while (!isDone) {
         rounds++;
-        for (const key of counters) assert.equal(await nodes.ask('n2', 'INCR', key), String(rounds));
+        for (const key of counters) assert.equal(await nodes.ask('n2', 'INCR', key), `(integer) ${rounds}`);
         await delay(50);
       }
     };
