@@ -9,10 +9,10 @@ import { readdirSync, rmSync, statfsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { SecureRandom } from '../../src/adapters/random.ts';
 import { DiskStorage } from '../../src/adapters/storage/disk-storage.ts';
-import { convert } from '../../src/adapters/storage/leveldb/convert.ts';
-import { LevelDbReader } from '../../src/adapters/storage/leveldb/database.ts';
 import type { CodedError } from '../../src/base/errors.ts';
 import { Prng } from '../../src/base/prng.ts';
+import { convert } from '../../src/migrate/format-1/convert.ts';
+import { LevelDbReader } from '../../src/migrate/format-1/database.ts';
 import { makeLevelDb } from './leveldb.ts';
 
 const directory = process.argv[2]!;

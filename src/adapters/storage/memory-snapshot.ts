@@ -7,7 +7,7 @@ import type { ByteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import { countBelow } from '../../engine/ordered-keys.ts';
 import type { RangeQuery, StorageEntry, StorageSnapshot } from '../../ports/storage.ts';
-import { groupOf, type OrderedRows, readRange } from './key-groups.ts';
+import { groupOf, type OrderedRows, readRange } from './key-buckets.ts';
 
 export class MemorySnapshot implements StorageSnapshot, OrderedRows {
   /** The memory that the pre-images use. */

@@ -24,7 +24,7 @@ import type {
   StorageWrite,
 } from '../../ports/storage.ts';
 import { ByteArena } from './byte-arena.ts';
-import { groupOf, type KeyExists, KeyGroup, type OrderedRows, readRange } from './key-groups.ts';
+import { groupOf, type KeyExists, KeyGroup, type OrderedRows, readRange } from './key-buckets.ts';
 import { MemorySnapshot } from './memory-snapshot.ts';
 import { ROW_TOUCHED, ROW_WORDS, RowTable } from './row-table.ts';
 

@@ -11,8 +11,8 @@
 
 import { existsSync } from 'node:fs';
 import { storeDirectory } from '../../adapters/storage/disk-storage.ts';
-import { hasLevelDb } from '../../adapters/storage/leveldb/database.ts';
 import { httpAddresses } from '../../base/address.ts';
+import { hasLevelDb } from '../../migrate/format-1/database.ts';
 import { identityKey } from '../../node/cluster/identity/identity.ts';
 import { NO_CLUSTER, storedAffiliation } from '../../node/cluster/state/state-store.ts';
 import { storedTopology } from '../../node/cluster/topology/topology-storage.ts';

@@ -11,18 +11,18 @@ import { join } from 'node:path';
 import { isKey } from '../../adapters/storage/counted-rows.ts';
 import { DiskStorage, storeDirectory } from '../../adapters/storage/disk-storage.ts';
 import { syncPath } from '../../adapters/storage/durable-file.ts';
-import { convert } from '../../adapters/storage/leveldb/convert.ts';
-import {
-  hasLevelDb,
-  LEVELDB_FILES,
-  LevelDbReader,
-  levelDbDirectory,
-} from '../../adapters/storage/leveldb/database.ts';
 import { readLoss, writeLoss } from '../../adapters/storage/loss-marker.ts';
 import { MemoryStorage } from '../../adapters/storage/memory-storage.ts';
 import { makePrivateDirectory, restrictDataDirectory } from '../../adapters/storage/private-files.ts';
 import { CodedError } from '../../base/errors.ts';
 import { SPACE_POLICY_DEFAULT } from '../../engine/compaction-policy.ts';
+import { convert } from '../../migrate/format-1/convert.ts';
+import {
+  hasLevelDb,
+  LEVELDB_FILES,
+  LevelDbReader,
+  levelDbDirectory,
+} from '../../migrate/format-1/database.ts';
 import type { Log } from '../../ports/log.ts';
 import type { Random } from '../../ports/random.ts';
 import type { Storage } from '../../ports/storage.ts';

@@ -9,9 +9,9 @@
 import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import type { ClassicLevel, Iterator } from 'classic-level';
-import { type ByteString, byteString, readU48 } from '../../../base/bytes.ts';
-import { CodedError } from '../../../base/errors.ts';
-import type { StorageEntry } from '../../../ports/storage.ts';
+import { type ByteString, byteString, readU48 } from '../../base/bytes.ts';
+import { CodedError } from '../../base/errors.ts';
+import type { StorageEntry } from '../../ports/storage.ts';
 import { readDurableSequence } from './durable-sequence.ts';
 import { scanLogs } from './log-scan.ts';
 

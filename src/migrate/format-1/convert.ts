@@ -9,18 +9,18 @@
 
 import { existsSync, readdirSync, renameSync, rmSync, statfsSync, statSync } from 'node:fs';
 import { join } from 'node:path';
-import { CodedError } from '../../../base/errors.ts';
-import { bulkLoad } from '../../../engine/bulk-load.ts';
-import type { IsCounted } from '../../../engine/flush.ts';
-import type { Task } from '../../../engine/task.ts';
-import type { Log } from '../../../ports/log.ts';
-import type { Random } from '../../../ports/random.ts';
-import { blockCompression } from '../block-compression.ts';
-import { DirectoryDisk } from '../disk-directory.ts';
-import { storeDirectory } from '../disk-storage.ts';
-import { syncPath } from '../durable-file.ts';
-import { writeLoss } from '../loss-marker.ts';
-import { makePrivateDirectory } from '../private-files.ts';
+import { blockCompression } from '../../adapters/storage/block-compression.ts';
+import { DirectoryDisk } from '../../adapters/storage/disk-directory.ts';
+import { storeDirectory } from '../../adapters/storage/disk-storage.ts';
+import { syncPath } from '../../adapters/storage/durable-file.ts';
+import { writeLoss } from '../../adapters/storage/loss-marker.ts';
+import { makePrivateDirectory } from '../../adapters/storage/private-files.ts';
+import { CodedError } from '../../base/errors.ts';
+import { bulkLoad } from '../../engine/bulk-load.ts';
+import type { IsCounted } from '../../engine/flush.ts';
+import type { Task } from '../../engine/task.ts';
+import type { Log } from '../../ports/log.ts';
+import type { Random } from '../../ports/random.ts';
 import { LEVELDB_FILES, type LevelDbReader, levelDbDirectory } from './database.ts';
 
 export interface ConvertOptions {

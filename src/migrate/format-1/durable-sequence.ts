@@ -4,8 +4,8 @@
  */
 
 import { readFileSync } from 'node:fs';
-import { readU32, readU48 } from '../../../base/bytes.ts';
-import { crc32Short } from '../../../base/crc32.ts';
+import { readU32, readU48 } from '../../base/bytes.ts';
+import { crc32Short } from '../../base/crc32.ts';
 
 const magic = 0x4453_5131; // 'DSQ1'
 const recordBytes = 16;
