@@ -12,13 +12,12 @@ import { join } from 'node:path';
 import { SecureRandom } from '../../adapters/random.ts';
 import { DiskStorage, storeDirectory } from '../../adapters/storage/disk-storage.ts';
 import { promised } from '../../http/promised.ts';
-import { LevelDbReader, levelDbDirectory } from '../../migrate/format-1/database.ts';
+import { type DataDirectory, databasePathOf, openUnconverted } from '../../migrate/migrate.ts';
 import { storedTopology } from '../../node/cluster/topology/topology-storage.ts';
 import { LOG_SILENT } from '../../ports/log.ts';
 import type { Topology } from '../../topology/topology.ts';
 import { departureOf } from '../process/departure.ts';
-import { readMembersFile } from '../process/identity-file.ts';
-import { isOfEarlierRelease } from '../process/open-storage.ts';
+import { readIdentity, readMembersFile } from '../process/identity-file.ts';
 import type { Output } from './output.ts';
 
 export interface PodStartOptions {
@@ -35,10 +34,10 @@ export async function emptyIfLeft({ id, dataDir }: PodStartOptions, out: Output)
     // The members file settles most cases without opening the database.
     const membersFile = readMembersFile({ dataDir });
     if (membersFile === undefined || membersFile.members.some((member) => member.id === id)) return false;
-    const topology = await topologyIn(dataDir);
+    const directory = { dataDir, format: readIdentity({ dataDir })?.format };
+    const topology = await topologyIn(directory);
     if (topology === undefined || departureOf(topology, id)?.kind !== 'left') return false;
-    const database = isOfEarlierRelease({ dataDir }) ? levelDbDirectory(dataDir) : storeDirectory(dataDir);
-    renameSync(database, left);
+    renameSync(databasePathOf(directory), left);
   }
   // `lost+found` belongs to the file system.
   const others = readdirSync(dataDir).filter((name) => name !== 'left' && name !== 'lost+found');
@@ -47,9 +46,10 @@ export async function emptyIfLeft({ id, dataDir }: PodStartOptions, out: Output)
   return true;
 }
 
-async function topologyIn(dataDir: string): Promise<Topology | undefined> {
-  if (isOfEarlierRelease({ dataDir })) {
-    const database = await LevelDbReader.open(dataDir);
+async function topologyIn(directory: DataDirectory): Promise<Topology | undefined> {
+  const { dataDir } = directory;
+  const database = await openUnconverted(directory);
+  if (database !== undefined) {
     try {
       return storedTopology(database).topology;
     } finally {

@@ -19,7 +19,7 @@ import type { ByteString } from '../../base/bytes.ts';
 import { verifiedBody, withChecksum } from '../../base/checksummed-record.ts';
 import { CodedError } from '../../base/errors.ts';
 import { promised } from '../../http/promised.ts';
-import type { SealDirectory } from '../../migrate/online/format-2/upgrade.ts';
+import type { SealDirectory } from '../../migrate/migrate.ts';
 import type { ClusterId } from '../../ports/cluster-check.ts';
 import type { Log } from '../../ports/log.ts';
 import type { Storage } from '../../ports/storage.ts';
@@ -33,7 +33,7 @@ import { VERSION } from '../version.ts';
  * writes something its predecessor would misread increments it, reads both formats, and stores the new number
  * before it writes anything of that kind. A directory with a later format is not opened.
  *
- * In format 1, rows are in a LevelDB database (`open-storage.ts` converts it). In format 4, the WAL may hold references
+ * In format 1, rows are in a LevelDB database (`src/migrate/` converts it). In format 4, the WAL may hold references
  * (`src/engine/wal-format.ts`), and strings may be chunked (`src/rows/chunked-string.ts`). In format 5, the database holds
  * the cluster state, which release 0.5.0 would ignore, and so honour revoked permissions.
  */

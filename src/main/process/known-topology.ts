@@ -9,10 +9,8 @@
  * | none | otherwise | the bootstrap topology, or a later one from another member |
  */
 
-import { existsSync } from 'node:fs';
-import { storeDirectory } from '../../adapters/storage/disk-storage.ts';
 import { httpAddresses } from '../../base/address.ts';
-import { hasLevelDb } from '../../migrate/format-1/database.ts';
+import { hasDatabase } from '../../migrate/migrate.ts';
 import { identityKey } from '../../node/cluster/identity/identity.ts';
 import { NO_CLUSTER, storedAffiliation } from '../../node/cluster/state/state-store.ts';
 import { storedTopology } from '../../node/cluster/topology/topology-storage.ts';
@@ -210,8 +208,7 @@ export function checkIdentity(config: NodeConfig): void {
   const found = readIdentity(config);
   if (found === undefined) {
     // The database holds a copy of the identity, but the memory engine would not open it.
-    const hasDatabase = existsSync(storeDirectory(config.dataDir)) || hasLevelDb(config.dataDir);
-    if (config.storage.engine !== 'memory' || !hasDatabase) return;
+    if (config.storage.engine !== 'memory' || !hasDatabase(config.dataDir)) return;
     throw identityMismatchError(config, ['there is a database, and storage.engine is now "memory"']);
   }
   if (!(found.format <= DATA_FORMAT)) throw laterFormatError(config, found.format);

@@ -6,23 +6,16 @@
  * acknowledged writes, until the operator accepts the loss.
  */
 
-import { existsSync, readdirSync, renameSync } from 'node:fs';
-import { join } from 'node:path';
+import { existsSync, renameSync } from 'node:fs';
+import { basename, join } from 'node:path';
 import { isKey } from '../../adapters/storage/counted-rows.ts';
 import { DiskStorage, storeDirectory } from '../../adapters/storage/disk-storage.ts';
 import { syncPath } from '../../adapters/storage/durable-file.ts';
 import { readLoss, writeLoss } from '../../adapters/storage/loss-marker.ts';
 import { MemoryStorage } from '../../adapters/storage/memory-storage.ts';
-import { makePrivateDirectory, restrictDataDirectory } from '../../adapters/storage/private-files.ts';
-import { CodedError } from '../../base/errors.ts';
+import { makePrivateDirectory } from '../../adapters/storage/private-files.ts';
 import { SPACE_POLICY_DEFAULT } from '../../engine/compaction-policy.ts';
-import { convert } from '../../migrate/format-1/convert.ts';
-import {
-  hasLevelDb,
-  LEVELDB_FILES,
-  LevelDbReader,
-  levelDbDirectory,
-} from '../../migrate/format-1/database.ts';
+import { databasePathsOf, migrateDirectory } from '../../migrate/migrate.ts';
 import type { Log } from '../../ports/log.ts';
 import type { Random } from '../../ports/random.ts';
 import type { Storage } from '../../ports/storage.ts';
@@ -47,7 +40,7 @@ export async function openStorage(options: OpenStorageOptions): Promise<Storage>
   const { config, random, log, isReplicated, acceptLoss, onFail } = options;
   if (config.storage.engine === 'memory')
     return new MemoryStorage({ random, snapshotBytesMax: config.memoryBudgetBytes / 4 });
-  await convertIfEarlier(options);
+  await migrate(options);
   recordLossIfMissing(config);
   const { durability, syncIntervalMs, cacheBytes, writeBufferBytes, hotBytesMax } = config.storage;
   const storage: DiskStorage = new DiskStorage(config.dataDir, {
@@ -74,37 +67,11 @@ export async function openStorage(options: OpenStorageOptions): Promise<Storage>
   return storage;
 }
 
-/** Returns true if a directory's rows are still in the LevelDB database of format 1. */
-export function isOfEarlierRelease(config: Pick<NodeConfig, 'dataDir'>): boolean {
-  const format = readIdentity(config)?.format;
-  const isConverted = format === undefined && existsSync(storeDirectory(config.dataDir));
-  return !isConverted && (format ?? 1) === 1 && hasLevelDb(config.dataDir);
-}
-
-async function convertIfEarlier(options: OpenStorageOptions): Promise<void> {
-  const { config, random, log, isReplicated, acceptLoss } = options;
-  const { dataDir } = config;
-  if (isOfEarlierRelease(config)) {
-    const store = storeDirectory(dataDir);
-    // A store is stale here: the earlier release has run since, or the last conversion stopped before writing
-    // the format.
-    if (existsSync(store)) renameSync(store, `${store}-before-${timestamp()}`);
-    const database = await LevelDbReader.open(dataDir);
-    try {
-      const recorded = readLoss(dataDir);
-      const loss = database.loss ?? (recorded?.isCertain === true ? recorded.description : undefined);
-      if (loss !== undefined && !isReplicated && !acceptLoss) throw lossError(config, loss);
-      await convert({ dataDir, database, random, log, isCounted: isKey, acceptLoss });
-    } catch (error) {
-      const isDamaged = error instanceof CodedError && error.code === 'corrupt';
-      throw isDamaged && !isReplicated ? lossError(config, error.message) : error;
-    } finally {
-      await database.close();
-      // LevelDB creates files with its own permissions when it opens a database.
-      restrictDataDirectory(dataDir);
-    }
-  }
+async function migrate({ config, ...options }: OpenStorageOptions): Promise<void> {
   const identity = readIdentity(config);
+  const { dataDir } = config;
+  const loss = await migrateDirectory({ ...options, dataDir, format: identity?.format, isCounted: isKey });
+  if (loss !== undefined) throw lossError(config, loss);
   if (identity?.format === 1) writeIdentity(config, { ...identity, format: SLOT_RECORDS_FORMAT });
 }
 
@@ -115,22 +82,14 @@ function recordLossIfMissing({ dataDir }: NodeConfig): void {
     writeLoss(dataDir, { isCertain: true, description: 'the store directory was missing' });
 }
 
-function timestamp(): string {
-  return new Date().toISOString().replace(/[:.]/g, '-');
-}
-
 /** Moves an unusable database aside, so that an empty one can take its place. */
 export function quarantine({ dataDir }: NodeConfig, log: Log, damage: string): void {
-  const quarantineDir = join(dataDir, `damaged-${timestamp()}`);
+  const quarantineDir = join(dataDir, `damaged-${new Date().toISOString().replace(/[:.]/g, '-')}`);
   makePrivateDirectory(quarantineDir);
   // Record the loss first: a crash halfway must not leave a directory that looks new.
   writeLoss(dataDir, { isCertain: true, description: damage });
-  const names = readdirSync(dataDir);
-  for (const path of [storeDirectory(dataDir), levelDbDirectory(dataDir)]) {
-    if (existsSync(path)) renameSync(path, join(quarantineDir, path.slice(dataDir.length + 1)));
-  }
-  for (const name of LEVELDB_FILES)
-    if (names.includes(name)) renameSync(join(dataDir, name), join(quarantineDir, name));
+  for (const path of databasePathsOf(dataDir))
+    if (existsSync(path)) renameSync(path, join(quarantineDir, basename(path)));
   syncPath(quarantineDir);
   log.write('alarm', 'storage-quarantined', {
     damage,

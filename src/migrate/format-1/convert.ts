@@ -7,10 +7,10 @@
  * complete.
  */
 
-import { existsSync, readdirSync, renameSync, rmSync, statfsSync, statSync } from 'node:fs';
+import { existsSync, readdirSync, renameSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { blockCompression } from '../../adapters/storage/block-compression.ts';
-import { DirectoryDisk } from '../../adapters/storage/disk-directory.ts';
+import { DirectoryDisk, freeBytesOf } from '../../adapters/storage/disk-directory.ts';
 import { storeDirectory } from '../../adapters/storage/disk-storage.ts';
 import { syncPath } from '../../adapters/storage/durable-file.ts';
 import { writeLoss } from '../../adapters/storage/loss-marker.ts';
@@ -54,13 +54,9 @@ export async function convert(options: ConvertOptions): Promise<void> {
     if (name.startsWith(draftPrefix) && name !== draftName) rmSync(join(dataDir, name), { recursive: true });
   }
   const bytes = bytesOf(rows);
-  const bytesFree = (): number => {
-    const { bavail, bsize } = statfsSync(dataDir);
-    return bavail * bsize;
-  };
   const isResumed = existsSync(draft);
   makePrivateDirectory(draft);
-  if (bytesFree() + bytesOf(draft) < bytes) throw noSpace(rows, bytes, draft);
+  if (freeBytesOf(dataDir) + bytesOf(draft) < bytes) throw noSpace(rows, bytes, draft);
   const began = performance.now();
   let reportedAt = began;
   let percent = 0;
