@@ -24,7 +24,6 @@ import {
 } from '../client/subscription.ts';
 import { SystemClock } from '../src/adapters/clock.ts';
 import { DeduplicatingLog } from '../src/adapters/deduplicating-log.ts';
-import { withFormerEventNames } from '../src/adapters/former-event-names.ts';
 import { CodedError } from '../src/base/errors.ts';
 import { type NodeProcess, type NodeProcessOptions, startNode } from '../src/main/process/node-process.ts';
 import { StartError } from '../src/main/process/start-error.ts';
@@ -293,10 +292,7 @@ export async function createNodeWith<T>(
   }
   const { config, space, database, deadlineMs, callsMax, retryBudget, acceptStorageLoss } = resolved;
   const emitter = new Emitter<NodeEvents>();
-  const log = new DeduplicatingLog(
-    withFormerEventNames(new EventLog(resolved.log, emitter)),
-    new SystemClock(),
-  );
+  const log = new DeduplicatingLog(new EventLog(resolved.log, emitter), new SystemClock());
   let running: NodeProcess;
   try {
     running = await startNode(config, { log, acceptStorageLoss, isEmbedded: true, ...internals });

@@ -26,13 +26,10 @@ export interface PinoLogOptions {
 }
 
 export class PinoLog implements Log {
-  /** True if lines are formatted for a terminal, false for JSON. */
-  readonly isPretty: boolean;
   readonly #logger: Logger;
   readonly #stream: DestinationStream;
 
-  private constructor(logger: Logger, stream: DestinationStream, isPretty: boolean) {
-    this.isPretty = isPretty;
+  private constructor(logger: Logger, stream: DestinationStream) {
     this.#logger = logger;
     this.#stream = stream;
   }
@@ -56,7 +53,7 @@ export class PinoLog implements Log {
       },
       stream,
     );
-    return new PinoLog(logger, file, pretty);
+    return new PinoLog(logger, file);
   }
 
   write(level: LogLevel, event: string, fields: LogFields = {}): void {

@@ -285,26 +285,6 @@ export function isVersionRefusal(reason: string): boolean {
   return reason.startsWith(versionRefusal);
 }
 
-/** The protocol of release 0.4.0. Release 0.5.0 speaks it too, so a cluster can get from there to here without a stop. */
-const twoStepProtocol = 8;
-
-/** Returns the upgrade step for a peer of release 0.4.0 or earlier, by its latest protocol. */
-function upgradeAdvice(peer: NodeId, latest: number): string {
-  const stopAll = 'stop all nodes, and start them with the new release on the same data';
-  const [release, step] =
-    latest === twoStepProtocol
-      ? ['0.4.0', `upgrade all nodes to 0.5.0 first, or ${stopAll}`]
-      : ['0.3.0 or earlier', stopAll];
-  return `"${peer}" runs release ${release}, which cannot share a cluster with 0.6.0 or later; ${step} (docs/operating/upgrading.md)`;
-}
-
-/** The reason to log for a refusal that `peer` sent. An old node cannot know the upgrade path, so its advice is replaced. */
-export function explainRefusal(peer: NodeId, reason: string): string {
-  const latest = isVersionRefusal(reason) ? /(\d+);/.exec(reason) : null;
-  if (latest === null || Number(latest[1]) > twoStepProtocol) return reason;
-  return `${reason.slice(0, reason.indexOf(';'))}; ${upgradeAdvice(peer, Number(latest[1]))}`;
-}
-
 /** Maximum number of members listed in a refusal. */
 const namesMax = 8;
 
@@ -352,16 +332,9 @@ export function checkMembership(local: HandshakeIdentity, peer: NodeId): string 
 function checkVersion(local: HandshakeIdentity, hello: Hello): string | undefined {
   const { protocolVersion: latest, protocolVersionLeast: least } = local;
   if (hello.protocolVersion <= latest && hello.protocolVersion >= least) return undefined;
-  if (hello.protocolVersion <= twoStepProtocol && least > twoStepProtocol) {
-    // A node before 0.4.0 tries two versions. Both get the same reason, because only a new reason is logged as a warning.
-    const old =
-      hello.protocolVersion < twoStepProtocol ? `${twoStepProtocol - 1} or earlier` : twoStepProtocol;
-    const versions = `"${hello.nodeId}" speaks ${old}, "${local.nodeId}" speaks ${least} to ${latest}`;
-    return `${versionRefusal}: ${versions}; ${upgradeAdvice(hello.nodeId, hello.protocolVersion)}`;
-  }
   const theirs = `${versionRefusal}: "${hello.nodeId}" speaks ${hello.protocolVersion}, "${local.nodeId}" speaks`;
   if (least >= latest) return `${theirs} ${latest}; run the same release on both`;
-  return `${theirs} ${least} to ${latest}; run the same or consecutive releases on both`;
+  return `${theirs} ${least} to ${latest}; run the same or consecutive releases on both (docs/operating/upgrading.md)`;
 }
 
 function namesOf(ids: ReadonlySet<NodeId>): string {

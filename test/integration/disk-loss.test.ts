@@ -218,7 +218,6 @@ describe('lost and damaged disks', () => {
     });
     assert.equal(generation, 4);
     assert.match(started.stdout, /"event":"storage-quarantined"/);
-    assert.match(started.stdout, /"deprecatedBy":"storage-quarantined".*"event":"storage-set-aside"/);
     const quarantined = readdirSync(dataDir()).filter((name) => name.startsWith('damaged-'));
     assert.equal(quarantined.length, 1);
     assert.ok(existsSync(join(dataDir(), quarantined[0]!, 'store', 'manifest-0')));

@@ -25,7 +25,6 @@ import {
   checkWelcome,
   decodeHandshake,
   encodeHandshake,
-  explainRefusal,
   GREETING_VERSION,
   type Greeting,
   HANDSHAKE_BYTES_MAX,
@@ -370,7 +369,7 @@ export class OutboundConnection {
     // This node too must learn which cluster the peer belongs to.
     const own = greeting && admit(greeting.introduction, this.#version);
     if (!this.#owns(socket)) return;
-    this.#failWith(weightierRefusal(own, { reason: explainRefusal(peer, reason), isPending })!);
+    this.#failWith(weightierRefusal(own, { reason, isPending })!);
   }
 
   #failWith({ reason, isPending }: PeerRefusal): void {

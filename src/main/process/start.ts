@@ -2,7 +2,6 @@
 
 import { SystemClock } from '../../adapters/clock.ts';
 import { DeduplicatingLog } from '../../adapters/deduplicating-log.ts';
-import { withFormerEventNames } from '../../adapters/former-event-names.ts';
 import { PinoLog } from '../../adapters/pino-log.ts';
 import { fail } from '../cli/output.ts';
 import { formatProblems, loadConfig, type NodeConfig } from '../config/config.ts';
@@ -91,5 +90,5 @@ async function openLog(config: NodeConfig, isShared = false): Promise<Deduplicat
     isShared,
     ...(colors === undefined ? {} : { colors: colors !== '0' }),
   });
-  return new DeduplicatingLog(log.isPretty ? log : withFormerEventNames(log), new SystemClock());
+  return new DeduplicatingLog(log, new SystemClock());
 }

@@ -378,7 +378,7 @@ export interface StorageStatus {
   readonly stall?: StorageStall;
   /** Present if there is a size limit. */
   readonly limit?: SizeLimitStatus;
-  /** Omitted by the memory engine, and by nodes of release 0.1.0. */
+  /** Omitted by the memory engine. */
   readonly files?: FileStats;
 }
 
@@ -447,7 +447,7 @@ export interface GroupStatus {
   readonly leader: NodeId;
   /** The leader's ballot; 0 without one. */
   readonly ballot: number;
-  /** Omitted if it is not known, as under a leader of release 0.4.0. */
+  /** Omitted if it is not known. */
   readonly lastChange?: LeaderChange & { readonly ageMs: number };
   /** Only the leader reports them. */
   readonly followers?: readonly FollowerStatus[];
@@ -471,7 +471,7 @@ export interface WithoutMajorityStatus {
   readonly hasMorePrefixes: boolean;
 }
 
-/** The sections that describe the replicated logs. Nodes of release 0.4.0 and earlier omit them. */
+/** The sections that describe the replicated logs. */
 export interface LogsStatus {
   /** The groups that this node is a member of. */
   readonly groups?: readonly GroupStatus[];

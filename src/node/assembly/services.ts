@@ -119,7 +119,13 @@ export class Services {
   readonly #ports: NodePorts;
   readonly #lanes: Lanes;
 
-  constructor(options: MigratingOptions, ports: NodePorts, shared: SharedParts, lanes: Lanes, host: ServicesHost) {
+  constructor(
+    options: MigratingOptions,
+    ports: NodePorts,
+    shared: SharedParts,
+    lanes: Lanes,
+    host: ServicesHost,
+  ) {
     this.#ports = ports;
     this.#lanes = lanes;
     const { storage, clock, random, eventLoop } = ports;

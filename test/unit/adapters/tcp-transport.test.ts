@@ -420,28 +420,20 @@ describe('TcpTransport', () => {
     assert.deepEqual([later.handler.versions, b.handler.versions], [[10], [9, 10]]);
   });
 
-  for (const [protocolVersion, protocolVersionLeast, advice] of [
-    [7, 6, /"a" runs release 0\.3\.0 or earlier, [^;]*; stop all nodes/],
-    [8, 8, /"a" runs release 0\.4\.0, [^;]*; upgrade all nodes to 0\.5\.0 first, or stop all nodes/],
-  ] as const) {
-    it(`refuses a peer of protocol ${protocolVersion} in both directions, and logs the upgrade step`, async () => {
-      const members = [member('a', await freePort()), member('b', await freePort())];
-      const times = { redialRefusedMs: 20 };
-      const a = await endpoint('a', { members, protocolVersion, protocolVersionLeast, times });
-      const b = await endpoint('b', { members, times });
-      const refusals = (log: RecordingLog) => log.lines.filter(({ event }) => event === 'peer-refused');
-      await until(() => refusals(b.log).length > 10, 'both try again');
-      const warnings = () => refusals(b.log).filter(({ level }) => level === 'warn');
-      await until(() => warnings().length >= 2, 'b refuses a, and is refused by it');
-      assert.equal(warnings().length, 2);
-      for (const { fields } of warnings()) assert.match(String(fields.reason), advice);
-      await until(
-        () => refusals(a.log).some(({ fields }) => advice.test(String(fields.reason))),
-        'the older node logs the step too',
-      );
-      assert.deepEqual([a.handler.versions, b.handler.versions], [[], []]);
-    });
-  }
+  it('refuses a peer before the previous release in both directions, and warns once for each', async () => {
+    const [protocolVersion, protocolVersionLeast] = [8, 8];
+    const members = [member('a', await freePort()), member('b', await freePort())];
+    const times = { redialRefusedMs: 20 };
+    const a = await endpoint('a', { members, protocolVersion, protocolVersionLeast, times });
+    const b = await endpoint('b', { members, times });
+    const refusals = (log: RecordingLog) => log.lines.filter(({ event }) => event === 'peer-refused');
+    await until(() => refusals(b.log).length > 10, 'both try again');
+    const warnings = () => refusals(b.log).filter(({ level }) => level === 'warn');
+    await until(() => warnings().length >= 2, 'b refuses a, and is refused by it');
+    assert.equal(warnings().length, 2);
+    for (const { fields } of warnings()) assert.match(String(fields.reason), /wrong protocol version: /);
+    assert.deepEqual([a.handler.versions, b.handler.versions], [[], []]);
+  });
 
   it('refuses a non-member with the list of members, and warns only once', async () => {
     const members = [member('a', await freePort()), member('b', await freePort())];
