@@ -1,14 +1,31 @@
 /**
- * The order of a connection's requests. Those for one group form a linked list, and each names its predecessor to the leader.
- * Groups are numbered by epoch, so the requests of a later epoch wait until all earlier ones are answered.
+ * Keeps the pipelined requests of a connection in order. Its unanswered requests for one group form a linked list, and each
+ * attempt names its predecessor, which the leader executes first. Requests for different groups are not ordered.
+ *
+ * A new epoch may renumber the groups and move keys between them, so two requests for one key could end up in different lists.
+ * The requests of a later epoch therefore wait in `ConnectionOrder.later` until all earlier ones are answered.
  */
 
 import { assert } from '../../../base/assert.ts';
-import type { ConnectionOrder } from '../../api/connection-order.ts';
-import type { LogRequest } from './request.ts';
+import type { KeyedRequest } from './keyed-request.ts';
 
-/** Returns true if a request must wait for the requests of an earlier epoch. `takeLater` then returns it. */
-export function waitsForEpoch(request: LogRequest, epoch: number): boolean {
+/** A request with a place in its connection's order. `ClientRequest` implements it. */
+export interface QueuedRequest extends KeyedRequest {
+  /** The neighbors in the list. */
+  previous: QueuedRequest | undefined;
+  next: QueuedRequest | undefined;
+  /** The index of the list in `ConnectionOrder.latest`: the number of the group, or 0 for wide requests. It is -1 without a list. */
+  sequence: number;
+  /** True for a read once a later write of its list has entered the stream, and so may have been executed. */
+  isOvertaken: boolean;
+  /** Chooses the request's list, and appends the request to it. */
+  place(): void;
+  /** Like `dispatch`, but leaves the later requests waiting. */
+  dispatchAlone(): void;
+}
+
+/** Returns true if a request must wait for the requests of an earlier epoch. `leaveConnection` dispatches it after those. */
+export function waitsForEpoch(request: QueuedRequest, epoch: number): boolean {
   const { order } = request.options;
   if (order?.requests === 0) order.epoch = epoch;
   if (order === undefined || order.epoch === epoch) return false;
@@ -16,36 +33,66 @@ export function waitsForEpoch(request: LogRequest, epoch: number): boolean {
   return true;
 }
 
-/** Returns the requests that have waited for a new epoch, and have not expired meanwhile. */
-export function takeLater(order: ConnectionOrder, epoch: number): readonly LogRequest[] {
-  assert(order.requests === 0, 'all requests of the earlier epoch are answered');
-  order.epoch = epoch;
-  return (order.later.splice(0) as LogRequest[]).filter(({ phase }) => phase === 'waiting');
-}
-
-/** Makes a request the last in one of its connection's lists. */
-export function joinConnection(request: LogRequest, sequence: number): void {
+/** Appends a request to one of its connection's lists. */
+export function joinConnection(request: QueuedRequest, sequence: number): void {
   const { order } = request.options;
   if (order === undefined) return;
   assert(request.sequence < 0, 'a request joins one list');
   request.sequence = sequence;
-  request.previous = order.latest[sequence] as LogRequest | undefined;
+  request.previous = order.latest[sequence] as QueuedRequest | undefined;
   if (request.previous !== undefined) request.previous.next = request;
   order.latest[sequence] = request;
   order.requests++;
   if (!request.operation.isReadOnly) order.writes++;
 }
 
-/** Removes an answered request from its list. Returns its connection, if it was in one. */
-export function leaveConnection(request: LogRequest): ConnectionOrder | undefined {
-  const { previous, next, sequence } = request;
+/** Removes an answered request from its list, and lets the requests go on that were waiting for it. */
+export function leaveConnection(request: QueuedRequest): void {
+  const { previous, next, sequence, table } = request;
   const { order } = request.options;
-  if (order === undefined || sequence < 0) return undefined;
+  if (order === undefined || sequence < 0) return;
   if (previous !== undefined) previous.next = next;
   if (next !== undefined) next.previous = previous;
   else order.latest[sequence] = previous;
   request.previous = request.next = undefined;
   order.requests--;
   if (!request.operation.isReadOnly) order.writes--;
-  return order;
+  if (previous?.phase === 'returned') rerouteInOrder(previous);
+  if (next?.phase === 'waiting') table.retry(next);
+  if (order.requests > 0 || order.later.length === 0) return;
+  // The requests of the new epoch are dispatched at the end of the iteration. If one were dispatched and failed here, its
+  // callback could submit a new request, which would overtake the others.
+  order.epoch = table.environment.context.topology.epoch;
+  for (const later of order.later.splice(0) as QueuedRequest[]) {
+    if (later.phase !== 'waiting') continue;
+    later.place();
+    table.retry(later);
+  }
+}
+
+/** Takes the successors of a recalled request out of their stream, so that they do not run first. A write in doubt must stay. */
+export function recallSuccessors(request: QueuedRequest): void {
+  for (let { next } = request; next?.isInStream && !next.isInDoubt; { next } = next) {
+    next.take('waiting');
+    request.table.watch(next);
+  }
+}
+
+/**
+ * Routes a request again, without letting the later ones of its connection overtake it.
+ *
+ * A leader that has returned a request also returns every request that names it as its predecessor. But the leader forgets a
+ * request once the stream reports it as answered, and could then execute a successor ahead of it. So a returned request stays in
+ * its stream, in the phase `returned`, until no successor is left there. All returned requests then leave together, and the
+ * first of them is dispatched.
+ */
+export function rerouteInOrder(request: QueuedRequest): void {
+  const { table } = request;
+  request.moveTo('returned');
+  if (request.next?.isInStream || request.next?.phase === 'returned') return;
+  for (let each: QueuedRequest | undefined = request; each?.phase === 'returned'; each = each.previous) {
+    each.take('waiting');
+    table.watch(each);
+    if (each.previous?.phase !== 'returned') table.retry(each);
+  }
 }

@@ -1,36 +1,17 @@
 /** Gathers the inputs of `decideFallback`: what a request may do without its log, and what this node knows about its replicas. */
 
-import { isLinearizablePolicy, isLoggedPolicy } from '../../../policy/policy.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { Environment } from '../environment.ts';
 import type { Evidence, RequestClass } from '../fallback.ts';
 import type { Group } from '../layout.ts';
+import type { KeyedRequest } from './keyed-request.ts';
 import type { LeaderSearch } from './leader-search.ts';
 import type { LogRequest } from './request.ts';
 
-/**
- * How a request leaves the log.
- *
- * - `quorums`: it runs on leaderless quorums, with fallback nodes.
- * - `split`: it ends with `MajorityDownError`, and the command layer runs its parts separately.
- * - `none`: it cannot, at least in this site.
- */
-export type Exit = 'quorums' | 'split' | 'none';
-
-export function exitOf({ lane, operation, options, role }: LogRequest): Exit {
-  const { policy, isReadOnly } = operation;
-  const { n } = lane;
-  if (role === 'control' || isLinearizablePolicy(policy, n)) return 'none';
-  if (role === 'part' || options.spansSlots === true) return 'split';
-  // A strict update of a leaderless key came here only because its partition is lent.
-  const isStrictWrite = !isReadOnly && policy.strict && isLoggedPolicy(policy, n);
-  return isStrictWrite || options.needsMajority === true ? 'none' : 'quorums';
-}
-
 /** @param hasOtherSite another site could run it */
-export function classOf(request: LogRequest, hasOtherSite: boolean): RequestClass {
+export function classOf(request: KeyedRequest, hasOtherSite: boolean): RequestClass {
   const { kind, isReadOnly } = request.operation;
-  const exit = exitOf(request);
+  const { exit } = request;
   if (exit === 'none' && !hasOtherSite) return 'log-only';
   const isPlain = kind !== 'update' || (isReadOnly && request.transaction?.keys.length === 1);
   return isPlain && exit === 'quorums' ? 'plain' : 'dependent';
@@ -42,7 +23,7 @@ export function classOf(request: LogRequest, hasOtherSite: boolean): RequestClas
  */
 const noLeaderPeriods = 1.5;
 
-export type GroupEvidence = Pick<Evidence, 'reachesEnough' | 'areTooManyDown'>;
+export type GroupEvidence = Pick<Evidence, 'reachesEnough' | 'areTooManyDown'> & { readonly group: Group };
 
 /**
  * Returns the evidence about one group.
@@ -71,6 +52,7 @@ export function evidenceOf(
     return countOf(group, (id) => !isAbsent(id) && !isUnable(id)) >= needed;
   };
   return {
+    group,
     reachesEnough: areEnoughWithout((id) => !links.mayBeReachable(id)),
     areTooManyDown: !areEnoughWithout((id) => links.isDown(id)),
   };

@@ -1,21 +1,36 @@
-/** Makes a request wait before it is sent or read: for the budget of large values, or for a slow disk. */
+/** Makes a request wait in the phase `admitting`: for the node's budget for large values, or for a slow disk. */
 
 import type { RowKey } from '../../../rows/key.ts';
 import type { RequestOptions } from '../../api/api.ts';
+import { LARGE_BYTES } from '../../api/large-values.ts';
 import { Prefetch } from '../../execution/admission/prefetch.ts';
-import type { LogRequest } from './request.ts';
-import type { RequestTable } from './request-table.ts';
+import type { QueuedRequest } from './connection-queue.ts';
+import type { KeyedRequest } from './keyed-request.ts';
+
+/**
+ * The bytes that a read takes from the budget after a leader has returned it for the size of its reply. The leader does not name
+ * that size, which may be 96 MiB, so the read takes enough to use the budget up.
+ */
+const returnedReadBytes = 16 * 1024 * 1024;
+
+/** Returns the bytes that a request must take from the budget before it is sent, or 0. */
+export function largeBytesOf(request: KeyedRequest): number {
+  if (request.isAdmitted) return 0;
+  if (request.operation.isReadOnly) return request.returnReason === 'large-reply' ? returnedReadBytes : 0;
+  const { bytes } = request;
+  return bytes > LARGE_BYTES ? bytes : 0;
+}
 
 /**
  * Makes a request wait for the budget of `large-requests.ts`. Its default timeout begins again once it is admitted.
  *
  * A connection normally asks for the budget in the order of its requests. But a read learns its size only when it runs, and
  * if a leader has returned both the read and a later write, that write may have asked already. The write waits for the read,
- * so if the read queued behind it, neither would proceed. Such a read skips the queue.
+ * so the two would deadlock if the read queued behind the write. Such a read skips the queue.
  */
-export function admitLarge(table: RequestTable, request: LogRequest, bytes: number): void {
-  const { operation, options, done } = request;
-  table.take(request, 'admitting');
+export function admitLarge(request: QueuedRequest, bytes: number): void {
+  const { table, operation, options, done } = request;
+  request.take('admitting');
   request.isAdmitted = true;
   if (hasAdmittedSuccessor(request)) {
     table.retry(request);
@@ -35,18 +50,18 @@ export function admitLarge(table: RequestTable, request: LogRequest, bytes: numb
     isWrite: !operation.isReadOnly,
     options,
     start,
-    fail: (error) => table.finish(request, error),
+    fail: (error) => request.finish(error),
   });
 }
 
-function hasAdmittedSuccessor(request: LogRequest): boolean {
+function hasAdmittedSuccessor(request: QueuedRequest): boolean {
   for (let later = request.next; later !== undefined; later = later.next) if (later.isAdmitted) return true;
   return false;
 }
 
-/** Loads a row from the disk in the background, and then dispatches its read again. */
-export function admitPrefetched(table: RequestTable, request: LogRequest, rowKey: RowKey): void {
-  table.take(request, 'admitting');
+/** Loads a row from the disk without blocking the event loop, and then dispatches its read again. */
+export function admitPrefetched(request: KeyedRequest, rowKey: RowKey): void {
+  request.take('admitting');
   request.isAdmitted = true;
-  new Prefetch(request.lane.node, request.deadline, () => table.retry(request)).start(rowKey, 'value');
+  new Prefetch(request.lane.node, request.deadline, () => request.table.retry(request)).start(rowKey, 'value');
 }

@@ -1,46 +1,50 @@
 /**
- * Handles the requests that their group cannot run now. It gathers the evidence, and carries out the decision of
- * `requests/path-choice.ts`. It also ends a request at its deadline with its true outcome. See "Without a majority" in
- * docs/internals/consensus.md.
+ * Handles the requests that their group cannot run now. It gathers the evidence (`evidence.ts`), and carries out the decision of
+ * `requests/path-choice.ts`: the request waits, leaves the log or fails. It also chooses the error of a request that reaches its
+ * deadline. See "Without a majority" in docs/internals/consensus.md.
  */
 
 import { assert } from '../../../base/assert.ts';
 import { CodedError } from '../../../base/errors.ts';
 import type { PlanCache } from '../../../quorum/plan.ts';
 import { slotOf } from '../../../ring/slots.ts';
+import { MajorityDownError } from '../../api/majority-down.ts';
 import { plansFor } from '../../cluster/sites/site-choice.ts';
 import { INTER_SITE_TRIPS } from '../../execution/admission/admission.ts';
 import type { Path } from '../../execution/transactions/transaction.ts';
-import { deadlineError, quorumError } from '../../runtime/request-errors.ts';
+import { deadlineError, quorumError, withOutcome } from '../../runtime/request-errors.ts';
 import type { GroupsContext } from '../context.ts';
 import type { Environment } from '../environment.ts';
 import { liveCountOf } from '../environment.ts';
+import type { Decision, RequestClass } from '../fallback.ts';
 import type { Group } from '../layout.ts';
 import { slotsOfDatabases } from '../layout.ts';
-import { classOf, evidenceOf, exitOf, isStorageFull } from './evidence.ts';
-import type { LogRequest } from './request.ts';
-import type { RequestTable } from './request-table.ts';
+import { classOf, evidenceOf, type GroupEvidence, isStorageFull } from './evidence.ts';
+import type { KeyedRequest } from './keyed-request.ts';
+import type { LogRequest, Requests } from './request.ts';
 
 const siteChangesMax = 2;
-/** A longer interval between ticks means that this process was paused, in milliseconds. */
+/** How long a request stays out of its stream if too few members are live for it, before it is dispatched again. */
+const holdBackMs = 10;
+/** A longer interval between two ticks means that this process was paused. */
 const tickIntervalMaxMs = 200;
-/** Between sites, the deadline of a request is extended for so many milliseconds while a majority is live. */
+/** In a cluster with sites, `expire` extends the deadline of a request only until the request is this old. */
 const extendedMsMax = 15_000;
-/** The failure detector marks a member down within so many times `limits.silenceMaxMs` (`src/membership/times.ts`). */
+/** The failure detector marks a silent member down within this multiple of `limits.silenceMaxMs` (`src/membership/times.ts`). */
 const verdictPeriods = 6;
 
 export class Outages {
   readonly #environment: Environment;
   readonly #context: GroupsContext;
-  readonly #table: RequestTable;
-  /** When liveness or the topology last changed. All times are monotonic milliseconds. */
+  readonly #table: Requests;
+  /** When the liveness of a member or the topology last changed. All times are monotonic milliseconds. */
   #changedAt: number;
   #resumedAt = 0;
   #tickedAt = Number.POSITIVE_INFINITY;
 
-  constructor(environment: Environment, table: RequestTable) {
-    this.#environment = environment;
-    this.#context = environment.context;
+  constructor(table: Requests) {
+    this.#environment = table.environment;
+    this.#context = table.environment.context;
     this.#table = table;
     this.#changedAt = this.#context.now();
   }
@@ -49,7 +53,10 @@ export class Outages {
     this.#changedAt = now;
   }
 
-  /** Returns when this process last resumed from a pause. It may then read waiting requests before its first tick. */
+  /**
+   * Returns when this process last resumed from a pause, during which all members seemed silent. After a pause the process may
+   * handle requests before its first tick, so an overdue tick counts as a pause that ends now.
+   */
   resumedAt(now: number): number {
     return now - this.#tickedAt > tickIntervalMaxMs ? now : this.#resumedAt;
   }
@@ -59,57 +66,64 @@ export class Outages {
     this.#tickedAt = now;
   }
 
-  /** Returns true if enough members of a request's group are live. */
-  isLive(request: LogRequest): boolean {
-    const group = this.#table.streams.get(request.group?.id ?? 0)?.search.group;
-    return group !== undefined && liveCountOf(this.#context, group) >= request.quorumIn(group);
+  /** Decides whether an unsent request waits, leaves its log or fails. */
+  check(request: KeyedRequest, now: number): void {
+    // A leader may have executed the request. If it left the log, it could be executed twice.
+    if (request.needsReceipt) return;
+    const outage = this.find(request, this.#groupsNeededBy(request), now);
+    const otherSite = outage && this.#otherSiteFor(request);
+    const requestClass = classOf(request, otherSite !== undefined);
+    const decision = this.decide(request, requestClass, outage, now);
+    if (outage !== undefined && requestClass === 'dependent' && !this.#isCutOff(request))
+      this.#awaitVerdict(request, now);
+    if (decision === 'leave') this.#leave(request, otherSite, outage?.group);
+    else if (decision === 'fail') request.finish(noMajorityError(request, outage?.group));
+    else this.wait(request, now);
   }
 
-  /** Decides what happens to an unsent request. */
-  check(request: LogRequest, now: number): void {
+  /** Returns a group in which this node reaches too few members for the request, preferably one where too many are down. */
+  find(request: LogRequest, groups: readonly Group[], now: number): GroupEvidence | undefined {
     assert(request.phase === 'unsent', 'only a request that no leader is working on may leave the log');
-    // A leader may have executed it, so it would run twice.
-    if (request.needsReceipt || this.#table.abandon(request)) return;
-    const environment = this.#environment;
-    const { search } = this.#table.streamOf(request.group!);
-    const outage = this.#groupsNeededBy(request)
-      .map((group) => ({
-        group,
-        ...evidenceOf(environment, request, this.#table.streamOf(group).search, now),
-      }))
+    const outages = groups
+      .map((group) => evidenceOf(this.#environment, request, this.#table.streamOf(group).search, now))
       .filter(({ reachesEnough }) => !reachesEnough);
-    const worst = outage.find(({ areTooManyDown }) => areTooManyDown) ?? outage[0];
-    const plans = worst && this.#otherSiteFor(request);
-    const requestClass = classOf(request, plans !== undefined);
-    const isCutOff = worst !== undefined && !this.#context.links.hasLivePeer && !request.needsOneNode;
-    const decision = request.lane.fallback.decide(requestClass, {
-      reachesEnough: worst === undefined,
-      areTooManyDown: worst?.areTooManyDown === true,
-      isCutOff,
-      isSettled: now - Math.max(this.#changedAt, this.resumedAt(now)) >= this.#settleMsOf(request),
-    });
-    if (worst !== undefined && requestClass === 'dependent' && !isCutOff) this.#awaitVerdict(request, now);
-    // Only the first request of a connection may leave or fail. A later one would overtake those that are still waiting.
-    if (request.previous !== undefined) return;
-    if (decision === 'leave') this.#leave(request, plans, worst?.group);
-    else if (decision === 'fail') this.#fail(request, worst?.group);
-    else if (
-      search.state === 'searching' &&
-      !request.operation.isReadOnly &&
-      isStorageFull(environment, search.group)
-    )
-      this.#table.finish(request, errorStorageFull);
-    // Once a write is sent, a leader may have run it, and it can no longer fall back. So a request is not sent while too few
-    // members are live for it to succeed.
-    else if (
-      !this.isLive(request) &&
-      (search.leader !== undefined || liveCountOf(this.#context, search.group) >= search.group.quorum)
-    )
-      this.#table.holdBack(request, now);
+    return outages.find(({ areTooManyDown }) => areTooManyDown) ?? outages[0];
   }
 
-  /** Returns the group that runs a request and, if that has found a key unavailable, the owners of its known keys. */
-  #groupsNeededBy(request: LogRequest): readonly Group[] {
+  decide(request: LogRequest, kind: RequestClass, outage: GroupEvidence | undefined, now: number): Decision {
+    // A request with a short timeout waits less for the members to settle, so that it has time to fall back or report the cause.
+    const settleMs = Math.min(this.#context.limits.silenceMaxMs, (request.deadline - request.startedAt) / 2);
+    return request.lane.fallback.decide(kind, {
+      reachesEnough: outage === undefined,
+      areTooManyDown: outage?.areTooManyDown === true,
+      isCutOff: outage !== undefined && this.#isCutOff(request),
+      isSettled: now - Math.max(this.#changedAt, this.resumedAt(now)) >= settleMs,
+    });
+  }
+
+  /** Returns true if this node reaches no other, and the request's policy needs more than one node even without the log. */
+  #isCutOff({ operation: { policy, isReadOnly } }: LogRequest): boolean {
+    return !this.#context.links.hasLivePeer && (isReadOnly ? policy.r : policy.w) !== 1;
+  }
+
+  /** Lets an unsent request wait for its group, unless it is a write and full disks prevent an election. */
+  wait(request: LogRequest, now: number): void {
+    const { state, leader, group } = this.#table.streamOf(request.group!).search;
+    if (state === 'searching' && !request.operation.isReadOnly && isStorageFull(this.#environment, group)) {
+      request.finish(errorStorageFull);
+      return;
+    }
+    // Once the stream has sent a write, a leader may have executed it, and it can no longer fall back. So if too few members are
+    // live for the request to succeed, but the stream has or can find a leader, the request waits outside the stream.
+    if (request.hasLiveQuorum || (leader === undefined && liveCountOf(this.#context, group) < group.quorum))
+      return;
+    request.resumeAt = now + holdBackMs;
+    request.recall('waiting');
+    this.#table.watch(request);
+  }
+
+  /** Returns the group that runs a request and, if its leader has found a key unavailable, the owners of the declared keys. */
+  #groupsNeededBy(request: KeyedRequest): readonly Group[] {
     const { group, returnReason, plans } = request;
     assert(group !== undefined, 'a request in a stream has a group');
     if (returnReason !== 'unavailable') return [group];
@@ -123,111 +137,101 @@ export class Outages {
     ];
   }
 
-  /** A short timeout shortens the wait, so that the request has time to fall back, or to report the cause. */
-  #settleMsOf({ startedAt, deadline }: LogRequest): number {
-    return Math.min(this.#context.limits.silenceMaxMs, (deadline - startedAt) / 2);
-  }
-
   /**
    * Extends the deadline of a request that may fall back only once the failure detector has marked its replicas down. That
-   * takes longer than the default timeout, and the request must not fail meanwhile (P7). The later requests of its connection
-   * wait for it, so their deadlines are extended too.
+   * takes longer than the default timeout, so the request would otherwise fail although its policy promises availability (P7 in
+   * docs/concepts/guarantees.md).
    */
-  #awaitVerdict(request: LogRequest, now: number): void {
+  #awaitVerdict(request: KeyedRequest, now: number): void {
     const { silenceMaxMs, requestTimeoutMs } = this.#context.limits;
-    if (request.previous !== undefined || now - request.startedAt >= verdictPeriods * silenceMaxMs) return;
-    for (let each: LogRequest | undefined = request; each !== undefined; each = each.next)
-      if (each.options.timeoutMs === undefined)
-        each.deadline = Math.max(each.deadline, now + requestTimeoutMs / 2);
+    if (now - request.startedAt < verdictPeriods * silenceMaxMs) request.prolong(now + requestTimeoutMs / 2);
   }
 
   /** Returns the plans of another site that could run a request now, if any. */
-  #otherSiteFor(request: LogRequest): PlanCache | undefined {
+  #otherSiteFor(request: KeyedRequest): PlanCache | undefined {
     const { key, kind, policy } = request.operation;
-    if (kind === 'control' || request.siteChanges >= siteChangesMax) return undefined;
+    assert(kind !== 'control', 'a control request is not routed by its key');
+    if (request.siteChanges >= siteChangesMax) return undefined;
     const plans = plansFor(request.lane, key, kind, policy);
     return plans === request.plans ? undefined : plans;
   }
 
   /** Handles a request whose group no longer exists, because its site was removed. */
-  withoutGroup(request: LogRequest): void {
+  withoutGroup(request: KeyedRequest): void {
     this.#leave(request, this.#otherSiteFor(request), undefined);
   }
 
-  /** Continues in another site, on plain quorums or in parts. */
-  #leave(request: LogRequest, otherSite: PlanCache | undefined, down: Group | undefined): void {
+  /** Sends a request to another site if there is one, and otherwise through its `exit`. @param down the group without a majority */
+  #leave(request: KeyedRequest, otherSite: PlanCache | undefined, down: Group | undefined): void {
     assert(!request.needsReceipt, 'a request that may have run stays in its log');
-    const { lane, operation } = request;
-    const exit = exitOf(request);
-    request.isMajorityDown = otherSite === undefined && exit !== 'none';
+    const { lane, operation, exit } = request;
     if (otherSite === undefined && exit !== 'quorums') {
-      this.#fail(request, down);
+      if (exit === 'split' && request.options.spansSlots === true) lane.node.counters.crossSlotWithoutMajority++;
+      const error = noMajorityError(request, down);
+      request.finish(exit === 'split' ? asMajorityDown(request, error) : error);
       return;
     }
-    lane.node.counters[request.isUpdate ? 'updatesWithoutMajority' : 'requestsWithoutMajority']++;
-    if (request.isUpdate)
-      this.#environment.fallbacks.add([operation.key, ...(request.transaction?.keys ?? [])]);
+    const isUpdate = operation.kind === 'update' && !operation.isReadOnly;
+    lane.node.counters[isUpdate ? 'updatesWithoutMajority' : 'requestsWithoutMajority']++;
+    if (isUpdate) this.#environment.fallbacks.add([operation.key, ...(request.transaction?.keys ?? [])]);
     this.#environment.onFallback?.(lane, operation);
     if (otherSite === undefined) this.runWithoutLeader(request, 'fallback');
     else {
-      this.#table.recall(request, 'waiting');
+      request.recall('waiting');
       request.plans = otherSite;
       request.siteChanges++;
       this.#table.retry(request);
     }
   }
 
-  runWithoutLeader(request: LogRequest, path: Path): void {
+  runWithoutLeader(request: KeyedRequest, path: Path): void {
     const { lane, operation, options, deadline } = request;
-    this.#table.recall(request, 'leaderless');
-    // The leaderless path counts the request among those in flight, so it must not count here as well.
-    this.#table.setCounted(request, false);
-    lane.fallback.run(operation, options, deadline, path, (...result) =>
-      this.#table.finish(request, ...result),
-    );
+    request.recall('leaderless');
+    lane.fallback.run(operation, options, deadline, path, (error, reply, progress) => {
+      const isDown = path === 'fallback' && error?.code === 'quorum-unreachable';
+      request.finish(isDown ? asMajorityDown(request, error) : error, reply, progress);
+    });
   }
 
-  /** @param group the one that lacks a majority */
-  #fail(request: LogRequest, group: Group | undefined): void {
-    const { lane } = request;
-    const live = group === undefined ? 0 : liveCountOf(lane.node, group);
-    const needed = group === undefined ? 0 : request.quorumIn(group);
-    if (request.isMajorityDown && request.options.spansSlots === true)
-      lane.node.counters.crossSlotWithoutMajority++;
-    if (live < needed) this.#table.finish(request, quorumError(lane, request.verb, live, needed, 'fail'));
-    else {
-      lane.node.counters.failuresQuorum++;
-      this.#table.finish(request, errorNoLeader);
-    }
-  }
-
-  /** Ends a request at its deadline, or because the node stops. */
+  /** Ends a request at its deadline, or because the node stops. In a cluster with sites, it may extend the deadline instead. */
   expire(request: LogRequest, now: number): void {
-    if (this.#table.abandon(request)) return;
-    const { lane } = request;
+    const { lane, currentGroup, hasLiveQuorum } = request;
     const { interSiteRoundTripMs } = lane;
     const { inFlight, links } = lane.node;
-    const group = this.#table.streams.get(request.group?.id ?? 0)?.search.group;
-    const isLive = this.isLive(request);
     // Between sites, an election or a loan takes several round trips, so a request with a live majority gets more time. It
-    // does not if a send queue has overflowed since it began. An overflow resets the connection, and the stream then repeats
+    // gets none if a send queue has overflowed since it began. An overflow resets the connection, and the stream then repeats
     // all unanswered requests, so requests that lived longer would keep the link overloaded.
     const mayExtend =
       interSiteRoundTripMs > 0 &&
       !inFlight.closed &&
       request.options.timeoutMs === undefined &&
       links.overflowedAt < request.startedAt;
-    if (mayExtend && now - request.startedAt < extendedMsMax && isLive) {
+    if (mayExtend && now - request.startedAt < extendedMsMax && hasLiveQuorum) {
       request.refusal = undefined;
       request.extend(INTER_SITE_TRIPS * interSiteRoundTripMs);
       if (request.phase === 'unsent') this.#table.streamOf(request.group!).resend();
       else if (request.phase === 'waiting') this.#table.retry(request);
-    } else if (inFlight.closed || group === undefined)
-      this.#table.finish(request, deadlineError(lane.node, request.verb, 'fail'));
-    else if (!isLive) this.#fail(request, group);
-    else if (request.refusal?.code === 'clock-offset') this.#table.finish(request, request.refusal);
-    else this.#table.finish(request, deadlineError(lane.node, request.verb, 'fail'));
+    } else if (inFlight.closed || currentGroup === undefined)
+      request.finish(deadlineError(lane.node, request.verb, 'fail'));
+    else if (!hasLiveQuorum) request.finish(noMajorityError(request, currentGroup));
+    else if (request.refusal?.code === 'clock-offset') request.finish(request.refusal);
+    else request.finish(deadlineError(lane.node, request.verb, 'fail'));
   }
+}
+
+/** Counts and returns the error of a request that fails for lack of members. @param group the group without a majority */
+export function noMajorityError(request: LogRequest, group: Group | undefined): CodedError {
+  const { lane } = request;
+  const live = group === undefined ? 0 : liveCountOf(lane.node, group);
+  const needed = group === undefined ? 0 : request.quorumIn(group);
+  if (live < needed) return quorumError(lane, request.verb, live, needed, 'fail');
+  lane.node.counters.failuresQuorum++;
+  return errorNoLeader;
+}
+
+/** The error gets its final outcome here, because `LogRequest.finish` would otherwise replace it with a plain `CodedError`. */
+function asMajorityDown({ operation, isInDoubt }: LogRequest, error: CodedError): MajorityDownError {
+  return new MajorityDownError(withOutcome(error, operation.isReadOnly, isInDoubt));
 }
 
 const errorNoLeader = new CodedError(

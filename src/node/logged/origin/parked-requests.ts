@@ -5,7 +5,7 @@
  */
 
 import type { WaitChanges } from '../messages.ts';
-import type { LogRequest } from './request.ts';
+import type { StreamRequest } from './stream-request.ts';
 
 const heartbeatEveryMs = 1000;
 /** Without a confirmed heartbeat for so many milliseconds, the requests are sent again. It is far below `RECEIPTS_KEPT_MS`. */
@@ -19,9 +19,9 @@ interface Heartbeat {
   readonly closedCount: number;
 }
 
-export class ParkedRequests {
+export class ParkedRequests<Request extends StreamRequest> {
   /** By number. */
-  readonly requests: Map<number, LogRequest> = new Map();
+  readonly requests: Map<number, Request> = new Map();
   /** The group keeps this stream's receipts for `RECEIPTS_KEPT_MS` from this time on. */
   confirmedAt = 0;
   #heartbeat: Heartbeat | undefined = undefined;
@@ -44,7 +44,7 @@ export class ParkedRequests {
     return this.#heartbeat?.sentAt;
   }
 
-  add(request: LogRequest): void {
+  add(request: Request): void {
     if (this.requests.size === 0) this.confirmedAt = request.enteredAt;
     this.requests.set(request.number, request);
   }

@@ -29,7 +29,7 @@ const preloadedRowsMax = 512;
 /** Sends the question of a barrier. */
 export interface BarrierSender {
   /** @param done gets the commit index, or undefined if no leader has named it promptly */
-  askPosition(group: Group, units: readonly LoanKey[], done: (index: number | undefined) => void): void;
+  askPosition(group: Group, loanKeys: readonly LoanKey[], done: (index: number | undefined) => void): void;
 }
 
 export class GroupBarrier implements ReadBarrier {
@@ -39,7 +39,7 @@ export class GroupBarrier implements ReadBarrier {
   /** `Replica.unloggedCount` when it was opened. */
   readonly unloggedCount: number;
   /** With several groups, the partition of each read; see `RequestMessage.readLoanKeys`. */
-  readonly units: LoanKey[] = [];
+  readonly loanKeys: LoanKey[] = [];
   /** The rows that its first reads will want; see `Replica.preload`. */
   readonly rowKeys: RowKey[] = [];
   #index = 0;
@@ -92,7 +92,7 @@ export class ReadBarriers implements Scheduled {
   /** Returns the open barrier of a replica, for one more read. */
   join(lane: LoggedLane, replica: GroupReplica, rowKey: RowKey): GroupBarrier {
     const barrier = this.#openBarrierOf(replica);
-    if (this.#environment.layout.groups.size > 1) barrier.units.push(loanKeyOf(lane, rowKeySlot(rowKey)));
+    if (this.#environment.layout.groups.size > 1) barrier.loanKeys.push(loanKeyOf(lane, rowKeySlot(rowKey)));
     if (barrier.rowKeys.length < preloadedRowsMax) barrier.rowKeys.push(rowKey);
     return barrier;
   }
@@ -119,7 +119,7 @@ export class ReadBarriers implements Scheduled {
     this.#open = [];
     for (const barrier of barriers) barrier.state = 'asked';
     for (const barrier of barriers) {
-      this.#sender.askPosition(barrier.replica.group, barrier.units, (index) => {
+      this.#sender.askPosition(barrier.replica.group, barrier.loanKeys, (index) => {
         inFlight.sharedCount--;
         if (index !== undefined) replica.preload(barrier.rowKeys);
         barrier.end(index);

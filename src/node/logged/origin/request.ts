@@ -1,239 +1,207 @@
-/** A request at its origin, the node that received it from the client. */
+/**
+ * A request at its origin, from its creation to its answer. Each role is a subclass, which says where the request goes, and
+ * what it does when a leader returns it, when its group lacks a majority, and at its deadline:
+ *
+ *   LogRequest
+ *   ├─ KeyedRequest       goes to the group that serves its key
+ *   │  ├─ ClientRequest   a client's command, transaction or script
+ *   │  └─ PartRequest     the read of one key, for a client's read of several groups
+ *   ├─ ControlRequest     this node's own request to one group
+ *   └─ SharedRequest      one request on behalf of many reads, or of many writes
+ */
 
 import { assert } from '../../../base/assert.ts';
-import { BYTES_EMPTY, bytesOf } from '../../../base/bytes.ts';
-import type { CodedError } from '../../../base/errors.ts';
-import type { Policy } from '../../../policy/policy.ts';
+import { CodedError } from '../../../base/errors.ts';
 import { quorumOf } from '../../../policy/policy.ts';
-import type { PlanCache } from '../../../quorum/plan.ts';
 import { slotOf } from '../../../ring/slots.ts';
-import type { UpdateDone } from '../../api/api.ts';
+import type { UpdateDone, UpdateReply, WriteProgress } from '../../api/api.ts';
 import type { ReadOptions } from '../../api/large-values.ts';
 import { extendedDeadline } from '../../execution/admission/admission.ts';
 import type { Operation } from '../../execution/operation.ts';
-import { bytesOfArguments, updateOperation } from '../../execution/operation.ts';
-import type { ReturnReason } from '../../execution/remote/returned-request.ts';
-import type { Transaction } from '../../execution/transactions/transaction.ts';
+import { RETURN_REASONS, type ReturnReason } from '../../execution/remote/returned-request.ts';
+import { withOutcome } from '../../runtime/request-errors.ts';
 import type { LoggedLane } from '../dependencies.ts';
-import type { Control } from '../environment.ts';
-import type { ResultTransfer } from '../large-results.ts';
+import { liveCountOf } from '../environment.ts';
 import type { Group } from '../layout.ts';
-import type { LoanKey } from '../loan-key.ts';
+import { errorOfValue, isWriteStatus, type Result } from '../messages.ts';
+import type { LogProgress } from './log-progress.ts';
+import type { RequestTable } from './request-table.ts';
+import { type Phase, StreamRequest } from './stream-request.ts';
 
-/** A shared read is abandoned after this share of the request timeout. Its reads have the rest. */
-export const SHARED_TIMEOUT_SHARE: number = 1 / 8;
+export type Requests = RequestTable<LogRequest>;
 
-/**
- * - `local`: a read of this node's rows, once the leader has named its commit index.
- * - `read`: a read at the leader.
- * - `logged`: it leaves a receipt. So does a read behind a write of its connection, or a retry could see later writes.
- */
-export type RequestMode = 'local' | 'read' | 'logged';
+/** How long a request that leaders keep returning waits before its next attempt, so that a loan or an epoch can arrive. */
+const returnPauseMs = 10;
+/** The pause is longer if a key was unavailable, because each of those returns may cost the leader a log entry. */
+const unavailablePauseMs = 50;
 
-/**
- * - `client`: a command, transaction or script.
- * - `part`: the read of one key, for a client's read of several groups.
- * - `control`: a `Control` request to one group.
- * - `shared`: it serves many reads, or many writes. It is abandoned as soon as anything is wrong, unless it may have written.
- *   Those then become requests of their own, which search for a leader, fall back or fail.
- */
-export type RequestRole = 'client' | 'part' | 'control' | 'shared';
-
-/**
- * - `waiting`: for its connection's earlier requests, for `resumeAt`, or for the end of the iteration.
- * - `admitting`: for the budget of large values, or for a disk.
- * - `unsent`, `sent`: it is in a stream.
- * - `parked`: its leader keeps it until one of its keys is written (`parked-requests.ts`).
- * - `shared`: its write has been sent in a shared request, and this one only holds its place in its connection.
- * - `returned`: it stays in its stream until the later requests of its connection are returned too.
- * - `collecting`: its parts read the keys of several groups.
- * - `leaderless`: it runs on plain quorums.
- */
-export type Phase =
-  | 'waiting'
-  | 'admitting'
-  | 'unsent'
-  | 'sent'
-  | 'parked'
-  | 'shared'
-  | 'returned'
-  | 'collecting'
-  | 'leaderless'
-  | 'done';
-
-/** Returns true if a request may go from one phase to another. Each is answered once, in any phase. */
-function mayMove(from: Phase, to: Phase): boolean {
-  switch (to) {
-    case 'waiting':
-      return from !== 'leaderless' && from !== 'done';
-    case 'admitting':
-      return from === 'waiting' || from === 'sent';
-    case 'unsent':
-      return from === 'waiting' || from === 'unsent' || from === 'sent';
-    case 'sent':
-      return from === 'unsent' || from === 'parked';
-    case 'parked':
-      return from === 'sent';
-    case 'returned':
-      return from === 'unsent' || from === 'sent' || from === 'returned';
-    case 'shared':
-    case 'collecting':
-      return from === 'waiting';
-    case 'leaderless':
-      return from === 'waiting' || from === 'unsent';
-    default:
-      return from !== 'done';
-  }
-}
-
-export class LogRequest {
-  readonly role: RequestRole;
-  readonly lane: LoggedLane;
-  readonly operation: Operation;
-  readonly options: ReadOptions;
+export abstract class LogRequest extends StreamRequest {
+  readonly table: Requests;
   readonly slot: number;
   done: UpdateDone;
-  /** Only `moveTo` changes it. */
-  phase: Phase = 'waiting';
-  mode: RequestMode = 'logged';
-  /** Its group and its number in that group's stream. */
-  group: Group | undefined = undefined;
-  number = 0;
-  /** The attempts that may have been executed. With any, a write can only succeed or have an unknown outcome. */
-  attempts = 0;
-
-  /** Its neighbors among the unanswered requests of its connection for one group, and its index in `ConnectionOrder.latest`. */
-  previous: LogRequest | undefined = undefined;
-  next: LogRequest | undefined = undefined;
-  sequence = -1;
-
-  /** Monotonic milliseconds. The default timeout begins when no earlier request holds it back. */
-  deadline: number = Number.POSITIVE_INFINITY;
-  startedAt = 0;
-  enteredAt = 0;
-  /** Of a wait: when its latest attempt was sent. */
-  sentAt = 0;
+  /** The request is not dispatched before this monotonic time. */
   resumeAt = 0;
-  /** `Replica.unloggedCount` when it entered its stream. */
-  unloggedCount = 0;
-  /** A later write of its connection may have been executed. */
-  isOvertaken = false;
-  /** The error with which a leader last refused it, and the reason for which one last returned it. */
+  /** The error with which a leader last refused the request. */
   refusal: CodedError | undefined = undefined;
-  returnReason: ReturnReason | undefined = undefined;
-  /** It has left the log by the rule of `decideFallback`. */
-  isMajorityDown = false;
-
-  /** The plans of the site that runs it. */
-  plans: PlanCache;
-  siteChanges = 0;
-  /** Set if its keys had to be known. */
-  transaction: Transaction | undefined = undefined;
-  /** It goes to the wide leader, which borrows what it needs. */
-  mayBorrow = false;
-  mayReadLocally = true;
+  /** How often leaders have returned the request, and the last reason. `out-of-order` counts for neither. */
   returns = 0;
-  /** It has passed flow control, or waited for a slow disk. */
-  isAdmitted = false;
-  /** It counts towards `limits.requestsMax`. */
-  isCounted = false;
-  /** Of a barrier: the partitions of its reads. */
-  readLoanKeys: readonly LoanKey[] | undefined = undefined;
-  transfer: ResultTransfer | undefined = undefined;
+  returnReason: ReturnReason | undefined = undefined;
 
+  /** @param deadline set if the timeout has already begun */
   constructor(
-    role: RequestRole,
+    table: Requests,
     lane: LoggedLane,
     operation: Operation,
     options: ReadOptions,
     done: UpdateDone,
+    deadline?: number,
   ) {
-    this.role = role;
-    this.lane = lane;
-    this.operation = operation;
-    this.options = options;
+    super(lane, operation, options);
+    this.table = table;
     this.slot = slotOf(operation.key);
     this.done = done;
-    this.plans = lane.sites?.preferred(operation.key, operation.policy) ?? lane.plans;
+    table.count++;
+    if ((deadline ?? options.timeoutMs) !== undefined) this.startTimeout(table.environment.context.now());
+    this.deadline = deadline ?? this.deadline;
   }
 
-  moveTo(phase: Phase): void {
-    assert(mayMove(this.phase, phase), 'a request moves between its phases in order');
-    this.phase = phase;
+  /** Sends a waiting request on its way, unless it must go on waiting. */
+  abstract dispatch(): void;
+
+  /** Decides whether an unsent request goes on waiting for its group, which may lack a leader or a majority. */
+  abstract checkOutage(now: number): void;
+
+  /** Handles the deadline, or the stop of the node. */
+  abstract expire(now: number): void;
+
+  /** Handles a request that the leader has returned to the origin without executing it. */
+  protected abstract onReturned(reason: ReturnReason | undefined): void;
+
+  // Dispatch.
+
+  /** Returns true if a waiting request may be dispatched now. Expires the request if it is too late. */
+  protected isDue(now: number): boolean {
+    assert(this.phase === 'waiting', 'only a waiting request is dispatched');
+    if (!this.lane.node.inFlight.closed && now < this.deadline) return now >= this.resumeAt;
+    this.expire(now);
+    return false;
   }
 
-  startTimeout(now: number): void {
-    const { options } = this;
-    const timeoutMs = this.lane.admission.timeoutMs(options, this.bytes, this.operation.args.length);
-    // Any longer wait was for earlier commands of its connection, which does not count.
-    const waitedMs = Math.min(now - (options.waitingSince ?? now), SHARED_TIMEOUT_SHARE * timeoutMs);
-    this.startedAt = now;
-    this.deadline = now + timeoutMs - waitedMs;
+  /** Adds the request to a group's stream. If the group may be unable to run it, the check does not wait for the next tick. */
+  protected enterStream(group: Group, now: number): void {
+    const stream = this.table.streamOf(group);
+    stream.add(this, now);
+    if (stream.search.leader === undefined || this.returnReason === 'unavailable' || !this.hasLiveQuorum)
+      this.checkOutage(now);
   }
 
-  /** Gives it at least so many more milliseconds. */
+  /** Takes the request out of its stream, if it is in one. The stream's next message reports it to the leader as answered. */
+  take(phase: Phase): void {
+    if (this.isInStream || this.phase === 'returned') this.table.streams.get(this.group!.id)?.remove(this);
+    this.moveTo(phase);
+  }
+
+  /** Like `take`, for a request that has not been executed and will run later or elsewhere. */
+  recall(phase: Phase): void {
+    this.take(phase);
+  }
+
+  /** Dispatches a request again that is in a stream. It gets a new number, so no receipt of an earlier attempt answers it. */
+  reroute(): void {
+    this.take('waiting');
+    this.table.watch(this);
+    this.table.retry(this);
+  }
+
+  // Results.
+
+  onResult(result: Result, progress: LogProgress): void {
+    assert(this.isInStream, 'a result belongs to a request in its stream');
+    const { status, value } = result;
+    if (status === 'extended') this.extend(value as number);
+    else if (status === 'refused' || status === 'script-unknown')
+      this.onRefused(value === null ? undefined : errorOfValue(value));
+    else if (status === 'unkept' && this.needsReceipt) this.finish(errorUnkept);
+    else {
+      // This result settles all attempts so far, because they had one number and a leader executes a number only once.
+      this.attempts = 0;
+      if (isWriteStatus(status)) this.onWrote(result, progress);
+      else if (status === 'returned') this.onReturned(RETURN_REASONS[value as number]);
+      else if (status === 'failed') this.finish(errorOfValue(value));
+      else if (status === 'unkept') this.reroute();
+      else this.onRead(value);
+    }
+  }
+
+  protected onWrote({ value }: Result, progress: LogProgress): void {
+    this.finish(undefined, value, progress);
+  }
+
+  protected onRead(reply: UpdateReply): void {
+    this.finish(undefined, reply);
+  }
+
+  /** Handles an attempt that the leader will never execute. Unless the request ends here, the stream sends it again. */
+  protected onRefused(error: CodedError | undefined): void {
+    if (error === undefined) return;
+    this.refusal = error;
+    if (error.code === 'deadline-exceeded') this.expire(this.table.environment.context.now());
+    // A leader that doubts its own clock is about to transfer its leadership, so `clock-offset` is not final. The caller gets
+    // that error only if no leader has executed the request by its deadline.
+    else if (error.code !== 'clock-offset') this.finish(error);
+  }
+
+  /** Records a return. Returns true if the request has been returned more than twice, and therefore pauses. */
+  protected countReturn(reason: ReturnReason | undefined): boolean {
+    if (reason === 'out-of-order') return false;
+    this.returnReason = reason;
+    if (++this.returns <= 2) return false;
+    const pauseMs = reason === 'unavailable' ? unavailablePauseMs : returnPauseMs;
+    this.resumeAt = this.table.environment.context.now() + pauseMs;
+    return true;
+  }
+
+  /** Answers the request. The error of a write that is in doubt gets an unknown outcome, whatever its last attempt reported. */
+  finish(error: CodedError | undefined, reply: UpdateReply = null, progress?: WriteProgress): void {
+    this.take('done');
+    this.table.count--;
+    this.release();
+    this.done(error && withOutcome(error, this.operation.isReadOnly, this.isInDoubt), reply, progress);
+  }
+
+  /** Does the role's bookkeeping for an answered request, before the caller gets the answer. */
+  protected release(): void {}
+
+  /** Moves the deadline to at least `milliseconds` from now. */
   extend(milliseconds: number): void {
     this.deadline = Math.max(this.deadline, extendedDeadline(this.lane.node, this.slot, milliseconds));
-  }
-
-  get isInStream(): boolean {
-    return this.phase === 'unsent' || this.phase === 'sent';
-  }
-
-  get isInDoubt(): boolean {
-    return this.attempts > 0 && !this.operation.isReadOnly;
-  }
-
-  /** True if only its receipt can answer it: a write would run twice, and a read would see a later write of its connection. */
-  get needsReceipt(): boolean {
-    return this.attempts > 0 && (!this.operation.isReadOnly || this.isOvertaken);
-  }
-
-  /** True for a read-modify-write. */
-  get isUpdate(): boolean {
-    return this.operation.kind === 'update' && !this.operation.isReadOnly;
-  }
-
-  /** True if its origin reads its keys from several groups, instead of having the wide leader borrow them. */
-  get isReadAcrossGroups(): boolean {
-    const { kind, isReadOnly } = this.operation;
-    const isWait = this.options.wait !== undefined;
-    return kind === 'update' && isReadOnly && this.mayBorrow && this.mayReadLocally && !isWait;
-  }
-
-  /** True if its policy lets one node serve it without the log. */
-  get needsOneNode(): boolean {
-    const { policy, isReadOnly } = this.operation;
-    return (isReadOnly ? policy.r : policy.w) === 1;
   }
 
   get verb(): 'read' | 'write' {
     return this.operation.isReadOnly ? 'read' : 'write';
   }
 
-  get bytes(): number {
-    return this.operation.body?.value.length ?? bytesOfArguments(this.operation.args);
+  /** The request's group as of the current topology. Undefined if the group no longer exists, or has no stream yet. */
+  get currentGroup(): Group | undefined {
+    return this.table.streams.get(this.group?.id ?? 0)?.search.group;
   }
 
-  /** Returns how many members of a group it needs. */
+  get hasLiveQuorum(): boolean {
+    const group = this.currentGroup;
+    return group !== undefined && liveCountOf(this.table.environment.context, group) >= this.quorumIn(group);
+  }
+
+  /** Returns how many members of a group the request needs: a majority, or its R or W if that is larger. */
   quorumIn({ quorum, members }: Group): number {
-    const {
-      kind,
-      policy: { r, w },
-      isReadOnly,
-    } = this.operation;
+    const { kind, policy, isReadOnly } = this.operation;
+    const { r, w } = policy;
     return Math.max(quorum, quorumOf(isReadOnly ? r : kind === 'write' ? w : Math.max(r, w), members.length));
   }
 }
 
-const controlPolicy: Policy = { r: 1, w: 1, strict: true };
-
-export function controlOperation(control: Control, rows: Uint8Array = BYTES_EMPTY): Operation {
-  const { type } = control;
-  const isReadOnly = type !== 'pause' && type !== 'resume' && type !== 'flush';
-  const args = [bytesOf(JSON.stringify(control)), rows];
-  return {
-    ...updateOperation('', controlPolicy, type, args, { isReadOnly }),
-    kind: 'control',
-  };
-}
+/** The leader has a receipt that proves the execution, but the stored reply is lost (`replica/stored-receipts.ts`). */
+const errorUnkept = new CodedError(
+  'deadline-exceeded',
+  'unknown',
+  'the leader changed during the write, and its reply was not kept; read the key to check',
+);

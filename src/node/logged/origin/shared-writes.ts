@@ -19,8 +19,9 @@ import type { LoggedLane } from '../dependencies.ts';
 import type { Environment, Scheduled } from '../environment.ts';
 import type { Group } from '../layout.ts';
 import { loanKeyOf } from '../loan-key.ts';
-import type { LogRequest } from './request.ts';
-import type { RequestTable } from './request-table.ts';
+import { type ClientOrigin, ClientRequest } from './client-request.ts';
+import type { Requests } from './request.ts';
+import { isPrompt, SharedRequest } from './shared-requests.ts';
 
 /** Copying a larger write once more would cost what sharing saves. */
 const writeBytesMax = 2048;
@@ -34,15 +35,7 @@ interface SharedWrite {
   readonly order: ConnectionOrder;
   readonly done: UpdateDone;
   /** Set once it needs a request of its own, or a place in the lists of its connection. It then counts as that request. */
-  request: LogRequest | undefined;
-}
-
-/** The requests that this file needs. */
-export interface WriteSender {
-  /** Returns true if a group has a known leader nearby. */
-  isPrompt(group: Group): boolean;
-  /** Adds a shared request to the stream of a group, or abandons it. */
-  send(request: LogRequest, group: Group): void;
+  request: ClientRequest | undefined;
 }
 
 /** The writes of this iteration for one group. They have one policy. */
@@ -56,8 +49,8 @@ interface OpenBatch {
 export class SharedWrites implements Scheduled {
   isScheduled = false;
   readonly #environment: Environment;
-  readonly #table: RequestTable;
-  readonly #sender: WriteSender;
+  readonly #table: Requests;
+  readonly #origin: ClientOrigin;
   /** At most one for each group. They are few, so a search is faster than a map. */
   #open: OpenBatch[] = [];
   /** The writes of each unanswered request. */
@@ -65,10 +58,10 @@ export class SharedWrites implements Scheduled {
   /** Counts the calls of `run`. See `ConnectionOrder.sharedRound`. */
   #round = 1;
 
-  constructor(environment: Environment, table: RequestTable, sender: WriteSender) {
-    this.#environment = environment;
-    this.#table = table;
-    this.#sender = sender;
+  constructor(origin: ClientOrigin) {
+    this.#environment = origin.table.environment;
+    this.#table = origin.table;
+    this.#origin = origin;
   }
 
   /** Returns false if the operation needs a request of its own. That may then join its connection's lists. */
@@ -117,7 +110,7 @@ export class SharedWrites implements Scheduled {
     }
     // With a larger W the replies come after the commit, and later requests of these connections would wait for them.
     if (write.policy.w > group.quorum) return undefined;
-    if (!this.#sender.isPrompt(group)) return undefined;
+    if (!isPrompt(this.#table, group)) return undefined;
     const batch: OpenBatch = { group, writes: [], policy: write.policy, bytes: 0 };
     this.#open.push(batch);
     this.#environment.schedule(this);
@@ -152,12 +145,12 @@ export class SharedWrites implements Scheduled {
     assert(order.sharedWrites === 0, 'every shared write is in a batch');
   }
 
-  #requestOf(write: SharedWrite): LogRequest {
+  #requestOf(write: SharedWrite): ClientRequest {
     if (write.request === undefined) {
       const { lane, operation, options, order, done } = write;
       this.#count(order, -1);
-      write.request = this.#table.create('client', lane, operation, options, done);
-      this.#table.place(write.request);
+      write.request = new ClientRequest(this.#origin, lane, operation, options, done);
+      write.request.place();
     }
     return write.request;
   }
@@ -167,7 +160,7 @@ export class SharedWrites implements Scheduled {
    * request that overtakes the others.
    * @param sent the shared request, whose timeout they continue
    */
-  #separate(writes: readonly SharedWrite[], sent?: LogRequest): void {
+  #separate(writes: readonly SharedWrite[], sent?: SharedRequest): void {
     for (const write of writes) {
       const request = this.#requestOf(write);
       this.#table.retry(request);
@@ -196,10 +189,10 @@ export class SharedWrites implements Scheduled {
       if (progress !== undefined || error?.outcome === 'unknown') this.#answer(writes, error, progress);
       else this.#separate(writes, request);
     };
-    const request = this.#table.create('shared', writes[0]!.lane, operation, REQUEST_DEFAULTS, done);
+    const request = new SharedRequest(this.#origin, writes[0]!.lane, operation, REQUEST_DEFAULTS, done);
     request.startTimeout(this.#environment.context.now());
     this.#sent.push(writes);
-    this.#sender.send(request, group);
+    request.send(group);
   }
 
   #answer(
@@ -215,7 +208,7 @@ export class SharedWrites implements Scheduled {
     for (const { order, request } of writes) if (request === undefined) this.#count(order, -1);
     for (const { request, done } of writes) {
       if (request === undefined) done(error, null, progress);
-      else this.#table.finish(request, error, null, progress);
+      else request.finish(error, null, progress);
     }
   }
 }

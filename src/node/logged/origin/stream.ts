@@ -8,21 +8,23 @@ import { Fifo } from '../../../base/fifo.ts';
 import { YOUNG_COPY_EVERY_MS, youngCopy } from '../../../base/young-map.ts';
 import type { Ballot } from '../../../log/messages.ts';
 import type { NodeId } from '../../../ports/transport.ts';
-import type { KeyWait, WaitTerms } from '../../api/key-wait.ts';
+import type { UpdateReply } from '../../api/api.ts';
 import { LARGE_BYTES } from '../../api/large-values.ts';
+import { ARGUMENT_BYTES, MANY_ARGUMENTS } from '../../api/request-cost.ts';
 import { compareMarks } from '../../cluster/identity/identity.ts';
 import { clockSkewError, observeTime } from '../../cluster/identity/timestamps.ts';
+import { bytesOfReply } from '../../execution/remote/call-codec.ts';
 import type { Environment, Scheduled } from '../environment.ts';
 import type { Group } from '../layout.ts';
 import { RECEIPTS_KEPT_MS } from '../leader/leader.ts';
-import { type LoanKey, loanKeyOf } from '../loan-key.ts';
-import type { Answer, Attempt, Result } from '../messages.ts';
+import type { LoanKey } from '../loan-key.ts';
+import type { Answer, Attempt } from '../messages.ts';
 import { valueOfError } from '../messages.ts';
+import type { GroupReplica } from '../replica/group-replica.ts';
 import { LeaderSearch } from './leader-search.ts';
 import { LogProgress } from './log-progress.ts';
 import { ParkedRequests } from './parked-requests.ts';
-import type { LogRequest } from './request.ts';
-import { mayDefer, retainedBytesOf } from './request-sizes.ts';
+import type { StreamRequest } from './stream-request.ts';
 
 /** How long a stream sends nothing after its current leader has refused a request, in milliseconds. */
 const pauseMs = 20;
@@ -34,31 +36,20 @@ const messageBytesMax = 1024 * 1024;
 const lateMs = 250;
 const lateRequestsMax = 1024;
 
-export interface StreamListener {
-  /** Handles anything but `position`. */
-  onResult(request: LogRequest, result: Result, progress: LogProgress): void;
-  /** The request may read this node's rows if they include the entry. */
-  onPosition(request: LogRequest, index: number): void;
-  /** The request has entered or left the phase `parked`. */
-  onParked(request: LogRequest, isParked: boolean): void;
-  /** Returns true if this node's replica has promised nothing above the ballot. */
-  confirms(group: Group, ballot: Ballot): boolean;
-}
-
-export class Stream implements Scheduled {
+export class Stream<Request extends StreamRequest = StreamRequest> implements Scheduled {
   readonly search: LeaderSearch;
   readonly origin: number;
   /** By number, ascending. */
-  requests: Map<number, LogRequest> = new Map();
+  requests: Map<number, Request> = new Map();
   /** The requests that the current leader has parked. They are not among `requests`. */
-  readonly parked: ParkedRequests = new ParkedRequests();
+  readonly parked: ParkedRequests<Request> = new ParkedRequests();
   /** The partitions that the group has reported as lent. */
   readonly lent: Set<LoanKey> = new Set();
   isScheduled = false;
   readonly #environment: Environment;
-  readonly #listener: StreamListener;
+  readonly #replicaOf: (group: Group) => GroupReplica | undefined;
   #number = 0;
-  #unsent: LogRequest[] = [];
+  #unsent: Request[] = [];
   /** The local reads that wait for a position. */
   #reads: Fifo<number> = new Fifo();
   /** The ballot that the sent requests went to. */
@@ -72,10 +63,10 @@ export class Stream implements Scheduled {
   #waitingSince = 0;
   #renewAt = 0;
 
-  constructor(environment: Environment, group: Group, listener: StreamListener) {
+  constructor(environment: Environment, group: Group, replicaOf: (group: Group) => GroupReplica | undefined) {
     const { random } = environment;
     this.#environment = environment;
-    this.#listener = listener;
+    this.#replicaOf = replicaOf;
     this.search = new LeaderSearch(environment, group);
     this.origin = 1 + (random.u32() & 0x7fff) * 2 ** 32 + random.u32();
   }
@@ -84,24 +75,23 @@ export class Stream implements Scheduled {
     return this.requests.size === 0 && this.parked.isEmpty && this.search.state !== 'searching';
   }
 
-  find(number: number): LogRequest | undefined {
+  find(number: number): Request | undefined {
     return this.requests.get(number) ?? this.parked.requests.get(number);
   }
 
-  remove({ number, options }: LogRequest): void {
+  remove({ number, options }: Request): void {
     this.requests.delete(number);
     if (options.wait !== undefined) this.parked.close(number);
   }
 
-  #park(request: LogRequest, since: number): void {
+  #park(request: Request, since: number): void {
     const { number, options } = request;
     const { wait } = options;
     if (wait === undefined) return;
     request.moveTo('parked');
-    request.enteredAt = request.sentAt;
+    request.onParked(true);
     this.requests.delete(number);
     this.parked.add(request);
-    this.#listener.onParked(request, true);
     wait.since = since;
     wait.hasWaited = true;
     wait.onWithdraw = () => {
@@ -112,7 +102,7 @@ export class Stream implements Scheduled {
   }
 
   /** Makes a parked request an ordinary one with a new timeout. Unless it leaves the stream at once, `requests` must be sorted. */
-  #unpark(request: LogRequest): void {
+  #unpark(request: Request): void {
     const now = this.#environment.context.now();
     if (this.requests.size === 0) this.#waitingSince = now;
     request.moveTo('sent');
@@ -121,19 +111,14 @@ export class Stream implements Scheduled {
     request.options.wait!.onWithdraw = undefined;
     this.parked.requests.delete(request.number);
     this.requests.set(request.number, request);
-    this.#listener.onParked(request, false);
+    request.onParked(false);
   }
 
-  add(request: LogRequest, now: number): void {
+  add(request: Request, now: number): void {
     if (this.requests.size === 0) this.#waitingSince = now;
     request.moveTo('unsent');
     request.number = ++this.#number;
     request.enteredAt = now;
-    request.unloggedCount = this.#environment.context.replica.unloggedCount;
-    // A read that is retried after this write has run would see it, although the client sent the read first.
-    if (!request.operation.isReadOnly)
-      for (let read = request.previous; read?.operation.isReadOnly; read = read.previous)
-        read.isOvertaken = true;
     this.requests.set(request.number, request);
     this.#unsent.push(request);
     this.#environment.schedule(this);
@@ -202,7 +187,7 @@ export class Stream implements Scheduled {
   }
 
   /** Returns the position of the first request that did not fit. */
-  #sendBatch(unsent: readonly LogRequest[], first: number, now: number): number {
+  #sendBatch(unsent: readonly Request[], first: number, now: number): number {
     const { leader, group } = this.search;
     if (leader === undefined) return unsent.length;
     const attempts: Attempt[] = [];
@@ -220,15 +205,11 @@ export class Stream implements Scheduled {
       if (request.mode === 'local') {
         readsUpTo = Math.max(readsUpTo, request.number);
         this.#reads.push(request.number);
-        if (request.readLoanKeys !== undefined)
-          for (const loanKey of request.readLoanKeys) readLoanKeys.push(loanKey);
-        else if (this.#environment.layout.groups.size > 1)
-          readLoanKeys.push(loanKeyOf(request.lane, request.slot));
+        request.addReadLoanKeys(readLoanKeys);
       } else {
         request.attempts++;
-        if (request.options.wait !== undefined) request.sentAt = now;
         bytes += request.bytes;
-        attempts.push(attemptOf(request, now));
+        attempts.push(request.attempt(now));
       }
     }
     if (attempts.length > 0 || readsUpTo > 0) this.#send(attempts, readsUpTo, readLoanKeys, now);
@@ -250,7 +231,8 @@ export class Stream implements Scheduled {
       floor = number;
       if (now - enteredAt < lateMs || open.push(number) === lateRequestsMax) break;
     }
-    const isConfirmation = readsUpTo > 0 && this.#listener.confirms(group, ballot);
+    const log = readsUpTo > 0 ? this.#replicaOf(group)?.log : undefined;
+    const isConfirmation = log?.isVoter === true && log.promised === ballot;
     const { origin } = this;
     const includesSources = this.#includesSources;
     this.#environment.messenger.sendRequests(leader, group, {
@@ -303,7 +285,7 @@ export class Stream implements Scheduled {
         result = { ...result, status: 'failed', value: valueOfError(clockSkewError(context, 'done')) };
       }
       this.#receiptBytes += retainedBytesOf(request, result.value);
-      this.#listener.onResult(request, result, progress);
+      request.onResult(result, progress);
       if (request.phase !== 'unsent') continue;
       isAnyRepeated = true;
       mustPause ||= !wasParked;
@@ -319,7 +301,7 @@ export class Stream implements Scheduled {
     this.parked.onPosition(readsUpTo);
     while ((this.#reads.peek() ?? Number.POSITIVE_INFINITY) <= readsUpTo) {
       const request = this.requests.get(this.#reads.shift()!);
-      if (request?.phase === 'sent') this.#listener.onPosition(request, index);
+      if (request?.phase === 'sent') request.onPosition(index);
     }
   }
 
@@ -351,7 +333,7 @@ export class Stream implements Scheduled {
     const waitingSince = this.requests.size === 0 ? (this.parked.waitingSince ?? now) : this.#waitingSince;
     this.search.check(now, Math.max(waitingSince, resumedAt));
     if (this.parked.isOverdue(now)) this.resend();
-    const oldest: LogRequest | undefined = this.requests.values().next().value;
+    const oldest: Request | undefined = this.requests.values().next().value;
     if (oldest !== undefined) this.search.waited(now - oldest.enteredAt, now);
     this.#followLeader();
     if (this.search.leader === undefined) this.#prolongWaits(now);
@@ -366,27 +348,10 @@ export class Stream implements Scheduled {
 }
 
 /**
- * The leader gets a slightly shorter timeout than the origin. It can then report that nothing was written, before the origin
- * would give up with an unknown outcome.
+ * Returns the bytes that the leader holds for an answered request until the origin acknowledges it: a receipt, or a large reply
+ * to a read. A small reply to a read is not worth an acknowledgement of its own, and counts as 0.
  */
-function attemptOf(request: LogRequest, now: number): Attempt {
-  const { number, previous, deadline, mode, mayBorrow, options, operation } = request;
-  const leftMs = deadline - now;
-  return {
-    number,
-    after: previous?.number ?? 0,
-    timeoutMs: Math.floor(Math.min(leftMs - Math.min(leftMs / 16, 100), 2 ** 30)),
-    hasReceipt: mode === 'logged',
-    mayBorrow,
-    isExtensible: options.timeoutMs === undefined,
-    isSmallOnly: options.isSmallOnly === true,
-    mayDefer: mayDefer(request),
-    wait: options.wait && termsOf(options.wait),
-    operation,
-  };
-}
-
-/** A command runs at least once, however short its timeout. So a withdrawal takes effect only after it has found nothing. */
-function termsOf({ keys, queueKey, since, hasWaited, isWithdrawn }: KeyWait): WaitTerms {
-  return { keys, queueKey, since, hasWaited, isWithdrawn: isWithdrawn && hasWaited };
+function retainedBytesOf({ mode, operation: { args } }: StreamRequest, reply: UpdateReply): number {
+  const bytes = bytesOfReply(reply) + (args.length > MANY_ARGUMENTS ? args.length * ARGUMENT_BYTES : 0);
+  return mode === 'logged' || bytes > LARGE_BYTES ? bytes : 0;
 }

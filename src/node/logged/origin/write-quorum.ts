@@ -32,12 +32,12 @@ const roundTripsOfCheck = 2;
  * @param isAtOwner the group that ran the write owns all its keys
  */
 export function awaitWriteQuorum(
-  environment: Environment,
   request: LogRequest,
   result: Result,
   progress: LogProgress,
   isAtOwner: boolean,
 ): void {
+  const { environment } = request.table;
   const wait = waitOf(environment, request, result, progress, isAtOwner);
   if (wait === undefined) return;
   const { needed, owners, awaitsAllOwners } = wait;

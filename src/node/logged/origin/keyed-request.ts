@@ -1,0 +1,101 @@
+/**
+ * What a client's request and a part of a read have in common. Both go to the group that serves their key, follow its loans,
+ * may read the origin's own rows, and may leave their log in an outage. They have two more phases than other requests:
+ *
+ * - `admitting`: the request waits for the budget for large values, or for a slow disk (`flow-control.ts`).
+ * - `leaderless`: the request has left the log, and runs on leaderless quorums (`outages.ts`).
+ */
+
+import type { PlanCache } from '../../../quorum/plan.ts';
+import type { ReturnReason } from '../../execution/remote/returned-request.ts';
+import type { Transaction } from '../../execution/transactions/transaction.ts';
+import { roundTripMsOf } from '../environment.ts';
+import type { Group } from '../layout.ts';
+import { comparesReplicas } from '../leader/latest-rows.ts';
+import { type LoanKey, loanKeyOf } from '../loan-key.ts';
+import { LogRequest } from './request.ts';
+import type { AttemptDraft, Phase, RequestMode } from './stream-request.ts';
+
+/**
+ * How a request may leave its log if its group has no majority and no other site can run it.
+ *
+ * - `quorums`: the request runs on leaderless quorums, with fallback nodes.
+ * - `split`: the request fails with `MajorityDownError`, which allows the command layer to run the command slot by slot.
+ * - `none`: the request cannot leave.
+ */
+export type Exit = 'quorums' | 'split' | 'none';
+
+/** A request that still finds its partition lent after this number of returns goes to the wide leader, and may borrow. */
+const returnsMax = 6;
+
+export abstract class KeyedRequest extends LogRequest {
+  /** The replica placement of the site that runs the request, and how often the request has changed its site. */
+  plans: PlanCache = this.lane.sites?.preferred(this.operation.key, this.operation.policy) ?? this.lane.plans;
+  siteChanges = 0;
+  /** True if the request goes to the wide leader, and allows it to borrow the partitions of the keys. */
+  mayBorrow = false;
+  /** False if only a leader can execute this read, for example because the origin has already tried it. */
+  mayReadLocally = true;
+  /** `Replica.unloggedCount` when the request entered its stream; see `mayBeAheadOfLog`. */
+  unloggedCount = 0;
+  /** True once the request has entered the phase `admitting`, which it does at most once. */
+  isAdmitted = false;
+  /** The prepared transaction of an update whose keys the origin must know; see `GroupChoice.inspectKeys`. */
+  abstract readonly transaction: Transaction | undefined;
+  abstract readonly exit: Exit;
+
+  /** Handles a local read that has found a row above `LARGE_BYTES`, while other large values are in flight. */
+  abstract onLargeRow(bytes: number): void;
+
+  protected override mayMoveTo(to: Phase): boolean {
+    const from = this.phase;
+    if (to === 'admitting') return from === 'waiting' || from === 'sent';
+    if (to === 'leaderless') return from === 'waiting' || from === 'unsent';
+    return super.mayMoveTo(to);
+  }
+
+  /** Returns `local` if the origin's replica of the group can serve this read, and otherwise `read`. */
+  protected readModeIn(group: Group | undefined): RequestMode {
+    if (group === undefined || !this.mayReadLocally || comparesReplicas(this.operation.policy, this.lane))
+      return 'read';
+    return this.table.replicaOf(group)?.serves(this.lane, this.slot) ? 'local' : 'read';
+  }
+
+  protected override enterStream(group: Group, now: number): void {
+    this.unloggedCount = this.table.environment.context.replica.unloggedCount;
+    super.enterStream(group, now);
+  }
+
+  override attempt(now: number): AttemptDraft {
+    const attempt = super.attempt(now);
+    attempt.mayBorrow = this.mayBorrow;
+    return attempt;
+  }
+
+  override addReadLoanKeys(loanKeys: LoanKey[]): void {
+    if (this.table.environment.layout.groups.size > 1) loanKeys.push(loanKeyOf(this.lane, this.slot));
+  }
+
+  /**
+   * A partition that is lent and given back again and again could send a request back and forth between its owner and the wide
+   * leader until the deadline. The request therefore ends up allowing the wide leader to borrow. If the group is in another
+   * site, where each return costs a long round trip, it does so as soon as it has to pause.
+   */
+  protected override countReturn(reason: ReturnReason | undefined): boolean {
+    const isRepeated = super.countReturn(reason);
+    if (reason === 'wide') this.mayBorrow = true;
+    else if (reason === 'lent' && isRepeated)
+      this.mayBorrow ||=
+        this.returns > returnsMax || roundTripMsOf(this.table.environment.context, this.group!) > 0;
+    return isRepeated;
+  }
+
+  /** Moves the deadline to at least `deadline`, unless the caller has chosen the timeout. */
+  prolong(deadline: number): void {
+    if (this.options.timeoutMs === undefined) this.deadline = Math.max(this.deadline, deadline);
+  }
+
+  protected override release(): void {
+    if (this.mayBorrow) this.table.environment.context.counters.wideUpdates++;
+  }
+}
