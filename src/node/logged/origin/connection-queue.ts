@@ -24,7 +24,7 @@ export interface QueuedRequest extends KeyedRequest {
   dispatchAlone(): void;
 }
 
-/** Returns true if a request must wait for the requests of an earlier epoch. `leaveConnection` dispatches it after those. */
+/** Returns true if a request must wait for the requests of an earlier epoch. `leaveConnection` has it dispatched after those. */
 export function waitsForEpoch(request: QueuedRequest, epoch: number): boolean {
   const { order } = request.options;
   if (order?.requests === 0) order.epoch = epoch;
@@ -81,10 +81,10 @@ export function recallSuccessors(request: QueuedRequest): void {
 /**
  * Routes a request again, without letting the later ones of its connection overtake it.
  *
- * A leader that has returned a request also returns every request that names it as its predecessor. But the leader forgets a
- * request once the stream reports it as answered, and could then execute a successor ahead of it. So a returned request stays in
- * its stream, in the phase `returned`, until no successor is left there. All returned requests then leave together, and the
- * first of them is dispatched.
+ * A leader that has returned a request also returns every request that names it as its predecessor. If the request left its
+ * stream at once, the leader would forget it, and it would get a new number, perhaps in another group. A successor that the
+ * stream then sent again would no longer name it, and could be executed first. So the request stays in its stream, in the phase
+ * `returned`, until its successors are answered or returned too. They then leave together, and the first is dispatched.
  */
 export function rerouteInOrder(request: QueuedRequest): void {
   const { table } = request;

@@ -1,13 +1,14 @@
 /**
- * Reads keys of several groups without loans. A *collect* reads each key linearizably, so no row that it finds was replaced
- * before the collect began. If each was also committed before then, all rows existed together at that moment.
+ * Reads keys of several groups as one snapshot, without loans. A *collect* reads each key linearizably, so no row that it finds
+ * had been replaced before the collect began. If each row was also committed before then, all existed together at that moment.
  *
- * Usually the replica that has a row can tell that, from its count of changes. Otherwise the keys are collected again, and a
- * version that the previous collect has found too is old enough (double collect: Afek et al. 1993). A group of one counts a
- * change before its commit, but serves no read of the earlier version from then on.
+ * Usually the replica that supplies a row can confirm that it is that old, because its slot has not changed since the collect
+ * began. Otherwise the origin collects the keys again, and a version that the previous collect has also found is old enough
+ * (double collect: Afek et al. 1993). A group of one member counts a change before it is committed. That is safe, because the
+ * member serves no read of the earlier version from then on.
  *
- * An absent row has no version: the key may have been written and flushed between two collects. A third one rules that out,
- * because it would no longer find the other rows after a flush.
+ * An absent key has no version to compare: it may have been written and then flushed between two collects. A third collect
+ * rules that out, because after a flush it would no longer find the same rows for the other keys.
  */
 
 import type { ByteString } from '../../../base/bytes.ts';
@@ -22,33 +23,33 @@ import type { LoggedLane } from '../dependencies.ts';
 import type { RowReceiver, SharedReads } from './shared-reads.ts';
 import { runOnSnapshot } from './snapshot-reads.ts';
 
-/** A read across groups runs at the wide leader after so many collects. */
+/** If this number of collects yields no snapshot, because the keys keep changing, the read runs at the wide leader. */
 const collectsMax = 4;
 
 /** Reads one key with a request of its own. */
 export type ReadAlone = (key: ByteString, done: UpdateDone) => void;
 
-/** @param reply undefined as from `runOnSnapshot` */
+/** Without an error and a reply, the wide leader must execute the transaction. */
 export type CollectDone = (error: CodedError | undefined, reply: UpdateReply | undefined) => void;
 
 export class DoubleCollect implements RowReceiver {
   readonly #lane: LoggedLane;
   readonly #transaction: Transaction;
   readonly #rowKeys: readonly RowKey[];
-  /** Undefined if each key must have a request of its own. */
+  /** The source of rows that shares requests with other reads. Without it, each key gets a request of its own. */
   readonly #shared: SharedReads | undefined;
   readonly #readAlone: ReadAlone;
   readonly #done: CollectDone;
   /** The number of collects that have begun. */
   #count = 0;
-  /** The latest version of each key, in their order. After a change it may be only a header, until the next collect. */
+  /** The latest row of each key, in the order of the keys. After a collect of headers, a changed row is only a header. */
   readonly #rows: (Row | null)[];
-  /** The current collect has found only rows that were committed before it began. */
+  /** True while the current collect has found only rows that were committed before it began. */
   #isSnapshot = false;
-  /** The current collect has found what the one before had, and that one what its predecessor had. */
+  /** Whether the current collect has so far found the same versions as the previous one, and whether that one did too. */
   #isSame = false;
   #wasSame = false;
-  /** The wall-clock times at which the current collect and the one before began. Rows expire as of their snapshot. */
+  /** The wall-clock times at which the current collect and the one before began. Keys expire as of the snapshot's time. */
   #wall = 0;
   #previousWall = 0;
   #left = 0;
@@ -70,7 +71,7 @@ export class DoubleCollect implements RowReceiver {
     this.#done = done;
   }
 
-  /** A collect that usually confirms the one before needs only timestamps. */
+  /** The second collect, and one after two equal ones, usually only confirms the versions, so it reads only row headers. */
   get #isHeaderEnough(): boolean {
     return this.#count === 2 || this.#wasSame;
   }
@@ -98,8 +99,9 @@ export class DoubleCollect implements RowReceiver {
     if (row !== undefined) {
       const isSame = this.#count > 1 && isSameVersion(row, this.#rows[position]!);
       this.#isSame &&= isSame;
+      // A repeated version is old enough, but a repeated absence is not. A new version must be old, and be a complete row.
       this.#isSnapshot &&= isSame ? isOld || row !== null : isOld && !this.#isHeaderEnough;
-      // The engine reuses the memory of a header.
+      // A header is copied, because the engine reuses its memory.
       if (!this.#isHeaderEnough) this.#rows[position] = row;
       else if (!isSame) this.#rows[position] = row && Uint8Array.from(row.subarray(0, ROW_HEADER_BYTES));
       if (--this.#left === 0) this.#compare();
@@ -123,7 +125,7 @@ export class DoubleCollect implements RowReceiver {
   #run(wall: number): void {
     const rows = this.#rows;
     const { keys } = this.#transaction;
-    // A command usually asks for its keys in their order.
+    // A command usually reads its keys in the order in which it declares them, and then needs no map.
     let next = 0;
     let positions: Map<ByteString, number> | undefined;
     const positionOf = (key: ByteString): number | undefined => {

@@ -8,7 +8,7 @@ import type { KeyedRequest } from './keyed-request.ts';
 import type { LeaderSearch } from './leader-search.ts';
 import type { LogRequest } from './request.ts';
 
-/** @param hasOtherSite another site could run it */
+/** Returns a request's class for `decideFallback`. @param hasOtherSite another site could run the request */
 export function classOf(request: KeyedRequest, hasOtherSite: boolean): RequestClass {
   const { kind, isReadOnly } = request.operation;
   const { exit } = request;
@@ -18,8 +18,8 @@ export function classOf(request: KeyedRequest, hasOtherSite: boolean): RequestCl
 }
 
 /**
- * A replica that has restarted with all its data waits `limits.silenceMaxMs` for the members that are down, and then votes.
- * Its report counts only once the group has had no leader for so many times as long.
+ * A replica's report that it may have lost data counts only once the group has had no leader for this multiple of
+ * `limits.silenceMaxMs`. A replica that has restarted with all its data waits one such period for absent members, and then votes.
  */
 const noLeaderPeriods = 1.5;
 
@@ -28,9 +28,9 @@ export type GroupEvidence = Pick<Evidence, 'reachesEnough' | 'areTooManyDown'> &
 /**
  * Returns the evidence about one group.
  *
- * Two kinds of live replica count as down, because they have said that they cannot serve, which no wait would change. One
- * may have lost data, and votes only once it has heard all members, of which one is down. The other has a full disk, and matters
- * only to reads, which must go on although no entry can be committed.
+ * Two kinds of live replica count as down, because they have reported that they cannot serve, and waiting would not change that.
+ * A replica that may have lost data votes only once it has heard from all members, so it counts as down while one is absent. A
+ * replica with a full disk counts as down only for reads, which must stay available although the group can commit no entry.
  */
 export function evidenceOf(
   environment: Environment,

@@ -1,19 +1,13 @@
 /**
  * Remembers the updates that left their log for lack of a majority (`outages.ts`): when, how many, and under which key
- * prefixes. They may have been lost or applied to stale values, and nothing else shows that once the outage is over.
+ * prefixes. Such an update may have been lost or computed from a stale value, and after the outage only this record shows that.
  *
  * An outage often ends with a restart, so the record is stored, as a metadata record of this node:
  * `u48 updates | u48 first | u48 last | u8 has more prefixes | (text prefix | u48 updates)…`, with a checksum.
  */
 
-import {
-  ByteReader,
-  type ByteString,
-  ByteWriter,
-  bytesOf,
-  utf8ByteString,
-  utf8Text,
-} from '../../../base/bytes.ts';
+import type { ByteString } from '../../../base/bytes.ts';
+import { ByteReader, ByteWriter, bytesOf, utf8ByteString, utf8Text } from '../../../base/bytes.ts';
 import { verifiedBody, withChecksum } from '../../../base/checksummed-record.ts';
 import { CodedError } from '../../../base/errors.ts';
 import type { StoredWaiter } from '../../../replica/write-batch.ts';
@@ -26,9 +20,9 @@ import type { GroupsContext } from '../context.ts';
 
 export const FALLBACK_RECORD_KEY: ByteString = `${META_PREFIX}without-majority`;
 
-/** The record is forgotten so many milliseconds after its last update. */
+/** How long the record is reported after the last update that fell back. */
 export const FALLBACK_KEPT_MS: number = 24 * 3_600_000;
-/** A change joins the next write batch, which usually has the update's row. After so many milliseconds it starts one. */
+/** How long a change of the record waits to join another write batch, usually that of the update's row, before it starts its own. */
 const unsavedMsMax = 200;
 
 /** Times are Unix milliseconds. */
@@ -43,7 +37,7 @@ interface Tally {
 export class FallbackRecord implements StoredWaiter {
   readonly #context: Pick<GroupsContext, 'replica' | 'now' | 'wall'>;
   #tally: Tally | undefined = undefined;
-  /** Set while a change is in no write batch that has been submitted. Monotonic milliseconds. */
+  /** The monotonic time at which `tick` starts a write batch for an unsaved change. Undefined if there is no such change. */
   #saveAt: number | undefined = undefined;
 
   constructor(context: Pick<GroupsContext, 'replica' | 'now' | 'wall'>) {
@@ -66,7 +60,7 @@ export class FallbackRecord implements StoredWaiter {
     return tally !== undefined && this.#context.wall() - tally.lastAt < FALLBACK_KEPT_MS ? tally : undefined;
   }
 
-  /** Records one update, which counts for each prefix of its keys, in whatever database. */
+  /** Records one update. It counts once for each distinct prefix among its keys, regardless of their database. */
   add(keys: readonly ByteString[]): void {
     const wall = Math.floor(this.#context.wall());
     const tally = this.#current ?? emptyTally(wall);

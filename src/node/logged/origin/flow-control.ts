@@ -63,5 +63,8 @@ function hasAdmittedSuccessor(request: QueuedRequest): boolean {
 export function admitPrefetched(request: KeyedRequest, rowKey: RowKey): void {
   request.take('admitting');
   request.isAdmitted = true;
-  new Prefetch(request.lane.node, request.deadline, () => request.table.retry(request)).start(rowKey, 'value');
+  new Prefetch(request.lane.node, request.deadline, () => request.table.retry(request)).start(
+    rowKey,
+    'value',
+  );
 }

@@ -1,9 +1,10 @@
 /**
- * Orders a flush in the logs of groups that take no part in its transaction. See "Flushes" in docs/internals/consensus.md.
+ * Orders a flush in the logs of the groups that take no part in its transaction. See "Pauses" in docs/internals/consensus.md.
  *
- * A flush mark must lie above everything that a group wrote before the flush, and below everything after it. So the groups log
- * a pause, the mark is chosen above their times, and each group resumes by logging that. If there is no transaction and one
- * group has the whole database, its leader chooses the mark like the timestamp of any write.
+ * A flush mark must lie above everything that a group wrote before the flush, or old keys would survive. It must lie below
+ * everything written afterwards, or new keys would vanish. So each group logs a pause and stops writing, the mark is chosen above
+ * the times of their logs, and each group resumes by logging the mark. If there is no transaction and only one group is
+ * concerned, no pause is needed: its leader chooses the mark like the timestamp of any write.
  */
 
 import { byteString } from '../../../base/bytes.ts';
@@ -56,7 +57,7 @@ export function flushGroups(
       const reply = replies.get(group);
       if (reply instanceof CodedError) return done(reply);
       onMark(reply as Timestamp);
-      done(isSameChange() ? undefined : errorInterrupted);
+      done(hasNoNewOwner() ? undefined : errorInterrupted);
     });
 
   const inSeveralGroups = (groups: readonly Group[]): void => {
@@ -72,13 +73,11 @@ export function flushGroups(
         return;
       }
       onMark(mark);
-      askAll(groups, { type: 'resume', id, database, mark: byteString(mark) }, (resumed) =>
-        done(
-          [...resumed.values()].every((reply) => reply === 1) && isSameChange()
-            ? undefined
-            : errorInterrupted,
-        ),
-      );
+      // A group replies 1 if its pause has lasted until now. Otherwise it may have executed writes that the mark does not order.
+      askAll(groups, { type: 'resume', id, database, mark: byteString(mark) }, (resumed) => {
+        const isOrdered = [...resumed.values()].every((reply) => reply === 1) && hasNoNewOwner();
+        done(isOrdered ? undefined : errorInterrupted);
+      });
     };
     askAll(groups, { type: 'pause', id, timeoutMs }, (paused) => {
       const error = [...paused.values()].find((reply) => reply instanceof CodedError);
@@ -91,7 +90,7 @@ export function flushGroups(
   // A membership change may form a group after the flush began, which then logs no mark. That is harmless while the group
   // only receives copies. Once it owns partitions, it may have run writes that are not ordered with the flush, so the outcome
   // of the flush is unknown.
-  const isSameChange = (): boolean =>
+  const hasNoNewOwner = (): boolean =>
     [...environment.layout.groups.values()].every(({ id, isOwner }) => !isOwner || layout.groups.has(id));
 
   const partition = database ? layout.topology.read.partitionOfSlot(databaseSlot(database)) : undefined;
@@ -101,9 +100,9 @@ export function flushGroups(
       (commit === undefined || !group.isInClusterLane) &&
       (partition === undefined || group.partitions.has(partition) || group.partitions.has(0)),
   );
-  // Find all leaders first, so that no group stays paused while another holds an election. This also waits for the pauses of
-  // earlier flushes, so that requests can run in between. A group that cannot elect a leader commits no writes, so the flush
-  // need not be ordered with it.
+  // The origin first finds all leaders, so that no group stays paused while another holds an election. It also waits for the pauses
+  // of earlier flushes, so that requests can run in between. A group that cannot elect a leader commits no writes, so the
+  // flush need not be ordered with it.
   askAll(groups, { type: 'await-resume' }, (replies) => {
     const led = groups.filter(
       (group) => (replies.get(group) as CodedError | undefined)?.code !== 'quorum-unreachable',

@@ -1,6 +1,7 @@
 /**
- * An origin's knowledge of who leads a group. An origin decides nothing about leadership. If it finds no leader, or a silent
- * or slow one, it asks a member, the *elector*, which polls the others. They elect another leader only if a majority agrees.
+ * An origin's search for the leader of a group. Groups have no election timers, so this search is what starts an election. If the
+ * origin knows no leader, or only a silent or slow one, it sends FIND_LEADER to a member, the *elector*, which runs a pre-vote.
+ * The members elect another leader only if a majority agrees, so an origin with a faulty link cannot depose a healthy leader.
  *
  *   idle ◄──► searching ──► following ◄──► replacing
  *     ▲                         │              │
@@ -17,7 +18,7 @@ import type { Group } from '../layout.ts';
 import type { Answer } from '../messages.ts';
 
 const askEveryMs = 40;
-/** A leader or elector may be silent for this share of `limits.silenceMaxMs`. */
+/** The origin gives up a leader or an elector that has been silent for this share of `limits.silenceMaxMs`. */
 const timeoutShare = 0.5;
 
 /**
@@ -37,17 +38,17 @@ interface Inquiry {
 
 export class LeaderSearch {
   group: Group;
-  /** Set in `following` and `replacing`. */
+  /** The member that gets the requests. It is set in the states `following` and `replacing`. */
   leader: NodeId | undefined = undefined;
-  /** The ballot of `leader`, or else the latest that a member has named. */
+  /** The ballot of `leader`. Without a leader, it is the latest ballot that a member has named. */
   ballot: Ballot = 0;
   readonly #environment: Environment;
   #state: SearchState = 'idle';
-  /** Set in `searching` and `replacing`. */
+  /** The current search. It is set in the states `searching` and `replacing`. */
   #inquiry: Inquiry | undefined = undefined;
-  /** The highest ballot whose owner this origin has given up, since it last found a leader. */
+  /** The highest ballot whose leader the origin has given up since it last found one. FIND_LEADER reports it to the elector. */
   #suspected: Ballot = 0;
-  /** The members that have been silent, or have produced no leader in this pass. */
+  /** The members that were silent or produced no leader. None of them becomes the elector again until all others have been tried. */
   readonly #passedOver: Set<NodeId> = new Set();
   #askAt = 0;
 
@@ -82,17 +83,18 @@ export class LeaderSearch {
     this.#inquiry = isAsking ? { startedAt: now, elector: undefined, electorSince: now } : undefined;
   }
 
+  /** The one member that may lead under `ballot`. */
   get #owner(): NodeId | undefined {
     return this.ballot === 0 ? undefined : this.group.members[ownerOf(this.ballot)];
   }
 
-  /** The least time for which a member may be silent, in milliseconds. */
+  /** How long a member may be silent before `#isOverdue` considers giving it up. */
   get #timeoutMs(): number {
     const { context } = this.#environment;
     return timeoutShare * context.limits.silenceMaxMs + 4 * roundTripMsOf(context, this.group);
   }
 
-  /** In a group that is slow everywhere, a member gets more time. */
+  /** A member gets more time if the other members are slow too, because replacing it would then gain nothing. */
   #isOverdue(member: NodeId, waitedMs: number): boolean {
     if (waitedMs <= this.#timeoutMs) return false;
     return waitedMs > this.#timeoutMs + 2 * usualDelayMsOf(this.#environment.context, this.group, member);
@@ -109,7 +111,7 @@ export class LeaderSearch {
     this.#inquire(now);
   }
 
-  /** Like `find`, for a group without requests. A known leader may have stepped down without notice, or be slow. */
+  /** Like `find`, but also polls a known leader. An origin without requests would not otherwise notice that it has stepped down. */
   verify(now: number): void {
     if (this.leader === undefined) this.find(now);
     else if (this.#checkSpeed(this.leader, now) === 'following' && now >= this.#askAt + this.#timeoutMs)
@@ -126,19 +128,19 @@ export class LeaderSearch {
       this.#enter('idle', undefined);
       if (links.isLive(leader)) this.#passedOver.add(leader);
     } else if (this.#checkSpeed(leader, now) === 'following') {
-      // A leader that is working on a long command sends nothing unless it is asked.
+      // A leader that is busy with a long command sends nothing unless it is asked, and the origin would give it up as silent.
       if (silenceMs > this.#timeoutMs / 4 && now >= this.#askAt) this.#ask(leader, now);
     }
   }
 
-  /** Has the leader's delay measured while a request takes long. */
+  /** Has the node measure the leader's delay if the oldest request has waited unusually long, so that a slow leader is detected. */
   waited(waitedMs: number, now: number): void {
     const { context } = this.#environment;
     const isLong = waitedMs > context.links.slow.floorMs + 2 * roundTripMsOf(context, this.group);
     if (isLong && this.leader !== undefined) context.links.watch(this.leader, now);
   }
 
-  /** Moves between `following` and `replacing`. Returns the state. */
+  /** Enters `replacing` and asks for another leader if this one is slow, or returns to `following` if not. Returns the new state. */
   #checkSpeed(leader: NodeId, now: number): SearchState {
     const isSlow = isSlowIn(this.#environment.context, this.group, leader);
     if (isSlow && this.#state === 'following') this.#enter('replacing', leader);
@@ -147,7 +149,7 @@ export class LeaderSearch {
     return this.#state;
   }
 
-  /** Asks the elector, and also the presumed leader, which the other members may want to keep. */
+  /** Asks the elector. It also asks the presumed leader, whose answer ends the search if the other members still trust it. */
   #inquire(now: number): void {
     const inquiry = this.#inquiry;
     assert(inquiry !== undefined, 'members are asked only during a search');
@@ -167,13 +169,13 @@ export class LeaderSearch {
     inquiry.elector = elector;
     const owner = this.#owner;
     this.#ask(elector, now);
-    // An elector on this node has answered already.
+    // If the elector is this node, it has answered synchronously, and the search may already be over.
     if (this.#inquiry !== inquiry || owner === undefined || owner === elector) return;
     if (this.#environment.context.links.isLive(owner))
       this.#environment.messenger.sendFind(owner, this.group, 0);
   }
 
-  /** Origins prefer the same member, so that their elections do not compete. A slow one comes last. */
+  /** All origins try the members in the same order, so that they do not start competing elections. Slow members come last. */
   #chooseElector({ elector }: Inquiry): NodeId | undefined {
     const { context } = this.#environment;
     const usable = [this.#owner, elector, ...this.group.candidates].filter(
@@ -204,7 +206,7 @@ export class LeaderSearch {
   }
 
   #onLeader(from: NodeId, ballot: Ballot): void {
-    // A leader that has lost its data may lead again under a lower ballot.
+    // Any other ballot of the known leader counts, even a lower one: a member that has lost its data may lead again under that.
     const isNews =
       this.leader === undefined || ballot > this.ballot || (from === this.leader && ballot !== this.ballot);
     if (!isNews || !this.#environment.context.links.isLive(from)) return;
@@ -212,7 +214,7 @@ export class LeaderSearch {
     this.#enter('following', from);
   }
 
-  /** @param ballot that of the elector's presumed leader, or 0 if it can neither name nor elect one */
+  /** @param ballot the ballot of the member that the elector takes for the leader, or 0 if it can neither name nor elect one */
   #onElector(inquiry: Inquiry, elector: NodeId, ballot: Ballot): void {
     const { links } = this.#environment.context;
     const named = this.group.members[ownerOf(ballot)]!;

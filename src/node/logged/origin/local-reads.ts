@@ -12,26 +12,28 @@ import { admitPrefetched } from './flow-control.ts';
 import type { KeyedRequest } from './keyed-request.ts';
 import { committedRows, runOnSnapshot } from './snapshot-reads.ts';
 
-/** Answers the request, or routes it to the leader if the rows of `replica` cannot answer it as of `index`. */
+/** Answers a read from this node's replica. If the replica has not applied `index` or lacks the rows, the leader gets the read. */
 export function readLocally(request: KeyedRequest, index: number): void {
   assert(request.mode === 'local' && request.phase === 'sent', 'a position answers a local read');
   const { lane, operation, transaction } = request;
   const replica = request.table.replicaOf(request.group!);
   const { large } = lane;
+  const rows = lane.node.replica;
   const rowKey = rowKeyOf(operation.key);
   let reply: UpdateReply | CodedError | undefined;
   if (replica === undefined || replica.applied < index) reply = undefined;
   else if (transaction !== undefined) {
     const rowKeys = transaction.keys.map(makeRowKey);
-    // While large values are in flight, further ones are read at the leader, which bounds its replies.
-    if (!large.isActive || rowKeys.reduce((sum, each) => sum + lane.node.replica.sizeOf(each), 0) <= LARGE_BYTES) {
-      lane.node.replica.preload(rowKeys);
-      reply = runOnSnapshot(transaction, lane.node.wall(), committedRows(replica, lane, request.unloggedCount));
+    // While other large values are in flight, a transaction with large rows goes to the leader, whose budget limits such replies.
+    if (!large.isActive || rowKeys.reduce((sum, each) => sum + rows.sizeOf(each), 0) <= LARGE_BYTES) {
+      rows.preload(rowKeys);
+      const snapshot = committedRows(replica, lane, request.unloggedCount);
+      reply = runOnSnapshot(transaction, lane.node.wall(), snapshot);
     }
-  } else if (!request.isAdmitted && large.isActive && lane.node.replica.sizeOf(rowKey) > LARGE_BYTES) {
-    request.onLargeRow(lane.node.replica.sizeOf(rowKey));
+  } else if (!request.isAdmitted && large.isActive && rows.sizeOf(rowKey) > LARGE_BYTES) {
+    request.onLargeRow(rows.sizeOf(rowKey));
     return;
-  } else if (!request.isAdmitted && lane.node.replica.wouldBlock(rowKey, 'value')) {
+  } else if (!request.isAdmitted && rows.wouldBlock(rowKey, 'value')) {
     admitPrefetched(request, rowKey);
     return;
   } else if (

@@ -1,4 +1,4 @@
-/** How many members have an entry, for WAIT and for W above a majority. Only the leader knows, so it is asked on demand. */
+/** Counts the members that have a write's entry, for WAIT and for W above a majority. The origin asks the leader only on demand. */
 
 import type { UpdateDone, WriteProgress } from '../../api/api.ts';
 import type { ControlOptions, Environment } from '../environment.ts';
@@ -20,6 +20,7 @@ export class LogProgress implements WriteProgress {
     this.settled = source.group.members.length === 1;
   }
 
+  /** Keeps asking the leader for one more acknowledgement, until all members have the entry or no further one arrives. */
   expedite(): void {
     if (this.#isExpedited || this.settled) return;
     const wanted = this.acknowledgements + 1;
@@ -34,8 +35,8 @@ export class LogProgress implements WriteProgress {
 
   /**
    * Calls `done` once `count` members have applied the entry, or fewer are live, and the borrowed rows up to it have reached
-   * their owners. It gets false if the leader has not confirmed that in time.
-   * @param owners the ids of the groups that count; by default all that can commit
+   * their owners. `done` gets false if the leader has not confirmed that in time.
+   * @param owners the ids of the groups whose deliveries are awaited; by default all groups that can commit
    */
   waitFor(
     count: number,

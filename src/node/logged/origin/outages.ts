@@ -166,7 +166,8 @@ export class Outages {
     assert(!request.needsReceipt, 'a request that may have run stays in its log');
     const { lane, operation, exit } = request;
     if (otherSite === undefined && exit !== 'quorums') {
-      if (exit === 'split' && request.options.spansSlots === true) lane.node.counters.crossSlotWithoutMajority++;
+      if (exit === 'split' && request.options.spansSlots === true)
+        lane.node.counters.crossSlotWithoutMajority++;
       const error = noMajorityError(request, down);
       request.finish(exit === 'split' ? asMajorityDown(request, error) : error);
       return;

@@ -1,33 +1,32 @@
 /**
- * The requests of a stream that its current leader has parked. They have no deadline, and no tick visits them. One heartbeat
- * for all of them keeps the leader from dropping them, and from dropping the receipts of those that it serves. See "Blocked
- * clients" in docs/internals/consensus.md.
+ * The blocking commands of a stream that its current leader has parked. They have no deadline, and no tick visits them. The stream
+ * sends one heartbeat for all of them. Without it, the leader would take the origin for dead, and drop both the waits and the
+ * receipts of those that it has served. See "Blocked clients" in docs/internals/consensus.md.
  */
 
 import type { WaitChanges } from '../messages.ts';
 import type { StreamRequest } from './stream-request.ts';
 
 const heartbeatEveryMs = 1000;
-/** Without a confirmed heartbeat for so many milliseconds, the requests are sent again. It is far below `RECEIPTS_KEPT_MS`. */
+/** If no heartbeat is confirmed for this long, the stream sends the requests again, long before `RECEIPTS_KEPT_MS` has passed. */
 const unconfirmedMsMax = 5000;
 
 interface Heartbeat {
-  /** It asks for the commit index under this number, so a leader answers only once a majority has confirmed its ballot. */
+  /** The `readsUpTo` of the heartbeat. It is a question for the commit index, which a deposed leader cannot answer. */
   readonly number: number;
   readonly sentAt: number;
-  /** How many closed waits had been reported by then. */
+  /** The length of `#closed` when the heartbeat was sent. Its answer proves that the leader knows of those waits. */
   readonly closedCount: number;
 }
 
 export class ParkedRequests<Request extends StreamRequest> {
-  /** By number. */
   readonly requests: Map<number, Request> = new Map();
-  /** The group keeps this stream's receipts for `RECEIPTS_KEPT_MS` from this time on. */
+  /** A time at which the group certainly still had this stream's receipts. It keeps them for `RECEIPTS_KEPT_MS` from then on. */
   confirmedAt = 0;
   #heartbeat: Heartbeat | undefined = undefined;
   #heartbeatAt = 0;
   #withdrawn: number[] = [];
-  /** The waits that have left the stream, until a heartbeat confirms that the leader knows. The first `#reported` are sent. */
+  /** The waits that have left the stream, and whose receipts the leader may still keep. The first `#reported` have been sent to it. */
   readonly #closed: number[] = [];
   #reported = 0;
 
@@ -57,7 +56,7 @@ export class ParkedRequests<Request extends StreamRequest> {
     this.#closed.push(number);
   }
 
-  /** Returns what the next batch must report, if anything. */
+  /** Returns what the next message must report, if anything. */
   takeChanges(): WaitChanges | undefined {
     if (!this.hasWithdrawals && this.#reported === this.#closed.length) return undefined;
     const changes = { withdrawn: this.#withdrawn, closed: this.#closed.slice(this.#reported) };
@@ -70,7 +69,7 @@ export class ParkedRequests<Request extends StreamRequest> {
     return !this.isEmpty && this.#heartbeat === undefined && now >= this.#heartbeatAt;
   }
 
-  /** Call it before `takeChanges`, for the batch that carries the heartbeat. */
+  /** The caller must send `takeChanges` in the same message as the heartbeat, so that the answer confirms those changes. */
   beginHeartbeat(number: number, now: number): void {
     this.#heartbeat = { number, sentAt: now, closedCount: this.#closed.length };
     this.#heartbeatAt = now + heartbeatEveryMs;
@@ -80,7 +79,7 @@ export class ParkedRequests<Request extends StreamRequest> {
     const heartbeat = this.#heartbeat;
     if (heartbeat === undefined || readsUpTo < heartbeat.number) return;
     this.#heartbeat = undefined;
-    // After a longer gap, the group may already have dropped a receipt when the heartbeat arrived.
+    // A heartbeat after a long gap proves nothing, because the group may have dropped a receipt before it arrived.
     if (heartbeat.sentAt - this.confirmedAt <= unconfirmedMsMax)
       this.confirmedAt = Math.max(this.confirmedAt, heartbeat.sentAt);
     this.#closed.splice(0, heartbeat.closedCount);
@@ -91,7 +90,7 @@ export class ParkedRequests<Request extends StreamRequest> {
     return now - (this.requests.size > 0 ? this.confirmedAt : (this.waitingSince ?? now)) > unconfirmedMsMax;
   }
 
-  /** Call it when frames may have been lost. The stream sends the withdrawals again with their requests. */
+  /** Forgets what was sent, because the leader may not have it. The repeated attempts will carry the withdrawals themselves. */
   reset(): void {
     this.#heartbeat = undefined;
     this.#withdrawn = [];

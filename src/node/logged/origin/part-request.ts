@@ -7,7 +7,6 @@
 import { assert } from '../../../base/assert.ts';
 import { isLinearizablePolicy } from '../../../policy/policy.ts';
 import type { UpdateDone } from '../../api/api.ts';
-import type { ReadOptions } from '../../api/large-values.ts';
 import { MajorityDownError } from '../../api/majority-down.ts';
 import { ERROR_LARGE_ROW } from '../../execution/admission/large-requests.ts';
 import { type Operation, readOperation } from '../../execution/operation.ts';
@@ -18,14 +17,12 @@ import { readLocally } from './local-reads.ts';
 import type { Origin } from './origin.ts';
 import type { SharedReads } from './shared-reads.ts';
 
-const partOptions: ReadOptions = { isSmallOnly: true };
-
 class PartRequest extends KeyedRequest {
   readonly transaction: undefined;
   readonly #origin: Origin;
 
   constructor(origin: Origin, whole: KeyedRequest, operation: Operation, done: UpdateDone) {
-    super(origin.table, whole.lane, operation, partOptions, done, whole.deadline);
+    super(origin.table, whole.lane, operation, { isSmallOnly: true }, done, whole.deadline);
     this.#origin = origin;
   }
 
@@ -54,7 +51,7 @@ class PartRequest extends KeyedRequest {
     this.reroute();
   }
 
-  /** A part never falls back to leaderless quorums, because a row from there would not belong to the snapshot. */
+  /** A part never falls back to leaderless quorums, whose reads are not linearizable, and so could not form a snapshot. */
   get exit(): Exit {
     return isLinearizablePolicy(this.operation.policy, this.lane.n) ? 'none' : 'split';
   }
@@ -74,32 +71,23 @@ export function collectParts(origin: Origin, whole: KeyedRequest, sharedReads: S
   assert(transaction !== undefined, 'a wide read knows its keys');
   const hasDefaultTimeout = options.timeoutMs === undefined;
   const readAlone: ReadAlone = (key, done) => {
-    const part = new PartRequest(
-      origin,
-      whole,
-      readOperation(key, transaction.policyOf(key)),
-      (...result) => {
-        // The part's deadline may have been extended. The whole read gets that time too, since it may yet go to the wide leader.
-        if (hasDefaultTimeout) whole.deadline = Math.max(whole.deadline, part.deadline);
-        done(...result);
-      },
-    );
+    const operation = readOperation(key, transaction.policyOf(key));
+    const part = new PartRequest(origin, whole, operation, (...result) => {
+      // The part's deadline may have been extended. The whole read gets that time too, since it may yet go to the wide leader.
+      if (hasDefaultTimeout) whole.deadline = Math.max(whole.deadline, part.deadline);
+      done(...result);
+    });
     part.dispatch();
   };
   whole.moveTo('collecting');
   whole.mayReadLocally = false;
   // A shared request has a timeout of its own, which could outlast one that the caller has chosen.
-  new DoubleCollect(
-    lane,
-    transaction,
-    hasDefaultTimeout ? sharedReads : undefined,
-    readAlone,
-    (error, reply) => {
-      if (error instanceof MajorityDownError) lane.node.counters.crossSlotWithoutMajority++;
-      // Parts do not fetch large rows. The wide leader reads those, unless the caller has asked for the error instead.
-      const isLarge = error?.code === 'pair-too-large' && options.isSmallOnly !== true;
-      if (isLarge || (error === undefined && reply === undefined)) origin.table.retry(whole);
-      else whole.finish(error, reply);
-    },
-  ).collect();
+  const shared = hasDefaultTimeout ? sharedReads : undefined;
+  new DoubleCollect(lane, transaction, shared, readAlone, (error, reply) => {
+    if (error instanceof MajorityDownError) lane.node.counters.crossSlotWithoutMajority++;
+    // Parts do not fetch large rows. The wide leader reads those, unless the caller has asked for the error instead.
+    const isLarge = error?.code === 'pair-too-large' && options.isSmallOnly !== true;
+    if (isLarge || (error === undefined && reply === undefined)) origin.table.retry(whole);
+    else whole.finish(error, reply);
+  }).collect();
 }

@@ -1,7 +1,7 @@
 /**
- * Lets the reads of one iteration wait for a group's commit index together, and then read this node's rows. Such a read has no
- * request object, deadline or place in a stream. Only the barrier has, and it is abandoned as soon as anything is wrong. See
- * "A read" in docs/internals/consensus.md.
+ * Lets the reads of one event-loop iteration wait together for a group's commit index, and then read this node's rows (Raft's
+ * ReadIndex). Such a read has no request object, deadline or place in a stream: only the barrier has, as a `SharedRequest`. If
+ * the barrier fails, each read becomes an ordinary request. See "A read" in docs/internals/consensus.md.
  */
 
 import { assert } from '../../../base/assert.ts';
@@ -23,10 +23,10 @@ import type { Group } from '../layout.ts';
 import { type LoanKey, loanKeyOf } from '../loan-key.ts';
 import type { GroupReplica } from '../replica/group-replica.ts';
 
-/** More rows would leave the processor's cache again before they are read. */
+/** The most rows that a barrier preloads. More would leave the processor's cache again before their reads run. */
 const preloadedRowsMax = 512;
 
-/** Sends the question of a barrier. */
+/** Asks a group's leader for its commit index. `SharedReadSender` implements it. */
 export interface BarrierSender {
   /** @param done gets the commit index, or undefined if no leader has named it promptly */
   askPosition(group: Group, loanKeys: readonly LoanKey[], done: (index: number | undefined) => void): void;
@@ -36,11 +36,11 @@ export class GroupBarrier implements ReadBarrier {
   state: ReadBarrier['state'] = 'open';
   readonly openedAt: number;
   readonly replica: GroupReplica;
-  /** `Replica.unloggedCount` when it was opened. */
+  /** `Replica.unloggedCount` when the barrier was opened; see `mayBeAheadOfLog`. */
   readonly unloggedCount: number;
-  /** With several groups, the partition of each read; see `RequestMessage.readLoanKeys`. */
+  /** The loan key of each read, if the cluster has several groups; see `RequestMessage.readLoanKeys`. */
   readonly loanKeys: LoanKey[] = [];
-  /** The rows that its first reads will want; see `Replica.preload`. */
+  /** The keys of the barrier's first reads, whose rows are loaded together when it passes; see `Replica.preload`. */
   readonly rowKeys: RowKey[] = [];
   #index = 0;
   #waiters: BarrierWaiter[] = [];
@@ -60,7 +60,7 @@ export class GroupBarrier implements ReadBarrier {
     this.#waiters.push(waiter);
   }
 
-  /** @param index undefined if the barrier has failed */
+  /** @param index the leader's commit index, or undefined if the barrier has failed */
   end(index: number | undefined): void {
     assert(this.state === 'asked', 'a barrier ends once');
     const waiters = this.#waiters;
@@ -70,7 +70,7 @@ export class GroupBarrier implements ReadBarrier {
     for (const waiter of waiters) waiter.barrierEnded();
   }
 
-  /** See `committedRowOf`. */
+  /** Like `committedRowOf`. Also returns undefined if the replica lags, because the read could miss an acknowledged write. */
   rowOf(lane: LoggedLane, rowKey: RowKey, isHeaderEnough = false): Row | null | undefined {
     if (this.state !== 'passed' || this.replica.applied < this.#index) return undefined;
     return (isHeaderEnough ? committedHeaderOf : committedRowOf)(lane, this.replica, rowKey);
@@ -81,7 +81,7 @@ export class ReadBarriers implements Scheduled {
   isScheduled = false;
   readonly #environment: Environment;
   readonly #sender: BarrierSender;
-  /** At most one for each replica. They are few, so a search is faster than a map. */
+  /** The open barriers, at most one for each replica. They are few, so a linear search is faster than a map. */
   #open: GroupBarrier[] = [];
 
   constructor(environment: Environment, sender: BarrierSender) {
@@ -135,7 +135,8 @@ export function rowBehindBarrier(
   policy: Policy,
   { barrier, order }: RequestOptions,
 ): Row | null | undefined {
-  // The policy may have changed since the read joined. And a read must not overtake a request of its connection.
+  // The key's policy may have changed since the read joined the barrier. And if the connection has made a request meanwhile,
+  // this read must not overtake it. In both cases the read becomes an ordinary request.
   if (!mayReadCommittedRow(lane, policy) || (order?.requests ?? 0) > 0) return undefined;
   const own = barrier as GroupBarrier;
   return mayBeAheadOfLog(lane, rowKeySlot(rowKey), own.unloggedCount) ? undefined : own.rowOf(lane, rowKey);

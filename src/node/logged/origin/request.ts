@@ -77,8 +77,6 @@ export abstract class LogRequest extends StreamRequest {
   /** Handles a request that the leader has returned to the origin without executing it. */
   protected abstract onReturned(reason: ReturnReason | undefined): void;
 
-  // Dispatch.
-
   /** Returns true if a waiting request may be dispatched now. Expires the request if it is too late. */
   protected isDue(now: number): boolean {
     assert(this.phase === 'waiting', 'only a waiting request is dispatched');
@@ -113,8 +111,6 @@ export abstract class LogRequest extends StreamRequest {
     this.table.retry(this);
   }
 
-  // Results.
-
   onResult(result: Result, progress: LogProgress): void {
     assert(this.isInStream, 'a result belongs to a request in its stream');
     const { status, value } = result;
@@ -123,7 +119,7 @@ export abstract class LogRequest extends StreamRequest {
       this.onRefused(value === null ? undefined : errorOfValue(value));
     else if (status === 'unkept' && this.needsReceipt) this.finish(errorUnkept);
     else {
-      // This result settles all attempts so far, because they had one number and a leader executes a number only once.
+      // This result settles all attempts so far, because they had one number, and a leader executes a write once per number.
       this.attempts = 0;
       if (isWriteStatus(status)) this.onWrote(result, progress);
       else if (status === 'returned') this.onReturned(RETURN_REASONS[value as number]);

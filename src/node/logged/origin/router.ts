@@ -78,8 +78,6 @@ export class Router {
     return false;
   }
 
-  // New requests.
-
   /** Runs a client's request. @param deadline set if its timeout has already begun */
   submit(
     lane: LoggedLane,
@@ -112,8 +110,6 @@ export class Router {
   control(group: Group, control: Control, done: UpdateDone, options: ControlOptions = {}): void {
     this.#table.retry(new ControlRequest(this.#origin, group, control, options, done));
   }
-
-  // Time and membership.
 
   tick(now: number): void {
     const { outages } = this.#origin;

@@ -1,4 +1,4 @@
-/** Waits until the replicas of all groups have stored the rows of the entries so far. */
+/** Waits until the live, prompt replicas of every group that can commit have stored the rows of all its entries so far. */
 
 import type { CodedError } from '../../../base/errors.ts';
 import type { Environment } from '../environment.ts';

@@ -1,5 +1,5 @@
 /**
- * Fetches the rows of all reads across groups (`double-collect.ts`) with one request for each group and iteration: a read
+ * Fetches the rows of all wide reads (`double-collect.ts`) with one request for each group and iteration: a read
  * barrier if this node is a replica, and otherwise a `look-up` at the leader.
  */
 
@@ -20,13 +20,13 @@ import type { GroupBarrier } from './read-barriers.ts';
 
 export interface RowReceiver {
   /**
-   * @param row as from `committedRowOf`. After undefined, the key needs a request of its own
-   * @param isOld the replica had this row before `SharedReads.add` was called for it
+   * @param row null if the key is absent, or undefined if the key needs a request of its own
+   * @param isOld true if the replica already had this row when `SharedReads.add` was called for it
    */
   receive(position: number, row: Row | null | undefined, isOld: boolean): void;
 }
 
-/** The requests that this file needs. Each is abandoned unless a leader answers promptly. */
+/** Sends the shared requests, each of which is abandoned unless a leader answers promptly. `SharedReadSender` implements it. */
 export interface SharedSender {
   /** Returns the open barrier that can serve a read of the row, if there is one. */
   joinBarrier(lane: LoggedLane, group: Group, rowKey: RowKey): GroupBarrier | undefined;
@@ -52,7 +52,10 @@ interface BarrierRows {
 }
 
 interface Lookup {
-  /** From a reply that arrived before the first row was added. A later change count could cover writes after that row's read began. */
+  /**
+   * The leader's count of changes in a reply that arrived before the first row was added. A later count could include a write
+   * made after that row's collect began, and the leader would then wrongly report the row as old.
+   */
   readonly changes: ChangeCount;
   readonly rows: WantedRow[];
 }
@@ -61,7 +64,7 @@ export class SharedReads implements Scheduled {
   isScheduled = false;
   readonly #environment: Environment;
   readonly #sender: SharedSender;
-  /** The rows that wait for a barrier. A long-lived map would keep them from being collected young (`young-map.ts`). */
+  /** The rows that wait for a barrier. In a long-lived map they would survive the young generation (`young-map.ts`). */
   #local: BarrierRows[] = [];
   /** The rows that wait for this iteration's `look-up` of their group. */
   #remote: Map<Group, Lookup> = new Map();

@@ -1,5 +1,5 @@
 /**
- * Sends the small blind writes of one iteration to their leader as one request, with one deadline, job and receipt. If that
+ * Sends the small SETs of one event-loop iteration to their leader as one `SharedRequest`, with one deadline, job and receipt. If that
  * request certainly has had no effect, each write becomes a request of its own, which waits, follows a loan, falls back or
  * fails. See "A write" in docs/internals/consensus.md.
  */
@@ -23,9 +23,9 @@ import { type ClientOrigin, ClientRequest } from './client-request.ts';
 import type { Requests } from './request.ts';
 import { isPrompt, SharedRequest } from './shared-requests.ts';
 
-/** Copying a larger write once more would cost what sharing saves. */
+/** The largest write that is shared. The shared request copies each value, which for a larger one costs more than sharing saves. */
 const writeBytesMax = 2048;
-/** A connection that has sent another request behind a shared write shares none for so many milliseconds. */
+/** How long a connection shares no writes after it has sent another request behind a shared one; see `#placeWritesOf`. */
 const aloneMs = 1000;
 
 interface SharedWrite {
@@ -34,12 +34,12 @@ interface SharedWrite {
   readonly options: ReadOptions;
   readonly order: ConnectionOrder;
   readonly done: UpdateDone;
-  /** Set once it needs a request of its own, or a place in the lists of its connection. It then counts as that request. */
+  /** The write's own request, once it needs one to run alone or to hold its place. That request then counts in place of the write. */
   request: ClientRequest | undefined;
 }
 
-/** The writes of this iteration for one group. They have one policy. */
-interface OpenBatch {
+/** The writes of this iteration for one group. They all have the same policy, because an operation has only one. */
+interface OpenWrites {
   readonly group: Group;
   writes: SharedWrite[];
   readonly policy: Operation['policy'];
@@ -51,9 +51,9 @@ export class SharedWrites implements Scheduled {
   readonly #environment: Environment;
   readonly #table: Requests;
   readonly #origin: ClientOrigin;
-  /** At most one for each group. They are few, so a search is faster than a map. */
-  #open: OpenBatch[] = [];
-  /** The writes of each unanswered request. */
+  /** The writes that `run` will send, at most one set for each group. They are few, so a linear search is faster than a map. */
+  #open: OpenWrites[] = [];
+  /** The writes of each shared request that is unanswered. */
   readonly #sent: (readonly SharedWrite[])[] = [];
   /** Counts the calls of `run`. See `ConnectionOrder.sharedRound`. */
   #round = 1;
@@ -64,19 +64,19 @@ export class SharedWrites implements Scheduled {
     this.#origin = origin;
   }
 
-  /** Returns false if the operation needs a request of its own. That may then join its connection's lists. */
+  /** Returns false if the operation needs a request of its own. The connection's shared writes then have their places ahead of it. */
   add(lane: LoggedLane, operation: Operation, options: ReadOptions, done: UpdateDone): boolean {
     const { order } = options;
     if (order === undefined) return false;
     const write = operation as WriteOperation;
-    const batch =
-      isPlainWrite(operation, options) && this.#mayJoin(order) ? this.#batchFor(lane, write) : undefined;
-    if (batch === undefined) {
+    const open =
+      isPlainWrite(operation, options) && this.#mayJoin(order) ? this.#openWritesFor(lane, write) : undefined;
+    if (open === undefined) {
       if (order.sharedWrites > 0) this.#placeWritesOf(order);
       return false;
     }
-    batch.writes.push({ lane, operation: write, options, order, done, request: undefined });
-    batch.bytes += bytesOfWrite(write);
+    open.writes.push({ lane, operation: write, options, order, done, request: undefined });
+    open.bytes += bytesOfWrite(write);
     order.epoch = lane.topology.epoch;
     order.sharedRound = this.#round;
     this.#count(order, 1);
@@ -84,8 +84,9 @@ export class SharedWrites implements Scheduled {
   }
 
   /**
-   * A shared request has no predecessor at its leader. So a write joins one only if its connection has nothing else in flight,
-   * apart from writes in the open batches: those of its own group run before it, and other groups keep no order with it.
+   * A shared request cannot name a predecessor, so its writes could overtake earlier requests of their connections. A write is
+   * therefore shared only if its connection has nothing in flight but shared writes of this iteration. Those of its own group
+   * come before it in the same request, and requests for different groups are not ordered.
    */
   #mayJoin(order: ConnectionOrder): boolean {
     const { topology, now } = this.#environment.context;
@@ -97,24 +98,24 @@ export class SharedWrites implements Scheduled {
     return order.aloneUntil === 0;
   }
 
-  #batchFor(lane: LoggedLane, write: WriteOperation): OpenBatch | undefined {
+  #openWritesFor(lane: LoggedLane, write: WriteOperation): OpenWrites | undefined {
     const { layout, context } = this.#environment;
     const slot = slotOf(write.key);
     const group = context.topology.hasSites ? undefined : layout.ownerOf(lane.plans.of(slot));
     if (group === undefined) return undefined;
     if (layout.groups.size > 1 && this.#table.streamOf(group).lent.has(loanKeyOf(lane, slot)))
       return undefined;
-    for (const batch of this.#open) {
-      if (batch.group !== group) continue;
-      return batch.policy === write.policy && batch.bytes + writeBytesMax < LARGE_BYTES ? batch : undefined;
+    for (const open of this.#open) {
+      if (open.group !== group) continue;
+      return open.policy === write.policy && open.bytes + writeBytesMax < LARGE_BYTES ? open : undefined;
     }
-    // With a larger W the replies come after the commit, and later requests of these connections would wait for them.
+    // With W above a majority, the reply comes later than the commit, and the connections' next requests would wait for it.
     if (write.policy.w > group.quorum) return undefined;
     if (!isPrompt(this.#table, group)) return undefined;
-    const batch: OpenBatch = { group, writes: [], policy: write.policy, bytes: 0 };
-    this.#open.push(batch);
+    const open: OpenWrites = { group, writes: [], policy: write.policy, bytes: 0 };
+    this.#open.push(open);
     this.#environment.schedule(this);
-    return batch;
+    return open;
   }
 
   #count(order: ConnectionOrder, change: 1 | -1): void {
@@ -125,24 +126,25 @@ export class SharedWrites implements Scheduled {
   }
 
   /**
-   * Gives the shared writes of a connection their places in its lists, because another request follows them. Those that are
-   * unsent leave their batch. The others cannot, so a later request for their group waits until they are answered. A client
-   * that multiplexes its connection would often lose that round trip, so the connection stops sharing for a while.
+   * Gives the shared writes of a connection their places in its order, because another request follows and must not overtake
+   * them. Unsent writes become ordinary requests. Writes that were sent cannot, so a later request for their group waits at the
+   * origin for their answer. A client that multiplexes its connection would often lose that round trip, so the connection stops
+   * sharing for `aloneMs`.
    */
   #placeWritesOf(order: ConnectionOrder): void {
     order.aloneUntil = this.#environment.context.now() + aloneMs;
     const isOwn = (write: SharedWrite): boolean => write.order === order && write.request === undefined;
     if (order.sharedRound === this.#round) {
-      for (const batch of this.#open) {
-        const own = batch.writes.filter(isOwn);
-        if (own.length > 0) batch.writes = batch.writes.filter((write) => !isOwn(write));
+      for (const open of this.#open) {
+        const own = open.writes.filter(isOwn);
+        if (own.length > 0) open.writes = open.writes.filter((write) => !isOwn(write));
         this.#separate(own);
       }
     } else {
       for (const writes of this.#sent)
         for (const write of writes) if (isOwn(write)) this.#requestOf(write).moveTo('shared');
     }
-    assert(order.sharedWrites === 0, 'every shared write is in a batch');
+    assert(order.sharedWrites === 0, 'every shared write is open or sent');
   }
 
   #requestOf(write: SharedWrite): ClientRequest {
@@ -156,8 +158,8 @@ export class SharedWrites implements Scheduled {
   }
 
   /**
-   * Has each write dispatched by itself, at the end of the iteration. If one failed here, its callback could submit a new
-   * request that overtakes the others.
+   * Makes each write a request of its own, which is dispatched at the end of the iteration. If one were dispatched and failed
+   * here, its callback could submit a new request, which would overtake the others.
    * @param sent the shared request, whose timeout they continue
    */
   #separate(writes: readonly SharedWrite[], sent?: SharedRequest): void {
@@ -172,10 +174,10 @@ export class SharedWrites implements Scheduled {
   }
 
   run(): void {
-    const batches = this.#open;
+    const all = this.#open;
     this.#open = [];
     this.#round++;
-    for (const { group, writes } of batches) {
+    for (const { group, writes } of all) {
       if (writes.length > 1) this.#send(group, writes);
       else this.#separate(writes);
     }
@@ -183,7 +185,7 @@ export class SharedWrites implements Scheduled {
 
   #send(group: Group, writes: readonly SharedWrite[]): void {
     const operation = writeManyOperation(writes);
-    // An abandoned request has neither an error nor a progress.
+    // A committed request has a progress, and one that may have committed has an unknown outcome. Any other has had no effect.
     const done: UpdateDone = (error, _, progress) => {
       this.#sent.splice(this.#sent.indexOf(writes), 1);
       if (progress !== undefined || error?.outcome === 'unknown') this.#answer(writes, error, progress);
@@ -200,7 +202,7 @@ export class SharedWrites implements Scheduled {
     error: CodedError | undefined,
     progress: WriteProgress | undefined,
   ): void {
-    // The failure has been counted once.
+    // The counters have recorded one failure for the shared request, but each of its writes has failed.
     const { counters } = this.#environment.context;
     if (error?.code === 'deadline-exceeded') counters.failuresDeadline += writes.length - 1;
     else if (error?.code === 'quorum-unreachable') counters.failuresQuorum += writes.length - 1;

@@ -17,10 +17,10 @@ import { mayBeAheadOfLog } from '../committed-rows.ts';
 import { comparesReplicas } from '../leader/latest-rows.ts';
 import type { GroupReplica } from '../replica/group-replica.ts';
 
-/** Returns a row, undefined for none, or `unknown`. */
+/** Returns a key's row, undefined if the key is absent, or `unknown` if the snapshot does not cover the key. */
 type RowSource = (state: KeyState) => Row | undefined | 'unknown';
 
-/** A transaction that reads more runs at a leader, which bounds its memory. */
+/** The most bytes that a transaction reads at its origin. One that reads more runs at a leader, whose budgets limit its memory. */
 const rowBytesMax = 16 * 1024 * 1024;
 
 class SnapshotKeys implements BatchKeys {
@@ -54,14 +54,14 @@ class SnapshotKeys implements BatchKeys {
     return state;
   }
 
-  /** Only a leader has the index of a large collection. */
+  /** Opens no large collection, because only a leader has its index. A transaction that needs one goes to the leader. */
   open(): void {}
 }
 
 /**
  * Returns the reply, or undefined if a leader must run the transaction: it needs other rows, takes long, or fails. Returns the
  * error of a bug in its handler, which the leader would only meet again.
- * @param wall the time of the snapshot. At a later one, a key whose expiry has since been removed would read as expired
+ * @param wall the time of the snapshot. At a later time, a key whose expiry has since been removed would wrongly read as expired
  */
 export function runOnSnapshot(
   transaction: Transaction,

@@ -23,12 +23,9 @@ export type RequestMode = 'local' | 'read' | 'logged';
 
 /** The `mayMoveTo` of each role admits only the phases of that role. */
 export type Phase =
-  // Any request waits to be dispatched, is in a stream (`unsent` or `sent`), or has been answered.
-  | ('waiting' | 'unsent' | 'sent' | 'done')
-  // See `KeyedRequest`.
-  | ('admitting' | 'leaderless')
-  // See `ClientRequest`.
-  | ('parked' | 'shared' | 'returned' | 'collecting');
+  | ('waiting' | 'unsent' | 'sent' | 'done') // Any request waits to be dispatched, is in a stream, or is answered.
+  | ('admitting' | 'leaderless') // See `KeyedRequest`.
+  | ('parked' | 'shared' | 'returned' | 'collecting'); // See `ClientRequest`.
 
 export type AttemptDraft = { -readonly [Field in keyof Attempt]: Attempt[Field] };
 
@@ -48,7 +45,7 @@ export abstract class StreamRequest {
   /** When the timeout began, and when it ends. The default timeout begins once no earlier request holds this one back. */
   startedAt = 0;
   deadline: number = Number.POSITIVE_INFINITY;
-  /** When the request entered its stream. A leader keeps its receipt for at least `RECEIPTS_KEPT_MS` from then on. */
+  /** When the request entered its stream, or was last known to be parked. A receipt lasts at least `RECEIPTS_KEPT_MS` from then. */
   enteredAt = 0;
   /** The fragments of a large result that have arrived so far. */
   transfer: ResultTransfer | undefined = undefined;

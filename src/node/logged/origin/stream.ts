@@ -1,6 +1,8 @@
 /**
- * An origin's requests for one group. It numbers them, sends those of an event-loop iteration in one message, and sends all
- * unanswered ones again, in order, when the leader changes or a frame is lost.
+ * An origin's requests for one group. The stream numbers them, and sends those of an event-loop iteration to the leader in one
+ * message. When the leader changes or a frame is lost, it sends all unanswered requests again, in order and under the same
+ * numbers. A leader finds a receipt by the stream's id and that number, so no write is executed twice. See "Exactly once, in
+ * order" in docs/internals/consensus.md.
  */
 
 import { assert } from '../../../base/assert.ts';
@@ -26,41 +28,45 @@ import { LogProgress } from './log-progress.ts';
 import { ParkedRequests } from './parked-requests.ts';
 import type { StreamRequest } from './stream-request.ts';
 
-/** How long a stream sends nothing after its current leader has refused a request, in milliseconds. */
+/** How long a stream sends nothing after its leader has refused a request, so that it does not repeat the request in a tight loop. */
 const pauseMs = 20;
 const messageBytesMax = 1024 * 1024;
 /**
- * The leader keeps a receipt until the origin reports that it has the result. One slow request would hold back that report
- * for all later ones, so after this many milliseconds the origin lists it as `open`, and reports the others.
+ * The leader keeps a receipt until the origin reports, by the `floor` of a message, that all lower numbers are answered. One slow
+ * request would hold the floor back, and all later receipts would pile up. So a request older than this is listed as `open` instead.
  */
 const lateMs = 250;
 const lateRequestsMax = 1024;
 
 export class Stream<Request extends StreamRequest = StreamRequest> implements Scheduled {
   readonly search: LeaderSearch;
+  /** The random id of this stream. A restarted node gets another, so it cannot match the receipts of its earlier life. */
   readonly origin: number;
-  /** By number, ascending. */
+  /** The unanswered requests by their number, in ascending order. */
   requests: Map<number, Request> = new Map();
   /** The requests that the current leader has parked. They are not among `requests`. */
   readonly parked: ParkedRequests<Request> = new ParkedRequests();
-  /** The partitions that the group has reported as lent. */
+  /** The partitions that the group's leader has reported as lent. The origin sends their requests to the wide leader. */
   readonly lent: Set<LoanKey> = new Set();
   isScheduled = false;
   readonly #environment: Environment;
   readonly #replicaOf: (group: Group) => GroupReplica | undefined;
   #number = 0;
   #unsent: Request[] = [];
-  /** The local reads that wait for a position. */
+  /** The numbers of the local reads that wait for the leader's commit index. */
   #reads: Fifo<number> = new Fifo();
-  /** The ballot that the sent requests went to. */
+  /** The ballot to which the requests in the phase `sent` went, or 0 while no leader is known. */
   #sentTo: Ballot = 0;
+  /** True if the leader did not know a script by its hash, so that the next messages must carry the sources. */
   #includesSources = false;
-  /** False from the return of a parked request to `requests` until `#collectUnsent`. */
+  /** False if a parked request has come back into `requests` out of order. `#collectUnsent` sorts the map again. */
   #isSorted = true;
   /** The bytes that the leader holds for the requests that were answered since the last `#acknowledge`. */
   #receiptBytes = 0;
   #resumeAt = 0;
+  /** Since when requests have been waiting for the current leader. The leader's silence counts only from then on. */
   #waitingSince = 0;
+  /** When `requests` is next replaced with a copy, which makes garbage collection cheaper (`young-map.ts`). */
   #renewAt = 0;
 
   constructor(environment: Environment, group: Group, replicaOf: (group: Group) => GroupReplica | undefined) {
@@ -94,6 +100,7 @@ export class Stream<Request extends StreamRequest = StreamRequest> implements Sc
     this.parked.add(request);
     wait.since = since;
     wait.hasWaited = true;
+    // Only the leader can end a wait, because it may already have popped an element for this client.
     wait.onWithdraw = () => {
       this.parked.withdraw(number);
       this.#environment.schedule(this);
@@ -101,7 +108,7 @@ export class Stream<Request extends StreamRequest = StreamRequest> implements Sc
     if (wait.isWithdrawn) wait.onWithdraw();
   }
 
-  /** Makes a parked request an ordinary one with a new timeout. Unless it leaves the stream at once, `requests` must be sorted. */
+  /** Makes a parked request an ordinary one with a new timeout. If it then stays in the stream, the caller must clear `#isSorted`. */
   #unpark(request: Request): void {
     const now = this.#environment.context.now();
     if (this.requests.size === 0) this.#waitingSince = now;
@@ -125,8 +132,8 @@ export class Stream<Request extends StreamRequest = StreamRequest> implements Sc
   }
 
   /**
-   * Sends the unanswered requests again. The parked ones count for `floor` again from now on: the next leader knows of them
-   * only from its receipts, and would drop those if the stream reported them as answered.
+   * Sends all unanswered requests again, the parked ones included. Those hold the `floor` back again from now on: a new leader
+   * knows of a served wait only by its receipt, and would drop that receipt if the floor passed its number.
    */
   resend(): void {
     this.#isSorted &&= this.parked.requests.size === 0;
@@ -147,7 +154,7 @@ export class Stream<Request extends StreamRequest = StreamRequest> implements Sc
   run(): void {
     if (this.isIdle) {
       this.#unsent = [];
-      if (this.#receiptBytes > LARGE_BYTES) this.#acknowledge();
+      if (this.#receiptBytes > LARGE_BYTES) this.#acknowledge(this.#environment.context.now());
       return;
     }
     const { search } = this;
@@ -156,7 +163,7 @@ export class Stream<Request extends StreamRequest = StreamRequest> implements Sc
     if (search.leader === undefined || now < this.#resumeAt) return;
     const unsent = this.#unsent;
     this.#unsent = [];
-    for (let at = 0; at < unsent.length; ) at = this.#sendBatch(unsent, at, now);
+    for (let at = 0; at < unsent.length; ) at = this.#sendMessage(unsent, at, now);
     this.#includesSources = false;
     if (this.parked.isHeartbeatDue(now)) {
       this.parked.beginHeartbeat(++this.#number, now);
@@ -168,26 +175,15 @@ export class Stream<Request extends StreamRequest = StreamRequest> implements Sc
    * Reports that all results have arrived. The next request would normally do that, but the client may send no more, and
    * every replica would then keep the large receipts in memory.
    */
-  #acknowledge(): void {
+  #acknowledge(now: number): void {
     assert(this.requests.size === 0, 'all requests are answered');
-    const { leader, ballot, group } = this.search;
-    if (leader === undefined) return;
+    if (this.search.leader === undefined) return;
     this.#receiptBytes = 0;
-    this.#environment.messenger.sendRequests(leader, group, {
-      origin: this.origin,
-      ballot,
-      readsUpTo: 0,
-      readLoanKeys: [],
-      isConfirmation: false,
-      floor: this.#number + 1,
-      open: [],
-      includesSources: false,
-      attempts: [],
-    });
+    this.#send([], 0, [], now);
   }
 
-  /** Returns the position of the first request that did not fit. */
-  #sendBatch(unsent: readonly Request[], first: number, now: number): number {
+  /** Sends one message with the requests from `first` on. Returns the index of the first request that did not fit. */
+  #sendMessage(unsent: readonly Request[], first: number, now: number): number {
     const { leader, group } = this.search;
     if (leader === undefined) return unsent.length;
     const attempts: Attempt[] = [];
@@ -196,8 +192,8 @@ export class Stream<Request extends StreamRequest = StreamRequest> implements Sc
     let at = first;
     for (let bytes = 0; at < unsent.length && bytes < messageBytesMax; at++) {
       const request = unsent[at]!;
-      // A leader drops the receipts of a silent origin. If the request were sent again after that, the leader would not
-      // recognize it, and run it twice. So it stays unsent until its deadline.
+      // A leader drops the receipts of an origin that has been silent for `RECEIPTS_KEPT_MS`. It would not recognize a write
+      // that arrived again after that, and would execute it twice. So an old request stays unsent until its deadline.
       const isLate =
         now >= request.deadline || (request.needsReceipt && now - request.enteredAt > RECEIPTS_KEPT_MS / 2);
       if (request.phase !== 'unsent' || request.group?.id !== group.id || isLate) continue;
@@ -216,12 +212,7 @@ export class Stream<Request extends StreamRequest = StreamRequest> implements Sc
     return at;
   }
 
-  #send(
-    attempts: readonly Attempt[],
-    readsUpTo: number,
-    readLoanKeys: readonly LoanKey[],
-    now: number,
-  ): void {
+  #send(attempts: Attempt[], readsUpTo: number, readLoanKeys: LoanKey[], now: number): void {
     const { leader, ballot, group } = this.search;
     if (leader === undefined) return;
     assert(this.#isSorted, 'the floor is that of the lowest number');
@@ -231,19 +222,19 @@ export class Stream<Request extends StreamRequest = StreamRequest> implements Sc
       floor = number;
       if (now - enteredAt < lateMs || open.push(number) === lateRequestsMax) break;
     }
+    // If this node votes and has promised no higher ballot, its question for the commit index also confirms the leadership. In a
+    // group of three that completes a majority, which saves the leader a round trip to its followers.
     const log = readsUpTo > 0 ? this.#replicaOf(group)?.log : undefined;
     const isConfirmation = log?.isVoter === true && log.promised === ballot;
-    const { origin } = this;
-    const includesSources = this.#includesSources;
     this.#environment.messenger.sendRequests(leader, group, {
-      origin,
+      origin: this.origin,
       ballot,
       readsUpTo,
       readLoanKeys,
       isConfirmation,
       floor,
       open,
-      includesSources,
+      includesSources: this.#includesSources,
       attempts,
       waits: this.parked.takeChanges(),
     });
@@ -267,6 +258,7 @@ export class Stream<Request extends StreamRequest = StreamRequest> implements Sc
     for (let result of results) {
       const request = this.find(result.number);
       if (result.status === 'parked') {
+        // A former leader's report is ignored: the request would lose its deadline, although the current leader has not parked it.
         if (request?.phase === 'sent' && ballot === this.#sentTo) this.#park(request, result.value as number);
         continue;
       }
@@ -280,8 +272,8 @@ export class Stream<Request extends StreamRequest = StreamRequest> implements Sc
         request.moveTo('unsent');
         this.#includesSources ||= result.status === 'script-unknown';
       } else if (request.operation.kind === 'control' && compareMarks(time, context.identity.hlc) > 0) {
-        // This node has not adopted the log's time, because that is too far ahead of its clock. If it went on to take over or
-        // borrow a partition, its writes would have earlier timestamps than the rows that they replace, and be lost.
+        // The log's time is so far ahead of this node's clock that the node has refused to adopt it. If the node went on to take
+        // over or borrow a partition, its writes would get earlier timestamps than the rows that they replace, and be lost.
         result = { ...result, status: 'failed', value: valueOfError(clockSkewError(context, 'done')) };
       }
       this.#receiptBytes += retainedBytesOf(request, result.value);
@@ -306,8 +298,8 @@ export class Stream<Request extends StreamRequest = StreamRequest> implements Sc
   }
 
   /**
-   * Restarts the timeouts of the waits that a lost leader may have served, for as long as they may be sent again. Only the next
-   * leader knows their outcome, so a timeout would give `UNKNOWN` to clients that are willing to wait.
+   * Restarts the timeouts of the waits that a lost leader may have served, for as long as their receipts are certainly kept. Only
+   * the next leader knows the outcome, so a timeout would give `UNKNOWN` to clients that are willing to wait for it.
    */
   #prolongWaits(now: number): void {
     for (const request of this.requests.values()) {
@@ -318,6 +310,7 @@ export class Stream<Request extends StreamRequest = StreamRequest> implements Sc
     }
   }
 
+  /** Prepares all requests to be sent again if the leader has changed or is lost. */
   #followLeader(): void {
     const { leader, ballot } = this.search;
     const current = leader === undefined ? 0 : ballot;
@@ -328,7 +321,7 @@ export class Stream<Request extends StreamRequest = StreamRequest> implements Sc
     this.resend();
   }
 
-  /** @param resumedAt when this process last resumed from a pause, during which it heard nobody */
+  /** @param resumedAt when this process last resumed from a pause, during which the leader's silence means nothing */
   tick(now: number, resumedAt: number): void {
     const waitingSince = this.requests.size === 0 ? (this.parked.waitingSince ?? now) : this.#waitingSince;
     this.search.check(now, Math.max(waitingSince, resumedAt));

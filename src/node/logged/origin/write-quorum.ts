@@ -12,23 +12,23 @@ import type { LogProgress } from './log-progress.ts';
 import type { LogRequest } from './request.ts';
 
 interface Wait {
-  /** So many members of the group that ran the write must have applied it. */
+  /** How many members of the group that logged the write must have applied it. */
   readonly needed: number;
-  /** The groups whose deliveries are required. Undefined if the entry need not even be applied. */
+  /** The owners that must have received their borrowed rows. If it is set, a majority must also have applied the entry. */
   readonly owners: readonly OwnerQuorum[] | undefined;
-  /** The deliveries to all groups that can commit are awaited too, but not required. */
+  /** True if the reply also waits briefly for the deliveries to all groups that can commit, but succeeds without them. */
   readonly awaitsAllOwners: boolean;
 }
 
 /** A question to a leader. Its callback gets an error if the write must not be acknowledged. */
 type Check = (done: (error: CodedError | undefined) => void) => void;
 
-/** A question to a leader, and its wait for a follower. */
+/** A check takes one round trip from the origin to the leader, and one from the leader to a follower. */
 const roundTripsOfCheck = 2;
 
 /**
- * Replaces `request.done` if the reply must wait. W may exceed a majority, and reads that take no log must find the rows at
- * their owners.
+ * Replaces `request.done` if the reply must wait. A commit proves only that a majority has stored the entry. That is too little
+ * if W is larger, or if the key's reads bypass the log: they go to the owner's replicas, and must find the rows applied there.
  * @param isAtOwner the group that ran the write owns all its keys
  */
 export function awaitWriteQuorum(
@@ -45,14 +45,14 @@ export function awaitWriteQuorum(
   const { lane, deadline, done } = request;
   const group = request.group!;
   const required = (): ControlOptions => ({ timeoutMs: Math.max(0, deadline - lane.node.now()) });
-  /** One stalled member must not delay a reply for long that does not require it. */
+  /** An optional check gets a short timeout, so that one stalled member does not hold the reply until the deadline. */
   const optional = (asked: Group): ControlOptions => {
     const limitMs = context.limits.silenceMaxMs + roundTripsOfCheck * roundTripMsOf(context, asked);
     return { timeoutMs: Math.max(0, Math.min(limitMs, deadline - lane.node.now())) };
   };
   const lackOf = (count: number, w: number): CodedError | undefined =>
     count < w ? quorumError(lane, 'write', count, w, 'unknown') : undefined;
-  /** A delivery needs only a majority of its owner, so an owner with a larger W is then asked for that. */
+  /** A delivery is confirmed once a majority of the owner has it. If a key's W is larger, the origin then asks the owner's leader. */
   const ownerChecks = ([id, wanted, least]: OwnerQuorum): Check[] => {
     const owner = environment.layout.groups.get(id);
     if (owner === undefined) return [];
@@ -73,7 +73,7 @@ export function awaitWriteQuorum(
     checks.push((next) =>
       progress.waitFor(needed, [], required(), () => next(lackOf(progress.acknowledgements, needed))),
     );
-  // A leader answers either question only once a majority has applied the entry. So without owners, one is enough.
+  // A leader answers a `settle` only once a majority has applied the entry. So without owners, any one check is enough.
   if (owners !== undefined && (owners.length > 0 || checks.length === 0))
     checks.push((next) => {
       const ids = owners.map(([id]) => id);
@@ -84,7 +84,7 @@ export function awaitWriteQuorum(
     });
   if (awaitsAllOwners)
     checks.push((next) => progress.waitFor(1, undefined, optional(group), () => next(undefined)));
-  // It stays in flight, so that a node that stops or leaves waits for it.
+  // The write still counts as in flight during the checks, so that a node that stops or leaves waits for its reply.
   lane.node.inFlight.sharedCount++;
   request.done = () =>
     checkAll(checks, (error) => {
@@ -127,7 +127,7 @@ function waitOf(
       : policy.w;
   const needed = quorumOf(w, members.length);
   if (hasUnloggedQuorumReads(policy, lane.n)) {
-    // A leader of 0.5.0 may send no conditions. Any group may own a key of a script.
+    // A leader of 0.5.0 may send no conditions. The origin then waits for all groups, since any of them may own a key of a script.
     const owners = isAtOwner ? [] : Array.from(layout.groups.keys(), (id): OwnerQuorum => [id, 1, 1]);
     return { needed, owners, awaitsAllOwners };
   }
