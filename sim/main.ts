@@ -1,7 +1,7 @@
 /**
  * The simulator's command line. `npm run sim -- --help` lists the options (`flags.ts`).
  *
- * The exit code is 1 if anything failed. In `sim/`, only this file and `sweep.ts` read the real clock, and
+ * The exit code is 1 if anything failed. In `sim/`, only this file and `sim/search/sweep.ts` read the real clock, and
  * only to show progress.
  */
 

@@ -3,13 +3,26 @@
  *
  * 1. The nodes start, and found the cluster.
  * 2. Clients send requests while faults occur. Only safety is required, except in failover and liveness plans.
- * 3. All faults are healed, and the cluster must recover within a time limit (`recovery.ts`).
+ * 3. All faults are healed, and the cluster must recover within a time limit (`sim/faults/recovery.ts`).
  * 4. Every key is read at R from every node, then at R=N, and all keys are listed.
  * 5. All processes are killed, under default settings by a power loss, and every key is read again.
  * 6. The oracles check the history and the disks.
- * 7. In some plans, a node then restarts while keys expire (`expiry-restart.ts`), a few nodes fail for good while requests
- *    go on (`partial-outage.ts`), counters fill the cache, all machines lose power (`blackout.ts`), or keys are counted
- *    while a replica is behind (`lagging-replica.ts`).
+ * 7. In some plans, final checks follow: a node restarts while keys expire, a few nodes fail for good while requests go on,
+ *    counters fill the cache, all machines lose power, or keys are counted while a replica is behind.
+ *
+ * The folders of `sim/`:
+ *
+ * - `world/`: the simulated clock, network, disks and machines, on which the real nodes run.
+ * - `plans/`: the plan that a seed determines: the cluster, its settings, its requests and its faults.
+ * - `faults/`: fault injection, membership changes, and the recovery afterwards.
+ * - `workloads/`: the clients and their requests.
+ * - `final-checks/`: the experiments of step 7.
+ * - `monitors/`: the history, and the measurements and invariants that are checked during a run.
+ * - `oracles/`: the checks of the guarantees, after a run.
+ * - `mutants/`: deliberate bugs, as patches of the source, which show that the checks can fail.
+ * - `scenarios/`: the interpreter of the scripted runs in `test/scenarios/`.
+ * - `search/`: sweeps over seeds, searches for mutants, and the shrinking of a failing plan.
+ * - `studies/`: runs with a driver of their own, for overload, scale and memory caches.
  */
 
 import { ABBREVIATIONS } from '../src/adapters/abbreviations.ts';
@@ -90,7 +103,7 @@ const abbreviations = { ...ABBREVIATIONS, nameBytesMin: 2, prefixBytes: 1 };
 /** Creates a real node. */
 export const NODE_FACTORY: NodeFactory = (options, ports) => new Node(options, ports);
 
-/** An additional workload with its own checker, such as `caches.ts`. */
+/** An additional workload with its own checker, such as `sim/workloads/caches.ts`. */
 export interface RunExtension {
   /** Called after the nodes were started. */
   begin(cluster: Cluster, schedule: Schedule): void;

@@ -42,11 +42,11 @@ export const FAULT_KINDS = [
   'corrupt',
   'break',
   'half-open',
-  // Drawn only by `repair-plan.ts`. `isolate-in-repair` isolates the node as soon as it stores a part row;
+  // Drawn only by `sim/plans/repair-plan.ts`. `isolate-in-repair` isolates the node as soon as it stores a part row;
   // `outage` stops all processes.
   'isolate-in-repair',
   'outage',
-  // Drawn only by `state-plan.ts`. `foreign` starts the machine on the disk of another cluster; `edit` restarts it with an edited
+  // Drawn only by `sim/plans/state-plan.ts`. `foreign` starts the machine on the disk of another cluster; `edit` restarts it with an edited
   // configuration.
   'foreign',
   'edit',

@@ -1,5 +1,5 @@
 /**
- * Injects the faults of a liveness plan (`liveness-plan.ts`). Each is aimed by the true roles of the replicas when it begins,
+ * Injects the faults of a liveness plan (`sim/plans/liveness-plan.ts`). Each is aimed by the true roles of the replicas when it begins,
  * and lasts until `heal`.
  */
 

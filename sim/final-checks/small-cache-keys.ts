@@ -1,5 +1,5 @@
 /**
- * Small keys in the cache of `eviction.ts`, after recovery. Eviction may remove a key, but must never change its value or undo a
+ * Small keys in the cache of `sim/workloads/eviction.ts`, after recovery. Eviction may remove a key, but must never change its value or undo a
  * delete. Both checks need a state that the fault phase reaches too rarely: a key behind the tombstone fence, and a crash just
  * after a delete.
  *

@@ -1,6 +1,6 @@
 /**
  * Records each request that left its log or was split for lack of a majority, and decides by the true state of the cluster
- * (`reachability.ts`) whether it had to. No reply reveals a fallback, so the nodes report them through two hooks.
+ * (`sim/world/reachability.ts`) whether it had to. No reply reveals a fallback, so the nodes report them through two hooks.
  *
  * A request needs a majority of the replicas of each key, or its R or W if that is more. A request across slots, or for a
  * partition that is lent, also needs the wide group. Shortly before the fallback, too many of them must have been:

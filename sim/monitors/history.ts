@@ -128,7 +128,7 @@ export interface OpRecord {
   answers: number;
   /** True if the node froze or exited while the request was in flight, so its deadline does not apply. */
   disturbed: boolean;
-  /** True for a flush that `pipelines.ts` sent. Its oracle decides whether it had to succeed. */
+  /** True for a flush that `sim/workloads/pipelines.ts` sent. Its oracle decides whether it had to succeed. */
   isForeign?: boolean;
   /** True if the client retries it at other nodes, with a request id. No deadline applies then. */
   hasId?: boolean;

@@ -27,9 +27,9 @@ function slackMs(plan: Plan): number {
 
 /**
  * Returns how much later a request's deadline may be because of the latest extension while it ran. Its origin waits a
- * quarter of a timeout longer than its coordinator. Long scripts, the listings and long commands of `../pipelines.ts`,
+ * quarter of a timeout longer than its coordinator. Long scripts, the listings and long commands of `sim/workloads/pipelines.ts`,
  * large replies and collections with parts cause long work, and a ledger of
- * `../transfers.ts` grows to have some at the default limits. Between sites, a live majority also extends a deadline.
+ * `sim/workloads/transfers.ts` grows to have some at the default limits. Between sites, a live majority also extends a deadline.
  */
 function extendedMs({ plan, extensions }: RunRecord, { invokedAt, returnedAt }: OpRecord): number {
   const hasParts = plan.parts !== undefined || plan.transfers !== undefined;

@@ -8,7 +8,7 @@
  *
  * - Keys with blind writes or a TTL are left to other oracles, because clocks order those.
  * - The history ends at the first flush. Under a sloppy quorum, it leaves out what a justified fallback affects (`fallbacks.ts`).
- * - Keys that would take too long to search are skipped and counted (`../coverage.ts`).
+ * - Keys that would take too long to search are skipped and counted (`sim/monitors/coverage.ts`).
  */
 
 import { hasDataLoss } from '../faults/faults.ts';

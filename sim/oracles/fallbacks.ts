@@ -1,5 +1,5 @@
 /**
- * Every fallback and split must be justified by the true state of the cluster (`../fallbacks.ts`). An unjustified one fails the
+ * Every fallback and split must be justified by the true state of the cluster (`sim/monitors/fallbacks.ts`). An unjustified one fails the
  * run, and excuses nothing. A justified one excuses only what it affects:
  *
  * - A read may be stale, so the oracles drop the reads of its keys that its node had in flight.

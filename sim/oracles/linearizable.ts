@@ -21,7 +21,7 @@
  *   value may have been current, and no value may be read long after its expiry.
  * - A successful flush deletes every key. Under default settings, one of unknown outcome does so at one instant or never.
  *   Otherwise it may take effect partly, so only the history before it is checked.
- * - Keys that would take too long to search are skipped and counted (`coverage.ts`).
+ * - Keys that would take too long to search are skipped and counted (`sim/monitors/coverage.ts`).
  */
 
 import { hasLargeClockJumps } from '../faults/faults.ts';

@@ -1,5 +1,5 @@
 /**
- * P15, in a liveness plan (`../liveness-plan.ts`). While the faults of single members last, at every healthy node:
+ * P15, in a liveness plan (`sim/plans/liveness-plan.ts`). While the faults of single members last, at every healthy node:
  *
  * - no request fails, takes more than two seconds, falls back or is split;
  * - from two seconds after a fault began, nine of ten requests are about as fast as they were before it. A member that adds

@@ -32,11 +32,11 @@ export type { KeyState };
 export interface RunRecord {
   readonly plan: Plan;
   readonly history: readonly OpRecord[];
-  /** The requests of `../transfers.ts`. The last is an audit of all accounts. */
+  /** The requests of `sim/workloads/transfers.ts`. The last is an audit of all accounts. */
   readonly transfers: readonly TransferRecord[];
-  /** The requests of `../overwrites.ts`, ending with a read of each key. */
+  /** The requests of `sim/workloads/overwrites.ts`, ending with a read of each key. */
   readonly overwrites: readonly Overwrite[];
-  /** The connections of `../pipelines.ts`. The last reads every key. */
+  /** The connections of `sim/workloads/pipelines.ts`. The last reads every key. */
   readonly pipelines: readonly ConnectionRecord[];
   readonly diskMonitor: DiskMonitor;
   /** The `expired` events that the subscriber received. */

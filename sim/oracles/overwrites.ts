@@ -1,5 +1,5 @@
 /**
- * Blind writes and updates of the same keys (`../overwrites.ts`).
+ * Blind writes and updates of the same keys (`sim/workloads/overwrites.ts`).
  *
  * 1. Under every policy, a reply names a write of that key that was sent before and did not fail (P2).
  * 2. An acknowledged write replaces those that ended more than the clock uncertainty before it (P1). That holds for the final

@@ -1,5 +1,5 @@
 /**
- * P14: the requests of `../transfers.ts` are strictly serializable, and each takes effect exactly once in all its accounts
+ * P14: the requests of `sim/workloads/transfers.ts` are strictly serializable, and each takes effect exactly once in all its accounts
  * or in none, so that the total of the accounts stays zero.
  *
  * The final ledgers give the order of each account's writes, and each reply names a version. The history is valid if
@@ -9,7 +9,7 @@
  * Under an available policy with a majority as W, that holds for the accounts of which no write fell back or was split, and
  * for the reads that did not (`fallbacks.ts`). Single-key reads are exempt if R+W≤N.
  *
- * A flush empties the ledgers. Under default settings, `../linearizability/serial-order.ts` then searches for the order. Other runs with
+ * A flush empties the ledgers. Under default settings, `sim/oracles/linearizability/serial-order.ts` then searches for the order. Other runs with
  * a flush are skipped.
  */
 

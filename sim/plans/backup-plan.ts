@@ -1,4 +1,4 @@
-/** The variation of a plan that adds transactions and snapshots (`backups.ts`). */
+/** The variation of a plan that adds transactions and snapshots (`sim/workloads/backups.ts`). */
 
 import type { Prng } from '../../src/base/prng.ts';
 import { lastRequestMsOf, type Plan } from './plan-types.ts';

@@ -41,7 +41,7 @@ export function withPowerLosses(prng: Prng, plan: Plan): Plan {
   return { ...plan, faults: [...plan.faults, ...losses].sort(byTime) };
 }
 
-/** Adds the workload of `pipelines.ts`. Where collections have parts, its strings have chunks. */
+/** Adds the workload of `sim/workloads/pipelines.ts`. Where collections have parts, its strings have chunks. */
 export function withPipelineClients(plan: Plan): Plan {
   const parts = plan.parts === undefined ? {} : { parts: { ...plan.parts, stringBytes: 200 } };
   // Where every request must succeed, it may wait for several flushes and listings, which lock their databases.

@@ -1,4 +1,4 @@
-/** The variation of a plan that adds a size limit, and a cache that exceeds it (`eviction.ts`). */
+/** The variation of a plan that adds a size limit, and a cache that exceeds it (`sim/workloads/eviction.ts`). */
 
 import type { Prng } from '../../src/base/prng.ts';
 import { EVICTION_POLICIES } from '../../src/node/api/eviction.ts';

@@ -83,15 +83,15 @@ export interface PlanBias {
   readonly state?: boolean;
   /** The faults that `state` adds. */
   readonly hazards?: readonly StateHazard[];
-  /** If true, workers block on lists (`blocked-clients.ts`). */
+  /** If true, workers block on lists (`sim/workloads/blocked-clients.ts`). */
   readonly blockedClients?: boolean;
-  /** If true, the workload of `connections.ts` runs, as it does in most varied plans with other than default settings. */
+  /** If true, the workload of `sim/workloads/connections.ts` runs, as it does in most varied plans with other than default settings. */
   readonly connections?: boolean;
-  /** If true, and the plan has default settings, the workload of `pipelines.ts` runs instead. */
+  /** If true, and the plan has default settings, the workload of `sim/workloads/pipelines.ts` runs instead. */
   readonly pipelines?: boolean;
   /** If true, nodes beyond N share machines with others. */
   readonly processes?: boolean;
-  /** If true, the run ends with an outage of some nodes (`partial-outage.ts`). */
+  /** If true, the run ends with an outage of some nodes (`sim/final-checks/partial-outage.ts`). */
   readonly partialOutage?: boolean;
   /** If true, the plan also gets the variations and small workloads that suit it, as ordinary plans do. */
   readonly isVaried?: boolean;

@@ -55,7 +55,7 @@ export interface NotificationsPlan {
 }
 
 /**
- * The kind of a request; `commands.ts` has the Redis commands.
+ * The kind of a request; `sim/workloads/commands.ts` has the Redis commands.
  * - Registers: `read`, `versions`, `write`, `expire` (a write with a TTL), `setnx`, `del`, and `delete`: a
  *   blind tombstone that names its request, so that oracles know its timestamp.
  * - Registers with twins: also `exists`, and `touch`, which rewrites only the twin without changing its
@@ -111,7 +111,7 @@ export interface SiblingsPlan {
   readonly max: number;
 }
 
-/** The workload of `backups.ts`. */
+/** The workload of `sim/workloads/backups.ts`. */
 export interface BackupsPlan {
   readonly forMs: number;
   /** Expected numbers of snapshots, and of transactions besides those that race with their opening. */
@@ -121,7 +121,7 @@ export interface BackupsPlan {
   readonly awaitsLeases: boolean;
 }
 
-/** The workload of `transfers.ts`. */
+/** The workload of `sim/workloads/transfers.ts`. */
 export interface TransfersPlan {
   readonly forMs: number;
   readonly accounts: number;
@@ -145,20 +145,20 @@ export interface SitesPlan {
   readonly isNamedLater?: boolean;
 }
 
-/** The workload of `eviction.ts`. */
+/** The workload of `sim/workloads/eviction.ts`. */
 export interface EvictionPlan {
   readonly limit: SizeLimit;
   readonly forMs: number;
   /** The expected number of cache keys, and the size of each string. */
   readonly keys: number;
   readonly valueBytes: number;
-  /** If true, the checks of `small-cache-keys.ts` follow recovery. */
+  /** If true, the checks of `sim/final-checks/small-cache-keys.ts` follow recovery. */
   readonly hasSmallKeys?: boolean;
   /** If true, `evicted` events are off. While any notification is on, an MSET reads its keys first. */
   readonly isSilent?: boolean;
 }
 
-/** A change of the cluster state in the workload of `state-changes.ts`. */
+/** A change of the cluster state in the workload of `sim/workloads/state-changes.ts`. */
 export interface StateChange {
   readonly atMs: number;
   /** The machine that receives it. */
@@ -169,7 +169,7 @@ export interface StateChange {
     | ('set-setting' | 'set-policy');
 }
 
-/** The workload of `large-values.ts`. */
+/** The workload of `sim/workloads/large-values.ts`. */
 export interface LargeValuesPlan {
   readonly pattern: 'swaps' | 'pipelines' | 'pages';
 }
@@ -199,7 +199,7 @@ export type LivenessMode = 'member' | 'uniform' | 'restarts';
  * - `cut` closes connections and refuses new ones. `black-hole` delivers nothing, and closes nothing.
  * - `lossy` loses packets, which TCP sends again.
  * - `dead` kills the process, to cause an election.
- * - `restart` stops and starts it, once the previous one is ready (`rolling-restart.ts`).
+ * - `restart` stops and starts it, once the previous one is ready (`sim/faults/rolling-restart.ts`).
  */
 export type GrayFaultKind =
   | ('disk-hung' | 'sync-hung' | 'disk-slow' | 'sync-slow')
@@ -269,7 +269,7 @@ export interface Plan {
   readonly failover?: FailoverMode;
   /** Present in the plans of `liveness-plan.ts`, whose `faults` are empty. */
   readonly liveness?: LivenessPlan;
-  /** Updates carry request ids, and are retried at other nodes (`retrying-client.ts`). */
+  /** Updates carry request ids, and are retried at other nodes (`sim/workloads/retrying-client.ts`). */
   readonly usesRequestIds?: boolean;
   /** Present if the topology changes. */
   readonly churn?: ChurnPlan;
@@ -284,26 +284,26 @@ export interface Plan {
   /** Present if there is a size limit. */
   readonly eviction?: EvictionPlan;
   readonly sites?: SitesPlan;
-  /** If true, the workload of `overwrites.ts` runs. */
+  /** If true, the workload of `sim/workloads/overwrites.ts` runs. */
   readonly hasOverwrites?: boolean;
-  /** Runs the workload of `connections.ts`. */
+  /** Runs the workload of `sim/workloads/connections.ts`. */
   readonly hasConnections?: true;
-  /** Runs the workload of `pipelines.ts`. */
+  /** Runs the workload of `sim/workloads/pipelines.ts`. */
   readonly hasPipelines?: true;
-  /** The start and the duration of each script of `long-commands.ts`. */
+  /** The start and the duration of each script of `sim/workloads/long-commands.ts`. */
   readonly longCommands?: readonly { readonly atMs: number; readonly forMs: number }[];
   readonly largeValues?: LargeValuesPlan;
-  /** Runs the workload of `large-strings.ts`. */
+  /** Runs the workload of `sim/workloads/large-strings.ts`. */
   readonly largeStrings?: true;
-  /** Runs the workload of `pending-entries.ts`. */
+  /** Runs the workload of `sim/workloads/pending-entries.ts`. */
   readonly pendingEntries?: true;
-  /** The number of changes in the workload of `policy-changes.ts`. */
+  /** The number of changes in the workload of `sim/workloads/policy-changes.ts`. */
   readonly policyChanges?: number;
   /** Present in the plans of `state-plan.ts`. */
   readonly stateChanges?: readonly StateChange[];
   /** The plan's times begin when the nodes start, and not once they have founded the cluster. */
   readonly isFoundingDisturbed?: true;
-  /** Adds the workload of `blocked-clients.ts`. */
+  /** Adds the workload of `sim/workloads/blocked-clients.ts`. */
   readonly hasBlockedClients?: true;
   /** Present if logs drop fewer entries in each tick than by default. */
   readonly droppedEntriesMax?: number;
@@ -311,7 +311,7 @@ export interface Plan {
   readonly unstableBytesMax?: number;
   /** So many of the first machines have two nodes (`process-plan.ts`). */
   readonly pairs?: number;
-  /** If true, the run ends with the phase of `partial-outage.ts`. */
+  /** If true, the run ends with the phase of `sim/final-checks/partial-outage.ts`. */
   readonly hasPartialOutage?: boolean;
   readonly durability: 'always' | 'interval';
   readonly requestTimeoutMs: number;

@@ -1,5 +1,5 @@
 /**
- * Plans that change the cluster state (`state-changes.ts`). If they have unrestricted faults, they also get some of the faults that
+ * Plans that change the cluster state (`sim/workloads/state-changes.ts`). If they have unrestricted faults, they also get some of the faults that
  * threaten that state: foreign, empty and old disks, edited configurations, a disturbed founding, and a rash removal.
  */
 

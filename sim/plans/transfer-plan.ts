@@ -1,4 +1,4 @@
-/** The variation of a plan that adds transactions over several slots (`transfers.ts`). */
+/** The variation of a plan that adds transactions over several slots (`sim/workloads/transfers.ts`). */
 
 import type { Prng } from '../../src/base/prng.ts';
 import { isFaultFree } from '../oracles/fault-free.ts';

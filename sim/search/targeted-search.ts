@@ -183,7 +183,7 @@ const EVICTION_AT_SITES: PlanBias = {
   isVaried: true,
 };
 
-/** The connections of `pipelines.ts`, nearly alone on five healthy nodes. */
+/** The connections of `sim/workloads/pipelines.ts`, nearly alone on five healthy nodes. */
 const PIPELINES: PlanBias = {
   defaults: true,
   pipelines: true,

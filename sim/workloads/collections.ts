@@ -3,7 +3,7 @@
  *
  * Each element names the request that first added it, and most changes first read the collection in the same
  * transaction. A client therefore knows what it replaced, popped or saw, and the oracles
- * (`oracles/collections.ts`, `linearizability/collections.ts`) need no knowledge of the representation.
+ * (`sim/oracles/collections.ts`, `sim/oracles/linearizability/collections.ts`) need no knowledge of the representation.
  */
 
 import type { ByteString } from '../../src/base/bytes.ts';

@@ -6,7 +6,7 @@
  * - `pipelines`: several clients of one node each send a GET and a SET, in either order, beyond its budget for large requests.
  *   Later, clients of all nodes read the value at the leader at once, beyond its budget for replies.
  * - `pages`: a client writes once and reads many values in one pipeline, so that their replies become receipts. Then its node
- *   only reads, while another writes. `write-cost.ts` sees what that costs.
+ *   only reads, while another writes. `sim/monitors/write-cost.ts` sees what that costs.
  *
  * Every reply must be a whole value that a request wrote, and no swap may return the value that another did. Requests must
  * succeed wherever small ones must.

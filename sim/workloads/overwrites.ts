@@ -1,7 +1,7 @@
 /**
  * Blind writes race with updates of the same keys. SET, MSET over several slots and the update GETSET take different paths
  * through a node. Every request writes its own number, and GETSET returns the number that it replaced.
- * `oracles/overwrites.ts` checks the history.
+ * `sim/oracles/overwrites.ts` checks the history.
  */
 
 import { Prng } from '../../src/base/prng.ts';

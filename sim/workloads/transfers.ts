@@ -3,7 +3,7 @@
  * that slots are lent and returned. The accounts share their slots with the keys of the main workload.
  *
  * An account is a ledger, stored as a string or a list. Request k appends `-k` to one account and `+k` to another, or
- * `=k` to a single one. Every reply thus names a version of each account, which `oracles/serializable.ts` checks.
+ * `=k` to a single one. Every reply thus names a version of each account, which `sim/oracles/serializable.ts` checks.
  */
 
 import { Prng } from '../../src/base/prng.ts';

@@ -69,7 +69,7 @@ export class Machine {
   storage: SimStorage | undefined;
   /** True from the completion of `start` until the process begins to stop. */
   isStarted = false;
-  /** True while a process of another cluster runs here (`foreign-disks.ts`). No other can start then. */
+  /** True while a process of another cluster runs here (`sim/faults/foreign-disks.ts`). No other can start then. */
   hasForeignDisk = false;
   /** True once any of its processes has submitted the cluster state to storage. */
   hasStoredState = false;
@@ -513,7 +513,7 @@ export class Cluster {
   #queue(machine: Machine, incarnation: number, run: () => void): void {
     const now = this.#schedule.now;
     const free = Math.max(now, machine.busyUntil);
-    // Its inputs do not slow down with it, so it would never catch up. `overload.ts` simulates backpressure.
+    // Its inputs do not slow down with it, so it would never catch up. `sim/studies/overload.ts` simulates backpressure.
     const costUs = free - now > BACKLOG_MAX_US ? 0 : machine.slowUs;
     machine.busyUntil = free + costUs;
     this.#schedule.at(machine.busyUntil, () => {

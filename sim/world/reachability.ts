@@ -1,6 +1,6 @@
 /**
  * Records which nodes could truly reach which, from the state of the simulated machines and links. Neither the plan nor the
- * belief of a node enters it. `fallbacks.ts` uses it to decide whether a fallback was justified.
+ * belief of a node enters it. `sim/monitors/fallbacks.ts` uses it to decide whether a fallback was justified.
  */
 
 import type { Cluster, Machine } from './cluster.ts';
