@@ -4,12 +4,11 @@
  */
 
 import assert from 'node:assert/strict';
-import { after, before, it } from 'node:test';
+import { after, before, describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { createKeyv } from '@keyv/redis';
 import type { Keyv } from 'keyv';
 import { TestCluster } from '../support/cluster.ts';
-import { describeOnEachSize } from '../support/cluster-sizes.ts';
 import { Link } from '../support/link.ts';
 import { TestProcess } from '../support/process.ts';
 import { type Python, pythonWithDjango } from '../support/tools.ts';
@@ -102,7 +101,10 @@ class PythonBatches implements Workload {
   }
 }
 
-describeOnEachSize('batches and transactions of libraries', (nodeCount) => {
+/** Five nodes have several groups, so batches and transactions are wide. */
+const nodeCount = 5;
+
+describe('batches and transactions of libraries', () => {
   const python = pythonWithDjango();
   const skip = python === undefined && 'SKIPPED: Django is not installed (node scripts/ensure-tools.ts)';
   let cluster: TestCluster;

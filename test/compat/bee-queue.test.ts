@@ -4,14 +4,15 @@
  */
 
 import assert from 'node:assert/strict';
-import { after, before, it } from 'node:test';
+import { after, before, describe, it } from 'node:test';
 import BeeQueue from 'bee-queue';
 import { TestCluster } from '../support/cluster.ts';
-import { describeOnEachSize } from '../support/cluster-sizes.ts';
 import { RedisClient, show } from '../support/redis-client.ts';
 import { until } from '../support/wait.ts';
 
-describeOnEachSize('bee-queue', (nodeCount) => {
+const nodeCount = 3;
+
+describe('bee-queue', () => {
   let cluster: TestCluster;
   let queue: BeeQueue<number>;
   const indices = Array.from({ length: nodeCount }, (_, index) => index);

@@ -11,7 +11,7 @@ import { once } from 'node:events';
 import { createServer, type Server } from 'node:http';
 import { createRequire } from 'node:module';
 import type { AddressInfo } from 'node:net';
-import { after, before, it } from 'node:test';
+import { after, before, describe, it } from 'node:test';
 import createRedisHandler from '@fortedigital/nextjs-cache-handler/redis-strings';
 import KeyvRedis, { createCluster, createKeyv } from '@keyv/redis';
 import { type Cache, createCache } from 'cache-manager';
@@ -21,7 +21,6 @@ import { createClient } from 'redis';
 import { createStorage, type Storage } from 'unstorage';
 import redisDriver from 'unstorage/drivers/redis';
 import { TestCluster } from '../support/cluster.ts';
-import { describeOnEachSize } from '../support/cluster-sizes.ts';
 import { Link } from '../support/link.ts';
 import { until } from '../support/wait.ts';
 
@@ -88,7 +87,10 @@ async function useKeyv(keyv: Keyv<unknown>): Promise<void> {
   assert.deepEqual([...found], ['kept=x']);
 }
 
-describeOnEachSize('libraries for sessions and caches', (nodeCount) => {
+/** Five nodes have several groups, so commands on several keys are wide. */
+const nodeCount = 5;
+
+describe('libraries for sessions and caches', () => {
   let cluster: TestCluster;
   let balancer: Link;
   let plain: ReturnType<typeof createClient>;

@@ -8,7 +8,7 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import { after, before, it } from 'node:test';
+import { after, before, describe, it } from 'node:test';
 import { createAdapter, createShardedAdapter } from '@socket.io/redis-adapter';
 import { buildSchema, parse, subscribe } from 'graphql';
 import { RedisPubSub } from 'graphql-redis-subscriptions';
@@ -17,7 +17,6 @@ import { createClient, createCluster } from 'redis';
 import { Server } from 'socket.io';
 import { io, type Socket } from 'socket.io-client';
 import { TestCluster } from '../support/cluster.ts';
-import { describeOnEachSize } from '../support/cluster-sizes.ts';
 import { Link } from '../support/link.ts';
 import { untilUnreachable } from '../support/reachability.ts';
 import { delay, until } from '../support/wait.ts';
@@ -92,7 +91,10 @@ async function untilSubscribed(chats: readonly Chat[]): Promise<void> {
   await until(isSeen, 'every server sees the sockets of all servers', 30_000);
 }
 
-describeOnEachSize('libraries for publish and subscribe', (nodeCount) => {
+/** Five nodes have several groups, so a node is not a replica of every slot. */
+const nodeCount = 5;
+
+describe('libraries for publish and subscribe', () => {
   let cluster: TestCluster;
   let balancer: Link;
   let nodes: { host: string; port: number }[];

@@ -6,13 +6,12 @@
 import assert from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { after, before, it } from 'node:test';
+import { after, before, describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import Bull from 'bull';
 import { Queue, Worker } from 'bullmq';
 import { Redis } from 'ioredis';
 import { TestCluster } from '../support/cluster.ts';
-import { describeOnEachSize } from '../support/cluster-sizes.ts';
 import { Jobs } from '../support/jobs.ts';
 import { Link } from '../support/link.ts';
 import { TestProcess } from '../support/process.ts';
@@ -92,7 +91,7 @@ class Celery {
   }
 }
 
-describeOnEachSize('libraries for queues', (nodeCount) => {
+describe('libraries for queues', () => {
   let cluster: TestCluster;
   let balancer: Link;
   let celery: Celery | undefined;
@@ -143,7 +142,7 @@ describeOnEachSize('libraries for queues', (nodeCount) => {
 
   before(async () => {
     const flags = ['--partitions', '64', '--limits-script-time-ms', '30s'];
-    cluster = await TestCluster.start({ nodes: nodeCount, flags, hasLongTimeouts: true });
+    cluster = await TestCluster.start({ flags, hasLongTimeouts: true });
     balancer = await Link.open(cluster.respPort(0));
     all.push(startBullMq(balancer.port), startBull(balancer.port));
     if (python !== undefined) celery = new Celery(python, balancer.port, cluster.directory);

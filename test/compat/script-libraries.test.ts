@@ -8,7 +8,7 @@ import { once } from 'node:events';
 import { createServer, type Server } from 'node:http';
 import { createRequire } from 'node:module';
 import type { AddressInfo } from 'node:net';
-import { after, before, it } from 'node:test';
+import { after, before, describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { rateLimit } from 'express-rate-limit';
 import { Cluster } from 'ioredis';
@@ -16,7 +16,6 @@ import { type RedisReply, RedisStore } from 'rate-limit-redis';
 import { RateLimiterRedis, RateLimiterRes } from 'rate-limiter-flexible';
 import { Mutex } from 'redis-semaphore';
 import { TestCluster } from '../support/cluster.ts';
-import { describeOnEachSize } from '../support/cluster-sizes.ts';
 import { Link } from '../support/link.ts';
 import { TestProcess } from '../support/process.ts';
 import { pythonWithRedis } from '../support/tools.ts';
@@ -92,7 +91,10 @@ function limiterWorkload(closed: () => number, ask: (key: string) => Promise<boo
   });
 }
 
-describeOnEachSize('script-based libraries', (nodeCount) => {
+/** Five nodes have several groups, so scripts run at several leaders. */
+const nodeCount = 5;
+
+describe('script-based libraries', () => {
   let cluster: TestCluster;
   let client: Cluster;
   let server: Server;

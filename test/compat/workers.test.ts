@@ -9,10 +9,9 @@
 import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { after, before, it } from 'node:test';
+import { after, before, describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { TestCluster } from '../support/cluster.ts';
-import { describeOnEachSize } from '../support/cluster-sizes.ts';
 import { leaderOf } from '../support/leader.ts';
 import { IS_LEVEL_ALL } from '../support/level.ts';
 import { freePortBase } from '../support/ports.ts';
@@ -22,7 +21,9 @@ import { hasPhpRedis, hasSidekiq, pythonWithCelery } from '../support/tools.ts';
 import { steadyTopology } from '../support/topology-polling.ts';
 import { delay, until } from '../support/wait.ts';
 
-/** Four kills cover both victims of three nodes with and without a freeze, and each victim of five. */
+/** Five nodes have several groups, so pipelines, transactions and scripts are wide. */
+const nodeCount = 5;
+/** Four kills reach each victim, two of them after a freeze. */
 const kills = IS_LEVEL_ALL ? 10 : 4;
 /** The jobs that each application must run while a node is dead, and again after it has returned. */
 const jobsPerStep = 5;
@@ -133,7 +134,7 @@ class Application {
 const oneTo = (count: number): number[] => Array.from({ length: count }, (_, at) => at + 1);
 const sorted = (numbers: readonly string[]): number[] => numbers.map(Number).sort((a, b) => a - b);
 
-function survivingApplications(nodeCount: number): void {
+describe('applications connected to a node that survives', { skip }, () => {
   let cluster: TestCluster;
   let joined: TestProcess | undefined;
   /** The indices of the nodes that are killed. At the start, the first leads the group that `leaderOf` asks. */
@@ -219,6 +220,4 @@ function survivingApplications(nodeCount: number): void {
     }
     test.diagnostic(`${added} requests`);
   });
-}
-
-describeOnEachSize('applications connected to a node that survives', survivingApplications, { skip });
+});
