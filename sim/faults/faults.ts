@@ -46,8 +46,8 @@ export const FAULT_KINDS = [
   // `outage` stops all processes.
   'isolate-in-repair',
   'outage',
-  // Drawn only by `sim/plans/state-plan.ts`. `foreign` starts the machine on the disk of another cluster; `edit` restarts it with an edited
-  // configuration.
+  // Drawn only by `sim/plans/state-plan.ts`. `foreign` starts the machine on the disk of another cluster; `edit`
+  // restarts it with an edited configuration.
   'foreign',
   'edit',
 ] as const;

@@ -1,6 +1,6 @@
 /**
- * Injects the faults of a liveness plan (`sim/plans/liveness-plan.ts`). Each is aimed by the true roles of the replicas when it begins,
- * and lasts until `heal`.
+ * Injects the faults of a liveness plan (`sim/plans/liveness-plan.ts`). Each is aimed by the true roles of the replicas
+ * when it begins, and lasts until `heal`.
  */
 
 import { Prng } from '../../src/base/prng.ts';

@@ -1,7 +1,7 @@
 /**
- * Small keys in the cache of `sim/workloads/eviction.ts`, after recovery. Eviction may remove a key, but must never change its value or undo a
- * delete. Both checks need a state that the fault phase reaches too rarely: a key behind the tombstone fence, and a crash just
- * after a delete.
+ * Small keys in the cache of `sim/workloads/eviction.ts`, after recovery. Eviction may remove a key, but must never
+ * change its value or undo a delete. Both checks need a state that the fault phase reaches too rarely: a key behind the
+ * tombstone fence, and a crash just after a delete.
  *
  * - A *quota* is set to 100 with a TTL, grows old, and is decremented just when some node has evicted it. If DECR returns 99,
  *   the key must then be 99 with its TTL, or absent.

@@ -1,6 +1,6 @@
 /**
- * Every fallback and split must be justified by the true state of the cluster (`sim/monitors/fallbacks.ts`). An unjustified one fails the
- * run, and excuses nothing. A justified one excuses only what it affects:
+ * Every fallback and split must be justified by the true state of the cluster (`sim/monitors/fallbacks.ts`). An
+ * unjustified one fails the run, and excuses nothing. A justified one excuses only what it affects:
  *
  * - A read may be stale, so the oracles drop the reads of its keys that its node had in flight.
  * - A write is not ordered with the log, so they do not check its keys until it has reached every replica.

@@ -1,9 +1,9 @@
 /**
- * P6 and P9 under default settings: the connections of `sim/workloads/pipelines.ts` get the answers of one Redis, or errors. No fault, flush,
- * clock or layout exempts a key or a request.
+ * P6 and P9 under default settings: the connections of `sim/workloads/pipelines.ts` get the answers of one Redis, or
+ * errors. No fault, flush, clock or layout exempts a key or a request.
  *
- * - One order of all commands and transactions explains every reply (`sim/oracles/linearizability/serial-order.ts`). It respects real time
- *   and the order of each connection.
+ * - One order of all commands and transactions explains every reply (`sim/oracles/linearizability/serial-order.ts`). It
+ *   respects real time and the order of each connection.
  * - A request that got an error has no effect, and its SELECTs have none either.
  * - One that got `UNKNOWN`, or no reply, has all of its effect at one instant, or none. That instant may follow later requests of
  *   its connection.

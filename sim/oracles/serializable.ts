@@ -1,6 +1,6 @@
 /**
- * P14: the requests of `sim/workloads/transfers.ts` are strictly serializable, and each takes effect exactly once in all its accounts
- * or in none, so that the total of the accounts stays zero.
+ * P14: the requests of `sim/workloads/transfers.ts` are strictly serializable, and each takes effect exactly once in
+ * all its accounts or in none, so that the total of the accounts stays zero.
  *
  * The final ledgers give the order of each account's writes, and each reply names a version. The history is valid if
  * the graph of write-write, write-read, read-write and real-time dependencies has no cycle (Adya 1999; Kingsbury and
@@ -9,8 +9,8 @@
  * Under an available policy with a majority as W, that holds for the accounts of which no write fell back or was split, and
  * for the reads that did not (`fallbacks.ts`). Single-key reads are exempt if R+W≤N.
  *
- * A flush empties the ledgers. Under default settings, `sim/oracles/linearizability/serial-order.ts` then searches for the order. Other runs with
- * a flush are skipped.
+ * A flush empties the ledgers. Under default settings, `sim/oracles/linearizability/serial-order.ts` then searches for
+ * the order. Other runs with a flush are skipped.
  */
 
 import { hasDataLoss } from '../faults/faults.ts';

@@ -1,6 +1,7 @@
 /**
  * Failover plans: nodes are killed, restarted and frozen, and connections break, but the network is never partitioned. Every
- * update must then run exactly once (`sim/oracles/exactly-once.ts`), and a single fault must be invisible (`sim/oracles/failover.ts`).
+ * update must then run exactly once (`sim/oracles/exactly-once.ts`), and a single fault must be invisible
+ * (`sim/oracles/failover.ts`).
  *
  * Clients use counters, locks and a list, which only updates change, and one register with blind writes. Bursts on
  * further counters put several keys into one entry.

@@ -1,7 +1,8 @@
 /**
  * Liveness plans, after TigerBeetle's "Simulation Testing For Liveness". A majority of every group stays healthy, and the faults
- * of the other members last until every request is answered. `sim/faults/gray-nemesis.ts` injects them, and `sim/oracles/liveness.ts` requires
- * service. The requests are those of a failover plan, with the product's default timeout.
+ * of the other members last until every request is answered. `sim/faults/gray-nemesis.ts` injects them, and
+ * `sim/oracles/liveness.ts` requires service. The requests are those of a failover plan, with the product's default
+ * timeout.
  */
 
 import type { Prng } from '../../src/base/prng.ts';

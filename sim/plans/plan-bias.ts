@@ -85,7 +85,10 @@ export interface PlanBias {
   readonly hazards?: readonly StateHazard[];
   /** If true, workers block on lists (`sim/workloads/blocked-clients.ts`). */
   readonly blockedClients?: boolean;
-  /** If true, the workload of `sim/workloads/connections.ts` runs, as it does in most varied plans with other than default settings. */
+  /**
+   * If true, the workload of `sim/workloads/connections.ts` runs, as it does in most varied plans with other than
+   * default settings.
+   */
   readonly connections?: boolean;
   /** If true, and the plan has default settings, the workload of `sim/workloads/pipelines.ts` runs instead. */
   readonly pipelines?: boolean;

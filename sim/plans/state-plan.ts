@@ -1,6 +1,7 @@
 /**
- * Plans that change the cluster state (`sim/workloads/state-changes.ts`). If they have unrestricted faults, they also get some of the faults that
- * threaten that state: foreign, empty and old disks, edited configurations, a disturbed founding, and a rash removal.
+ * Plans that change the cluster state (`sim/workloads/state-changes.ts`). If they have unrestricted faults, they also
+ * get some of the faults that threaten that state: foreign, empty and old disks, edited configurations, a disturbed
+ * founding, and a rash removal.
  */
 
 import type { Prng } from '../../src/base/prng.ts';

@@ -76,7 +76,10 @@ function withLongOutage(prng: Prng, plan: Plan): Plan {
 /** A member that is isolated for so many milliseconds has been marked down for a while. */
 export const LONG_ISOLATION_MS = 7000;
 
-/** Half of the plans with faults also isolate a member for long, and `sim/workloads/policy-changes.ts` aims a change at the end of that. */
+/**
+ * Half of the plans with faults also isolate a member for long, and `sim/workloads/policy-changes.ts` aims a change at
+ * the end of that.
+ */
 function withPolicyChanges(prng: Prng, plan: Plan): Plan {
   const policyChanges = prng.between(1, 3);
   if (plan.faults.length === 0 || plan.nodes < 3 || prng.chance(0.5)) return { ...plan, policyChanges };

@@ -1,4 +1,7 @@
-/** The commands of `pipelines.ts`: few keys in three databases, with values that are tokens of `sim/oracles/linearizability/redis-model.ts`. */
+/**
+ * The commands of `pipelines.ts`: few keys in three databases, with values that are tokens of
+ * `sim/oracles/linearizability/redis-model.ts`.
+ */
 
 import type { Prng } from '../../src/base/prng.ts';
 import { INDEPENDENT_KEYS_MAX } from '../../src/commands/execution/transaction-scope.ts';

@@ -1,7 +1,8 @@
 /**
  * The workload of every ordinary plan with default settings. A few clients keep their connections open, and pipeline reads, writes
  * and transactions on the same keys, across groups and databases (`pipeline-commands.ts`). They send at nearly the same
- * moments, some just before a fault begins or ends, and do not wait for earlier replies. `sim/oracles/one-redis.ts` checks the history.
+ * moments, some just before a fault begins or ends, and do not wait for earlier replies. `sim/oracles/one-redis.ts`
+ * checks the history.
  */
 
 import { Prng } from '../../src/base/prng.ts';

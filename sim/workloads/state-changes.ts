@@ -1,8 +1,8 @@
 /**
  * Clients change a user, a function library, a setting and a policy at any node, and log in (P16).
  *
- * - The changes of each entry are linearizable together with the revisions that `sim/monitors/state-monitor.ts` has seen. So an acknowledged change
- *   is never lost, a failed one never takes effect, and none takes effect twice.
+ * - The changes of each entry are linearizable together with the revisions that `sim/monitors/state-monitor.ts` has
+ *   seen. So an acknowledged change is never lost, a failed one never takes effect, and none takes effect twice.
  * - Once a change that revokes a password is acknowledged, only a member that it names as missed accepts that password, or one whose disk
  *   is lost afterwards.
  * - Without faults, and after healing, every change succeeds.
