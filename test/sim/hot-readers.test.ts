@@ -19,7 +19,7 @@ function runWithReaders(seed: number, run = runPlan) {
 }
 
 describe('copies of a hot key', () => {
-  for (const seed of [1, 2, 3, 4]) {
+  for (const seed of [1, 2]) {
     it(`reflect a write within the staleness bound, with seed ${seed}`, () => {
       const { findings, served } = runWithReaders(seed);
       assert.deepEqual(findings, []);

@@ -5,10 +5,12 @@ import { describe, it } from 'node:test';
 import { loadMutant } from '../../sim/mutants/load.ts';
 import { runMemoryCache } from '../../sim/studies/memory-cache.ts';
 
-const { DURE_TEST_RUNS: runs = '7' } = process.env;
+const { DURE_TEST_RUNS: runs } = process.env;
+/** The default seeds cover each kind of protection, and a cache without protection under both policies. */
+const seeds = runs === undefined ? [2, 4, 5, 7] : Array.from({ length: Number(runs) }, (_, at) => at + 1);
 
 describe('a simulated memory cache with an unreachable member', () => {
-  for (let seed = 1; seed <= Number(runs); seed++) {
+  for (const seed of seeds) {
     it(`flushes only evictable keys, and resurrects none, with seed ${seed}`, (test) => {
       const { description, findings } = runMemoryCache(seed);
       test.diagnostic(description);

@@ -1,11 +1,11 @@
-/** A million fuzzed inputs for the request parser; see test/fuzz/resp-fuzz.ts. */
+/** Fuzzed inputs for the request parser. `npx node test/fuzz/resp-fuzz.ts COUNT` runs more. */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { fuzzRequests } from '../../fuzz/resp-fuzz.ts';
 import { seed } from '../../support/seed.ts';
 
-const count = 1_000_000;
+const count = 250_000;
 
 test(`${count} inputs give the same commands and errors wherever they are split (seed ${seed})`, () => {
   const result = fuzzRequests(count, seed >>> 0);

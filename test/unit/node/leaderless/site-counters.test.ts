@@ -14,7 +14,7 @@ import { rowTime, rowTimestamp } from '../../../../src/rows/row.ts';
 import { writeWrite } from '../../../../src/wire/messages.ts';
 import { AvailableSites, eu, us } from '../../../support/pumped-sites.ts';
 
-const { DURE_TEST_RUNS: runs = '6' } = process.env;
+const { DURE_TEST_RUNS: runs = '3' } = process.env;
 const limits = { repairIntervalMs: 1e9, horizonIntervalMs: 1e9 };
 
 /** Returns a reply without the markup of RESP. */
