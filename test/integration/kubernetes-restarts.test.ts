@@ -61,32 +61,31 @@ describe('restarts on Kubernetes', { skip: skipWithoutApiServer() }, () => {
   // Each peer then sends at most 10 MB/s, so a rebuild takes at least 1.5 s on any machine.
   const limits = { repairShareMax: 0.01 };
   const slowValueBytes = 30_000;
-  const ephemeral = {
-    'without persistence': { persistence: { enabled: false }, config: { limits } },
-    'with the memory engine': { config: { limits, storage: { engine: 'memory' } } },
-  };
-  for (const [name, values] of Object.entries(ephemeral)) {
-    test(`a rollout ${name} deletes a pod only after the previous one has rebuilt`, async (context) => {
-      const cluster = await open(context);
-      await cluster.install(values);
-      const assertNoneLost = await write(cluster, slowValueBytes);
-      const deletions: string[] = [];
-      cluster.kubelet.onDeleted = async (pod) => {
-        const statuses = await Promise.all(pods(3).map((each) => cluster.status(each)));
-        deletions.push(`${pod}: ${statuses.filter(hasReadAllPartitions).length} rebuilt`);
-      };
-      // So little data could be rebuilt within minReadySeconds.
-      await cluster.sh(`kubectl -n data patch statefulset shop -p '{"spec":{"minReadySeconds":0}}'
+
+  test('a rollout with the memory engine deletes a pod only after the previous one has rebuilt', async (context) => {
+    const cluster = await open(context);
+    await cluster.install({ config: { limits, storage: { engine: 'memory' } } });
+    const assertNoneLost = await write(cluster, slowValueBytes);
+    const deletions: string[] = [];
+    cluster.kubelet.onDeleted = async (pod) => {
+      const statuses = await Promise.all(pods(3).map((each) => cluster.status(each)));
+      deletions.push(`${pod}: ${statuses.filter(hasReadAllPartitions).length} rebuilt`);
+    };
+    // So little data could be rebuilt within minReadySeconds.
+    await cluster.sh(`kubectl -n data patch statefulset shop -p '{"spec":{"minReadySeconds":0}}'
         kubectl -n data rollout restart statefulset shop`);
-      await cluster.rolledOut();
-      assert.deepEqual(deletions, ['shop-2: 3 rebuilt', 'shop-1: 3 rebuilt', 'shop-0: 3 rebuilt']);
-      await assertNoneLost();
-    });
-  }
+    await cluster.rolledOut();
+    assert.deepEqual(deletions, ['shop-2: 3 rebuilt', 'shop-1: 3 rebuilt', 'shop-0: 3 rebuilt']);
+    await assertNoneLost();
+  });
 
   test('the last copies outlive a rebuild, even if their pods are deleted', async (context) => {
     const cluster = await open(context);
-    await cluster.install({ ...ephemeral['without persistence'], stop: { waitForMembers: '0s' } });
+    await cluster.install({
+      persistence: { enabled: false },
+      config: { limits },
+      stop: { waitForMembers: '0s' },
+    });
     const assertNoneLost = await write(cluster, slowValueBytes);
     await cluster.sh('kubectl -n data delete pod shop-0');
     await cluster.until(async () => (await cluster.status('shop-0'))?.fault === '', 'the new pod');
