@@ -85,25 +85,16 @@ export const SLOW_IN_PROCESS: readonly string[] = [
   'unit/transfer/restore-full-store',
 ];
 
-/** Tests that saturate the machine or assert on timing. Nothing runs beside them. */
+/** Tests that assert on latency, or that load a cluster with default timeouts and allow no error. Nothing runs beside them. */
 export const ALONE: readonly string[] = [
   'compat/failover',
   'compat/workers',
   'integration/autoscale',
   'integration/churn',
   'integration/cluster-clients',
-  'integration/drain',
-  'integration/eviction',
   'integration/examples',
-  'integration/handoff',
   'integration/hung-disk',
   'integration/kill-one-of-five',
-  'integration/kubernetes',
-  'integration/kubernetes-restarts',
-  'integration/disk-loss',
-  'integration/machines',
   'integration/nemesis',
   'integration/overload',
-  'integration/sites',
-  'integration/supervisor',
 ];

@@ -2,15 +2,15 @@
 
 import type { Job } from './job.ts';
 
-/** Two jobs always run together. More of them start only while the running ones leave half a core idle. */
+/** Two jobs always run together. More of them do only if they all need little more than two cores. */
 const jobsMin = 2;
 const jobsMax = 4;
-const busyCores = 1.5;
+const coresMax = 2.2;
 
 function hasRoom(running: readonly Job[], job: Job): boolean {
   if (running.length === 0) return true;
   if (running.length === jobsMax || [job, ...running].some(({ isAlone }) => isAlone)) return false;
-  return running.length < jobsMin || running.reduce((sum, { cores }) => sum + cores, 0) < busyCores;
+  return running.length < jobsMin || running.reduce((sum, { cores }) => sum + cores, job.cores) <= coresMax;
 }
 
 /** Starts each job when there is room for it, and resolves when all have ended. */
