@@ -216,7 +216,7 @@ export class ClientRequest extends KeyedRequest implements QueuedRequest {
 
   protected override onRefused(error: CodedError | undefined): void {
     const { wait } = this.options;
-    // The refusal of a withdrawn wait confirms that this leader has not served it, and no other attempt is open.
+    // A withdrawn wait ends with a null reply once a leader has refused it, unless another attempt may have been served.
     if (wait?.hasWaited === true && wait.isWithdrawn && !this.isInDoubt) this.finish(undefined);
     // A leader refuses a request whose predecessor it does not know. If the predecessor has left the stream, it will never
     // arrive under the number that this request names, and the leader would refuse every repetition.
@@ -268,8 +268,8 @@ export class ClientRequest extends KeyedRequest implements QueuedRequest {
     const { policy, isReadOnly } = operation;
     if (isLinearizablePolicy(policy, lane.n)) return 'none';
     if (options.spansSlots === true) return 'split';
-    // A strict write must stay in the log only if its policy is logged. The strict update of a leaderless key is here only
-    // because its partition is lent, and may go back to its quorums.
+    // A strict write must stay in the log only if its policy is logged. The strict update of a leaderless key has come to the
+    // log only because its partition is lent, so it may go back to its quorums.
     const isStrictWrite = !isReadOnly && policy.strict && isLoggedPolicy(policy, lane.n);
     return isStrictWrite || options.needsMajority === true ? 'none' : 'quorums';
   }

@@ -133,7 +133,7 @@ export class LeaderSearch {
     }
   }
 
-  /** Has the node measure the leader's delay if the oldest request has waited unusually long, so that a slow leader is detected. */
+  /** Starts measuring the leader's delay if the oldest request has waited unusually long, so that a slow leader is detected. */
   waited(waitedMs: number, now: number): void {
     const { context } = this.#environment;
     const isLong = waitedMs > context.links.slow.floorMs + 2 * roundTripMsOf(context, this.group);
@@ -206,7 +206,8 @@ export class LeaderSearch {
   }
 
   #onLeader(from: NodeId, ballot: Ballot): void {
-    // Any other ballot of the known leader counts, even a lower one: a member that has lost its data may lead again under that.
+    // A leader that has lost its data may be elected again under a lower ballot. The origin adopts that ballot too, because
+    // the leader refuses attempts that name any other.
     const isNews =
       this.leader === undefined || ballot > this.ballot || (from === this.leader && ballot !== this.ballot);
     if (!isNews || !this.#environment.context.links.isLive(from)) return;

@@ -43,6 +43,7 @@ export function readLocally(request: KeyedRequest, index: number): void {
     reply = intactRowOf(lane.node, rowKey);
   if (reply !== undefined && !(reply instanceof CodedError) && bytesOfReply(reply) > LARGE_BYTES)
     large.recordLargeRow();
+  // If this replica could not answer, the next dispatch must choose the leader, or the read could loop until its deadline.
   request.mayReadLocally = false;
   if (reply === undefined) request.reroute();
   else if (reply instanceof CodedError) request.finish(reply);

@@ -20,7 +20,7 @@ export class LogProgress implements WriteProgress {
     this.settled = source.group.members.length === 1;
   }
 
-  /** Keeps asking the leader for one more acknowledgement, until all members have the entry or no further one arrives. */
+  /** Keeps asking the leader for one more acknowledgement, until all members have the entry or the leader reports no more. */
   expedite(): void {
     if (this.#isExpedited || this.settled) return;
     const wanted = this.acknowledgements + 1;

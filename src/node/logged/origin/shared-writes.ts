@@ -1,7 +1,7 @@
 /**
- * Sends the small SETs of one event-loop iteration to their leader as one `SharedRequest`, with one deadline, job and receipt. If that
- * request certainly has had no effect, each write becomes a request of its own, which waits, follows a loan, falls back or
- * fails. See "A write" in docs/internals/consensus.md.
+ * Sends the small SETs of one event-loop iteration to their leader as one `SharedRequest`, with one deadline, job and receipt.
+ * If that request has certainly had no effect, each write becomes a request of its own, which waits, follows a loan, falls back
+ * or fails. See "A write" in docs/internals/consensus.md.
  */
 
 import { assert } from '../../../base/assert.ts';
@@ -64,7 +64,7 @@ export class SharedWrites implements Scheduled {
     this.#origin = origin;
   }
 
-  /** Returns false if the operation needs a request of its own. The connection's shared writes then have their places ahead of it. */
+  /** Shares a write if possible. Otherwise returns false, and the caller makes a request, which follows any shared writes. */
   add(lane: LoggedLane, operation: Operation, options: ReadOptions, done: UpdateDone): boolean {
     const { order } = options;
     if (order === undefined) return false;
@@ -206,7 +206,8 @@ export class SharedWrites implements Scheduled {
     const { counters } = this.#environment.context;
     if (error?.code === 'deadline-exceeded') counters.failuresDeadline += writes.length - 1;
     else if (error?.code === 'quorum-unreachable') counters.failuresQuorum += writes.length - 1;
-    // A callback may submit the next write of its connection, which can be shared only if all earlier ones are gone.
+    // All writes leave their connections before the first callback runs. A callback may submit its connection's next write,
+    // which can be shared only if the connection has no earlier one in flight.
     for (const { order, request } of writes) if (request === undefined) this.#count(order, -1);
     for (const { request, done } of writes) {
       if (request === undefined) done(error, null, progress);

@@ -59,8 +59,8 @@ class SnapshotKeys implements BatchKeys {
 }
 
 /**
- * Returns the reply, or undefined if a leader must run the transaction: it needs other rows, takes long, or fails. Returns the
- * error of a bug in its handler, which the leader would only meet again.
+ * Returns the reply, or undefined if a leader must run the transaction because it needs other rows, takes long, or fails. If the
+ * cause of the failure is a bug in a command, the leader would fail in the same way, so this function returns that error.
  * @param wall the time of the snapshot. At a later time, a key whose expiry has since been removed would wrongly read as expired
  */
 export function runOnSnapshot(

@@ -33,14 +33,15 @@ const pauseMs = 20;
 const messageBytesMax = 1024 * 1024;
 /**
  * The leader keeps a receipt until the origin reports, by the `floor` of a message, that all lower numbers are answered. One slow
- * request would hold the floor back, and all later receipts would pile up. So a request older than this is listed as `open` instead.
+ * request would hold the floor back, and all later receipts would pile up. So the floor passes a request older than this, and the
+ * message lists that request as `open`.
  */
 const lateMs = 250;
 const lateRequestsMax = 1024;
 
 export class Stream<Request extends StreamRequest = StreamRequest> implements Scheduled {
   readonly search: LeaderSearch;
-  /** The random id of this stream. A restarted node gets another, so it cannot match the receipts of its earlier life. */
+  /** The random id of this stream. A restarted node numbers from 1 again, and the new id keeps old receipts from matching. */
   readonly origin: number;
   /** The unanswered requests by their number, in ascending order. */
   requests: Map<number, Request> = new Map();
@@ -258,7 +259,7 @@ export class Stream<Request extends StreamRequest = StreamRequest> implements Sc
     for (let result of results) {
       const request = this.find(result.number);
       if (result.status === 'parked') {
-        // A former leader's report is ignored: the request would lose its deadline, although the current leader has not parked it.
+        // A former leader's report is ignored. The request would lose its deadline, although the current leader has not parked it.
         if (request?.phase === 'sent' && ballot === this.#sentTo) this.#park(request, result.value as number);
         continue;
       }
