@@ -23,9 +23,9 @@ import { beginCopy } from '../../../support/topologies.ts';
 const options = { updates: OPERATIONS } as const;
 const names = Array.from({ length: 1000 }, (_, number) => `key${number}`);
 
-/** Five nodes in `copy`. Each key is listed with its group, and with the one that it moves to. */
-function copying() {
-  const topology = (first: Topology) => beginCopy(first, { kind: 'weight', id: 'n4', weight: 3 });
+/** Five nodes in `copy`, while node `id` gains weight. Each key is listed with its group, and with the one that it moves to. */
+function copying(id = 'n2') {
+  const topology = (first: Topology) => beginCopy(first, { kind: 'weight', id, weight: 3 });
   const cluster = new PumpedCluster({ ...options, nodes: 5, partitionCount: 16, topology });
   cluster.advance(50, 50);
   const { layout, lane } = cluster.node('n1').groups.environment;
@@ -76,13 +76,15 @@ describe('a moving partition', () => {
   });
 
   it('shows no partial transaction at a node that receives its rows from the new group first', () => {
-    const { cluster, keys } = copying();
+    const { cluster, keys } = copying('n4');
     const readerOf = ({ from, to }: (typeof keys)[number]) =>
       to?.candidates[0] === from.candidates[0]
         ? undefined
         : from.candidates.slice(1).find((id) => to?.candidates.slice(1).includes(id));
-    const moving = keys.find((each) => readerOf(each) !== undefined)!;
-    const staying = keys.find(({ from, to }) => from === moving.from && to === undefined)!;
+    const stayingIn = (group: (typeof keys)[number]['from']) =>
+      keys.find(({ from, to }) => from === group && to === undefined);
+    const moving = keys.find((each) => readerOf(each) !== undefined && stayingIn(each.from) !== undefined)!;
+    const staying = stayingIn(moving.from)!;
     const [leader, reader] = [leaderOf(cluster, moving.key)!, readerOf(moving)!];
     const writer = new PumpedClient(cluster, leader);
     writer.askAndWait(`MSET ${moving.key} 1 ${staying.key} 1`);
