@@ -6,7 +6,6 @@ const leader = 'src/node/logged/leader/leader.ts';
 const replica = 'src/node/logged/replica/group-replica.ts';
 const draft = 'src/node/logged/leader/draft.ts';
 const control = 'src/node/logged/leader/control.ts';
-const transfers = 'src/node/logged/leader/wide/transfers.ts';
 const latestRows = 'src/node/logged/leader/latest-rows.ts';
 const barriers = 'src/node/logged/origin/read-barriers.ts';
 
@@ -175,7 +174,7 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
   mutant(
     'served-before-acquired',
     'a group serves a partition that the previous one has not released',
-    transfers,
+    'src/node/logged/leader/state-updater.ts',
     'awaited = hasSwitched',
     'awaited = false',
   ),
@@ -189,7 +188,7 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
   mutant(
     'flush-bypasses-log',
     'a flush is not ordered in the logs',
-    'src/node/logged/leader/wide/borrower.ts',
+    'src/node/logged/leader/ownership.ts',
     'for (const slot of slotsOfDatabases(lane, databases)) {',
     'for (const slot of [] as number[]) {',
   ),

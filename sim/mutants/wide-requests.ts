@@ -17,7 +17,7 @@ export const WIDE_REQUEST_MUTANTS: readonly Mutant[] = [
   mutant(
     'lent-slot-runs-updates',
     'the owner of a lent partition goes on executing its requests',
-    borrower,
+    'src/node/logged/leader/ownership.ts',
     "access === 'lent'",
     'false',
   ),
@@ -117,7 +117,7 @@ export const WIDE_REQUEST_MUTANTS: readonly Mutant[] = [
     'borrowed-row-cached-stale',
     'the wide leader does not update its cache when it writes a borrowed row',
     committer,
-    'this.#loans.cacheOf(lane, rowKey)?.set(rowKey, row);',
+    'borrower.cacheOf(lane, rowKey)?.set(rowKey, row);',
     ';',
   ),
   {
