@@ -46,8 +46,8 @@ export function committedRowOf(
 }
 
 /**
- * Like `committedRowOf`, if the timestamp suffices. The header is not verified, so it may only confirm a row that was. It is
- * valid until the next call to the engine.
+ * Like `committedRowOf`, for a caller that needs only the row's timestamp. The engine does not verify the checksum of a header, so
+ * the caller may use it only to confirm a row that it has read whole before. The header is valid until the next call to the engine.
  */
 export function committedHeaderOf(
   lane: LoggedLane,

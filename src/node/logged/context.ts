@@ -1,7 +1,7 @@
 /** The parts of the node that the replicated logs use, whatever the lane of a request. */
 
+import type { InEpoch } from '../runtime/context.ts';
 import type { PartitionReadiness } from '../../replica/partition-readiness.ts';
-import type { Topology } from '../../topology/topology.ts';
 import type { CrossSlotMode } from '../api/options.ts';
 import type { PeerRecords } from '../cluster/identity/peer-records.ts';
 import type { TimestampContext } from '../cluster/identity/timestamps.ts';
@@ -11,9 +11,7 @@ import type { ExecutionLane } from '../execution/dependencies.ts';
 import type { ScriptRegistry } from '../execution/script-registry.ts';
 import type { InFlightRequests } from '../runtime/in-flight-requests.ts';
 
-export interface GroupsContext extends TimestampContext {
-  /** That of the current epoch. It changes, so do not cache it. */
-  readonly topology: Topology;
+export interface GroupsContext extends TimestampContext, InEpoch {
   /** See `Lane.n`. */
   readonly n: number;
   /** See `Lane.interSiteRoundTripMs`. */

@@ -6,12 +6,12 @@ import type { LeaderChange, LeaderChangeReason } from '../api/leader-changes.ts'
 import { describeLeaderChange, LEADER_CHANGE_REASONS } from '../api/leader-changes.ts';
 import type { Group } from './layout.ts';
 
-/** So many changes of one period get a line each. The others share one at its end. */
+/** The most elections of one period that get a log line each. The others share one line at the end of the period. */
 const linesMax = 3;
 const periodMs = 1000;
 
 export class Elections {
-  /** Since startup. */
+  /** The elections that this node has won since startup, by their cause. */
   readonly counts: Record<LeaderChangeReason, number> = Object.fromEntries(
     LEADER_CHANGE_REASONS.map((reason) => [reason, 0]),
   ) as Record<LeaderChangeReason, number>;
@@ -51,7 +51,7 @@ export class Elections {
       groups: counts.reduce((sum, [, count]) => sum + count, 0),
       reasons: counts.map(([reason, count]) => `${reason}=${count}`).join(),
       previous: [...this.#previous].sort().join(),
-      meaning: 'this node became the leader of so many further groups within a second',
+      meaning: 'this node became the leader of further groups within a second',
     });
     this.#unlogged.clear();
     this.#previous.clear();

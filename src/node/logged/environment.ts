@@ -18,12 +18,15 @@ import type { Answer, RequestMessage } from './messages.ts';
 import type { FallbackRecord } from './origin/fallback-record.ts';
 
 /**
- * What an owner reports of a lent partition: the epoch of the loan, its requests since the last report, and a number that changes
- * whenever one of its rows arrives around the log.
+ * What an owner reports to the wide leader when it recalls a loan: the epoch of the loan, the owner's own requests for the partition
+ * since its last report, and a number that changes whenever a row of the partition reaches the owner outside its log.
  */
 export type LoanReport = readonly [loanKey: LoanKey, epoch: number, requests: number, unloggedChange: number];
 
-/** The index of the loans' entry, the owner's recent requests for each partition, the reply of a `fetch`, and the owner's flush marks. */
+/**
+ * The reply to `lend`: the index of the entry that records the loans, the owner's recent requests for each partition, the rows that
+ * the wide leader asked for, as `fetch` returns them, and the owner's flush marks.
+ */
 export type LendReply = readonly [
   index: number,
   requests: readonly number[],
@@ -31,72 +34,90 @@ export type LendReply = readonly [
   flushes: UpdateReply,
 ];
 
-/** A loan that the wide leader has stopped using, and whose last rows are in this delivery. */
+/** A loan that the wide leader has stopped using. The delivery that names it contains the last rows that were written under it. */
 export type ReturnedLoan = readonly [loanKey: LoanKey, id: number];
 
 type KnownFlushes = readonly { readonly database?: number | undefined; readonly mark: ByteString }[];
 
 /** The requests that groups and origins send to a leader. `leader/control.ts` executes them. */
 export type Control =
-  /** Waits until `count` members have applied the entry, or the last one. Replies how many have. */
+  /** Waits until `count` members have applied the entry `index`, by default the log's last. Replies with the number that have. */
   | {
       readonly type: 'settle';
       readonly index?: number;
       readonly count: number;
       readonly epoch?: number;
-      /** It waits for the deliveries to these groups. By default it waits for all that can commit. */
+      /** The leader also waits for its deliveries to these groups. By default it waits for those to all groups that can commit. */
       readonly owners?: readonly number[] | undefined;
-      /** It also waits for all live members that can store and are not slow, but for no owner that cannot commit. */
+      /** The leader also waits for all live members that can store and are not slow, but for no owner that cannot commit. */
       readonly awaitsPromptMembers?: boolean;
     }
-  /** Replies with the index of its entry, as `deliver` does. With an `id`, it replies with a `LendReply`. */
+  /**
+   * The wide leader asks an owner to stop serving some partitions, and to lend them to group `to`. The owner replies with a
+   * `LendReply` or, to a request without an `id`, with the index of the entry that records the loans.
+   */
   | {
       readonly type: 'lend';
+      /** The field has this name on the wire and in stored entries. */
       readonly units: readonly LoanKey[];
       readonly to: number;
       readonly epoch: number;
       /** A random number, by which a delivery can return these loans. */
       readonly id?: number | undefined;
-      /** As for `fetch`, whose work it then also does. */
+      /** The flushes that the wide leader knows. If it is set, the owner also returns rows, which saves a `fetch`. */
       readonly flushes?: KnownFlushes | undefined;
     }
-  /** Replies with one of `RECALLED` for each loan. */
+  /** An owner asks the wide leader to return its partitions. The wide leader replies with one of `RECALLED` for each loan. */
   | {
       readonly type: 'recall';
       readonly loans: readonly LoanReport[];
       readonly owner: number;
       readonly epoch: number;
     }
+  /**
+   * A group passes rows that it has committed to another group: the rows of a borrowed partition or, with `isCopy`, those of a
+   * moving one. The recipient logs them, and replies with the index of that entry.
+   */
   | {
       readonly type: 'deliver';
       readonly isCopy: boolean;
       readonly returned?: readonly ReturnedLoan[] | undefined;
-      /** The sender's marks, if it has flushed a partition of the recipient. */
+      /** The sender's flush marks, if one of its transactions has flushed a partition of the recipient. */
       readonly flushes?: KnownFlushes | undefined;
     }
-  /** Replies with the rows of lent keys, if the leader has applied `index` and knows no flush beyond `flushes`. */
+  /**
+   * The wide leader asks an owner for the rows of lent keys. The owner returns them only if it has applied the entry `index` and
+   * knows no flush beyond `flushes`, because the wide leader would otherwise compute with outdated rows.
+   */
   | {
       readonly type: 'fetch';
       readonly index: number;
       readonly epoch: number;
       readonly flushes: KnownFlushes;
     }
-  /** Waits until the group has stopped serving the partitions that go to another, and has delivered their rows. Replies with its flush marks. */
+  /**
+   * Group `to` is about to take over partitions, and waits until their previous owner has stopped serving them and has delivered
+   * their rows. Both groups would otherwise serve the same keys. The previous owner replies with its flush marks.
+   */
   | { readonly type: 'release'; readonly to: number; readonly epoch: number }
   /** See `row-lookups.ts`. */
   | { readonly type: 'look-up' }
   // The other requests order a flush that is not a transaction (`origin/flush.ts`).
   /** Waits until the group is not paused, so that overlapping flushes cannot starve its requests. */
   | { readonly type: 'await-resume' }
+  /** Stops the group from executing requests until `resume` or the timeout, so that a flush can have one place in all logs. */
   | { readonly type: 'pause'; readonly id: number; readonly timeoutMs: number }
-  /** Ends a pause, and logs the mark if there is one. Replies 1 if the pause had lasted. */
+  /**
+   * Ends the pause, and logs the flush mark if there is one. Replies 1 if the group was still paused and the mark is above its last
+   * write. Otherwise the flush may have missed a write that preceded it, and its outcome is unknown.
+   */
   | {
       readonly type: 'resume';
       readonly id: number;
       readonly database?: number | undefined;
       readonly mark?: ByteString;
     }
-  /** Replies with a flush mark that the leader has chosen and logged. */
+  /** The leader chooses a flush mark that is later than `above` and than all its writes, logs it, and replies with it. */
   | { readonly type: 'flush'; readonly database?: number | undefined; readonly above: ByteString };
 
 export interface ControlOptions {
@@ -120,7 +141,7 @@ export interface Scheduled {
   isScheduled: boolean;
   /** Runs before the iteration's write batch is submitted. */
   run(): void;
-  /** Runs after that, when an engine that needs no fsync has already stored the batch. */
+  /** Runs after the write batch is submitted. An engine that needs no fsync has stored it by then. Only members of groups have it. */
   send?(): void;
 }
 
@@ -143,7 +164,7 @@ export interface Environment {
   readonly isSuspended: boolean;
   /** The number of groups that this node leads. */
   leaderships: number;
-  /** The bytes of the entries that all its replicas retain. */
+  /** The bytes of the entries that all replicas of this node keep in memory. */
   retainedBytes: number;
   /** False while a restarted node would serve more slowly than its peers. */
   readonly isWarm: boolean;

@@ -15,11 +15,11 @@ import type { GroupEntry } from './replica/entry.ts';
 import type { ReplicaListener } from './replica/group-replica.ts';
 import { FITNESS, FITNESS_MASK, GroupReplica } from './replica/group-replica.ts';
 
-/** A transfer of leadership waits so many `retryMs` for the successor to catch up, and as long again for its election. */
+/** How long a leader waits for its successor to catch up, and then again for the successor's election, as a multiple of `retryMs`. */
 const transferRetries = 2;
 /** The least time between transfers that only spread the load, in milliseconds. */
 const balanceEveryMs = 2000;
-/** A slow member takes over only from an unfit leader, and only if no other member can. */
+/** The fitness of a slow member. It is so low that the member takes over only from an unfit leader, and only if no other can. */
 const slowFitness = (FITNESS.unfit + FITNESS.incomplete) / 2;
 
 /**
@@ -37,7 +37,7 @@ interface Transfer {
 
 export class GroupMember implements ReplicaListener, Scheduled {
   readonly replica: GroupReplica;
-  /** Set from the first commit of a ballot that this node has won until the log leaves the role of leader. */
+  /** Set while this node leads: from the first commit in a ballot that it has won, until its log leaves the role of leader. */
   leader: Leader | undefined = undefined;
   /** The last election that this process has won. */
   lastWon: LeaderChange | undefined = undefined;
@@ -48,7 +48,7 @@ export class GroupMember implements ReplicaListener, Scheduled {
   /** `log.stable` at the previous tick. */
   #stable = 0;
   readonly #environment: Environment;
-  /** The origins that wait for the result of an election, each with the ballot that it has given up. */
+  /** The origins that wait for the result of an election, each with the ballot whose leader it suspects to have failed. */
   readonly #askers: Map<NodeId, Ballot> = new Map();
   #transfer: Transfer | undefined = undefined;
   /** The earliest time for another transfer, after one has timed out. */
@@ -82,7 +82,10 @@ export class GroupMember implements ReplicaListener, Scheduled {
     this.isRetired = true;
   }
 
-  /** Handles FIND_LEADER. */
+  /**
+   * Handles FIND_LEADER. If this member knows a live leader that the origin does not suspect, it names that leader. Otherwise it tries
+   * to start an election, and answers the origin when that has a result.
+   */
   findLeader(from: NodeId, suspected: Ballot): void {
     this.#assertStatus();
     const { replica } = this;
@@ -99,22 +102,22 @@ export class GroupMember implements ReplicaListener, Scheduled {
   }
 
   /**
-   * Handles REQUESTS. Only the leader of the batch's ballot runs it. The batch may have waited in a socket while its origin
-   * repeated the requests at another leader, and they would otherwise run twice.
+   * Handles REQUESTS. Only the leader of the message's ballot runs them. The message may have waited in a socket while its origin
+   * retried the requests at another leader, and they would otherwise run twice.
    */
-  receive(from: NodeId, batch: RequestMessage): void {
+  receive(from: NodeId, message: RequestMessage): void {
     this.#assertStatus();
     const { promised } = this.replica.log;
-    if (this.leader !== undefined && batch.ballot === promised) this.leader.receive(from, batch);
-    else this.#notify(from, promised, batch);
+    if (this.leader !== undefined && message.ballot === promised) this.leader.receive(from, message);
+    else this.#notify(from, promised, message);
     this.schedule();
   }
 
-  #notify(to: NodeId, ballot: Ballot, batch?: RequestMessage): void {
+  #notify(to: NodeId, ballot: Ballot, message?: RequestMessage): void {
     this.#environment.messenger.sendAnswer(
       to,
       this.replica.group.id,
-      refusalOf(ballot, this.leader !== undefined, batch),
+      refusalOf(ballot, this.leader !== undefined, message),
     );
   }
 
@@ -168,7 +171,7 @@ export class GroupMember implements ReplicaListener, Scheduled {
     if (this.#askers.size > 0) this.#answerAskers();
   }
 
-  /** Tells the waiting origins of a later ballot that this node follows. If it wins a ballot itself, `#lead` tells them. */
+  /** Answers the origins that wait for an election, once this node follows a new leader. If this node wins, `#lead` answers them. */
   #answerAskers(): void {
     const { log, self } = this.replica;
     if (log.role !== 'follower' || ownerOf(log.promised) === self) return;
@@ -250,6 +253,7 @@ export class GroupMember implements ReplicaListener, Scheduled {
   #successor(now: number): Member | undefined {
     const { replica } = this;
     const own = replica.health & FITNESS_MASK;
+    // A leader that is fit hands over only to spread the load, and then rarely, because each transfer delays requests.
     if (own >= FITNESS.cold && now < this.#balanceAt) return undefined;
     const { followers, entries } = replica.log;
     const { links } = this.#environment.context;
@@ -293,7 +297,10 @@ export class GroupMember implements ReplicaListener, Scheduled {
     return topology.siteOf(preferred) !== topology.siteOf(self);
   }
 
-  /** True if the group should have a leader although no client may be waiting. */
+  /**
+   * True if the group needs a leader although no client may be waiting: it has entries to commit, rows to deliver or an epoch to log,
+   * or a member lacks entries. Only a leader does that work, so the replicas would otherwise differ until the next request.
+   */
   get needsLeader(): boolean {
     const { group, state, log, epoch } = this.replica;
     const { context } = this.#environment;

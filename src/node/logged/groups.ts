@@ -207,7 +207,7 @@ export class Groups implements FamilyHandler {
   peerRestarted({ member: { id } }: Link): void {
     for (const { replica, leader } of this.members.values()) {
       if (replica.group.members.includes(id)) replica.log.forget(replica.group.members.indexOf(id));
-      leader?.executor.loans.distrust(id);
+      leader?.executor.ownership.borrower?.distrust(id);
       leader?.dropWaitsOf(id);
     }
   }

@@ -3,7 +3,8 @@
  *
  *   u48 origin | u48 number | u32 transfer | u32 sequence | u8 0, a fragment; or u8 1, the ANSWER
  *
- * A request that is repeated meanwhile gets a second transfer, and its origin then follows that one.
+ * If the origin retries a request during a transfer, the leader starts a second transfer. The origin then drops the fragments of the
+ * first, so that a reply is never joined from two transfers.
  */
 
 import type { ByteReader, ByteWriter } from '../../base/bytes.ts';

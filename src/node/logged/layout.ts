@@ -11,25 +11,28 @@ import type { Topology } from '../../topology/topology.ts';
 import type { Lane } from '../cluster/sites/lane.ts';
 
 export class Group {
-  /** A hash of the members, so the same in every epoch. */
+  /** A hash of the members, and therefore the same in every epoch. */
   readonly id: number;
   /** Its position in `GroupLayout.groups`, from 1. */
   readonly number: number;
-  /** Sorted. A `Member` of its log is an index into this list. */
+  /** The members, sorted. The group's log names a member by its index in this list. */
   readonly members: readonly NodeId[];
   /** The members that still belong to the cluster, the preferred leader first. */
   candidates: readonly NodeId[];
   readonly quorum: number;
+  /** True if the members are in several sites. */
   readonly isStretched: boolean;
-  /** The partitions that it stores, in either table and lane. */
+  /** The partitions that the group stores, in either table of a membership change and in either lane. */
   readonly partitions: Set<number> = new Set();
-  /** The groups that have the second replica set of a partition that this one owns. */
+  /** During a membership change, the groups to which this group sends copies of its writes to the moving partitions. */
   readonly mirrors: Set<Group> = new Set();
-  /** The members that are first in one of its lists. A compact table with enough members has one. */
+  /** The members that are first in the preference list of one of the group's partitions. A compact table usually has one. */
   readonly primaries: Set<NodeId> = new Set();
+  /** True if the group executes the requests of some partition. */
   isOwner = false;
+  /** True if the group receives copies of the writes to some moving partition. */
   isMirror = false;
-  /** False if it is only a replica set of one site, and so has no linearizable keys. */
+  /** False if the group is a replica set only within one site, and so has no linearizable keys. */
   isInClusterLane = false;
 
   constructor(list: readonly NodeId[], number: number, topology: Topology) {
@@ -43,7 +46,7 @@ export class Group {
     this.isStretched = list.some((id) => topology.siteOf(id) !== topology.siteOf(list[0]!));
   }
 
-  /** True if it gains or loses partitions in this epoch's change. */
+  /** True if the group gains or loses partitions in the current membership change. */
   get isChanging(): boolean {
     return this.isMirror || this.mirrors.size > 0;
   }
@@ -86,7 +89,7 @@ export class GroupLayout {
     return group;
   }
 
-  /** Makes each group's least loaded primary its preferred leader. Groups with the least choice come first. */
+  /** Chooses each group's preferred leader: the primary that leads the fewest partitions for its weight. Groups with the fewest primaries choose first. */
   #spreadLeaders(): void {
     const { topology, shares } = this;
     const led = new Map<NodeId, number>();

@@ -30,7 +30,7 @@ import type { LoanKey } from './loan-key.ts';
 
 /** A message of `src/log/`. */
 export const LOG: number = FAMILY_GROUPS * 10;
-/** Asks who leads: f64 the highest ballot whose leader the sender has given up. */
+/** An origin asks a member who leads. The body is an f64: the highest ballot whose leader the origin suspects to have failed. */
 export const FIND_LEADER: number = LOG + 1;
 export const REQUESTS: number = LOG + 2;
 export const ANSWER: number = LOG + 3;
@@ -38,7 +38,7 @@ export const ANSWER: number = LOG + 3;
 export const REPLY_FRAGMENT: number = LOG + 4;
 /** Tells a peer that some of its frames did not arrive. It has no group. */
 export const FRAMES_LOST: number = LOG + 5;
-/** See `leader-directory.ts`. It has no group. */
+/** Announces which groups the sender leads (`leader-directory.ts`). It has no group. */
 export const ROLES: number = LOG + 6;
 
 /** Returns false if there is no connection. */
@@ -63,31 +63,38 @@ export interface Attempt {
   /** The request of the same connection that must run first, or 0. */
   readonly after: number;
   readonly timeoutMs: number;
-  /** The leader logs its result, and so runs it at most once. */
+  /** The leader logs the request's result as a receipt, so that neither it nor a later leader runs the request a second time. */
   readonly hasReceipt: boolean;
-  /** The wide leader borrows the partitions that it needs. */
+  /** The request is addressed to the wide leader, which may borrow the partitions of other groups for it. */
   readonly mayBorrow: boolean;
+  /** The client has set no timeout, so the leader may extend the deadline of a long command. */
   readonly isExtensible: boolean;
   readonly isSmallOnly: boolean;
-  /** It is a read that the leader may return for the size of its reply (`leader/reply-budget.ts`). */
+  /** The request is a read that the leader may return to its origin if the reply is too large to hold (`leader/reply-budget.ts`). */
   readonly mayDefer?: boolean;
-  /** Set if the leader parks it while it replies null. On the wire, it follows all attempts. */
+  /**
+   * Set for a blocking command. While the command finds nothing, the leader parks the request instead of answering it. On the wire,
+   * these terms follow all attempts, where a node of 0.5.0 ignores them.
+   */
   wait?: WaitTerms | undefined;
   /** Undefined at a leader that does not know a script which was named by its hash. */
   readonly operation: Operation | undefined;
 }
 
-/** The origin has its answers to all requests below `floor`, except the `open` ones. */
+/** The origin has the answers to all its requests below `floor`, except the `open` ones. The leader may drop their receipts. */
 export interface Answered {
   readonly floor: number;
   readonly open: readonly number[];
 }
 
-/** The numbers of an origin's waits that have changed. `Answered` does not cover a wait at the leader that has admitted it. */
+/**
+ * The numbers of an origin's blocking requests whose state has changed. A parked request may wait for hours, so it does not hold back
+ * `Answered.floor`. The leader that has admitted such a request keeps it until the origin names it here.
+ */
 export interface WaitChanges {
-  /** The leader refuses these, unless it has served them. */
+  /** The clients of these requests no longer wait. The leader refuses each request, unless it has already served it. */
   readonly withdrawn: readonly number[];
-  /** The origin has their results, or has given up on them. */
+  /** The origin has the results of these requests, or has given up on them. */
   readonly closed: readonly number[];
 }
 
@@ -99,10 +106,14 @@ export interface RequestMessage extends Answered {
   readonly ballot: Ballot;
   /** If not 0, asks for the commit index on behalf of the local reads up to this number. */
   readonly readsUpTo: number;
-  /** The partitions (`loanKeyOf`) of those reads, if there are several groups. They count against loans. */
+  /**
+   * The partitions of those local reads, if there are several groups. The leader counts them as its own demand for the partitions,
+   * so that the wide leader does not keep a partition that is mostly read at its owner.
+   */
   readonly readLoanKeys: readonly LoanKey[];
-  /** The sender is a member, and has promised no higher ballot. */
+  /** The sender is a member of the group, and has promised no higher ballot. The leader counts it when it confirms its leadership. */
   readonly isConfirmation: boolean;
+  /** The attempts carry the sources of their scripts, and not only the hashes, because the leader did not know one. */
   readonly includesSources: boolean;
   readonly attempts: readonly Attempt[];
   readonly waits?: WaitChanges | undefined;
@@ -111,17 +122,20 @@ export interface RequestMessage extends Answered {
 /**
  * Indexed by their number on the wire and on disk. Append only.
  *
- * - `read`, `wrote`: the value is the reply. `failed`: it is an error. `returned`: it is a reason.
- * - `unkept`: the request has run, and its reply is not known: 0.4.0 logs none above 1 MiB. See also
+ * - `read`, `wrote`: the value is the reply.
+ * - `failed`: the value is an error.
+ * - `returned`: the request belongs elsewhere, and the value is the reason.
+ * - `unkept`: the request has run, but its reply is not known. The stored logs of 0.4.0 have no reply above 1 MiB. See also
  *   `leader/receipt-codec.ts` and `replica/stored-receipts.ts`.
- * - `refused`: this attempt has not run and never will. The value is an error, or null if it should just be repeated.
- * - `script-unknown`: likewise, and it must be repeated with the sources of its scripts.
- * - `extended`: the request has so many more milliseconds.
- * - `position`: the value is the commit index for `readsUpTo`.
- * - `wrote-larger-w`: like `wrote`, but a key's W exceeds the request's and a majority. The origin waits for all live members.
- *   Only a leader of 0.5.0 sends it.
- * - `parked`: the request has found nothing, and waits. The value is `WaitTerms.since`. It is never logged.
- * - `wrote-with-conditions`: like `wrote`, but a key has such a W, or quorum reads that bypass the log. The result has `ReplyConditions`.
+ * - `refused`: this attempt has not run and never will. The value is an error, or null if the origin should just retry.
+ * - `script-unknown`: the attempt has not run, and the origin must retry with the sources of its scripts.
+ * - `extended`: the request is still running, and the value is the number of milliseconds that the origin should add to its timeout.
+ * - `position`: the value is the commit index for the local reads up to `readsUpTo`.
+ * - `wrote-larger-w`: like `wrote`, but a key's W exceeds both the request's W and a majority, so the origin waits for all live
+ *   members. Only a leader of 0.5.0 sends it.
+ * - `parked`: a blocking command has found nothing, and waits at the leader. The value is `WaitTerms.since`. It is never logged.
+ * - `wrote-with-conditions`: like `wrote`, but a key has such a larger W, or its reads bypass the log. The origin must wait for the
+ *   result's `ReplyConditions` before it replies, or such a read could miss the acknowledged write.
  */
 const statuses = [
   'read',
@@ -161,10 +175,10 @@ export interface Result {
 }
 
 export interface Answer {
-  /** 0 if it has no results. */
+  /** The stream to which the results belong, or 0 if there are none. */
   readonly origin: number;
   readonly isLeader: boolean;
-  /** The sender's if it leads. Otherwise that of the presumed leader, or 0 if the sender can neither name nor become one. */
+  /** The sender's ballot if it leads. Otherwise the ballot of the presumed leader, or 0 if the sender can neither name nor become one. */
   readonly ballot: Ballot;
   readonly commit: number;
   /** The time of the log's last entry. */
@@ -174,12 +188,12 @@ export interface Answer {
 
 export const TIME_NONE: HlcReading = { time: 0, logical: 0 };
 
-/** Returns the answer of a node that does not lead the ballot of `batch`, which refuses all its attempts. */
-export function refusalOf(ballot: Ballot, isLeader = false, batch?: RequestMessage): Answer {
-  const results = (batch?.attempts ?? []).map(
+/** Returns the answer of a node that does not lead in the ballot that a message names. It refuses all attempts of the message. */
+export function refusalOf(ballot: Ballot, isLeader = false, message?: RequestMessage): Answer {
+  const results = (message?.attempts ?? []).map(
     ({ number }): Result => ({ number, status: 'refused', value: null }),
   );
-  return { origin: batch?.origin ?? 0, isLeader, ballot, commit: 0, time: TIME_NONE, results };
+  return { origin: message?.origin ?? 0, isLeader, ballot, commit: 0, time: TIME_NONE, results };
 }
 
 export function valueOfError(error: CodedError): UpdateReply {
@@ -218,19 +232,19 @@ const flag = {
 
 export function writeRequestMessage(
   writer: ByteWriter,
-  batch: RequestMessage,
+  message: RequestMessage,
   scripts: ScriptRegistry,
 ): void {
-  writer.u48(batch.origin);
-  writer.f64(batch.ballot);
-  writer.u48(batch.readsUpTo);
-  writer.u32(batch.readLoanKeys.length);
-  for (const loanKey of batch.readLoanKeys) writer.u16(loanKey);
-  writer.u8(Number(batch.isConfirmation));
-  writeAnswered(writer, batch);
-  writer.u32(batch.attempts.length);
+  writer.u48(message.origin);
+  writer.f64(message.ballot);
+  writer.u48(message.readsUpTo);
+  writer.u32(message.readLoanKeys.length);
+  for (const loanKey of message.readLoanKeys) writer.u16(loanKey);
+  writer.u8(Number(message.isConfirmation));
+  writeAnswered(writer, message);
+  writer.u32(message.attempts.length);
   let policy: Policy | undefined;
-  for (const attempt of batch.attempts) {
+  for (const attempt of message.attempts) {
     const { operation } = attempt;
     assert(operation !== undefined, 'an origin knows its operations');
     writer.u16(
@@ -254,14 +268,14 @@ export function writeRequestMessage(
     if (operation.body !== undefined) writeWriteCall(writer, operation.body, BYTES_EMPTY);
     else if (operation.kind !== 'read') {
       const at = writer.blobBegin();
-      writeUpdateCall(writer, operation, scripts, batch.includesSources);
+      writeUpdateCall(writer, operation, scripts, message.includesSources);
       writer.blobEnd(at);
     }
   }
-  for (const { wait } of batch.attempts) if (wait !== undefined) writeWaitTerms(writer, wait);
-  if (batch.waits === undefined) return;
-  writeNumbers(writer, batch.waits.withdrawn);
-  writeNumbers(writer, batch.waits.closed);
+  for (const { wait } of message.attempts) if (wait !== undefined) writeWaitTerms(writer, wait);
+  if (message.waits === undefined) return;
+  writeNumbers(writer, message.waits.withdrawn);
+  writeNumbers(writer, message.waits.closed);
 }
 
 function writeWaitTerms(writer: ByteWriter, wait: WaitTerms): void {
@@ -299,7 +313,7 @@ function readNumbers(reader: ByteReader): readonly number[] {
 /** @throws CodedError `protocol` */
 export function readRequestMessage(reader: ByteReader, scripts: ScriptRegistry): RequestMessage {
   const attempts: Attempt[] = [];
-  const batch = {
+  const message = {
     origin: reader.u48(),
     ballot: reader.f64(),
     readsUpTo: reader.u48(),
@@ -329,8 +343,8 @@ export function readRequestMessage(reader: ByteReader, scripts: ScriptRegistry):
     if ((flags & flag.wait) !== 0) waiting.push(attempts.at(-1)!);
   }
   for (const attempt of waiting) attempt.wait = readWaitTerms(reader);
-  if (reader.remaining === 0) return batch;
-  return { ...batch, waits: { withdrawn: readNumbers(reader), closed: readNumbers(reader) } };
+  if (reader.remaining === 0) return message;
+  return { ...message, waits: { withdrawn: readNumbers(reader), closed: readNumbers(reader) } };
 }
 
 function readLoanKeys(reader: ByteReader): readonly LoanKey[] {
@@ -339,7 +353,7 @@ function readLoanKeys(reader: ByteReader): readonly LoanKey[] {
   return loanKeys;
 }
 
-/** A leader runs nothing under `siblings`. */
+/** The word `siblings` is not encoded, because a request under that policy never goes to a leader. */
 function writePolicy(writer: ByteWriter, { r, w, strict, leaderless, ttlMs = 0 }: Policy): void {
   writer.u8(r);
   writer.u8(w);

@@ -72,11 +72,11 @@ export class Messenger implements GroupMessages {
     else member.findLeader(from, suspected);
   }
 
-  #onRequests(from: NodeId, id: number, batch: RequestMessage): void {
+  #onRequests(from: NodeId, id: number, message: RequestMessage): void {
     const { self, counters } = this.#context;
     // A forwarded request counts as a request at both nodes, and as a forward at its origin. The requests that a node executes
     // are thus its requests less its forwards.
-    for (const { operation } of from === self ? [] : batch.attempts) {
+    for (const { operation } of from === self ? [] : message.attempts) {
       const sharedWrites = sharedWriteCountOf(operation);
       if (sharedWrites > 0) counters.writes += sharedWrites;
       else if (operation?.kind === 'read') counters.reads++;
@@ -84,8 +84,8 @@ export class Messenger implements GroupMessages {
       else if (operation?.kind !== 'control') counters.updates++;
     }
     const member = this.#local.members.get(id);
-    if (member === undefined) this.sendAnswer(from, id, refusalOf(0, false, batch));
-    else member.receive(from, batch);
+    if (member === undefined) this.sendAnswer(from, id, refusalOf(0, false, message));
+    else member.receive(from, message);
   }
 
   #onAnswer(from: NodeId, id: number, answer: Answer): void {
@@ -108,15 +108,15 @@ export class Messenger implements GroupMessages {
     else sendMessage(this.#context.links.writerTo(to), FIND_LEADER, id, (writer) => writer.f64(suspected));
   }
 
-  sendRequests(to: NodeId, { id }: Group, batch: RequestMessage): void {
+  sendRequests(to: NodeId, { id }: Group, message: RequestMessage): void {
     const { self, links, scripts, counters } = this.#context;
     if (to === self) {
-      this.#onRequests(to, id, batch);
+      this.#onRequests(to, id, message);
       return;
     }
-    for (const { operation } of batch.attempts)
+    for (const { operation } of message.attempts)
       if (operation?.kind !== 'control') counters.forwards += Math.max(1, sharedWriteCountOf(operation));
-    sendMessage(links.writerTo(to), REQUESTS, id, (writer) => writeRequestMessage(writer, batch, scripts));
+    sendMessage(links.writerTo(to), REQUESTS, id, (writer) => writeRequestMessage(writer, message, scripts));
   }
 
   sendAnswer(to: NodeId, id: number, answer: Answer): void {

@@ -100,7 +100,7 @@ export class LogReport {
   /** The number of slots that this node has borrowed as the wide leader. */
   get slotsBorrowed(): number {
     let count = 0;
-    for (const { leader } of this.#members.values()) count += leader?.executor.loans.count ?? 0;
+    for (const { leader } of this.#members.values()) count += leader?.executor.ownership.borrower?.count ?? 0;
     return count * this.#environment.context.topology.read.slotsPerPartition;
   }
 

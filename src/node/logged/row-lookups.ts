@@ -22,25 +22,25 @@ import type { Environment } from './environment.ts';
 import { type LoanKey, loanKeyOf } from './loan-key.ts';
 import type { GroupReplica } from './replica/group-replica.ts';
 
-/** Once a reply has so many bytes, its remaining keys are unknown. */
+/** The size at which the leader stops adding rows to a reply. It reports the remaining keys as unknown, and the origin reads them singly. */
 const replyBytesMax = 1024 * 1024;
 
 const flag = { headerOnly: 1, siteLane: 2 } as const;
 const status = { known: 1, found: 2, unchanged: 4 } as const;
 
-/** A moment in the process of a leader: its `SlotChanges.count`. Each process has a count of its own. */
+/** A moment in a leader's history of changes: its `SlotChanges.count`. Each process counts for itself, so the count names its process. */
 export interface ChangeCount {
   readonly member: Member;
   readonly bootId: number;
   readonly count: number;
 }
 
-/** It names no member. */
+/** The change count of a first request. It names no member, so no leader reports a key as unchanged since then. */
 export const CHANGES_NONE: ChangeCount = { member: 0xffff, bootId: 0, count: 0 };
 
 export interface LookupReply {
   readonly changes: ChangeCount;
-  /** As from `committedRowOf`. */
+  /** For each key, its row, null if it has none, or undefined if the leader could not read it at once (`committedRowOf`). */
   readonly rows: readonly (Row | null | undefined)[];
   /** For each row, whether it is unchanged since the change count of the request. */
   readonly areUnchanged: readonly boolean[];

@@ -5,6 +5,7 @@
 
 import type { Log } from '../../ports/log.ts';
 import type { NodeId } from '../../ports/transport.ts';
+import type { Topology } from '../../topology/topology.ts';
 import type { NodeCounters } from '../api/counters.ts';
 import type { NodeLimits } from '../api/options.ts';
 
@@ -17,4 +18,10 @@ export interface NodeContext {
   now(): number;
   /** Wall-clock milliseconds, for expiry and display. Compare timestamps with `timestampNow` instead. */
   wall(): number;
+}
+
+/** For a module that follows the cluster's membership. */
+export interface InEpoch {
+  /** The members and their partitions. Each new epoch replaces this value, so a module must not keep it. */
+  readonly topology: Topology;
 }

@@ -1,8 +1,8 @@
 /** The parts of the node that the policies use. */
 
+import type { InEpoch } from '../../runtime/context.ts';
 import type { ClusterShape } from '../../../policy/moving-keys.ts';
 import type { NodeId } from '../../../ports/transport.ts';
-import type { Topology } from '../../../topology/topology.ts';
 import type { InFlightRequests } from '../../runtime/in-flight-requests.ts';
 import type { TimestampContext } from '../identity/timestamps.ts';
 
@@ -13,9 +13,7 @@ export interface PolicyGroups {
   readonly directory: { hasFullDisk(member: NodeId): boolean };
 }
 
-export interface PoliciesContext extends TimestampContext {
-  /** That of the current epoch. It changes, so do not cache it. */
-  readonly topology: Topology;
+export interface PoliciesContext extends TimestampContext, InEpoch {
   /** See `Lane.n`. */
   readonly n: number;
   /** See `Lane.interSiteRoundTripMs`. */

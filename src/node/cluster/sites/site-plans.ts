@@ -5,13 +5,11 @@ import { isLinearizablePolicy, type Policy, quorumOf } from '../../../policy/pol
 import { PlanCache, reachableNodes } from '../../../quorum/plan.ts';
 import { slotOf } from '../../../ring/slots.ts';
 import type { Topology } from '../../../topology/topology.ts';
-import type { NodeContext } from '../../runtime/context.ts';
+import type { InEpoch, NodeContext } from '../../runtime/context.ts';
 import type { Links } from '../peers/links.ts';
 import type { Policies } from '../policies/policies.ts';
 
-export interface SitePlansContext extends NodeContext {
-  /** That of the current epoch. It changes, so do not cache it. */
-  readonly topology: Topology;
+export interface SitePlansContext extends NodeContext, InEpoch {
   /** See `Lane.n`. */
   readonly n: number;
   readonly links: Links;

@@ -2,18 +2,15 @@
 
 import type { PartitionReadiness } from '../../../replica/partition-readiness.ts';
 import type { Replica } from '../../../replica/replica.ts';
-import type { Topology } from '../../../topology/topology.ts';
-import type { NodeContext } from '../../runtime/context.ts';
+import type { InEpoch, NodeContext } from '../../runtime/context.ts';
 import type { InFlightRequests } from '../../runtime/in-flight-requests.ts';
 import type { Identity } from '../identity/identity.ts';
 import type { Links } from '../peers/links.ts';
 
-export interface TopologyContext extends NodeContext {
+export interface TopologyContext extends NodeContext, InEpoch {
   readonly identity: Identity;
   readonly links: Links;
   readonly replica: Replica;
-  /** That of the current epoch. It changes, so do not cache it. */
-  readonly topology: Topology;
   /** See `Lane.n`. */
   readonly n: number;
   readonly readiness: PartitionReadiness;

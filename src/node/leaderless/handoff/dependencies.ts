@@ -1,7 +1,7 @@
 /** The parts of the node that hinted handoff uses. */
 
+import type { InEpoch } from '../../runtime/context.ts';
 import type { PlanCache } from '../../../quorum/plan.ts';
-import type { Topology } from '../../../topology/topology.ts';
 import type { PeerRecords } from '../../cluster/identity/peer-records.ts';
 import type { TimestampContext } from '../../cluster/identity/timestamps.ts';
 import type { Hints } from '../../execution/hints.ts';
@@ -9,9 +9,7 @@ import type { InFlightRequests } from '../../runtime/in-flight-requests.ts';
 import type { Throttle } from '../../runtime/throttle.ts';
 import type { QuorumLane } from '../quorum/dependencies.ts';
 
-export interface HandoffContext extends TimestampContext {
-  /** That of the current epoch. It changes, so do not cache it. */
-  readonly topology: Topology;
+export interface HandoffContext extends TimestampContext, InEpoch {
   readonly hints: Hints;
   readonly peerRecords: PeerRecords;
   readonly plans: PlanCache;

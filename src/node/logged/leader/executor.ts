@@ -25,7 +25,6 @@ import { hasFoundNothing } from './parked-jobs.ts';
 import { setStatus } from './reply-conditions.ts';
 import { KeyWakeups } from './wakeups.ts';
 import { AwaitedLoans } from './wide/awaited-loans.ts';
-import type { Borrower } from './wide/borrower.ts';
 
 /** No job starts while the entries in memory exceed this size. They stay there until a majority has stored their rows. */
 const unstableBytesMaxDefault = 32 * 1024 * 1024;
@@ -73,10 +72,6 @@ export class Executor implements BatchOwner<Job, LoggedLane> {
     this.committer = new LogCommitter(draft, this.ownership);
     this.#listener = listener;
     this.#limit = new RunLimit(draft.environment.context);
-  }
-
-  get loans(): Borrower {
-    return this.ownership.ensureBorrower();
   }
 
   get pending(): readonly Job[] {

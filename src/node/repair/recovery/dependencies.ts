@@ -1,15 +1,13 @@
 /** The parts of the node that the detection of data loss and the rebuild use. */
 
+import type { InEpoch } from '../../runtime/context.ts';
 import type { PlanCache } from '../../../quorum/plan.ts';
 import type { PartitionReadiness } from '../../../replica/partition-readiness.ts';
-import type { Topology } from '../../../topology/topology.ts';
 import type { PeerRecords } from '../../cluster/identity/peer-records.ts';
 import type { TimestampContext } from '../../cluster/identity/timestamps.ts';
 import type { QuorumLane } from '../../leaderless/quorum/dependencies.ts';
 
-export interface RecoveryContext extends TimestampContext {
-  /** That of the current epoch. It changes, so do not cache it. */
-  readonly topology: Topology;
+export interface RecoveryContext extends TimestampContext, InEpoch {
   /** See `Lane.n`. */
   readonly n: number;
   readonly readiness: PartitionReadiness;

@@ -1,7 +1,7 @@
 /** The parts of the node that the collection of tombstones and dead parts uses. */
 
+import type { InEpoch } from '../../runtime/context.ts';
 import type { PlanCache } from '../../../quorum/plan.ts';
-import type { Topology } from '../../../topology/topology.ts';
 import type { TimestampContext } from '../../cluster/identity/timestamps.ts';
 import type { Hints } from '../../execution/hints.ts';
 import type { SiblingComposer } from '../../execution/versions/sibling-composer.ts';
@@ -9,9 +9,7 @@ import type { QuorumLane } from '../../leaderless/quorum/dependencies.ts';
 import type { Groups } from '../../logged/groups.ts';
 import type { Throttle } from '../../runtime/throttle.ts';
 
-export interface TombstonesContext extends TimestampContext {
-  /** That of the current epoch. It changes, so do not cache it. */
-  readonly topology: Topology;
+export interface TombstonesContext extends TimestampContext, InEpoch {
   readonly plans: PlanCache;
   readonly siblings: SiblingComposer;
   readonly throttle: Throttle;

@@ -1,7 +1,7 @@
 /** The parts of the node that eviction uses. */
 
+import type { InEpoch } from '../../runtime/context.ts';
 import type { PlanCache } from '../../../quorum/plan.ts';
-import type { Topology } from '../../../topology/topology.ts';
 import type { PeerRecords } from '../../cluster/identity/peer-records.ts';
 import type { TimestampContext } from '../../cluster/identity/timestamps.ts';
 import type { Capacity } from '../../execution/capacity/capacity.ts';
@@ -10,9 +10,7 @@ import type { Groups } from '../../logged/groups.ts';
 import type { InFlightRequests } from '../../runtime/in-flight-requests.ts';
 import type { Throttle } from '../../runtime/throttle.ts';
 
-export interface EvictionContext extends TimestampContext {
-  /** That of the current epoch. It changes, so do not cache it. */
-  readonly topology: Topology;
+export interface EvictionContext extends TimestampContext, InEpoch {
   /** See `Lane.n`. */
   readonly n: number;
   readonly plans: PlanCache;

@@ -48,6 +48,8 @@ before(() => {
   // Loads each collection into memory once.
   for (const line of ['LLEN list', 'ZCARD places', 'XLEN a', 'XLEN b'])
     assert.equal(ask(line.split(' ')), `:${size}|`);
+  // Likewise builds the index of the consumer's pending entries, which later commands only update.
+  ask(['XPENDING', 'a', 'g', '-', '+', '1', 'c']);
 });
 
 const last = (key: string): string => `*2|$1|${key}|*1|*2|$6|5000-0|*2|$1|f|$1|${key}|`;

@@ -59,8 +59,7 @@ class HorizonNode {
     const context = {
       self,
       groups: {
-        oldestUnappliedTime: () => Number.POSITIVE_INFINITY,
-        oldestUndeliveredTime: Number.POSITIVE_INFINITY,
+        unapplied: { oldestTimeIn: () => Number.POSITIVE_INFINITY },
       },
       get topology(): Topology {
         return topology();
