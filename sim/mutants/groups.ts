@@ -16,7 +16,7 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
     'src/node/logged/origin/stream.ts',
     '      this.parked.withdraw(number);',
     `      this.#unpark(request);
-      this.#listener.onResult(request, { number, status: 'read', value: null }, undefined);`,
+      request.onResult({ number, status: 'read', value: null }, undefined);`,
   ),
   mutant(
     'wide-waits-at-origin',

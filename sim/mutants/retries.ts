@@ -3,6 +3,7 @@
 import { type Mutant, mutant } from './mutant.ts';
 
 const leader = 'src/node/logged/leader/leader.ts';
+const clientRequest = 'src/node/logged/origin/client-request.ts';
 const fallback = 'src/node/requests/path-choice.ts';
 const routedRequest = 'src/node/leaderless/forwarding/routed-request.ts';
 
@@ -80,8 +81,8 @@ export const RETRY_MUTANTS: readonly Mutant[] = [
   mutant(
     'pipeline-reordered',
     'a request does not wait for the previous one of its connection',
-    'src/node/logged/origin/stream.ts',
-    'previous?.number ?? 0',
+    clientRequest,
+    'this.previous?.number ?? 0',
     '0',
   ),
   mutant(
@@ -94,16 +95,16 @@ export const RETRY_MUTANTS: readonly Mutant[] = [
   mutant(
     'fallback-in-doubt',
     'an update that may have been committed falls back, and runs again',
-    'src/node/logged/origin/request.ts',
+    clientRequest,
     'return this.attempts > 0 && (!this.operation.isReadOnly || this.isOvertaken);',
     'return false;',
   ),
   mutant(
     'strict-falls-back',
     'a linearizable request falls back to plain quorums',
-    'src/node/logged/origin/evidence.ts',
-    "if (role === 'control' || isLinearizablePolicy(policy, n)) return 'none';",
-    "if (role !== 'control' && isLinearizablePolicy(policy, n)) return 'quorums';\n  if (role === 'control') return 'none';",
+    clientRequest,
+    "if (isLinearizablePolicy(policy, lane.n)) return 'none';",
+    "if (isLinearizablePolicy(policy, lane.n)) return 'quorums';",
   ),
   {
     name: 'request-id-ignored',

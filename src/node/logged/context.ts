@@ -1,6 +1,5 @@
 /** The parts of the node that the replicated logs use, whatever the lane of a request. */
 
-import type { InEpoch } from '../runtime/context.ts';
 import type { PartitionReadiness } from '../../replica/partition-readiness.ts';
 import type { CrossSlotMode } from '../api/options.ts';
 import type { PeerRecords } from '../cluster/identity/peer-records.ts';
@@ -9,6 +8,7 @@ import type { Policies } from '../cluster/policies/policies.ts';
 import type { Collections } from '../execution/collections/collections.ts';
 import type { ExecutionLane } from '../execution/dependencies.ts';
 import type { ScriptRegistry } from '../execution/script-registry.ts';
+import type { InEpoch } from '../runtime/context.ts';
 import type { InFlightRequests } from '../runtime/in-flight-requests.ts';
 
 export interface GroupsContext extends TimestampContext, InEpoch {

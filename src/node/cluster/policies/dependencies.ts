@@ -1,8 +1,8 @@
 /** The parts of the node that the policies use. */
 
-import type { InEpoch } from '../../runtime/context.ts';
 import type { ClusterShape } from '../../../policy/moving-keys.ts';
 import type { NodeId } from '../../../ports/transport.ts';
+import type { InEpoch } from '../../runtime/context.ts';
 import type { InFlightRequests } from '../../runtime/in-flight-requests.ts';
 import type { TimestampContext } from '../identity/timestamps.ts';
 

@@ -1,10 +1,10 @@
 /** The parts of the node that hinted handoff uses. */
 
-import type { InEpoch } from '../../runtime/context.ts';
 import type { PlanCache } from '../../../quorum/plan.ts';
 import type { PeerRecords } from '../../cluster/identity/peer-records.ts';
 import type { TimestampContext } from '../../cluster/identity/timestamps.ts';
 import type { Hints } from '../../execution/hints.ts';
+import type { InEpoch } from '../../runtime/context.ts';
 import type { InFlightRequests } from '../../runtime/in-flight-requests.ts';
 import type { Throttle } from '../../runtime/throttle.ts';
 import type { QuorumLane } from '../quorum/dependencies.ts';

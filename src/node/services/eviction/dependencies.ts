@@ -1,12 +1,12 @@
 /** The parts of the node that eviction uses. */
 
-import type { InEpoch } from '../../runtime/context.ts';
 import type { PlanCache } from '../../../quorum/plan.ts';
 import type { PeerRecords } from '../../cluster/identity/peer-records.ts';
 import type { TimestampContext } from '../../cluster/identity/timestamps.ts';
 import type { Capacity } from '../../execution/capacity/capacity.ts';
 import type { KeyAccesses } from '../../execution/capacity/key-accesses.ts';
 import type { Groups } from '../../logged/groups.ts';
+import type { InEpoch } from '../../runtime/context.ts';
 import type { InFlightRequests } from '../../runtime/in-flight-requests.ts';
 import type { Throttle } from '../../runtime/throttle.ts';
 

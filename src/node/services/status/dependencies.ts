@@ -1,12 +1,12 @@
 /** The parts of the node that the status reports on. */
 
-import type { InEpoch } from '../../runtime/context.ts';
 import type { PlanCache } from '../../../quorum/plan.ts';
 import type { PartitionReadiness } from '../../../replica/partition-readiness.ts';
 import type { TimestampContext } from '../../cluster/identity/timestamps.ts';
 import type { SiblingComposer } from '../../execution/versions/sibling-composer.ts';
 import type { UnsafeUpdates } from '../../leaderless/conflicts/unsafe-updates.ts';
 import type { Groups } from '../../logged/groups.ts';
+import type { InEpoch } from '../../runtime/context.ts';
 import type { InFlightRequests } from '../../runtime/in-flight-requests.ts';
 
 export interface StatusContext extends TimestampContext, InEpoch {
