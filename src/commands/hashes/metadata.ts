@@ -3,6 +3,37 @@
 import type { CommandSpec } from '../table/command.ts';
 import { commandFamily } from '../table/families.ts';
 
+/** HEXPIRE and its variants. */
+const setFieldExpiry = {
+  arity: -6,
+  flags: 'write denyoom fast',
+  keys: { first: 1, last: 1, step: 1, flags: 'RW update' },
+  since: '7.4.0',
+  complexity: 'O(N) where N is the number of specified fields',
+  event: null,
+} as const;
+
+/** HTTL and its variants. */
+const getFieldExpiry = {
+  arity: -5,
+  flags: 'readonly fast',
+  keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
+  since: '7.4.0',
+  complexity: 'O(N) where N is the number of specified fields',
+  syntax: 'key (fields=FIELDS numfields:integer field...)',
+} as const;
+
+/** HGETALL, HKEYS and HVALS. */
+const readAll = {
+  arity: 2,
+  flags: 'readonly',
+  tips: 'nondeterministic_output_order',
+  keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
+  since: '2.0.0',
+  complexity: 'O(N) where N is the size of the hash',
+  syntax: 'key',
+} as const;
+
 export const HASHES_COMMANDS: readonly CommandSpec[] = commandFamily('hash', [
   {
     name: 'hset',
@@ -59,15 +90,9 @@ export const HASHES_COMMANDS: readonly CommandSpec[] = commandFamily('hash', [
     differs: 'The reply is limited to 32 MiB.',
   },
   {
+    ...readAll,
     name: 'hgetall',
-    arity: 2,
-    flags: 'readonly',
-    tips: 'nondeterministic_output_order',
-    keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
-    since: '2.0.0',
     summary: 'Get all the fields and values in a hash',
-    complexity: 'O(N) where N is the size of the hash',
-    syntax: 'key',
     differs:
       'Fields are always returned in byte order. Redis returns the fields of a small hash in insertion order.',
   },
@@ -102,26 +127,14 @@ export const HASHES_COMMANDS: readonly CommandSpec[] = commandFamily('hash', [
     syntax: 'key field',
   },
   {
+    ...readAll,
     name: 'hkeys',
-    arity: 2,
-    flags: 'readonly',
-    tips: 'nondeterministic_output_order',
-    keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
-    since: '2.0.0',
     summary: 'Get all the fields in a hash',
-    complexity: 'O(N) where N is the size of the hash',
-    syntax: 'key',
   },
   {
+    ...readAll,
     name: 'hvals',
-    arity: 2,
-    flags: 'readonly',
-    tips: 'nondeterministic_output_order',
-    keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
-    since: '2.0.0',
     summary: 'Get all the values in a hash',
-    complexity: 'O(N) where N is the size of the hash',
-    syntax: 'key',
   },
   {
     name: 'hincrby',
@@ -180,49 +193,29 @@ export const HASHES_COMMANDS: readonly CommandSpec[] = commandFamily('hash', [
     syntax: 'key cursor [MATCH pattern] [COUNT count] [NOVALUES]',
   },
   {
+    ...setFieldExpiry,
     name: 'hexpire',
-    arity: -6,
-    flags: 'write denyoom fast',
-    keys: { first: 1, last: 1, step: 1, flags: 'RW update' },
-    since: '7.4.0',
     summary: 'Set expiry for hash field using relative time to expire (seconds)',
-    complexity: 'O(N) where N is the number of specified fields',
     syntax: 'key seconds [condition=NX|XX|GT|LT] (fields=FIELDS numfields:integer field...)',
-    event: null,
     differs: 'An expired field is immediately invisible to `HLEN` and `HDEL`.',
   },
   {
+    ...setFieldExpiry,
     name: 'hpexpire',
-    arity: -6,
-    flags: 'write denyoom fast',
-    keys: { first: 1, last: 1, step: 1, flags: 'RW update' },
-    since: '7.4.0',
     summary: 'Set expiry for hash field using relative time to expire (milliseconds)',
-    complexity: 'O(N) where N is the number of specified fields',
     syntax: 'key milliseconds [condition=NX|XX|GT|LT] (fields=FIELDS numfields:integer field...)',
-    event: null,
   },
   {
+    ...setFieldExpiry,
     name: 'hexpireat',
-    arity: -6,
-    flags: 'write denyoom fast',
-    keys: { first: 1, last: 1, step: 1, flags: 'RW update' },
-    since: '7.4.0',
     summary: 'Set expiry for hash field using an absolute Unix timestamp (seconds)',
-    complexity: 'O(N) where N is the number of specified fields',
     syntax: 'key unix-time-seconds [condition=NX|XX|GT|LT] (fields=FIELDS numfields:integer field...)',
-    event: null,
   },
   {
+    ...setFieldExpiry,
     name: 'hpexpireat',
-    arity: -6,
-    flags: 'write denyoom fast',
-    keys: { first: 1, last: 1, step: 1, flags: 'RW update' },
-    since: '7.4.0',
     summary: 'Set expiry for hash field using an absolute Unix timestamp (milliseconds)',
-    complexity: 'O(N) where N is the number of specified fields',
     syntax: 'key unix-time-milliseconds [condition=NX|XX|GT|LT] (fields=FIELDS numfields:integer field...)',
-    event: null,
   },
   {
     name: 'hpersist',
@@ -272,43 +265,23 @@ export const HASHES_COMMANDS: readonly CommandSpec[] = commandFamily('hash', [
     differs: 'A reply with more than 32 MiB of values is rejected.',
   },
   {
+    ...getFieldExpiry,
     name: 'httl',
-    arity: -5,
-    flags: 'readonly fast',
-    keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
-    since: '7.4.0',
     summary: 'Returns the TTL in seconds of a hash field',
-    complexity: 'O(N) where N is the number of specified fields',
-    syntax: 'key (fields=FIELDS numfields:integer field...)',
   },
   {
+    ...getFieldExpiry,
     name: 'hpttl',
-    arity: -5,
-    flags: 'readonly fast',
-    keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
-    since: '7.4.0',
     summary: 'Returns the TTL in milliseconds of a hash field',
-    complexity: 'O(N) where N is the number of specified fields',
-    syntax: 'key (fields=FIELDS numfields:integer field...)',
   },
   {
+    ...getFieldExpiry,
     name: 'hexpiretime',
-    arity: -5,
-    flags: 'readonly fast',
-    keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
-    since: '7.4.0',
     summary: 'Returns the expiration time of a hash field as a Unix timestamp, in seconds',
-    complexity: 'O(N) where N is the number of specified fields',
-    syntax: 'key (fields=FIELDS numfields:integer field...)',
   },
   {
+    ...getFieldExpiry,
     name: 'hpexpiretime',
-    arity: -5,
-    flags: 'readonly fast',
-    keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
-    since: '7.4.0',
     summary: 'Returns the expiration time of a hash field as a Unix timestamp, in msec',
-    complexity: 'O(N) where N is the number of specified fields',
-    syntax: 'key (fields=FIELDS numfields:integer field...)',
   },
 ]);

@@ -8,51 +8,41 @@ import { argumentAfterKeys } from '../table/key-specs.ts';
 const popEvent = (side: Uint8Array): string => (isWord(side, 'LEFT') ? 'lpop' : 'rpop');
 const pushEvent = (side: Uint8Array): string => (isWord(side, 'LEFT') ? 'lpush' : 'rpush');
 
+/** LPUSH and its variants. */
+const push = {
+  arity: -3,
+  flags: 'write denyoom fast',
+  keys: { first: 1, last: 1, step: 1, flags: 'RW insert' },
+  complexity:
+    'O(1) for each element added, so O(N) to add N elements when the command is called with multiple arguments',
+  syntax: 'key element...',
+} as const;
+
 export const LISTS_COMMANDS: readonly CommandSpec[] = commandFamily('list', [
   {
+    ...push,
     name: 'lpush',
-    arity: -3,
-    flags: 'write denyoom fast',
-    keys: { first: 1, last: 1, step: 1, flags: 'RW insert' },
     since: '1.0.0',
     summary: 'Prepend one or multiple elements to a list',
-    complexity:
-      'O(1) for each element added, so O(N) to add N elements when the command is called with multiple arguments',
-    syntax: 'key element...',
   },
   {
+    ...push,
     name: 'rpush',
-    arity: -3,
-    flags: 'write denyoom fast',
-    keys: { first: 1, last: 1, step: 1, flags: 'RW insert' },
     since: '1.0.0',
     summary: 'Append one or multiple elements to a list',
-    complexity:
-      'O(1) for each element added, so O(N) to add N elements when the command is called with multiple arguments',
-    syntax: 'key element...',
   },
   {
+    ...push,
     name: 'lpushx',
-    arity: -3,
-    flags: 'write denyoom fast',
-    keys: { first: 1, last: 1, step: 1, flags: 'RW insert' },
     since: '2.2.0',
     summary: 'Prepend an element to a list, only if the list exists',
-    complexity:
-      'O(1) for each element added, so O(N) to add N elements when the command is called with multiple arguments',
-    syntax: 'key element...',
     event: 'lpush',
   },
   {
+    ...push,
     name: 'rpushx',
-    arity: -3,
-    flags: 'write denyoom fast',
-    keys: { first: 1, last: 1, step: 1, flags: 'RW insert' },
     since: '2.2.0',
     summary: 'Append an element to a list, only if the list exists',
-    complexity:
-      'O(1) for each element added, so O(N) to add N elements when the command is called with multiple arguments',
-    syntax: 'key element...',
     event: 'rpush',
   },
   {

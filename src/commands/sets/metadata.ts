@@ -3,6 +3,16 @@
 import type { CommandSpec } from '../table/command.ts';
 import { commandFamily } from '../table/families.ts';
 
+/** SINTER, SUNION and SDIFF. */
+const combine = {
+  arity: -2,
+  flags: 'readonly',
+  tips: 'nondeterministic_output_order',
+  keys: { first: 1, last: -1, step: 1, flags: 'RO access' },
+  since: '1.0.0',
+  syntax: 'key...',
+} as const;
+
 export const SETS_COMMANDS: readonly CommandSpec[] = commandFamily('set', [
   {
     name: 'sadd',
@@ -103,16 +113,11 @@ export const SETS_COMMANDS: readonly CommandSpec[] = commandFamily('set', [
     event: (_, keyIndex) => (keyIndex === 0 ? 'srem' : 'sadd'),
   },
   {
+    ...combine,
     name: 'sinter',
-    arity: -2,
-    flags: 'readonly',
-    tips: 'nondeterministic_output_order',
-    keys: { first: 1, last: -1, step: 1, flags: 'RO access' },
-    since: '1.0.0',
     summary: 'Intersect multiple sets',
     complexity:
       'O(N*M) worst case where N is the cardinality of the smallest set and M is the number of sets.',
-    syntax: 'key...',
   },
   {
     name: 'sintercard',
@@ -137,15 +142,10 @@ export const SETS_COMMANDS: readonly CommandSpec[] = commandFamily('set', [
     syntax: 'destination key...',
   },
   {
+    ...combine,
     name: 'sunion',
-    arity: -2,
-    flags: 'readonly',
-    tips: 'nondeterministic_output_order',
-    keys: { first: 1, last: -1, step: 1, flags: 'RO access' },
-    since: '1.0.0',
     summary: 'Add multiple sets',
     complexity: 'O(N) where N is the total number of elements in all given sets.',
-    syntax: 'key...',
   },
   {
     name: 'sunionstore',
@@ -158,15 +158,10 @@ export const SETS_COMMANDS: readonly CommandSpec[] = commandFamily('set', [
     syntax: 'destination key...',
   },
   {
+    ...combine,
     name: 'sdiff',
-    arity: -2,
-    flags: 'readonly',
-    tips: 'nondeterministic_output_order',
-    keys: { first: 1, last: -1, step: 1, flags: 'RO access' },
-    since: '1.0.0',
     summary: 'Subtract multiple sets',
     complexity: 'O(N) where N is the total number of elements in all given sets.',
-    syntax: 'key...',
   },
   {
     name: 'sdiffstore',

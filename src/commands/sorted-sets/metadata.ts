@@ -14,6 +14,24 @@ function zaddEvent(args: readonly Uint8Array[]): string {
   return 'zadd';
 }
 
+/** ZRANGEBYSCORE and its variants. */
+const rangeBy = {
+  arity: -4,
+  flags: 'readonly',
+  keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
+  complexity:
+    'O(log(N)+M) with N being the number of elements in the sorted set and M the number of elements being returned. If M is constant (e.g. always asking for the first 10 elements with LIMIT), you can consider it O(log(N)).',
+} as const;
+
+/** ZREMRANGEBYRANK and its variants. */
+const removeRange = {
+  arity: 4,
+  flags: 'write',
+  keys: { first: 1, last: 1, step: 1, flags: 'RW delete' },
+  complexity:
+    'O(log(N)+M) with N being the number of elements in the sorted set and M the number of elements removed by the operation.',
+} as const;
+
 export const SORTED_SETS_COMMANDS: readonly CommandSpec[] = commandFamily('sorted-set', [
   {
     name: 'zadd',
@@ -123,48 +141,32 @@ export const SORTED_SETS_COMMANDS: readonly CommandSpec[] = commandFamily('sorte
     syntax: 'key start stop:integer [WITHSCORES]',
   },
   {
+    ...rangeBy,
     name: 'zrangebyscore',
-    arity: -4,
-    flags: 'readonly',
-    keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
     since: '1.0.5',
     summary: 'Return a range of members in a sorted set, by score',
-    complexity:
-      'O(log(N)+M) with N being the number of elements in the sorted set and M the number of elements being returned. If M is constant (e.g. always asking for the first 10 elements with LIMIT), you can consider it O(log(N)).',
     syntax: 'key min:double max:double [WITHSCORES] [limit=LIMIT offset count]',
   },
   {
+    ...rangeBy,
     name: 'zrevrangebyscore',
-    arity: -4,
-    flags: 'readonly',
-    keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
     since: '2.2.0',
     summary: 'Return a range of members in a sorted set, by score, with scores ordered from high to low',
-    complexity:
-      'O(log(N)+M) with N being the number of elements in the sorted set and M the number of elements being returned. If M is constant (e.g. always asking for the first 10 elements with LIMIT), you can consider it O(log(N)).',
     syntax: 'key max:double min:double [WITHSCORES] [limit=LIMIT offset count]',
   },
   {
+    ...rangeBy,
     name: 'zrangebylex',
-    arity: -4,
-    flags: 'readonly',
-    keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
     since: '2.8.9',
     summary: 'Return a range of members in a sorted set, by lexicographical range',
-    complexity:
-      'O(log(N)+M) with N being the number of elements in the sorted set and M the number of elements being returned. If M is constant (e.g. always asking for the first 10 elements with LIMIT), you can consider it O(log(N)).',
     syntax: 'key min max [limit=LIMIT offset count]',
   },
   {
+    ...rangeBy,
     name: 'zrevrangebylex',
-    arity: -4,
-    flags: 'readonly',
-    keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
     since: '2.8.9',
     summary:
       'Return a range of members in a sorted set, by lexicographical range, ordered from higher to lower strings',
-    complexity:
-      'O(log(N)+M) with N being the number of elements in the sorted set and M the number of elements being returned. If M is constant (e.g. always asking for the first 10 elements with LIMIT), you can consider it O(log(N)).',
     syntax: 'key max min [limit=LIMIT offset count]',
   },
   {
@@ -199,36 +201,24 @@ export const SORTED_SETS_COMMANDS: readonly CommandSpec[] = commandFamily('sorte
     syntax: 'key member [WITHSCORE]',
   },
   {
+    ...removeRange,
     name: 'zremrangebyrank',
-    arity: 4,
-    flags: 'write',
-    keys: { first: 1, last: 1, step: 1, flags: 'RW delete' },
     since: '2.0.0',
     summary: 'Remove all members in a sorted set within the given indexes',
-    complexity:
-      'O(log(N)+M) with N being the number of elements in the sorted set and M the number of elements removed by the operation.',
     syntax: 'key start stop:integer',
   },
   {
+    ...removeRange,
     name: 'zremrangebyscore',
-    arity: 4,
-    flags: 'write',
-    keys: { first: 1, last: 1, step: 1, flags: 'RW delete' },
     since: '1.2.0',
     summary: 'Remove all members in a sorted set within the given scores',
-    complexity:
-      'O(log(N)+M) with N being the number of elements in the sorted set and M the number of elements removed by the operation.',
     syntax: 'key min:double max:double',
   },
   {
+    ...removeRange,
     name: 'zremrangebylex',
-    arity: 4,
-    flags: 'write',
-    keys: { first: 1, last: 1, step: 1, flags: 'RW delete' },
     since: '2.8.9',
     summary: 'Remove all members in a sorted set between the given lexicographical range',
-    complexity:
-      'O(log(N)+M) with N being the number of elements in the sorted set and M the number of elements removed by the operation.',
     syntax: 'key min max',
   },
   {

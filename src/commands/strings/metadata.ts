@@ -8,6 +8,14 @@
 import type { CommandSpec } from '../table/command.ts';
 import { commandFamily } from '../table/families.ts';
 
+/** INCR and its variants. */
+const increment = {
+  flags: 'write denyoom fast',
+  keys: { first: 1, last: 1, step: 1, flags: 'RW access update' },
+  since: '1.0.0',
+  complexity: 'O(1)',
+} as const;
+
 export const STRINGS_COMMANDS: readonly CommandSpec[] = commandFamily('string', [
   {
     name: 'get',
@@ -235,43 +243,31 @@ export const STRINGS_COMMANDS: readonly CommandSpec[] = commandFamily('string', 
     differs: 'The result is subject to the size limit of a key-value pair, which is far below 512 MB.',
   },
   {
+    ...increment,
     name: 'incr',
     arity: 2,
-    flags: 'write denyoom fast',
-    keys: { first: 1, last: 1, step: 1, flags: 'RW access update' },
-    since: '1.0.0',
     summary: 'Increment the integer value of a key by one',
-    complexity: 'O(1)',
     syntax: 'key',
   },
   {
+    ...increment,
     name: 'incrby',
     arity: 3,
-    flags: 'write denyoom fast',
-    keys: { first: 1, last: 1, step: 1, flags: 'RW access update' },
-    since: '1.0.0',
     summary: 'Increment the integer value of a key by the given amount',
-    complexity: 'O(1)',
     syntax: 'key increment',
   },
   {
+    ...increment,
     name: 'decr',
     arity: 2,
-    flags: 'write denyoom fast',
-    keys: { first: 1, last: 1, step: 1, flags: 'RW access update' },
-    since: '1.0.0',
     summary: 'Decrement the integer value of a key by one',
-    complexity: 'O(1)',
     syntax: 'key',
   },
   {
+    ...increment,
     name: 'decrby',
     arity: 3,
-    flags: 'write denyoom fast',
-    keys: { first: 1, last: 1, step: 1, flags: 'RW access update' },
-    since: '1.0.0',
     summary: 'Decrement the integer value of a key by the given number',
-    complexity: 'O(1)',
     syntax: 'key decrement',
   },
   {
