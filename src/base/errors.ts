@@ -60,3 +60,13 @@ export class CodedError extends Error {
     this.outcome = outcome;
   }
 }
+
+/** Returns the result of `work`, or the `CodedError` that it throws. Code that runs for each request avoids the closure. */
+export function caught<T>(work: () => T): T | CodedError {
+  try {
+    return work();
+  } catch (error) {
+    if (error instanceof CodedError) return error;
+    throw error;
+  }
+}

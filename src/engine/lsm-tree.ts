@@ -8,7 +8,7 @@
  */
 
 import type { ByteString } from '../base/bytes.ts';
-import { CodedError } from '../base/errors.ts';
+import { CodedError, caught } from '../base/errors.ts';
 import { murmur3 } from '../base/murmur3.ts';
 import type { Disk } from '../ports/disk.ts';
 import { Cache } from './cache.ts';
@@ -135,13 +135,10 @@ export class LsmTree implements SSTableHost {
   /** Opens a state's files, and adds missing ones to `losses`. */
   #openState(info: CountedTree, losses: string[]): TreeState {
     const tryOpen = <T>(name: string, open: () => T): T[] => {
-      try {
-        return [open()];
-      } catch (error) {
-        if (!(error instanceof CodedError)) throw error;
-        losses.push(`${name} cannot be opened (${error.message})`);
-        return [];
-      }
+      const opened = caught(open);
+      if (!(opened instanceof CodedError)) return [opened];
+      losses.push(`${name} cannot be opened (${opened.message})`);
+      return [];
     };
     const runs = info.runs.map(({ from, tables }) =>
       runOf(

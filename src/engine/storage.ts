@@ -9,7 +9,7 @@
 
 import { assert } from '../base/assert.ts';
 import type { ByteString } from '../base/bytes.ts';
-import { CodedError } from '../base/errors.ts';
+import { CodedError, caught } from '../base/errors.ts';
 import type { PackedKey } from '../base/packed-key.ts';
 import { Slab } from '../base/slab.ts';
 import type { Disk, DiskFile, FileRange } from '../ports/disk.ts';
@@ -366,15 +366,9 @@ export class EngineStorage implements Storage, Prefetcher, StorageInspector {
     done: (error: CodedError | undefined, entries: readonly StorageEntry[]) => void,
   ): void {
     const read = (failure?: CodedError): void => {
-      let error = failure;
-      let entries: readonly StorageEntry[] = [];
-      try {
-        if (error === undefined) entries = this.readRange(query);
-      } catch (thrown) {
-        if (!(thrown instanceof CodedError)) throw thrown;
-        error = thrown;
-      }
-      done(error, entries);
+      const entries = failure ?? caught(() => this.readRange(query));
+      if (entries instanceof CodedError) done(entries, []);
+      else done(undefined, entries);
     };
     // An empty write acts as a barrier behind all earlier write batches.
     if (this.#wal.hasQueued) this.#wal.write([], 'interval', read);

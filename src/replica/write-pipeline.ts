@@ -8,7 +8,7 @@
 
 import { assert } from '../base/assert.ts';
 import type { ByteString } from '../base/bytes.ts';
-import { CodedError } from '../base/errors.ts';
+import { CodedError, caught } from '../base/errors.ts';
 import type { StorageSnapshot, StorageWrite } from '../ports/storage.ts';
 import type { RowKey } from '../rows/key.ts';
 import { isHeadKey, rowKeySlot } from '../rows/key.ts';
@@ -279,17 +279,8 @@ export class WritePipeline {
 
   /** Takes a snapshot of all write batches submitted so far, once they are stored. */
   snapshot(done: (snapshot: StorageSnapshot | CodedError) => void): void {
-    const stored = (): void => done(this.#failure ?? this.#takeSnapshot());
+    const stored = (): void => done(this.#failure ?? caught(() => this.#options.storage.snapshot()));
     if (this.#inFlight === undefined) stored();
     else this.#inFlight.waiters.unshift({ stored });
-  }
-
-  #takeSnapshot(): StorageSnapshot | CodedError {
-    try {
-      return this.#options.storage.snapshot();
-    } catch (error) {
-      if (!(error instanceof CodedError)) throw error;
-      return error;
-    }
   }
 }

@@ -12,7 +12,7 @@
  */
 
 import { BYTES_EMPTY, type ByteString, byteString, displayText, equalBytes } from '../../base/bytes.ts';
-import { CodedError } from '../../base/errors.ts';
+import { CodedError, caught } from '../../base/errors.ts';
 import { packArguments, unpackArguments } from '../../base/packed-arguments.ts';
 import type { MetadataUpdate, NodeApi } from '../../node/api/api.ts';
 import { CONFIGURED_PASSWORD_ENTRY } from '../../node/api/options.ts';
@@ -138,12 +138,10 @@ export class UserRegistry {
   /** An entry that cannot be decoded grants no permissions. */
   #rulesIn(entry: Uint8Array): readonly UserRules[] {
     const { table } = this.#options;
-    try {
-      return unpackArguments(entry).map((encoded) => UserRules.decode(encoded, table, this.#digests));
-    } catch (error) {
-      if (!(error instanceof CodedError)) throw error;
-      return [new UserRules(table, this.#digests)];
-    }
+    const rules = caught(() =>
+      unpackArguments(entry).map((encoded) => UserRules.decode(encoded, table, this.#digests)),
+    );
+    return rules instanceof CodedError ? [new UserRules(table, this.#digests)] : rules;
   }
 
   /** Removes a deleted user and closes their connections. The default user is reset instead. */

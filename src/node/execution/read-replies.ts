@@ -1,6 +1,6 @@
 /** Turns a stored row into the reply to a read, on either path, and records the access for eviction. */
 
-import { CodedError } from '../../base/errors.ts';
+import { CodedError, caught } from '../../base/errors.ts';
 import type { Policy } from '../../policy/policy.ts';
 import type { RowKey } from '../../rows/key.ts';
 import type { Row } from '../../rows/row.ts';
@@ -56,13 +56,7 @@ export function answerWith<T>(
   done: (error: CodedError | undefined, answer: T | undefined) => void,
   decode: () => T | CodedError | undefined,
 ): void {
-  let answer: T | CodedError | undefined;
-  try {
-    answer = decode();
-  } catch (error) {
-    if (!(error instanceof CodedError)) throw error;
-    answer = error;
-  }
+  const answer = caught(decode);
   if (answer instanceof CodedError) done(answer, undefined);
   else done(undefined, answer);
 }

@@ -10,7 +10,7 @@
  */
 
 import type { ByteReader, ByteString } from '../../../base/bytes.ts';
-import { CodedError } from '../../../base/errors.ts';
+import { CodedError, caught } from '../../../base/errors.ts';
 import type { Storage } from '../../../ports/storage.ts';
 import { Collection } from '../../../rows/collection.ts';
 import { isHeadKey, isRowKey, type RowKey, rowKeyElement, rowKeySlot } from '../../../rows/key.ts';
@@ -249,14 +249,10 @@ export class OpenCollections implements Collections {
     cached.waiting = [];
     const step = (): void => {
       cached.advancedAt = now();
-      let failure: CodedError | undefined;
-      try {
+      const failure = failureOf(() => {
         for (const element of cached.firstChanged(this.#partsPerIteration, now))
           cached.applyChanged(element, this.#rowOf(cached, element), isAlive);
-      } catch (error) {
-        if (!(error instanceof CodedError)) throw error;
-        failure = error;
-      }
+      });
       if (cached.damaged.size > 0) this.#finishLoading(cached, undefined);
       else if (failure === undefined && changed.size > this.#partsPerIteration) this.#scanner.later(step);
       else this.#finishLoading(cached, failure);
@@ -567,11 +563,6 @@ function readHeadKey(reader: ByteReader): RowKey {
 }
 
 function failureOf(work: () => unknown): CodedError | undefined {
-  try {
-    work();
-    return undefined;
-  } catch (error) {
-    if (!(error instanceof CodedError)) throw error;
-    return error;
-  }
+  const result = caught(work);
+  return result instanceof CodedError ? result : undefined;
 }

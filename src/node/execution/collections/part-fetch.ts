@@ -7,7 +7,7 @@
  */
 
 import type { ByteString } from '../../../base/bytes.ts';
-import { CodedError, type ErrorCode } from '../../../base/errors.ts';
+import { CodedError, caught, type ErrorCode } from '../../../base/errors.ts';
 import { hasStrictQuorumOverlap, quorumOf } from '../../../policy/policy.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { AcknowledgementTracker } from '../../../quorum/acknowledgement-tracker.ts';
@@ -267,14 +267,10 @@ export class PartFetch extends InFlightRequest {
     const cached = this.#cached;
     cached.advancedAt = this.#lane.node.now();
     if (cached.changed.size < remotePartsPerStep) return;
-    let failure: CodedError | undefined;
-    try {
+    const failure = caught(() => {
       this.#collections.follow(cached, this.#head, this.#pending);
-      failure = this.#collections.grew(cached);
-    } catch (error) {
-      if (!(error instanceof CodedError)) throw error;
-      failure = error;
-    }
+      return this.#collections.grew(cached);
+    });
     if (failure !== undefined) this.#finish(failure);
   }
 

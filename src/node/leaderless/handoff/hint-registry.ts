@@ -237,12 +237,7 @@ export class HintRegistry {
 
   /** Returns the hint, or undefined if there is none or the storage read fails. */
   #peek(key: ByteString): Uint8Array | undefined {
-    try {
-      return this.#replica.metadata.get(key);
-    } catch (error) {
-      if (!(error instanceof CodedError)) throw error;
-      return undefined;
-    }
+    return this.#lookup(key, undefined) ?? undefined;
   }
 
   // Storing hints.

@@ -10,7 +10,7 @@
  * see.
  */
 
-import { CodedError } from '../../../base/errors.ts';
+import { CodedError, caught } from '../../../base/errors.ts';
 import type { Policy } from '../../../policy/policy.ts';
 import { type RowKey, rowKeySlot } from '../../../rows/key.ts';
 import {
@@ -75,12 +75,8 @@ export class DeferredDeletes {
     for (const rowKey of this.#arrived) {
       if (this.#writesInFlight >= writesMax) break;
       this.#arrived.delete(rowKey);
-      try {
-        this.#apply(rowKey);
-      } catch (error) {
-        // The local row is corrupt. It arrives again once it is repaired.
-        if (!(error instanceof CodedError)) throw error;
-      }
+      // This fails if the local row is corrupt. The row arrives again once it is repaired.
+      caught(() => this.#apply(rowKey));
     }
     const { horizons } = this.#lane.node.replica;
     for (const [rowKey, { time }] of this.#timestamps) {

@@ -4,7 +4,7 @@
  */
 
 import { BYTES_EMPTY, type ByteString } from '../../../base/bytes.ts';
-import { CodedError } from '../../../base/errors.ts';
+import { CodedError, caught } from '../../../base/errors.ts';
 import { isPageFull, type StorageEntry, type StorageSnapshot } from '../../../ports/storage.ts';
 import { DATABASE_COUNT, databasePrefix } from '../../../ring/databases.ts';
 import { SLOT_COUNT } from '../../../ring/slots.ts';
@@ -87,14 +87,9 @@ export class LocalSnapshots {
   }
 
   serve(bytes: Uint8Array, done: SnapshotReplyDone): void {
-    let reply: Uint8Array | undefined;
-    try {
-      reply = this.#serve(bytes, done);
-    } catch (error) {
-      if (!(error instanceof CodedError)) throw error;
-      done(error, undefined);
-    }
-    if (reply !== undefined) done(undefined, reply);
+    const reply = caught(() => this.#serve(bytes, done));
+    if (reply instanceof CodedError) done(reply, undefined);
+    else if (reply !== undefined) done(undefined, reply);
   }
 
   /** Returns the reply, or undefined if `done` is called later. @throws CodedError */
@@ -253,15 +248,11 @@ export class LocalSnapshots {
     if (at < 0) return;
     this.#wake();
     const read = this.#reads[at]!;
-    let error: CodedError | undefined;
-    try {
-      if (!readStep(read)) return;
-    } catch (thrown) {
-      if (!(thrown instanceof CodedError)) throw thrown;
-      error = thrown;
-    }
+    const isDone = caught(() => readStep(read));
+    if (isDone === false) return;
     this.#reads.splice(at, 1);
-    read.done(error, error === undefined ? replyOf(read.request, read) : undefined);
+    if (isDone === true) read.done(undefined, replyOf(read.request, read));
+    else read.done(isDone, undefined);
   }
 
   tick(now: number): void {

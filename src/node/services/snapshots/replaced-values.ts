@@ -9,7 +9,7 @@
  */
 
 import type { ByteString } from '../../../base/bytes.ts';
-import { CodedError } from '../../../base/errors.ts';
+import { CodedError, caught } from '../../../base/errors.ts';
 import type { Storage } from '../../../ports/storage.ts';
 import { isHeadKey, type RowKey, rowKeyElement } from '../../../rows/key.ts';
 import { seriesOf } from '../../../rows/part.ts';
@@ -68,14 +68,8 @@ export class ReplacedValues {
       known.stepAt = this.#now();
       return;
     }
-    let row: Row | undefined;
-    try {
-      row = this.#storage.get(rowKey);
-    } catch (error) {
-      if (!(error instanceof CodedError)) throw error;
-      return;
-    }
-    if (row !== undefined && !isRowIntact(rowKey, row)) return;
+    const row = caught(() => this.#storage.get(rowKey));
+    if (row instanceof CodedError || (row !== undefined && !isRowIntact(rowKey, row))) return;
     // This is a later step of a load whose first one this node has forgotten.
     if (row !== undefined && hasLoadMark(row) && rowTime(written) - rowTime(row) < LOAD_IDLE_MS) return;
     const bytes = entryOverheadBytes + rowKey.length + (row?.length ?? 0);
