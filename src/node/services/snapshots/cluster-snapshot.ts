@@ -67,11 +67,11 @@ export class ClusterSnapshot implements SnapshotReader {
     return this.#slot / SLOT_COUNT;
   }
 
-  /** Of the nodes that report it, the fill of the one that has the least room under a size limit. */
+  /** The fill of the node that has the least room under a size limit. */
   get fill(): NodeFill | undefined {
     const shareOf = ({ bytesMax, usedBytes }: NodeFill): number =>
       bytesMax === 0 ? -1 : usedBytes / bytesMax;
-    const fills = [...this.#opened.views.values()].flatMap(({ fill }) => fill ?? []);
+    const fills = [...this.#opened.views.values()].map(({ fill }) => fill);
     return fills.sort((a, b) => shareOf(b) - shareOf(a))[0];
   }
 

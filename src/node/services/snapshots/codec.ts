@@ -95,8 +95,7 @@ export interface NodeView {
   readonly flushes: readonly FlushMark[];
   /** The members for which this node may hold hinted rows. */
   readonly hintTargets: readonly NodeId[];
-  /** Undefined at a node of release 0.4.0. It is encoded last, where a reader of that release ignores it. */
-  readonly fill: NodeFill | undefined;
+  readonly fill: NodeFill;
 }
 
 export function encodeView({
@@ -124,10 +123,8 @@ export function encodeView({
     writeIds(ids);
   }
   writer.text(site);
-  if (fill !== undefined) {
-    writer.u48(Math.min(fill.bytesMax, 2 ** 48 - 1));
-    writer.u48(fill.usedBytes);
-  }
+  writer.u48(Math.min(fill.bytesMax, 2 ** 48 - 1));
+  writer.u48(fill.usedBytes);
   return writer.take();
 }
 
@@ -145,7 +142,7 @@ export function decodeView(bytes: Uint8Array): NodeView {
     replicas.push(readIds());
   }
   const site = reader.text();
-  const fill = reader.remaining > 0 ? { bytesMax: reader.u48(), usedBytes: reader.u48() } : undefined;
+  const fill = { bytesMax: reader.u48(), usedBytes: reader.u48() };
   return { wall, epoch, site, replicas, isReady, flushes, hintTargets, fill };
 }
 
