@@ -2,8 +2,10 @@
 
 import type { ByteString } from './bytes.ts';
 
+const bytesMax = 100;
+
 /** Quotes a key as redis-cli does, so that it can be pasted there. */
-export function quotedKey(key: ByteString, bytesMax = 100): string {
+export function quotedKey(key: ByteString): string {
   const escaped = key
     .slice(0, bytesMax)
     .replace(/["\\]/g, '\\$&')

@@ -137,6 +137,16 @@ export class MapReply {
 }
 
 /**
+ * Returns a map with fixed field names, in the order of the object, and without the fields that are undefined. No name may be a
+ * number, because JavaScript would move it to the front.
+ */
+export function mapReply(fields: Readonly<Record<string, RespValue | undefined>>): MapReply {
+  return new MapReply(
+    Object.entries(fields).filter((pair): pair is [string, RespValue] => pair[1] !== undefined),
+  );
+}
+
+/**
  * A map whose keys and values are bulk strings in one buffer. It is encoded without allocating an object for
  * each.
  */

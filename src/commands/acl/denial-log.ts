@@ -4,7 +4,7 @@
  */
 
 import { type ByteString, bytesOf } from '../../base/bytes.ts';
-import { DoubleReply, MapReply, type RespValue } from '../../resp/value.ts';
+import { DoubleReply, mapReply, type RespValue } from '../../resp/value.ts';
 import type { Denial } from '../../users/permissions.ts';
 
 /** Where the denial occurred: in a standalone command, a MULTI/EXEC transaction or a script. */
@@ -65,20 +65,19 @@ export class DenialLog {
   /** Returns the newest entries. @param user if given, only this user's denials are returned */
   last(count: number, wall: number, user?: ByteString): readonly RespValue[] {
     const visible = this.#entries.filter((entry) => user === undefined || entry.user === user);
-    return visible.slice(0, count).map(
-      (entry) =>
-        new MapReply([
-          ['count', entry.count],
-          ['reason', entry.reason],
-          ['context', entry.context],
-          ['object', bytesOf(entry.object)],
-          ['username', bytesOf(entry.user)],
-          ['age-seconds', new DoubleReply((wall - entry.updatedAt) / 1000)],
-          ['client-info', bytesOf(entry.client)],
-          ['entry-id', entry.id],
-          ['timestamp-created', entry.createdAt],
-          ['timestamp-last-updated', entry.updatedAt],
-        ]),
+    return visible.slice(0, count).map((entry) =>
+      mapReply({
+        count: entry.count,
+        reason: entry.reason,
+        context: entry.context,
+        object: bytesOf(entry.object),
+        username: bytesOf(entry.user),
+        'age-seconds': new DoubleReply((wall - entry.updatedAt) / 1000),
+        'client-info': bytesOf(entry.client),
+        'entry-id': entry.id,
+        'timestamp-created': entry.createdAt,
+        'timestamp-last-updated': entry.updatedAt,
+      }),
     );
   }
 

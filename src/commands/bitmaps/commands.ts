@@ -218,7 +218,7 @@ function isWrite({ name }: FieldOperation): boolean {
 }
 
 /** Parses the operations of BITFIELD. */
-function transactionFunctionsOf(args: readonly Uint8Array[], isReadOnly: boolean): readonly FieldOperation[] {
+function operationsOf(args: readonly Uint8Array[], isReadOnly: boolean): readonly FieldOperation[] {
   const operations: FieldOperation[] = [];
   let overflowMode = 'WRAP';
   for (let at = 2; at < args.length; ) {
@@ -253,7 +253,7 @@ function readFields(call: Call, operations: readonly FieldOperation[]): void {
 }
 
 function bitfield(call: Call): void {
-  const operations = transactionFunctionsOf(call.args, false);
+  const operations = operationsOf(call.args, false);
   const { view } = call.data;
   if (!operations.some(isWrite)) readFields(call, operations);
   else if (view === undefined) executeUpdate(call);
@@ -267,5 +267,5 @@ export const BITMAP_HANDLERS: HandlerTable = {
   bitpos,
   bitop,
   bitfield,
-  bitfield_ro: (call) => readFields(call, transactionFunctionsOf(call.args, true)),
+  bitfield_ro: (call) => readFields(call, operationsOf(call.args, true)),
 };

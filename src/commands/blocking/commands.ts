@@ -34,7 +34,7 @@ import { performWith } from '../execution/node-requests.ts';
 import { maySpanSlots } from '../execution/transaction-scope.ts';
 import { mpopOf, popFirst, sideOf } from '../lists/commands.ts';
 import { performOnce } from '../once/perform.ts';
-import { popFirstMembers, popQueryOf } from '../sorted-sets/commands.ts';
+import { popFirstMembers, scoreSideOf } from '../sorted-sets/commands.ts';
 import type { Claim } from '../streams/claim-time.ts';
 import type { Call, Handler, HandlerTable } from '../table/command.ts';
 import { storedKeysOf } from '../table/key-specs.ts';
@@ -353,13 +353,13 @@ function popFromAny(call: Call, pop: Handler, isSplit: boolean): void {
 
 function lmpop(call: Call): void {
   // Validate first: with an invalid `numkeys` the call has no keys.
-  mpopOf(call.args, 1);
+  mpopOf(call.args, 1, sideOf);
   popFromAny(call, popFirst, !call.isInTransaction);
 }
 
 /** It is split only for lack of a majority, so that BZPOPMIN stays available. */
 function zmpop(call: Call): void {
-  popQueryOf(call.args, 1);
+  mpopOf(call.args, 1, scoreSideOf);
   popFromAny(call, popFirstMembers, !call.isInTransaction && maySpanSlots(call));
 }
 
@@ -378,11 +378,11 @@ export const BLOCKING_HANDLERS: HandlerTable = {
   zmpop,
   blpop: popHandler('lmpop', 'left', pushBack('left')),
   brpop: popHandler('lmpop', 'right', pushBack('right')),
-  blmpop: multiPopHandler('lmpop', (args) => pushBack(mpopOf(args, 2).side)),
+  blmpop: multiPopHandler('lmpop', (args) => pushBack(mpopOf(args, 2, sideOf).side)),
   bzpopmin: popHandler('zmpop', 'min', addBack),
   bzpopmax: popHandler('zmpop', 'max', addBack),
   bzmpop: multiPopHandler('zmpop', (args) => {
-    popQueryOf(args, 2);
+    mpopOf(args, 2, scoreSideOf);
     return addBack;
   }),
   blmove: (call) => {

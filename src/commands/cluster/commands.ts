@@ -6,7 +6,7 @@ import type { MemberView } from '../../node/api/api.ts';
 import { nodeIdHex } from '../../node/cluster/identity/id-hex.ts';
 import { partitionsWithoutQuorum } from '../../node/services/status/availability.ts';
 import { cacheEncoding } from '../../resp/encoder.ts';
-import { MapReply, type RespValue, VerbatimReply } from '../../resp/value.ts';
+import { MapReply, mapReply, type RespValue, VerbatimReply } from '../../resp/value.ts';
 import { SLOT_COUNT, slotOf } from '../../ring/slots.ts';
 import { refuse } from '../arguments.ts';
 import { errorReply } from '../error-replies.ts';
@@ -74,26 +74,22 @@ function shards(call: Call): void {
     shard.slots.push(from, to);
   }
   call.reply(
-    [...shardsByIds.values()].map(
-      (shard) =>
-        new MapReply([
-          ['slots', shard.slots],
-          ['nodes', shard.nodes.map(shardNode)],
-        ]),
+    [...shardsByIds.values()].map((shard) =>
+      mapReply({ slots: shard.slots, nodes: shard.nodes.map(shardNode) }),
     ),
   );
 }
 
 function shardNode(member: MemberView, index: number): MapReply {
-  return new MapReply([
-    ['id', nodeIdHex(member.id)],
-    ['port', member.respPort],
-    ['ip', member.host],
-    ['endpoint', member.host],
-    ['role', index === 0 ? 'master' : 'replica'],
-    ['replication-offset', 0],
-    ['health', member.live ? 'online' : 'fail'],
-  ]);
+  return mapReply({
+    id: nodeIdHex(member.id),
+    port: member.respPort,
+    ip: member.host,
+    endpoint: member.host,
+    role: index === 0 ? 'master' : 'replica',
+    'replication-offset': 0,
+    health: member.live ? 'online' : 'fail',
+  });
 }
 
 /**
@@ -174,11 +170,7 @@ function replicas(call: Call): void {
 
 function links(call: Call): void {
   const reached = siteMembersOf(call.node).filter(({ id, reachable }) => reachable && id !== call.node.id);
-  const linkTo = ({ id }: MemberView): MapReply =>
-    new MapReply([
-      ['direction', 'to'],
-      ['node', nodeIdHex(id)],
-    ]);
+  const linkTo = ({ id }: MemberView): MapReply => mapReply({ direction: 'to', node: nodeIdHex(id) });
   call.reply(reached.map(linkTo));
 }
 

@@ -106,11 +106,8 @@ export function readingValues(
 }
 
 function countLookup({ context: { statistics }, data }: Call, key: ByteString, kind: number): void {
-  if (kind !== 0) statistics.keyspaceHits++;
-  else {
-    statistics.keyspaceMisses++;
-    data.notifyKeyspaceEvent(key, 'keymiss');
-  }
+  statistics.countLookup(kind !== 0);
+  if (kind === 0) data.notifyKeyspaceEvent(key, 'keymiss');
 }
 
 /**

@@ -1,7 +1,7 @@
 /** CLIENT TRACKING, CACHING, TRACKINGINFO and GETREDIR: invalidation messages for client-side caching. */
 
 import { type ByteString, byteString, bytesOf, displayText } from '../../base/bytes.ts';
-import { type ErrorReply, MapReply, OK, type RespValue, SetReply } from '../../resp/value.ts';
+import { type ErrorReply, mapReply, OK, type RespValue, SetReply } from '../../resp/value.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from '../arguments.ts';
 import { errorReply } from '../error-replies.ts';
 import type { Session } from '../session/session.ts';
@@ -184,11 +184,11 @@ function trackinginfo(call: Call): void {
   const { session } = call;
   const prefixes: readonly RespValue[] = [...(session.tracking?.prefixes ?? [])].sort().map(bytesOf);
   call.reply(
-    new MapReply([
-      ['flags', new SetReply(flagsOf(session.tracking))],
-      ['redirect', trackingRedirectOf(session)],
-      ['prefixes', prefixes],
-    ]),
+    mapReply({
+      flags: new SetReply(flagsOf(session.tracking)),
+      redirect: trackingRedirectOf(session),
+      prefixes,
+    }),
   );
 }
 

@@ -3,7 +3,15 @@
  */
 
 import { type ByteString, byteString, utf8Text } from '../../base/bytes.ts';
-import { type ErrorReply, MapReply, OK, PONG, RESET, type RespValue } from '../../resp/value.ts';
+import {
+  type ErrorReply,
+  type MapReply,
+  mapReply,
+  OK,
+  PONG,
+  RESET,
+  type RespValue,
+} from '../../resp/value.ts';
 import { DATABASE_COUNT } from '../../ring/databases.ts';
 import { DEFAULT_USER } from '../../users/account.ts';
 import { recordDenial } from '../acl/authorization.ts';
@@ -115,15 +123,15 @@ function handshake(call: Call): MapReply {
  * cluster size.
  */
 function helloReply({ session }: Call): MapReply {
-  return new MapReply([
-    ['server', 'redis'],
-    ['version', REDIS_VERSION],
-    ['proto', session.protocol],
-    ['id', session.id],
-    ['mode', 'cluster'],
-    ['role', 'master'],
-    ['modules', []],
-  ]);
+  return mapReply({
+    server: 'redis',
+    version: REDIS_VERSION,
+    proto: session.protocol,
+    id: session.id,
+    mode: 'cluster',
+    role: 'master',
+    modules: [],
+  });
 }
 
 function ping(call: Call): void {

@@ -124,7 +124,7 @@ function writeChunks({ data, key }: Call, target: Collection, value: Uint8Array)
   return chunks?.fill(0, value) ?? refuse(replyOfError(longStringError(value.length, data.pairBytesMax)));
 }
 
-const restoreInTransaction = writingAny((call, target) => restoreAtomically(call, target!));
+const restoreInTransaction = writingAny(restoreAtomically);
 
 function restore(call: Call): void {
   if (call.isInTransaction || !mayNeedSteps(call)) restoreInTransaction(call);

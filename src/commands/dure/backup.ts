@@ -2,7 +2,7 @@
 
 import { bytesOf } from '../../base/bytes.ts';
 import { BACKUP_AHEAD_MS_MAX, lastBackupOf, recordBackup } from '../../node/api/last-backup.ts';
-import { MapReply, OK } from '../../resp/value.ts';
+import { mapReply, OK } from '../../resp/value.ts';
 import { clampedIntegerOf, refuse } from '../arguments.ts';
 import { errorReply } from '../error-replies.ts';
 import type { Call, HandlerTable } from '../table/command.ts';
@@ -41,11 +41,7 @@ function last(call: Call): void {
   call.reply(
     backup === undefined
       ? null
-      : new MapReply([
-          ['time', backup.time],
-          ['location', bytesOf(backup.location)],
-          ['id', backup.id],
-        ]),
+      : mapReply({ time: backup.time, location: bytesOf(backup.location), id: backup.id }),
   );
 }
 

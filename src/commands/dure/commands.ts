@@ -43,8 +43,7 @@ function getVersions(call: Call): void {
       call.fail(error!);
       return;
     }
-    if (read.versions.length === 0) statistics.keyspaceMisses++;
-    else statistics.keyspaceHits++;
+    statistics.countLookup(read.versions.length > 0);
     const values = read.versions.map(({ value }) => value);
     call.reply(
       new MapReply([
@@ -190,16 +189,8 @@ function consistency(call: Call): void {
     call.reply(OK);
     return;
   }
-  try {
-    session.requestOptions = {
-      ...session.requestOptions,
-      policy: requestPolicyFromText(text, node.topology.read.replicaCount),
-    };
-  } catch (error) {
-    if (!(error instanceof CodedError)) throw error;
-    call.fail(error);
-    return;
-  }
+  const policy = requestPolicyFromText(text, node.topology.read.replicaCount);
+  session.requestOptions = { ...session.requestOptions, policy };
   call.reply(OK);
 }
 

@@ -7,19 +7,19 @@ import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
 import type { PolicyDone, PolicyEntry } from '../../node/api/api.ts';
 import type { Policy } from '../../policy/policy.ts';
 import { policyFromText, policyText } from '../../policy/policy-text.ts';
-import { MapReply, type RespValue } from '../../resp/value.ts';
+import { mapReply, type RespValue } from '../../resp/value.ts';
 import { databaseOf, databasePrefix, keyInDatabase } from '../../ring/databases.ts';
 import { isWord, refuse } from '../arguments.ts';
 import { ERROR_SYNTAX } from '../error-replies.ts';
 import type { Call, HandlerTable } from '../table/command.ts';
 
 function entryReply(call: Call, { prefix, policy, origin, time }: PolicyEntry): RespValue {
-  return new MapReply([
-    ['prefix', bytesOf(keyInDatabase(prefix))],
-    ['policy', policyText(policy, call.node.topology.read.replicaCount)],
-    ['origin', origin],
-    ['set-at', time],
-  ]);
+  return mapReply({
+    prefix: bytesOf(keyInDatabase(prefix)),
+    policy: policyText(policy, call.node.topology.read.replicaCount),
+    origin,
+    'set-at': time,
+  });
 }
 
 /** Returns the policies of the connection's database, and the cluster default unless the database has its own. */
@@ -67,12 +67,7 @@ function change(call: Call, policy: Policy | undefined, force: boolean): void {
       return;
     }
     const { acknowledged, missed } = done!;
-    call.reply(
-      new MapReply([
-        ['acknowledged', acknowledged],
-        ['missed', missed],
-      ]),
-    );
+    call.reply(mapReply({ acknowledged, missed }));
   };
   call.node.setPolicy(prefixOf(call), policy, answer, { force });
 }

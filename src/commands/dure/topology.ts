@@ -3,7 +3,7 @@
  * replicas of one key.
  */
 
-import { MapReply, type RespValue } from '../../resp/value.ts';
+import { MapReply, mapReply, type RespValue } from '../../resp/value.ts';
 import { databasePrefix } from '../../ring/databases.ts';
 import { slotOf } from '../../ring/slots.ts';
 import { memberState } from '../../topology/member-state.ts';
@@ -39,16 +39,16 @@ function clusterTopology(call: Call): void {
   const { epoch, phase, change, partitionCount, read } = topology;
   const isChanging = phase !== 'steady' && change !== undefined;
   call.reply(
-    new MapReply([
-      ['epoch', epoch],
-      ['phase', phase],
-      ['change', isChanging ? change.kind : ''],
-      ['nodes', isChanging ? [...change.nodes] : []],
-      ['gone', isChanging ? [...change.gone] : []],
-      ['partitions', partitionCount],
-      ['replicas', read.replicaCount],
-      ['members', membersReply(call)],
-    ]),
+    mapReply({
+      epoch,
+      phase,
+      change: isChanging ? change.kind : '',
+      nodes: isChanging ? [...change.nodes] : [],
+      gone: isChanging ? [...change.gone] : [],
+      partitions: partitionCount,
+      replicas: read.replicaCount,
+      members: membersReply(call),
+    }),
   );
 }
 
@@ -57,13 +57,13 @@ function keyPlacement(call: Call): void {
   const slot = slotOf(databasePrefix(call.session.database) + call.text(2));
   const partition = topology.read.partitionOfSlot(slot);
   call.reply(
-    new MapReply([
-      ['epoch', topology.epoch],
-      ['slot', slot],
-      ['partition', partition],
-      ['owners', [...topology.read.preferenceListOfPartition(partition)]],
-      ['owners-next', [...topology.next.preferenceListOfPartition(partition)]],
-    ]),
+    mapReply({
+      epoch: topology.epoch,
+      slot,
+      partition,
+      owners: [...topology.read.preferenceListOfPartition(partition)],
+      'owners-next': [...topology.next.preferenceListOfPartition(partition)],
+    }),
   );
 }
 

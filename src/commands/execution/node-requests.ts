@@ -62,8 +62,7 @@ export function readRow(
       call.fail(error);
       return;
     }
-    if (row === undefined) statistics.keyspaceMisses++;
-    else statistics.keyspaceHits++;
+    statistics.countLookup(row !== undefined);
     proceed(call, then, row);
   });
   if (isLast && !mayDefer && call.mode === 'read') call.sent();

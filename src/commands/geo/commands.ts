@@ -76,8 +76,8 @@ function matchReply(call: Call, search: Search, found: GeoMatch): RespValue {
 
 function found(form: SearchForm): Handler {
   return readingAny(function* (call, set) {
-    expectKind(set!, KIND_SORTED_SET);
-    const search = searchOf(call, set!, form);
+    expectKind(set, KIND_SORTED_SET);
+    const search = searchOf(call, set, form);
     return yield* listReply(yield* search.run(), (one) => matchReply(call, search, one));
   });
 }
@@ -107,7 +107,7 @@ function radiusHandler(from: 'place' | 'member'): Handler {
 function perMemberHandler(reply: (call: Call, score: number) => RespValue, missing: RespValue): Handler {
   return reading(KIND_SORTED_SET, (call, set) =>
     call.args.slice(2).map((member) => {
-      const score = scoreOf(set!, byteString(member));
+      const score = scoreOf(set, byteString(member));
       return score === undefined ? missing : reply(call, score);
     }),
   );
@@ -116,10 +116,10 @@ function perMemberHandler(reply: (call: Call, score: number) => RespValue, missi
 export const GEO_HANDLERS: HandlerTable = {
   geoadd: writingAny(({ args }, set) => {
     const addition = additionOf(args);
-    expectWritable(set!, KIND_SORTED_SET);
-    return addMembers(set!, addition);
+    expectWritable(set, KIND_SORTED_SET);
+    return addMembers(set, addition);
   }),
-  geodist: readingAny((call, set) => geodist(call, set!)),
+  geodist: readingAny(geodist),
   geohash: perMemberHandler((_, score) => bytesOf(geohashOfScore(score)), null),
   geopos: perMemberHandler((call, score) => positionReply(call, positionOfScore(score)), NULL_ARRAY),
   geosearch: found({ from: 'words', stores: 'never' }),

@@ -142,14 +142,14 @@ function* hrandfield(call: Call, hash: Collection): Steps<RespValue> {
 }
 
 export const HASHES_HANDLERS: HandlerTable = {
-  hset: writingAny((call, hash) => setPairs(call, hash!)),
-  hmset: writingAny((call, hash) => setPairs(call, hash!, OK)),
-  hsetnx: writing(KIND_HASH, (call, hash) => hsetnx(call, hash!)),
+  hset: writingAny((call, hash) => setPairs(call, hash)),
+  hmset: writingAny((call, hash) => setPairs(call, hash, OK)),
+  hsetnx: writing(KIND_HASH, hsetnx),
   hdel: writing(KIND_HASH, ({ args }, hash) =>
-    countWhere(args.slice(2), (field) => hash!.delete(byteString(field))),
+    countWhere(args.slice(2), (field) => hash.delete(byteString(field))),
   ),
-  hincrby: writingAny((call, hash) => hincrby(call, hash!)),
-  hincrbyfloat: writingAny((call, hash) => hincrbyfloat(call, hash!)),
+  hincrby: writingAny(hincrby),
+  hincrbyfloat: writingAny(hincrbyfloat),
   hget: readingValues(KIND_HASH, (call, hash) => hash.get(call.text(2))?.value ?? null),
   hmget: readingValues(KIND_HASH, hmget),
   hgetall: readingValues(
@@ -158,11 +158,11 @@ export const HASHES_HANDLERS: HandlerTable = {
       hash instanceof EncodedValues ? new PackedMapReply(hash.row, hash.offsets) : new MapReply(hash.pairs()),
     hgetall,
   ),
-  hkeys: reading(KIND_HASH, (_, hash) => hkeys(hash!)),
+  hkeys: reading(KIND_HASH, (_, hash) => hkeys(hash)),
   hvals: readingValues(KIND_HASH, (_, hash) => hash.pairs().map(([, value]) => value), hvals),
   hlen: readingValues(KIND_HASH, (_, hash) => hash.size),
   hexists: readingValues(KIND_HASH, (call, hash) => (hash.get(call.text(2)) === undefined ? 0 : 1)),
   hstrlen: readingValues(KIND_HASH, (call, hash) => hash.get(call.text(2))?.value.length ?? 0),
-  hrandfield: readingAny((call, hash) => hrandfield(call, hash!)),
+  hrandfield: readingAny(hrandfield),
   hscan: scanHandler(KIND_HASH, ({ value }) => value, 'NOVALUES'),
 };

@@ -140,7 +140,7 @@ function hpersist({ args }: Call, hash: Collection): RespValue {
 function getExpiryHandler(render: (at: number, wall: number) => number) {
   return reading(KIND_HASH, ({ args, data }, hash) =>
     trailingFieldsOf(args).map((field) => {
-      const current = hash!.get(field);
+      const current = hash.get(field);
       if (current === undefined) return noField;
       return current.expireAt === 0 ? noExpiry : render(current.expireAt, data.wall());
     }),
@@ -148,17 +148,17 @@ function getExpiryHandler(render: (at: number, wall: number) => number) {
 }
 
 const ceilSeconds = (milliseconds: number): number => Math.ceil(milliseconds / 1000);
-const setExpiryHandler = (unit: ExpireUnit) => writing(KIND_HASH, (call, hash) => hexpire(call, hash!, unit));
+const setExpiryHandler = (unit: ExpireUnit) => writing(KIND_HASH, (call, hash) => hexpire(call, hash, unit));
 
 export const HASH_EXPIRY_HANDLERS: HandlerTable = {
   hexpire: setExpiryHandler({ seconds: true, absolute: false }),
   hpexpire: setExpiryHandler({ seconds: false, absolute: false }),
   hexpireat: setExpiryHandler({ seconds: true, absolute: true }),
   hpexpireat: setExpiryHandler({ seconds: false, absolute: true }),
-  hpersist: writing(KIND_HASH, (call, hash) => hpersist(call, hash!)),
-  hgetex: writing(KIND_HASH, (call, hash) => hgetex(call, hash!)),
-  hgetdel: writing(KIND_HASH, (call, hash) => hgetdel(call, hash!)),
-  hsetex: writingAny((call, hash) => hsetex(call, hash!)),
+  hpersist: writing(KIND_HASH, hpersist),
+  hgetex: writing(KIND_HASH, hgetex),
+  hgetdel: writing(KIND_HASH, hgetdel),
+  hsetex: writingAny(hsetex),
   httl: getExpiryHandler((at, wall) => ceilSeconds(at - wall)),
   hpttl: getExpiryHandler((at, wall) => at - wall),
   hexpiretime: getExpiryHandler(ceilSeconds),

@@ -83,11 +83,8 @@ function readAll(call: Call, then: (read: readonly Versions[], registers: Regist
   gather<Versions>(call, keys, readKey, (read) => {
     const { statistics } = call.context;
     for (const [at, { versions }] of read.entries()) {
-      if (versions.length > 0) statistics.keyspaceHits++;
-      else {
-        statistics.keyspaceMisses++;
-        data.notifyKeyspaceEvent(keys[at]!, 'keymiss');
-      }
+      statistics.countLookup(versions.length > 0);
+      if (versions.length === 0) data.notifyKeyspaceEvent(keys[at]!, 'keymiss');
     }
     const registers: Registers = new Uint8Array(REGISTER_COUNT);
     for (const seen of read) {

@@ -148,8 +148,7 @@ function rename(call: Call, onlyIfNone: boolean, none: RespValue = ERROR_NO_KEY)
       }
       const { versions, context } = read;
       const [body] = versions;
-      if (body === undefined) statistics.keyspaceMisses++;
-      else statistics.keyspaceHits++;
+      statistics.countLookup(body !== undefined);
       if (body === undefined) call.reply(none);
       else if (call.keys[0] === call.keys[1]) call.reply(onlyIfNone ? 0 : OK);
       else if (versions.length > 1) call.fail(siblingsError(versions.length));

@@ -71,9 +71,9 @@ function* pop(list: Collection, side: Side, count: number): Steps<RespValue> {
  */
 function pushHandler(side: Side, onlyIfExists = false): Handler {
   return writing(KIND_LIST, ({ args }, list) => {
-    if (onlyIfExists && list!.kind === 0) return 0;
-    const pushOne = (element: Uint8Array): number => push(list!, side, element);
-    return afterEach(args.slice(2), pushOne, () => list!.size);
+    if (onlyIfExists && list.kind === 0) return 0;
+    const pushOne = (element: Uint8Array): number => push(list, side, element);
+    return afterEach(args.slice(2), pushOne, () => list.size);
   });
 }
 
@@ -82,10 +82,10 @@ function popHandler(side: Side): Handler {
     const { args, command } = call;
     if (args.length > 3) refuse(arityError(command));
     const count = args.length === 3 ? integerFrom(0, args[2]!, ERROR_NOT_POSITIVE) : undefined;
-    expectKind(list!, KIND_LIST);
-    if (count === undefined) return popOne(list!, side);
-    if (list!.kind === 0) return NULL_ARRAY;
-    return count === 0 ? [] : pop(list!, side, count);
+    expectKind(list, KIND_LIST);
+    if (count === undefined) return popOne(list, side);
+    if (list.kind === 0) return NULL_ARRAY;
+    return count === 0 ? [] : pop(list, side, count);
   });
 }
 
@@ -225,13 +225,17 @@ function move(source: Collection, destination: Collection, from: Side, to: Side)
 }
 
 /**
- * Parses the arguments of LMPOP and BLMPOP.
+ * Parses the arguments of LMPOP, ZMPOP and their blocking forms.
  * @param countAt the index of `numkeys`
  */
-export function mpopOf(args: readonly Uint8Array[], countAt: number): { side: Side; count: number } {
+export function mpopOf<End>(
+  args: readonly Uint8Array[],
+  countAt: number,
+  parseSide: (word: Uint8Array) => End,
+): { side: End; count: number } {
   const keyCount = integerFrom(1, args[countAt]!, ERROR_KEY_COUNT);
   const [where, word, count, ...more] = args.slice(countAt + keyCount + 1);
-  const side = where === undefined ? syntaxError() : sideOf(where);
+  const side = parseSide(where ?? syntaxError());
   if (word === undefined) return { side, count: 1 };
   if (count === undefined || !isWord(word, 'COUNT')) syntaxError();
   const limit = integerFrom(1, count, ERROR_POP_COUNT);
@@ -240,7 +244,7 @@ export function mpopOf(args: readonly Uint8Array[], countAt: number): { side: Si
 
 /** LMPOP within one slot: pops from the first non-empty list. */
 export const popFirst: Handler = writingAny(({ args }, ...lists) => {
-  const { side, count } = mpopOf(args, 1);
+  const { side, count } = mpopOf(args, 1, sideOf);
   const at = lists.findIndex(({ kind }) => kind !== 0);
   if (at < 0) return NULL_ARRAY;
   expectKind(lists[at]!, KIND_LIST);
@@ -257,18 +261,18 @@ export const LISTS_HANDLERS: HandlerTable = {
   rpop: popHandler('right'),
   llen: readingValues(KIND_LIST, (_, list) => list.size),
   lindex: reading(KIND_LIST, ({ args }, list) => {
-    if (list!.kind === 0) return null;
-    const name = positionAt(list!, args[2]!);
-    return name === undefined ? null : list!.get(name)!.value;
+    if (list.kind === 0) return null;
+    const name = positionAt(list, args[2]!);
+    return name === undefined ? null : list.get(name)!.value;
   }),
-  lrange: readingAny((call, list) => lrange(call, list!)),
-  lpos: readingAny((call, list) => lpos(call, list!)),
-  lset: writing(KIND_LIST, (call, list) => lset(call, list!)),
-  linsert: writingAny((call, list) => linsert(call, list!)),
-  lrem: writingAny((call, list) => lrem(call, list!)),
-  ltrim: writingAny((call, list) => ltrim(call, list!)),
+  lrange: readingAny(lrange),
+  lpos: readingAny(lpos),
+  lset: writing(KIND_LIST, lset),
+  linsert: writingAny(linsert),
+  lrem: writingAny(lrem),
+  ltrim: writingAny(ltrim),
   lmove: writingAny(({ args }, source, destination) =>
-    move(source!, destination!, sideOf(args[3]!), sideOf(args[4]!)),
+    move(source, destination, sideOf(args[3]!), sideOf(args[4]!)),
   ),
-  rpoplpush: writingAny((_, source, destination) => move(source!, destination!, 'right', 'left')),
+  rpoplpush: writingAny((_, source, destination) => move(source, destination, 'right', 'left')),
 };

@@ -4,14 +4,14 @@ import { byteString, bytesOf, utf8Text } from '../../base/bytes.ts';
 import { formatDuration } from '../../base/format.ts';
 import type { Histogram } from '../../base/histogram.ts';
 import { memoized } from '../../base/memoized.ts';
-import { type ErrorReply, MapReply, OK, type RespValue, VerbatimReply } from '../../resp/value.ts';
+import { type ErrorReply, MapReply, mapReply, OK, type RespValue, VerbatimReply } from '../../resp/value.ts';
 import { keyInDatabase } from '../../ring/databases.ts';
 import { SLOT_COUNT } from '../../ring/slots.ts';
 import { mayReadAll } from '../acl/authorization.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from '../arguments.ts';
 import { errorReply } from '../error-replies.ts';
 import { type Call, type Command, type HandlerTable, replying } from '../table/command.ts';
-import { KeyUsage, type KeyUsageOptions, type Usage } from './key-usage.ts';
+import { KeyUsage, type KeyUsageOptions } from './key-usage.ts';
 import type { CallLog } from './slow-log.ts';
 import type { Statistics } from './statistics.ts';
 
@@ -101,10 +101,7 @@ function histograms(call: Call): RespValue {
         const histogram = statistics.latenciesOf(index);
         if (histogram === undefined) return [];
         const calls = statistics.calls[index]!;
-        const reply = new MapReply([
-          ['calls', calls],
-          ['histogram_usec', new MapReply(cumulative(histogram, calls))],
-        ]);
+        const reply = mapReply({ calls, histogram_usec: new MapReply(cumulative(histogram, calls)) });
         return [[fullName, reply]];
       }),
     ),
@@ -202,15 +199,9 @@ function hotKeys({ context, node, session }: Call): RespValue {
   const { options, start, all, selected, sampled } = usage;
   const { cpuUserSeconds, cpuSystemSeconds } = context.server.stats();
   const round = Math.round;
-  const hasSlots = options.slots !== undefined;
-  const ofSlots = (name: 'us' | 'net', each: keyof Usage): [string, number][] => {
-    const [before, suffix] = name === 'us' ? ['', '-us'] : ['net-bytes-', ''];
-    const some: [string, number][] =
-      options.sample > 1 ? [[`${before}sampled-commands-selected-slots${suffix}`, round(sampled[each])]] : [];
-    return hasSlots
-      ? [...some, [`${before}all-commands-selected-slots${suffix}`, round(selected[each])]]
-      : [];
-  };
+  const { tracksTime, tracksBytes } = options;
+  const ofSlots = options.slots === undefined ? undefined : selected;
+  const ofSample = ofSlots && options.sample > 1 ? sampled : undefined;
   const reply = (by: 'time' | 'bytes'): RespValue =>
     usage
       .heaviest(by)
@@ -219,26 +210,24 @@ function hotKeys({ context, node, session }: Call): RespValue {
       .flatMap(({ key, weight }) => [bytesOf(keyInDatabase(key)), round(weight)]);
   const spent = (now: number, before: number): number => Math.max(0, round((now - before) * 1000));
   return [
-    new MapReply([
-      ['tracking-active', usage.isActive ? 1 : 0],
-      ['sample-ratio', options.sample],
-      ['selected-slots', usage.slotRanges],
-      ...ofSlots('us', 'microseconds'),
-      ['all-commands-all-slots-us', round(all.microseconds)],
-      ...ofSlots('net', 'bytes'),
-      ['net-bytes-all-commands-all-slots', round(all.bytes)],
-      ['collection-start-time-unix-ms', round(start.wall)],
-      ['collection-duration-ms', round((usage.endedAt ?? node.monotonic()) - start.now)],
-      ...(options.tracksTime
-        ? ([
-            ['total-cpu-time-user-ms', spent(cpuUserSeconds, start.userSeconds)],
-            ['total-cpu-time-sys-ms', spent(cpuSystemSeconds, start.systemSeconds)],
-          ] as const)
-        : []),
-      ...(options.tracksBytes ? ([['total-net-bytes', round(sampled.bytes * options.sample)]] as const) : []),
-      ...(options.tracksTime ? ([['by-cpu-time-us', reply('time')]] as const) : []),
-      ...(options.tracksBytes ? ([['by-net-bytes', reply('bytes')]] as const) : []),
-    ]),
+    mapReply({
+      'tracking-active': usage.isActive ? 1 : 0,
+      'sample-ratio': options.sample,
+      'selected-slots': usage.slotRanges,
+      'sampled-commands-selected-slots-us': ofSample && round(ofSample.microseconds),
+      'all-commands-selected-slots-us': ofSlots && round(ofSlots.microseconds),
+      'all-commands-all-slots-us': round(all.microseconds),
+      'net-bytes-sampled-commands-selected-slots': ofSample && round(ofSample.bytes),
+      'net-bytes-all-commands-selected-slots': ofSlots && round(ofSlots.bytes),
+      'net-bytes-all-commands-all-slots': round(all.bytes),
+      'collection-start-time-unix-ms': round(start.wall),
+      'collection-duration-ms': round((usage.endedAt ?? node.monotonic()) - start.now),
+      'total-cpu-time-user-ms': tracksTime ? spent(cpuUserSeconds, start.userSeconds) : undefined,
+      'total-cpu-time-sys-ms': tracksTime ? spent(cpuSystemSeconds, start.systemSeconds) : undefined,
+      'total-net-bytes': tracksBytes ? round(sampled.bytes * options.sample) : undefined,
+      'by-cpu-time-us': tracksTime ? reply('time') : undefined,
+      'by-net-bytes': tracksBytes ? reply('bytes') : undefined,
+    }),
   ];
 }
 

@@ -134,6 +134,11 @@ export class Statistics {
     this.errorsByCode.set(code, (this.errorsByCode.get(code) ?? 0) + 1);
   }
 
+  countLookup(isHit: boolean): void {
+    if (isHit) this.keyspaceHits++;
+    else this.keyspaceMisses++;
+  }
+
   /**
    * Updates the rates. The server calls it about once per second, with monotonic time.
    * @param inputBytes, outputBytes totals since startup or the last reset

@@ -9,7 +9,15 @@ import { type ByteString, byteString, bytesOf, equalBytes } from '../../base/byt
 import { matchesGlob } from '../../base/glob.ts';
 import type { MetadataUpdate } from '../../node/api/api.ts';
 import { dumpOfLibraries, sourcesOf } from '../../rdb/functions.ts';
-import { ErrorReply, MapReply, OK, type RespValue, SetReply, SimpleString } from '../../resp/value.ts';
+import {
+  ErrorReply,
+  MapReply,
+  mapReply,
+  OK,
+  type RespValue,
+  SetReply,
+  SimpleString,
+} from '../../resp/value.ts';
 import { isWord, refuse } from '../arguments.ts';
 import { isClusterApplication } from '../cluster/cluster-applications.ts';
 import { errorReply, subcommandError } from '../error-replies.ts';
@@ -190,21 +198,19 @@ function list(call: Call): void {
 }
 
 function libraryReply({ name, source, functions }: Library, isWithCode: boolean): RespValue {
-  const all = functions.map(
-    (each) =>
-      new MapReply([
-        ['name', bytesOf(each.name)],
-        ['description', each.description === undefined ? null : bytesOf(each.description)],
-        ['flags', new SetReply(each.flags.map((flag) => new SimpleString(flag)))],
-      ]),
+  const all = functions.map((each) =>
+    mapReply({
+      name: bytesOf(each.name),
+      description: each.description === undefined ? null : bytesOf(each.description),
+      flags: new SetReply(each.flags.map((flag) => new SimpleString(flag))),
+    }),
   );
-  const pairs: [RespValue, RespValue][] = [
-    ['library_name', bytesOf(name)],
-    ['engine', 'LUA'],
-    ['functions', all],
-  ];
-  if (isWithCode) pairs.push(['library_code', source]);
-  return new MapReply(pairs);
+  return mapReply({
+    library_name: bytesOf(name),
+    engine: 'LUA',
+    functions: all,
+    library_code: isWithCode ? source : undefined,
+  });
 }
 
 function restore(call: Call): void {
@@ -241,15 +247,12 @@ function restore(call: Call): void {
 function stats(call: Call): void {
   const { all } = librariesOf(call);
   const functions = [...all.values()].reduce((sum, library) => sum + library.functions.length, 0);
-  const counts = new MapReply([
-    ['libraries_count', all.size],
-    ['functions_count', functions],
-  ]);
+  const counts = mapReply({ libraries_count: all.size, functions_count: functions });
   call.reply(
     new MapReply([
       // Functions run synchronously, so none is running when a node handles this command.
       ['running_script', null],
-      ['engines', new MapReply([['LUA', counts]])],
+      ['engines', mapReply({ LUA: counts })],
     ]),
   );
 }

@@ -4,7 +4,7 @@
  */
 
 import { byteString } from '../../base/bytes.ts';
-import { MapReply, OK, type RespValue, SimpleString, VerbatimReply } from '../../resp/value.ts';
+import { mapReply, OK, type RespValue, SimpleString, VerbatimReply } from '../../resp/value.ts';
 import { databasePrefix } from '../../ring/databases.ts';
 import { isWord, refuse } from '../arguments.ts';
 import { afterSteps } from '../collections/long-commands.ts';
@@ -23,14 +23,14 @@ const mebibyte = 1024 * 1024;
 function memoryStatistics({ context }: Call): RespValue {
   const stats = context.server.stats();
   const { memoryResidentBytes: resident, memoryResidentPeakBytes: peak } = stats;
-  return new MapReply([
-    ['peak.allocated', peak],
-    ['total.allocated', resident],
-    ['peak.percentage', String((100 * resident) / peak)],
-    ['allocator.allocated', stats.memoryHeapUsedBytes],
-    ['allocator.active', stats.memoryHeapTotalBytes],
-    ['allocator.resident', resident],
-  ]);
+  return mapReply({
+    'peak.allocated': peak,
+    'total.allocated': resident,
+    'peak.percentage': String((100 * resident) / peak),
+    'allocator.allocated': stats.memoryHeapUsedBytes,
+    'allocator.active': stats.memoryHeapTotalBytes,
+    'allocator.resident': resident,
+  });
 }
 
 function memoryDoctor({ context }: Call): RespValue {

@@ -7,7 +7,7 @@ import { byteString, bytesOf } from '../../base/bytes.ts';
 import { matchesGlob, PATTERN_CHARS_MAX } from '../../base/glob.ts';
 import { memoized } from '../../base/memoized.ts';
 import { cacheEncoding } from '../../resp/encoder.ts';
-import { MapReply, NULL_ARRAY, type RespValue, SetReply, SimpleString } from '../../resp/value.ts';
+import { MapReply, mapReply, NULL_ARRAY, type RespValue, SetReply, SimpleString } from '../../resp/value.ts';
 import { isWord, refuse, syntaxError } from '../arguments.ts';
 import { errorReply } from '../error-replies.ts';
 import { ONCE_COMMAND_AT } from '../once/commands.ts';
@@ -33,6 +33,10 @@ function tokens(text: string): string[] {
   return text.split(' ').filter((word) => word !== '');
 }
 
+function flagSet(flags: string): SetReply {
+  return new SetReply(statuses(tokens(flags)));
+}
+
 function statuses(names: readonly string[]): SimpleString[] {
   return names.map((name) => new SimpleString(name));
 }
@@ -44,7 +48,7 @@ function infoOf(command: Command): RespValue {
   return [
     command.fullName,
     spec.arity,
-    new SetReply(statuses(tokens(spec.flags))),
+    flagSet(spec.flags),
     keys?.first ?? 0,
     keys?.last ?? 0,
     keys?.step ?? 0,
@@ -55,19 +59,16 @@ function infoOf(command: Command): RespValue {
   ];
 }
 
-const unknown = new MapReply([
-  ['type', 'unknown'],
-  ['spec', new MapReply([])],
-]);
+const unknown = mapReply({ type: 'unknown', spec: new MapReply([]) });
 
 /** Returns a key spec for keys that only COMMAND GETKEYS can determine. */
 function unknownKeySpec(flags: string, notes: string): RespValue {
-  return new MapReply([
-    ['notes', notes],
-    ['flags', new SetReply(statuses(tokens(flags)))],
-    ['begin_search', unknown],
-    ['find_keys', unknown],
-  ]);
+  return mapReply({
+    notes,
+    flags: flagSet(flags),
+    begin_search: unknown,
+    find_keys: unknown,
+  });
 }
 
 /** Key flags of DURE.WITH and DURE.ONCE, whose keys are those of the wrapped command. */
@@ -75,61 +76,29 @@ const wrappedKeyFlags = 'RW access update variable_flags incomplete';
 
 function keySpecOf({ name, keys }: CommandSpec, flags: ReadonlySet<string>): RespValue[] {
   if (keys !== undefined) return keySpecsOf(keys);
-  return flags.has('movablekeys')
-    ? [
-        unknownKeySpec(
-          wrappedKeyFlags,
-          `the keys of the command after ${name === 'dure.once' ? 'FIRST or RETRY' : 'DO'}`,
-        ),
-      ]
-    : [];
+  const notes = `the keys of the command after ${name === 'dure.once' ? 'FIRST or RETRY' : 'DO'}`;
+  return flags.has('movablekeys') ? [unknownKeySpec(wrappedKeyFlags, notes)] : [];
 }
 
 /** Keys that follow a numkeys argument (EVAL). */
 function keysCounted(step: number): MapReply {
-  return new MapReply([
-    ['type', 'keynum'],
-    [
-      'spec',
-      new MapReply([
-        ['keynumidx', 0],
-        ['firstkey', 1],
-        ['keystep', step],
-      ]),
-    ],
-  ]);
+  return mapReply({ type: 'keynum', spec: mapReply({ keynumidx: 0, firstkey: 1, keystep: step }) });
 }
 
 function keysInRange(last: number, step: number, limit = 0): MapReply {
-  const spec = new MapReply([
-    ['lastkey', last],
-    ['keystep', step],
-    ['limit', limit],
-  ]);
-  return new MapReply([
-    ['type', 'range'],
-    ['spec', spec],
-  ]);
+  const spec = mapReply({ lastkey: last, keystep: step, limit });
+  return mapReply({ type: 'range', spec });
 }
 
 /** Returns the key spec for the first half of the arguments after a keyword (XREAD). */
 function halfSpecOf(flags: string, { word, from }: NonNullable<KeySpec['halfAfter']>): RespValue {
-  const search = new MapReply([
-    ['type', 'keyword'],
-    [
-      'spec',
-      new MapReply([
-        ['keyword', word],
-        ['startfrom', from],
-      ]),
-    ],
-  ]);
+  const search = mapReply({ type: 'keyword', spec: mapReply({ keyword: word, startfrom: from }) });
 
-  return new MapReply([
-    ['flags', new SetReply(statuses(tokens(flags)))],
-    ['begin_search', search],
-    ['find_keys', keysInRange(-1, 1, 2)],
-  ]);
+  return mapReply({
+    flags: flagSet(flags),
+    begin_search: search,
+    find_keys: keysInRange(-1, 1, 2),
+  });
 }
 
 /**
@@ -148,58 +117,43 @@ function keySpecsOf(keys: KeySpec): RespValue[] {
     const word = after?.words[index - 1];
     const begin =
       word === undefined
-        ? new MapReply([['index', isCounted ? countAt : first + index]])
-        : new MapReply([
-            ['keyword', word],
-            ['startfrom', after!.from],
-          ]);
+        ? mapReply({ index: isCounted ? countAt : first + index })
+        : mapReply({ keyword: word, startfrom: after!.from });
     const lastKey = last < 0 && isLast ? last : uses.length > 1 ? 0 : last - first;
-    return new MapReply([
-      ['flags', new SetReply(statuses(tokens(flags)))],
-      [
-        'begin_search',
-        new MapReply([
-          ['type', word === undefined ? 'index' : 'keyword'],
-          ['spec', begin],
-        ]),
-      ],
-      ['find_keys', isCounted ? keysCounted(keys.countedStep ?? 1) : keysInRange(lastKey, step)],
-    ]);
+    return mapReply({
+      flags: flagSet(flags),
+      begin_search: mapReply({ type: word === undefined ? 'index' : 'keyword', spec: begin }),
+      find_keys: isCounted ? keysCounted(keys.countedStep ?? 1) : keysInRange(lastKey, step),
+    });
   });
 }
 
-function docsOf(command: Command): MapReply {
-  const { spec } = command;
-  const pairs: [RespValue, RespValue][] = [
-    ['summary', spec.summary],
-    ['since', spec.since],
-    ['group', spec.family],
-    ['complexity', spec.complexity],
-  ];
+function docsOf({ spec, subcommands }: Command): MapReply {
   const args = parseSyntax(spec.syntax);
-  if (args.length > 0) pairs.push(['arguments', args.map(argumentDocs)]);
-  const subcommands = [...(command.subcommands?.values() ?? [])];
-  if (subcommands.length > 0) {
-    const docs = subcommands.map((sub): [RespValue, RespValue] => [sub.fullName, docsOf(sub)]);
-    pairs.push(['subcommands', new MapReply(docs)]);
-  }
-  return new MapReply(pairs);
+  return mapReply({
+    summary: spec.summary,
+    since: spec.since,
+    group: spec.family,
+    complexity: spec.complexity,
+    arguments: args.length === 0 ? undefined : args.map(argumentDocs),
+    subcommands:
+      subcommands && new MapReply([...subcommands.values()].map((sub) => [sub.fullName, docsOf(sub)])),
+  });
 }
 
 function argumentDocs(argument: Argument): MapReply {
-  const pairs: [RespValue, RespValue][] = [
-    ['name', argument.name],
-    ['type', argument.type],
-  ];
-  if (argument.type === 'key') pairs.push(['key_spec_index', 0]);
-  if (argument.token !== undefined) pairs.push(['token', argument.token]);
   const flags: string[] = [];
   if (argument.optional) flags.push('optional');
   if (argument.multiple) flags.push('multiple');
   if (argument.multipleToken === true) flags.push('multiple_token');
-  if (flags.length > 0) pairs.push(['flags', new SetReply(statuses(flags))]);
-  if (argument.arguments.length > 0) pairs.push(['arguments', argument.arguments.map(argumentDocs)]);
-  return new MapReply(pairs);
+  return mapReply({
+    name: argument.name,
+    type: argument.type,
+    key_spec_index: argument.type === 'key' ? 0 : undefined,
+    token: argument.token,
+    flags: flags.length === 0 ? undefined : new SetReply(statuses(flags)),
+    arguments: argument.arguments.length === 0 ? undefined : argument.arguments.map(argumentDocs),
+  });
 }
 
 /**
@@ -277,10 +231,7 @@ function getkeysandflags(call: Call): void {
   const { command, args } = targetCommandOf(call);
   const uses = command.spec.keys!.flags.split('; ');
   call.reply(
-    keysOf(command, args).map((key, at) => [
-      bytesOf(key),
-      new SetReply(statuses(tokens(at === 0 ? uses[0]! : uses.at(-1)!))),
-    ]),
+    keysOf(command, args).map((key, at) => [bytesOf(key), flagSet(at === 0 ? uses[0]! : uses.at(-1)!)]),
   );
 }
 

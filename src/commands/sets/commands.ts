@@ -87,8 +87,8 @@ function storeHandler(combine: Combine): Handler {
   return writingAny(function* (_, target, ...sets) {
     for (const set of sets) expectKind(set, KIND_SET);
     const members = yield* combine(sets);
-    replaceAll(target!, KIND_SET);
-    yield* forEachInSteps(members, (member) => target!.set(member, BYTES_EMPTY));
+    replaceAll(target, KIND_SET);
+    yield* forEachInSteps(members, (member) => target.set(member, BYTES_EMPTY));
     return members.length;
   });
 }
@@ -165,20 +165,20 @@ function isMember(set: Values, member: Uint8Array): number {
 
 export const SETS_HANDLERS: HandlerTable = {
   sadd: writing(KIND_SET, ({ args }, set) =>
-    countWhere(args.slice(2), (member) => add(set!, byteString(member))),
+    countWhere(args.slice(2), (member) => add(set, byteString(member))),
   ),
   srem: writing(KIND_SET, ({ args }, set) =>
-    countWhere(args.slice(2), (member) => set!.delete(byteString(member))),
+    countWhere(args.slice(2), (member) => set.delete(byteString(member))),
   ),
-  smove: writingAny((call, source, target) => smove(call, source!, target!)),
-  spop: writingAny((call, set) => spop(call, set!)),
+  smove: writingAny(smove),
+  spop: writingAny(spop),
   sismember: readingValues(KIND_SET, ({ args }, set) => isMember(set, args[2]!)),
   smismember: readingValues(KIND_SET, ({ args }, set) =>
     args.slice(2).map((member) => isMember(set, member)),
   ),
   smembers: combineHandler(union),
   scard: readingValues(KIND_SET, (_, set) => set.size),
-  srandmember: readingAny((call, set) => srandmember(call, set!)),
+  srandmember: readingAny(srandmember),
   sinter: combineHandler(intersection),
   sintercard: readingAny((call, ...sets) => sintercard(call, sets)),
   sinterstore: storeHandler(intersection),

@@ -33,14 +33,8 @@ import {
 import { listReply } from '../collections/long-commands.ts';
 import { pairCountOf, pickCounted, pickOne, randomOf } from '../collections/pick-random.ts';
 import { scanHandler } from '../collections/scan-collection.ts';
-import {
-  arityError,
-  ERROR_KEY_COUNT,
-  ERROR_NOT_FLOAT,
-  ERROR_NOT_POSITIVE,
-  ERROR_POP_COUNT,
-  errorReply,
-} from '../error-replies.ts';
+import { arityError, ERROR_NOT_FLOAT, ERROR_NOT_POSITIVE, errorReply } from '../error-replies.ts';
+import { mpopOf } from '../lists/commands.ts';
 import { replaceAll } from '../sets/commands.ts';
 import type { Call, Handler, HandlerTable } from '../table/command.ts';
 import { type RangeBy, rangeOf, rangeQueryOf } from './ranges.ts';
@@ -137,8 +131,8 @@ export function addMembers(set: Collection, { flags, members }: AddRequest): Ste
 function addHandler(isIncrement: boolean): Handler {
   return writingAny((call, set) => {
     const addition = additionOf(call.args, isIncrement);
-    expectWritable(set!, KIND_SORTED_SET);
-    return addMembers(set!, addition);
+    expectWritable(set, KIND_SORTED_SET);
+    return addMembers(set, addition);
   });
 }
 
@@ -146,8 +140,8 @@ function addHandler(isIncrement: boolean): Handler {
 function rangeHandler(by?: RangeBy, isReverse = false): Handler {
   return readingAny(function* (call, set) {
     const { run, withScores } = rangeQueryOf(call.args, 2, false, by, isReverse);
-    expectKind(set!, KIND_SORTED_SET);
-    return yield* replyOfScored(call, yield* run(set!), withScores);
+    expectKind(set, KIND_SORTED_SET);
+    return yield* replyOfScored(call, yield* run(set), withScores);
   });
 }
 
@@ -167,8 +161,8 @@ function* zrangestore({ args }: Call, target: Collection, source: Collection): S
 function countHandler(by: RangeBy): Handler {
   return readingAny(({ args }, set) => {
     const range = rangeOf(by, args[2]!, args[3]!);
-    expectKind(set!, KIND_SORTED_SET);
-    const span = range(set!);
+    expectKind(set, KIND_SORTED_SET);
+    const span = range(set);
     return isSteps(span) ? thenInSteps(span, ({ count }) => count) : span.count;
   });
 }
@@ -176,10 +170,10 @@ function countHandler(by: RangeBy): Handler {
 function removeRangeHandler(by: RangeBy): Handler {
   return writingAny(function* ({ args }, set) {
     const range = rangeOf(by, args[2]!, args[3]!);
-    expectKind(set!, KIND_SORTED_SET);
-    const span = yield* stepsOf(range(set!));
-    if (span.count < set!.size) return yield* removeAll(set!, yield* span.slice());
-    yield* set!.deleteVisible();
+    expectKind(set, KIND_SORTED_SET);
+    const span = yield* stepsOf(range(set));
+    if (span.count < set.size) return yield* removeAll(set, yield* span.slice());
+    yield* set.deleteVisible();
     return span.count;
   });
 }
@@ -195,11 +189,11 @@ function rankHandler(isReverse: boolean): Handler {
     if (args.length > 4) refuse(arityError(command));
     const withScore = args.length === 4;
     if (withScore && !isWord(args[3]!, 'WITHSCORE')) syntaxError();
-    expectKind(set!, KIND_SORTED_SET);
-    const entry = set!.entryOf(byteString(args[2]!));
+    expectKind(set, KIND_SORTED_SET);
+    const entry = set.entryOf(byteString(args[2]!));
     if (entry === undefined) return withScore ? NULL_ARRAY : null;
-    const index = set!.scoreRankOf(entry);
-    const rank = isReverse ? set!.size - 1 - index : index;
+    const index = set.scoreRankOf(entry);
+    const rank = isReverse ? set.size - 1 - index : index;
     return withScore ? [rank, new DoubleReply(scoreOfEntry(entry))] : rank;
   });
 }
@@ -218,48 +212,27 @@ function popHandler(isMax: boolean): Handler {
     const { args } = call;
     if (args.length > 3) syntaxError();
     const count = args.length === 3 ? integerFrom(0, args[2]!, ERROR_NOT_POSITIVE) : undefined;
-    expectKind(set!, KIND_SORTED_SET);
-    const popped = yield* popMembers(set!, isMax, count ?? 1);
+    expectKind(set, KIND_SORTED_SET);
+    const popped = yield* popMembers(set, isMax, count ?? 1);
     return count === undefined ? popped.flatMap(pairOf) : yield* replyOfScored(call, popped, true);
   });
 }
 
-/** The parsed arguments of ZMPOP, and of BZMPOP after its timeout. */
-export interface PopQuery {
-  readonly isMax: boolean;
-  readonly count: number;
-}
-
-/** @param at the index of `numkeys` */
-export function popQueryOf(args: readonly Uint8Array[], at: number): PopQuery {
-  const keyCount = integerFrom(1, args[at]!, ERROR_KEY_COUNT);
-  const where = args[at + keyCount + 1];
-  if (where === undefined) syntaxError();
-  const isMax = isWord(where, 'MAX');
-  if (!isMax && !isWord(where, 'MIN')) syntaxError();
-  const rest = args.slice(at + keyCount + 2);
-  if (rest.length === 0) return { isMax, count: 1 };
-  if (rest.length === 1 || !isWord(rest[0]!, 'COUNT')) syntaxError();
-  const count = integerFrom(1, rest[1]!, ERROR_POP_COUNT);
-  if (rest.length > 2) syntaxError();
-  return { isMax, count };
+export function scoreSideOf(word: Uint8Array): 'min' | 'max' {
+  if (isWord(word, 'MIN')) return 'min';
+  return isWord(word, 'MAX') ? 'max' : syntaxError();
 }
 
 /** Pops from the first non-empty key. Returns that key and the popped members, or a null array. */
-function* popFirst(
-  keys: readonly Uint8Array[],
-  sets: readonly Collection[],
-  { isMax, count }: PopQuery,
-): Steps<RespValue> {
+function* popFirst({ args }: Call, ...sets: readonly Collection[]): Steps<RespValue> {
+  const { side, count } = mpopOf(args, 1, scoreSideOf);
   const at = sets.findIndex(({ kind }) => kind !== 0);
   if (at < 0) return NULL_ARRAY;
   expectKind(sets[at]!, KIND_SORTED_SET);
-  return [keys[at]!, yield* listReply(yield* popMembers(sets[at]!, isMax, count), pairOf)];
+  return [args[at + 2]!, yield* listReply(yield* popMembers(sets[at]!, side === 'max', count), pairOf)];
 }
 
-export const popFirstMembers: Handler = writingAny(({ args }, ...sets) =>
-  popFirst(args.slice(2), sets, popQueryOf(args, 1)),
-);
+export const popFirstMembers: Handler = writingAny(popFirst);
 
 function* zrandmember(call: Call, set: Collection): Steps<RespValue> {
   const { args } = call;
@@ -283,7 +256,7 @@ export const SORTED_SETS_HANDLERS: HandlerTable = {
   zadd: addHandler(false),
   zincrby: addHandler(true),
   zrem: writing(KIND_SORTED_SET, ({ args }, set) =>
-    countWhere(args.slice(2), (member) => set!.delete(byteString(member))),
+    countWhere(args.slice(2), (member) => set.delete(byteString(member))),
   ),
   zscore: readingValues(KIND_SORTED_SET, (call, set) => scoreReply(set, call.text(2))),
   zmscore: readingValues(KIND_SORTED_SET, ({ args }, set) =>
@@ -298,7 +271,7 @@ export const SORTED_SETS_HANDLERS: HandlerTable = {
   zrevrangebyscore: rangeHandler('score', true),
   zrangebylex: rangeHandler('member'),
   zrevrangebylex: rangeHandler('member', true),
-  zrangestore: writingAny((call, target, source) => zrangestore(call, target!, source!)),
+  zrangestore: writingAny(zrangestore),
   zrank: rankHandler(false),
   zrevrank: rankHandler(true),
   zremrangebyrank: removeRangeHandler('rank'),
@@ -306,6 +279,6 @@ export const SORTED_SETS_HANDLERS: HandlerTable = {
   zremrangebylex: removeRangeHandler('member'),
   zpopmin: popHandler(false),
   zpopmax: popHandler(true),
-  zrandmember: readingAny((call, set) => zrandmember(call, set!)),
+  zrandmember: readingAny(zrandmember),
   zscan: scanHandler(KIND_SORTED_SET, (value) => bytesOf(formatDouble(scoreOfValue(value))), 'NOSCORES'),
 };

@@ -158,7 +158,7 @@ function combineHandler(combine: Combine): Handler {
 function storeHandler(combine: Combine): Handler {
   return writingAny(function* (call, target, ...sets) {
     const { list } = yield* combineSets(call, 2, sets, combine);
-    return yield* storeScored(target!, list);
+    return yield* storeScored(target, list);
   });
 }
 

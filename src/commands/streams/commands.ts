@@ -420,14 +420,14 @@ function* xread(call: Call, all: readonly Collection[]): Steps<RespValue> {
 export const READ: Handler = readingAny((call, ...all) => xread(call, all));
 
 export const STREAMS_HANDLERS: HandlerTable = {
-  xadd: writingAny((call, values) => xadd(call, values!)),
-  xdel: writing(KIND_STREAM, (call, values) => xdel(call, new Stream(values!))),
-  xlen: reading(KIND_STREAM, (_, values) => new Stream(values!).length),
-  xrange: readingAny((call, values) => xrange(call, values!, false)),
-  xrevrange: readingAny((call, values) => xrange(call, values!, true)),
-  xsetid: writingAny((call, values) => xsetid(call, values!)),
+  xadd: writingAny(xadd),
+  xdel: writing(KIND_STREAM, (call, values) => xdel(call, new Stream(values))),
+  xlen: reading(KIND_STREAM, (_, values) => new Stream(values).length),
+  xrange: readingAny((call, values) => xrange(call, values, false)),
+  xrevrange: readingAny((call, values) => xrange(call, values, true)),
+  xsetid: writingAny(xsetid),
   xtrim: writingAny(({ args }, values) => {
     const { trim } = addOptionsOf(args, false);
-    return trimStream(streamToWrite(values!), trim!);
+    return trimStream(streamToWrite(values), trim!);
   }),
 };

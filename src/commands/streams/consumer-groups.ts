@@ -7,7 +7,7 @@
 
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
 import { forEachInSteps, STEP_ITEMS, type Steps, type Stepwise } from '../../base/steps.ts';
-import { ErrorReply, MapReply, NULL_ARRAY, OK, type RespValue } from '../../resp/value.ts';
+import { ErrorReply, mapReply, NULL_ARRAY, OK, type RespValue } from '../../resp/value.ts';
 import type { Collection } from '../../rows/collection.ts';
 import { KIND_STREAM } from '../../rows/names.ts';
 import {
@@ -134,7 +134,7 @@ function groupOf(call: Call, stream: Stream): ByteString {
 /** Returns the handler of an XGROUP subcommand on an existing consumer group. */
 function groupHandler(run: (call: Call, stream: Stream, group: ByteString) => Stepwise<RespValue>) {
   return writing(KIND_STREAM, (call, values) => {
-    const stream = new Stream(values!);
+    const stream = new Stream(values);
     return run(call, stream, groupOf(call, stream));
   });
 }
@@ -416,30 +416,21 @@ function claimOptionsOf(args: readonly Uint8Array[], from: number, wall: number)
     isForced: false,
     isJustId: false,
   };
+  const integerOfOption = (name: string, value: Uint8Array): number =>
+    clampedIntegerOf(value, errorReply(`ERR Invalid ${name} option argument for XCLAIM`));
   for (let at = from; at < args.length; at++) {
     const arg = args[at]!;
-    const value = args[at + 1];
+    const hasValue = at + 1 < args.length;
     if (isWord(arg, 'FORCE')) options.isForced = true;
     else if (isWord(arg, 'JUSTID')) options.isJustId = true;
-    else if (isWord(arg, 'IDLE') && value !== undefined) {
-      options.deliveredAt =
-        wall - clampedIntegerOf(value, errorReply('ERR Invalid IDLE option argument for XCLAIM'));
-      at++;
-    } else if (isWord(arg, 'TIME') && value !== undefined) {
-      options.deliveredAt = clampedIntegerOf(
-        value,
-        errorReply('ERR Invalid TIME option argument for XCLAIM'),
-      );
-      at++;
-    } else if (isWord(arg, 'RETRYCOUNT') && value !== undefined) {
-      const error = errorReply('ERR Invalid RETRYCOUNT option argument for XCLAIM');
-      const deliveries = clampedIntegerOf(value, error);
+    else if (isWord(arg, 'IDLE') && hasValue)
+      options.deliveredAt = wall - integerOfOption('IDLE', args[++at]!);
+    else if (isWord(arg, 'TIME') && hasValue) options.deliveredAt = integerOfOption('TIME', args[++at]!);
+    else if (isWord(arg, 'RETRYCOUNT') && hasValue) {
+      const deliveries = integerOfOption('RETRYCOUNT', args[++at]!);
       options.deliveries = deliveries < 0 ? undefined : deliveries;
-      at++;
-    } else if (isWord(arg, 'LASTID') && value !== undefined) {
-      options.lastId = strictIdOf(value);
-      at++;
-    } else refuse(ErrorReply.ofLine(`ERR Unrecognized XCLAIM option '${byteString(arg)}'`));
+    } else if (isWord(arg, 'LASTID') && hasValue) options.lastId = strictIdOf(args[++at]!);
+    else refuse(ErrorReply.ofLine(`ERR Unrecognized XCLAIM option '${byteString(arg)}'`));
   }
   // A negative or future delivery time becomes the current time.
   if (options.deliveredAt < 0 || options.deliveredAt > wall) options.deliveredAt = wall;
@@ -550,32 +541,32 @@ function* infoStream(call: Call, stream: Stream): Steps<RespValue> {
   const count = given > 0 ? given : given === 0 ? Number.POSITIVE_INFINITY : fullDefault;
   const { lastId, maxDeletedId, entriesAdded } = stream.metadata;
   const { length, firstId } = stream;
-  const common: [RespValue, RespValue][] = [
-    ['length', length],
+  const common = {
+    length,
     // Placeholders: Redis stores entries in a radix tree of blocks, and Dure does not.
-    ['radix-tree-keys', length === 0 ? 0 : 1],
-    ['radix-tree-nodes', 2],
-    ['last-generated-id', idReply(lastId)],
-    ['max-deleted-entry-id', idReply(maxDeletedId)],
-    ['entries-added', entriesAdded],
-    ['recorded-first-entry-id', idReply(firstId)],
-  ];
+    'radix-tree-keys': length === 0 ? 0 : 1,
+    'radix-tree-nodes': 2,
+    'last-generated-id': idReply(lastId),
+    'max-deleted-entry-id': idReply(maxDeletedId),
+    'entries-added': entriesAdded,
+    'recorded-first-entry-id': idReply(firstId),
+  };
   const end = (isReverse: boolean): RespValue => {
     const [entry] = stream.range(ID_MIN, ID_MAX, 1, isReverse);
     return entry === undefined ? null : entryReply(stream, entry);
   };
   if (!isFull) {
-    const ends: [RespValue, RespValue][] = [
-      ['groups', stream.groups().length],
-      ['first-entry', end(false)],
-      ['last-entry', end(true)],
-    ];
-    return new MapReply([...common, ...ends]);
+    return mapReply({
+      ...common,
+      groups: stream.groups().length,
+      'first-entry': end(false),
+      'last-entry': end(true),
+    });
   }
   const entries = yield* entriesReply(stream, yield* stream.namesOf(ID_MIN, ID_MAX, count));
   const groups: RespValue[] = [];
   for (const name of stream.groups()) groups.push(yield* fullGroup(stream, name, count));
-  return new MapReply([...common, ['entries', entries], ['groups', groups]]);
+  return mapReply({ ...common, entries, groups });
 }
 
 function* fullGroup(stream: Stream, name: ByteString, count: number): Steps<RespValue> {
@@ -592,13 +583,13 @@ function* fullGroup(stream: Stream, name: ByteString, count: number): Steps<Resp
       deliveries,
     ]);
     consumers.push(
-      new MapReply([
-        ['name', bytesOf(consumer)],
-        ['seen-time', seenAt],
-        ['active-time', activeAt === 0 ? -1 : activeAt],
-        ['pel-count', counts.get(consumer) ?? 0],
-        ['pending', pending],
-      ]),
+      mapReply({
+        name: bytesOf(consumer),
+        'seen-time': seenAt,
+        'active-time': activeAt === 0 ? -1 : activeAt,
+        'pel-count': counts.get(consumer) ?? 0,
+        pending,
+      }),
     );
   }
   const shown = yield* firstOf(stream.pendingFrom(name, ID_MIN), ID_MAX, count);
@@ -608,29 +599,29 @@ function* fullGroup(stream: Stream, name: ByteString, count: number): Steps<Resp
     deliveredAt,
     deliveries,
   ]);
-  return new MapReply([
-    ['name', bytesOf(name)],
-    ['last-delivered-id', idReply(group.lastId)],
-    ['entries-read', group.entriesRead === READ_UNKNOWN ? null : group.entriesRead],
-    ['lag', lagOf(stream, group)],
-    ['pel-count', stream.pendingCount(name)],
-    ['pending', pending],
-    ['consumers', consumers],
-  ]);
+  return mapReply({
+    name: bytesOf(name),
+    'last-delivered-id': idReply(group.lastId),
+    'entries-read': group.entriesRead === READ_UNKNOWN ? null : group.entriesRead,
+    lag: lagOf(stream, group),
+    'pel-count': stream.pendingCount(name),
+    pending,
+    consumers,
+  });
 }
 
 function infoGroups(_: Call, stream: Stream): RespValue {
   if (!stream.exists) refuse(ERROR_NO_KEY);
   return stream.groups().map((name) => {
     const group = stream.group(name)!;
-    return new MapReply([
-      ['name', bytesOf(name)],
-      ['consumers', stream.consumerCount(name)],
-      ['pending', stream.pendingCount(name)],
-      ['last-delivered-id', idReply(group.lastId)],
-      ['entries-read', group.entriesRead === READ_UNKNOWN ? null : group.entriesRead],
-      ['lag', lagOf(stream, group)],
-    ]);
+    return mapReply({
+      name: bytesOf(name),
+      consumers: stream.consumerCount(name),
+      pending: stream.pendingCount(name),
+      'last-delivered-id': idReply(group.lastId),
+      'entries-read': group.entriesRead === READ_UNKNOWN ? null : group.entriesRead,
+      lag: lagOf(stream, group),
+    });
   });
 }
 
@@ -641,19 +632,19 @@ function* infoConsumers({ args, data }: Call, stream: Stream): Steps<RespValue> 
   const counts = (yield* pendingIndexOf(stream, group)).countsByConsumer();
   return stream.consumers(group).map((name) => {
     const { seenAt, activeAt } = stream.consumer(group, name)!;
-    return new MapReply([
-      ['name', bytesOf(name)],
-      ['pending', counts.get(name) ?? 0],
-      ['idle', Math.max(0, data.wall() - seenAt)],
-      ['inactive', activeAt === 0 ? -1 : Math.max(0, data.wall() - activeAt)],
-    ]);
+    return mapReply({
+      name: bytesOf(name),
+      pending: counts.get(name) ?? 0,
+      idle: Math.max(0, data.wall() - seenAt),
+      inactive: activeAt === 0 ? -1 : Math.max(0, data.wall() - activeAt),
+    });
   });
 }
 
 const writeHandler = (run: (call: Call, stream: Stream) => Stepwise<RespValue>) =>
-  writing(KIND_STREAM, (call, values) => run(call, new Stream(values!)));
+  writing(KIND_STREAM, (call, values) => run(call, new Stream(values)));
 const readHandler = (run: (call: Call, stream: Stream) => Stepwise<RespValue>) =>
-  reading(KIND_STREAM, (call, values) => run(call, new Stream(values!)));
+  reading(KIND_STREAM, (call, values) => run(call, new Stream(values)));
 
 /** Consumers record their deliveries, and must be able to drain a stream that has filled the node. */
 function consuming(handler: Handler): Handler {
@@ -667,12 +658,12 @@ function consuming(handler: Handler): Handler {
 export const READ_GROUP: Handler = consuming(writingAny((call, ...all) => xreadgroup(call, all)));
 
 export const STREAM_GROUPS_HANDLERS: HandlerTable = {
-  'xgroup|create': writingAny((call, values) => create(call, values!)),
-  'xgroup|setid': writingAny((call, values) => setid(call, values!)),
+  'xgroup|create': writingAny(create),
+  'xgroup|setid': writingAny(setid),
   'xgroup|createconsumer': groupHandler(createConsumer),
   'xgroup|delconsumer': groupHandler(removeConsumer),
   'xgroup|destroy': writing(KIND_STREAM, function* (call, values) {
-    const stream = new Stream(values!);
+    const stream = new Stream(values);
     if (!stream.exists) refuse(errorNoStream);
     if (stream.group(call.text(3)) === undefined) return 0;
     yield* stream.removeGroup(call.text(3));
@@ -680,8 +671,8 @@ export const STREAM_GROUPS_HANDLERS: HandlerTable = {
   }),
   xack: writeHandler(xack),
   xclaim: consuming(writeHandler(xclaim)),
-  xautoclaim: consuming(writingAny((call, values) => xautoclaim(call, values!))),
-  xpending: readingAny((call, values) => xpending(call, values!)),
+  xautoclaim: consuming(writingAny(xautoclaim)),
+  xpending: readingAny(xpending),
   'xinfo|stream': readHandler(infoStream),
   'xinfo|groups': readHandler(infoGroups),
   'xinfo|consumers': readHandler(infoConsumers),

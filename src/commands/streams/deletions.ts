@@ -63,6 +63,6 @@ function deleteEntries(call: Call, stream: Stream, group: string | undefined): R
 }
 
 export const STREAM_DELETIONS_HANDLERS: HandlerTable = {
-  xdelex: writing(KIND_STREAM, (call, values) => deleteEntries(call, new Stream(values!), undefined)),
-  xackdel: writing(KIND_STREAM, (call, values) => deleteEntries(call, new Stream(values!), call.text(2))),
+  xdelex: writing(KIND_STREAM, (call, values) => deleteEntries(call, new Stream(values), undefined)),
+  xackdel: writing(KIND_STREAM, (call, values) => deleteEntries(call, new Stream(values), call.text(2))),
 };

@@ -187,10 +187,7 @@ function mget(call: Call): void {
     call.keys,
     (key, _, done) => call.data.read(key, call.requestOptions, done),
     (rows) => {
-      for (const row of rows) {
-        if (row === undefined) statistics.keyspaceMisses++;
-        else statistics.keyspaceHits++;
-      }
+      for (const row of rows) statistics.countLookup(row !== undefined);
       call.reply(
         rows.map((row) => (row === undefined || rowKind(row) !== KIND_STRING ? null : rowValue(row))),
       );

@@ -3,7 +3,7 @@
  */
 
 import { BYTES_EMPTY } from '../../base/bytes.ts';
-import { MapReply, type RespValue } from '../../resp/value.ts';
+import { mapReply, type RespValue } from '../../resp/value.ts';
 import { KIND_STRING, type Row, rowKind, rowValue } from '../../rows/row.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from '../arguments.ts';
 import { errorReply, replyOrRefusal } from '../error-replies.ts';
@@ -95,10 +95,7 @@ function replyOf(a: Uint8Array, b: Uint8Array, options: Options): RespValue {
         ...(options.hasLengths ? [length] : []),
       ],
     );
-  return new MapReply([
-    ['matches', shown],
-    ['len', total],
-  ]);
+  return mapReply({ matches: shown, len: total });
 }
 
 function lcs(call: Call): void {
