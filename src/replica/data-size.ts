@@ -142,11 +142,11 @@ export class DataSize {
   }
 
   /** Call it just before a write batch is written, while no other is in flight. */
-  beforeBatch(batch: readonly StorageWrite[]): void {
+  beforeWriteBatch(writes: readonly StorageWrite[]): void {
     if (this.#cursor === undefined) return;
     // A row may be deleted and written again in one write batch.
     const latest = new Map<RowKey, Row | undefined>();
-    for (const { key, value } of batch) latest.set(key, value);
+    for (const { key, value } of writes) latest.set(key, value);
     for (const [key, value] of latest) this.beforeWrite(key, value);
   }
 

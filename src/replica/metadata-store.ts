@@ -12,12 +12,12 @@ import type { Storage } from '../ports/storage.ts';
 import type { StoredWaiter, WriteBatch } from './write-batch.ts';
 
 /** The parts of the replica that the metadata store uses. */
-export interface BatchHolder {
+export interface WriteBatchHolder {
   readonly storage: Storage;
   /** Returns the open write batch. */
   writeBatch(): WriteBatch;
   /** Returns the write batch that storage has not acknowledged yet, if any. */
-  inFlightBatch(): WriteBatch | undefined;
+  inFlightWriteBatch(): WriteBatch | undefined;
   /** Returns the reason why writes are currently rejected, if any. */
   rejection(slot: number | undefined): CodedError | undefined;
   waitFor(writeBatch: WriteBatch, waiter: StoredWaiter | undefined): void;
@@ -25,11 +25,11 @@ export interface BatchHolder {
 }
 
 export class MetadataStore {
-  readonly #holder: BatchHolder;
+  readonly #holder: WriteBatchHolder;
   /** Called with the metadata changes of a write batch that failed. */
   onLost: ((lost: ReadonlyMap<ByteString, Uint8Array | undefined>) => void) | undefined = undefined;
 
-  constructor(holder: BatchHolder) {
+  constructor(holder: WriteBatchHolder) {
     this.#holder = holder;
   }
 
@@ -38,32 +38,35 @@ export class MetadataStore {
    * @throws CodedError if storage has failed or the record is damaged
    */
   get(key: ByteString): Uint8Array | undefined {
-    const writeBatch = this.#batchOf(key);
+    const writeBatch = this.#writeBatchOf(key);
     return writeBatch === undefined ? this.#holder.storage.get(key) : writeBatch.metadata!.get(key);
   }
 
   /** Returns true if a blind write of the key, such as a row deletion, is not durable yet. */
   hasPendingBlindWrite(key: ByteString): boolean {
-    return hasBlindWrite(key, this.#holder.writeBatch()) || hasBlindWrite(key, this.#holder.inFlightBatch());
+    return (
+      hasBlindWrite(key, this.#holder.writeBatch()) || hasBlindWrite(key, this.#holder.inFlightWriteBatch())
+    );
   }
 
   /** True if all changes made through `put` are durable. */
   get areDurable(): boolean {
     return (
-      this.#holder.writeBatch().metadata === undefined && this.#holder.inFlightBatch()?.metadata === undefined
+      this.#holder.writeBatch().metadata === undefined &&
+      this.#holder.inFlightWriteBatch()?.metadata === undefined
     );
   }
 
   /** Returns true if the open write batch changes the record. */
-  isInOpenBatch(key: ByteString): boolean {
+  isInOpenWriteBatch(key: ByteString): boolean {
     return this.#holder.writeBatch().metadata?.has(key) === true;
   }
 
   /** Returns the keys whose changes are not durable yet. */
   pendingKeys(): ByteString[] {
     const open = this.#holder.writeBatch().metadata?.keys() ?? [];
-    const inFlightBatch = this.#holder.inFlightBatch()?.metadata?.keys() ?? [];
-    return [...open, ...inFlightBatch];
+    const inFlightWriteBatch = this.#holder.inFlightWriteBatch()?.metadata?.keys() ?? [];
+    return [...open, ...inFlightWriteBatch];
   }
 
   /**
@@ -113,7 +116,7 @@ export class MetadataStore {
 
   /** Notifies `waiter` once the value that `get` returns is durable, synchronously if it already is. */
   whenDurable(key: ByteString, waiter: StoredWaiter): void {
-    const writeBatch = this.#batchOf(key);
+    const writeBatch = this.#writeBatchOf(key);
     if (writeBatch === undefined) waiter.stored(undefined);
     else this.#holder.waitFor(writeBatch, waiter);
   }
@@ -123,11 +126,11 @@ export class MetadataStore {
     if (writeBatch.metadata !== undefined) this.onLost?.(writeBatch.metadata);
   }
 
-  #batchOf(key: ByteString): WriteBatch | undefined {
+  #writeBatchOf(key: ByteString): WriteBatch | undefined {
     const writeBatch = this.#holder.writeBatch();
     if (writeBatch.metadata?.has(key)) return writeBatch;
-    const inFlightBatch = this.#holder.inFlightBatch();
-    return inFlightBatch?.metadata?.has(key) ? inFlightBatch : undefined;
+    const inFlightWriteBatch = this.#holder.inFlightWriteBatch();
+    return inFlightWriteBatch?.metadata?.has(key) ? inFlightWriteBatch : undefined;
   }
 }
 

@@ -47,7 +47,8 @@ export class RowCleaner {
       // Do not delete on the basis of a flush mark that is not durable yet.
       const isFlushed = this.#pipeline.isFlushDurable && this.#reader.isFlushed(key, value);
       const dead = isFlushed || this.#horizons.isPast(rowKeySlot(key), value);
-      if ((!dead && !isExpired(value, expiredBefore)) || this.#pipeline.batchOf(key) !== undefined) continue;
+      if ((!dead && !isExpired(value, expiredBefore)) || this.#pipeline.writeBatchOf(key) !== undefined)
+        continue;
       const current = peekStored(this.#storage, key);
       if (current === undefined || !isRowIntact(key, current) || compareRowTimestamps(current, value) !== 0)
         continue;
@@ -72,7 +73,7 @@ export class RowCleaner {
   ): number {
     let dropped = 0;
     for (const { key, timestamp } of entries) {
-      if (this.#pipeline.batchOf(key) !== undefined) continue;
+      if (this.#pipeline.writeBatchOf(key) !== undefined) continue;
       const current = peekStored(this.#storage, key);
       if (
         current === undefined ||

@@ -97,7 +97,7 @@ export class RowMerger {
     if (this.#reader.isFlushed(rowKey, row)) {
       // The row predates a flush, so the flush mark supersedes it.
       if (pipeline.isFlushDurable) waiter?.stored(undefined);
-      else pipeline.waitFor(pipeline.batchOfFlush(), waiter);
+      else pipeline.waitFor(pipeline.writeBatchOfFlush(), waiter);
       return;
     }
     const slot = rowKeySlot(rowKey);
@@ -133,7 +133,7 @@ export class RowMerger {
     const pipeline = this.#pipeline;
     // The row may replace its base as it is, unless it has flushed siblings that a merge would remove.
     const mayOverwrite = base !== undefined && withoutFlushed(rowKey, row, this.#flushes.of(rowKey)) === row;
-    const known = pipeline.batchOf(rowKey) === undefined ? pipeline.lookups.get(rowKey) : undefined;
+    const known = pipeline.writeBatchOf(rowKey) === undefined ? pipeline.lookups.get(rowKey) : undefined;
     if (mayOverwrite && this.#holdsBase(rowKey, base, known)) {
       this.#stageIfAdmitted(rowKey, row, row, waiter, rules);
       return;
@@ -200,7 +200,7 @@ export class RowMerger {
   ): void {
     if (merged === old) {
       // The local row subsumes the incoming one. It may not be durable yet, so the waiter shares the result of its write batch.
-      const writeBatch = this.#pipeline.batchOf(rowKey);
+      const writeBatch = this.#pipeline.writeBatchOf(rowKey);
       if (writeBatch === undefined) waiter?.stored(undefined);
       else this.#pipeline.waitFor(writeBatch, waiter);
     } else if (old !== undefined && compareRowTimestamps(old, merged) === 0) {
@@ -293,7 +293,7 @@ export class RowMerger {
     if (
       this.#pipeline.failure !== undefined ||
       this.#pipeline.isFull ||
-      this.#pipeline.batchOf(rowKey) !== undefined
+      this.#pipeline.writeBatchOf(rowKey) !== undefined
     )
       return false;
     const damaged = damagedStored(this.#options.storage, rowKey);

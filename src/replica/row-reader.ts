@@ -88,7 +88,7 @@ export class RowReader {
     if (
       timestampTime(timestamp) === 0 ||
       this.#pipeline.failure !== undefined ||
-      this.#pipeline.batchOf(rowKey) !== undefined
+      this.#pipeline.writeBatchOf(rowKey) !== undefined
     )
       return false;
     const header = peekHeader(this.#options.storage, rowKey);

@@ -11,8 +11,8 @@ import type { StorageWrite, ValueSource } from '../ports/storage.ts';
  * Backpressure limits, so that stalled storage cannot make a write batch grow without bound. Further rows are
  * rejected.
  */
-const batchBytesMax = 64 * 1024 * 1024;
-const batchWaitersMax = 200_000;
+const bytesMax = 64 * 1024 * 1024;
+const waitersMax = 200_000;
 
 /** Notified when a write is durable or has failed. */
 export interface StoredWaiter {
@@ -45,7 +45,7 @@ export interface WriteBatch {
   failure: CodedError | undefined;
 }
 
-export function emptyBatch(): WriteBatch {
+export function emptyWriteBatch(): WriteBatch {
   return {
     rows: new Map(),
     metadata: undefined,
@@ -66,15 +66,15 @@ export function putRow(writeBatch: WriteBatch, key: ByteString, value: Uint8Arra
 }
 
 /** Returns true if the write batch has no changes and no waiters. */
-export function isBatchEmpty(writeBatch: WriteBatch): boolean {
+export function isWriteBatchEmpty(writeBatch: WriteBatch): boolean {
   const { waiters, rows, blindWrites, metadata } = writeBatch;
   return waiters.length === 0 && rows.size === 0 && blindWrites.length === 0 && metadata === undefined;
 }
 
 /** Returns true if the open write batch has reached its limits. Waiters of the write batch in flight count too. */
-export function isBatchFull(filling: WriteBatch, inFlight: WriteBatch | undefined): boolean {
+export function isWriteBatchFull(filling: WriteBatch, inFlight: WriteBatch | undefined): boolean {
   const waiters = filling.waiters.length + (inFlight?.waiters.length ?? 0);
-  return filling.bytes > batchBytesMax || waiters > batchWaitersMax;
+  return filling.bytes > bytesMax || waiters > waitersMax;
 }
 
 /**
@@ -82,11 +82,11 @@ export function isBatchFull(filling: WriteBatch, inFlight: WriteBatch | undefine
  * survives its cleanup.
  */
 export function toStorageWrites(writeBatch: WriteBatch): StorageWrite[] {
-  const batch: StorageWrite[] = writeBatch.blindWrites;
+  const writes: StorageWrite[] = writeBatch.blindWrites;
   if (writeBatch.metadata !== undefined)
-    for (const [key, value] of writeBatch.metadata) batch.push({ key, value });
-  for (const addWrites of writeBatch.journals) addWrites(batch);
+    for (const [key, value] of writeBatch.metadata) writes.push({ key, value });
+  for (const addWrites of writeBatch.journals) addWrites(writes);
   // The rows follow the journals, because an entry's record in this write batch may be their source.
-  for (const write of writeBatch.rows.values()) batch.push(write);
-  return batch;
+  for (const write of writeBatch.rows.values()) writes.push(write);
+  return writes;
 }

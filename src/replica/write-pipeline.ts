@@ -21,7 +21,13 @@ import type { ReplicaOptions } from './replica-options.ts';
 import { SlotAdmission } from './slot-admission.ts';
 import { SlotChanges } from './slot-changes.ts';
 import type { StoredWaiter, WriteBatch } from './write-batch.ts';
-import { emptyBatch, isBatchEmpty, isBatchFull, putRow, toStorageWrites } from './write-batch.ts';
+import {
+  emptyWriteBatch,
+  isWriteBatchEmpty,
+  isWriteBatchFull,
+  putRow,
+  toStorageWrites,
+} from './write-batch.ts';
 import { WriteTime } from './write-time.ts';
 
 /**
@@ -47,7 +53,7 @@ export class WritePipeline {
   readonly holds: Set<object> = new Set();
   readonly #options: ReplicaOptions;
   readonly #admission: SlotAdmission = new SlotAdmission();
-  #open: WriteBatch = emptyBatch();
+  #open: WriteBatch = emptyWriteBatch();
   #inFlight: WriteBatch | undefined = undefined;
   #flushState: FlushState = 'durable';
   #failure: CodedError | undefined = undefined;
@@ -61,7 +67,7 @@ export class WritePipeline {
     this.metadata = new MetadataStore({
       storage: options.storage,
       writeBatch: () => this.#open,
-      inFlightBatch: () => this.#inFlight,
+      inFlightWriteBatch: () => this.#inFlight,
       rejection: (slot) => this.#failure ?? (this.admits(slot) ? undefined : fullError()),
       waitFor: (writeBatch, waiter) => this.waitFor(writeBatch, waiter),
       wake: () => this.schedule(),
@@ -87,7 +93,7 @@ export class WritePipeline {
   }
 
   /** Returns the write batch with the latest version of the row, unless that version is in storage. */
-  batchOf(rowKey: RowKey): WriteBatch | undefined {
+  writeBatchOf(rowKey: RowKey): WriteBatch | undefined {
     if (this.#open.rows.size > 0 && this.#open.rows.has(rowKey)) return this.#open;
     return this.#inFlight?.rows.has(rowKey) ? this.#inFlight : undefined;
   }
@@ -103,7 +109,7 @@ export class WritePipeline {
 
   /** True if storage has fallen so far behind that the write batches are at their limit. */
   get isFull(): boolean {
-    return isBatchFull(this.#open, this.#inFlight);
+    return isWriteBatchFull(this.#open, this.#inFlight);
   }
 
   /** Applies backpressure to a change. @param slot its slot, if it may belong to a transaction */
@@ -138,7 +144,7 @@ export class WritePipeline {
 
   /** Calls `proceed` once the changes made so far are in storage, or have failed; synchronously if there are none. */
   afterWrites(proceed: (error?: CodedError) => void): void {
-    const last = isBatchEmpty(this.#open) ? this.#inFlight : this.#open;
+    const last = isWriteBatchEmpty(this.#open) ? this.#inFlight : this.#open;
     if (last === undefined) proceed();
     else this.waitFor(last, { stored: proceed });
   }
@@ -162,12 +168,12 @@ export class WritePipeline {
       waiter?.stored(undefined);
       return;
     }
-    const writeBatch = this.batchOfFlush();
+    const writeBatch = this.writeBatchOfFlush();
     if (waiter !== undefined) writeBatch.waiters.push(waiter);
   }
 
   /** Returns the write batch that carries the flush marks, adding them again if the last attempt failed. */
-  batchOfFlush(): WriteBatch {
+  writeBatchOfFlush(): WriteBatch {
     assert(this.#flushState !== 'durable', 'only flush marks that are not durable need a write batch');
     if (this.#flushState !== 'unwritten') return this.#flushState;
     const writeBatch = this.#open;
@@ -192,7 +198,7 @@ export class WritePipeline {
    */
   deferring(change: () => void): void {
     assert(!this.#isDeferring, 'deferred changes do not nest');
-    this.#open.isDeferred ||= isBatchEmpty(this.#open);
+    this.#open.isDeferred ||= isWriteBatchEmpty(this.#open);
     this.#isDeferring = true;
     try {
       change();
@@ -218,37 +224,37 @@ export class WritePipeline {
     if (this.size.isCounting && this.#inFlight === undefined) this.size.scan();
     const writeBatch = this.#open;
     if (writeBatch.isDeferred) return;
-    if (this.#inFlight !== undefined || isBatchEmpty(writeBatch) || this.holds.size > 0) return;
-    this.#open = emptyBatch();
+    if (this.#inFlight !== undefined || isWriteBatchEmpty(writeBatch) || this.holds.size > 0) return;
+    this.#open = emptyWriteBatch();
     this.#inFlight = writeBatch;
     if (this.#failure !== undefined) {
       // Storage that has failed once is not trusted again.
       this.#committed(writeBatch, this.#failure);
       return;
     }
-    const batch = toStorageWrites(writeBatch);
-    this.#notifyWatcher(batch);
-    if (batch.length === 0 || writeBatch.failure !== undefined) {
+    const writes = toStorageWrites(writeBatch);
+    this.#notifyWatcher(writes);
+    if (writes.length === 0 || writeBatch.failure !== undefined) {
       this.#committed(writeBatch, writeBatch.failure);
       return;
     }
     for (const { key, value } of writeBatch.rows.values()) this.#options.watcher?.rowWillChange?.(key, value);
-    this.size.beforeBatch(batch);
+    this.size.beforeWriteBatch(writes);
     const metadataWrite = this.#options.commitMetadata();
-    if (metadataWrite !== undefined) batch.push(metadataWrite);
+    if (metadataWrite !== undefined) writes.push(metadataWrite);
     const durability = writeBatch.isSynced ? 'always' : this.#options.durability;
     this.writeTime.began();
-    this.#options.storage.write(batch, durability, (error) => {
+    this.#options.storage.write(writes, durability, (error) => {
       this.writeTime.ended();
       if (error === undefined) this.#options.committed?.();
       this.#committed(writeBatch, error);
     });
   }
 
-  #notifyWatcher(batch: readonly StorageWrite[]): void {
+  #notifyWatcher(writes: readonly StorageWrite[]): void {
     const { watcher } = this.#options;
     if (watcher === undefined) return;
-    for (const { key, value } of batch) {
+    for (const { key, value } of writes) {
       // A row's key begins with its slot, which is below 0x4000. Other keys are those of metadata records.
       if (key.charCodeAt(0) < 0x40) watcher.rowChanged(key, value);
     }
@@ -274,7 +280,7 @@ export class WritePipeline {
     }
     if (this.#flushState === writeBatch) this.#flushState = error === undefined ? 'durable' : 'unwritten';
     for (const waiter of writeBatch.waiters) waiter.stored(error);
-    if (!isBatchEmpty(this.#open) && !this.#open.isDeferred) this.#options.wake();
+    if (!isWriteBatchEmpty(this.#open) && !this.#open.isDeferred) this.#options.wake();
   }
 
   /** Takes a snapshot of all write batches submitted so far, once they are stored. */

@@ -230,7 +230,7 @@ export class HintRegistry {
   /** Rolls back the counts for a failed write batch, except for hints that have changed again since. */
   #rollBack(lost: ReadonlyMap<ByteString, Uint8Array | undefined>): void {
     for (const [key, value] of lost) {
-      if (!key.startsWith(HINTS_FIRST) || this.#replica.metadata.isInOpenBatch(key)) continue;
+      if (!key.startsWith(HINTS_FIRST) || this.#replica.metadata.isInOpenWriteBatch(key)) continue;
       this.#changed(this.#makeTarget(hintTarget(key)), key, value, this.#peek(key));
     }
   }
