@@ -437,13 +437,23 @@ export class FakeNode implements NodeApi {
   ): void {
     const states: Map<ByteString, KeyState> = new Map();
     const context = {
-      limits: { ...NODE_LIMITS_DEFAULT, pairBytesMax: this.pairBytesMax },
+      node: {
+        limits: { ...NODE_LIMITS_DEFAULT, pairBytesMax: this.pairBytesMax },
+        replica: { flushes: { of: () => TIMESTAMP_NONE }, current: () => undefined, isFlushed: () => false },
+        siblings: { monitor: { read: () => {} } },
+        identity: { hlc: this.#hlc, actor: this.actor, offset: new TimestampOffset() },
+        links: { all: () => [].values(), isClockSkewed: () => false },
+        counters: {},
+        capacity: { isLimited: false },
+        unseenWrites: { mayExist: false },
+        accesses: { touch: () => {}, written: () => {} },
+        listings: this,
+        now: () => this.now,
+        wall: () => this.now,
+      },
       topology: { members: [{}] },
       n: 1,
       crossSlot: this.mayCrossSlots ? 'atomic' : 'split',
-      replica: { flushes: { of: () => TIMESTAMP_NONE }, current: () => undefined, isFlushed: () => false },
-      siblings: { monitor: { read: () => {} } },
-      identity: { hlc: this.#hlc, actor: this.actor, offset: new TimestampOffset() },
       collections: {
         maySplit: () => true,
         getIfLoaded: ({ rowKey, versions }: KeyState) => {
@@ -451,14 +461,6 @@ export class FakeNode implements NodeApi {
           return openFrom(collection, versions, rowKey, this.parts, this.now);
         },
       },
-      links: { all: () => [].values(), isClockSkewed: () => false },
-      counters: {},
-      capacity: { isLimited: false },
-      unseenWrites: { mayExist: false },
-      accesses: { touch: () => {}, written: () => {} },
-      listings: this,
-      now: () => this.now,
-      wall: () => this.now,
     } as unknown as ExecutionLane;
     // An undeclared key is available only in the next attempt, so that the transaction runs again, as on a real node.
     const missing: Set<ByteString> = new Set();

@@ -327,7 +327,7 @@ it('a transaction that loads a collection sees its latest head, so that a delete
   state.batch = {};
   state.row = write(1, names(20));
   const replica = { current: () => head, flushes: { of: () => TIMESTAMP_NONE } };
-  const context = { replica, limits, collections: { getIfLoaded: () => undefined } };
+  const context = { node: { replica, limits }, collections: { getIfLoaded: () => undefined } };
   write(2, ['another']);
   state.collection(context as unknown as ExecutionLane, 1000);
   assert.equal(state.versions.vector[0]!.counter, 2);
