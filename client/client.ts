@@ -10,7 +10,7 @@ import type { CallOptions } from './call.ts';
 import { type Codec, jsonCodec } from './codec.ts';
 import { type Consistency, consistencyArgs } from './consistency.ts';
 import { sharedDeadline } from './deadlines.ts';
-import { Dispatcher, type NodeWatcher } from './dispatcher.ts';
+import { Dispatcher, type NodeWatcher } from './call-router.ts';
 import { DureError } from './errors.ts';
 import type { ClientEvents, Listener } from './events.ts';
 import type { ClientMetrics } from './metrics.ts';

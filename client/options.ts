@@ -10,7 +10,7 @@ import type { Codec } from './codec.ts';
 import type { Argument, Handshake } from './connection.ts';
 import { type Consistency, consistencyArgs } from './consistency.ts';
 import { deadlineMsMax } from './deadlines.ts';
-import type { DispatcherOptions } from './dispatcher.ts';
+import type { DispatcherOptions } from './call-router.ts';
 import { invalid } from './errors.ts';
 import type { NearCacheOptions } from './near-cache.ts';
 import { BUDGET_NAMES, CONNECT_NAMES, checkOptionNames, NEAR_CACHE_NAMES } from './option-names.ts';

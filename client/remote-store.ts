@@ -3,7 +3,7 @@
 import type { RespValue } from '../src/resp/value.ts';
 import type { CallOptions } from './call.ts';
 import { sharedDeadline } from './deadlines.ts';
-import type { Dispatcher } from './dispatcher.ts';
+import type { Dispatcher } from './call-router.ts';
 import { DureError } from './errors.ts';
 import type { ClientCounters } from './metrics.ts';
 import {

@@ -5,7 +5,7 @@
 
 import { ErrorReply, type PushReply, type RespValue } from '../src/resp/value.ts';
 import { type Connection, InternalRequest } from './connection.ts';
-import type { Dispatcher, NodeWatcher } from './dispatcher.ts';
+import type { Dispatcher, NodeWatcher } from './call-router.ts';
 import { DureError } from './errors.ts';
 import type { Subscription } from './subscription.ts';
 import { textOf } from './topology.ts';

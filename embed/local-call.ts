@@ -3,7 +3,7 @@
  *
  * The node answers every attempt within its own request timeout, so this class only limits the wait in `call-queue.ts`
  * and decides whether to retry.
- * The rules are the client's (`client/dispatcher.ts`): an attempt that was certainly not executed is retried with
+ * The rules are the client's (`client/call-router.ts`): an attempt that was certainly not executed is retried with
  * backoff, within the retry budget. One with an unknown outcome is retried only if the operation is
  * repeatable.
  */

@@ -12,7 +12,7 @@ import { type ClusterNode, parseClusterNodes } from './cluster-nodes.ts';
 import { addressOf } from './replication-link.ts';
 import { CommandRefused, Session, type Side } from './session.ts';
 import type { SourceAddress } from './source-address.ts';
-import { NoMaster, SourceGroup } from './source-group.ts';
+import { NoMaster, SourceGroup } from './master-locator.ts';
 import { endpointOf, SourceShards } from './source-shards.ts';
 
 /** Four times the default `cluster-node-timeout`, and twice Sentinel's `down-after-milliseconds`, after which a failover begins. */

@@ -5,7 +5,7 @@ import { type Cluster, PermissionError } from '../../cluster.ts';
 import { TransferError } from '../../errors.ts';
 import { ConnectionError, type RespConnection } from '../../resp-connection.ts';
 import { linearizableCluster } from './linearizable-cluster.ts';
-import type { Pipeline, PipelineResult } from './write-batch.ts';
+import type { Pipeline, PipelineResult } from './replay-plan.ts';
 
 export class PipelineSender {
   readonly #cluster: Cluster;

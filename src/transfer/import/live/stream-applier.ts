@@ -21,7 +21,7 @@ import type { SourceClient } from './source-client.ts';
 import { type StreamCommand, StreamParser } from './stream-parser.ts';
 import { foreignWrite, type Write, writesOf } from './stream-writes.ts';
 import { UNKNOWN_WRITE_DELAY_MS, type UnknownWrites } from './unknown-writes.ts';
-import { WriteBatch } from './write-batch.ts';
+import { WriteBatch } from './replay-plan.ts';
 
 export interface ApplierContext {
   readonly cluster: Cluster;

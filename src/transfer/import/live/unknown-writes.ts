@@ -14,7 +14,7 @@ import { TransferError } from '../../errors.ts';
 import type { Argument } from '../../resp-connection.ts';
 import { type DatabaseKey, idOf, keyOfId } from '../database-key.ts';
 import type { PipelineSender } from './pipeline-sender.ts';
-import { slotOfKey } from './write-batch.ts';
+import { slotOfKey } from './replay-plan.ts';
 
 /** Three times the default `limits.requestTimeoutMs`. */
 export const UNKNOWN_WRITE_DELAY_MS = 3000;

@@ -10,7 +10,7 @@ import { KeyLedger } from '../../../../src/transfer/import/live/key-ledger.ts';
 import { SourceTimeline } from '../../../../src/transfer/import/live/source-timeline.ts';
 import { type StreamCommand, StreamParser } from '../../../../src/transfer/import/live/stream-parser.ts';
 import { writesOf } from '../../../../src/transfer/import/live/stream-writes.ts';
-import { type PipelineResult, WriteBatch } from '../../../../src/transfer/import/live/write-batch.ts';
+import { type PipelineResult, WriteBatch } from '../../../../src/transfer/import/live/replay-plan.ts';
 import { type Argument, encodeCommands } from '../../../../src/transfer/resp-connection.ts';
 
 const encode = (...lines: string[]): Uint8Array => encodeCommands(lines.map((line) => line.split(' ')));
