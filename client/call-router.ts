@@ -1,5 +1,5 @@
 /**
- * The dispatcher routes each call to a node, retries it when that is safe, and enforces its deadline.
+ * The router routes each call to a node, retries it when that is safe, and enforces its deadline.
  *
  * A call goes to the leader of its key, or a read to a random replica (`spreadOf`). The other replicas, and then any node,
  * replace one that is not connected, has just failed the call, or is cooling down (`cooldowns.ts`). If no node is connected,
@@ -34,7 +34,7 @@ import { type BlockingCommand, type ConsistencyArgs, withConsistency } from './o
 import { isIdRejection, type RequestId, RequestIds, withRequestId } from './request-ids.ts';
 import { slotOfText } from './topology.ts';
 
-export interface DispatcherOptions {
+export interface CallRouterOptions {
   readonly directory: DirectoryOptions;
   readonly deadlineMs: number;
   /** The consistency of every connection. */
@@ -74,13 +74,13 @@ function nullIfEmpty(reply: RespValue): RespValue {
   return reply === NULL_ARRAY ? null : reply;
 }
 
-export class Dispatcher implements CallHost {
+export class CallRouter implements CallHost {
   readonly emitter: Emitter = new Emitter();
   readonly counters: ClientCounters = new ClientCounters();
   readonly watchers: NodeWatcher[] = [];
   /** Blocking commands in progress. */
   readonly #blocking: BlockingCommands;
-  readonly #options: DispatcherOptions;
+  readonly #options: CallRouterOptions;
   readonly #budget: RetryBudget;
   readonly #ids: RequestIds;
   readonly #directory: Directory;
@@ -101,7 +101,7 @@ export class Dispatcher implements CallHost {
   /** By slot. */
   readonly #writesInFlight: Uint32Array = new Uint32Array(SLOT_COUNT);
 
-  constructor(options: DispatcherOptions) {
+  constructor(options: CallRouterOptions) {
     this.#options = options;
     // Each attempt must time out well before its connection would be closed as silent.
     this.#blocking = new BlockingCommands(Math.min(1000, options.directory.link.limits.silenceMsMax * 0.4));

@@ -41,7 +41,7 @@ export interface Operation<T> {
   read(reply: RespValue): T;
 }
 
-/** Callbacks from a call to its `Dispatcher`. */
+/** Callbacks from a call to its `CallRouter`. */
 export interface CallHost {
   replied(call: Call<unknown>, reply: RespValue): void;
   lost(call: Call<unknown>, sent: boolean, reason: string): void;

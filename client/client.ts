@@ -1,23 +1,23 @@
 /**
  * The `Client` class and `connect`. A client is the `Space` of all keys, plus publish/subscribe, scripts,
- * events and metrics. Routing and retries are in `dispatcher.ts`, node discovery in `directory.ts`, and key
+ * events and metrics. Routing and retries are in `call-router.ts`, node discovery in `directory.ts`, and key
  * operations in `space.ts`.
  */
 
 import { utf8Text } from '../src/base/bytes.ts';
 import type { RespValue } from '../src/resp/value.ts';
 import type { CallOptions } from './call.ts';
+import { CallRouter, type NodeWatcher } from './call-router.ts';
 import { type Codec, jsonCodec } from './codec.ts';
 import { type Consistency, consistencyArgs } from './consistency.ts';
 import { sharedDeadline } from './deadlines.ts';
-import { Dispatcher, type NodeWatcher } from './call-router.ts';
 import { DureError } from './errors.ts';
 import type { ClientEvents, Listener } from './events.ts';
 import type { ClientMetrics } from './metrics.ts';
 import { NearCache } from './near-cache.ts';
 import { publishOperation, scriptOperation } from './operations.ts';
 import { CALL_NAMES, checkOptionNames, PUBLISH_NAMES, SPACE_NAMES } from './option-names.ts';
-import { type ConnectOptions, checkNearCache, dispatcherOptionsOf } from './options.ts';
+import { type ConnectOptions, checkNearCache, routerOptionsOf } from './options.ts';
 import { RemoteStore } from './remote-store.ts';
 import { argumentsOf, type Keys, type RunOptions, type Script, type ScriptArgument } from './script.ts';
 import { Space, type SpaceOptions } from './space.ts';
@@ -75,7 +75,7 @@ export interface CloseOptions {
  * publish/subscribe, scripts, events and metrics.
  */
 export class Client<T> extends Space<T> {
-  readonly #dispatcher: Dispatcher;
+  readonly #router: CallRouter;
   readonly #store: Store;
   readonly #near: NearCache | undefined;
   readonly #subscriptions: SubscriptionManager;
@@ -85,19 +85,19 @@ export class Client<T> extends Space<T> {
 
   /** Use `connect` to create a client. */
   constructor(
-    dispatcher: Dispatcher,
+    router: CallRouter,
     near: NearCache | undefined,
     consistency: Consistency | undefined,
     options: SpaceOptions<T>,
   ) {
-    const store = new RemoteStore(dispatcher);
+    const store = new RemoteStore(router);
     super(store, near, '', options, consistency);
     this.#consistency = consistency;
     this.#store = store;
-    this.#dispatcher = dispatcher;
+    this.#router = router;
     this.#near = near;
-    this.#subscriptions = new SubscriptionManager(dispatcher);
-    if (near !== undefined) dispatcher.watchers.push(invalidationWatcher(near));
+    this.#subscriptions = new SubscriptionManager(router);
+    if (near !== undefined) router.watchers.push(invalidationWatcher(near));
     this.#defaults = options;
   }
 
@@ -146,7 +146,7 @@ export class Client<T> extends Space<T> {
     const subscription = new Subscription<M>(topics, listener, options);
     await this.#subscriptions.begin(
       subscription as Subscription<unknown>,
-      options.deadlineMs ?? this.#dispatcher.deadlineMs,
+      options.deadlineMs ?? this.#router.deadlineMs,
     );
     return subscription;
   }
@@ -157,7 +157,7 @@ export class Client<T> extends Space<T> {
    */
   async publish<M = unknown>(channel: string, message: M, options?: PublishOptions<M>): Promise<number> {
     checkOptionNames(options, PUBLISH_NAMES);
-    return this.#dispatcher.call(publishOperation(channel, encodeMessage(message, options?.codec)), options);
+    return this.#router.call(publishOperation(channel, encodeMessage(message, options?.codec)), options);
   }
 
   /**
@@ -175,11 +175,11 @@ export class Client<T> extends Space<T> {
     const keys = script.keysOf(given);
     const { lua, isReadOnly, functionName } = script;
     const prefix = options?.consistency === undefined ? [] : consistencyArgs(options.consistency);
-    const limits = sharedDeadline(options, this.#dispatcher.deadlineMs);
+    const limits = sharedDeadline(options, this.#router.deadlineMs);
     const send = (command: string, target: string | Uint8Array): Promise<RespValue> => {
       const name = isReadOnly ? `${command}_RO` : command;
       const words = [name, target, String(keys.length), ...keys, ...argumentsOf(args)];
-      return this.#dispatcher.call(scriptOperation(prefix, keys[0], words, isReadOnly), limits());
+      return this.#router.call(scriptOperation(prefix, keys[0], words, isReadOnly), limits());
     };
     const invalidateKeys = (): void => {
       if (!isReadOnly) for (const key of keys) this.#near?.invalidate(key);
@@ -210,17 +210,17 @@ export class Client<T> extends Space<T> {
    * @returns a function that removes the listener
    */
   on<K extends keyof ClientEvents>(name: K, listener: Listener<ClientEvents[K]>): () => void {
-    return this.#dispatcher.emitter.on(name, listener);
+    return this.#router.emitter.on(name, listener);
   }
 
   /** Returns a snapshot of the counters and latencies since the client was created. */
   metrics(): ClientMetrics {
-    const { latency, ...counts } = this.#dispatcher.counters;
+    const { latency, ...counts } = this.#router.counters;
     return {
       ...counts,
       nearEntries: this.#near?.entries ?? 0,
       nearBytes: this.#near?.bytes ?? 0,
-      callsUnderWay: this.#dispatcher.callsInFlight,
+      callsUnderWay: this.#router.callsInFlight,
       latency: latency.summary(),
     };
   }
@@ -231,7 +231,7 @@ export class Client<T> extends Space<T> {
    */
   async close({ graceMs = 1000 }: CloseOptions = {}): Promise<void> {
     this.#subscriptions.close();
-    await this.#dispatcher.close(graceMs);
+    await this.#router.close(graceMs);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -252,21 +252,21 @@ export class Client<T> extends Space<T> {
  */
 export async function connect<T = unknown>(given: ConnectOptions<T>): Promise<Client<T>> {
   const options = expandUrls(given);
-  const dispatcherOptions = dispatcherOptionsOf(options);
+  const routerOptions = routerOptionsOf(options);
   const near =
     options.nearCache === undefined
       ? undefined
       : new NearCache(checkNearCache(options.nearCache), () => performance.now());
-  const dispatcher = new Dispatcher(dispatcherOptions);
+  const router = new CallRouter(routerOptions);
   try {
-    await dispatcher.connected();
+    await router.connected();
   } catch (error) {
-    await dispatcher.close(0);
+    await router.close(0);
     throw error;
   }
   // The client's consistency is set once per connection, so the root space does not repeat it on every
   // command.
-  return new Client<T>(dispatcher, near, options.consistency, {
+  return new Client<T>(router, near, options.consistency, {
     codec: options.codec ?? jsonCodec<T>(),
     merge: options.merge,
     repeatWrites: options.repeatWrites,

@@ -6,11 +6,11 @@
 import { REPLY_LIMITS_DEFAULT } from '../src/resp/reply-parser.ts';
 import { DATABASE_COUNT, databaseSlot } from '../src/ring/databases.ts';
 import type { RetryBudgetOptions } from './backoff.ts';
+import type { CallRouterOptions } from './call-router.ts';
 import type { Codec } from './codec.ts';
 import type { Argument, Handshake } from './connection.ts';
 import { type Consistency, consistencyArgs } from './consistency.ts';
 import { deadlineMsMax } from './deadlines.ts';
-import type { DispatcherOptions } from './call-router.ts';
 import { invalid } from './errors.ts';
 import type { NearCacheOptions } from './near-cache.ts';
 import { BUDGET_NAMES, CONNECT_NAMES, checkOptionNames, NEAR_CACHE_NAMES } from './option-names.ts';
@@ -171,7 +171,7 @@ function checkSeeds(name: string, nodes: readonly string[]): string[] {
   return [...new Set(nodes)];
 }
 
-export function dispatcherOptionsOf<T>(options: ConnectOptions<T>): DispatcherOptions {
+export function routerOptionsOf<T>(options: ConnectOptions<T>): CallRouterOptions {
   if (options === undefined) throw invalid('connect takes an object with options, `nodes` at least');
   checkOptionNames(options, CONNECT_NAMES);
   const { nodes, fallbackSites = [], random = Math.random, routing = 'replicas' } = options;

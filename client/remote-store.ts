@@ -1,9 +1,9 @@
-/** The client's `Store`: turns each operation into a command and passes it to the `Dispatcher`. */
+/** The client's `Store`: turns each operation into a command and passes it to the `CallRouter`. */
 
 import type { RespValue } from '../src/resp/value.ts';
 import type { CallOptions } from './call.ts';
+import type { CallRouter } from './call-router.ts';
 import { sharedDeadline } from './deadlines.ts';
-import type { Dispatcher } from './call-router.ts';
 import { DureError } from './errors.ts';
 import type { ClientCounters } from './metrics.ts';
 import {
@@ -30,22 +30,22 @@ import type { Store } from './store.ts';
 const oneSlotOnly = 'must be in one slot';
 
 export class RemoteStore implements Store {
-  readonly #dispatcher: Dispatcher;
+  readonly #router: CallRouter;
 
-  constructor(dispatcher: Dispatcher) {
-    this.#dispatcher = dispatcher;
+  constructor(router: CallRouter) {
+    this.#router = router;
   }
 
   get deadlineMs(): number {
-    return this.#dispatcher.deadlineMs;
+    return this.#router.deadlineMs;
   }
 
   get counters(): ClientCounters {
-    return this.#dispatcher.counters;
+    return this.#router.counters;
   }
 
   isStrict(key: string): boolean {
-    return this.#dispatcher.isStrict(key);
+    return this.#router.isStrict(key);
   }
 
   async get(
@@ -56,8 +56,8 @@ export class RemoteStore implements Store {
     const limits = sharedDeadline(options, this.deadlineMs);
     try {
       const operation = getOperation(consistency, key);
-      const spread = this.#dispatcher.spreadOf(consistency, key, operation.slot);
-      return await this.#dispatcher.call({ ...operation, spread }, options);
+      const spread = this.#router.spreadOf(consistency, key, operation.slot);
+      return await this.#router.call({ ...operation, spread }, options);
     } catch (error) {
       if (!(error instanceof DureError) || error.code !== 'WRONGTYPE') throw error;
       // The key holds a collection, which DURE.GET returns as JSON.
@@ -71,8 +71,8 @@ export class RemoteStore implements Store {
     options: CallOptions | undefined,
   ): Promise<RawVersions> {
     const operation = getVersionsOperation(consistency, key);
-    const spread = this.#dispatcher.spreadOf(consistency, key, operation.slot);
-    return this.#dispatcher.call(spread === 'replicas' ? { ...operation, spread } : operation, options);
+    const spread = this.#router.spreadOf(consistency, key, operation.slot);
+    return this.#router.call(spread === 'replicas' ? { ...operation, spread } : operation, options);
   }
 
   put(
@@ -82,7 +82,7 @@ export class RemoteStore implements Store {
     params: WriteParams,
     options: CallOptions | undefined,
   ): Promise<void> {
-    return this.#dispatcher.call(putOperation(consistency, key, value, params), options);
+    return this.#router.call(putOperation(consistency, key, value, params), options);
   }
 
   delete(
@@ -91,7 +91,7 @@ export class RemoteStore implements Store {
     params: Omit<WriteParams, 'ttlMs'>,
     options: CallOptions | undefined,
   ): Promise<void> {
-    return this.#dispatcher.call(deleteOperation(consistency, key, params), options);
+    return this.#router.call(deleteOperation(consistency, key, params), options);
   }
 
   transact(
@@ -100,13 +100,11 @@ export class RemoteStore implements Store {
     isRepeatable: boolean,
     options: CallOptions | undefined,
   ): Promise<RawTransactionResult> {
-    return this.#dispatcher
-      .call(transactOperation(consistency, steps, isRepeatable), options)
-      .catch((error) => {
-        // Whether keys may span slots depends on the cluster's mode, so only a node can tell.
-        const isSplit = error instanceof DureError && error.message.includes(oneSlotOnly);
-        throw isSplit ? new DureError('invalid', error.outcome, false, error.message) : error;
-      });
+    return this.#router.call(transactOperation(consistency, steps, isRepeatable), options).catch((error) => {
+      // Whether keys may span slots depends on the cluster's mode, so only a node can tell.
+      const isSplit = error instanceof DureError && error.message.includes(oneSlotOnly);
+      throw isSplit ? new DureError('invalid', error.outcome, false, error.message) : error;
+    });
   }
 
   execute(
@@ -114,7 +112,7 @@ export class RemoteStore implements Store {
     command: RawCommand,
     options: CallOptions | undefined,
   ): Promise<RespValue> {
-    return this.#dispatcher.call(commandOperation(consistency, command), options);
+    return this.#router.call(commandOperation(consistency, command), options);
   }
 
   wait(
@@ -123,7 +121,7 @@ export class RemoteStore implements Store {
     waitMs: number,
     signal: AbortSignal | undefined,
   ): Promise<RespValue> {
-    return this.#dispatcher.wait(consistency, command, waitMs, signal);
+    return this.#router.wait(consistency, command, waitMs, signal);
   }
 
   scan(
@@ -132,6 +130,6 @@ export class RemoteStore implements Store {
     count: number,
     options: CallOptions | undefined,
   ): Promise<ScanPage> {
-    return this.#dispatcher.call(scanOperation(cursor, prefixPattern(keyPrefix), count), options);
+    return this.#router.call(scanOperation(cursor, prefixPattern(keyPrefix), count), options);
   }
 }

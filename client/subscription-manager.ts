@@ -4,8 +4,8 @@
  */
 
 import { ErrorReply, type PushReply, type RespValue } from '../src/resp/value.ts';
+import type { CallRouter, NodeWatcher } from './call-router.ts';
 import { type Connection, InternalRequest } from './connection.ts';
-import type { Dispatcher, NodeWatcher } from './call-router.ts';
 import { DureError } from './errors.ts';
 import type { Subscription } from './subscription.ts';
 import { textOf } from './topology.ts';
@@ -32,7 +32,7 @@ interface PendingSubscription {
 const retryDelayMs = 250;
 
 export class SubscriptionManager implements NodeWatcher {
-  readonly #dispatcher: Dispatcher;
+  readonly #router: CallRouter;
   readonly #topics: Map<string, Topic> = new Map();
   readonly #pending: Set<PendingSubscription> = new Set();
   #connection: Connection | undefined;
@@ -41,9 +41,9 @@ export class SubscriptionManager implements NodeWatcher {
   #timer: NodeJS.Timeout | undefined;
   #closed = false;
 
-  constructor(dispatcher: Dispatcher) {
-    this.#dispatcher = dispatcher;
-    dispatcher.watchers.push(this);
+  constructor(router: CallRouter) {
+    this.#router = router;
+    router.watchers.push(this);
   }
 
   /** Registers a subscription. Resolves once a node has confirmed all of its topics. */
@@ -108,7 +108,7 @@ export class SubscriptionManager implements NodeWatcher {
   /** Sends a subscribe command for every topic that is not yet requested on the current connection. */
   #sendSubscribes(): void {
     if (this.#closed || this.#topics.size === 0) return;
-    if (this.#connection?.ready !== true) this.#connection = this.#dispatcher.connection();
+    if (this.#connection?.ready !== true) this.#connection = this.#router.connection();
     const connection = this.#connection;
     if (connection === undefined) return;
     for (const topic of this.#topics.values()) {

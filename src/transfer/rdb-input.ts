@@ -11,7 +11,7 @@ const endMark = /^[0-9a-f]{40}$/;
 const endMarkBytes = 40;
 
 /**
- * Yields the items of a file, one batch for each chunk that completes any. The file is known to be intact only
+ * Yields the items of a file, one page for each chunk that completes any. The file is known to be intact only
  * when the iteration has ended.
  * @param name identifies the file in messages
  * @throws TransferError if the file is damaged, is not an RDB file, or has more than padding after its checksum

@@ -25,14 +25,14 @@ export interface Snapshot {
   readonly fill?: NodeFill | undefined;
   /** From 0 to 1, by slots. */
   readonly progress: number;
-  /** Yields the keys in ascending `position`. A batch is valid until the next is requested. */
-  batches(): AsyncIterable<readonly SnapshotKey[]>;
+  /** Yields the keys in ascending `position`. A page is valid until the next is requested. */
+  pages(): AsyncIterable<readonly SnapshotKey[]>;
 }
 
 export interface SnapshotOptions {
   /** Limits the size of the rows read per second, counting each once. */
   readonly bytesPerSecond?: number | undefined;
-  /** Makes the batches throw its reason, also while they wait for the rate limit. */
+  /** Makes the pages throw its reason, also while they wait for the rate limit. */
   readonly signal?: AbortSignal;
   /** The pause between two attempts to open a snapshot. */
   readonly openingDelayMs?: number;
@@ -61,7 +61,7 @@ const closeTimeoutMs = 1000;
 
 /**
  * Opens a snapshot, runs `use`, and closes it. A node that restarts loses its part of the snapshot. If the others cannot replace
- * it, the batches throw, and `use` is called again with a new snapshot. It must then start from the first key, because the
+ * it, the pages throw, and `use` is called again with a new snapshot. It must then start from the first key, because the
  * keys of two instants could hold half of a transaction.
  *
  * @throws TransferError
@@ -85,7 +85,7 @@ export async function withSnapshot<T>(
         get progress() {
           return reader.progress;
         },
-        batches: () => batchesOf(reader, missingAtFirst, options),
+        pages: () => pagesOf(reader, missingAtFirst, options),
       });
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
@@ -158,7 +158,7 @@ function checkMissing({ missing }: ClusterSnapshot, missingAtFirst: ReadonlySet<
   throw new SnapshotOutdated(`it lacks ${missing.size} nodes (${reasons.join('; ')})`);
 }
 
-async function* batchesOf(
+async function* pagesOf(
   reader: ClusterSnapshot,
   missingAtFirst: ReadonlySet<string>,
   { bytesPerSecond, signal, warn }: SnapshotOptions,
@@ -169,7 +169,7 @@ async function* batchesOf(
     signal?.throwIfAborted();
     const bytesBefore = reader.bytesRead;
     const keys = await new Promise<readonly SnapshotKey[] | undefined>((resolve, reject) => {
-      reader.next((error, batch) => (error === undefined ? resolve(batch) : reject(error)));
+      reader.next((error, page) => (error === undefined ? resolve(page) : reject(error)));
     });
     checkMissing(reader, missingAtFirst);
     for (const [node, reason] of reader.missing) {

@@ -81,7 +81,7 @@ export function snapshotOf(contents: Contents, batchKeys = 1000): Snapshot {
   return {
     time: Date.now(),
     progress: 0,
-    async *batches() {
+    async *pages() {
       for (let at = 0; at < keys.length; at += batchKeys) yield keys.slice(at, at + batchKeys);
     },
   };

@@ -20,7 +20,7 @@ import { Problem } from './problem.ts';
 
 /** Maximum nesting of the envelope: the top-level object, the array, and an operation. */
 const depthMax = 3;
-/** The envelope may have so many members in total for each operation that it may have. */
+/** The envelope's JSON members are limited to this number for each permitted operation. */
 const operationMembersMax = 32;
 
 export interface BatchText {

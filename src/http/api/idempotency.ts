@@ -2,7 +2,7 @@
  * The `Idempotency-Key` header (draft-ietf-httpapi-idempotency-key-header): the writes of a request run at most
  * once, whichever nodes receive its attempts.
  *
- * Each write is a conditional batch with an idempotency record in its own slot (`src/commands/once/idempotency-records.ts`). A
+ * Each write is a conditional transaction with an idempotency record in its own slot (`src/commands/once/idempotency-records.ts`). A
  * different request with the same key may write other slots, so the key is first *claimed* for the request's
  * fingerprint, in a slot that depends only on the user and the key.
  */
@@ -70,8 +70,8 @@ export class IdempotentRequest {
   }
 
   /**
-   * Executes a batch, or returns its recorded result.
-   * @param index distinguishes the batches of the request
+   * Executes a transaction, or returns its recorded result.
+   * @param index distinguishes the transactions of the request
    * @throws Problem; CodedError
    */
   async transact(index: number, steps: readonly Step[], options: RequestOptions): Promise<TransactResult> {

@@ -104,7 +104,7 @@ export class RequestBudget {
   }
 
   /**
-   * Counts a response that has grown to so many bytes. Returns false if there is no room, which there is for a sole one.
+   * Charges a response for its present size, `bytes`. Returns false if that exceeds the limit while other responses are held.
    * @param factor raises the limit
    */
   tryHold(request: FastifyRequest, bytes: number, factor = 1): boolean {

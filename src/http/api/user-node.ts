@@ -64,8 +64,8 @@ const commandOfDrain = ['shutdown'];
 type AuditOutcome = (code: string | undefined) => void;
 
 /**
- * Executes a conditional batch of a request at most once; see `IdempotentRequest.transact`.
- * @param command the command as which the batch is authorized, if it only writes or deletes one key
+ * Executes a conditional transaction of a request at most once; see `IdempotentRequest.transact`.
+ * @param command the command as which the transaction is authorized, if it only writes or deletes one key
  */
 export type TransactOnce = (
   index: number,

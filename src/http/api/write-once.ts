@@ -1,4 +1,4 @@
-/** Puts and deletes of a request with an `Idempotency-Key`, expressed as the steps of a conditional batch. */
+/** Puts and deletes of a request with an `Idempotency-Key`, expressed as the steps of a conditional transaction. */
 
 import { BYTES_EMPTY, type ByteString, bytesOf } from '../../base/bytes.ts';
 import type { Step, StepName } from '../../commands/transactions/conditional.ts';
@@ -51,7 +51,7 @@ function stepsOf({ key, value, ttl, condition }: KeyWrite): readonly Step[] {
 }
 
 /**
- * Writes or deletes a key at most once. The batch reads the newest version, so it needs no causal context.
+ * Writes or deletes a key at most once. The transaction reads the newest version, so it needs no causal context.
  * @param index the position of the write in its request
  * @throws Problem; CodedError
  */

@@ -173,9 +173,9 @@ function notesOf(answers: readonly StatusResponse[]): string[] {
     );
   }
   const differing = states.filter(({ differingSettings }) => differingSettings.length > 0);
-  for (const [settings, group] of Map.groupBy(differing, (each) => each.differingSettings.join(', '))) {
+  for (const [settings, alike] of Map.groupBy(differing, (each) => each.differingSettings.join(', '))) {
     notes.push(
-      `The configuration of ${group.map(({ node }) => node).join(', ')} differs from the cluster in ${settings}, and the ` +
+      `The configuration of ${alike.map(({ node }) => node).join(', ')} differs from the cluster in ${settings}, and the ` +
         "cluster's values apply. They change once all members have restarted with the same new ones.",
     );
   }

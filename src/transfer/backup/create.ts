@@ -134,8 +134,8 @@ async function writeData(
   onProgress: (progress: Omit<BackupProgress, 'snapshots'>) => void,
 ): Promise<Pick<Manifest, 'time' | 'fill' | 'databases' | 'files'>> {
   try {
-    for await (const batch of snapshot.batches()) {
-      await writer.add(batch);
+    for await (const page of snapshot.pages()) {
+      await writer.add(page);
       const { keys, recordBytes, storedBytes } = writer;
       onProgress({ share: snapshot.progress, keys, recordBytes, storedBytes });
     }

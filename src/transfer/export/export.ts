@@ -84,7 +84,7 @@ export async function writeSnapshot(
     }
   };
   await output.begin();
-  for await (const keys of snapshot.batches()) {
+  for await (const keys of snapshot.pages()) {
     await write(encoder.encode(keys));
     report();
   }

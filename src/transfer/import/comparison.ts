@@ -125,10 +125,10 @@ export class Comparison {
     }
   }
 
-  async compareWithFile(batches: AsyncIterable<readonly RdbItem[]>): Promise<void> {
+  async compareWithFile(pages: AsyncIterable<readonly RdbItem[]>): Promise<void> {
     const digester = new PieceDigester();
     const keys: DigestedKey[] = [];
-    for await (const items of batches) {
+    for await (const items of pages) {
       for (const item of items) {
         const digested =
           item.type === 'key' && DATABASES.includes(item.database) ? digester.add(item) : undefined;

@@ -5,7 +5,7 @@ import { parseDouble } from '../../resp/number.ts';
 import { ErrorReply, type RespValue } from '../../resp/value.ts';
 import { idAfter, idText, parseId } from '../../rows/stream.ts';
 import { fieldOf, listOf, textOf } from '../replies.ts';
-import { batchesBySize } from './dump-reader.ts';
+import { pagesBySize } from './dump-reader.ts';
 import { KeyDigest } from './key-digest.ts';
 import { askByServer, CommandRefused, type Request, type Session, type Side } from './session.ts';
 
@@ -80,9 +80,9 @@ async function readAtServer(
     },
   );
   const strings = known.filter(({ digest }) => digest.type === 'string');
-  for (const batch of batchesBySize(strings, ({ digest }) => digest.length)) {
+  for (const page of pagesBySize(strings, ({ digest }) => digest.length)) {
     await ask(
-      batch,
+      page,
       () => 'GET',
       (digest, reply) => {
         if (reply instanceof Uint8Array) digest.addString(reply);
@@ -202,7 +202,7 @@ class CollectionReader {
     digest.addLastId(textOf(fieldOf(info!, 'last-generated-id')));
     for (const group of listOf(groups)) {
       const name = textOf(fieldOf(group, 'name'));
-      digest.addGroup(name, textOf(fieldOf(group, 'last-delivered-id')));
+      digest.addConsumerGroup(name, textOf(fieldOf(group, 'last-delivered-id')));
       for await (const [id, consumer, , deliveries] of this.#readById(['XPENDING', key, bytesOf(name)], []))
         digest.addPending(name, textOf(id), textOf(consumer), Number(deliveries));
     }

@@ -1,4 +1,4 @@
-/** Reads keys from a master with DUMP, in batches of bounded size. */
+/** Reads keys from a master with DUMP, in pages of bounded size. */
 
 import { type ByteString, bytesOf } from '../../base/bytes.ts';
 import type { KeyPiece, UnsupportedKey } from '../../rdb/items.ts';
@@ -20,24 +20,24 @@ export interface DumpedKey {
   readonly offset: number;
 }
 
-const batchBytesMax = 8 * 1024 * 1024;
+const pageBytesMax = 8 * 1024 * 1024;
 /** Assumed for each key if MEMORY USAGE is not permitted. */
 const keyBytesAssumed = 128 * 1024;
 
-/** Splits keys into batches whose values together take about `batchBytesMax` at most. A larger key is alone. */
-export function batchesBySize<T>(items: readonly T[], bytesOfItem: (item: T, at: number) => number): T[][] {
-  const batches: T[][] = [];
+/** Splits keys into pages whose values together take about `pageBytesMax` at most. A larger key is alone. */
+export function pagesBySize<T>(items: readonly T[], bytesOfItem: (item: T, at: number) => number): T[][] {
+  const pages: T[][] = [];
   let bytes = Infinity;
   for (const [at, item] of items.entries()) {
     const size = bytesOfItem(item, at);
-    if (bytes + size > batchBytesMax) {
-      batches.push([]);
+    if (bytes + size > pageBytesMax) {
+      pages.push([]);
       bytes = 0;
     }
-    batches.at(-1)!.push(item);
+    pages.at(-1)!.push(item);
     bytes += size;
   }
-  return batches;
+  return pages;
 }
 
 /** @param withOffsets reads each key and the replication offset in one transaction, if the master permits that */
@@ -51,12 +51,12 @@ export async function* readDumps(
     database,
     keys.map((key) => ['MEMORY', 'USAGE', bytesOf(key)]),
   );
-  for (const batch of batchesBySize(keys, (_, at) =>
+  for (const page of pagesBySize(keys, (_, at) =>
     sizes[at] instanceof ErrorReply ? keyBytesAssumed : Number(sizes[at]),
   )) {
-    const atomic = withOffsets ? await readAtomically(master, database, batch) : undefined;
+    const atomic = withOffsets ? await readAtomically(master, database, page) : undefined;
     yield atomic ??
-      dumpedKeys(master, database, batch, await master.session.run(database, requestsOf(master, batch)), -1);
+      dumpedKeys(master, database, page, await master.session.run(database, requestsOf(master, page)), -1);
   }
 }
 
@@ -73,26 +73,28 @@ async function readAtomically(
   keys: readonly ByteString[],
 ): Promise<DumpedKey[] | undefined> {
   // Redis Cluster confines a transaction to one slot.
-  const groups = [...Map.groupBy(keys, (key) => (master.slots === undefined ? 0 : slotOf(key))).values()];
-  const requests = groups.flatMap((group) => [
+  const transactions = [
+    ...Map.groupBy(keys, (key) => (master.slots === undefined ? 0 : slotOf(key))).values(),
+  ];
+  const requests = transactions.flatMap((names) => [
     ['MULTI'],
-    ...requestsOf(master, group),
+    ...requestsOf(master, names),
     ['INFO', 'replication'],
     ['EXEC'],
   ]);
-  master.transactions.sent += groups.length;
+  master.transactions.sent += transactions.length;
   const replies = await master.session
     .attempt(database, requests)
-    .finally(() => (master.transactions.answered += groups.length));
+    .finally(() => (master.transactions.answered += transactions.length));
   if (replies.some((reply) => reply instanceof ErrorReply)) {
     // If EXEC itself was refused, the connection may still be in the transaction.
     master.session.release(database);
     return undefined;
   }
   const results = replies.filter((_, at) => requests[at]![0] === 'EXEC').map(listOf);
-  return groups.flatMap((group, at) => {
+  return transactions.flatMap((names, at) => {
     const offset = Number(infoField(textOf(results[at]!.at(-1)), 'master_repl_offset') ?? -1);
-    return dumpedKeys(master, database, group, results[at]!, offset);
+    return dumpedKeys(master, database, names, results[at]!, offset);
   });
 }
 
@@ -116,24 +118,24 @@ function dumpedKeys(
   });
 }
 
-/** Yields the pieces of the keys that exist, in batches of about 1 MiB. */
+/** Yields the pieces of the keys that exist, in pages of about 1 MiB. */
 export function* piecesOfKeys(keys: readonly DumpedKey[]): Generator<(KeyPiece | UnsupportedKey)[]> {
-  let batch: (KeyPiece | UnsupportedKey)[] = [];
+  let page: (KeyPiece | UnsupportedKey)[] = [];
   let bytes = 0;
   for (const { database, key, expireAt, dump } of keys) {
     if (dump === undefined) continue;
     try {
       for (const piece of piecesOfDump(database, key, expireAt, dump)) {
-        batch.push(piece);
+        page.push(piece);
         bytes += piece.type === 'key' ? piece.payload.length : 0;
         if (bytes < 1024 * 1024) continue;
-        yield batch;
-        batch = [];
+        yield page;
+        page = [];
         bytes = 0;
       }
     } catch (error) {
       if (!(error instanceof RdbError)) throw error;
-      batch.push({
+      page.push({
         type: 'unsupported',
         database,
         key,
@@ -142,5 +144,5 @@ export function* piecesOfKeys(keys: readonly DumpedKey[]): Generator<(KeyPiece |
       });
     }
   }
-  if (batch.length > 0) yield batch;
+  if (page.length > 0) yield page;
 }

@@ -66,7 +66,7 @@ export class KeyDigest {
     this.#add(['last', id]);
   }
 
-  addGroup(group: ByteString, lastId: string): void {
+  addConsumerGroup(group: ByteString, lastId: string): void {
     this.#add(['group', group, lastId]);
   }
 
@@ -120,7 +120,7 @@ function addStreamItem(digest: KeyDigest, item: StreamItem): void {
       item.pairs.map((field) => byteString(field)),
     );
   } else if (item.type === 'metadata') digest.addLastId(idText(item.metadata.lastId));
-  else if (item.type === 'group') digest.addGroup(item.name, idText(item.group.lastId));
+  else if (item.type === 'group') digest.addConsumerGroup(item.name, idText(item.group.lastId));
   else if (item.type === 'pending') {
     const { id, consumer, deliveries } = item.entry;
     digest.addPending(item.group, idText(id), consumer, deliveries);

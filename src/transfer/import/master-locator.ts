@@ -49,9 +49,9 @@ const rememberedMax = 64;
 /** A replica acknowledges every second. */
 const liveLagSecondsMax = 2;
 
-export class SourceGroup {
+export class MasterLocator {
   readonly #seed: Endpoint;
-  /** By address, the servers that have been part of the group. */
+  /** By address, the servers that have been a master or a replica of the source. */
   readonly #members = new Map<string, Endpoint>();
   readonly #ids = new Map<string, true>();
   /** The replication id of the last master that answered. */

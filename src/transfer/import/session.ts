@@ -183,9 +183,9 @@ export async function askByServer<T>(
   ask: (session: Session, keys: readonly ByteString[]) => Promise<readonly T[]>,
 ): Promise<T[]> {
   const results: T[] = new Array(keys.length);
-  const groups = Map.groupBy([...keys.keys()], (at) => side.sessionOf(database, keys[at]!));
+  const bySession = Map.groupBy([...keys.keys()], (at) => side.sessionOf(database, keys[at]!));
   await Promise.all(
-    [...groups].map(async ([session, indexes]) => {
+    [...bySession].map(async ([session, indexes]) => {
       const answers = await ask(
         session,
         indexes.map((at) => keys[at]!),

@@ -9,10 +9,10 @@ import { TransferError } from '../errors.ts';
 import { infoField, textOf } from '../replies.ts';
 import { ConnectionError, type Endpoint, RespConnection } from '../resp-connection.ts';
 import { type ClusterNode, parseClusterNodes } from './cluster-nodes.ts';
+import { MasterLocator, NoMaster } from './master-locator.ts';
 import { addressOf } from './replication-link.ts';
 import { CommandRefused, Session, type Side } from './session.ts';
 import type { SourceAddress } from './source-address.ts';
-import { NoMaster, SourceGroup } from './master-locator.ts';
 import { endpointOf, SourceShards } from './source-shards.ts';
 
 /** Four times the default `cluster-node-timeout`, and twice Sentinel's `down-after-milliseconds`, after which a failover begins. */
@@ -101,9 +101,9 @@ export class Source implements Side {
   /** Undefined for a standalone server. */
   readonly #shards: SourceShards | undefined;
   /** Set while a standalone server is being followed. */
-  #group: SourceGroup | undefined;
+  #locator: MasterLocator | undefined;
   #tracking: Promise<void> | undefined;
-  /** Since when the group has had no master. */
+  /** Since when the source has had no master. */
   #masterlessSince: number | undefined;
   readonly #warn: (message: string) => void;
   #isClosed = false;
@@ -187,10 +187,10 @@ export class Source implements Side {
   async watchWrites(): Promise<() => Promise<boolean>> {
     // The counts of two servers cannot be compared.
     await this.#tracking;
-    this.#group?.leaveReplica();
+    this.#locator?.leaveReplica();
     await this.awaitFailovers();
     // After a failover behind a proxy or a DNS name, an open connection still leads to the old master.
-    if (this.#group !== undefined) this.masters[0]!.session.reconnect();
+    if (this.#locator !== undefined) this.masters[0]!.session.reconnect();
     const read = () => Promise.all(this.masters.map(changesOf));
     const first = await read();
     const unsavedOf = (info: string): number => Number(infoField(info, 'rdb_changes_since_last_save') ?? 0);
@@ -225,8 +225,8 @@ export class Source implements Side {
       );
       return;
     }
-    this.#group = new SourceGroup(endpoint, role === 'slave');
-    const found = await this.#group.locate(endpoint);
+    this.#locator = new MasterLocator(endpoint, role === 'slave');
+    const found = await this.#locator.locate(endpoint);
     if (found instanceof NoMaster) throw masterlessError(found);
     this.#moveTo([found]);
   }
@@ -262,13 +262,13 @@ export class Source implements Side {
 
   async #locate(): Promise<(Endpoint | undefined)[]> {
     const known = this.masters.map(({ endpoint }) => endpoint);
-    if (this.#group === undefined) return (await this.#shards?.locate(known)) ?? known;
-    const found = await this.#locateIn(this.#group);
+    if (this.#locator === undefined) return (await this.#shards?.locate(known)) ?? known;
+    const found = await this.#locateIn(this.#locator);
     return [found instanceof NoMaster ? undefined : found];
   }
 
-  async #locateIn(group: SourceGroup): Promise<Endpoint | NoMaster> {
-    const found = await group.locate(this.masters[0]!.endpoint);
+  async #locateIn(locator: MasterLocator): Promise<Endpoint | NoMaster> {
+    const found = await locator.locate(this.masters[0]!.endpoint);
     if (!(found instanceof NoMaster)) this.#masterlessSince = undefined;
     else if (this.#masterlessSince === undefined && !this.#isClosed) {
       this.#masterlessSince = performance.now();
@@ -277,9 +277,9 @@ export class Source implements Side {
     return found;
   }
 
-  async #awaitMasterOf(group: SourceGroup): Promise<Endpoint> {
+  async #awaitMasterOf(locator: MasterLocator): Promise<Endpoint> {
     for (; ; await sleep(retryMs)) {
-      const found = await this.#locateIn(group);
+      const found = await this.#locateIn(locator);
       if (!(found instanceof NoMaster)) return found;
       if (found.isFinal || this.#isClosed || performance.now() - this.#masterlessSince! > failoverMsMax)
         throw masterlessError(found);
@@ -287,7 +287,7 @@ export class Source implements Side {
   }
 
   async #locateAll(): Promise<(Endpoint | undefined)[]> {
-    if (this.#group !== undefined) return [await this.#awaitMasterOf(this.#group)];
+    if (this.#locator !== undefined) return [await this.#awaitMasterOf(this.#locator)];
     for (const deadline = performance.now() + failoverMsMax; ; await sleep(retryMs)) {
       const endpoints = await this.#locate();
       const lost = this.masters[endpoints.indexOf(undefined)];

@@ -1,10 +1,10 @@
-/** Reads the selected keys of a backup as one sequence of batches. */
+/** Reads the selected keys of a backup as one sequence of pages. */
 
 import type { KeyPiece } from '../../rdb/items.ts';
 import type { Backup } from '../backup/repository.ts';
 import type { KeySelection } from './options.ts';
 
-export interface KeyBatch {
+export interface KeyPage {
   /** May be empty. */
   readonly pieces: readonly KeyPiece[];
   /** The share of the backup's keys that has been read, from 0 to 1. */
@@ -14,24 +14,24 @@ export interface KeyBatch {
 type Source = Pick<Backup, 'keys' | 'fileCount' | 'readFile'>;
 
 interface OpenFile {
-  readonly batches: AsyncIterator<readonly KeyPiece[]>;
+  readonly pages: AsyncIterator<readonly KeyPiece[]>;
   readonly first: Promise<IteratorResult<readonly KeyPiece[]>>;
 }
 
 function openFile(backup: Source, index: number): OpenFile | undefined {
   if (index >= backup.fileCount) return undefined;
-  const batches = backup.readFile(index)[Symbol.asyncIterator]();
-  const first = batches.next();
+  const pages = backup.readFile(index)[Symbol.asyncIterator]();
+  const first = pages.next();
   // A failure is thrown when the file's turn comes.
   first.catch(() => {});
-  return { batches, first };
+  return { pages, first };
 }
 
 /** The next file is fetched while the current one is consumed, so that the consumer does not wait between files. */
 export async function* selectedKeys(
   backup: Source,
   { database, prefix }: KeySelection,
-): AsyncGenerator<KeyBatch> {
+): AsyncGenerator<KeyPage> {
   const isSelected = (piece: KeyPiece): boolean =>
     (database === undefined || piece.database === database) && piece.key.startsWith(prefix);
   let keys = 0;
@@ -40,12 +40,12 @@ export async function* selectedKeys(
   try {
     for (let index = 1; current !== undefined; index++, current = next) {
       next = openFile(backup, index);
-      for (let batch = await current.first; batch.done !== true; batch = await current.batches.next()) {
-        for (const { isLast } of batch.value) if (isLast) keys++;
-        yield { pieces: batch.value.filter(isSelected), share: Math.min(1, keys / Math.max(1, backup.keys)) };
+      for (let page = await current.first; page.done !== true; page = await current.pages.next()) {
+        for (const { isLast } of page.value) if (isLast) keys++;
+        yield { pieces: page.value.filter(isSelected), share: Math.min(1, keys / Math.max(1, backup.keys)) };
       }
     }
   } finally {
-    await Promise.allSettled([current?.batches.return?.(), next?.batches.return?.()]);
+    await Promise.allSettled([current?.pages.return?.(), next?.pages.return?.()]);
   }
 }

@@ -47,29 +47,29 @@ export async function occupiedDatabases(cluster: Cluster, only: number | undefin
   return new Set(databases.filter((_, at) => replies[at] !== 1));
 }
 
-/** Groups the unexpired keys of the given databases into requests. */
+/** Divides the unexpired keys of the given databases into requests. */
 async function* requestsOf(
   backup: Backup,
   selection: KeySelection,
   databases: ReadonlySet<number>,
   onProgress: (share: number) => void,
 ): AsyncGenerator<[database: number, keys: ByteString[]]> {
-  const groups = new Map(
+  const requests = new Map(
     [...databases].map((database) => [database, { keys: [] as ByteString[], bytes: 0 }]),
   );
   for await (const { pieces, share } of selectedKeys(backup, selection)) {
     const now = Date.now();
     for (const { database, key, index, expireAt } of pieces) {
-      const group = groups.get(database);
-      if (group === undefined || index > 0 || (expireAt !== 0 && expireAt <= now)) continue;
-      group.bytes += key.length;
-      if (group.keys.push(key) < keysMax && group.bytes < keyBytesMax) continue;
-      group.bytes = 0;
-      yield [database, group.keys.splice(0)];
+      const request = requests.get(database);
+      if (request === undefined || index > 0 || (expireAt !== 0 && expireAt <= now)) continue;
+      request.bytes += key.length;
+      if (request.keys.push(key) < keysMax && request.bytes < keyBytesMax) continue;
+      request.bytes = 0;
+      yield [database, request.keys.splice(0)];
     }
     onProgress(share);
   }
-  for (const [database, { keys }] of groups) if (keys.length > 0) yield [database, keys];
+  for (const [database, { keys }] of requests) if (keys.length > 0) yield [database, keys];
 }
 
 async function existingOf(

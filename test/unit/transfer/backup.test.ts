@@ -72,10 +72,10 @@ describe('a later backup', () => {
     const base = { position: 'p', database: 3, key: 'k', expireAt: 0, content: bytesOf('v') };
     const siblings = [{ value: bytesOf('older'), expireAt: 77 }];
     for (const extra of [{}, { expireAt: 4e12 }, { expireAt: 4e12, siblings }]) {
-      async function* batches() {
+      async function* pages() {
         yield [{ ...base, ...extra }];
       }
-      await backUp(store, new Map(), { withSnapshot: (use) => use({ time: 1, progress: 0, batches }) });
+      await backUp(store, new Map(), { withSnapshot: (use) => use({ time: 1, progress: 0, pages }) });
       const found = [];
       for await (const pieces of (await openBackup(store)).readFile(0)) found.push(...pieces);
       assert.deepEqual(
@@ -251,13 +251,13 @@ describe('a backup that does not complete', () => {
 
   it('keeps no outdated file of a snapshot that was lost', async () => {
     const store = new MemoryStore();
-    async function* batches() {
-      yield* snapshotOf(keys(100, 'lost')).batches();
+    async function* pages() {
+      yield* snapshotOf(keys(100, 'lost')).pages();
       throw new Error('lost');
     }
     await backUp(store, new Map(), {
       limits,
-      withSnapshot: (use) => use({ time: 1, progress: 0, batches }).catch(() => use(snapshotOf(keys(3)))),
+      withSnapshot: (use) => use({ time: 1, progress: 0, pages }).catch(() => use(snapshotOf(keys(3)))),
     });
     assert.deepEqual(await readBack(store), keys(3));
     assert.equal(store.names('data').length, 2);
@@ -265,8 +265,8 @@ describe('a backup that does not complete', () => {
 
   it('reuses the unchanged records of a snapshot that was lost, and counts the snapshots', async () => {
     const store = new MemoryStore();
-    async function* batches() {
-      yield* snapshotOf(keys(90)).batches();
+    async function* pages() {
+      yield* snapshotOf(keys(90)).pages();
       throw new Error('lost');
     }
     const contents = keys(100).set('0/key00003', 'changed');
@@ -278,7 +278,7 @@ describe('a backup that does not complete', () => {
       isFull: true,
       onProgress: (progress) => snapshots.add(progress.snapshots),
       withSnapshot: (use) =>
-        use({ time: 1, progress: 0, batches }).catch(() => {
+        use({ time: 1, progress: 0, pages }).catch(() => {
           early = store.names('data');
           return use(snapshotOf(contents));
         }),
@@ -314,14 +314,14 @@ describe('a backup that does not complete', () => {
   it('does not fail after hours, if it can renew its lease', async (t) => {
     t.mock.timers.enable({ apis: ['Date', 'setInterval'], now: Date.now() });
     const store = new MemoryStore();
-    async function* batches() {
-      for await (const batch of snapshotOf(keys(100), 1).batches()) {
+    async function* pages() {
+      for await (const page of snapshotOf(keys(100), 1).pages()) {
         t.mock.timers.tick(60_000);
         assert.equal((await pruneTo(store, 1)).running.length, 1);
-        yield batch;
+        yield page;
       }
     }
-    await backUp(store, new Map(), { withSnapshot: (use) => use({ time: 1, progress: 0, batches }) });
+    await backUp(store, new Map(), { withSnapshot: (use) => use({ time: 1, progress: 0, pages }) });
     assert.deepEqual(await readBack(store), keys(100));
   });
 });

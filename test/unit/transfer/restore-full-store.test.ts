@@ -76,8 +76,8 @@ async function backupOf(world: PumpedLoad) {
 async function restore(world: PumpedLoad, backup: Awaited<ReturnType<typeof backupOf>>, replace = false) {
   const excessBytesMax = allowedExcess(backup.fill, await world.run(readCapacities(world.target)));
   const pieces = [];
-  for await (const batch of selectedKeys(backup, { database: undefined, prefix: '' }))
-    pieces.push(...batch.pieces.map((piece) => ({ ...piece, payload: new Uint8Array(piece.payload) })));
+  for await (const page of selectedKeys(backup, { database: undefined, prefix: '' }))
+    pieces.push(...page.pieces.map((piece) => ({ ...piece, payload: new Uint8Array(piece.payload) })));
   const { keys } = await world.load(pieces, world.loader(replace, { excessBytesMax }));
   world.cluster.advance(300, 100);
   assert.deepEqual([keys, world.skipped], [backup.keys, []]);

@@ -34,22 +34,22 @@ class RollingWorld extends PumpedLoad {
     advanceUntil(this.cluster, () => this.cluster.machine(id).started!.isDone);
   }
 
-  /** @param onBatch called after each batch, with the number of its snapshot and its own within that */
-  async backUp(store: MemoryStore, onBatch: (snapshot: number, batch: number) => void) {
+  /** @param onPage called after each page, with the number of its snapshot and its own within that */
+  async backUp(store: MemoryStore, onPage: (snapshot: number, page: number) => void) {
     const source = { ...this.target, refresh: async () => this.onRefresh() };
     const options = { openingDelayMs: 0, warn: (message: string) => this.warnings.push(message) };
-    async function* batches(snapshot: Snapshot, number: number) {
-      let batch = 0;
-      for await (const keys of snapshot.batches()) {
+    async function* pages(snapshot: Snapshot, number: number) {
+      let page = 0;
+      for await (const keys of snapshot.pages()) {
         yield keys;
-        onBatch(number, ++batch);
+        onPage(number, ++page);
       }
     }
     const work = backUp(store, new Map(), {
       withSnapshot: (use) =>
         withSnapshot(source, options, (snapshot) => {
           const number = ++this.snapshots;
-          return use({ time: snapshot.time, progress: 0, batches: () => batches(snapshot, number) });
+          return use({ time: snapshot.time, progress: 0, pages: () => pages(snapshot, number) });
         }),
     });
     return this.run(work);
@@ -75,8 +75,8 @@ describe('a backup', () => {
       let down = waiting.shift();
       cluster.kill(down!);
       // Each snapshot opens with one node down. That node returns, and the next one stops.
-      const { files } = await world.backUp(store, (_, batch) => {
-        if (batch !== 3 || down === undefined) return;
+      const { files } = await world.backUp(store, (_, page) => {
+        if (page !== 3 || down === undefined) return;
         world.start(down);
         world.writeTwins();
         down = waiting.shift();
@@ -101,8 +101,8 @@ describe('a backup', () => {
     world.onRefresh = () => {
       if (++refreshes === 20) world.start('n1');
     };
-    await world.backUp(store, (snapshot, batch) => {
-      if (snapshot === 1 && batch === 1) for (const id of ['n1', 'n2']) world.cluster.kill(id);
+    await world.backUp(store, (snapshot, page) => {
+      if (snapshot === 1 && page === 1) for (const id of ['n1', 'n2']) world.cluster.kill(id);
     });
     assert.equal(await world.verify(store), 1);
     assert.equal(world.warnings.filter((text) => text.startsWith('waiting for nodes')).length, 1);
@@ -112,8 +112,8 @@ describe('a backup', () => {
     for (const returns of [false, true]) {
       const world = new RollingWorld(3);
       const store = new MemoryStore();
-      const work = world.backUp(store, (_, batch) => {
-        for (const id of batch === 1 ? ['n1', 'n2'] : []) {
+      const work = world.backUp(store, (_, page) => {
+        for (const id of page === 1 ? ['n1', 'n2'] : []) {
           world.cluster.kill(id);
           if (returns) world.start(id);
         }

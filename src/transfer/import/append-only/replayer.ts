@@ -21,7 +21,7 @@ import { simplified } from '../simple-commands.ts';
 import type { LoggedCommand } from './command-parser.ts';
 import { shifted, withExpiries, withShiftedExpiry } from './expiry-shift.ts';
 
-const batchCommandsMax = 1000;
+const pipelineCommandsMax = 1000;
 const replyTimeoutMs = 600_000;
 const lostBytesMax = 128 * 2 ** 20;
 const lostEntryBytes = 300;
@@ -80,15 +80,15 @@ export class Replayer {
 
   async addCommands(commands: readonly LoggedCommand[]): Promise<void> {
     await this.flush();
-    const batch: LoggedCommand[] = [];
+    const pipeline: LoggedCommand[] = [];
     for (const command of commands.flatMap(simplified)) {
       const isBarrier = barriers.has(command.name);
-      if (isBarrier || batch.length === batchCommandsMax) await this.#send(batch.splice(0));
+      if (isBarrier || pipeline.length === pipelineCommandsMax) await this.#send(pipeline.splice(0));
       if (command.name === 'swapdb') this.#swap(command);
       else if (isBarrier) await this.#send([this.#placed(command)]);
-      else batch.push(this.#placed(command));
+      else pipeline.push(this.#placed(command));
     }
-    await this.#send(batch);
+    await this.#send(pipeline);
     this.commandCount += commands.length;
   }
 

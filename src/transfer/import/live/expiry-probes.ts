@@ -42,7 +42,7 @@ export class ExpiryProbes {
   readonly #filter = emptyFilter(keysExpected);
   #isEmpty = true;
   #hasFieldExpiry = false;
-  /** The ids of keys that this batch has probed or overwritten since it last gave them an expiry. */
+  /** The ids of keys that this segment has probed or overwritten since it last gave them an expiry. */
   readonly #checked = new Set<string>();
 
   /** If true, a hash can vanish between a probe and its command, unless they are one transaction. */
@@ -79,8 +79,8 @@ export class ExpiryProbes {
     }
   }
 
-  /** Starts a batch: commands that are sent together, and whose probes are judged when all have been answered. */
-  beginBatch(): void {
+  /** Starts a segment: commands that are sent together, and whose probes are judged when all have been answered. */
+  beginSegment(): void {
     this.#checked.clear();
   }
 
@@ -107,9 +107,9 @@ export class ExpiryProbes {
   }
 }
 
-/** Returns true if a probe's reply shows that its key or fields existed throughout a batch that took `elapsedMs`. */
-export function outlivedBatch(reply: RespValue | undefined, elapsedMs: number): boolean {
-  if (Array.isArray(reply)) return reply.every((ttl) => outlivedBatch(ttl, elapsedMs));
+/** Returns true if a probe's reply shows that its key or fields existed throughout a segment that took `elapsedMs`. */
+export function outlivedSegment(reply: RespValue | undefined, elapsedMs: number): boolean {
+  if (Array.isArray(reply)) return reply.every((ttl) => outlivedSegment(ttl, elapsedMs));
   return (
     reply === -1 || ((typeof reply === 'number' || typeof reply === 'bigint') && reply > elapsedMs + marginMs)
   );

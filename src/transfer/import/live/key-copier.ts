@@ -46,9 +46,9 @@ export class DumpCopier implements KeyCopier {
     try {
       for (const [database, own] of Map.groupBy(keys, ({ database }) => database)) {
         const names = [...new Set(own.map(({ key }) => key))];
-        for await (const batch of readDumps(master, database, names, true)) {
-          for (const dumped of batch) offsets.set(idOf(dumped), dumped.offset);
-          await this.write(batch);
+        for await (const page of readDumps(master, database, names, true)) {
+          for (const dumped of page) offsets.set(idOf(dumped), dumped.offset);
+          await this.write(page);
         }
       }
     } catch (error) {

@@ -1,11 +1,11 @@
 /**
- * Turns writes of the stream into one pipeline per connection, and the replies into dirty keys.
+ * Turns the writes of one segment of the stream into one pipeline per connection, and the replies into dirty keys.
  *
  * No write is ever sent twice. One that cannot be replayed, fails, or depends on a key that is not current makes the
  * keys that it writes dirty. All writes to a key go to one connection, in order, so the failure of one is known
  * when those behind it are judged.
  *
- * A write to several slots *links* them for the batch. All writes to linked slots go to the wide leader, in the order
+ * A write to several slots *links* them for the segment. All writes to linked slots go to the wide leader, in the order
  * of the stream. They share transactions, because each would otherwise wait for the commit of the one before it.
  */
 
@@ -15,7 +15,7 @@ import { databaseSlot } from '../../../ring/databases.ts';
 import { slotOf, WIDE_SLOT } from '../../../ring/slots.ts';
 import type { Argument } from '../../resp-connection.ts';
 import type { DatabaseKey } from '../database-key.ts';
-import { type ExpiryProbes, outlivedBatch } from './expiry-probes.ts';
+import { type ExpiryProbes, outlivedSegment } from './expiry-probes.ts';
 import type { KeyLedger } from './key-ledger.ts';
 import type { Write } from './stream-writes.ts';
 
@@ -39,7 +39,7 @@ interface Step {
 }
 
 /** The writes of one transaction to one slot, or of consecutive transactions to linked slots. */
-interface Unit {
+interface Block {
   readonly steps: Step[];
   bytes: number;
   isAtomic: boolean;
@@ -48,10 +48,10 @@ interface Unit {
 interface Lane {
   readonly node: string;
   readonly database: number;
-  readonly units: Unit[];
+  readonly blocks: Block[];
 }
 
-/** At either size, a unit of linked slots takes no further transaction of the source. */
+/** At either size, a block of linked slots takes no further transaction of the source. */
 const linkedStepsMax = 100;
 const linkedBytesMax = 256 * 1024;
 
@@ -59,7 +59,7 @@ export function slotOfKey({ database, key }: DatabaseKey): number {
   return database === 0 ? slotOf(key) : databaseSlot(database);
 }
 
-export class WriteBatch {
+export class ReplayPlan {
   readonly #ledger: KeyLedger;
   readonly #expiry: ExpiryProbes;
   readonly #nodeOfSlot: (slot: number) => string;
@@ -72,7 +72,7 @@ export class WriteBatch {
     this.#ledger = ledger;
     this.#expiry = expiry;
     this.#nodeOfSlot = nodeOfSlot;
-    expiry.beginBatch();
+    expiry.beginSegment();
   }
 
   /** Skips a write, queues it, or makes its keys dirty. */
@@ -92,10 +92,10 @@ export class WriteBatch {
 
   /** Call it once, after the last `add`. */
   pipelines(): Pipeline[] {
-    this.#formUnits();
-    return Array.from(this.#lanes.values(), ({ node, database, units }) => {
+    this.#formBlocks();
+    return Array.from(this.#lanes.values(), ({ node, database, blocks }) => {
       const commands: Command[] = [];
-      for (const { steps, isAtomic } of units) {
+      for (const { steps, isAtomic } of blocks) {
         if (isAtomic) commands.push(['MULTI']);
         for (const { write, probes } of steps) commands.push(...probes, write.replay!);
         if (isAtomic) commands.push(['EXEC']);
@@ -112,10 +112,10 @@ export class WriteBatch {
    */
   settle(results: readonly PipelineResult[], elapsedMs: number): DatabaseKey[] {
     const unknown: DatabaseKey[] = [];
-    for (const [index, { units }] of [...this.#lanes.values()].entries()) {
+    for (const [index, { blocks }] of [...this.#lanes.values()].entries()) {
       const result = results[index]!;
       let at = 0;
-      for (const { steps, isAtomic } of units) {
+      for (const { steps, isAtomic } of blocks) {
         const count = steps.reduce((sum, step) => sum + step.probes.length + 1, isAtomic ? 2 : 0);
         const replies = typeof result === 'string' ? [] : result.slice(at, at + count);
         at += count;
@@ -123,21 +123,21 @@ export class WriteBatch {
         const outcomes: readonly RespValue[] = Array.isArray(exec) ? exec : [];
         const isUnknown =
           result === 'unknown' || replies.some(isUnknownReply) || outcomes.some(isUnknownReply);
-        this.#settleUnit(steps, outcomes, elapsedMs);
+        this.#settleBlock(steps, outcomes, elapsedMs);
         if (isUnknown) for (const { write } of steps) for (const key of write.written) unknown.push(key);
       }
     }
     return unknown;
   }
 
-  #settleUnit(steps: readonly Step[], replies: readonly RespValue[], elapsedMs: number): void {
+  #settleBlock(steps: readonly Step[], replies: readonly RespValue[], elapsedMs: number): void {
     const ledger = this.#ledger;
     let at = 0;
     for (const { write, probes } of steps) {
       const { keys, written, removal, command } = write;
       for (const [, name] of probes) {
         // A probe also stands for later writes to its key, so a key that is only read becomes dirty too.
-        if (!outlivedBatch(replies[at++], elapsedMs))
+        if (!outlivedSegment(replies[at++], elapsedMs))
           ledger.markDirty({ database: command.database, key: byteString(name as Uint8Array) });
       }
       const reply = replies[at++];
@@ -154,11 +154,11 @@ export class WriteBatch {
     this.#steps.push({ write, slot, probes: this.#expiry.probesOf(write) });
   }
 
-  #formUnits(): void {
+  #formBlocks(): void {
     let transaction = -1;
-    /** The units of `transaction`, by slot, or by negated database. */
-    const open = new Map<number, Unit>();
-    let linked: Unit | undefined;
+    /** The blocks of `transaction`, by slot, or by negated database. */
+    const open = new Map<number, Block>();
+    let linked: Block | undefined;
     for (const step of this.#steps) {
       const { database, transaction: own } = step.write.command;
       if (own !== transaction) {
@@ -167,28 +167,28 @@ export class WriteBatch {
         if (linked && (linked.steps.length >= linkedStepsMax || linked.bytes >= linkedBytesMax))
           linked = undefined;
       }
-      let unit: Unit;
+      let block: Block;
       if (database === 0 && this.#linked.has(step.slot)) {
-        linked ??= this.#newUnit(0, WIDE_SLOT);
-        unit = linked;
-        for (const arg of step.write.replay!) unit.bytes += typeof arg === 'number' ? 0 : arg.length;
+        linked ??= this.#newBlock(0, WIDE_SLOT);
+        block = linked;
+        for (const arg of step.write.replay!) block.bytes += typeof arg === 'number' ? 0 : arg.length;
       } else {
-        const group = database === 0 ? step.slot : -database;
-        unit = open.get(group) ?? this.#newUnit(database, step.slot);
-        open.set(group, unit);
+        const place = database === 0 ? step.slot : -database;
+        block = open.get(place) ?? this.#newBlock(database, step.slot);
+        open.set(place, block);
       }
-      unit.steps.push(step);
-      unit.isAtomic ||= unit.steps.length > 1 || (step.probes.length > 0 && this.#expiry.hasFieldExpiry);
+      block.steps.push(step);
+      block.isAtomic ||= block.steps.length > 1 || (step.probes.length > 0 && this.#expiry.hasFieldExpiry);
     }
   }
 
-  #newUnit(database: number, slot: number): Unit {
-    const unit = { steps: [], bytes: 0, isAtomic: false };
+  #newBlock(database: number, slot: number): Block {
+    const block = { steps: [], bytes: 0, isAtomic: false };
     const node = this.#nodeOfSlot(slot);
     const name = `${database} ${node}`;
-    if (!this.#lanes.has(name)) this.#lanes.set(name, { node, database, units: [] });
-    this.#lanes.get(name)!.units.push(unit);
-    return unit;
+    if (!this.#lanes.has(name)) this.#lanes.set(name, { node, database, blocks: [] });
+    this.#lanes.get(name)!.blocks.push(block);
+    return block;
   }
 }
 

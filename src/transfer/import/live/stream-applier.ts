@@ -1,5 +1,5 @@
 /**
- * Applies the command stream of one synchronization to Dure, batch by batch, and copies the keys that become dirty.
+ * Applies the command stream of one synchronization to Dure, segment by segment, and copies the keys that become dirty.
  * See `key-ledger.ts` for the states of a key.
  */
 
@@ -16,12 +16,12 @@ import { ExpiryProbes } from './expiry-probes.ts';
 import type { KeyCopier } from './key-copier.ts';
 import { KeyLedger } from './key-ledger.ts';
 import type { PipelineSender } from './pipeline-sender.ts';
+import { ReplayPlan } from './replay-plan.ts';
 import { type Synchronization, SynchronizationLost } from './replica.ts';
 import type { SourceClient } from './source-client.ts';
 import { type StreamCommand, StreamParser } from './stream-parser.ts';
 import { foreignWrite, type Write, writesOf } from './stream-writes.ts';
 import { UNKNOWN_WRITE_DELAY_MS, type UnknownWrites } from './unknown-writes.ts';
-import { WriteBatch } from './replay-plan.ts';
 
 export interface ApplierContext {
   readonly cluster: Cluster;
@@ -38,7 +38,7 @@ export interface ApplierContext {
 }
 
 /** Short enough for the probes of keys that expire in a few seconds to succeed. */
-const batchCommandsMax = 1000;
+const segmentCommandsMax = 1000;
 const copyKeysMax = 2000;
 /** Dirty keys collect for this long, so that a hot key is not copied for each command. */
 const copyIntervalMs = 100;
@@ -47,7 +47,7 @@ const sourceWaitMsMax = 10 * 60_000;
 
 /** These change no data. The script cache is not imported, because clients resend a script on NOSCRIPT. */
 const ignored: ReadonlySet<string> = new Set(['ping', 'replconf', 'publish', 'spublish', 'script']);
-/** These end a batch. */
+/** These end a segment. */
 const barriers: ReadonlySet<string> = new Set(['flushdb', 'flushall', 'swapdb', 'function']);
 /** Keys that move between masters would be written by two replicators, in no defined order. */
 const slotMigrations: ReadonlySet<string> = new Set(['restore-asking', 'trimslots', 'sflush', 'cluster']);
@@ -138,7 +138,7 @@ export class StreamApplier {
   }
 
   async #apply(commands: readonly StreamCommand[]): Promise<boolean> {
-    let batch: StreamCommand[] = [];
+    let segment: StreamCommand[] = [];
     for (const command of commands) {
       if (ignored.has(command.name)) continue;
       if (slotMigrations.has(command.name)) {
@@ -147,15 +147,16 @@ export class StreamApplier {
         );
       }
       const isBarrier = barriers.has(command.name);
-      const isFull = batch.length >= batchCommandsMax && batch.at(-1)!.transaction !== command.transaction;
+      const isFull =
+        segment.length >= segmentCommandsMax && segment.at(-1)!.transaction !== command.transaction;
       if (isBarrier || isFull) {
-        await this.#applyBatch(batch);
-        batch = [];
+        await this.#applySegment(segment);
+        segment = [];
       }
-      if (!isBarrier) batch.push(command);
+      if (!isBarrier) segment.push(command);
       else if (!(await this.#applyBarrier(command))) return false;
     }
-    await this.#applyBatch(batch);
+    await this.#applySegment(segment);
     this.#ledger.advance(this.#parser.offset);
     return true;
   }
@@ -174,26 +175,26 @@ export class StreamApplier {
     return true;
   }
 
-  async #applyBatch(commands: readonly StreamCommand[]): Promise<void> {
+  async #applySegment(commands: readonly StreamCommand[]): Promise<void> {
     if (commands.length === 0) return;
     const { cluster, sender, unknownWrites, checkWrite, isLeftOut } = this.#context;
     const known = commands.map((command) => writesOf(command, this.#synchronization.timeline));
     const foreign = await this.#foreignWrites(commands.filter((_, at) => known[at] === undefined));
 
-    const batch = new WriteBatch(this.#ledger, this.#expiry, (slot) => cluster.nodeOfSlot(slot));
+    const plan = new ReplayPlan(this.#ledger, this.#expiry, (slot) => cluster.nodeOfSlot(slot));
     for (const [at, command] of commands.entries()) {
       if (command.name === 'eval' || command.name === 'evalsha') this.#warnOfScript();
       for (const write of known[at] ?? [foreign.get(command)!]) {
         for (const key of write.written) checkWrite(key);
         const needsCopy = write.keys.some(isLeftOut) || this.#mayHideExpiry(write);
-        batch.add(needsCopy ? { ...write, replay: undefined } : write);
+        plan.add(needsCopy ? { ...write, replay: undefined } : write);
         this.#expiry.observeWrite(write);
       }
     }
     const startedAt = performance.now();
-    const results = await Promise.all(batch.pipelines().map((pipeline) => sender.send(pipeline)));
+    const results = await Promise.all(plan.pipelines().map((pipeline) => sender.send(pipeline)));
     const now = performance.now();
-    for (const key of batch.settle(results, now - startedAt)) {
+    for (const key of plan.settle(results, now - startedAt)) {
       this.#ledger.markDirty(key, now + UNKNOWN_WRITE_DELAY_MS);
       for (const old of unknownWrites.add(key, now)) this.#ledger.markDirty(old);
     }

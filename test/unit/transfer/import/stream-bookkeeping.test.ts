@@ -7,10 +7,10 @@ import { ErrorReply, OK } from '../../../../src/resp/value.ts';
 import { idOf, keyOfId } from '../../../../src/transfer/import/database-key.ts';
 import { ExpiryProbes } from '../../../../src/transfer/import/live/expiry-probes.ts';
 import { KeyLedger } from '../../../../src/transfer/import/live/key-ledger.ts';
+import { type PipelineResult, ReplayPlan } from '../../../../src/transfer/import/live/replay-plan.ts';
 import { SourceTimeline } from '../../../../src/transfer/import/live/source-timeline.ts';
 import { type StreamCommand, StreamParser } from '../../../../src/transfer/import/live/stream-parser.ts';
 import { writesOf } from '../../../../src/transfer/import/live/stream-writes.ts';
-import { type PipelineResult, WriteBatch } from '../../../../src/transfer/import/live/replay-plan.ts';
 import { type Argument, encodeCommands } from '../../../../src/transfer/resp-connection.ts';
 
 const encode = (...lines: string[]): Uint8Array => encodeCommands(lines.map((line) => line.split(' ')));
@@ -25,23 +25,23 @@ class Stream {
   readonly #expiry = new ExpiryProbes();
   readonly #parser = new StreamParser(0, 0);
   nodeOfSlot = (_slot: number): string => 'node';
-  #batch: WriteBatch | undefined;
+  #plan: ReplayPlan | undefined;
 
-  /** Returns what is sent to Dure for a batch of commands. */
+  /** Returns what is sent to Dure for a segment of commands. */
   send(...lines: string[]): string[] {
-    this.#batch = new WriteBatch(this.ledger, this.#expiry, this.nodeOfSlot);
+    this.#plan = new ReplayPlan(this.ledger, this.#expiry, this.nodeOfSlot);
     for (const command of this.#parser.push(encode(...lines))) {
       for (const write of writesOf(command, this.timeline)!) {
-        this.#batch.add(write);
+        this.#plan.add(write);
         this.#expiry.observeWrite(write);
       }
     }
-    return this.#batch.pipelines().flatMap(({ commands }) => commands.map(textOf));
+    return this.#plan.pipelines().flatMap(({ commands }) => commands.map(textOf));
   }
 
   /** Returns the keys whose writes may still take effect. */
   answer(result: PipelineResult, elapsedMs = 0): string[] {
-    return this.#batch!.settle([result], elapsedMs).map(idOf);
+    return this.#plan!.settle([result], elapsedMs).map(idOf);
   }
 
   get dirty(): string[] {
@@ -74,7 +74,7 @@ describe('the stream parser', () => {
   });
 });
 
-describe('a batch of replicated writes', () => {
+describe('a segment of replicated writes', () => {
   it('keeps each slot of a transaction atomic', () => {
     const sent = new Stream().send('MULTI', 'INCR {x}a', 'INCR b', 'DEL {x}c d', 'EXEC', 'INCR {x}a');
     assert.deepEqual(sent, ['MULTI', 'INCR {x}a', 'DEL {x}c', 'EXEC', 'INCR b', 'DEL d', 'INCR {x}a']);
@@ -170,7 +170,7 @@ describe('a batch of replicated writes', () => {
     assert.deepEqual(stream.dirty, ['0:{x}b']);
   });
 
-  it('trusts a write to an expiring key only if the key outlived the batch', () => {
+  it('trusts a write to an expiring key only if the key outlived the segment', () => {
     for (const [ttl, isTrusted] of [
       [-1, true],
       [9000, true],
