@@ -9,7 +9,7 @@ import { BYTES_EMPTY, utf8Bytes } from '../../base/bytes.ts';
 import { splitBatch } from './batch-parser.ts';
 import { bytesOfBase64, bytesOfText } from './key.ts';
 import { compactJson, decodeJsonBody, WHITESPACE_BYTES_MAX } from './media.ts';
-import { Problem } from './problem.ts';
+import { notWritten, Problem } from './problem.ts';
 import { BATCH_OPERATIONS_MAX, type OperationValue, validate } from './schemas.ts';
 import { isJson } from './single-key.ts';
 import type { UserNode } from './user-node.ts';
@@ -64,20 +64,16 @@ export function bytesOfOperation(
   values: ParsedOperations<unknown>['values'],
 ): Uint8Array {
   if ([value, text, base64].filter((each) => each !== undefined).length !== 1) {
-    throw new Problem(
-      'invalid',
-      'expected one of value (JSON), text and base64; nothing was written',
-      'fail',
-    );
+    throw notWritten('invalid', 'expected one of value (JSON), text and base64');
   }
   if (text !== undefined) return bytesOfText(text, 'text');
   if (base64 === undefined) {
     const json = values[value as number];
     if (json !== undefined) return json;
     const detail = `the value is larger than the limit of ${node.pairBytesMax} bytes for key and value together`;
-    throw new Problem('pair-too-large', `${detail}; nothing was written`, 'fail');
+    throw notWritten('pair-too-large', detail);
   }
   const bytes = bytesOfBase64(base64);
-  if (bytes === undefined) throw new Problem('invalid', 'base64 is not base64; nothing was written', 'fail');
+  if (bytes === undefined) throw notWritten('invalid', 'base64 is not base64');
   return bytes;
 }

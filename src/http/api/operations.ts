@@ -18,7 +18,7 @@ import { rowKeyOf } from '../../rows/key.ts';
 import { BODY_TOMBSTONE, KIND_STRING, type RowBody } from '../../rows/row.ts';
 import { promised } from '../promised.ts';
 import type { Precondition } from './etag.ts';
-import { Problem } from './problem.ts';
+import { notWritten, Problem } from './problem.ts';
 import type { UserNode } from './user-node.ts';
 
 /** Request options with the effective policy. */
@@ -45,20 +45,19 @@ function writeIf(
   condition: WriteCondition,
   options: ResolvedRequestOptions,
 ): Promise<boolean> {
-  return new Promise((resolve, reject) => {
-    node.writeIf(key, body, condition, options, (error, isApplied) =>
-      error === undefined ? resolve(isApplied) : reject(toHttpError(error)),
-    );
-  });
+  return requested((done) => node.writeIf(key, body, condition, options, done));
 }
 
-/** Rewords the `siblings` error for HTTP clients, because the original names Redis commands. */
-export function toHttpError(error: CodedError): Error {
+/** Like `promised`, but rewords the `siblings` error for HTTP clients, because the original names Redis commands. */
+export function requested<T>(start: (done: (error?: CodedError, result?: T) => void) => void): Promise<T> {
+  return promised((done) => start((error, result) => done(error && toHttpError(error), result)));
+}
+
+function toHttpError(error: CodedError): Error {
   if (error.code !== 'siblings' || error.outcome === 'unknown') return error;
-  return new Problem(
+  return notWritten(
     'siblings',
-    'the key has several siblings; read it, and write with If-Match: and the ETag of that answer; nothing was written',
-    'fail',
+    'the key has several siblings; read it, and write with If-Match: and the ETag of that answer',
   );
 }
 
@@ -75,12 +74,15 @@ export function isIdempotent(condition: Precondition, options: ResolvedRequestOp
   return condition.kind === 'any' && !isSiblings(options) && !options.policy.strict;
 }
 
-function preconditionFailed(reason: string): Problem {
-  return new Problem('precondition-failed', `${reason}; nothing was written`, 'fail');
-}
+const failures = {
+  absent: 'the key already exists',
+  present: 'the key does not exist',
+  seen: 'the key changed since it was read',
+} as const;
 
-const changedSince = 'the key changed since it was read';
-const missing = 'the key does not exist';
+export function preconditionFailed(kind: Exclude<Precondition['kind'], 'any'>): Problem {
+  return notWritten('precondition-failed', failures[kind]);
+}
 
 export const NO_USABLE_ETAG: string =
   'If-Match has no ETag of this key: weak ETags (W/"…", which compressing proxies produce) never match; send the Dure-Context of the response instead';
@@ -108,21 +110,39 @@ async function contextOf(
 ): Promise<Uint8Array> {
   // A bare context is not filtered, so that the node reports what is wrong with a miscopied one.
   const [first, ...others] = alive ? contexts.filter((each) => belongsToKey(key, each)) : contexts;
-  if (first === undefined) throw preconditionFailed(NO_USABLE_ETAG);
+  if (first === undefined) throw notWritten('precondition-failed', NO_USABLE_ETAG);
   if (others.length === 0) return first;
   if (isSiblings(options)) {
     const detail =
       'under a siblings policy If-Match is the causal context of the write: expected one ETag, not several';
-    throw new Problem('invalid', `${detail}; nothing was written`, 'fail');
+    throw notWritten('invalid', detail);
   }
   const { context } = await readVersions(node, key, options);
   const found = [first, ...others].find((each) => Buffer.compare(each, context) === 0);
-  if (found === undefined) throw preconditionFailed(changedSince);
+  if (found === undefined) throw preconditionFailed('seen');
   return found;
 }
 
+/** @throws Problem `precondition-failed`; CodedError */
+async function writeUnder(
+  node: UserNode,
+  key: ByteString,
+  body: RowBody,
+  condition: Precondition,
+  options: ResolvedRequestOptions,
+): Promise<void> {
+  if (condition.kind === 'any') return write(node, key, body, options);
+  let required: WriteCondition;
+  if (condition.kind === 'seen') {
+    const context = await contextOf(node, key, condition, options);
+    if (isSiblings(options)) return write(node, key, body, { ...options, context });
+    required = { context, isAlive: condition.alive };
+  } else required = condition.kind;
+  if (!(await writeIf(node, key, body, required, options))) throw preconditionFailed(condition.kind);
+}
+
 /** Writes a value. @throws Problem `precondition-failed`; CodedError */
-export async function putValue(
+export function putValue(
   node: UserNode,
   key: ByteString,
   value: Uint8Array,
@@ -130,24 +150,7 @@ export async function putValue(
   condition: Precondition,
   options: ResolvedRequestOptions,
 ): Promise<void> {
-  const body: RowBody = { kind: KIND_STRING, value, expireAt };
-  switch (condition.kind) {
-    case 'any':
-      return write(node, key, body, options);
-    case 'absent':
-      if (!(await writeIf(node, key, body, 'absent', options)))
-        throw preconditionFailed('the key already exists');
-      return;
-    case 'present':
-      if (!(await writeIf(node, key, body, 'present', options))) throw preconditionFailed(missing);
-      return;
-    case 'seen': {
-      const context = await contextOf(node, key, condition, options);
-      if (isSiblings(options)) return write(node, key, body, { ...options, context });
-      const seen = { context, isAlive: condition.alive };
-      if (!(await writeIf(node, key, body, seen, options))) throw preconditionFailed(changedSince);
-    }
-  }
+  return writeUnder(node, key, { kind: KIND_STRING, value, expireAt }, condition, options);
 }
 
 /**
@@ -162,21 +165,16 @@ export async function putKeepingExpiry(
   condition: Precondition,
   options: ResolvedRequestOptions,
 ): Promise<void> {
-  if (condition.kind === 'absent')
-    throw new Problem('invalid', 'ttl=keep needs an existing key; nothing was written', 'fail');
+  if (condition.kind === 'absent') throw notWritten('invalid', 'ttl=keep needs an existing key');
   if (isSiblings(options)) {
     const [newest] = (await readVersions(node, key, options)).versions;
-    if (newest === undefined) throw preconditionFailed(missing);
+    if (newest === undefined) throw preconditionFailed('present');
     const policy = { ...options.policy, ttlMs: 0 };
     return putValue(node, key, value, newest.expireAt, condition, { ...options, policy });
   }
   const context = condition.kind === 'seen' ? await contextOf(node, key, condition, options) : undefined;
-  const isApplied = await new Promise<boolean>((resolve, reject) => {
-    node.replaceValue(key, value, context, options, (error, result) =>
-      error === undefined ? resolve(result) : reject(toHttpError(error)),
-    );
-  });
-  if (!isApplied) throw preconditionFailed(context === undefined ? missing : changedSince);
+  const isApplied = await requested<boolean>((done) => node.replaceValue(key, value, context, options, done));
+  if (!isApplied) throw preconditionFailed(context === undefined ? 'present' : 'seen');
 }
 
 /**
@@ -191,25 +189,13 @@ export async function deleteKey(
   condition: Precondition,
   options: ResolvedRequestOptions,
 ): Promise<void> {
-  switch (condition.kind) {
-    case 'any':
-      if (isSiblings(options)) await writeIf(node, key, BODY_TOMBSTONE, 'any', options);
-      else await write(node, key, BODY_TOMBSTONE, options);
-      return;
-    case 'absent':
-      throw new Problem(
-        'invalid',
-        'a delete cannot require that the key does not exist; nothing was done',
-        'fail',
-      );
-    case 'present':
-      if (!(await writeIf(node, key, BODY_TOMBSTONE, 'present', options))) throw preconditionFailed(missing);
-      return;
-    case 'seen': {
-      const context = await contextOf(node, key, condition, options);
-      if (isSiblings(options)) return write(node, key, BODY_TOMBSTONE, { ...options, context });
-      const seen = { context, isAlive: condition.alive };
-      if (!(await writeIf(node, key, BODY_TOMBSTONE, seen, options))) throw preconditionFailed(changedSince);
-    }
-  }
+  if (condition.kind === 'absent')
+    throw new Problem(
+      'invalid',
+      'a delete cannot require that the key does not exist; nothing was done',
+      'fail',
+    );
+  if (condition.kind === 'any' && isSiblings(options))
+    await writeIf(node, key, BODY_TOMBSTONE, 'any', options);
+  else await writeUnder(node, key, BODY_TOMBSTONE, condition, options);
 }

@@ -117,6 +117,11 @@ export class Problem extends Error {
   }
 }
 
+/** Returns the error for a write that is refused before it has any effect. */
+export function notWritten(code: ProblemCode, reason: string): Problem {
+  return new Problem(code, `${reason}; nothing was written`, 'fail');
+}
+
 /** The body of an error response. */
 export interface ProblemBody {
   readonly type: string;

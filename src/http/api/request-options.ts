@@ -4,7 +4,7 @@ import type { ByteString } from '../../base/bytes.ts';
 import type { RequestOptions } from '../../node/api/api.ts';
 import { checkPolicy, type Policy } from '../../policy/policy.ts';
 import { POLICY_TTL_MS_MAX, requestPolicyFromText, timeMs } from '../../policy/policy-text.ts';
-import { Problem } from './problem.ts';
+import { notWritten, Problem } from './problem.ts';
 import { type ConsistencyQuery, TIMEOUT_MS_MAX } from './schemas.ts';
 import type { UserNode } from './user-node.ts';
 
@@ -12,11 +12,7 @@ import type { UserNode } from './user-node.ts';
 export function ttlMsOf(ttl: string): number {
   const ms = timeMs(ttl);
   if (ms !== undefined && ms >= 1 && ms <= POLICY_TTL_MS_MAX) return ms;
-  throw new Problem(
-    'invalid',
-    'the time to live must be between 1ms and 36500d; nothing was written',
-    'fail',
-  );
+  throw notWritten('invalid', 'the time to live must be between 1ms and 36500d');
 }
 
 /** Returns the wall-clock expiry time for a TTL, or 0 if there is none. @throws Problem `invalid` */

@@ -37,7 +37,7 @@ import {
   type ResolvedRequestOptions,
   readVersions,
 } from './operations.ts';
-import { markIdempotent, Problem } from './problem.ts';
+import { markIdempotent, notWritten, Problem } from './problem.ts';
 import { expireAtOf, optionsOf } from './request-options.ts';
 import { type ConsistencyQuery, type GetQuery, QUERIES, validate } from './schemas.ts';
 import type { UserNode } from './user-node.ts';
@@ -106,12 +106,7 @@ async function put(node: UserNode, request: FastifyRequest, reply: FastifyReply)
   if (isIdempotent(condition, options)) markIdempotent(request);
   const once = node.onceFor(request);
   if (requestedTtl === 'keep') {
-    if (once !== undefined)
-      throw new Problem(
-        'invalid',
-        'ttl=keep takes no Idempotency-Key: use If-Match; nothing was written',
-        'fail',
-      );
+    if (once !== undefined) throw notWritten('invalid', 'ttl=keep takes no Idempotency-Key: use If-Match');
     await putKeepingExpiry(node, key, value, condition, options);
   } else if (once !== undefined)
     await writeOnce(once, 0, { key, value, ttl: requestedTtl, condition }, options);
@@ -160,24 +155,18 @@ function bytesOfRequest(request: FastifyRequest): Uint8Array {
   const { headers } = request;
   const encoding = headers['content-encoding'];
   if (encoding !== undefined && encoding.toLowerCase() !== 'identity') {
-    throw new Problem(
+    throw notWritten(
       'unsupported-media-type',
-      `content-encoding ${encoding} is not supported: send the value unencoded; nothing was written`,
-      'fail',
+      `content-encoding ${encoding} is not supported: send the value unencoded`,
     );
   }
   if (headers['content-range'] !== undefined) {
-    throw new Problem(
-      'invalid',
-      'partial writes (content-range) are not supported; nothing was written',
-      'fail',
-    );
+    throw notWritten('invalid', 'partial writes (content-range) are not supported');
   }
   if (/^multipart\//i.test(headers['content-type'] ?? '')) {
-    throw new Problem(
+    throw notWritten(
       'unsupported-media-type',
-      'multipart forms are not supported: send the value itself as the body (curl --data-binary @FILE); nothing was written',
-      'fail',
+      'multipart forms are not supported: send the value itself as the body (curl --data-binary @FILE)',
     );
   }
   const body = (request.body as Uint8Array | undefined) ?? BYTES_EMPTY;
@@ -197,5 +186,5 @@ export function isJson(contentType: string | undefined): boolean {
     .replaceAll('"', '');
   if (charset === undefined || charset === 'utf-8' || charset === 'utf8' || charset === 'us-ascii')
     return true;
-  throw new Problem('unsupported-media-type', `JSON is UTF-8, not ${charset}; nothing was written`, 'fail');
+  throw notWritten('unsupported-media-type', `JSON is UTF-8, not ${charset}`);
 }

@@ -17,19 +17,18 @@ import {
   type TransactResult,
   transact,
 } from '../../commands/transactions/conditional.ts';
-import type { RequestOptions } from '../../node/api/api.ts';
 import type { Authenticator } from './authentication.ts';
 import { type Precondition, preconditionOf } from './etag.ts';
 import { bytesOfText, keyOfJson, storedKey } from './key.ts';
 import type { Representation } from './media.ts';
-import { NO_USABLE_ETAG, toHttpError } from './operations.ts';
+import { NO_USABLE_ETAG, requested } from './operations.ts';
 import {
   bytesOfOperation,
   operationsBytesMax,
   type ParsedOperations,
   parseOperations,
 } from './operations-body.ts';
-import { type FailedOperation, markIdempotent, Problem } from './problem.ts';
+import { type FailedOperation, markIdempotent, notWritten, Problem } from './problem.ts';
 import { sharedOptionsOf, ttlMsOf } from './request-options.ts';
 import { BODIES, QUERIES, type TransactionOperation, validate } from './schemas.ts';
 import type { UserNode } from './user-node.ts';
@@ -65,7 +64,8 @@ async function run(node: UserNode, request: FastifyRequest, reply: FastifyReply)
     steps.map(({ key }) => key),
     query,
   );
-  const { failed, results } = await (once?.(0, steps, options) ?? execute(node, steps, options));
+  const { failed, results } = await (once?.(0, steps, options) ??
+    requested<TransactResult>((done) => transact(node, steps, options, done)));
   if (failed.length > 0) throw problemOfSteps(failed.map((stepIndex) => steps[stepIndex]!));
   const resultTexts = operations.map((operation, at) => {
     // An operation's result is that of its last step other than PEXPIRE. The earlier steps are preconditions.
@@ -73,15 +73,6 @@ async function run(node: UserNode, request: FastifyRequest, reply: FastifyReply)
     return formatResult(operation, results[stepIndex]!);
   });
   return reply.type('application/json').send(`{"results":[${resultTexts.join(',')}]}`);
-}
-
-function execute(node: UserNode, steps: readonly Step[], options: RequestOptions): Promise<TransactResult> {
-  return new Promise((resolve, reject) => {
-    transact(node, steps, options, (error, transacted) => {
-      if (error === undefined) resolve(transacted!);
-      else reject(toHttpError(error));
-    });
-  });
 }
 
 /** @throws Problem */
@@ -170,7 +161,7 @@ function preconditionSteps(key: ByteString, condition: Precondition, at: number)
       if (context === undefined) throw transactionFailed([{ operation: at, detail: NO_USABLE_ETAG }]);
       if (others.length > 0) {
         const words = 'ifMatch in a transaction takes one ETag, not several';
-        throw new Problem('invalid', `operation ${at}: ${words}; nothing was written`, 'fail');
+        throw notWritten('invalid', `operation ${at}: ${words}`);
       }
       return [step('VERSION', context), ...(alive ? [step('EXISTS')] : [])];
     }

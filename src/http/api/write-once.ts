@@ -3,8 +3,8 @@
 import { BYTES_EMPTY, type ByteString, bytesOf } from '../../base/bytes.ts';
 import type { Step, StepName } from '../../commands/transactions/conditional.ts';
 import type { Precondition } from './etag.ts';
-import { NO_USABLE_ETAG, type ResolvedRequestOptions } from './operations.ts';
-import { Problem } from './problem.ts';
+import { NO_USABLE_ETAG, preconditionFailed, type ResolvedRequestOptions } from './operations.ts';
+import { notWritten } from './problem.ts';
 import { ttlMsOf } from './request-options.ts';
 import type { TransactOnce } from './user-node.ts';
 
@@ -14,16 +14,6 @@ export interface KeyWrite {
   readonly value: Uint8Array | undefined;
   readonly ttl?: string | undefined;
   readonly condition: Precondition;
-}
-
-const failures: Readonly<Record<Exclude<Precondition['kind'], 'any'>, string>> = {
-  absent: 'the key already exists',
-  present: 'the key does not exist',
-  seen: 'the key changed since it was read',
-};
-
-function problem(code: 'invalid' | 'precondition-failed', reason: string): Problem {
-  return new Problem(code, `${reason}; nothing was written`, 'fail');
 }
 
 /** @throws Problem */
@@ -36,15 +26,15 @@ function stepsOf({ key, value, ttl, condition }: KeyWrite): readonly Step[] {
       return actions;
     case 'absent':
       if (value === undefined)
-        throw problem('invalid', 'a delete cannot require that the key does not exist');
+        throw notWritten('invalid', 'a delete cannot require that the key does not exist');
       return [step('ABSENT'), ...actions];
     case 'present':
       return [step('EXISTS'), ...actions];
     case 'seen': {
       const [context, ...others] = condition.contexts;
-      if (context === undefined) throw problem('precondition-failed', NO_USABLE_ETAG);
+      if (context === undefined) throw notWritten('precondition-failed', NO_USABLE_ETAG);
       if (others.length > 0)
-        throw problem('invalid', 'If-Match takes one ETag in a request with an Idempotency-Key');
+        throw notWritten('invalid', 'If-Match takes one ETag in a request with an Idempotency-Key');
       return [step('VERSION', context), ...(condition.alive ? [step('EXISTS')] : []), ...actions];
     }
   }
@@ -63,5 +53,5 @@ export async function writeOnce(
 ): Promise<void> {
   const { kind } = write.condition;
   const { failed } = await once(index, stepsOf(write), options, write.value === undefined ? 'del' : 'set');
-  if (failed.length > 0 && kind !== 'any') throw problem('precondition-failed', failures[kind]);
+  if (failed.length > 0 && kind !== 'any') throw preconditionFailed(kind);
 }

@@ -19,6 +19,7 @@ import { noRouteProblem } from '../api/data-api.ts';
 import { storedKey } from '../api/key.ts';
 import { Problem } from '../api/problem.ts';
 import { validate } from '../api/schemas.ts';
+import { promised } from '../promised.ts';
 import type { FaultInjector } from './fault-injection.ts';
 
 export type InspectionRequest =
@@ -69,9 +70,7 @@ export function addInspectionRoute(
     if (body.action === 'trace') {
       return { ...inspector.layout(), lookups: keys.map((key) => inspector.trace(rowKeyOf(key))) };
     }
-    return new Promise((resolve, reject) => {
-      inspector.flushMemtable((error) => (error === undefined ? resolve({}) : reject(error)));
-    });
+    return promised((done) => inspector.flushMemtable((error) => done(error, {})));
   });
 }
 
