@@ -7,7 +7,7 @@
  */
 
 import { readFileSync } from 'node:fs';
-import { dirname, resolve } from 'node:path';
+import { resolve } from 'node:path';
 import { type JoinToken, readToken } from '../../adapters/pki/join-token.ts';
 import { formatAddress } from '../../base/address.ts';
 import { type ByteString, utf8ByteString } from '../../base/bytes.ts';
@@ -36,6 +36,7 @@ import { bootstrapSites, checkSites } from './sites.ts';
 import { type ConfigProblem, type MergedSources, mergeSources, type Sources, suggestion } from './sources.ts';
 import { decodedText, withoutLineEnd } from './text.ts';
 import { checkTls, type PeerFiles, peerFilesOf, type TlsFiles, tlsFilesOf } from './tls.ts';
+import { type Report, resolveFrom } from './values.ts';
 
 /** A validated configuration. */
 export interface NodeConfig {
@@ -108,15 +109,16 @@ export function loadConfig(sources: Sources, runningOf?: (config: NodeConfig) =>
   const { values: read, issues } = readTree(merged.tree);
   const { values, token } = withToken(read, merged);
   const problems = [...merged.problems, ...issues.map((issue) => problemOf(issue, merged))];
+  const report: Report = (path, message) => void problems.push({ where: merged.whereOf(path), message });
   const hasUnreadableSource = merged.problems.length > 0;
-  const members = hasUnreadableSource ? undefined : membersOf(values, merged, problems);
+  const members = hasUnreadableSource ? undefined : membersOf(values, report);
   const warnings = [...merged.warnings];
-  checkPolicies(values, members, merged, problems, warnings);
-  checkLimits(values, merged, problems);
-  checkTls(values.tls, values.peers, (path, message) => {
-    problems.push({ where: merged.whereOf(path), message });
-  });
-  const password = passwordOf(values, merged, sources, problems);
+  checkPolicies(values, members, report, (path, message) =>
+    warnings.push(`${merged.whereOf(path)}: ${message}`),
+  );
+  if (values.limits !== undefined) checkLimits(values.limits, report);
+  checkTls(values.tls, values.peers, report);
+  const password = passwordOf(values, sources.file, report);
   const empty = emptySecuritySettings(merged, sources.file);
   // Report only the empty value: other problems at the same location follow from it.
   const all = [...empty, ...problems.filter(({ where }) => !empty.some((each) => each.where === where))];
@@ -188,17 +190,10 @@ function problemOf(issue: Issue, merged: MergedSources): ConfigProblem {
 }
 
 /** Returns the members, including this node, or undefined if a setting that they depend on is invalid. */
-function membersOf(
-  values: Partial<RawConfig>,
-  merged: MergedSources,
-  problems: ConfigProblem[],
-): readonly MemberConfig[] | undefined {
+function membersOf(values: Partial<RawConfig>, report: Report): readonly MemberConfig[] | undefined {
   const { nodeId, members, ports } = values;
   if (nodeId === undefined || members === undefined || ports === undefined) return undefined;
   if (!('zone' in values) || !('weight' in values)) return undefined;
-  const report = (path: readonly (string | number)[], message: string): void => {
-    problems.push({ where: merged.whereOf(path), message });
-  };
   if (members.length === 0) {
     const resp = ports.resp ?? 6371;
     const base = resp === 0 ? 6371 : resp;
@@ -269,8 +264,6 @@ function checkJoin({ join = [] }: Partial<RawConfig>, self: MemberConfig, report
   }
 }
 
-type Report = (path: readonly (string | number)[], message: string) => void;
-
 function checkMembers(members: readonly MemberConfig[], path: readonly string[], report: Report): void {
   const ids = new Set<string>();
   const addresses = new Map<string, string>();
@@ -298,9 +291,8 @@ function checkMembers(members: readonly MemberConfig[], path: readonly string[],
 function checkPolicies(
   values: Partial<RawConfig>,
   members: readonly MemberConfig[] | undefined,
-  merged: MergedSources,
-  problems: ConfigProblem[],
-  warnings: string[],
+  report: Report,
+  warn: Report,
 ): void {
   if (values.replicas === undefined || members === undefined) return;
   const n = values.replicas;
@@ -310,23 +302,17 @@ function checkPolicies(
     for (const name of ['r', 'w'] as const) {
       const value = spec[name];
       if (value === undefined || value <= available) continue;
-      const where = merged.whereOf(path);
-      if (value > n) {
-        const message = `expected ${name} from 1 to ${n} (replicas is ${n}); found ${value}`;
-        problems.push({ where, message });
-      } else {
-        const memberCount = available === 1 ? 'there is 1 member' : `there are ${available} members`;
-        warnings.push(
-          `${where}: ${name} is ${value} and ${memberCount}: until there are more, all of them are required`,
-        );
-      }
+      const memberCount = available === 1 ? 'there is 1 member' : `there are ${available} members`;
+      if (value > n) report(path, `expected ${name} from 1 to ${n} (replicas is ${n}); found ${value}`);
+      else
+        warn(path, `${name} is ${value} and ${memberCount}: until there are more, all of them are required`);
     }
     if ((spec.r ?? 1) > n || (spec.w ?? 1) > n) return;
     try {
       resolvePolicy(spec, n);
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
-      problems.push({ where: merged.whereOf(path), message: error.message });
+      report(path, error.message);
     }
   };
   if (values.policy !== undefined) check(values.policy, ['policy']);
@@ -334,38 +320,28 @@ function checkPolicies(
   values.policies?.forEach((rule, i) => {
     check(rule.policy, ['policies', i]);
     const prefix = storedPrefix(rule);
-    if (prefixes.has(prefix)) {
-      problems.push({
-        where: merged.whereOf(['policies', i]),
-        message: `the prefix "${rule.prefix}" has two policies; keep one`,
-      });
-    }
+    if (prefixes.has(prefix))
+      report(['policies', i], `the prefix "${rule.prefix}" has two policies; keep one`);
     prefixes.add(prefix);
   });
 }
 
-function checkLimits(values: Partial<RawConfig>, merged: MergedSources, problems: ConfigProblem[]): void {
-  const { limits } = values;
-  const report = (path: readonly string[], message: string): void => {
-    problems.push({ where: merged.whereOf(path), message });
-  };
-  if (limits !== undefined) {
-    if (limits.silenceMaxMs < 2 * limits.heartbeatIntervalMs) {
-      report(
-        ['limits', 'silenceMaxMs'],
-        `expected at least twice limits.heartbeatIntervalMs (${limits.heartbeatIntervalMs} ms), otherwise ` +
-          `one late heartbeat marks a peer as down; found ${limits.silenceMaxMs} ms`,
-      );
-    }
-    if (limits.outputBytesSoft > limits.outputBytesHard) {
-      report(['limits', 'outputBytesSoft'], 'expected at most limits.outputBytesHard');
-    }
-    checkHorizons(limits, report);
+function checkLimits(limits: LimitsConfig, report: Report): void {
+  if (limits.silenceMaxMs < 2 * limits.heartbeatIntervalMs) {
+    report(
+      ['limits', 'silenceMaxMs'],
+      `expected at least twice limits.heartbeatIntervalMs (${limits.heartbeatIntervalMs} ms), otherwise ` +
+        `one late heartbeat marks a peer as down; found ${limits.silenceMaxMs} ms`,
+    );
   }
+  if (limits.outputBytesSoft > limits.outputBytesHard) {
+    report(['limits', 'outputBytesSoft'], 'expected at most limits.outputBytesHard');
+  }
+  checkHorizons(limits, report);
 }
 
 /** Checks that the tombstone horizon's margin covers any write in flight, and that its alarm can clear. */
-function checkHorizons(limits: LimitsConfig, report: (path: string[], message: string) => void): void {
+function checkHorizons(limits: LimitsConfig, report: Report): void {
   const { horizonMarginMs, horizonAlarmMs, horizonIntervalMs, requestTimeoutMs, clockOffsetMaxMs } = limits;
   if (horizonMarginMs < requestTimeoutMs + 2 * clockOffsetMaxMs) {
     report(
@@ -389,24 +365,21 @@ function checkHorizons(limits: LimitsConfig, report: (path: string[], message: s
  */
 function passwordOf(
   { password, passwordFile }: Partial<RawConfig>,
-  merged: MergedSources,
-  sources: Sources,
-  problems: ConfigProblem[],
+  file: string | undefined,
+  report: Report,
 ): string | undefined {
   if (passwordFile === undefined) return password === undefined ? undefined : withoutLineEnd(password);
-  const report = (message: string): undefined => {
-    problems.push({ where: merged.whereOf(['passwordFile']), message });
-  };
-  if (password !== undefined) return report('there is a password too; keep one of the two');
-  const path = resolve(sources.file === undefined ? '' : dirname(resolve(sources.file)), passwordFile);
+  const refuse = (message: string): undefined => void report(['passwordFile'], message);
+  if (password !== undefined) return refuse('there is a password too; keep one of the two');
+  const path = resolveFrom(file, passwordFile);
   try {
     const text = withoutLineEnd(decodedText(readFileSync(path)));
     if (text !== '' && !/[\n\ufffd]/.test(text)) return text;
-    return report(`expected one line of text in UTF-8 in ${path}, the password`);
+    return refuse(`expected one line of text in UTF-8 in ${path}, the password`);
   } catch (error) {
     // A system error has the path, which may be the password itself, given to the wrong setting.
     const { code, message } = error as NodeJS.ErrnoException;
-    return report(`the file cannot be read: ${code ?? message}`);
+    return refuse(`the file cannot be read: ${code ?? message}`);
   }
 }
 
@@ -420,12 +393,11 @@ function complete(
   const memoryBudgetBytes = machineBudgetOf(values.limits);
   // A relative path is resolved against the configuration file's directory or, if it came from a flag or a
   // variable, against the working directory.
-  const fromFile = sources.file !== undefined && !merged.isOverridden('dataDir');
-  const base = fromFile ? dirname(resolve(sources.file)) : process.cwd();
+  const base = merged.isOverridden('dataDir') ? undefined : sources.file;
   return {
     nodeId: values.nodeId,
     clusterName: values.clusterName,
-    dataDir: resolve(base, values.dataDir),
+    dataDir: resolveFrom(base, values.dataDir),
     bind: values.bind ?? self.host,
     self,
     processes: processCountOf(values.processes, memoryBudgetBytes),

@@ -4,11 +4,11 @@
  */
 
 import { readFileSync, statSync } from 'node:fs';
-import { dirname, resolve } from 'node:path';
 import { SETTINGS } from './schema.ts';
 import { holdsPem, PATH_NOT_PEM } from './secrets.ts';
 import type { ConfigProblem, MergedSources } from './sources.ts';
 import { decodedText, isEmptyValue } from './text.ts';
+import { resolveFrom } from './values.ts';
 
 const securityPattern = /^(password|passwordFile|insecure|tls\..+|peers\..+|http\.api|log\.audit)$/;
 
@@ -27,7 +27,6 @@ export function emptySecuritySettings(
   merged: MergedSources,
   configFile: string | undefined,
 ): ConfigProblem[] {
-  const base = configFile === undefined ? '' : dirname(resolve(configFile));
   return securityPaths.flatMap((name) => {
     const path = name.split('.');
     const value = path.reduce<unknown>((within, key) => Object(within)[key], merged.tree);
@@ -41,7 +40,7 @@ export function emptySecuritySettings(
     if (!name.endsWith('File') || typeof value !== 'string') return [];
     // The error of opening such a file would print the key.
     if (holdsPem(value)) return [{ where, message: `expected ${PATH_NOT_PEM}` }];
-    const file = resolve(base, value);
+    const file = resolveFrom(configFile, value);
     return isEmptyFile(file) ? [{ where, message: `${file} is empty; fill it, or remove the setting` }] : [];
   });
 }

@@ -3,6 +3,7 @@
 import { inRoleOrder, listLengthsOf, type Site } from '../../ring/sites.ts';
 import { REPLICA_COUNT_MAX } from '../../ring/table.ts';
 import type { MemberConfig, RawConfig } from './schema.ts';
+import type { Report } from './values.ts';
 
 type SiteSettings = Partial<Pick<RawConfig, 'primarySite' | 'witnessSite' | 'replicas'>>;
 
@@ -19,11 +20,7 @@ export function bootstrapSites(
   );
 }
 
-export function checkSites(
-  settings: SiteSettings,
-  members: readonly MemberConfig[],
-  report: (path: readonly (string | number)[], message: string) => void,
-): void {
+export function checkSites(settings: SiteSettings, members: readonly MemberConfig[], report: Report): void {
   const sites = bootstrapSites(settings, members);
   const names = sites.map(({ name }) => name);
   const without = members.findIndex(({ site }) => site === undefined);

@@ -1,8 +1,7 @@
 /** The TLS settings for client connections (`tls`) and for peer connections (`peers`). */
 
-import { dirname, resolve } from 'node:path';
 import { z } from 'zod';
-import { FLAG, optional, setting, TEXT } from './values.ts';
+import { FLAG, optional, type Report, resolveFrom, setting, TEXT } from './values.ts';
 
 export interface TlsConfig {
   readonly certificateFile: string | undefined;
@@ -78,8 +77,6 @@ export interface PeerFiles {
   readonly own: { readonly certificateFile: string; readonly keyFile: string } | undefined;
 }
 
-type Report = (path: readonly string[], message: string) => void;
-
 /**
  * Checks that certificates and keys are set in pairs, and that settings which need a certificate have one.
  */
@@ -122,18 +119,12 @@ function checkPeers(
   else if (authorityFile === undefined && certificateFile !== undefined) report('certificateFile', message);
 }
 
-/** Returns a function that resolves paths against the configuration file's directory. */
-function fromFile(file: string | undefined): (path: string) => string {
-  const base = file === undefined ? '' : dirname(resolve(file));
-  return (path) => resolve(base, path);
-}
-
 export function tlsFilesOf(
   { certificateFile, keyFile, authorityFile, clientAuthorityFile, required }: TlsConfig,
   file: string | undefined,
 ): TlsFiles | undefined {
   if (certificateFile === undefined || keyFile === undefined) return undefined;
-  const at = fromFile(file);
+  const at = (path: string): string => resolveFrom(file, path);
   return {
     certificateFile: at(certificateFile),
     keyFile: at(keyFile),
@@ -148,7 +139,7 @@ export function peerFilesOf(
   file: string | undefined,
 ): PeerFiles | undefined {
   if (authorityFile === undefined) return undefined;
-  const at = fromFile(file);
+  const at = (path: string): string => resolveFrom(file, path);
   const hasOwn = certificateFile !== undefined && keyFile !== undefined;
   return {
     authorityFile: at(authorityFile),

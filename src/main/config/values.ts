@@ -5,6 +5,7 @@
  * custom, because "expected a size such as 64MiB, found "lots"" is more useful than "invalid_type".
  */
 
+import { dirname, resolve } from 'node:path';
 import { z } from 'zod';
 import { readToken } from '../../adapters/pki/join-token.ts';
 import { SITE_NAME_PATTERN, SITE_NAME_SYNTAX } from '../../ring/sites.ts';
@@ -38,6 +39,14 @@ export interface ValueType<T> {
   readonly schema?: ValueSchema;
   /** Formats a default for display. Default: `String`. */
   readonly write?: (value: T) => string;
+}
+
+/** Records a problem of the setting at `path`. */
+export type Report = (path: readonly (string | number)[], message: string) => void;
+
+/** Resolves a path in a setting against the directory of the configuration file, or else the working directory. */
+export function resolveFrom(file: string | undefined, path: string): string {
+  return resolve(file === undefined ? '' : dirname(file), path);
 }
 
 const hidden = 'a value that is not shown, because it may hold a secret';
