@@ -189,7 +189,7 @@ export const COLLECTION_MUTANTS: readonly Mutant[] = [
       },
       {
         file: 'src/node/repair/tombstones/part-cleaner.ts',
-        original: 'if (job.settledUpTo === 0) {',
+        original: 'if (cleanup.settledUpTo === 0) {',
         mutated: '{',
       },
     ],
