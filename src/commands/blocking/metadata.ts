@@ -4,7 +4,7 @@ import type { CommandSpec } from '../table/command.ts';
 import { commandFamily } from '../table/families.ts';
 
 const wakeUp =
-  'With keys of several replica sets, leaderless keys, a request id or sites, a blocked client is served shortly after the write that adds an element, so the next command of the writer may still see that element. The timeout must be decimal, not hexadecimal.';
+  'With leaderless keys or keys of several slots in the mode `split`, and with sites under a policy that is not linearizable, a blocked client is served shortly after the write that adds an element, so the next command of the writer may still see that element. The timeout must be decimal, not hexadecimal.';
 
 export const BLOCKING_COMMANDS: readonly CommandSpec[] = commandFamily('list', [
   {

@@ -1,5 +1,5 @@
 /**
- * Coordinates FLUSHALL and FLUSHDB. See "FLUSHALL and FLUSHDB" in docs/internals/requests.md.
+ * Coordinates FLUSHALL and FLUSHDB. See docs/internals/flushes.md.
  *
  * A flush is one timestamp, the flush mark. Every row of the database at or below it is dead, wherever and
  * whenever it appears. There are two phases:

@@ -1,4 +1,4 @@
-/** Chooses how a flush is ordered in the logs, and starts it. See "Flushes" in docs/internals/consensus.md. */
+/** Chooses how a flush is ordered in the logs, and starts it. See docs/internals/flushes.md. */
 
 import type { ByteString } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';

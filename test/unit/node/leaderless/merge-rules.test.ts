@@ -228,7 +228,7 @@ const ofCollections: readonly Rule[] = [
     line: [
       '`XADD k 9-* F x`, `XREADGROUP GROUP G C1 STREAMS k >`',
       '`XADD k 7-* F y`',
-      'the group receives `y` too, despite its lower id',
+      'the consumer group receives `y` too, despite its lower id',
     ],
     given: group,
     reads: { 'XRANGE k 4 +': '7-0 F y 9-0 F x' },
