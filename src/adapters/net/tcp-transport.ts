@@ -24,6 +24,7 @@ import {
   checkMembership,
   type FirstTable,
   firstTableInUse,
+  isVersionRefusal,
   type Greeting,
   type HandshakeIdentity,
   type Hello,
@@ -411,9 +412,11 @@ export class TcpTransport implements Transport {
 
   /** A refused node keeps retrying, so each reason is logged as a warning only once. */
   #refusalLevel(peer: NodeId, reason: string): LogLevel {
-    if (this.#refused.get(peer) === reason) return 'debug';
+    // A peer offers each of its versions in turn. The alternating reasons must not flood the log.
+    const cause = isVersionRefusal(reason) ? 'version' : reason;
+    if (this.#refused.get(peer) === cause) return 'debug';
     if (this.#refused.size >= refusedMax) this.#refused.clear();
-    this.#refused.set(peer, reason);
+    this.#refused.set(peer, cause);
     return 'warn';
   }
 }

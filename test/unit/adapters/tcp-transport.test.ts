@@ -421,7 +421,7 @@ describe('TcpTransport', () => {
   });
 
   it('refuses a peer before the previous release in both directions, and warns once for each', async () => {
-    const [protocolVersion, protocolVersionLeast] = [8, 8];
+    const [protocolVersion, protocolVersionLeast] = [7, 6];
     const members = [member('a', await freePort()), member('b', await freePort())];
     const times = { redialRefusedMs: 20 };
     const a = await endpoint('a', { members, protocolVersion, protocolVersionLeast, times });
