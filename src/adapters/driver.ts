@@ -39,7 +39,7 @@ const lateReportMs = 10;
 const quietTicks = 4;
 /** A loaded node's tick interval, as a multiple of the usual one. */
 const loadedTickFactor = 2;
-/** It applies for so many ticks after one that found the node loaded, since the requests in flight fluctuate. */
+/** The number of ticks for which the node still counts as loaded after a tick found it so. The requests in flight fluctuate. */
 const loadedTicks = 3;
 
 export class NodeDriver implements EventLoop {

@@ -29,8 +29,8 @@ const integerMin = -(2n ** 63n);
 /** Maximum nesting depth of tables in a reply. */
 const depthMax = 200;
 /**
- * A table may hold one string or table many times, so a reply can be far larger than the script's memory. Each of its values
- * counts so many bytes against that limit.
+ * A table may hold one string or table many times, so a reply can be far larger than the script's memory. This is the
+ * number of bytes that each value of a reply counts against that limit.
  */
 const valueBytes = 64;
 

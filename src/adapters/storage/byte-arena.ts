@@ -150,7 +150,7 @@ export class ByteArena {
   }
 
   /**
-   * Compacts the slabs that are less than half live, copying up to half a slab for each. Call after a batch.
+   * Compacts the slabs that are less than half live, copying up to half a slab for each. Call after a write batch.
    */
   compact(): void {
     while (this.#sparse.length > 0) {

@@ -1,5 +1,5 @@
 /**
- * Key order for the memory engine. Keys are listed by two-byte prefix. A group is sorted on its first range read and
+ * Key order for the memory engine. Keys are listed by two-byte prefix. A bucket is sorted on its first range read and
  * keeps the result; later ones merge in new keys and skip deleted ones, so writes never pay for ordering.
  */
 
@@ -10,8 +10,8 @@ import type { RangeQuery, StorageEntry } from '../../ports/storage.ts';
 
 /** Rows that can be read in key order: those of the engine, or of a snapshot. */
 export interface OrderedRows {
-  /** Returns the keys of a group in order. They may include keys without a row. */
-  keysOf(group: number): readonly ByteString[];
+  /** Returns the keys of a bucket in order. They may include keys without a row. */
+  keysOf(bucket: number): readonly ByteString[];
   rowOf(key: ByteString): Uint8Array | undefined;
 }
 
@@ -19,7 +19,7 @@ export interface OrderedRows {
 export type KeyExists = (key: ByteString) => boolean;
 
 /** The keys with one two-byte prefix, which for row keys is the slot. */
-export class KeyGroup {
+export class KeyBucket {
   /** Sorted keys; may include deleted ones. */
   #sorted: ByteString[] = [];
   /** Keys added since the last sort; may include deleted ones and duplicates. */
@@ -62,7 +62,7 @@ function mergeSorted(a: readonly ByteString[], b: readonly ByteString[]): ByteSt
 }
 
 /** Returns the key's two-byte prefix. A missing byte counts as 0, which preserves the order. */
-export function groupOf(key: ByteString): number {
+export function bucketOf(key: ByteString): number {
   return (key.charCodeAt(0) << 8) | key.charCodeAt(1);
 }
 
@@ -70,12 +70,12 @@ export function readRange(rows: OrderedRows, query: RangeQuery): StorageEntry[] 
   const { from, to, limit, bytesMax = Number.POSITIVE_INFINITY } = query;
   assert(limit >= 1 && limit <= 10_000, 'a range asks for 1 to 10,000 entries');
   const entries: StorageEntry[] = [];
-  const first = groupOf(from);
-  const last = groupOf(to);
+  const first = bucketOf(from);
+  const last = bucketOf(to);
   let bytes = 0;
-  for (let group = first; group <= last; group++) {
-    const keys = rows.keysOf(group);
-    for (let i = group === first ? countBelow(keys, from) : 0; i < keys.length; i++) {
+  for (let bucket = first; bucket <= last; bucket++) {
+    const keys = rows.keysOf(bucket);
+    for (let i = bucket === first ? countBelow(keys, from) : 0; i < keys.length; i++) {
       const key = keys[i]!;
       if (key >= to) break;
       const value = rows.rowOf(key);

@@ -1,5 +1,5 @@
 /**
- * A copy-on-write snapshot of the memory engine. Before the first change to a key group, it retains the group's list
+ * A copy-on-write snapshot of the memory engine. Before the first change to a key bucket, it retains the bucket's list
  * of keys. Before the first change to one of those keys, it copies the value (the *pre-image*).
  */
 
@@ -7,7 +7,7 @@ import type { ByteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import { countBelow } from '../../engine/ordered-keys.ts';
 import type { RangeQuery, StorageEntry, StorageSnapshot } from '../../ports/storage.ts';
-import { groupOf, type OrderedRows, readRange } from './key-buckets.ts';
+import { bucketOf, type OrderedRows, readRange } from './key-buckets.ts';
 
 export class MemorySnapshot implements StorageSnapshot, OrderedRows {
   /** The memory that the pre-images use. */
@@ -26,17 +26,17 @@ export class MemorySnapshot implements StorageSnapshot, OrderedRows {
 
   /** Call before a key is written or deleted. Returns the pre-image if it is new. */
   preserve(key: ByteString): Uint8Array | undefined {
-    const group = groupOf(key);
-    const keys = this.keysOf(group);
-    this.#keys.set(group, keys);
+    const bucket = bucketOf(key);
+    const keys = this.keysOf(bucket);
+    this.#keys.set(bucket, keys);
     if (this.#preImages.has(key) || keys[countBelow(keys, key)] !== key) return undefined;
     const value = this.#current.rowOf(key)?.slice();
     this.#preImages.set(key, value);
     return value;
   }
 
-  keysOf(group: number): readonly ByteString[] {
-    return this.#keys.get(group) ?? this.#current.keysOf(group);
+  keysOf(bucket: number): readonly ByteString[] {
+    return this.#keys.get(bucket) ?? this.#current.keysOf(bucket);
   }
 
   rowOf(key: ByteString): Uint8Array | undefined {

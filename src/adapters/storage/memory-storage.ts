@@ -5,7 +5,7 @@
  * number, and a table (`row-table.ts`) maps that to the record. A random `get` is bound by memory latency,
  * and touches three cache lines: index, table and record. None of these structures has a heap object per row.
  *
- * For range reads, keys are also listed per slot (`key-groups.ts`). `done` is always called before `write` returns.
+ * For range reads, keys are also listed per slot (`key-buckets.ts`). `done` is always called before `write` returns.
  */
 
 import { assert } from '../../base/assert.ts';
@@ -24,7 +24,7 @@ import type {
   StorageWrite,
 } from '../../ports/storage.ts';
 import { ByteArena } from './byte-arena.ts';
-import { groupOf, type KeyExists, KeyGroup, type OrderedRows, readRange } from './key-buckets.ts';
+import { bucketOf, KeyBucket, type KeyExists, type OrderedRows, readRange } from './key-buckets.ts';
 import { MemorySnapshot } from './memory-snapshot.ts';
 import { ROW_TOUCHED, ROW_WORDS, RowTable } from './row-table.ts';
 
@@ -57,9 +57,9 @@ export class MemoryStorage implements Storage {
   readonly #table: RowTable;
   readonly #arena: ByteArena;
   readonly #exists: KeyExists = (key) => this.#find(key) !== 0;
-  readonly #groups: (KeyGroup | undefined)[] = new Array(65_536).fill(undefined);
+  readonly #buckets: (KeyBucket | undefined)[] = new Array(65_536).fill(undefined);
   readonly #ordered: OrderedRows = {
-    keysOf: (group) => this.#groups[group]?.keys(this.#exists) ?? noKeys,
+    keysOf: (bucket) => this.#buckets[bucket]?.keys(this.#exists) ?? noKeys,
     rowOf: (key) => {
       const row = this.#find(key);
       return row === 0 ? undefined : this.#arena.value(row);
@@ -107,9 +107,9 @@ export class MemoryStorage implements Storage {
     return row === 0 ? 0 : this.#arena.valueLength(row);
   }
 
-  write(batch: readonly StorageWrite[], _durability: Durability, done: (error?: CodedError) => void): void {
+  write(writes: readonly StorageWrite[], _durability: Durability, done: (error?: CodedError) => void): void {
     assert(!this.#closed, 'nothing is written to a closed engine');
-    for (const { key, value } of batch) {
+    for (const { key, value } of writes) {
       if (this.#snapshots.size > 0) this.#preserve(key);
       if (value === undefined) this.#delete(key);
       else this.#put(key, value);
@@ -166,7 +166,7 @@ export class MemoryStorage implements Storage {
   close(done: (error?: CodedError) => void): void {
     this.#closed = true;
     for (const snapshot of this.#snapshots) snapshot.close();
-    this.#groups.fill(undefined);
+    this.#buckets.fill(undefined);
     this.#index.clear();
     this.#table.clear();
     this.#arena.clear();
@@ -188,7 +188,7 @@ export class MemoryStorage implements Storage {
   }
 
   #put(key: ByteString, value: Uint8Array): void {
-    const at = groupOf(key);
+    const at = bucketOf(key);
     let row = this.#find(key);
     const isNew = row === 0;
     this.#bytes += isNew ? costOf(key, value.length) : value.length - this.#arena.valueLength(row);
@@ -203,18 +203,18 @@ export class MemoryStorage implements Storage {
     }
     if (!isNew) return;
     // Do this last, because it may look up other keys and overwrite `#key`.
-    const group = this.#groups[at] ?? new KeyGroup();
-    this.#groups[at] = group;
-    group.keyAdded(key, this.#exists);
+    const bucket = this.#buckets[at] ?? new KeyBucket();
+    this.#buckets[at] = bucket;
+    bucket.keyAdded(key, this.#exists);
   }
 
   #delete(key: ByteString): void {
-    const at = groupOf(key);
+    const at = bucketOf(key);
     const row = this.#find(key);
-    const group = this.#groups[at];
-    if (group === undefined || row === 0) return;
-    group.size--;
-    if (group.size === 0) this.#groups[at] = undefined;
+    const bucket = this.#buckets[at];
+    if (bucket === undefined || row === 0) return;
+    bucket.size--;
+    if (bucket.size === 0) this.#buckets[at] = undefined;
     this.#bytes -= costOf(key, this.#arena.valueLength(row));
     this.#arena.release(row);
     this.#index.remove(this.#key.hash, row);

@@ -1,7 +1,7 @@
 /**
  * Runs the storage engine's background worker (`src/engine/worker-port.ts`) on its own thread.
  *
- * Starting a thread costs more than all the jobs of a small store, so jobs run on the main thread until the
+ * Starting a thread costs more than all the tasks of a small store, so tasks run on the main thread until the
  * store has grown. They also do if the thread cannot start or dies, which is slower but loses nothing.
  */
 
@@ -46,7 +46,7 @@ export function startThread(directory: string): Worker {
 
 export class ThreadWorker implements TaskWorker {
   readonly #options: ThreadWorkerOptions;
-  /** Runs jobs while there is no thread. */
+  /** Runs tasks while there is no thread. */
   #local: LocalWorker | undefined;
   #thread: Worker | undefined;
   #hasFailed = false;

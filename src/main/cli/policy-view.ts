@@ -42,7 +42,7 @@ export interface PoliciesView {
   }[];
 }
 
-export function groupPolicies(reports: readonly NodePolicies[]): PoliciesView {
+export function mergePolicies(reports: readonly NodePolicies[]): PoliciesView {
   const shared = new Map<string, { policy: PolicyJson; nodes: string[] }>();
   const answers = reports.flatMap(({ answer }) => (answer === undefined ? [] : [answer]));
   for (const { node, policies } of answers) {

@@ -11,7 +11,7 @@ import { EXIT } from '../exit-codes.ts';
 import type { SeedOptions } from './cluster-seeds.ts';
 import { discoverNodes } from './cluster-seeds.ts';
 import type { Output } from './output.ts';
-import { formatPrefix, groupPolicies, type NodePolicies, namesOf, renderPolicies } from './policy-view.ts';
+import { formatPrefix, mergePolicies, type NodePolicies, namesOf, renderPolicies } from './policy-view.ts';
 
 export interface PolicyOptions extends SeedOptions {
   readonly json: boolean;
@@ -49,7 +49,7 @@ export async function runPolicyList(
         : { id, address, answer: undefined, problem: reply.problem };
     }),
   );
-  const view = groupPolicies(reports);
+  const view = mergePolicies(reports);
   if (options.json) {
     out.write(`${JSON.stringify(view, undefined, 2)}\n`);
   } else {

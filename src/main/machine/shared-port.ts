@@ -20,7 +20,7 @@ import type { Log } from '../../ports/log.ts';
 import type { NodeConfig } from '../config/config.ts';
 import type { Acceptance, ToProcess, ToSupervisor } from './messages.ts';
 
-/** A process for which so many connections wait gets no more. */
+/** The maximum number of connections that may wait for one process. */
 const waitingMax = 512;
 
 /** A process that takes connections, or has done so. */

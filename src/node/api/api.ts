@@ -439,7 +439,7 @@ export interface NodeStats extends HintStats, RepairStats {
   readonly crossSlotWithoutMajority: number;
   /** Updates that this node sent to the wide leader because their keys span groups. */
   readonly wideUpdates: number;
-  /** Partitions that this node has borrowed for transactions across groups, and the slots that it has borrowed now. */
+  /** Partitions that this node has borrowed for wide transactions, and the slots that it has borrowed now. */
   readonly loans: number;
   readonly slotsBorrowed: number;
   readonly readsShared: number;
@@ -669,7 +669,7 @@ export interface NodeApi extends KeysApi {
   /** The limit in effect. It is changed through the cluster metadata (`eviction.ts`). */
   readonly sizeLimit: SizeLimit;
   /**
-   * Reserves room for so many bytes at a key's replicas, and returns true, if none of them would then exceed its size limit by
+   * Reserves room for `bytes` at a key's replicas, and returns true, if none of them would then exceed its size limit by
    * more than `excessBytesMax`, or by more than a burst may. The write must then call `exemptFromSizeLimit`.
    */
   admitExcess(key: ByteString, bytes: number, excessBytesMax: number): boolean;

@@ -19,7 +19,7 @@ export interface SnapshotReader {
   /** The members that take no part, or no longer, with the reasons. */
   readonly missing: ReadonlyMap<NodeId, string>;
   /**
-   * Delivers the next batch of keys, possibly empty, or undefined at the end. A batch is valid until the next call.
+   * Delivers the next page of keys, possibly empty, or undefined at the end. A page is valid until the next call.
    * `done` may be called before this returns.
    */
   next(done: (error: CodedError | undefined, keys: readonly SnapshotKey[] | undefined) => void): void;

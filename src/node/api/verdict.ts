@@ -22,10 +22,10 @@ export const SIBLINGS_REFUSED_MS = 60_000;
 export const REFUSED_RECENTLY_MS = 15_000;
 /** A topology change that completes within this time is not reported. Milliseconds. */
 export const CHANGE_QUIET_MS = 3000;
-/** A disk has stalled once a write has waited, or an fsync has been overdue, for so many milliseconds. */
+/** How long a write may wait, or an fsync be overdue, before the disk counts as stalled, in ms. */
 export const STORAGE_STALL_MS = 2000;
 /**
- * A slow member or a detour is reported once it has lasted so many milliseconds. Both outlast their cause by 3 s or more, so
+ * How long a member must be slow, or a detour last, before it is reported, in ms. Both outlast their cause by 3 s or more, so
  * a shorter time would report a stall or a late connection that is over.
  */
 export const GRAY_QUIET_MS = 10_000;

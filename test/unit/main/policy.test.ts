@@ -13,7 +13,7 @@ import { type ProblemCode, problemBody } from '../../../src/http/api/problem.ts'
 import { clusterView } from '../../../src/http/client/cluster-view.ts';
 import { differencesOf } from '../../../src/http/client/policy-differences.ts';
 import { runPolicyChange, runPolicyList } from '../../../src/main/cli/policy.ts';
-import { formatPrefix, groupPolicies, renderPolicies } from '../../../src/main/cli/policy-view.ts';
+import { formatPrefix, mergePolicies, renderPolicies } from '../../../src/main/cli/policy-view.ts';
 import type { PoliciesStatus } from '../../../src/node/api/status.ts';
 import { Statuses } from '../../support/statuses.ts';
 
@@ -329,7 +329,7 @@ describe('dure policy list', () => {
       setAt,
     };
     const old = { ...known, changedAt: known.changedAt - 5000, fingerprint: 'cc', inForce: 'dd' };
-    const view = groupPolicies([
+    const view = mergePolicies([
       nodeResult('n1', [byDefault, cart]),
       nodeResult('n2', [byDefault, cart]),
       nodeResult('n3', [byDefault], old),

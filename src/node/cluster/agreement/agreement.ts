@@ -35,10 +35,10 @@ import { comparePositions, type Position } from './position.ts';
 import { Proposal } from './proposal.ts';
 import { Votes } from './votes.ts';
 
-/** A request that this node cannot answer yet is kept for so many milliseconds. Its proposer repeats it sooner. */
+/** How long this node keeps a request that it cannot answer yet, in ms. The proposer repeats its request sooner. */
 const keepRequestMs = 1000;
 
-/** Another proposer counts as being at work for so many milliseconds after it has met one of this node's proposals. */
+/** How long another proposer counts as active after it has competed with a proposal of this node, in ms. */
 const contendedMs = 500;
 
 /** What the agreement needs of the topology and the cluster state. */

@@ -27,9 +27,9 @@ import type { NodeLimits } from '../../api/options.ts';
 import { ProbeRound } from './probe-round.ts';
 import { Route } from './route.ts';
 
-/** A round tries so many intermediate nodes, and the next round others. */
+/** The number of intermediate nodes that one round tries. The next round tries others. */
 const intermediatesPerRound = 3;
-/** The round that follows the loss of a path tries up to so many, because requests fall back if it fails. */
+/** The number that the first round after the loss of a path tries. It is higher, because requests fall back if that round fails. */
 const intermediatesPerSearch = 10;
 
 export interface DetourListener extends TransportHandler {

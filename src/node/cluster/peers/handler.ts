@@ -1,7 +1,7 @@
 /**
  * The interface of message handlers. Each handles one family of peer messages (gossip, hints, repair, …) and
  * owns the related state. A message's family is its type divided by ten. The most frequent messages, those of
- * client requests, go to `assembly/message-dispatcher.ts` instead.
+ * client requests, go to `assembly/lane-inbox.ts` instead.
  *
  * A handler is notified of ticks, the end of each event-loop iteration and membership changes, and acts
  * through the context. Like the rest of the node, it is deterministic and synchronous.

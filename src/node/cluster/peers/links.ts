@@ -7,7 +7,7 @@
  *
  * A connection may be a detour through another node (`detours.ts`), and a live member may be slow (`slow-members.ts`).
  *
- * The messages of an event-loop iteration are batched into one frame per peer, which is sealed and passed to
+ * The messages of an event-loop iteration are collected into one frame per peer, which is sealed and passed to
  * the transport when the iteration ends. A frame that holds only deferred messages waits for a later
  * iteration. Liveness only routes requests; it never changes replica sets.
  */
@@ -44,10 +44,10 @@ const atomicFrameBytesFull = 48 * 1024 * 1024;
 /** The largest buffer that a link keeps after the transport has queued it. */
 const lentBytesMax = 20 * 1024 * 1024;
 
-/** If a peer was heard within so many milliseconds, an urgent message to it is likely before the next tick. */
+/** If a peer was heard within this time, in ms, this node is likely to send it an urgent message before the next tick. */
 const activeMs = 3;
 
-/** A link with so many messages in a heartbeat interval gets a ping in each. On a quieter one, pings would be a large share. */
+/** The messages per heartbeat interval from which a link gets a ping in each interval. On a quieter link, pings would be much of the traffic. */
 const busyLinkMessagesMin = 16;
 
 /** A longer measured round trip between sites is taken for congestion, and extends no timeout further. */

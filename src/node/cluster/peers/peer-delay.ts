@@ -5,7 +5,7 @@
 
 import type { OwnDelays } from '../../../wire/gossip-messages.ts';
 
-/** The estimate is the median of so many pings, so a single pause or a lost frame does not change it. */
+/** The number of pings whose median is the estimate. A single pause or a lost frame therefore does not change it. */
 export const SAMPLES_KEPT = 5;
 /** A node that works for x ms at a time answers within a few x, however healthy it is. */
 const busyFactor = 4;

@@ -6,14 +6,14 @@ import { PeerProcess } from './peer-process.ts';
 import type { ProbeRound } from './probe-round.ts';
 import { SentFrames } from './sent-frames.ts';
 
-/** A path is left after so many successive rounds in which it was clearly slower than another. */
+/** The number of successive rounds in which a path must be clearly slower than another before the node leaves it. */
 const roundsToLeave = 2;
-/** A detour that works is left after so many in which the direct path was as good. A lossy link has good moments. */
+/** The number of rounds in which the direct path must be as good before the node leaves a working detour. A lossy link can pass a few rounds. */
 const roundsToReturn = 15;
-/** A direct path that fails again within so many milliseconds doubles that number. A narrow link looks healthy while it is idle. */
+/** If the direct path fails again within this time, in ms, the rounds to return double. A link of low bandwidth looks healthy while it is idle. */
 const relapseMs = 60_000;
 const relapsesMax = 5;
-/** Echoes queue behind bulk data, and would do so on any path. A path that carries some is left only after so many rounds. */
+/** Echoes queue behind bulk data, and would do so on any path. The node leaves a path that carries such data only after this number of rounds. */
 const roundsToLeaveInBulk = 20;
 /** The lowest rate that is expected of a healthy path: 4 MiB/s. */
 const bytesPerMs = 4096;

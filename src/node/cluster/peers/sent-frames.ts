@@ -13,7 +13,7 @@ const reusedBytesMax = 256 * 1024;
 export class SentFrames {
   #older: ByteWriter = new ByteWriter(0);
   #newer: ByteWriter = new ByteWriter(0);
-  /** So many more generations must pass before every recent frame is kept again. */
+  /** The number of generations that must still pass before the buffers hold every recent frame again. */
   #generationsIncomplete = 0;
 
   /** True if no recent frame was skipped or displaced by the size limit, so that resending `all` loses nothing. */

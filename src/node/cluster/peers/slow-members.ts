@@ -13,11 +13,11 @@ import type { Link } from './link.ts';
 import type { Delay, DelayMeasure } from './peer-delay.ts';
 import { delayOf, medianOf, SAMPLES_KEPT } from './peer-delay.ts';
 
-/** A member is slow if its delay exceeds so many times that of a majority without it, plus `floorMs`. */
+/** A member is slow if its delay exceeds this multiple of the delay of a majority without it, plus `floorMs`. */
 const slowFactor = 4;
-/** A member stays slow for so many heartbeat intervals, because a starved process has good moments. */
+/** The number of heartbeat intervals for which a member stays marked as slow. A process that lacks CPU time sometimes replies promptly. */
 const slowIntervals = 15;
-/** The CPU time that a member reports is subtracted from its delay, up to so many times `floorMs`. */
+/** The CPU time that a member reports is subtracted from its delay, up to this multiple of `floorMs`. */
 const excusedFloors = 4;
 
 /** This node and its peers. */

@@ -7,7 +7,7 @@ import type { InFlightRequests } from '../../runtime/in-flight-requests.ts';
 import type { TimestampContext } from '../identity/timestamps.ts';
 
 /** What a change of policy asks of the replicated logs. `src/node/logged/groups.ts` implements and describes it. */
-export interface PolicyGroups {
+export interface ReplicatedLogs {
   settleAll(done: (isSettled: boolean) => void): void;
   readonly members: { markIncomplete(cause: 'unverified'): void };
   readonly directory: { hasFullDisk(member: NodeId): boolean };
@@ -19,7 +19,7 @@ export interface PoliciesContext extends TimestampContext, InEpoch {
   /** See `Lane.interSiteRoundTripMs`. */
   readonly interSiteRoundTripMs: number;
   readonly inFlight: InFlightRequests;
-  readonly groups: PolicyGroups;
+  readonly groups: ReplicatedLogs;
 }
 
 export function shapeOf({ n, topology }: PoliciesContext): ClusterShape {

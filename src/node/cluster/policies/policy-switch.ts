@@ -28,10 +28,10 @@ import type { PoliciesContext } from './dependencies.ts';
 import type { Policies } from './policies.ts';
 import type { RequestGate } from './request-gate.ts';
 
-/** A step is first repeated after so many milliseconds. A frame may have been lost, or its receiver may have restarted. */
+/** The delay before a step is first repeated, in ms. A frame may have been lost, or its receiver may have restarted. */
 const backoffMs = 150;
 const backoffMsMax = 2000;
-/** A switch that lasts so many milliseconds logs what it waits for. */
+/** How long a switch may last before the node logs what it waits for, in ms. */
 const warnAfterMs = 5000;
 
 type Condition = () => boolean;

@@ -18,7 +18,7 @@ type GateContext = Pick<PoliciesContext, 'now' | 'limits' | 'inFlight' | 'n'>;
 /** The callback of any request. */
 type Done<Result extends unknown[]> = (error: CodedError | undefined, ...result: Result) => void;
 
-/** A request without a timeout of its own is held for so many default timeouts. The failure detector takes more than one. */
+/** How long a request without a timeout of its own is held, in default timeouts. The failure detector needs more than one. */
 const timeoutsMax = 3;
 
 type Reason = readonly [code: ErrorCode, text: string];

@@ -123,10 +123,10 @@ export class ConfiguredSettings {
    */
   first(isUpgrade: boolean): Entries {
     const commonest = (entry: ByteString): Uint8Array | undefined => {
-      const groups = Map.groupBy(this.#valuesOf(entry, isUpgrade ? 'stated' : 'settings'), ({ value }) =>
+      const byValue = Map.groupBy(this.#valuesOf(entry, isUpgrade ? 'stated' : 'settings'), ({ value }) =>
         byteString(value),
       );
-      return [...groups.values()].sort((a, b) => b.length - a.length)[0]?.[0]?.value;
+      return [...byValue.values()].sort((a, b) => b.length - a.length)[0]?.[0]?.value;
     };
     return new Map([...this.own].map(([entry, own]) => [entry, commonest(entry) ?? own]));
   }

@@ -18,9 +18,9 @@ import type { StateChanges } from './state-changes.ts';
 import type { StateStore } from './state-store.ts';
 import type { StateSync } from './state-sync.ts';
 
-/** If several members need a decree, the first proposes it at once, and each further one so many milliseconds later. */
+/** If several members need a decree, the first proposes it at once, and each further one after this additional delay, in ms. */
 const rankDelayMs = 200;
-/** A vote is left to its proposer for so many milliseconds. */
+/** How long this node leaves an open vote to its proposer before it settles the vote itself, in ms. */
 const openVoteMs = 4000;
 const retryMs = 1000;
 const settingsCheckMs = 250;

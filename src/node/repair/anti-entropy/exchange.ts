@@ -417,7 +417,7 @@ export class Exchange {
 
   #pushStep(): void {
     const { session } = this.#options;
-    const groups = new Map<number, { rowKey: RowKey; row: Row }[]>();
+    const byPartition = new Map<number, { rowKey: RowKey; row: Row }[]>();
     let bytes = 0;
     let taken = 0;
     for (const rowKey of this.#pushes) {
@@ -429,27 +429,27 @@ export class Exchange {
       if (row === undefined) continue;
       bytes += size;
       const partition = partitionOfLeaf(rowKeySlot(rowKey) * 16, session.local.partitionCount);
-      const group = groups.get(partition) ?? [];
-      groups.set(partition, group);
-      group.push({ rowKey, row: row.slice() });
+      const rows = byPartition.get(partition) ?? [];
+      byPartition.set(partition, rows);
+      rows.push({ rowKey, row: row.slice() });
     }
     this.#pushes = this.#pushes.slice(taken);
-    if (groups.size === 0) {
+    if (byPartition.size === 0) {
       this.#options.next(undefined);
       return;
     }
-    session.local.throttle.whenAllowed(session.urgent, bytes, () => this.#send(groups));
+    session.local.throttle.whenAllowed(session.urgent, bytes, () => this.#send(byPartition));
   }
 
-  #send(groups: ReadonlyMap<number, readonly { rowKey: RowKey; row: Row }[]>): void {
+  #send(byPartition: ReadonlyMap<number, readonly { rowKey: RowKey; row: Row }[]>): void {
     const { session } = this.#options;
     const { local } = session;
     this.#call(
       REPAIR_PUSH,
       (writer) => {
         writer.u8(0);
-        writeCount(writer, groups.size);
-        for (const [partition, rows] of groups) {
+        writeCount(writer, byPartition.size);
+        for (const [partition, rows] of byPartition) {
           const horizon = local.horizonOf(partition);
           writer.u16(partition);
           if (session.exact) writer.u48(horizon);
@@ -462,7 +462,7 @@ export class Exchange {
         reader.u16();
         const rejected = reader.u16();
         reader.u8();
-        for (const [partition, rows] of groups) this.#pushed(partition, rows, rejected);
+        for (const [partition, rows] of byPartition) this.#pushed(partition, rows, rejected);
         this.#options.next(undefined);
       },
     );

@@ -27,8 +27,8 @@ const rangeMax = 256;
  * with the peer too.
  */
 const soonMax = 64;
-/** Batches of repeatedly differing partitions that are compared per `recheckMs`. */
-const laterBatches = 8;
+/** Bursts of repeatedly differing partitions that are compared per `recheckMs`. */
+const laterBursts = 8;
 /** After the peer rejects rows, the next deferred comparison waits this many times `recheckMs`. */
 const rejectedFactor = 6;
 /** The peer has this many times `recheckMs` to recheck a difference that it found. */
@@ -249,8 +249,8 @@ export class PeerRepairState {
       taken.push(partition);
       this.#later.delete(partition);
     }
-    // Let the round continue between batches.
-    this.#laterAt = Math.max(this.#laterAt, now + this.recheckMs / laterBatches);
+    // Let the round continue between bursts.
+    this.#laterAt = Math.max(this.#laterAt, now + this.recheckMs / laterBursts);
     return taken.sort((a, b) => a - b);
   }
 

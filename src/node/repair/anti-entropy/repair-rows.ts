@@ -2,8 +2,8 @@
  * Implements `LocalRows` over the node's storage: scans rows in pages, keeps the Merkle leaves fresh, and
  * merges rows from peers.
  *
- * Urgent jobs run before background jobs. One page is read at a time, and the throttle is checked between
- * pages. A job scans runs of adjacent slots. A run that has begun finishes before any other job's, because
+ * Urgent scans run before background scans. One page is read at a time, and the throttle is checked between
+ * pages. A scan reads runs of adjacent slots. A run that has begun finishes before any other scan's, because
  * the hash forest has only one accumulator.
  */
 
@@ -31,8 +31,8 @@ import { slotsOfNodes } from './tree.ts';
 const pageEntries = 512;
 /** Slots per run where rows are dense. Where they are sparse, a run grows to fill about a page. */
 const runSlotsMin = 64;
-/** Maximum queued jobs. During rebalancing, each member may have a dozen sessions with this node. */
-const jobsMax = 256;
+/** Maximum queued scans. During rebalancing, each member may have a dozen sessions with this node. */
+const scansMax = 256;
 /** The offset of the timestamp in a row. */
 const timestampOffset = 2;
 /** Estimated garbage collection cost per row, added to the measured time. Milliseconds. */
@@ -45,10 +45,10 @@ const scrubIntervals = 4;
 /** Maximum keys of damaged rows queued for repair. */
 const damagedMax = 1000;
 
-interface Job {
+interface QueuedScan {
   readonly slots: readonly SlotRange[];
   readonly scan: ScanOptions;
-  /** Leaves to visit; undefined for a job that only hashes. */
+  /** Leaves to visit; undefined for a scan that only hashes. */
   readonly leaves: ReadonlySet<number> | undefined;
   readonly visit: RowCallback | undefined;
   readonly done: StepDone;
@@ -61,7 +61,7 @@ interface Job {
 interface Run {
   /** Only timestamps are needed, so values are neither visited nor verified. */
   readonly headsOnly: boolean;
-  readonly job: Job;
+  readonly queued: QueuedScan;
   readonly first: number;
   readonly end: number;
   readonly beganAt: number;
@@ -96,7 +96,7 @@ export class RepairRows implements LocalRows {
   /** Rows received per partition, in total and by peer. */
   readonly #received: Uint32Array;
   readonly #receivedFrom: Map<NodeId, Uint32Array> = new Map();
-  #jobs: Job[] = [];
+  #queue: QueuedScan[] = [];
   readonly #copier: RowCopier;
   #run: Run | undefined = undefined;
   #runSlotsMax = runSlotsMin;
@@ -160,12 +160,12 @@ export class RepairRows implements LocalRows {
 
   /** True if no scan or send is pending. */
   get isQuiet(): boolean {
-    return this.#jobs.length === 0 && !this.throttle.hasWaiters;
+    return this.#queue.length === 0 && !this.throttle.hasWaiters;
   }
 
   /** True if background work may start. */
   get isIdle(): boolean {
-    return this.#jobs.length === 0 && this.throttle.routine.isOpen;
+    return this.#queue.length === 0 && this.throttle.routine.isOpen;
   }
 
   /** Dequeues the key of a row that failed its checksum and needs repair. */
@@ -225,26 +225,28 @@ export class RepairRows implements LocalRows {
     }
   }
 
-  #add(job: Job): void {
-    if (this.#jobs.length >= jobsMax) {
-      job.done(new CodedError('overloaded', 'none', 'too many anti-entropy scans are queued on this node'));
+  #add(queued: QueuedScan): void {
+    if (this.#queue.length >= scansMax) {
+      queued.done(
+        new CodedError('overloaded', 'none', 'too many anti-entropy scans are queued on this node'),
+      );
       return;
     }
-    this.#jobs.push(job);
+    this.#queue.push(queued);
     this.#pump();
   }
 
-  /** Expires overdue jobs and continues the rest. Call it every few milliseconds. */
+  /** Expires overdue scans and continues the rest. Call it every few milliseconds. */
   tick(now: number): void {
     if (this.isQuiet) return;
-    for (const job of this.#jobs.filter(({ scan }) => now >= scan.until)) {
-      if (this.#run?.job !== job) this.#finish(job, scanTimeoutError());
+    for (const queued of this.#queue.filter(({ scan }) => now >= scan.until)) {
+      if (this.#run?.queued !== queued) this.#finish(queued, scanTimeoutError());
     }
     this.#pump();
   }
 
   /**
-   * Runs jobs as long as the budgets and storage allow. The loop avoids recursion if storage completes
+   * Runs scans as long as the budgets and storage allow. The loop avoids recursion if storage completes
    * synchronously.
    */
   #pump(): void {
@@ -256,45 +258,47 @@ export class RepairRows implements LocalRows {
   }
 
   #step(): boolean {
-    const urgent = this.#jobs.some(({ scan }) => scan.urgent);
+    const urgent = this.#queue.some(({ scan }) => scan.urgent);
     const budget = this.throttle.time(urgent);
-    if (this.#jobs.length === 0 || !budget.isOpen) return false;
-    const run = this.#run ?? this.#nextRun(this.#jobs.find(({ scan }) => scan.urgent === urgent)!);
+    if (this.#queue.length === 0 || !budget.isOpen) return false;
+    const run = this.#run ?? this.#nextRun(this.#queue.find(({ scan }) => scan.urgent === urgent)!);
     if (run !== undefined) this.#readPage(run, budget);
     return true;
   }
 
-  /** Begins a job's next run of slots. If there is none, finishes the job and returns undefined. */
-  #nextRun(job: Job): Run | undefined {
-    const { scan } = job;
+  /** Begins a scan's next run of slots. If there is none, finishes the scan and returns undefined. */
+  #nextRun(queued: QueuedScan): Run | undefined {
+    const { scan } = queued;
     const freshness = this.#freshness(scan);
-    const first = this.#nextSlot(job, freshness);
+    const first = this.#nextSlot(queued, freshness);
     if (first === undefined) {
-      this.#finish(job, undefined);
+      this.#finish(queued, undefined);
       return undefined;
     }
-    const endMax = Math.min(first + this.#runSlotsMax, job.slots[job.range]!.end);
+    const endMax = Math.min(first + this.#runSlotsMax, queued.slots[queued.range]!.end);
     const forest = this.#forest;
-    const end = job.leaves === undefined ? forest.nextFresh({ first, end: endMax }, freshness) : endMax;
+    const end = queued.leaves === undefined ? forest.nextFresh({ first, end: endMax }, freshness) : endMax;
     // Unchanged rows are read whole, since the purpose of rereading them is to detect damage.
-    const headsOnly = job.visit === undefined && !scan.readsFullRows && !forest.hasUnmarked({ first, end });
+    const headsOnly =
+      queued.visit === undefined && !scan.readsFullRows && !forest.hasUnmarked({ first, end });
     // Clear the marks before reading, so that a concurrent write sets them again.
     forest.unmark({ first, end });
-    job.slot = end;
+    queued.slot = end;
     const beganAt = this.now();
-    this.#run = { job, first, end, beganAt, slot: first, from: slotStart(first), headsOnly };
+    this.#run = { queued, first, end, beganAt, slot: first, from: slotStart(first), headsOnly };
     this.#forest.begin(first, beganAt, !headsOnly);
     return this.#run;
   }
 
   /**
-   * Advances `job.range` to the job's next slot to scan and returns that slot, or undefined if there is none.
+   * Advances `queued.range` to the scan's next slot to scan and returns that slot, or undefined if there is none.
    */
-  #nextSlot(job: Job, freshness: Freshness): number | undefined {
-    for (; job.range < job.slots.length; job.range++) {
-      const { first, end } = job.slots[job.range]!;
-      const from = Math.max(first, job.slot);
-      const slot = job.leaves === undefined ? this.#forest.nextStale({ first: from, end }, freshness) : from;
+  #nextSlot(queued: QueuedScan, freshness: Freshness): number | undefined {
+    for (; queued.range < queued.slots.length; queued.range++) {
+      const { first, end } = queued.slots[queued.range]!;
+      const from = Math.max(first, queued.slot);
+      const slot =
+        queued.leaves === undefined ? this.#forest.nextStale({ first: from, end }, freshness) : from;
       if (slot < end) return slot;
     }
     return undefined;
@@ -312,7 +316,7 @@ export class RepairRows implements LocalRows {
       if (failure === undefined) {
         this.#hashPage(run, entries, isPageFull(query, entries));
         budget.spend(this.now() - requestedAt + entries.length * rowCostMs, entries.length);
-        if (this.#run === run && began >= run.job.scan.until) failure = scanTimeoutError();
+        if (this.#run === run && began >= run.queued.scan.until) failure = scanTimeoutError();
       }
       if (failure !== undefined) this.#abortRun(run, failure);
       this.#pump();
@@ -325,7 +329,7 @@ export class RepairRows implements LocalRows {
       this.#forest.markRange(run.slot, run.end);
       this.#run = undefined;
     }
-    this.#finish(run.job, error);
+    this.#finish(run.queued, error);
   }
 
   #hashPage(run: Run, entries: readonly StorageEntry[], isFull: boolean): void {
@@ -371,20 +375,20 @@ export class RepairRows implements LocalRows {
     }
     const { bucket } = hash;
     this.#forest.add(bucket, hash.a, hash.b);
-    const { job } = run;
+    const { queued } = run;
     const leaf = run.slot * BUCKETS_PER_SLOT + bucket;
-    if (job.visit !== undefined && job.leaves!.has(leaf)) job.visit(leaf, hash, rowKey, row);
+    if (queued.visit !== undefined && queued.leaves!.has(leaf)) queued.visit(leaf, hash, rowKey, row);
   }
 
   page(partition: number, after: RowKey, bytesMax: number, urgent: boolean, done: PageDone): void {
     this.#copier.page(partition, after, bytesMax, urgent, done);
   }
 
-  #finish(job: Job, error: CodedError | undefined): void {
-    const at = this.#jobs.indexOf(job);
+  #finish(queued: QueuedScan, error: CodedError | undefined): void {
+    const at = this.#queue.indexOf(queued);
     if (at < 0) return;
-    this.#jobs.splice(at, 1);
-    job.done(error);
+    this.#queue.splice(at, 1);
+    queued.done(error);
   }
 
   rowOf(rowKey: RowKey): Row | undefined {

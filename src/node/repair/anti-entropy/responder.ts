@@ -429,7 +429,7 @@ export class Responder {
       throw malformed('an invalid partition');
     let areOurs = settle === undefined || this.#local.isReplica(settle.partition);
     const rows: { rowKey: RowKey; row: Row | undefined; source: 'sync' | 'request' }[] = [];
-    for (let groups = readCount(reader); groups > 0; groups--) {
+    for (let partitions = readCount(reader); partitions > 0; partitions--) {
       const partition = reader.u16();
       if (partition >= this.#local.partitionCount) throw malformed('an invalid partition');
       const own = this.#local.horizonOf(partition);

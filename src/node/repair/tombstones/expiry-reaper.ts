@@ -36,7 +36,7 @@ import { ExpirySchedule, readableRowOf } from './expiry-schedule.ts';
 
 /** The record exists once this node has stored a row that it schedules. Without it, a start needs no scan. */
 const usedKey: ByteString = `${META_PREFIX}expiries`;
-/** Rows become due at multiples of so many milliseconds, so that one transaction serves many fields. */
+/** Rows become due at multiples of this interval, in ms, so that one transaction serves many fields. */
 const granuleMs = 50;
 /** A row that still holds an expired field is examined again after as long as that is overdue, within these milliseconds. */
 const pauseMinMs = 200;

@@ -61,7 +61,7 @@ export type HorizonStatus = Omit<HorizonView, 'alarmMs'>;
 
 /** Maximum concurrent rounds, and rounds started together. */
 const roundsMax = 8;
-const groupMax = 4;
+const burstMax = 4;
 /** Timeout for one step of a round, in milliseconds. */
 const stepTimeoutMs = 10_000;
 /** The minimum advance that justifies a round, as a share of the margin. */
@@ -172,15 +172,15 @@ export class HorizonHandler implements FamilyHandler {
       this.#abandon(active, peer ?? this.#context.self, 'it did not answer in time');
     }
     if (this.#leaderPartitions.length === 0) return;
-    // Rounds are spread over the interval in small groups, which share frames and write batches.
-    const groupSize = Math.min(groupMax, this.#leaderPartitions.length);
+    // Rounds are spread over the interval in small bursts, which share frames and write batches.
+    const burstSize = Math.min(burstMax, this.#leaderPartitions.length);
     const { horizonIntervalMs, horizonMarginMs } = this.#context.limits;
     const intervalMs = this.#deps.hasManyTombstones()
       ? Math.min(horizonIntervalMs, horizonMarginMs / 2)
       : horizonIntervalMs;
-    if (now < this.#begunAt + (intervalMs * groupSize) / this.#leaderPartitions.length) return;
+    if (now < this.#begunAt + (intervalMs * burstSize) / this.#leaderPartitions.length) return;
     this.#begunAt = now;
-    for (let i = 0; i < groupSize && this.#activeRounds.size < roundsMax; i++) {
+    for (let i = 0; i < burstSize && this.#activeRounds.size < roundsMax; i++) {
       this.#begin(this.#leaderPartitions[this.#next++ % this.#leaderPartitions.length]!);
     }
     this.#alarm(now);

@@ -38,13 +38,13 @@ const rowsPerPage = 12;
 const writesMax = 256;
 const timeoutMs = 5000;
 /** The most series that are being emptied at a time. */
-const jobsMax = 64;
+const cleanupsMax = 64;
 
 /** Unavailable replicas get the write as a hint. */
 const policy: Policy = { r: 1, w: 1, strict: false };
 
 /** The remaining parts of one series to examine. */
-interface Job {
+interface Cleanup {
   readonly head: RowKey;
   readonly series: Series;
   from: RowKey;
@@ -68,9 +68,9 @@ export interface CleanerDependencies {
 export class PartCleaner {
   readonly #deps: CleanerDependencies;
   readonly #context: TombstonesContext;
-  readonly #jobs: Set<Job> = new Set();
-  /** The jobs that are reading their head row or a page. */
-  readonly #reading: Set<Job> = new Set();
+  readonly #cleanups: Set<Cleanup> = new Set();
+  /** The cleanups that are reading their head row or a page. */
+  readonly #reading: Set<Cleanup> = new Set();
   #writesInFlight = 0;
   /** True while `tick` loops. Reads and writes may complete before they return. */
   #isAdvancing = false;
@@ -81,7 +81,7 @@ export class PartCleaner {
   }
 
   get isIdle(): boolean {
-    return this.#jobs.size === 0;
+    return this.#cleanups.size === 0;
   }
 
   /** Starts to empty a series, if there is evidence that some of its values are dead. */
@@ -89,12 +89,12 @@ export class PartCleaner {
     const { abandoned, deleteExpired } = this.#deps;
     const { head } = series;
     const [first, end] = elementsOf(series.id);
-    const job = { head, series, from: head + first, to: head + end };
+    const cleanup = { head, series, from: head + first, to: head + end };
     const settledUpTo = this.#settledUpTo(rowKeySlot(head));
     const isSettled = series.passes > 1 && series.oldestTime <= settledUpTo;
     if (isSettled && !abandoned.isReferenced(series, this.#expiredBy(settledUpTo)))
-      this.#jobs.add({ ...job, settledUpTo });
-    else if (!abandoned.isReferenced(series, 0)) this.#jobs.add({ ...job, settledUpTo: 0 });
+      this.#cleanups.add({ ...cleanup, settledUpTo });
+    else if (!abandoned.isReferenced(series, 0)) this.#cleanups.add({ ...cleanup, settledUpTo: 0 });
     else {
       const header = this.#context.replica.currentHeader(head);
       if (header !== undefined && rowExpireAt(header) !== 0) deleteExpired(head, rowExpireAt(header));
@@ -102,10 +102,10 @@ export class PartCleaner {
     }
   }
 
-  #end(job: Job): void {
-    this.#reading.delete(job);
-    this.#jobs.delete(job);
-    this.#deps.abandoned.pause(job.series);
+  #end(cleanup: Cleanup): void {
+    this.#reading.delete(cleanup);
+    this.#cleanups.delete(cleanup);
+    this.#deps.abandoned.pause(cleanup.series);
   }
 
   /**
@@ -127,19 +127,19 @@ export class PartCleaner {
   /** Cleans pages while there is a budget, and room for their requests. */
   tick(): void {
     const { ready } = this.#deps.abandoned;
-    if (this.#isAdvancing || this.#jobs.size + ready.size === 0) return;
+    if (this.#isAdvancing || this.#cleanups.size + ready.size === 0) return;
     const { now, throttle } = this.#context;
     this.#isAdvancing = true;
     for (const series of ready) {
-      if (this.#jobs.size >= jobsMax || !throttle.reclaiming.isOpen) break;
+      if (this.#cleanups.size >= cleanupsMax || !throttle.reclaiming.isOpen) break;
       const beganAt = now();
       ready.delete(series);
       this.#begin(series);
       throttle.reclaimed(now() - beganAt, 1, 0);
     }
-    for (const job of this.#jobs) {
+    for (const cleanup of this.#cleanups) {
       if (!this.#mayRead) break;
-      while (this.#jobs.has(job) && !this.#reading.has(job) && this.#mayRead) this.#read(job);
+      while (this.#cleanups.has(cleanup) && !this.#reading.has(cleanup) && this.#mayRead) this.#read(cleanup);
     }
     this.#isAdvancing = false;
   }
@@ -154,26 +154,26 @@ export class PartCleaner {
     return backgroundConcurrency(rowsPerPage, this.#context.limits.requestsMax);
   }
 
-  #read(job: Job): void {
-    this.#reading.add(job);
-    this.#readHead(job, (error, head) => {
+  #read(cleanup: Cleanup): void {
+    this.#reading.add(cleanup);
+    this.#readHead(cleanup, (error, head) => {
       // A snapshot may need the value that a load is replacing.
-      if (error !== undefined || isBeingLoaded(this.#context, job.head)) this.#end(job);
-      else this.#cleanPage(job, head);
+      if (error !== undefined || isBeingLoaded(this.#context, cleanup.head)) this.#end(cleanup);
+      else this.#cleanPage(cleanup, head);
     });
   }
 
-  #readHead(job: Job, done: (error: CodedError | undefined, head: Row | undefined) => void): void {
+  #readHead(cleanup: Cleanup, done: (error: CodedError | undefined, head: Row | undefined) => void): void {
     const context = this.#context;
-    if (job.settledUpTo === 0) {
-      context.replica.read(job.head, { local: (error, _timestamp, row) => done(error, row) });
+    if (cleanup.settledUpTo === 0) {
+      context.replica.read(cleanup.head, { local: (error, _timestamp, row) => done(error, row) });
       return;
     }
-    if (job.settledHead !== undefined) {
-      done(undefined, job.settledHead.row);
+    if (cleanup.settledHead !== undefined) {
+      done(undefined, cleanup.settledHead.row);
       return;
     }
-    const plan = context.plans.of(rowKeySlot(job.head));
+    const plan = context.plans.of(rowKeySlot(cleanup.head));
     if (plan.remotesDead.length > 0) {
       // Fail here, because a failed quorum read would count as a failed request.
       done(new CodedError('unavailable', 'none', 'a replica of the head row is unavailable'), undefined);
@@ -183,39 +183,39 @@ export class PartCleaner {
     const deadline = context.now() + timeoutMs;
     new QuorumRead(
       context.clusterLane,
-      { rowKey: job.head, plan, policy: allReplicas, deadline },
+      { rowKey: cleanup.head, plan, policy: allReplicas, deadline },
       (error, row) => {
-        if (error === undefined) job.settledHead = { row };
+        if (error === undefined) cleanup.settledHead = { row };
         done(error, row);
       },
     ).start();
   }
 
-  #cleanPage(job: Job, head: Row | undefined): void {
+  #cleanPage(cleanup: Cleanup, head: Row | undefined): void {
     const { now, throttle } = this.#context;
-    const query = { from: job.from, to: job.to, limit: this.#pageRows, bytesMax: PAGE_BYTES };
+    const query = { from: cleanup.from, to: cleanup.to, limit: this.#pageRows, bytesMax: PAGE_BYTES };
     this.#deps.storage.range(query, (error, entries) => {
       const beganAt = now();
       const filled = entries.filter(({ key, value }) => isRowIntact(key, value) && !isTombstone(value));
-      const alive = filled.filter(({ key, value }) => !this.#clean(job, head, key, value)).length;
+      const alive = filled.filter(({ key, value }) => !this.#clean(cleanup, head, key, value)).length;
       throttle.reclaimed(now() - beganAt, entries.length, filled.length);
-      this.#reading.delete(job);
+      this.#reading.delete(cleanup);
       // Parts that have arrived before their head row would be read in vain, again and again.
-      const lacksEvidence = job.settledUpTo === 0 && alive === entries.length;
-      if (error !== undefined || lacksEvidence || !isPageFull(query, entries)) this.#end(job);
-      else job.from = `${entries.at(-1)!.key}\0`;
+      const lacksEvidence = cleanup.settledUpTo === 0 && alive === entries.length;
+      if (error !== undefined || lacksEvidence || !isPageFull(query, entries)) this.#end(cleanup);
+      else cleanup.from = `${entries.at(-1)!.key}\0`;
       this.tick();
     });
   }
 
   /** Removes from a part the values that are dead according to its head row. Returns false if all its values are alive. */
-  #clean(job: Job, head: Row | undefined, rowKey: RowKey, row: Row): boolean {
+  #clean(cleanup: Cleanup, head: Row | undefined, rowKey: RowKey, row: Row): boolean {
     const context = this.#context;
     const { replica, plans } = context;
     try {
       const current = replica.current(rowKey);
       const seen = versionsOfRow(current);
-      const isAlive = this.#aliveUnder(job, head, seriesOf(rowKeyElement(rowKey)));
+      const isAlive = this.#aliveUnder(cleanup, head, seriesOf(rowKeyElement(rowKey)));
       if (seen.siblings.every(isAlive)) return seen.siblings.length === 0;
       const plan = plans.of(rowKeySlot(rowKey));
       const timestamp = nextTimestamp(context);
@@ -236,7 +236,7 @@ export class PartCleaner {
       if (plan.selfIsTarget) context.throttle.countWrites(-1);
       new QuorumWrite(context.clusterLane, request, (error) => {
         this.#writesInFlight--;
-        if (error === undefined && job.settledUpTo > 0) this.#deps.onReclaimed(row.length);
+        if (error === undefined && cleanup.settledUpTo > 0) this.#deps.onReclaimed(row.length);
       }).start(true);
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
@@ -249,7 +249,7 @@ export class PartCleaner {
    * name the series, a version that names it may still be in transit. Values later than `settledUpTo` are therefore
    * kept, and only earlier ones count as dead.
    */
-  #aliveUnder({ head: rowKey, settledUpTo }: Job, head: Row | undefined, series: ByteString): IsAlive {
+  #aliveUnder({ head: rowKey, settledUpTo }: Cleanup, head: Row | undefined, series: ByteString): IsAlive {
     if (head === undefined) return ({ event }) => event.time > settledUpTo;
     const versions = versionsOfRow(head);
     const isAlive = isAliveInPart(

@@ -22,7 +22,7 @@ const rowOverheadBytes = 64;
 const pageRows = 128;
 /** The least time between the ends of two passes, so that a small store is not read again and again. In milliseconds. */
 const passIntervalMs = 250;
-/** The sweep waits while so many of its changes are not stored yet. */
+/** The maximum number of rows that the sweep has changed and storage has not stored yet. The sweep waits at this limit. */
 const unstoredRowsMax = 16_384;
 
 const scrubPageRows = 512;
@@ -247,7 +247,7 @@ export class Sweep {
 
   /**
    * Removes the garbage among the rows. Returns how many it has examined, their bytes, and how many it has removed.
-   * @param cleanedBytesMax it stops once it has removed so many bytes, because it reads each of those rows in full
+   * @param cleanedBytesMax it stops once the removed rows reach this size, because it reads each of those rows in full
    */
   #clean(
     entries: readonly StorageEntry[],
