@@ -14,7 +14,7 @@ export type Draft<T> = T extends readonly (infer Item)[]
     ? { -readonly [Name in keyof T]: Draft<T[Name]> }
     : T;
 
-type Optional = 'change' | 'backup' | 'sites' | keyof LogsStatus;
+type Optional = 'change' | 'backup' | 'sites' | 'migration' | keyof LogsStatus;
 
 export type AnswerDraft = Draft<Required<Omit<StatusResponse, Optional>> & Pick<StatusResponse, Optional>>;
 
@@ -106,7 +106,6 @@ function answerOf(id: string, ids: readonly string[]): AnswerDraft {
     replicas: 3,
     wideShare: 0.25,
     groupsCatchingUp: 0,
-    migration: 'The ring has the many replica sets of an earlier release.',
     uptimeMs: 192 * minuteMs,
     verdict: 'well',
     reasons: [],
