@@ -251,6 +251,11 @@ export function removeDepartedReplicas(
   );
 }
 
+/** Returns true if a change is in progress for which a request must wait. A rebalance is none (`mustYield`). */
+export function isBusy({ phase, change }: Topology): boolean {
+  return phase !== 'steady' && change?.kind !== 'rebalance';
+}
+
 /**
  * Returns true if the change in progress is a rebalance that must make way for a request. No operator asks for a rebalance, and it
  * may copy for hours, so it must not delay a join, or the repair after a removal.

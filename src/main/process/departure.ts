@@ -16,6 +16,7 @@ import { JoinWait } from '../../node/cluster/topology/join-wait.ts';
 import type { ClusterId } from '../../ports/cluster-check.ts';
 import type { Log } from '../../ports/log.ts';
 import type { MemberAddress } from '../../topology/addresses.ts';
+import { isBusy } from '../../topology/changes.ts';
 import { membersNamed, processOf } from '../../topology/processes.ts';
 import type { Topology } from '../../topology/topology.ts';
 import type { NodeConfig } from '../config/config.ts';
@@ -131,7 +132,7 @@ export function watchTopology(
 
 /** Call it until the node has left: only one change runs at a time. */
 function requestLeave(node: NodeApi, log: Log): void {
-  if (node.topology.phase !== 'steady' || !node.topology.has(node.id)) return;
+  if (isBusy(node.topology) || !node.topology.has(node.id)) return;
   node.changeTopology({ kind: 'leave', id: node.id }, (error) => {
     log.write('info', 'process-leaving', { reason: 'processes was lowered', waitsBecause: error?.message });
   });

@@ -12,6 +12,7 @@ import type { ProblemBody } from '../../http/api/problem.ts';
 import { describeCallError, httpCall, readBodyText } from '../../http/client/http-call.ts';
 import type { Log } from '../../ports/log.ts';
 import { machineOf } from '../../ring/machines.ts';
+import { isBusy } from '../../topology/changes.ts';
 import { membersNamed, processOf } from '../../topology/processes.ts';
 import type { Topology } from '../../topology/topology.ts';
 import type { NodeConfig } from '../config/config.ts';
@@ -218,7 +219,7 @@ function checkTurn(config: NodeConfig, topology: Topology): void {
   const machine = machineOf(config.nodeId);
   if (!topology.has(machine)) throw new JoinDeferredError(`${machine} has not joined yet`);
   if (isSurplus(config)) throw notMember(config, topology);
-  if (topology.phase !== 'steady') throw new JoinDeferredError('waiting for another membership change');
+  if (isBusy(topology)) throw new JoinDeferredError('waiting for another membership change');
 }
 
 function passwordMessage({ password }: NodeConfig): string {

@@ -11,6 +11,7 @@ import {
   cancelChange,
   FORCED_EPOCHS,
   forceRemove,
+  isBusy,
   isReturningFromSwitch,
   mustRollBack,
   removeDepartedReplicas,
@@ -385,6 +386,12 @@ describe('a rebalance', () => {
     assertNoChange(completeChange(released, { kind: 'rebalance' }), { kind: 'rebalance' });
     assertNoChange(bootstrapTopology(members), { kind: 'rebalance' });
     assert.equal(begin(copy, { kind: 'cancel' }).read, released.read);
+  });
+
+  test('is the one change for which other requests need not wait', () => {
+    const rebalancing = begin(released, { kind: 'rebalance' });
+    const leaving = begin(released, { kind: 'leave', id: 'n1' });
+    assert.deepEqual([released, rebalancing, leaving].map(isBusy), [false, false, true]);
   });
 
   test('is refused while another change is in progress', () => {
