@@ -1,5 +1,5 @@
 /**
- * Orders a flush in the logs of the groups that take no part in its transaction. See "Pauses" in docs/internals/consensus.md.
+ * Orders a flush in the logs of the groups that take no part in its transaction. See "Pauses" in docs/internals/flushes.md.
  *
  * A flush mark must lie above everything that a group wrote before the flush, or old keys would survive. It must lie below
  * everything written afterwards, or new keys would vanish. So each group logs a pause and stops writing, the mark is chosen above

@@ -4,7 +4,6 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { REQUEST_DEFAULTS } from '../../../../src/node/api/api.ts';
 import { ConnectionOrder } from '../../../../src/node/api/connection-order.ts';
-import type { Group } from '../../../../src/node/logged/layout.ts';
 import { Overlay } from '../../../../src/node/logged/leader/overlay.ts';
 import { slotOf, WIDE_SLOT } from '../../../../src/ring/slots.ts';
 import { rowKeyOf } from '../../../../src/rows/key.ts';

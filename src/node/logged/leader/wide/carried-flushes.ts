@@ -1,7 +1,7 @@
 /**
  * Carries flush marks along with partitions. The reply that lends or releases a partition includes the sender's marks. The
- * recipient could otherwise serve keys that the sender has flushed, until gossip brought the mark. See "Flushes" in
- * docs/internals/consensus.md.
+ * recipient could otherwise serve keys that the sender has flushed, until gossip brought the mark. See
+ * docs/internals/flushes.md.
  */
 
 import { bytesOf } from '../../../../base/bytes.ts';
