@@ -42,7 +42,8 @@ export function scalingStateOf(
 ): ScalingState {
   const { topology } = snapshot;
   if (topology === undefined) return { ...idle, obstacle: snapshot.problems.join('; ') };
-  if (topology.phase !== 'steady') {
+  // The cluster cancels its own rebalance for a join or a leave, so the autoscaler need not wait for that.
+  if (topology.phase !== 'steady' && topology.change?.kind !== 'rebalance') {
     return {
       ...idle,
       inProgress: describeChange(topology),

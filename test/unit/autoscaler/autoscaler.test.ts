@@ -159,6 +159,15 @@ describe('the autoscaler', () => {
     );
   });
 
+  test('grows while the cluster rebalances by itself, which may take hours', async () => {
+    const machines = new FakeProvisioner(three);
+    const fixture = new AutoscalerFixture(three, machines);
+    fixture.topology.begin('rebalance', []);
+    fixture.topology.load = 6000;
+    await fixture.cycle(30);
+    assert.deepEqual(machines.actions, ['add n4']);
+  });
+
   test('shrinks by asking a node to leave, and removes its machine once it has left', async () => {
     const machines = new FakeProvisioner([...three, 'n4']);
     const fixture = new AutoscalerFixture([...three, 'n4'], machines);
