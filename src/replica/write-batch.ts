@@ -31,7 +31,7 @@ export interface WriteBatch {
   metadata: Map<ByteString, Uint8Array | undefined> | undefined;
   /** Writes that are not read back from the write batch: node metadata and row deletions. */
   blindWrites: StorageWrite[];
-  /** Adds writes that are encoded only when the write batch is submitted: those of the replicated logs. */
+  /** Adds writes that are encoded only when the write batch is submitted, such as those of the replicated logs. */
   readonly journals: ((writes: StorageWrite[]) => void)[];
   waiters: StoredWaiter[];
   /** Bytes added to the write batch, including rows that were replaced within it. */

@@ -1,4 +1,7 @@
-/** The groups of one epoch. A *group* is a replica set of any table or site, and has one log for all its partitions. */
+/**
+ * The groups of one epoch. A *group* is a set of nodes that replicates some partitions, and has one log for all of them. The sets come
+ * from the epoch's placement (`ring/table.ts`), from the second one during a membership change, and from each site's share of those.
+ */
 
 import { assert } from '../../base/assert.ts';
 import { murmur3 } from '../../base/murmur3.ts';

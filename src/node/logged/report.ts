@@ -1,4 +1,4 @@
-/** Describes this node's logs, for the operator, for health checks, and for peers that choose a replica. It changes nothing. */
+/** A read-only view of this node's logs. The status shows it, shutdown, flushes and eviction decide by it, and peers choose by it where to count keys. */
 
 import type { NodeId } from '../../ports/transport.ts';
 import type { LogProgress } from '../../wire/messages.ts';
@@ -90,7 +90,10 @@ export class LogReport {
     return [...new Set(this.#members.replicas.flatMap(awaitedIn))];
   }
 
-  /** While the node drains, the number of groups that it leads and another member could take over. */
+  /**
+   * While the node drains, the number of groups that it leads and another member could take over. Shutdown waits for these transfers,
+   * so that the groups need no election.
+   */
   get leadershipsToTransfer(): number {
     const { lane, context } = this.#environment;
     if (!lane('cluster').admission.isDrained || context.inFlight.closed) return 0;

@@ -165,6 +165,9 @@ export interface LogTail {
   readonly group: number;
   readonly last: Position;
   readonly rows: readonly { readonly rowKey: RowKey; readonly row: Row }[];
-  /** The flushes that were logged together with rows. A backup with those rows but not the flush would hold half a transaction. */
+  /**
+   * The marks of FLUSHALL and FLUSHDB that were logged together with rows. A snapshot starts again if no node knows such a mark to be
+   * committed (`snapshots/opening.ts`), because the rows alone would be half a transaction.
+   */
   readonly flushes: readonly Extract<Change, { type: 'flush' }>[];
 }

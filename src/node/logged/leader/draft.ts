@@ -37,7 +37,7 @@ import { ReplyBudget } from './reply-budget.ts';
 
 /** The largest reply that a receipt can hold. It is twice the largest value that `limits.pairBytesMax` can allow. */
 export const RECEIPT_BYTES_MAX: number = 32 * 1024 * 1024;
-/** Large writes and receipts are split into entries of about this size, so that no single entry blocks a node for long. */
+/** Part rows and large receipts are split into entries of about this size, so that no single entry blocks a node for long. */
 const fragmentBytesDefault = 512 * 1024;
 
 /**
@@ -47,7 +47,7 @@ const fragmentBytesDefault = 512 * 1024;
  * - `delivered`: the wide leader, which has written them while it had borrowed their partition.
  * - `copied`: the group that serves their moving partition. These rows are not sent on, or they would circle between the groups.
  */
-export type RowOrigin = 'fresh' | 'executed' | 'delivered' | 'copied';
+export type RowProvenance = 'fresh' | 'executed' | 'delivered' | 'copied';
 
 /** The rows of one write that another group must receive. */
 interface OutgoingRows {
@@ -57,6 +57,7 @@ interface OutgoingRows {
 
 export class Draft {
   readonly environment: Environment;
+  /** This node's copy of the group's log. `context.replica` is the store of rows that all its groups share. */
   readonly replica: GroupReplica;
   readonly state: GroupState;
   readonly overlay: Overlay = new Overlay();
@@ -186,7 +187,7 @@ export class Draft {
    * to their owners instead of being applied here. Rows of moving partitions are also copied to the other group of the
    * handover.
    */
-  write(rows: readonly LoggedRow[], source: RowOrigin): void {
+  write(rows: readonly LoggedRow[], source: RowProvenance): void {
     const { environment, overlay, replica } = this;
     const { layout, context } = environment;
     const isExecuted = source === 'fresh' || source === 'executed';
@@ -257,7 +258,10 @@ export class Draft {
     return !isEmpty;
   }
 
-  /** Appends the entry. Large rows, receipts and deliveries go ahead in continued entries, which take effect only with the last. */
+  /**
+   * Appends the draft to the log. Part rows, large receipts and large deliveries go ahead in continued entries. Those take effect only
+   * with the last entry, so a leader that is deposed midway leaves no half write. All other rows stay in the last entry.
+   */
   #appendEntries(): void {
     const { time } = this.state;
     const fragments = this.replica.isSole ? [this.#rows] : this.#fragmentsOf(this.#rows);

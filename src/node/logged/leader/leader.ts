@@ -142,32 +142,32 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
   }
 
   /** Handles an origin's REQUESTS: its acknowledgements, its question for the commit index, and its attempts. */
-  receive(from: NodeId, batch: RequestMessage): void {
+  receive(from: NodeId, message: RequestMessage): void {
     this.#assertLeading();
-    assert(batch.ballot === this.#ballot, 'an attempt runs only under the ballot that it names');
+    assert(message.ballot === this.#ballot, 'an attempt runs only under the ballot that it names');
     const { log, quorum } = this.#replica;
     const { self, now } = this.#environment.context;
-    const session = this.#sessionOf(batch.origin);
+    const session = this.#sessionOf(message.origin);
     session.node = from;
-    if (batch.waits !== undefined) this.#changeWaits(session, batch.waits);
-    session.advance(batch);
+    if (message.waits !== undefined) this.#changeWaits(session, message.waits);
+    session.advance(message);
     if (this.draft.receipts.release(session) > LARGE_BYTES && this.#writeRefusal() === undefined)
       this.draft.addAcknowledgement(session);
-    if (batch.readsUpTo > 0) {
-      for (const loanKey of batch.readLoanKeys) this.executor.ownership.requests.add(loanKey);
+    if (message.readsUpTo > 0) {
+      for (const loanKey of message.readLoanKeys) this.executor.ownership.requests.add(loanKey);
       // The sender is a member that had promised no higher ballot when it asked, after its reads had begun. If it and this
       // leader are a majority, that confirms the ballot without a round trip. This node's own question adds no second member.
-      const round = batch.isConfirmation && from !== self && quorum <= 2 ? 0 : log.confirm();
+      const round = message.isConfirmation && from !== self && quorum <= 2 ? 0 : log.confirm();
       this.#positions.push({
         session,
         round,
-        result: { number: batch.readsUpTo, status: 'position', value: log.commit },
+        result: { number: message.readsUpTo, status: 'position', value: log.commit },
       });
     }
-    if (batch.attempts.length === 0) return;
+    if (message.attempts.length === 0) return;
     const refusal = this.#writeRefusal();
     const receivedAt = now();
-    for (const attempt of batch.attempts) this.#admit(session, attempt, receivedAt, refusal);
+    for (const attempt of message.attempts) this.#admit(session, attempt, receivedAt, refusal);
   }
 
   #admit(session: OriginSession, attempt: Attempt, now: number, refusal: CodedError | undefined): void {

@@ -61,8 +61,8 @@ export class LogCommitter implements Committer<Job, LoggedLane> {
   }
 
   /**
-   * Logs a transaction's flush, which takes effect when this entry commits. The other owners have lent their partitions for
-   * it. Each gets the mark in a delivery before its loans end, or it would serve the flushed keys again.
+   * Logs a transaction's FLUSHALL or FLUSHDB as a flush mark, the timestamp up to which rows count as deleted. This leader has borrowed
+   * the other owners' partitions, and delivers the mark to each before its loans end. The owner would otherwise serve the flushed keys.
    */
   #logFlush(lane: LoggedLane, flush: Flush | undefined): void {
     if (flush === undefined) return;

@@ -104,8 +104,8 @@ export class Ownership {
     const loan = this.borrower?.access(lane, job, loanKey, state?.rowKey);
     if (loan === 'held') return owner === group ? 'own' : 'borrowed';
     if (loan !== undefined) return loan;
-    const isWide = layout.ownerOf(lane.plans.of(WIDE_SLOT)) === group;
-    if (owner === undefined || !isWide || !job.attempt.mayBorrow)
+    const isWideGroup = layout.ownerOf(lane.plans.of(WIDE_SLOT)) === group;
+    if (owner === undefined || !isWideGroup || !job.attempt.mayBorrow)
       throw returnedFor(isRouted && owner !== group ? 'moved' : 'wide');
     return this.ensureBorrower().borrow(lane, job, loanKey, owner, state?.rowKey);
   }

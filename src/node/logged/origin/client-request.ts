@@ -92,9 +92,9 @@ export class ClientRequest extends KeyedRequest implements QueuedRequest {
 
   place(): void {
     const { choice } = this.#origin;
-    const home = choice.homeOf(this);
-    if (this.operation.kind === 'update') this.transaction = choice.inspectKeys(this, home);
-    joinConnection(this, this.mayBorrow ? 0 : (home?.number ?? 0));
+    const firstOwner = choice.firstOwnerOf(this);
+    if (this.operation.kind === 'update') this.transaction = choice.inspectKeys(this, firstOwner);
+    joinConnection(this, this.mayBorrow ? 0 : (firstOwner?.number ?? 0));
   }
 
   /** Dispatches this request, and then the later ones of its connection that were waiting for it to enter a stream. */
@@ -177,7 +177,7 @@ export class ClientRequest extends KeyedRequest implements QueuedRequest {
   // Results.
 
   protected override onWrote(result: Result, progress: LogProgress): void {
-    const isAtOwner = !this.mayBorrow && this.#origin.choice.homeOf(this) === this.group;
+    const isAtOwner = !this.mayBorrow && this.#origin.choice.firstOwnerOf(this) === this.group;
     awaitWriteQuorum(this, result, progress, isAtOwner);
     this.finish(undefined, result.value, progress);
   }
@@ -209,7 +209,7 @@ export class ClientRequest extends KeyedRequest implements QueuedRequest {
       this.finish(undefined);
       return;
     }
-    this.#origin.choice.learn(this, this.#origin.choice.homeOf(this), reason);
+    this.#origin.choice.learn(this, this.#origin.choice.firstOwnerOf(this), reason);
     this.countReturn(reason);
     this.reroute();
   }

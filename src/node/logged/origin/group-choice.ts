@@ -1,5 +1,5 @@
 /**
- * Chooses the group that runs a request: the *home* of its first key, which is the group that owns the key, or the wide group.
+ * Chooses the group that runs a request: the owner of its first key, or the wide group.
  * What the origin knows about loans is only a hint. If the choice is wrong, the leader returns the request and says why.
  */
 
@@ -33,7 +33,7 @@ export class GroupChoice {
     return this.#environment.layout.ownerOf(plans.of(slot));
   }
 
-  homeOf(request: KeyedRequest): Group | undefined {
+  firstOwnerOf(request: KeyedRequest): Group | undefined {
     return this.#ownerOf(request, request.slot);
   }
 
@@ -41,7 +41,7 @@ export class GroupChoice {
    * Sets `mayBorrow` and `mayReadLocally` of an update from its declared keys. Returns its transaction, or undefined if the
    * keys do not matter, as for a write that cannot span groups.
    */
-  inspectKeys(request: KeyedRequest, home: Group | undefined): Transaction | undefined {
+  inspectKeys(request: KeyedRequest, firstOwner: Group | undefined): Transaction | undefined {
     const { lane, operation, options } = request;
     const maySpan = options.spansSlots === true && this.#environment.layout.groups.size > 1;
     if (!operation.isReadOnly && !maySpan) return undefined;
@@ -54,14 +54,14 @@ export class GroupChoice {
     }
     const keys = transaction?.keys ?? [];
     const databases = transaction?.databases ?? NO_DATABASES;
-    request.mayBorrow = maySpan && keys.some((key) => this.#ownerOf(request, slotOf(key)) !== home);
+    request.mayBorrow = maySpan && keys.some((key) => this.#ownerOf(request, slotOf(key)) !== firstOwner);
     if (request.mayBorrow && !operation.isReadOnly)
       for (const key of keys) this.#borrowed.add(loanKeyOf(lane, slotOf(key)));
     // A read-only transaction of one key goes to the leader. It may read a large collection, whose index only the leader has.
     request.mayReadLocally = keys.length > 1 && keys.length <= snapshotKeysMax && databases.size === 0;
     if (maySpan && databases.size > 0)
       request.mayBorrow ||= slotsOfDatabases(lane, databases).some(
-        (slot) => this.#ownerOf(request, slot) !== home,
+        (slot) => this.#ownerOf(request, slot) !== firstOwner,
       );
     return transaction;
   }
@@ -69,14 +69,14 @@ export class GroupChoice {
   /** Returns undefined if the request's site has been removed, so that no group there owns the key. */
   groupOf(request: KeyedRequest): Group | undefined {
     if (request.mayBorrow) return this.#ownerOf(request, WIDE_SLOT);
-    const home = this.homeOf(request);
-    if (home === undefined || !this.#seemsLent(request, home)) return home;
+    const firstOwner = this.firstOwnerOf(request);
+    if (firstOwner === undefined || !this.#seemsLent(request, firstOwner)) return firstOwner;
     const wide = this.#ownerOf(request, WIDE_SLOT);
     // The loan may have ended since the origin learned of it. So if the origin knows no wide leader, a request that has not
     // been returned yet tries the owner, and does not wait for an election that it may not need.
     return request.returns > 0 || (wide && this.#table.streamOf(wide).search.leader) !== undefined
       ? wide
-      : home;
+      : firstOwner;
   }
 
   /**
@@ -84,15 +84,15 @@ export class GroupChoice {
    * on `#borrowed`. After an occasional MSET over random keys, the loans soon end, and if GET and SET relied on `#borrowed`, the
    * wide leader would have to return one request for each of those partitions.
    */
-  #seemsLent({ lane, slot, options, operation }: KeyedRequest, home: Group): boolean {
-    const { lent } = this.#table.streamOf(home);
+  #seemsLent({ lane, slot, options, operation }: KeyedRequest, firstOwner: Group): boolean {
+    const { lent } = this.#table.streamOf(firstOwner);
     if (lent.size > 0 && lent.has(loanKeyOf(lane, slot))) return true;
     return options.spansSlots === true && !operation.isReadOnly && this.#borrowed.has(loanKeyOf(lane, slot));
   }
 
   /** Records what a returned request shows about the loan of its first key, so that later requests go to the right group. */
-  learn({ lane, slot }: LogRequest, home: Group | undefined, reason: ReturnReason | undefined): void {
-    const lent = home && this.#table.streamOf(home).lent;
+  learn({ lane, slot }: LogRequest, firstOwner: Group | undefined, reason: ReturnReason | undefined): void {
+    const lent = firstOwner && this.#table.streamOf(firstOwner).lent;
     const loanKey = loanKeyOf(lane, slot);
     if (reason === 'lent') lent?.add(loanKey);
     else if (reason === 'moved') lent?.delete(loanKey);

@@ -206,8 +206,8 @@ export class LeaderSearch {
   }
 
   #onLeader(from: NodeId, ballot: Ballot): void {
-    // A leader that has lost its data may be elected again under a lower ballot. The origin adopts that ballot too, because
-    // the leader refuses attempts that name any other.
+    // A ballot can fall if the leader has lost its data and no other member remembers the old ballot, as in a group of one. The
+    // origin adopts the lower ballot from the leader that it follows, because that leader refuses attempts that name any other.
     const isNews =
       this.leader === undefined || ballot > this.ballot || (from === this.leader && ballot !== this.ballot);
     if (!isNews || !this.#environment.context.links.isLive(from)) return;

@@ -46,7 +46,7 @@ class PartRequest extends KeyedRequest {
   }
 
   protected onReturned(reason: ReturnReason | undefined): void {
-    this.#origin.choice.learn(this, this.#origin.choice.homeOf(this), reason);
+    this.#origin.choice.learn(this, this.#origin.choice.firstOwnerOf(this), reason);
     this.countReturn(reason);
     this.reroute();
   }

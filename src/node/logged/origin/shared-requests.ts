@@ -74,17 +74,17 @@ export class SharedRequest extends LogRequest {
   }
 
   protected override onWrote(result: Result, progress: LogProgress): void {
-    awaitWriteQuorum(this, result, progress, this.#home === this.group);
+    awaitWriteQuorum(this, result, progress, this.#firstOwner === this.group);
     this.finish(undefined, result.value, progress);
   }
 
   protected onReturned(reason: ReturnReason | undefined): void {
-    this.#origin.choice.learn(this, this.#home, reason);
+    this.#origin.choice.learn(this, this.#firstOwner, reason);
     this.reroute();
   }
 
   /** The group that now owns the key of the first write. */
-  get #home(): Group | undefined {
+  get #firstOwner(): Group | undefined {
     return this.table.environment.layout.ownerOf(this.lane.plans.of(this.slot));
   }
 

@@ -1,4 +1,7 @@
-/** Delays the reply to a committed write until W members have applied it, and until its rows have reached their owners. */
+/**
+ * Delays the reply to a committed write if its W exceeds a majority, or if reads of its keys bypass the log. The reply then waits until
+ * W members have applied the write, and its rows have reached their owners. Under the default policy, the commit is enough.
+ */
 
 import type { CodedError } from '../../../base/errors.ts';
 import { hasUnloggedQuorumReads, quorumOf } from '../../../policy/policy.ts';
@@ -127,7 +130,8 @@ function waitOf(
       : policy.w;
   const needed = quorumOf(w, members.length);
   if (hasUnloggedQuorumReads(policy, lane.n)) {
-    // A leader of 0.5.0 may send no conditions. The origin then waits for all groups, since any of them may own a key of a script.
+    // A leader of 0.5.0 can omit the `ReplyConditions`, so the origin does not know whose keys a script has written. Unless the
+    // write ran at its owner, the origin waits for the deliveries to every group. A quorum read could otherwise miss the write.
     const owners = isAtOwner ? [] : Array.from(layout.groups.keys(), (id): OwnerQuorum => [id, 1, 1]);
     return { needed, owners, awaitsAllOwners };
   }

@@ -242,7 +242,10 @@ export class LogWriter implements StoredWaiter {
     return true;
   }
 
-  /** Adds the log's records when the write batch is submitted. The previous write batch has succeeded or failed by then. */
+  /**
+   * Adds the log's header and unstored entries when the write batch is submitted. The previous write batch has succeeded or failed by
+   * then. After a failure, the entries are thus written again, and the header does not count lost rows as applied.
+   */
   readonly #write = (writes: StorageWrite[]): void => {
     if (this.#batch === undefined) return;
     this.#batch = undefined;

@@ -8,7 +8,10 @@ import type { ReplicatedLog } from '../../../log/replicated-log.ts';
 import type { Environment } from '../environment.ts';
 import type { GroupEntry } from './entry.ts';
 
-/** The time within which a member fsyncs an entry that it has stored, in milliseconds. Until then a power loss may take it. */
+/**
+ * Under the durability `interval`, how long a replica keeps an entry that all members have applied, in milliseconds. A member that
+ * loses power before its fsync can then catch up from the log. With a longer `storage.syncIntervalMs`, it may have to compare rows.
+ */
 const syncMs = 2500;
 /** The limits on the entries that are kept for an absent member. The limits in bytes apply to all groups of the node together. */
 const absenceMsMax = 300_000;
