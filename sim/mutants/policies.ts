@@ -38,7 +38,7 @@ export const POLICY_MUTANTS: readonly Mutant[] = [
     'switch-trusts-leader',
     'a leader reads only its own rows, although leaderless writes may have missed it',
     'src/node/cluster/policies/policy-switch.ts',
-    "this.#context.groups.members.markIncomplete('unverified');",
+    "if (this.#entersLog) this.#context.groups.members.markIncomplete('unverified');",
     '',
   ),
   mutant(
