@@ -13,7 +13,7 @@ export class Entries<E extends Entry> {
   base: Position;
   /** The position before the first entry in memory. */
   evicted: Position;
-  /** The entries up to this index are on disk. */
+  /** The host has stored the entries up to this index. Under the durability `interval`, they may not be fsynced yet. */
   stored: number;
   /** The total size of the payloads in memory, in bytes. */
   bytes = 0;

@@ -27,7 +27,7 @@ export function ballotAfter(ballot: Ballot, owner: Member, epoch: number): Ballo
   return Math.max(ballot - ownerOf(ballot), least) + membersMax + owner;
 }
 
-/** Identifies an entry. Two logs that have the same position also agree on all entries before it (Raft's log matching). */
+/** Identifies an entry. Two logs that both contain a position also agree on all entries before it (Raft's log matching). */
 export interface Position {
   readonly index: number;
   readonly ballot: Ballot;
@@ -64,6 +64,7 @@ export interface Status {
   readonly last: Position;
   /** The lowest log that the sender would vote for. It equals `last`, except after data loss, when it may be higher. */
   readonly required: Position;
+  /** False if the sender is recovering, may not vote yet or cannot store. A pre-vote then does not count on its vote. */
   readonly isVoter: boolean;
   /** True if the sender trusts the owner of `promised`, or is that owner and leads or campaigns. */
   readonly hasLeader: boolean;
@@ -102,7 +103,10 @@ export interface Append<E extends Entry> {
   readonly common: number;
   /** True if the leader waits for a reply, or a request waits for the follower to apply the committed entries. */
   readonly isUrgent: boolean;
-  /** The group state, for a follower that cannot catch up from entries. The follower's log then begins after `previous`. */
+  /**
+   * The group state as of the leader's `commit`, for a follower that cannot catch up from entries. It holds no rows. The follower
+   * restarts its log after `previous`, and must fetch the rows of the skipped entries by anti-entropy.
+   */
   readonly checkpoint: Uint8Array | undefined;
 }
 
@@ -119,7 +123,10 @@ export interface Appended {
   readonly common: number;
   /** See `LogHost.health`. */
   readonly health: number;
-  /** The sender's last committed position, if it has rejected the entries because they did not continue its log. */
+  /**
+   * Set only in a rejection, when the entries did not continue the sender's log. It is the sender's last committed position. The
+   * leader resumes after it, instead of stepping back one entry at a time, or sends a checkpoint if its own log lacks it.
+   */
   readonly resumeAfter: Position | undefined;
   /** See `ReplicatedLog.skipped`. */
   readonly skipped: number;

@@ -44,7 +44,8 @@ export function preVoteOutcome(
   if (mayBeLed && host.trusts(owner))
     return ownerStatus === undefined ? undefined : { ballot, candidate: undefined };
 
-  // A member objects to an election if it is the presumed leader or trusts that leader. A majority must not object.
+  // A member objects to an election if it is the presumed leader or trusts that leader. The election takes place only if the live
+  // members that do not object, including this one, are a majority.
   const objects = (member: Member): boolean => {
     const status = statuses.get(member);
     return mayBeLed && (member === owner || (status?.promised === ballot && status.hasLeader));

@@ -23,7 +23,10 @@ export class Progress {
   isDue = true;
   sentAt = 0;
   sentCommit = 0;
-  /** False while the follower reports that it is recovering or cannot take part, so that it counts towards no quorum. */
+  /**
+   * False while the follower reports that it is recovering, may not vote or cannot store. The leader then does not count it as live
+   * when it decides whether to step down, and does not choose it as its successor.
+   */
   isVoter = true;
   /** Set while the follower receives a backlog and no majority has the entry after `index`. See `#skipBacklogIfAwaited`. */
   stall: { readonly index: number; readonly since: number } | undefined = undefined;

@@ -41,7 +41,10 @@ export interface LogHost<E extends Entry> {
   readonly peers: readonly Member[];
   readonly quorum: number;
   readonly epoch: number;
-  /** False while the node cannot tell whether its disk has lost data. The replica then takes no part in the protocol. */
+  /**
+   * False while the replica must neither vote nor accept entries, above all until the node has found out whether its disk has lost
+   * data. The replica still answers polls, and says in its status that it is no voter.
+   */
   readonly mayVote: boolean;
   /** False while the node's writes fail. The replica could store no promise, so it starts and supports no election. */
   readonly canStore?: boolean;
@@ -64,7 +67,10 @@ export interface LogHost<E extends Entry> {
   committed(entry: E, isVoid: boolean): void;
   /** Returns the group state as of `commit`. */
   checkpoint(): Uint8Array;
-  /** Called when the log has skipped to a leader's checkpoint at `commit`. The host lacks the rows of the skipped entries. */
+  /**
+   * Called at a follower that has discarded its log for a leader's checkpoint. `commit` is now the last skipped entry, and the host
+   * lacks the rows up to there. The checkpoint may include later entries, which the host must not apply to the group state twice.
+   */
   restore(checkpoint: Uint8Array): void;
   /** Called when this replica stops leading, before another leader can replace any of its entries. */
   deposed(): void;
@@ -135,7 +141,10 @@ export class ReplicatedLog<E extends Entry> {
     this.#round = firstRound;
   }
 
-  /** The host stores this flag, and calls `recover` again after a restart, so that a restart cannot cut a recovery short. */
+  /**
+   * True from `recover` until the replica has caught up with the highest log that it has polled, and so for longer than the role
+   * `recovering`. The host stores this flag, and calls `recover` again after a restart, so that a restart cannot cut a recovery short.
+   */
   get isRecovering(): boolean {
     return this.role === 'recovering' || this.#required !== undefined;
   }
@@ -173,6 +182,7 @@ export class ReplicatedLog<E extends Entry> {
       else if (message.type === 'appended') this.#onAppended(from, message);
       else if (message.type === 'request-vote') this.#onRequestVote(from, message);
       else if (message.type === 'vote') this.#onVote(from, message);
+      // The only remaining type is `campaign`.
       else if (this.role !== 'leader' && this.role !== 'candidate') this.#campaign();
     }
   }
@@ -250,7 +260,10 @@ export class ReplicatedLog<E extends Entry> {
     this.#become('recovering');
   }
 
-  /** Starts a pre-vote. It leads to an election unless the group has a leader that its members trust. */
+  /**
+   * Starts a pre-vote, which leads to an election unless the members still trust a leader. It does nothing unless this replica is a
+   * follower that can store, is not slow, and reaches a live majority.
+   */
   elect(): void {
     const host = this.#host;
     if (this.role !== 'follower' || host.canStore === false || host.isSlow(host.self) || !this.#reachesQuorum)
@@ -452,6 +465,8 @@ export class ReplicatedLog<E extends Entry> {
       this.#due = 'nothing';
       this.#sendVote(ownerOf(this.promised), true);
     }
+    // The follower reports new entries and a changed health at once. A report of applied rows alone may wait for the next message to
+    // the leader, unless a request waits for those rows.
     if (this.#verified < 0 || !this.#host.mayVote) return;
     const replied = this.#replied;
     if (this.#due === 'reply' || replied?.match !== this.#match || replied.health !== this.#host.health)
@@ -551,6 +566,7 @@ export class ReplicatedLog<E extends Entry> {
     if (this.role === 'leader') this.followers.set(member, new Progress(this.entries.last.index + 1));
   }
 
+  /** Tells a member to campaign. This replica goes on leading until it sees a higher ballot, so a lost message changes nothing. */
   transferTo(member: Member): void {
     assert(this.role === 'leader', 'only the leader transfers leadership');
     this.#host.send(member, { type: 'campaign', ballot: this.promised }, false);

@@ -13,7 +13,10 @@ import { argumentCountOf } from '../../execution/operation.ts';
 import type { Job } from './job.ts';
 
 export class ArgumentBudget {
-  /** The limit on the arguments of all admitted jobs. A larger job runs alone. It allows for keys costing three times as much. */
+  /**
+   * The limit on the number of arguments of all admitted jobs together. A job with more than that runs alone. Each argument is counted
+   * at four times `ARGUMENT_BYTES`, because it may be a key, which costs three times as much again (`KEY_BYTES`).
+   */
   readonly #argumentsMax: number;
   readonly #admitted: Set<Job> = new Set();
   /** The jobs that wait, in the order of their turns. */

@@ -2,8 +2,8 @@
  * Executes the `Control` requests that other groups and origins send to a leader. Each request is a generator that yields the
  * conditions it waits for. Only `Leader.run` resumes a generator, so each step runs at an established leader.
  *
- * The reply is sent once all entries that the request has seen are committed and the ballot is confirmed. The exceptions are
- * `settle`, `deliver`, `fetch` and `await-resume`; see `unconfirmedControls` in `leader.ts`.
+ * After the last step, the leader holds the reply back until its entries so far are committed and its ballot is confirmed, so that
+ * nobody acts on the reply of a deposed leader. `unconfirmedControls` in `leader.ts` lists the requests that skip this wait.
  */
 
 import { assert } from '../../../base/assert.ts';
@@ -86,6 +86,8 @@ export function* runControl(
       // This group may have passed over the requested epoch and be in a later one, in which it serves the partitions again. A
       // reply would then let the other group serve them too.
       requireEpoch(state, control.epoch);
+      // Group `to` serves the partitions as soon as it has the reply. So the loans of earlier epochs must have ended, or the wide
+      // leader could still write those keys, and `to` must have confirmed all copies, or it would serve outdated rows.
       yield () =>
         state.pauses.size === 0 && [...state.loans.values()].every(({ epoch }) => epoch >= control.epoch);
       draft.coverLocalRows();
@@ -99,6 +101,7 @@ export function* runControl(
       yield () => state.pauses.size === 0;
       return null;
     case 'pause':
+      // The origin of the flush chooses its mark above the log's time, so that time must cover all rows of this node.
       draft.coverLocalRows();
       draft.change({ ...control, time: state.time });
       return null;
@@ -154,7 +157,10 @@ function* stable({ replica: { log } }: Draft, index: number): ControlSteps<numbe
   return end;
 }
 
-/** Like `stable`, but also waits until this leader has fsynced the entries, so that they survive a power loss of all members. */
+/**
+ * Like `stable`, but under the durability `interval` it also waits until this leader has fsynced the entries. They then survive a
+ * power loss of all members (`log-sync.ts`).
+ */
 function* durable({ draft, transfers }: ControlledLeader, index: number): ControlSteps<number> {
   const end = yield* stable(draft, index);
   yield () => transfers.sync.covers(end);
@@ -192,8 +198,9 @@ function isResponsive(environment: Environment, id: NodeId): boolean {
 }
 
 /**
- * Waits until an entry is stable, its borrowed rows are delivered, and `count` members (at most the live ones) have applied
- * it. Returns how many members have its rows. Origins use it for WAIT and for write quorums above a majority.
+ * Waits until an entry is stable, the borrowed rows up to it are delivered, and `count` members (at most the live ones) have applied
+ * it. Returns how many members have its rows, which may be fewer than `count`. Origins use it for WAIT and for write quorums above a
+ * majority. Listings use it because they read stored rows, which lack the acknowledged writes that are only in the log.
  */
 function* settle(draft: Draft, request: Extract<Control, { type: 'settle' }>): ControlSteps {
   const { index = Number.POSITIVE_INFINITY, count, owners, awaitsPromptMembers = false } = request;
@@ -212,9 +219,9 @@ function* settle(draft: Draft, request: Extract<Control, { type: 'settle' }>): C
 }
 
 /**
- * Grants loans as the owner. It first waits until the partitions have been handed over to this group, their loans to any
- * other group have ended, and no long command uses them. Other batches that use them start again, and then find the
- * partitions lent.
+ * Grants loans as the owner. It first waits until the partitions have been handed over to this group, their loans to any other group
+ * have ended, and no long command uses them. Other batches that use them start again, and then find the partitions lent. If the group
+ * lends to itself, its batches go on, because the same leader keeps executing the requests.
  */
 function* lend(
   leader: ControlledLeader,

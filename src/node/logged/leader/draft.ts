@@ -69,7 +69,10 @@ export class Draft {
   bytes = 0;
   /** The last entry whose rows this iteration's jobs have read from the overlay. Their results must wait for its commit. */
   dependsOn = 0;
-  /** The last entry that changed the group state. Every result depends on that state, and waits for its commit too. */
+  /**
+   * The last entry that changed the group state, apart from its receipts. Results wait for its commit too, because a job may have
+   * relied on that change, for example on the end of a loan.
+   */
   changedAt = 0;
   #rows: LoggedRow[] = [];
   #changes: Change[] = [];
@@ -90,6 +93,8 @@ export class Draft {
     this.state = new GroupState({ ...replica.state.checkpoint(), receipts: [] });
     this.#loggedTime = this.state.time;
     environment.context.identity.hlc.observe(this.state.time.time, this.state.time.logical);
+    // A majority may not have stored the rows of the entries in memory, and the owners may lack the undelivered borrowed rows. Both
+    // must be in the overlay, or the new leader could read an outdated version (invariant 6).
     for (const { content } of entries.inMemory) for (const row of content.rows) this.overlay.add(row, commit);
     for (const { isCopy, rows } of this.state.undelivered)
       if (!isCopy) for (const row of rows) this.overlay.add(row, commit);
@@ -116,7 +121,10 @@ export class Draft {
     else if (change.type === 'lend') this.parked.wakePartitions(change.units);
   }
 
-  /** Logs a flush mark. The leader then executes nothing until the entry is committed, which gives its node the mark. */
+  /**
+   * Logs a flush mark. If this node does not have the mark yet, it gets it when the entry commits. The leader executes nothing until
+   * then (`GroupState.isCurrentAt`), because its jobs would still see the flushed keys.
+   */
   flush(mark: Timestamp, database: number | undefined): void {
     this.state.advanceTo(timeOfMark(mark));
     this.change({ type: 'flush', database, mark: byteString(mark) });
@@ -129,9 +137,10 @@ export class Draft {
   }
 
   /**
-   * Raises the log's time to this node's clock, which is above all its rows, including those that did not come through the
-   * log. Call it before another node takes over the writing of some keys. That node adopts the log's time, and its rows
-   * could otherwise lose to older ones with later timestamps.
+   * Raises the log's time to this node's clock, which is above all its rows, including those that did not come through the log. Call
+   * it before another node takes over the writing of some keys. That node adopts the log's time, and its rows could otherwise lose to
+   * older ones with later timestamps. It does nothing if this node's timestamps are more than `limits.clockOffsetMaxMs` ahead of its
+   * wall clock, because its peers would reject that time.
    */
   coverLocalRows(): void {
     const { context } = this.environment;

@@ -26,7 +26,10 @@ import { setStatus } from './reply-conditions.ts';
 import { KeyWakeups } from './wakeups.ts';
 import { AwaitedLoans } from './wide/awaited-loans.ts';
 
-/** No job starts while the entries in memory exceed this size. They stay there until a majority has stored their rows. */
+/**
+ * No job starts while the group's entries in memory exceed this size. An entry leaves memory once this replica and a majority have
+ * stored its rows, so slow disks delay new jobs instead of filling the leader's memory.
+ */
 const unstableBytesMaxDefault = 32 * 1024 * 1024;
 
 export interface ExecutorListener {
@@ -85,6 +88,7 @@ export class Executor implements BatchOwner<Job, LoggedLane> {
     return [...this.running].some(({ mode }) => mode === 'long');
   }
 
+  /** False while the group is paused for a flush, or the node's epoch or flush marks differ from those of the draft. */
   get mayExecute(): boolean {
     return this.draft.state.isCurrentAt(this.draft.environment.context);
   }
@@ -126,7 +130,8 @@ export class Executor implements BatchOwner<Job, LoggedLane> {
   #runBatches(mode: BatchMode): void {
     const jobs = this.#take(mode);
     let at = 0;
-    // If a batch logs a flush, `mayExecute` turns false until that is committed. Later jobs would still see the flushed keys.
+    // If a batch logs a flush, `mayExecute` turns false until that is committed, and the remaining jobs go back to the queue. They
+    // would otherwise still see the flushed keys.
     while (at < jobs.length && (at === 0 || this.hasRoom(0)) && this.mayExecute) {
       const batch = new Batch<Job, LoggedLane>(
         this,

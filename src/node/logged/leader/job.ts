@@ -113,6 +113,9 @@ export class OriginSession implements Answered {
     this.origin = origin;
   }
 
+  /**
+   * Returns true if the origin has reported that it has a request's result. It will not repeat that request, so the receipt may go.
+   */
   isAnswered(number: number): boolean {
     return number < this.floor && !this.open.includes(number) && !this.served.has(number);
   }

@@ -1,7 +1,7 @@
 /**
- * Finds the latest version of a key for a leader. Normally that is the row in its overlay, merged with the row of its own
- * replica. The leader reads a majority of the replicas instead if its replica is incomplete, if its row is damaged, or if no
- * single replica can answer for a borrowed key.
+ * Finds the latest version of a key for a leader. Normally that is the row in its overlay, merged with the row of its own replica. The
+ * leader reads a majority of the replicas instead if its replica is incomplete, if its row is damaged, or if no single replica can
+ * answer for a borrowed key. If the policy's R exceeds a majority, it reads R replicas.
  */
 
 import { CodedError } from '../../../base/errors.ts';
@@ -49,7 +49,10 @@ export function comparesReplicas({ r }: Policy, { n }: Lane): boolean {
   return Math.min(r, n) > (n >> 1) + 1;
 }
 
-/** Returns true if writes of a key normally bypass its log, so that a single replica or a cache may lack them. */
+/**
+ * Returns true if rows of a key routinely arrive around its log: its policy is leaderless, or other sites send theirs. For a borrowed
+ * key, or with an incomplete replica, the leader then trusts neither a cache nor one replica, and reads a majority.
+ */
 function hasOtherWriters(policy: Policy, lane: LoggedLane): boolean {
   return !isLoggedPolicy(policy, lane.n) || lane.sites?.hasOthers === true;
 }
@@ -65,7 +68,8 @@ function borrowedRowOf(borrower: Borrower, lane: LoggedLane, rowKey: RowKey): Ow
 /**
  * Loads a key's row into `state`, or returns false if the row must be fetched from other nodes or from a slow disk.
  * @param isOwn true if the key belongs to this leader's group, and false if it is borrowed
- * @param mayPrefetch false if blocking on a slow disk is cheaper than running the transaction again
+ * @param mayPrefetch true to return false for a row on a slow disk, and false to block on that disk. Blocking is cheaper once the
+ *   transaction has begun, because it would have to run again after a prefetch.
  */
 export function readAtOnce(
   draft: Draft,
@@ -83,6 +87,8 @@ export function readAtOnce(
   let stored: Row | undefined;
   if (!isOwn || !draft.replica.isComplete) {
     if (hasOtherWriters(policy, lane)) return false;
+    // A row that this leader has derived from the key's latest version is enough by itself. Any other row of the overlay must be
+    // merged with a stored one, which only the cache of a loan or a complete replica of the owner can supply at once.
     if (pending?.derivedAt === undefined) {
       const known = borrower && borrowedRowOf(borrower, lane, rowKey);
       if (known === undefined) return false;
@@ -93,6 +99,7 @@ export function readAtOnce(
     try {
       stored = replica.currentForUpdate(rowKey);
     } catch (error) {
+      // The local row is unreadable, so `fetchRows` reads the key from a majority.
       if (!(error instanceof CodedError)) throw error;
       return false;
     }

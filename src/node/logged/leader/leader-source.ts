@@ -47,6 +47,7 @@ export class LeaderSource implements RowSource<Job, LoggedLane> {
     const access = this.#ownership.access(lane, job, state);
     if (typeof access === 'function')
       return !isDeclared && this.#awaitedLoans.add(batch, state, access) ? 'remote' : access;
+    // A blind write, such as a plain SET, does not depend on the key's previous value, so the leader does not read the row.
     state.isBlind = isDeclared && job.transaction!.isBlind;
     if (state.isBlind) return 'loaded';
     const hasLoadedMuch =

@@ -39,15 +39,22 @@ import { Transfers } from './wide/transfers.ts';
 /** The leader drops the receipts of an origin that has been silent for this long. Origins stop repeating writes well before. */
 export const RECEIPTS_KEPT_MS = 30_000;
 const tickEveryMs = 10;
-/** The leader refuses the parked jobs of an origin that has been silent for this long. Origins send a heartbeat each second. */
+/**
+ * The leader refuses the parked jobs of an origin that has been silent for this long, because an element popped for a dead origin
+ * would be lost. An origin with parked requests sends a heartbeat each second.
+ */
 const parkedSilenceMsMax = 5000;
-/** The limit on an origin's blocked clients. All may be served at once, and an entry can list fewer than 2^16 open requests. */
+/**
+ * The limit on the blocked clients of one origin at this leader. Further waits get a null result without running. All may be served
+ * together, and an entry must then list each as an open request, in a list whose length has 16 bits.
+ */
 const waitsMax = 60_000;
 /** The most that one tick adds to the silence of an origin, in milliseconds. */
 const silencePerTickMsMax = 500;
 /**
- * The control requests that are answered without waiting for a commit or a confirmation of the ballot. A deposed leader may
- * answer them too, because their results stay true under any later leader, or are only advice.
+ * The control requests whose replies leave as soon as their steps end, without a confirmation of the ballot. `settle` and `deliver`
+ * wait in those steps until their entries are stable. A deposed leader may answer all four, because their results stay true under any
+ * later leader, or are only advice.
  */
 const unconfirmedControls: ReadonlySet<string> = new Set(['settle', 'deliver', 'fetch', 'await-resume']);
 
@@ -151,6 +158,8 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
     session.node = from;
     if (message.waits !== undefined) this.#changeWaits(session, message.waits);
     session.advance(message);
+    // The followers normally learn of an acknowledgement with the origin's next receipt. If the origin wrote nothing more, they would
+    // keep large receipts in memory until it counts as silent, so the leader logs such an acknowledgement by itself.
     if (this.draft.receipts.release(session) > LARGE_BYTES && this.#writeRefusal() === undefined)
       this.draft.addAcknowledgement(session);
     if (message.readsUpTo > 0) {
@@ -174,8 +183,8 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
     const { number, after, operation } = attempt;
     const jobs = attempt.wait === undefined ? session.jobs : session.waits;
     const known = jobs.get(number);
-    // A repeated request gets the result of its first run, under this leader or an earlier one. A request without a receipt
-    // is a read, and may simply run again.
+    // A repeated request gets the result of its first run, under this leader or an earlier one. A request without a receipt is a read
+    // or a control request, and simply runs again.
     const result = known?.phase === 'answered' && attempt.hasReceipt ? known : session.inherited.get(number);
     if (result !== undefined) {
       this.#send(session, result);
@@ -344,8 +353,9 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
     if (this.#controls.length > 0) this.#controls = this.#controls.filter((job) => !this.#runControl(job));
     const isAppended = draft.seal();
     if (this.#executed.length + this.#newlyParked.length === 0) return;
-    // Under some policies, a read uses a replica's stored rows without asking the leader. Replicas defer storing applied rows
-    // for up to two ticks, and a client would miss even its own write for that long. So such a write is stored at once.
+    // Under a policy whose reads bypass the log, such as one with R+W≤N, a follower answers from its own rows. It applies an entry
+    // only when it learns of the commit, and the leader normally holds that message back for up to two ticks. A client would miss even
+    // its own write for that long, so the followers are told to apply and store such a write at once.
     const { n } = this.#environment.lane('site');
     const isReadLocally = (job: Job): boolean =>
       job.status === 'wrote' ? !readsThroughLog(job.operation.policy, n) : isWriteStatus(job.status);
@@ -572,7 +582,11 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
     this.#sendAnswers(true);
   }
 
-  /** Ends the leadership. The origins repeat their requests at the next leader, which has the receipts. */
+  /**
+   * Called once the log has left the role of leader. It refuses the jobs that have not run, and tells all origins that this node no
+   * longer leads. Executed jobs get no answer, because their entries may or may not commit. Their origins repeat them at the next
+   * leader, which has the receipts of those that did.
+   */
   end(): void {
     assert(this.#status === 'leading', 'a leadership ends once');
     this.#status = 'ended';

@@ -27,9 +27,10 @@ export class LogCommitter implements Committer<Job, LoggedLane> {
   }
 
   /**
-   * Returns true if the batch must start again in case a write around the log has changed the key while it waited. A string
-   * or tombstone would replace that write, whereas the rows of a collection merge with it. After `RESTARTS_MAX` restarts the
-   * batch commits regardless, so that a stream of such writes cannot starve it.
+   * A batch that has waited asks this for each key whose local row a write around the log may have changed meanwhile. If it has
+   * changed and the answer is true, the batch starts again. That is so for a string or a tombstone, which would replace that write,
+   * whereas the rows of a collection merge with it. After `RESTARTS_MAX` restarts the batch commits regardless, and overwrites the
+   * write, so that a stream of such writes cannot starve it.
    */
   mustNotUndo({ jobs }: LeaderBatch, { written }: KeyState): boolean {
     return written?.body !== undefined && jobs[0]!.restarts < RESTARTS_MAX;
@@ -75,7 +76,10 @@ export class LogCommitter implements Committer<Job, LoggedLane> {
   }
 }
 
-/** Remembers a delete that found no key, in case a fallback node holds the key and hands it back later (`deferred-deletes.ts`). */
+/**
+ * Remembers a delete that found no key, and so wrote no tombstone. Under a sloppy quorum, during or just after an outage, a fallback
+ * node may hold an earlier string of that key, which would reappear when that node hands it back (`deferred-deletes.ts`).
+ */
 function deferDelete(lane: LoggedLane, { rowKey, policy, written }: KeyState): void {
   const hasFallbackNodes = !policy.strict && lane.topology.members.length > lane.n;
   if (written === undefined && hasFallbackNodes && lane.node.unseenWrites.mayExist)

@@ -24,8 +24,9 @@ export class LogSync {
   }
 
   /**
-   * Returns true if an entry and its continuations are synced. Otherwise it starts an fsync once they are stored, and wakes
-   * the leader afterwards.
+   * Returns true if an entry and its continuations are fsynced. Otherwise it starts an fsync once they are stored, and wakes the
+   * leader afterwards. It always returns true if the node fsyncs every write or its engine has no fsync. True therefore does not mean
+   * that the entry is stored or committed, which the caller must check itself.
    */
   covers(index: number): boolean {
     const { environment, replica } = this.#draft;

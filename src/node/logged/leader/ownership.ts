@@ -104,6 +104,8 @@ export class Ownership {
     const loan = this.borrower?.access(lane, job, loanKey, state?.rowKey);
     if (loan === 'held') return owner === group ? 'own' : 'borrowed';
     if (loan !== undefined) return loan;
+    // Only the wide leader borrows, and only for a request that its origin has addressed to the wide leader. Any other request is
+    // returned, so that the origin can route it again.
     const isWideGroup = layout.ownerOf(lane.plans.of(WIDE_SLOT)) === group;
     if (owner === undefined || !isWideGroup || !job.attempt.mayBorrow)
       throw returnedFor(isRouted && owner !== group ? 'moved' : 'wide');

@@ -104,6 +104,8 @@ export class ParkedJobs {
       for (const key of wait.keys) this.#dueAt.set(key, Math.min(this.#dueAt.get(key) ?? retryAt, retryAt));
     if (wait.isQueued) return;
     wait.isQueued = true;
+    // A job that an earlier leader has parked keeps its time, and so its place. A new job goes behind all that this leader has queued,
+    // even if the clock has gone back.
     wait.since ||= Math.max(Math.floor(this.#context.wall() * 1000), this.#latest + 1);
     this.#latest = Math.max(this.#latest, wait.since);
     for (const key of wait.keys) {
@@ -223,7 +225,10 @@ export class ParkedJobs {
     for (const job of heads.sort((a, b) => sinceOf(a) - sinceOf(b))) this.#wake(job);
   }
 
-  /** Wakes the jobs of some partitions, by default of all. If another leader now serves one, its jobs are returned one by one. */
+  /**
+   * Calls `wakeFirst` for the keys of some partitions, by default of all. If another leader now serves a partition, the woken job is
+   * returned to its origin and wakes the next, until the whole queue has moved.
+   */
   wakePartitions(loanKeys: Iterable<LoanKey> = this.#keysByLoanKey.keys()): void {
     for (const loanKey of loanKeys)
       for (const key of this.#keysByLoanKey.get(loanKey) ?? []) this.wakeFirst(key);

@@ -66,7 +66,10 @@ export class ReceiptBudget {
     this.#origins.delete(session);
   }
 
-  /** Returns true if a job that has run may keep a reply of this size. */
+  /**
+   * Returns true if the reply is too small to count, or the receipts of the origin's earlier requests have not filled its share. The
+   * reply itself need not fit into the rest of the share, so a single large reply is never refused here.
+   */
   hasRoomFor({ session, number }: Job, bytes: number): boolean {
     return bytes < countedBytesMin || number <= (this.#numberThatFills(session) ?? number);
   }

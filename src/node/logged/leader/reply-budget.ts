@@ -1,8 +1,9 @@
 /**
- * Bounds the large replies to reads that a leader builds and holds. An origin cannot know the size of a reply in advance, so
- * it sends every read at once. If too many large replies are unacknowledged, the leader returns the next such read. The
- * origin sends it again under its own budget for large values (`execution/admission/large-requests.ts`). The read thus waits
- * at the origin, where it holds no memory and does not use up its timeout. A read with a small reply never waits.
+ * Bounds the large replies to reads that a leader builds and holds. An origin cannot know the size of a reply in advance, so it sends
+ * every read at once. If too many large replies are unacknowledged, the leader returns the next such read. The origin sends it again
+ * under its own budget for large values (`execution/admission/large-requests.ts`). The read thus waits at the origin, where it holds
+ * no memory and does not use up its timeout. The leader also returns reads that are only likely to have a large reply: those that load
+ * large rows or must run in steps. A short read of small rows with a small reply never waits.
  */
 
 import type { Replica } from '../../../replica/replica.ts';
@@ -15,7 +16,10 @@ import { FETCH_STRING_NAME } from '../../execution/transactions/fetch-string.ts'
 import type { Job, OriginSession } from './job.ts';
 
 const heldBytesMaxDefault = 16 * 1024 * 1024;
-/** The limit on batches that build their replies in steps. Those replies have no size yet, so the budget cannot count them. */
+/**
+ * A read that would have to run in steps is returned while this many batches already do. Their replies have no size yet, so the budget
+ * cannot count them.
+ */
 const pausedBatchesMax = 2;
 /** Replies to an origin that has been silent for this long stop counting, so that a dead origin blocks no reads of the others. */
 const silentMsMax = 2000;

@@ -1,11 +1,14 @@
 /**
- * Counts the recent requests for each partition that a leader serves. When the group lends a partition, the wide leader weighs
- * this count against the requests that need the loan, and so decides how long to keep it.
+ * Counts the requests that an owner has served for each partition since it last reported that count to the wide leader, with a loan or
+ * a recall. The wide leader weighs the count against the requests that need the loan, and so decides how long to keep it.
  */
 
 import type { LoanKey } from '../loan-key.ts';
 
-/** The limit on a partition's count, and on its balance at the wide leader. It lets a change of the workload show quickly. */
+/**
+ * The limit on a partition's count, and on the magnitude of its balance at the wide leader. Without it, a long history of one kind of
+ * request would outweigh the other kind long after the workload has changed.
+ */
 export const BALANCE_MAX = 16;
 
 export class RequestCounts {

@@ -1,4 +1,7 @@
-/** The limit on the rows of collections that one command rewrites. Every replica holds them in memory until they are applied. */
+/**
+ * Limits the bytes of collection rows that one batch logs, because every replica holds them in memory until they are stable. The jobs
+ * of a batch that exceeds it run again one by one, so only a job that exceeds it alone fails. Staged parts do not count.
+ */
 
 import { CodedError } from '../../../base/errors.ts';
 import type { NodeContext } from '../../runtime/context.ts';

@@ -47,7 +47,10 @@ export class Completion {
     return this.#left.size === 0 && this.#running === 0;
   }
 
-  /** True once the replica has the rows of a majority of the members. */
+  /**
+   * True once each partition has been compared with enough members to make a majority with this one. The node's readiness waits only
+   * for that, although the replica stays incomplete until `isDone`. An `unverified` replica starts out as fetched.
+   */
   get isFetched(): boolean {
     return this.#unfetched.size === 0;
   }

@@ -22,7 +22,7 @@ import { readOpenNumbers, TIME_NONE, writeAnswered } from '../messages.ts';
 export interface LoggedRow {
   readonly rowKey: RowKey;
   readonly row: Row;
-  /** The timestamp of the version from which the leader derived this row; see `Replica.merge`. */
+  /** The timestamp of the version from which the leader derived this row. A replica that has exactly that version need not merge. */
   readonly base: Timestamp | undefined;
   /** True if the row was written in a site's lane. The leader relays such a row to the other sites once it is committed. */
   readonly isSiteRow: boolean;
@@ -77,7 +77,10 @@ export interface Receipts extends Answered {
 }
 
 export interface EntryContent {
-  /** An upper bound on the timestamps of the rows in this and all earlier entries. */
+  /**
+   * An upper bound on the timestamps of the rows in this and all earlier entries. A follower advances its clock to it, and so writes
+   * later rows if it becomes the leader. The exception is a new leader's empty first entry, whose time is 0.
+   */
   readonly time: HlcReading;
   readonly changes: readonly Change[];
   readonly receipts: readonly Receipts[];

@@ -64,7 +64,11 @@ import { LogWriter, type LogWriterHost } from './log-writer.ts';
 import { Retention } from './retention.ts';
 import { Succession } from './succession.ts';
 
-/** How well a replica could lead. The low two bits of its health byte hold one of these values. */
+/**
+ * How well a replica could lead, by which a leader chooses its successor. The low two bits of the health byte hold one of these
+ * values. `unfitness` gives the reasons for `unfit`. An `incomplete` replica lacks logged rows, and would have to read each key from a
+ * majority. A `cold` one has restarted recently, and would serve slowly (`warm-up.ts`).
+ */
 export const FITNESS = { unfit: 0, incomplete: 1, cold: 2, ready: 3 } as const;
 export const FITNESS_MASK = 3;
 /** The other bits of the health byte say why a replica accepts no entries: its writes fail, or their time is too far ahead. */
@@ -91,7 +95,9 @@ export class GroupReplica implements LogHost<GroupEntry>, LogWriterHost {
   state: GroupState = new GroupState();
   /** An upper bound on the index of the entry that logged `state.epoch`. */
   epochIndex = 0;
-  /** True if the stored log was unreadable. */
+  /**
+   * True if the stored log was unreadable. The replica then starts with an empty log, and `Members.start` treats that as data loss.
+   */
   readonly wasDamaged: boolean;
   readonly lag: Lag;
   readonly succession: Succession;
@@ -277,7 +283,10 @@ export class GroupReplica implements LogHost<GroupEntry>, LogWriterHost {
     this.#writer.leaveBatch();
   }
 
-  /** Returns true if the group serves a slot, and this node's rows of that slot are exactly those of the committed log. */
+  /**
+   * Returns true if the group serves a slot, and this replica is complete and has applied all entries that it knows to be committed,
+   * and no others. Its commit index may be outdated, so a linearizable read must still ask the leader for the current one.
+   */
   serves(lane: ExecutionLane, slot: number): boolean {
     const { state, group, log } = this;
     const { layout } = this.#environment;
@@ -333,7 +342,11 @@ export class GroupReplica implements LogHost<GroupEntry>, LogWriterHost {
     return refusals | (this.#environment.isWarm ? FITNESS.ready : FITNESS.cold);
   }
 
-  /** Returns the link to a peer, once that peer has answered this node's check for lost data (docs/internals/lost-disks.md). */
+  /**
+   * Returns the link to a peer, once this node has stored that peer's answer to its check for lost data. Until then the log treats the
+   * peer as down. An earlier acknowledgement would enter the peer's record of this node's disk, which must describe only the previous
+   * process (invariant 1 of docs/internals/lost-disks.md).
+   */
   #linkTo(member: Member): Link | undefined {
     const link = this.#context.links.get(this.group.members[member] ?? '');
     return link?.withheld === undefined ? link : undefined;
@@ -393,6 +406,8 @@ export class GroupReplica implements LogHost<GroupEntry>, LogWriterHost {
       message.ballot === log.promised &&
       message.match > log.entries.evicted.index
     ) {
+      // The follower's disk now holds a clock reading at least as late as this entry. The leader records that, so that the follower
+      // can detect at its next start if its disk has lost the entry (docs/internals/lost-disks.md).
       const { time, logical } = log.entries.at(message.match).content.time;
       if (time > 0) this.#context.peerRecords.acknowledged(link.member.id, time, logical);
     }
@@ -430,6 +445,7 @@ export class GroupReplica implements LogHost<GroupEntry>, LogWriterHost {
           for (const loanKey of change.units) this.#loanEnds.set(loanKey, entry.index);
       }
     }
+    // The log of a site's lane has members in that site only, so its leader relays the committed rows to the other sites.
     if (this.log.role !== 'leader' || !this.#context.topology.hasSites) return;
     const { sites } = this.#environment.lane('site');
     for (const { rowKey, row, isSiteRow } of content.rows) if (isSiteRow) sites?.relay(rowKey, row);
@@ -538,8 +554,9 @@ export class GroupReplica implements LogHost<GroupEntry>, LogWriterHost {
   }
 
   /**
-   * Returns the entries in memory, newest first, without those that are void or may become so. A continued entry counts only
-   * if the entry that ends its series follows under the same ballot.
+   * Returns the entries in memory, committed or not, newest first. `unapplied.ts` uses them to find rows that storage may lack. A
+   * continued entry is left out unless the entry that ends its series follows under the same ballot, because it is void or may become
+   * so.
    */
   get tail(): readonly GroupEntry[] {
     let ballot = 0;

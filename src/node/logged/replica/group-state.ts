@@ -26,7 +26,10 @@ export class GroupState {
   epoch = 0;
   /** The ids of the groups that may still serve some of those partitions. This group waits until they have released them. */
   awaited: readonly number[] = [];
-  /** True if the group has logged the phase `switch` of the membership change in progress. */
+  /**
+   * True if the group has logged the phase `switch` of the membership change in progress. It stays true through a rollback to `copy`,
+   * in which the group must wait for releases because the new groups may have served (`leader/state-updater.ts`).
+   */
   hasSwitched = false;
   /** The partitions that the group has lent, by loan key. */
   readonly loans: Map<LoanKey, ChangeOf<'lend'>> = new Map();

@@ -6,7 +6,10 @@
  * bytes would need a threshold that depends on the load.
  */
 
-/** A replica lags once it has not been current for this long, in milliseconds. */
+/**
+ * A replica lags if the leader's last message left it behind, and it was last current more than this many milliseconds ago. It also
+ * lags from its start until it is first current. One that is current stays so without messages, because an idle group sends none.
+ */
 const lagMsMax = 1000;
 /** How long a lagging replica waits for a message before it looks for a leader, in milliseconds. */
 const searchAfterMs = 500;

@@ -45,7 +45,10 @@ export interface LogHeader {
   readonly applied: number;
   readonly isComplete: boolean;
   readonly isRecovering: boolean;
-  /** The number of times that the node had lost data when it wrote this header. */
+  /**
+   * The number of times that the node had lost data when it wrote this header. If the node's count differs at startup, the previous
+   * process ended before it had marked this log, and `Members.start` begins the recovery.
+   */
   readonly generation: number;
 }
 

@@ -1,9 +1,9 @@
 /**
- * Stores one replica's log, and applies the rows of its committed entries. Both join the node's write batches, so the
- * stored header names exactly the entries whose rows are stored. `group-replica.ts` states the order of the positions.
+ * Stores one replica's log, and applies the rows of its committed entries. Both join the node's write batches, so the stored header
+ * never counts an entry as applied before its rows are stored. `group-replica.ts` states the order of the positions.
  *
- * A write has three steps: the writer joins the open batch (`#joinBatch`), encodes the log as it is when that batch is
- * submitted (`#write`), and learns the result (`stored`). It may join the next batch while one is in flight.
+ * A write has three steps: the writer joins the open write batch (`#joinBatch`), encodes the log as it is when that write batch is
+ * submitted (`#write`), and learns the result (`stored`). It may join the next write batch while one is in flight.
  */
 
 import { assert } from '../../../base/assert.ts';
@@ -144,8 +144,9 @@ export class LogWriter implements StoredWaiter {
   // Applying.
 
   /**
-   * Merges the rows of committed entries into the key space, where reads see them at once. Storing them is deferred until
-   * another write comes along or a request waits for them. The stored log can replay them after a crash.
+   * Merges the rows of committed entries into the key space, where reads see them at once. They start no storage write of their own,
+   * but wait for another write, for a request that needs them stored, or at most two ticks. After a crash meanwhile, the stored header
+   * does not count these entries as applied, so the replica applies them again.
    */
   apply(): void {
     const target = this.applyLimit;

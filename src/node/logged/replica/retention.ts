@@ -13,7 +13,11 @@ import type { GroupEntry } from './entry.ts';
  * loses power before its fsync can then catch up from the log. With a longer `storage.syncIntervalMs`, it may have to compare rows.
  */
 const syncMs = 2500;
-/** The limits on the entries that are kept for an absent member. The limits in bytes apply to all groups of the node together. */
+/**
+ * The limits on the entries that are kept for an absent member. A member that has missed more gets a checkpoint, and must compare its
+ * rows. The limits in bytes apply to all groups of the node together: `diskBytesMax` under a durable engine, and the share of
+ * `limits.memoryBudgetBytes` under the memory engine.
+ */
 const absenceMsMax = 300_000;
 const diskBytesMax = 512 * 1024 * 1024;
 const memoryShareMax = 1 / 64;

@@ -30,7 +30,10 @@ import { requestLoans } from './lend-request.ts';
 import type { Grant } from './owner-rows.ts';
 import { OwnerRows } from './owner-rows.ts';
 
-/** If no wide request has used a loan for this many milliseconds, the borrower gives it up at the next recall. */
+/**
+ * If no wide request has used a loan for this many milliseconds, the borrower gives it up at the next recall, unless a blocked client
+ * needs it. The keys are the modes of the setting `crossSlot`.
+ */
 const idleMsByMode = { atomic: 10_000, split: 1000 };
 /** All caches are dropped once they hold this many bytes together. */
 const cacheBytesMax = 8 * 1024 * 1024;
@@ -98,7 +101,7 @@ export class Borrower {
     return this.#loans.size > 0;
   }
 
-  /** The number of partitions that other groups have lent. */
+  /** The number of partitions that this leader holds on loan from other groups. */
   get count(): number {
     return [...this.#loans.values()].filter(
       ({ owner, phase }) => phase === 'held' && owner.id !== this.#draft.replica.group.id,
@@ -392,8 +395,8 @@ export class Borrower {
       this.#refused.delete(loanKey);
     }
     this.#now = now;
-    // The caches are dropped when they are full, and during an outage. Writes may then fall back to leaderless quorums, and
-    // an owner may be unable to report them.
+    // The caches are dropped when they are full, and on every tick of an outage (`UnseenWrites`). Writes may then fall back to
+    // leaderless quorums and change borrowed keys, and an owner may be unable to report that.
     if (this.#cacheBudget.bytes < 0 || this.#draft.environment.context.unseenWrites.mayExist) {
       for (const loan of this.#loans.values()) loan.cache = undefined;
       this.#cacheBudget = { bytes: cacheBytesMax };

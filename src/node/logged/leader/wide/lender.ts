@@ -46,6 +46,8 @@ export class Lender {
     this.recalled.delete(loanKey);
     if (id !== undefined) this.#requests.reset(loanKey);
     if (id !== undefined && !state.loans.has(loanKey)) {
+      // The wide leader subtracts the owner's requests from the partition's balance. If there were any, one wide request is unlikely
+      // to make the loan worth keeping, so its first delivery will probably return it.
       const isBrief = requests > 0 && !environment.context.topology.hasSites;
       this.#returnable.set(loanKey, {
         id,

@@ -147,7 +147,11 @@ export function answerFetch(
   return rows;
 }
 
-/** Returns true if a replica can answer alone as of `index`. In an outage none can, because writes may have bypassed the log. */
+/**
+ * Returns true if a replica can answer alone as of `index`. None can while any member of the cluster is unreachable without having
+ * announced its shutdown, or until the hints of such an outage are delivered. A write may then have bypassed the log and missed this
+ * replica.
+ */
 function hasRowsUpTo(context: GroupsContext, replica: ReplicaProgress, index: number): boolean {
   return (
     replica.isComplete &&

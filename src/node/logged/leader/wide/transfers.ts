@@ -56,6 +56,10 @@ export class Transfers {
     if (this.#due.length > 0) for (const step of this.#due.splice(0)) step();
   }
 
+  /**
+   * Shortens the interval before the next recall to `retryMs`. The leader calls it when it has returned a request, which a loan may
+   * have caused, and in a new epoch, in which requests wait until the loans of earlier epochs have ended.
+   */
   recallSoon(): void {
     this.#isRecallDue = true;
   }
