@@ -38,7 +38,7 @@ export const PROMISES: Readonly<Record<string, readonly string[]>> = {
   P7: ['sim/scenarios', ...under('unit/node/requests', 'fallback-rule without-majority')],
   P8: ['unit/engine/damage', 'sim/scenarios'],
   P9: ['integration/differential', 'unit/commands/multi-key', 'unit/node/execution/transactions'],
-  P10: under('released', 'conversion data surface upgrade'),
+  P10: [...under('released', 'conversion data surface upgrade'), 'unit/migrate/*'],
   P11: ['sim/scenarios', 'property/membership-changes', 'property/topology'],
   P12: ['property/backups', 'unit/node/services/snapshots'],
   P13: under('unit/node/logged', 'retries leader-death'),
