@@ -24,7 +24,10 @@ export class Bypass implements Loans {
     this.#router = router;
   }
 
-  /** Returns true if the local row of a key is as current as the policy demands, so that a read need not ask a leader. */
+  /**
+   * Returns true if a read that would normally ask a leader (`readsThroughLog`) may use this node's row instead. With several
+   * replicas, that takes R=1 and a sloppy quorum, so a linearizable read never qualifies.
+   */
   mayRead(lane: LoggedLane, key: ByteString, policy: Policy, { order }: RequestOptions): boolean {
     const { r, strict } = policy;
     if (lane.n > 1 && (r > 1 || strict)) return false;
@@ -37,9 +40,9 @@ export class Bypass implements Loans {
     const slot = slotOf(key);
     const replica = this.#members.replicaOfSlot(lane, slot);
     if (replica === undefined || (strict && !replica.isSole)) return false;
-    // With R=1, the local row suffices if the W replicas of a write include this one. But of two replicas, W=2 is only a
-    // majority, so a write is acknowledged before the follower learns that it is committed. The follower's row could miss
-    // that write, so it is read only while the follower has no uncommitted entry.
+    // With R=1 and R+W>N, a write waits for all replicas, so this one has applied it. But of two replicas, W=2 is only a majority, so
+    // a write is acknowledged before the follower learns that it is committed. The follower's row could miss that write, so it is read
+    // only while the follower has no uncommitted entry.
     const { group, log } = replica;
     return (
       (group.members.length !== 2 || log.commit === log.entries.last.index) && replica.serves(lane, slot)
@@ -47,9 +50,9 @@ export class Bypass implements Loans {
   }
 
   /**
-   * True while a single node commits a transaction with a flush. The node has then applied the transaction's rows but not its flush
-   * mark, so a local read would see half of the transaction. If a full disk blocks the commit, the node has applied neither, and
-   * reads go on.
+   * True while the leader of a single node waits for a flush or an epoch to pass through its log. For a transaction with a flush, the
+   * node has then applied the rows but not the flush mark, so a local read would see half of the transaction. If a full disk blocks
+   * the commit, the node has applied neither, and reads go on.
    */
   get #isFlushing(): boolean {
     for (const { leader, replica } of this.#members.values())
@@ -58,8 +61,8 @@ export class Bypass implements Loans {
   }
 
   /**
-   * True if this node is the only member and its log is idle. A write outside the log can then neither overtake a request in the log
-   * nor leave a blocked client waiting.
+   * True if a SET may store its row directly (`NodeApi.writeNow`): this node is the cluster's only member, and has no unanswered or
+   * parked request. The SET can then neither overtake a request in the log nor leave a blocked client waiting.
    */
   get mayWrite(): boolean {
     const router = this.#router;
@@ -80,7 +83,9 @@ export class Bypass implements Loans {
     return replica.state.loans.has(loanKey) || replica.applied < end;
   }
 
-  /** Returns a number that changes whenever a loan of the slot's partition ends. */
+  /**
+   * Changes whenever a loan of the slot's partition ends. A leaderless update thus detects a loan that began and ended while it ran.
+   */
   lastLoanEndOf(lane: Lane, slot: number): number {
     return this.#members.replicaOfSlot(lane, slot)?.lastLoanEndOf(loanKeyOf(lane, slot)) ?? 0;
   }

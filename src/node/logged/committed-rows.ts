@@ -12,15 +12,16 @@ import { intactRowOf } from './intact-rows.ts';
 import { comparesReplicas } from './leader/latest-rows.ts';
 import type { GroupReplica } from './replica/group-replica.ts';
 
-/** Returns true if one up-to-date replica satisfies a read under this policy. */
+/** Returns true if reads under this policy are ordered by the log, and one replica may answer them: R is at most a majority. */
 export function mayReadCommittedRow(lane: LoggedLane, policy: Policy): boolean {
   return readsThroughLog(policy, lane.n) && !comparesReplicas(policy, lane);
 }
 
 /**
- * Returns true if a slot's rows may be ahead of this replica's log. Anti-entropy copies single rows, and so does the log of the
- * other replica set of a moving partition. Such a row would expose half of a transaction: to a read of several keys, or to a
- * connection whose next read finds the rest missing.
+ * Returns true if a slot's rows may be ahead of this replica's log, so that the leader must execute the read. Anti-entropy copies
+ * single rows, and so does the log of the other replica set of a moving partition. Such a row would expose half of a transaction: to a
+ * read of several keys, or to a connection whose next read finds the rest missing. A row that had arrived before the commit index was
+ * requested does not count, because that index covers its entry.
  * @param unloggedCount `Replica.unloggedCount` before the commit index was requested
  */
 export function mayBeAheadOfLog(lane: ExecutionLane, slot: number, unloggedCount: number): boolean {

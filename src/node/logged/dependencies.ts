@@ -42,11 +42,11 @@ interface RowRequest {
   readonly deadline: number;
 }
 
-/** Access to rows around the log. `leaderless/leaderless-path.ts` implements it. */
+/** Lets a leader read and write rows on leaderless quorums, without its log. `leaderless/leaderless-path.ts` implements it. */
 export interface Quorums {
-  /** Reads a row that the leader's own replica cannot supply, because it is borrowed, incomplete or damaged. */
+  /** Reads a row for which the leader's own replica is not enough, as when that is incomplete, the key is borrowed or R is large. */
   readRow(request: RowRequest, done: ReadDone): void;
-  /** Stores a row ahead of the entry that refers to it. */
+  /** Stores a part of a large collection before the entry that names it is logged (`leader/staged-parts.ts`). */
   writeRow(
     request: RowRequest & { readonly content: Row },
     done: (error: CodedError | undefined) => void,

@@ -41,13 +41,17 @@ type KnownFlushes = readonly { readonly database?: number | undefined; readonly 
 
 /** The requests that groups and origins send to a leader. `leader/control.ts` executes them. */
 export type Control =
-  /** Waits until `count` members have applied the entry `index`, by default the log's last. Replies with the number that have. */
+  /**
+   * Waits until a majority has stored the rows of the entry `index`, by default the log's last, and until `count` members have, or all
+   * live ones if they are fewer. Replies with the number that have, which the caller must check.
+   */
   | {
       readonly type: 'settle';
       readonly index?: number;
       readonly count: number;
+      /** The leader first waits until its log has reached this epoch. */
       readonly epoch?: number;
-      /** The leader also waits for its deliveries to these groups. By default it waits for those to all groups that can commit. */
+      /** The leader also waits until these groups have its borrowed rows up to `index`. The default is all groups that can commit. */
       readonly owners?: readonly number[] | undefined;
       /** The leader also waits for all live members that can store and are not slow, but for no owner that cannot commit. */
       readonly awaitsPromptMembers?: boolean;
@@ -133,7 +137,7 @@ export interface ReplicaProgress {
   readonly state: { isCurrentAt(context: GroupsContext): boolean };
 }
 
-/** Why a live replica may take no part in an election. */
+/** Why a live replica does not count towards a majority: it may have lost data and cannot vote yet, or its writes fail. */
 export type Inability = 'lost-data' | 'storage-full';
 
 /** A part that acts at the end of an event-loop iteration. */
@@ -160,13 +164,13 @@ export interface Environment {
   readonly messenger: GroupMessages;
   readonly elections: Elections;
   readonly fallbacks: FallbackRecord;
-  /** While it is set, this node neither votes nor takes entries. */
+  /** Set while the node converts the data of an earlier release. Its replicas then neither vote nor acknowledge entries. */
   readonly isSuspended: boolean;
   /** The number of groups that this node leads. */
   leaderships: number;
   /** The bytes of the entries that all replicas of this node keep in memory. */
   retainedBytes: number;
-  /** False while a restarted node would serve more slowly than its peers. */
+  /** False until a new process has warmed up (`warm-up.ts`). Until then, no healthy leader transfers its leadership to this node. */
   readonly isWarm: boolean;
   /** Set by the simulation. Called when a request leaves its log for lack of a majority, for plain quorums or another site. */
   readonly onFallback?: ((lane: LoggedLane, operation: Operation) => void) | undefined;
@@ -175,6 +179,7 @@ export interface Environment {
   schedule(part: Scheduled): void;
   /** Returns this node's replica of a group, if it is a member. */
   replicaOf(group: Group): ReplicaProgress | undefined;
+  /** Sends a `Control` request to a group's leader, which may be this node, and again to the next one if the leader changes. */
   control(group: Group, control: Control, done: UpdateDone, options?: ControlOptions): void;
   /** Returns what a member, which may be this node, has last reported about its replica. */
   inabilityOf(node: NodeId, group: Group): Inability | undefined;
@@ -203,7 +208,7 @@ export function isSlowIn(
   return links.slow.isSlowAmong(id, group.candidates, group.quorum, now());
 }
 
-/** Returns the delay of a quorum without one member, in milliseconds. Timeouts for that member grow with it. */
+/** Returns how long a quorum of the other members takes to answer, in milliseconds. Timeouts for the member `id` grow with it. */
 export function usualDelayMsOf(
   { links, limits, now }: Pick<GroupsContext, 'links' | 'limits' | 'now'>,
   group: Group,

@@ -1,6 +1,6 @@
 /**
- * The part of the logs in a membership change. Rebalancing asks when it may copy a partition, and the topology asks when the next
- * epoch may begin. docs/internals/consensus.md describes how a partition passes from one group to another.
+ * Tells a membership change how far this node's logs have followed it. Rebalancing asks when it may copy a partition, and the topology
+ * asks when the next epoch may begin. "Handover" in docs/internals/consensus.md describes the protocol.
  */
 
 import type { CodedError } from '../../base/errors.ts';
@@ -46,7 +46,11 @@ export class EpochProgress {
     settle();
   }
 
-  /** True if this node's groups have done their part of the epoch, so that the next epoch may begin. */
+  /**
+   * True if the next epoch may begin, as far as this node's logs are concerned. Each of its groups that gains or loses partitions has
+   * logged the current epoch, awaits no release, and has delivered its rows of earlier epochs. This node's replica of each is
+   * complete.
+   */
   get isSettled(): boolean {
     const { epoch } = this.#environment.context.topology;
     const isSettled = ({ group, state, isComplete, log, epochIndex }: GroupReplica): boolean =>
@@ -63,7 +67,8 @@ export class EpochProgress {
 
   /**
    * Returns true if this node's replicas of the groups that give up partitions have stored the rows of all entries before the entry
-   * that began a `copy` epoch.
+   * that began a `copy` epoch. If reads move to the new groups while it is false, this node may lack rows of a partition that it
+   * keeps, and no log would send them. `beforeTopologyChange` then has the node rebuild that partition.
    * @param epoch the current epoch or, at startup, the stored one
    */
   hasApplied(epoch: number): boolean {

@@ -17,9 +17,11 @@ export interface Fallback {
 }
 
 /**
- * - `plain`: a read of one key, or a SET under a sloppy quorum. It does not depend on what another request wrote.
- * - `dependent`: any other request whose policy lets it leave the log: an update such as INCR or DEL, a transaction or a script.
- * - `log-only`: a request that may never leave it, such as a linearizable one.
+ * - `plain`: a read of one key, or a SET, that may fall back to leaderless quorums. It does not depend on what another request wrote,
+ *   so it leaves as soon as too few replicas are reachable.
+ * - `dependent`: any other request that may leave the log, such as INCR, DEL or a script. Outside the log an update can be lost, so
+ *   the request leaves only once the failure detector has marked too many replicas down.
+ * - `log-only`: a request that may never leave the log, such as a linearizable one. It waits or fails.
  */
 export type RequestClass = 'plain' | 'dependent' | 'log-only';
 
@@ -29,9 +31,12 @@ export interface Evidence {
   readonly reachesEnough: boolean;
   /** Too many are down for that, by the failure detector, which hears a member on any path. */
   readonly areTooManyDown: boolean;
-  /** It reaches no other member, and the policy needs more than one node. The request could not succeed elsewhere. */
+  /** It reaches no other node of the cluster, and the request's R or W exceeds 1. Leaderless quorums would fail too. */
   readonly isCutOff: boolean;
-  /** No member has come or gone for a second. Until then, a node may be restarting, or a network partition healing. */
+  /**
+   * No member has come or gone, and this process has not paused, for `limits.silenceMaxMs` or half the request's timeout, whichever is
+   * shorter. Until then, a node may be restarting, or a network partition healing.
+   */
   readonly isSettled: boolean;
 }
 

@@ -43,7 +43,7 @@ export class GroupMember implements ReplicaListener, Scheduled {
   lastWon: LeaderChange | undefined = undefined;
   isScheduled = false;
   isRetired = false;
-  /** Since when the log has had unstable entries, and none has become stable. */
+  /** Since when the log has had unstable entries, and none has become stable. It is infinite while the log is idle or advances. */
   stalledSince: number = Number.POSITIVE_INFINITY;
   /** `log.stable` at the previous tick. */
   #stable = 0;
@@ -83,8 +83,9 @@ export class GroupMember implements ReplicaListener, Scheduled {
   }
 
   /**
-   * Handles FIND_LEADER. If this member knows a live leader that the origin does not suspect, it names that leader. Otherwise it tries
-   * to start an election, and answers the origin when that has a result.
+   * Handles FIND_LEADER. If this member leads, or follows a live leader whose ballot is above `suspected`, it names that leader.
+   * Otherwise it starts a pre-vote, and answers once the group has a new leader. If it cannot start one, for example because it is
+   * slow or reaches no majority, it answers at once with ballot 0, and the origin asks another member.
    */
   findLeader(from: NodeId, suspected: Ballot): void {
     this.#assertStatus();
@@ -245,6 +246,7 @@ export class GroupMember implements ReplicaListener, Scheduled {
     return this.#isOutsidePreferredSite ? 'site' : 'balance';
   }
 
+  /** True if this node leads but is unfit or incomplete, and a better member can take over. The time 0 rules out mere balancing. */
   get hasSuccessor(): boolean {
     return this.replica.log.role === 'leader' && this.#successor(0) !== undefined;
   }
@@ -253,7 +255,7 @@ export class GroupMember implements ReplicaListener, Scheduled {
   #successor(now: number): Member | undefined {
     const { replica } = this;
     const own = replica.health & FITNESS_MASK;
-    // A leader that is fit hands over only to spread the load, and then rarely, because each transfer delays requests.
+    // A fit leader hands over only to the preferred member (`#shouldYield`), and then rarely, because each transfer delays requests.
     if (own >= FITNESS.cold && now < this.#balanceAt) return undefined;
     const { followers, entries } = replica.log;
     const { links } = this.#environment.context;
@@ -279,7 +281,7 @@ export class GroupMember implements ReplicaListener, Scheduled {
     return fitnessOf(preferred) === FITNESS.ready ? preferred : undefined;
   }
 
-  /** True if the group prefers another leader, and this node leads more than its share or is in another site. */
+  /** True if the group prefers another leader, and this node leads more groups than its share or is outside that member's site. */
   get #shouldYield(): boolean {
     const {
       layout,

@@ -1,6 +1,6 @@
 /**
  * Constructs the node's replicated logs, and passes the node's inputs to them: messages, ticks, epochs and the ends of event-loop
- * iterations. docs/internals/consensus.md describes the protocol. The other modules of the node use one of its parts each.
+ * iterations. docs/internals/consensus.md describes the protocol. Other modules call the public parts, such as `router`, directly.
  */
 
 import type { ByteReader } from '../../base/bytes.ts';
@@ -38,7 +38,7 @@ export interface GroupsDependencies
 
 export class Groups implements FamilyHandler {
   readonly family: number = FAMILY_GROUPS;
-  /** What all parts below share. They cannot change its read-only fields, but the owner of the logs can. */
+  /** What all parts below share. Its fields are read-only for them. Only this class, the assembly and the simulation set those. */
   readonly environment: { -readonly [Field in keyof Environment]: Environment[Field] };
   /** This node's replica of each of its groups, with the leader while this node leads. */
   readonly members: Members;
@@ -95,9 +95,10 @@ export class Groups implements FamilyHandler {
   }
 
   /**
-   * Pauses every group that has a majority, and logs a flush mark in it.
+   * Logs a flush mark in each group that holds keys of the database and has a majority. `origin/flush.ts` describes how.
+   * @param database undefined for all databases
    * @param onMark called before `done`, unless the flush fails first
-   * @param commit it chooses the mark, and flushes the groups of the cluster lane, which are then not paused
+   * @param commit runs the flush as a transaction of the cluster lane, which chooses the mark. That lane's groups are then not paused
    */
   flush(
     database: number | undefined,
@@ -110,8 +111,8 @@ export class Groups implements FamilyHandler {
   }
 
   /**
-   * Calls `done` once the live replicas of all groups, except slow ones, have stored the rows of all entries so far. It
-   * passes over a group that has no majority to commit with, and reports false if a request has failed.
+   * Calls `done` once the live replicas of all groups, except slow or unable ones, have stored the rows of all entries so far. It
+   * skips a group that cannot commit, and still reports true. It reports false if one of the other groups has not confirmed in time.
    */
   settleAll(done: (isSettled: boolean) => void): void {
     settleGroups(this.environment, done);

@@ -16,7 +16,7 @@ import type { Lane } from '../cluster/sites/lane.ts';
 export class Group {
   /** A hash of the members, and therefore the same in every epoch. */
   readonly id: number;
-  /** Its position in `GroupLayout.groups`, from 1. */
+  /** Its position in `GroupLayout.groups`, from 1. Unlike `id`, it may differ in the next epoch. */
   readonly number: number;
   /** The members, sorted. The group's log names a member by its index in this list. */
   readonly members: readonly NodeId[];
@@ -132,7 +132,7 @@ function nameOf(list: readonly NodeId[]): string {
   return list.toSorted().join('\0');
 }
 
-/** Returns a slot of each partition that can hold keys of these databases. */
+/** Returns a slot of each partition that can hold keys of these databases. Database 0 spans all, and any other has one slot. */
 export function slotsOfDatabases({ topology: { read } }: Lane, databases: ReadonlySet<number>): number[] {
   if (!databases.has(0)) return [...databases].map(databaseSlot);
   return Array.from({ length: read.partitionCount }, (_, partition) => read.firstSlotOf(partition));

@@ -1,7 +1,10 @@
 /**
- * Knows the leaders of all groups, and the condition of their replicas. Each node sends its roles to all others when they
- * change, and again when a peer may have missed them, so idle groups send nothing. The leaders are only a hint for the slot
- * map and the operator: requests find theirs through `origin/leader-search.ts`.
+ * Collects what all nodes report about their groups: which they lead, and what impairs their replicas. Each node sends its report to
+ * all others when it changes, and again when a peer may have missed it, so idle groups send nothing.
+ *
+ * The reported leaders may be outdated, and are only a hint, as for the slot map: requests find theirs through
+ * `origin/leader-search.ts`. The reported conditions do affect requests, because an unable replica can make them fall back or fail
+ * (`origin/evidence.ts`).
  */
 
 import type { ByteReader, ByteWriter } from '../../base/bytes.ts';
@@ -188,8 +191,9 @@ export class LeaderDirectory {
   }
 
   /**
-   * Returns a group's live and complete members, the leader first and the others in order of preference. A deposed leader may still
-   * report that it leads, so the member with the highest ballot counts as the leader.
+   * Returns a group's live members without the incomplete followers, the leader first and the others in order of preference. If none
+   * is left, it returns all. A deposed leader may still report that it leads, so the member with the highest ballot counts as the
+   * leader.
    */
   #routeOf({ id, candidates }: Group): readonly NodeId[] {
     const { links } = this.#environment.context;

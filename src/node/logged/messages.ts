@@ -69,6 +69,7 @@ export interface Attempt {
   readonly mayBorrow: boolean;
   /** The client has set no timeout, so the leader may extend the deadline of a long command. */
   readonly isExtensible: boolean;
+  /** The leader answers with `pair-too-large` instead of a large row; see `ReadOptions.isSmallOnly`. */
   readonly isSmallOnly: boolean;
   /** The request is a read that the leader may return to its origin if the reply is too large to hold (`leader/reply-budget.ts`). */
   readonly mayDefer?: boolean;
@@ -111,7 +112,10 @@ export interface RequestMessage extends Answered {
    * so that the wide leader does not keep a partition that is mostly read at its owner.
    */
   readonly readLoanKeys: readonly LoanKey[];
-  /** The sender is a member of the group, and has promised no higher ballot. The leader counts it when it confirms its leadership. */
+  /**
+   * The sender votes in the group, and had promised exactly `ballot` when it asked for the commit index. If the sender and the leader
+   * form a majority, the leader answers that question without a round of confirmations. In a larger group it ignores this field.
+   */
   readonly isConfirmation: boolean;
   /** The attempts carry the sources of their scripts, and not only the hashes, because the leader did not know one. */
   readonly includesSources: boolean;
@@ -124,7 +128,7 @@ export interface RequestMessage extends Answered {
  *
  * - `read`, `wrote`: the value is the reply.
  * - `failed`: the value is an error.
- * - `returned`: the request belongs elsewhere, and the value is the reason.
+ * - `returned`: the request has not run, and the origin must route it again. The value is an index of `RETURN_REASONS`.
  * - `unkept`: the request has run, but its reply is not known. The stored logs of 0.4.0 have no reply above 1 MiB. See also
  *   `leader/receipt-codec.ts` and `replica/stored-receipts.ts`.
  * - `refused`: this attempt has not run and never will. The value is an error, or null if the origin should just retry.
@@ -163,7 +167,9 @@ export function isWriteStatus(status: ResultStatus): boolean {
  * have applied the borrowed rows.
  */
 export type ReplyConditions = readonly [w: number, owners: readonly OwnerQuorum[]];
-/** The origin waits briefly for `wanted` members, and fails the request without `required` ones. */
+/**
+ * The origin waits briefly until `wanted` members of that owner have the rows. Without `required` ones, it reports an unknown outcome.
+ */
 export type OwnerQuorum = readonly [group: number, wanted: number, required: number];
 
 export interface Result {
@@ -180,15 +186,21 @@ export interface Answer {
   readonly isLeader: boolean;
   /** The sender's ballot if it leads. Otherwise the ballot of the presumed leader, or 0 if the sender can neither name nor become one. */
   readonly ballot: Ballot;
+  /** The leader's commit index, which covers every write among the results. It is 0 in the answers of `refusalOf`. */
   readonly commit: number;
-  /** The time of the log's last entry. */
+  /**
+   * The time of the log's last entry. The origin advances its clock past it, so that its later timestamps lie above the log's rows.
+   */
   readonly time: HlcReading;
   readonly results: readonly Result[];
 }
 
 export const TIME_NONE: HlcReading = { time: 0, logical: 0 };
 
-/** Returns the answer of a node that does not lead in the ballot that a message names. It refuses all attempts of the message. */
+/**
+ * Returns an answer that only names a ballot, and refuses all attempts of `message`, if there is one. A member sends it for requests
+ * that name a ballot in which it does not lead. Without a message, it answers FIND_LEADER, or announces a change of the leader.
+ */
 export function refusalOf(ballot: Ballot, isLeader = false, message?: RequestMessage): Answer {
   const results = (message?.attempts ?? []).map(
     ({ number }): Result => ({ number, status: 'refused', value: null }),
@@ -353,7 +365,7 @@ function readLoanKeys(reader: ByteReader): readonly LoanKey[] {
   return loanKeys;
 }
 
-/** The word `siblings` is not encoded, because a request under that policy never goes to a leader. */
+/** `Policy.conflicts` is not encoded, because a request under the policy `siblings` never goes to a leader. */
 function writePolicy(writer: ByteWriter, { r, w, strict, leaderless, ttlMs = 0 }: Policy): void {
   writer.u8(r);
   writer.u8(w);

@@ -94,6 +94,7 @@ export class Messenger implements GroupMessages {
   }
 
   #onFragment(from: NodeId, id: number, reader: ByteReader): void {
+    // A large reply may take longer than the default timeout to arrive, so each fragment extends that timeout.
     const stream = this.#local.router.streams.get(id);
     const request = reader.u48() === stream?.origin ? stream.find(reader.u48()) : undefined;
     const answer =

@@ -64,7 +64,7 @@ export class LogReport {
     return [...environment.layout.groups.values()].every((group) => mayCommit(environment, group));
   }
 
-  /** True while a replica is incomplete or catching up, or has entries that nobody commits. */
+  /** True while a replica is incomplete, catching up or stalled (`stalledMs`). The node's status then does not report `settled`. */
   get isUnsettled(): boolean {
     const since = this.#environment.context.now() - stalledMs;
     return [...this.#members.values()].some(

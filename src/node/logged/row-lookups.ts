@@ -1,5 +1,6 @@
 /**
- * The control request `look-up`, with which an origin reads many keys of a group that it does not belong to.
+ * The control request `look-up`, with which an origin fetches the rows for its wide reads (`origin/shared-reads.ts`) from a group's
+ * leader, if it has no replica that can serve them.
  *
  *   request: change count | for each key: u8 flags | text row key
  *   reply:   change count | for each key: u8 status | blob row, if it was found
@@ -88,7 +89,7 @@ export function decodeLookupReply(reply: Uint8Array, count: number): LookupReply
 /**
  * Answers the request at a leader, from its committed rows. The reply is sent only once the leader's ballot is confirmed, so
  * the rows were the latest when they were read.
- * @param onRead called with the partition of each key whose value is read
+ * @param onRead called for each key whose value is read, so that the read counts as the owner's demand for that partition
  * @throws CodedError `protocol`
  */
 export function lookUpRows(

@@ -72,8 +72,10 @@ export class UnappliedWrites {
   }
 
   /**
-   * Calls `proceed` once the entries that this node has received for a range of slots are in its storage, or that has taken too long.
-   * It reports an error if the default policy is linearizable, and acknowledged rows may still be at the borrower of a partition.
+   * Calls `proceed` once the entries that this node has received for a range of slots are in its storage. It first has the borrowers
+   * of those partitions deliver their rows. The wait is not a guarantee: it skips a group without a live majority, and ends without an
+   * error after half the request timeout. `proceed` gets an error only if a borrower has not confirmed its deliveries, and the default
+   * policy is linearizable.
    */
   afterApplied(proceed: (error?: CodedError) => void, slotFirst = 0, slotEnd: number = SLOT_COUNT): void {
     const { context, layout } = this.#environment;

@@ -1,6 +1,7 @@
 /**
- * Decides when a restarted node may take leadership back. A new process runs unoptimized code, catches up and indexes large
- * collections, all at once. As a follower it delays no write, because the other replicas form a majority.
+ * Decides when a healthy leader may transfer its leadership to a restarted node. A new process runs unoptimized code, catches up and
+ * indexes large collections, all at once. As a follower it delays no write, because the other replicas form a majority. It may still
+ * win an election, or take over from an unfit or incomplete leader.
  */
 
 import type { GroupsContext } from './context.ts';

@@ -1,6 +1,6 @@
 /**
- * A client's command, transaction or script. It is the only role that keeps the order of a connection, counts towards
- * `limits.requestsMax`, and may block. Besides the phases of a `KeyedRequest`, it has these:
+ * A client's command, transaction or script. Unlike the other roles in `request.ts`, it has a place in its connection's order, counts
+ * itself towards `limits.requestsMax`, and may block. Besides the phases of a `KeyedRequest`, it has these:
  *
  * - `parked`: a blocking command has found nothing, and its leader keeps it until a key is written (`parked-requests.ts`).
  * - `shared`: a `SharedRequest` carries the write, and this request only holds its place in the connection's order.
@@ -161,8 +161,8 @@ export class ClientRequest extends KeyedRequest implements QueuedRequest {
     attempt.mayDefer = this.mode === 'read' && !this.isAdmitted && wait === undefined;
     if (wait !== undefined) {
       const { keys, queueKey, since, hasWaited, isWithdrawn } = wait;
-      // A blocking command must run once, however short its timeout. So the leader learns of a withdrawal only after the
-      // command has found nothing.
+      // A blocking command must run at least once, however short its timeout, so that it takes an element that is already there. The
+      // attempt therefore carries a withdrawal only after a leader has parked the command.
       attempt.wait = { keys, queueKey, since, hasWaited, isWithdrawn: isWithdrawn && hasWaited };
       this.#waitSentAt = now;
     }
@@ -274,7 +274,7 @@ export class ClientRequest extends KeyedRequest implements QueuedRequest {
     return isStrictWrite || options.needsMajority === true ? 'none' : 'quorums';
   }
 
-  /** Only the first request of a connection may leave the log or fail. A later one would overtake those that still wait. */
+  /** Only the first request of a connection's list for this group may leave the log or fail. A later one would overtake it. */
   checkOutage(now: number): void {
     if (this.previous === undefined) this.#origin.outages.check(this, now);
   }

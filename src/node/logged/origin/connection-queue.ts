@@ -70,7 +70,10 @@ export function leaveConnection(request: QueuedRequest): void {
   }
 }
 
-/** Takes the successors of a recalled request out of their stream, so that they do not run first. A write in doubt must stay. */
+/**
+ * Call it when a request has left its stream without a result. Its successors leave the stream too, so that they do not run before it.
+ * This stops at a write that a leader may have executed, which must keep its number, or it could run twice.
+ */
 export function recallSuccessors(request: QueuedRequest): void {
   for (let { next } = request; next?.isInStream && !next.isInDoubt; { next } = next) {
     next.take('waiting');

@@ -60,7 +60,7 @@ export class ControlRequest extends LogRequest {
 
 const controlPolicy: Policy = { r: 1, w: 1, strict: true };
 
-/** Only the steps of a flush count as writes and get a receipt. A leader may execute the other requests more than once. */
+/** Only `pause`, `resume` and `flush` count as writes and get a receipt. A leader may execute the other requests more than once. */
 export function controlOperation(control: Control, rows: Uint8Array = BYTES_EMPTY): Operation {
   const { type } = control;
   const isReadOnly = type !== 'pause' && type !== 'resume' && type !== 'flush';

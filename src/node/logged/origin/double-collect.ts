@@ -99,7 +99,8 @@ export class DoubleCollect implements RowReceiver {
     if (row !== undefined) {
       const isSame = this.#count > 1 && isSameVersion(row, this.#rows[position]!);
       this.#isSame &&= isSame;
-      // A repeated version is old enough, but a repeated absence is not. A new version must be old, and be a complete row.
+      // A version that the previous collect has also found was committed before this one began. For an absent key or a new version,
+      // only the replica can confirm that (`isOld`). A new version must also be read whole, because a command cannot run on a header.
       this.#isSnapshot &&= isSame ? isOld || row !== null : isOld && !this.#isHeaderEnough;
       // A header is copied, because the engine reuses its memory.
       if (!this.#isHeaderEnough) this.#rows[position] = row;

@@ -30,7 +30,9 @@ export type GroupEvidence = Pick<Evidence, 'reachesEnough' | 'areTooManyDown'> &
  *
  * Two kinds of live replica count as down, because they have reported that they cannot serve, and waiting would not change that.
  * A replica that may have lost data votes only once it has heard from all members, so it counts as down while one is absent. A
- * replica with a full disk counts as down only for reads, which must stay available although the group can commit no entry.
+ * replica with a full disk counts as down only for reads, which must stay available although the group can commit no entry. Either
+ * counts only once the search for a leader has lasted `noLeaderPeriods`; a full disk also once a leader has returned the read as
+ * `unavailable`.
  */
 export function evidenceOf(
   environment: Environment,

@@ -1,5 +1,6 @@
 /**
- * Orders a flush in the logs of the groups that take no part in its transaction. See "Pauses" in docs/internals/flushes.md.
+ * Gives FLUSHALL or FLUSHDB one place in the logs, if the flush does not run as a transaction, or if that transaction covers only the
+ * cluster lane. Under the default policy the transaction is enough. "Pauses" in docs/internals/flushes.md lists the cases.
  *
  * A flush mark must lie above everything that a group wrote before the flush, or old keys would survive. It must lie below
  * everything written afterwards, or new keys would vanish. So each group logs a pause and stops writing, the mark is chosen above
@@ -93,6 +94,7 @@ export function flushGroups(
   const hasNoNewOwner = (): boolean =>
     [...environment.layout.groups.values()].every(({ id, isOwner }) => !isOwner || layout.groups.has(id));
 
+  // A database other than 0 lies in one partition. The group of partition 0 is the wide group, which may have borrowed that one.
   const partition = database ? layout.topology.read.partitionOfSlot(databaseSlot(database)) : undefined;
   const groups = [...layout.groups.values()].filter(
     (group) =>

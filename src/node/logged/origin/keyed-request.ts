@@ -3,7 +3,7 @@
  * may read the origin's own rows, and may leave their log in an outage. They have two more phases than other requests:
  *
  * - `admitting`: the request waits for the budget for large values, or for a slow disk (`flow-control.ts`).
- * - `leaderless`: the request has left the log, and runs on leaderless quorums (`outages.ts`).
+ * - `leaderless`: the request runs on leaderless quorums, in an outage or because it accesses a key with siblings (`outages.ts`).
  */
 
 import type { PlanCache } from '../../../quorum/plan.ts';
@@ -19,9 +19,10 @@ import type { AttemptDraft, Phase, RequestMode } from './stream-request.ts';
 /**
  * How a request may leave its log if its group has no majority and no other site can run it.
  *
- * - `quorums`: the request runs on leaderless quorums, with fallback nodes.
- * - `split`: the request fails with `MajorityDownError`, which allows the command layer to run the command slot by slot.
- * - `none`: the request cannot leave.
+ * - `quorums`: the request runs on leaderless quorums, with fallback nodes if its quorum is sloppy.
+ * - `split`: a request of several slots that is not linearizable fails with `MajorityDownError`. That allows the command layer to run
+ *   the command slot by slot, and so not atomically.
+ * - `none`: the request waits or fails. That applies to all linearizable requests, and so under the default policy.
  */
 export type Exit = 'quorums' | 'split' | 'none';
 
@@ -77,9 +78,9 @@ export abstract class KeyedRequest extends LogRequest {
   }
 
   /**
-   * A partition that is lent and given back again and again could send a request back and forth between its owner and the wide
-   * leader until the deadline. The request therefore ends up allowing the wide leader to borrow. If the group is in another
-   * site, where each return costs a long round trip, it does so as soon as it has to pause.
+   * A partition that is lent and given back again and again could send a request back and forth between its owner and the wide leader
+   * until the deadline. After `returnsMax` returns, the request therefore stays with the wide leader, and allows it to borrow. If the
+   * group has members in another site, where each return costs a long round trip, it does so from the third return on.
    */
   protected override countReturn(reason: ReturnReason | undefined): boolean {
     const isRepeated = super.countReturn(reason);

@@ -100,7 +100,7 @@ export class LeaderSearch {
     return waitedMs > this.#timeoutMs + 2 * usualDelayMsOf(this.#environment.context, this.group, member);
   }
 
-  /** Starts or continues the search, unless a leader is known. */
+  /** Starts or continues the search, unless a leader is known, or too few members are live to elect one. */
   find(now: number): void {
     if (this.leader !== undefined) return;
     if (liveCountOf(this.#environment.context, this.group) < this.group.quorum) {
@@ -215,7 +215,11 @@ export class LeaderSearch {
     this.#enter('following', from);
   }
 
-  /** @param ballot the ballot of the member that the elector takes for the leader, or 0 if it can neither name nor elect one */
+  /**
+   * Handles the answer of an elector that does not lead. If it names no newer leader, and the origin finds that one silent, down or
+   * slow, the next FIND_LEADER reports its ballot as suspected. The elector would otherwise name it again, and start no pre-vote.
+   * @param ballot the ballot of the member that the elector takes for the leader, or 0 if it can neither name nor elect one
+   */
   #onElector(inquiry: Inquiry, elector: NodeId, ballot: Ballot): void {
     const { links } = this.#environment.context;
     const named = this.group.members[ownerOf(ballot)]!;

@@ -1,4 +1,8 @@
-/** Counts the members that have a write's entry, for WAIT and for W above a majority. The origin asks the leader only on demand. */
+/**
+ * Counts the members that have a write, for WAIT and for W above a majority. The count begins at a majority, which the commit proves.
+ * It rises only if a caller waits for more: the origin then asks the leader how many members have stored the rows. All results of one
+ * answer share an instance, whose index is that answer's commit index.
+ */
 
 import type { UpdateDone, WriteProgress } from '../../api/api.ts';
 import type { ControlOptions, Environment } from '../environment.ts';

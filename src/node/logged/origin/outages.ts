@@ -113,8 +113,9 @@ export class Outages {
       request.finish(errorStorageFull);
       return;
     }
-    // Once the stream has sent a write, a leader may have executed it, and it can no longer fall back. So if too few members are
-    // live for the request to succeed, but the stream has or can find a leader, the request waits outside the stream.
+    // Once the stream has sent a write, a leader may have executed it, and it can no longer fall back. So if fewer members are live
+    // than the request needs (`quorumIn`), but the stream has or can find a leader, the request waits outside the stream. Without a
+    // leader or a live majority, the stream sends nothing, and the request can stay.
     if (request.hasLiveQuorum || (leader === undefined && liveCountOf(this.#context, group) < group.quorum))
       return;
     request.resumeAt = now + holdBackMs;

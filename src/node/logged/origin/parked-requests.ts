@@ -1,7 +1,8 @@
 /**
- * The blocking commands of a stream that its current leader has parked. They have no deadline, and no tick visits them. The stream
- * sends one heartbeat for all of them. Without it, the leader would take the origin for dead, and drop both the waits and the
- * receipts of those that it has served. See "Blocked clients" in docs/internals/consensus.md.
+ * The blocking commands of a stream that its current leader has parked. They have no deadline, and no tick visits them: at the
+ * client's own timeout, the command layer withdraws the wait. The stream sends one heartbeat for all of them. Without it, the leader
+ * would take the origin for dead, and drop both the waits and the receipts of those that it has served. See "Blocked clients" in
+ * docs/internals/consensus.md.
  */
 
 import type { WaitChanges } from '../messages.ts';

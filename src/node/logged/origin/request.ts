@@ -85,7 +85,10 @@ export abstract class LogRequest extends StreamRequest {
     return false;
   }
 
-  /** Adds the request to a group's stream. If the group may be unable to run it, the check does not wait for the next tick. */
+  /**
+   * Adds the request to a group's stream. If the group may be unable to run it, this calls `checkOutage` at once, because a write can
+   * no longer fall back after the stream has sent it at the end of the iteration.
+   */
   protected enterStream(group: Group, now: number): void {
     const stream = this.table.streamOf(group);
     stream.add(this, now);
@@ -93,13 +96,16 @@ export abstract class LogRequest extends StreamRequest {
       this.checkOutage(now);
   }
 
-  /** Takes the request out of its stream, if it is in one. The stream's next message reports it to the leader as answered. */
+  /**
+   * Takes the request out of its stream, if it is in one. The stream's next message reports it as answered, so the leader may drop its
+   * receipt. A write that a leader may have executed must therefore not be dispatched again afterwards (`needsReceipt`).
+   */
   take(phase: Phase): void {
     if (this.isInStream || this.phase === 'returned') this.table.streams.get(this.group!.id)?.remove(this);
     this.moveTo(phase);
   }
 
-  /** Like `take`, for a request that has not been executed and will run later or elsewhere. */
+  /** Like `take`, for a request that will run later or elsewhere. A `ClientRequest` also takes its successors out of the stream. */
   recall(phase: Phase): void {
     this.take(phase);
   }

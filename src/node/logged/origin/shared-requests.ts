@@ -98,7 +98,10 @@ export class SharedRequest extends LogRequest {
   }
 }
 
-/** Returns true if a group has a known leader in this site. A round trip to another site could outlast a shared read's timeout. */
+/**
+ * Returns true if a group has a known leader that is not slow, and all its members are in this site. A round trip to another site
+ * could outlast a shared read's timeout.
+ */
 export function isPrompt({ environment: { context }, streams }: Requests, group: Group): boolean {
   return (
     streams.get(group.id)?.search.state === 'following' &&

@@ -2,6 +2,8 @@
  * Sends the small SETs of one event-loop iteration to their leader as one `SharedRequest`, with one deadline, job and receipt.
  * If that request has certainly had no effect, each write becomes a request of its own, which waits, follows a loan, falls back
  * or fails. See "A write" in docs/internals/consensus.md.
+ *
+ * No write is shared in a cluster with sites, with W above a majority, or if its caller has chosen a timeout or a policy.
  */
 
 import { assert } from '../../../base/assert.ts';

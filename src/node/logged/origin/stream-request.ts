@@ -21,9 +21,12 @@ export const SHARED_TIMEOUT_SHARE: number = 1 / 8;
  */
 export type RequestMode = 'local' | 'read' | 'logged';
 
-/** The `mayMoveTo` of each role admits only the phases of that role. */
+/**
+ * A request is `waiting` until it is dispatched to a stream, `unsent` until the stream sends it, and `sent` until its result arrives.
+ * A refusal or a change of the leader makes it `unsent` again. The `mayMoveTo` of each role admits only the phases of that role.
+ */
 export type Phase =
-  | ('waiting' | 'unsent' | 'sent' | 'done') // Any request waits to be dispatched, is in a stream, or is answered.
+  | ('waiting' | 'unsent' | 'sent' | 'done') // Every role has these.
   | ('admitting' | 'leaderless') // See `KeyedRequest`.
   | ('parked' | 'shared' | 'returned' | 'collecting'); // See `ClientRequest`.
 

@@ -269,6 +269,7 @@ export class Stream<Request extends StreamRequest = StreamRequest> implements Sc
       if (result.status === 'position') this.#onPosition(result.number, result.value as number);
       if (result.status === 'position' || request?.isInStream !== true) continue;
       if (result.status === 'refused' || result.status === 'script-unknown') {
+        // A refusal covers only this attempt. An earlier one may have run at a former leader, so the write can stay in doubt.
         request.attempts--;
         request.moveTo('unsent');
         this.#includesSources ||= result.status === 'script-unknown';

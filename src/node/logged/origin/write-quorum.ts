@@ -1,6 +1,7 @@
 /**
- * Delays the reply to a committed write if its W exceeds a majority, or if reads of its keys bypass the log. The reply then waits until
- * W members have applied the write, and its rows have reached their owners. Under the default policy, the commit is enough.
+ * Delays the reply to a committed write if its W exceeds a majority, or if reads of its keys bypass the log. The reply then waits
+ * until W members have applied the write, and its rows have reached their owners. If that is not confirmed, the client gets an error
+ * with an unknown outcome, although the write stays committed. Under the default policy, the commit is enough.
  */
 
 import type { CodedError } from '../../../base/errors.ts';
@@ -118,7 +119,8 @@ function waitOf(
   isAtOwner: boolean,
 ): Wait | undefined {
   const { members, quorum } = group!;
-  // With R+W≤N, a read may miss an acknowledged write anyway, so a late delivery is no error.
+  // With R+W≤N, reads use the owners' rows without asking a leader, so a write at the wide leader waits briefly for its deliveries.
+  // Such a read may miss an acknowledged write anyway, so a late delivery is no error.
   const awaitsAllOwners = !isAtOwner && policy.r + policy.w <= lane.n;
   if (status === 'wrote-with-conditions') {
     const [w, owners] = conditions!;
