@@ -8,10 +8,10 @@
  */
 
 import { CodedError } from '../base/errors.ts';
+import { releasedLists } from '../migrate/old-placement.ts';
 import { assign } from './assignment.ts';
 import { Domains } from './domains.ts';
 import { fitPrimaries, fitReplicas, isWithinTolerance } from './proportion.ts';
-import { releasedLists } from './released-placement.ts';
 import { fewSets, type List, nameOf, nearestLists, setCountsOf } from './replica-sets.ts';
 import { inRoleOrder, replicaCountOf, type Site } from './sites.ts';
 import {

@@ -1,6 +1,6 @@
 /**
  * The initial table of releases 0.1.0 to 0.3.0. Their clusters derive it from the configuration at each start, so any
- * change of its result would lose their data. `test/unit/ring/released-placement.test.ts` pins it.
+ * change of its result would lose their data. `test/unit/migrate/old-placement.test.ts` pins it.
  *
  * It places every partition by itself, and so has up to one replica set for each. Each member gets its share, rounded
  * down (`low`) or up (`high`): first greedily, and then along the cheapest chains of moves, as in a minimum-cost flow.
@@ -10,8 +10,8 @@
 import { assert } from '../base/assert.ts';
 import { byteString, utf8Bytes } from '../base/bytes.ts';
 import { murmur3 } from '../base/murmur3.ts';
-import type { Domains } from './domains.ts';
-import type { List } from './replica-sets.ts';
+import type { Domains } from '../ring/domains.ts';
+import type { List } from '../ring/replica-sets.ts';
 
 /** A vacant place, or no member. */
 const none = -1;
