@@ -25,6 +25,7 @@
  * - `studies/`: runs with a driver of their own, for overload, scale and memory caches.
  */
 
+import { oldPlacement } from '../src/migrate/old-placement.ts';
 import { ABBREVIATIONS } from '../src/adapters/abbreviations.ts';
 import type { CodedError } from '../src/base/errors.ts';
 import { writeAsUpdate } from '../src/commands/execution/write-if.ts';
@@ -177,7 +178,7 @@ function tableOf(plan: Plan): Table {
   return simTable(membersOf(plan).slice(0, nodes), {
     replicaCount: n,
     sites: sites === undefined || sites.isNamedLater ? [] : sites.sites,
-    style: churn?.isScattered ? 'released' : undefined,
+    style: churn?.isScattered ? oldPlacement : undefined,
   });
 }
 

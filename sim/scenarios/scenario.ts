@@ -56,6 +56,7 @@
  * ```
  */
 
+import { oldPlacement } from '../../src/migrate/old-placement.ts';
 import { byteString, bytesOf, equalBytes } from '../../src/base/bytes.ts';
 import { CodedError } from '../../src/base/errors.ts';
 import { versionsOf } from '../../src/causality/version-set.ts';
@@ -237,7 +238,7 @@ class Scenario {
     if (name === 'strict' || name === 'sloppy') return name === this.#variant.quorum;
     if (line === 'retention off') this.#limits.logBytesMax = 0;
     else if (line === 'detours') this.#limits.hasDetours = true;
-    else if (line === 'ring released') this.#settings.style = 'released';
+    else if (line === 'ring released') this.#settings.style = oldPlacement;
     else if (name === 'fetch-topology') this.#settings.fetchesTopology = true;
     else if (name === 'durability') this.#settings.durability = value!;
     else if (name === 'hints') this.#limits.hintBytesMax = value === 'off' ? 1 : Number(value);

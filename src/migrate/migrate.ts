@@ -3,6 +3,7 @@
  * docs/internals/upgrade.md.
  *
  * - `format-1/` copies a LevelDB database into a store, before the node opens that.
+ * - `old-placement.ts` derives the first table of a cluster that 0.3.0 or an earlier release created.
  * - `online/` needs all members, and so runs inside the node: the conversion of format 2, and the compaction of the ring.
  */
 
@@ -17,6 +18,7 @@ import { type ConvertOptions, convert } from './format-1/convert.ts';
 import { hasLevelDb, LEVELDB_FILES, LevelDbReader, levelDbDirectory } from './format-1/database.ts';
 
 export type { SealDirectory } from './online/format-2/upgrade.ts';
+export { oldPlacement } from './old-placement.ts';
 export { onlineMigration } from './online/online-migration.ts';
 
 export interface DataDirectory {

@@ -22,7 +22,7 @@ const costLink = 1;
 const eveningPassesMax = 64;
 const gapMin = 1e-6;
 
-export function releasedLists(domains: Domains): List[] {
+export function oldPlacement(domains: Domains): List[] {
   const { partitionCount, members } = domains;
   const ids = members.map(({ id }) => byteString(utf8Bytes(id)));
   const partitions = Array.from({ length: partitionCount }, (_, partition) => partition);

@@ -8,7 +8,7 @@
  */
 
 import { CodedError } from '../base/errors.ts';
-import { releasedLists } from '../migrate/old-placement.ts';
+import { singleSetLists } from './single-set.ts';
 import { assign } from './assignment.ts';
 import { Domains } from './domains.ts';
 import { fitPrimaries, fitReplicas, isWithinTolerance } from './proportion.ts';
@@ -35,12 +35,10 @@ export interface PlacementOptions {
   /** Maps members of the previous table to the new members that inherit their replicas. */
   readonly successors?: ReadonlyMap<string, string>;
   /**
-   * - `released`: the initial table of releases up to 0.3.0, which is *scattered*: it has many replica sets.
-   * - `compact`: few replica sets, however much data that moves.
-   *
-   * By default a new site is compact, and a scattered one stays scattered.
+   * `compact` asks for few replica sets, however much data that moves. A function replaces the placement of each site. By default a
+   * new site is compact, and a *scattered* one, which has many replica sets, stays scattered.
    */
-  readonly style?: 'released' | 'compact' | undefined;
+  readonly style?: 'compact' | ((domains: Domains) => List[]) | undefined;
 }
 
 /** One site's part of the next table. Lists hold indexes into `domains.members`. */
@@ -140,9 +138,8 @@ function listsOf(
   { style }: PlacementOptions,
   isFirst: boolean,
 ): List[] {
-  // With one replica set, the released table is compact. So most clusters have the same first epoch in every release.
-  const hasOneSet = domains.members.length === domains.listLength;
-  if (style === 'released' || (before === undefined && hasOneSet)) return releasedLists(domains);
+  if (typeof style === 'function') return style(domains);
+  if (before === undefined && domains.members.length === domains.listLength) return singleSetLists(domains);
   if (style === undefined && before !== undefined && !isCompact(before))
     return fitPrimaries(domains, nearestLists(domains, previous));
   const sets = fewSets(domains, previous);

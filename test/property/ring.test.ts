@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
+import { oldPlacement } from '../../src/migrate/old-placement.ts';
 import { copiesOf } from '../../src/http/api/topology-plan.ts';
 import { machineCountOf, machineOf, memberIdOf, onePerMachine } from '../../src/ring/machines.ts';
 import { isCompact, place } from '../../src/ring/placement.ts';
@@ -144,7 +145,7 @@ test('replicas and primaries follow the weights through joins, removals and weig
 test('a released table remains valid and even after any change, and can then be converted', () => {
   fc.assert(
     fc.property(changeArbitrary, optionsArbitrary, ({ now, next }, options) => {
-      const released = place(undefined, onePerMachine(now), { ...options, style: 'released' });
+      const released = place(undefined, onePerMachine(now), { ...options, style: oldPlacement });
       const changed = place(released, next);
       const converted = place(changed, next, { style: 'compact' });
       assert.ok(isCompact(converted));

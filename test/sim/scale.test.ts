@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { it, type TestContext } from 'node:test';
+import { oldPlacement } from '../../src/migrate/old-placement.ts';
 import { measureScale, type ScaleOptions, type ScaleResult, type Traffic } from '../../sim/studies/scale.ts';
 
 function measure(test: TestContext, options: ScaleOptions): ScaleResult {
@@ -25,7 +26,7 @@ it('frames and log entries for each request level off from 3 to 100 nodes', (tes
   // Three nodes have one log, whose entries hold the requests of all three.
   assert.ok(growth(at3!, at100!, 'routed INCR', 'entries') <= 3.5);
 
-  const scattered = measure(test, { nodes: 12, workloads, style: 'released' });
+  const scattered = measure(test, { nodes: 12, workloads, style: oldPlacement });
   for (const workload of workloads) assert.ok(growth(at12!, scattered, workload, 'entries') >= 3, workload);
 });
 

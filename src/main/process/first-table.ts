@@ -6,6 +6,7 @@
  * (`src/wire/handshake.ts`). If it meets a peer with the released table before it has stored a row, it starts again with that.
  */
 
+import { oldPlacement } from '../../migrate/migrate.ts';
 import type { Storage } from '../../ports/storage.ts';
 import { place } from '../../ring/placement.ts';
 import { SLOT_COUNT } from '../../ring/slots.ts';
@@ -34,7 +35,7 @@ export function firstTableOf(
   { members, partitions, replicas, sites }: NodeConfig,
   isReleased: boolean,
 ): Table {
-  const style = isReleased ? 'released' : undefined;
+  const style = isReleased ? oldPlacement : undefined;
   return place(undefined, members, { partitionCount: partitions, replicaCount: replicas, sites, style });
 }
 

@@ -168,7 +168,7 @@ export interface Environment {
   readonly isSuspended: boolean;
   /** The number of groups that this node leads. */
   leaderships: number;
-  /** The bytes of the entries that all replicas of this node keep in memory. */
+  /** The bytes of the applied entries that this node's replicas keep for members that lack them (`replica/retention.ts`). */
   retainedBytes: number;
   /** False until a new process has warmed up (`warm-up.ts`). Until then, no healthy leader transfers its leadership to this node. */
   readonly isWarm: boolean;

@@ -5,6 +5,8 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import fc from 'fast-check';
+import { oldPlacement } from '../../../src/migrate/old-placement.ts';
 import { place } from '../../../src/ring/placement.ts';
 import type { RingMember } from '../../../src/ring/table.ts';
 
@@ -44,7 +46,7 @@ test('the released table never changes, and is also that of a new cluster with o
   for (const [size, weights, zones, replicaCount, partitionCount, hash] of pinned) {
     const members = membersOf(size, weights, zones);
     const options = { replicaCount, partitionCount };
-    assert.equal(place(undefined, members, { ...options, style: 'released' }).hash, hash, `${size} members`);
+    assert.equal(place(undefined, members, { ...options, style: oldPlacement }).hash, hash, `${size} members`);
     assert.equal(place(undefined, members, options).hash === hash, size <= replicaCount, `${size} members`);
   }
 });
@@ -60,7 +62,7 @@ test('the released table of a cluster with sites never changes', () => {
     { name: 'eu', role: 'full' },
     { name: 'w', role: 'witness' },
   ] as const;
-  assert.equal(place(undefined, members, { sites, style: 'released' }).hash, 3757001635);
+  assert.equal(place(undefined, members, { sites, style: oldPlacement }).hash, 3757001635);
 });
 
 test('the released table of irregular clusters, which need chains of moves, never changes', () => {
@@ -78,8 +80,22 @@ test('the released table of irregular clusters, which need chains of moves, neve
       .split(' ')
       .map((weight, at) => ({ id: `n${at + 1}`, weight: Number(weight), zone: `z${zones[at]}` }));
     assert.equal(
-      place(undefined, members, { partitionCount: 128, replicaCount, style: 'released' }).hash,
+      place(undefined, members, { partitionCount: 128, replicaCount, style: oldPlacement }).hash,
       hash,
     );
   }
+});
+
+test('a new cluster with one replica set has the table that every release derives', () => {
+  const member = fc.record({
+    id: fc.stringMatching(/^[a-z][a-z0-9-]{0,8}$/),
+    weight: fc.oneof(fc.constant(1), fc.constantFrom(0.1, 0.3, 0.5, 1.5, 2, 3, 7, 100), fc.double({ min: 0.1, max: 100, noNaN: true })),
+    zone: fc.constantFrom('a', 'b', 'c'),
+  });
+  const members = fc.uniqueArray(member, { minLength: 1, maxLength: 15, selector: ({ id }) => id });
+  const property = fc.property(members, fc.constantFrom(1, 2, 16, 64, 1024), (drawn, partitionCount) => {
+    const options = { partitionCount, replicaCount: 15 };
+    assert.equal(place(undefined, drawn, options).hash, place(undefined, drawn, { ...options, style: oldPlacement }).hash);
+  });
+  fc.assert(property, { seed: Number(process.env.DURE_TEST_SEED ?? 1), numRuns: Number(process.env.DURE_TEST_RUNS ?? 100) });
 });

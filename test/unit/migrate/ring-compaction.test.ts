@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { oldPlacement } from '../../../src/migrate/old-placement.ts';
 import type { CodedError } from '../../../src/base/errors.ts';
 import { onlineMigration } from '../../../src/migrate/online/online-migration.ts';
 import { QUIET_AFTER_CANCEL_MS, QUIET_MS } from '../../../src/migrate/online/ring-compaction.ts';
@@ -31,7 +32,7 @@ class ScatteredCluster extends PumpedCluster {
         super({ ...given, migration: onlineMigration({ diskFreeBytes }) }, ports);
       }
     }
-    super({ nodes: 5, partitionCount: 32, style: 'released', nodeClass: MigratingNode, ...options });
+    super({ nodes: 5, partitionCount: 32, style: oldPlacement, nodeClass: MigratingNode, ...options });
     this.fullDisks = fullDisks;
   }
 

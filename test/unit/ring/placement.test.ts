@@ -5,6 +5,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { oldPlacement } from '../../../src/migrate/old-placement.ts';
 import { GroupLayout } from '../../../src/node/logged/layout.ts';
 import { machineOf, memberIdOf } from '../../../src/ring/machines.ts';
 import { isCompact, place, setCountOf } from '../../../src/ring/placement.ts';
@@ -155,7 +156,7 @@ test('a cluster stays balanced from 4 to 20 nodes and back, and moves at most tw
 
 test('a successor takes exactly the replicas of the member that it replaces', () => {
   const members = cluster(10, [1], 5);
-  for (const style of [undefined, 'released'] as const) {
+  for (const style of [undefined, oldPlacement] as const) {
     const table = place(undefined, members, { style });
     const successors = new Map([['node-4', 'substitute']]);
     const after = place(table, members.with(4, { ...members[4]!, id: 'substitute' }), { successors });
@@ -209,7 +210,7 @@ test('N may grow and shrink', () => {
 });
 
 test('a scattered table stays scattered in ordinary changes, which move little, until it is converted', () => {
-  const released = place(undefined, cluster(12), { style: 'released' });
+  const released = place(undefined, cluster(12), { style: oldPlacement });
   assertBalanced(released, 1, 1.05);
   const joined = place(released, cluster(13));
   const left = place(joined, cluster(13).slice(1));
@@ -240,7 +241,7 @@ test('the sets of three sites stay aligned while the sites grow and shrink alter
     assertMoves(table, next, 3);
     table = next;
   }
-  const released = place(undefined, membersOf([4, 4, 4]), { sites, style: 'released' });
+  const released = place(undefined, membersOf([4, 4, 4]), { sites, style: oldPlacement });
   assert.ok(!isCompact(released));
   assert.ok(setCountOf(place(released, released.members, { style: 'compact' })) <= 10);
 });

@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
+import { oldPlacement } from '../../../src/migrate/old-placement.ts';
 import { CodedError, type ErrorCode } from '../../../src/base/errors.ts';
 import { copiesOf } from '../../../src/http/api/topology-plan.ts';
 import { place, setCountOf } from '../../../src/ring/placement.ts';
@@ -376,7 +377,7 @@ describe('a weight change', () => {
 
 describe('a rebalance', () => {
   const members = [1, 2, 3, 4, 5, 6].map((number) => memberOf(number));
-  const released = Topology.bootstrap(members, place(undefined, members, { style: 'released' }));
+  const released = Topology.bootstrap(members, place(undefined, members, { style: oldPlacement }));
 
   test('converts a scattered table once, and can be cancelled', () => {
     const copy = begin(released, { kind: 'rebalance' });

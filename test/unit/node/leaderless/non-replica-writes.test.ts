@@ -5,6 +5,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { oldPlacement } from '../../../../src/migrate/old-placement.ts';
 import { type Policy, policyFor } from '../../../../src/policy/policy.ts';
 import { SLOPPY_QUORUMS } from '../../../support/leaderless-policies.ts';
 import { PumpedCluster, textOf } from '../../../support/pumped-cluster.ts';
@@ -13,7 +14,7 @@ import { advanceUntil, cutBetween, deliverOne, freeze, outcomeOf } from '../../.
 const replicas = ['n1', 'n2', 'n3'];
 
 function begin(policy: Policy = SLOPPY_QUORUMS) {
-  const cluster = new PumpedCluster({ nodes: 5, style: 'released', policy, limits: { repairShareMax: 0 } });
+  const cluster = new PumpedCluster({ nodes: 5, style: oldPlacement, policy, limits: { repairShareMax: 0 } });
   const key = cluster.keyOf('n2', 'n1', 'n3');
   const stored = (id: string) => textOf(cluster.stored(id, key));
   return { cluster, key, stored };

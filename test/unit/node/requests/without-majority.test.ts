@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { oldPlacement } from '../../../../src/migrate/old-placement.ts';
 import { CodedError } from '../../../../src/base/errors.ts';
 import { hasHiddenKeyNames, withoutKeyNames } from '../../../../src/http/key-names.ts';
 import { ConnectionOrder } from '../../../../src/node/api/connection-order.ts';
@@ -16,7 +17,7 @@ const { silenceMaxMs } = NODE_LIMITS_DEFAULT;
 
 /** Five nodes, with a counter at 1 on n2, n1 and n3, of which n2 leads. */
 function begin(options: PumpedOptions = {}) {
-  const cluster = new PumpedCluster({ nodes: 5, style: 'released', policy: 'PA/EC', ...options });
+  const cluster = new PumpedCluster({ nodes: 5, style: oldPlacement, policy: 'PA/EC', ...options });
   const key = cluster.keyOf('n2', 'n1', 'n3');
   elect(cluster, 'n2', key);
   const increment = (id: string) => cluster.update(id, key, 'incr');
