@@ -60,7 +60,7 @@ export function locateKey(key: string, { lists, partitions }: TopologyResponse):
     partition,
     owners: names(lists!.read[partition])!,
     next: names(lists!.other?.[partition]),
-    leader: lists!.ids[lists!.leaders?.[partition] ?? -1],
+    leader: lists!.ids[lists!.leaders[partition] ?? -1],
   };
 }
 
@@ -139,7 +139,7 @@ interface OwnersProps extends PartsProps {
 
 function Owners({ topology, away, say, chosen, choose }: OwnersProps): VNode {
   const { members, partitions, lists } = topology;
-  const led = Map.groupBy(lists!.leaders ?? [], (index) => lists!.ids[index]);
+  const led = Map.groupBy(lists!.leaders, (index) => lists!.ids[index]);
   const share = (count: number): string => `${((count / partitions) * 100).toFixed(0)} %`;
   return html`<table>
     <thead>
@@ -247,7 +247,7 @@ function drawLeaders(
   isShown: (id: string) => boolean,
 ): void {
   const { partitions, lists } = topology;
-  const { ids, leaders = [] } = lists!;
+  const { ids, leaders } = lists!;
   const colors = ids.map((id) => colorOf(topology, id));
   const radius = outer + ringGap + leaderWidth / 2;
   context.lineWidth = leaderWidth;

@@ -17,7 +17,7 @@ describe('four nodes of 0.3.0 with two replicas', () => {
   const names = ['n1', 'n2', 'n3', 'n4'];
   const { directory, nodes } = temporaryNodes({ nodes: names, settings: { replicas: 2 } });
   /** Returns the placement, without the leaders, which change by themselves. */
-  async function listsOf(name: string): Promise<ListsJson> {
+  async function listsOf(name: string): Promise<Omit<ListsJson, 'leaders'>> {
     const response = await fetch(nodes.url(name, '/v1/topology?lists=true'));
     const { leaders, ...placement } = ((await response.json()) as { lists: ListsJson }).lists;
     return placement;

@@ -222,7 +222,7 @@ export class PumpedCluster extends PumpedNetwork {
         table: this.table,
         ...(machine.topology === undefined ? {} : { topology: machine.topology }),
         policies: this.#policies,
-        crossSlot: this.#options.crossSlot ?? 'auto',
+        crossSlot: this.#options.crossSlot,
         sizeLimit: this.#options.sizeLimit ?? NO_SIZE_LIMIT,
         durability: this.#options.durability ?? 'always',
         limits: { ...NODE_LIMITS_DEFAULT, hasDetours: this.#hasDetours, ...this.#options.limits },

@@ -54,8 +54,8 @@ export interface ListsJson {
   readonly ids: readonly string[];
   readonly read: readonly (readonly number[])[];
   readonly other?: readonly (readonly number[])[];
-  /** The leader of each list of `read`; -1 if it has none. Omitted by release 0.4.0 and earlier. */
-  readonly leaders?: readonly number[];
+  /** The leader of each list of `read`; -1 if it has none. */
+  readonly leaders: readonly number[];
 }
 
 /** The response to `GET /v1/topology` and to every topology change. */

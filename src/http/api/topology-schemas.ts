@@ -162,7 +162,7 @@ const lists = z.object({
     .array(listOfIndices)
     .meta({ description: 'The preference list of each partition, as indices into ids.' }),
   other: z.array(listOfIndices).optional(),
-  leaders: z.array(z.int().min(-1)).optional().meta({
+  leaders: z.array(z.int().min(-1)).meta({
     description:
       'The leader of each list of read, as an index into ids; -1 if it has none, as an idle group may.',
   }),

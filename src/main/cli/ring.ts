@@ -35,8 +35,8 @@ export interface KeyLocation {
   readonly slot: number;
   readonly partition: number;
   readonly owners: readonly string[];
-  /** The owner that leads their log; null if none does. Undefined if the node is too old to report it. */
-  readonly leader: string | null | undefined;
+  /** Null if the partition has no leader. */
+  readonly leader: string | null;
   /** The replica set after the change in progress, if it differs. */
   readonly ownersNext: readonly string[] | undefined;
 }
@@ -94,7 +94,7 @@ export function locateKey(
   const owners = idsOf(lists.read[partition] ?? []);
   const other = lists.other === undefined ? undefined : idsOf(lists.other[partition] ?? []);
   const isSame = other === undefined || phase !== 'copy' || owners.join() === other.join();
-  const leader = lists.leaders && (lists.ids[lists.leaders[partition] ?? -1] ?? null);
+  const leader = lists.ids[lists.leaders[partition] ?? -1] ?? null;
   const ownersNext = isSame ? undefined : other;
   return { key, hashed: hashTagOf(key), slot, partition, owners, leader, ownersNext };
 }
@@ -125,13 +125,13 @@ export function renderRing(
     ...answer.members.map(({ replicas, next }) => Math.max(replicas, next?.replicas ?? 0)),
   );
   for (const member of answer.members) {
-    const led = lists.leaders?.filter((index) => lists.ids[index] === member.id).length;
+    const led = lists.leaders.filter((index) => lists.ids[index] === member.id).length;
     const mark = marks.get(member.id) ?? ' ';
     lines.push(memberLine(member, led, mark, replicasMax, idWidth, zoneWidth, paint));
   }
-  const unled = lists.leaders?.filter((index) => index < 0).length ?? 0;
+  const unled = lists.leaders.filter((index) => index < 0).length;
   if (unled > 0) lines.push(`No leader for ${plural(unled, 'partition')}: ${electionNote}.`);
-  if (answer.sites !== undefined && lists.leaders !== undefined)
+  if (answer.sites !== undefined)
     lines.push('These are the leaders of linearizable keys. "dure status" shows those of each site.');
   if (location !== undefined) lines.push('', ...locationLines(location, answer, marks, paint));
   return `${lines.map((line) => line.trimEnd()).join('\n')}\n`;
@@ -185,7 +185,7 @@ function stripOf(
 
 function memberLine(
   { id, state, zone, weight, primaries, replicas, next, live }: TopologyMemberJson,
-  led: number | undefined,
+  led: number,
   mark: string,
   replicasMax: number,
   idWidth: number,
@@ -198,7 +198,7 @@ function memberLine(
   const describe = [
     `${replicas}${then} ${replicas === 1 ? 'replica' : 'replicas'}`,
     `first for ${primaries}`,
-    ...(led === undefined ? [] : [`leads ${led}`]),
+    `leads ${led}`,
     ...(weight === 1 ? [] : [`weight ${weight}`]),
     ...(state === 'owning' ? [] : [state]),
     ...(live === false ? ['unreachable'] : []),

@@ -73,7 +73,7 @@ export interface NodeConfig {
   readonly policyRuleSpecs: readonly PolicyRuleConfig[];
   /** Keyspace event classes; see `src/node/api/events.ts`. */
   readonly notifyKeyspaceEvents: number;
-  readonly crossSlot: 'atomic' | 'split' | 'auto';
+  readonly crossSlot: RawConfig['crossSlot'];
   /** One process's share of `limits.memoryBudgetBytes`. It has been applied to the sizes in `storage` and `limits`. */
   readonly memoryBudgetBytes: number;
   readonly storage: StorageConfig;
@@ -408,7 +408,7 @@ function complete(
     replicas: values.replicas,
     sites: bootstrapSites(values, members),
     notifyKeyspaceEvents: eventClassesOf(values.notifyKeyspaceEvents)!,
-    crossSlot: values.crossSlot ?? 'auto',
+    crossSlot: values.crossSlot,
     policy: resolvePolicy(values.policy, values.replicas),
     isPolicyNamed:
       (merged.tree.policy ?? undefined) !== undefined ||

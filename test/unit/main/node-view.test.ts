@@ -177,7 +177,7 @@ describe('dure ring', () => {
     assert.ok(lines.every((line) => line.length <= 100));
   });
 
-  test('marks only the replica that leads, and none if there is no leader or the node does not say', () => {
+  test('marks only the replica that leads, and none if there is no leader', () => {
     const node = new FakeNode(3);
     const response = topologyResponse(node);
     const render = (lists: ListsJson): string =>
@@ -187,9 +187,7 @@ describe('dure ring', () => {
     assert.deepEqual(led.match(/n\d(?= .*: leader)|(?<=leads )\d+/g), ['0', '1024', '0', 'n2']);
     assert.doesNotMatch(led, /primary|No leader/);
     node.leaderOf = () => undefined;
-    const { leaders, ...released } = listsJson(node);
     assert.match(render(listsJson(node)), /No leader for 1,024 partitions.*None of them leads now/s);
-    assert.doesNotMatch(render(released), /lead/);
   });
 
   test('shows both replica sets while a partition moves', () => {

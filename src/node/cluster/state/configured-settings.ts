@@ -38,7 +38,7 @@ interface Setting {
 }
 
 function settingsOf(options: NodeOptions): readonly Setting[] {
-  const { policies, isPolicyNamed = false, passwordDigest = '', crossSlot = 'auto', events = 0 } = options;
+  const { policies, isPolicyNamed = false, passwordDigest = '', crossSlot, events = 0 } = options;
   const { defaultPolicy, rules } = policies;
   return [
     {
@@ -56,8 +56,8 @@ function settingsOf(options: NodeOptions): readonly Setting[] {
     {
       name: 'crossSlot',
       entry: CONFIGURED_CROSS_SLOT_ENTRY,
-      value: bytesOf(crossSlot === 'split' ? 'split' : 'atomic'),
-      isOmitted: crossSlot === 'auto',
+      value: bytesOf(crossSlot ?? 'atomic'),
+      isOmitted: crossSlot === undefined,
     },
     {
       name: 'notifyKeyspaceEvents',

@@ -135,7 +135,7 @@ describe('workers get jobs in the order in which they began to wait', () => {
 
 for (const cause of ['its workers of several groups have left', 'the mode has become `split`'])
   it(`a partition goes back to its owner once ${cause}`, () => {
-    const cluster = clusterOf({ nodes: 5, crossSlot: 'auto' });
+    const cluster = clusterOf({ nodes: 5, crossSlot: undefined });
     const key = `{${cluster.keyOf('n3', 'n4', 'n5')}}`;
     const { clients } = begin(cluster, key, { ...untagged, workers: untagged.workers.slice(0, 2) });
     const loansOf = () => replicaOf(cluster, 'n4', key).state.loans.size;
