@@ -25,10 +25,10 @@
  * - `studies/`: runs with a driver of their own, for overload, scale and memory caches.
  */
 
-import { oldPlacement } from '../src/migrate/old-placement.ts';
 import { ABBREVIATIONS } from '../src/adapters/abbreviations.ts';
 import type { CodedError } from '../src/base/errors.ts';
 import { writeAsUpdate } from '../src/commands/execution/write-if.ts';
+import { oldPlacement } from '../src/migrate/old-placement.ts';
 import { eventClassesOf } from '../src/node/api/events.ts';
 import { NO_SIZE_LIMIT } from '../src/node/api/eviction.ts';
 import { type Member, NODE_LIMITS_DEFAULT, type NodeOptions } from '../src/node/api/options.ts';

@@ -56,10 +56,10 @@
  * ```
  */
 
-import { oldPlacement } from '../../src/migrate/old-placement.ts';
 import { byteString, bytesOf, equalBytes } from '../../src/base/bytes.ts';
 import { CodedError } from '../../src/base/errors.ts';
 import { versionsOf } from '../../src/causality/version-set.ts';
+import { oldPlacement } from '../../src/migrate/old-placement.ts';
 import type { RequestOptions } from '../../src/node/api/api.ts';
 import { type Member, NODE_LIMITS_DEFAULT } from '../../src/node/api/options.ts';
 import { hintKey } from '../../src/node/leaderless/handoff/hint-keys.ts';

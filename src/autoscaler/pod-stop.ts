@@ -141,7 +141,8 @@ function waitOf(
     const reason = `${pod.id} cannot leave without ${idsOf(down)}`;
     return pod.dataLostOn === 'never' ? { reason, limitMs: pod.waitMs } : { reason };
   }
-  if (own.change === undefined) return 'leave';
+  // A rebalance may outlast the grace period, and the request to leave cancels it.
+  if (own.change === undefined || own.change.kind === 'rebalance') return 'leave';
   return { reason: `${own.change.kind} of ${own.change.nodes.join(', ')} is in progress` };
 }
 

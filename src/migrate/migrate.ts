@@ -17,8 +17,8 @@ import type { Storage } from '../ports/storage.ts';
 import { type ConvertOptions, convert } from './format-1/convert.ts';
 import { hasLevelDb, LEVELDB_FILES, LevelDbReader, levelDbDirectory } from './format-1/database.ts';
 
-export type { SealDirectory } from './online/format-2/upgrade.ts';
 export { oldPlacement } from './old-placement.ts';
+export type { SealDirectory } from './online/format-2/upgrade.ts';
 export { onlineMigration } from './online/online-migration.ts';
 
 export interface DataDirectory {

@@ -8,11 +8,11 @@
  */
 
 import { CodedError } from '../base/errors.ts';
-import { singleSetLists } from './single-set.ts';
 import { assign } from './assignment.ts';
 import { Domains } from './domains.ts';
 import { fitPrimaries, fitReplicas, isWithinTolerance } from './proportion.ts';
 import { fewSets, type List, nameOf, nearestLists, setCountsOf } from './replica-sets.ts';
+import { singleSetLists } from './single-set.ts';
 import { inRoleOrder, replicaCountOf, type Site } from './sites.ts';
 import {
   checkShape,

@@ -12,7 +12,8 @@ import type { List } from './replica-sets.ts';
 export function singleSetLists({ members, partitionCount, primaryShares: shares }: Domains): List[] {
   const ids = members.map(({ id }) => byteString(utf8Bytes(id)));
   const all = [...members.keys()];
-  const byHash = (seed: number, a: number, b: number): number => murmur3(ids[b]!, seed) - murmur3(ids[a]!, seed);
+  const byHash = (seed: number, a: number, b: number): number =>
+    murmur3(ids[b]!, seed) - murmur3(ids[a]!, seed);
 
   // Each partition's primary is the member that is furthest below its share, which ends up rounded down or up.
   const counts = all.map(() => 0);
@@ -22,7 +23,10 @@ export function singleSetLists({ members, partitionCount, primaryShares: shares 
       .filter((member) => counts[member]! < Math.ceil(shares[member]!))
       .reduce((best, member) => {
         const lead = counts[member]! * shares[best]! - counts[best]! * shares[member]!;
-        return (isShort(best) - isShort(member) || lead || byHash(partition + partitionCount, member, best)) < 0 ? member : best;
+        return (isShort(best) - isShort(member) || lead || byHash(partition + partitionCount, member, best)) <
+          0
+          ? member
+          : best;
       });
     counts[primary]!++;
     return primary;

@@ -3,8 +3,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { oldPlacement } from '../../src/migrate/old-placement.ts';
 import { copiesOf } from '../../src/http/api/topology-plan.ts';
+import { oldPlacement } from '../../src/migrate/old-placement.ts';
 import { machineCountOf, machineOf, memberIdOf, onePerMachine } from '../../src/ring/machines.ts';
 import { isCompact, place } from '../../src/ring/placement.ts';
 import type { RingMember, Table } from '../../src/ring/table.ts';

@@ -2,8 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { it, type TestContext } from 'node:test';
-import { oldPlacement } from '../../src/migrate/old-placement.ts';
 import { measureScale, type ScaleOptions, type ScaleResult, type Traffic } from '../../sim/studies/scale.ts';
+import { oldPlacement } from '../../src/migrate/old-placement.ts';
 
 function measure(test: TestContext, options: ScaleOptions): ScaleResult {
   const result = measureScale(options);

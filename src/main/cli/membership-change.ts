@@ -83,9 +83,10 @@ export async function runNodeChange(command: NodeCommand, options: NodeCommandOp
   const { phase, epoch, change, warnings = [] } = result.body;
   if (resolved.kind === 'remove' && resolved.force)
     for (const warning of warnings) process.stderr.write(`${warning}\n`);
-  // A request for the current state starts no change; `change` then describes an earlier one.
-  const isNoOp =
-    command.kind !== 'cancel' && phase === 'steady' && change?.id === snapshot.answers[0]?.change?.id;
+  // A request for the current state starts no change; `change` then describes an earlier one, or the automatic rebalance. Only a
+  // removal can become part of a rebalance.
+  const isIdle = phase === 'steady' || (change?.kind === 'rebalance' && resolved.kind !== 'remove');
+  const isNoOp = command.kind !== 'cancel' && isIdle && change?.id === snapshot.answers[0]?.change?.id;
   if (isNoOp && !options.json) {
     process.stdout.write(`Already in that state; nothing was changed. Epoch ${epoch}.\n`);
     return 0;

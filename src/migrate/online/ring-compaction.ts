@@ -13,7 +13,9 @@ import type { NodeApi } from '../../node/api/api.ts';
 import type { Link } from '../../node/cluster/peers/links.ts';
 import type { MigrationContext } from '../../node/services/migration/migration.ts';
 import type { NodeId } from '../../ports/transport.ts';
+import { machineOf } from '../../ring/machines.ts';
 import { isCompact, place } from '../../ring/placement.ts';
+import { membersNamed } from '../../topology/processes.ts';
 import type { Topology } from '../../topology/topology.ts';
 import { writeFamilyHeader } from '../../wire/messages.ts';
 import { COMPACTION_READY } from './messages.ts';
@@ -133,10 +135,10 @@ export class RingCompaction {
     round.gainedCount ??= gainedCountOf(topology, self);
     const share = round.gainedCount / Math.max(1, topology.read.sharesOf(self).replicas);
     const { storage, dataBytes } = node.stats();
-    if (
-      storage.full === true ||
-      this.#diskFreeBytes() < diskHeadroom * share * (storage.files?.bytesLive ?? 0)
-    )
+    // The processes of a machine share its disk. If it has room for that many times the need of each, it has room for their sum.
+    const processCount = membersNamed(topology.members, machineOf(self)).length;
+    const bytesNeeded = processCount * diskHeadroom * share * (storage.files?.bytesLive ?? 0);
+    if (storage.full === true || this.#diskFreeBytes() < bytesNeeded)
       return `the disk of ${self} has room for ${Math.ceil(100 * diskHeadroom * share)} % more data`;
     // The arriving rows count towards the size limit. Beyond it, the node would evict keys or refuse writes.
     const { bytesMax } = node.sizeLimit;

@@ -48,6 +48,10 @@ class Cluster implements PodEnvironment {
     this.#change = { kind: 'leave', nodes: [id], endsAt: this.seconds + changeSeconds };
   }
 
+  beginEndlessRebalance(): void {
+    this.#change = { kind: 'rebalance', nodes: [], endsAt: Number.POSITIVE_INFINITY };
+  }
+
   async size(): Promise<number> {
     if (this.desired instanceof Error) throw this.desired;
     return this.desired;
@@ -190,6 +194,12 @@ describe('a pod that is scaled in', () => {
       'leave of shop-3 is in progress',
       'shop-3 has left',
     ]);
+  });
+
+  test('does not wait for a rebalance, which its request cancels', async () => {
+    const cluster = new Cluster(4, 'up up up up up');
+    cluster.beginEndlessRebalance();
+    assert.equal(await cluster.stop(4, 'scale-in'), 'left after 3 s');
   });
 
   test('stays a member if it is wanted again, unless it is already leaving', async () => {

@@ -46,7 +46,11 @@ test('the released table never changes, and is also that of a new cluster with o
   for (const [size, weights, zones, replicaCount, partitionCount, hash] of pinned) {
     const members = membersOf(size, weights, zones);
     const options = { replicaCount, partitionCount };
-    assert.equal(place(undefined, members, { ...options, style: oldPlacement }).hash, hash, `${size} members`);
+    assert.equal(
+      place(undefined, members, { ...options, style: oldPlacement }).hash,
+      hash,
+      `${size} members`,
+    );
     assert.equal(place(undefined, members, options).hash === hash, size <= replicaCount, `${size} members`);
   }
 });
@@ -89,13 +93,23 @@ test('the released table of irregular clusters, which need chains of moves, neve
 test('a new cluster with one replica set has the table that every release derives', () => {
   const member = fc.record({
     id: fc.stringMatching(/^[a-z][a-z0-9-]{0,8}$/),
-    weight: fc.oneof(fc.constant(1), fc.constantFrom(0.1, 0.3, 0.5, 1.5, 2, 3, 7, 100), fc.double({ min: 0.1, max: 100, noNaN: true })),
+    weight: fc.oneof(
+      fc.constant(1),
+      fc.constantFrom(0.1, 0.3, 0.5, 1.5, 2, 3, 7, 100),
+      fc.double({ min: 0.1, max: 100, noNaN: true }),
+    ),
     zone: fc.constantFrom('a', 'b', 'c'),
   });
   const members = fc.uniqueArray(member, { minLength: 1, maxLength: 15, selector: ({ id }) => id });
   const property = fc.property(members, fc.constantFrom(1, 2, 16, 64, 1024), (drawn, partitionCount) => {
     const options = { partitionCount, replicaCount: 15 };
-    assert.equal(place(undefined, drawn, options).hash, place(undefined, drawn, { ...options, style: oldPlacement }).hash);
+    assert.equal(
+      place(undefined, drawn, options).hash,
+      place(undefined, drawn, { ...options, style: oldPlacement }).hash,
+    );
   });
-  fc.assert(property, { seed: Number(process.env.DURE_TEST_SEED ?? 1), numRuns: Number(process.env.DURE_TEST_RUNS ?? 100) });
+  fc.assert(property, {
+    seed: Number(process.env.DURE_TEST_SEED ?? 1),
+    numRuns: Number(process.env.DURE_TEST_RUNS ?? 100),
+  });
 });

@@ -2,13 +2,14 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { oldPlacement } from '../../../src/migrate/old-placement.ts';
 import type { CodedError } from '../../../src/base/errors.ts';
+import { copiesOf } from '../../../src/http/api/topology-plan.ts';
+import { oldPlacement } from '../../../src/migrate/old-placement.ts';
 import { onlineMigration } from '../../../src/migrate/online/online-migration.ts';
 import { QUIET_AFTER_CANCEL_MS, QUIET_MS } from '../../../src/migrate/online/ring-compaction.ts';
 import type { NodeOptions, NodePorts } from '../../../src/node/api/options.ts';
 import { Node } from '../../../src/node/node.ts';
-import { isCompact } from '../../../src/ring/placement.ts';
+import { isCompact, place } from '../../../src/ring/placement.ts';
 import type { TopologyRequest } from '../../../src/topology/request.ts';
 import type { Topology, TopologyPhase } from '../../../src/topology/topology.ts';
 import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
@@ -16,6 +17,8 @@ import { advanceUntil, replyOf } from '../../support/pumped-faults.ts';
 
 const keys = Array.from({ length: 24 }, (_, at) => `key ${at}`);
 const stepMs = 100;
+/** The free space of a disk that is not full. */
+const diskBytes = 2 ** 30;
 /** Enough for the quiet period, and for the reports that follow it. */
 const longMs = QUIET_MS + 5000;
 
@@ -28,7 +31,7 @@ class ScatteredCluster extends PumpedCluster {
     const fullDisks = new Set<string>();
     class MigratingNode extends Node {
       constructor(given: NodeOptions, ports: NodePorts) {
-        const diskFreeBytes = (): number => (fullDisks.has(given.id) ? 0 : 2 ** 30);
+        const diskFreeBytes = (): number => (fullDisks.has(given.id) ? 0 : diskBytes);
         super({ ...given, migration: onlineMigration({ diskFreeBytes }) }, ports);
       }
     }
@@ -65,6 +68,21 @@ class ScatteredCluster extends PumpedCluster {
     this.node('n2').changeTopology(request, (error) => answers.push(error));
     advanceUntil(this, () => answers.length > 0, 11_000);
     return answers[0];
+  }
+
+  setLiveBytes(id: string, bytesLive: number): void {
+    const { storage } = this.machine(id);
+    const stats = storage.stats();
+    const files = {
+      bytesLive,
+      bytesDead: 0,
+      gets: 0,
+      getsFromFiles: 0,
+      bytesTaken: 0,
+      bytesWritten: 0,
+      stalls: 0,
+    };
+    storage.stats = () => ({ ...stats, files });
   }
 
   assertUntouched(note: RegExp): void {
@@ -120,22 +138,24 @@ describe('the compaction of a scattered ring', () => {
 
   it('waits for room on the disk of a member that is not the requester', () => {
     const cluster = new ScatteredCluster();
-    const { storage } = cluster.machine('n3');
-    const stats = storage.stats();
-    const files = {
-      bytesLive: 2 ** 20,
-      bytesDead: 0,
-      gets: 0,
-      getsFromFiles: 0,
-      bytesTaken: 0,
-      bytesWritten: 0,
-      stalls: 0,
-    };
-    storage.stats = () => ({ ...stats, files });
+    cluster.setLiveBytes('n3', 2 ** 20);
     cluster.fullDisks.add('n3');
     cluster.assertUntouched(/waits for n3[\s\S]*the disk of n3 has room for \d+ % more/);
     cluster.fullDisks.clear();
     cluster.awaitCompact();
+  });
+
+  it('waits for room for all the processes that share a disk', () => {
+    const ids = ['n1', 'n2', 'n3'].flatMap((id) => [id, `${id}~2`, `${id}~3`]);
+    const cluster = new ScatteredCluster({ ids, partitionCount: 64 });
+    const next = place(cluster.table, cluster.topology.members, { style: 'compact' });
+    const copies = copiesOf(cluster.table, next);
+    // The disks have room for twice the rows of the process that receives most.
+    const bytesPerPartition = (0.99 * diskBytes) / 2 / Math.max(...copies.values());
+    const copiesOfN1 = ids.slice(0, 3).reduce((sum, id) => sum + (copies.get(id) ?? 0), 0);
+    assert.ok(copiesOfN1 * bytesPerPartition > diskBytes, 'the arriving rows do not fit on the disk of n1');
+    for (const id of ids) cluster.setLiveBytes(id, bytesPerPartition * cluster.table.sharesOf(id).replicas);
+    cluster.assertUntouched(/the disk of \S+ has room/);
   });
 
   it('waits while the arriving rows would exceed maxmemory', () => {
@@ -156,6 +176,15 @@ describe('the compaction of a scattered ring', () => {
     cluster.awaitCompact();
   });
 
+  it('gives way to the removal of a machine, none of whose processes learns of the cancellation', () => {
+    const cluster = new ScatteredCluster({ ids: ['n1', 'n2', 'n3', 'n4'].flatMap((id) => [id, `${id}~2`]) });
+    cluster.advanceTo('copy');
+    for (const id of ['n4', 'n4~2']) cluster.kill(id);
+    cluster.advance(2000, stepMs);
+    assert.equal(cluster.change({ kind: 'remove', ids: ['n4'] })?.message, undefined);
+    assert.deepEqual(cluster.topology.change?.gone, ['n4', 'n4~2']);
+  });
+
   for (const phase of ['copy', 'switch'] as const) {
     it(`does not make a change of weight fail in ${phase}`, () => {
       const cluster = new ScatteredCluster();
@@ -174,6 +203,17 @@ describe('the compaction of a scattered ring', () => {
     assert.equal(cluster.change({ kind: 'weight', id: 'n3', weight: 1 }), undefined);
     advanceUntil(cluster, () => cluster.topology.phase === 'steady', 10_000);
     assert.ok(isCompact(cluster.topology.read));
+  });
+
+  it('is not cancelled by a request that fails because a member is down', () => {
+    const cluster = new ScatteredCluster();
+    cluster.advanceTo('copy');
+    cluster.kill('n5');
+    cluster.advance(2000, stepMs);
+    assert.match(`${cluster.change({ kind: 'weight', id: 'n3', weight: 2 })}`, /n5.*nothing was changed/);
+    assert.equal(cluster.topology.phase, 'copy');
+    cluster.restart('n5');
+    cluster.awaitCompact();
   });
 
   it('begins again only an hour after the operator has cancelled it', () => {

@@ -2,9 +2,9 @@
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { oldPlacement } from '../../../src/migrate/old-placement.ts';
 import { CodedError, type ErrorCode } from '../../../src/base/errors.ts';
 import { copiesOf } from '../../../src/http/api/topology-plan.ts';
+import { oldPlacement } from '../../../src/migrate/old-placement.ts';
 import { place, setCountOf } from '../../../src/ring/placement.ts';
 import {
   advanceEpoch,

@@ -27,6 +27,7 @@ import {
   type Transition,
 } from '../../../topology/changes.ts';
 import { decodeTopology, encodeTopology } from '../../../topology/codec.ts';
+import { membersNamed } from '../../../topology/processes.ts';
 import type { RemovalContext } from '../../../topology/removal-check.ts';
 import type { TopologyRequest } from '../../../topology/request.ts';
 import type { Topology } from '../../../topology/topology.ts';
@@ -226,10 +227,28 @@ export class TopologyDriver {
     queued.warnings = queued.draft.transition.warnings;
     if (!this.#areGoneMembersDown(queued, next, now)) return;
     if (queued.request.kind === 'force') this.#force(queued, next, now);
-    // The request is valid, so the rebalance is cancelled for it. Like any return to the former replica sets, that need not wait
-    // until all members know the current epoch. The request stays queued, and is applied again to the new epoch.
-    else if (base !== topology) this.#propose(base, queued.deadline, undefined);
+    else if (base !== topology) this.#cancelRebalance(queued, base, now);
     else if (this.#mayBegin(queued, next, now)) this.#propose(next, queued.deadline, queued);
+  }
+
+  /**
+   * Cancels a rebalance for a valid request, which stays queued and is applied again to the new epoch. Like any return to the former
+   * replica sets, that need not wait until all members know the current epoch.
+   *
+   * The request's own change then waits until they know the new one. So nothing is cancelled while a member is down, unless the
+   * request declares it gone: the request would fail, and the rebalance would have lost its progress for nothing.
+   */
+  #cancelRebalance(queued: QueuedChange, cancelled: Topology, now: number): void {
+    const { topology, links } = this.#context;
+    const lost = lostBy(queued.request, topology);
+    const down = topology.members.map(({ id }) => id).filter((id) => !lost.includes(id) && !links.isLive(id));
+    if (down.length === 0) {
+      queued.confirmUntil = now + confirmWaitMs;
+      this.#propose(cancelled, queued.deadline, undefined);
+    } else if (now >= queued.confirmUntil) {
+      const message = `a change starts only when every member is up, and so needs ${down.join(', ')}: wait for it, or remove it if it will not come back`;
+      this.#fail(queued, 'quorum-unreachable', message);
+    }
   }
 
   /**
@@ -267,7 +286,7 @@ export class TopologyDriver {
     // Replica sets do not change in `enrol`, so a joining node, which may never start, need not know the
     // epoch.
     const expected = topology.phase === 'enrol' ? topology.joiningNodes : [];
-    const lost = request.kind === 'remove' ? request.ids : request.kind === 'replace' ? [request.id] : [];
+    const lost = lostBy(request, topology);
     queued.waitsFor = topology.members
       .filter(
         (member) =>
@@ -496,4 +515,10 @@ export class TopologyDriver {
     this.#proposal = this.#agreement.propose(value, deadline);
     this.#agreement.advance();
   }
+}
+
+/** Returns the members that a request declares gone. The name of a machine stands for all its processes. */
+function lostBy(request: TopologyRequest, { members }: Topology): readonly NodeId[] {
+  const names = request.kind === 'remove' ? request.ids : request.kind === 'replace' ? [request.id] : [];
+  return names.flatMap((name) => membersNamed(members, name).map(({ id }) => id));
 }

@@ -2,9 +2,9 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { oldPlacement } from '../../../../src/migrate/old-placement.ts';
 import { CodedError } from '../../../../src/base/errors.ts';
 import { hasHiddenKeyNames, withoutKeyNames } from '../../../../src/http/key-names.ts';
+import { oldPlacement } from '../../../../src/migrate/old-placement.ts';
 import { ConnectionOrder } from '../../../../src/node/api/connection-order.ts';
 import { NODE_LIMITS_DEFAULT } from '../../../../src/node/api/options.ts';
 import { FALLBACK_KEPT_MS, FALLBACK_RECORD_KEY } from '../../../../src/node/logged/origin/fallback-record.ts';
