@@ -43,7 +43,7 @@ export interface StatusSources extends VerdictContext {
   readonly failure: CodedError | undefined;
   readonly stall?: StorageStall | undefined;
   readonly fullReason?: FullReason | undefined;
-  /** See `GroupsApi.isUnsettled`. */
+  /** See `LogReport.isUnsettled`. */
   readonly isLogUnsettled: boolean;
   /** Returns a member's clock minus ours in milliseconds, or null if unknown. */
   readonly clockOffsetOf: (id: NodeId) => number | null;
