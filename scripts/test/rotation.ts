@@ -25,8 +25,9 @@ export function rotationOf(root: string, run: string | undefined): Rotation {
     const { status, stdout } = spawnSync('git', args, { cwd: root, encoding: 'utf8' });
     return status === 0 ? stdout.trim() : '';
   };
+  // The hash is that of the files, so a merge or a rebase that leaves them unchanged runs the seeds that their author has run.
   // Seven hexadecimal digits keep every seed of a sweep below 2^31.
-  const hash = Number(`0x0${git('rev-parse', 'HEAD').slice(0, 7)}`);
+  const hash = Number(`0x0${git('rev-parse', 'HEAD^{tree}').slice(0, 7)}`);
   // All shallow clones count the same number of commits, and would execute the same share.
   const isShallow = git('rev-parse', '--is-shallow-repository') === 'true';
   return { run: Number(run ?? (isShallow ? hash : git('rev-list', '--count', 'HEAD'))), firstSeed: hash + 1 };

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
@@ -127,8 +127,10 @@ describe('CI', () => {
     };
     assert.deepEqual(rotationOf(root, undefined), { run: 0, firstSeed: 1 });
     git('init');
-    const rotations = [1, 2, 3].map(() => {
-      git('commit', '--allow-empty', '--message', 'Change nothing');
+    const rotations = [1, 2, 3].map((number) => {
+      writeFileSync(join(root, 'file'), String(number));
+      git('add', 'file');
+      git('commit', '--message', 'Change a file');
       return rotationOf(root, undefined);
     });
     assert.deepEqual(
@@ -138,6 +140,8 @@ describe('CI', () => {
     assert.equal(new Set(rotations.map(({ firstSeed }) => firstSeed)).size, 3);
     const { firstSeed } = rotations[2]!;
     assert.deepEqual(rotationOf(root, '40'), { run: 40, firstSeed });
+    git('commit', '--allow-empty', '--message', 'Change nothing');
+    assert.deepEqual(rotationOf(root, undefined), { run: 4, firstSeed });
     assert.throws(() => rotationOf(root, 'next'), /DURE_CI_RUN=next/);
     git('clone', '--depth=1', `file://${root}`, 'shallow');
     assert.deepEqual(rotationOf(join(root, 'shallow'), undefined), { run: firstSeed - 1, firstSeed });
