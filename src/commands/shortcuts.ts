@@ -4,11 +4,9 @@
  * (`session/barrier-queue.ts`). Whatever is unusual takes the dispatcher's regular path.
  */
 
-import type { ByteString } from '../base/bytes.ts';
-import { byteString } from '../base/bytes.ts';
+import { type ByteString, byteString } from '../base/bytes.ts';
 import { Slab } from '../base/slab.ts';
-import type { RequestOptions } from '../node/api/api.ts';
-import { KEY_BYTES_MAX } from '../node/api/api.ts';
+import { KEY_BYTES_MAX, type RequestOptions } from '../node/api/api.ts';
 import type { ReadBarrier } from '../node/api/read-barrier.ts';
 import { copyArguments } from '../resp/feed.ts';
 import type { RespValue } from '../resp/value.ts';
@@ -17,11 +15,9 @@ import { keepsOrderBetweenGroups } from './cluster/cluster-clients.ts';
 import { internalErrorReply } from './error-replies.ts';
 import type { CallRecorder } from './monitoring/call-recorder.ts';
 import { admissionErrorOf } from './session/admission.ts';
-import type { WaitingRead } from './session/barrier-queue.ts';
-import { BarrierQueue } from './session/barrier-queue.ts';
+import { BarrierQueue, type WaitingRead } from './session/barrier-queue.ts';
 import type { Session } from './session/session.ts';
-import type { CallRunner, Command, CommandContext, Complete } from './table/command.ts';
-import { Call } from './table/command.ts';
+import { Call, type CallRunner, type Command, type CommandContext, type Complete } from './table/command.ts';
 import { validateKey } from './table/key-specs.ts';
 
 /** Holds the arguments of waiting reads. */

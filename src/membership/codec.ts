@@ -12,12 +12,10 @@
  *             · u48 hintsClosedUpTo · u48 rebuildingSince (only if flagged)
  */
 
-import type { ByteReader, ByteWriter } from '../base/bytes.ts';
-import { byteString } from '../base/bytes.ts';
+import { type ByteReader, type ByteWriter, byteString } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import { murmur3 } from '../base/murmur3.ts';
-import type { GossipEntry, GossipStatus } from './entry.ts';
-import { INCARNATION_MAX } from './entry.ts';
+import { type GossipEntry, type GossipStatus, INCARNATION_MAX } from './entry.ts';
 
 /** Size of an entry without its member; six more bytes if the member is rebuilding. */
 export const ENTRY_BYTES = 25;

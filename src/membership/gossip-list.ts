@@ -18,7 +18,6 @@ import {
   writeGossipHeader,
   writeMember,
 } from './codec.ts';
-import type { ReportedState } from './entry.ts';
 import {
   CHANGED_COUNTER,
   CHANGED_NOTHING,
@@ -27,6 +26,7 @@ import {
   GossipEntry,
   type GossipStatus,
   mergeEntry,
+  type ReportedState,
   STATUS_ALIVE,
   STATUS_LEFT,
 } from './entry.ts';

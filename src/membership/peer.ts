@@ -6,8 +6,7 @@
  * pings (`askedAt`). A member can be alive, as seen by others, and still be unreachable from here.
  */
 
-import type { GossipStatus } from './entry.ts';
-import { STATUS_ALIVE } from './entry.ts';
+import { type GossipStatus, STATUS_ALIVE } from './entry.ts';
 import { Phi, type PhiOptions } from './phi.ts';
 
 /** Sentinel for an unset time or member. */

@@ -11,15 +11,13 @@
  * horizons (`reset`), or peers would treat the missing rows as deleted.
  */
 
-import type { ByteString } from '../base/bytes.ts';
-import { readU48, writeU48 } from '../base/bytes.ts';
+import { type ByteString, readU48, writeU48 } from '../base/bytes.ts';
 import { verifiedFixedBody, withChecksum } from '../base/checksummed-record.ts';
 import { TimestampOffset } from '../causality/timestamp-offset.ts';
 import type { Storage } from '../ports/storage.ts';
 import { SLOT_COUNT } from '../ring/slots.ts';
 import { META_PREFIX, type RowKey, rowKeySlot } from '../rows/key.ts';
-import type { Row } from '../rows/row.ts';
-import { rowDeathTime, rowExpireAt, rowTime } from '../rows/row.ts';
+import { type Row, rowDeathTime, rowExpireAt, rowTime } from '../rows/row.ts';
 import { isSiblingsRow, withoutSettled } from '../rows/siblings.ts';
 import type { MergeRules } from './merge-sources.ts';
 import { readMetadata } from './stored-bytes.ts';

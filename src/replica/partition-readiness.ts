@@ -14,8 +14,7 @@
  * (`disk-loss-detector.ts`).
  */
 
-import type { ByteString } from '../base/bytes.ts';
-import { readU48, writeU48 } from '../base/bytes.ts';
+import { type ByteString, readU48, writeU48 } from '../base/bytes.ts';
 import { verifiedBody, withChecksum } from '../base/checksummed-record.ts';
 import type { Storage } from '../ports/storage.ts';
 import { slotOfCountPosition } from '../ring/databases.ts';

@@ -6,8 +6,7 @@
  * this cannot resurrect deleted data.
  */
 
-import type { RowKey } from '../rows/key.ts';
-import { rowKeySlot } from '../rows/key.ts';
+import { type RowKey, rowKeySlot } from '../rows/key.ts';
 import type { Row } from '../rows/row.ts';
 import type { Replica } from './replica.ts';
 import type { StoredWaiter } from './write-batch.ts';

@@ -6,8 +6,7 @@
  */
 
 import type { Storage } from '../ports/storage.ts';
-import type { RowKey } from '../rows/key.ts';
-import { rowKeySlot } from '../rows/key.ts';
+import { type RowKey, rowKeySlot } from '../rows/key.ts';
 import type { Row, Timestamp } from '../rows/row.ts';
 import {
   compareRowTimestamp,

@@ -9,8 +9,7 @@
 import { assert } from '../base/assert.ts';
 import { CodedError } from '../base/errors.ts';
 import { SLOT_COUNT } from '../ring/slots.ts';
-import type { RowKey } from '../rows/key.ts';
-import { rowKeySlot } from '../rows/key.ts';
+import { type RowKey, rowKeySlot } from '../rows/key.ts';
 import { mergeRows } from '../rows/merge.ts';
 import type { Row, Timestamp } from '../rows/row.ts';
 import {

@@ -8,8 +8,7 @@
  */
 
 import { assertInCommand, CommandAssertionError } from '../base/assert.ts';
-import type { ByteWriter } from '../base/bytes.ts';
-import { utf8Bytes } from '../base/bytes.ts';
+import { type ByteWriter, utf8Bytes } from '../base/bytes.ts';
 import { fitsInteger64, formatDouble, writeDigits } from './number.ts';
 import {
   type ErrorReply,

@@ -38,8 +38,7 @@ import { changedCounter } from './counter.ts';
 import { EncodedValues } from './encoded-values.ts';
 import type { Bucketing, DerivedIndex } from './entry-index.ts';
 import type { RowKey } from './key.ts';
-import type { NameSet } from './layout.ts';
-import { type IsAlive, indexBytesOf, Layout } from './layout.ts';
+import { type IsAlive, indexBytesOf, Layout, type NameSet } from './layout.ts';
 import { isLoadMark } from './load-mark.ts';
 import {
   ANCHOR_NAME,

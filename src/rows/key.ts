@@ -10,8 +10,7 @@
  * never collide.
  */
 
-import type { ByteString } from '../base/bytes.ts';
-import { codesOf, textOfCodes } from '../base/bytes.ts';
+import { type ByteString, codesOf, textOfCodes } from '../base/bytes.ts';
 import { crc16Step } from '../base/crc16.ts';
 import { SLOT_COUNT, slotOf } from '../ring/slots.ts';
 

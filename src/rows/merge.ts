@@ -11,8 +11,7 @@
 import { compareBytes, equalBytes } from '../base/bytes.ts';
 import { isSameSet, mergeSets } from '../causality/version-set.ts';
 import type { RowKey } from './key.ts';
-import type { Row } from './row.ts';
-import { compareRowTimestamps, KIND_SIBLINGS } from './row.ts';
+import { compareRowTimestamps, KIND_SIBLINGS, type Row } from './row.ts';
 import { isSiblingsRow, rowOfVersions, versionsOfRow } from './siblings.ts';
 
 /** Returns the merged row, which is one of the arguments unless it differs from both. */

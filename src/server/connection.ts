@@ -10,8 +10,7 @@
 
 import type { Socket } from 'node:net';
 import { performance } from 'node:perf_hooks';
-import type { ByteString } from '../base/bytes.ts';
-import { type ByteWriter, byteString, isTextAt, WriterFull } from '../base/bytes.ts';
+import { type ByteString, type ByteWriter, byteString, isTextAt, WriterFull } from '../base/bytes.ts';
 import { isWord } from '../commands/arguments.ts';
 import { ERROR_BEYOND_BUFFERS, ERROR_OVERFULL, manyArgumentsError } from '../commands/session/admission.ts';
 import { Session, type SessionLink, type SessionOptions } from '../commands/session/session.ts';

@@ -8,10 +8,8 @@
  * left), because clocks differ.
  */
 
-import type { ByteReader, ByteString, ByteWriter } from '../base/bytes.ts';
-import { ByteReader as Reader } from '../base/bytes.ts';
-import type { ErrorCode, Outcome } from '../base/errors.ts';
-import { CodedError } from '../base/errors.ts';
+import { type ByteReader, type ByteString, type ByteWriter, ByteReader as Reader } from '../base/bytes.ts';
+import { CodedError, type ErrorCode, type Outcome } from '../base/errors.ts';
 import type { Position } from '../log/messages.ts';
 import { FRAME_HEADER_BYTES } from './frame.ts';
 

@@ -3,13 +3,11 @@
  */
 
 import { byteString } from '../../base/bytes.ts';
-import type { Steps } from '../../base/steps.ts';
-import { runToEnd } from '../../base/steps.ts';
+import { runToEnd, type Steps } from '../../base/steps.ts';
 import type { ValuesView } from '../../node/api/api.ts';
 import { parseSafeInteger } from '../../resp/number.ts';
 import type { RespValue } from '../../resp/value.ts';
-import type { StringBytes } from '../../rows/chunked-string.ts';
-import { STRING_STEP_BYTES } from '../../rows/chunked-string.ts';
+import { STRING_STEP_BYTES, type StringBytes } from '../../rows/chunked-string.ts';
 import { clampedIntegerOf, integerOf, isWord, refuse, syntaxError } from '../arguments.ts';
 import { replyAfterSteps } from '../collections/long-commands.ts';
 import { errorReply, replyOrRefusal } from '../error-replies.ts';

@@ -1,7 +1,6 @@
 /** Generic key commands: existence, deletion and expiry, for any data type. */
 
-import type { ByteString } from '../../base/bytes.ts';
-import { byteString, utf8Text } from '../../base/bytes.ts';
+import { type ByteString, byteString, utf8Text } from '../../base/bytes.ts';
 import type { RequestOptions, ValuesView } from '../../node/api/api.ts';
 import { type RespValue, SimpleString } from '../../resp/value.ts';
 import { BODY_DELETE_UNSEEN, BODY_TOMBSTONE, rowExpireAt, rowKind } from '../../rows/row.ts';

@@ -15,8 +15,7 @@ import {
   transientWriter,
 } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
-import type { Script } from '../../ports/scripts.ts';
-import { SCRIPT_RESULT_BYTES_MAX } from '../../ports/scripts.ts';
+import { SCRIPT_RESULT_BYTES_MAX, type Script } from '../../ports/scripts.ts';
 import type { RespValue } from '../../resp/value.ts';
 import { DATABASE_COUNT } from '../../ring/databases.ts';
 import { decodeOutboxMessage, encodeOutboxMessage, type OutboxMessage } from '../execution/outbox.ts';

@@ -7,8 +7,7 @@
  */
 
 import { Fifo } from '../../base/fifo.ts';
-import type { RequestOptions } from '../../node/api/api.ts';
-import { REQUEST_DEFAULTS } from '../../node/api/api.ts';
+import { REQUEST_DEFAULTS, type RequestOptions } from '../../node/api/api.ts';
 import type { BarrierWaiter, ReadBarrier } from '../../node/api/read-barrier.ts';
 
 export interface WaitingRead {

@@ -3,8 +3,7 @@
  * as a command, and no handler runs for each key.
  */
 
-import type { ByteString } from '../../base/bytes.ts';
-import { byteString } from '../../base/bytes.ts';
+import { type ByteString, byteString } from '../../base/bytes.ts';
 import type { KeysView, TransactionFunction, UpdateReply } from '../../node/api/api.ts';
 import { KIND_CHUNKED } from '../../rows/names.ts';
 import { KIND_STRING } from '../../rows/row.ts';

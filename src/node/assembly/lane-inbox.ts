@@ -4,8 +4,7 @@
  */
 
 import type { ByteReader, ByteString } from '../../base/bytes.ts';
-import type { ErrorCode } from '../../base/errors.ts';
-import { CodedError } from '../../base/errors.ts';
+import { CodedError, type ErrorCode } from '../../base/errors.ts';
 import { ROW_HEADER_BYTES, type Timestamp } from '../../rows/row.ts';
 import type { ForwardHeader, LogProgress, MessageHandler, ScanRow } from '../../wire/messages.ts';
 import type { FamilyHandler } from '../cluster/peers/handler.ts';

@@ -8,8 +8,7 @@ import type { RowKey } from '../../rows/key.ts';
 import { isLoadMark } from '../../rows/load-mark.ts';
 import { isCollectionKind } from '../../rows/names.ts';
 import { type Row, rowExpireAt, rowKind, rowTime } from '../../rows/row.ts';
-import type { TimestampContext } from '../cluster/identity/timestamps.ts';
-import { timestampNow } from '../cluster/identity/timestamps.ts';
+import { type TimestampContext, timestampNow } from '../cluster/identity/timestamps.ts';
 
 /** A load without a step for this many milliseconds counts as abandoned. */
 export const LOAD_IDLE_MS = 60_000;

@@ -3,8 +3,7 @@
 import { CodedError, caught } from '../../base/errors.ts';
 import type { Policy } from '../../policy/policy.ts';
 import type { RowKey } from '../../rows/key.ts';
-import type { Row } from '../../rows/row.ts';
-import { isTombstone } from '../../rows/row.ts';
+import { isTombstone, type Row } from '../../rows/row.ts';
 import { withoutFlushed } from '../../rows/siblings.ts';
 import type { ReadDone } from '../api/api.ts';
 import type { ExecutionLane } from './dependencies.ts';

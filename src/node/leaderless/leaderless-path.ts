@@ -6,10 +6,8 @@
 import type { RowKey } from '../../rows/key.ts';
 import type { ReadDone, WriteDone } from '../api/api.ts';
 import type { LeaderlessLane } from './dependencies.ts';
-import type { ReadRequest } from './quorum/quorum-read.ts';
-import { QuorumRead } from './quorum/quorum-read.ts';
-import type { WriteRequest } from './quorum/quorum-write.ts';
-import { QuorumWrite } from './quorum/quorum-write.ts';
+import { QuorumRead, type ReadRequest } from './quorum/quorum-read.ts';
+import { QuorumWrite, type WriteRequest } from './quorum/quorum-write.ts';
 import { LeaderlessReads } from './reads.ts';
 import { UpdateBatches } from './updates/update-batches.ts';
 import { LeaderlessUpdates } from './updates/updates.ts';

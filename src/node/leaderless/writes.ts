@@ -3,17 +3,13 @@
  * does.
  */
 
-import type { ByteString } from '../../base/bytes.ts';
-import { BYTES_EMPTY } from '../../base/bytes.ts';
+import { BYTES_EMPTY, type ByteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { CausalContext } from '../../causality/version-set.ts';
-import type { Policy } from '../../policy/policy.ts';
-import { hasStrictQuorumOverlap, isSiblingsPolicy } from '../../policy/policy.ts';
+import { hasStrictQuorumOverlap, isSiblingsPolicy, type Policy } from '../../policy/policy.ts';
 import type { Plan } from '../../quorum/plan.ts';
-import type { RowKey } from '../../rows/key.ts';
-import { rowKeySlot } from '../../rows/key.ts';
-import type { RowBody } from '../../rows/row.ts';
-import { encodeRowTransient, KIND_TOMBSTONE, ROW_HEADER_BYTES } from '../../rows/row.ts';
+import { type RowKey, rowKeySlot } from '../../rows/key.ts';
+import { encodeRowTransient, KIND_TOMBSTONE, ROW_HEADER_BYTES, type RowBody } from '../../rows/row.ts';
 import type { RequestOptions, WriteDone, WriteProgress } from '../api/api.ts';
 import { nextTimestamp } from '../cluster/identity/timestamps.ts';
 import { plansFor } from '../cluster/sites/site-choice.ts';

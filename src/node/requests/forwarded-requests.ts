@@ -3,8 +3,7 @@
 import type { ByteReader } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { Policy } from '../../policy/policy.ts';
-import type { ForwardHeader } from '../../wire/messages.ts';
-import { FORWARD_READ, FORWARD_UPDATE, FORWARD_WRITE } from '../../wire/messages.ts';
+import { FORWARD_READ, FORWARD_UPDATE, FORWARD_WRITE, type ForwardHeader } from '../../wire/messages.ts';
 import type { Link } from '../cluster/peers/links.ts';
 import {
   readReadCall,

@@ -10,8 +10,7 @@
 import type { ByteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { CausalContext } from '../../causality/version-set.ts';
-import type { Policy } from '../../policy/policy.ts';
-import { isLoggedPolicy, isSiblingsPolicy, readsThroughLog } from '../../policy/policy.ts';
+import { isLoggedPolicy, isSiblingsPolicy, type Policy, readsThroughLog } from '../../policy/policy.ts';
 import { rowKeyOf } from '../../rows/key.ts';
 import type { RequestOptions, UpdateDone, WriteDone } from '../api/api.ts';
 import type { ReadOptions } from '../api/large-values.ts';

@@ -1,14 +1,12 @@
 /** The reads of one key. Each fetches the stored row, and answers with its value, its versions or its collection. */
 
-import type { ByteString } from '../../base/bytes.ts';
-import { bytesOf } from '../../base/bytes.ts';
+import { type ByteString, bytesOf } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { Policy } from '../../policy/policy.ts';
 import { Collection } from '../../rows/collection.ts';
 import { makeRowKey, rowKeyOf } from '../../rows/key.ts';
 import { KIND_CHUNKED } from '../../rows/names.ts';
-import type { Row } from '../../rows/row.ts';
-import { isRowLive, liveBody, rowExpireAt, rowKind } from '../../rows/row.ts';
+import { isRowLive, liveBody, type Row, rowExpireAt, rowKind } from '../../rows/row.ts';
 import { isSiblingsRow, lazyVersionsOfRow } from '../../rows/siblings.ts';
 import { valuesOfRow } from '../../rows/values.ts';
 import type { CollectionDone, ReadDone, RequestOptions, ValuesDone, VersionsDone } from '../api/api.ts';

@@ -1,7 +1,6 @@
 /** The errors with which requests end on any path, and their outcomes. */
 
-import type { ErrorCode } from '../../base/errors.ts';
-import { CodedError } from '../../base/errors.ts';
+import { CodedError, type ErrorCode } from '../../base/errors.ts';
 import type { Topology } from '../../topology/topology.ts';
 import type { NodeContext } from './context.ts';
 import type { InFlightRequests } from './in-flight-requests.ts';

@@ -14,8 +14,7 @@ import type { RequestOptions } from '../../api/api.ts';
 import type { ReadOptions } from '../../api/large-values.ts';
 import type { Links } from '../../cluster/peers/links.ts';
 import type { NodeContext } from '../../runtime/context.ts';
-import type { InFlightRequests } from '../../runtime/in-flight-requests.ts';
-import { InFlightRequest } from '../../runtime/in-flight-requests.ts';
+import { InFlightRequest, type InFlightRequests } from '../../runtime/in-flight-requests.ts';
 
 export interface LargeRequestsContext extends NodeContext {
   readonly links: Links;

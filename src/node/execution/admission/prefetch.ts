@@ -8,8 +8,7 @@ import type { ReadExtent } from '../../../ports/storage.ts';
 import type { Replica } from '../../../replica/replica.ts';
 import type { RowKey } from '../../../rows/key.ts';
 import type { NodeContext } from '../../runtime/context.ts';
-import type { InFlightRequests } from '../../runtime/in-flight-requests.ts';
-import { InFlightRequest } from '../../runtime/in-flight-requests.ts';
+import { InFlightRequest, type InFlightRequests } from '../../runtime/in-flight-requests.ts';
 import { deadlineError } from '../../runtime/request-errors.ts';
 
 export interface PrefetchContext extends NodeContext {

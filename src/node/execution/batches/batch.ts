@@ -13,13 +13,11 @@
 import { assert } from '../../../base/assert.ts';
 import type { ByteString } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
-import type { Steps, Wait } from '../../../base/steps.ts';
-import { isSteps } from '../../../base/steps.ts';
+import { isSteps, type Steps, type Wait } from '../../../base/steps.ts';
 import type { Policy } from '../../../policy/policy.ts';
 import { databaseOf } from '../../../ring/databases.ts';
 import { rowKeyOf, rowKeySlot } from '../../../rows/key.ts';
-import type { ListingRequests, UpdateReply } from '../../api/api.ts';
-import { KeyNotLoaded, WouldBlock } from '../../api/api.ts';
+import { KeyNotLoaded, type ListingRequests, type UpdateReply, WouldBlock } from '../../api/api.ts';
 import { ARGUMENT_BYTES, KEY_BYTES, MANY_ARGUMENTS } from '../../api/request-cost.ts';
 import { timestampNow } from '../../cluster/identity/timestamps.ts';
 import { BatchFootprint } from '../admission/batch-footprint.ts';
@@ -31,8 +29,7 @@ import type { Transaction } from '../transactions/transaction.ts';
 import type { BatchKeys, DatabaseLock } from '../transactions/transaction-view.ts';
 import { KeyState, TransactionView } from '../transactions/transaction-view.ts';
 import { Guesses, isAsGuessed } from './guesses.ts';
-import type { BatchJob, BatchMode, Condition } from './job.ts';
-import { RESTARTS_MAX } from './job.ts';
+import { type BatchJob, type BatchMode, type Condition, RESTARTS_MAX } from './job.ts';
 import type { BatchHandle, BatchOwner, Recheck, Wakeups, Write } from './ports.ts';
 
 /**

@@ -2,8 +2,7 @@
 
 import type { ByteString } from '../../../base/bytes.ts';
 import type { CodedError } from '../../../base/errors.ts';
-import type { Storage } from '../../../ports/storage.ts';
-import { isPageFull, PAGE_BYTES } from '../../../ports/storage.ts';
+import { isPageFull, PAGE_BYTES, type Storage } from '../../../ports/storage.ts';
 import type { Replica } from '../../../replica/replica.ts';
 import type { RowKey } from '../../../rows/key.ts';
 import { elementsOf } from '../../../rows/parts.ts';

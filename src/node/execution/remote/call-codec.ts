@@ -1,14 +1,11 @@
 /** Encodes and decodes the bodies of FORWARD, which passes a request to a replica, and of FORWARD_REPLY. */
 
 import { assert } from '../../../base/assert.ts';
-import type { ByteWriter } from '../../../base/bytes.ts';
-import { BYTES_EMPTY, ByteReader, byteString, bytesOf } from '../../../base/bytes.ts';
+import { BYTES_EMPTY, ByteReader, type ByteWriter, byteString, bytesOf } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import { Slab } from '../../../base/slab.ts';
-import type { RowBody } from '../../../rows/row.ts';
-import { KIND_STRING, KIND_TOMBSTONE, ROW_HEADER_BYTES } from '../../../rows/row.ts';
-import type { UpdateReply } from '../../api/api.ts';
-import { UpdateError } from '../../api/api.ts';
+import { KIND_STRING, KIND_TOMBSTONE, ROW_HEADER_BYTES, type RowBody } from '../../../rows/row.ts';
+import { UpdateError, type UpdateReply } from '../../api/api.ts';
 import { MANY_ARGUMENTS } from '../../api/request-cost.ts';
 import type { EncodedArguments } from '../operation.ts';
 import type { ScriptRegistry } from '../script-registry.ts';

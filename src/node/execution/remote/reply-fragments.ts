@@ -13,8 +13,7 @@ import type { UpdateReply } from '../../api/api.ts';
 import { LARGE_BYTES } from '../../api/large-values.ts';
 import type { Link, Links } from '../../cluster/peers/links.ts';
 import type { NodeContext } from '../../runtime/context.ts';
-import type { InFlightRequests } from '../../runtime/in-flight-requests.ts';
-import { InFlightRequest } from '../../runtime/in-flight-requests.ts';
+import { InFlightRequest, type InFlightRequests } from '../../runtime/in-flight-requests.ts';
 import { bytesOfReply } from './call-codec.ts';
 
 export interface FragmentContext extends NodeContext {

@@ -10,11 +10,9 @@
 import { CodedError } from '../../../base/errors.ts';
 import { isSteps, thenInSteps } from '../../../base/steps.ts';
 import { DATABASE_COUNT } from '../../../ring/databases.ts';
-import type { Timestamp } from '../../../rows/row.ts';
-import { TIMESTAMP_BYTES } from '../../../rows/row.ts';
+import { TIMESTAMP_BYTES, type Timestamp } from '../../../rows/row.ts';
 import type { Flush, PreparedTransaction, TransactionFunction, UpdateReply } from '../../api/api.ts';
-import type { TimestampContext } from '../../cluster/identity/timestamps.ts';
-import { observeTimestamp } from '../../cluster/identity/timestamps.ts';
+import { observeTimestamp, type TimestampContext } from '../../cluster/identity/timestamps.ts';
 
 export const FLUSHING_PREFIX = 'flush:';
 

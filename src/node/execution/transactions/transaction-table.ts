@@ -11,8 +11,7 @@ import { EXPIRE_FIELDS, EXPIRE_FIELDS_NAME } from './expire-fields.ts';
 import { FETCH_COLLECTION, FETCH_COLLECTION_NAME } from './fetch-collection.ts';
 import { FETCH_STRING, FETCH_STRING_NAME } from './fetch-string.ts';
 import { FLUSHING_PREFIX, flushing } from './flushing.ts';
-import type { Path } from './transaction.ts';
-import { Transaction } from './transaction.ts';
+import { type Path, Transaction } from './transaction.ts';
 import { WRITE_MANY, WRITE_MANY_NAME } from './write-many.ts';
 
 const internalTransactions: ReadonlyMap<string, TransactionFunction> = new Map([

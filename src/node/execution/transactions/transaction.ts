@@ -5,15 +5,14 @@
 
 import type { ByteString } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
-import type { Steps, Stepwise } from '../../../base/steps.ts';
-import { isSteps } from '../../../base/steps.ts';
+import { isSteps, type Steps, type Stepwise } from '../../../base/steps.ts';
 import { MovingKeys } from '../../../policy/moving-keys.ts';
-import type { Policy } from '../../../policy/policy.ts';
 import {
   isLinearizablePolicy,
   isLoggedPolicy,
   isSamePolicy,
   isSiblingsPolicy,
+  type Policy,
 } from '../../../policy/policy.ts';
 import { policyText } from '../../../policy/policy-text.ts';
 import { NO_DATABASES } from '../../../ring/databases.ts';

@@ -5,13 +5,10 @@
  *   u32 count | for each write: text key | u48 expiry | blob value
  */
 
-import type { ByteString } from '../../../base/bytes.ts';
-import { BYTES_EMPTY, ByteReader, readU32, transientWriter } from '../../../base/bytes.ts';
-import type { RowBody } from '../../../rows/row.ts';
-import { KIND_STRING } from '../../../rows/row.ts';
+import { BYTES_EMPTY, ByteReader, type ByteString, readU32, transientWriter } from '../../../base/bytes.ts';
+import { KIND_STRING, type RowBody } from '../../../rows/row.ts';
 import type { PreparedTransaction, TransactionFunction } from '../../api/api.ts';
-import type { Operation, WriteOperation } from '../operation.ts';
-import { updateOperation } from '../operation.ts';
+import { type Operation, updateOperation, type WriteOperation } from '../operation.ts';
 
 /** Reserved: it must not collide with the update names of embedding applications. */
 export const WRITE_MANY_NAME = '@writes';

@@ -8,8 +8,7 @@
  */
 
 import type { Log } from '../../../ports/log.ts';
-import type { RowKey } from '../../../rows/key.ts';
-import { rowKeyUserKey } from '../../../rows/key.ts';
+import { type RowKey, rowKeyUserKey } from '../../../rows/key.ts';
 import type { SiblingsStatus } from '../../api/status.ts';
 
 /** The upper bounds of the buckets of `SiblingsStatus.readsByValues`. The last bucket is unbounded. */

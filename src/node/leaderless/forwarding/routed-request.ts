@@ -6,11 +6,9 @@
 
 import type { ByteReader, ByteString, ByteWriter } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
-import type { Policy } from '../../../policy/policy.ts';
-import { isSiblingsPolicy } from '../../../policy/policy.ts';
+import { isSiblingsPolicy, type Policy } from '../../../policy/policy.ts';
 import type { NodeId } from '../../../ports/transport.ts';
-import type { PlanCache } from '../../../quorum/plan.ts';
-import { reachableNodes } from '../../../quorum/plan.ts';
+import { type PlanCache, reachableNodes } from '../../../quorum/plan.ts';
 import { slotOf } from '../../../ring/slots.ts';
 import {
   FORWARD_READ,
@@ -37,14 +35,12 @@ import {
 import { ReceivedFragments } from '../../execution/remote/reply-fragments.ts';
 import { ReturnedRequest, returnedFor } from '../../execution/remote/returned-request.ts';
 import { ERROR_NO_REPLICA } from '../../execution/transactions/no-replica.ts';
-import type { Path } from '../../execution/transactions/transaction.ts';
-import { PATHS } from '../../execution/transactions/transaction.ts';
+import { PATHS, type Path } from '../../execution/transactions/transaction.ts';
 import { InFlightRequest } from '../../runtime/in-flight-requests.ts';
 import { deadlineError, quorumError, withOutcome } from '../../runtime/request-errors.ts';
 import type { ForwardingLane } from './dependencies.ts';
 import type { Requester } from './forwarded-options.ts';
-import type { Route } from './routing.ts';
-import { coordinatorOf, kindOf, NONE_TRIED } from './routing.ts';
+import { coordinatorOf, kindOf, NONE_TRIED, type Route } from './routing.ts';
 
 /** Receives an update's reply, a read's row, or neither (an absent key or a completed write). */
 export type RoutedDone = (

@@ -3,8 +3,7 @@
 import { type Policy, quorumOf } from '../../../policy/policy.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { type Plan, type PlanCache, reachableNodes } from '../../../quorum/plan.ts';
-import type { RequestKind } from '../../cluster/sites/site-choice.ts';
-import { nodesNeeded } from '../../cluster/sites/site-choice.ts';
+import { nodesNeeded, type RequestKind } from '../../cluster/sites/site-choice.ts';
 import type { ForwardingLane } from './dependencies.ts';
 
 /**

@@ -15,17 +15,14 @@
  */
 
 import { assert } from '../../../base/assert.ts';
-import type { ByteString } from '../../../base/bytes.ts';
-import { equalBytes } from '../../../base/bytes.ts';
+import { type ByteString, equalBytes } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import type { Log } from '../../../ports/log.ts';
 import type { Storage } from '../../../ports/storage.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { StoredWaiter } from '../../../replica/replica.ts';
-import type { RowKey } from '../../../rows/key.ts';
-import { rowKeySlot } from '../../../rows/key.ts';
-import type { Row } from '../../../rows/row.ts';
-import { rowTime } from '../../../rows/row.ts';
+import { type RowKey, rowKeySlot } from '../../../rows/key.ts';
+import { type Row, rowTime } from '../../../rows/row.ts';
 import { hintKey, hintRowKey, hintsEndOf } from './hint-keys.ts';
 import type { HintRegistry } from './hint-registry.ts';
 import type { HintTarget } from './hint-target.ts';

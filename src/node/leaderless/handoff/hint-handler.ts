@@ -9,13 +9,11 @@
  */
 
 import type { ByteReader } from '../../../base/bytes.ts';
-import type { ErrorCode } from '../../../base/errors.ts';
-import { CodedError } from '../../../base/errors.ts';
+import { CodedError, type ErrorCode } from '../../../base/errors.ts';
 import type { Storage } from '../../../ports/storage.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { isRowKey } from '../../../rows/key.ts';
-import type { Row } from '../../../rows/row.ts';
-import { isRowIntact, ROW_HEADER_BYTES, rowTimestamp } from '../../../rows/row.ts';
+import { isRowIntact, ROW_HEADER_BYTES, type Row, rowTimestamp } from '../../../rows/row.ts';
 import type { Topology } from '../../../topology/topology.ts';
 import { HINT, readHint } from '../../../wire/hint-messages.ts';
 import { FAMILY_HINTS, writeReadRepair } from '../../../wire/messages.ts';
@@ -27,8 +25,7 @@ import type { Link } from '../../cluster/peers/links.ts';
 import { InFlightRequest } from '../../runtime/in-flight-requests.ts';
 import { PendingAcknowledgement } from '../quorum/pending-acknowledgement.ts';
 import type { HandoffContext } from './dependencies.ts';
-import type { Delivery } from './handoff.ts';
-import { HANDOFF_WINDOW_ROWS, Handoff } from './handoff.ts';
+import { type Delivery, HANDOFF_WINDOW_ROWS, Handoff } from './handoff.ts';
 import { HintForwarder } from './hint-forwarder.ts';
 import type { HintRegistry } from './hint-registry.ts';
 import { HintRepairer } from './hint-repair.ts';

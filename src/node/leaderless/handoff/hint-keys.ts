@@ -6,8 +6,7 @@
 
 import type { ByteString } from '../../../base/bytes.ts';
 import type { NodeId } from '../../../ports/transport.ts';
-import type { RowKey } from '../../../rows/key.ts';
-import { META_PREFIX } from '../../../rows/key.ts';
+import { META_PREFIX, type RowKey } from '../../../rows/key.ts';
 
 /** Inclusive start of the range of all hints. */
 export const HINTS_FIRST: ByteString = `${META_PREFIX}hint`;

@@ -15,12 +15,10 @@ import { assert } from '../../../base/assert.ts';
 import type { ByteString } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import type { Log } from '../../../ports/log.ts';
-import type { Storage, StorageEntry } from '../../../ports/storage.ts';
-import { isPageFull, PAGE_BYTES } from '../../../ports/storage.ts';
+import { isPageFull, PAGE_BYTES, type Storage, type StorageEntry } from '../../../ports/storage.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { ReadWaiter, Replica, StoredWaiter } from '../../../replica/replica.ts';
-import type { RowKey } from '../../../rows/key.ts';
-import { rowKeySlot } from '../../../rows/key.ts';
+import { type RowKey, rowKeySlot } from '../../../rows/key.ts';
 import { mergeRows } from '../../../rows/merge.ts';
 import type { Row, Timestamp } from '../../../rows/row.ts';
 import {

@@ -13,10 +13,8 @@
  */
 
 import type { Policy } from '../../../policy/policy.ts';
-import type { RowKey } from '../../../rows/key.ts';
-import { rowKeySlot } from '../../../rows/key.ts';
-import type { Row, Timestamp } from '../../../rows/row.ts';
-import { compareTimestamps, timestampTime } from '../../../rows/row.ts';
+import { type RowKey, rowKeySlot } from '../../../rows/key.ts';
+import { compareTimestamps, type Row, type Timestamp, timestampTime } from '../../../rows/row.ts';
 import { isTooFarAhead, timestampNow } from '../../cluster/identity/timestamps.ts';
 import { backgroundConcurrency } from '../../runtime/in-flight-requests.ts';
 import { QuorumRead } from '../quorum/quorum-read.ts';

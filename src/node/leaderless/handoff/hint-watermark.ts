@@ -9,8 +9,7 @@
  * to limit disk writes.
  */
 
-import type { ByteString } from '../../../base/bytes.ts';
-import { readU48, writeU48 } from '../../../base/bytes.ts';
+import { type ByteString, readU48, writeU48 } from '../../../base/bytes.ts';
 import { verifiedFixedBody, withChecksum } from '../../../base/checksummed-record.ts';
 import type { CodedError } from '../../../base/errors.ts';
 import type { Storage } from '../../../ports/storage.ts';

@@ -21,13 +21,12 @@
 import type { ByteWriter } from '../../../base/bytes.ts';
 import { CodedError, type ErrorCode } from '../../../base/errors.ts';
 import type { CausalContext } from '../../../causality/version-set.ts';
-import type { Policy } from '../../../policy/policy.ts';
-import { hasStrictQuorumOverlap, quorumOf } from '../../../policy/policy.ts';
+import { hasStrictQuorumOverlap, type Policy, quorumOf } from '../../../policy/policy.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { AcknowledgementTracker } from '../../../quorum/acknowledgement-tracker.ts';
-import type { Plan } from '../../../quorum/plan.ts';
 import {
   hasSameReplicaSets,
+  type Plan,
   policyIn,
   reachableNodes,
   reachableOthers,
@@ -35,10 +34,8 @@ import {
 } from '../../../quorum/plan.ts';
 import type { WriteState } from '../../../quorum/write-core.ts';
 import type { StoredWaiter } from '../../../replica/replica.ts';
-import type { RowKey } from '../../../rows/key.ts';
-import { rowKeySlot } from '../../../rows/key.ts';
-import type { Row, RowBody, Timestamp } from '../../../rows/row.ts';
-import { encodeRow, rowLogical, rowTime } from '../../../rows/row.ts';
+import { type RowKey, rowKeySlot } from '../../../rows/key.ts';
+import { encodeRow, type Row, type RowBody, rowLogical, rowTime, type Timestamp } from '../../../rows/row.ts';
 import { isSiblingsRow } from '../../../rows/siblings.ts';
 import { writeHint } from '../../../wire/hint-messages.ts';
 import { writeOver, writeWrite } from '../../../wire/messages.ts';
@@ -48,8 +45,7 @@ import { vectorPruner } from '../../execution/versions/vector-pruning.ts';
 import { InFlightRequest } from '../../runtime/in-flight-requests.ts';
 import { deadlineError, quorumError } from '../../runtime/request-errors.ts';
 import type { QuorumLane } from './dependencies.ts';
-import type { QuorumReadDone } from './quorum-read.ts';
-import { QuorumRead } from './quorum-read.ts';
+import { QuorumRead, type QuorumReadDone } from './quorum-read.ts';
 
 /** Refusals that guarantee that the replica did not store the row. */
 const definiteRefusals: ReadonlySet<ErrorCode> = new Set([

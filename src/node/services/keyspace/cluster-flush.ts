@@ -21,15 +21,13 @@
  */
 
 import type { ByteWriter } from '../../../base/bytes.ts';
-import type { CodedError, ErrorCode } from '../../../base/errors.ts';
-import { CodedError as Coded } from '../../../base/errors.ts';
+import { CodedError as Coded, type CodedError, type ErrorCode } from '../../../base/errors.ts';
 import { quorumOf } from '../../../policy/policy.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { scopesOfFlush } from '../../../replica/flush-marks.ts';
 import type { StoredWaiter } from '../../../replica/replica.ts';
 import { machineCountOf } from '../../../ring/machines.ts';
-import type { Timestamp } from '../../../rows/row.ts';
-import { TIMESTAMP_NONE } from '../../../rows/row.ts';
+import { TIMESTAMP_NONE, type Timestamp } from '../../../rows/row.ts';
 import { writeFlushedUpTo } from '../../../wire/messages.ts';
 import type { Flush, FlushDone } from '../../api/api.ts';
 import { clockSkewError, observeTimestamp } from '../../cluster/identity/timestamps.ts';

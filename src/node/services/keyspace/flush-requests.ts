@@ -2,8 +2,7 @@
 
 import type { ByteString } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
-import type { Policy } from '../../../policy/policy.ts';
-import { isLinearizablePolicy, isLoggedPolicy, policyFor } from '../../../policy/policy.ts';
+import { isLinearizablePolicy, isLoggedPolicy, type Policy, policyFor } from '../../../policy/policy.ts';
 import { ALL_DATABASES, databasePrefix } from '../../../ring/databases.ts';
 import { WIDE_KEY } from '../../../ring/slots.ts';
 import type { Timestamp } from '../../../rows/row.ts';
@@ -16,8 +15,7 @@ import {
 } from '../../execution/transactions/flushing.ts';
 import type { CommitFlush } from '../../logged/origin/flush.ts';
 import type { Updates } from '../../requests/updates.ts';
-import type { LogFlush } from './cluster-flush.ts';
-import { ClusterFlush } from './cluster-flush.ts';
+import { ClusterFlush, type LogFlush } from './cluster-flush.ts';
 import type { KeyspaceLane } from './dependencies.ts';
 
 export class FlushRequests {

@@ -5,8 +5,7 @@
 
 import type { ByteString } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
-import type { Policy } from '../../../policy/policy.ts';
-import { policyFor } from '../../../policy/policy.ts';
+import { type Policy, policyFor } from '../../../policy/policy.ts';
 import { SLOT_COUNT } from '../../../ring/slots.ts';
 import { makeRowKey, rowKeySlot } from '../../../rows/key.ts';
 import { isRowLive } from '../../../rows/row.ts';

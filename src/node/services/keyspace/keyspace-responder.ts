@@ -4,8 +4,7 @@
  */
 
 import { CodedError } from '../../../base/errors.ts';
-import type { PartitionReadiness } from '../../../replica/partition-readiness.ts';
-import { mayListAll } from '../../../replica/partition-readiness.ts';
+import { mayListAll, type PartitionReadiness } from '../../../replica/partition-readiness.ts';
 import type { StoredWaiter } from '../../../replica/replica.ts';
 import { DATABASE_COUNT } from '../../../ring/databases.ts';
 import { SLOT_COUNT } from '../../../ring/slots.ts';
@@ -17,8 +16,7 @@ import {
   writeScanReply,
   writeSurveyReply,
 } from '../../../wire/messages.ts';
-import type { TimestampContext } from '../../cluster/identity/timestamps.ts';
-import { isTooFarAhead, observeTimestamp } from '../../cluster/identity/timestamps.ts';
+import { isTooFarAhead, observeTimestamp, type TimestampContext } from '../../cluster/identity/timestamps.ts';
 import type { Link } from '../../cluster/peers/links.ts';
 import { refuse, stillWanted } from '../../cluster/peers/replies.ts';
 import { PendingAcknowledgement } from '../../leaderless/quorum/pending-acknowledgement.ts';

@@ -17,8 +17,7 @@ import {
 } from '../../../ring/databases.ts';
 import { isIdempotencyRecordKey } from '../../../ring/idempotency-record-keys.ts';
 import { SLOT_COUNT } from '../../../ring/slots.ts';
-import type { RowKey } from '../../../rows/key.ts';
-import { rowKeyElement, rowKeySlot, rowKeyUserKey, slotStart } from '../../../rows/key.ts';
+import { type RowKey, rowKeyElement, rowKeySlot, rowKeyUserKey, slotStart } from '../../../rows/key.ts';
 import {
   isRowIntact,
   isRowLive,

@@ -8,11 +8,9 @@
  * A flush mark takes the place of a row, under a metadata key that ends with its database, or with none for all.
  */
 
-import type { ByteString } from '../../../base/bytes.ts';
-import { ByteReader, ByteWriter, bytesOf, readU32 } from '../../../base/bytes.ts';
+import { ByteReader, type ByteString, ByteWriter, bytesOf, readU32 } from '../../../base/bytes.ts';
 import { readPosition, writePosition } from '../../../log/codec.ts';
-import type { Position } from '../../../log/messages.ts';
-import { comparePositions, POSITION_NONE } from '../../../log/messages.ts';
+import { comparePositions, POSITION_NONE, type Position } from '../../../log/messages.ts';
 import type { StorageEntry, StorageSnapshot } from '../../../ports/storage.ts';
 import type { FlushMarks } from '../../../replica/flush-marks.ts';
 import { META_PREFIX } from '../../../rows/key.ts';
