@@ -3,10 +3,9 @@
  * awaits it, and any other message to the handler of its family.
  */
 
-import type { ByteReader, ByteString } from '../../base/bytes.ts';
-import { CodedError, type ErrorCode } from '../../base/errors.ts';
-import { ROW_HEADER_BYTES, type Timestamp } from '../../rows/row.ts';
-import type { ForwardHeader, LogProgress, MessageHandler, ScanRow } from '../../wire/messages.ts';
+import { CodedError } from '../../base/errors.ts';
+import { ROW_HEADER_BYTES } from '../../rows/row.ts';
+import type { MessageHandler } from '../../wire/messages.ts';
 import type { FamilyHandler } from '../cluster/peers/handler.ts';
 import type { Link } from '../cluster/peers/links.ts';
 import { QuorumResponder } from '../leaderless/quorum/quorum-responder.ts';
@@ -27,164 +26,74 @@ export function makeInbox(
   startSiteLane: () => NodeLane,
 ): MessageHandler<Link> {
   const { clusterLane, scans } = lanes;
-  let siteInbox: LaneInbox | undefined;
-  const inSite = (): LaneInbox => {
+  let siteInbox: MessageHandler<Link> | undefined;
+  const inSite = (): MessageHandler<Link> => {
     const siteLane = startSiteLane();
-    siteInbox ??= new LaneInbox(siteLane, {
-      scans,
-      handlers: lanes.siteHandlers,
-      onHandoff: () => {},
-      inSite: undefined,
-    });
+    siteInbox ??= laneInbox(siteLane, scans, lanes.siteHandlers, () => {}, undefined);
     return siteInbox;
   };
-  return new LaneInbox(clusterLane, {
-    scans,
-    handlers: services.clusterHandlers,
-    onHandoff: (slot) => services.hintDelivered(slot),
+  const onHandoff = (slot: number): void => services.hintDelivered(slot);
+  return laneInbox(clusterLane, scans, services.clusterHandlers, onHandoff, inSite);
+}
+
+/** @param onHandoff see `QuorumResponder` */
+function laneInbox(
+  lane: NodeLane,
+  scans: LocalScans,
+  handlers: readonly FamilyHandler[],
+  onHandoff: (slot: number) => void,
+  inSite: MessageHandler<Link>['inSite'],
+): MessageHandler<Link> {
+  const { node } = lane;
+  const { links, inFlight } = node;
+  const quorums = new QuorumResponder(lane, onHandoff);
+  const keyspace = new KeyspaceResponder(lane, scans);
+  const forwarded = new ForwardedRequests(lane, lane.requests);
+  const byFamily: (FamilyHandler | undefined)[] = [];
+  for (const handler of handlers) byFamily[handler.family] = handler;
+
+  return {
     inSite,
-  });
-}
+    family(link, type, id, reader) {
+      const handler = byFamily[Math.floor(type / 10)];
+      if (handler === undefined) throw new CodedError('protocol', 'none', `message of unknown type ${type}`);
+      handler.message(link, type, id, reader);
+    },
 
-interface InboxDependencies {
-  readonly scans: LocalScans;
-  readonly handlers: readonly FamilyHandler[];
-  /** See `QuorumResponder`. */
-  readonly onHandoff: (slot: number) => void;
-  /** Returns the inbox of the site lane. Undefined in that inbox itself. */
-  readonly inSite: (() => LaneInbox) | undefined;
-}
+    // Heartbeats.
+    ping(link, sequence, _wall, flushedUpTo, gossip) {
+      keyspace.learnFlushMark(flushedUpTo);
+      links.pinged(link, sequence, gossip, node.now(), node.wall());
+    },
+    pong: (link, sequence, wall, gossip) => links.pong(link, sequence, wall, gossip, node.now(), node.wall()),
 
-class LaneInbox implements MessageHandler<Link> {
-  readonly inSite: (() => LaneInbox) | undefined;
-  readonly #lane: NodeLane;
-  readonly #quorums: QuorumResponder;
-  readonly #keyspace: KeyspaceResponder;
-  readonly #forwarded: ForwardedRequests;
-  /** By family. */
-  readonly #handlers: (FamilyHandler | undefined)[] = [];
+    // Requests.
+    read: quorums.read.bind(quorums),
+    write: quorums.write.bind(quorums),
+    readRepair: quorums.readRepair.bind(quorums),
+    forward: forwarded.receive.bind(forwarded),
+    scan: keyspace.scan.bind(keyspace),
+    count: keyspace.count.bind(keyspace),
+    survey: keyspace.survey.bind(keyspace),
+    flushedUpTo: keyspace.flushedUpTo.bind(keyspace),
 
-  constructor(lane: NodeLane, { scans, handlers, onHandoff, inSite }: InboxDependencies) {
-    this.inSite = inSite;
-    this.#lane = lane;
-    this.#quorums = new QuorumResponder(lane, onHandoff);
-    this.#keyspace = new KeyspaceResponder(lane, scans);
-    this.#forwarded = new ForwardedRequests(lane, lane.requests);
-    for (const handler of handlers) this.#handlers[handler.family] = handler;
-  }
-
-  family(link: Link, type: number, id: number, reader: ByteReader): void {
-    const handler = this.#handlers[Math.floor(type / 10)];
-    if (handler === undefined) throw new CodedError('protocol', 'none', `message of unknown type ${type}`);
-    handler.message(link, type, id, reader);
-  }
-
-  // Heartbeats.
-
-  ping(link: Link, sequence: number, _wall: number, flushedUpTo: Uint8Array, gossip: ByteReader): void {
-    const lane = this.#lane;
-    this.#keyspace.learnFlushMark(flushedUpTo);
-    lane.node.links.pinged(link, sequence, gossip, lane.node.now(), lane.node.wall());
-  }
-
-  pong(link: Link, sequence: number, wall: number, gossip: ByteReader): void {
-    const lane = this.#lane;
-    lane.node.links.pong(link, sequence, wall, gossip, lane.node.now(), lane.node.wall());
-  }
-
-  // Requests.
-
-  read(
-    link: Link,
-    id: number,
-    timeoutMs: number,
-    timestampOnly: boolean,
-    rowKey: ByteString,
-    timestamp: Uint8Array,
-    strict: boolean,
-    isHeaderEnough: boolean,
-  ): void {
-    this.#quorums.read(link, id, timeoutMs, timestampOnly, rowKey, timestamp, strict, isHeaderEnough);
-  }
-
-  write(link: Link, id: number, rowKey: ByteString, row: Uint8Array, base?: Timestamp): void {
-    this.#quorums.write(link, id, rowKey, row, base);
-  }
-
-  readRepair(link: Link, id: number, rowKey: ByteString, row: Uint8Array, horizon: number): void {
-    this.#quorums.readRepair(link, id, rowKey, row, horizon);
-  }
-
-  forward(link: Link, header: ForwardHeader, body: ByteReader): void {
-    this.#forwarded.receive(link, header, body);
-  }
-
-  scan(
-    link: Link,
-    id: number,
-    timeoutMs: number,
-    cursor: number,
-    slotEnd: number,
-    count: number,
-    wall?: number,
-  ): void {
-    this.#keyspace.scan(link, id, timeoutMs, cursor, slotEnd, count, wall);
-  }
-
-  count(link: Link, id: number, timeoutMs: number, ranges: readonly number[]): void {
-    this.#keyspace.count(link, id, timeoutMs, ranges);
-  }
-
-  survey(link: Link, id: number): void {
-    this.#keyspace.survey(link, id);
-  }
-
-  flushedUpTo(link: Link, id: number, timestamp: Uint8Array, database: number | undefined): void {
-    this.#keyspace.flushedUpTo(link, id, timestamp, database);
-  }
-
-  // Replies.
-
-  readEqual(link: Link, id: number): void {
-    this.#lane.node.inFlight.get(id)?.readEqual(link.member.id);
-  }
-
-  readTimestamp(link: Link, id: number, timestamp: Uint8Array): void {
-    this.#lane.node.inFlight.get(id)?.readTimestamp(link.member.id, timestamp);
-  }
-
-  readRow(link: Link, id: number, row: Uint8Array, horizon: number): void {
-    if (row.length < ROW_HEADER_BYTES)
-      throw new CodedError('protocol', 'none', 'a READ_ROW with a malformed row');
-    this.#lane.node.inFlight.get(id)?.readRow(link.member.id, row, horizon);
-  }
-
-  readFlushedUpTo(link: Link, id: number, timestamp: Uint8Array): void {
-    checkFlushMark(timestamp);
-    this.#lane.node.inFlight.get(id)?.readFlushedUpTo(link.member.id, timestamp);
-  }
-
-  stored(link: Link, id: number): void {
-    this.#lane.node.inFlight.get(id)?.storedBy(link.member.id);
-  }
-
-  refused(link: Link, id: number, code: ErrorCode): void {
-    this.#lane.node.inFlight.get(id)?.refusedBy(link.member.id, code);
-  }
-
-  forwardReply(link: Link, id: number, status: number, body: ByteReader): void {
-    this.#lane.node.inFlight.get(id)?.forwardReply(link.member.id, status, body);
-  }
-
-  scanReply(link: Link, id: number, cursorNext: number, rows: readonly ScanRow[]): void {
-    this.#lane.node.inFlight.get(id)?.scanReply(link.member.id, cursorNext, rows);
-  }
-
-  countReply(link: Link, id: number, count: number): void {
-    this.#lane.node.inFlight.get(id)?.countReply(link.member.id, count);
-  }
-
-  surveyReply(link: Link, id: number, logs: readonly LogProgress[]): void {
-    this.#lane.node.inFlight.get(id)?.surveyReply(link.member.id, logs);
-  }
+    // Replies.
+    readEqual: (link, id) => inFlight.get(id)?.readEqual(link.member.id),
+    readTimestamp: (link, id, timestamp) => inFlight.get(id)?.readTimestamp(link.member.id, timestamp),
+    readRow(link, id, row, horizon) {
+      if (row.length < ROW_HEADER_BYTES)
+        throw new CodedError('protocol', 'none', 'a READ_ROW with a malformed row');
+      inFlight.get(id)?.readRow(link.member.id, row, horizon);
+    },
+    readFlushedUpTo(link, id, timestamp) {
+      checkFlushMark(timestamp);
+      inFlight.get(id)?.readFlushedUpTo(link.member.id, timestamp);
+    },
+    stored: (link, id) => inFlight.get(id)?.storedBy(link.member.id),
+    refused: (link, id, code) => inFlight.get(id)?.refusedBy(link.member.id, code),
+    forwardReply: (link, id, status, body) => inFlight.get(id)?.forwardReply(link.member.id, status, body),
+    scanReply: (link, id, cursorNext, rows) => inFlight.get(id)?.scanReply(link.member.id, cursorNext, rows),
+    countReply: (link, id, count) => inFlight.get(id)?.countReply(link.member.id, count),
+    surveyReply: (link, id, logs) => inFlight.get(id)?.surveyReply(link.member.id, logs),
+  };
 }
