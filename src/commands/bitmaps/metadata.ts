@@ -6,7 +6,6 @@ import { commandFamily } from '../table/families.ts';
 export const BITMAP_COMMANDS: readonly CommandSpec[] = commandFamily('bitmap', [
   {
     name: 'bitfield_ro',
-    arity: -2,
     flags: 'readonly fast',
     keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
     since: '6.0.0',
@@ -16,7 +15,6 @@ export const BITMAP_COMMANDS: readonly CommandSpec[] = commandFamily('bitmap', [
   },
   {
     name: 'bitpos',
-    arity: -3,
     flags: 'readonly',
     keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
     since: '2.8.7',
@@ -26,7 +24,6 @@ export const BITMAP_COMMANDS: readonly CommandSpec[] = commandFamily('bitmap', [
   },
   {
     name: 'setbit',
-    arity: 4,
     flags: 'write denyoom',
     keys: { first: 1, last: 1, step: 1, flags: 'RW access update' },
     since: '2.2.0',
@@ -36,7 +33,6 @@ export const BITMAP_COMMANDS: readonly CommandSpec[] = commandFamily('bitmap', [
   },
   {
     name: 'bitcount',
-    arity: -2,
     flags: 'readonly',
     keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
     since: '2.6.0',
@@ -46,7 +42,6 @@ export const BITMAP_COMMANDS: readonly CommandSpec[] = commandFamily('bitmap', [
   },
   {
     name: 'bitop',
-    arity: -4,
     flags: 'write denyoom',
     keys: { first: 2, last: -1, step: 1, flags: 'OW update; RO access' },
     since: '2.6.0',
@@ -56,7 +51,6 @@ export const BITMAP_COMMANDS: readonly CommandSpec[] = commandFamily('bitmap', [
   },
   {
     name: 'getbit',
-    arity: 3,
     flags: 'readonly fast',
     keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
     since: '2.2.0',
@@ -66,7 +60,6 @@ export const BITMAP_COMMANDS: readonly CommandSpec[] = commandFamily('bitmap', [
   },
   {
     name: 'bitfield',
-    arity: -2,
     flags: 'write denyoom',
     keys: { first: 1, last: 1, step: 1, flags: 'RW access update variable_flags' },
     since: '3.2.0',

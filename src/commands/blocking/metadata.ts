@@ -9,7 +9,6 @@ const wakeUp =
 export const BLOCKING_COMMANDS: readonly CommandSpec[] = commandFamily('list', [
   {
     name: 'blpop',
-    arity: -3,
     flags: 'write blocking',
     keys: { first: 1, last: -2, step: 1, flags: 'RW access delete' },
     since: '2.0.0',
@@ -20,7 +19,6 @@ export const BLOCKING_COMMANDS: readonly CommandSpec[] = commandFamily('list', [
   },
   {
     name: 'brpop',
-    arity: -3,
     flags: 'write blocking',
     keys: { first: 1, last: -2, step: 1, flags: 'RW access delete' },
     since: '2.0.0',
@@ -31,7 +29,6 @@ export const BLOCKING_COMMANDS: readonly CommandSpec[] = commandFamily('list', [
   },
   {
     name: 'blmove',
-    arity: 6,
     flags: 'write denyoom blocking',
     keys: { first: 1, last: 2, step: 1, flags: 'RW access delete; RW insert' },
     since: '6.2.0',
@@ -43,7 +40,6 @@ export const BLOCKING_COMMANDS: readonly CommandSpec[] = commandFamily('list', [
   },
   {
     name: 'brpoplpush',
-    arity: 4,
     flags: 'write denyoom blocking',
     keys: { first: 1, last: 2, step: 1, flags: 'RW access delete; RW insert' },
     since: '2.2.0',
@@ -55,7 +51,6 @@ export const BLOCKING_COMMANDS: readonly CommandSpec[] = commandFamily('list', [
   },
   {
     name: 'blmpop',
-    arity: -5,
     flags: 'write blocking movablekeys',
     keys: { first: 0, last: 0, step: 0, countAt: 2, flags: 'RW access delete' },
     since: '7.0.0',
@@ -66,7 +61,6 @@ export const BLOCKING_COMMANDS: readonly CommandSpec[] = commandFamily('list', [
   },
   {
     name: 'bzpopmin',
-    arity: -3,
     flags: 'write blocking fast',
     keys: { first: 1, last: -2, step: 1, flags: 'RW access delete' },
     family: 'sorted-set',
@@ -79,7 +73,6 @@ export const BLOCKING_COMMANDS: readonly CommandSpec[] = commandFamily('list', [
   },
   {
     name: 'bzpopmax',
-    arity: -3,
     flags: 'write blocking fast',
     keys: { first: 1, last: -2, step: 1, flags: 'RW access delete' },
     family: 'sorted-set',
@@ -92,7 +85,6 @@ export const BLOCKING_COMMANDS: readonly CommandSpec[] = commandFamily('list', [
   },
   {
     name: 'bzmpop',
-    arity: -5,
     flags: 'write blocking movablekeys',
     keys: { first: 0, last: 0, step: 0, countAt: 2, flags: 'RW access delete' },
     family: 'sorted-set',

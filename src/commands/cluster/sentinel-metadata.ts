@@ -19,7 +19,6 @@ export const SENTINEL_COMMANDS: readonly CommandSpec[] = commandFamily('cluster'
     subcommands: [
       {
         name: 'get-master-addr-by-name',
-        arity: 3,
         flags: 'admin loading stale',
         since: '2.8.4',
         summary: 'Get the address of a node that accepts reads and writes',
@@ -31,7 +30,6 @@ export const SENTINEL_COMMANDS: readonly CommandSpec[] = commandFamily('cluster'
       },
       {
         name: 'masters',
-        arity: 2,
         flags: 'admin loading stale',
         since: '2.8.4',
         summary: 'List the monitored masters',
@@ -42,7 +40,6 @@ export const SENTINEL_COMMANDS: readonly CommandSpec[] = commandFamily('cluster'
       },
       {
         name: 'master',
-        arity: 3,
         flags: 'admin loading stale',
         since: '2.8.4',
         summary: 'Return the state of a master',
@@ -53,7 +50,6 @@ export const SENTINEL_COMMANDS: readonly CommandSpec[] = commandFamily('cluster'
       },
       {
         name: 'sentinels',
-        arity: 3,
         flags: 'admin loading stale',
         since: '2.8.4',
         summary: 'List the other nodes, each of which also acts as a Sentinel',
@@ -63,7 +59,6 @@ export const SENTINEL_COMMANDS: readonly CommandSpec[] = commandFamily('cluster'
       },
       {
         name: 'replicas',
-        arity: 3,
         flags: 'admin loading stale',
         since: '5.0.0',
         summary: 'List the monitored replicas',
@@ -75,7 +70,6 @@ export const SENTINEL_COMMANDS: readonly CommandSpec[] = commandFamily('cluster'
       },
       {
         name: 'slaves',
-        arity: 3,
         flags: 'admin loading stale',
         since: '2.8.0',
         summary: 'List the monitored replicas',
@@ -86,7 +80,6 @@ export const SENTINEL_COMMANDS: readonly CommandSpec[] = commandFamily('cluster'
       },
       {
         name: 'ckquorum',
-        arity: 3,
         flags: 'admin loading stale',
         since: '2.8.4',
         summary: 'Check for a quorum',
@@ -97,7 +90,6 @@ export const SENTINEL_COMMANDS: readonly CommandSpec[] = commandFamily('cluster'
       },
       {
         name: 'myid',
-        arity: 2,
         flags: 'admin loading stale',
         since: '6.2.0',
         summary: 'Return the node id',

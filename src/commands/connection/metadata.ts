@@ -44,7 +44,6 @@ const clientFilters: readonly string[] = [
 export const CONNECTION_COMMANDS: readonly CommandSpec[] = commandFamily('connection', [
   {
     name: 'hello',
-    arity: -1,
     flags: 'noscript loading stale fast no_auth allow_busy',
     since: '6.0.0',
     summary: 'Handshake with Redis',
@@ -56,7 +55,6 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = commandFamily('connec
   },
   {
     name: 'auth',
-    arity: -2,
     flags: 'noscript loading stale fast no_auth allow_busy',
     since: '1.0.0',
     summary: 'Authenticate to the server',
@@ -68,7 +66,6 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = commandFamily('connec
   },
   {
     name: 'ping',
-    arity: -1,
     flags: 'fast',
     tips: 'request_policy:all_shards response_policy:all_succeeded',
     since: '1.0.0',
@@ -79,7 +76,6 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = commandFamily('connec
   },
   {
     name: 'echo',
-    arity: 2,
     flags: 'loading stale fast',
     since: '1.0.0',
     summary: 'Echo the given string',
@@ -89,7 +85,6 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = commandFamily('connec
   },
   {
     name: 'reset',
-    arity: 1,
     flags: 'noscript loading stale fast no_auth allow_busy',
     since: '6.2.0',
     summary: 'Reset the connection',
@@ -98,7 +93,6 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = commandFamily('connec
   },
   {
     name: 'select',
-    arity: 2,
     flags: 'loading stale fast',
     since: '1.0.0',
     summary: 'Change the selected database for the current connection',
@@ -116,7 +110,6 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = commandFamily('connec
     subcommands: [
       {
         name: 'id',
-        arity: 2,
         flags: 'noscript loading stale',
         since: '5.0.0',
         summary: 'Returns the client ID for the current connection',
@@ -125,7 +118,6 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = commandFamily('connec
       },
       {
         name: 'getname',
-        arity: 2,
         flags: 'noscript loading stale',
         since: '2.6.9',
         summary: 'Get the current connection name',
@@ -135,7 +127,6 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = commandFamily('connec
       {
         name: 'setname',
         tips: 'request_policy:all_nodes response_policy:all_succeeded',
-        arity: 3,
         flags: 'noscript loading stale',
         since: '2.6.9',
         summary: 'Set the current connection name',
@@ -146,7 +137,6 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = commandFamily('connec
       {
         name: 'setinfo',
         tips: 'request_policy:all_nodes response_policy:all_succeeded',
-        arity: 4,
         flags: 'noscript loading stale',
         since: '7.2.0',
         summary: 'Set information about the client library of the connection',
@@ -156,7 +146,6 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = commandFamily('connec
       },
       {
         name: 'capa',
-        arity: -3,
         flags: 'noscript loading stale',
         since: '8.0.0',
         summary: 'Declare capabilities of the client',
@@ -168,7 +157,6 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = commandFamily('connec
       },
       {
         name: 'info',
-        arity: 2,
         flags: 'noscript loading stale',
         tips: 'nondeterministic_output',
         categories: 'slow connection',
@@ -180,7 +168,6 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = commandFamily('connec
       },
       {
         name: 'list',
-        arity: -2,
         flags: 'admin noscript loading stale',
         tips: 'nondeterministic_output',
         since: '2.4.0',
@@ -193,7 +180,6 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = commandFamily('connec
       },
       {
         name: 'reply',
-        arity: 3,
         flags: 'noscript loading stale',
         since: '3.2.0',
         summary: 'Instruct the server whether to reply to commands',
@@ -203,7 +189,6 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = commandFamily('connec
       },
       {
         name: 'no-evict',
-        arity: 3,
         flags: 'admin noscript loading stale',
         since: '7.0.0',
         summary: 'Set client eviction mode for the current connection',
@@ -215,7 +200,6 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = commandFamily('connec
       },
       {
         name: 'no-touch',
-        arity: 3,
         flags: 'noscript loading stale',
         since: '7.2.0',
         summary: 'Set whether commands of the connection alter the last access time of keys',
@@ -226,7 +210,6 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = commandFamily('connec
       },
       {
         name: 'tracking',
-        arity: -3,
         flags: 'noscript loading stale',
         since: '6.0.0',
         summary: 'Enable or disable server assisted client side caching support',
@@ -238,7 +221,6 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = commandFamily('connec
       },
       {
         name: 'caching',
-        arity: 3,
         flags: 'noscript loading stale',
         since: '6.0.0',
         summary: 'Instruct the server about tracking or not keys in the next request',
@@ -248,7 +230,6 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = commandFamily('connec
       },
       {
         name: 'trackinginfo',
-        arity: 2,
         flags: 'noscript loading stale',
         since: '6.2.0',
         summary: 'Return information about server assisted client side caching for the current connection',
@@ -257,7 +238,6 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = commandFamily('connec
       },
       {
         name: 'getredir',
-        arity: 2,
         flags: 'noscript loading stale',
         since: '6.0.0',
         summary: 'Get tracking notifications redirection client ID if any',
@@ -266,7 +246,6 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = commandFamily('connec
       },
       {
         name: 'unblock',
-        arity: -3,
         flags: 'admin noscript loading stale',
         since: '5.0.0',
         summary: 'Unblock a client blocked in a blocking command from a different connection',

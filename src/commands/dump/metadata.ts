@@ -7,7 +7,6 @@ import type { CommandSpec } from '../table/command.ts';
 import { commandFamily } from '../table/families.ts';
 
 const restore = {
-  arity: -4,
   keys: { first: 1, last: 1, step: 1, flags: 'OW update' },
   complexity: 'O(N*log(N)) where N is the number of elements',
   syntax: 'key ttl:integer serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency:integer]',
@@ -17,7 +16,6 @@ const restore = {
 export const DUMP_COMMANDS: readonly CommandSpec[] = commandFamily('generic', [
   {
     name: 'dump',
-    arity: 2,
     flags: 'readonly',
     tips: 'nondeterministic_output',
     keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
@@ -30,7 +28,6 @@ export const DUMP_COMMANDS: readonly CommandSpec[] = commandFamily('generic', [
   },
   {
     name: 'dure.dump',
-    arity: 4,
     flags: 'readonly',
     tips: 'nondeterministic_output',
     keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
@@ -62,7 +59,6 @@ export const DUMP_COMMANDS: readonly CommandSpec[] = commandFamily('generic', [
   },
   {
     name: 'migrate',
-    arity: -6,
     flags: 'write',
     tips: 'nondeterministic_output',
     categories: 'keyspace write slow dangerous',

@@ -10,7 +10,6 @@ import { commandFamily } from '../table/families.ts';
 export const DURE_COMMANDS: readonly CommandSpec[] = commandFamily('dure', [
   {
     name: 'dure.get',
-    arity: 2,
     flags: 'readonly fast',
     keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
     categories: 'read string fast',
@@ -23,7 +22,6 @@ export const DURE_COMMANDS: readonly CommandSpec[] = commandFamily('dure', [
   },
   {
     name: 'dure.set',
-    arity: -3,
     flags: 'write denyoom',
     keys: { first: 1, last: 1, step: 1, flags: 'RW update' },
     categories: 'write string slow',
@@ -38,7 +36,6 @@ export const DURE_COMMANDS: readonly CommandSpec[] = commandFamily('dure', [
   },
   {
     name: 'dure.del',
-    arity: 4,
     flags: 'write',
     keys: { first: 1, last: 1, step: 1, flags: 'RM delete' },
     categories: 'write string slow',
@@ -52,7 +49,6 @@ export const DURE_COMMANDS: readonly CommandSpec[] = commandFamily('dure', [
   },
   {
     name: 'dure.transact',
-    arity: -4,
     flags: 'write denyoom noscript no_multi',
     keys: { first: 1, last: -3, step: 3, flags: 'RW access update' },
     categories: 'write string slow transaction',
@@ -65,7 +61,6 @@ export const DURE_COMMANDS: readonly CommandSpec[] = commandFamily('dure', [
   },
   {
     name: 'dure.consistency',
-    arity: -1,
     flags: 'noscript loading stale fast',
     categories: 'fast connection',
     since: '0.1.0',
@@ -78,7 +73,6 @@ export const DURE_COMMANDS: readonly CommandSpec[] = commandFamily('dure', [
   },
   {
     name: 'dure.unblock',
-    arity: 2,
     flags: 'noscript loading stale',
     categories: 'slow connection',
     since: '0.6.0',
@@ -91,7 +85,6 @@ export const DURE_COMMANDS: readonly CommandSpec[] = commandFamily('dure', [
   },
   {
     name: 'dure.with',
-    arity: -4,
     flags: 'movablekeys',
     since: '0.1.0',
     summary: 'Execute one command under a policy of its own',
@@ -103,7 +96,6 @@ export const DURE_COMMANDS: readonly CommandSpec[] = commandFamily('dure', [
   },
   {
     name: 'dure.once',
-    arity: -5,
     flags: 'noscript movablekeys',
     since: '0.1.0',
     summary: 'Execute a write at most once, whichever nodes receive its attempts',
@@ -115,7 +107,6 @@ export const DURE_COMMANDS: readonly CommandSpec[] = commandFamily('dure', [
   },
   {
     name: 'dure.topology',
-    arity: -1,
     flags: 'noscript loading stale',
     since: '0.1.0',
     summary: 'Return the cluster topology, or the replicas of a key',
@@ -133,7 +124,6 @@ export const DURE_COMMANDS: readonly CommandSpec[] = commandFamily('dure', [
     subcommands: [
       {
         name: 'record',
-        arity: 5,
         flags: 'admin noscript loading stale',
         since: '0.3.0',
         summary: 'Record a completed backup on all nodes, unless a later one is recorded',
@@ -144,7 +134,6 @@ export const DURE_COMMANDS: readonly CommandSpec[] = commandFamily('dure', [
       },
       {
         name: 'last',
-        arity: 2,
         flags: 'admin noscript loading stale',
         since: '0.3.0',
         summary: 'Return the last good backup',
@@ -164,7 +153,6 @@ export const DURE_COMMANDS: readonly CommandSpec[] = commandFamily('dure', [
     subcommands: [
       {
         name: 'list',
-        arity: 2,
         flags: 'admin noscript loading stale',
         since: '0.1.0',
         summary: 'List the policies in effect on this node, by prefix',
@@ -175,7 +163,6 @@ export const DURE_COMMANDS: readonly CommandSpec[] = commandFamily('dure', [
       },
       {
         name: 'visible',
-        arity: 2,
         flags: 'noscript loading stale',
         categories: 'slow connection',
         since: '0.6.0',
@@ -187,7 +174,6 @@ export const DURE_COMMANDS: readonly CommandSpec[] = commandFamily('dure', [
       },
       {
         name: 'get',
-        arity: 3,
         flags: 'admin noscript loading stale',
         since: '0.1.0',
         summary: 'Return the policy with the longest prefix that matches a key or prefix',
@@ -199,7 +185,6 @@ export const DURE_COMMANDS: readonly CommandSpec[] = commandFamily('dure', [
       },
       {
         name: 'set',
-        arity: -4,
         flags: 'admin noscript loading stale',
         since: '0.1.0',
         summary: 'Set the policy of a key prefix on all nodes, overriding their configuration files',
@@ -211,7 +196,6 @@ export const DURE_COMMANDS: readonly CommandSpec[] = commandFamily('dure', [
       },
       {
         name: 'unset',
-        arity: -3,
         flags: 'admin noscript loading stale',
         since: '0.1.0',
         summary: 'Remove the run-time policy of a key prefix, so that the configuration files apply again',

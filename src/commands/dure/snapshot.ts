@@ -28,7 +28,6 @@ export const SNAPSHOT_HANDLERS: HandlerTable = { 'dure.snapshot': snapshot };
 export const SNAPSHOT_COMMANDS: readonly CommandSpec[] = commandFamily('dure', [
   {
     name: 'dure.snapshot',
-    arity: 3,
     flags: 'admin noscript no_multi',
     since: '0.3.0',
     summary: "Open, read or close a node's part of a snapshot",

@@ -16,7 +16,6 @@ function storesAfter(from: number): KeySpec {
 export const GEO_COMMANDS: readonly CommandSpec[] = commandFamily('geo', [
   {
     name: 'geoadd',
-    arity: -5,
     flags: 'write denyoom',
     keys: { first: 1, last: 1, step: 1, flags: 'RW update' },
     since: '3.2.0',
@@ -27,7 +26,6 @@ export const GEO_COMMANDS: readonly CommandSpec[] = commandFamily('geo', [
   },
   {
     name: 'geodist',
-    arity: -4,
     flags: 'readonly',
     keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
     since: '3.2.0',
@@ -37,7 +35,6 @@ export const GEO_COMMANDS: readonly CommandSpec[] = commandFamily('geo', [
   },
   {
     name: 'geohash',
-    arity: -2,
     flags: 'readonly',
     keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
     since: '3.2.0',
@@ -47,7 +44,6 @@ export const GEO_COMMANDS: readonly CommandSpec[] = commandFamily('geo', [
   },
   {
     name: 'geopos',
-    arity: -2,
     flags: 'readonly',
     keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
     since: '3.2.0',
@@ -85,7 +81,6 @@ export const GEO_COMMANDS: readonly CommandSpec[] = commandFamily('geo', [
   },
   {
     name: 'georadius',
-    arity: -6,
     flags: 'write denyoom movablekeys',
     keys: storesAfter(6),
     since: '3.2.0',
@@ -100,7 +95,6 @@ export const GEO_COMMANDS: readonly CommandSpec[] = commandFamily('geo', [
   },
   {
     name: 'georadius_ro',
-    arity: -6,
     flags: 'readonly',
     keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
     since: '3.2.10',
@@ -113,7 +107,6 @@ export const GEO_COMMANDS: readonly CommandSpec[] = commandFamily('geo', [
   },
   {
     name: 'georadiusbymember',
-    arity: -5,
     flags: 'write denyoom movablekeys',
     keys: storesAfter(5),
     since: '3.2.0',
@@ -128,7 +121,6 @@ export const GEO_COMMANDS: readonly CommandSpec[] = commandFamily('geo', [
   },
   {
     name: 'georadiusbymember_ro',
-    arity: -5,
     flags: 'readonly',
     keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
     since: '3.2.10',

@@ -5,7 +5,6 @@ import { commandFamily } from '../table/families.ts';
 
 /** HEXPIRE and its variants. */
 const setFieldExpiry = {
-  arity: -6,
   flags: 'write denyoom fast',
   keys: { first: 1, last: 1, step: 1, flags: 'RW update' },
   since: '7.4.0',
@@ -15,7 +14,6 @@ const setFieldExpiry = {
 
 /** HTTL and its variants. */
 const getFieldExpiry = {
-  arity: -5,
   flags: 'readonly fast',
   keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
   since: '7.4.0',
@@ -25,7 +23,6 @@ const getFieldExpiry = {
 
 /** HGETALL, HKEYS and HVALS. */
 const readAll = {
-  arity: 2,
   flags: 'readonly',
   tips: 'nondeterministic_output_order',
   keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
@@ -37,7 +34,6 @@ const readAll = {
 export const HASHES_COMMANDS: readonly CommandSpec[] = commandFamily('hash', [
   {
     name: 'hset',
-    arity: -4,
     flags: 'write denyoom fast',
     keys: { first: 1, last: 1, step: 1, flags: 'RW update' },
     since: '2.0.0',
@@ -48,7 +44,6 @@ export const HASHES_COMMANDS: readonly CommandSpec[] = commandFamily('hash', [
   },
   {
     name: 'hsetnx',
-    arity: 4,
     flags: 'write denyoom fast',
     keys: { first: 1, last: 1, step: 1, flags: 'RW insert' },
     since: '2.0.0',
@@ -59,7 +54,6 @@ export const HASHES_COMMANDS: readonly CommandSpec[] = commandFamily('hash', [
   },
   {
     name: 'hmset',
-    arity: -4,
     flags: 'write denyoom fast',
     keys: { first: 1, last: 1, step: 1, flags: 'RW update' },
     since: '2.0.0',
@@ -70,7 +64,6 @@ export const HASHES_COMMANDS: readonly CommandSpec[] = commandFamily('hash', [
   },
   {
     name: 'hget',
-    arity: 3,
     flags: 'readonly fast',
     keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
     since: '2.0.0',
@@ -80,7 +73,6 @@ export const HASHES_COMMANDS: readonly CommandSpec[] = commandFamily('hash', [
   },
   {
     name: 'hmget',
-    arity: -3,
     flags: 'readonly fast',
     keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
     since: '2.0.0',
@@ -98,7 +90,6 @@ export const HASHES_COMMANDS: readonly CommandSpec[] = commandFamily('hash', [
   },
   {
     name: 'hdel',
-    arity: -3,
     flags: 'write fast',
     keys: { first: 1, last: 1, step: 1, flags: 'RW delete' },
     since: '2.0.0',
@@ -108,7 +99,6 @@ export const HASHES_COMMANDS: readonly CommandSpec[] = commandFamily('hash', [
   },
   {
     name: 'hlen',
-    arity: 2,
     flags: 'readonly fast',
     keys: { first: 1, last: 1, step: 1, flags: 'RO' },
     since: '2.0.0',
@@ -118,7 +108,6 @@ export const HASHES_COMMANDS: readonly CommandSpec[] = commandFamily('hash', [
   },
   {
     name: 'hexists',
-    arity: 3,
     flags: 'readonly fast',
     keys: { first: 1, last: 1, step: 1, flags: 'RO' },
     since: '2.0.0',
@@ -138,7 +127,6 @@ export const HASHES_COMMANDS: readonly CommandSpec[] = commandFamily('hash', [
   },
   {
     name: 'hincrby',
-    arity: 4,
     flags: 'write denyoom fast',
     keys: { first: 1, last: 1, step: 1, flags: 'RW access update' },
     since: '2.0.0',
@@ -148,7 +136,6 @@ export const HASHES_COMMANDS: readonly CommandSpec[] = commandFamily('hash', [
   },
   {
     name: 'hincrbyfloat',
-    arity: 4,
     flags: 'write denyoom fast',
     keys: { first: 1, last: 1, step: 1, flags: 'RW access update' },
     since: '2.6.0',
@@ -159,7 +146,6 @@ export const HASHES_COMMANDS: readonly CommandSpec[] = commandFamily('hash', [
   },
   {
     name: 'hstrlen',
-    arity: 3,
     flags: 'readonly fast',
     keys: { first: 1, last: 1, step: 1, flags: 'RO' },
     since: '3.2.0',
@@ -169,7 +155,6 @@ export const HASHES_COMMANDS: readonly CommandSpec[] = commandFamily('hash', [
   },
   {
     name: 'hrandfield',
-    arity: -2,
     flags: 'readonly',
     tips: 'nondeterministic_output',
     keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
@@ -182,7 +167,6 @@ export const HASHES_COMMANDS: readonly CommandSpec[] = commandFamily('hash', [
   },
   {
     name: 'hscan',
-    arity: -3,
     flags: 'readonly',
     tips: 'nondeterministic_output',
     keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
@@ -219,7 +203,6 @@ export const HASHES_COMMANDS: readonly CommandSpec[] = commandFamily('hash', [
   },
   {
     name: 'hpersist',
-    arity: -5,
     flags: 'write fast',
     keys: { first: 1, last: 1, step: 1, flags: 'RW update' },
     since: '7.4.0',
@@ -229,7 +212,6 @@ export const HASHES_COMMANDS: readonly CommandSpec[] = commandFamily('hash', [
   },
   {
     name: 'hgetex',
-    arity: -5,
     flags: 'write fast',
     keys: { first: 1, last: 1, step: 1, flags: 'RW access update' },
     since: '8.0.0',
@@ -242,7 +224,6 @@ export const HASHES_COMMANDS: readonly CommandSpec[] = commandFamily('hash', [
   },
   {
     name: 'hsetex',
-    arity: -6,
     flags: 'write denyoom fast',
     keys: { first: 1, last: 1, step: 1, flags: 'RW update' },
     since: '8.0.0',
@@ -254,7 +235,6 @@ export const HASHES_COMMANDS: readonly CommandSpec[] = commandFamily('hash', [
   },
   {
     name: 'hgetdel',
-    arity: -5,
     flags: 'write fast',
     keys: { first: 1, last: 1, step: 1, flags: 'RW access delete' },
     since: '8.0.0',

@@ -15,7 +15,6 @@ const redisInternal = {
 export const HYPERLOGLOGS_COMMANDS: readonly CommandSpec[] = commandFamily('hyperloglog', [
   {
     name: 'pfadd',
-    arity: -2,
     flags: 'write denyoom fast',
     keys: { first: 1, last: 1, step: 1, flags: 'RW insert' },
     since: '2.8.9',
@@ -25,7 +24,6 @@ export const HYPERLOGLOGS_COMMANDS: readonly CommandSpec[] = commandFamily('hype
   },
   {
     name: 'pfcount',
-    arity: -2,
     flags: 'readonly',
     keys: { first: 1, last: -1, step: 1, flags: 'RW access' },
     since: '2.8.9',
@@ -36,7 +34,6 @@ export const HYPERLOGLOGS_COMMANDS: readonly CommandSpec[] = commandFamily('hype
   },
   {
     name: 'pfmerge',
-    arity: -2,
     flags: 'write denyoom',
     keys: { first: 1, last: -1, step: 1, flags: 'RW access insert; RO access' },
     since: '2.8.9',
@@ -48,7 +45,6 @@ export const HYPERLOGLOGS_COMMANDS: readonly CommandSpec[] = commandFamily('hype
   {
     ...redisInternal,
     name: 'pfdebug',
-    arity: 3,
     flags: 'write denyoom admin',
     keys: { first: 2, last: 2, step: 1, flags: 'RW access' },
     syntax: 'subcommand key',
@@ -57,7 +53,6 @@ export const HYPERLOGLOGS_COMMANDS: readonly CommandSpec[] = commandFamily('hype
   {
     ...redisInternal,
     name: 'pfselftest',
-    arity: 1,
     flags: 'admin',
   },
 ]);

@@ -11,7 +11,6 @@ import { commandFamily } from '../table/families.ts';
 
 /** EXPIRE and its variants. */
 const setExpiry = {
-  arity: -3,
   flags: 'write fast',
   keys: { first: 1, last: 1, step: 1, flags: 'RW update' },
   complexity: 'O(1)',
@@ -20,7 +19,6 @@ const setExpiry = {
 
 /** TTL and its variants. */
 const getExpiry = {
-  arity: 2,
   flags: 'readonly fast',
   keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
   complexity: 'O(1)',
@@ -29,7 +27,6 @@ const getExpiry = {
 
 /** The subcommands of OBJECT. */
 const inspect = {
-  arity: 3,
   flags: 'readonly',
   tips: 'nondeterministic_output',
   keys: { first: 2, last: 2, step: 1, flags: 'RO' },
@@ -40,7 +37,6 @@ const inspect = {
 export const KEYS_COMMANDS: readonly CommandSpec[] = commandFamily('generic', [
   {
     name: 'del',
-    arity: -2,
     flags: 'write',
     tips: 'request_policy:multi_shard response_policy:agg_sum',
     keys: { first: 1, last: -1, step: 1, flags: 'RM delete' },
@@ -52,7 +48,6 @@ export const KEYS_COMMANDS: readonly CommandSpec[] = commandFamily('generic', [
   },
   {
     name: 'unlink',
-    arity: -2,
     flags: 'write fast',
     tips: 'request_policy:multi_shard response_policy:agg_sum',
     keys: { first: 1, last: -1, step: 1, flags: 'RM delete' },
@@ -64,7 +59,6 @@ export const KEYS_COMMANDS: readonly CommandSpec[] = commandFamily('generic', [
   },
   {
     name: 'exists',
-    arity: -2,
     flags: 'readonly fast',
     tips: 'request_policy:multi_shard response_policy:agg_sum',
     keys: { first: 1, last: -1, step: 1, flags: 'RO' },
@@ -76,7 +70,6 @@ export const KEYS_COMMANDS: readonly CommandSpec[] = commandFamily('generic', [
   },
   {
     name: 'type',
-    arity: 2,
     flags: 'readonly fast',
     keys: { first: 1, last: 1, step: 1, flags: 'RO' },
     since: '1.0.0',
@@ -86,7 +79,6 @@ export const KEYS_COMMANDS: readonly CommandSpec[] = commandFamily('generic', [
   },
   {
     name: 'touch',
-    arity: -2,
     flags: 'readonly fast',
     tips: 'request_policy:multi_shard response_policy:agg_sum',
     keys: { first: 1, last: -1, step: 1, flags: 'RO' },
@@ -153,7 +145,6 @@ export const KEYS_COMMANDS: readonly CommandSpec[] = commandFamily('generic', [
   },
   {
     name: 'persist',
-    arity: 2,
     flags: 'write fast',
     keys: { first: 1, last: 1, step: 1, flags: 'RW update' },
     since: '2.2.0',
@@ -163,7 +154,6 @@ export const KEYS_COMMANDS: readonly CommandSpec[] = commandFamily('generic', [
   },
   {
     name: 'rename',
-    arity: 3,
     flags: 'write',
     keys: { first: 1, last: 2, step: 1, flags: 'RW access delete; OW update' },
     since: '1.0.0',
@@ -175,7 +165,6 @@ export const KEYS_COMMANDS: readonly CommandSpec[] = commandFamily('generic', [
   },
   {
     name: 'renamenx',
-    arity: 3,
     flags: 'write fast',
     keys: { first: 1, last: 2, step: 1, flags: 'RW access delete; OW insert' },
     since: '1.0.0',
@@ -186,7 +175,6 @@ export const KEYS_COMMANDS: readonly CommandSpec[] = commandFamily('generic', [
   },
   {
     name: 'move',
-    arity: 3,
     flags: 'write fast',
     keys: { first: 1, last: 1, step: 1, flags: 'RW access update' },
     since: '1.0.0',
@@ -198,7 +186,6 @@ export const KEYS_COMMANDS: readonly CommandSpec[] = commandFamily('generic', [
   },
   {
     name: 'copy',
-    arity: -3,
     flags: 'write denyoom',
     keys: { first: 1, last: 2, step: 1, flags: 'RO access; OW update' },
     since: '6.2.0',
@@ -210,7 +197,6 @@ export const KEYS_COMMANDS: readonly CommandSpec[] = commandFamily('generic', [
   },
   {
     name: 'scan',
-    arity: -2,
     flags: 'readonly',
     tips: 'nondeterministic_output',
     since: '2.8.0',
@@ -223,7 +209,6 @@ export const KEYS_COMMANDS: readonly CommandSpec[] = commandFamily('generic', [
   },
   {
     name: 'keys',
-    arity: 2,
     flags: 'readonly',
     tips: 'nondeterministic_output_order',
     categories: 'keyspace read slow dangerous',
@@ -237,7 +222,6 @@ export const KEYS_COMMANDS: readonly CommandSpec[] = commandFamily('generic', [
   },
   {
     name: 'randomkey',
-    arity: 1,
     flags: 'readonly',
     tips: 'nondeterministic_output',
     since: '1.0.0',
@@ -288,7 +272,6 @@ export const KEYS_COMMANDS: readonly CommandSpec[] = commandFamily('generic', [
   },
   {
     name: 'wait',
-    arity: 3,
     flags: '',
     tips: 'request_policy:all_shards response_policy:agg_min',
     categories: 'slow connection',
@@ -303,7 +286,6 @@ export const KEYS_COMMANDS: readonly CommandSpec[] = commandFamily('generic', [
   },
   {
     name: 'waitaof',
-    arity: 4,
     flags: 'noscript',
     tips: 'request_policy:all_shards response_policy:agg_min',
     categories: 'slow connection',

@@ -11,7 +11,6 @@ const differs =
 export const SORT_COMMANDS: readonly CommandSpec[] = commandFamily('generic', [
   {
     name: 'sort',
-    arity: -2,
     flags: 'write denyoom movablekeys',
     keys: {
       first: 1,
@@ -32,7 +31,6 @@ export const SORT_COMMANDS: readonly CommandSpec[] = commandFamily('generic', [
   },
   {
     name: 'sort_ro',
-    arity: -2,
     flags: 'readonly movablekeys',
     keys: { first: 1, last: 1, step: 1, isIncomplete: true, flags: 'RO access; RO access' },
     categories: 'read set sortedset list slow dangerous',

@@ -10,7 +10,6 @@ const pushEvent = (side: Uint8Array): string => (isWord(side, 'LEFT') ? 'lpush' 
 
 /** LPUSH and its variants. */
 const push = {
-  arity: -3,
   flags: 'write denyoom fast',
   keys: { first: 1, last: 1, step: 1, flags: 'RW insert' },
   complexity:
@@ -47,7 +46,6 @@ export const LISTS_COMMANDS: readonly CommandSpec[] = commandFamily('list', [
   },
   {
     name: 'lpop',
-    arity: -2,
     flags: 'write fast',
     keys: { first: 1, last: 1, step: 1, flags: 'RW access delete' },
     since: '1.0.0',
@@ -57,7 +55,6 @@ export const LISTS_COMMANDS: readonly CommandSpec[] = commandFamily('list', [
   },
   {
     name: 'rpop',
-    arity: -2,
     flags: 'write fast',
     keys: { first: 1, last: 1, step: 1, flags: 'RW access delete' },
     since: '1.0.0',
@@ -67,7 +64,6 @@ export const LISTS_COMMANDS: readonly CommandSpec[] = commandFamily('list', [
   },
   {
     name: 'llen',
-    arity: 2,
     flags: 'readonly fast',
     keys: { first: 1, last: 1, step: 1, flags: 'RO' },
     since: '1.0.0',
@@ -77,7 +73,6 @@ export const LISTS_COMMANDS: readonly CommandSpec[] = commandFamily('list', [
   },
   {
     name: 'lindex',
-    arity: 3,
     flags: 'readonly',
     keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
     since: '1.0.0',
@@ -88,7 +83,6 @@ export const LISTS_COMMANDS: readonly CommandSpec[] = commandFamily('list', [
   },
   {
     name: 'lrange',
-    arity: 4,
     flags: 'readonly',
     keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
     since: '1.0.0',
@@ -99,7 +93,6 @@ export const LISTS_COMMANDS: readonly CommandSpec[] = commandFamily('list', [
   },
   {
     name: 'lpos',
-    arity: -3,
     flags: 'readonly',
     keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
     since: '6.0.6',
@@ -110,7 +103,6 @@ export const LISTS_COMMANDS: readonly CommandSpec[] = commandFamily('list', [
   },
   {
     name: 'lset',
-    arity: 4,
     flags: 'write denyoom',
     keys: { first: 1, last: 1, step: 1, flags: 'RW update' },
     since: '1.0.0',
@@ -121,7 +113,6 @@ export const LISTS_COMMANDS: readonly CommandSpec[] = commandFamily('list', [
   },
   {
     name: 'linsert',
-    arity: 5,
     flags: 'write denyoom',
     keys: { first: 1, last: 1, step: 1, flags: 'RW insert' },
     since: '2.2.0',
@@ -132,7 +123,6 @@ export const LISTS_COMMANDS: readonly CommandSpec[] = commandFamily('list', [
   },
   {
     name: 'lrem',
-    arity: 4,
     flags: 'write',
     keys: { first: 1, last: 1, step: 1, flags: 'RW delete' },
     since: '1.0.0',
@@ -142,7 +132,6 @@ export const LISTS_COMMANDS: readonly CommandSpec[] = commandFamily('list', [
   },
   {
     name: 'ltrim',
-    arity: 4,
     flags: 'write',
     keys: { first: 1, last: 1, step: 1, flags: 'RW delete' },
     since: '1.0.0',
@@ -152,7 +141,6 @@ export const LISTS_COMMANDS: readonly CommandSpec[] = commandFamily('list', [
   },
   {
     name: 'lmove',
-    arity: 5,
     flags: 'write denyoom',
     keys: { first: 1, last: 2, step: 1, flags: 'RW access delete; RW insert' },
     since: '6.2.0',
@@ -163,7 +151,6 @@ export const LISTS_COMMANDS: readonly CommandSpec[] = commandFamily('list', [
   },
   {
     name: 'rpoplpush',
-    arity: 3,
     flags: 'write denyoom',
     keys: { first: 1, last: 2, step: 1, flags: 'RW access delete; RW insert' },
     since: '1.2.0',
@@ -174,7 +161,6 @@ export const LISTS_COMMANDS: readonly CommandSpec[] = commandFamily('list', [
   },
   {
     name: 'lmpop',
-    arity: -4,
     flags: 'write movablekeys',
     keys: { first: 0, last: 0, step: 0, countAt: 1, flags: 'RW access delete' },
     since: '7.0.0',

@@ -13,7 +13,6 @@ export const LOAD_COMMANDS: readonly CommandSpec[] = commandFamily('dure', [
     subcommands: [
       {
         name: 'exists',
-        arity: -4,
         flags: 'readonly admin noscript no_multi',
         keys: { first: 3, last: -1, step: 1, flags: 'RO' },
         categories: 'admin slow dangerous',
@@ -24,7 +23,6 @@ export const LOAD_COMMANDS: readonly CommandSpec[] = commandFamily('dure', [
       },
       {
         name: 'siblings',
-        arity: -4,
         flags: 'readonly admin noscript no_multi',
         keys: { first: 3, last: -1, step: 1, flags: 'RO' },
         categories: 'admin slow dangerous',
@@ -35,7 +33,6 @@ export const LOAD_COMMANDS: readonly CommandSpec[] = commandFamily('dure', [
       },
       {
         name: 'isempty',
-        arity: 3,
         flags: 'admin noscript no_multi',
         since: '0.3.0',
         summary: 'Return whether a database has no keys',
@@ -45,7 +42,6 @@ export const LOAD_COMMANDS: readonly CommandSpec[] = commandFamily('dure', [
       },
       {
         name: 'limits',
-        arity: 2,
         flags: 'admin noscript no_multi',
         since: '0.3.0',
         summary: 'Return the time of this node and the size limits of loaded keys',
@@ -54,7 +50,6 @@ export const LOAD_COMMANDS: readonly CommandSpec[] = commandFamily('dure', [
       },
       {
         name: 'overfill',
-        arity: -6,
         flags: 'write denyoom admin noscript no_multi',
         keys: { first: 4, last: -1, step: 2, flags: 'RW access update' },
         categories: 'admin slow dangerous',
@@ -65,7 +60,6 @@ export const LOAD_COMMANDS: readonly CommandSpec[] = commandFamily('dure', [
       },
       {
         name: 'steps',
-        arity: -5,
         flags: 'write denyoom admin noscript no_multi',
         keys: { first: 3, last: -1, step: 2, flags: 'RW access update' },
         categories: 'admin slow dangerous',

@@ -18,7 +18,6 @@ const latency = container('latency', '2.8.13', 'A container for latency diagnost
   {
     ...adminCommand,
     name: 'latest',
-    arity: 2,
     since: '2.8.13',
     tips: special,
     summary: 'Return the latest latency samples for all events',
@@ -28,7 +27,6 @@ const latency = container('latency', '2.8.13', 'A container for latency diagnost
   {
     ...adminCommand,
     name: 'history',
-    arity: 3,
     since: '2.8.13',
     syntax: 'event',
     tips: special,
@@ -37,7 +35,6 @@ const latency = container('latency', '2.8.13', 'A container for latency diagnost
   {
     ...adminCommand,
     name: 'graph',
-    arity: 3,
     since: '2.8.13',
     syntax: 'event',
     tips: special,
@@ -47,7 +44,6 @@ const latency = container('latency', '2.8.13', 'A container for latency diagnost
   {
     ...adminCommand,
     name: 'histogram',
-    arity: -2,
     since: '7.0.0',
     syntax: '[command]...',
     tips: special,
@@ -58,7 +54,6 @@ const latency = container('latency', '2.8.13', 'A container for latency diagnost
   {
     ...adminCommand,
     name: 'reset',
-    arity: -2,
     since: '2.8.13',
     syntax: '[event]...',
     tips: `${onAll} response_policy:agg_sum`,
@@ -67,7 +62,6 @@ const latency = container('latency', '2.8.13', 'A container for latency diagnost
   {
     ...adminCommand,
     name: 'doctor',
-    arity: 2,
     since: '2.8.13',
     tips: special,
     summary: 'Return a human-readable latency report',
@@ -82,7 +76,6 @@ const slowlog = container('slowlog', '2.2.12', 'A container for slow log command
   {
     ...logCommand,
     name: 'get',
-    arity: -2,
     since: '2.2.12',
     syntax: '[count]',
     tips: `${onAll} nondeterministic_output`,
@@ -92,7 +85,6 @@ const slowlog = container('slowlog', '2.2.12', 'A container for slow log command
   {
     ...logCommand,
     name: 'len',
-    arity: 2,
     since: '2.2.12',
     tips: `${onAll} response_policy:agg_sum nondeterministic_output`,
     summary: 'Return the number of entries in the slow log',
@@ -100,7 +92,6 @@ const slowlog = container('slowlog', '2.2.12', 'A container for slow log command
   {
     ...logCommand,
     name: 'reset',
-    arity: 2,
     since: '2.2.12',
     tips: resets,
     summary: 'Clear the slow log',
@@ -114,7 +105,6 @@ const commandlog = container('commandlog', '8.1.0', 'A container for command log
   {
     ...logCommand,
     name: 'get',
-    arity: 4,
     since: '8.1.0',
     syntax: `count ${logType}`,
     tips: `${onAll} nondeterministic_output`,
@@ -125,7 +115,6 @@ const commandlog = container('commandlog', '8.1.0', 'A container for command log
   {
     ...logCommand,
     name: 'len',
-    arity: 3,
     since: '8.1.0',
     syntax: logType,
     tips: `${onAll} response_policy:agg_sum nondeterministic_output`,
@@ -134,7 +123,6 @@ const commandlog = container('commandlog', '8.1.0', 'A container for command log
   {
     ...logCommand,
     name: 'reset',
-    arity: 3,
     since: '8.1.0',
     syntax: logType,
     tips: resets,
@@ -159,7 +147,6 @@ const hotkeys = container('hotkeys', '8.6.0', 'A container for hotkeys tracking 
   {
     ...adminCommand,
     name: 'stop',
-    arity: 2,
     since: '8.6.0',
     tips: special,
     summary: 'Stop tracking hot keys, and keep the results',
@@ -167,7 +154,6 @@ const hotkeys = container('hotkeys', '8.6.0', 'A container for hotkeys tracking 
   {
     ...adminCommand,
     name: 'get',
-    arity: 2,
     since: '8.6.0',
     tips: special,
     summary: 'Return the hottest keys and the tracking totals',
@@ -177,7 +163,6 @@ const hotkeys = container('hotkeys', '8.6.0', 'A container for hotkeys tracking 
   {
     ...adminCommand,
     name: 'reset',
-    arity: 2,
     since: '8.6.0',
     tips: special,
     summary: 'Discard the hot key results',
@@ -188,7 +173,6 @@ const hotkeys = container('hotkeys', '8.6.0', 'A container for hotkeys tracking 
 const monitor: CommandDefinition = {
   ...adminCommand,
   name: 'monitor',
-  arity: 1,
   since: '1.0.0',
   order: 'barrier',
   summary: 'Listen for all requests received by the server in real time',

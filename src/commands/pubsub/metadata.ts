@@ -7,7 +7,6 @@ import { commandFamily } from '../table/families.ts';
 export const PUBSUB_COMMANDS: readonly CommandSpec[] = commandFamily('pubsub', [
   {
     name: 'subscribe',
-    arity: -2,
     flags: 'pubsub noscript loading stale',
     channels: 'subscribe',
     since: '2.0.0',
@@ -20,7 +19,6 @@ export const PUBSUB_COMMANDS: readonly CommandSpec[] = commandFamily('pubsub', [
   },
   {
     name: 'unsubscribe',
-    arity: -1,
     flags: 'pubsub noscript loading stale',
     since: '2.0.0',
     summary: 'Stop listening for messages posted to the given channels',
@@ -30,7 +28,6 @@ export const PUBSUB_COMMANDS: readonly CommandSpec[] = commandFamily('pubsub', [
   },
   {
     name: 'psubscribe',
-    arity: -2,
     flags: 'pubsub noscript loading stale',
     channels: 'pattern',
     since: '2.0.0',
@@ -42,7 +39,6 @@ export const PUBSUB_COMMANDS: readonly CommandSpec[] = commandFamily('pubsub', [
   },
   {
     name: 'punsubscribe',
-    arity: -1,
     flags: 'pubsub noscript loading stale',
     since: '2.0.0',
     summary: 'Stop listening for messages posted to channels matching the given patterns',
@@ -53,7 +49,6 @@ export const PUBSUB_COMMANDS: readonly CommandSpec[] = commandFamily('pubsub', [
   },
   {
     name: 'publish',
-    arity: 3,
     flags: 'pubsub loading stale fast',
     channels: 'publish',
     since: '2.0.0',
@@ -67,7 +62,6 @@ export const PUBSUB_COMMANDS: readonly CommandSpec[] = commandFamily('pubsub', [
   },
   {
     name: 'ssubscribe',
-    arity: -2,
     flags: 'pubsub noscript loading stale',
     channels: 'subscribe',
     keys: { first: 1, last: -1, step: 1, flags: 'not_key' },
@@ -80,7 +74,6 @@ export const PUBSUB_COMMANDS: readonly CommandSpec[] = commandFamily('pubsub', [
   },
   {
     name: 'sunsubscribe',
-    arity: -1,
     flags: 'pubsub noscript loading stale',
     keys: { first: 1, last: -1, step: 1, flags: 'not_key' },
     since: '7.0.0',
@@ -91,7 +84,6 @@ export const PUBSUB_COMMANDS: readonly CommandSpec[] = commandFamily('pubsub', [
   },
   {
     name: 'spublish',
-    arity: 3,
     flags: 'pubsub loading stale fast',
     channels: 'publish',
     keys: { first: 1, last: 1, step: 1, flags: 'not_key' },
@@ -112,7 +104,6 @@ export const PUBSUB_COMMANDS: readonly CommandSpec[] = commandFamily('pubsub', [
     subcommands: [
       {
         name: 'channels',
-        arity: -2,
         flags: 'pubsub loading stale',
         since: '2.8.0',
         summary: 'List active channels',
@@ -124,7 +115,6 @@ export const PUBSUB_COMMANDS: readonly CommandSpec[] = commandFamily('pubsub', [
       },
       {
         name: 'numsub',
-        arity: -2,
         flags: 'pubsub loading stale',
         since: '2.8.0',
         summary: 'Get the count of subscribers for channels',
@@ -136,7 +126,6 @@ export const PUBSUB_COMMANDS: readonly CommandSpec[] = commandFamily('pubsub', [
       },
       {
         name: 'numpat',
-        arity: 2,
         flags: 'pubsub loading stale',
         since: '2.8.0',
         summary: 'Get the count of unique pattern subscriptions',
@@ -146,7 +135,6 @@ export const PUBSUB_COMMANDS: readonly CommandSpec[] = commandFamily('pubsub', [
       },
       {
         name: 'shardchannels',
-        arity: -2,
         flags: 'pubsub loading stale',
         since: '7.0.0',
         summary: 'List active shard channels',
@@ -158,7 +146,6 @@ export const PUBSUB_COMMANDS: readonly CommandSpec[] = commandFamily('pubsub', [
       },
       {
         name: 'shardnumsub',
-        arity: -2,
         flags: 'pubsub loading stale',
         since: '7.0.0',
         summary: 'Get the count of subscribers for shard channels',

@@ -15,7 +15,6 @@ export const FUNCTIONS_COMMANDS: readonly CommandSpec[] = commandFamily('scripti
   {
     ...common,
     name: 'fcall',
-    arity: -3,
     flags,
     keys: keysCounted('RW access update'),
     summary: 'Invoke a function',
@@ -27,7 +26,6 @@ export const FUNCTIONS_COMMANDS: readonly CommandSpec[] = commandFamily('scripti
   {
     ...common,
     name: 'fcall_ro',
-    arity: -3,
     flags: `readonly ${flags}`,
     keys: keysCounted('RO access'),
     summary: 'Invoke a read-only function',
@@ -47,7 +45,6 @@ export const FUNCTIONS_COMMANDS: readonly CommandSpec[] = commandFamily('scripti
       {
         ...mutating,
         name: 'delete',
-        arity: 3,
         flags: 'write noscript',
         summary: 'Delete a library and its functions',
         complexity: 'O(1)',
@@ -56,7 +53,6 @@ export const FUNCTIONS_COMMANDS: readonly CommandSpec[] = commandFamily('scripti
       {
         ...common,
         name: 'dump',
-        arity: 2,
         flags: 'noscript',
         summary: 'Dump all functions into a serialized binary payload',
         complexity: 'O(N) where N is the number of functions',
@@ -64,7 +60,6 @@ export const FUNCTIONS_COMMANDS: readonly CommandSpec[] = commandFamily('scripti
       {
         ...mutating,
         name: 'flush',
-        arity: -2,
         flags: 'write noscript',
         summary: 'Delete all libraries',
         complexity: 'O(N) where N is the number of functions deleted',
@@ -74,7 +69,6 @@ export const FUNCTIONS_COMMANDS: readonly CommandSpec[] = commandFamily('scripti
       {
         ...common,
         name: 'kill',
-        arity: 2,
         flags: 'noscript allow_busy',
         summary: 'Kill the function currently in execution',
         complexity: 'O(1)',
@@ -83,7 +77,6 @@ export const FUNCTIONS_COMMANDS: readonly CommandSpec[] = commandFamily('scripti
       {
         ...common,
         name: 'list',
-        arity: -2,
         flags: 'noscript',
         tips: 'nondeterministic_output_order',
         summary: 'List information about all the functions',
@@ -93,7 +86,6 @@ export const FUNCTIONS_COMMANDS: readonly CommandSpec[] = commandFamily('scripti
       {
         ...mutating,
         name: 'load',
-        arity: -3,
         flags: 'write denyoom noscript',
         summary: 'Load a library of functions',
         complexity: 'O(1) (considering compilation time is redundant)',
@@ -104,7 +96,6 @@ export const FUNCTIONS_COMMANDS: readonly CommandSpec[] = commandFamily('scripti
       {
         ...mutating,
         name: 'restore',
-        arity: -3,
         flags: 'write denyoom noscript',
         summary: 'Restore all the functions on the given payload',
         complexity: 'O(N) where N is the number of functions on the payload',
@@ -113,7 +104,6 @@ export const FUNCTIONS_COMMANDS: readonly CommandSpec[] = commandFamily('scripti
       {
         ...common,
         name: 'stats',
-        arity: 2,
         flags: 'noscript allow_busy',
         tips: 'nondeterministic_output',
         summary: 'Return information about the function currently running (name, description, duration)',

@@ -17,7 +17,6 @@ const differs =
 export const SCRIPTING_COMMANDS: readonly CommandSpec[] = commandFamily('scripting', [
   {
     name: 'eval',
-    arity: -3,
     flags,
     keys: updated,
     since: '2.6.0',
@@ -29,7 +28,6 @@ export const SCRIPTING_COMMANDS: readonly CommandSpec[] = commandFamily('scripti
   },
   {
     name: 'evalsha',
-    arity: -3,
     flags,
     keys: updated,
     since: '2.6.0',
@@ -41,7 +39,6 @@ export const SCRIPTING_COMMANDS: readonly CommandSpec[] = commandFamily('scripti
   },
   {
     name: 'eval_ro',
-    arity: -3,
     flags: `readonly ${flags}`,
     keys: read,
     since: '7.0.0',
@@ -52,7 +49,6 @@ export const SCRIPTING_COMMANDS: readonly CommandSpec[] = commandFamily('scripti
   },
   {
     name: 'evalsha_ro',
-    arity: -3,
     flags: `readonly ${flags}`,
     keys: read,
     since: '7.0.0',
@@ -69,7 +65,6 @@ export const SCRIPTING_COMMANDS: readonly CommandSpec[] = commandFamily('scripti
     subcommands: [
       {
         name: 'debug',
-        arity: 3,
         flags: 'noscript',
         since: '3.2.0',
         summary: 'Set the debug mode for executed scripts',
@@ -79,7 +74,6 @@ export const SCRIPTING_COMMANDS: readonly CommandSpec[] = commandFamily('scripti
       },
       {
         name: 'exists',
-        arity: -3,
         flags: 'noscript',
         since: '2.6.0',
         summary: 'Check existence of scripts in the script cache',
@@ -89,7 +83,6 @@ export const SCRIPTING_COMMANDS: readonly CommandSpec[] = commandFamily('scripti
       },
       {
         name: 'show',
-        arity: 3,
         flags: 'noscript',
         since: '8.0.0',
         summary: 'Get the source of a script in the script cache',
@@ -99,7 +92,6 @@ export const SCRIPTING_COMMANDS: readonly CommandSpec[] = commandFamily('scripti
       },
       {
         name: 'flush',
-        arity: -2,
         flags: 'noscript',
         since: '2.6.0',
         summary: 'Remove all the scripts from the script cache',
@@ -110,7 +102,6 @@ export const SCRIPTING_COMMANDS: readonly CommandSpec[] = commandFamily('scripti
       helpSubcommand('5.0.0'),
       {
         name: 'kill',
-        arity: 2,
         flags: 'noscript allow_busy',
         since: '2.6.0',
         summary: 'Kill the script currently in execution',
@@ -120,7 +111,6 @@ export const SCRIPTING_COMMANDS: readonly CommandSpec[] = commandFamily('scripti
       },
       {
         name: 'load',
-        arity: 3,
         flags: 'noscript stale',
         since: '2.6.0',
         summary: 'Load the specified Lua script into the script cache',

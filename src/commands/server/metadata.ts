@@ -24,7 +24,6 @@ export const SERVER_COMMANDS: readonly CommandSpec[] = commandFamily('server', [
     subcommands: [
       {
         name: 'count',
-        arity: 2,
         flags: 'loading stale',
         categories: 'slow connection',
         since: '2.8.13',
@@ -34,7 +33,6 @@ export const SERVER_COMMANDS: readonly CommandSpec[] = commandFamily('server', [
       },
       {
         name: 'docs',
-        arity: -2,
         flags: 'loading stale',
         tips: 'nondeterministic_output_order',
         categories: 'slow connection',
@@ -47,7 +45,6 @@ export const SERVER_COMMANDS: readonly CommandSpec[] = commandFamily('server', [
       },
       {
         name: 'info',
-        arity: -2,
         flags: 'loading stale',
         tips: 'nondeterministic_output_order',
         categories: 'slow connection',
@@ -59,7 +56,6 @@ export const SERVER_COMMANDS: readonly CommandSpec[] = commandFamily('server', [
       },
       {
         name: 'list',
-        arity: -2,
         flags: 'loading stale',
         tips: 'nondeterministic_output_order',
         categories: 'slow connection',
@@ -71,7 +67,6 @@ export const SERVER_COMMANDS: readonly CommandSpec[] = commandFamily('server', [
       },
       {
         name: 'getkeys',
-        arity: -3,
         flags: 'loading stale',
         categories: 'slow connection',
         since: '2.8.13',
@@ -82,7 +77,6 @@ export const SERVER_COMMANDS: readonly CommandSpec[] = commandFamily('server', [
       },
       {
         name: 'getkeysandflags',
-        arity: -3,
         flags: 'loading stale',
         categories: 'slow connection',
         since: '7.0.0',
@@ -102,7 +96,6 @@ export const SERVER_COMMANDS: readonly CommandSpec[] = commandFamily('server', [
     subcommands: [
       {
         name: 'get',
-        arity: -3,
         flags: 'admin noscript loading stale',
         since: '2.0.0',
         summary: 'Get the values of configuration parameters',
@@ -114,7 +107,6 @@ export const SERVER_COMMANDS: readonly CommandSpec[] = commandFamily('server', [
       },
       {
         name: 'set',
-        arity: -4,
         flags: 'admin noscript loading stale',
         tips: 'request_policy:all_nodes response_policy:all_succeeded',
         since: '2.0.0',
@@ -128,7 +120,6 @@ export const SERVER_COMMANDS: readonly CommandSpec[] = commandFamily('server', [
       {
         name: 'resetstat',
         tips: 'request_policy:all_nodes response_policy:all_succeeded',
-        arity: 2,
         flags: 'admin noscript loading stale',
         since: '2.0.0',
         summary: 'Reset the stats returned by INFO',
@@ -141,7 +132,6 @@ export const SERVER_COMMANDS: readonly CommandSpec[] = commandFamily('server', [
   },
   {
     name: 'info',
-    arity: -1,
     flags: 'loading stale',
     tips: 'nondeterministic_output request_policy:all_shards response_policy:special',
     categories: 'slow dangerous',
@@ -161,7 +151,6 @@ export const SERVER_COMMANDS: readonly CommandSpec[] = commandFamily('server', [
     subcommands: [
       {
         name: 'usage',
-        arity: -3,
         flags: 'readonly',
         keys: { first: 2, last: 2, step: 1, flags: 'RO' },
         since: '4.0.0',
@@ -177,7 +166,6 @@ export const SERVER_COMMANDS: readonly CommandSpec[] = commandFamily('server', [
   },
   {
     name: 'dbsize',
-    arity: 1,
     flags: 'readonly fast',
     categories: 'keyspace read fast',
     since: '1.0.0',
@@ -189,7 +177,6 @@ export const SERVER_COMMANDS: readonly CommandSpec[] = commandFamily('server', [
   },
   {
     name: 'flushdb',
-    arity: -1,
     flags: 'write',
     categories: 'keyspace write slow dangerous',
     since: '1.0.0',
@@ -201,7 +188,6 @@ export const SERVER_COMMANDS: readonly CommandSpec[] = commandFamily('server', [
   },
   {
     name: 'swapdb',
-    arity: 3,
     flags: 'write fast',
     categories: 'keyspace write fast dangerous',
     since: '4.0.0',
@@ -214,7 +200,6 @@ export const SERVER_COMMANDS: readonly CommandSpec[] = commandFamily('server', [
   },
   {
     name: 'flushall',
-    arity: -1,
     flags: 'write',
     categories: 'keyspace write slow dangerous',
     since: '1.0.0',
@@ -227,7 +212,6 @@ export const SERVER_COMMANDS: readonly CommandSpec[] = commandFamily('server', [
   },
   {
     name: 'lastsave',
-    arity: 1,
     flags: 'loading stale fast',
     tips: 'nondeterministic_output',
     categories: 'admin fast dangerous',
@@ -239,7 +223,6 @@ export const SERVER_COMMANDS: readonly CommandSpec[] = commandFamily('server', [
   },
   {
     name: 'time',
-    arity: 1,
     flags: 'loading stale fast',
     tips: 'nondeterministic_output',
     since: '2.6.0',
@@ -250,7 +233,6 @@ export const SERVER_COMMANDS: readonly CommandSpec[] = commandFamily('server', [
   },
   {
     name: 'sync',
-    arity: 1,
     flags: 'admin noscript no_async_loading no_multi',
     since: '1.0.0',
     summary: 'Send a snapshot of the whole cluster as one RDB file',
@@ -271,7 +253,6 @@ export const SERVER_COMMANDS: readonly CommandSpec[] = commandFamily('server', [
   },
   {
     name: 'role',
-    arity: 1,
     flags: 'noscript loading stale fast',
     categories: 'admin fast dangerous',
     since: '2.8.12',

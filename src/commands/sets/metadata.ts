@@ -5,7 +5,6 @@ import { commandFamily } from '../table/families.ts';
 
 /** SINTER, SUNION and SDIFF. */
 const combine = {
-  arity: -2,
   flags: 'readonly',
   tips: 'nondeterministic_output_order',
   keys: { first: 1, last: -1, step: 1, flags: 'RO access' },
@@ -16,7 +15,6 @@ const combine = {
 export const SETS_COMMANDS: readonly CommandSpec[] = commandFamily('set', [
   {
     name: 'sadd',
-    arity: -3,
     flags: 'write denyoom fast',
     keys: { first: 1, last: 1, step: 1, flags: 'RW insert' },
     since: '1.0.0',
@@ -27,7 +25,6 @@ export const SETS_COMMANDS: readonly CommandSpec[] = commandFamily('set', [
   },
   {
     name: 'srem',
-    arity: -3,
     flags: 'write fast',
     keys: { first: 1, last: 1, step: 1, flags: 'RW delete' },
     since: '1.0.0',
@@ -37,7 +34,6 @@ export const SETS_COMMANDS: readonly CommandSpec[] = commandFamily('set', [
   },
   {
     name: 'sismember',
-    arity: 3,
     flags: 'readonly fast',
     keys: { first: 1, last: 1, step: 1, flags: 'RO' },
     since: '1.0.0',
@@ -47,7 +43,6 @@ export const SETS_COMMANDS: readonly CommandSpec[] = commandFamily('set', [
   },
   {
     name: 'smismember',
-    arity: -3,
     flags: 'readonly fast',
     keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
     since: '6.2.0',
@@ -57,7 +52,6 @@ export const SETS_COMMANDS: readonly CommandSpec[] = commandFamily('set', [
   },
   {
     name: 'smembers',
-    arity: 2,
     flags: 'readonly',
     tips: 'nondeterministic_output_order',
     keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
@@ -68,7 +62,6 @@ export const SETS_COMMANDS: readonly CommandSpec[] = commandFamily('set', [
   },
   {
     name: 'scard',
-    arity: 2,
     flags: 'readonly fast',
     keys: { first: 1, last: 1, step: 1, flags: 'RO' },
     since: '1.0.0',
@@ -78,7 +71,6 @@ export const SETS_COMMANDS: readonly CommandSpec[] = commandFamily('set', [
   },
   {
     name: 'spop',
-    arity: -2,
     flags: 'write fast',
     tips: 'nondeterministic_output',
     keys: { first: 1, last: 1, step: 1, flags: 'RW access delete' },
@@ -89,7 +81,6 @@ export const SETS_COMMANDS: readonly CommandSpec[] = commandFamily('set', [
   },
   {
     name: 'srandmember',
-    arity: -2,
     flags: 'readonly',
     tips: 'nondeterministic_output',
     keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
@@ -103,7 +94,6 @@ export const SETS_COMMANDS: readonly CommandSpec[] = commandFamily('set', [
   },
   {
     name: 'smove',
-    arity: 4,
     flags: 'write fast',
     keys: { first: 1, last: 2, step: 1, flags: 'RW access delete; RW insert' },
     since: '1.0.0',
@@ -121,7 +111,6 @@ export const SETS_COMMANDS: readonly CommandSpec[] = commandFamily('set', [
   },
   {
     name: 'sintercard',
-    arity: -3,
     flags: 'readonly movablekeys',
     keys: { first: 0, last: 0, step: 0, countAt: 1, flags: 'RO access' },
     since: '7.0.0',
@@ -132,7 +121,6 @@ export const SETS_COMMANDS: readonly CommandSpec[] = commandFamily('set', [
   },
   {
     name: 'sinterstore',
-    arity: -3,
     flags: 'write denyoom',
     keys: { first: 1, last: -1, step: 1, flags: 'RW update; RO access' },
     since: '1.0.0',
@@ -149,7 +137,6 @@ export const SETS_COMMANDS: readonly CommandSpec[] = commandFamily('set', [
   },
   {
     name: 'sunionstore',
-    arity: -3,
     flags: 'write denyoom',
     keys: { first: 1, last: -1, step: 1, flags: 'OW update; RO access' },
     since: '1.0.0',
@@ -165,7 +152,6 @@ export const SETS_COMMANDS: readonly CommandSpec[] = commandFamily('set', [
   },
   {
     name: 'sdiffstore',
-    arity: -3,
     flags: 'write denyoom',
     keys: { first: 1, last: -1, step: 1, flags: 'OW update; RO access' },
     since: '1.0.0',
@@ -175,7 +161,6 @@ export const SETS_COMMANDS: readonly CommandSpec[] = commandFamily('set', [
   },
   {
     name: 'sscan',
-    arity: -3,
     flags: 'readonly',
     tips: 'nondeterministic_output',
     keys: { first: 1, last: 1, step: 1, flags: 'RO access' },

@@ -16,7 +16,6 @@ function zaddEvent(args: readonly Uint8Array[]): string {
 
 /** ZRANGEBYSCORE and its variants. */
 const rangeBy = {
-  arity: -4,
   flags: 'readonly',
   keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
   complexity:
@@ -25,7 +24,6 @@ const rangeBy = {
 
 /** ZREMRANGEBYRANK and its variants. */
 const removeRange = {
-  arity: 4,
   flags: 'write',
   keys: { first: 1, last: 1, step: 1, flags: 'RW delete' },
   complexity:
@@ -35,7 +33,6 @@ const removeRange = {
 export const SORTED_SETS_COMMANDS: readonly CommandSpec[] = commandFamily('sorted-set', [
   {
     name: 'zadd',
-    arity: -4,
     flags: 'write denyoom fast',
     keys: { first: 1, last: 1, step: 1, flags: 'RW update' },
     since: '1.2.0',
@@ -48,7 +45,6 @@ export const SORTED_SETS_COMMANDS: readonly CommandSpec[] = commandFamily('sorte
   },
   {
     name: 'zincrby',
-    arity: 4,
     flags: 'write denyoom fast',
     keys: { first: 1, last: 1, step: 1, flags: 'RW access update' },
     since: '1.2.0',
@@ -59,7 +55,6 @@ export const SORTED_SETS_COMMANDS: readonly CommandSpec[] = commandFamily('sorte
   },
   {
     name: 'zrem',
-    arity: -3,
     flags: 'write fast',
     keys: { first: 1, last: 1, step: 1, flags: 'RW delete' },
     since: '1.2.0',
@@ -70,7 +65,6 @@ export const SORTED_SETS_COMMANDS: readonly CommandSpec[] = commandFamily('sorte
   },
   {
     name: 'zscore',
-    arity: 3,
     flags: 'readonly fast',
     keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
     since: '1.2.0',
@@ -80,7 +74,6 @@ export const SORTED_SETS_COMMANDS: readonly CommandSpec[] = commandFamily('sorte
   },
   {
     name: 'zmscore',
-    arity: -3,
     flags: 'readonly fast',
     keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
     since: '6.2.0',
@@ -90,7 +83,6 @@ export const SORTED_SETS_COMMANDS: readonly CommandSpec[] = commandFamily('sorte
   },
   {
     name: 'zcard',
-    arity: 2,
     flags: 'readonly fast',
     keys: { first: 1, last: 1, step: 1, flags: 'RO' },
     since: '1.2.0',
@@ -100,7 +92,6 @@ export const SORTED_SETS_COMMANDS: readonly CommandSpec[] = commandFamily('sorte
   },
   {
     name: 'zcount',
-    arity: 4,
     flags: 'readonly fast',
     keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
     since: '2.0.0',
@@ -110,7 +101,6 @@ export const SORTED_SETS_COMMANDS: readonly CommandSpec[] = commandFamily('sorte
   },
   {
     name: 'zlexcount',
-    arity: 4,
     flags: 'readonly fast',
     keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
     since: '2.8.9',
@@ -120,7 +110,6 @@ export const SORTED_SETS_COMMANDS: readonly CommandSpec[] = commandFamily('sorte
   },
   {
     name: 'zrange',
-    arity: -4,
     flags: 'readonly',
     keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
     since: '1.2.0',
@@ -131,7 +120,6 @@ export const SORTED_SETS_COMMANDS: readonly CommandSpec[] = commandFamily('sorte
   },
   {
     name: 'zrevrange',
-    arity: -4,
     flags: 'readonly',
     keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
     since: '1.2.0',
@@ -171,7 +159,6 @@ export const SORTED_SETS_COMMANDS: readonly CommandSpec[] = commandFamily('sorte
   },
   {
     name: 'zrangestore',
-    arity: -5,
     flags: 'write denyoom',
     keys: { first: 1, last: 2, step: 1, flags: 'OW update; RO access' },
     since: '6.2.0',
@@ -182,7 +169,6 @@ export const SORTED_SETS_COMMANDS: readonly CommandSpec[] = commandFamily('sorte
   },
   {
     name: 'zrank',
-    arity: -3,
     flags: 'readonly fast',
     keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
     since: '2.0.0',
@@ -192,7 +178,6 @@ export const SORTED_SETS_COMMANDS: readonly CommandSpec[] = commandFamily('sorte
   },
   {
     name: 'zrevrank',
-    arity: -3,
     flags: 'readonly fast',
     keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
     since: '2.0.0',
@@ -223,7 +208,6 @@ export const SORTED_SETS_COMMANDS: readonly CommandSpec[] = commandFamily('sorte
   },
   {
     name: 'zpopmin',
-    arity: -2,
     flags: 'write fast',
     keys: { first: 1, last: 1, step: 1, flags: 'RW access delete' },
     since: '5.0.0',
@@ -234,7 +218,6 @@ export const SORTED_SETS_COMMANDS: readonly CommandSpec[] = commandFamily('sorte
   },
   {
     name: 'zpopmax',
-    arity: -2,
     flags: 'write fast',
     keys: { first: 1, last: 1, step: 1, flags: 'RW access delete' },
     since: '5.0.0',
@@ -245,7 +228,6 @@ export const SORTED_SETS_COMMANDS: readonly CommandSpec[] = commandFamily('sorte
   },
   {
     name: 'zmpop',
-    arity: -4,
     flags: 'write movablekeys',
     keys: { first: 0, last: 0, step: 0, countAt: 1, flags: 'RW access delete' },
     since: '7.0.0',
@@ -257,7 +239,6 @@ export const SORTED_SETS_COMMANDS: readonly CommandSpec[] = commandFamily('sorte
   },
   {
     name: 'zrandmember',
-    arity: -2,
     flags: 'readonly',
     tips: 'nondeterministic_output',
     keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
@@ -270,7 +251,6 @@ export const SORTED_SETS_COMMANDS: readonly CommandSpec[] = commandFamily('sorte
   },
   {
     name: 'zunion',
-    arity: -3,
     flags: 'readonly movablekeys',
     keys: { first: 0, last: 0, step: 0, countAt: 1, flags: 'RO access' },
     since: '6.2.0',
@@ -282,7 +262,6 @@ export const SORTED_SETS_COMMANDS: readonly CommandSpec[] = commandFamily('sorte
   },
   {
     name: 'zunionstore',
-    arity: -4,
     flags: 'write denyoom movablekeys',
     keys: { first: 1, last: 1, step: 1, countAt: 2, flags: 'OW update; RO access' },
     since: '2.0.0',
@@ -294,7 +273,6 @@ export const SORTED_SETS_COMMANDS: readonly CommandSpec[] = commandFamily('sorte
   },
   {
     name: 'zinter',
-    arity: -3,
     flags: 'readonly movablekeys',
     keys: { first: 0, last: 0, step: 0, countAt: 1, flags: 'RO access' },
     since: '6.2.0',
@@ -306,7 +284,6 @@ export const SORTED_SETS_COMMANDS: readonly CommandSpec[] = commandFamily('sorte
   },
   {
     name: 'zinterstore',
-    arity: -4,
     flags: 'write denyoom movablekeys',
     keys: { first: 1, last: 1, step: 1, countAt: 2, flags: 'OW update; RO access' },
     since: '2.0.0',
@@ -318,7 +295,6 @@ export const SORTED_SETS_COMMANDS: readonly CommandSpec[] = commandFamily('sorte
   },
   {
     name: 'zintercard',
-    arity: -3,
     flags: 'readonly movablekeys',
     keys: { first: 0, last: 0, step: 0, countAt: 1, flags: 'RO access' },
     since: '7.0.0',
@@ -329,7 +305,6 @@ export const SORTED_SETS_COMMANDS: readonly CommandSpec[] = commandFamily('sorte
   },
   {
     name: 'zdiff',
-    arity: -3,
     flags: 'readonly movablekeys',
     keys: { first: 0, last: 0, step: 0, countAt: 1, flags: 'RO access' },
     since: '6.2.0',
@@ -340,7 +315,6 @@ export const SORTED_SETS_COMMANDS: readonly CommandSpec[] = commandFamily('sorte
   },
   {
     name: 'zdiffstore',
-    arity: -4,
     flags: 'write denyoom movablekeys',
     keys: { first: 1, last: 1, step: 1, countAt: 2, flags: 'OW update; RO access' },
     since: '6.2.0',
@@ -351,7 +325,6 @@ export const SORTED_SETS_COMMANDS: readonly CommandSpec[] = commandFamily('sorte
   },
   {
     name: 'zscan',
-    arity: -3,
     flags: 'readonly',
     tips: 'nondeterministic_output',
     keys: { first: 1, last: 1, step: 1, flags: 'RO access' },

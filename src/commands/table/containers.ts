@@ -13,7 +13,6 @@ export const CONTAINER = {
 export function helpSubcommand(since: string): CommandDefinition {
   return {
     name: 'help',
-    arity: 2,
     flags: 'loading stale',
     since,
     summary: 'Show helpful text about the different subcommands',

@@ -1,12 +1,14 @@
-/** Completes the metadata of a family of commands with the fields that follow from the family and from each command's flags. */
+/** Completes the metadata of a family of commands with the fields that follow from the family and from each command's flags and syntax. */
 
 import type { CommandSpec } from './command.ts';
+import { arityOf } from './syntax.ts';
 
-type ImpliedField = 'family' | 'categories' | 'syntax';
+type ImpliedField = 'arity' | 'family' | 'categories' | 'syntax';
 
 /**
  * A command as its metadata file states it. `CommandSpec` documents the fields. These may be omitted:
  *
+ * - `arity`: the one that follows from `syntax`. It is stated where Redis reports another, or the syntax is not given in full.
  * - `family`: the family of its file or container.
  * - `categories`: the category of its family, and those that Redis derives from its flags.
  * - `order`: `update` for a command with the flag `write`, and `read` for one with the flag `readonly`.
@@ -50,18 +52,24 @@ const familyCategories: ReadonlyMap<string, string> = new Map([
   ['transactions', 'transaction'],
 ]);
 
-export function commandFamily(family: string, definitions: readonly CommandDefinition[]): CommandSpec[] {
+/** @param nameWords see `arityOf` */
+export function commandFamily(
+  family: string,
+  definitions: readonly CommandDefinition[],
+  nameWords = 1,
+): CommandSpec[] {
   return definitions.map(({ subcommands, ...definition }) => {
     const own = definition.family ?? family;
     const flags = definition.flags.split(' ');
     return {
+      arity: arityOf(definition.syntax ?? '', nameWords),
       family: own,
       categories: impliedCategories(own, flags),
       syntax: '',
       ...(flags.includes('readonly') && { order: 'read' }),
       ...(flags.includes('write') && { order: 'update' }),
       ...definition,
-      ...(subcommands !== undefined && { subcommands: commandFamily(own, subcommands) }),
+      ...(subcommands !== undefined && { subcommands: commandFamily(own, subcommands, 2) }),
     };
   });
 }

@@ -64,6 +64,28 @@ export function parseSyntax(syntax: string): readonly Argument[] {
   return parsed;
 }
 
+/**
+ * Returns the arity of a command with this syntax, as `CommandSpec` defines it.
+ * @param nameWords 1 for a command, and 2 for a subcommand
+ */
+export function arityOf(syntax: string, nameWords: number): number {
+  const [least, most] = wordRange(block('command', parseSyntax(syntax)));
+  return least === most ? nameWords + least : -(nameWords + least);
+}
+
+/** Returns the least and the greatest number of words that an argument takes. */
+function wordRange(argument: Argument): [number, number] {
+  const ranges = argument.arguments.map(wordRange);
+  const [least, most] = ([0, 1] as const).map((bound) => {
+    const counts = ranges.map((range) => range[bound]);
+    const tokens = argument.token === undefined ? 0 : 1;
+    if (argument.type === 'oneof') return tokens + (bound === 0 ? Math.min(...counts) : Math.max(...counts));
+    if (argument.type === 'block') return counts.reduce((sum, count) => sum + count, tokens);
+    return argument.type === 'pure-token' ? 1 : tokens + 1;
+  });
+  return [argument.optional ? 0 : least!, argument.multiple ? Number.POSITIVE_INFINITY : most!];
+}
+
 class SyntaxReader {
   readonly #tokens: readonly string[];
   #at = 0;

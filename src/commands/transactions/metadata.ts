@@ -6,7 +6,6 @@ import { commandFamily } from '../table/families.ts';
 export const TRANSACTIONS_COMMANDS: readonly CommandSpec[] = commandFamily('transactions', [
   {
     name: 'multi',
-    arity: 1,
     flags: 'noscript loading stale fast allow_busy',
     since: '1.2.0',
     summary: 'Mark the start of a transaction block',
@@ -15,7 +14,6 @@ export const TRANSACTIONS_COMMANDS: readonly CommandSpec[] = commandFamily('tran
   },
   {
     name: 'exec',
-    arity: 1,
     flags: 'noscript loading stale skip_slowlog',
     since: '1.2.0',
     summary: 'Execute all commands issued after MULTI',
@@ -25,7 +23,6 @@ export const TRANSACTIONS_COMMANDS: readonly CommandSpec[] = commandFamily('tran
   },
   {
     name: 'discard',
-    arity: 1,
     flags: 'noscript loading stale fast allow_busy',
     since: '2.0.0',
     summary: 'Discard all commands issued after MULTI',
@@ -34,7 +31,6 @@ export const TRANSACTIONS_COMMANDS: readonly CommandSpec[] = commandFamily('tran
   },
   {
     name: 'watch',
-    arity: -2,
     flags: 'noscript loading stale fast allow_busy',
     keys: { first: 1, last: -1, step: 1, flags: 'RO' },
     since: '2.2.0',
@@ -47,7 +43,6 @@ export const TRANSACTIONS_COMMANDS: readonly CommandSpec[] = commandFamily('tran
   },
   {
     name: 'unwatch',
-    arity: 1,
     flags: 'noscript loading stale fast allow_busy',
     since: '2.2.0',
     summary: 'Forget about all watched keys',
