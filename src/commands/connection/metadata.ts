@@ -159,7 +159,6 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = commandFamily('connec
         name: 'info',
         flags: 'noscript loading stale',
         tips: 'nondeterministic_output',
-        categories: 'slow connection',
         since: '6.2.0',
         summary: 'Returns information about the current client connection',
         complexity: 'O(1)',

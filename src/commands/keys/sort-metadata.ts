@@ -26,7 +26,6 @@ export const SORT_COMMANDS: readonly CommandSpec[] = commandFamily('generic', [
     complexity,
     syntax:
       'key [by-pattern=BY pattern] [limit=LIMIT offset count] [get-pattern=GET pattern]... [order=ASC|DESC] [sorting=ALPHA] [STORE destination]',
-    order: 'update',
     differs: `${differs} The result is then stored afterwards.`,
   },
   {

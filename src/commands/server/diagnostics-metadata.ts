@@ -41,7 +41,7 @@ const acl = container('acl', '6.0.0', 'A container for access control commands',
     since: '6.0.0',
     summary: 'List the users and their rules',
   },
-  { ...adminCommand, name: 'users', arity: 2, since: '6.0.0', syntax: '', summary: 'List the usernames' },
+  { ...adminCommand, name: 'users', since: '6.0.0', summary: 'List the usernames' },
   {
     ...adminCommand,
     name: 'getuser',

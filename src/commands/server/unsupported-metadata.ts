@@ -8,7 +8,6 @@ import { type CommandDefinition, commandFamily } from '../table/families.ts';
 
 type Row = readonly [
   name: string,
-  arity: number,
   flags: string,
   since: string,
   syntax: string,
@@ -16,9 +15,8 @@ type Row = readonly [
 ];
 
 function unsupported(refusal: string, rows: readonly Row[]): CommandDefinition[] {
-  return rows.map(([name, arity, flags, since, syntax, tips = '']) => ({
+  return rows.map(([name, flags, since, syntax, tips = '']) => ({
     name,
-    arity,
     flags,
     tips,
     since,
@@ -42,26 +40,27 @@ export const UNSUPPORTED_COMMANDS: readonly CommandSpec[] = commandFamily('serve
   ...unsupported(
     'a node writes no RDB or AOF file: use `dure backup` to back up the cluster, or `dure export` for one RDB file',
     [
-      ['save', 1, `${adminFlags} no_multi`, '1.0.0', ''],
-      ['bgsave', -1, adminFlags, '1.0.0', '[SCHEDULE]'],
-      ['bgrewriteaof', 1, adminFlags, '1.0.0', ''],
+      ['save', `${adminFlags} no_multi`, '1.0.0', ''],
+      ['bgsave', adminFlags, '1.0.0', '[SCHEDULE]'],
+      ['bgrewriteaof', adminFlags, '1.0.0', ''],
     ],
   ),
   ...unsupported(REPLICA_REFUSAL, [
-    ['replicaof', 3, replicationFlags, '5.0.0', replicaofSyntax],
-    ['slaveof', 3, replicationFlags, '1.0.0', replicaofSyntax],
+    ['replicaof', replicationFlags, '5.0.0', replicaofSyntax],
+    ['slaveof', replicationFlags, '1.0.0', replicaofSyntax],
     [
       'failover',
-      -1,
       'admin noscript stale',
       '6.2.0',
       '[target=TO host port:integer [FORCE]] [ABORT] [TIMEOUT milliseconds]',
     ],
-    ['psync', -3, `${adminFlags} no_multi`, '2.8.0', 'replicationid:string offset:integer'],
   ]),
+  ...unsupported(REPLICA_REFUSAL, [
+    ['psync', `${adminFlags} no_multi`, '2.8.0', 'replicationid:string offset:integer'],
+  ]).map((psync) => ({ ...psync, arity: -3 })),
   ...unsupported('to stop a node, send SIGTERM to its process', [
     [
-      ...(['shutdown', -1, 'admin noscript loading stale no_multi allow_busy', '7.0.0'] as const),
+      'shutdown', 'admin noscript loading stale no_multi allow_busy', '7.0.0',
       '[save-selector=NOSAVE|SAVE] [NOW] [FORCE] [ABORT]',
     ],
   ]),
@@ -70,8 +69,8 @@ export const UNSUPPORTED_COMMANDS: readonly CommandSpec[] = commandFamily('serve
 export const UNSUPPORTED_CLIENT_SUBCOMMANDS: readonly CommandDefinition[] = unsupported(
   'clients cannot be paused: there is no master failover to pause them for',
   [
-    ['pause', -3, 'admin noscript loading stale', '2.9.50', 'timeout [mode=WRITE|ALL]'],
-    ['unpause', 2, 'admin noscript loading stale', '6.2.0', ''],
+    ['pause', 'admin noscript loading stale', '2.9.50', 'timeout [mode=WRITE|ALL]'],
+    ['unpause', 'admin noscript loading stale', '6.2.0', ''],
   ],
 );
 
@@ -80,7 +79,6 @@ export const UNSUPPORTED_CONFIG_SUBCOMMANDS: readonly CommandDefinition[] = unsu
   [
     [
       'rewrite',
-      2,
       'admin noscript loading stale',
       '2.8.0',
       '',
@@ -91,15 +89,15 @@ export const UNSUPPORTED_CONFIG_SUBCOMMANDS: readonly CommandDefinition[] = unsu
 
 export const UNSUPPORTED_ACL_SUBCOMMANDS: readonly CommandDefinition[] = unsupported(
   'there is no ACL file: ACL SETUSER replicates users to all nodes, which persist them',
-  [['load', 2, 'admin noscript loading stale', '6.0.0', '']],
+  [['load', 'admin noscript loading stale', '6.0.0', '']],
 );
 
 export const UNSUPPORTED_MODULE_SUBCOMMANDS: readonly CommandDefinition[] = unsupported(
   'modules are not supported',
   [
-    ['load', -3, adminFlags, '4.0.0', 'path [arg]...'],
-    ['loadex', -3, adminFlags, '7.0.0', 'path [configs=CONFIG name value]... [args=ARGS arg...]'],
-    ['unload', 3, adminFlags, '4.0.0', 'name'],
+    ['load', adminFlags, '4.0.0', 'path [arg]...'],
+    ['loadex', adminFlags, '7.0.0', 'path [configs=CONFIG name value]... [args=ARGS arg...]'],
+    ['unload', adminFlags, '4.0.0', 'name'],
   ],
 );
 
@@ -108,22 +106,21 @@ const clusterFlags = 'admin stale no_async_loading';
 export const UNSUPPORTED_CLUSTER_SUBCOMMANDS: readonly CommandDefinition[] = unsupported(
   'slots are assigned automatically; use `dure node` to change the membership',
   [
-    ['addslots', -3, clusterFlags, '3.0.0', 'slot...'],
-    ['addslotsrange', -4, clusterFlags, '7.0.0', '(range=start-slot:integer end-slot:integer)...'],
-    ['bumpepoch', 2, clusterFlags, '3.0.0', '', 'nondeterministic_output'],
-    ['delslots', -3, clusterFlags, '3.0.0', 'slot...'],
-    ['delslotsrange', -4, clusterFlags, '7.0.0', '(range=start-slot:integer end-slot:integer)...'],
-    ['failover', -2, clusterFlags, '3.0.0', '[options=FORCE|TAKEOVER]'],
-    ['flushslots', 2, clusterFlags, '3.0.0', ''],
-    ['forget', 3, clusterFlags, '3.0.0', 'node-id'],
-    ['meet', -4, clusterFlags, '3.0.0', 'ip port:integer [cluster-bus-port:integer]'],
-    ['replicate', 3, clusterFlags, '3.0.0', 'node-id'],
-    ['reset', -2, 'admin noscript stale', '3.0.0', '[reset-type=HARD|SOFT]'],
-    ['saveconfig', 2, clusterFlags, '3.0.0', ''],
-    ['set-config-epoch', 3, clusterFlags, '3.0.0', 'config-epoch:integer'],
+    ['addslots', clusterFlags, '3.0.0', 'slot...'],
+    ['addslotsrange', clusterFlags, '7.0.0', '(range=start-slot:integer end-slot:integer)...'],
+    ['bumpepoch', clusterFlags, '3.0.0', '', 'nondeterministic_output'],
+    ['delslots', clusterFlags, '3.0.0', 'slot...'],
+    ['delslotsrange', clusterFlags, '7.0.0', '(range=start-slot:integer end-slot:integer)...'],
+    ['failover', clusterFlags, '3.0.0', '[options=FORCE|TAKEOVER]'],
+    ['flushslots', clusterFlags, '3.0.0', ''],
+    ['forget', clusterFlags, '3.0.0', 'node-id'],
+    ['meet', clusterFlags, '3.0.0', 'ip port:integer [cluster-bus-port:integer]'],
+    ['replicate', clusterFlags, '3.0.0', 'node-id'],
+    ['reset', 'admin noscript stale', '3.0.0', '[reset-type=HARD|SOFT]'],
+    ['saveconfig', clusterFlags, '3.0.0', ''],
+    ['set-config-epoch', clusterFlags, '3.0.0', 'config-epoch:integer'],
     [
       'setslot',
-      -4,
       clusterFlags,
       '3.0.0',
       'slot (subcommand=(importing=IMPORTING node-id)|(migrating=MIGRATING node-id)|(node=NODE node-id)|STABLE)',
