@@ -18,7 +18,6 @@ const latency = container('latency', '2.8.13', 'A container for latency diagnost
   {
     ...adminCommand,
     name: 'latest',
-    since: '2.8.13',
     tips: special,
     summary: 'Return the latest latency samples for all events',
     differs:
@@ -27,7 +26,6 @@ const latency = container('latency', '2.8.13', 'A container for latency diagnost
   {
     ...adminCommand,
     name: 'history',
-    since: '2.8.13',
     syntax: 'event',
     tips: special,
     summary: 'Return timestamp-latency samples for the event',
@@ -35,7 +33,6 @@ const latency = container('latency', '2.8.13', 'A container for latency diagnost
   {
     ...adminCommand,
     name: 'graph',
-    since: '2.8.13',
     syntax: 'event',
     tips: special,
     summary: 'Return a latency graph for the event',
@@ -54,7 +51,6 @@ const latency = container('latency', '2.8.13', 'A container for latency diagnost
   {
     ...adminCommand,
     name: 'reset',
-    since: '2.8.13',
     syntax: '[event]...',
     tips: `${onAll} response_policy:agg_sum`,
     summary: 'Reset latency data for one or more events',
@@ -62,7 +58,6 @@ const latency = container('latency', '2.8.13', 'A container for latency diagnost
   {
     ...adminCommand,
     name: 'doctor',
-    since: '2.8.13',
     tips: special,
     summary: 'Return a human-readable latency report',
   },
@@ -76,7 +71,6 @@ const slowlog = container('slowlog', '2.2.12', 'A container for slow log command
   {
     ...logCommand,
     name: 'get',
-    since: '2.2.12',
     syntax: '[count]',
     tips: `${onAll} nondeterministic_output`,
     summary: 'Return the slow log entries, newest first',
@@ -85,14 +79,12 @@ const slowlog = container('slowlog', '2.2.12', 'A container for slow log command
   {
     ...logCommand,
     name: 'len',
-    since: '2.2.12',
     tips: `${onAll} response_policy:agg_sum nondeterministic_output`,
     summary: 'Return the number of entries in the slow log',
   },
   {
     ...logCommand,
     name: 'reset',
-    since: '2.2.12',
     tips: resets,
     summary: 'Clear the slow log',
   },
@@ -105,7 +97,6 @@ const commandlog = container('commandlog', '8.1.0', 'A container for command log
   {
     ...logCommand,
     name: 'get',
-    since: '8.1.0',
     syntax: `count ${logType}`,
     tips: `${onAll} nondeterministic_output`,
     summary: 'Return the entries of a command log, newest first',
@@ -115,7 +106,6 @@ const commandlog = container('commandlog', '8.1.0', 'A container for command log
   {
     ...logCommand,
     name: 'len',
-    since: '8.1.0',
     syntax: logType,
     tips: `${onAll} response_policy:agg_sum nondeterministic_output`,
     summary: 'Return the number of entries in a command log',
@@ -123,7 +113,6 @@ const commandlog = container('commandlog', '8.1.0', 'A container for command log
   {
     ...logCommand,
     name: 'reset',
-    since: '8.1.0',
     syntax: logType,
     tips: resets,
     summary: 'Clear a command log',
@@ -136,7 +125,6 @@ const hotkeys = container('hotkeys', '8.6.0', 'A container for hotkeys tracking 
     ...adminCommand,
     name: 'start',
     arity: -5,
-    since: '8.6.0',
     tips: special,
     syntax:
       'METRICS count [CPU] [NET] [COUNT k:integer] [DURATION seconds] [SAMPLE ratio:integer] [SLOTS count slot:integer...]',
@@ -147,14 +135,12 @@ const hotkeys = container('hotkeys', '8.6.0', 'A container for hotkeys tracking 
   {
     ...adminCommand,
     name: 'stop',
-    since: '8.6.0',
     tips: special,
     summary: 'Stop tracking hot keys, and keep the results',
   },
   {
     ...adminCommand,
     name: 'get',
-    since: '8.6.0',
     tips: special,
     summary: 'Return the hottest keys and the tracking totals',
     differs:
@@ -163,7 +149,6 @@ const hotkeys = container('hotkeys', '8.6.0', 'A container for hotkeys tracking 
   {
     ...adminCommand,
     name: 'reset',
-    since: '8.6.0',
     tips: special,
     summary: 'Discard the hot key results',
   },

@@ -6,13 +6,7 @@
 import type { CommandSpec } from '../table/command.ts';
 import { type CommandDefinition, commandFamily } from '../table/families.ts';
 
-type Row = readonly [
-  name: string,
-  flags: string,
-  since: string,
-  syntax: string,
-  tips?: string,
-];
+type Row = readonly [name: string, flags: string, since: string, syntax: string, tips?: string];
 
 function unsupported(refusal: string, rows: readonly Row[]): CommandDefinition[] {
   return rows.map(([name, flags, since, syntax, tips = '']) => ({
@@ -60,7 +54,9 @@ export const UNSUPPORTED_COMMANDS: readonly CommandSpec[] = commandFamily('serve
   ]).map((psync) => ({ ...psync, arity: -3 })),
   ...unsupported('to stop a node, send SIGTERM to its process', [
     [
-      'shutdown', 'admin noscript loading stale no_multi allow_busy', '7.0.0',
+      'shutdown',
+      'admin noscript loading stale no_multi allow_busy',
+      '7.0.0',
       '[save-selector=NOSAVE|SAVE] [NOW] [FORCE] [ABORT]',
     ],
   ]),

@@ -1,6 +1,6 @@
 /** The metadata that container commands, such as CLIENT and CONFIG, have in common. */
 
-import type { CommandDefinition } from './families.ts';
+import type { CommandDefinition, SubcommandDefinition } from './families.ts';
 
 export const CONTAINER = {
   arity: -2,
@@ -25,7 +25,7 @@ export function container(
   name: string,
   since: string,
   summary: string,
-  subcommands: readonly CommandDefinition[],
+  subcommands: readonly SubcommandDefinition[],
 ): CommandDefinition {
   return { ...CONTAINER, name, since, summary, subcommands };
 }

@@ -17,8 +17,11 @@ type ImpliedField = 'arity' | 'family' | 'categories' | 'syntax';
 export interface CommandDefinition
   extends Omit<CommandSpec, ImpliedField | 'subcommands'>,
     Partial<Pick<CommandSpec, ImpliedField>> {
-  readonly subcommands?: readonly CommandDefinition[];
+  readonly subcommands?: readonly SubcommandDefinition[];
 }
+
+/** A subcommand omits `since` if it is as old as its container. */
+export type SubcommandDefinition = Omit<CommandDefinition, 'since'> & { readonly since?: string };
 
 /** The ACL categories, in the order in which Redis lists them. */
 export const CATEGORY_NAMES: readonly string[] = [
@@ -60,6 +63,7 @@ export function commandFamily(
 ): CommandSpec[] {
   return definitions.map(({ subcommands, ...definition }) => {
     const own = definition.family ?? family;
+    const dated = subcommands?.map((subcommand) => ({ since: definition.since, ...subcommand }));
     const flags = definition.flags.split(' ');
     return {
       arity: arityOf(definition.syntax ?? '', nameWords),
@@ -69,7 +73,7 @@ export function commandFamily(
       ...(flags.includes('readonly') && { order: 'read' }),
       ...(flags.includes('write') && { order: 'update' }),
       ...definition,
-      ...(subcommands !== undefined && { subcommands: commandFamily(own, subcommands, 2) }),
+      ...(dated !== undefined && { subcommands: commandFamily(own, dated, 2) }),
     };
   });
 }
