@@ -70,10 +70,7 @@ export function scanRequestOf(args: readonly Uint8Array[]): KeyFilter & { cursor
 function scan(call: Call): void {
   const request = scanRequestOf(call.args);
   const { cursor, count } = request;
-  // A client that reads from replicas may scan only this node, if an older release advertised it as a
-  // replica.
-  const isSkipped = cursor === 0 && !call.session.readOnly && isKeylessFor(call);
-  if (isSkipped || cursor >= SLOT_COUNT * POSITIONS_PER_SLOT) {
+  if ((cursor === 0 && isKeylessFor(call)) || cursor >= SLOT_COUNT * POSITIONS_PER_SLOT) {
     call.reply(['0', []]);
     return;
   }

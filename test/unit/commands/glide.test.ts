@@ -69,9 +69,9 @@ describe('Valkey GLIDE', () => {
     assert.deepEqual(keysAt(connect('ping')), all);
   });
 
-  it('may scan any node if it reads from replicas', () => {
+  it('gets the keys from one node even if it reads from replicas', () => {
     const { data } = secondPrimary().cluster();
     data.ask('readonly');
-    assert.deepEqual(keysAt(data), [none[0], none[1], all[2]]);
+    assert.deepEqual(keysAt(data), none);
   });
 });
