@@ -49,44 +49,12 @@ export interface HintForwarderOptions {
 }
 
 /** A hinted row that is being forwarded to its new replicas. */
-class ForwardedHint implements StoredWaiter {
+interface ForwardedHint {
   readonly id: NodeId;
   readonly rowKey: RowKey;
   readonly row: Row;
   /** The forwarding generation in which its replicas were chosen. */
   readonly generation: number;
-  readonly #ended: (forwarded: ForwardedHint, isStored: boolean) => void;
-  #pendingWrites: number;
-  #isStored = true;
-
-  /** @param pendingWrites how many times `stored` will be called */
-  constructor(
-    id: NodeId,
-    rowKey: RowKey,
-    row: Row,
-    generation: number,
-    pendingWrites: number,
-    ended: (forwarded: ForwardedHint, isStored: boolean) => void,
-  ) {
-    this.id = id;
-    this.rowKey = rowKey;
-    this.row = row;
-    this.generation = generation;
-    this.#pendingWrites = pendingWrites;
-    this.#ended = ended;
-  }
-
-  stored(error: CodedError | undefined): void {
-    // A straggler is deleted or already on all replicas. It can occur when a disk that lost writes restores a
-    // delivered hint.
-    if (error !== undefined && error.code !== 'straggler') this.#isStored = false;
-    assert(this.#pendingWrites > 0, 'each write completes once');
-    if (--this.#pendingWrites === 0) this.#ended(this, this.#isStored);
-  }
-
-  get bytes(): number {
-    return this.rowKey.length + this.row.length;
-  }
 }
 
 export class HintForwarder {
@@ -207,13 +175,21 @@ export class HintForwarder {
       return;
     }
     const isOwner = to.includes(self);
-    const pendingWrites = isOwner ? 1 : to.length;
-    const ended = (forwarded: ForwardedHint, isStored: boolean): void => this.#ended(forwarded, isStored);
-    const forwarded = new ForwardedHint(id, rowKey, row, this.#generation, pendingWrites, ended);
+    const forwarded = { id, rowKey, row, generation: this.#generation };
+    let pendingWrites = isOwner ? 1 : to.length;
+    let isStored = true;
+    const stored = (error: CodedError | undefined): void => {
+      // A straggler is deleted or already on all replicas. It can occur when a disk that lost writes restores a
+      // delivered hint.
+      if (error !== undefined && error.code !== 'straggler') isStored = false;
+      assert(pendingWrites > 0, 'each write completes once');
+      if (--pendingWrites === 0) this.#ended(forwarded, isStored);
+    };
+    const waiter = { stored };
     this.#rowsInFlight++;
-    this.#bytesInFlight += forwarded.bytes;
-    if (isOwner) merge(rowKey, row, forwarded);
-    else for (const owner of to) registry.accept(owner, rowKey, row, forwarded, true);
+    this.#bytesInFlight += rowKey.length + row.length;
+    if (isOwner) merge(rowKey, row, waiter);
+    else for (const owner of to) registry.accept(owner, rowKey, row, waiter, true);
   }
 
   /** Like `HintRegistry.rowToForward`, but also returns undefined if the storage read fails. */
@@ -232,7 +208,7 @@ export class HintForwarder {
     const { registry, self, owners, wake } = this.#options;
     const { id, rowKey, row } = forwarded;
     this.#rowsInFlight--;
-    this.#bytesInFlight -= forwarded.bytes;
+    this.#bytesInFlight -= rowKey.length + row.length;
     wake();
     // The topology changed meanwhile. The next pass forwards the hint to the current replicas.
     if (forwarded.generation !== this.#generation) return;
