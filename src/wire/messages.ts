@@ -8,7 +8,7 @@
  * left), because clocks differ.
  */
 
-import { type ByteReader, type ByteString, type ByteWriter, ByteReader as Reader } from '../base/bytes.ts';
+import { ByteReader, type ByteString, type ByteWriter } from '../base/bytes.ts';
 import { CodedError, type ErrorCode, type Outcome } from '../base/errors.ts';
 import type { Position } from '../log/messages.ts';
 import { FRAME_HEADER_BYTES } from './frame.ts';
@@ -439,10 +439,11 @@ export function writeSurveyReply(writer: ByteWriter, id: number, logs: readonly 
  * @throws CodedError `protocol` at the first malformed one
  */
 export function decodeMessages<Peer>(frame: Uint8Array, peer: Peer, handler: MessageHandler<Peer>): void {
-  const reader = new Reader(frame, FRAME_HEADER_BYTES);
+  const reader = new ByteReader(frame, FRAME_HEADER_BYTES);
   while (reader.remaining > 0) decodeMessage(reader, peer, handler);
 }
 
+/** A handler's parameters are in the order of the fields on the wire, so most fields are read in the call. */
 function decodeMessage<Peer>(reader: ByteReader, peer: Peer, handler: MessageHandler<Peer>): void {
   const type = reader.u8();
   if (type === IN_SITE && handler.inSite !== undefined) {
@@ -476,36 +477,27 @@ function decodeMessage<Peer>(reader: ByteReader, peer: Peer, handler: MessageHan
     case READ_TIMESTAMP:
       handler.readTimestamp(peer, id, reader.raw(TIMESTAMP_BYTES));
       return;
-    case READ_ROW: {
-      const row = reader.blob();
-      handler.readRow(peer, id, row, reader.u48());
+    case READ_ROW:
+      handler.readRow(peer, id, reader.blob(), reader.u48());
       return;
-    }
     case READ_FLUSHED_UP_TO:
       handler.readFlushedUpTo(peer, id, reader.raw(TIMESTAMP_BYTES));
       return;
-    case WRITE: {
-      const rowKey = reader.text();
-      handler.write(peer, id, rowKey, reader.blob());
+    case WRITE:
+      handler.write(peer, id, reader.text(), reader.blob());
       return;
-    }
     case STORED:
       handler.stored(peer, id);
       return;
     case REFUSED:
       handler.refused(peer, id, codeAt(reader.u8()));
       return;
-    case PING: {
-      const wall = reader.u48();
-      const flushedUpTo = reader.raw(TIMESTAMP_BYTES);
-      handler.ping(peer, id, wall, flushedUpTo, reader.blobReader());
+    case PING:
+      handler.ping(peer, id, reader.u48(), reader.raw(TIMESTAMP_BYTES), reader.blobReader());
       return;
-    }
-    case PONG: {
-      const wall = reader.u48();
-      handler.pong(peer, id, wall, reader.blobReader());
+    case PONG:
+      handler.pong(peer, id, reader.u48(), reader.blobReader());
       return;
-    }
     case FLUSH_MARK:
       handler.flushedUpTo(peer, id, reader.raw(TIMESTAMP_BYTES), undefined);
       return;
@@ -532,26 +524,18 @@ function decodeMessage<Peer>(reader: ByteReader, peer: Peer, handler: MessageHan
       handler.forward(peer, header, reader.blobReader());
       return;
     }
-    case FORWARD_REPLY: {
-      const status = reader.u8();
-      handler.forwardReply(peer, id, status, reader.blobReader());
+    case FORWARD_REPLY:
+      handler.forwardReply(peer, id, reader.u8(), reader.blobReader());
       return;
-    }
-    case SCAN: {
-      const timeoutMs = reader.u16();
-      const cursor = reader.u48();
-      const slotEnd = reader.u16();
-      handler.scan(peer, id, timeoutMs, cursor, slotEnd, reader.u16());
+    case SCAN:
+      handler.scan(peer, id, reader.u16(), reader.u48(), reader.u16(), reader.u16());
       return;
-    }
     case SCAN_AT:
       handler.scan(peer, id, reader.u16(), reader.u48(), reader.u16(), reader.u16(), reader.f64());
       return;
-    case SCAN_REPLY: {
-      const cursorNext = reader.u48();
-      handler.scanReply(peer, id, cursorNext, readScanRows(reader));
+    case SCAN_REPLY:
+      handler.scanReply(peer, id, reader.u48(), readScanRows(reader));
       return;
-    }
     case COUNT: {
       const timeoutMs = reader.u16();
       const ranges: number[] = [];
@@ -562,12 +546,9 @@ function decodeMessage<Peer>(reader: ByteReader, peer: Peer, handler: MessageHan
     case OVER:
       handler.write(peer, id, reader.text(), reader.blob(), reader.raw(TIMESTAMP_BYTES));
       return;
-    case REPAIR_WRITE: {
-      const rowKey = reader.text();
-      const row = reader.blob();
-      handler.readRepair(peer, id, rowKey, row, reader.u48());
+    case REPAIR_WRITE:
+      handler.readRepair(peer, id, reader.text(), reader.blob(), reader.u48());
       return;
-    }
     case DATABASE_FLUSH_MARK: {
       const database = reader.u8();
       handler.flushedUpTo(peer, id, reader.raw(TIMESTAMP_BYTES), database);
@@ -583,11 +564,8 @@ function decodeMessage<Peer>(reader: ByteReader, peer: Peer, handler: MessageHan
       handler.countReply(peer, id, reader.u48());
       return;
     default:
-      if (type >= 20) {
-        handler.family(peer, type, id, reader);
-        return;
-      }
-      throw new CodedError('protocol', 'none', `message of unknown type ${type}`);
+      if (type < 20) throw new CodedError('protocol', 'none', `message of unknown type ${type}`);
+      handler.family(peer, type, id, reader);
   }
 }
 
