@@ -6,8 +6,7 @@
  * distinguishes attempts of one node in one round.
  */
 
-import type { ByteReader, ByteWriter } from '../base/bytes.ts';
-import { byteString, bytesOf, utf8Bytes, utf8Text } from '../base/bytes.ts';
+import { type ByteReader, type ByteWriter, byteString, bytesOf, utf8Bytes, utf8Text } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 
 export interface Ballot {

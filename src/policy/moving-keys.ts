@@ -6,8 +6,7 @@
  */
 
 import type { ByteString } from '../base/bytes.ts';
-import type { Policy, PolicyTable } from './policy.ts';
-import { isLinearizablePolicy, isLoggedPolicy } from './policy.ts';
+import { isLinearizablePolicy, isLoggedPolicy, type Policy, type PolicyTable } from './policy.ts';
 
 /** The properties of a cluster on which paths depend. */
 export interface ClusterShape {

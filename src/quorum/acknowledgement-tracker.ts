@@ -6,8 +6,7 @@
 
 import type { NodeId } from '../ports/transport.ts';
 import type { Plan } from './plan.ts';
-import type { WriteState } from './write-core.ts';
-import { WriteCore } from './write-core.ts';
+import { WriteCore, type WriteState } from './write-core.ts';
 
 export class AcknowledgementTracker extends WriteCore {
   readonly plan: Plan;

@@ -6,8 +6,7 @@
 import type { NodeId } from '../ports/transport.ts';
 import type { RowKey } from '../rows/key.ts';
 import { mergeRows } from '../rows/merge.ts';
-import type { Row, Timestamp } from '../rows/row.ts';
-import { compareTimestamps, rowTimestamp, TIMESTAMP_NONE } from '../rows/row.ts';
+import { compareTimestamps, type Row, rowTimestamp, TIMESTAMP_NONE, type Timestamp } from '../rows/row.ts';
 import { isDerivedTimestamp, isSiblingsRow } from '../rows/siblings.ts';
 
 interface Answer {

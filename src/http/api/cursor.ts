@@ -7,8 +7,7 @@
  * ```
  */
 
-import type { ByteString } from '../../base/bytes.ts';
-import { ByteWriter, readU32, readU48 } from '../../base/bytes.ts';
+import { type ByteString, ByteWriter, readU32, readU48 } from '../../base/bytes.ts';
 import { crc32 } from '../../base/crc32.ts';
 import { murmur3 } from '../../base/murmur3.ts';
 import { Problem } from './problem.ts';

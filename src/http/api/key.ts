@@ -7,8 +7,7 @@
  * original URL.
  */
 
-import type { ByteString } from '../../base/bytes.ts';
-import { byteString, bytesOf, utf8Bytes } from '../../base/bytes.ts';
+import { type ByteString, byteString, bytesOf, utf8Bytes } from '../../base/bytes.ts';
 import { strictUtf8Text } from '../../base/json.ts';
 import { databaseOf, databasePrefix, keyInDatabase } from '../../ring/databases.ts';
 import { isIdempotencyRecordKey } from '../../ring/idempotency-record-keys.ts';

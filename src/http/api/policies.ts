@@ -8,8 +8,7 @@
  */
 
 import type { FastifyInstance, FastifyRequest } from 'fastify';
-import type { ByteString } from '../../base/bytes.ts';
-import { BYTES_EMPTY, bytesOf } from '../../base/bytes.ts';
+import { BYTES_EMPTY, type ByteString, bytesOf } from '../../base/bytes.ts';
 import { strictUtf8Text } from '../../base/json.ts';
 import type { PolicyChange, PolicyDone, PolicyEntry } from '../../node/api/api.ts';
 import type { PoliciesStatus } from '../../node/api/status.ts';

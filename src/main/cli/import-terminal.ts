@@ -1,8 +1,7 @@
 /** The output of an import: results go to stdout, and progress and warnings to stderr. */
 
 import type { ImportOutput } from '../../transfer/import/host.ts';
-import type { Output } from './output.ts';
-import { alignedLines } from './output.ts';
+import { alignedLines, type Output } from './output.ts';
 import { bar, ProgressLine } from './progress-line.ts';
 
 const redrawMs = 200;

@@ -6,8 +6,7 @@
 import type { TokenResponse } from '../../http/api/join-tokens.ts';
 import { callWithFailover } from '../../http/client/api-call.ts';
 import { EXIT } from '../exit-codes.ts';
-import type { SeedOptions } from './cluster-seeds.ts';
-import { discoverNodes } from './cluster-seeds.ts';
+import { discoverNodes, type SeedOptions } from './cluster-seeds.ts';
 
 export interface TokenOptions extends SeedOptions {
   /** The member that the token is for; undefined for any joining node. */

@@ -8,8 +8,7 @@
 import type { PoliciesResponse, PolicyChangeResponse } from '../../http/api/policies.ts';
 import { callNode, callWithFailover } from '../../http/client/api-call.ts';
 import { EXIT } from '../exit-codes.ts';
-import type { SeedOptions } from './cluster-seeds.ts';
-import { discoverNodes } from './cluster-seeds.ts';
+import { discoverNodes, type SeedOptions } from './cluster-seeds.ts';
 import type { Output } from './output.ts';
 import { formatPrefix, mergePolicies, type NodePolicies, namesOf, renderPolicies } from './policy-view.ts';
 

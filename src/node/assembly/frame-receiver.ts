@@ -8,8 +8,7 @@
 import { CodedError } from '../../base/errors.ts';
 import type { NodeId, Transport } from '../../ports/transport.ts';
 import { checkFrame, frameEpoch } from '../../wire/frame.ts';
-import type { MessageHandler } from '../../wire/messages.ts';
-import { decodeMessages } from '../../wire/messages.ts';
+import { decodeMessages, type MessageHandler } from '../../wire/messages.ts';
 import type { PeerRecords } from '../cluster/identity/peer-records.ts';
 import type { NodeListener } from '../cluster/peers/handler.ts';
 import type { Link, Links } from '../cluster/peers/links.ts';

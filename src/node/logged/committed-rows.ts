@@ -1,9 +1,7 @@
 /** Reads a replica's rows as of its committed log, for reads that share a request with others. */
 
-import type { Policy } from '../../policy/policy.ts';
-import { readsThroughLog } from '../../policy/policy.ts';
-import type { RowKey } from '../../rows/key.ts';
-import { rowKeySlot } from '../../rows/key.ts';
+import { type Policy, readsThroughLog } from '../../policy/policy.ts';
+import { type RowKey, rowKeySlot } from '../../rows/key.ts';
 import type { Row } from '../../rows/row.ts';
 import { LARGE_BYTES } from '../api/large-values.ts';
 import type { ExecutionLane } from '../execution/dependencies.ts';

@@ -1,19 +1,15 @@
 /** This node's part in one group: its replica, its leader while it leads, and the decision who should lead. */
 
 import { assert } from '../../base/assert.ts';
-import type { Ballot, Member } from '../../log/messages.ts';
-import { ownerOf } from '../../log/messages.ts';
+import { type Ballot, type Member, ownerOf } from '../../log/messages.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { LeaderChange, LeaderChangeReason } from '../api/leader-changes.ts';
-import type { Environment, Scheduled } from './environment.ts';
-import { liveCountOf } from './environment.ts';
+import { type Environment, liveCountOf, type Scheduled } from './environment.ts';
 import type { Group } from './layout.ts';
 import { Leader } from './leader/leader.ts';
-import type { RequestMessage } from './messages.ts';
-import { refusalOf } from './messages.ts';
+import { type RequestMessage, refusalOf } from './messages.ts';
 import type { GroupEntry } from './replica/entry.ts';
-import type { ReplicaListener } from './replica/group-replica.ts';
-import { FITNESS, FITNESS_MASK, GroupReplica } from './replica/group-replica.ts';
+import { FITNESS, FITNESS_MASK, GroupReplica, type ReplicaListener } from './replica/group-replica.ts';
 
 /** How long a leader waits for its successor to catch up, and then again for the successor's election, as a multiple of `retryMs`. */
 const transferRetries = 2;

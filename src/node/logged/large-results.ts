@@ -18,8 +18,7 @@ import {
   stringsAheadOf,
 } from '../execution/remote/reply-fragments.ts';
 import type { GroupsContext } from './context.ts';
-import type { Answer } from './messages.ts';
-import { REPLY_FRAGMENT, readAnswer, sendMessage, writeAnswer } from './messages.ts';
+import { type Answer, REPLY_FRAGMENT, readAnswer, sendMessage, writeAnswer } from './messages.ts';
 
 export interface ResultTransfer {
   readonly id: number;

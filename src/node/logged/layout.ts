@@ -6,8 +6,7 @@
 import { assert } from '../../base/assert.ts';
 import { murmur3 } from '../../base/murmur3.ts';
 import type { NodeId } from '../../ports/transport.ts';
-import type { Plan } from '../../quorum/plan.ts';
-import { secondReplicaSetOf } from '../../quorum/plan.ts';
+import { type Plan, secondReplicaSetOf } from '../../quorum/plan.ts';
 import { databaseSlot } from '../../ring/databases.ts';
 import type { Table } from '../../ring/table.ts';
 import type { Topology } from '../../topology/topology.ts';

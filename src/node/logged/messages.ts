@@ -6,16 +6,14 @@
 import { assert } from '../../base/assert.ts';
 import type { ByteReader, ByteString, ByteWriter } from '../../base/bytes.ts';
 import { BYTES_EMPTY, byteString, bytesOf, utf8Bytes, utf8Text } from '../../base/bytes.ts';
-import type { ErrorCode, Outcome } from '../../base/errors.ts';
-import { CodedError } from '../../base/errors.ts';
+import { CodedError, type ErrorCode, type Outcome } from '../../base/errors.ts';
 import type { HlcReading } from '../../causality/hlc.ts';
 import type { Ballot } from '../../log/messages.ts';
 import type { Policy } from '../../policy/policy.ts';
 import { FAMILY_GROUPS, writeFamilyHeader } from '../../wire/messages.ts';
 import type { UpdateReply } from '../api/api.ts';
 import type { WaitTerms } from '../api/key-wait.ts';
-import type { Operation } from '../execution/operation.ts';
-import { readOperation, writeOperation } from '../execution/operation.ts';
+import { type Operation, readOperation, writeOperation } from '../execution/operation.ts';
 import {
   peekLongUpdateCall,
   readReply,

@@ -3,8 +3,7 @@
 import type { NodeId } from '../../ports/transport.ts';
 import type { LogProgress } from '../../wire/messages.ts';
 import type { FollowerStatus, GroupStatus, LogsStatus } from '../api/status.ts';
-import type { Environment } from './environment.ts';
-import { mayCommit } from './environment.ts';
+import { type Environment, mayCommit } from './environment.ts';
 import type { GroupMember } from './group-member.ts';
 import type { LeaderDirectory } from './leader-directory.ts';
 import type { Members } from './members.ts';

@@ -12,10 +12,8 @@
 import { ByteReader, type ByteWriter, transientWriter } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { Member } from '../../log/messages.ts';
-import type { RowKey } from '../../rows/key.ts';
-import { isRowKey, rowKeySlot } from '../../rows/key.ts';
-import type { Row } from '../../rows/row.ts';
-import { ROW_HEADER_BYTES } from '../../rows/row.ts';
+import { isRowKey, type RowKey, rowKeySlot } from '../../rows/key.ts';
+import { ROW_HEADER_BYTES, type Row } from '../../rows/row.ts';
 import { readRowReply } from '../execution/remote/call-codec.ts';
 import { committedHeaderOf, committedRowOf } from './committed-rows.ts';
 import type { LoggedLane } from './dependencies.ts';

@@ -19,8 +19,7 @@ import {
   recordsObject,
 } from './manifest.ts';
 import { openStore } from './open-store.ts';
-import type { StoreOptions } from './store.ts';
-import { DamagedObject, type ObjectStore, pathOf } from './store.ts';
+import { DamagedObject, type ObjectStore, pathOf, type StoreOptions } from './store.ts';
 
 export interface Repository {
   /** An absolute path or an `s3://` URL. */

@@ -6,13 +6,13 @@
 import { getFips, hash } from 'node:crypto';
 import type * as S3 from '@aws-sdk/client-s3';
 import { TransferError } from '../errors.ts';
-import type { S3Addressing } from './store.ts';
 import {
   type Chunks,
   concatenated,
   MissingObject,
   type ObjectStore,
   pathOf,
+  type S3Addressing,
   type StoredObject,
   type UnfinishedWrite,
 } from './store.ts';

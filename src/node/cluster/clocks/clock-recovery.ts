@@ -13,8 +13,7 @@ import { CodedError } from '../../../base/errors.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { TIMESTAMP_OFFSET } from '../../../wire/clock-messages.ts';
 import { FAMILY_CLOCKS } from '../../../wire/messages.ts';
-import type { TimestampContext } from '../identity/timestamps.ts';
-import { clockSetBackMs, timestampNow } from '../identity/timestamps.ts';
+import { clockSetBackMs, type TimestampContext, timestampNow } from '../identity/timestamps.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/links.ts';
 

@@ -6,8 +6,7 @@
  * moves past that (`src/membership/gossip-list.ts`).
  */
 
-import type { ByteString } from '../../../base/bytes.ts';
-import { readU48, writeU48 } from '../../../base/bytes.ts';
+import { type ByteString, readU48, writeU48 } from '../../../base/bytes.ts';
 import type { CodedError } from '../../../base/errors.ts';
 import { bootNumberOfStart } from '../../../membership/entry.ts';
 import type { Storage } from '../../../ports/storage.ts';

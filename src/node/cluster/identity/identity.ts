@@ -22,8 +22,7 @@ import {
   withChecksum,
 } from '../../../base/checksummed-record.ts';
 import { CodedError } from '../../../base/errors.ts';
-import type { HlcReading } from '../../../causality/hlc.ts';
-import { Hlc } from '../../../causality/hlc.ts';
+import { Hlc, type HlcReading } from '../../../causality/hlc.ts';
 import { TimestampOffset } from '../../../causality/timestamp-offset.ts';
 import type { ClusterId } from '../../../ports/cluster-check.ts';
 import type { Random } from '../../../ports/random.ts';

@@ -23,8 +23,7 @@ import type { Storage } from '../../../ports/storage.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { Replica } from '../../../replica/replica.ts';
 import { META_PREFIX } from '../../../rows/key.ts';
-import type { Timestamp } from '../../../rows/row.ts';
-import { timestampLogical, timestampTime } from '../../../rows/row.ts';
+import { type Timestamp, timestampLogical, timestampTime } from '../../../rows/row.ts';
 import type { DiskRecord } from '../../../wire/disk-record-messages.ts';
 import { DISK_RECORD_BYTES, readDiskRecord, writeDiskRecord } from '../../../wire/disk-record-messages.ts';
 

@@ -10,8 +10,7 @@ import type { NodeId } from '../../../ports/transport.ts';
 import type { OwnDelays } from '../../../wire/gossip-messages.ts';
 import type { NodeLimits } from '../../api/options.ts';
 import type { Link } from './link.ts';
-import type { Delay, DelayMeasure } from './peer-delay.ts';
-import { delayOf, medianOf, SAMPLES_KEPT } from './peer-delay.ts';
+import { type Delay, type DelayMeasure, delayOf, medianOf, SAMPLES_KEPT } from './peer-delay.ts';
 
 /** A member is slow if its delay exceeds this multiple of the delay of a majority without it, plus `floorMs`. */
 const slowFactor = 4;

@@ -6,8 +6,7 @@
  * Each module of the request path extends this interface, and `node` in it, with the parts that it uses.
  */
 
-import type { Policy } from '../../../policy/policy.ts';
-import { isLinearizablePolicy } from '../../../policy/policy.ts';
+import { isLinearizablePolicy, type Policy } from '../../../policy/policy.ts';
 import type { PlanCache } from '../../../quorum/plan.ts';
 import type { Topology } from '../../../topology/topology.ts';
 import type { LaneScope } from '../../../wire/messages.ts';

@@ -1,8 +1,7 @@
 /** Chooses the site that runs a request. See "Routing" in docs/internals/sites.md. */
 
 import type { ByteString } from '../../../base/bytes.ts';
-import type { Policy } from '../../../policy/policy.ts';
-import { isLoggedPolicy } from '../../../policy/policy.ts';
+import { isLoggedPolicy, type Policy } from '../../../policy/policy.ts';
 import type { PlanCache } from '../../../quorum/plan.ts';
 import type { Lane } from './lane.ts';
 

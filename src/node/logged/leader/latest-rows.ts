@@ -5,19 +5,15 @@
  */
 
 import { CodedError } from '../../../base/errors.ts';
-import type { Policy } from '../../../policy/policy.ts';
-import { isLoggedPolicy } from '../../../policy/policy.ts';
-import type { RowKey } from '../../../rows/key.ts';
-import { rowKeySlot } from '../../../rows/key.ts';
-import type { Row } from '../../../rows/row.ts';
-import { rowTimestamp } from '../../../rows/row.ts';
+import { isLoggedPolicy, type Policy } from '../../../policy/policy.ts';
+import { type RowKey, rowKeySlot } from '../../../rows/key.ts';
+import { type Row, rowTimestamp } from '../../../rows/row.ts';
 import type { ReadDone } from '../../api/api.ts';
 import { LARGE_BYTES } from '../../api/large-values.ts';
 import type { Lane } from '../../cluster/sites/lane.ts';
 import { rowBytesMaxOf, tooManyRowBytesError } from '../../execution/admission/batch-footprint.ts';
 import { Prefetch } from '../../execution/admission/prefetch.ts';
-import type { PartReader } from '../../execution/collections/collections.ts';
-import { withPending } from '../../execution/collections/collections.ts';
+import { type PartReader, withPending } from '../../execution/collections/collections.ts';
 import { InternalRedirect } from '../../execution/collections/internal-redirect.ts';
 import { returnedFor } from '../../execution/remote/returned-request.ts';
 import type { KeyState } from '../../execution/transactions/transaction-view.ts';

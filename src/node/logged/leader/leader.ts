@@ -23,13 +23,10 @@ import { RETURN_REASONS, returnedFor } from '../../execution/remote/returned-req
 import type { Environment } from '../environment.ts';
 import type { Attempt, RequestMessage, Result, ResultStatus, WaitChanges } from '../messages.ts';
 import { isWriteStatus, valueOfError } from '../messages.ts';
-import type { GroupReplica } from '../replica/group-replica.ts';
-import { CANNOT_STORE, FITNESS_MASK } from '../replica/group-replica.ts';
-import type { ControlledLeader } from './control.ts';
-import { runControl } from './control.ts';
+import { CANNOT_STORE, FITNESS_MASK, type GroupReplica } from '../replica/group-replica.ts';
+import { type ControlledLeader, runControl } from './control.ts';
 import { Draft } from './draft.ts';
-import type { ExecutorListener } from './executor.ts';
-import { Executor } from './executor.ts';
+import { Executor, type ExecutorListener } from './executor.ts';
 import { Job, OriginSession } from './job.ts';
 import type { Overlay } from './overlay.ts';
 import { resultsOf } from './receipt-codec.ts';

@@ -6,8 +6,7 @@
 
 import { assert } from '../../../base/assert.ts';
 import { youngCopy } from '../../../base/young-map.ts';
-import type { RowKey } from '../../../rows/key.ts';
-import { isHeadKey, rowKeyElement } from '../../../rows/key.ts';
+import { isHeadKey, type RowKey, rowKeyElement } from '../../../rows/key.ts';
 import { mergeRows } from '../../../rows/merge.ts';
 import type { Row } from '../../../rows/row.ts';
 import type { PendingRows } from '../../execution/collections/collections.ts';

@@ -10,8 +10,7 @@ import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
 import { Slab } from '../../../base/slab.ts';
 import { LARGE_BYTES } from '../../api/large-values.ts';
 import { bytesOfReply } from '../../execution/remote/call-codec.ts';
-import type { Result } from '../messages.ts';
-import { readResult, writeResult } from '../messages.ts';
+import { type Result, readResult, writeResult } from '../messages.ts';
 import type { Receipts } from '../replica/entry.ts';
 import type { OriginSession } from './job.ts';
 

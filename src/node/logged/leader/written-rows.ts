@@ -1,11 +1,9 @@
 /** Turns the keys that a leader's batch has changed into timestamped rows. */
 
-import type { Steps } from '../../../base/steps.ts';
-import { STEP_ITEMS } from '../../../base/steps.ts';
+import { STEP_ITEMS, type Steps } from '../../../base/steps.ts';
 import type { Collection } from '../../../rows/collection.ts';
 import type { RowKey } from '../../../rows/key.ts';
-import type { Timestamp, TimestampParts } from '../../../rows/row.ts';
-import { BODY_TOMBSTONE, encodeRow } from '../../../rows/row.ts';
+import { BODY_TOMBSTONE, encodeRow, type Timestamp, type TimestampParts } from '../../../rows/row.ts';
 import { leaderActorOf } from '../../cluster/identity/identity.ts';
 import { checkedTimestampNow, observeTimestamp } from '../../cluster/identity/timestamps.ts';
 import { counterChangeOf } from '../../execution/transactions/string-counter.ts';

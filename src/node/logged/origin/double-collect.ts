@@ -13,10 +13,8 @@
 
 import type { ByteString } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
-import type { RowKey } from '../../../rows/key.ts';
-import { makeRowKey } from '../../../rows/key.ts';
-import type { Row } from '../../../rows/row.ts';
-import { compareRowTimestamps, ROW_HEADER_BYTES } from '../../../rows/row.ts';
+import { makeRowKey, type RowKey } from '../../../rows/key.ts';
+import { compareRowTimestamps, ROW_HEADER_BYTES, type Row } from '../../../rows/row.ts';
 import type { UpdateDone, UpdateReply } from '../../api/api.ts';
 import type { Transaction } from '../../execution/transactions/transaction.ts';
 import type { LoggedLane } from '../dependencies.ts';

@@ -11,14 +11,12 @@
 import { byteString } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import { databaseSlot } from '../../../ring/databases.ts';
-import type { Timestamp } from '../../../rows/row.ts';
-import { encodeTimestamp } from '../../../rows/row.ts';
+import { encodeTimestamp, type Timestamp } from '../../../rows/row.ts';
 import type { FlushDone, UpdateReply } from '../../api/api.ts';
 import { nextTimestamp } from '../../cluster/identity/timestamps.ts';
 import { INTER_SITE_TRIPS } from '../../execution/admission/admission.ts';
 import type { GroupsContext } from '../context.ts';
-import type { Control, Environment } from '../environment.ts';
-import { liveCountOf } from '../environment.ts';
+import { type Control, type Environment, liveCountOf } from '../environment.ts';
 import type { Group } from '../layout.ts';
 
 type Replies = ReadonlyMap<Group, UpdateReply | CodedError>;

@@ -9,11 +9,9 @@
  */
 
 import { assert } from '../../../base/assert.ts';
-import type { Ballot } from '../../../log/messages.ts';
-import { ownerOf } from '../../../log/messages.ts';
+import { type Ballot, ownerOf } from '../../../log/messages.ts';
 import type { NodeId } from '../../../ports/transport.ts';
-import type { Environment } from '../environment.ts';
-import { isSlowIn, liveCountOf, roundTripMsOf, usualDelayMsOf } from '../environment.ts';
+import { type Environment, isSlowIn, liveCountOf, roundTripMsOf, usualDelayMsOf } from '../environment.ts';
 import type { Group } from '../layout.ts';
 import type { Answer } from '../messages.ts';
 

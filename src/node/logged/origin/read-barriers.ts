@@ -6,8 +6,7 @@
 
 import { assert } from '../../../base/assert.ts';
 import type { Policy } from '../../../policy/policy.ts';
-import type { RowKey } from '../../../rows/key.ts';
-import { rowKeySlot } from '../../../rows/key.ts';
+import { type RowKey, rowKeySlot } from '../../../rows/key.ts';
 import type { Row } from '../../../rows/row.ts';
 import type { RequestOptions } from '../../api/api.ts';
 import type { BarrierWaiter, ReadBarrier } from '../../api/read-barrier.ts';

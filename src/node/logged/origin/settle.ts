@@ -1,8 +1,7 @@
 /** Waits until the live, prompt replicas of every group that can commit have stored the rows of all its entries so far. */
 
 import type { CodedError } from '../../../base/errors.ts';
-import type { Environment } from '../environment.ts';
-import { mayCommit } from '../environment.ts';
+import { type Environment, mayCommit } from '../environment.ts';
 
 /** See `Groups.settleAll`. */
 export function settleGroups(environment: Environment, done: (isSettled: boolean) => void): void {

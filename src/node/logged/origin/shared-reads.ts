@@ -3,11 +3,9 @@
  * barrier if this node is a replica, and otherwise a `look-up` at the leader.
  */
 
-import type { ByteString } from '../../../base/bytes.ts';
-import { transientWriter } from '../../../base/bytes.ts';
+import { type ByteString, transientWriter } from '../../../base/bytes.ts';
 import type { Policy } from '../../../policy/policy.ts';
-import type { RowKey } from '../../../rows/key.ts';
-import { rowKeySlot } from '../../../rows/key.ts';
+import { type RowKey, rowKeySlot } from '../../../rows/key.ts';
 import type { Row } from '../../../rows/row.ts';
 import { isHomeElsewhere } from '../../cluster/sites/site-choice.ts';
 import { mayReadCommittedRow } from '../committed-rows.ts';

@@ -9,8 +9,7 @@
  */
 
 import { assert } from '../../../base/assert.ts';
-import type { RowKey } from '../../../rows/key.ts';
-import { rowKeySlot } from '../../../rows/key.ts';
+import { type RowKey, rowKeySlot } from '../../../rows/key.ts';
 import type { UpdateDone } from '../../api/api.ts';
 import type { ReadOptions } from '../../api/large-values.ts';
 import { type Operation, readOperation } from '../../execution/operation.ts';

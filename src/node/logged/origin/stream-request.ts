@@ -2,8 +2,7 @@
 
 import { assert } from '../../../base/assert.ts';
 import type { ReadOptions } from '../../api/large-values.ts';
-import type { Operation } from '../../execution/operation.ts';
-import { bytesOfArguments } from '../../execution/operation.ts';
+import { bytesOfArguments, type Operation } from '../../execution/operation.ts';
 import type { LoggedLane } from '../dependencies.ts';
 import type { ResultTransfer } from '../large-results.ts';
 import type { Group } from '../layout.ts';

@@ -16,8 +16,7 @@ import type { RowKey } from '../../../rows/key.ts';
 import type { Row, Timestamp } from '../../../rows/row.ts';
 import { rowLogical, rowTime, TIMESTAMP_BYTES, timestampLogical, timestampTime } from '../../../rows/row.ts';
 import type { LoanKey } from '../loan-key.ts';
-import type { Answered } from '../messages.ts';
-import { readOpenNumbers, TIME_NONE, writeAnswered } from '../messages.ts';
+import { type Answered, readOpenNumbers, TIME_NONE, writeAnswered } from '../messages.ts';
 
 export interface LoggedRow {
   readonly rowKey: RowKey;

@@ -34,22 +34,19 @@
  */
 
 import { assert } from '../../../base/assert.ts';
-import type { ByteReader, ByteString } from '../../../base/bytes.ts';
-import { bytesOf } from '../../../base/bytes.ts';
+import { type ByteReader, type ByteString, bytesOf } from '../../../base/bytes.ts';
 import type { CodedError } from '../../../base/errors.ts';
 import { readMessage, writeMessage } from '../../../log/codec.ts';
 import { Entries } from '../../../log/entries.ts';
 import type { Append, Member, Message, Position } from '../../../log/messages.ts';
 import { POSITION_NONE } from '../../../log/messages.ts';
-import type { LogHost } from '../../../log/replicated-log.ts';
-import { ReplicatedLog } from '../../../log/replicated-log.ts';
+import { type LogHost, ReplicatedLog } from '../../../log/replicated-log.ts';
 import { compareMarks } from '../../cluster/identity/identity.ts';
 import { observeTime } from '../../cluster/identity/timestamps.ts';
 import type { Link } from '../../cluster/peers/link.ts';
 import type { ExecutionLane } from '../../execution/dependencies.ts';
 import type { GroupsContext } from '../context.ts';
-import type { Environment } from '../environment.ts';
-import { isSlowIn, liveCountOf, roundTripMsOf } from '../environment.ts';
+import { type Environment, isSlowIn, liveCountOf, roundTripMsOf } from '../environment.ts';
 import type { Group } from '../layout.ts';
 import type { LoanKey } from '../loan-key.ts';
 import { LOG, sendMessage, TIME_NONE } from '../messages.ts';

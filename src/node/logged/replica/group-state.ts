@@ -12,10 +12,8 @@ import type { ExecutionLane } from '../../execution/dependencies.ts';
 import type { GroupsContext } from '../context.ts';
 import type { Group, GroupLayout } from '../layout.ts';
 import { inOtherLane, type LoanKey, loanKeyOf } from '../loan-key.ts';
-import type { Answered } from '../messages.ts';
-import { TIME_NONE } from '../messages.ts';
-import type { Change, Delivery, EntryContent, Receipts } from './entry.ts';
-import { CONTENT_NONE } from './entry.ts';
+import { type Answered, TIME_NONE } from '../messages.ts';
+import { type Change, CONTENT_NONE, type Delivery, type EntryContent, type Receipts } from './entry.ts';
 
 type ChangeOf<Type> = Extract<Change, { type: Type }>;
 

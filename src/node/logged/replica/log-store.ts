@@ -16,8 +16,7 @@ import {
 import { CodedError } from '../../../base/errors.ts';
 import { readEntry, readPosition, writeEntry, writePosition } from '../../../log/codec.ts';
 import type { Ballot, Position } from '../../../log/messages.ts';
-import type { Storage, StorageWrite } from '../../../ports/storage.ts';
-import { isPageFull, ValuePlace } from '../../../ports/storage.ts';
+import { isPageFull, type Storage, type StorageWrite, ValuePlace } from '../../../ports/storage.ts';
 import type { Replica } from '../../../replica/replica.ts';
 import type { WriteBatch } from '../../../replica/write-batch.ts';
 import { META_PREFIX } from '../../../rows/key.ts';

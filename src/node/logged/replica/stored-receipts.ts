@@ -7,12 +7,10 @@
  * unknown outcome instead of running the write twice.
  */
 
-import type { ByteString } from '../../../base/bytes.ts';
-import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
+import { ByteReader, type ByteString, ByteWriter } from '../../../base/bytes.ts';
 import { withChecksum } from '../../../base/checksummed-record.ts';
 import type { StorageWrite } from '../../../ports/storage.ts';
-import type { Answered } from '../messages.ts';
-import { readResult, writeResult } from '../messages.ts';
+import { type Answered, readResult, writeResult } from '../messages.ts';
 import type { Receipts } from './entry.ts';
 
 /** Results up to this size stay in the checkpoint, because the key of a separate record would cost more. */

@@ -8,8 +8,7 @@
  */
 
 import type { ByteReader, ByteWriter } from '../../../base/bytes.ts';
-import type { Ballot, Entry, Member, Message } from '../../../log/messages.ts';
-import { ownerOf } from '../../../log/messages.ts';
+import { type Ballot, type Entry, type Member, type Message, ownerOf } from '../../../log/messages.ts';
 import { type LeaderChangeReason, numberOfReason, reasonOfNumber } from '../../api/leader-changes.ts';
 
 export interface Predecessor {

@@ -6,8 +6,7 @@
 import type { ByteReader, ByteWriter } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import type { NodeHash } from '../../../merkle/merkle-forest.ts';
-import type { RowHash } from '../../../merkle/row-hash.ts';
-import { foldTime } from '../../../merkle/row-hash.ts';
+import { foldTime, type RowHash } from '../../../merkle/row-hash.ts';
 import { isRowKey, type RowKey } from '../../../rows/key.ts';
 import { isRowIntact, type Row, TIMESTAMP_BYTES, type Timestamp } from '../../../rows/row.ts';
 import {
@@ -16,8 +15,7 @@ import {
   writeAscending,
   writeShortHash,
 } from '../../../wire/repair-messages.ts';
-import type { TreeNode } from './tree.ts';
-import { isLeaf, type ShortHasher } from './tree.ts';
+import { isLeaf, type ShortHasher, type TreeNode } from './tree.ts';
 
 /** Maximum entries that one side lists for a bucket or a part of one. */
 export const ENTRIES_MAX = 8192;

@@ -9,8 +9,7 @@
 import type { ByteReader, ByteWriter } from '../../../base/bytes.ts';
 import type { CodedError } from '../../../base/errors.ts';
 import { RowHash } from '../../../merkle/row-hash.ts';
-import type { RowKey } from '../../../rows/key.ts';
-import { rowKeySlot } from '../../../rows/key.ts';
+import { type RowKey, rowKeySlot } from '../../../rows/key.ts';
 import type { Row, Timestamp } from '../../../rows/row.ts';
 import { compareTimestamps, rowTimestamp, timestampTime } from '../../../rows/row.ts';
 import { isDerivedTimestamp } from '../../../rows/siblings.ts';

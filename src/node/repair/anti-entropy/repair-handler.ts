@@ -40,15 +40,15 @@ import {
 import { RepairCounters, repairStatus } from './repair-counters.ts';
 import { RepairRows } from './repair-rows.ts';
 import { RepairRun } from './repair-run.ts';
-import type {
-  ActiveSession,
-  CompareDone,
-  CompareMode,
-  ExactTask,
-  OnDemandTask,
-  PeerWork,
+import {
+  type ActiveSession,
+  type CompareDone,
+  type CompareMode,
+  defaultMode,
+  type ExactTask,
+  type OnDemandTask,
+  type PeerWork,
 } from './repair-work.ts';
-import { defaultMode } from './repair-work.ts';
 import { Responder } from './responder.ts';
 import { RepairSession } from './session.ts';
 

@@ -5,8 +5,7 @@
 
 import type { MerkleForest } from '../../../merkle/merkle-forest.ts';
 import type { RowWatcher } from '../../../replica/replica.ts';
-import type { RowKey } from '../../../rows/key.ts';
-import { rowKeySlot } from '../../../rows/key.ts';
+import { type RowKey, rowKeySlot } from '../../../rows/key.ts';
 import type { Row } from '../../../rows/row.ts';
 import type { OrphanMarks } from './orphan-marks.ts';
 

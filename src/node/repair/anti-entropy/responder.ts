@@ -10,11 +10,8 @@ import type { ByteReader, ByteWriter } from '../../../base/bytes.ts';
 import type { CodedError } from '../../../base/errors.ts';
 import { foldTime } from '../../../merkle/row-hash.ts';
 import type { NodeId } from '../../../ports/transport.ts';
-import type { RowKey } from '../../../rows/key.ts';
-import { rowKeySlot } from '../../../rows/key.ts';
-import type { Row } from '../../../rows/row.ts';
-import { rowTime } from '../../../rows/row.ts';
-import type { RepairHeader } from '../../../wire/repair-messages.ts';
+import { type RowKey, rowKeySlot } from '../../../rows/key.ts';
+import { type Row, rowTime } from '../../../rows/row.ts';
 import {
   REPAIR_BUSY,
   REPAIR_ENTRIES,
@@ -29,6 +26,7 @@ import {
   REPAIR_ROOTS,
   REPAIR_ROOTS_REPLY,
   REPAIR_ROWS,
+  type RepairHeader,
   readRepairHeader,
   readShortHash,
   writeBits,

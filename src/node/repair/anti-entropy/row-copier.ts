@@ -7,8 +7,7 @@
  */
 
 import { CodedError } from '../../../base/errors.ts';
-import type { Storage } from '../../../ports/storage.ts';
-import { isPageFull, PAGE_BYTES } from '../../../ports/storage.ts';
+import { isPageFull, PAGE_BYTES, type Storage } from '../../../ports/storage.ts';
 import type { Replica } from '../../../replica/replica.ts';
 import { type RowKey, slotStart } from '../../../rows/key.ts';
 import { isRowIntact, ROW_HEADER_BYTES, type Row } from '../../../rows/row.ts';

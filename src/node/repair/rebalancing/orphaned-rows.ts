@@ -16,8 +16,7 @@
  */
 
 import type { CodedError } from '../../../base/errors.ts';
-import type { Storage, StorageEntry } from '../../../ports/storage.ts';
-import { PAGE_BYTES } from '../../../ports/storage.ts';
+import { PAGE_BYTES, type Storage, type StorageEntry } from '../../../ports/storage.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { damagedStored, peekStored } from '../../../replica/stored-bytes.ts';
 import { type RowKey, rowKeySlot, slotStart } from '../../../rows/key.ts';

@@ -23,11 +23,11 @@ import type { NodeId } from '../../../ports/transport.ts';
 import { READY_LOOSE, READY_NONE, readinessKey } from '../../../replica/partition-readiness.ts';
 import { encodeTimestamp } from '../../../rows/row.ts';
 import type { Topology } from '../../../topology/topology.ts';
-import type { DiskRecord } from '../../../wire/disk-record-messages.ts';
 import {
   DISK_RECORD_MARK,
   DISK_RECORD_REPLY,
   DISK_RECORD_REQUEST,
+  type DiskRecord,
   readDiskRecord,
   readDiskRecordReply,
   writeDiskRecordMark,

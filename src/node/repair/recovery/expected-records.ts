@@ -4,8 +4,7 @@
  * record is ahead.
  */
 
-import type { ByteString } from '../../../base/bytes.ts';
-import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
+import { ByteReader, type ByteString, ByteWriter } from '../../../base/bytes.ts';
 import { verifiedBody, withChecksum } from '../../../base/checksummed-record.ts';
 import { CodedError } from '../../../base/errors.ts';
 import { formatDuration } from '../../../base/format.ts';
@@ -13,8 +12,7 @@ import type { Storage } from '../../../ports/storage.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { readMetadata } from '../../../replica/stored-bytes.ts';
 import { META_PREFIX } from '../../../rows/key.ts';
-import type { DiskRecord } from '../../../wire/disk-record-messages.ts';
-import { readDiskRecord, writeDiskRecord } from '../../../wire/disk-record-messages.ts';
+import { type DiskRecord, readDiskRecord, writeDiskRecord } from '../../../wire/disk-record-messages.ts';
 import { compareMarks } from '../../cluster/identity/identity.ts';
 
 export const expectedRecordsKey: ByteString = `${META_PREFIX}baselines`;

@@ -20,8 +20,7 @@
  */
 
 import type { Policy } from '../../../policy/policy.ts';
-import type { RowKey } from '../../../rows/key.ts';
-import { rowKeySlot, rowKeyUserKey } from '../../../rows/key.ts';
+import { type RowKey, rowKeySlot, rowKeyUserKey } from '../../../rows/key.ts';
 import type { Row, Timestamp } from '../../../rows/row.ts';
 import { isTooFarAhead, observeTimestamp, timestampNow } from '../../cluster/identity/timestamps.ts';
 import type { Policies } from '../../cluster/policies/policies.ts';

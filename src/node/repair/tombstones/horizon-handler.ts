@@ -8,8 +8,7 @@
  */
 
 import type { ByteReader } from '../../../base/bytes.ts';
-import type { CodedError } from '../../../base/errors.ts';
-import { CodedError as Coded } from '../../../base/errors.ts';
+import { CodedError as Coded, type CodedError } from '../../../base/errors.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { Table } from '../../../ring/table.ts';
 import type { Topology } from '../../../topology/topology.ts';

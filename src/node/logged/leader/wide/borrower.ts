@@ -8,27 +8,22 @@
 import { isLoggedPolicy } from '../../../../policy/policy.ts';
 import type { NodeId } from '../../../../ports/transport.ts';
 import { slotOf } from '../../../../ring/slots.ts';
-import type { RowKey } from '../../../../rows/key.ts';
-import { rowKeySlot } from '../../../../rows/key.ts';
+import { type RowKey, rowKeySlot } from '../../../../rows/key.ts';
 import { INTER_SITE_TRIPS } from '../../../execution/admission/admission.ts';
 import type { Condition } from '../../../execution/batches/job.ts';
 import type { ExecutionLane } from '../../../execution/dependencies.ts';
 import { returnedFor } from '../../../execution/remote/returned-request.ts';
 import type { KeyState } from '../../../execution/transactions/transaction-view.ts';
 import type { LoggedLane } from '../../dependencies.ts';
-import type { LoanReport, ReturnedLoan } from '../../environment.ts';
-import { liveCountOf, roundTripMsOf } from '../../environment.ts';
+import { type LoanReport, liveCountOf, type ReturnedLoan, roundTripMsOf } from '../../environment.ts';
 import type { Group } from '../../layout.ts';
 import { type LoanKey, loanKeyOf } from '../../loan-key.ts';
 import type { Draft } from '../draft.ts';
 import type { Job, LeaderBatch } from '../job.ts';
 import { BALANCE_MAX, type RequestCounts } from '../request-counts.ts';
-import type { CacheBudget } from './borrowed-rows.ts';
-import { BorrowedRows } from './borrowed-rows.ts';
-import type { GrantedLoans } from './lend-request.ts';
-import { requestLoans } from './lend-request.ts';
-import type { Grant } from './owner-rows.ts';
-import { OwnerRows } from './owner-rows.ts';
+import { BorrowedRows, type CacheBudget } from './borrowed-rows.ts';
+import { type GrantedLoans, requestLoans } from './lend-request.ts';
+import { type Grant, OwnerRows } from './owner-rows.ts';
 
 /**
  * If no wide request has used a loan for this many milliseconds, the borrower gives it up at the next recall, unless a blocked client

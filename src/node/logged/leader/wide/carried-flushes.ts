@@ -9,8 +9,7 @@ import { FlushMarks } from '../../../../replica/flush-marks.ts';
 import type { Timestamp } from '../../../../rows/row.ts';
 import type { UpdateReply } from '../../../api/api.ts';
 import type { GroupsContext } from '../../context.ts';
-import type { GroupState } from '../../replica/group-state.ts';
-import { flushesBeyond } from '../../replica/group-state.ts';
+import { flushesBeyond, type GroupState } from '../../replica/group-state.ts';
 
 type CarriedFlush = readonly [mark: Timestamp, database: number | null];
 

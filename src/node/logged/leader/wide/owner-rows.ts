@@ -7,16 +7,14 @@
  * docs/internals/wide-requests.md.
  */
 
-import type { ByteReader } from '../../../../base/bytes.ts';
-import { ByteWriter, bytesOf } from '../../../../base/bytes.ts';
+import { type ByteReader, ByteWriter, bytesOf } from '../../../../base/bytes.ts';
 import { FlushMarks } from '../../../../replica/flush-marks.ts';
 import type { RowKey } from '../../../../rows/key.ts';
 import type { Row } from '../../../../rows/row.ts';
 import type { UpdateReply } from '../../../api/api.ts';
 import { LARGE_BYTES } from '../../../api/large-values.ts';
 import type { GroupsContext } from '../../context.ts';
-import type { Control, ReplicaProgress } from '../../environment.ts';
-import { roundTripMsOf } from '../../environment.ts';
+import { type Control, type ReplicaProgress, roundTripMsOf } from '../../environment.ts';
 import { intactRowOf } from '../../intact-rows.ts';
 import type { Group } from '../../layout.ts';
 import { flushesBeyond } from '../../replica/group-state.ts';
