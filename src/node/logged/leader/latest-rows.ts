@@ -1,7 +1,7 @@
 /**
  * Finds the latest version of a key for a leader. Normally that is the row in its overlay, merged with the row of its own replica. The
  * leader reads a majority of the replicas instead if its replica is incomplete, if its row is damaged, or if no single replica can
- * answer for a borrowed key. If the policy's R exceeds a majority, it reads R replicas.
+ * answer for a borrowed key. If the policy requires it (`comparesReplicas`), it reads R replicas, and at least a majority.
  */
 
 import { CodedError } from '../../../base/errors.ts';
@@ -40,9 +40,12 @@ function setRow(
   state.timestamp = row === undefined ? replica.flushes.of(state.rowKey) : rowTimestamp(row);
 }
 
-/** Returns true if a policy's R exceeds a majority. The user then wants the replicas compared, so one replica is not enough. */
-export function comparesReplicas({ r }: Policy, { n }: Lane): boolean {
-  return Math.min(r, n) > (n >> 1) + 1;
+/**
+ * Returns true if one replica cannot answer a read, even if it has applied the whole log. Under a logged policy, such a replica counts
+ * as a majority, so that takes a larger R. The writes of a leaderless key bypass the log, and any one replica may lack them.
+ */
+export function comparesReplicas(policy: Policy, { n }: Lane): boolean {
+  return Math.min(policy.r, n) > (isLoggedPolicy(policy, n) ? (n >> 1) + 1 : 1);
 }
 
 /**

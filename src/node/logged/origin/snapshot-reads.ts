@@ -25,7 +25,6 @@ class SnapshotKeys implements BatchKeys {
   readonly wall: number;
   readonly states: readonly KeyState[] = [];
   readonly listings: ListingRequests;
-  readonly #lane: ExecutionLane;
   readonly #rowOf: RowSource;
   readonly #states: Map<ByteString, KeyState> = new Map();
   #rowBytes = 0;
@@ -33,7 +32,6 @@ class SnapshotKeys implements BatchKeys {
   constructor(lane: ExecutionLane, wall: number, rowOf: RowSource) {
     this.wall = wall;
     this.listings = lane.node.listings;
-    this.#lane = lane;
     this.#rowOf = rowOf;
   }
 
@@ -43,7 +41,7 @@ class SnapshotKeys implements BatchKeys {
 
   read(key: ByteString, policy: Policy): KeyState | undefined {
     const state = new KeyState(key, rowKeyOf(key), policy);
-    const row = comparesReplicas(policy, this.#lane) ? 'unknown' : this.#rowOf(state);
+    const row = this.#rowOf(state);
     if (row === 'unknown') return undefined;
     this.#rowBytes += row?.length ?? 0;
     if (this.#rowBytes > rowBytesMax) return undefined;
@@ -91,7 +89,8 @@ export function runOnSnapshot(
  * @param unloggedCount `Replica.unloggedCount` before the commit index was requested
  */
 export function committedRows(replica: GroupReplica, lane: ExecutionLane, unloggedCount: number): RowSource {
-  return ({ rowKey }) => {
+  return ({ rowKey, policy }) => {
+    if (comparesReplicas(policy, lane)) return 'unknown';
     const slot = rowKeySlot(rowKey);
     if (!replica.serves(lane, slot) || lane.node.replica.wouldBlock(rowKey, 'value')) return 'unknown';
     return mayBeAheadOfLog(lane, slot, unloggedCount) ? 'unknown' : lane.node.replica.current(rowKey);
