@@ -62,6 +62,8 @@ interface Outstanding {
   readonly jobs: Job[];
   /** The jobs that were parked in that iteration. Their origins are told so together with the results. */
   readonly parked: readonly Job[];
+  /** Set once the origins have been told that too few members can store the entry. */
+  isFailureReported?: true;
 }
 
 /** An origin's question for the commit index (Raft's ReadIndex). It is answered once `round` is confirmed. */
@@ -548,8 +550,8 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
 
   /**
    * Answers the requests that wait for an entry which too few members can store. The entry stays in the log, and commits if
-   * the disks get room again, so the outcome of a write is unknown. A request without a receipt has had no effect, and is
-   * returned.
+   * the disks get room again, so the outcome of a write is unknown. Its job stays outstanding, because this report may be lost: a retry
+   * then gets the result after the commit. A request without a receipt has had no effect, so it is returned, and a retry runs again.
    */
   #reportStorageFailure(): void {
     const refusal = this.#outstanding.length === 0 ? undefined : this.#storageRefusal;
@@ -557,13 +559,20 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
     const value = valueOfError(
       new CodedError(refusal.code, 'unknown', refusal.message.replace('; nothing was written', '')),
     );
-    for (const { jobs } of this.#outstanding.filter(({ index }) => index > this.#replica.log.commit))
-      for (const { session, number, attempt } of jobs.splice(0)) {
-        const result: Result = !attempt.hasReceipt
-          ? { number, status: 'returned', value: RETURN_REASONS.indexOf('unavailable') }
-          : { number, status: 'failed', value };
-        this.#send(session, result);
+    for (const outstanding of this.#outstanding) {
+      if (outstanding.isFailureReported || outstanding.index <= this.#replica.log.commit) continue;
+      outstanding.isFailureReported = true;
+      for (const job of outstanding.jobs.splice(0)) {
+        const { session, number } = job;
+        if (job.attempt.hasReceipt) {
+          outstanding.jobs.push(job);
+          this.#send(session, { number, status: 'failed', value });
+        } else {
+          job.phase = 'answered';
+          this.#send(session, { number, status: 'returned', value: RETURN_REASONS.indexOf('unavailable') });
+        }
       }
+    }
   }
 
   #refusePending(): void {

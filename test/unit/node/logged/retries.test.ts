@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { CodedError } from '../../../../src/base/errors.ts';
 import { RECEIPTS_KEPT_MS } from '../../../../src/node/logged/leader/leader.ts';
 import { PumpedCluster, type PumpedOptions } from '../../../support/pumped-cluster.ts';
 import { advanceUntil, cutBetween, outcomeOf, replyOf } from '../../../support/pumped-faults.ts';
@@ -70,6 +71,26 @@ describe('a retry of a committed request', () => {
     const { cluster, key, unanswered } = begin();
     cutBetween(cluster, 'n4', 'n2', 'n3');
     const first = unanswered(cluster.update('n4', key, 'incr'));
+    cluster.drop('n1', 'n4');
+    cluster.cut('n4', 'n1');
+    cluster.heal('n4', 'n1');
+    cluster.releaseAll();
+    assert.equal(replyOf(cluster, first), 1);
+    assert.equal(cluster.mustRead('n2', key), '1');
+    cluster.finish();
+  });
+
+  it('gets its reply if the disks were full at first, and the report of that was lost', () => {
+    const { cluster, key, unanswered } = begin();
+    cluster.disableDetours();
+    const disks = ['n2', 'n3'].map((id) => cluster.machine(id).storage);
+    for (const disk of disks) disk.writeError = new CodedError('storage-full', 'fail', 'full');
+    const first = unanswered(cluster.update('n4', key, 'incr'));
+    cluster.advance(100);
+    const { log } = replicaOf(cluster, 'n1', key);
+    assert.ok(log.commit < log.entries.last.index);
+    for (const disk of disks) disk.writeError = undefined;
+    advanceUntil(cluster, () => log.commit === log.entries.last.index);
     cluster.drop('n1', 'n4');
     cluster.cut('n4', 'n1');
     cluster.heal('n4', 'n1');
