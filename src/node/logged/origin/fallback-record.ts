@@ -60,10 +60,7 @@ export class FallbackRecord implements StoredWaiter {
     return tally !== undefined && this.#context.wall() - tally.lastAt < FALLBACK_KEPT_MS ? tally : undefined;
   }
 
-  /**
-   * Records one update. It counts once for each distinct prefix among `keys`, regardless of their database. The caller usually knows
-   * only the first key, because the origin inspects a write's other keys only if they may span groups.
-   */
+  /** Records one update. It counts once for each distinct prefix among its declared `keys`, regardless of their database. */
   add(keys: readonly ByteString[]): void {
     const wall = Math.floor(this.#context.wall());
     const tally = this.#current ?? emptyTally(wall);

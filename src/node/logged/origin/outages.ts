@@ -173,7 +173,7 @@ export class Outages {
     }
     const isUpdate = operation.kind === 'update' && !operation.isReadOnly;
     lane.node.counters[isUpdate ? 'updatesWithoutMajority' : 'requestsWithoutMajority']++;
-    if (isUpdate) this.#environment.fallbacks.add([operation.key, ...(request.transaction?.keys ?? [])]);
+    if (isUpdate) this.#environment.fallbacks.add([operation.key, ...(request.prepare()?.keys ?? [])]);
     this.#environment.onFallback?.(lane, operation);
     if (otherSite === undefined) this.runWithoutLeader(request, 'fallback');
     else {

@@ -9,9 +9,12 @@ import { ConnectionOrder } from '../../../../src/node/api/connection-order.ts';
 import { NODE_LIMITS_DEFAULT } from '../../../../src/node/api/options.ts';
 import { FALLBACK_KEPT_MS, FALLBACK_RECORD_KEY } from '../../../../src/node/logged/origin/fallback-record.ts';
 import { databasePrefix } from '../../../../src/ring/databases.ts';
-import { PumpedCluster, type PumpedOptions } from '../../../support/pumped-cluster.ts';
+import { PumpedCluster, type PumpedOptions, updatesForTests } from '../../../support/pumped-cluster.ts';
+import { PumpedClient } from '../../../support/pumped-commands.ts';
 import { advanceUntil, freeze, outcomeOf, replyOf } from '../../../support/pumped-faults.ts';
 import { elect } from '../../../support/pumped-logs.ts';
+import { OPERATIONS } from '../../../support/scripts.ts';
+import { asTransactions } from '../../../support/update-functions.ts';
 
 const { silenceMaxMs } = NODE_LIMITS_DEFAULT;
 
@@ -298,6 +301,19 @@ describe('the record of updates without a majority', () => {
     cluster.kill('n1');
     cluster.restart('n1');
     assert.deepEqual(cluster.node('n1').status().withoutMajority?.prefixes, [{ prefix: 'a:', updates: 2 }]);
+  });
+
+  it('names the prefixes of all keys of a transaction in one slot', () => {
+    const updates = new Map([...OPERATIONS, ...asTransactions(updatesForTests)]);
+    const { cluster, key } = begin({ updates });
+    killFollowers(cluster);
+    cluster.advance(7000, 50);
+    const client = new PumpedClient(cluster, 'n4');
+    assert.equal(client.ask('MULTI', `INCR a:{${key}}`, `INCR b:{${key}}`, 'EXEC'), '*2|:1|:1|');
+    assert.deepEqual(cluster.node('n4').status().withoutMajority?.prefixes, [
+      { prefix: 'a:', updates: 1 },
+      { prefix: 'b:', updates: 1 },
+    ]);
   });
 
   it('keeps eight prefixes, which need a login', () => {
