@@ -22,7 +22,7 @@ import type { Decision } from '../autoscale/decision-log.ts';
 import { LoadSampler } from '../autoscale/samples.ts';
 import type { ClusterSnapshot, MetricsPoller } from './metrics-poller.ts';
 import type { Instance, Provisioner } from './provisioner.ts';
-import { scalingStateOf } from './scaling-state.ts';
+import { departedOf, scalingStateOf } from './scaling-state.ts';
 
 /** An attempted scaling action and its outcome. */
 export interface ScalingAction {
@@ -59,6 +59,7 @@ export class Autoscaler {
   readonly #samplers: LoadSampler = new LoadSampler();
   /** The most recently requested instance, and the epoch in which it was requested. */
   #requested: ReadonlyMap<string, number> = new Map();
+  #departed: readonly string[] = [];
 
   constructor(options: AutoscalerOptions) {
     this.#options = options;
@@ -88,10 +89,12 @@ export class Autoscaler {
     const members = nodes.map(({ id }) => id);
     // Without a list of instances, assume one removable instance per member.
     const instances = Array.isArray(listed) ? listed : members.map((id) => ({ id, removable: true }));
+    if (snapshot.topology !== undefined && Array.isArray(listed))
+      this.#departed = departedOf(snapshot.topology, listed, this.#requested, this.#departed);
     const { inProgress, progress, obstacle, left } = scalingStateOf(
       snapshot,
       instances,
-      this.#requested,
+      this.#departed,
       Date.now(),
     );
     const decision = controller.observe(now, {

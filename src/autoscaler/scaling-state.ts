@@ -5,7 +5,7 @@
  * | The instance is | and                        | Action                    |
  * |-----------------|----------------------------|---------------------------|
  * | a member        | the topology is steady     | none                      |
- * | not a member    | it left in the last change | delete it, if removable   |
+ * | not a member    | it has left (`departedOf`) | delete it, if removable   |
  * | not a member    | otherwise                  | wait: it joins by itself  |
  *
  * Where IDs are reused (the pods of a StatefulSet), a newly requested instance looks like the one that left
@@ -31,13 +31,32 @@ export interface ScalingState {
 const idle: ScalingState = { inProgress: '', progress: '', left: '', obstacle: '' };
 
 /**
+ * Returns the IDs of the instances whose nodes are leaving or have left. The topology names only its last change, and the next one may
+ * begin before an instance is deleted, so the autoscaler carries the result from poll to poll.
  * @param requested the requested instances, with the epoch of each request
+ * @param known the previous result
+ */
+export function departedOf(
+  topology: TopologyResponse,
+  instances: readonly Instance[],
+  requested: ReadonlyMap<string, number>,
+  known: readonly string[],
+): string[] {
+  const isDeparted = (id: string): boolean =>
+    hasLeft(topology, id)
+      ? requested.get(id) !== topology.epoch
+      : known.includes(id) && !topology.members.some((member) => member.id === id);
+  return instances.map(({ id }) => id).filter(isDeparted);
+}
+
+/**
+ * @param departed see `departedOf`
  * @param now wall-clock time in milliseconds
  */
 export function scalingStateOf(
   snapshot: ClusterSnapshot,
   instances: readonly Instance[],
-  requested: ReadonlyMap<string, number>,
+  departed: readonly string[],
   now: number,
 ): ScalingState {
   const { topology } = snapshot;
@@ -57,7 +76,7 @@ export function scalingStateOf(
       ? ''
       : `a change would wait for ${unreachable.join(', ')}, which cannot be reached`;
   const nonMembers = instances.filter(({ id }) => !members.has(id));
-  const isGone = ({ id }: Instance): boolean => hasLeft(topology, id) && requested.get(id) !== topology.epoch;
+  const isGone = ({ id }: Instance): boolean => departed.includes(id);
   const left = nonMembers.find((instance) => instance.removable && isGone(instance));
   if (left !== undefined) {
     return { ...idle, inProgress: `${left.id} has left and is being removed`, left: left.id, obstacle };

@@ -254,6 +254,30 @@ describe('the autoscaler', () => {
     // n2 is not the last node, so its machine stays. The load needs four nodes, and three remain.
     await fixture.cycle(20);
     assert.deepEqual(machines.actions, ['add n5']);
+    fixture.topology.begin('join', ['n5']);
+    fixture.topology.advanceEpoch();
+    fixture.topology.advanceEpoch();
+    assert.doesNotMatch((await fixture.cycle()).reason, /waiting for n2/);
+  });
+
+  test('removes the machine of a node that has left, although another change has followed', async () => {
+    const machines = new FakeProvisioner([...three, 'n4']);
+    const fixture = new AutoscalerFixture([...three, 'n4'], machines);
+    await fixture.cycle(8);
+    assert.deepEqual(fixture.topology.leaves, ['n4']);
+    machines.failure = 'out of order';
+    fixture.topology.advanceEpoch();
+    fixture.topology.advanceEpoch();
+    await fixture.cycle();
+    fixture.topology.begin('rebalance', []);
+    await fixture.cycle();
+    machines.failure = undefined;
+    await fixture.cycle(2);
+    assert.deepEqual(machines.actions, ['remove n4']);
+    // A new machine with the same name is not taken for the one that has left.
+    fixture.topology.load = 6000;
+    assert.equal((await fixture.cycle(30)).reason, 'waiting for n4 to join');
+    assert.deepEqual(machines.actions, ['remove n4', 'add n4']);
   });
 });
 
