@@ -267,7 +267,8 @@ export function mustYield({ phase, change }: Topology, { kind }: TopologyRequest
 
 /**
  * Returns the epoch to which a request applies. That is the given one, or else the next, which cancels a rebalance. A rebalance
- * whose new replicas may have served is not cancelled, because it has almost ended.
+ * whose new replicas may have served is not cancelled, because they would first have to deliver their rows back. In `switch` it has
+ * almost ended. In a `copy` that was forced or rolled back to, the request is refused until the rebalance ends or the operator cancels it.
  */
 export function baseOf(topology: Topology, request: TopologyRequest): Topology {
   return mustYield(topology, request) && !mayFollowSwitch(topology)

@@ -1,5 +1,6 @@
 /**
- * Compacts the scattered ring of a cluster that release 0.3.0 or an earlier one created. See docs/internals/ring.md.
+ * Compacts a scattered ring. Release 0.3.0 and earlier ones created such rings, and with several sites, membership changes can scatter a
+ * compact one. See docs/internals/ring.md.
  *
  * The compaction is a topology change of the kind `rebalance`, which the topology driver runs like any other. This service only
  * decides when to request it. Each member checks its own condition, and sends READY to the first member once a second while
@@ -149,7 +150,7 @@ export class RingCompaction {
 
   #waitFor(condition: string, members: readonly NodeId[] = []): void {
     const names = members.length === 0 ? '' : ` (it waits for ${members.join(', ')})`;
-    const note = `The ring has the many replica sets of an earlier release. The cluster compacts it by itself once ${condition}${names}.`;
+    const note = `The ring has many replica sets, so few requests are batched. The cluster compacts it by itself once ${condition}${names}.`;
     if (note !== this.note)
       this.#context.log.write('info', 'ring-compaction-waiting', { until: condition + names });
     this.note = note;

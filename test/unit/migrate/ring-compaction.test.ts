@@ -196,6 +196,19 @@ describe('the compaction of a scattered ring', () => {
     });
   }
 
+  it('must be cancelled by hand after a forced removal, as the refusal of another change says', () => {
+    const cluster = new ScatteredCluster();
+    const weight = { kind: 'weight', id: 'n3', weight: 2 } as const;
+    cluster.advanceTo('copy');
+    for (const id of ['n4', 'n5']) cluster.kill(id);
+    cluster.advance(2000, stepMs);
+    assert.equal(cluster.change({ kind: 'force', gone: ['n4', 'n5'] }), undefined);
+    assert.match(`${cluster.change(weight)}`, /in progress: rebalance .*; wait for it, or cancel it/);
+    assert.equal(cluster.change({ kind: 'cancel' })?.message, undefined);
+    cluster.advance(10_000, stepMs);
+    assert.equal(cluster.change(weight)?.message, undefined);
+  });
+
   it('is not cancelled by a request that is invalid or changes nothing', () => {
     const cluster = new ScatteredCluster();
     cluster.advanceTo('copy');
