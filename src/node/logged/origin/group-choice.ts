@@ -3,6 +3,7 @@
  * What the origin knows about loans is only a hint. If the choice is wrong, the leader returns the request and says why.
  */
 
+import { CodedError } from '../../../base/errors.ts';
 import { NO_DATABASES } from '../../../ring/databases.ts';
 import { slotOf, WIDE_SLOT } from '../../../ring/slots.ts';
 import type { ReturnReason } from '../../execution/remote/returned-request.ts';
@@ -43,7 +44,13 @@ export class GroupChoice {
     const { lane, operation, options } = request;
     const maySpan = options.spansSlots === true && this.#environment.layout.groups.size > 1;
     if (!operation.isReadOnly && !maySpan) return undefined;
-    const transaction = request.prepare();
+    let transaction: Transaction | undefined;
+    try {
+      transaction = lane.transactions.prepare(operation, 'log');
+    } catch (error) {
+      // The leader will meet the same error, and report it in the order of the connection's requests.
+      if (!(error instanceof CodedError)) throw error;
+    }
     const keys = transaction?.keys ?? [];
     const databases = transaction?.databases ?? NO_DATABASES;
     request.mayBorrow = maySpan && keys.some((key) => this.#ownerOf(request, slotOf(key)) !== firstOwner);

@@ -6,7 +6,6 @@
  * - `leaderless`: the request runs on leaderless quorums, in an outage or because it accesses a key with siblings (`outages.ts`).
  */
 
-import { CodedError } from '../../../base/errors.ts';
 import type { PlanCache } from '../../../quorum/plan.ts';
 import type { ReturnReason } from '../../execution/remote/returned-request.ts';
 import type { Transaction } from '../../execution/transactions/transaction.ts';
@@ -54,16 +53,6 @@ export abstract class KeyedRequest extends LogRequest {
     if (to === 'admitting') return from === 'waiting' || from === 'sent';
     if (to === 'leaderless') return from === 'waiting' || from === 'unsent';
     return super.mayMoveTo(to);
-  }
-
-  /** Prepares an update's transaction. Returns undefined if it is invalid: its execution reports that, in the connection's order. */
-  prepare(): Transaction | undefined {
-    try {
-      return this.lane.transactions.prepare(this.operation, 'log');
-    } catch (error) {
-      if (!(error instanceof CodedError)) throw error;
-      return undefined;
-    }
   }
 
   /** Returns `local` if the origin's replica of the group can serve this read, and otherwise `read`. */

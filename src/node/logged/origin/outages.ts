@@ -173,7 +173,10 @@ export class Outages {
     }
     const isUpdate = operation.kind === 'update' && !operation.isReadOnly;
     lane.node.counters[isUpdate ? 'updatesWithoutMajority' : 'requestsWithoutMajority']++;
-    if (isUpdate) this.#environment.fallbacks.add([operation.key, ...(request.prepare()?.keys ?? [])]);
+    if (isUpdate)
+      this.#environment.fallbacks.add(
+        lane.transactions.keysOf(operation.key, operation.operation, operation.args),
+      );
     this.#environment.onFallback?.(lane, operation);
     if (otherSite === undefined) this.runWithoutLeader(request, 'fallback');
     else {

@@ -316,6 +316,22 @@ describe('the record of updates without a majority', () => {
     ]);
   });
 
+  it('names the prefixes of a transaction that has a key with siblings', () => {
+    const updates = new Map([...OPERATIONS, ...asTransactions(updatesForTests)]);
+    const policy = { r: 2, w: 2, strict: false, conflicts: 'siblings' } as const;
+    const { cluster, key } = begin({ updates, rules: [{ prefix: 's:', policy }] });
+    killFollowers(cluster);
+    cluster.advance(7000, 50);
+    const client = new PumpedClient(cluster, 'n4');
+    const commands = [`INCR a:{${key}}`, `INCR b:{${key}}`, `SET s:{${key}} x`];
+    assert.equal(client.ask('MULTI', ...commands, 'EXEC'), '*3|:1|:1|+OK|');
+    const prefixes = cluster
+      .node('n4')
+      .status()
+      .withoutMajority?.prefixes.map(({ prefix }) => prefix);
+    assert.deepEqual(prefixes, ['a:', 'b:', 's:']);
+  });
+
   it('keeps eight prefixes, which need a login', () => {
     const { cluster, remembered, increment, restart } = afterFallback();
     for (let at = 0; at < 20; at++) increment(`${at}`.padEnd(60, 'x'));
