@@ -272,7 +272,7 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
   #mayShare(known: KeyState, { isPlainRead }: Transaction, policy: Policy): boolean {
     // A plain read returns the row, and that of a written key is built only when the batch commits.
     if (isPlainRead && known.written !== undefined) return false;
-    return policy === known.policy || this.#owner.source.satisfies(known.policy, policy);
+    return policy === known.policy || this.#owner.source.satisfies(known.policy, policy, this.lane);
   }
 
   /**

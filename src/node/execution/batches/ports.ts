@@ -104,7 +104,7 @@ export interface RowSource<J extends BatchJob, L extends ExecutionLane> {
    */
   claimDatabases?(batch: BatchHandle<J, L>, job: J): Condition | undefined;
   /** Returns true if a key that the batch reads and writes under one policy also satisfies another. */
-  satisfies(used: Policy, wanted: Policy): boolean;
+  satisfies(used: Policy, wanted: Policy, lane: L): boolean;
   /** Loads the keys that were `remote`. */
   fetch(batch: BatchHandle<J, L>, states: readonly KeyState[], done: () => void): void;
   /** @throws CodedError if the job should not load this large collection here */

@@ -16,7 +16,7 @@ import type { KeyState } from '../../execution/transactions/transaction-view.ts'
 import type { LoggedLane } from '../dependencies.ts';
 import type { Draft } from './draft.ts';
 import type { Job, LeaderBatch } from './job.ts';
-import { fetchRows, loadCollection, readAtOnce } from './latest-rows.ts';
+import { comparesReplicas, fetchRows, loadCollection, readAtOnce } from './latest-rows.ts';
 import { lockedListings } from './locked-listings.ts';
 import type { Ownership } from './ownership.ts';
 import type { AwaitedLoans } from './wide/awaited-loans.ts';
@@ -70,9 +70,12 @@ export class LeaderSource implements RowSource<Job, LoggedLane> {
     return this.#ownership.claim(lane, job, job.transaction!.databases);
   }
 
-  /** Only R matters here, because a larger R reads more replicas. The origin of each job waits for that job's W. */
-  satisfies(used: Policy, wanted: Policy): boolean {
-    return wanted.r <= used.r;
+  /**
+   * Only the read matters here, because the origin of each job waits for that job's W. An equal R is not enough: a logged override of a
+   * leaderless key reads one replica, whereas the key's own policy reads a quorum.
+   */
+  satisfies(used: Policy, wanted: Policy, lane: LoggedLane): boolean {
+    return wanted.r <= used.r && (comparesReplicas(used, lane) || !comparesReplicas(wanted, lane));
   }
 
   fetch(batch: LeaderBatch, states: readonly KeyState[], done: () => void): void {

@@ -44,6 +44,14 @@ describe('an acknowledged quorum write that one replica lacks', () => {
     cluster.finish();
     assert.equal(cluster.mustRead('n2', key), 'new+');
   });
+
+  it('is found by a transaction whose batch has read the key under a logged override', () => {
+    const { cluster, key, client } = begin('n1');
+    const other = new PumpedClient(cluster, 'n1');
+    assert.equal(other.ask('DURE.CONSISTENCY PC/EC LWW'), '+OK|');
+    other.send(`SETNX ${key} x`);
+    assert.match(client.askAndWait(`MGET ${key} logged`), /\|new\|/);
+  });
 });
 
 describe('a wide read of leaderless keys', () => {
