@@ -8,14 +8,11 @@ import { QueuedUpdate } from '../../../../src/node/leaderless/updates/queued-upd
 import { UpdateBatches } from '../../../../src/node/leaderless/updates/update-batches.ts';
 
 it('a timed-out transaction and a read that its callback enqueues each get exactly one reply', () => {
-  const context = {
-    self: 'n1',
-    now: () => 10,
-    counters: {},
-    inFlight: { closed: false },
+  const lane = {
+    node: { self: 'n1', now: () => 10, counters: {}, inFlight: { closed: false } },
     plans: { of: () => ({ primary: 'n2' }) },
   } as unknown as LeaderlessLane;
-  const batches = new UpdateBatches(context, () => {});
+  const batches = new UpdateBatches(lane, () => {});
   const replies: string[] = [];
   const enqueue = (name: string, then: () => void): void => {
     const update = new QueuedUpdate({} as Transaction, 10, undefined, (error) => {
