@@ -176,7 +176,7 @@ function Commands({ rates, say }: RatesProps): VNode {
             <tbody>
               ${commands.map(
                 ({ name, calls, errors, p50Ms, p99Ms }) => html`<tr key=${name}>
-                  <th>${name.replace('|', ' ')}</th>
+                  <th><code>${name.replace('|', ' ')}</code></th>
                   <td>${perSecond(calls)}</td>
                   <td class=${errors > 0 ? 'waits' : ''}>${perSecond(errors)}</td>
                   <td>${milliseconds(p50Ms)}</td>
