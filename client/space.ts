@@ -121,8 +121,7 @@ export type BatchOperation<T> =
 
 /** The result of one operation of a `batch`. `value` is set only for a get. */
 export type BatchResult<T> =
-  | { readonly ok: true; readonly value: T | undefined }
-  | { readonly ok: false; readonly error: DureError };
+  { readonly ok: true; readonly value: T | undefined } | { readonly ok: false; readonly error: DureError };
 
 /** Options of `batch`. */
 export interface BatchOptions extends CallOptions {

@@ -88,7 +88,7 @@ export class JobQueue {
     carryOut: (job: Job) => Promise<boolean>,
   ): Promise<void> {
     const own = this.#listOf(worker);
-    for (let lookAt = 0; !signal.aborted; ) {
+    for (let lookAt = 0; !signal.aborted;) {
       if (Date.now() >= lookAt) {
         await this.#takeOver(worker);
         lookAt = Date.now() + takeOverMs;

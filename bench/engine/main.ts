@@ -90,7 +90,7 @@ function read(count: number, rows: number): void {
 
 async function scan(): Promise<void> {
   let rows = 0;
-  for (let from = ''; rows < rowCount; ) {
+  for (let from = ''; rows < rowCount;) {
     const page = await new Promise<readonly StorageEntry[]>((resolve, reject) =>
       storage.range({ from, to: '\xff', limit: pageRows }, (error, entries) =>
         error ? reject(error) : resolve(entries),

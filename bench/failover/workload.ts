@@ -85,7 +85,7 @@ export class Records {
       samples.push({ connection, isUpdate, dueAt, endedAt: now(), failure });
     };
     this.#runStart = this.#updates.length;
-    for (let sent = 0; sent < requests; ) {
+    for (let sent = 0; sent < requests;) {
       const dueAt = (1000 * sent) / rate;
       if (dueAt > now()) await sleep(1);
       else void send(sent++ % connections.length, dueAt);

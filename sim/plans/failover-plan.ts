@@ -90,7 +90,7 @@ function drawFault(prng: Prng, nodes: number, kinds: readonly FaultKind[], atMs:
 /** Draws faults that each begin after the cluster has recovered from the previous one. */
 function drawSingleFaults(prng: Prng, nodes: number, kinds: readonly FaultKind[]): PlanFault[] {
   const faults: PlanFault[] = [];
-  for (let atMs = prng.between(200, 400); atMs < 3000; ) {
+  for (let atMs = prng.between(200, 400); atMs < 3000;) {
     const fault = drawFault(prng, nodes, kinds, atMs);
     faults.push(fault);
     atMs = faultEndMs(fault) + REJOIN_MS + prng.between(1, 100);

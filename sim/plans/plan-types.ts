@@ -20,16 +20,7 @@ import type { ChurnPlan } from './churn-plan.ts';
  * - `re-add` re-adds an earlier request's element to a set or sorted set, whether or not it is still there.
  */
 export type CollectionOperation =
-  | 'read'
-  | 'add'
-  | 'add-first'
-  | 're-add'
-  | 'remove'
-  | 'take'
-  | 'take-last'
-  | 'clear'
-  | 'expire'
-  | 'drain';
+  'read' | 'add' | 'add-first' | 're-add' | 'remove' | 'take' | 'take-last' | 'clear' | 'expire' | 'drain';
 
 /** A planned request on a collection. */
 export interface CollectionRequest {

@@ -45,7 +45,7 @@ export function shrinkPlan(
     return true;
   };
 
-  for (let before = -1; before !== sizeOf(smallest) && runs < runsMax; ) {
+  for (let before = -1; before !== sizeOf(smallest) && runs < runsMax;) {
     before = sizeOf(smallest);
     minimize(smallest.churn?.changes ?? [], (changes) => stillFails(withChanges(smallest, changes)));
     const { spares = 0 } = smallest.churn ?? {};
@@ -98,7 +98,7 @@ function withoutSpares(plan: Plan): Plan {
 function minimize<T>(items: readonly T[], accept: (items: readonly T[]) => boolean): void {
   let kept = items;
   for (let size = Math.ceil(kept.length / 2); size >= 1; size = size === 1 ? 0 : Math.ceil(size / 2)) {
-    for (let at = 0; at < kept.length; ) {
+    for (let at = 0; at < kept.length;) {
       const without = [...kept.slice(0, at), ...kept.slice(at + size)];
       if (accept(without)) kept = without;
       else at += size;

@@ -153,7 +153,7 @@ class MemoryCacheRun {
 
   /** Creates, changes and reads keys for so long. */
   #load(forMs: number): void {
-    for (const end = this.#schedule.now + forMs * 1000; this.#schedule.now < end; ) {
+    for (const end = this.#schedule.now + forMs * 1000; this.#schedule.now < end;) {
       this.#create();
       if (this.#keys.length > 0) {
         this.#change(this.#recentKey());

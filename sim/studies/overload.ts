@@ -106,7 +106,7 @@ class Connection {
 
   /** Writes the replies that are complete, in order. */
   flush(): void {
-    for (this.#first ??= this.#pending.shift(); this.#first?.reply !== undefined; ) {
+    for (this.#first ??= this.#pending.shift(); this.#first?.reply !== undefined;) {
       const pending = this.#first;
       this.#first = this.#pending.shift();
       this.#onReply(this, pending);

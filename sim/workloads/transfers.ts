@@ -108,7 +108,7 @@ export class Transfers {
     const faults = (this.#plan.liveness ?? this.#plan).faults.filter(
       ({ atMs }) => atMs > 20 && atMs < forMs - 20,
     );
-    for (let left = requests; left > 0; ) {
+    for (let left = requests; left > 0;) {
       const isAtFault = faults.length > 0 && random.chance(this.#plan.liveness === undefined ? 0.3 : 0.1);
       const atMs = isAtFault ? random.pick(faults).atMs - 15 : random.unit() * Math.max(0, forMs - 20);
       for (let burst = random.pick([1, 1, 1, 2, 6]); burst > 0; burst--, left--) {
@@ -249,7 +249,7 @@ export class Transfers {
   /** Waits until every request is answered or lost with its process, or for twice the longest timeout. */
   settle(): void {
     const schedule = this.#schedule;
-    for (const deadline = schedule.now + 4000 * finalTimeoutMsOf(this.#plan); schedule.now < deadline; ) {
+    for (const deadline = schedule.now + 4000 * finalTimeoutMsOf(this.#plan); schedule.now < deadline;) {
       for (const [record, isRunning] of this.#pending) {
         if (isRunning()) continue;
         record.outcome = 'lost';

@@ -341,7 +341,7 @@ export class SimStorage extends EngineStorage {
 const RUN_LENGTHS: Compression = {
   compress(bytes) {
     const packed: number[] = [];
-    for (let at = 0; at < bytes.length; ) {
+    for (let at = 0; at < bytes.length;) {
       const byte = bytes[at]!;
       let end = at + 1;
       while (end < bytes.length && end - at < 255 && bytes[end] === byte) end++;

@@ -80,7 +80,7 @@ class Scanner {
   }
 
   #skipWhitespace(): void {
-    for (let byte = this.#bytes[this.at]; byte === space || byte === 10 || byte === 13 || byte === 9; )
+    for (let byte = this.#bytes[this.at]; byte === space || byte === 10 || byte === 13 || byte === 9;)
       byte = this.#bytes[++this.at];
   }
 

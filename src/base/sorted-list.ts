@@ -54,14 +54,14 @@ export class SortedList<T> {
     const blocks = this.#blocks;
     // Find the last block that starts before the target.
     let block = 0;
-    for (let end = blocks.length; end - block > 1; ) {
+    for (let end = blocks.length; end - block > 1;) {
       const middle = (block + end) >>> 1;
       if (isBefore(blocks[middle]![0]!)) block = middle;
       else end = middle;
     }
     const items = blocks[block]!;
     let at = 0;
-    for (let end = items.length; at < end; ) {
+    for (let end = items.length; at < end;) {
       const middle = (at + end) >>> 1;
       if (isBefore(items[middle]!)) at = middle + 1;
       else end = middle;

@@ -48,7 +48,7 @@ export function runToEnd<T>(work: Stepwise<T>): T {
 }
 
 export function* forEachInSteps<T>(items: readonly T[], visit: (item: T, at: number) => void): Steps<void> {
-  for (let at = 0; at < items.length; ) {
+  for (let at = 0; at < items.length;) {
     for (const end = Math.min(at + STEP_ITEMS, items.length); at < end; at++) visit(items[at]!, at);
     yield;
   }

@@ -178,7 +178,7 @@ function prunedBy<V>(
 export function mergeSets<V>(a: VersionSet<V>, b: VersionSet<V>): VersionSet<V> {
   const register = mergeRegisters(a.register, b.register);
   const siblings: Sibling<V>[] = [];
-  for (let i = 0, j = 0; i < a.siblings.length || j < b.siblings.length; ) {
+  for (let i = 0, j = 0; i < a.siblings.length || j < b.siblings.length;) {
     const order = orderAt(a.siblings[i], b.siblings[j]);
     const sibling = order > 0 ? b.siblings[j]! : a.siblings[i]!;
     if (order <= 0) i++;

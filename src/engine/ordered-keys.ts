@@ -70,7 +70,7 @@ export function mergeRowsInto(rows: number[], added: readonly number[], isBefore
   for (let left = added.length; left > 0; left--) {
     const row = added[left - 1]!;
     let at = 0;
-    for (let high = end; at < high; ) {
+    for (let high = end; at < high;) {
       const middle = (at + high) >>> 1;
       if (isBefore(rows[middle]!, row)) at = middle + 1;
       else high = middle;

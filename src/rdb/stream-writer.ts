@@ -80,7 +80,7 @@ function entriesAfter(
  */
 function* listpackEnds(stream: Stream): Generator<void, StreamId[]> {
   const ends: StreamId[] = [];
-  for (let read = 0; ; ) {
+  for (let read = 0; ;) {
     let end: StreamId | undefined;
     let bytes = 0;
     for (const entry of entriesAfter(stream, ends.at(-1), ID_MAX, entriesPerListpack)) {

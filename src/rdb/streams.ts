@@ -185,7 +185,7 @@ class PendingList {
 
   take(id: Uint8Array, consumer: ByteString): PendingEntry {
     const reader = this.#reader;
-    for (let [low, high] = [0, this.#offsets.length]; low < high; ) {
+    for (let [low, high] = [0, this.#offsets.length]; low < high;) {
       const middle = (low + high) >>> 1;
       const at = this.#offsets[middle]!;
       const order = compareId(id, reader.bytes, at);

@@ -218,7 +218,7 @@ export class ChunkedString implements StringBytes {
   /** Divides bytes that are to be written at a position among their chunks. */
   *#piecesOf(at: number, bytes: Uint8Array): Generator<readonly [position: number, piece: Uint8Array]> {
     assertInCommand(at + bytes.length <= this.length, 'a string is extended before it is written');
-    for (let done = 0; done < bytes.length; ) {
+    for (let done = 0; done < bytes.length;) {
       const piece = bytes.subarray(done, done + this.#chunkBytes - ((at + done) % this.#chunkBytes));
       yield [at + done, piece];
       done += piece.length;

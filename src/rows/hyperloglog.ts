@@ -127,7 +127,7 @@ function sparseOf(registers: Registers): Uint8Array | undefined {
   const value = new Uint8Array(sparseBytesMax + 2);
   value[4] = 1;
   let to = headerBytes;
-  for (let at = 0; at < REGISTER_COUNT; ) {
+  for (let at = 0; at < REGISTER_COUNT;) {
     const register = registers[at]!;
     const end = register === 0 ? endOfZeros(registers, at) : endOfRun(registers, at);
     if (register > sparseRegisterMax) return undefined;

@@ -188,7 +188,7 @@ export class Layout {
     const { kind } = this;
     const letter = kind === 0 ? '' : letterOf(kind);
     const entries: Entry[] = [];
-    for (let at = 0; at < siblings.length; ) {
+    for (let at = 0; at < siblings.length;) {
       const from = at;
       let newest = siblings[at]!;
       const { name = '' } = newest;

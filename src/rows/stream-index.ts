@@ -146,7 +146,7 @@ export class PendingIndex {
 
   /** Lazily yields a consumer's entries from an ID on. */
   *ofConsumer(consumer: ByteString, from: StreamId): Generator<PendingEntry> {
-    for (let id = from; ; ) {
+    for (let id = from; ;) {
       const next = this.#byConsumer.first(
         (one) => one.consumer < consumer || (one.consumer === consumer && one.id < id),
       );
@@ -160,7 +160,7 @@ export class PendingIndex {
   countsByConsumer(): Map<ByteString, number> {
     const counts: Map<ByteString, number> = new Map();
     let before = 0;
-    for (let next = this.#byConsumer.first(); next !== undefined; ) {
+    for (let next = this.#byConsumer.first(); next !== undefined;) {
       const { consumer } = next;
       const isPassed = (one: PendingEntry): boolean => one.consumer <= consumer;
       const end = this.#byConsumer.count(isPassed);

@@ -613,7 +613,7 @@ export class Stream {
         }),
       );
     const names: ByteString[] = [];
-    for (let rank = 0; rank < order.size; ) {
+    for (let rank = 0; rank < order.size;) {
       const writer = writers.bucketOf(order.at(rank)!.name);
       const first = idAfter(idOfWriter(writer));
       const end = rankOf(writer, 'f');

@@ -25,7 +25,7 @@ export class FilePartStore implements PartStore {
     const offset = this.#offsets.at(-1)!;
     try {
       this.#file ??= openUnlinkedFile();
-      for (let at = 0; at < bytes.length; )
+      for (let at = 0; at < bytes.length;)
         at += writeSync(this.#file, bytes, at, bytes.length - at, offset + at);
     } catch (error) {
       throw failure(error);

@@ -76,7 +76,7 @@ function limiterWorkload(closed: () => number, ask: (key: string) => Promise<boo
     const closedBefore = closed();
     let passed = 0;
     let hasFailed = false;
-    for (let isPassed = true; isPassed; ) {
+    for (let isPassed = true; isPassed;) {
       try {
         isPassed = await ask(`visitor${at}`);
         if (isPassed) passed++;

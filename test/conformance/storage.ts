@@ -347,7 +347,7 @@ function rangeTests({ withEngine }: SuiteContext): void {
       await engine.write(sizes.map((size, i) => put(keyOf(1 + (i >> 2), `k${i}`), 'v'.repeat(size))));
       const query = { limit: 100, bytesMax: 1000 };
       const pages: number[][] = [];
-      for (let from = keyOf(1, ''); ; ) {
+      for (let from = keyOf(1, ''); ;) {
         const page = await engine.range(from, keyOf(3, ''), query.limit, query.bytesMax);
         pages.push(page.map(({ value }) => value.length));
         if (!isPageFull(query, page)) break;

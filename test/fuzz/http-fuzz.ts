@@ -340,7 +340,7 @@ function exchange(port: number, text: string, timeoutMs: number, ends: boolean):
 /** Parses consecutive responses. @param methods those of the requests, in order */
 function answersIn(received: string, methods: readonly string[]): RawAnswer[] {
   const answers: RawAnswer[] = [];
-  for (let at = 0; at < received.length; ) {
+  for (let at = 0; at < received.length;) {
     const end = received.indexOf('\r\n\r\n', at);
     assert.ok(end > 0, `a response begins: ${JSON.stringify(received.slice(at, at + 200))}`);
     const [first = '', ...lines] = received.slice(at, end).split('\r\n');

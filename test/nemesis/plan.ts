@@ -10,14 +10,7 @@ import type { CutMode } from '../support/link.ts';
 import type { FaultClass } from './options.ts';
 
 export type FaultKind =
-  | 'kill'
-  | 'kill-all'
-  | 'crash-loop'
-  | 'freeze'
-  | 'isolate'
-  | 'one-way'
-  | 'partial'
-  | 'disk-full';
+  'kill' | 'kill-all' | 'crash-loop' | 'freeze' | 'isolate' | 'one-way' | 'partial' | 'disk-full';
 
 export interface PlannedFault {
   readonly kind: FaultKind;

@@ -50,7 +50,7 @@ export async function checkCounter(key: MatchedKey, workers: number, increments:
   assert.equal(await key.put(0, '0', {}), 204);
   let collisions = 0;
   const work = async (worker: number): Promise<void> => {
-    for (let done = 0; done < increments; ) {
+    for (let done = 0; done < increments;) {
       const { etag, value } = await key.get();
       const status = await key.put(worker, String(Number(value) + 1), { 'if-match': etag });
       assert.ok(status === 204 || status === 412, String(status));

@@ -85,7 +85,7 @@ export class ManualSocket extends EventEmitter {
   /** Reads up to `bytesMax` as the client. */
   receive(bytesMax: number): Uint8Array[] {
     const chunks: Uint8Array[] = [];
-    for (let left = bytesMax; left > 0 && this.#kernel.length > 0; ) {
+    for (let left = bytesMax; left > 0 && this.#kernel.length > 0;) {
       const first = this.#kernel.shift()!;
       const chunk = first.subarray(0, left);
       if (chunk.length < first.length) this.#kernel.unshift(first.subarray(left));

@@ -22,7 +22,7 @@ export function parseRdb(
 ): RdbItem[] {
   const parser = new RdbParser(options);
   const items: RdbItem[] = [];
-  for (let at = 0; at < file.length; ) {
+  for (let at = 0; at < file.length;) {
     const chunk = new Uint8Array(file.subarray(at, at + chunkBytes()));
     for (const item of parser.push(chunk)) items.push(item);
     at += chunk.length;

@@ -72,7 +72,7 @@ export function subjectOf(certificate: X509Certificate): string {
 /** Returns `first` and its chain of issuers, as far as they are among `candidates`. */
 export function pathOf(first: X509Certificate, candidates: readonly X509Certificate[]): X509Certificate[] {
   const path = [first];
-  for (let last = first; !last.checkIssued(last); ) {
+  for (let last = first; !last.checkIssued(last);) {
     const issuers = candidates.filter((each) => !path.includes(each) && last.checkIssued(each));
     const issuer = issuers.sort((a, b) => expiryOf(b) - expiryOf(a))[0];
     if (issuer === undefined) break;

@@ -157,7 +157,7 @@ export class ByteArena {
       const number = this.#sparse.pop()!;
       const slab = this.#slabs[number]!;
       const { words, used } = slab;
-      for (let at = 0; at * 4 < used; ) {
+      for (let at = 0; at * 4 < used;) {
         const row = Math.abs(words[at]!);
         const size = recordBytesOf(words[at + 1]!, words[at + 2]!);
         const table = this.#table.words;

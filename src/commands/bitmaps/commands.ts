@@ -219,7 +219,7 @@ function isWrite({ name }: FieldOperation): boolean {
 function operationsOf(args: readonly Uint8Array[], isReadOnly: boolean): readonly FieldOperation[] {
   const operations: FieldOperation[] = [];
   let overflowMode = 'WRAP';
-  for (let at = 2; at < args.length; ) {
+  for (let at = 2; at < args.length;) {
     const name = byteString(args[at]!).toUpperCase();
     if (name === 'OVERFLOW' && args[at + 1] !== undefined) {
       overflowMode = byteString(args[at + 1]!).toUpperCase();

@@ -52,7 +52,7 @@ export function* listReply<T>(
 ): Steps<RespValue> {
   const values: RespValue[] = [];
   let at = 0;
-  for (let bytes = 0; at < items.length && bytes <= LARGE_BYTES; ) {
+  for (let bytes = 0; at < items.length && bytes <= LARGE_BYTES;) {
     const value = render(items[at]!, at);
     values.push(value);
     bytes += replyBytes(value);

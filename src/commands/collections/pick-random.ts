@@ -100,7 +100,7 @@ export function* pickCounted(
   if (-count > repeatsMax) refuse(errorRange);
   const picked: ByteString[] = [];
   const { stepItems } = items;
-  for (let bytes = 0; picked.length < -count; ) {
+  for (let bytes = 0; picked.length < -count;) {
     const name = pickOne(random, items)!;
     bytes += name.length + (withValues ? items.get(name)!.value.length : 0);
     if (bytes > repeatsBytesMax) refuse(errorRange);

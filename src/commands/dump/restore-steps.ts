@@ -184,7 +184,7 @@ class SteppedRestore {
 
 /** Consumes steps up to the limits of one transaction. Returns true if the last step was among them. */
 function reachesEnd(steps: Iterator<EncodedStep>): boolean {
-  for (let [count, bytes] = [0, 0]; count < atomicElementsMax && bytes < atomicBytesMax; ) {
+  for (let [count, bytes] = [0, 0]; count < atomicElementsMax && bytes < atomicBytesMax;) {
     const step: EncodedStep = steps.next().value;
     if (step.isLast) return true;
     count += step.count;

@@ -143,7 +143,7 @@ function* search(
 ): Steps<void> {
   const { size } = list;
   const compared = Math.min(size, lengthMax);
-  for (let step = 0; step < compared; ) {
+  for (let step = 0; step < compared;) {
     const end = Math.min(step + STEP_ITEMS, compared);
     const page =
       from === 'left'

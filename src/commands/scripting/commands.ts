@@ -155,7 +155,7 @@ function* runWithoutKeys(
   const data = keyProbe(call, inputs, (used) => {
     discoveredKey ??= used;
   });
-  for (let isLong = false; ; ) {
+  for (let isLong = false; ;) {
     try {
       return yield* stepsOf(call.context.scripts.run(data, script, isLong));
     } catch (error) {

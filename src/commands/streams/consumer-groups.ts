@@ -208,7 +208,7 @@ function* deliver(
   let { lastId, entriesRead, progress } = known;
   const { firstId } = stream;
   const names: ByteString[] = [];
-  for (let wanted = 0; names.length === wanted && wanted < count; ) {
+  for (let wanted = 0; names.length === wanted && wanted < count;) {
     if (wanted > 0) yield;
     wanted = Math.min(wanted + deliveredPerStep, count);
     const unread = yield* stream.unread(progress, wanted - names.length);

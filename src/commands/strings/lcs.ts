@@ -59,7 +59,7 @@ function matchesOf(a: Uint8Array, b: Uint8Array): Match[] {
         byte === b[j] ? lengths[at - width - 1]! + 1 : Math.max(lengths[at - width]!, lengths[at - 1]!);
   }
   const matches: Match[] = [];
-  for (let i = a.length, j = b.length; i > 0 && j > 0; ) {
+  for (let i = a.length, j = b.length; i > 0 && j > 0;) {
     const end = i;
     while (i > 0 && j > 0 && a[i - 1] === b[j - 1]) {
       i--;

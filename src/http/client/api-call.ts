@@ -72,8 +72,7 @@ export async function callNode<T>(
 
 /** The node that accepted a call and its response, or one error message for each node tried. */
 export type CallResult<T> =
-  | { readonly id: string; readonly body: T }
-  | { readonly problems: readonly string[] };
+  { readonly id: string; readonly body: T } | { readonly problems: readonly string[] };
 
 /** Tries the nodes in order until one accepts the call, or fails in a way that rules out a retry. */
 export async function callWithFailover<T>(

@@ -24,15 +24,7 @@ import { validate } from '../api/schemas.ts';
  * site and the others. `add` starts another node.
  */
 export type FaultAction =
-  | 'kill'
-  | 'freeze'
-  | 'revive'
-  | 'cut'
-  | 'slow'
-  | 'mend'
-  | 'cut-site'
-  | 'mend-site'
-  | 'add';
+  'kill' | 'freeze' | 'revive' | 'cut' | 'slow' | 'mend' | 'cut-site' | 'mend-site' | 'add';
 
 /** What the supervisor knows, and the cluster cannot observe. */
 export interface DevState {

@@ -117,7 +117,7 @@ class S3Store implements ObjectStore {
   }
 
   async *read(name: string): AsyncGenerator<Uint8Array> {
-    for (let offset = 0, size = 1; offset < size; ) {
+    for (let offset = 0, size = 1; offset < size;) {
       const range = await this.#readRange(name, offset).catch(this.#fail('read', name));
       if (range.bytes.length === 0) return;
       yield range.bytes;

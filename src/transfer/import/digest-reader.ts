@@ -144,7 +144,7 @@ class CollectionReader {
 
   async #readByRank(isList: boolean): Promise<void> {
     const digest = this.#digest;
-    for (let start = 0; start < digest.length; ) {
+    for (let start = 0; start < digest.length;) {
       const range = [this.#key, start, start + this.#count - 1];
       start += this.#count;
       const items = (
@@ -210,7 +210,7 @@ class CollectionReader {
 
   /** Redis 5 has no exclusive ranges, so each page starts at the id that follows the last one. */
   async *#readById(command: Request, beforeCount: Request): AsyncGenerator<readonly RespValue[]> {
-    for (let start = '-'; ; ) {
+    for (let start = '-'; ;) {
       const count = this.#count;
       const entries = (await this.#page([...command, start, '+', ...beforeCount, count])).map(listOf);
       yield* entries;

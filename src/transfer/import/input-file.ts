@@ -93,7 +93,7 @@ async function* zstdFrame(file: ChunkReader, descriptor: number): AsyncGenerator
   const sizeBytes = [isSingleSegment ? 1 : 0, 2, 4, 8][descriptor >> 6]!;
   const dictionaryBytes = [0, 1, 2, 4][descriptor & 3]!;
   yield* exactly(file, 5 + (isSingleSegment ? 0 : 1) + dictionaryBytes + sizeBytes);
-  for (let isLast = false; !isLast; ) {
+  for (let isLast = false; !isLast;) {
     const bytes = await file.peek(3);
     if (bytes.length < 3) throw damagedZstd();
     const header = bytes.readUIntLE(0, 3);
@@ -105,7 +105,7 @@ async function* zstdFrame(file: ChunkReader, descriptor: number): AsyncGenerator
 }
 
 async function* exactly(file: ChunkReader, count: number): AsyncGenerator<Buffer> {
-  for (let left = count; left > 0; ) {
+  for (let left = count; left > 0;) {
     const bytes = await file.read(left);
     if (bytes.length === 0) throw damagedZstd();
     left -= bytes.length;

@@ -120,7 +120,7 @@ export class ReplicationLink {
   async receiveRdb(spool: Spool): Promise<void> {
     const end = this.#rdbEnd;
     if (typeof end === 'number') {
-      for (let missing = end; missing > 0; ) {
+      for (let missing = end; missing > 0;) {
         if (this.#unread.length === 0) await this.#fill();
         const chunk = this.#take(missing);
         missing -= chunk.length;

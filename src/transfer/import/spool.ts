@@ -57,7 +57,7 @@ export class Spool {
     try {
       let file = this.#files.at(-1);
       if (file === undefined || file.written >= fileBytes) file = this.#addFile();
-      for (let at = 0; at < chunk.length; ) {
+      for (let at = 0; at < chunk.length;) {
         at += writeSync(file.descriptor, chunk, at, chunk.length - at, file.written + at);
       }
       file.written += chunk.length;

@@ -276,7 +276,7 @@ describe('a backlog that several writers added, as after a failover', () => {
 
     const reads = test.mock.method(values, 'namesBetween');
     let { progress } = stream.group(group)!;
-    for (let delivered = 0; delivered < added; ) {
+    for (let delivered = 0; delivered < added;) {
       const unread = runToEnd(stream.unread(progress, 10));
       ({ progress } = unread);
       assert.equal(unread.entries.length, Math.min(10, added - delivered));

@@ -147,7 +147,7 @@ it('HSCAN returns a small hash at once, and paginates one with long values', () 
   const pagesOf = (key: string): number[] => {
     const sizes: number[] = [];
     const seen = new Set<string>();
-    for (let cursor = '0'; sizes.length === 0 || cursor !== '0'; ) {
+    for (let cursor = '0'; sizes.length === 0 || cursor !== '0';) {
       const [, , next, , ...fields] = client.ask(`hscan ${key} ${cursor} count 50 novalues`).split('|');
       cursor = next!;
       const names = fields.filter((word) => word.startsWith('f'));

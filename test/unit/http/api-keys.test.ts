@@ -102,7 +102,7 @@ async function listed(
 ): Promise<{ readonly keys: readonly ByteString[]; readonly sizes: readonly number[] }> {
   const keys: ByteString[] = [];
   const sizes: number[] = [];
-  for (let cursor: string | null = ''; cursor !== null; ) {
+  for (let cursor: string | null = ''; cursor !== null;) {
     const more: string = cursor === '' ? '' : `&cursor=${cursor}`;
     const response = await api.ask(`/v1/keys?${query}${more}`);
     assert.equal(response.status, 200);

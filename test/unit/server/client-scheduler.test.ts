@@ -75,7 +75,7 @@ class World {
   /** Runs one iteration a millisecond. Returns the share of the capacity that was used. */
   run(ms: number, each: () => void = () => {}): number {
     let answered = 0;
-    for (const end = this.now + ms; this.now < end; ) {
+    for (const end = this.now + ms; this.now < end;) {
       this.now++;
       each();
       while (this.#running.length > 0 && this.#running[0]!.endsAt <= this.now) {

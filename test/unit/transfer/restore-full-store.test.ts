@@ -50,7 +50,7 @@ function fullestOf({ cluster }: PumpedLoad): number {
 /** Writes until a write is refused. The last writes are admitted one by one before any is applied, so they exceed the limit. */
 function fill(world: PumpedLoad, workload: Workload): void {
   const { cluster } = world;
-  for (let n = 0, isFull = false; !isFull; ) {
+  for (let n = 0, isFull = false; !isFull;) {
     assert.ok(n < 20_000, 'a write is refused');
     const answers = numbered(20).map(() => {
       const answer = world.server().client.send(workload(n++));

@@ -58,7 +58,7 @@ export function resultsOf(receipts: readonly Receipts[]): Iterable<Result> {
   const found: Map<number, Result> = new Map();
   const fragments: Map<number, Uint8Array[]> = new Map();
   for (const { results } of receipts) {
-    for (const reader = new ByteReader(results); reader.remaining > 0; ) {
+    for (const reader = new ByteReader(results); reader.remaining > 0;) {
       const result = readResult(reader);
       const { number, status, value } = result;
       if (status !== 'unkept' || value === null) {

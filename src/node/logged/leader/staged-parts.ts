@@ -37,7 +37,7 @@ export function* stageParts(
 ): Steps<void> {
   const rowsMax = backgroundConcurrency(windowRows, lane.node.limits.requestsMax);
   let failure: CodedError | undefined;
-  for (let at = 0; at < parts.length && failure === undefined; ) {
+  for (let at = 0; at < parts.length && failure === undefined;) {
     const from = at;
     for (let bytes = 0; at < parts.length && at - from < rowsMax && bytes < windowBytes; at++)
       bytes += parts[at]!.row.length;

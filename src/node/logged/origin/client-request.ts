@@ -100,7 +100,7 @@ export class ClientRequest extends KeyedRequest implements QueuedRequest {
   /** Dispatches this request, and then the later ones of its connection that were waiting for it to enter a stream. */
   dispatch(): void {
     this.dispatchAlone();
-    for (let last: QueuedRequest = this; last.isInStream && last.next?.phase === 'waiting'; ) {
+    for (let last: QueuedRequest = this; last.isInStream && last.next?.phase === 'waiting';) {
       last = last.next;
       last.dispatchAlone();
     }

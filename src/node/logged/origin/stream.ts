@@ -163,7 +163,7 @@ export class Stream<Request extends StreamRequest = StreamRequest> implements Sc
     if (search.leader === undefined || now < this.#resumeAt) return;
     const unsent = this.#unsent;
     this.#unsent = [];
-    for (let at = 0; at < unsent.length; ) at = this.#sendMessage(unsent, at, now);
+    for (let at = 0; at < unsent.length;) at = this.#sendMessage(unsent, at, now);
     this.#includesSources = false;
     if (this.parked.isHeartbeatDue(now)) {
       this.parked.beginHeartbeat(++this.#number, now);

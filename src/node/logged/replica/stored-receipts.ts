@@ -99,7 +99,7 @@ export class StoredReceipts {
 
 function referenceTo(receipts: Receipts): Receipts {
   const writer = new ByteWriter(64);
-  for (const reader = new ByteReader(receipts.results); reader.remaining > 0; )
+  for (const reader = new ByteReader(receipts.results); reader.remaining > 0;)
     writeResult(writer, { number: readResult(reader).number, status: 'unkept', value: null });
   return { ...receipts, ...answeredNone, results: writer.view() };
 }

@@ -280,7 +280,7 @@ export class RepairHandler implements FamilyHandler {
     if (this.#context.replica.failure !== undefined) return;
     // Sessions that start together share frames. Peers go round-robin, since a partition is compared with one
     // peer at a time.
-    for (let more = true; more; ) {
+    for (let more = true; more;) {
       more = false;
       for (const [id, work] of this.#peers) {
         if (this.#context.links.isLive(id) && this.#startNext(id, work, now)) more = true;

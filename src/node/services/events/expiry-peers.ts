@@ -55,7 +55,7 @@ export class ExpiryPeers {
 
   #shareSome(peer: NodeId, rest: Iterator<Expiry>): void {
     const expiries: Expiry[] = [];
-    for (let bytes = 0; bytes < sharedBytesMax; ) {
+    for (let bytes = 0; bytes < sharedBytesMax;) {
       const next = rest.next();
       if (next.done === true) {
         this.#sharing.delete(peer);

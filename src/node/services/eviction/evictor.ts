@@ -248,7 +248,7 @@ export class Evictor implements FamilyHandler {
     if (replica.isLastBatchLost) return;
     accesses.now = timestampNow(this.#context);
     this.#mustYield = false;
-    for (let pages = 0; !this.#sweep.isReading; ) {
+    for (let pages = 0; !this.#sweep.isReading;) {
       const bytes = this.#bytesToEvict();
       const pendingBytes = this.#evictions.pendingBytes - Math.min(0, replica.size.reservedBytes);
       if (this.#evictions.isSaturated || pendingBytes > capacity.limit.bytesMax * pendingShare) return;

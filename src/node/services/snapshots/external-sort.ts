@@ -92,7 +92,7 @@ function* recordsOfRun(store: PartStore, handles: readonly number[]): Generator<
 /** Returns how many items satisfy `isBefore`, which must be true for a prefix of them. */
 function countBefore<T>(items: readonly T[], isBefore: (item: T) => boolean): number {
   let low = 0;
-  for (let high = items.length; low < high; ) {
+  for (let high = items.length; low < high;) {
     const middle = (low + high) >>> 1;
     if (isBefore(items[middle]!)) low = middle + 1;
     else high = middle;

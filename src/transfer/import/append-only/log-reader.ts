@@ -14,8 +14,7 @@ export interface LogFile {
 }
 
 export type LogPart =
-  | { readonly items: readonly RdbItem[] }
-  | { readonly commands: readonly LoggedCommand[] };
+  { readonly items: readonly RdbItem[] } | { readonly commands: readonly LoggedCommand[] };
 
 /** Covers the auxiliary fields with which Redis begins an RDB. */
 const headBytes = 512;

@@ -184,7 +184,7 @@ export class LiveImport {
   /** Watches the slots, moves the replicators after failovers, and starts the cut-over. It ends only by throwing. */
   async #supervise(replicators: ReadonlyMap<Master, Replicator>, ended: AbortSignal): Promise<never> {
     const { source } = this.#context;
-    for (let isLast = false; !isLast; ) {
+    for (let isLast = false; !isLast;) {
       await this.#pause(slotCheckMs, ended);
       isLast = this.#isCuttingOver;
       // The cut-over must take its offsets from nodes that were masters after the writers had stopped.

@@ -76,7 +76,7 @@ export class SourceTimeline {
 
   #indexOf(offset: number): number {
     let low = 0;
-    for (let high = this.#periods.length; low < high; ) {
+    for (let high = this.#periods.length; low < high;) {
       const middle = (low + high) >>> 1;
       if (this.#periods[middle]!.offset < offset) low = middle + 1;
       else high = middle;

@@ -107,7 +107,7 @@ describe('a pipeline of reads', () => {
     Object.assign(client.session.link, { whenWritable: (callback: () => void) => (resume = callback) });
     const reads = keys.map((key) => client.send(['get', key]));
     const write = client.send(['set', 'k11', 'later']);
-    for (let done = 0; done < keys.length; ) {
+    for (let done = 0; done < keys.length;) {
       cluster.pump();
       const answered = reads.filter(({ pending }) => !pending);
       // The deferred read, and the one that then starts alone.

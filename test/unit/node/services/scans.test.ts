@@ -91,7 +91,7 @@ describe('scans', () => {
       cluster.advance(100);
       let lost = 0;
       const keys = new Set<string>();
-      for (let cursor = 0, more = true; more; ) {
+      for (let cursor = 0, more = true; more;) {
         cluster.hold(victim, 'n1');
         const scan = cluster.scan('n1', cursor, 10);
         const count = cluster.count('n1');

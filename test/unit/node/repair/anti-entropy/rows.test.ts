@@ -303,7 +303,7 @@ describe('rows that are rebalanced', () => {
     pair.a.storage.entries!.get(damaged)![40]! ^= 1;
     const received: string[] = [];
     const sizes: number[] = [];
-    for (let after = '', more = true; more; ) {
+    for (let after = '', more = true; more;) {
       let isDone = false;
       pair.a.rows.page(5, after, 20_000, true, (error, rows, rest) => {
         assert.equal(error, undefined);
