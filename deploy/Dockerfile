@@ -1,7 +1,7 @@
 # The image that deploy/helm/dure runs: docker build -f deploy/Dockerfile -t dure:0.6.0 .
 # It holds the package as `npm run build` makes it. The native packages bring their binaries along, so no script is run.
 
-FROM node:24-slim AS packages
+FROM node:26-slim AS packages
 WORKDIR /app
 COPY package.json package-lock.json ./
 # Two optional peer dependencies: the Kubernetes client for the autoscaler and the pod hooks, the S3 client for backups.
@@ -10,12 +10,12 @@ RUN npm pkg set "dependencies.@kubernetes/client-node=$(npm pkg get 'peerDepende
   && npm pkg delete 'devDependencies.@kubernetes/client-node' 'devDependencies.@aws-sdk/client-s3' \
   && npm ci --omit=dev --ignore-scripts
 
-FROM node:24-slim AS build
+FROM node:26-slim AS build
 WORKDIR /app
 COPY . .
 RUN npm ci --ignore-scripts && node scripts/build.ts
 
-FROM node:24-slim
+FROM node:26-slim
 LABEL org.opencontainers.image.title="dure" org.opencontainers.image.licenses="Apache-2.0"
 ENV NODE_ENV=production
 WORKDIR /app

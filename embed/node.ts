@@ -287,8 +287,8 @@ export async function createNodeWith<T>(
   resolved: ResolvedOptions<T>,
   internals: Internals,
 ): Promise<EmbeddedNode<T>> {
-  if (typeof Promise.withResolvers !== 'function') {
-    throw new DureError('unsupported', 'none', false, 'Dure needs Node.js 22.18 or newer; 24 is recommended');
+  if (typeof Map.prototype.getOrInsert !== 'function') {
+    throw new DureError('unsupported', 'none', false, 'Dure needs Node.js 26 or later');
   }
   const { config, space, database, deadlineMs, callsMax, retryBudget, acceptStorageLoss } = resolved;
   const emitter = new Emitter<NodeEvents>();

@@ -2,7 +2,7 @@
  * A shopping cart that merges concurrent updates. Items added on two devices at once, even on opposite sides
  * of a network partition, all end up in the cart.
  *
- * Run `npm start`, and in another terminal `npx node examples/cart.ts [host:port …]`.
+ * Run `npm start`, and in another terminal `node examples/cart.ts [host:port …]`.
  *
  * The cart is an observed-remove set. Every addition gets a unique ID, and a cart holds the IDs that were
  * added and those that were removed. Merging takes the union of the additions, minus the union of the

@@ -1,8 +1,8 @@
 /**
  * A reliable job queue for several workers. No job is lost when nodes, workers or the network fail.
  *
- * Run `npm start`, then `npx node examples/jobs.ts work` in other terminals, and in one more
- * `npx node examples/jobs.ts add sweep wash iron`.
+ * Run `npm start`, then `node examples/jobs.ts work` in other terminals, and in one more
+ * `node examples/jobs.ts add sweep wash iron`.
  *
  * - A worker moves a job from the waiting list to its own list, and removes it from there when it is done.
  *   The keys share the hash tag `{jobs}`, so the move is atomic and the job is always in one of the lists.

@@ -2,7 +2,7 @@
  * Three processes of one application share a cache without a cache server. Each process is a cluster member
  * that holds a replica of the cache and reads it from its own memory.
  *
- * `npx node examples/shared-cache.ts` starts three processes. Then, in another terminal:
+ * `node examples/shared-cache.ts` starts three processes. Then, in another terminal:
  *
  * ```
  * curl localhost:3001/page/42          rendered here: 250 ms
@@ -14,7 +14,7 @@
  * ```
  *
  * Kill one process with kill -9: the other two keep the whole cache and continue. Restart it with
- * `npx node examples/shared-cache.ts --process 1`, and it rebuilds its replica from the others.
+ * `node examples/shared-cache.ts --process 1`, and it rebuilds its replica from the others.
  *
  * The policy is `PA/EL`: one replica answers a read or acknowledges a write, and writes reach the others in
  * about a millisecond. Local reads are fast, but may miss another process's latest write. That suits a cache

@@ -2,7 +2,7 @@
  * Several processes sell tickets for one show concurrently. No seat is sold twice, and exactly one process
  * totals the revenue.
  *
- * Run `npm start`, and then `npx node examples/tickets.ts [SHOW [host:port …]]` in two other terminals at
+ * Run `npm start`, and then `node examples/tickets.ts [SHOW [host:port …]]` in two other terminals at
  * once.
  *
  * - A sale is one transaction: it reads the number of seats left, decrements it and writes the ticket. On a

@@ -3,7 +3,7 @@
  * makes the two sets overlap. The links from n1 are delayed, so that replication lag is visible. Read repair and hinted
  * handoff bring a replica up to date.
  *
- * `npx node examples/consistency/01-quorum.ts`
+ * `node examples/consistency/01-quorum.ts`
  */
 
 import { setTimeout as delay } from 'node:timers/promises';

@@ -2,7 +2,7 @@
  * CAP: in a network partition, a side that cannot reach a quorum must either answer and diverge, or reject the
  * request. The key's policy decides: PA answers, PC rejects. No rule matches `seat:`, so it has the default, PC/EC.
  *
- * `npx node examples/consistency/02-partition.ts`
+ * `node examples/consistency/02-partition.ts`
  */
 
 import { Experiment } from '../../test/nemesis/experiment.ts';

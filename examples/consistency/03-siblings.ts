@@ -2,7 +2,7 @@
  * Siblings: concurrent writes are all kept until a client that has read them writes a replacement. The causal
  * context, returned by a read and passed to the next write, records which values the client has seen.
  *
- * `npx node examples/consistency/03-siblings.ts`
+ * `node examples/consistency/03-siblings.ts`
  */
 
 import { Experiment } from '../../test/nemesis/experiment.ts';

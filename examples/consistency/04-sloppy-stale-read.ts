@@ -2,7 +2,7 @@
  * A sloppy quorum allows stale reads despite R+W>N: fallback nodes acknowledge a write on one side of a network
  * partition while the replicas serve reads on the other. Of five nodes, three are replicas of the key.
  *
- * `npx node examples/consistency/04-sloppy-stale-read.ts`
+ * `node examples/consistency/04-sloppy-stale-read.ts`
  */
 
 import { Experiment, nameOf } from '../../test/nemesis/experiment.ts';

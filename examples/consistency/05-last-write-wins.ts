@@ -2,7 +2,7 @@
  * What last-write-wins loses in a network partition: an acknowledged write, an increment, and the mutual exclusion
  * of a lock. Siblings and PC/EC are shown for comparison.
  *
- * `npx node examples/consistency/05-last-write-wins.ts`
+ * `node examples/consistency/05-last-write-wins.ts`
  */
 
 import { Experiment } from '../../test/nemesis/experiment.ts';

@@ -2,7 +2,7 @@
  * The "else" half of PACELC: on a healthy network, consistency costs latency. Every link is delayed, as between
  * data centres, and each policy is timed.
  *
- * `npx node examples/consistency/06-latency.ts`
+ * `node examples/consistency/06-latency.ts`
  */
 
 import { Experiment } from '../../test/nemesis/experiment.ts';

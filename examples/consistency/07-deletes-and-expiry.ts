@@ -2,7 +2,7 @@
  * Deletes and expiry across a network partition. A delete writes a tombstone, which overrides the old value on a
  * replica that missed it. The expiry time is stored with the value, so each replica expires it independently.
  *
- * `npx node examples/consistency/07-deletes-and-expiry.ts`
+ * `node examples/consistency/07-deletes-and-expiry.ts`
  */
 
 import { setTimeout as delay } from 'node:timers/promises';

@@ -2,7 +2,7 @@
  * Unknown outcomes. If a write was sent and its acknowledgements do not arrive, the coordinator cannot know whether
  * it will take effect, and replies UNKNOWN.
  *
- * `npx node examples/consistency/08-unknown.ts`
+ * `node examples/consistency/08-unknown.ts`
  */
 
 import { Experiment } from '../../test/nemesis/experiment.ts';

@@ -73,7 +73,7 @@ export class Summary {
 
   /** Returns a line with the command that runs a job again. */
   replay({ job: { work, env } }: Outcome, seed: string): string {
-    if ('argv' in work) return `  replay: ${work.argv.join(' ').replace(process.execPath, 'npx node')}`;
+    if ('argv' in work) return `  replay: ${work.argv.join(' ').replace(process.execPath, 'node')}`;
     const variables = Object.entries({ DURE_TEST_SEED: seed, ...env }).map((entry) => entry.join('='));
     const level = this.#level === 'quick' ? [] : [this.#level];
     const files = work.files.length === 1 ? work.files : ['FILE'];

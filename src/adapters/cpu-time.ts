@@ -1,7 +1,7 @@
 /** The CPU time of the calling thread. */
 
-/** Returns the CPU time used by this thread, or by the process on older Node.js releases. */
+/** Returns the CPU time used by this thread. */
 export function cpuTimeMs(): number {
-  const { user, system } = process.threadCpuUsage?.() ?? process.cpuUsage();
+  const { user, system } = process.threadCpuUsage();
   return (user + system) / 1000;
 }

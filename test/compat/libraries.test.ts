@@ -83,7 +83,7 @@ async function useKeyv(keyv: Keyv<unknown>): Promise<void> {
   assert.equal(await keyv.delete('page'), true);
   assert.equal(await keyv.get('page'), undefined);
   const found = new Set();
-  for await (const [key, value] of keyv.iterator!({})) found.add(`${key}=${value}`);
+  for await (const [key, value] of keyv.iterator()) found.add(`${key}=${value}`);
   assert.deepEqual([...found], ['kept=x']);
 }
 
@@ -119,7 +119,8 @@ describe('libraries for sessions and caches', () => {
 
     keyv = new Keyv({ store: new KeyvRedis(url), namespace: 'pages' });
     const ofCache = createKeyv(url, { namespace: 'cache' });
-    cache = createCache({ stores: [ofCache] });
+    // cache-manager works with Keyv 6, but still declares the types of Keyv 5.
+    cache = createCache({ stores: [ofCache as never] });
     for (const each of [keyv, ofCache]) each.on('error', () => {});
 
     storages = {

@@ -157,7 +157,8 @@ describe('script-based libraries', () => {
     });
 
     workloads['the mutex of redis-semaphore'] = lockWorkload(async (section) => {
-      const mutex = new Mutex(client, 'turn', { lockTimeout: 3000, onLockLost: () => {} });
+      // The library's types name only ioredis's plain client.
+      const mutex = new Mutex(client as never, 'turn', { lockTimeout: 3000, onLockLost: () => {} });
       await mutex.acquire();
       await section();
       await mutex.release();

@@ -7,7 +7,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { byteString, bytesOf } from '../../src/base/bytes.ts';
 import type { Disk, DiskDone, DiskFile } from '../../src/ports/disk.ts';
 
@@ -162,7 +162,7 @@ export function diskConformance(
         fc.record({ kind: fc.constant('read'), at, length: fc.integer({ min: 0, max: 3000 }) }),
       );
       await fc.assert(
-        fc.asyncProperty(fc.array(step, { maxLength: 30 }), (steps) =>
+        fc.property(fc.array(step, { maxLength: 30 }), (steps) =>
           withDisk(async (disk) => {
             const file = disk.create('a');
             let model = '';

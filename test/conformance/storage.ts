@@ -7,7 +7,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { type ByteString, byteString, bytesOf } from '../../src/base/bytes.ts';
 import type { CodedError } from '../../src/base/errors.ts';
 import {
@@ -413,7 +413,7 @@ function modelRange(model: Map<ByteString, string>, from: ByteString, to: ByteSt
 function modelTests({ withEngine, runs }: SuiteContext): void {
   it('agrees with a Map on any sequence of operations, and each snapshot with a copy of it', async () => {
     await fc.assert(
-      fc.asyncProperty(stepsArbitrary(), (steps) =>
+      fc.property(stepsArbitrary(), (steps) =>
         withEngine(async (engine) => {
           const model = new Map<ByteString, string>();
           const snapshots: [StorageSnapshot, typeof model][] = [];

@@ -7,7 +7,7 @@
 
 import assert from 'node:assert/strict';
 import { connect } from 'node:net';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { problemIn, type RawAnswer } from '../support/http-raw.ts';
 
 export interface RandomRequest {

@@ -136,7 +136,7 @@ describe('the experiments of docs/concepts/consistency.md', { concurrency: 2 }, 
       EXPERIMENTS.map((name) => `${name}.ts`),
     );
     for (const name of EXPERIMENTS) {
-      const command = `npx node examples/consistency/${name}.ts`;
+      const command = `node examples/consistency/${name}.ts`;
       assert.ok(document.includes(command), `${command} is not in docs/concepts/consistency.md`);
       assert.ok(
         readFileSync(experimentFile(name), 'utf8').includes(command),

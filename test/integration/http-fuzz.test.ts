@@ -5,7 +5,7 @@
 
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { brokenBytes, checkBytes, checkPipeline, randomRequest } from '../fuzz/http-fuzz.ts';
 import { TestCluster } from '../support/cluster.ts';
 import { sendRaw } from '../support/http-raw.ts';
@@ -47,7 +47,7 @@ test('three nodes keep serving through 3,000 random requests and 600 connections
   let longest: number;
   try {
     await fc.assert(
-      fc.asyncProperty(
+      fc.property(
         fc.array(fc.array(randomRequest, { minLength: 1, maxLength: 40, size: 'max' }), {
           minLength: 3,
           maxLength: 3,

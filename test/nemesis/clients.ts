@@ -164,7 +164,7 @@ export class SocketClient implements Client {
       this.#isUp = true;
     });
     socket.on('error', () => {});
-    socket.on('data', (chunk) => {
+    socket.on('data', (chunk: Buffer) => {
       parser.push(chunk);
       for (let reply = parser.next(); reply !== undefined; reply = parser.next()) {
         this.#waiting.shift()?.(answerOfReply(reply));

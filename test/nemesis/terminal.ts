@@ -35,7 +35,7 @@ export class Terminal {
   private constructor(socket: Socket) {
     this.#socket = socket;
     const parser = new ReplyParser();
-    socket.on('data', (chunk) => {
+    socket.on('data', (chunk: Buffer) => {
       parser.push(chunk);
       for (let reply = parser.next(); reply !== undefined; reply = parser.next()) {
         this.#waiting.shift()?.(reply);

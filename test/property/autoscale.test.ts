@@ -6,7 +6,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { Controller } from '../../src/autoscale/controller.ts';
 import type { NodeLoad } from '../../src/autoscale/load.ts';
 import { AUTOSCALE_DEFAULTS, type AutoscaleSettings } from '../../src/autoscale/settings.ts';
@@ -145,8 +145,8 @@ function conditionsOf({ seed, noiseShare, missingShare, changeMs, levels }: Draw
   };
 }
 
-test('the controller stays within its bounds and respects the cool-down under any load', () => {
-  fc.assert(
+test('the controller stays within its bounds and respects the cool-down under any load', async () => {
+  await fc.assert(
     fc.property(anyConditions, (drawn) => {
       const { changes, sizes } = simulate(new Controller(settings), conditionsOf(drawn), levelMs * 8);
       assertCoolDowns(changes);
@@ -170,8 +170,8 @@ function noiseOf(seed: number, share: number): Conditions['noise'] {
 /** Half the width of the hysteresis band, so that the mean of three or more nodes stays within the band. */
 const noiseShareMax = 0.15;
 
-test('the controller does not flap under a steady load with noise', () => {
-  fc.assert(
+test('the controller does not flap under a steady load with noise', async () => {
+  await fc.assert(
     fc.property(fc.integer({ min: 0, max: 9000 }), fc.integer(), (total, seed) =>
       settles(() => new Controller(settings), total, noiseShareMax, seed),
     ),
@@ -190,10 +190,10 @@ test('the properties detect a controller without hysteresis, and one without a c
   assert.throws(() => assertCoolDowns(changes));
 });
 
-test('the controller does not treat missing samples as low load', () => {
+test('the controller does not treat missing samples as low load', async () => {
   const idle: Conditions = { ...steady, load: () => 0, replicas: 1 };
   const alone = { ...settings, nodesMin: 1 };
-  fc.assert(
+  await fc.assert(
     fc.property(fc.integer(), (seed) => {
       const isMissing: Conditions['isMissing'] = (now, index) =>
         index === Math.floor(randomAt(seed, now, 0) * 3);

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { type Manifest, objectsOf } from '../../src/transfer/backup/manifest.ts';
 import { backUp, type Contents, MemoryStore, pruneTo, readBack } from '../support/backups.ts';
 
@@ -20,7 +20,7 @@ const step = fc.record({
 
 it('every backup reads back exactly, and prune leaves only the files that are needed', async () => {
   await fc.assert(
-    fc.asyncProperty(fc.array(step, { minLength: 2, maxLength: 7 }), async (steps) => {
+    fc.property(fc.array(step, { minLength: 2, maxLength: 7 }), async (steps) => {
       const store = new MemoryStore();
       const contents = new Map<string, string>();
       let backups: { manifest: Manifest; contents: Contents }[] = [];

@@ -6,7 +6,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { byteString, bytesOf } from '../../src/base/bytes.ts';
 import type { WriteEvent } from '../../src/causality/version-set.ts';
 import { Collection } from '../../src/rows/collection.ts';
@@ -115,8 +115,8 @@ function checkHistory(history: readonly Step[], merge: Merge): void {
 }
 
 describe('collections', () => {
-  test('merge as observed-remove sets do', () => {
-    fc.assert(
+  test('merge as observed-remove sets do', async () => {
+    await fc.assert(
       fc.property(steps, (history) => checkHistory(history, (a, b) => mergeRows(rowKey, a, b))),
       { numRuns: 400 },
     );
@@ -156,12 +156,14 @@ describe('collections', () => {
     assert.equal(names(mergeRows(rowKey, deleted, other), 70), '');
   });
 
-  test('fail the model check with a merge that keeps only the later row', () => {
+  test('fail the model check with a merge that keeps only the later row', async () => {
     const wrong: Merge = (a, b) => (a[7]! >= b[7]! ? a : b);
-    const { failed } = fc.check(
-      fc.property(steps, (history) => checkHistory(history, wrong)),
-      { numRuns: 400 },
+    await assert.rejects(
+      fc.assert(
+        fc.property(steps, (history) => checkHistory(history, wrong)),
+        { numRuns: 400 },
+      ),
+      /Property failed/,
     );
-    assert.ok(failed);
   });
 });

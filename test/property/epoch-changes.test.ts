@@ -9,7 +9,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { checkKey } from '../../sim/oracles/linearizability/checker.ts';
 import { REGISTER, type RegisterAction } from '../../sim/oracles/linearizability/model.ts';
 import type { Operation } from '../../sim/oracles/linearizability/search.ts';
@@ -243,10 +243,10 @@ describe('a key whose replica set changes', () => {
     ['through the log', {}],
     ['with joint quorums', { policy: STRICT_QUORUMS }],
   ] as const) {
-    test(`is linearizable while nodes are one epoch apart, ${name}`, () => {
+    test(`is linearizable while nodes are one epoch apart, ${name}`, async () => {
       let answered = 0;
       const runs = 80;
-      fc.assert(
+      await fc.assert(
         fc.property(fc.integer({ min: 1, max: 1_000_000 }), (seed) => {
           const result = checkRun(seed, options);
           answered += result.answered;

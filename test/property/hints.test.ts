@@ -5,7 +5,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { CodedError } from '../../src/base/errors.ts';
 import { HINTS_FIRST, hintKey, hintTarget } from '../../src/node/leaderless/handoff/hint-keys.ts';
 import { HintRegistry } from '../../src/node/leaderless/handoff/hint-registry.ts';
@@ -115,10 +115,10 @@ const step = fc.oneof(
   { weight: 1, arbitrary: fc.record({ do: fc.constant('restart' as const) }) },
 );
 
-test('the registry counts the rows, bytes and full hints of each target exactly after every step', () => {
+test('the registry counts the rows, bytes and full hints of each target exactly after every step', async () => {
   let refusedAtBound = 0;
   let restarts = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { minLength: 40, maxLength: 120, size: 'max' }), (steps) => {
       const fixture = new Fixture();
       for (const one of steps) {

@@ -5,7 +5,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { bytesOf } from '../../src/base/bytes.ts';
 import { brokenBytes, checkBytes, checkPipeline, randomRequest } from '../fuzz/http-fuzz.ts';
 import { IterationCpuTime } from '../support/cpu-time.ts';
@@ -46,7 +46,7 @@ test('the server answers 20,000 random requests without an internal error', () =
   fuzz(async (api) => {
     const pipeline = fc.array(randomRequest, { minLength: 40, maxLength: 40 });
     await fc.assert(
-      fc.asyncProperty(pipeline, async (requests) => {
+      fc.property(pipeline, async (requests) => {
         // Listing many keys would dominate the running time.
         if (api.node.rows.size > 100) api.node.rows.clear();
         await checkPipeline(api.port, requests, timeoutMs);
@@ -58,7 +58,7 @@ test('the server answers 20,000 random requests without an internal error', () =
 test('the server closes 2,000 connections that send malformed bytes, and keeps serving', () =>
   fuzz(async (api) => {
     await fc.assert(
-      fc.asyncProperty(fc.array(brokenBytes, { minLength: 10, maxLength: 10 }), async (all) => {
+      fc.property(fc.array(brokenBytes, { minLength: 10, maxLength: 10 }), async (all) => {
         await Promise.all(all.map((text) => checkBytes(api.port, text, timeoutMs)));
       }),
       { numRuns: 200 },

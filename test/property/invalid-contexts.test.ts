@@ -5,7 +5,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { byteString, bytesOf } from '../../src/base/bytes.ts';
 import { crc32 } from '../../src/base/crc32.ts';
 import { CodedError } from '../../src/base/errors.ts';
@@ -59,9 +59,9 @@ const vectorOf = (events: readonly WriteEvent[]): WriteEvent[] =>
   [...new Map(events.map((each) => [each.actor, each])).values()].sort((a, b) => a.actor - b.actor);
 
 describe('invalid causal contexts', () => {
-  test('arbitrary bytes either decode or yield the invalid-context error, with or without a valid checksum', () => {
+  test('arbitrary bytes either decode or yield the invalid-context error, with or without a valid checksum', async () => {
     let accepted = 0;
-    fc.assert(
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 200 }), (bytes) => {
         assert.equal(isAccepted(bytes), false, 'random bytes have no valid checksum');
         if (isAccepted(withChecksum(bytes))) accepted++;
@@ -71,8 +71,8 @@ describe('invalid causal contexts', () => {
     assert.ok(accepted > 0, 'at least the empty context is accepted');
   });
 
-  test('a context that has a flipped bit, or is truncated or extended, is rejected', () => {
-    fc.assert(
+  test('a context that has a flipped bit, or is truncated or extended, is rejected', async () => {
+    await fc.assert(
       fc.property(fc.array(event, { maxLength: 5 }), fc.nat(), fc.nat(), (events, at, kind) => {
         const context = encodeContext(rowKey, {
           vector: vectorOf(events),
@@ -94,8 +94,8 @@ describe('invalid causal contexts', () => {
     );
   });
 
-  test('forged contexts do not hide later writes from any node', () => {
-    fc.assert(
+  test('forged contexts do not hide later writes from any node', async () => {
+    await fc.assert(
       fc.property(
         fc.array(fc.tuple(fc.nat(2), fc.nat(2 ** 20), fc.nat(2)), { maxLength: 6 }),
         (forgeries) => {

@@ -5,7 +5,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { rowKeyOf } from '../../src/rows/key.ts';
 import { mergeRows } from '../../src/rows/merge.ts';
 import type { Row } from '../../src/rows/row.ts';
@@ -123,29 +123,31 @@ function checkHistory(
 }
 
 describe('lists', () => {
-  test('merge without losing an element, and keep the order of each side', () => {
-    fc.assert(
+  test('merge without losing an element, and keep the order of each side', async () => {
+    await fc.assert(
       fc.property(steps, (history) => checkHistory(history, merge)),
       { numRuns: 120 },
     );
   });
 
-  test('fail the model check with a merge that keeps only the later row', () => {
+  test('fail the model check with a merge that keeps only the later row', async () => {
     const wrong: Merge = (a, b) => (a[7]! >= b[7]! ? a : b);
-    const { failed } = fc.check(
-      fc.property(steps, (history) => checkHistory(history, wrong)),
-      { numRuns: 120 },
+    await assert.rejects(
+      fc.assert(
+        fc.property(steps, (history) => checkHistory(history, wrong)),
+        { numRuns: 120 },
+      ),
+      /Property failed/,
     );
-    assert.ok(failed);
   });
 
-  test('do not interleave the pushes or inserts of two sides, whatever their clocks', () => {
+  test('do not interleave the pushes or inserts of two sides, whatever their clocks', async () => {
     const kinds = ['rpush', 'lpush', 'after', 'before'] as const;
     const writes = fc.array(fc.record({ at: fc.nat({ max: 1 }), later: fc.nat({ max: 3 }) }), {
       minLength: 2,
       maxLength: 20,
     });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.constantFrom(...kinds), writes, fc.boolean(), (kind, history, isFirst) => {
         const sides = [new Side(5), new Side(3)];
         sides[isFirst ? 0 : 1]!.ask('rpush', 'l', 'one', 'two');

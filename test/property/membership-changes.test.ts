@@ -6,7 +6,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { ByteReader, ByteWriter } from '../../src/base/bytes.ts';
 import { Prng } from '../../src/base/prng.ts';
 import { bootNumberOfStart, copyEntry, GossipEntry, STATUS_DOWN } from '../../src/membership/entry.ts';
@@ -229,8 +229,8 @@ function checkHistory(run: typeof history extends fc.Arbitrary<infer T> ? T : ne
   }
 }
 
-test('members converge on one list after any joins and removals, and never declare a live member down', () => {
-  fc.assert(
+test('members converge on one list after any joins and removals, and never declare a live member down', async () => {
+  await fc.assert(
     fc.property(history, (run) =>
       checkHistory(run, ({ core }, members, now) => core.setMembers(members, now)),
     ),
@@ -238,13 +238,13 @@ test('members converge on one list after any joins and removals, and never decla
   );
 });
 
-test('the property detects a process that discards its membership state with each new list', () => {
+test('the property detects a process that discards its membership state with each new list', async () => {
   const resetting: Adopt = ({ id, core }, members, now) => {
     // A member that is not in the list loses its state.
     core.setMembers([id], now);
     core.setMembers(members, now);
   };
-  assert.throws(() =>
+  await assert.rejects(
     fc.assert(
       fc.property(history, (run) => checkHistory(run, resetting)),
       { numRuns: 100 },

@@ -5,7 +5,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { loadMutant } from '../../sim/mutants/load.ts';
 import { ByteReader, ByteWriter } from '../../src/base/bytes.ts';
 import { CodedError } from '../../src/base/errors.ts';
@@ -50,8 +50,8 @@ function merged(a: GossipEntry, b: GossipEntry, merge = mergeEntry): GossipEntry
 }
 
 /** Checks that a merge function is a join. */
-function checkLaws(merge: (a: GossipEntry, b: GossipEntry) => GossipEntry): void {
-  fc.assert(
+function checkLaws(merge: (a: GossipEntry, b: GossipEntry) => GossipEntry): Promise<void> {
+  return fc.assert(
     fc.property(entries, entries, entries, (a, b, c) => {
       assert.deepEqual(merge(a, b), merge(b, a));
       assert.deepEqual(merge(merge(a, b), c), merge(a, merge(b, c)));
@@ -70,18 +70,18 @@ function checkLaws(merge: (a: GossipEntry, b: GossipEntry) => GossipEntry): void
 /** The mutant in which the last entry to arrive wins, whatever its incarnation. */
 const oldWins = 'gossip-old-incarnation-wins';
 
-test('merging entries is commutative, associative, idempotent and monotonic', () => {
-  checkLaws((a, b) => merged(a, b));
+test('merging entries is commutative, associative, idempotent and monotonic', async () => {
+  await checkLaws((a, b) => merged(a, b));
 });
 
 test('the laws detect a merge in which an old incarnation wins', async () => {
   const file = 'src/membership/entry.ts';
   const mutated = await loadMutant<typeof import('../../src/membership/entry.ts')>(oldWins, file);
-  assert.throws(() => checkLaws((a, b) => merged(a, b, mutated.mergeEntry)));
+  await assert.rejects(checkLaws((a, b) => merged(a, b, mutated.mergeEntry)));
 });
 
-test('the laws detect a merge in which a higher counter clears an accusation', () => {
-  assert.throws(() =>
+test('the laws detect a merge in which a higher counter clears an accusation', async () => {
+  await assert.rejects(
     checkLaws((a, b) => {
       const into = merged(a, b);
       if (a.incarnation === b.incarnation && b.counter > a.counter) into.status = b.status;
@@ -90,8 +90,8 @@ test('the laws detect a merge in which a higher counter clears an accusation', (
   );
 });
 
-test('the flags that a merge returns match the fields that it changed', () => {
-  fc.assert(
+test('the flags that a merge returns match the fields that it changed', async () => {
+  await fc.assert(
     fc.property(entries, entries, (a, b) => {
       const into = new GossipEntry();
       copyEntry(into, a);
@@ -182,8 +182,8 @@ function checkHistory(run: readonly Step[], listClass = GossipList): void {
   }
 }
 
-test('entries never regress and live members refute accusations, despite duplicated messages', () => {
-  fc.assert(
+test('entries never regress and live members refute accusations, despite duplicated messages', async () => {
+  await fc.assert(
     fc.property(steps, (run) => checkHistory(run)),
     { numRuns: 200 },
   );
@@ -192,7 +192,7 @@ test('entries never regress and live members refute accusations, despite duplica
 test('the property detects a list in which an old incarnation wins', async () => {
   const file = 'src/membership/gossip-list.ts';
   const mutated = await loadMutant<typeof import('../../src/membership/gossip-list.ts')>(oldWins, file);
-  assert.throws(() =>
+  await assert.rejects(
     fc.assert(
       fc.property(steps, (run) => checkHistory(run, mutated.GossipList)),
       { numRuns: 200 },
@@ -216,7 +216,7 @@ test('a node that lost its disk raises its incarnation above the one that its pe
   assert.equal(list.entries[0]!.status, STATUS_ALIVE);
 });
 
-test('a message has the same size bound in any cluster, and a damaged one throws only coded errors', () => {
+test('a message has the same size bound in any cluster, and a damaged one throws only coded errors', async () => {
   for (const size of [1, 2, 3, 10, 100, 1000]) {
     const list = new GossipList('n0', idsOf(size), 1, limits);
     for (let i = 1; i < Math.min(size, 30); i++) list.accuse(i, STATUS_DOWN);
@@ -226,7 +226,7 @@ test('a message has the same size bound in any cluster, and a damaged one throws
   }
   const world = new Lists(5);
   for (let i = 0; i < 3; i++) world.deliver(world.message(1, 0), 1, 0);
-  fc.assert(
+  await fc.assert(
     fc.property(fc.nat(200), fc.nat(255), (at, byte) => {
       const message = world.message(0, 1);
       message[at % message.length] = byte;

@@ -6,7 +6,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { loadMutant } from '../../sim/mutants/load.ts';
 import { CodedError } from '../../src/base/errors.ts';
 import { type AcceptorState, decodeAcceptor, encodeAcceptor } from '../../src/paxos/acceptor.ts';
@@ -97,17 +97,17 @@ const stateArbitrary: fc.Arbitrary<AcceptorState> = fc.record(
   { noNullPrototype: true },
 );
 
-test('the state of an acceptor survives encoding and decoding', () => {
-  fc.assert(
+test('the state of an acceptor survives encoding and decoding', async () => {
+  await fc.assert(
     fc.property(stateArbitrary, (state) => {
       assert.deepEqual(decodeAcceptor(encodeAcceptor(state)), state);
     }),
   );
 });
 
-test('decoding a damaged acceptor state throws, instead of returning an acceptor without promises', () => {
+test('decoding a damaged acceptor state throws, instead of returning an acceptor without promises', async () => {
   const isCorrupt = (error: unknown): boolean => error instanceof CodedError && error.code === 'corrupt';
-  fc.assert(
+  await fc.assert(
     fc.property(stateArbitrary, fc.nat(), fc.integer({ min: 1, max: 255 }), (state, at, flip) => {
       const bytes = encodeAcceptor(state);
       bytes[at % bytes.length]! ^= flip;

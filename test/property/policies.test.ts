@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { CodedError } from '../../src/base/errors.ts';
 import type { Policy } from '../../src/policy/policy.ts';
 import { decodeConfiguredPolicies, encodeConfiguredPolicies } from '../../src/policy/policy-entries.ts';
@@ -39,8 +39,8 @@ function policies(n: number): fc.Arbitrary<Policy> {
 const policyAndN = replicas.chain((n) => policies(n).map((policy) => ({ n, policy })));
 
 describe('policies', () => {
-  test('survive formatting and parsing as text, in upper or lower case', () => {
-    fc.assert(
+  test('survive formatting and parsing as text, in upper or lower case', async () => {
+    await fc.assert(
       fc.property(policyAndN, fc.boolean(), ({ n, policy }, isLowerCase) => {
         const text = policyText(policy, n);
         assert.deepEqual(policyFromText(isLowerCase ? text.toLowerCase() : text, n), policy);
@@ -48,8 +48,8 @@ describe('policies', () => {
     );
   });
 
-  test('survive conversion to JSON and back', () => {
-    fc.assert(
+  test('survive conversion to JSON and back', async () => {
+    await fc.assert(
       fc.property(policyAndN, ({ n, policy }) => {
         const full = { conflicts: 'last-write-wins', siblingsRead: 'newest', ttlMs: 0, ...policy };
         assert.deepEqual(policyFromValue(JSON.parse(JSON.stringify(policyView(policy))), n), full);
@@ -57,7 +57,7 @@ describe('policies', () => {
     );
   });
 
-  test('parse from arbitrary text with valid quorums, or are rejected as invalid', () => {
+  test('parse from arbitrary text with valid quorums, or are rejected as invalid', async () => {
     const words = fc.constantFrom(
       'PA/EC',
       'PC/EL',
@@ -74,7 +74,7 @@ describe('policies', () => {
       fc.string(),
       fc.array(words, { maxLength: 6 }).map((list) => list.join(' ')),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(texts, replicas, (text, n) => {
         try {
           const { r, w } = policyFromText(text, n);
@@ -87,11 +87,11 @@ describe('policies', () => {
   });
 });
 
-test('the entry of the configured policies keeps them, and does not depend on their order', () => {
+test('the entry of the configured policies keeps them, and does not depend on their order', async () => {
   const rules = fc.uniqueArray(fc.record({ prefix: fc.string(), policy: policies(9) }), {
     selector: ({ prefix }) => prefix,
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.boolean(), policies(9), rules, (isNamed, defaultPolicy, given) => {
       const entry = encodeConfiguredPolicies({ isNamed, defaultPolicy, rules: given });
       const sorted = given

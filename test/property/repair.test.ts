@@ -5,7 +5,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { MerkleForest } from '../../src/merkle/merkle-forest.ts';
 import { RowHash } from '../../src/merkle/row-hash.ts';
 import { rowKeyOf } from '../../src/rows/key.ts';
@@ -41,8 +41,8 @@ function mergedRows(
 }
 
 describe('anti-entropy sessions', () => {
-  it('bring two stores to the merged version of each row in one session, and send only the rows that differ', () => {
-    fc.assert(
+  it('bring two stores to the merged version of each row in one session, and send only the rows that differ', async () => {
+    await fc.assert(
       fc.property(rowsOfSide, rowsOfSide, partitionCount, fc.boolean(), (ofA, ofB, count, exact) => {
         const pair = new Pair({ partitionCount: exact ? 1 : count });
         for (const { key, ms, dead } of ofA) pair.a.put(key, ms, dead ? null : undefined);
@@ -65,8 +65,8 @@ describe('anti-entropy sessions', () => {
     );
   });
 
-  it('neither lose nor resurrect rows when one replica has a tombstone horizon', () => {
-    fc.assert(
+  it('neither lose nor resurrect rows when one replica has a tombstone horizon', async () => {
+    await fc.assert(
       fc.property(
         rowsOfSide,
         rowsOfSide,
@@ -97,9 +97,9 @@ describe('anti-entropy sessions', () => {
 });
 
 describe('the Merkle forest', () => {
-  it('has the same hash for any insertion order, and another one if a row is missing or its timestamp differs', () => {
+  it('has the same hash for any insertion order, and another one if a row is missing or its timestamp differs', async () => {
     const hash = new RowHash();
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.uniqueArray(
           fc.tuple(

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { ByteWriter, bytesOf } from '../../src/base/bytes.ts';
 import { runToEnd } from '../../src/base/steps.ts';
 import { encodeReply } from '../../src/resp/encoder.ts';
@@ -38,9 +38,9 @@ function joined(write: (writer: ByteWriter) => void): Uint8Array {
   return writer.take();
 }
 
-test('an encoded command parses to the same command, wherever its bytes are split', () => {
+test('an encoded command parses to the same command, wherever its bytes are split', async () => {
   const commands = fc.array(fc.array(bytes, { minLength: 1, maxLength: 6 }), { maxLength: 5 });
-  fc.assert(
+  await fc.assert(
     fc.property(commands, splitPoints, (sent, at) => {
       const whole = joined((writer) => {
         for (const words of sent) encodeReply(writer, words, 2);
@@ -79,8 +79,8 @@ const { reply } = fc.letrec<{ reply: RespValue; items: RespValue[] }>((tie) => (
   ),
 }));
 
-test('a RESP3 reply parses to the same reply, wherever its bytes are split', () => {
-  fc.assert(
+test('a RESP3 reply parses to the same reply, wherever its bytes are split', async () => {
+  await fc.assert(
     fc.property(reply, reply, splitPoints, (first, second, at) => {
       const whole = joined((writer) => {
         encodeReply(writer, first, 3);
@@ -98,8 +98,8 @@ test('a RESP3 reply parses to the same reply, wherever its bytes are split', () 
   );
 });
 
-test('every reply encodes as exactly one well-formed RESP2 reply', () => {
-  fc.assert(
+test('every reply encodes as exactly one well-formed RESP2 reply', async () => {
+  await fc.assert(
     fc.property(reply, (value) => {
       const parser = new ReplyParser();
       parser.push(joined((writer) => encodeReply(writer, value, 2)));
@@ -110,13 +110,13 @@ test('every reply encodes as exactly one well-formed RESP2 reply', () => {
   );
 });
 
-test('an integer is accepted if and only if it is in canonical form and fits 64 bits', () => {
+test('an integer is accepted if and only if it is in canonical form and fits 64 bits', async () => {
   const text = fc.oneof(
     fc.bigInt({ min: -(2n ** 64n), max: 2n ** 64n }).map(String),
     fc.stringMatching(/^[-+ 0]{0,2}[0-9]{0,20}$/),
     fc.string({ maxLength: 4 }).filter((value) => /^[\x00-\xff]*$/.test(value)),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(text, (value) => {
       const canonical = /^-?[0-9]+$/.test(value) && String(BigInt(value)) === value;
       const fits = canonical && BigInt.asIntN(64, BigInt(value)) === BigInt(value);
@@ -128,14 +128,14 @@ test('an integer is accepted if and only if it is in canonical form and fits 64 
   );
 });
 
-test('a reply that was encoded in chunks reaches a client as the same bytes, and a handler as the same value', () => {
+test('a reply that was encoded in chunks reaches a client as the same bytes, and a handler as the same value', async () => {
   const encoded = (value: RespValue): EncodedReply => {
     const writer = new ChunkWriter();
     writer.value(value);
     return writer.end();
   };
   const item = fc.oneof(reply, fc.constant<RespValue>([NULL_ARRAY, null]));
-  fc.assert(
+  await fc.assert(
     fc.property(item, item, reply, (first, second, third) => {
       const plain = [first, [second, new MapReply([[third, third]])]];
       const long = flattened([

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { copiesOf } from '../../src/http/api/topology-plan.ts';
 import { oldPlacement } from '../../src/migrate/old-placement.ts';
 import { machineCountOf, machineOf, memberIdOf, onePerMachine } from '../../src/ring/machines.ts';
@@ -72,8 +72,8 @@ function assertProportional(table: Table): void {
   }
 }
 
-test('a new table is compact and balanced, and its lists span distinct machines and as many zones as possible', () => {
-  fc.assert(
+test('a new table is compact and balanced, and its lists span distinct machines and as many zones as possible', async () => {
+  await fc.assert(
     fc.property(membersArbitrary, optionsArbitrary, (members, options) => {
       const table = place(undefined, members, options);
       assert.ok(isCompact(table));
@@ -84,8 +84,8 @@ test('a new table is compact and balanced, and its lists span distinct machines 
   );
 });
 
-test('a table stays compact, balanced and spread after any change, and does not depend on the order of members', () => {
-  fc.assert(
+test('a table stays compact, balanced and spread after any change, and does not depend on the order of members', async () => {
+  await fc.assert(
     fc.property(changeArbitrary, optionsArbitrary, ({ now, next }, options) => {
       const before = place(undefined, now, options);
       assert.ok(before.equals(place(undefined, now.toReversed(), options)));
@@ -99,14 +99,14 @@ test('a table stays compact, balanced and spread after any change, and does not 
   );
 });
 
-test('replicas and primaries follow the weights through joins, removals and weight changes, and little data moves', () => {
+test('replicas and primaries follow the weights through joins, removals and weight changes, and little data moves', async () => {
   const member = fc.record({
     weight: fc.constantFrom(0.25, 0.5, 1, 1, 2, 4),
     zone: fc.constantFrom(...'abcd'),
   });
   const step = fc.record({ kind: fc.constantFrom('join', 'remove', 'weight'), at: fc.nat(), member });
   const moves = { made: 0, least: 0 };
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.array(member, { minLength: 3, maxLength: 12 }),
       fc.array(step, { minLength: 4, maxLength: 4 }),
@@ -142,8 +142,8 @@ test('replicas and primaries follow the weights through joins, removals and weig
   assert.ok(moves.made < 1.5 * moves.least, JSON.stringify(moves));
 });
 
-test('a released table remains valid and even after any change, and can then be converted', () => {
-  fc.assert(
+test('a released table remains valid and even after any change, and can then be converted', async () => {
+  await fc.assert(
     fc.property(changeArbitrary, optionsArbitrary, ({ now, next }, options) => {
       const released = place(undefined, onePerMachine(now), { ...options, style: oldPlacement });
       const changed = place(released, next);
@@ -158,8 +158,8 @@ test('a released table remains valid and even after any change, and can then be 
   );
 });
 
-test('a plan counts the partitions that each member gains', () => {
-  fc.assert(
+test('a plan counts the partitions that each member gains', async () => {
+  await fc.assert(
     fc.property(changeArbitrary, ({ now, next }) => {
       const before = place(undefined, now, { partitionCount: 64 });
       const after = place(before, next);

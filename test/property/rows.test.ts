@@ -5,7 +5,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { type ByteString, byteString, bytesOf, compareBytes, writeU32 } from '../../src/base/bytes.ts';
 import { crc32Text } from '../../src/base/crc32.ts';
 import { slotOf } from '../../src/ring/slots.ts';
@@ -108,7 +108,7 @@ const anyRow: fc.Arbitrary<Row> = fc
 type Merge = (a: Row, b: Row) => Row;
 
 /** The three laws of a join, and that a merge returns the input with the greater timestamp. */
-const laws: Readonly<Record<string, (merge: Merge) => void>> = {
+const laws: Readonly<Record<string, (merge: Merge) => Promise<void>>> = {
   commutative: (merge) =>
     fc.assert(fc.property(anyRow, anyRow, (a, b) => assert.deepEqual(merge(a, b), merge(b, a)))),
   associative: (merge) =>
@@ -137,22 +137,16 @@ const laws: Readonly<Record<string, (merge: Merge) => void>> = {
 };
 
 /** Returns the names of the laws that a merge breaks. */
-function lawsBroken(merge: Merge): string[] {
-  return Object.keys(laws).filter((name) => {
-    try {
-      laws[name]!(merge);
-      return false;
-    } catch {
-      return true;
-    }
-  });
+async function lawsBroken(merge: Merge): Promise<string[]> {
+  const outcomes = await Promise.allSettled(Object.values(laws).map((law) => law(merge)));
+  return Object.keys(laws).filter((_, at) => outcomes[at]!.status === 'rejected');
 }
 
 describe('merge', () => {
   for (const [name, law] of Object.entries(laws)) test(`is ${name}`, () => law(merged));
 
-  test('gives all replicas the same row, whatever the order and repetition of messages', () => {
-    fc.assert(
+  test('gives all replicas the same row, whatever the order and repetition of messages', async () => {
+    await fc.assert(
       fc.property(
         fc.array(anyRow, { minLength: 1, maxLength: 8 }).chain((rows) =>
           fc.tuple(
@@ -171,8 +165,8 @@ describe('merge', () => {
     );
   });
 
-  test('is distinguished by the laws from six faulty merges', () => {
-    assert.deepEqual(lawsBroken(merged), []);
+  test('is distinguished by the laws from six faulty merges', async () => {
+    assert.deepEqual(await lawsBroken(merged), []);
     const byTimeAlone: Merge = (a, b) => (rowTime(a) >= rowTime(b) ? a : b);
     const brokenMerges: Readonly<Record<string, Merge>> = {
       'last arrival wins': (_, b) => b,
@@ -186,16 +180,16 @@ describe('merge', () => {
       },
     };
     for (const [name, merge] of Object.entries(brokenMerges))
-      assert.notDeepEqual(lawsBroken(merge), [], name);
-    assert.ok(lawsBroken(brokenMerges['last arrival wins']!).includes('commutative'));
-    assert.ok(lawsBroken(brokenMerges['equal timestamps: the first wins']!).includes('commutative'));
-    assert.deepEqual(lawsBroken(brokenMerges['tombstones lose']!), ['last-write-wins']);
+      assert.notDeepEqual(await lawsBroken(merge), [], name);
+    assert.ok((await lawsBroken(brokenMerges['last arrival wins']!)).includes('commutative'));
+    assert.ok((await lawsBroken(brokenMerges['equal timestamps: the first wins']!)).includes('commutative'));
+    assert.deepEqual(await lawsBroken(brokenMerges['tombstones lose']!), ['last-write-wins']);
   });
 });
 
 describe('a row', () => {
-  test('decodes to the fields that were encoded', () => {
-    fc.assert(
+  test('decodes to the fields that were encoded', async () => {
+    await fc.assert(
       fc.property(anyKey, anyBody, anyTimestamp, fc.nat(7), (key, body, timestamp, offset) => {
         const encoded = encodeRow(rowKeyOf(key), body, timestamp);
         // A row read from a frame or from disk is a view into something larger.
@@ -258,16 +252,16 @@ describe('a row', () => {
     assert.equal(isRowIntact(mergeKey, row), false);
   });
 
-  test('is rejected without an exception if it consists of random bytes', () => {
-    fc.assert(
+  test('is rejected without an exception if it consists of random bytes', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 80 }), (bytes) => {
         assert.equal(isRowIntact(mergeKey, bytes), false);
       }),
     );
   });
 
-  test('is live until its expiry, unless it is a tombstone', () => {
-    fc.assert(
+  test('is live until its expiry, unless it is a tombstone', async () => {
+    await fc.assert(
       fc.property(anyBody, u48, (body, wall) => {
         const row = encodeRow(mergeKey, body, timestampOf(1));
         const live = body.kind !== KIND_TOMBSTONE && (body.expireAt === 0 || wall < body.expireAt);
@@ -293,9 +287,9 @@ describe('a timestamp', () => {
   const numeric = (a: TimestampParts, b: TimestampParts): number =>
     a.time - b.time || a.logical - b.logical || a.actor - b.actor || a.counter - b.counter;
 
-  test('sorts bytewise in its numeric order', () => {
+  test('sorts bytewise in its numeric order', async () => {
     const either = fc.oneof(closeTimestamp, anyTimestamp);
-    fc.assert(
+    await fc.assert(
       fc.property(either, either, anyBody, anyBody, (a, b, bodyA, bodyB) => {
         const expected = Math.sign(numeric(a, b));
         const [rowA, rowB] = [encodeRow(mergeKey, bodyA, a), encodeRow(mergeKey, bodyB, b)];
@@ -307,8 +301,8 @@ describe('a timestamp', () => {
     );
   });
 
-  test('is never below TIMESTAMP_NONE', () => {
-    fc.assert(
+  test('is never below TIMESTAMP_NONE', async () => {
+    await fc.assert(
       fc.property(anyTimestamp, (timestamp) => {
         const bytes = encodeTimestamp(timestamp);
         const zero = bytes.every((byte) => byte === 0);
@@ -319,8 +313,8 @@ describe('a timestamp', () => {
 });
 
 describe('a row key', () => {
-  test('decodes to its slot, key and element', () => {
-    fc.assert(
+  test('decodes to its slot, key and element', async () => {
+    await fc.assert(
       fc.property(anyKey, anyKey, (key, element) => {
         const head = rowKeyOf(key);
         const rowKey = elementRowKeyOf(key, element);
@@ -335,11 +329,11 @@ describe('a row key', () => {
     );
   });
 
-  test('sorts by slot, key and element, even with zero bytes', () => {
+  test('sorts by slot, key and element, even with zero bytes', async () => {
     // A hash tag keeps the keys in one slot, so that the keys decide the order.
     const tagged = anyKey.map((key) => `{t}${key}`);
     const order = (a: ByteString, b: ByteString): number => (a < b ? -1 : a > b ? 1 : 0);
-    fc.assert(
+    await fc.assert(
       fc.property(fc.oneof(tagged, anyKey), anyKey, fc.oneof(tagged, anyKey), anyKey, (a, x, b, y) => {
         const expected = slotOf(a) - slotOf(b) || order(a, b) || order(x, y);
         assert.equal(order(elementRowKeyOf(a, x), elementRowKeyOf(b, y)), Math.sign(expected));
@@ -348,8 +342,8 @@ describe('a row key', () => {
     );
   });
 
-  test('sorts within the range of its slot, and before the metadata of the node', () => {
-    fc.assert(
+  test('sorts within the range of its slot, and before the metadata of the node', async () => {
+    await fc.assert(
       fc.property(anyKey, anyKey, (key, element) => {
         const rowKey = elementRowKeyOf(key, element);
         assert.ok(slotStart(slotOf(key)) < rowKey && rowKey < slotStart(slotOf(key) + 1));
@@ -359,7 +353,7 @@ describe('a row key', () => {
     assert.ok(slotStart(16_384) <= META_PREFIX);
   });
 
-  test('is rejected if no key encodes to it', () => {
+  test('is rejected if no key encodes to it', async () => {
     const refused: RowKey[] = [
       '',
       '\0\0',
@@ -372,7 +366,7 @@ describe('a row key', () => {
       '\xff\xffa\0\0',
     ];
     for (const text of refused) assert.equal(isRowKey(text), false, JSON.stringify(text));
-    fc.assert(
+    await fc.assert(
       fc.property(anyKey, anyKey, (slotBytes, rest) => {
         const text = `${slotBytes.slice(0, 2)}${rest}`;
         if (!isRowKey(text)) return;

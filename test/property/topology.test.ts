@@ -5,7 +5,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { CodedError } from '../../src/base/errors.ts';
 import type { Table } from '../../src/ring/table.ts';
 import {
@@ -132,9 +132,9 @@ function assertHeld(before: Topology, now: Topology): void {
   }
 }
 
-test('every epoch of any history is valid, and is a valid successor of the previous one', () => {
+test('every epoch of any history is valid, and is a valid successor of the previous one', async () => {
   let longest = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(historyArbitrary, (history) => {
       const epochs = epochsOf(history);
       longest = Math.max(longest, epochs.length);
@@ -166,9 +166,9 @@ test('every epoch of any history is valid, and is a valid successor of the previ
   assert.ok(longest > 6, `the longest history has ${longest} epochs`);
 });
 
-test('cancelling a change restores the table and the members', () => {
+test('cancelling a change restores the table and the members', async () => {
   let cancellations = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(historyArbitrary, (history) => {
       for (const [before, now] of epochsOf(history)) {
         if (before.phase !== 'steady' || now.phase === 'steady' || now.epoch !== before.epoch + 1) continue;
@@ -187,12 +187,12 @@ test('cancelling a change restores the table and the members', () => {
   assert.ok(cancellations > 40, `${cancellations} cancellations`);
 });
 
-test('with equal weights and one zone a change stays balanced, and moves a bounded multiple of the minimum', () => {
+test('with equal weights and one zone a change stays balanced, and moves a bounded multiple of the minimum', async () => {
   const kinds = fc.array(fc.tuple(fc.constantFrom('join', 'leave', 'remove', 'replace'), fc.nat()), {
     minLength: 1,
     maxLength: 6,
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.integer({ min: 4, max: 20 }), kinds, (size, steps) => {
       let topology = bootstrapTopology(
         Array.from({ length: size }, (_, at) => memberOf(at + 1)),
@@ -216,8 +216,8 @@ test('with equal weights and one zone a change stays balanced, and moves a bound
   );
 });
 
-test('a topology survives encoding and decoding', () => {
-  fc.assert(
+test('a topology survives encoding and decoding', async () => {
+  await fc.assert(
     fc.property(historyArbitrary, (history) => {
       for (const [, topology] of epochsOf(history)) {
         const bytes = encodeTopology(topology);
@@ -243,7 +243,7 @@ test('a topology survives encoding and decoding', () => {
   );
 });
 
-test('damaged or random bytes decode to a valid topology, or throw a coded error', () => {
+test('damaged or random bytes decode to a valid topology, or throw a coded error', async () => {
   const decode = (bytes: Uint8Array): boolean => {
     try {
       checkTopology(decodeTopology(bytes));
@@ -259,7 +259,7 @@ test('damaged or random bytes decode to a valid topology, or throw a coded error
     isTruncated: fc.boolean(),
   });
   let refused = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(historyArbitrary, fc.array(damage, { minLength: 20, maxLength: 20 }), (history, damages) => {
       const bytes = encodeTopology(epochsOf(history).at(-1)![1]);
       for (const { at, flip, isTruncated } of damages) {
@@ -272,7 +272,7 @@ test('damaged or random bytes decode to a valid topology, or throw a coded error
     }),
     { numRuns: 60 },
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 300 }), (bytes) => void decode(Uint8Array.of(1, ...bytes))),
   );
   assert.ok(refused > 200, `${refused} refused`);

@@ -9,7 +9,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { byteString, bytesOf, equalBytes } from '../../src/base/bytes.ts';
 import { CodedError } from '../../src/base/errors.ts';
 import {
@@ -281,29 +281,29 @@ const reachable: fc.Arbitrary<[RowVersions, RowVersions, RowVersions]> = steps.m
 });
 
 describe('version sets', () => {
-  test('show exactly the writes that no other write has seen, after every step', () => {
-    fc.assert(
+  test('show exactly the writes that no other write has seen, after every step', async () => {
+    await fc.assert(
       fc.property(steps, (history) => void checkHistory(history, mergeSets, false)),
       { numRuns: 1500 },
     );
   });
 
-  test('match the model when stored as rows, with contexts encoded as bytes', () => {
+  test('match the model when stored as rows, with contexts encoded as bytes', async () => {
     const merge: Merge = (a, b) => {
       const [left, right] = [rowOfVersions(rowKey, a), rowOfVersions(rowKey, b)];
       if (left === undefined || right === undefined) return left === undefined ? b : a;
       return versionsOfRow(mergeRows(rowKey, left, right));
     };
-    fc.assert(
+    await fc.assert(
       fc.property(steps, (history) => void checkHistory(history, merge, true)),
       { numRuns: 1500 },
     );
   });
 
-  test('lose and resurrect nothing in long histories with pruning, and merge in any order', () => {
+  test('lose and resurrect nothing in long histories with pruning, and merge in any order', async () => {
     let pruned = 0;
     const long = fc.array(steps, { minLength: 12, maxLength: 12 }).map((parts) => parts.flat());
-    fc.assert(
+    await fc.assert(
       fc.property(long, (all) => {
         // Each plain write empties the vector, so keep only a few.
         const history = all.filter(({ kind, context }) => !kind.startsWith('plain') || context === 5);
@@ -325,8 +325,8 @@ describe('version sets', () => {
     assert.ok(pruned > 30, `${pruned} vectors were pruned`);
   });
 
-  test('merge commutatively, associatively and idempotently', () => {
-    fc.assert(
+  test('merge commutatively, associatively and idempotently', async () => {
+    await fc.assert(
       fc.property(reachable, ([a, b, c]) => {
         assert.deepEqual(mergeSets(a, b), mergeSets(b, a));
         assert.deepEqual(mergeSets(mergeSets(a, b), c), mergeSets(a, mergeSets(b, c)));
@@ -338,7 +338,7 @@ describe('version sets', () => {
     );
   });
 
-  test('keep the merge laws for a register that is expired, overwritten or live at different replicas', () => {
+  test('keep the merge laws for a register that is expired, overwritten or live at different replicas', async () => {
     const inState = (set: RowVersions, state: number): RowVersions => {
       const { register } = set;
       if (register?.value === undefined) return set;
@@ -350,7 +350,7 @@ describe('version sets', () => {
       return mergeSets(live, { vector: [], register: seen, siblings: [] });
     };
     const states = fc.tuple(fc.nat(2), fc.nat(2), fc.nat(2));
-    fc.assert(
+    await fc.assert(
       fc.property(reachable, states, (sets, state) => {
         const [a, b, c] = sets.map((set, i) => inState(set, state[i]!)) as [
           RowVersions,
@@ -366,8 +366,8 @@ describe('version sets', () => {
     );
   });
 
-  test('cover a new write, which replaces only the siblings in its context', () => {
-    fc.assert(
+  test('cover a new write, which replaces only the siblings in its context', async () => {
+    await fc.assert(
       fc.property(reachable, fc.boolean(), ([a, b], isDelete) => {
         const received = [...a.vector, ...b.vector, a.register?.event, b.register?.event];
         const time = received.reduce((most, event) => Math.max(most, event?.time ?? 0), 0) + 1;
@@ -397,8 +397,8 @@ describe('version sets', () => {
     );
   });
 
-  test('do not resurrect a removed sibling in a merge', () => {
-    fc.assert(
+  test('do not resurrect a removed sibling in a merge', async () => {
+    await fc.assert(
       fc.property(reachable, fc.nat(3), ([a, b], odd) => {
         const merged = mergeSets(a, b);
         const live = withoutDead(merged, ({ counter }) => counter % 3 === odd);
@@ -444,12 +444,14 @@ describe('version sets', () => {
     ],
   ];
   for (const [name, merge] of brokenMerges) {
-    test(`fail the model check with a merge that ${name}`, () => {
-      const details = fc.check(
-        fc.property(steps, (history) => void checkHistory(history, merge, false)),
-        { numRuns: 2000, seed: 7 },
+    test(`fail the model check with a merge that ${name}`, async () => {
+      await assert.rejects(
+        fc.assert(
+          fc.property(steps, (history) => void checkHistory(history, merge, false)),
+          { numRuns: 2000, seed: 7 },
+        ),
+        /Property failed/,
       );
-      assert.ok(details.failed, 'no history detects the faulty merge');
     });
   }
 
@@ -487,8 +489,8 @@ describe('rows of siblings', () => {
   /** Rows of all kinds, of one key. */
   const rows: fc.Arbitrary<Row[]> = reachable.map(rowsOf);
 
-  test('are intact, and decode to the set that was encoded', () => {
-    fc.assert(
+  test('are intact, and decode to the set that was encoded', async () => {
+    await fc.assert(
       fc.property(reachable, (sets) => {
         for (const set of sets) {
           const row = rowOfVersions(rowKey, set);
@@ -517,8 +519,8 @@ describe('rows of siblings', () => {
     );
   });
 
-  test('merge with rows of any kind commutatively, associatively and idempotently', () => {
-    fc.assert(
+  test('merge with rows of any kind commutatively, associatively and idempotently', async () => {
+    await fc.assert(
       fc.property(rows, ([a, b, c]) => {
         if (a === undefined || b === undefined) return;
         const both = mergeRows(rowKey, a, b);
@@ -532,8 +534,8 @@ describe('rows of siblings', () => {
     );
   });
 
-  test('have equal timestamps if and only if they are equal', () => {
-    fc.assert(
+  test('have equal timestamps if and only if they are equal', async () => {
+    await fc.assert(
       fc.property(rows, (all) => {
         for (const a of all) {
           for (const b of all) assert.equal(compareRowTimestamps(a, b) === 0, equalBytes(a, b));
@@ -543,8 +545,8 @@ describe('rows of siblings', () => {
     );
   });
 
-  test('have the later time of their two inputs after a merge', () => {
-    fc.assert(
+  test('have the later time of their two inputs after a merge', async () => {
+    await fc.assert(
       fc.property(rows, ([a, b]) => {
         if (a === undefined || b === undefined) return;
         const both = mergeRows(rowKey, a, b);
@@ -553,8 +555,8 @@ describe('rows of siblings', () => {
     );
   });
 
-  test('throw only coded errors if their payload is damaged', () => {
-    fc.assert(
+  test('throw only coded errors if their payload is damaged', async () => {
+    await fc.assert(
       fc.property(rows, fc.nat(400), fc.nat(255), ([row], at, byte) => {
         if (row === undefined || !isSiblingsRow(row)) return;
         const damaged = row.slice();
@@ -576,8 +578,8 @@ describe('rows of siblings', () => {
 });
 
 describe('contexts', () => {
-  test('survive encoding, and are rejected if damaged, of another key or from the future', () => {
-    fc.assert(
+  test('survive encoding, and are rejected if damaged, of another key or from the future', async () => {
+    await fc.assert(
       fc.property(reachable, fc.nat(), fc.integer({ min: 1, max: 255 }), ([set], at, flip) => {
         const bytes = encodeContext(rowKey, set);
         assert.deepEqual(decodeContext(rowKey, bytes, 1e12), contextOf(set));
@@ -592,8 +594,8 @@ describe('contexts', () => {
     );
   });
 
-  test('cover exactly what either vector covers after a merge', () => {
-    fc.assert(
+  test('cover exactly what either vector covers after a merge', async () => {
+    await fc.assert(
       fc.property(reachable, ([a, b]) => {
         const merged = mergeVectors(a.vector, b.vector);
         for (const entry of merged) {

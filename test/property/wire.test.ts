@@ -5,7 +5,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { ByteReader, ByteWriter } from '../../src/base/bytes.ts';
 import { CodedError } from '../../src/base/errors.ts';
 import { Prng } from '../../src/base/prng.ts';
@@ -148,8 +148,8 @@ function decoded(frame: Uint8Array): unknown[][] {
   return calls;
 }
 
-test('a frame decodes to the messages that were written', () => {
-  fc.assert(
+test('a frame decodes to the messages that were written', async () => {
+  await fc.assert(
     fc.property(fc.array(anyMessage, { maxLength: 12 }), (messages) => {
       const frame = sealed(messages);
       checkFrame(frame);
@@ -161,8 +161,8 @@ test('a frame decodes to the messages that were written', () => {
   );
 });
 
-test('a frame with any flipped bit is rejected', () => {
-  fc.assert(
+test('a frame with any flipped bit is rejected', async () => {
+  await fc.assert(
     fc.property(fc.array(anyMessage, { minLength: 1, maxLength: 3 }), (messages) => {
       const frame = sealed(messages);
       for (let bit = 0; bit < frame.length * 8; bit++) {
@@ -175,8 +175,8 @@ test('a frame with any flipped bit is rejected', () => {
   );
 });
 
-test('a truncated frame throws a protocol error, or decodes to fewer complete messages', () => {
-  fc.assert(
+test('a truncated frame throws a protocol error, or decodes to fewer complete messages', async () => {
+  await fc.assert(
     fc.property(fc.array(anyMessage, { minLength: 1, maxLength: 3 }), fc.nat(), (messages, at) => {
       const frame = sealed(messages);
       const cut = frame.subarray(0, 9 + (at % (frame.length - 9)));
@@ -202,8 +202,8 @@ const reply: fc.Arbitrary<UpdateReply> = fc.letrec((tie) => ({
   ),
 })).reply as fc.Arbitrary<UpdateReply>;
 
-test('update replies, update calls and write calls survive encoding', () => {
-  fc.assert(
+test('update replies, update calls and write calls survive encoding', async () => {
+  await fc.assert(
     fc.property(reply, text, fc.array(bytes, { maxLength: 5 }), bytes, u48, (sent, name, args, value, at) => {
       const writer = new ByteWriter(16);
       writeReply(writer, sent);
@@ -221,8 +221,8 @@ test('update replies, update calls and write calls survive encoding', () => {
   );
 });
 
-test('random bytes decode as a reply or call, or throw a protocol error', () => {
-  fc.assert(
+test('random bytes decode as a reply or call, or throw a protocol error', async () => {
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 60 }), (random) => {
       const readUpdate = (reader: ByteReader) => readUpdateCall(reader, new ScriptRegistry());
       for (const read of [readReply, readUpdate, readWriteCall, wire.readError]) {

@@ -1,6 +1,6 @@
 /**
  * The values whose dumps by several versions of Redis are in `test/fixtures/dumps.txt`. To add a version:
- * `DURE_TEST_REDIS_SERVER=PROGRAM npx node test/support/dumped-values.ts >> test/fixtures/dumps.txt`.
+ * `DURE_TEST_REDIS_SERVER=PROGRAM node test/support/dumped-values.ts >> test/fixtures/dumps.txt`.
  */
 
 import { ErrorReply, type RespValue } from '../../src/resp/value.ts';

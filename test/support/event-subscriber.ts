@@ -22,7 +22,7 @@ export class EventSubscriber {
   private constructor(port: number, pattern: string) {
     this.#socket = connect(port, '127.0.0.1');
     const parser = new ReplyParser();
-    this.#socket.on('data', (chunk) => {
+    this.#socket.on('data', (chunk: Buffer) => {
       parser.push(chunk);
       for (let reply = parser.next(); reply !== undefined; reply = parser.next()) {
         const [kind, , channel, message] = reply as readonly Uint8Array[];

@@ -13,7 +13,7 @@ export class PipeliningClient {
   constructor(port: number) {
     const parser = new ReplyParser();
     this.#socket = connect({ port, host: '127.0.0.1', noDelay: true });
-    this.#socket.on('data', (chunk) => {
+    this.#socket.on('data', (chunk: Buffer) => {
       parser.push(chunk);
       for (let reply = parser.next(); reply !== undefined; reply = parser.next())
         this.#waiting.shift()!.resolve(reply);

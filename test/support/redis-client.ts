@@ -24,7 +24,7 @@ export class RedisClient {
 
   constructor(port: number) {
     this.#socket = connect(port, '127.0.0.1');
-    this.#socket.on('data', (chunk) => {
+    this.#socket.on('data', (chunk: Buffer) => {
       this.#parser.push(chunk);
       const reply = this.#parser.next();
       if (reply === undefined) return;

@@ -1,6 +1,6 @@
 /**
  * Makes a real server save an RDB file in which each key has its DUMP beside it, under `dump:KEY`.
- * To add a version to `test/fixtures/rdb/`: `DURE_TEST_REDIS_SERVER=PROGRAM npx node test/support/saved-file.ts [--cluster]`.
+ * To add a version to `test/fixtures/rdb/`: `DURE_TEST_REDIS_SERVER=PROGRAM node test/support/saved-file.ts [--cluster]`.
  */
 
 import assert from 'node:assert/strict';

@@ -163,7 +163,7 @@ export class ScriptedNode {
     socket.on('error', () => {});
     const parser = new RequestParser();
     let queue = Promise.resolve();
-    socket.on('data', (chunk) => {
+    socket.on('data', (chunk: Buffer) => {
       this.chunks += 1;
       parser.push(chunk);
       for (let args = parser.next(); args !== undefined; args = parser.next()) {

@@ -3,7 +3,7 @@
  * that a failure can be reproduced.
  */
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 
 const text = process.env.DURE_TEST_SEED ?? '1';
 if (!/^-?\d{1,10}$/.test(text) || (Number(text) | 0) !== Number(text))

@@ -5,7 +5,7 @@
  * https://redis.io/docs/latest/develop/interact/programmability/lua-api/
  */
 
-import crypto from 'node:crypto';
+import { hash } from 'node:crypto';
 import { type ByteString, bytesOf, utf8Text } from '../../base/bytes.ts';
 import { isSteps, type Steps } from '../../base/steps.ts';
 import type { Log } from '../../ports/log.ts';
@@ -37,8 +37,7 @@ const notLoadingMessage = 'redis.register_function can only be called on FUNCTIO
 const noArgumentsMessage = 'Please specify at least one argument for this redis lib call';
 
 export function sha1Of(bytes: Uint8Array): string {
-  // `crypto.hash` is a one-shot API, available since Node.js 20.12.
-  return crypto.hash?.('sha1', bytes) ?? crypto.createHash('sha1').update(bytes).digest('hex');
+  return hash('sha1', bytes);
 }
 
 export class LuaRedis {

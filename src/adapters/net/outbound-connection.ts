@@ -280,7 +280,7 @@ export class OutboundConnection {
       const greeting = version >= GREETING_VERSION ? this.#options.greeting() : undefined;
       socket.write(encodeHandshake({ kind: 'hello', protocolVersion: version, ...names, greeting }));
     });
-    socket.on('data', (chunk) => {
+    socket.on('data', (chunk: Buffer) => {
       if (!this.#owns(socket)) return;
       try {
         splitter.push(chunk);

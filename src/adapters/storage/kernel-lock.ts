@@ -12,7 +12,7 @@
 import { randomUUID } from 'node:crypto';
 import { closeSync, linkSync, openSync, realpathSync, truncateSync, unlinkSync } from 'node:fs';
 import { dirname, join, toNamespacedPath } from 'node:path';
-import type { DatabaseSync } from 'node:sqlite';
+import { DatabaseSync } from 'node:sqlite';
 import { PRIVATE_FILE } from './private-files.ts';
 
 const sqliteBusy = 5;
@@ -58,7 +58,7 @@ function begin(path: string): (() => void) | undefined {
     remove();
   };
   try {
-    database = new (loadSqlite().DatabaseSync)(toNamespacedPath(name));
+    database = new DatabaseSync(toNamespacedPath(name));
     held.add(database);
     // IMMEDIATE takes one write lock, so exactly one contender wins. EXCLUSIVE takes several in turn, and all can lose.
     database.exec('PRAGMA journal_mode = MEMORY; BEGIN IMMEDIATE');
@@ -93,17 +93,4 @@ function shortName(path: string): { readonly name: string; readonly remove: () =
 /** The primary result code of an SQLite error. */
 function codeOf(error: unknown): number {
   return ((error as { readonly errcode?: number }).errcode ?? 0) & 0xff;
-}
-
-/** Node.js 22 prints a warning that the module is experimental, and an embedded node must not write to the terminal. */
-function loadSqlite(): typeof import('node:sqlite') {
-  const emitWarning = process.emitWarning;
-  process.emitWarning = () => {};
-  try {
-    const sqlite = process.getBuiltinModule('node:sqlite');
-    if (sqlite === undefined) throw new Error('this Node.js runs without its module node:sqlite');
-    return sqlite;
-  } finally {
-    process.emitWarning = emitWarning;
-  }
 }

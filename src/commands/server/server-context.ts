@@ -27,7 +27,7 @@ export interface Setting {
 export interface ServerStats {
   readonly processId: number;
   readonly tcpPort: number;
-  /** For example `linux x64`, and `Node.js 24.21.0`. */
+  /** For example `linux x64`, and `Node.js 26.15.1`. */
   readonly platform: string;
   readonly runtime: string;
   readonly executable: string;

@@ -2,8 +2,8 @@
 
 import { getHeapStatistics, setFlagsFromString } from 'node:v8';
 
-/** The V8 of Node.js 24. Flags vary between versions, and V8 prints an error for an unknown one. */
-const versionKnown = '13.6.';
+/** The V8 of Node.js 26. Flags vary between versions, and V8 prints an error for an unknown one. */
+const versionKnown = '14.6.';
 
 const growthPercent = 70;
 
@@ -22,8 +22,8 @@ export function collectByGrowth(): void {
 /** The shares of the memory budget at which eager collection begins and ends. */
 const eagerShare = { begin: 0.8, end: 0.7 } as const;
 const pressureCheckMs = 100;
-/** New buffers of this size start a minor collection. It is four times a flag, whatever the size of the young generation. */
-const youngBuffersMiB = { usual: 128, eager: 16 } as const;
+/** V8's default number of collections in an idle period. */
+const idleCollections = 2;
 
 /** Returns true if the usual growth of the heap and buffers would take the resident memory above `bytes`. */
 function wouldExceed(bytes: number): boolean {
@@ -40,7 +40,7 @@ function wouldExceed(bytes: number): boolean {
 }
 
 /**
- * While the usual growth would take the process near its memory budget, V8 collects sooner, compacts, and returns free
+ * While the usual growth would take the process near its memory budget, V8 collects sooner, also while idle, compacts, and returns free
  * pages to the system. That can double the CPU time of a request. Call it after `collectByGrowth`.
  */
 export function collectEagerlyNear(budgetBytes: number): void {
@@ -51,9 +51,9 @@ export function collectEagerlyNear(budgetBytes: number): void {
     if (isNear === isEager) return;
     isEager = isNear;
     setFlagsFromString(isEager ? '--optimize-for-size' : '--no-optimize-for-size');
-    setFlagsFromString(
-      `--scavenger-max-new-space-capacity-mb=${youngBuffersMiB[isEager ? 'eager' : 'usual'] / 4}`,
-    );
+    setFlagsFromString(`--memory-reducer-gc-count=${isEager ? idleCollections : 0}`);
+    // V8 has a separate limit for the growth of buffers, and 1.3 is its default.
+    setFlagsFromString(`--external-memory-max-growing-factor=${isEager ? 1.1 : 1.3}`);
     if (isEager) setFlagsFromString('--heap-growing-percent=25');
     else collectByGrowth();
   }, pressureCheckMs).unref();
@@ -69,9 +69,9 @@ export function disablePretenuring(): void {
 }
 
 /**
- * Keeps optimized code through idle periods. By default V8's idle collection frees the hidden classes that have no
- * instance, as those of requests then do, and discards all code that depends on them.
+ * Keeps optimized code through idle periods, by disabling V8's idle collection. That collection frees the hidden classes
+ * that have no instance, as those of requests then do, and discards all code that depends on them.
  */
 export function retainOptimizedCode(): void {
-  if (process.versions.v8.startsWith(versionKnown)) setFlagsFromString('--no-memory-reducer-favors-memory');
+  if (process.versions.v8.startsWith(versionKnown)) setFlagsFromString('--memory-reducer-gc-count=0');
 }

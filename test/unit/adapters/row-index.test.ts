@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { ROW_WORDS, RowTable } from '../../../src/adapters/storage/row-table.ts';
 import { byteString, bytesOf } from '../../../src/base/bytes.ts';
 import { PackedKey } from '../../../src/base/packed-key.ts';
@@ -39,8 +39,8 @@ const hashes = fc.oneof(
 );
 
 describe('row index', () => {
-  it('agrees with a Map on any sequence of inserts and removals', () => {
-    fc.assert(
+  it('agrees with a Map on any sequence of inserts and removals', async () => {
+    await fc.assert(
       fc.property(
         fc.array(fc.record({ hash: hashes, remove: fc.boolean(), pick: fc.nat() }), { maxLength: 300 }),
         (steps) => {
@@ -116,9 +116,9 @@ describe('row table', () => {
 });
 
 describe('PackedKey', () => {
-  it('packs a key of any bytes and length, whatever key it held before', () => {
+  it('packs a key of any bytes and length, whatever key it held before', async () => {
     const key = new PackedKey(1, 2);
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(fc.uint8Array({ maxLength: 600 }), { minLength: 1, maxLength: 4 }), (keys) => {
         for (const bytes of keys) {
           key.read(byteString(bytes));

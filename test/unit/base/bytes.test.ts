@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import {
   ByteReader,
   ByteWriter,
@@ -24,8 +24,8 @@ import { CodedError } from '../../../src/base/errors.ts';
 const u48Max = 2 ** 48 - 1;
 const anyBytes = fc.uint8Array({ maxLength: 300, size: 'max' });
 
-test('bytes round-trip through a byte string', () => {
-  fc.assert(
+test('bytes round-trip through a byte string', async () => {
+  await fc.assert(
     fc.property(anyBytes, fc.nat(40), fc.nat(40), (bytes, start, cut) => {
       const text = byteString(bytes);
       assert.equal(text.length, bytes.length);
@@ -43,8 +43,8 @@ test('a flat slice equals a slice, at every length', () => {
   for (let start = 0; start <= 101; start++) assert.equal(flatSlice(text, start), text.slice(start));
 });
 
-test('byte strings compare as their bytes do', () => {
-  fc.assert(
+test('byte strings compare as their bytes do', async () => {
+  await fc.assert(
     fc.property(anyBytes, anyBytes, (a, b) => {
       const byText = byteString(a) < byteString(b) ? -1 : byteString(a) > byteString(b) ? 1 : 0;
       assert.equal(Math.sign(compareBytes(a, b)), byText);
@@ -54,12 +54,12 @@ test('byte strings compare as their bytes do', () => {
   );
 });
 
-test('UTF-8 round-trips, and malformed bytes become U+FFFD', () => {
-  fc.assert(fc.property(fc.string({ unit: 'binary' }), (text) => utf8Text(utf8Bytes(text)) === text));
+test('UTF-8 round-trips, and malformed bytes become U+FFFD', async () => {
+  await fc.assert(fc.property(fc.string({ unit: 'binary' }), (text) => utf8Text(utf8Bytes(text)) === text));
   assert.equal(utf8Text(Uint8Array.of(0x61, 0xff, 0x62)), 'a\ufffdb');
 });
 
-test('big-endian integers round-trip, and their bytes sort in numeric order', () => {
+test('big-endian integers round-trip, and their bytes sort in numeric order', async () => {
   const cases = [0, 1, 0x7f, 0x80, 0xffff, 0x10000, 2 ** 31 - 1, 2 ** 31, 2 ** 32 - 1];
   const cases48 = [...cases, 2 ** 32, 2 ** 40 + 1, 2 ** 47, u48Max];
   const encode32 = (value: number): Uint8Array => {
@@ -74,7 +74,7 @@ test('big-endian integers round-trip, and their bytes sort in numeric order', ()
   };
   for (const value of cases) assert.equal(readU32(encode32(value), 0), value);
   for (const value of cases48) assert.equal(readU48(encode48(value), 0), value);
-  fc.assert(
+  await fc.assert(
     fc.property(fc.maxSafeNat(), fc.maxSafeNat(), (x, y) => {
       const [a, b] = [x % (u48Max + 1), y % (u48Max + 1)];
       assert.equal(readU48(encode48(a), 0), a);
@@ -122,8 +122,8 @@ function readBack(reader: ByteReader, items: readonly Item[]): unknown[] {
   });
 }
 
-test('a reader returns what a writer wrote, at any capacity and offset', () => {
-  fc.assert(
+test('a reader returns what a writer wrote, at any capacity and offset', async () => {
+  await fc.assert(
     fc.property(fc.array(item, { maxLength: 30 }), fc.nat(64), fc.nat(9), (items, capacity, offset) => {
       const writer = new ByteWriter(capacity);
       write(writer, items);
@@ -138,10 +138,10 @@ test('a reader returns what a writer wrote, at any capacity and offset', () => {
   );
 });
 
-test('a truncated message is a protocol error, and nothing is read past its end', () => {
+test('a truncated message is a protocol error, and nothing is read past its end', async () => {
   const isProtocolError = (error: unknown): boolean =>
     error instanceof CodedError && error.code === 'protocol';
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(item, { minLength: 1, maxLength: 10 }), fc.nat(), (items, at) => {
       const writer = new ByteWriter();
       write(writer, items);
@@ -198,8 +198,8 @@ test('long text converts exactly, whatever follows its ASCII start', () => {
   }
 });
 
-test('transient writers that grow in turns keep their own contents', () => {
-  fc.assert(
+test('transient writers that grow in turns keep their own contents', async () => {
+  await fc.assert(
     fc.property(fc.array(anyBytes, { maxLength: 200, size: 'max' }), (chunks) => {
       const writers = [transientWriter(8), transientWriter(8)];
       for (const [at, chunk] of chunks.entries()) writers[at % 2]!.raw(chunk);

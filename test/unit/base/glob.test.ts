@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { matchesGlob } from '../../../src/base/glob.ts';
 
 /** A line-by-line port of Redis's `stringmatchlen` (util.c, version 7.0), without its early exit. */
@@ -61,10 +61,10 @@ function redisMatches(pattern: string, text: string): boolean {
 }
 
 describe('glob patterns', () => {
-  it('match as in Redis, whatever the pattern', () => {
+  it('match as in Redis, whatever the pattern', async () => {
     const pattern = fc.string({ unit: fc.constantFrom(...'ab*?[]^-\\\xe9'), maxLength: 10 });
     const text = fc.string({ unit: fc.constantFrom(...'abc-]\xe9\xf0'), maxLength: 8 });
-    fc.assert(
+    await fc.assert(
       fc.property(pattern, text, (p, t) => {
         assert.equal(matchesGlob(p, t), redisMatches(p, t), `${JSON.stringify(p)} on ${JSON.stringify(t)}`);
       }),

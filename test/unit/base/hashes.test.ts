@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { afterEach, test } from 'node:test';
 import zlib from 'node:zlib';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { byteString } from '../../../src/base/bytes.ts';
 import { crc16 } from '../../../src/base/crc16.ts';
 import {
@@ -38,8 +38,8 @@ test('CRC-32 gives the reference values', () => {
   }
 });
 
-test('every form of CRC-32 equals that of zlib, in one call or incrementally', () => {
-  fc.assert(
+test('every form of CRC-32 equals that of zlib, in one call or incrementally', async () => {
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 200 }), fc.nat(200), (bytes, at) => {
       const cut = Math.min(at, bytes.length);
       const expected = zlib.crc32(bytes);

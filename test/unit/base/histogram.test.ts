@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { Histogram } from '../../../src/base/histogram.ts';
 
-test('a percentile is never below the true one, and at most its precision above', () => {
-  fc.assert(
+test('a percentile is never below the true one, and at most its precision above', async () => {
+  await fc.assert(
     fc.property(
       fc.array(fc.oneof(fc.nat(100), fc.nat(100_000), fc.nat(2 ** 31 - 1)), { minLength: 1, maxLength: 200 }),
       fc.double({ min: 0, max: 1, noNaN: true }),

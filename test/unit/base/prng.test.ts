@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { Prng } from '../../../src/base/prng.ts';
 
 const take = (prng: Prng, count: number): number[] => Array.from({ length: count }, () => prng.u32());
@@ -17,8 +17,8 @@ test('the first numbers of a seed never change', () => {
   );
 });
 
-test('equal seeds give equal sequences, and different seeds different ones', () => {
-  fc.assert(
+test('equal seeds give equal sequences, and different seeds different ones', async () => {
+  await fc.assert(
     fc.property(seed, seed, (a, b) => {
       assert.deepEqual(take(new Prng(a), 20), take(new Prng(a), 20));
       if (a !== b) assert.notDeepEqual(take(new Prng(a), 20), take(new Prng(b), 20));
@@ -27,8 +27,8 @@ test('equal seeds give equal sequences, and different seeds different ones', () 
   assert.notDeepEqual(take(new Prng(1), 4), take(new Prng(1 + 2 ** 32), 4), 'the high bits of a seed count');
 });
 
-test('numbers lie within their bounds', () => {
-  fc.assert(
+test('numbers lie within their bounds', async () => {
+  await fc.assert(
     fc.property(
       seed,
       fc.integer({ min: 1, max: 2 ** 32 }),

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { Hlc, type HlcReading } from '../../../src/causality/hlc.ts';
 
 const isAfter = (a: HlcReading, b: HlcReading): boolean =>
@@ -11,12 +11,12 @@ const isAfter = (a: HlcReading, b: HlcReading): boolean =>
 const inRange = ({ time, logical }: HlcReading): boolean =>
   Number.isInteger(time) && Number.isInteger(logical) && logical >= 0 && logical <= 0xffff;
 
-test('readings increase despite jumps of the wall clock and remote readings', () => {
+test('readings increase despite jumps of the wall clock and remote readings', async () => {
   const step = fc.oneof(
     fc.record({ wall: fc.nat(2000) }),
     fc.record({ time: fc.nat(2000), logical: fc.constantFrom(0, 1, 0xfffe, 0xffff) }),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 60 }), (steps) => {
       const clock = new Hlc();
       let highest: HlcReading = { time: 0, logical: 0 };

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { fullJitterMs, RetryBudget } from '../../../client/backoff.ts';
 import { Cooldowns } from '../../../client/cooldowns.ts';
 import { DureError } from '../../../client/errors.ts';
@@ -14,9 +14,9 @@ import { bytesOf } from '../../../src/base/bytes.ts';
 import { Fifo } from '../../../src/base/fifo.ts';
 import { ErrorReply, MapReply, type RespValue } from '../../../src/resp/value.ts';
 
-test('a percentile is not too low, and at most an eighth and a microsecond too high', () => {
+test('a percentile is not too low, and at most an eighth and a microsecond too high', async () => {
   const latencies = fc.array(fc.double({ min: 0, max: 1e6, noNaN: true }), { minLength: 1, maxLength: 200 });
-  fc.assert(
+  await fc.assert(
     fc.property(latencies, fc.double({ min: 0.01, max: 1, noNaN: true }), (values, share) => {
       const histogram = new LatencyHistogram();
       for (const value of values) histogram.record(value);
@@ -30,10 +30,10 @@ test('a percentile is not too low, and at most an eighth and a microsecond too h
   );
 });
 
-test('retries never exceed the reserve plus a share of the calls', () => {
+test('retries never exceed the reserve plus a share of the calls', async () => {
   const operations = fc.array(fc.boolean(), { maxLength: 500 });
   const settings = fc.record({ share: fc.constantFrom(0, 0.1, 0.5, 1), reserve: fc.nat({ max: 20 }) });
-  fc.assert(
+  await fc.assert(
     fc.property(settings, operations, ({ share, reserve }, isCall) => {
       const budget = new RetryBudget({ share, reserve });
       let calls = 0;
@@ -96,8 +96,8 @@ test('the backoff doubles up to its limit', () => {
   }
 });
 
-test('the queue keeps FIFO order while it grows', () => {
-  fc.assert(
+test('the queue keeps FIFO order while it grows', async () => {
+  await fc.assert(
     fc.property(fc.array(fc.integer({ min: -3, max: 40 }), { maxLength: 60 }), (steps) => {
       const queue = new Fifo<number>();
       const model: number[] = [];
@@ -156,9 +156,9 @@ const ranges: fc.Arbitrary<RespValue> = fc.array(
   { maxLength: 3 },
 );
 
-test('any reply about slots or policies is parsed or fails with a protocol error', () => {
+test('any reply about slots or policies is parsed or fails with a protocol error', async () => {
   let parsed = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(fc.oneof(values, ranges), fc.string(), (reply, key) => {
       assert.equal(typeof readPolicies(reply).isStrict(key), 'boolean');
       try {

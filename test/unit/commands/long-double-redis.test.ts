@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import {
   addLongDoubles,
   formatLongDouble,
@@ -65,19 +65,19 @@ test('invalid and non-finite operands are refused', () => {
   assert.equal(sum('3e-4951', '1'), '1');
 });
 
-test('integers up to 64 bits are added exactly', () => {
+test('integers up to 64 bits are added exactly', async () => {
   const integer = fc.bigInt({ min: -(2n ** 62n), max: 2n ** 62n });
-  fc.assert(
+  await fc.assert(
     fc.property(integer, integer, (a, b) => assert.equal(sum(String(a), String(b)), String(a + b))),
     { numRuns: 1000 },
   );
 });
 
-test('small decimals are added without visible rounding errors', () => {
+test('small decimals are added without visible rounding errors', async () => {
   // Above 8 the 64 bits no longer hold 17 decimals exactly, and Redis shows it.
   const millionths = fc.integer({ min: -4_000_000, max: 4_000_000 });
   const written = (value: number) => `${value}e-6`;
-  fc.assert(
+  await fc.assert(
     fc.property(millionths, millionths, (a, b) => {
       const text = sum(written(a), written(b));
       assert.equal(Math.round(Number(text) * 1e6), a + b);

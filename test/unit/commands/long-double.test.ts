@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import {
   addLongDoubles,
   formatLongDouble,
@@ -44,26 +44,26 @@ describe('long doubles', () => {
     assert.equal(addLongDoubles(parseLongDouble('1.1e4932')!, parseLongDouble('1.1e4932')!), undefined);
   });
 
-  it('represent every 64-bit integer exactly', () => {
-    fc.assert(
+  it('represent every 64-bit integer exactly', async () => {
+    await fc.assert(
       fc.property(fc.bigInt({ min: -(2n ** 63n), max: 2n ** 63n - 1n }), (value) => {
         assert.equal(formatLongDouble(parseLongDouble(value.toString())!), value.toString());
       }),
     );
   });
 
-  it('add amounts of money correctly to nine decimal places', () => {
+  it('add amounts of money correctly to nine decimal places', async () => {
     const cents = fc.integer({ min: -1_000_000_000, max: 1_000_000_000 });
     const decimal = (value: number): string => (value / 100).toFixed(2);
-    fc.assert(
+    await fc.assert(
       fc.property(cents, cents, (a, b) => {
         assert.equal(Number(sum(decimal(a), decimal(b))).toFixed(9), ((a + b) / 100).toFixed(9));
       }),
     );
   });
 
-  it('agree with doubles where those are exact', () => {
-    fc.assert(
+  it('agree with doubles where those are exact', async () => {
+    await fc.assert(
       fc.property(
         fc.integer({ min: -(2 ** 40), max: 2 ** 40 }),
         fc.integer({ min: -10, max: 10 }),

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import {
   type Footprint,
   GROUP_NONE,
@@ -199,7 +199,7 @@ describe('the order of a pipeline', () => {
     assert.equal(pipeline.pending, 0);
   });
 
-  it('starts every command, in an order that is equivalent to serial execution', () => {
+  it('starts every command, in an order that is equivalent to serial execution', async () => {
     const command = fc.record({
       mode: fc.constantFrom<KeyMode>('read', 'write', 'update'),
       keys: fc.array(fc.constantFrom('a', 'b', 'c'), { maxLength: 3 }),
@@ -207,7 +207,7 @@ describe('the order of a pipeline', () => {
       overlaps: fc.boolean(),
       rank: fc.constantFrom<WriteRank>(0, 1, 2),
     });
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.array(command, { maxLength: 20 }),
         fc.array(fc.nat(), { maxLength: 60 }),
@@ -239,17 +239,17 @@ describe('the order of a pipeline', () => {
 });
 
 describe('a pipeline of logged commands', () => {
-  it('makes the decisive requests of each group in order, however many requests a command needs', () => {
+  it('makes the decisive requests of each group in order, however many requests a command needs', async () => {
     const spec = fc.record({
       mode: fc.constantFrom<KeyMode>('read', 'read', 'update'),
       group: fc.constantFrom(0, 1),
       rank: fc.constantFrom<WriteRank>(0, 1, 2),
       requests: fc.constantFrom('one', 'one-unannounced', 'two', 'deferred'),
     });
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.array(spec, { maxLength: 24, size: 'max' }),
-        fc.infiniteStream(fc.nat()),
+        fc.iterator(fc.nat(), { minLength: Infinity }),
         (specs, choices) => {
           const pipeline = new PipelineOrder();
           const replies: (() => void)[] = [];
@@ -283,7 +283,7 @@ describe('a pipeline of logged commands', () => {
             };
             pipeline.enter(command);
           }
-          while (replies.length > 0) replies.splice(choices.next().value % replies.length, 1)[0]!();
+          while (replies.length > 0) replies.splice(choices.next().value! % replies.length, 1)[0]!();
           assert.equal(pipeline.pending, 0);
           for (const group of [0, 1]) {
             const order = lastRequests.filter((_, at) => specs[at]!.group === group);

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { utf8Bytes } from '../../../src/base/bytes.ts';
 import { CodedError } from '../../../src/base/errors.ts';
 import type {
@@ -201,7 +201,7 @@ describe('DURE.WITH', () => {
     }
   });
 
-  it('replies to any arguments, and keeps the connection usable', () => {
+  it('replies to any arguments, and keeps the connection usable', async () => {
     const { client } = fakeServer(new PolicyNode());
     const known = [
       'DURE.WITH',
@@ -222,7 +222,7 @@ describe('DURE.WITH', () => {
       fc.uint8Array({ maxLength: 12 }),
     );
     let errors = 0;
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(word, { maxLength: 12 }), (words) => {
         const answer = client.send(['dure.with', ...words]);
         assert.equal(answer.pending, false);

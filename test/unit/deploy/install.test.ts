@@ -142,14 +142,9 @@ describe('installing', () => {
       return stderr;
     };
     assert.match(await errorOf(), /^dure: this copy was never built, .* "npm uninstall dure"/);
-    mkdirSync(join(folder, 'dist', 'src', 'main'), { recursive: true });
-    writeFileSync(join(folder, 'dist', 'src', 'main', 'cli.js'), '');
-    const old = 'Object.defineProperty(process, "versions", { value: { node: "20.19.0" } })';
+    const old = 'Object.defineProperty(process, "versions", { value: { node: "24.21.0" } })';
     const message = await errorOf('--import', `data:text/javascript,${encodeURIComponent(old)}`);
-    assert.match(
-      message,
-      /^dure: Node\.js 20\.19\.0 is too old .* install Node\.js 24 .* "npm install node@24"/,
-    );
+    assert.match(message, /^dure: Node\.js 24\.21\.0 is too old, .* install Node\.js 26/);
   });
 
   test('nodes start with a small young generation, unless NODE_OPTIONS sets its size', async () => {

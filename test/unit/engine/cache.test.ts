@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { PackedKey } from '../../../src/base/packed-key.ts';
 import { AdmissionFilter } from '../../../src/engine/cache.ts';
 import { RowCache } from '../../../src/engine/row-cache.ts';
@@ -46,11 +46,11 @@ test('a row that is read only to be written is never cached', () => {
   assert.equal(cache.bytes, 0);
 });
 
-test('the cache returns the latest value of a key or none, respects its limit, and never changes a returned view', () => {
+test('the cache returns the latest value of a key or none, respects its limit, and never changes a returned view', async () => {
   const bytesMax = 16 * 1024;
   const step = fc.record({ key: fc.nat(60), length: fc.nat(3000), isWrite: fc.boolean() });
   let hits = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(fc.boolean(), fc.array(step, { minLength: 200, maxLength: 600 }), (collides, steps) => {
       const keys = new PackedKey(1, 2);
       if (collides) keys.hashOf = (key) => key.length;

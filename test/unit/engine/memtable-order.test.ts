@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { bytesOf } from '../../../src/base/bytes.ts';
 import { PackedKey } from '../../../src/base/packed-key.ts';
 import { Prng } from '../../../src/base/prng.ts';
@@ -15,9 +15,9 @@ function keysOf(table: OrderedMemtable): string[] {
   return keys;
 }
 
-it('merging rows into a list equals sorting both', () => {
+it('merging rows into a list equals sorting both', async () => {
   const ascending = (rows: number[]): number[] => rows.toSorted((a, b) => a - b);
-  fc.assert(
+  await fc.assert(
     fc.property(fc.uniqueArray(fc.nat(50)), fc.nat(12), (all, count) => {
       const rows = ascending(all.slice(count));
       mergeRowsInto(rows, ascending(all.slice(0, count)), (a, b) => a < b);

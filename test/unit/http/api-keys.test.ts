@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { type ByteString, byteString, bytesOf } from '../../../src/base/bytes.ts';
 import { CodedError } from '../../../src/base/errors.ts';
 import { decodeCursor, encodeCursor } from '../../../src/http/api/cursor.ts';
@@ -23,8 +23,8 @@ function encoded(key: ByteString): string {
   return Buffer.from(bytesOf(key)).toString('hex').replace(/../g, '%$&');
 }
 
-test('a key of any bytes round-trips through its URL and through JSON', () => {
-  fc.assert(
+test('a key of any bytes round-trips through its URL and through JSON', async () => {
+  await fc.assert(
     fc.property(anyKey, fc.constantFrom('', '?', '?as=json', '?a=/v1/keys/x?y'), (key, query) => {
       assert.equal(keyOfUrl(`/v1/keys/${encoded(key)}${query}`), key);
       assert.equal(rewriteKeyUrl(`/v1/keys/${encoded(key)}${query}`), `/v1/keys/-${query}`);
@@ -246,8 +246,8 @@ test('a cursor is valid only for its prefix, and malformed ones are refused', ()
     }
   }));
 
-test('a cursor round-trips, and any changed character invalidates it', () => {
-  fc.assert(
+test('a cursor round-trips, and any changed character invalidates it', async () => {
+  await fc.assert(
     fc.property(
       fc.nat({ max: 2 ** 46 }),
       anyKey,

@@ -97,7 +97,9 @@ describe('routes of the page', () => {
       const zipped = await ask(path, { 'accept-encoding': 'gzip' });
       seen.set(path, Number(zipped.headers['content-length']));
       for (const [, name] of file.text.matchAll(/\b(?:from|import)\s*["']([\w./-]+)["']/g)) {
-        const target = name!.startsWith('.') ? new URL(name!, `http://x${path}`).pathname : imports[name!];
+        const target: string | undefined = name!.startsWith('.')
+          ? new URL(name!, `http://x${path}`).pathname
+          : imports[name!];
         assert.ok(target !== undefined, `${path} imports ${name}`);
         waiting.push(target.replace(/^\.\//, '/'));
       }

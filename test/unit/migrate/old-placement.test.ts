@@ -5,7 +5,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { oldPlacement } from '../../../src/migrate/old-placement.ts';
 import { place } from '../../../src/ring/placement.ts';
 import type { RingMember } from '../../../src/ring/table.ts';
@@ -90,7 +90,7 @@ test('the released table of irregular clusters, which need chains of moves, neve
   }
 });
 
-test('a new cluster with one replica set has the table that every release derives', () => {
+test('a new cluster with one replica set has the table that every release derives', async () => {
   const member = fc.record({
     id: fc.stringMatching(/^[a-z][a-z0-9-]{0,8}$/),
     weight: fc.oneof(
@@ -108,7 +108,7 @@ test('a new cluster with one replica set has the table that every release derive
       place(undefined, drawn, { ...options, style: oldPlacement }).hash,
     );
   });
-  fc.assert(property, {
+  await fc.assert(property, {
     seed: Number(process.env.DURE_TEST_SEED ?? 1),
     numRuns: Number(process.env.DURE_TEST_RUNS ?? 100),
   });

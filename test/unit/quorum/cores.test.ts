@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { bytesOf } from '../../../src/base/bytes.ts';
 import { CodedError } from '../../../src/base/errors.ts';
 import { Prng } from '../../../src/base/prng.ts';
@@ -49,15 +49,15 @@ function siblingsRow(dots: readonly { readonly actor: number; readonly counter: 
 }
 
 describe('ReadCore', () => {
-  test('finds the same newest row, holders and stale replicas in any order of replies', () => {
+  test('finds the same newest row, holders and stale replicas in any order of replies', async () => {
     const replies = fc.uniqueArray(fc.record({ from: fc.nat(9), time: fc.nat(4) }), {
       selector: (reply) => reply.from,
       minLength: 1,
       maxLength: 7,
     });
-    fc.assert(
-      fc.property(replies, fc.infiniteStream(fc.nat()), (given, picks) => {
-        const shuffled = [...given].sort(() => (picks.next().value % 2 === 0 ? 1 : -1));
+    await fc.assert(
+      fc.property(replies, fc.iterator(fc.nat(), { minLength: Infinity }), (given, picks) => {
+        const shuffled = [...given].sort(() => (picks.next().value! % 2 === 0 ? 1 : -1));
         const rows = new Map(given.map(({ time }) => [time, new Uint8Array([time]) as Row]));
         const max = Math.max(...given.map((reply) => reply.time));
         for (const order of [given, shuffled]) {
@@ -99,7 +99,7 @@ describe('ReadCore', () => {
     assert.deepEqual(core.staleReplicas(), []);
   });
 
-  test('merges all siblings in any order of replies, including replies that carry only a timestamp', () => {
+  test('merges all siblings in any order of replies, including replies that carry only a timestamp', async () => {
     const dots = fc.record({
       actor: fc.integer({ min: 1, max: 3 }),
       counter: fc.integer({ min: 1, max: 3 }),
@@ -112,7 +112,7 @@ describe('ReadCore', () => {
         maxLength: 4,
       },
     );
-    fc.assert(
+    await fc.assert(
       fc.property(holdings, fc.array(fc.nat(), { minLength: 8, maxLength: 8 }), (given, picks) => {
         const rows = given.map((held) => siblingsRow(held));
         const all = rows.reduce((a, b) => mergeRows('k', a, b));
@@ -156,9 +156,9 @@ describe('ReadCore', () => {
 });
 
 describe('WriteCore', () => {
-  test('is reached when both sets have a quorum, impossible when one cannot, and settled at the last reply', () => {
+  test('is reached when both sets have a quorum, impossible when one cannot, and settled at the last reply', async () => {
     const target = fc.record({ lists: fc.constantFrom('read', 'other', 'both'), holds: fc.boolean() });
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.array(target, { minLength: 1, maxLength: 30 }),
         fc.integer({ min: 1, max: 15 }),
@@ -347,8 +347,8 @@ describe('ReplyTime', () => {
 });
 
 describe('HedgeBudget', () => {
-  test('allows at most one hedge plus its share of the reads', () => {
-    fc.assert(
+  test('allows at most one hedge plus its share of the reads', async () => {
+    await fc.assert(
       fc.property(
         fc.constantFrom(0.01, 0.05, 0.25, 1),
         fc.array(fc.boolean(), { maxLength: 500 }),

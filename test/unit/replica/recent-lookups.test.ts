@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { bytesOf } from '../../../src/base/bytes.ts';
 import { CodedError } from '../../../src/base/errors.ts';
 import { LOG_SILENT } from '../../../src/ports/log.ts';
@@ -58,14 +58,14 @@ it('an update looks its row up once, unless it takes many ticks', (context) => {
   assert.deepEqual(counts, [1, 1, 2]);
 });
 
-it('a replica stores the same rows with and without cached lookups', () => {
+it('a replica stores the same rows with and without cached lookups', async () => {
   const step = fc.record({
     kind: fc.constantFrom('read', 'merge', 'merge', 'store', 'submit', 'complete', 'fail', 'drop', 'flush'),
     actor: fc.integer({ min: 1, max: 2 }),
     count: fc.integer({ min: 1, max: 3 }),
   });
   const full = new CodedError('storage-full', 'fail', 'no space');
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 30, size: 'max' }), (steps) => {
       const [plain, other] = [start(false), start(false)];
       for (const { kind, actor, count } of steps) {

@@ -1,4 +1,4 @@
-/** Fuzzed inputs for the request parser. `npx node test/fuzz/resp-fuzz.ts COUNT` runs more. */
+/** Fuzzed inputs for the request parser. `node test/fuzz/resp-fuzz.ts COUNT` runs more. */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { equalBytes, writeU32 } from '../../../src/base/bytes.ts';
 import { CodedError } from '../../../src/base/errors.ts';
 import { FRAME_BYTES_MAX } from '../../../src/wire/frame.ts';
@@ -17,8 +17,8 @@ function concat(parts: readonly Uint8Array[]): Uint8Array {
 }
 
 describe('FrameSplitter', () => {
-  it('yields the same frames however the stream is split into chunks', () => {
-    fc.assert(
+  it('yields the same frames however the stream is split into chunks', async () => {
+    await fc.assert(
       fc.property(
         fc.array(fc.integer({ min: 9, max: 300 }), { maxLength: 12 }),
         fc.array(fc.integer({ min: 1, max: 64 }), { minLength: 1, maxLength: 20 }),

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { CodedError } from '../../../src/base/errors.ts';
 import {
   checkHello,
@@ -71,9 +71,9 @@ describe('handshake codec', () => {
     assert.equal(decodeHandshake(frame).kind, 'refusal');
   });
 
-  it('rejects any flipped bit and any truncation with a coded error', () => {
+  it('rejects any flipped bit and any truncation with a coded error', async () => {
     const frame = encodeHandshake(hello);
-    fc.assert(
+    await fc.assert(
       fc.property(fc.nat(frame.length - 1), fc.nat(7), (at, bit) => {
         const flipped = frame.slice();
         flipped[at]! ^= 1 << bit;

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { PeerClock } from '../../../../src/node/cluster/peers/peer-clock.ts';
 
 const limitMs = 500;
@@ -13,9 +13,9 @@ function measure(clock: PeerClock, at: number, there: number, back: number, ahea
   clock.pongReceived(at, at + there + aheadMs, at + there + back);
 }
 
-test('the true offset lies within the uncertainty, however asymmetric the round trip is', () => {
+test('the true offset lies within the uncertainty, however asymmetric the round trip is', async () => {
   const ms = fc.integer({ min: 0, max: 2000 });
-  fc.assert(
+  await fc.assert(
     fc.property(ms, ms, fc.integer({ min: -10_000, max: 10_000 }), (there, back, aheadMs) => {
       const clock = new PeerClock();
       measure(clock, 1000, there, back, aheadMs);

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { ByteReader, ByteWriter } from '../../../../src/base/bytes.ts';
 import {
   readReply,
@@ -12,13 +12,13 @@ import {
 } from '../../../../src/node/execution/remote/call-codec.ts';
 import { ScriptRegistry } from '../../../../src/node/execution/script-registry.ts';
 
-it('consecutive updates with similar arguments each decode to their own arguments', () => {
+it('consecutive updates with similar arguments each decode to their own arguments', async () => {
   const scripts = new ScriptRegistry();
   const args = fc.array(fc.uint8Array({ max: 1, maxLength: 2 }), { maxLength: 5 });
   const call = fc
     .tuple(fc.constantFrom('exec', 'eval', ''), args)
     .map(([operation, args]) => ({ operation, args }));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(call), (calls) => {
       const decoded = calls.map((each) => {
         const writer = new ByteWriter();
