@@ -68,11 +68,10 @@ export class ClientErrorHandler {
   /** Tracks a request whose headers have arrived. */
   begin(request: IncomingMessage, response: ServerResponse): void {
     const { socket } = request;
-    let connection = this.#connections.get(socket);
-    if (connection === undefined) {
-      connection = { requests: new Set(), pendingError: undefined };
-      this.#connections.set(socket, connection);
-    }
+    const connection = this.#connections.getOrInsertComputed(socket, () => ({
+      requests: new Set(),
+      pendingError: undefined,
+    }));
     const { requests } = connection;
     requests.add(request);
     response.once('close', () => {

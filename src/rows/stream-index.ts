@@ -237,8 +237,7 @@ function indexOf({ values }: Stream): StreamIndex {
 /** Returns the current index of a consumer group, which must exist. */
 export function* pendingIndexOf(stream: Stream, group: ByteString): Steps<PendingIndex> {
   const { groups } = indexOf(stream);
-  const index = groups.get(group) ?? new PendingIndex();
-  groups.set(group, index);
+  const index = groups.getOrInsertComputed(group, () => new PendingIndex());
   yield* index.update(stream, group);
   return index;
 }

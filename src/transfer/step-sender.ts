@@ -115,11 +115,13 @@ export class StepSender<Request extends StepRequest> {
   /** Queues a step for the next `dispatch`. */
   enqueue(request: Request): void {
     const node = this.#cluster.nodeOfSlot(request.slot);
-    let lane = this.#lanes.get(node);
-    if (lane === undefined) {
-      lane = { node, waiting: [], inFlight: 0, window: windowMax / 4, shrunkAt: Number.NEGATIVE_INFINITY };
-      this.#lanes.set(node, lane);
-    }
+    const lane = this.#lanes.getOrInsertComputed(node, () => ({
+      node,
+      waiting: [],
+      inFlight: 0,
+      window: windowMax / 4,
+      shrunkAt: Number.NEGATIVE_INFINITY,
+    }));
     lane.waiting.push(request);
   }
 

@@ -123,11 +123,7 @@ export class UserRegistry {
   }
 
   #applyEntry(name: ByteString, entry: Uint8Array): void {
-    let account = this.#accounts.get(name);
-    if (account === undefined) {
-      account = new Account(name);
-      this.#accounts.set(name, account);
-    }
+    const account = this.#accounts.getOrInsertComputed(name, () => new Account(name));
     account.setRules(this.#rulesIn(entry));
     for (const session of this.#sessionsOf(account)) {
       closeIfChannelRevoked(session);

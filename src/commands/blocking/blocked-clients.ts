@@ -135,8 +135,10 @@ export class BlockedClients implements Subscriber {
     const { queueKey } = entry.waiter;
     let isFirst = false;
     for (const name of entry.topics) {
-      const waiters: KeyWaiters = this.#byTopic.get(name) ?? { queues: new Map(), subscribed: 'no' };
-      this.#byTopic.set(name, waiters);
+      const waiters: KeyWaiters = this.#byTopic.getOrInsertComputed(name, () => ({
+        queues: new Map(),
+        subscribed: 'no',
+      }));
       const queue = waiters.queues.get(queueKey) ?? new Set();
       waiters.queues.set(queueKey, queue.add(entry));
       if (queue.size === 1) isFirst = true;

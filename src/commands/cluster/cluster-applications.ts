@@ -26,8 +26,7 @@ function topicOf({ session }: Caller): string {
 /** Records that the caller's application is a cluster client, until this node restarts. */
 export function recordClusterApplication(call: Caller): void {
   const { node } = call;
-  const own = advertised.get(node.pubsub) ?? new Map<string, Advertisement>();
-  advertised.set(node.pubsub, own);
+  const own = advertised.getOrInsertComputed(node.pubsub, () => new Map<string, Advertisement>());
   const topic = topicOf(call);
   const advertisement = own.get(topic) ?? new Advertisement(node, topic);
   own.delete(topic);

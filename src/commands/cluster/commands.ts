@@ -69,8 +69,7 @@ function shards(call: Call): void {
   const shardsByIds = new Map<string, { readonly slots: number[]; readonly nodes: readonly MemberView[] }>();
   for (const { from, to, nodes } of slotMapOf(call.context).ranges) {
     const ids = nodes.map((member) => member.id).join(' ');
-    const shard = shardsByIds.get(ids) ?? { slots: [], nodes };
-    shardsByIds.set(ids, shard);
+    const shard = shardsByIds.getOrInsertComputed(ids, () => ({ slots: [], nodes }));
     shard.slots.push(from, to);
   }
   call.reply(
@@ -102,8 +101,7 @@ function nodes(call: Call): void {
   const slotsOf = new Map<string, string[]>();
   for (const range of slotMapOf(call.context).ranges) {
     const id = range.nodes[0]!.id;
-    const list = slotsOf.get(id) ?? [];
-    slotsOf.set(id, list);
+    const list = slotsOf.getOrInsert(id, []);
     list.push(range.from === range.to ? String(range.from) : `${range.from}-${range.to}`);
   }
   const wall = node.wall();

@@ -34,8 +34,7 @@ export class LatencyEvents {
   /** Records a sample if it reaches the threshold. @param wall wall-clock time in milliseconds */
   record(event: LatencyEvent, milliseconds: number, wall: number): void {
     if (milliseconds < this.thresholdMs) return;
-    const series = this.#series.get(event) ?? { samples: [], max: 0 };
-    this.#series.set(event, series);
+    const series = this.#series.getOrInsertComputed(event, () => ({ samples: [], max: 0 }));
     const { samples } = series;
     const sample = { at: Math.floor(wall / 1000), milliseconds: Math.round(milliseconds) };
     series.max = Math.max(series.max, sample.milliseconds);

@@ -148,8 +148,7 @@ export class Session {
   }
 
   #connection(database: number, attempt: number): Promise<RespConnection> {
-    const connection = this.#connections.get(database) ?? this.#select(database, attempt);
-    this.#connections.set(database, connection);
+    const connection = this.#connections.getOrInsertComputed(database, () => this.#select(database, attempt));
     return connection;
   }
 

@@ -145,8 +145,7 @@ export function fetchRows(
         fetchAlone(state);
         continue;
       }
-      const fetch = byOwner.get(grant.owner) ?? { grant, states: [] };
-      byOwner.set(grant.owner, fetch);
+      const fetch = byOwner.getOrInsertComputed(grant.owner, () => ({ grant, states: [] }));
       if (grant.index > fetch.grant.index) fetch.grant = grant;
       fetch.states.push(state);
     }

@@ -38,8 +38,7 @@ export class StateUpdater {
     // The origin of a flush may fail before it resumes the group, which would then execute nothing ever again.
     for (const id of this.#pausedAt.keys()) if (!state.pauses.has(id)) this.#pausedAt.delete(id);
     for (const { id, timeoutMs } of state.pauses.values()) {
-      const pausedAt = this.#pausedAt.get(id) ?? context.now();
-      this.#pausedAt.set(id, pausedAt);
+      const pausedAt = this.#pausedAt.getOrInsert(id, context.now());
       if (context.now() - pausedAt >= timeoutMs) draft.change({ type: 'resume', id });
     }
   }

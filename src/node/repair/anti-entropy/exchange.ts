@@ -277,8 +277,7 @@ export class Exchange {
     outcome.differing++;
     outcome.oldestDifferenceTime = Math.min(outcome.oldestDifferenceTime, time);
     if (this.#options.session.isPushOnly === true) return;
-    const keys = this.#fetches.get(leaf) ?? new Set<number>();
-    this.#fetches.set(leaf, keys);
+    const keys = this.#fetches.getOrInsertComputed(leaf, () => new Set<number>());
     keys.add(key);
   }
 
@@ -428,8 +427,7 @@ export class Exchange {
       if (row === undefined) continue;
       bytes += size;
       const partition = partitionOfLeaf(rowKeySlot(rowKey) * 16, session.local.partitionCount);
-      const rows = byPartition.get(partition) ?? [];
-      byPartition.set(partition, rows);
+      const rows = byPartition.getOrInsert(partition, []);
       rows.push({ rowKey, row: row.slice() });
     }
     this.#pushes = this.#pushes.slice(taken);

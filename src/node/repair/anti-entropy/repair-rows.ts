@@ -411,11 +411,7 @@ export class RepairRows implements LocalRows {
     // crash.
     observeTimestamp(context, timestamp);
     const partition = this.#table.partitionOfSlot(rowKeySlot(rowKey));
-    let from = this.#receivedFrom.get(peer);
-    if (from === undefined) {
-      from = new Uint32Array(this.partitionCount);
-      this.#receivedFrom.set(peer, from);
-    }
+    const from = this.#receivedFrom.getOrInsertComputed(peer, () => new Uint32Array(this.partitionCount));
     this.#received[partition] = this.#received[partition]! + 1;
     from[partition] = from[partition]! + 1;
     const began = this.now();

@@ -359,8 +359,7 @@ export class Responder {
     }
     for (let left = count; left > 0; left--) {
       const { item } = readBucketPart(reader);
-      const keys = wanted.get(item.leaf) ?? new Set<number>();
-      wanted.set(item.leaf, keys);
+      const keys = wanted.getOrInsertComputed(item.leaf, () => new Set<number>());
       for (let keysLeft = readCount(reader); keysLeft > 0; keysLeft--) {
         keys.add(readShortHash(reader, short.keyBytes));
       }

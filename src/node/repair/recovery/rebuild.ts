@@ -230,11 +230,10 @@ export class Rebuild {
   }
 
   #levelsOf(peer: NodeId): Uint8Array {
-    let levels = this.#levels.get(peer);
-    if (levels === undefined) {
-      levels = new Uint8Array(this.#context.topology.partitionCount);
-      this.#levels.set(peer, levels);
-    }
+    const levels = this.#levels.getOrInsertComputed(
+      peer,
+      () => new Uint8Array(this.#context.topology.partitionCount),
+    );
     return levels;
   }
 

@@ -189,8 +189,7 @@ export class ClusterCount extends InFlightRequest {
       const counter = usable.find((id) => !lane.node.links.isSlow(id)) ?? usable[0];
       // The nodes that are still live have refused, or are behind.
       if (counter === undefined) return quorumError(lane, 'read', 0, 1, 'none', live.length);
-      const share = shares.get(counter) ?? [];
-      shares.set(counter, share);
+      const share = shares.getOrInsert(counter, []);
       if (share.at(-1) === from) share[share.length - 1] = to;
       else share.push(from, to);
     }
