@@ -32,8 +32,8 @@ export interface LuaExports {
   malloc(bytes: number): number;
   free(pointer: number): void;
   setThrew(threw: number, value: number): void;
-  stackSave(): number;
-  stackRestore(pointer: number): void;
+  emscripten_stack_get_current(): number;
+  _emscripten_stack_restore(pointer: number): void;
   /** The C stack grows down from its base to its end. The heap starts at the base. */
   emscripten_stack_get_base(): number;
   emscripten_stack_get_end(): number;

@@ -48,8 +48,8 @@ const wrapFunction = wrapperOf(1, 1);
 
 let compiled: { readonly module: WasmModule; readonly tickAt: number } | undefined;
 
-/** In `luaS_newlstr`: `local.get 2; local.get 2; i32.const 5; i32.shr_u`, the shift of `step = (length >> 5) + 1`. */
-const hashStepCode = Uint8Array.of(0x20, 2, 0x20, 2, 0x41, 5, 0x76);
+/** In `luaS_newlstr`: `local.get 2; i32.const 5; i32.shr_u; local.tee 4`, the shift of `step = (length >> 5) + 1`. */
+const hashStepCode = Uint8Array.of(0x20, 2, 0x41, 5, 0x76, 0x22, 4);
 const hashStepShift = 10;
 
 /**
@@ -123,21 +123,17 @@ export class LuaMachine {
       /** Calls a function under `setjmp`, catching its `longjmp`. */
       invoke_vii: (index: number, a: number, b: number): void => {
         const { exports } = this;
-        const stack = exports.stackSave();
+        const stack = exports.emscripten_stack_get_current();
         try {
           exports.__indirect_function_table.get(index)(a, b);
         } catch (error) {
           if (!(error instanceof LongJump)) throw error;
-          exports.stackRestore(stack);
+          exports._emscripten_stack_restore(stack);
           exports.setThrew(1, 0);
         }
       },
       _emscripten_throw_longjmp: (): void => {
         throw new LongJump();
-      },
-      emscripten_memcpy_js: (to: number, from: number, count: number): void => {
-        this.bytes.copyWithin(to, from, from + count);
-        this.spendBytes(count);
       },
       emscripten_resize_heap: (bytes: number): number => (this.#grow(bytes) ? 1 : 0),
       environ_sizes_get: (count: number, size: number): number => {
@@ -257,7 +253,7 @@ export class LuaMachine {
     const { exports, bytes } = this;
     if (bytes.length > this.#snapshotBytes) return false;
     for (const region of this.#snapshot) bytes.set(region.bytes, region.at);
-    exports.stackRestore(exports.emscripten_stack_get_base());
+    exports._emscripten_stack_restore(exports.emscripten_stack_get_base());
     exports.setThrew(0, 0);
     return true;
   }

@@ -2,9 +2,10 @@
  * Fuel metering: instruments a WebAssembly module so that its execution can be interrupted.
  *
  * A WebAssembly function cannot be preempted, and a script can keep one busy for hours with a Lua loop, a
- * backtracking pattern or a large sort. So every loop header decrements a counter, the new global `fuel`. At
- * zero it calls the host function `tick`, which checks the clock and returns or throws. `tick` is called
- * through the first free entry of the function table, because an import would renumber all functions. Binary
+ * backtracking pattern or a large sort. So every loop header decrements a counter, the new global `fuel`, and
+ * every instruction that copies or fills memory subtracts its length. Once the fuel is used up, the code calls
+ * the host function `tick`, which checks the clock and returns or throws. `tick` is called through the first
+ * free entry of the function table, because an import would renumber all functions. Binary
  * format: https://webassembly.github.io/spec/core/binary/.
  */
 
@@ -17,6 +18,19 @@ const SECTION_EXPORT = 7;
 const SECTION_CODE = 10;
 
 const LOOP = 0x03;
+const BULK_PREFIX = 0xfc;
+const MEMORY_COPY = 10;
+const MEMORY_FILL = 11;
+/** Copying 2^4 bytes costs as much fuel as one iteration of a loop. */
+const bytesPerFuelShift = 4;
+
+/** The instructions that use up fuel. */
+interface Charges {
+  /** Follows each loop header. */
+  readonly iteration: readonly number[];
+  /** Precedes each `memory.copy` and `memory.fill`, whose length is on top of the stack. */
+  readonly bulk: readonly number[];
+}
 
 export interface MeteredModule {
   readonly bytes: Uint8Array;
@@ -116,7 +130,7 @@ function operandsOfAll(): Uint8Array {
   set(EIGHT_BYTES, [[0x44, 0x44]]);
   set(LIST, [[0x1c, 0x1c]]);
   set(LIST_AND_ONE, [[0x0e, 0x0e]]);
-  set(PREFIX, [[0xfc, 0xfc]]);
+  set(PREFIX, [[BULK_PREFIX, BULK_PREFIX]]);
   return kinds;
 }
 
@@ -139,8 +153,8 @@ function skipOperands(reader: Reader, opcode: number): void {
   for (; count > 0; count--) reader.skipLeb();
 }
 
-/** Returns the code section with `check` inserted at every loop header. */
-function meteredCode(reader: Reader, check: readonly number[]): Uint8Array {
+/** Returns the code section with the charges inserted. */
+function meteredCode(reader: Reader, charges: Charges): Uint8Array {
   const count = reader.leb();
   const bodies: (Uint8Array | readonly number[])[] = [lebOf(count)];
   for (let body = 0; body < count; body++) {
@@ -153,11 +167,15 @@ function meteredCode(reader: Reader, check: readonly number[]): Uint8Array {
       reader.u8();
     }
     while (reader.at < end) {
+      const start = reader.at;
       const opcode = reader.u8();
+      const next = reader.bytes[reader.at];
+      const isBulk = opcode === BULK_PREFIX && (next === MEMORY_COPY || next === MEMORY_FILL);
       skipOperands(reader, opcode);
-      if (opcode !== LOOP) continue;
-      parts.push(reader.bytes.subarray(copied, reader.at), check);
-      copied = reader.at;
+      if (opcode !== LOOP && !isBulk) continue;
+      const insertAt = isBulk ? start : reader.at;
+      parts.push(reader.bytes.subarray(copied, insertAt), isBulk ? charges.bulk : charges.iteration);
+      copied = insertAt;
     }
     assert(reader.at === end, 'a function body has its declared size');
     parts.push(reader.bytes.subarray(copied, end));
@@ -180,12 +198,37 @@ function voidFunctionType(reader: Reader): number {
   assert(false, 'the module has a function without parameters and results');
 }
 
+/**
+ * @param fuelAt the index of the global `fuel`; the next global holds a length while it is charged
+ * @param type the function type of `tick`
+ */
+function chargesOf(fuelAt: number, tickAt: number, type: number): Charges {
+  const [getFuel, setFuel] = [
+    [0x23, ...lebOf(fuelAt)],
+    [0x24, ...lebOf(fuelAt)],
+  ];
+  const [getLength, setLength] = [
+    [0x23, ...lebOf(fuelAt + 1)],
+    [0x24, ...lebOf(fuelAt + 1)],
+  ];
+  const tick = [0x41, ...signedLebOf(tickAt), 0x11, ...lebOf(type), 0];
+  // fuel = fuel - amount; if fuel < 0 then tick() end
+  const charge = (...amount: number[]): number[] => [
+    ...[...getFuel, ...amount, 0x6b, ...setFuel],
+    ...[...getFuel, 0x41, 0, 0x48, 0x04, 0x40, ...tick, 0x0b],
+  ];
+  return {
+    iteration: charge(0x41, 1),
+    bulk: [...setLength, ...getLength, ...charge(...getLength, 0x41, bytesPerFuelShift, 0x76)],
+  };
+}
+
 /** Instruments a module. It must export its function table and import no globals. */
 export function meter(module: Uint8Array): MeteredModule {
   const parts: (Uint8Array | readonly number[])[] = [module.subarray(0, 8)];
   let type = 0;
   let tickAt = 0;
-  let fuel: number[] = [];
+  let fuelAt = 0;
   const reader = new Reader(module, 8);
   while (reader.at < module.length) {
     const from = reader.at;
@@ -199,22 +242,15 @@ export function meter(module: Uint8Array): MeteredModule {
       reader.at += 2;
       tickAt = reader.leb();
     } else if (section === SECTION_GLOBAL) {
-      const count = reader.leb();
-      fuel = lebOf(count);
+      fuelAt = reader.leb();
       // A mutable i32, initially 0.
       const global = [0x7f, 1, 0x41, 0, 0x0b];
-      content = concat([lebOf(count + 1), module.subarray(reader.at, end), global]);
+      content = concat([lebOf(fuelAt + 2), module.subarray(reader.at, end), global, global]);
     } else if (section === SECTION_EXPORT) {
       const count = reader.leb();
-      const entry = [4, ...new TextEncoder().encode('fuel'), 3, ...fuel];
+      const entry = [4, ...new TextEncoder().encode('fuel'), 3, ...lebOf(fuelAt)];
       content = concat([lebOf(count + 1), module.subarray(reader.at, end), entry]);
-    } else if (section === SECTION_CODE) {
-      // if fuel = 0 then tick() end; fuel = fuel - 1
-      const isEmpty = [0x23, ...fuel, 0x45, 0x04, 0x40];
-      const tick = [0x41, ...signedLebOf(tickAt), 0x11, ...lebOf(type), 0, 0x0b];
-      const decrement = [0x23, ...fuel, 0x41, 1, 0x6b, 0x24, ...fuel];
-      content = meteredCode(reader, [...isEmpty, ...tick, ...decrement]);
-    }
+    } else if (section === SECTION_CODE) content = meteredCode(reader, chargesOf(fuelAt, tickAt, type));
     if (content === undefined) parts.push(module.subarray(from, end));
     else parts.push([section], lebOf(content.length), content);
     reader.at = end;
