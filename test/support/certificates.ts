@@ -1,5 +1,7 @@
 /** A certificate authority for tests, and certificates for 127.0.0.1 and `localhost`. */
 
+// The X.509 library below `selfsigned` needs this polyfill.
+import 'reflect-metadata';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { generate } from 'selfsigned';
