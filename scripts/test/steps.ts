@@ -28,11 +28,10 @@ const command = (name: string, seconds: number, ...argv: string[]): Job => ({
 /** The compatibility tests are a separate package, so that the root `npm ci` does not fetch their libraries. */
 const compat = join('test', 'compat');
 const installPrograms = command('third-party programs', 80, node, 'scripts/ensure-tools.ts');
-const installCompat = command(
-  'compatibility libraries',
-  10,
-  ...['npm', 'ci', '--prefix', compat, '--prefer-offline', '--no-audit', '--no-fund'],
-);
+const install = (name: string, seconds: number, folder: string): Job =>
+  command(name, seconds, 'npm', 'ci', '--prefix', folder, '--prefer-offline', '--no-audit', '--no-fund');
+const installCompat = install('compatibility libraries', 10, compat);
+const installOlder = install('dependencies of the releases', 2, join('test', 'released', 'dependencies'));
 
 /** Prints the path of the bundled command, from which later jobs start their nodes. */
 export const BUNDLE: Job = command('bundle', 8, node, 'scripts/bundle-for-tests.ts');
@@ -82,7 +81,7 @@ export async function stepsOfLevel(level: Level, rotation: Rotation, part?: Part
   const simulation = step('simulation', [sweep(level, rotation)]);
   if (part === 'sweep') return [simulation];
   const isQuick = level === 'quick';
-  const prepared = preparation(isQuick ? [BUNDLE] : [installPrograms, installCompat, BUNDLE]);
+  const prepared = preparation([...(isQuick ? [] : [installPrograms, installCompat]), installOlder, BUNDLE]);
   const checks = step('static checks', isQuick ? staticChecks : [...staticChecks, compatTypes]);
   const tests = await testStep(level, rotation);
   if (part === undefined) return [prepared, checks, tests, simulation];
@@ -100,7 +99,7 @@ export function stepsOfFiles(level: Level, files: readonly string[]): Step[] {
   return [
     preparation([
       ...(level !== 'quick' && isIn(compat) ? [installCompat] : []),
-      ...(startsNodes ? [BUNDLE] : []),
+      ...(startsNodes ? [installOlder, BUNDLE] : []),
     ]),
     step('chosen tests', files.map(fileJob)),
   ];

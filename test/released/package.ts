@@ -1,6 +1,6 @@
 /**
  * Installs the package of a release (`test/fixtures/released/COMMIT/package.tar.br`) as `node_modules/dure` of a folder.
- * Its dependencies come from this checkout. Releases 0.1.0 and 0.2.0 have data only.
+ * Its dependencies come from `dependencies/` if they are there, and otherwise from this checkout. Releases 0.1.0 and 0.2.0 have data only.
  */
 
 import assert from 'node:assert/strict';
@@ -11,6 +11,7 @@ import { fileURLToPath } from 'node:url';
 import { brotliDecompressSync } from 'node:zlib';
 
 const ownModules = fileURLToPath(new URL('../../node_modules/', import.meta.url));
+const olderModules = fileURLToPath(new URL('./dependencies/node_modules/', import.meta.url));
 
 export interface Release {
   readonly version: string;
@@ -60,6 +61,7 @@ export interface ReleasedPackage {
 
 /** Makes a project of `directory`, with the released package installed. */
 export function installReleased(release: Release, directory: string): ReleasedPackage {
+  assert.ok(existsSync(olderModules), 'run "npm ci --prefix test/released/dependencies" first');
   const modules = join(directory, 'node_modules');
   unpack(release, 'package.tar.br', modules);
   const root = join(modules, 'dure');
@@ -70,10 +72,10 @@ export function installReleased(release: Release, directory: string): ReleasedPa
     optionalDependencies?: Record<string, string>;
   };
   for (const name of [...Object.keys({ ...dependencies, ...optionalDependencies }), '@types/node']) {
-    const found = existsSync(join(ownModules, name));
-    assert.ok(found, `the released package needs ${name} to run: keep it among the devDependencies`);
+    const found = [olderModules, ownModules].map((folder) => join(folder, name)).find(existsSync);
+    assert.ok(found, `the released package needs ${name} to run: add it to test/released/dependencies`);
     mkdirSync(dirname(join(modules, name)), { recursive: true });
-    symlinkSync(join(ownModules, name), join(modules, name));
+    symlinkSync(found, join(modules, name));
   }
   writeFileSync(join(directory, 'package.json'), '{ "name": "program", "type": "module" }\n');
   return { directory, root, command: [process.execPath, join(root, 'src', 'main', 'bin.mjs')] };

@@ -122,7 +122,11 @@ describe('installing', () => {
   });
 
   test('lock files name no registry and install no package under another name', () => {
-    for (const file of ['package-lock.json', 'test/compat/package-lock.json']) {
+    for (const file of [
+      'package-lock.json',
+      'test/compat/package-lock.json',
+      'test/released/dependencies/package-lock.json',
+    ]) {
       const { packages } = JSON.parse(readFileSync(join(root, file), 'utf8')) as {
         packages: Record<string, object>;
       };
