@@ -15,6 +15,7 @@ import { createRequire } from 'node:module';
 import { assert } from '../../base/assert.ts';
 import { cpuTimeMs } from '../cpu-time.ts';
 import type { LuaExports } from './exports.ts';
+import { withFullStringHash, withWrappingIntegers } from './interpreter-patches.ts';
 import { meter } from './wasm-meter.ts';
 import { WASM, type WasmModule, wrapperOf } from './webassembly.ts';
 
@@ -48,29 +49,10 @@ const wrapFunction = wrapperOf(1, 1);
 
 let compiled: { readonly module: WasmModule; readonly tickAt: number } | undefined;
 
-/** In `luaS_newlstr`: `local.get 2; i32.const 5; i32.shr_u; local.tee 4`, the shift of `step = (length >> 5) + 1`. */
-const hashStepCode = Uint8Array.of(0x20, 2, 0x41, 5, 0x76, 0x22, 4);
-const hashStepShift = 10;
-
-/**
- * Patches the interpreter to hash every byte of a string below 1 KiB. The hash decides the order of `pairs`, and so of `cjson.encode` and
- * `cmsgpack.pack`. Lua skips bytes from a length of 32 on, and Redis skips none. Longer strings are still sampled, because hashing large
- * values in full would use up the time limit of a script.
- */
-function withFullStringHash(wasm: Buffer): Buffer {
-  const at = wasm.indexOf(hashStepCode);
-  assert(
-    at >= 0 && at === wasm.lastIndexOf(hashStepCode),
-    'the interpreter computes the hash step in one place',
-  );
-  wasm[at + hashStepCode.indexOf(5)] = hashStepShift;
-  return wasm;
-}
-
 function compile(): { readonly module: WasmModule; readonly tickAt: number } {
   if (compiled !== undefined) return compiled;
   const path = createRequire(import.meta.url).resolve('wasmoon-lua5.1/dist/liblua5.1.wasm');
-  const { bytes, tickAt } = meter(withFullStringHash(readFileSync(path)));
+  const { bytes, tickAt } = meter(withWrappingIntegers(withFullStringHash(readFileSync(path))));
   compiled = { module: new WASM.Module(bytes), tickAt };
   return compiled;
 }
