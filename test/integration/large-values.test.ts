@@ -203,7 +203,8 @@ describe('values of 8 MiB', () => {
     await Promise.all(
       names.map(async (name) => assert.ok((await redis.getBuffer(name))?.equals(value), name)),
     );
-    for (const [index, { stdout, pid }] of running.entries()) {
+    for (const [index, { stdout, stderr, pid }] of running.entries()) {
+      assert.equal(stderr, '');
       assert.doesNotMatch(stdout.slice(logged[index]), /peer-lost|peer-down/);
       const peakKiB = Number(/^VmHWM:\s+(\d+)/m.exec(readFileSync(`/proc/${pid}/status`, 'latin1'))![1]);
       assert.ok(peakKiB < 900 * 1024, `a node used ${peakKiB} KiB`);

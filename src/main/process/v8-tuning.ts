@@ -22,8 +22,6 @@ export function collectByGrowth(): void {
 /** The shares of the memory budget at which eager collection begins and ends. */
 const eagerShare = { begin: 0.8, end: 0.7 } as const;
 const pressureCheckMs = 100;
-/** V8's default number of collections in an idle period. */
-const idleCollections = 2;
 
 /** Returns true if the usual growth of the heap and buffers would take the resident memory above `bytes`. */
 function wouldExceed(bytes: number): boolean {
@@ -40,7 +38,7 @@ function wouldExceed(bytes: number): boolean {
 }
 
 /**
- * While the usual growth would take the process near its memory budget, V8 collects sooner, also while idle, compacts, and returns free
+ * While the usual growth would take the process near its memory budget, V8 collects sooner, compacts, and returns free
  * pages to the system. That can double the CPU time of a request. Call it after `collectByGrowth`.
  */
 export function collectEagerlyNear(budgetBytes: number): void {
@@ -51,7 +49,6 @@ export function collectEagerlyNear(budgetBytes: number): void {
     if (isNear === isEager) return;
     isEager = isNear;
     setFlagsFromString(isEager ? '--optimize-for-size' : '--no-optimize-for-size');
-    setFlagsFromString(`--memory-reducer-gc-count=${isEager ? idleCollections : 0}`);
     // V8 has a separate limit for the growth of buffers, and 1.3 is its default.
     setFlagsFromString(`--external-memory-max-growing-factor=${isEager ? 1.1 : 1.3}`);
     if (isEager) setFlagsFromString('--heap-growing-percent=25');
@@ -69,9 +66,13 @@ export function disablePretenuring(): void {
 }
 
 /**
- * Keeps optimized code through idle periods, by disabling V8's idle collection. That collection frees the hidden classes
- * that have no instance, as those of requests then do, and discards all code that depends on them.
+ * Keeps optimized code through idle periods, by postponing V8's idle collection. That collection frees the hidden classes
+ * that have no instance, as those of requests then do, and discards all code that depends on them. Lowering
+ * `--memory-reducer-gc-count` instead would abort the process if an idle collection had begun.
  */
 export function retainOptimizedCode(): void {
-  if (process.versions.v8.startsWith(versionKnown)) setFlagsFromString('--memory-reducer-gc-count=0');
+  if (!process.versions.v8.startsWith(versionKnown)) return;
+  const delayMsMax = 2 ** 31 - 1;
+  setFlagsFromString(`--gc-memory-reducer-start-delay-ms=${delayMsMax}`);
+  setFlagsFromString(`--memory-reducer-delay-ms=${delayMsMax}`);
 }

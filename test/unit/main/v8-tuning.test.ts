@@ -94,8 +94,9 @@ it('a function stays optimized through an idle period in which its class has no 
     const program = `
       const { retainOptimizedCode } = require(${JSON.stringify(source)});
       ${call}
-      // Growth of the old generation schedules the collection.
+      // Growth of the old generation schedules the idle collection, and each major one restarts its delay.
       globalThis.held = { ['x'.repeat(2_000_000)]: 1 };
+      gc();
       globalThis.Update = class { constructor(id) { this.id = id; } };
       const idOf = (update) => update.id;
       const serve = () => idOf(new Update(1));
@@ -110,12 +111,17 @@ it('a function stays optimized through an idle period in which its class has no 
       };
       setTimeout(report, ${waitMs});
       setInterval(() => {}, 10);
+      const optimizedAt = performance.now();
       new PerformanceObserver((list) => {
-        if (list.getEntries().some(({ detail }) => detail.kind === ${constants.NODE_PERFORMANCE_GC_MAJOR})) report();
+        if (list.getEntries().some(({ detail, startTime }) => startTime > optimizedAt && detail.kind === ${constants.NODE_PERFORMANCE_GC_MAJOR})) report();
       }).observe({ type: 'gc' });`;
     // The collection then starts without waiting for a low allocation rate.
-    const soon = ['--memory-saver-mode', '--gc-memory-reducer-start-delay-ms=100'];
-    const args = ['--allow-natives-syntax', '--single-threaded', ...soon, '-e', program];
+    const soon = [
+      '--memory-saver-mode',
+      '--gc-memory-reducer-start-delay-ms=100',
+      '--memory-reducer-delay-ms=100',
+    ];
+    const args = ['--allow-natives-syntax', '--expose-gc', '--single-threaded', ...soon, '-e', program];
     const { stdout, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8', timeout: 60_000 });
     assert.equal(stderr, '');
     return stdout;
