@@ -35,7 +35,8 @@ class KeyvBatches implements Workload {
 
   constructor(url: string) {
     this.keyv = createKeyv(url, { namespace: 'batch', throwOnErrors: true });
-    this.keyv.on('error', () => {});
+    // With a listener, a failed call reports its error there, and returns an empty result.
+    this.keyv.on('error', (error) => this.errors.push(error));
     this.#end = this.#run();
     // `end` reports the error.
     this.#end.catch(() => {});
@@ -53,16 +54,12 @@ class KeyvBatches implements Workload {
     const [gone, kept] = [keys.slice(0, 10), keys.slice(10)];
     while (!this.#isEnding) {
       const round = this.#rounds + 1;
-      let seen: unknown[];
-      try {
-        await this.keyv.setMany(keys.map((key) => ({ key, value: { round }, ttl: 300_000 })));
-        seen = await this.keyv.getMany(keys);
-        await this.keyv.deleteMany(gone);
-        seen.push(...(await this.keyv.getMany([...gone, ...kept])));
-      } catch (error) {
-        this.errors.push(error);
-        continue;
-      }
+      const errorCount = this.errors.length;
+      await this.keyv.setMany(keys.map((key) => ({ key, value: { round }, ttl: 300_000 })));
+      const seen: unknown[] = await this.keyv.getMany(keys);
+      await this.keyv.deleteMany(gone);
+      seen.push(...(await this.keyv.getMany([...gone, ...kept])));
+      if (this.errors.length > errorCount) continue;
       const values = keys.map(() => ({ round }));
       assert.deepEqual(seen, [...values, ...gone.map(() => undefined), ...values.slice(gone.length)]);
       this.#rounds = round;
