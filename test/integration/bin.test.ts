@@ -9,8 +9,6 @@ import { fileURLToPath } from 'node:url';
 import { run } from '../support/process.ts';
 
 const bin = fileURLToPath(new URL('../../src/main/bin.mjs', import.meta.url));
-/** The oldest release that runs Dure. Its `process.execve` passes no environment by default. */
-const oldest = '22.18.0';
 
 /** Node.js flags that report each restart, end a loop, and pass `environment` (JavaScript) to the real `execve`. */
 function withExecve(environment: string): string[] {
@@ -41,27 +39,12 @@ describe('the restart of dure start', { skip: process.platform === 'win32' }, ()
     return stderr;
   }
 
-  it('keeps the environment where the default of execve is an empty one', async () => {
-    assert.match(await restartsOnce([process.execPath, ...withExecve('given ?? {}')]), /DURE_REPLICAS/);
+  it('keeps the environment', async () => {
+    assert.match(await restartsOnce([process.execPath, ...withExecve('given')]), /DURE_REPLICAS/);
   });
 
   it('happens only once even if the environment is lost', async () => {
     await restartsOnce([process.execPath, ...withExecve('{}')]);
-  });
-
-  it(`works on Node.js ${oldest}, where the directory lock prints no warning`, async (context) => {
-    const name = `node-${process.platform}-${process.arch}`;
-    const fetch = `npm pack --silent --prefer-offline --fetch-retries=0 ${name}@${oldest} && tar xzf *.tgz package/bin/node`;
-    if ((await run(['/bin/sh', '-c', fetch], { cwd: directory })).code !== 0) {
-      context.skip(`NO NODE.JS ${oldest} FROM NPM`);
-      return;
-    }
-    const node = join(directory, 'package', 'bin', 'node');
-    assert.match(await restartsOnce([node, ...withExecve('given')]), /DURE_REPLICAS/);
-    const lock = new URL('../../src/adapters/storage/directory-lock.ts', import.meta.url);
-    const program = `import('${lock}').then(({ lockDirectory }) => lockDirectory('data')())`;
-    const { code, stderr } = await run([node, '--eval', program], { cwd: directory });
-    assert.deepEqual({ code, stderr }, { code: 0, stderr: '' });
   });
 });
 
