@@ -158,10 +158,11 @@ export function simMembers(count: number, zones = 1, pairs = 0): Member[] {
 
 /** Returns an initial table with few partitions, cached across runs. */
 export function simTable(members: readonly Member[], options: PlacementOptions): Table {
-  const name = JSON.stringify([members, options]);
-  const table = tables.get(name) ?? place(undefined, members, { partitionCount: 32, ...options });
-  tables.set(name, table);
-  return table;
+  // JSON omits a style that is a function.
+  const name = JSON.stringify([members, options, typeof options.style]);
+  return tables.getOrInsertComputed(name, () =>
+    place(undefined, members, { partitionCount: 32, ...options }),
+  );
 }
 
 /** Returns the members of a plan, with its spares. */
