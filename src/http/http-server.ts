@@ -38,6 +38,7 @@ import type { AccessContext } from './api/user-node.ts';
 import { withCertificates } from './certificate.ts';
 import { ClientErrorHandler } from './client-errors.ts';
 import { withClientLimits } from './client-limits.ts';
+import { limitConnections } from './connection-limit.ts';
 import { type Readiness, readinessOf, rebuiltReadinessOf } from './health.ts';
 import { withoutKeyNames } from './key-names.ts';
 import { KEEP_ALIVE_MS_DEFAULT } from './limits.ts';
@@ -117,8 +118,6 @@ const inactivityMsMax = TIMEOUT_MS_MAX + 5_000;
  * overloaded node still responds with 503 and serves health checks.
  */
 const connectionsMaxDefault = 1024;
-/** Above this fraction of the connection limit, each new connection closes the idle ones. */
-const closeIdleThreshold = 0.75;
 
 /** Routes that skip the Host and Origin checks. */
 const anyHostRoutes: ReadonlySet<string> = new Set(['/health/live', '/health/ready', '/metrics']);
@@ -213,7 +212,7 @@ export class HttpServer {
       clientErrorHandler: (error, socket) => this.#clientErrors.reject(error, socket),
     });
     const { server } = this.#app;
-    this.#limitConnections(options.connectionsMax ?? connectionsMaxDefault);
+    limitConnections(this.#app.server, options.connectionsMax ?? connectionsMaxDefault);
     // Header bytes are already limited. A limit on their count would silently drop the excess, which could
     // include `If-Match`.
     server.maxHeadersCount = 0;
@@ -221,20 +220,6 @@ export class HttpServer {
     if (options.tls !== undefined) this.#enableTls(options.tls);
     this.#addRequestChecks();
     this.#addRoutes();
-  }
-
-  /** Limits connections, and stops idle keep-alive connections from locking out new clients. */
-  #limitConnections(connectionsMax: number): void {
-    const { server } = this.#app;
-    server.maxConnections = connectionsMax;
-    let open = 0;
-    server.on('connection', (socket) => {
-      open++;
-      if (open > connectionsMax * closeIdleThreshold) server.closeIdleConnections();
-      socket.once('close', () => {
-        open--;
-      });
-    });
   }
 
   /**

@@ -1,13 +1,16 @@
 /** Load balancers keep idle connections to the HTTP server, and expect them to stay open. */
 
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import { test } from 'node:test';
 import { withHttpApi } from '../../support/http-api.ts';
 
 /** Sends one request, and returns the open connection and its Keep-Alive header. */
-async function requestOnce(port: number): Promise<{ readonly socket: Socket; readonly keepAlive: string }> {
-  const socket = connect(port, '127.0.0.1');
+async function requestOnce(
+  port: number,
+  socket = connect(port, '127.0.0.1'),
+): Promise<{ readonly socket: Socket; readonly keepAlive: string }> {
   const received = await new Promise<Buffer>((resolve, reject) => {
     socket.once('data', resolve);
     socket.once('error', reject);
@@ -34,7 +37,12 @@ test('idle connections do not lock out new clients at the connection limit', () 
   withHttpApi(
     async ({ port }) => {
       const sockets: Socket[] = [];
+      // This client sends its first request late, and is not taken for an idle one.
+      const late = connect(port, '127.0.0.1');
+      await once(late, 'connect');
       for (let i = 0; i < 24; i++) sockets.push((await requestOnce(port)).socket);
+      assert.ok(!late.destroyed);
+      sockets.push((await requestOnce(port, late)).socket);
       for (const socket of sockets) socket.destroy();
     },
     { connectionsMax: 8 },
