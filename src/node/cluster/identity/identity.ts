@@ -225,11 +225,15 @@ export class Identity {
   }
 
   #store(replica: Replica, upTo: number, done: (error?: CodedError) => void): void {
-    const { generation } = this;
+    const { generation, clusterId } = this;
     replica.writeMetadata(identityKey, this.#encode(upTo), {
       stored: (error) => {
         if (error === undefined) this.#generationDurable = generation;
         done(error);
+        // The cluster's id arrived after this record was encoded. It is stored only now, because a new actor must not
+        // reach the disk unless the write batch that marks the partitions not ready has succeeded (`disk-loss.ts`).
+        if (error === undefined && clusterId !== this.clusterId && this.isDurable)
+          this.persist(replica, () => {});
       },
     });
   }

@@ -117,7 +117,7 @@ export class StateStore {
       // Other records have the id too, so that a node whose state is damaged still knows its cluster.
       replica.writeMetadata(affiliationKey, affiliationRecord(state.clusterId), { stored: () => {} });
       identity.clusterId = state.clusterId;
-      // Otherwise the check for data loss has yet to store the identity.
+      // Otherwise a write of the identity is still to come, or is in flight and will be repeated with the id.
       if (identity.isDurable) identity.persist(replica, () => {});
     }
     replica.writeMetadata(stateKey, withChecksum(encodeState(state)), { stored }, true);

@@ -296,6 +296,33 @@ describe('a damaged state', () => {
       advanceUntil(cluster, () => cluster.node('n2').cluster.hasState);
       assert.equal(entryAt(cluster, 'n2', 'a'), '1');
     });
+
+  test('is sent again to a node that first received it while it was storing a disk loss', () => {
+    const cluster = new PumpedCluster();
+    cluster.advance(3000, 50);
+    cluster.kill('n2');
+    replaceDisk(cluster, 'n2');
+    // Starting alone ends the check for data loss, which would otherwise store the identity once more.
+    cluster.isolate('n2');
+    cluster.restart('n2');
+    cluster.advance(5000, 50);
+    const { storage, events } = cluster.machine('n2');
+    storage.automatic = false;
+    cluster.healAll();
+    advanceUntil(cluster, () => {
+      if (!events.includes('cluster-chosen') && storage.pending.length > 0) storage.complete();
+      return events.includes('disk-lost-rows') && cluster.node('n2').cluster.hasState;
+    });
+    storage.automatic = true;
+    while (storage.pending.length > 0) storage.complete();
+    cluster.advance(100);
+
+    cluster.kill('n2');
+    damages['is gone with the affiliation'](storage.entries);
+    cluster.restart('n2');
+    assert.equal(cluster.node('n2').cluster.id, cluster.node('n1').cluster.id);
+    advanceUntil(cluster, () => cluster.node('n2').cluster.hasState);
+  });
 });
 
 describe('a voter that has restarted', () => {
