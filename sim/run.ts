@@ -418,6 +418,7 @@ class Run {
     this.#nemesis.healAll();
     cost.calmSince = Math.min(cost.calmSince, chaosEndedAt + SETTLING_US);
     this.#churn.healed();
+    this.#recovery.awaitFounding(() => this.#stateMonitor.revisions.length > 0);
     this.#transfers?.settle();
     this.#pipelines?.settle();
     this.#client.settle();
