@@ -10,7 +10,8 @@ import { byteString } from '../../src/base/bytes.ts';
 import { Prng } from '../../src/base/prng.ts';
 import type { RequestOptions } from '../../src/node/api/api.ts';
 import { ErrorReply } from '../../src/resp/value.ts';
-import { isRowKey } from '../../src/rows/key.ts';
+import { isHeadKey, isRowKey, rowKeyElement } from '../../src/rows/key.ts';
+import { seriesOf } from '../../src/rows/part.ts';
 import {
   compareTimestamps,
   isRowIntact,
@@ -21,6 +22,7 @@ import {
   rowTimestamp,
   type Timestamp,
 } from '../../src/rows/row.ts';
+import { seriesNamedBy } from '../../src/rows/row-summary.ts';
 import { hasDataLoss, hasLargeClockJumps } from '../faults/faults.ts';
 import { isFaultFree } from '../oracles/fault-free.ts';
 import type { Finding } from '../oracles/oracle.ts';
@@ -277,6 +279,7 @@ export class Eviction {
         }),
       );
     }
+    this.#awaitAbandonedParts();
     const sizeFindings = this.#cluster.present.flatMap((machine) => this.#checkSize(machine));
     return [...this.#findings.map((text) => ({ oracle: 'eviction', text })), ...sizeFindings];
   }
@@ -289,16 +292,35 @@ export class Eviction {
     this.#awaitLimit(({ node }) => node?.stats().dataBytes ?? 0, settlePatienceMs);
   }
 
-  #awaitLimit(sizeOf: (machine: Machine) => number, patienceMs: number): void {
+  /**
+   * Parts that no head row names do not count towards the limit, and stay until the horizon passes them. So the writes since
+   * `settle` can take a disk above the limit without any eviction. Waits only while such parts explain a node's whole excess.
+   */
+  #awaitAbandonedParts(): void {
+    const isExplained = ({ disk }: Machine): boolean => {
+      const excess = storedBytesOn(disk) - this.#storedBytesMax;
+      return excess > 0 && excess <= abandonedBytesOn(disk);
+    };
+    for (let ms = 0; ms < settlePatienceMs && this.#cluster.present.some(isExplained); ms += 100)
+      this.#schedule.runUntil(this.#schedule.now + 100_000);
+  }
+
+  /** Returns for how many milliseconds a write stall has lasted, on any node, since the excess last shrank. */
+  #awaitLimit(sizeOf: (machine: Machine) => number, patienceMs: number): number {
     // The processes of a machine divide the plan's limit.
     const excessOf = (machine: Machine): number =>
       Math.max(0, sizeOf(machine) - (machine.node?.sizeLimit.bytesMax ?? Infinity));
+    let stalledMs = 0;
     for (let least = Infinity, idleMs = 0; idleMs < patienceMs; idleMs += 100) {
       const excess = this.#cluster.present.reduce((sum, machine) => sum + excessOf(machine), 0);
-      if (excess === 0) return;
-      if (excess < least) [least, idleMs] = [excess, 0];
+      if (excess === 0) return 0;
+      if (excess < least) [least, idleMs, stalledMs] = [excess, 0, 0];
+      const before = this.#cluster.present.map(({ disk }) => ({ disk, batch: disk.awaitedBatch }));
       this.#schedule.runUntil(this.#schedule.now + 100_000);
+      if (before.some(({ disk, batch }) => batch !== undefined && batch === disk.awaitedBatch))
+        stalledMs += 100;
     }
+    return stalledMs;
   }
 
   /**
@@ -318,7 +340,11 @@ export class Eviction {
     // All replicas have the counters by then.
     client.advance(100 + roundTripMs);
     const patienceMs = countersPatienceMs + (isLinearizablePlan(this.#plan) ? 12 * roundTripMs : 0);
-    this.#awaitLimit(({ disk }) => storedBytesOn(disk), patienceMs);
+    const sizeOf = ({ disk }: Machine): number => storedBytesOn(disk);
+    const stalledMs = this.#awaitLimit(sizeOf, patienceMs);
+    // The burst fills the WAL files. On a slow disk, a write batch can then wait over a second for a memtable flush and
+    // value-log garbage collection, and no eviction is stored meanwhile. That time is granted again, once.
+    if (present.some((each) => sizeOf(each) > this.#storedBytesMax)) this.#awaitLimit(sizeOf, stalledMs);
     return present.flatMap((each) => this.#checkLimit(each, storedBytesOn(each.disk)));
   }
 
@@ -344,12 +370,28 @@ export class Eviction {
     return this.#plan.faults.some(({ kind }) => kind === 'rot' || kind === 'decay');
   }
 
+  get #storedBytesMax(): number {
+    return this.#plan.eviction!.limit.bytesMax * (this.#mayMiscount ? 1.1 : 1);
+  }
+
   #checkLimit({ id }: Machine, stored: number): Finding[] {
     const { bytesMax } = this.#plan.eviction!.limit;
-    if (stored <= bytesMax * (this.#mayMiscount ? 1.1 : 1)) return [];
+    if (stored <= this.#storedBytesMax) return [];
     const text = `${id} stores ${stored} bytes, and the limit is ${bytesMax}`;
     return [{ oracle: 'eviction', text }];
   }
+}
+
+/** Returns the bytes of the parts that the head row on the same disk does not name. */
+function abandonedBytesOn(disk: Machine['disk']): number {
+  let bytes = 0;
+  for (const [key, row] of disk.entries()) {
+    if (!isRowKey(key) || isHeadKey(key) || isTombstone(row)) continue;
+    const element = rowKeyElement(key);
+    const head = disk.peek(key.slice(0, -element.length));
+    if (!seriesNamedBy(head).includes(seriesOf(element))) bytes += key.length + row.length;
+  }
+  return bytes;
 }
 
 function storedBytesOn(disk: Machine['disk']): number {

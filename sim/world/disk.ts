@@ -161,6 +161,11 @@ export class SimDisk {
     return this.#storage?.openSnapshots.size ?? 0;
   }
 
+  /** The oldest write batch that the running process is waiting for. */
+  get awaitedBatch(): readonly StorageWrite[] | undefined {
+    return this.#storage?.awaitedBatches.values().next().value;
+  }
+
   /** Makes the disk full, or lifts the limit. */
   set full(isFull: boolean) {
     this.volume.bytesMax = isFull ? 0 : Number.POSITIVE_INFINITY;
@@ -254,6 +259,8 @@ export class SimStorage extends EngineStorage {
   onDone: ((entries: number, failed: boolean) => void) | undefined;
   /** Incomplete batches in submission order. Failed batches stay, because they may be partly stored. */
   readonly batches: Set<readonly StorageWrite[]> = new Set();
+  /** The batches that have neither completed nor failed. */
+  readonly awaitedBatches: Set<readonly StorageWrite[]> = new Set();
   /** True once the engine accepts no more writes. */
   isClosing = false;
   readonly openSnapshots: Set<StorageSnapshot> = new Set();
@@ -284,8 +291,10 @@ export class SimStorage extends EngineStorage {
   ): void {
     this.onWrite?.(batch);
     this.batches.add(batch);
+    this.awaitedBatches.add(batch);
     if (durability === 'interval' && this.#disk !== undefined) this.#disk.mayHaveUnsyncedWrites = true;
     super.write(batch, durability, (error) => {
+      this.awaitedBatches.delete(batch);
       if (error === undefined) {
         this.batches.delete(batch);
         for (const { key, value } of batch) this.#disk?.onEntry?.(key, value);
