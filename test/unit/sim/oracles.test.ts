@@ -8,6 +8,7 @@ import type { OpRecord } from '../../../sim/monitors/history.ts';
 import { checkBounds } from '../../../sim/oracles/bounds.ts';
 import { checkCounters } from '../../../sim/oracles/counters.ts';
 import { checkExactlyOnce } from '../../../sim/oracles/exactly-once.ts';
+import { checkUpdatesHaveReplica } from '../../../sim/oracles/from-nothing.ts';
 import { checkLinearizable } from '../../../sim/oracles/linearizable.ts';
 import type { Oracle, RunRecord } from '../../../sim/oracles/oracle.ts';
 import { checkSessions } from '../../../sim/oracles/sessions.ts';
@@ -213,5 +214,20 @@ describe('a counter under the default policy', () => {
     assert.equal(textOf([1, 2, 2, 3, 4], fallback), '');
     assert.match(textOf([1, 2, 2, 3, 4], { ...fallback, keys: ['counter1'] }), /as did another increment/);
     assert.match(textOf([1, 2, 2, 3, 3], fallback), /as did another increment/);
+  });
+});
+
+describe('an increment whose node reaches no replica', () => {
+  it('must not succeed by a fallback of its own key', () => {
+    const topologies = [{ topology: { read: { preferenceList: () => ['b', 'c', 'd'] } } }];
+    const textOf = (key: string): string =>
+      runOracle(checkUpdatesHaveReplica, false, [{ kind: 'incr', reply: 1 }], {
+        topologies: topologies as unknown as RunRecord['topologies'],
+        fallbacks: [fallbackOf('update', key, 0)],
+        wasCutOff: () => true,
+      }).text;
+    assert.match(textOf('counter0'), /reached no replica/);
+    // A replica that is stopping counts as unreachable, but may still serve the log.
+    assert.equal(textOf('counter1'), '');
   });
 });
