@@ -25,7 +25,7 @@ export function withRerunCheck(script: TransactionFunction): TransactionFunction
     const prepared = script.prepare!(args, key);
     const request = {};
     return {
-      keys: prepared.keys,
+      ...prepared,
       run(view) {
         running = request;
         try {

@@ -493,7 +493,11 @@ class CommandSequence implements PreparedTransaction {
   }
 
   get declaresAllKeys(): boolean {
-    return this.#steps.every(({ command }) => command.spec.family !== 'scripting');
+    return !this.hasScript;
+  }
+
+  get hasScript(): boolean {
+    return this.#steps.some(({ command }) => command.spec.family === 'scripting');
   }
 
   *run(view: KeysView): Steps<UpdateReply> {
@@ -503,9 +507,8 @@ class CommandSequence implements PreparedTransaction {
     const context = new TransactionContext(this.#scripts);
     const { outbox } = context;
     const data = new TransactionKeys(view, this.#transactions, eventClasses, outbox, this.#inputs);
-    const hasScript =
-      permissions !== undefined && steps.some(({ command }) => command.spec.family === 'scripting');
-    const session = hasScript ? sessionOf(permissions, database) : undefined;
+    const session =
+      permissions !== undefined && this.hasScript ? sessionOf(permissions, database) : undefined;
     const execution = {
       context,
       data,
@@ -585,6 +588,7 @@ function scriptTransaction(scripts: ScriptsContext): TransactionFunction {
     const inputs = new FixedInputs(scripts, run.seed, run.time);
     return {
       keys: discoveredKey === '' ? keys.map((key) => databasePrefix(database) + key) : [discoveredKey],
+      hasScript: true,
       run(view): Stepwise<UpdateReply> {
         const events: OutboxMessage[] = [];
         const data = new TransactionKeys(view, commandTransactions, run.eventClasses, events, inputs);

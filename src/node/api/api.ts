@@ -290,6 +290,8 @@ export interface PreparedTransaction {
   readonly isBlind?: boolean;
   /** A hint that it accesses no keys besides `keys`. */
   readonly declaresAllKeys?: boolean;
+  /** It runs a script, so the keys that it accesses may depend on the data. */
+  readonly hasScript?: boolean;
   /** Its writes are those of separate requests. All have the request's policy, and each must fit the size limit by itself. */
   readonly areWritesIndependent?: boolean;
   /** Its commands can also run one by one, so the wide leader refuses it rather than load a large collection of another group. */

@@ -149,6 +149,10 @@ export class Transaction implements KeyPolicies {
     return this.#prepared?.declaresAllKeys === true;
   }
 
+  get hasScript(): boolean {
+    return this.#prepared?.hasScript === true;
+  }
+
   get isReadOnly(): boolean {
     return this.#operation.isReadOnly;
   }

@@ -8,7 +8,7 @@
  * - `collecting`: parts read the keys of this request from several groups (`part-request.ts`).
  */
 
-import type { CodedError } from '../../../base/errors.ts';
+import { CodedError } from '../../../base/errors.ts';
 import { isLinearizablePolicy, isLoggedPolicy } from '../../../policy/policy.ts';
 import type { UpdateDone, UpdateReply } from '../../api/api.ts';
 import type { ReadOptions } from '../../api/large-values.ts';
@@ -50,6 +50,8 @@ export class ClientRequest extends KeyedRequest implements QueuedRequest {
   #isCounted = false;
   /** When the latest attempt of a blocking command was sent. */
   #waitSentAt = 0;
+  /** True once a leader has found that the request's script accesses a slot that it did not declare. */
+  #hasFoundOtherSlot = false;
 
   /** @param deadline set if the timeout has already begun */
   constructor(
@@ -210,8 +212,26 @@ export class ClientRequest extends KeyedRequest implements QueuedRequest {
       return;
     }
     this.#origin.choice.learn(this, this.#origin.choice.firstOwnerOf(this), reason);
+    if (reason === 'wide') this.#hasFoundOtherSlot ||= this.#isScriptOnLoggedKeys();
     this.countReturn(reason);
     this.reroute();
+  }
+
+  /** A leader also returns a request of one slot as `wide` if it has a leaderless key, which the wide leader must borrow. */
+  #isScriptOnLoggedKeys(): boolean {
+    const { lane, operation } = this;
+    if (operation.kind !== 'update' || !isLoggedPolicy(operation.policy, lane.n)) return false;
+    try {
+      const transaction = this.transaction ?? lane.transactions.prepare(operation, 'log');
+      return (
+        transaction.hasScript &&
+        transaction.keys.every((key) => isLoggedPolicy(transaction.policyOf(key), lane.n))
+      );
+    } catch (error) {
+      // The next leader will meet the same error, and report it.
+      if (error instanceof CodedError) return false;
+      throw error;
+    }
   }
 
   protected override onRefused(error: CodedError | undefined): void {
@@ -271,7 +291,10 @@ export class ClientRequest extends KeyedRequest implements QueuedRequest {
     // A strict write must stay in the log only if its policy is logged. The strict update of a leaderless key has come to the
     // log only because its partition is lent, so it may go back to its quorums.
     const isStrictWrite = !isReadOnly && policy.strict && isLoggedPolicy(policy, lane.n);
-    return isStrictWrite || options.needsMajority === true ? 'none' : 'quorums';
+    if (isStrictWrite || options.needsMajority === true) return 'none';
+    // A script that has reached another slot is treated like one that declared it. On quorums it would fail at that slot again,
+    // or, if the data has changed, stay within its own slot and write around a log that may have all its members.
+    return this.#hasFoundOtherSlot ? 'split' : 'quorums';
   }
 
   /** Only the first request of a connection's list for this group may leave the log or fail. A later one would overtake it. */

@@ -616,6 +616,30 @@ describe('without a majority of the wide leader', () => {
     assert.equal(cluster.node(lender).stats().crossSlotWithoutMajority, 6);
   });
 
+  for (const inMulti of [false, true]) {
+    it(`a script that has reached an undeclared slot does not fall back${inMulti ? ' in MULTI' : ''}`, () => {
+      const { cluster, wide, second, lender, near, far, at } = begin({ policy: 'PA/EC' });
+      for (const id of [wide, second]) cluster.kill(id);
+      const source = "if redis.call('INCR', KEYS[1]) == 1 then redis.call('INCR', ARGV[1]) end";
+      const script = ['EVAL', source, '1', far, near];
+      const client = at(lender);
+      const answer = (inMulti ? ['MULTI', script, 'EXEC'] : [script])
+        .map((each) => client.send(each))
+        .at(-1)!;
+      cluster.advance(200, 50);
+      // From now on, the script would stay within its slot.
+      assert.equal(at(lender).askAndWait(`INCR ${far}`), ':1|');
+      advanceUntil(cluster, () => !answer.pending);
+      assert.equal(cluster.node(lender).stats().updatesWithoutMajority, 0);
+      if (!inMulti) assert.match(shown(answer), /^-TRYAGAIN /);
+    });
+  }
+
+  it('a script within one slot falls back if its key is lent', () => {
+    const { lender, far, at } = withoutMajority('PA/EC');
+    assert.equal(at(lender).askAndWait(['EVAL', "return redis.call('INCR', KEYS[1])", '1', far]), ':2|');
+  });
+
   for (const [add, pop] of [
     ['RPUSH FAR job', 'BLPOP NEAR FAR 1'],
     ['ZADD FAR 1 job', 'BZPOPMIN NEAR FAR 1'],
