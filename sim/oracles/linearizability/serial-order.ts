@@ -62,7 +62,12 @@ export function serialOrderViolation(
   requests: readonly Request[],
   configurationsMax: number = configurationsMaxDefault,
 ): string | undefined {
-  return new Search(requests).run(configurationsMax);
+  const violation = new Search(requests).run(configurationsMax);
+  if (violation?.startsWith(UNDECIDED) !== true) return violation;
+  // After an early wrong choice, the subsets of the optional requests can use up the limit. An order without any of them is
+  // valid too, but the lack of one proves nothing.
+  const required = requests.filter((request) => !isOptional(request));
+  return new Search(required).run(configurationsMax) === undefined ? undefined : violation;
 }
 
 const isOptional = (request: Request): boolean => request.return === Infinity;

@@ -214,3 +214,20 @@ it('the search for an order agrees with brute force', () => {
   }
   assert.ok(violations > 200 && violations < 1300, `${violations} violations`);
 });
+
+it('the search finds an order without optional requests, although their subsets exceed its limit', () => {
+  const request = (command: string, reply: Reply | undefined, invoke: number, end: number): Request => ({
+    ...{ sender: command, invoke, return: end, previous: undefined },
+    steps: [{ database: 1, words: command.split(' '), reply }],
+  });
+  // Only the last reply shows that the SET that returned first took effect second.
+  const historyOf = (length: number): Request[] => [
+    ...Array.from({ length: 12 }, (_, at) => request(`SET lost${at} 0;`, undefined, 0, Infinity)),
+    request('SET k 1;', 'OK', 0, 1),
+    request('SET k 22;', 'OK', 0, 2),
+    ...Array.from({ length: 20 }, (_, at) => request('INCR n', at + 1, 10 + at, 10 + at)),
+    request('APPEND k 3;', length, 50, 51),
+  ];
+  assert.equal(serialOrderViolation(historyOf(4), 1000), undefined);
+  assert.match(serialOrderViolation(historyOf(9), 1000) ?? '', /^undecided/);
+});
