@@ -581,6 +581,10 @@ export class FakeNode implements NodeApi {
     });
   }
 
+  flushMarkOf(): Uint8Array {
+    return TIMESTAMP_NONE;
+  }
+
   flush(_options: RequestOptions, done: FlushDone, database?: number): void {
     this.#answer('flush', (error) => {
       for (const key of error === undefined ? [...this.rows.keys()] : []) {

@@ -25,6 +25,7 @@ import { LONG_REPLY_BYTES_MAX, OWN_REPLY_LIMITS, replyTooLongError } from '../..
 import { ReplyParser } from '../../resp/reply-parser.ts';
 import { EncodedReply, MapReply, OK, type RespValue, SetReply, SimpleString } from '../../resp/value.ts';
 import { DATABASE_COUNT } from '../../ring/databases.ts';
+import { TIMESTAMP_BYTES, type Timestamp } from '../../rows/row.ts';
 import {
   type CallerPermissions,
   readCallerPermissions,
@@ -46,7 +47,15 @@ export interface WatchedKey {
   readonly context: Uint8Array;
   /** Needed because the context does not change when a value expires. */
   readonly exists: boolean;
+  /**
+   * The flush mark of its database before the read. It is sent only for an absent key: a flush leaves no tombstone, so a key that
+   * is created and then flushed has the context that it had before.
+   */
+  readonly flushMark?: Timestamp;
 }
+
+/** The byte that follows a watched key. After `absentSinceMark`, the context ends with the mark; 0.5.0 ignores both. */
+const watchedStates = { absent: 0, exists: 1, absentSinceMark: 2 } as const;
 
 export interface SlotTransaction {
   /** The database of the first command; see `encodeSelect`. Watched keys carry their own database prefix. */
@@ -148,11 +157,7 @@ function headerOf({
   const writer = transientWriter(64);
   writer.u8(database);
   writer.u32(watched.length);
-  for (const { key, context, exists } of watched) {
-    writer.text(key);
-    writer.u8(exists ? 1 : 0);
-    writer.blob(context);
-  }
+  for (const key of watched) writeWatchedKey(writer, key);
   // Optional trailing fields.
   if (hasMore) {
     writer.u8(protocol | (seed === undefined ? 0 : hasSeedFlag));
@@ -161,6 +166,28 @@ function headerOf({
     if (permissions !== undefined) writeCallerPermissions(writer, permissions);
   }
   return writer.view();
+}
+
+function writeWatchedKey(writer: ByteWriter, { key, context, exists, flushMark }: WatchedKey): void {
+  writer.text(key);
+  if (exists || flushMark === undefined) {
+    writer.u8(exists ? watchedStates.exists : watchedStates.absent);
+    writer.blob(context);
+  } else {
+    writer.u8(watchedStates.absentSinceMark);
+    writer.blob(Uint8Array.of(...context, ...flushMark));
+  }
+}
+
+function readWatchedKey(reader: ByteReader): WatchedKey {
+  const key = reader.text();
+  const state = reader.u8();
+  const bytes = reader.blob();
+  if (state !== watchedStates.absentSinceMark)
+    return { key, exists: state === watchedStates.exists, context: bytes };
+  const end = bytes.length - TIMESTAMP_BYTES;
+  if (end < 0) throw malformedError();
+  return { key, exists: false, context: bytes.subarray(0, end), flushMark: bytes.subarray(end) };
 }
 
 function countsOf(commands: SlotTransaction['commands']): Uint8Array {
@@ -190,11 +217,7 @@ export function decodeTransaction(args: readonly Uint8Array[]): SlotTransaction 
   const database = reader.u8();
   if (database >= DATABASE_COUNT) throw malformedError();
   const watched: WatchedKey[] = [];
-  for (let left = reader.u32(); left > 0; left--) {
-    const key = reader.text();
-    const exists = reader.u8() === 1;
-    watched.push({ key, exists, context: reader.blob() });
-  }
+  for (let left = reader.u32(); left > 0; left--) watched.push(readWatchedKey(reader));
   const flags = reader.remaining > 0 ? reader.u8() : 0;
   const protocol = (flags & ~hasSeedFlag) === 3 ? 3 : 2;
   const eventClasses = reader.remaining > 0 ? reader.u16() : 0;

@@ -48,10 +48,13 @@ function watch(call: Call): void {
   gather<WatchedKey | undefined>(
     call,
     keys,
-    (key, _, done) =>
+    (key, _, done) => {
+      // A mark taken after the read could be that of a flush which followed both the read and a write.
+      const flushMark = call.node.flushMarkOf(key);
       call.data.readVersions(key, withoutValue(call.requestOptions), (error, read) =>
-        done(error, read && { key, context: read.context, exists: read.versions.length > 0 }),
-      ),
+        done(error, read && { key, context: read.context, exists: read.versions.length > 0, flushMark }),
+      );
+    },
     (seen) => {
       for (const watched of seen) session.watch(watched!);
       call.reply(OK);

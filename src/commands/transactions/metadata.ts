@@ -39,7 +39,7 @@ export const TRANSACTIONS_COMMANDS: readonly CommandSpec[] = commandFamily('tran
     syntax: 'key...',
     order: 'read',
     differs:
-      'A command that leaves a key unchanged, such as `APPEND` of an empty string, does not abort the transaction. Deleting a key that has recently expired does.',
+      'A command that leaves a key unchanged, such as `APPEND` of an empty string, does not abort the transaction. Deleting a key that has recently expired does, and so does a flush of the database of an absent key.',
   },
   {
     name: 'unwatch',

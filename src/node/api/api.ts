@@ -200,6 +200,8 @@ export interface KeysView {
    * @param isValueUnused see `RequestOptions`
    */
   versions(key: ByteString, isValueUnused?: boolean): Versions;
+  /** Returns the flush mark of the key's database, without the flushes of this transaction. */
+  flushMarkOf(key: ByteString): Timestamp;
   /**
    * Writes or deletes a key.
    * @param isNew the body replaces the old value: if it has no expiry, it gets the policy's
@@ -684,6 +686,8 @@ export interface NodeApi extends KeysApi {
    * or in all.
    */
   flush(options: RequestOptions, done: FlushDone, database?: number): void;
+  /** Returns the latest flush mark that this node knows for the key's database. */
+  flushMarkOf(key: ByteString): Timestamp;
   /**
    * Changes the members or their weights. Completes when the first epoch of the change is chosen and
    * installed on this node. The change then proceeds by itself and survives crashes; `topology` and `rebalanceStats`

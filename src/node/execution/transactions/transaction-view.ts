@@ -568,6 +568,10 @@ export class TransactionView implements KeysView {
     return { versions: [{ ...newest, kind: KIND_STRING, value }], context: stored.context };
   }
 
+  flushMarkOf(key: ByteString): Timestamp {
+    return this.#lane.node.replica.flushes.of(this.#knownState(key).rowKey);
+  }
+
   #storedVersions(key: ByteString): Versions {
     const state = this.#knownState(key);
     const written = this.#writtenOf(state);

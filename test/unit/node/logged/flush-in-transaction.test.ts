@@ -94,6 +94,22 @@ for (const [nodes, database] of [
       cluster.finish();
     });
 
+    it('aborts a WATCH of an absent key that was created and then flushed', () => {
+      const { cluster, client } = begin(nodes, database);
+      const other = new PumpedClient(cluster, 'n1');
+      client.askAndWait('WATCH a');
+      other.askAndWait(`SELECT ${database}`, 'SET a 1');
+      assert.equal(client.askAndWait('GET a'), '$1|1|');
+      other.askAndWait('FLUSHDB');
+      assert.equal(exec(client, 'SET copy 1'), '*-1|');
+      // Neither an earlier flush nor that of another database is a change.
+      client.askAndWait('WATCH a');
+      other.askAndWait('SELECT 9', 'FLUSHDB');
+      assert.equal(exec(client, 'SET copy 2'), '*1|+OK|');
+      assert.equal(client.askAndWait('FLUSHALL', 'WATCH a', 'MULTI', 'SET copy 3', 'EXEC'), '*1|+OK|');
+      cluster.finish();
+    });
+
     it('serves a blocked client only what is pushed after the flush', () => {
       const { cluster, client } = begin(nodes, database);
       const waiter = new PumpedClient(cluster, 'n1');
