@@ -10,7 +10,7 @@ import type { UpdateDone } from '../../api/api.ts';
 import { MajorityDownError } from '../../api/majority-down.ts';
 import { ERROR_LARGE_ROW } from '../../execution/admission/large-requests.ts';
 import { type Operation, readOperation } from '../../execution/operation.ts';
-import type { ReturnReason } from '../../execution/remote/returned-request.ts';
+import { type ReturnReason, returnedFor } from '../../execution/remote/returned-request.ts';
 import { DoubleCollect, type ReadAlone } from './double-collect.ts';
 import { type Exit, KeyedRequest } from './keyed-request.ts';
 import { readLocally } from './local-reads.ts';
@@ -48,7 +48,10 @@ class PartRequest extends KeyedRequest {
   protected onReturned(reason: ReturnReason | undefined): void {
     this.#origin.choice.learn(this, this.#origin.choice.firstOwnerOf(this), reason);
     this.countReturn(reason);
-    this.reroute();
+    // A part does not borrow. Its loan could end before the next collect, which would then chase it again, and between sites
+    // that outlasts the deadline. The wide leader borrows once for the whole read instead.
+    if (this.mayBorrow) this.finish(returnedFor('wide'));
+    else this.reroute();
   }
 
   /** A part never falls back to leaderless quorums, whose reads are not linearizable, and so could not form a snapshot. */
@@ -70,11 +73,13 @@ export function collectParts(origin: Origin, whole: KeyedRequest, sharedReads: S
   const { lane, transaction, options } = whole;
   assert(transaction !== undefined, 'a wide read knows its keys');
   const hasDefaultTimeout = options.timeoutMs === undefined;
+  let needsLoan = false;
   const readAlone: ReadAlone = (key, done) => {
     const operation = readOperation(key, transaction.policyOf(key));
     const part = new PartRequest(origin, whole, operation, (...result) => {
       // The part's deadline may have been extended. The whole read gets that time too, since it may yet go to the wide leader.
       if (hasDefaultTimeout) whole.deadline = Math.max(whole.deadline, part.deadline);
+      needsLoan ||= part.mayBorrow;
       done(...result);
     });
     part.dispatch();
@@ -87,7 +92,7 @@ export function collectParts(origin: Origin, whole: KeyedRequest, sharedReads: S
     if (error instanceof MajorityDownError) lane.node.counters.crossSlotWithoutMajority++;
     // Parts do not fetch large rows. The wide leader reads those, unless the caller has asked for the error instead.
     const isLarge = error?.code === 'pair-too-large' && options.isSmallOnly !== true;
-    if (isLarge || (error === undefined && reply === undefined)) origin.table.retry(whole);
+    if (isLarge || needsLoan || (error === undefined && reply === undefined)) origin.table.retry(whole);
     else whole.finish(error, reply);
   }).collect();
 }

@@ -7,6 +7,7 @@ import { CodedError } from '../../../../src/base/errors.ts';
 import type { TransactionFunction } from '../../../../src/node/api/api.ts';
 import { CROSS_SLOT_METADATA_KEY } from '../../../../src/node/api/options.ts';
 import { TransactionView } from '../../../../src/node/execution/transactions/transaction-view.ts';
+import { Borrower } from '../../../../src/node/logged/leader/wide/borrower.ts';
 import { OwnerRows } from '../../../../src/node/logged/leader/wide/owner-rows.ts';
 import { slotOf, WIDE_SLOT } from '../../../../src/ring/slots.ts';
 import { PumpedCluster, type PumpedOptions, textBody, textOf } from '../../../support/pumped-cluster.ts';
@@ -112,6 +113,24 @@ describe('a transaction over several slots', () => {
     cluster.advance(1000, 50);
     assert.equal(shown(answer), '*2|:40|:1|');
     assert.equal(at(second).askAndWait(`EXISTS ${far}`), ':0|');
+    cluster.finish();
+  });
+
+  it('borrows once for all its keys if it only reads, and one key keeps missing its loan', (t) => {
+    const { cluster, wide, second, shared, lender, near, far, at, both } = begin();
+    at(wide).askAndWait(...both);
+    cluster.advance(50);
+    // The new wide leader knows of no loan, and the owner's recall does not reach it. Each returns a read to the other.
+    cluster.hold(lender, second);
+    elect(cluster, second, near);
+    const borrow = t.mock.method(Borrower.prototype, 'borrow');
+    const answer = at(shared).send(`MGET ${near} ${far}`);
+    advanceUntil(cluster, () => borrow.mock.callCount() > 0);
+    const borrowedFor = borrow.mock.calls.map(({ arguments: [, job] }) => job.transaction?.keys);
+    assert.deepEqual(borrowedFor, [[near, far]]);
+    cluster.releaseAll();
+    advanceUntil(cluster, () => !answer.pending);
+    assert.equal(shown(answer), '*2|$1|1|$1|1|');
     cluster.finish();
   });
 
