@@ -5,6 +5,7 @@
  *   constant for each command and each second.
  * - A log gains at most a few entries for each command, plus a constant for each second.
  * - A replica retains an entry that it gained without faults for at most `retainedBaseUs`, and some round trips between sites.
+ *   It must keep the entry until all members have stored its rows, so the time in which a member's write is stalled does not count.
  */
 
 import { LOG_PREFIX } from '../../src/node/logged/replica/log-store.ts';
@@ -39,6 +40,15 @@ interface Written {
   receipts: number;
 }
 
+/** A replica's log at one poll. */
+interface Poll {
+  readonly at: Micros;
+  /** The index of its last entry. */
+  readonly index: number;
+  /** The time up to `at`, without the intervals between polls throughout which a member of the group waited for one write. */
+  readonly unstalledUs: Micros;
+}
+
 export class WriteCost {
   /** Since when no fault has been active; infinity while one may be. */
   calmSince: Micros = Number.POSITIVE_INFINITY;
@@ -48,8 +58,8 @@ export class WriteCost {
   readonly #written: readonly Written[];
   /** The largest size of each row so far. */
   readonly #rowBytes: Map<string, number> = new Map();
-  /** For each replica in each process, the index of its last entry at each poll. */
-  readonly #lastIndexes: WeakMap<object, { readonly at: Micros; readonly index: number }[]> = new WeakMap();
+  /** The polls of each replica in each process. */
+  readonly #polls: WeakMap<object, Poll[]> = new WeakMap();
   readonly #retainedUs: Micros;
   #entries = 0;
   #retained: string | undefined = undefined;
@@ -81,15 +91,21 @@ export class WriteCost {
     const retainedUs = this.#retainedUs;
     // A full send queue is a fault too, and it can outlast those of the plan.
     const calmSince = Math.max(this.calmSince, this.#cluster.network.overflowedAt);
+    // Even without faults, a burst of writes to a slow disk can keep one batch waiting for more than a second.
+    const stalled = this.#cluster.machines.filter(
+      ({ node, writingSince = now }) => node !== undefined && writingSince <= now - pollIntervalUs,
+    );
     for (const { id, node } of this.#cluster.machines) {
       for (const { replica } of node === undefined ? [] : groupsOf(node).members.values()) {
         const { base, last } = replica.log.entries;
-        const indexes = this.#lastIndexes.get(replica) ?? [];
-        this.#lastIndexes.set(replica, indexes);
-        indexes.push({ at: now, index: last.index });
+        const polls = this.#polls.getOrInsert(replica, []);
+        const isStalled = stalled.some((machine) => replica.group.members.includes(machine.id));
+        const unstalledUs = (polls.at(-1)?.unstalledUs ?? 0) + (isStalled ? 0 : pollIntervalUs);
+        polls.push({ at: now, index: last.index, unstalledUs });
         this.#entries = Math.max(this.#entries, last.index);
-        const old = indexes.findLast(({ at }) => at <= now - retainedUs);
-        const first = indexes.find(({ at }) => at >= calmSince && at <= now - retainedUs);
+        const isOld = (poll: Poll): boolean => poll.unstalledUs <= unstalledUs - retainedUs;
+        const old = polls.findLast(isOld);
+        const first = polls.find((poll) => poll.at >= calmSince && isOld(poll));
         if (
           old === undefined ||
           first === undefined ||
