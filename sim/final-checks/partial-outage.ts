@@ -78,7 +78,8 @@ export function checkPartialOutage(client: Client, plan: Plan, coverage: Coverag
     const call = client.send(origin, commands, DEFAULT_TIMEOUT_MS);
     if (!isLate) return;
     const slots = keys.filter((each) => commands.flat().includes(each)).map((each) => slotOf(each));
-    if (plan.transfers !== undefined && (slots.length > 1 || isLinearizablePlan(plan))) slots.push(WIDE_SLOT);
+    const isAtomic = slots.length > 1 && plan.isSplit !== true;
+    if (isAtomic || (plan.transfers !== undefined && isLinearizablePlan(plan))) slots.push(WIDE_SLOT);
     // The earlier requests across slots may have lent a partition to the wide group.
     else if (slots.some((slot) => survivors.some((machine) => isLentAt(machine, slot))))
       slots.push(WIDE_SLOT);
