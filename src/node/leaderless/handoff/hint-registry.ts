@@ -173,12 +173,7 @@ export class HintRegistry {
   }
 
   #makeTarget(id: NodeId): HintTarget {
-    let target = this.#targets.get(id);
-    if (target === undefined) {
-      target = new HintTarget(id);
-      this.#targets.set(id, target);
-    }
-    return target;
+    return this.#targets.getOrInsertComputed(id, () => new HintTarget(id));
   }
 
   /** True if this node is known to hold no hinted rows. Reference hints do not count. */

@@ -130,12 +130,7 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
   }
 
   #sessionOf(origin: number): OriginSession {
-    let session = this.#sessions.get(origin);
-    if (session === undefined) {
-      session = new OriginSession(origin);
-      this.#sessions.set(origin, session);
-    }
-    return session;
+    return this.#sessions.getOrInsertComputed(origin, () => new OriginSession(origin));
   }
 
   get isActive(): boolean {
