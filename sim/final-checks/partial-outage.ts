@@ -7,7 +7,7 @@
  *
  * - it was sent at least `graceMs` after the failure;
  * - a majority, R and W of the replicas of each of its keys are live, counted in the site that runs it unless the key is
- *   linearizable;
+ *   linearizable. A node is not live for a request during which one of its disk writes is older than `silenceMaxMs`;
  * - in the mode `atomic`, the same holds for slot 0, if the request spans slots or its key is linearizable and so may be lent.
  */
 
@@ -66,12 +66,12 @@ export function checkPartialOutage(client: Client, plan: Plan, coverage: Coverag
   const failsAtMs = client.schedule.now / 1000 + beforeMs;
   const failure = random.pick(['crash', 'losePower', 'freeze'] as const);
   for (const { index } of failed) client.at(failsAtMs, () => cluster[failure](index));
-  const hasQuorums = (origin: Machine, slot: number): boolean =>
+  const hasQuorums = (origin: Machine, slot: number, live = survivors): boolean =>
     replicaSetsOf(plan, topology, origin, slot).every(
-      (replicas) =>
-        survivors.filter(({ id }) => replicas.includes(id)).length >= quorumOf(plan, replicas.length),
+      (replicas) => live.filter(({ id }) => replicas.includes(id)).length >= quorumOf(plan, replicas.length),
     );
-  const required: { readonly call: Call; readonly origin: Machine }[] = [];
+  const stalls = watchStalls(client, survivors, failsAtMs + graceMs);
+  const required: { readonly call: Call; readonly origin: Machine; readonly slots: number[] }[] = [];
   const send = (isLate: boolean, key = random.chance(0.25) ? lostKey : random.pick(keys)): void => {
     const commands = random.pick(requestsOn)(key, random.pick(keys.filter((other) => other !== key)));
     const origin = random.pick(survivors);
@@ -85,7 +85,7 @@ export function checkPartialOutage(client: Client, plan: Plan, coverage: Coverag
       slots.push(WIDE_SLOT);
     const isRequired = slots.every((slot) => hasQuorums(origin, slot));
     coverage.count('availability', isRequired);
-    if (isRequired) required.push({ call, origin });
+    if (isRequired) required.push({ call, origin, slots });
   };
   // Some are in flight when their slot is lost.
   for (let left = earlyRequests; left > 0; left--)
@@ -99,10 +99,13 @@ export function checkPartialOutage(client: Client, plan: Plan, coverage: Coverag
   client.advance(beforeMs + graceMs + afterMs + 1);
   client.settle(required.map(({ call }) => call));
   const findings: Finding[] = [];
-  for (const { call } of required) {
+  for (const { call, origin, slots } of required) {
     // Each blind write adds a sibling, and their limit applies without faults too. An MSET may meet it with one key.
     const isFull = call.error?.code === 'SIBLINGS' || call.error?.text.includes('the key is full') === true;
     if (call.outcome === 'ok' || isFull) continue;
+    const stalled = stalls.filter(({ at }) => at >= call.sentAt && at <= call.answeredAt);
+    const live = survivors.filter((survivor) => !stalled.some(({ machine }) => machine === survivor));
+    if (!slots.every((slot) => hasQuorums(origin, slot, live))) continue;
     const without = failed.map(({ id }) => id).join(', ');
     const result = call.error === undefined ? 'no reply' : `${call.error.code} ${call.error.text}`;
     findings.push({
@@ -111,6 +114,25 @@ export function checkPartialOutage(client: Client, plan: Plan, coverage: Coverag
     });
   }
   return findings;
+}
+
+/** A moment at which a machine had been waiting for one disk write for longer than `silenceMaxMs`, in microseconds. */
+interface Stall {
+  readonly machine: Machine;
+  readonly at: number;
+}
+
+/** Returns a list that receives the stalls during the requests which are sent from `fromMs` on. */
+function watchStalls(client: Client, machines: readonly Machine[], fromMs: number): readonly Stall[] {
+  const stalls: Stall[] = [];
+  const poll = (): void => {
+    const at = client.schedule.now;
+    for (const machine of machines)
+      if (at - (machine.writingSince ?? at) > NODE_LIMITS_DEFAULT.silenceMaxMs * 1000)
+        stalls.push({ machine, at });
+  };
+  for (let ms = 0; ms < afterMs + DEFAULT_TIMEOUT_MS; ms += 100) client.at(fromMs + ms, poll);
+  return stalls;
 }
 
 function isLentAt({ node }: Machine, slot: number): boolean {
