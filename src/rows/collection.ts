@@ -18,6 +18,7 @@ import type { SortedList } from '../base/sorted-list.ts';
 import {
   filterInSteps,
   forEachInSteps,
+  mapInSteps,
   runToEnd,
   STEP_ITEMS,
   type Steps,
@@ -211,20 +212,25 @@ export class Collection {
 
   readonly #partLimits: PartLimits;
 
-  /** @param set the versions of the head row. Parts are loaded later (`loadPart`) */
-  constructor(set: RowVersions, wall: number, flushedUpTo: Timestamp, limits: PartLimits = PART_LIMITS) {
+  /** @param source the versions of the head row, or its values if all are visible. Parts are loaded later (`loadPart`) */
+  constructor(
+    source: RowVersions | EncodedValues,
+    wall: number,
+    flushedUpTo: Timestamp,
+    limits: PartLimits = PART_LIMITS,
+  ) {
     this.#partLimits = limits;
     this.#wall = wall;
     this.#flushedAt = timestampTime(flushedUpTo);
-    const encoded = set instanceof LazyVersions ? EncodedValues.of(set.row, wall, flushedUpTo) : undefined;
-    this.#encoded = encoded;
-    if (encoded !== undefined) {
-      this.#kind = encoded.kind;
-      ({ expireAt: this.#expireAt, begunAt: this.#begunAt, offsetMs: this.#offsetMs } = encoded.lifetime);
-      this.#layout = new Layout(limits, encoded.kind, encoded);
+    const set = (source instanceof LazyVersions && EncodedValues.of(source.row, wall, flushedUpTo)) || source;
+    this.#encoded = set instanceof EncodedValues ? set : undefined;
+    if (set instanceof EncodedValues) {
+      this.#kind = set.kind;
+      ({ expireAt: this.#expireAt, begunAt: this.#begunAt, offsetMs: this.#offsetMs } = set.lifetime);
+      this.#layout = new Layout(limits, set.kind, set);
       this.#limits = '';
       this.#isAllVisible = false;
-      this.#bytes = encoded.bytes + encoded.size * ENTRY_OVERHEAD_BYTES;
+      this.#bytes = set.bytes + set.size * ENTRY_OVERHEAD_BYTES;
       return;
     }
     const { kind, expireAt, begunAt, offsetMs, siblings } = liveSet(set, wall, flushedUpTo);
@@ -359,6 +365,17 @@ export class Collection {
     return this.#layout.entries.byName.slice(from, to);
   }
 
+  /** Like `entriesBetween`, for a range of any size. */
+  entriesByRank(from: number, to: number): Steps<Entry[]> {
+    return this.#layout.entries.byName.sliceInSteps(Math.max(from, 0), Math.min(to, this.size));
+  }
+
+  /** Returns all entries, in the byte order of their names. @throws CodedError as `nameOf` */
+  *entriesInSteps(): Steps<Entry[]> {
+    if (!this.#layout.hasAbbreviations) return yield* this.entriesByRank(0, this.size);
+    return yield* mapInSteps(yield* this.namesInSteps(), (name) => this.entryOf(name)!);
+  }
+
   /** Like `namesBetween`, for a range of any size. */
   *namesByRank(from = 0, to: number = this.size): Steps<ByteString[]> {
     const names: ByteString[] = [];
@@ -394,8 +411,13 @@ export class Collection {
    * each part once.
    * @throws CodedError as `get`, or if the values exceed `bytesMax`
    */
-  valuesOf(names: readonly ByteString[], bytesMax: number): Steps<(at: number) => NamedValue> {
-    return readValues(this.#layout, this.#kind, names, Math.min(bytesMax, this.#readBytesMax));
+  *valuesOf(names: readonly ByteString[], bytesMax: number): Steps<(at: number) => NamedValue> {
+    return yield* this.valuesOfEntries(yield* mapInSteps(names, (name) => this.entryOf(name)!), bytesMax);
+  }
+
+  /** Like `valuesOf`, without the lookups. */
+  valuesOfEntries(entries: readonly Entry[], bytesMax: number): Steps<(at: number) => NamedValue> {
+    return readValues(this.#layout, entries, Math.min(bytesMax, this.#readBytesMax));
   }
 
   /** Deletes values, as `delete` does. */
@@ -724,7 +746,7 @@ export class Collection {
     if (written.length > 1) written = yield* sortInSteps(written, compareFullNames);
     layout.kind = this.#kind;
     const isTooLarge = this.maySplit && !this.#fitsHead && written.length > staying.size;
-    if (isTooLarge) layout.parts ??= new Parts(this.#partLimits);
+    if (isTooLarge) layout.parts ??= new Parts(this.#partLimits, this.#kind);
     const { parts, head } = layout;
     const spliced = current === seen ? this.#splice(rowKey, seen, originals, event, prune) : undefined;
     if (spliced !== undefined) {

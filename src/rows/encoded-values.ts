@@ -5,7 +5,8 @@
  * are no counters or parts. That is the usual case, and it avoids the several objects per value that decoding allocates.
  */
 
-import { type ByteString, byteString, readU48 } from '../base/bytes.ts';
+import { type ByteString, byteString, readU16, readU32, readU48 } from '../base/bytes.ts';
+import { CodedError } from '../base/errors.ts';
 import type { HlcReading } from '../causality/hlc.ts';
 import {
   EXPIRY_NAME,
@@ -31,11 +32,14 @@ const nameAt = NAMED_VALUE.name + 1;
 export class EncodedValues {
   readonly kind: number;
   readonly isClosed = false;
+  readonly hasParts = false;
   readonly size: number;
   readonly row: Row;
   readonly offsets: readonly number[];
   /** `LIFETIME_NONE` if the row has no expiry marker. */
   readonly lifetime: Lifetime;
+  /** Caches `row.buffer`, whose getter is a call into the V8 runtime. */
+  #buffer: ArrayBufferLike | undefined = undefined;
 
   private constructor(row: Row, offsets: readonly number[], lifetime: Lifetime) {
     this.kind = rowKind(row);
@@ -59,30 +63,27 @@ export class EncodedValues {
     let lifetime = LIFETIME_NONE;
     let lastName = 0;
     let lastLength = -1;
-    for (let left = reader.u32(); left > 0; left--) {
-      const flags = reader.u16();
-      if ((flags & COUNTER_BIT) !== 0) return undefined;
+    // This loop is most of the cost of a read, so it checks the row's length once for each value, and not for each field.
+    for (let left = reader.u32(), at = reader.offset; left > 0; left--) {
+      const name = at + NAMED_VALUE.name;
+      const length = readU16(row, at + NAMED_VALUE.nameLength);
+      const value = name + length + 4;
+      const end = value + readU32(row, value - 4);
+      if (end > row.length) throw new CodedError('corrupt', 'none', 'a value extends beyond its row');
+      const flags = readU16(row, at);
       const originBytes = (flags & ORIGIN_BIT) === 0 ? 0 : ORIGIN_BYTES;
-      reader.skip(6); // counter
-      const time = reader.u48();
-      reader.skip(2); // logical
-      const expireAt = reader.u48();
-      const length = reader.u16();
-      const name = reader.offset;
-      reader.skip(length);
-      if (time <= flushedAt || hasExpired(expireAt, wall) || length === 0) return undefined;
+      if ((flags & COUNTER_BIT) !== 0 || length === 0 || end - value < originBytes) return undefined;
+      if (flushedAt > 0 && readU48(row, at + NAMED_VALUE.time) <= flushedAt) return undefined;
+      if (wall > 0 && hasExpired(readU48(row, at + NAMED_VALUE.expireAt), wall)) return undefined;
       if (length === lastLength && isSameAt(row, name, lastName, length)) return undefined;
       lastName = name;
       lastLength = length;
-      if (row[name] === letter) {
-        const bytes = reader.u32();
-        if (bytes < originBytes) return undefined;
-        offsets.push(name + 1, name + length, reader.offset, reader.offset + bytes - originBytes);
-        reader.skip(bytes);
-      } else if (length === 1 && row[name] === EXPIRY_NAME.charCodeAt(0) && originBytes === 0) {
-        lifetime = expiryOf(reader.blob());
+      if (row[name] === letter) offsets.push(name + 1, name + length, value, end - originBytes);
+      else if (length === 1 && row[name] === EXPIRY_NAME.charCodeAt(0) && originBytes === 0) {
+        lifetime = expiryOf(row.subarray(value, end));
         if (lifetime.begunAt !== 0 || hasExpired(lifetime.expireAt, wall)) return undefined;
       } else return undefined;
+      at = end;
     }
     return offsets.length === 0 ? undefined : new EncodedValues(row, offsets, lifetime);
   }
@@ -110,13 +111,15 @@ export class EncodedValues {
     return rank < 0 ? undefined : this.valueAt(rank);
   }
 
-  /** Returns the rank of a name. If it is missing, returns the complement (`~`) of the rank that it would get. */
-  rankOf(name: ByteString): number {
+  /**
+   * Returns the rank of a name. If it is missing, returns the complement (`~`) of the rank that it would get.
+   * @param likely the rank at which the search begins
+   */
+  rankOf(name: ByteString, likely: number = this.size >>> 1): number {
     const { offsets } = this;
     let low = 0;
     let high = this.size;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
+    for (let middle = Math.min(likely, high - 1); low < high; middle = (low + high) >>> 1) {
       const at = middle * offsetsPerValue;
       const order = this.#compare(offsets[at]!, offsets[at + 1]!, name);
       if (order < 0) low = middle + 1;
@@ -146,7 +149,7 @@ export class EncodedValues {
     const at = rank * offsetsPerValue;
     const end = offsets[at + 3]!;
     return {
-      value: row.subarray(offsets[at + 2], end),
+      value: this.#view(offsets[at + 2]!, end),
       expireAt: readU48(row, start + NAMED_VALUE.expireAt),
       origin: readingAt(row, hasOrigin(row, start) ? end : start + NAMED_VALUE.time),
     };
@@ -159,18 +162,19 @@ export class EncodedValues {
     return offsets.at(-1)! + (hasOrigin(this.row, this.startOf(rank - 1)) ? ORIGIN_BYTES : 0);
   }
 
+  #view(from: number, to: number): Uint8Array {
+    this.#buffer ??= this.row.buffer;
+    return new Uint8Array(this.#buffer, this.row.byteOffset + from, to - from);
+  }
+
   pairs(): [Uint8Array, Uint8Array][] {
-    const { buffer, byteOffset } = this.row;
     const { offsets } = this;
     const pairs: [Uint8Array, Uint8Array][] = [];
-    for (let at = 0; at < offsets.length; at += offsetsPerValue) {
-      const name = offsets[at]!;
-      const value = offsets[at + 2]!;
+    for (let at = 0; at < offsets.length; at += offsetsPerValue)
       pairs.push([
-        new Uint8Array(buffer, byteOffset + name, offsets[at + 1]! - name),
-        new Uint8Array(buffer, byteOffset + value, offsets[at + 3]! - value),
+        this.#view(offsets[at]!, offsets[at + 1]!),
+        this.#view(offsets[at + 2]!, offsets[at + 3]!),
       ]);
-    }
     return pairs;
   }
 

@@ -4,7 +4,7 @@
  * value is visible, or the join of its values if one is a counter.
  */
 
-import { type ByteString, flatSlice } from '../base/bytes.ts';
+import { type ByteString, equalBytes, flatSlice } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import { murmur3 } from '../base/murmur3.ts';
 import type { SortedList } from '../base/sorted-list.ts';
@@ -26,9 +26,10 @@ import {
 import { ExpiryQueue } from './expiry-queue.ts';
 import { KIND_SET, KIND_SORTED_SET, letterOf } from './names.ts';
 import { type Entry, type NamedValue, Part, seriesOf } from './part.ts';
+import { newestByName, PartValues } from './part-values.ts';
 import { bytesOfEntry, indexTooLargeError, type PartLimits, Parts, type SeriesDigests } from './parts.ts';
-import { compareRowTimestamp, type Row, rowTimestamp, type Timestamp } from './row.ts';
-import { compareNamed, findInRow, type RowVersions, type SiblingValue, versionsOfRow } from './siblings.ts';
+import type { Row } from './row.ts';
+import { compareNamed, type RowVersions, type SiblingValue, versionsOfRow } from './siblings.ts';
 
 const noValue: NamedValue = { value: new Uint8Array(0), expireAt: 0 };
 
@@ -73,31 +74,24 @@ function entriesIn(parts: Iterable<Part> | undefined, name: ByteString): Entry[]
 
 const noRow = (): undefined => undefined;
 
-/** The part read last, with its decoded values once more than one has been requested. */
-let lastRead:
-  | { part: Part; timestamp: Timestamp; values: Map<ByteString, Sibling<SiblingValue>> | undefined }
-  | undefined;
+/** The part that was read last, so that a scan fetches and verifies each row once. */
+let lastRead: { readonly part: Part; readonly version: ByteString; readonly values: PartValues } | undefined;
 
-/**
- * Reads a value from a part row. The first read searches the encoded row; only a second one decodes all of
- * it.
- */
-function readNamed(part: Part, row: Row, name: ByteString): Sibling<SiblingValue> | undefined {
-  if (lastRead?.part !== part || compareRowTimestamp(row, lastRead.timestamp) !== 0) {
-    lastRead = { part, timestamp: rowTimestamp(row), values: undefined };
-    return findInRow(row, name);
-  }
-  if (lastRead.values === undefined) {
-    const values = new Map<ByteString, Sibling<SiblingValue>>();
-    for (const sibling of versionsOfRow(row).siblings) {
-      const other = values.get(sibling.name!);
-      if (other === undefined || compareNamed(sibling, other) > 0) {
-        values.set(sibling.name!, sibling);
-      }
-    }
-    lastRead.values = values;
-  }
-  return lastRead.values.get(name);
+/** Equals no `Part.version`. */
+const laterVersion = '+';
+
+/** Returns true if two entries cache the same value. That of a head row is the same if the same write set it. */
+function isSameValue(one: Entry['value'], other: Entry['value']): boolean {
+  if (typeof one !== 'object' || typeof other !== 'object' || one === other) return Object.is(one, other);
+  return (
+    one.origin !== undefined &&
+    one.origin.time === other.origin?.time &&
+    one.origin.logical === other.origin.logical &&
+    one.expireAt === other.expireAt &&
+    one.counter === undefined &&
+    other.counter === undefined &&
+    equalBytes(one.value, other.value)
+  );
 }
 
 export type NameSet = Pick<ReadonlySet<ByteString>, 'has'>;
@@ -155,7 +149,7 @@ export class Layout {
     if (series !== undefined && series.size > 0) {
       this.isClosed = true;
       this.#abbreviations = limits.abbreviations && new Abbreviations(limits.abbreviations);
-      this.parts = new Parts(limits);
+      this.parts = new Parts(limits, kind);
       for (const name of series.keys()) this.parts.series.set(name, [0, 0]);
     }
     this.head.entries =
@@ -206,7 +200,7 @@ export class Layout {
   /** Returns an entry's full name. @throws CodedError as `valueOf` */
   nameOf(entry: Entry): ByteString {
     if (!(entry instanceof AbbreviatedEntry)) return entry.name;
-    return entry.fullName ?? this.#read(entry).name!.slice(1);
+    return entry.fullName ?? this.#readAbbreviated(entry).name!.slice(1);
   }
 
   #ordersOfFullNames(): EntryOrders {
@@ -275,32 +269,40 @@ export class Layout {
   valueOf(entry: Entry): NamedValue {
     const { value } = entry;
     if (typeof value === 'object') return value;
-    return typeof value === 'number' ? valueOfScore(value) : this.#read(entry).value;
+    return typeof value === 'number' ? valueOfScore(value) : this.#read(entry);
   }
 
   /** Like `valueOf`, but a score also has its origin and counter. */
   storedValueOf(entry: Entry): NamedValue {
-    return typeof entry.value === 'object' ? entry.value : this.#read(entry).value;
+    return typeof entry.value === 'object' ? entry.value : this.#read(entry);
   }
 
-  /** Reads an entry from its part row. @throws CodedError as `valueOf` */
-  #read(entry: Entry): Sibling<SiblingValue> {
+  /** Reads an entry's value from its part row. @throws CodedError as `valueOf` */
+  #read(entry: Entry): NamedValue {
+    if (entry instanceof AbbreviatedEntry) return this.#readAbbreviated(entry).value;
     const part = entry.part!;
-    const own = letterOf(this.kind) + entry.name;
-    // Avoid fetching and verifying the row again for each value of a scan.
-    const isRead = lastRead?.part === part && part.hasTimestamp(lastRead.timestamp);
-    const known = isRead ? lastRead!.values?.get(own) : undefined;
-    if (known !== undefined) return known;
+    if (lastRead?.part !== part || lastRead.version !== part.version) {
+      const row = this.#currentRowOf(part);
+      // A later row than the indexed one is read again each time.
+      const version = part.isVersion(row) ? part.version : laterVersion;
+      lastRead = { part, version, values: new PartValues(row, this.kind) };
+    }
+    return lastRead.values.get(entry.name) ?? this.#throwLost();
+  }
+
+  #readAbbreviated(entry: AbbreviatedEntry): Sibling<SiblingValue> {
+    return this.#findIn(this.#currentRowOf(entry.part!), entry) ?? this.#throwLost();
+  }
+
+  #currentRowOf(part: Part): Row {
     const row = this.#rowAt(part);
-    if (row === undefined || part.isLaterThan(row)) this.#throwLost();
-    const found = entry instanceof AbbreviatedEntry ? this.#findIn(row, entry) : readNamed(part, row, own);
-    return found ?? this.#throwLost();
+    return row === undefined || part.isLaterThan(row) ? this.#throwLost() : row;
   }
 
   /** Returns the newest value of an entry's name in a row. */
   #findIn(row: Row, entry: Entry): Sibling<SiblingValue> | undefined {
+    if (!(entry instanceof AbbreviatedEntry)) return newestByName(row, this.kind).get(entry.name);
     const letter = letterOf(this.kind);
-    if (!(entry instanceof AbbreviatedEntry)) return findInRow(row, letter + entry.name);
     const prefix = letter + this.#abbreviations!.prefixOf(entry.name);
     let found: Sibling<SiblingValue> | undefined;
     for (const sibling of versionsOfRow(row).siblings) {
@@ -511,7 +513,10 @@ export class Layout {
       if (others?.delete(part) && others.size === 0) duplicates.delete(name);
       const visible = this.entries.get(name);
       if (visible === undefined || (visible.part !== part && !(isJoined(visible) && others))) continue;
-      this.entries.swap(visible, this.#visibleAmong(entriesIn(others, name)));
+      const copy = this.#visibleAmong(entriesIn(others, name));
+      this.entries.swap(visible, copy);
+      // The copy may have expired while the removed value hid it.
+      if (copy !== undefined) this.#expiring?.add(name, 0);
     }
     for (const entry of added) {
       const { name } = entry;
@@ -529,7 +534,7 @@ export class Layout {
    * same value.
    */
   #canReuseEntry(before: Entry, { name, value }: Entry): boolean {
-    if (!Object.is(before.value, value) || this.parts!.duplicates.has(name)) return false;
+    if (!isSameValue(before.value, value) || this.parts!.duplicates.has(name)) return false;
     return this.#expiring === undefined || this.entries.get(name) === before;
   }
 

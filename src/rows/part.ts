@@ -81,6 +81,11 @@ export class Part {
     return transientBytesOf(this.#timestamp);
   }
 
+  /** The timestamp as text, which is quicker to compare. It is empty if there is no row. */
+  get version(): ByteString {
+    return this.#timestamp;
+  }
+
   hasTimestamp(timestamp: Timestamp): boolean {
     return this.bytes > 0 && isTextAt(timestamp, 0, this.#timestamp);
   }

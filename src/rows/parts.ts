@@ -21,7 +21,15 @@ import {
   type WriteEvent,
 } from '../causality/version-set.ts';
 import { type AbbreviationOptions, fullNameOf } from './abbreviations.ts';
-import { DELETED_NAME, isCollectionKind, isSeriesName, KIND_HASH, partsLetterOf } from './names.ts';
+import {
+  DELETED_NAME,
+  isCollectionKind,
+  isSeriesName,
+  KIND_HASH,
+  KIND_SET,
+  KIND_SORTED_SET,
+  partsLetterOf,
+} from './names.ts';
 import { type Digest, type Entry, type NamedValue, NEVER, Part, SERIES_BYTES, seriesOf } from './part.ts';
 import type { Row, Timestamp } from './row.ts';
 import { isAliveIn, type RowVersions, readEvent, type SiblingValue, writeEvent } from './siblings.ts';
@@ -38,6 +46,11 @@ export interface PartLimits {
    */
   readonly objectBytes?: number;
   readonly partBytes: number;
+  /**
+   * The target size for hashes, sets and sorted sets, where each changed element rewrites a part of its own. Lists and streams
+   * change at their ends, and are read in ranges. Defaults to `partBytes`.
+   */
+  readonly scatteredPartBytes?: number;
   /** A longer string is chunked when it is changed in place (`chunked-string.ts`). If omitted, none is. */
   readonly stringBytes?: number;
   /**
@@ -63,6 +76,7 @@ export const PART_LIMITS: PartLimits = {
   headBytes: 4096,
   objectBytes: 16 * 1024,
   partBytes: 4096,
+  scatteredPartBytes: 1024,
   stringBytes: 16 * 1024,
   standbyBytes: 256 * 1024,
 };
@@ -121,6 +135,9 @@ export function elementsOf(series: ByteString): readonly [ByteString, ByteString
   return [series, `${series}\xff`];
 }
 
+/** A write of more entries fills parts of `partBytes` whatever its kind, because fewer rows are quicker to store. */
+const bulkEntriesMin = 4096;
+
 export class Parts {
   readonly #all: Map<ByteString, Part> = new Map();
   /** The combined digest of each series' parts. */
@@ -140,9 +157,12 @@ export class Parts {
   #expiryBound = 0;
   #isBoundExact = true;
   readonly #partBytes: number;
+  readonly #bulkPartBytes: number;
 
-  constructor({ partBytes }: PartLimits) {
-    this.#partBytes = partBytes;
+  constructor({ partBytes, scatteredPartBytes = partBytes }: PartLimits, kind: number) {
+    const isScattered = kind === KIND_HASH || kind === KIND_SET || kind === KIND_SORTED_SET;
+    this.#partBytes = isScattered ? scatteredPartBytes : partBytes;
+    this.#bulkPartBytes = partBytes;
   }
 
   part(element: ByteString): Part {
@@ -241,7 +261,7 @@ export class Parts {
       if (++count % STEP_ITEMS === 0) yield;
     }
     if (written.length === 0) return assigned;
-    const partBytes = this.#partBytes;
+    const partBytes = written.length > bulkEntriesMin ? this.#bulkPartBytes : this.#partBytes;
     let hasNew = false;
     for (let at = 0; at < written.length && !hasNew; at++) {
       hasNew = origins.get(written[at]!.name) === undefined;

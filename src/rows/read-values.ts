@@ -1,10 +1,10 @@
 /**
  * Reads many values of a large collection. Any value may be in any part, so in name order nearly each would cost a
- * row read. The values are therefore read part by part, and copied into chunks, which adds no heap object for each.
- * One growing buffer would take up to three times the memory.
+ * row read. The values are therefore read part by part. Many values are copied into chunks, which adds no heap object for
+ * each. One growing buffer would take up to three times the memory.
  */
 
-import { BYTES_EMPTY, type ByteString } from '../base/bytes.ts';
+import { BYTES_EMPTY } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import { copyBytes } from '../base/slab.ts';
 import { forEachInSteps, type Steps } from '../base/steps.ts';
@@ -15,33 +15,66 @@ import type { Entry, NamedValue, Part } from './part.ts';
 const chunkBytesMin = 1024;
 const chunkBytesMax = 256 * 1024;
 
+/** Up to this many values are not copied. The rows that their views keep in memory are few. */
+const viewsMax = 512;
+
 /** See `Collection.valuesOf`. */
 export function* readValues(
   layout: Layout,
-  kind: number,
-  names: readonly ByteString[],
+  entries: readonly Entry[],
   bytesMax: number,
 ): Steps<(at: number) => NamedValue> {
-  const entries: Entry[] = [];
   /** The positions of the values that the index does not hold. */
   const byPart: Map<Part, number[]> = new Map();
-  yield* forEachInSteps(names, (name, at) => {
-    const entry = layout.entries.get(layout.keyOf(name, kind))!;
-    entries.push(entry);
-    if (entry.value !== undefined) return;
-    const known = byPart.get(entry.part!);
-    if (known === undefined) byPart.set(entry.part!, [at]);
-    else known.push(at);
+  yield* forEachInSteps(entries, ({ value, part }, at) => {
+    if (value === undefined) byPart.getOrInsertComputed(part!, () => []).push(at);
   });
   if (byPart.size === 0) return (at) => layout.valueOf(entries[at]!);
+  const read = yield* (entries.length <= viewsMax ? views : copies)(
+    layout,
+    entries,
+    byPart.values(),
+    bytesMax,
+  );
+  return (at) => (entries[at]!.value === undefined ? read(at) : layout.valueOf(entries[at]!));
+}
+
+function* views(
+  layout: Layout,
+  entries: readonly Entry[],
+  parts: Iterable<readonly number[]>,
+  bytesMax: number,
+): Steps<(at: number) => NamedValue> {
+  const values = new Array<NamedValue>(entries.length);
+  let total = 0;
+  let stepEnd = chunkBytesMax;
+  for (const positions of parts) {
+    for (const at of positions) {
+      values[at] = layout.valueOf(entries[at]!);
+      total += values[at].value.length;
+    }
+    if (total > bytesMax) throw tooManyBytesError(bytesMax);
+    if (total < stepEnd) continue;
+    stepEnd = total + chunkBytesMax;
+    yield;
+  }
+  return (at) => values[at]!;
+}
+
+function* copies(
+  layout: Layout,
+  entries: readonly Entry[],
+  parts: Iterable<readonly number[]>,
+  bytesMax: number,
+): Steps<(at: number) => NamedValue> {
   const chunks = [BYTES_EMPTY];
   let total = 0;
   let used = 0;
-  const chunkAt = new Uint32Array(names.length);
-  const starts = new Uint32Array(names.length);
-  const ends = new Uint32Array(names.length);
-  const expiries = new Float64Array(names.length);
-  for (const positions of byPart.values()) {
+  const chunkAt = new Uint32Array(entries.length);
+  const starts = new Uint32Array(entries.length);
+  const ends = new Uint32Array(entries.length);
+  const expiries = new Float64Array(entries.length);
+  for (const positions of parts) {
     for (const at of positions) {
       const { value, expireAt } = layout.valueOf(entries[at]!);
       if (total + value.length > bytesMax) throw tooManyBytesError(bytesMax);
@@ -59,11 +92,7 @@ export function* readValues(
     }
     yield;
   }
-  return (at) => {
-    const entry = entries[at]!;
-    if (entry.value !== undefined) return layout.valueOf(entry);
-    return { value: chunks[chunkAt[at]!]!.subarray(starts[at], ends[at]), expireAt: expiries[at]! };
-  };
+  return (at) => ({ value: chunks[chunkAt[at]!]!.subarray(starts[at], ends[at]), expireAt: expiries[at]! });
 }
 
 function tooManyBytesError(bytesMax: number): CodedError {

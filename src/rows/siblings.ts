@@ -284,43 +284,6 @@ export function compareNamed(a: Sibling<SiblingValue>, b: Sibling<SiblingValue>)
   return one.time - other.time || one.logical - other.logical || compareEvents(a.event, b.event);
 }
 
-/** Returns the visible value of a name, if any, without decoding the row's other values. */
-export function findInRow(row: Row, name: ByteString): Sibling<SiblingValue> | undefined {
-  const reader = new ByteReader(rowValue(row));
-  const newer = (
-    sibling: Sibling<SiblingValue>,
-    other: Sibling<SiblingValue> | undefined,
-  ): Sibling<SiblingValue> => (other === undefined || compareNamed(sibling, other) > 0 ? sibling : other);
-  let found: Sibling<SiblingValue> | undefined;
-  if (reader.u8() !== formatVersionNamed) return undefined;
-  const vectorAt = reader.offset + 2;
-  reader.skip(reader.u16() * eventBytes);
-  if (reader.u8() !== 0) {
-    // A head row that replaced a plain value has a register, so decode it fully.
-    for (const sibling of versionsOfRow(row).siblings)
-      if (sibling.name === name) found = newer(sibling, found);
-    return found;
-  }
-  for (let left = reader.u32(); left > 0; left--) {
-    const { offset } = reader;
-    reader.skip(namedHeaderBytes);
-    if (!reader.isText(name)) {
-      reader.skip(reader.u32());
-      continue;
-    }
-    const valueAt = reader.offset;
-    reader.offset = offset;
-    const actorIndex = reader.u16();
-    const actor = readU48(reader.bytes, vectorAt + (actorIndex & ACTOR_INDEX_MASK) * eventBytes);
-    const counter = reader.u48();
-    const event = { actor, counter, time: reader.u48(), logical: reader.u16() };
-    const expireAt = reader.u48();
-    reader.offset = valueAt;
-    found = newer({ event, name, value: readNamedVersion(reader, actorIndex, event, name, expireAt) }, found);
-  }
-  return found;
-}
-
 /**
  * Returns a reader positioned at the row's sibling count, or undefined if the values are unnamed or there is
  * a register.
@@ -345,6 +308,17 @@ export function skipToNamedValues(reader: ByteReader): boolean {
   }
   reader.skip(4);
   return true;
+}
+
+/**
+ * Returns false if a row certainly names no series of parts. Among the names of a collection those sort first, so only one is read.
+ * @throws CodedError if the row is malformed
+ */
+export function mayNameSeries(row: Row): boolean {
+  const reader = new ByteReader(row, ROW_HEADER_BYTES);
+  if (!isSiblingsRow(row) || !skipToNamedValues(reader)) return false;
+  reader.skip(NAMED_VALUE.nameLength);
+  return reader.u16() === 0 || isSeriesName(String.fromCharCode(reader.u8()));
 }
 
 type WriteVisitor = (actorIndex: number, counter: number, time: number, logical: number) => void;

@@ -292,6 +292,7 @@ describe('a queue that spans several rows', () => {
       }
       counts.push(rows.size);
     }
-    assert.ok(counts.at(-1)! <= counts[0]! + 2, `rows: ${counts.join(' ')}`);
+    // In the first round, the head row holds some of the values.
+    assert.ok(counts.at(-1)! <= counts[1]!, `rows: ${counts.join(' ')}`);
   });
 });

@@ -1,6 +1,6 @@
 /**
  * Builds handlers for commands on collections. Such a command is a function of the collections at its keys. A
- * read-only command runs on the result of a read. A write runs at the key's leader or coordinator as a
+ * read-only command runs on the result of a read, which for a large collection is this node's index. A write runs at the key's leader or coordinator as a
  * single-command transaction, and may be executed again on newer data.
  */
 
@@ -9,7 +9,8 @@ import { isSteps, type Steps, type Stepwise } from '../../base/steps.ts';
 import type { CollectionDone } from '../../node/api/api.ts';
 import type { RespValue } from '../../resp/value.ts';
 import type { Collection } from '../../rows/collection.ts';
-import type { Values } from '../../rows/values.ts';
+import { EncodedValues } from '../../rows/encoded-values.ts';
+import { collectionOf, type Values } from '../../rows/values.ts';
 import { refuse } from '../arguments.ts';
 import { CommandError, crossSlotError, errorReply } from '../error-replies.ts';
 import { ERROR_WRONG_TYPE, gather, type KeyRequest } from '../execution/node-requests.ts';
@@ -22,7 +23,7 @@ import {
 import type { Call, Handler } from '../table/command.ts';
 import { executeAsTransaction, executeUpdate } from '../transactions/send.ts';
 import { type CollectionBefore, emitCollectionEvents } from './collection-events.ts';
-import { replyAfterSteps } from './long-commands.ts';
+import { replyAfterSteps, replyWithoutPause } from './long-commands.ts';
 
 /**
  * The body of a command. If it throws a `CommandError`, its changes are rolled back. If its work grows with the size
@@ -65,11 +66,15 @@ export function expectWritable(collection: Collection, kind: number): void {
 }
 
 /** Returns the handler of a read-only command on collections of one type. */
-export function reading(kind: number, run: CollectionRun): Handler {
-  return readingAny((call, ...collections) => {
+export function reading(kind: number, run: CollectionRun, options?: ReadingOptions): Handler {
+  return readingAny(ofKind(kind, run), options);
+}
+
+function ofKind(kind: number, run: CollectionRun): CollectionRun {
+  return (call, ...collections) => {
     for (const collection of collections) expectKind(collection, kind);
     return run(call, ...collections);
-  });
+  };
 }
 
 /**
@@ -81,54 +86,73 @@ export function readingValues(
   run: (call: Call, values: Values) => RespValue,
   runInParts: (call: Call, collection: Collection) => Stepwise<RespValue> = run,
 ): Handler {
-  const ofCollection = reading(kind, (call, collection) =>
-    (collection!.hasParts ? runInParts : run)(call, collection!),
+  return readingAny(
+    ofKind(kind, (call, collection) => (collection!.hasParts ? runInParts : run)(call, collection!)),
+    { runInPlace: (call, values) => (values.kind === kind ? run(call, values) : ERROR_WRONG_TYPE) },
   );
+}
+
+export interface ReadingOptions {
+  /** Used instead of `run` for values that can be read in their row. */
+  readonly runInPlace?: (call: Call, values: EncodedValues) => RespValue;
+  /** A collection of more elements is read at its leader, because the command builds an order of its own for all of them. */
+  readonly localSizeMax?: number;
+}
+
+/** The options of such a command. */
+export const WITH_OWN_ORDER: ReadingOptions = { localSizeMax: 1024 };
+
+/**
+ * Like `reading`, for keys of any type. A command on a large collection is sent to its leader or coordinator, unless this node
+ * can answer it at once.
+ */
+export function readingAny(run: CollectionRun, options: ReadingOptions = {}): Handler {
   return (call) => {
-    const { data, key, requestOptions } = call;
-    if (data.readValues === undefined || isBeforeWrite(call)) {
-      ofCollection(call);
-      return;
-    }
-    data.readValues(key, requestOptions, (error, values) => {
-      try {
-        if (values === undefined) call.fail(error!);
-        else if (values.isClosed) executeAsTransaction([call]);
-        else {
-          countLookup(call, key, values.kind);
-          call.reply(values.kind === 0 || values.kind === kind ? run(call, values) : ERROR_WRONG_TYPE);
+    const { data, keys } = call;
+    if (isBeforeWrite(call)) executeAsTransaction([call]);
+    else if (keys.length === 1 && data.readValues !== undefined) {
+      data.readValues(call.key, call.requestOptions, (error, values) => {
+        if (call.replied) return;
+        try {
+          if (values === undefined) call.fail(error!);
+          else replyWithValues(call, values, run, options);
+        } catch (thrown) {
+          call.recover(thrown);
         }
-      } catch (thrown) {
-        call.recover(thrown);
-      }
-    });
+      });
+    } else {
+      withCollections(call, areInOneSlot(keys), (collections) => {
+        if (collections.some(({ isClosed }) => isClosed)) {
+          executeAsTransaction([call]);
+          return;
+        }
+        for (const [at, { kind }] of collections.entries()) countLookup(call, keys[at]!, kind);
+        runAndReply(call, collections, run);
+      });
+    }
   };
+}
+
+function replyWithValues(call: Call, values: Values, run: CollectionRun, options: ReadingOptions): void {
+  const { runInPlace, localSizeMax = Number.POSITIVE_INFINITY } = options;
+  if (values.hasParts) {
+    const mayRun = !values.isClosed && values.size <= localSizeMax;
+    const reply = mayRun ? replyWithoutPause(() => run(call, values)) : undefined;
+    if (reply === undefined) executeAsTransaction([call]);
+    else {
+      call.context.statistics.countLookup(true);
+      call.reply(reply);
+    }
+    return;
+  }
+  countLookup(call, call.key, values.kind);
+  if (runInPlace !== undefined && values instanceof EncodedValues) call.reply(runInPlace(call, values));
+  else runAndReply(call, [collectionOf(values)], run);
 }
 
 function countLookup({ context: { statistics }, data }: Call, key: ByteString, kind: number): void {
   statistics.countLookup(kind !== 0);
   if (kind === 0) data.notifyKeyspaceEvent(key, 'keymiss');
-}
-
-/**
- * Like `reading`, for keys of any type. A command on a large collection is sent to its leader or coordinator,
- * which has its contents.
- */
-export function readingAny(run: CollectionRun): Handler {
-  return (call) => {
-    if (isBeforeWrite(call)) {
-      executeAsTransaction([call]);
-      return;
-    }
-    withCollections(call, areInOneSlot(call.keys), (collections) => {
-      if (collections.some(({ isClosed }) => isClosed)) {
-        executeAsTransaction([call]);
-        return;
-      }
-      for (const [at, { kind }] of collections.entries()) countLookup(call, call.keys[at]!, kind);
-      runAndReply(call, collections, run);
-    });
-  };
 }
 
 /** Returns true if a read should run as a transaction, which takes one request however large its collection is. */

@@ -3,6 +3,7 @@
  * docs/internals/requests.md.
  */
 
+import { CodedError } from '../../base/errors.ts';
 import { forEachInSteps, isSteps, STEP_ITEMS, type Steps, type Stepwise } from '../../base/steps.ts';
 import { LARGE_BYTES } from '../../node/api/large-values.ts';
 import {
@@ -35,6 +36,34 @@ function* finished<T>(call: Call, steps: Steps<T>, then: (result: T) => void): S
 /** Replies with the result of `work`. */
 export function replyAfterSteps(call: Call, work: Stepwise<RespValue>): void {
   afterSteps(call, work, (reply) => call.reply(flattened(reply)));
+}
+
+/** The most steps that `replyWithoutPause` takes. They suffice for a reply of about two thousand elements. */
+const unpausedStepsMax = 128;
+
+/**
+ * Runs a read on a collection that may change as soon as the read pauses. Returns undefined if the leader must run it instead: it
+ * takes long, a part is unreadable on this node, or the reply is so large that it needs the leader's budget.
+ */
+export function replyWithoutPause(run: () => Stepwise<RespValue>): RespValue | undefined {
+  try {
+    const work = run();
+    const reply = isSteps(work) ? resultWithin(work, unpausedStepsMax) : work;
+    return reply === undefined || replyBytes(reply) > LARGE_BYTES ? undefined : flattened(reply);
+  } catch (error) {
+    if (error instanceof CommandError) return error.reply;
+    if (error instanceof CodedError) return undefined;
+    throw error;
+  }
+}
+
+function resultWithin(steps: Steps<RespValue>, countMax: number): RespValue | undefined {
+  let step = steps.next();
+  for (let count = 1; step.done !== true && step.value === undefined && count < countMax; count++)
+    step = steps.next();
+  if (step.done === true) return step.value;
+  steps.return(null);
+  return undefined;
 }
 
 /** With `map` and `flat`, each item is rendered as a pair. `flat` is an array of both halves of each. */
@@ -87,5 +116,9 @@ function shaped(values: RespValue[], shape: ListShape): RespValue {
   if (shape === 'array') return values;
   if (shape === 'set') return new SetReply(values);
   const pairs = values as [RespValue, RespValue][];
-  return shape === 'map' ? new MapReply(pairs) : pairs.flat();
+  if (shape === 'map') return new MapReply(pairs);
+  // `Array.flat` takes ten times as long.
+  const halves: RespValue[] = [];
+  for (const [first, second] of pairs) halves.push(first, second);
+  return halves;
 }

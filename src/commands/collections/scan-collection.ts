@@ -14,7 +14,7 @@ import { clampedIntegerOf, isWord, refuse, syntaxError } from '../arguments.ts';
 import { ERROR_CURSOR } from '../error-replies.ts';
 import { encodingOf } from '../keys/encodings.ts';
 import type { Call, Handler } from '../table/command.ts';
-import { expectKind, readingAny } from './collections.ts';
+import { expectKind, readingAny, WITH_OWN_ORDER } from './collections.ts';
 import { listReply } from './long-commands.ts';
 
 const countDefault = 10;
@@ -60,7 +60,7 @@ type RenderValue = (value: NamedValue) => RespValue;
  * @param word the keyword that asks for only names, such as NOVALUES
  */
 export function scanHandler(kind: number, render?: RenderValue, word?: string): Handler {
-  return readingAny((call, collection) => page(call, collection!, kind, render, word));
+  return readingAny((call, collection) => page(call, collection!, kind, render, word), WITH_OWN_ORDER);
 }
 
 function* page(

@@ -114,7 +114,9 @@ function* pairsReply(hash: Collection, fields: readonly ByteString[], shape: Lis
 }
 
 function* hgetall(_: Call, hash: Collection): Steps<RespValue> {
-  return yield* pairsReply(hash, yield* hash.namesInSteps(), 'map');
+  const entries = yield* hash.entriesInSteps();
+  const valueAt = yield* hash.valuesOfEntries(entries, LONG_REPLY_BYTES_MAX);
+  return yield* listReply(entries, (entry, at) => [bytesOf(hash.nameOf(entry)), valueAt(at).value], 'map');
 }
 
 function* hkeys(hash: Collection): Steps<RespValue> {
@@ -122,9 +124,9 @@ function* hkeys(hash: Collection): Steps<RespValue> {
 }
 
 function* hvals(_: Call, hash: Collection): Steps<RespValue> {
-  const fields = yield* hash.namesInSteps();
-  const valueAt = yield* hash.valuesOf(fields, LONG_REPLY_BYTES_MAX);
-  return yield* listReply(fields, (_, at) => valueAt(at).value);
+  const entries = yield* hash.entriesInSteps();
+  const valueAt = yield* hash.valuesOfEntries(entries, LONG_REPLY_BYTES_MAX);
+  return yield* listReply(entries, (_, at) => valueAt(at).value);
 }
 
 /** A negative count allows duplicates. With WITHVALUES, RESP2 flattens the pairs. */

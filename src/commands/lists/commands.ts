@@ -110,7 +110,8 @@ function rangeOf({ args }: Call, list: Collection): { from: number; to: number }
 
 function* lrange(call: Call, list: Collection): Steps<RespValue> {
   const { from, to } = rangeOf(call, list);
-  return yield* listReply(yield* list.namesByRank(from, to), (name) => list.get(name)!.value);
+  const entries = yield* list.entriesByRank(from, to);
+  return yield* listReply(entries, (entry) => list.valueOfEntry(entry).value);
 }
 
 function* ltrim(call: Call, list: Collection): Steps<RespValue> {

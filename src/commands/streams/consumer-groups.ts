@@ -24,7 +24,7 @@ import {
 import { pendingIndexOf } from '../../rows/stream-index.ts';
 import { entriesUpTo, hasGaps, lagOf } from '../../rows/stream-lag.ts';
 import { clampedIntegerOf, integerOf, isWord, refuse, syntaxError } from '../arguments.ts';
-import { reading, readingAny, writing, writingAny } from '../collections/collections.ts';
+import { reading, readingAny, WITH_OWN_ORDER, writing, writingAny } from '../collections/collections.ts';
 import { listReply } from '../collections/long-commands.ts';
 import { ERROR_NO_KEY, errorReply, subcommandError } from '../error-replies.ts';
 import type { Call, Handler, HandlerTable } from '../table/command.ts';
@@ -644,7 +644,7 @@ function* infoConsumers({ args, data }: Call, stream: Stream): Steps<RespValue> 
 const writeHandler = (run: (call: Call, stream: Stream) => Stepwise<RespValue>) =>
   writing(KIND_STREAM, (call, values) => run(call, new Stream(values)));
 const readHandler = (run: (call: Call, stream: Stream) => Stepwise<RespValue>) =>
-  reading(KIND_STREAM, (call, values) => run(call, new Stream(values)));
+  reading(KIND_STREAM, (call, values) => run(call, new Stream(values)), WITH_OWN_ORDER);
 
 /** Consumers record their deliveries, and must be able to drain a stream that has filled the node. */
 function consuming(handler: Handler): Handler {
@@ -672,7 +672,7 @@ export const STREAM_GROUPS_HANDLERS: HandlerTable = {
   xack: writeHandler(xack),
   xclaim: consuming(writeHandler(xclaim)),
   xautoclaim: consuming(writingAny(xautoclaim)),
-  xpending: readingAny(xpending),
+  xpending: readingAny(xpending, WITH_OWN_ORDER),
   'xinfo|stream': readHandler(infoStream),
   'xinfo|groups': readHandler(infoGroups),
   'xinfo|consumers': readHandler(infoConsumers),

@@ -155,6 +155,8 @@ const rowReadingFamilies: ReadonlySet<string> = new Set([
   'list',
   'set',
   'sorted-set',
+  'stream',
+  'geo',
 ]);
 
 function readsOneKey({ order, keys, family, flags }: CommandSpec, fullName: string): boolean {

@@ -531,8 +531,9 @@ export interface KeysApi {
    */
   readCollection(key: ByteString, options: RequestOptions, done: CollectionDone, mayBeClosed?: boolean): void;
   /**
-   * A cheaper `readCollection` with `mayBeClosed`, for callers that need only `Values`. Omitted by
-   * implementations where it would be no cheaper.
+   * A cheaper `readCollection` with `mayBeClosed`. Omitted by implementations where it would be no cheaper.
+   *
+   * A result that has parts and is not closed is this node's own index. It must not be changed, and is valid only during `done`.
    */
   readValues?(key: ByteString, options: RequestOptions, done: ValuesDone): void;
   /** A blind write or delete, which does not read the old value. See `RequestOptions.context`. */

@@ -1,16 +1,18 @@
 /** The reads of one key. Each fetches the stored row, and answers with its value, its versions or its collection. */
 
 import { type ByteString, bytesOf } from '../../base/bytes.ts';
-import { CodedError } from '../../base/errors.ts';
+import { CodedError, caught } from '../../base/errors.ts';
+import { runToEnd } from '../../base/steps.ts';
 import type { Policy } from '../../policy/policy.ts';
 import { Collection } from '../../rows/collection.ts';
-import { makeRowKey, rowKeyOf } from '../../rows/key.ts';
+import { serializeCollection } from '../../rows/collection-bytes.ts';
+import { makeRowKey, type RowKey, rowKeyOf } from '../../rows/key.ts';
 import { KIND_CHUNKED } from '../../rows/names.ts';
 import { isRowLive, liveBody, type Row, rowExpireAt, rowKind } from '../../rows/row.ts';
-import { isSiblingsRow, lazyVersionsOfRow } from '../../rows/siblings.ts';
+import { isSiblingsRow, lazyVersionsOfRow, mayNameSeries } from '../../rows/siblings.ts';
 import { valuesOfRow } from '../../rows/values.ts';
 import type { CollectionDone, ReadDone, RequestOptions, ValuesDone, VersionsDone } from '../api/api.ts';
-import type { ReadOptions } from '../api/large-values.ts';
+import { LARGE_BYTES, type ReadOptions } from '../api/large-values.ts';
 import type { ReadBarrier } from '../api/read-barrier.ts';
 import { readOperation } from '../execution/operation.ts';
 import { answerWith, replyingWithRow, touch } from '../execution/read-replies.ts';
@@ -23,6 +25,7 @@ import { FETCH_STRING_NAME } from '../execution/transactions/fetch-string.ts';
 import { visibleFlushMark, visibleVersions } from '../execution/transactions/visible-value.ts';
 import type { ForwardedOptions } from '../leaderless/forwarding/forwarded-options.ts';
 import type { LeaderlessReads } from '../leaderless/reads.ts';
+import { mayReadCommittedRow } from '../logged/committed-rows.ts';
 import { rowBehindBarrier } from '../logged/origin/read-barriers.ts';
 import type { RequestLane } from './dependencies.ts';
 import type { PathChoice } from './path-choice.ts';
@@ -190,6 +193,10 @@ export class Reads {
   readCollection(key: ByteString, options: RequestOptions, done: CollectionDone, mayBeClosed = false): void {
     const lane = this.#lane;
     const deadline = this.#lane.admission.deadline(options);
+    const rowKey = rowKeyOf(key);
+    const policy = lane.node.policies.of(key, options.policy);
+    const decode = (bytes: Uint8Array): void =>
+      lane.node.steps.run(decodeFetchedCollection(bytes, lane.node.limits.parts, done));
     const onCollection: CollectionDone = (error, found) => {
       if (found?.isClosed !== true || mayBeClosed) done(error, found);
       else {
@@ -205,25 +212,37 @@ export class Reads {
           false,
           (failure, reply) => {
             if (failure !== undefined) done(failure, undefined);
-            else
-              lane.node.steps.run(decodeFetchedCollection(reply as Uint8Array, lane.node.limits.parts, done));
+            else decode(reply as Uint8Array);
           },
         );
       }
     };
     const onRow: ReadDone = (error, row) => {
+      const copy = error !== undefined || mayBeClosed ? undefined : this.#serializedView(rowKey, row, policy);
       if (error !== undefined) onCollection(error, undefined);
+      else if (copy !== undefined) decode(copy);
       else {
-        const flushedUpTo = visibleFlushMark(
-          lane,
-          rowKeyOf(key),
-          row,
-          this.#lane.node.policies.of(key, options.policy),
-        );
+        const flushedUpTo = visibleFlushMark(lane, rowKey, row, policy);
         answerWith(onCollection, () => new Collection(lazyVersionsOfRow(row), lane.node.wall(), flushedUpTo));
       }
     };
     this.read(key, options, false, onRow, true);
+  }
+
+  /** Returns this node's index of a large collection; see `Collections.view`. A higher R demands a comparison of the parts. */
+  #view(rowKey: RowKey, row: Row | undefined, policy: Policy, bytesMax?: number): Collection | undefined {
+    const lane = this.#lane;
+    if (row === undefined || !mayNameSeries(row) || !mayReadCommittedRow(lane, policy)) return undefined;
+    return rowKind(row) === KIND_CHUNKED ? undefined : lane.collections.view(rowKey, row, bytesMax);
+  }
+
+  /** Like `#view`, for a caller that keeps the collection. Returns what `FETCH_COLLECTION` would. */
+  #serializedView(rowKey: RowKey, row: Row | undefined, policy: Policy): Uint8Array | undefined {
+    const bytes = caught(() => {
+      const view = this.#view(rowKey, row, policy, LARGE_BYTES);
+      return view && runToEnd(serializeCollection(view));
+    });
+    return bytes instanceof CodedError ? undefined : bytes;
   }
 
   /** See `NodeApi.readValues`. */
@@ -234,8 +253,11 @@ export class Reads {
     const onRow: ReadDone = (error, row) => {
       if (error !== undefined) done(error, undefined);
       else
-        answerWith(done, () =>
-          valuesOfRow(row, lane.node.wall(), visibleFlushMark(lane, rowKey, row, policy)),
+        answerWith(
+          done,
+          () =>
+            this.#view(rowKey, row, policy) ??
+            valuesOfRow(row, lane.node.wall(), visibleFlushMark(lane, rowKey, row, policy)),
         );
     };
     const copy = this.#leaderless.copyOf(key, rowKey, policy);

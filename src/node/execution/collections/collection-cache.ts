@@ -11,7 +11,7 @@ import type { Collection } from '../../../rows/collection.ts';
 import type { RowKey } from '../../../rows/key.ts';
 import type { IsAlive } from '../../../rows/layout.ts';
 import { PART_LIMITS, type PartLimits } from '../../../rows/parts.ts';
-import { type Row, rowTimestamp, type Timestamp } from '../../../rows/row.ts';
+import { isRowIntact, type Row, rowTimestamp, type Timestamp } from '../../../rows/row.ts';
 import type { PendingRows } from './collections.ts';
 
 const cachedBytesDefault = 600_000_000;
@@ -169,14 +169,15 @@ export class CachedCollection {
   weight = 0;
   /** True while `IndexBudget` counts it. */
   isHeld = false;
-  /** When a request last used it, in monotonic milliseconds. */
+  /** When a batch last used it, and when a read last viewed it (`index-views.ts`), in monotonic milliseconds. */
   usedAt: number = Number.NEGATIVE_INFINITY;
+  readAt: number = Number.NEGATIVE_INFINITY;
   /** When its load last advanced, in monotonic milliseconds. */
   advancedAt = 0;
   /** When its parts were last compared with those of other replicas, in monotonic milliseconds. */
   comparedAt = 0;
   /**
-   * True if another node coordinates the collection and this is a standby copy (`standby-collections.ts`).
+   * True if no batch of this node uses the collection, so that this is a copy for a failover (`standby-collections.ts`) or for reads.
    */
   isStandby = false;
   /** Callbacks for when loading the local parts succeeds or fails; undefined once it has. */
@@ -202,6 +203,14 @@ export class CachedCollection {
     for (const key of this.pending?.pendingParts(this.rowKey) ?? [])
       this.changed.add(key.slice(this.rowKey.length));
     this.pending = pending;
+  }
+
+  /** Indexes rows of a scan. A corrupt one is read from a quorum later. */
+  loadParts(rows: readonly (readonly [element: ByteString, row: Row])[], isAlive: IsAlive): void {
+    for (const [element, row] of rows) {
+      if (isRowIntact(this.rowKey + element, row)) this.collection.loadPart(element, row, isAlive);
+      else this.changed.add(element);
+    }
   }
 
   /** Notes a new local row of a part. The index already has those that this node wrote. */

@@ -52,9 +52,16 @@ export interface Collections extends FamilyHandler {
   isCached(rowKey: RowKey): boolean;
   /**
    * Returns the collection of a head row if it is completely cached.
+   * @param mayLoad index the collection now if it has few parts
    * @throws CodedError if a part is corrupt
    */
-  getIfLoaded(head: Head, pending?: PendingRows): Collection | undefined;
+  getIfLoaded(head: Head, pending?: PendingRows, mayLoad?: boolean): Collection | undefined;
+  /**
+   * Returns this node's index of a large collection, if it has exactly the version of a head row that was read. The caller
+   * must not change it, and may use it only until it next returns to the event loop or makes a request.
+   * @param bytesMax a larger collection is of no use to the caller
+   */
+  view(rowKey: RowKey, row: Row, bytesMax?: number): Collection | undefined;
   /** Returns true while the local parts of a collection are being read and indexed, unless that has stalled. */
   isLoading(rowKey: RowKey): boolean;
   /** Loads a collection completely, fetching parts from other replicas if necessary. */

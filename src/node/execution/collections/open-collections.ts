@@ -1,5 +1,5 @@
 /**
- * Maintains the in-memory index of each large collection that this node coordinates: which part holds each
+ * Maintains the in-memory index of each large collection that this node coordinates or reads: which part holds each
  * value, and their order (`src/rows/layout.ts`). Building it takes one scan of all parts. After that it
  * follows every local row change, whichever node wrote it.
  *
@@ -19,7 +19,6 @@ import { seriesOf } from '../../../rows/part.ts';
 import { isAliveInPart, type PartLimits } from '../../../rows/parts.ts';
 import {
   compareRowTimestamp,
-  isRowIntact,
   type Row,
   rowTimestamp,
   TIMESTAMP_NONE,
@@ -49,17 +48,19 @@ import {
 import type { CollectionsLane } from './dependencies.ts';
 import { IndexBudget } from './index-budget.ts';
 import { IndexHandover } from './index-handover.ts';
+import { IndexViews } from './index-views.ts';
 import { InternalRedirect } from './internal-redirect.ts';
 import { PartFetch } from './part-fetch.ts';
 import { NO_ROW, PartScan } from './part-scan.ts';
 import { RecentParts } from './recent-parts.ts';
 import { IDLE_MS, StandbyCollections } from './standby-collections.ts';
 
-/** The number of parts read per event-loop iteration: about a thousand values. */
-const partsPerIterationDefault = 8;
+/** The limits on the parts that are read in one event-loop iteration: about a thousand values. */
+const partsPerIterationDefault = 64;
+const bytesPerIteration = 48 * 1024;
 const headsPerIteration = 1000;
 /** If more parts than this have changed, they are applied over several iterations. */
-const changedMax = 96;
+const changedMax = 256;
 /** How often a collection that may lack parts is compared with the other replicas, in milliseconds. */
 const compareAgainMs = 1000;
 
@@ -80,6 +81,7 @@ export class OpenCollections implements Collections {
   readonly #budget: IndexBudget;
   readonly #standbys: StandbyCollections;
   readonly #handover: IndexHandover;
+  readonly #views: IndexViews;
   readonly #recent = new RecentParts();
   readonly #users: Map<number, SlotUser> = new Map();
   /** The latest wall time at which cached values may have been expired, in milliseconds. */
@@ -107,6 +109,7 @@ export class OpenCollections implements Collections {
     this.#scanner = new PartScan(() => lane().node.replica, storage, wake);
     this.#standbys = new StandbyCollections(lane, this, this.#cache);
     this.#handover = new IndexHandover(lane, this.#cache, this.#standbys);
+    this.#views = new IndexViews(lane, this, this.#cache, this.#standbys);
   }
 
   maySplit(rowKey: RowKey, isLeader: boolean): boolean {
@@ -160,15 +163,20 @@ export class OpenCollections implements Collections {
     return this.#users.get(slot)?.batch === batch;
   }
 
-  getIfLoaded(head: Head, pending?: PendingRows): Collection | undefined {
+  getIfLoaded(head: Head, pending?: PendingRows, mayLoad = false): Collection | undefined {
     if (this.#acquire(head) !== undefined) return undefined;
     this.#checkClock();
-    const cached = this.#cache.get(head.rowKey);
+    const cached = this.#cache.get(head.rowKey) ?? (mayLoad ? this.loadAtOnce(head, pending) : undefined);
     if (cached === undefined || cached.waiting !== undefined || this.#isFarBehind(cached)) return undefined;
     if (!this.#tryFollow(cached, head, pending)) return undefined;
     if (cached.timestamp === undefined || cached.damaged.size > 0) return undefined;
     this.#hold(cached);
     return cached.collection;
+  }
+
+  view(rowKey: RowKey, row: Row, bytesMax: number = Number.POSITIVE_INFINITY): Collection | undefined {
+    this.#checkClock();
+    return this.#views.view(rowKey, row, bytesMax);
   }
 
   isLoading(rowKey: RowKey): boolean {
@@ -228,11 +236,6 @@ export class OpenCollections implements Collections {
     new PartFetch(this.#lane(), this, cached, head, pending, reader, done).start();
   }
 
-  #use(cached: CachedCollection): void {
-    cached.usedAt = this.#lane().node.now();
-    cached.isStandby = false;
-  }
-
   /** Returns true if other coordinators have changed more parts than one iteration should apply. */
   #isFarBehind({ changed, isStandby, isRemote, usedAt }: CachedCollection): boolean {
     if (changed.size <= changedMax) return false;
@@ -274,6 +277,20 @@ export class OpenCollections implements Collections {
    * @returns false if the collection must be reloaded
    */
   follow(cached: CachedCollection, head: Head, pending: PendingRows | undefined): boolean {
+    if (!this.#update(cached, head, pending)) return false;
+    cached.usedAt = this.#lane().node.now();
+    cached.isStandby = false;
+    return true;
+  }
+
+  /** Like `follow`, for a read, which does not wait. It also returns false if the changes are many, and applies those later. */
+  catchUp(cached: CachedCollection, head: Head, pending: PendingRows | undefined): boolean {
+    if (cached.changed.size <= changedMax) return this.#update(cached, head, pending);
+    this.#followChanged(cached, head, pending);
+    return false;
+  }
+
+  #update(cached: CachedCollection, head: Head, pending: PendingRows | undefined): boolean {
     const { rowKey, collection, changed } = cached;
     const { replica, wall } = this.#lane().node;
     if (!this.#cache.has(cached)) return false;
@@ -315,7 +332,6 @@ export class OpenCollections implements Collections {
       this.complete(cached, head);
     }
     if (cached.timestamp !== undefined) collection.expire(now);
-    this.#use(cached);
     return true;
   }
 
@@ -397,17 +413,48 @@ export class OpenCollections implements Collections {
     this.#cache.delete(rowKey);
   }
 
-  /** Loads all local parts, a few per iteration. */
-  load(head: Head, pending: PendingRows | undefined): CachedCollection {
+  /** Returns an entry for the cache, without its parts. */
+  #newEntry({ rowKey, versions }: Head, pending: PendingRows | undefined): CachedCollection {
     const { plans } = this.#lane();
     const { limits, replica, wall } = this.#lane().node;
-    const { rowKey, versions } = head;
-    const flushedUpTo = replica.flushes.of(rowKey);
-    const collection = new Collection(versions, wall(), flushedUpTo, limits.parts);
+    const collection = new Collection(versions, wall(), replica.flushes.of(rowKey), limits.parts);
     const cached = new CachedCollection(rowKey, collection, replica.flushes.changes);
     cached.pending = pending;
     cached.isRemote = pending !== undefined && !plans.of(rowKeySlot(rowKey)).selfIsTarget;
     this.#readParts(cached);
+    return cached;
+  }
+
+  /** Indexes a collection in this iteration if its local parts are few. That saves a request the wait, and a batch its second run. */
+  loadAtOnce(head: Head, pending: PendingRows | undefined): CachedCollection | undefined {
+    const { plans } = this.#lane();
+    const { replica, wall } = this.#lane().node;
+    const { rowKey, versions } = head;
+    if (!this.#scanner.mayReadAtOnce || !plans.of(rowKeySlot(rowKey)).selfIsTarget) return undefined;
+    const cached = this.#newEntry(head, pending);
+    const { collection } = cached;
+    const [series, ...others] = collection.series;
+    if (series === undefined || others.length > 0) return undefined;
+    const rows = this.#scanner.readAtOnce(rowKey, series, this.#partsPerIteration, bytesPerIteration);
+    if (rows === undefined) return undefined;
+    const isAlive = isAliveInPart(versions, wall(), replica.flushes.of(rowKey));
+    const failure = failureOf(() => {
+      cached.loadParts(rows, isAlive);
+      while (!collection.open());
+    });
+    if (failure !== undefined || this.grew(cached) !== undefined) return undefined;
+    cached.waiting = undefined;
+    this.#cache.set(cached);
+    return cached;
+  }
+
+  /** Loads all local parts, a few per iteration. */
+  load(head: Head, pending: PendingRows | undefined): CachedCollection {
+    const { replica, wall } = this.#lane().node;
+    const { rowKey, versions } = head;
+    const flushedUpTo = replica.flushes.of(rowKey);
+    const cached = this.#newEntry(head, pending);
+    const { collection } = cached;
     this.#cache.set(cached);
     const isAlive = isAliveInPart(versions, wall(), flushedUpTo);
     /** Set if an entry's name was needed, and its row had changed or is damaged. */
@@ -434,19 +481,13 @@ export class OpenCollections implements Collections {
     this.#scanner.scan(
       rowKey,
       collection.series,
-      { limit: this.#partsPerIteration, headsOnly: false, check },
+      { limit: this.#partsPerIteration, bytesMax: bytesPerIteration, headsOnly: false, check },
       (error, entries) => {
         if (error !== undefined) onScanEnd(error);
         else if (entries === undefined) onScanEnd();
         // A remote collection ignores local rows. This node may have some from when it was a replica, and they may be
         // outdated.
-        else if (!cached.isRemote) {
-          for (const [element, row] of entries) {
-            // A corrupt part is read from a quorum later.
-            if (!isRowIntact(rowKey + element, row)) cached.changed.add(element);
-            else failure ??= failureOf(() => collection.loadPart(element, row, isAlive));
-          }
-        }
+        else if (!cached.isRemote) failure ??= failureOf(() => cached.loadParts(entries, isAlive));
       },
     );
     return cached;

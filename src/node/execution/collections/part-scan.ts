@@ -2,7 +2,7 @@
 
 import type { ByteString } from '../../../base/bytes.ts';
 import type { CodedError } from '../../../base/errors.ts';
-import { isPageFull, PAGE_BYTES, type Storage } from '../../../ports/storage.ts';
+import { isPageFull, PAGE_BYTES, type Storage, type StorageEntry } from '../../../ports/storage.ts';
 import type { Replica } from '../../../replica/replica.ts';
 import type { RowKey } from '../../../rows/key.ts';
 import { elementsOf } from '../../../rows/parts.ts';
@@ -14,6 +14,8 @@ export const NO_ROW: Row = new Uint8Array(0);
 export interface PartScanOptions {
   /** The number of parts read per iteration. */
   readonly limit: number;
+  /** Their size. Defaults to `PAGE_BYTES`. */
+  readonly bytesMax?: number;
   readonly headsOnly: boolean;
   /** Checked before each further page. An error ends the scan. */
   readonly check?: () => CodedError | undefined;
@@ -25,11 +27,15 @@ export type PartsCallback = (
   entries: readonly [ByteString, Row][] | undefined,
 ) => void;
 
+/** The bytes that `readAtOnce` may read in one iteration, for all requests together. Indexing them takes about 10 ms. */
+const atOnceBytesMax = 1024 * 1024;
+
 export class PartScan {
   readonly #replica: () => Replica;
   readonly #storage: Storage;
   readonly #wake: () => void;
   #deferred: (() => void)[] = [];
+  #atOnceBytes = 0;
 
   /** @param wake schedules a callback at the end of the event-loop iteration */
   constructor(replica: () => Replica, storage: Storage, wake: () => void) {
@@ -50,13 +56,13 @@ export class PartScan {
       next(undefined, undefined);
       return;
     }
-    const { limit, headsOnly } = options;
+    const { limit, bytesMax = PAGE_BYTES, headsOnly } = options;
     const [first, end] = elementsOf(series);
     // Take the rows that storage has not received yet before the scan begins. By its end, storage may have received one of
     // them behind the cursor, and that row would be neither in a page nor pending.
     const unsubmitted = this.#replica().pendingRows(rowKey + series);
     const page = (from: RowKey): void => {
-      const query = { from, to: rowKey + end, limit, bytesMax: PAGE_BYTES, headsOnly };
+      const query = { from, to: rowKey + end, limit, bytesMax, headsOnly };
       this.#storage.range(query, (error, entries) => {
         if (error !== undefined) {
           // Storage may fail synchronously, before the caller is ready for the callback.
@@ -84,6 +90,34 @@ export class PartScan {
     page(rowKey + first);
   }
 
+  get mayReadAtOnce(): boolean {
+    return this.#atOnceBytes < atOnceBytesMax;
+  }
+
+  /**
+   * Returns all parts of a series if they fill less than a page, and storage need not wait. A part may occur twice, with its later
+   * version last.
+   */
+  readAtOnce(
+    rowKey: RowKey,
+    series: ByteString,
+    limit: number,
+    bytesMax: number,
+  ): [ByteString, Row][] | undefined {
+    const [first, end] = elementsOf(series);
+    const query = { from: rowKey + first, to: rowKey + end, limit, bytesMax };
+    let stored: readonly StorageEntry[] | undefined;
+    this.#storage.range(query, (error, entries) => {
+      for (const { value } of entries) this.#atOnceBytes += value.length;
+      if (error === undefined && !isPageFull(query, entries)) stored = entries;
+    });
+    this.#wake();
+    if (stored === undefined) return undefined;
+    const rows = stored.map(({ key, value }): [RowKey, Row] => [key, value]);
+    rows.push(...this.#replica().pendingRows(rowKey + series));
+    return rows.map(([key, row]) => [key.slice(rowKey.length), row]);
+  }
+
   /** Defers `step` to the next iteration, so that other requests can run. */
   later(step: () => void): void {
     this.#deferred.push(step);
@@ -91,6 +125,7 @@ export class PartScan {
   }
 
   endIteration(): void {
+    this.#atOnceBytes = 0;
     if (this.#deferred.length === 0) return;
     const steps = this.#deferred;
     this.#deferred = [];

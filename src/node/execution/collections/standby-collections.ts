@@ -34,7 +34,7 @@ const announcementValidMs = 2500;
  */
 export const IDLE_MS = 5000;
 /** The most changed parts that are reread per tick. */
-const partsPerTick = 8;
+const partsPerTick = 32;
 
 const loadingMessage = 'this node is still loading a large collection into memory';
 
@@ -82,7 +82,7 @@ export class StandbyCollections {
   /** Returns the collections that are slow to load, and that this node has used lately. */
   active(now: number): readonly CachedCollection[] {
     return [...this.#cache.slow].filter(
-      ({ isStandby, usedAt }) => !isStandby && now - usedAt < announceForMs,
+      ({ isStandby, usedAt, readAt }) => !isStandby && now - Math.max(usedAt, readAt) < announceForMs,
     );
   }
 

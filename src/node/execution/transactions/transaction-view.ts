@@ -47,7 +47,12 @@ import {
   rowTimestamp,
   type Timestamp,
 } from '../../../rows/row.ts';
-import { lazyVersionsOfRow, type RowVersions, versionsOfBody } from '../../../rows/siblings.ts';
+import {
+  lazyVersionsOfRow,
+  mayNameSeries,
+  type RowVersions,
+  versionsOfBody,
+} from '../../../rows/siblings.ts';
 import type { Flush, ListingRequests } from '../../api/api.ts';
 import {
   KeyNotLoaded,
@@ -56,6 +61,7 @@ import {
   type Versions,
   type WriteProgress,
 } from '../../api/api.ts';
+import { LARGE_BYTES } from '../../api/large-values.ts';
 import { isTooFarAhead, nextTimestamp } from '../../cluster/identity/timestamps.ts';
 import { quorumError } from '../../runtime/request-errors.ts';
 import { pairError } from '../admission/size-limit.ts';
@@ -155,7 +161,7 @@ export class KeyState {
   outcome: KeyWriteResult | undefined = undefined;
   /** The slot's pending rows: written, but not yet applied on this replica. */
   pending: PendingRows | undefined = undefined;
-  /** See `Head.batch`. Without one, a large collection stays closed. */
+  /** See `Head.batch`. Without one, the transaction only reads, and `row` is part of a snapshot. */
   batch: object | undefined = undefined;
   /** The view of the latest transaction that accessed the key. */
   lastView: TransactionView | undefined = undefined;
@@ -176,17 +182,31 @@ export class KeyState {
     return this.#versions;
   }
 
-  /** Returns the key as a collection, including the batch's changes so far. */
-  collection({ collections, node: { limits, replica } }: ExecutionLane, wall: number): Collection {
-    const read = (): Collection =>
+  /**
+   * Returns the key as a collection, including the batch's changes so far. A large one may be closed.
+   * @param needsValues the caller has no use for a closed one
+   */
+  collection(lane: ExecutionLane, wall: number, needsValues: boolean): Collection {
+    const { limits, replica } = lane.node;
+    const known = this.#collection;
+    // A closed collection may have been loaded into memory since, or may have expired.
+    if (known !== undefined && (!known.isClosed || known.changes > 0)) return known;
+    this.#collection =
+      this.#indexed(lane, needsValues) ??
       new Collection(this.versions, wall, replica.flushes.of(this.rowKey), limits.parts);
-    this.#collection ??= read();
-    // The collection may have been loaded into memory since, or may have expired.
-    if (this.#collection.isClosed && this.#collection.changes === 0 && this.batch !== undefined) {
-      this.#refreshHead(replica);
-      this.#collection = collections.getIfLoaded(this, this.pending) ?? read();
-    }
     return this.#collection;
+  }
+
+  /** Returns the index of a large collection, if this node has it. */
+  #indexed({ collections, node }: ExecutionLane, needsValues: boolean): Collection | undefined {
+    if (this.row === undefined || !mayNameSeries(this.row)) return undefined;
+    if (this.batch !== undefined) {
+      this.#refreshHead(node.replica);
+      return collections.getIfLoaded(this, this.pending, needsValues);
+    }
+    // The index hides what has expired by now, and the snapshot may be older. Only the leader has a budget for large replies.
+    const view = needsValues ? collections.view(this.rowKey, this.row, LARGE_BYTES) : undefined;
+    return view?.mayHaveExpiringValues === false ? view : undefined;
   }
 
   /**
@@ -478,12 +498,12 @@ export class TransactionView implements KeysView {
 
   /** See `KeysView.collection`. */
   collection(key: ByteString): Collection {
-    const collection = this.#collection(key);
+    const collection = this.#collection(key, true);
     return collection.isClosed ? this.#open(this.#state(key)) : collection;
   }
 
   /** Opens a collection. For a large one, only the head row may be loaded. */
-  #collection(key: ByteString): Collection {
+  #collection(key: ByteString, needsValues = false): Collection {
     const state = this.#knownState(key);
     if (state.opened !== undefined) return state.opened.collection;
     const written = this.#writtenOf(state);
@@ -492,7 +512,7 @@ export class TransactionView implements KeysView {
     const flushedUpTo = replica.flushes.of(state.rowKey);
     const collection =
       written === undefined
-        ? state.collection(this.#lane, this.wall)
+        ? state.collection(this.#lane, this.wall, needsValues)
         : (written.collection ??
           new Collection(versionsOfBody(written.body!), this.wall, flushedUpTo, limits.parts));
     collection.argumentBytes = this.#keys.chargeCollection?.(collection.size) ?? 0;

@@ -50,7 +50,7 @@ class SnapshotKeys implements BatchKeys {
     return state;
   }
 
-  /** Opens no large collection, because only a leader has its index. A transaction that needs one goes to the leader. */
+  /** Waits for no index. A transaction that needs a large collection which this node has not indexed goes to the leader. */
   open(): void {}
 }
 

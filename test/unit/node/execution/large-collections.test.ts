@@ -329,7 +329,7 @@ it('a transaction that loads a collection sees its latest head, so that a delete
   const replica = { current: () => head, flushes: { of: () => TIMESTAMP_NONE } };
   const context = { node: { replica, limits }, collections: { getIfLoaded: () => undefined } };
   write(2, ['another']);
-  state.collection(context as unknown as ExecutionLane, 1000);
+  state.collection(context as unknown as ExecutionLane, 1000, true);
   assert.equal(state.versions.vector[0]!.counter, 2);
 });
 

@@ -1,0 +1,158 @@
+/** A replica answers reads of a large collection from its own index, and only if that has the version that the read must see. */
+
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { isHeadKey } from '../../../../src/rows/key.ts';
+import { PART_LIMITS } from '../../../../src/rows/parts.ts';
+import { OPERATIONS } from '../../../../test/support/scripts.ts';
+import { PumpedCluster, type PumpedOptions } from '../../../support/pumped-cluster.ts';
+import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
+import { advanceUntil } from '../../../support/pumped-faults.ts';
+import { elect } from '../../../support/pumped-logs.ts';
+
+const value = 'v'.repeat(100);
+const upTo = (count: number) => Array.from({ length: count }, (_, at) => at);
+
+function begin(options: PumpedOptions = {}) {
+  const cluster = new PumpedCluster({ updates: OPERATIONS, limits: { parts: PART_LIMITS }, ...options });
+  const key = cluster.keyOf('n1', 'n2', 'n3');
+  elect(cluster, 'n1', key);
+  const [leader, follower] = cluster.ids.map((id) => new PumpedClient(cluster, id));
+  const transactions = () => cluster.ids.reduce((sum, id) => sum + cluster.node(id).stats().updates, 0);
+  /** Returns a command's reply, and where it ran. */
+  const read = (client: PumpedClient, command: string) => {
+    const before = transactions();
+    const reply = client.askAndWait(command.replace('KEY', key));
+    return { reply, ran: transactions() === before ? 'locally' : 'at the leader' };
+  };
+  const fillHash = (count: number) =>
+    leader!.askAndWait(['HSET', key, ...upTo(count).flatMap((at) => [`f${at}`, value])]);
+  return { cluster, key, leader: leader!, follower: follower!, read, fillHash };
+}
+
+const types: Record<string, { add: (at: number) => string[]; reads: string[] }> = {
+  HSET: {
+    add: (at) => [`f${at}`, value],
+    reads: ['HGET KEY f7', 'HLEN KEY', 'HMGET KEY f1 none', 'HRANDFIELD KEY 0'],
+  },
+  RPUSH: {
+    add: (at) => [value + at],
+    reads: ['LRANGE KEY 10 109', 'LINDEX KEY -1', 'LLEN KEY', 'LRANGE KEY a b'],
+  },
+  SADD: { add: (at) => [value + at], reads: [`SISMEMBER KEY ${value}7`, 'SCARD KEY', 'HGET KEY wrong-type'] },
+  ZADD: {
+    add: (at) => [`${at % 9}`, value + at],
+    reads: [`ZRANK KEY ${value}7`, 'ZREVRANGE KEY 0 99 WITHSCORES'],
+  },
+};
+
+describe('a read of a large collection', () => {
+  for (const [write, { add, reads }] of Object.entries(types)) {
+    for (const count of [120, 3000]) {
+      it(`needs no transaction at any replica, and has the reply of one: ${write} of ${count}`, () => {
+        const { cluster, key, leader, follower, read } = begin();
+        for (let at = 0; at < count; at += 40)
+          leader.askAndWait([write, key, ...upTo(40).flatMap((i) => add(at + i))]);
+        if (count > 120) {
+          assert.equal(read(follower, reads[0]!).ran, 'at the leader', 'while the follower builds its index');
+          cluster.advance(50);
+        }
+        for (const command of reads) {
+          // The write makes the leader run the transaction.
+          leader.ask('MULTI', command.replace('KEY', key), `SET {${key}}other 1`);
+          const expected = leader.askAndWait('EXEC');
+          for (const client of [follower, leader]) {
+            const { reply, ran } = read(client, command);
+            assert.equal(ran, 'locally', command);
+            assert.equal(`*2|${reply}+OK|`, expected, command);
+          }
+        }
+        cluster.finish();
+      });
+    }
+  }
+
+  it('sees every acknowledged write at a follower that has an index', () => {
+    const { cluster, key, leader, follower, read, fillHash } = begin();
+    fillHash(100);
+    for (const at of upTo(30)) {
+      leader.askAndWait(`HSET ${key} f${3 * at} ${at}`);
+      assert.deepEqual(read(follower, `HGET KEY f${3 * at}`), {
+        reply: `$${`${at}`.length}|${at}|`,
+        ran: 'locally',
+      });
+      leader.askAndWait(`HDEL ${key} f${3 * at + 1}`);
+      assert.deepEqual(read(follower, 'HLEN KEY'), { reply: `:${99 - at}|`, ran: 'locally' });
+    }
+    leader.askAndWait(`DEL ${key}`);
+    assert.equal(read(follower, 'HLEN KEY').reply, ':0|');
+    fillHash(90);
+    assert.equal(read(follower, 'HLEN KEY').reply, ':90|');
+    leader.askAndWait('FLUSHALL');
+    assert.equal(read(follower, 'HLEN KEY').reply, ':0|');
+    cluster.finish();
+  });
+
+  it('does not see a write that the leader has indexed and not committed', () => {
+    const { cluster, key, leader, read, fillHash } = begin();
+    fillHash(100);
+    cluster.advance(50);
+    const reader = new PumpedClient(cluster, 'n1');
+    for (const id of cluster.ids) cluster.machine(id).storage.automatic = false;
+    const write = leader.send(`HSET ${key} new 1`);
+    cluster.pump();
+    const answer = reader.send(`HLEN ${key}`);
+    cluster.pump();
+    assert.ok(write.pending);
+    assert.ok(answer.pending || shown(answer) === ':100|', 'the uncommitted field is hidden');
+    for (const { storage } of cluster.machines.values()) {
+      storage.automatic = true;
+      while (storage.pending.length > 0) storage.complete();
+    }
+    advanceUntil(cluster, () => !write.pending && !answer.pending);
+    assert.deepEqual(read(reader, 'HLEN KEY'), { reply: ':101|', ran: 'locally' });
+    cluster.finish();
+  });
+
+  it('goes to the leader if this replica lacks a part', () => {
+    const { cluster, follower, read, fillHash } = begin();
+    fillHash(100);
+    cluster.advance(50);
+    const { storage } = cluster.machine('n2');
+    const range = storage.range.bind(storage);
+    storage.range = (query, done) =>
+      range(query, (error, entries) =>
+        done(
+          error,
+          entries.filter(({ key }, at) => at > 0 || isHeadKey(key)),
+        ),
+      );
+    assert.deepEqual(read(follower, 'HLEN KEY'), { reply: ':100|', ran: 'at the leader' });
+    storage.range = range;
+    cluster.finish();
+  });
+
+  it('goes to the leader if it is long, or its reply is large', () => {
+    const { cluster, key, leader, follower, read, fillHash } = begin();
+    fillHash(4000);
+    leader.askAndWait(['HSET', key, 'large', 'v'.repeat(300_000)]);
+    read(follower, 'HLEN KEY');
+    cluster.advance(50);
+    const commands = ['HLEN KEY', 'HGETALL KEY', 'HGET KEY large', 'HSCAN KEY 0'];
+    assert.deepEqual(
+      commands.map((command) => read(follower, command).ran),
+      ['locally', 'at the leader', 'at the leader', 'at the leader'],
+    );
+    cluster.finish();
+  });
+
+  it('hides a field once it has expired', () => {
+    const { cluster, key, leader, follower, read, fillHash } = begin();
+    fillHash(100);
+    leader.askAndWait(`HPEXPIRE ${key} 200 FIELDS 1 f7`);
+    assert.deepEqual(read(follower, 'HEXISTS KEY f7'), { reply: ':1|', ran: 'locally' });
+    cluster.advanceClocks(201);
+    assert.equal(read(follower, 'HEXISTS KEY f7').reply, ':0|');
+    cluster.finish();
+  });
+});
