@@ -222,6 +222,17 @@ export const COLLECTION_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
+    name: 'read-from-any-index',
+    description: 'a read uses the local index of a large collection, whichever version that has',
+    patches: [
+      {
+        file: 'src/node/execution/collections/index-views.ts',
+        original: 'this.#matches(cached, head, row) ?',
+        mutated: 'cached.waiting === undefined ?',
+      },
+    ],
+  },
+  {
     name: 'index-not-handed-over',
     description: 'a membership change moves requests to a node that has not indexed their collection',
     patches: [

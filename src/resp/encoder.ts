@@ -108,7 +108,7 @@ function encodeObject(
     writeNull(writer, protocol);
     return;
   }
-  if (value instanceof Uint8Array) {
+  if (ArrayBuffer.isView(value)) {
     writeBulk(writer, value);
     return;
   }

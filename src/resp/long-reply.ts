@@ -97,8 +97,11 @@ export function* encodedBulk(bytes: Uint8Array): Steps<EncodedReply> {
 }
 
 function hasEncoded(value: RespValue): boolean {
-  if (value instanceof MapReply) return value.pairs.some(hasEncoded);
-  return value instanceof EncodedReply || (Array.isArray(value) && value.some(hasEncoded));
+  const items = Array.isArray(value) ? value : value instanceof MapReply ? value.pairs : undefined;
+  if (items === undefined) return value instanceof EncodedReply;
+  // Most items are bulk strings, and `isView` is several times faster than `instanceof`.
+  for (const item of items) if (!ArrayBuffer.isView(item) && hasEncoded(item)) return true;
+  return false;
 }
 
 /** Returns a reply that contains encoded ones as a single encoded reply, and any other unchanged. */

@@ -26,7 +26,6 @@ import {
 } from '../base/steps.ts';
 import type { HlcReading } from '../causality/hlc.ts';
 import {
-  ACTOR_OF_HORIZON,
   changeIn,
   covers,
   mergeVectors,
@@ -74,11 +73,12 @@ import {
   UNKNOWN_DIGEST,
 } from './parts.ts';
 import { readValues } from './read-values.ts';
-import { KIND_STRING, type Row, type Timestamp, timestampTime } from './row.ts';
+import { KIND_STRING, type Row, TIMESTAMP_NONE, type Timestamp, timestampTime } from './row.ts';
 import { LazyVersions, liveSet, type RowVersions, rowOfVersions, type SiblingValue } from './siblings.ts';
-import { splicedRow, type ValueChange } from './splice.ts';
+import { type Prune, splicedRow, type ValueChange } from './splice.ts';
 
 export type { NamedValue } from './part.ts';
+export type { Prune } from './splice.ts';
 
 /** The size limit of a collection that must fit one row, and of a single value in any collection. */
 export const COLLECTION_BYTES_MAX: number = 9 * 1024 * 1024;
@@ -93,9 +93,6 @@ export interface WriterMark {
   readonly logical: number;
   readonly actor: number;
 }
-
-/** Shortens the version vector of a row that is about to be written. */
-export type Prune = (rowKey: RowKey, set: RowVersions) => RowVersions;
 
 const unpruned: Prune = (_, set) => set;
 const noMark = (): never => {
@@ -775,16 +772,13 @@ export class Collection {
         const before = layout.versionsOf(part);
         // Only a non-empty part is certain to have been loaded from this row.
         if (part.entries.length > 0) bases?.set(own, part.timestamp);
-        const next = entries.map((entry) => this.#sibling(entry, event));
         const changed = changedIn(part);
-        // Looking up each of the part's names in the index would cost more than the rest of the write.
-        const stays: IsAlive = layout.hasEntryForEveryValue(part, before)
-          ? ({ name = '' }) => !changed.has(layout.keyOf(name.slice(1), kindOfName(name)))
-          : this.#keepPredicate(changed);
-        const row = rowOfVersions(own, prune(own, changeIn(before, before, event, stays, next)))!;
+        const row =
+          this.#splicePart(own, part, before, changed, entries, event, prune) ??
+          this.#rewritePart(own, part, before, changed, entries, event, prune);
         rows.set(own, row);
         parts.recordWrite(part, row);
-        layout.forgetExpired(part, before.siblings, (sibling) => this.#hasExpired(sibling));
+        layout.forgetExpired(part, before, (sibling) => this.#hasExpired(sibling));
         layout.recordWrite(part, entries, changed);
         yield;
       }
@@ -800,7 +794,9 @@ export class Collection {
             );
     const changed = changedIn(head);
     const isAllKept = this.#isAllVisible && this.isCollection && !this.#isWholeKeyChange;
-    const keeps = isAllKept ? keepsAllBut(letterOf(this.#kind), originals) : this.#keepPredicate(changed);
+    const keeps = isAllKept
+      ? keepsAllBut(letterOf(this.#kind), originals)
+      : this.#keepPredicate(changed, head, seen);
     // Any node may change the expiry of a chunked string, but only the writer of its chunks knows their digest.
     const digests =
       this.#kind === KIND_CHUNKED && written.length === 0 ? [] : this.#digests(seen, event, inHead, changed);
@@ -816,7 +812,7 @@ export class Collection {
     rows.set(rowKey, row);
     this.isBehind =
       current !== seen && current.siblings.some((sibling) => !covers(seen.vector, sibling.event));
-    layout.forgetExpired(head, seen.siblings, (sibling) => this.#hasExpired(sibling));
+    layout.forgetExpired(head, seen, (sibling) => this.#hasExpired(sibling));
     layout.recordWrite(head, inHead, changed);
     layout.isAnchored = this.#kind === KIND_CHUNKED;
     if (!this.isCollection) this.#layout = new Layout(this.#partLimits, 0);
@@ -864,31 +860,64 @@ export class Collection {
     const encoded = this.#encoded;
     if (encoded === undefined || !(seen instanceof LazyVersions) || seen.row !== encoded.row)
       return undefined;
-    if (this.hasParts || this.#isWholeKeyChange || seen.vector.at(-1)?.actor === ACTOR_OF_HORIZON)
-      return undefined;
-    // Values only protect entries from pruning, so a vector that is kept without them is also kept with them.
-    const bare = { vector: mergeVectors(seen.vector, [event]), register: undefined, siblings: [] };
-    if (prune(rowKey, bare) !== bare) return undefined;
+    if (this.hasParts || this.#isWholeKeyChange) return undefined;
     const changes: ValueChange[] = [];
     for (const name of originals.keys()) {
       const entry = this.#layout.entries.get(name);
       changes.push([name, entry && this.#sibling(entry, event)]);
     }
-    if (changes.length > 1) changes.sort(([a], [b]) => (a < b ? -1 : 1));
-    return splicedRow(rowKey, encoded, bare.vector, event, changes);
+    return splicedRow(rowKey, encoded, seen.vector, event, changes, prune);
+  }
+
+  /** Like `#splice`, for a part that keeps at least one value. @param entries those that the write adds to it */
+  #splicePart(
+    rowKey: RowKey,
+    part: Part,
+    before: RowVersions,
+    changed: NameSet,
+    entries: readonly Entry[],
+    event: WriteEvent,
+    prune: Prune,
+  ): Row | undefined {
+    const layout = this.#layout;
+    if (!(before instanceof LazyVersions) || layout.hasAbbreviations) return undefined;
+    const encoded = EncodedValues.of(before.row, 0, TIMESTAMP_NONE);
+    if (encoded?.kind !== this.#kind || !layout.hasEntryForEveryValue(part, encoded.size)) return undefined;
+    const changes = new Map<ByteString, ValueChange[1]>();
+    for (const { name } of part.entries) if (changed.has(name)) changes.set(name, undefined);
+    if (entries.length === 0 && changes.size === encoded.size) return undefined;
+    for (const entry of entries) changes.set(entry.name, this.#sibling(entry, event));
+    return splicedRow(rowKey, encoded, before.vector, event, [...changes], prune);
+  }
+
+  #rewritePart(
+    rowKey: RowKey,
+    part: Part,
+    before: RowVersions,
+    changed: NameSet,
+    entries: readonly Entry[],
+    event: WriteEvent,
+    prune: Prune,
+  ): Row {
+    const next = entries.map((entry) => this.#sibling(entry, event));
+    const keeps = this.#keepPredicate(changed, part, before);
+    return rowOfVersions(rowKey, prune(rowKey, changeIn(before, before, event, keeps, next)))!;
   }
 
   get #fitsHead(): boolean {
     return this.#bytes <= headBytesOf(this.#partLimits, this.#kind, this.size);
   }
 
-  /** Returns a predicate for the values that rewritten rows keep: those that are live and unchanged. */
-  #keepPredicate(changed: NameSet): IsAlive {
+  /** Returns a predicate for the values that a rewritten row keeps: those that are live and unchanged. */
+  #keepPredicate(changed: NameSet, row: Part, { siblings }: RowVersions): IsAlive {
     const layout = this.#layout;
     const { entries, parts } = layout;
     const letter = this.isCollection ? letterOf(this.#kind) : '';
     const letterOfSeries = letter.toUpperCase();
     const isWholeKeyChange = this.#isWholeKeyChange;
+    // Looking up each of the row's names in the index would cost more than the rest of the write.
+    const valueCount = siblings.reduce((count, { name = '' }) => count + Number(name[0] === letter), 0);
+    const areAllIndexed = parts !== undefined && layout.hasEntryForEveryValue(row, valueCount);
     return (sibling) => {
       const { name = '' } = sibling;
       if (name === EXPIRY_NAME) return !isWholeKeyChange;
@@ -903,7 +932,7 @@ export class Collection {
       }
       if (letter === '' || name[0] !== letter) return false;
       const key = layout.keyOf(own, this.#kind);
-      return !changed.has(key) && entries.get(key) !== undefined;
+      return !changed.has(key) && (areAllIndexed || entries.get(key) !== undefined);
     };
   }
 

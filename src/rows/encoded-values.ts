@@ -130,9 +130,10 @@ export class EncodedValues {
   }
 
   #compare(from: number, to: number, name: ByteString): number {
+    const { row } = this;
     const length = Math.min(to - from, name.length);
     for (let i = 0; i < length; i++) {
-      const order = this.row[from + i]! - name.charCodeAt(i);
+      const order = row[from + i]! - name.charCodeAt(i);
       if (order !== 0) return order;
     }
     return to - from - name.length;

@@ -29,7 +29,13 @@ import { type Entry, type NamedValue, Part, seriesOf } from './part.ts';
 import { newestByName, PartValues } from './part-values.ts';
 import { bytesOfEntry, indexTooLargeError, type PartLimits, Parts, type SeriesDigests } from './parts.ts';
 import type { Row } from './row.ts';
-import { compareNamed, type RowVersions, type SiblingValue, versionsOfRow } from './siblings.ts';
+import {
+  compareNamed,
+  lazyVersionsOfRow,
+  type RowVersions,
+  type SiblingValue,
+  versionsOfRow,
+} from './siblings.ts';
 
 const noValue: NamedValue = { value: new Uint8Array(0), expireAt: 0 };
 
@@ -336,15 +342,12 @@ export class Layout {
   /** Returns a part's versions for modification. @throws CodedError if the row differs from the one loaded */
   versionsOf(part: Part): RowVersions {
     const row = this.#rowAt(part);
-    return part.isVersion(row) || part.entries.length === 0 ? versionsOfRow(row) : this.#throwLost();
+    return part.isVersion(row) || part.entries.length === 0 ? lazyVersionsOfRow(row) : this.#throwLost();
   }
 
-  /**
-   * Returns true if every value in the part's row has an entry: none is dead, hidden or expired.
-   * @param set the result of `versionsOf`
-   */
-  hasEntryForEveryValue(part: Part, set: RowVersions): boolean {
-    return this.#expiring === undefined && set.siblings.length === part.entries.length;
+  /** Returns true if each of so many values in a row has an entry: none is dead, hidden or expired. */
+  hasEntryForEveryValue(part: Part, values: number): boolean {
+    return this.#expiring === undefined && values === part.entries.length;
   }
 
   /** False if no value in a row has an expiry of its own. Reads no part row. */
@@ -373,13 +376,13 @@ export class Layout {
 
   /**
    * Forgets the entries of the expired fields that a write removes from a row. `expire` takes them only out of the index.
-   * @param before the row's values
+   * @param set the row before the write
    * @param hasExpired selects the removed ones
    */
-  forgetExpired(part: Part, before: RowVersions['siblings'], hasExpired: IsAlive): void {
-    if (this.#expiring === undefined || !before.some(hasExpired)) return;
+  forgetExpired(part: Part, set: RowVersions, hasExpired: IsAlive): void {
+    if (this.#expiring === undefined || !set.siblings.some(hasExpired)) return;
     const keyOf = ({ name = '' }: Sibling<SiblingValue>): ByteString => this.keyOf(name.slice(1), this.kind);
-    const remaining = new Set(before.filter((sibling) => !hasExpired(sibling)).map(keyOf));
+    const remaining = new Set(set.siblings.filter((sibling) => !hasExpired(sibling)).map(keyOf));
     const duplicates = this.parts?.duplicates;
     part.entries = part.entries.filter((entry) => {
       const { name } = entry;

@@ -137,6 +137,8 @@ export function elementsOf(series: ByteString): readonly [ByteString, ByteString
 
 /** A write of more entries fills parts of `partBytes` whatever its kind, because fewer rows are quicker to store. */
 const bulkEntriesMin = 4096;
+/** A part has room for this many entries, within `partBytes`, because each part takes memory in the index. */
+const entriesPerPartMin = 8;
 
 export class Parts {
   readonly #all: Map<ByteString, Part> = new Map();
@@ -157,12 +159,12 @@ export class Parts {
   #expiryBound = 0;
   #isBoundExact = true;
   readonly #partBytes: number;
-  readonly #bulkPartBytes: number;
+  readonly #partBytesMax: number;
 
   constructor({ partBytes, scatteredPartBytes = partBytes }: PartLimits, kind: number) {
     const isScattered = kind === KIND_HASH || kind === KIND_SET || kind === KIND_SORTED_SET;
     this.#partBytes = isScattered ? scatteredPartBytes : partBytes;
-    this.#bulkPartBytes = partBytes;
+    this.#partBytesMax = partBytes;
   }
 
   part(element: ByteString): Part {
@@ -261,7 +263,7 @@ export class Parts {
       if (++count % STEP_ITEMS === 0) yield;
     }
     if (written.length === 0) return assigned;
-    const partBytes = written.length > bulkEntriesMin ? this.#bulkPartBytes : this.#partBytes;
+    const bytesMin = written.length > bulkEntriesMin ? this.#partBytesMax : this.#partBytes;
     let hasNew = false;
     for (let at = 0; at < written.length && !hasNew; at++) {
       hasNew = origins.get(written[at]!.name) === undefined;
@@ -287,6 +289,7 @@ export class Parts {
         continue;
       }
       const size = bytesOfEntry(entry);
+      const partBytes = Math.min(Math.max(bytesMin, entriesPerPartMin * size), this.#partBytesMax);
       if (!hasNew && own !== undefined && own.element !== '' && own.bytes + size < 2 * partBytes) {
         put(own, entry);
         continue;

@@ -12,7 +12,7 @@ import {
   writeU16,
   writeU32,
 } from '../base/bytes.ts';
-import type { Sibling, WriteEvent } from '../causality/version-set.ts';
+import { ACTOR_OF_HORIZON, mergeVectors, type Sibling, type WriteEvent } from '../causality/version-set.ts';
 import { type EncodedValues, hasOrigin } from './encoded-values.ts';
 import type { RowKey } from './key.ts';
 import { letterOf } from './names.ts';
@@ -23,6 +23,7 @@ import {
   NAMED_VALUE,
   namedValuesOf,
   ORIGIN_BYTES,
+  type RowVersions,
   rowOfPayload,
   type SiblingValue,
   scratchFor,
@@ -33,18 +34,28 @@ import {
 /** A name, and its new value unless it is deleted. */
 export type ValueChange = readonly [name: ByteString, sibling: Sibling<SiblingValue> | undefined];
 
+/** Shortens the version vector of a row that is about to be written. */
+export type Prune = (rowKey: RowKey, set: RowVersions) => RowVersions;
+
 /**
- * Returns the row after a write that leaves at least one value.
- * @param vector the row's version vector after the write; it has lost no entry
- * @param changes sorted by name
+ * Returns the row after a write that leaves at least one value. Returns undefined if its version vector would lose an entry.
+ * @param before the row's version vector
+ * @param changes one for each name; they are sorted in place
  */
 export function splicedRow(
   rowKey: RowKey,
   values: EncodedValues,
-  vector: readonly WriteEvent[],
+  before: readonly WriteEvent[],
   event: WriteEvent,
-  changes: readonly ValueChange[],
-): Row {
+  changes: ValueChange[],
+  prune: Prune,
+): Row | undefined {
+  if (before.at(-1)?.actor === ACTOR_OF_HORIZON) return undefined;
+  const vector = mergeVectors(before, [event]);
+  // Values only protect entries from pruning, so a vector that is kept without them is also kept with them.
+  const bare = { vector, register: undefined, siblings: [] };
+  if (prune(rowKey, bare) !== bare) return undefined;
+  if (changes.length > 1) changes.sort(([a], [b]) => (a < b ? -1 : 1));
   const { row } = values;
   const reader = namedValuesOf(row)!;
   let count = reader.u32();

@@ -17,7 +17,16 @@
  * present. A consumer group records a gap when it passes one, and delivers entries that appear there later.
  */
 
-import { ByteReader, type ByteString, ByteWriter, byteString, bytesOf } from '../base/bytes.ts';
+import {
+  ByteReader,
+  type ByteString,
+  type ByteWriter,
+  byteString,
+  bytesOf,
+  codesOf,
+  textOfCodes,
+  transientWriter,
+} from '../base/bytes.ts';
 import type { Steps } from '../base/steps.ts';
 import type { Collection } from './collection.ts';
 import { type Bucketing, bucketingBy } from './entry-index.ts';
@@ -41,8 +50,12 @@ export const READ_UNKNOWN = -1;
 function u64Text(value: bigint): ByteString {
   const high = Number(value >> 32n);
   const low = Number(value & 0xffff_ffffn);
-  const codes = [high, low].flatMap((half) => [half >>> 24, half >>> 16, half >>> 8, half]);
-  return String.fromCharCode(...codes.map((code) => code & 0xff));
+  const codes = codesOf(8);
+  for (let i = 0; i < 4; i++) {
+    codes[3 - i] = (high >>> (8 * i)) & 0xff;
+    codes[7 - i] = (low >>> (8 * i)) & 0xff;
+  }
+  return textOfCodes(codes);
 }
 
 function u64At(id: StreamId, at: number): bigint {
@@ -182,7 +195,7 @@ export function isDelivered({ start, byWriter, gaps }: GroupProgress, { name, id
 const writers: Bucketing = bucketingBy((name) => (name[0] === 'e' ? writerOf(name) : ''));
 
 function encoded(write: (writer: ByteWriter) => void): Uint8Array {
-  const writer = new ByteWriter(64);
+  const writer = transientWriter(64);
   write(writer);
   return writer.view();
 }

@@ -11,7 +11,7 @@ const frameBytes = 6;
 export function replyBytes(reply: RespValue | undefined): number {
   if (reply === null || typeof reply !== 'object')
     return typeof reply === 'string' ? reply.length : frameBytes;
-  if (reply instanceof Uint8Array) return reply.length + frameBytes;
+  if (ArrayBuffer.isView(reply)) return reply.length + frameBytes;
   if (Array.isArray(reply)) return listBytes(reply as readonly RespValue[]);
   if ('chunks' in reply) return reply.length;
   if ('items' in reply) return listBytes(reply.items);
@@ -20,12 +20,16 @@ export function replyBytes(reply: RespValue | undefined): number {
 }
 
 function listBytes(values: readonly RespValue[]): number {
-  const step = Math.max(1, values.length / sampleSize);
   let bytes = 0;
+  if (values.length <= sampleSize) {
+    for (const value of values) bytes += replyBytes(value);
+    return bytes || frameBytes;
+  }
+  const step = values.length / sampleSize;
   let seen = 0;
   for (let at = 0; at < values.length; at += step) {
     bytes += replyBytes(values[Math.floor(at)]!);
     seen++;
   }
-  return seen === 0 ? frameBytes : (bytes / seen) * values.length;
+  return (bytes / seen) * values.length;
 }

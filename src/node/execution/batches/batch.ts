@@ -537,6 +537,8 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
     if (this.#unopened.length > 0) this.#needRerun();
     this.#unopened = [];
     const fetched = this.#guesses.statesToFetch();
+    // Long work may have left only a part of the timeout, and the fetch may need all of it for its first rows.
+    if (this.hasBegunLongWork) this.noteFetched();
     this.#moveTo('fetching');
     this.#lock();
     this.#owner.source.fetch(this, fetched, () => this.#resume(fetched));

@@ -301,6 +301,7 @@ export class OpenCollections implements Collections {
     if (cached.isRemote && cached.pending !== pending) return false;
     // A restarted batch may have left uncommitted changes.
     collection.rollBack(0);
+    const isSameLeader = cached.pending === pending;
     cached.setPending(pending);
     const flushedUpTo = replica.flushes.of(rowKey);
     const now = wall();
@@ -315,7 +316,9 @@ export class OpenCollections implements Collections {
       if (!collection.refresh(head.versions, now, flushedUpTo)) return false;
     }
     this.#cache.set(cached);
-    for (const key of pending?.pendingParts(rowKey) ?? []) changed.add(key.slice(rowKey.length));
+    // A leader's own writes are in the index already. Any other pending part comes with a new head row.
+    if (!isSame || !isSameLeader)
+      for (const key of pending?.pendingParts(rowKey) ?? []) changed.add(key.slice(rowKey.length));
     if (changed.size > 0) {
       const isAlive = isAliveInPart(head.versions, now, flushedUpTo);
       const failure = failureOf(() => {

@@ -137,7 +137,7 @@ describe('the receipts of an origin', () => {
 
   it('stay within its share if its requests wait for their collections, and then finish together', async () => {
     const run = async (mutant?: string): Promise<void> => {
-      const parts = { headBytes: 150, partBytes: 200, standbyBytes: 1e6 };
+      const parts = { headBytes: 150, partBytes: 200, standbyBytes: 1e6, partsPerIteration: 1 };
       const limits = { parts, groupReceiptBytesMax: 3 * value.length };
       const cluster = begin({ ...(await nodesWithMutant(mutant)), updates: OPERATIONS, limits });
       const keys = Array.from({ length: 12 }, (_, at) => `key${at}`);

@@ -5,6 +5,7 @@ import { describe, it } from 'node:test';
 import { isHeadKey } from '../../../../src/rows/key.ts';
 import { PART_LIMITS } from '../../../../src/rows/parts.ts';
 import { OPERATIONS } from '../../../../test/support/scripts.ts';
+import { nodesWithMutant } from '../../../support/mutant-nodes.ts';
 import { PumpedCluster, type PumpedOptions } from '../../../support/pumped-cluster.ts';
 import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
 import { advanceUntil } from '../../../support/pumped-faults.ts';
@@ -93,18 +94,19 @@ describe('a read of a large collection', () => {
     cluster.finish();
   });
 
-  it('does not see a write that the leader has indexed and not committed', () => {
-    const { cluster, key, leader, read, fillHash } = begin();
+  /** Returns the length that a client of the leader reads while the write of the 101st field is uncommitted. */
+  function lengthDuringWrite(options: PumpedOptions): string {
+    const { cluster, key, leader, read, fillHash } = begin(options);
     fillHash(100);
     cluster.advance(50);
     const reader = new PumpedClient(cluster, 'n1');
-    for (const id of cluster.ids) cluster.machine(id).storage.automatic = false;
+    for (const { storage } of cluster.machines.values()) storage.automatic = false;
     const write = leader.send(`HSET ${key} new 1`);
     cluster.pump();
     const answer = reader.send(`HLEN ${key}`);
     cluster.pump();
     assert.ok(write.pending);
-    assert.ok(answer.pending || shown(answer) === ':100|', 'the uncommitted field is hidden');
+    const length = answer.pending ? 'waits' : shown(answer);
     for (const { storage } of cluster.machines.values()) {
       storage.automatic = true;
       while (storage.pending.length > 0) storage.complete();
@@ -112,6 +114,15 @@ describe('a read of a large collection', () => {
     advanceUntil(cluster, () => !write.pending && !answer.pending);
     assert.deepEqual(read(reader, 'HLEN KEY'), { reply: ':101|', ran: 'locally' });
     cluster.finish();
+    return length;
+  }
+
+  it('does not see a write that the leader has indexed and not committed', () => {
+    assert.equal(lengthDuringWrite({}), 'waits');
+  });
+
+  it('sees that write under mutant read-from-any-index', async () => {
+    assert.equal(lengthDuringWrite(await nodesWithMutant('read-from-any-index')), ':101|');
   });
 
   it('goes to the leader if this replica lacks a part', () => {

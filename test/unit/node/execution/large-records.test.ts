@@ -53,7 +53,7 @@ function assertSettles(cluster: PumpedCluster, key: string): void {
 
 /** Returns the bytes of the largest frame and write batch of a removal that rewrites 4 MB, and of the next change. */
 function largestOf(entryFragmentBytes: number, options: PumpedOptions) {
-  const parts = { ...PART_LIMITS, partBytes: 100_000, entryFragmentBytes };
+  const parts = { ...PART_LIMITS, partBytes: 100_000, scatteredPartBytes: 100_000, entryFragmentBytes };
   const cluster = new PumpedCluster({
     ...options,
     updates: OPERATIONS,
