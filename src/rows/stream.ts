@@ -58,14 +58,21 @@ function u64Text(value: bigint): ByteString {
   return textOfCodes(codes);
 }
 
+function u32At(id: StreamId, at: number): number {
+  let value = 0;
+  for (let i = at; i < at + 4; i++) value = value * 256 + id.charCodeAt(i);
+  return value;
+}
+
 function u64At(id: StreamId, at: number): bigint {
-  let high = 0;
-  let low = 0;
-  for (let i = at; i < at + 4; i++) {
-    high = high * 256 + id.charCodeAt(i);
-    low = low * 256 + id.charCodeAt(i + 4);
-  }
+  const [high, low] = [u32At(id, at), u32At(id, at + 4)];
   return high === 0 ? BigInt(low) : (BigInt(high) << 32n) + BigInt(low);
+}
+
+/** Nearly every time and sequence number is a safe integer, which is several times faster to print than a bigint. */
+function numberAt(id: StreamId, at: number): number | bigint {
+  const value = u32At(id, at) * 2 ** 32 + u32At(id, at + 4);
+  return Number.isSafeInteger(value) ? value : u64At(id, at);
 }
 
 export function idOf(time: bigint, sequence: bigint): StreamId {
@@ -77,7 +84,7 @@ export function idParts(id: StreamId): readonly [time: bigint, sequence: bigint]
 }
 
 export function idText(id: StreamId): string {
-  return idParts(id).join('-');
+  return `${numberAt(id, 0)}-${numberAt(id, 8)}`;
 }
 
 /** Returns the next ID, or undefined after `ID_MAX`. */
