@@ -63,6 +63,11 @@ export interface Attempt {
   readonly timeoutMs: number;
   /** The leader logs the request's result as a receipt, so that neither it nor a later leader runs the request a second time. */
   readonly hasReceipt: boolean;
+  /**
+   * No other attempt of the request can have run, so the leader may answer with `unchanged` and log no receipt. An origin of 0.5.0
+   * never sets this flag, and a leader of 0.5.0 ignores it.
+   */
+  readonly mayOmitReceipt: boolean;
   /** The request is addressed to the wide leader, which may borrow the partitions of other groups for it. */
   readonly mayBorrow: boolean;
   /** The client has set no timeout, so the leader may extend the deadline of a long command. */
@@ -138,6 +143,8 @@ export interface RequestMessage extends Answered {
  * - `parked`: a blocking command has found nothing, and waits at the leader. The value is `WaitTerms.since`. It is never logged.
  * - `wrote-with-conditions`: like `wrote`, but a key has such a larger W, or its reads bypass the log. The origin must wait for the
  *   result's `ReplyConditions` before it replies, or such a read could miss the acknowledged write.
+ * - `unchanged`: like `read`, but the log may lack the receipt that the attempt has asked for (`leader/deferred-receipts.ts`). Another
+ *   leader would then execute the request again. It is never logged.
  */
 const statuses = [
   'read',
@@ -152,6 +159,7 @@ const statuses = [
   'wrote-larger-w',
   'parked',
   'wrote-with-conditions',
+  'unchanged',
 ] as const;
 
 export type ResultStatus = (typeof statuses)[number];
@@ -238,6 +246,7 @@ const flag = {
   spansSlots: 256,
   wait: 512,
   defer: 1024,
+  omitReceipt: 2048,
 } as const;
 
 export function writeRequestMessage(
@@ -262,6 +271,7 @@ export function writeRequestMessage(
         (operation.spansSlots ? flag.spansSlots : 0) |
         (attempt.wait === undefined ? 0 : flag.wait) |
         (attempt.hasReceipt ? flag.receipt : 0) |
+        (attempt.mayOmitReceipt ? flag.omitReceipt : 0) |
         (attempt.mayBorrow ? flag.borrow : 0) |
         (attempt.isExtensible ? flag.extensible : 0) |
         (attempt.isSmallOnly ? flag.smallOnly : 0) |
@@ -344,6 +354,7 @@ export function readRequestMessage(reader: ByteReader, scripts: ScriptRegistry):
       after: reader.u48(),
       timeoutMs: reader.u32(),
       hasReceipt: (flags & flag.receipt) !== 0,
+      mayOmitReceipt: (flags & flag.omitReceipt) !== 0,
       mayBorrow: (flags & flag.borrow) !== 0,
       isExtensible: (flags & flag.extensible) !== 0,
       isSmallOnly: (flags & flag.smallOnly) !== 0,

@@ -167,13 +167,24 @@ export class Draft {
     throw new CodedError('invalid', 'fail', message);
   }
 
-  /** Logs a job's result as a receipt, in the same entry as its rows. A large result goes ahead in fragments. */
+  /**
+   * Logs a job's result as a receipt, in the same entry as its rows. A large result goes ahead in fragments.
+   *
+   * If the job has changed nothing, its receipt is deferred where possible, and its status becomes `unchanged`. That result still
+   * waits for the entries so far, as it would behind an entry of its own, so it does not overtake those of its connection.
+   */
   addResult(job: Job): void {
     assert(job.phase === 'executed' && job.attempt.hasReceipt, 'only a final result gets a receipt');
     const { session } = job;
     const bytes = bytesOfReply(job.value);
     const { receiptFragmentBytes = fragmentBytesDefault } = this.environment.context.limits;
     this.receipts.add(session, job.number, bytes);
+    if (job.status === 'read' && job.mayOmitReceipt && session.deferred.add(job.number, job.value, bytes)) {
+      job.status = 'unchanged';
+      this.dependsOn = this.index;
+      return;
+    }
+    if (job.attempt.after !== 0) this.addDeferredReceipts(session);
     if (session.unlogged.length === 0) this.#sessions.add(session);
     if (bytes <= 2 * receiptFragmentBytes || this.replica.isSole) {
       session.unlogged.push(job);
@@ -183,6 +194,12 @@ export class Draft {
     // This draft may hold a `forget` for the origin, which was silent until now. The fragments go ahead in continued entries,
     // so the replicas would apply that change after them, and drop the receipt. A retry would then run the write again.
     this.#changes = this.#changes.filter((each) => each.type !== 'forget' || each.origin !== session.origin);
+  }
+
+  addDeferredReceipts(session: OriginSession): void {
+    if (session.deferred.isEmpty) return;
+    for (const receipt of session.deferred.take()) session.unlogged.push(receipt);
+    this.#sessions.add(session);
   }
 
   /** Logs which results an origin has received, so that the replicas can drop those receipts even if it sends no further write. */

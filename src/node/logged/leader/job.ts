@@ -14,6 +14,7 @@ import type { Transaction } from '../../execution/transactions/transaction.ts';
 import type { LoggedLane } from '../dependencies.ts';
 import type { Answered, Attempt, ReplyConditions, Result, ResultStatus } from '../messages.ts';
 import { valueOfError } from '../messages.ts';
+import { DeferredReceipts } from './deferred-receipts.ts';
 
 export type LeaderBatch = BatchHandle<Job, LoggedLane>;
 
@@ -47,6 +48,8 @@ export class Job implements BatchJob, Result {
   readonly number: number;
   readonly attempt: Attempt;
   readonly wait: JobWait | undefined;
+  /** See `Attempt`. It is cleared if the origin repeats the request before it has run. */
+  mayOmitReceipt: boolean;
   status: ResultStatus = 'refused';
   value: UpdateReply = null;
   conditions: ReplyConditions | undefined = undefined;
@@ -74,6 +77,7 @@ export class Job implements BatchJob, Result {
     this.number = attempt.number;
     this.attempt = attempt;
     this.wait = attempt.wait && new JobWait(attempt.wait);
+    this.mayOmitReceipt = attempt.mayOmitReceipt;
     this.deadline = deadline;
   }
 
@@ -103,6 +107,7 @@ export class OriginSession implements Answered {
   readonly served: Set<number> = new Set();
   /** The results that earlier leaders have logged. */
   readonly inherited: Map<number, Result> = new Map();
+  readonly deferred: DeferredReceipts = new DeferredReceipts();
   /** The results that the next entry logs as receipts. `unsent` holds the results for the next ANSWER message. */
   unlogged: Result[] = [];
   unsent: Result[] = [];
@@ -129,6 +134,7 @@ export class OriginSession implements Answered {
       if (number >= floor) break;
       if (this.isAnswered(number)) this.jobs.delete(number);
     }
+    this.deferred.release(this);
     if (this.inherited.size === 0) return;
     for (const number of this.inherited.keys()) if (this.isAnswered(number)) this.inherited.delete(number);
   }

@@ -4,7 +4,7 @@
  * 1. `receive` admits it as a job, unless it is a retry whose result is known.
  * 2. `run`, at the end of the event-loop iteration, executes the jobs (`executor.ts`), and appends their rows and receipts as
  *    one entry (`draft.ts`).
- * 3. `answer` sends the results once that entry is committed.
+ * 3. `answer` sends the results once that entry is committed. If no job has needed an entry, a majority confirms the ballot instead.
  */
 
 import { assert } from '../../../base/assert.ts';
@@ -177,6 +177,13 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
     const { number, after, operation } = attempt;
     const jobs = attempt.wait === undefined ? session.jobs : session.waits;
     const known = jobs.get(number);
+    if (known !== undefined && !attempt.mayOmitReceipt) {
+      known.mayOmitReceipt = false;
+      if (known.status === 'unchanged') {
+        this.#answerWithReceipt(known, attempt);
+        return;
+      }
+    }
     // A repeated request gets the result of its first run, under this leader or an earlier one. A request without a receipt is a read
     // or a control request, and simply runs again.
     const result = known?.phase === 'answered' && attempt.hasReceipt ? known : session.inherited.get(number);
@@ -220,6 +227,22 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
     } else {
       this.executor.queue.push(job);
     }
+  }
+
+  /**
+   * Handles the repetition of a request whose receipt was deferred. Its origin no longer accepts the result `unchanged`, so the
+   * leader logs the receipt, unless it has already, and sends the same reply after the commit. The request does not run again,
+   * because later requests of its connection may have run.
+   */
+  #answerWithReceipt({ session, value, deadline }: Job, attempt: Attempt): void {
+    const job = new Job(session, attempt, deadline);
+    job.phase = 'executed';
+    job.status = 'read';
+    job.value = value;
+    session.jobs.set(job.number, job);
+    this.draft.addDeferredReceipts(session);
+    this.draft.dependsOn = this.draft.index;
+    this.#executed.push(job);
   }
 
   // Blocked clients. `parked-jobs.ts` has their queues.

@@ -160,6 +160,7 @@ export class ClientRequest extends KeyedRequest implements QueuedRequest {
     const attempt = super.attempt(now);
     const { wait } = this.options;
     attempt.after = this.previous?.number ?? 0;
+    attempt.mayOmitReceipt = attempt.hasReceipt && this.attempts === 1 && wait === undefined;
     attempt.mayDefer = this.mode === 'read' && !this.isAdmitted && wait === undefined;
     if (wait !== undefined) {
       const { keys, queueKey, since, hasWaited, isWithdrawn } = wait;
@@ -177,6 +178,26 @@ export class ClientRequest extends KeyedRequest implements QueuedRequest {
   }
 
   // Results.
+
+  /**
+   * The result `unchanged` has no receipt, so it binds no other leader. It is final only if nothing can contradict it:
+   *
+   * - The request has not been repeated. Another leader could execute the repetition on newer rows, where it takes effect, and the
+   *   client would have been told that it had none. A repetition always gets a result with a receipt, so the request waits for that.
+   * - The earlier requests of the connection are answered. One of them may lack a receipt too, and would then take effect after this
+   *   request. So this request is repeated, which makes the leader log the receipts of both.
+   */
+  override onResult(result: Result, progress: LogProgress): void {
+    if (result.status === 'unchanged') {
+      const isRepeated = this.phase === 'unsent' || this.attempts > 1;
+      if (isRepeated) return;
+      if (this.previous !== undefined) {
+        this.moveTo('unsent');
+        return;
+      }
+    }
+    super.onResult(result, progress);
+  }
 
   protected override onWrote(result: Result, progress: LogProgress): void {
     const isAtOwner = !this.mayBorrow && this.#origin.choice.firstOwnerOf(this) === this.group;

@@ -16,7 +16,8 @@ export const SHARED_TIMEOUT_SHARE: number = 1 / 8;
 /**
  * - `local`: the leader only names its commit index, and the origin then reads its own rows.
  * - `read`: the leader executes the request and keeps no receipt, so a retry executes it again.
- * - `logged`: the leader logs a receipt with the result, and answers a retry from that receipt.
+ * - `logged`: the leader logs a receipt with the result, and answers a retry from that receipt. It may omit the receipt of
+ *   a first attempt that changes nothing.
  */
 export type RequestMode = 'local' | 'read' | 'logged';
 
@@ -113,6 +114,7 @@ export abstract class StreamRequest {
       after: 0,
       timeoutMs: Math.floor(Math.min(leftMs - Math.min(leftMs / 16, 100), 2 ** 30)),
       hasReceipt: this.mode === 'logged',
+      mayOmitReceipt: false,
       mayBorrow: false,
       isExtensible: this.options.timeoutMs === undefined,
       isSmallOnly: this.options.isSmallOnly === true,

@@ -281,7 +281,7 @@ export class Stream<Request extends StreamRequest = StreamRequest> implements Sc
       request.onResult(result, progress);
       if (request.phase !== 'unsent') continue;
       isAnyRepeated = true;
-      mustPause ||= !wasParked;
+      mustPause ||= !wasParked && result.status !== 'unchanged';
       this.#isSorted &&= !wasParked;
     }
     if (!isAnyRepeated) return;
