@@ -327,7 +327,7 @@ describe('a count of five nodes, while other clients rename keys', () => {
       const counts: Set<string> = new Set();
       let moves = 0;
       holdAll(cluster);
-      for (let round = 0; round < 6; round++) {
+      for (let round = 0; round < 16; round++) {
         const answer = lines.map((line) => counter.send(line)).at(-1)!;
         for (let step = 0; answer.pending; step++) {
           assert.ok(step < 5000, 'the count is answered');
