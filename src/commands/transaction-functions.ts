@@ -379,13 +379,13 @@ function commandRunner(scripts: ScriptsContext): CommandRunner {
 /** The replies of a transaction, or of a forwarded command, must fit in one peer frame. */
 const repliesBytesMax = 32 * 1024 * 1024;
 
-/** Returns true if a command always has exactly one key, which its transaction is therefore routed by. */
-function hasOneKey({ spec: { keys }, namesDatabase }: Command): boolean {
+/** Returns true if a command has exactly one key, such as INCR or a DEL of one key. Its transaction is then routed by that key. */
+function hasOneKey({ spec: { keys }, namesDatabase }: Command, args: readonly Uint8Array[]): boolean {
   if (keys === undefined) return false;
   const { first, last, countAt, after, halfAfter, isIncomplete } = keys;
   return (
     first > 0 &&
-    first === last &&
+    first === (last === -1 ? args.length - 1 : last) &&
     !namesDatabase &&
     (countAt ?? after ?? halfAfter ?? isIncomplete) === undefined
   );
@@ -554,7 +554,7 @@ function execTransaction(scripts: ScriptsContext, script: TransactionFunction): 
     const plain = decodePlainCommand(args);
     if (plain !== undefined && recordOfStep(plain.args) === undefined) {
       const command = commandOf(plain.args);
-      if (hasOneKey(command)) return new SingleKeyCommand(sharedContext, command, plain, key);
+      if (hasOneKey(command, plain.args)) return new SingleKeyCommand(sharedContext, command, plain, key);
     }
     return new CommandSequence(scripts, transactions, decodeTransaction(args));
   };
