@@ -117,8 +117,8 @@ export function maySpanSlots(call: Call, keys: readonly ByteString[] = call.keys
 
 /** Returns the options for a transaction of these commands, with `spansSlots` if it does. */
 export function withSpan(options: RequestOptions, commands: readonly Pick<Call, 'keys'>[]): RequestOptions {
-  if (commands.length === 1 && commands[0]!.keys.length < 2) return options;
-  return areInOneSlot(commands.flatMap(({ keys }) => keys)) ? options : { ...options, spansSlots: true };
+  const all = commands.length === 1 ? commands[0]!.keys : commands.flatMap(({ keys }) => keys);
+  return areInOneSlot(all) ? options : { ...options, spansSlots: true };
 }
 
 /** Returns true for keys of several databases in the mode `atomic`. Only `maySpanSlots` lets them share a transaction. */
