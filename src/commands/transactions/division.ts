@@ -46,6 +46,8 @@ export class Division {
   readonly #positions: Part;
   /** The keys of WATCH and of those commands. The empty key of a database stands for keys that are not named. */
   readonly #keys: ByteString[];
+  /** False if `#keys` has such an empty key. */
+  readonly #areAllNamed: boolean = true;
   /** True if the commands must not be divided, whatever happens to their transaction. */
   readonly isIndivisible: boolean;
   #span: Span = 'none';
@@ -59,7 +61,9 @@ export class Division {
     for (const at of positions) {
       const { keys, database } = queued[at]!;
       for (const key of keys) this.#keys.push(key);
-      if (keys.length === 0) this.#keys.push(databasePrefix(database));
+      if (keys.length > 0) continue;
+      this.#keys.push(databasePrefix(database));
+      this.#areAllNamed = false;
     }
     this.isIndivisible =
       isIndivisible(call, this.#keys) ||
@@ -69,6 +73,12 @@ export class Division {
   /** True if a transaction of the current steps may access several slots. */
   get spansSlots(): boolean {
     return this.#span !== 'none';
+  }
+
+  /** Returns the keys of WATCH, and those that the commands of a transaction name. */
+  keysOf(part: Part): readonly ByteString[] {
+    if (part === this.#positions && this.#areAllNamed) return this.#keys;
+    return [...this.#watched, ...part.flatMap((at) => this.#queued[at]!.keys)];
   }
 
   #commandAt(at: number): Command {
@@ -98,8 +108,7 @@ export class Division {
     const commands = positions.map((at) => this.#queued[at]!);
     // A script's leader checks the keys that it does not declare.
     const hasAllKeys = positions.some((at) => accessesAllKeys(this.#commandAt(at)));
-    const named = [...this.#watched, ...commands.flatMap(({ keys }) => keys)];
-    const mixed = mixedKeysErrorOf(call, hasAllKeys ? this.#keys : named);
+    const mixed = mixedKeysErrorOf(call, hasAllKeys ? this.#keys : this.keysOf(positions));
     const refusal = mixed === undefined ? wholeDatabaseErrorOf(call, commands) : abortedBy(mixed);
     if (refusal !== undefined) refuse(refusal);
     this.#span = 'all';

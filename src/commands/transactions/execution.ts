@@ -63,7 +63,8 @@ export class Execution {
     this.#watched = watched;
     this.#replies = new Array(queued.length).fill(null);
     const onData: number[] = [];
-    for (const [at, { index, args }] of queued.entries()) {
+    for (let at = 0; at < queued.length; at++) {
+      const { index, args } = queued[at]!;
       const command = call.context.table.all[index]!;
       const refusal = permissionErrorInTransaction(call, args);
       const accessesData =
@@ -101,9 +102,9 @@ export class Execution {
   #end(): void {
     const { context, session } = this.#call;
     session.database = this.#databaseAfter;
-    for (const [at, { index, args }] of this.#queued.entries()) {
-      context.audit?.logCommand(session.requester, context.table.all[index]!, args, this.#replies[at]);
-    }
+    if (context.audit !== undefined)
+      for (const [at, { index, args }] of this.#queued.entries())
+        context.audit.logCommand(session.requester, context.table.all[index]!, args, this.#replies[at]);
     const isLong = this.#replies.some((reply) => reply instanceof EncodedReply);
     this.#call.reply(isLong ? flattened(this.#replies) : this.#replies);
   }
@@ -132,12 +133,12 @@ export class Execution {
   }
 
   #routingKeyOf(part: Part): ByteString {
-    const watched = this.#watched.map(({ key }) => ({ keys: [key] }));
-    const commands = part.map((at) => this.#queued[at]!);
-    const named = [...watched, ...commands].filter(({ keys }) => keys.length > 0);
+    const keys = this.#division.keysOf(part);
     // A transaction that names no key of another database than 0 still belongs in the slot of that database.
-    const database = commands[0]?.database ?? 0;
-    return named.length > 0 || database === 0 ? routingKeyOf(this.#call, named) : databasePrefix(database);
+    const database = this.#queued[part[0] ?? -1]?.database ?? 0;
+    return keys.length > 0 || database === 0
+      ? routingKeyOf(this.#call, [{ keys }])
+      : databasePrefix(database);
   }
 
   #maySplit(part: Part, failure: CodedError): boolean {
@@ -187,10 +188,9 @@ export class Execution {
     const isRead = (at: number): boolean =>
       isReadOnly(context.table.all[this.#queued[at]!.index]!, this.#commands[at]!);
     const queued = part.map((at) => this.#queued[at]!);
-    const all = [{ keys: this.#watched.map(({ key }) => key) }, ...queued];
     const own = part.every(isRead) ? readOnlyOptions(requestOptions) : requestOptions;
     const options = this.#division.spansSlots
-      ? withWholeDatabases(this.#call, withSpan(own, all), queued)
+      ? withWholeDatabases(this.#call, withSpan(own, [{ keys: this.#division.keysOf(part) }]), queued)
       : own;
     data.update(key, EXEC_TRANSACTION, args, options, (error, reply, progress) => {
       if (progress !== undefined) session.recordWrite(progress);
@@ -203,7 +203,8 @@ export class Execution {
       }
       try {
         const replies = reply === null ? [] : decodeReplies(reply);
-        for (const [index, at] of part.entries()) this.#replies[at] = replies[index] ?? null;
+        for (let index = 0; index < part.length; index++)
+          this.#replies[part[index]!] = replies[index] ?? null;
         const published = replies.slice(part.length).map(decodeOutboxMessage);
         publishAll(this.#call.node, published, () => done(undefined, reply !== null));
       } catch (thrown) {
