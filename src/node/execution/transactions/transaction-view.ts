@@ -630,8 +630,10 @@ export class TransactionView implements KeysView {
       throw new CodedError('invalid', 'fail', message);
     }
     if (this.#putCollection(key, newBody)) return;
-    const isFresh = isNew || this.peek(key) === undefined;
-    const body = isFresh ? withDefaultExpiry(newBody, this.#policies.policyOf(key), this.wall) : newBody;
+    // A change of a value depends on that value, which must therefore be known.
+    if (!isNew) this.#knownState(key);
+    const expiring = withDefaultExpiry(newBody, this.#policies.policyOf(key), this.wall);
+    const body = expiring === newBody || isNew || this.peek(key) === undefined ? expiring : newBody;
     const counter = isSum || !isNew ? this.#counterOf(state, body, isSum) : undefined;
     this.#close(state);
     state.uncommitted =

@@ -49,9 +49,11 @@ export class GroupState {
     this.advanceTo(time);
     for (const change of changes) this.change(change);
     for (const latest of receipts) {
-      const kept = this.receipts.get(latest.origin)?.filter((earlier) => isNeeded(earlier, latest)) ?? [];
-      kept.push(latest);
-      this.receipts.set(latest.origin, kept);
+      const kept = this.receipts.getOrInsertComputed(latest.origin, () => []);
+      let count = 0;
+      for (const earlier of kept) if (isNeeded(earlier, latest)) kept[count++] = earlier;
+      kept[count] = latest;
+      kept.length = count + 1;
     }
   }
 
