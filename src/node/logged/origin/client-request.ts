@@ -184,12 +184,13 @@ export class ClientRequest extends KeyedRequest implements QueuedRequest {
    *
    * - The request has not been repeated. Another leader could execute the repetition on newer rows, where it takes effect, and the
    *   client would have been told that it had none. A repetition always gets a result with a receipt, so the request waits for that.
+   *   A repetition that is still unsent does not count. The stream never sends it if the request is too old, and no result would follow.
    * - The earlier requests of the connection are answered. One of them may lack a receipt too, and would then take effect after this
    *   request. So this request is repeated, which makes the leader log the receipts of both.
    */
   override onResult(result: Result, progress: LogProgress): void {
     if (result.status === 'unchanged') {
-      const isRepeated = this.phase === 'unsent' || this.attempts > 1;
+      const isRepeated = this.attempts > 1;
       if (isRepeated) return;
       if (this.previous !== undefined) {
         this.moveTo('unsent');

@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, it, type TestContext } from 'node:test';
 import { LARGE_BYTES } from '../../../../src/node/api/large-values.ts';
+import { RECEIPTS_KEPT_MS } from '../../../../src/node/logged/leader/leader.ts';
 import { beginLoans } from '../../../support/loans.ts';
 import { nodesWithMutant } from '../../../support/mutant-nodes.ts';
 import { PumpedCluster, type PumpedOptions } from '../../../support/pumped-cluster.ts';
@@ -200,6 +201,17 @@ describe('a write that changes nothing', () => {
       cluster.finish();
     });
   }
+
+  it('is answered if it must be sent again, but is too old for that', () => {
+    const { cluster, send, wait, stream } = begin({ limits: { requestTimeoutMs: 20_000 } });
+    for (const id of cluster.ids) cluster.machine(id).storage.automatic = false;
+    const answers = send('INCR a', 'DEL k');
+    cluster.advance(RECEIPTS_KEPT_MS / 2 + 500, 100);
+    stream.resend();
+    for (const id of cluster.ids) resumeDisk(cluster, id);
+    assert.deepEqual(wait(answers), [':1|', ':0|']);
+    cluster.finish();
+  });
 
   it('is logged if its reply is large', () => {
     const { cluster, client, lastIndex } = begin();
