@@ -10,6 +10,7 @@ import type { HlcReading } from '../../../causality/hlc.ts';
 import { isHeadKey, rowKeySlot } from '../../../rows/key.ts';
 import { compareRowTimestamps, type Row, type Timestamp } from '../../../rows/row.ts';
 import type { UpdateReply } from '../../api/api.ts';
+import { LARGE_BYTES } from '../../api/large-values.ts';
 import { clockSetBackMs } from '../../cluster/identity/timestamps.ts';
 import { bytesOfReply } from '../../execution/remote/call-codec.ts';
 import { returnedFor } from '../../execution/remote/returned-request.ts';
@@ -179,7 +180,7 @@ export class Draft {
     const bytes = bytesOfReply(job.value);
     const { receiptFragmentBytes = fragmentBytesDefault } = this.environment.context.limits;
     this.receipts.add(session, job.number, bytes);
-    if (job.status === 'read' && job.mayOmitReceipt && session.deferred.add(job.number, job.value, bytes)) {
+    if (this.#mayDeferReceipt(job) && session.deferred.add(job.number, job.value, bytes)) {
       job.status = 'unchanged';
       this.dependsOn = this.index;
       return;
@@ -194,6 +195,15 @@ export class Draft {
     // This draft may hold a `forget` for the origin, which was silent until now. The fragments go ahead in continued entries,
     // so the replicas would apply that change after them, and drop the receipt. A retry would then run the write again.
     this.#changes = this.#changes.filter((each) => each.type !== 'forget' || each.origin !== session.origin);
+  }
+
+  /**
+   * A large result travels in fragments, and later results overtake it (`large-results.ts`). The origin would then have to repeat each
+   * later request of that connection that is answered with `unchanged`, and it cannot repeat a write that is too old.
+   */
+  #mayDeferReceipt({ status, mayOmitReceipt, attempt, session }: Job): boolean {
+    if (status !== 'read' || !mayOmitReceipt) return false;
+    return attempt.after === 0 || this.receipts.bytesOf(session) <= LARGE_BYTES;
   }
 
   addDeferredReceipts(session: OriginSession): void {

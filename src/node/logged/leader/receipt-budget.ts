@@ -44,6 +44,11 @@ export class ReceiptBudget {
     this.#origins.set(session, held);
   }
 
+  /** Returns the bytes of the counted receipts that an origin has not acknowledged. */
+  bytesOf(session: OriginSession): number {
+    return this.#origins.get(session)?.bytes ?? 0;
+  }
+
   /** Frees the receipts that an origin has acknowledged. Returns their bytes. */
   release(session: OriginSession): number {
     const held = this.#origins.get(session);

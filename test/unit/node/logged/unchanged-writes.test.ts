@@ -213,6 +213,17 @@ describe('a write that changes nothing', () => {
     cluster.finish();
   });
 
+  it('is answered if it is too old to be repeated, and follows a large reply', () => {
+    const { cluster, client, send, wait } = begin({ limits: { requestTimeoutMs: 20_000 } });
+    client.askAndWait(['SET', 'large', 'x'.repeat(8 * LARGE_BYTES)]);
+    for (const id of cluster.ids) cluster.machine(id).storage.automatic = false;
+    const answers = send('GETDEL large', 'DEL k');
+    cluster.advance(RECEIPTS_KEPT_MS / 2 + 500, 100);
+    for (const id of cluster.ids) resumeDisk(cluster, id);
+    assert.equal(wait(answers)[1], ':0|');
+    cluster.finish();
+  });
+
   it('is logged if its reply is large', () => {
     const { cluster, client, lastIndex } = begin();
     client.askAndWait(['SET', 'k', 'x'.repeat(LARGE_BYTES + 1)]);
