@@ -74,7 +74,7 @@ export interface EngineOptions {
   readonly later: (run: () => void) => void;
   /** Schedules `run` in about a millisecond; see `WriteAheadLogOptions`. */
   readonly soon?: (run: () => void) => void;
-  /** Monotonic milliseconds, for `syncOverdueMs`. If omitted, no fsync is ever overdue. */
+  /** Monotonic milliseconds. If omitted, no fsync is ever overdue, or slow enough to be delayed for more writers. */
   readonly now?: () => number;
   /** The machine went down while commits may have been unsynced. The caller reports that as a possible loss. */
   readonly hasLostPower?: boolean;

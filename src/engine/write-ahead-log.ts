@@ -86,6 +86,8 @@ const bufferBytes = 1024 * 1024;
  * throttle is checked.
  */
 const commitBytesMax = 256 * 1024;
+/** The delay of `WriteAheadLogOptions.soon`. */
+const commitDelayMs = 1;
 
 function writeRows(
   bytes: Uint8Array,
@@ -247,7 +249,9 @@ export class WriteAheadLog {
     const end: DiskDone = (error) => {
       if (error !== undefined && this.#failure === undefined) this.#options.onFail(error);
       if (--left > 0 || this.#failure !== undefined) return;
-      this.#recentSyncsMs[this.syncs % this.#recentSyncsMs.length] = this.syncingMs;
+      const { syncingMs } = this;
+      this.#recentSyncsMs[this.syncs % this.#recentSyncsMs.length] = syncingMs;
+      this.#isSyncSlow = syncingMs > commitDelayMs && this.#options.soon !== undefined;
       this.#isSyncing = false;
       this.syncs++;
       this.#synced(commit);
@@ -255,10 +259,6 @@ export class WriteAheadLog {
     this.#syncBeganAt = this.#options.now();
     if (left === 0) this.#synced(commit);
     else this.#isSyncing = true;
-    this.#isSyncSlow = false;
-    this.#soonUnlessSynced(() => {
-      this.#isSyncSlow = this.#isSyncing;
-    });
     for (const sync of syncs) sync(end);
   }
 
@@ -442,17 +442,11 @@ export class WriteAheadLog {
   /** Limits the group commit delay, now that a write batch is waiting. */
   #limitCommitDelay(): void {
     if (!this.#isCommitDelayed) return;
-    this.#soonUnlessSynced(() => {
-      this.#isCommitDelayed = false;
-      this.drainQueue();
-    });
-  }
-
-  /** Calls `run` in about a millisecond, unless an fsync completes first. */
-  #soonUnlessSynced(run: () => void): void {
     const { syncs } = this;
     this.#options.soon?.(() => {
-      if (this.syncs === syncs) run();
+      if (this.syncs !== syncs) return;
+      this.#isCommitDelayed = false;
+      this.drainQueue();
     });
   }
 

@@ -58,6 +58,7 @@ export class EngineWorld {
       random: this.prng,
       log: LOG_SILENT,
       soon: (run) => this.schedule.after(1000, alive(run)),
+      now: () => this.schedule.now / 1000,
       ...this.#options,
     });
     const tick = alive(() => {
