@@ -15,6 +15,22 @@ export const ENGINE_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
+    name: 'complete-commit-rejected',
+    description: 'a commit is rejected for lack of space although the preallocated zeros complete it',
+    patches: [
+      {
+        file: 'src/engine/write-ahead-log.ts',
+        original: 'const isComplete = file.read(at, found) === commit.length &&',
+        mutated: 'const isComplete = false &&',
+      },
+    ],
+  },
+  {
+    name: 'preallocation-kept',
+    description: 'a WAL file keeps its preallocated space when it becomes a value log file',
+    patches: [{ file: 'src/engine/worker.ts', original: 'file?.truncate(end.bytes);', mutated: '' }],
+  },
+  {
     name: 'names-not-synced',
     description: 'a manifest is written before the directory is synced',
     patches: [

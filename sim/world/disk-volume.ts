@@ -34,6 +34,11 @@ export interface VolumeProfile {
   readonly delayMeanUs: number;
   /** Fraction of writes after which the OS writes back some dirty sectors. */
   readonly writeBackShare: number;
+  /**
+   * True if zeros at the end of a file take no space, as on a file system that compresses. Overwriting them then fails on a
+   * full disk.
+   */
+  readonly hasHoles?: boolean;
 }
 
 export const VOLUME_PROFILE_IDLE: VolumeProfile = {
@@ -44,12 +49,15 @@ export const VOLUME_PROFILE_IDLE: VolumeProfile = {
 };
 
 const sectorBytes = 512;
+const holeBytesMin = 64;
 const slab = new Slab();
 
 /** A file's visible and durable contents. */
 class SimContent {
   bytes: Uint8Array = new Uint8Array(sectorBytes);
   size = 0;
+  /** The end of the bytes that take space. It is below `size` if the file ends with a hole. */
+  allocated = 0;
   #durable: Uint8Array = new Uint8Array(sectorBytes);
   #durableSize = 0;
   /** Unsynced sectors, each with the sequence number of its last write. */
@@ -58,9 +66,11 @@ class SimContent {
   readonly unreadable: Set<number> = new Set();
   #writes = 0;
 
-  write(at: number, bytes: Uint8Array): void {
+  /** @param holeBytes the number of zeros at the end of `bytes` that take no space */
+  write(at: number, bytes: Uint8Array, holeBytes = 0): void {
     if (bytes.length === 0) return;
     const end = at + bytes.length;
+    if (holeBytes < bytes.length) this.allocated = Math.max(this.allocated, end - holeBytes);
     if (end > this.bytes.length) {
       const larger = new Uint8Array(Math.max(end, this.bytes.length * 2));
       larger.set(this.bytes.subarray(0, this.size));
@@ -76,6 +86,7 @@ class SimContent {
     this.bytes.fill(0, size, this.size);
     this.#touch(size, this.size);
     this.size = size;
+    this.allocated = Math.min(this.allocated, size);
   }
 
   /** The content that is certain to survive a power loss. */
@@ -119,6 +130,7 @@ class SimContent {
     const copy = new SimContent();
     copy.bytes = this.bytes.slice();
     copy.size = this.size;
+    copy.allocated = this.allocated;
     copy.#durable = this.#durable.slice();
     copy.#durableSize = this.#durableSize;
     for (const [sector, write] of this.dirty) copy.dirty.set(sector, write);
@@ -131,7 +143,7 @@ class SimContent {
   static of(bytes: Uint8Array): SimContent {
     const content = new SimContent();
     content.bytes = bytes.slice();
-    content.size = bytes.length;
+    content.size = content.allocated = bytes.length;
     content.#durable = bytes.slice();
     content.#durableSize = bytes.length;
     return content;
@@ -299,11 +311,15 @@ export class SimVolume {
     return this.#names.size === 0;
   }
 
+  get bytesUsed(): number {
+    let used = 0;
+    for (const { allocated } of this.#names.values()) used += allocated;
+    return used;
+  }
+
   /** Remaining capacity in bytes. */
   get bytesFree(): number {
-    let used = 0;
-    for (const { size } of this.#names.values()) used += size;
-    return Math.max(0, this.bytesMax - used);
+    return Math.max(0, this.bytesMax - this.bytesUsed);
   }
 
   /** Records the directory entries that are now durable. */
@@ -347,6 +363,12 @@ export class SimVolume {
     const content = this.prng.pick([...this.#names.values()]);
     return content.sector(this.prng.below(Math.ceil(content.size / sectorBytes) + 1));
   }
+}
+
+/** Returns the number of zeros at the end of a write, or 0 if they are too few for a hole. */
+function holeBytesOf(bytes: Uint8Array): number {
+  const zeros = bytes.length - 1 - bytes.findLastIndex((byte) => byte !== 0);
+  return zeros < holeBytesMin ? 0 : zeros;
 }
 
 function ordered(a: number, b: number): [number, number] {
@@ -491,9 +513,11 @@ class SimVolumeDisk implements Disk {
       content.write(at, bytes.subarray(0, prng.below(bytes.length + 1)));
       return simulatedError('storage-failed', 'input/output error');
     }
-    const growth = at + bytes.length - content.size;
-    const fits = growth <= bytesFree || this.#ended;
-    content.write(at, fits ? bytes : bytes.subarray(0, Math.max(0, bytes.length - (growth - bytesFree))));
+    const holeBytes = profile.hasHoles === true ? holeBytesOf(bytes) : 0;
+    const roomBytes = content.allocated + bytesFree - at;
+    const fits = bytes.length - holeBytes <= roomBytes || this.#ended;
+    if (fits) content.write(at, bytes, holeBytes);
+    else content.write(at, bytes.subarray(0, Math.max(0, roomBytes)));
     if (prng.chance(profile.writeBackShare)) {
       for (const sector of content.dirty.keys()) {
         if (prng.chance(0.3)) content.writeBack(sector, content.sector(sector));

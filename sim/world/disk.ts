@@ -35,6 +35,8 @@ export interface DiskProfile extends VolumeProfile {
 export const DISK_PROFILE_IDLE: DiskProfile = {
   ...VOLUME_PROFILE_IDLE,
   writeLaterShare: 0,
+  // A full disk then refuses the very next commit, even if the WAL file has preallocated space.
+  hasHoles: true,
   logBytes: 16 * 1024,
   tickUs: 200_000,
   hasBootId: false,

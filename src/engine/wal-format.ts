@@ -1,7 +1,7 @@
 /**
  * The WAL file format. The first frame records the store id and where the previous WAL file ended. Every
  * later frame is one atomic commit. A row is the key length (4 bytes), the value length plus one (4 bytes; 0
- * for a deletion), the key and the value.
+ * for a deletion), the key and the value. Preallocated zeros may follow the last commit.
  *
  * A row whose value is already in the file, as a part of an earlier one, may be a *reference*. Its value length has the
  * highest bit set, and the key is followed by the value's file offset and its CRC-32 (4 bytes each). Only data format 4

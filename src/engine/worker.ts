@@ -143,11 +143,11 @@ export class LocalWorker implements TaskWorker {
     } else {
       const { end } = spec;
       const memory = this.#memoryFor(end, tableBytes);
+      const file = spec.rows === undefined ? open(fileName('log', end.log)) : undefined;
+      // The file may become a value log file, whose size is accounted as `end.bytes`. So its preallocated space is freed.
+      file?.truncate(end.bytes);
       if (spec.rows !== undefined) restoreWalRows(spec.rows, memory);
-      if (
-        spec.rows !== undefined ||
-        (yield* loadWalFile(open(fileName('log', end.log)), store, end, memory))
-      ) {
+      if (file === undefined || (yield* loadWalFile(file, store, end, memory))) {
         const rows = yield* FlushRows.of(memory, spec.locations);
         const next = yield* flushMemtable(context, { rows, end, isCounted, isLarge });
         result = { kind: 'done', tree: next, damagedFiles: [] };

@@ -4,9 +4,13 @@
  *
  * Write batches that queue up during a write form the next commit, and share one fsync (group commit). They
  * complete in submission order. A full WAL file is rotated, and later serves as a value log file.
+ *
+ * The file is preallocated in steps, by writing zeros behind a commit. The fsync of an append must also commit the file's new
+ * size and blocks to the file system's journal, which doubles its cost. That of an overwrite writes only the data.
  */
 
 import { assert } from '../base/assert.ts';
+import { equalBytes } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import { appended } from '../base/short-list.ts';
 import type { Disk, DiskDone, DiskFile } from '../ports/disk.ts';
@@ -86,6 +90,10 @@ const bufferBytes = 1024 * 1024;
  * throttle is checked.
  */
 const commitBytesMax = 256 * 1024;
+/** The zeros that one preallocation writes, but at most a quarter of a WAL file. They delay one fsync by about a millisecond. */
+const preallocatedBytesMax = 256 * 1024;
+/** Preallocation writes every byte twice. That costs more than it saves if the recent commits are larger than this. */
+const preallocatedCommitBytesMax = 32 * 1024;
 /** The delay of `WriteAheadLogOptions.soon`. */
 const commitDelayMs = 1;
 
@@ -131,6 +139,9 @@ export class WriteAheadLog {
   #salt = 0;
   /** Bytes counted towards rotating the current file. */
   #fill = 0;
+  /** The moving average of the size of the commits that need an fsync. */
+  #syncedBytesMean = 0;
+  /** The contents of the end of the current file. It holds only zeros behind the last commit. */
   #buffer: WalBuffer = { bytes: new Uint8Array(0), base: 0 };
   #queue: Batch[] = [];
   #completions: Completion[] = [];
@@ -322,17 +333,22 @@ export class WriteAheadLog {
     writeRows(buffer.bytes, frameStart + FRAME_HEADER_BYTES, rows, layout);
     const frame = { salt: this.#salt, at: at + headerBytes, kind: FRAME_KIND.commit, number: commit };
     const bytes = sealFrame(buffer.bytes, frameStart, payloadBytes, frame);
-    const written = buffer.bytes.subarray(start, frameStart + bytes);
+    const end = at + headerBytes + bytes;
+    const zeros = batches.some(({ mustSync }) => mustSync) ? this.#bytesToPreallocate(bytes, end) : 0;
+    // The end of the buffer may cut the zeros short. The last buffer of a file ends at the file's size limit.
+    const written = buffer.bytes.subarray(start, frameStart + bytes + zeros);
     this.#isWriting = true;
-    file.write(at, written, (error) => {
-      if (this.#failure !== undefined || error !== undefined) {
+    file.write(at, written, (writeError) => {
+      const error =
+        this.#failure ?? (writeError && this.#afterWriteError(writeError, at, written.subarray(0, end - at)));
+      if (error !== undefined) {
         this.#isWriting = false;
         forgetPlaces(rows);
-        if (this.#failure !== undefined) this.#reject(batches, this.#failure);
-        else this.#onWriteError(batches, at, error!);
+        written.fill(0);
+        this.#reject(batches, error);
       } else {
         const before = this.#end;
-        this.#end = { log: this.#number, bytes: at + headerBytes + bytes, commit };
+        this.#end = { log: this.#number, bytes: end, commit };
         this.#commit = commit;
         this.bytesTaken += payloadBytes - rows.length * WAL_ROW_HEADER_BYTES;
         this.bytesWritten += written.length;
@@ -347,6 +363,13 @@ export class WriteAheadLog {
       }
       this.drainQueue();
     });
+  }
+
+  /** Returns the number of zeros to write behind a commit that needs an fsync, and that ends at the file offset `end`. */
+  #bytesToPreallocate(commitBytes: number, end: number): number {
+    this.#syncedBytesMean += (commitBytes - this.#syncedBytesMean) / 8;
+    if (end <= this.#file!.size || this.#syncedBytesMean > preallocatedCommitBytesMax) return 0;
+    return Math.min(preallocatedBytesMax, this.#options.logBytes >>> 2);
   }
 
   /** Dequeues the write batches of the next commit: at least one. */
@@ -399,18 +422,25 @@ export class WriteAheadLog {
   }
 
   /**
-   * Handles a failed write. If the disk is full, truncates the partial commit so that the WAL can continue
-   * later.
+   * Handles a failed write of a commit. If the disk is full, it truncates what has been written in vain, so that the WAL can
+   * continue later.
+   *
+   * The commit may be complete nonetheless: only the zeros behind it did not fit, or the part that is missing equals the preallocated
+   * zeros, which a copy-on-write file system needs space to overwrite. Such a commit counts as written. If it were rejected, a power
+   * loss could undo the truncation, and recovery would apply it.
+   * @returns the error for the commit's write batches, or undefined if the commit is written
    */
-  #onWriteError(batches: readonly Batch[], at: number, error: CodedError): void {
+  #afterWriteError(error: CodedError, at: number, commit: Uint8Array): CodedError | undefined {
+    if (error.code !== 'storage-full') return error;
+    const file = this.#file!;
     try {
-      if (error.code !== 'storage-full') throw error;
-      this.#file!.truncate(at);
+      const found = new Uint8Array(file.size < at + commit.length ? 0 : commit.length);
+      const isComplete = file.read(at, found) === commit.length && equalBytes(found, commit);
+      file.truncate(isComplete ? at + commit.length : at);
+      return isComplete ? undefined : error;
     } catch (failure) {
-      this.#reject(batches, failure as CodedError);
-      return;
+      return failure as CodedError;
     }
-    this.#reject(batches, error);
   }
 
   #reject(batches: readonly Batch[], error: CodedError): void {

@@ -187,7 +187,8 @@ export function runCrashes(seed: number, runs: number, planOf: (prng: Prng) => C
   let losses = 0;
   for (let i = 0; i < runs; i++) {
     const run = seed * 10_000 + i;
-    const world = new EngineWorld(run, { logBytes, ...(i % 2 === 0 && { largeBytes }) });
+    const options = { logBytes, ...(i % 2 === 0 && { largeBytes }) };
+    const world = new EngineWorld(run, options, { hasHoles: i % 3 === 0 });
     const writer = new BatchWriter(world);
     try {
       for (let crashes = 0; crashes < 4; crashes++) {

@@ -3,7 +3,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { loadMutant } from '../../../sim/mutants/load.ts';
-import type { SimVolume } from '../../../sim/world/disk-volume.ts';
 import { seed } from '../../support/seed.ts';
 import { crashAtEveryStep, runCrashes } from './crash-runs.ts';
 
@@ -48,7 +47,7 @@ describe('after a crash, the engine', () => {
       how: prng.pick(['kill', 'power']),
       beforeBatch: ({ volume }) => {
         if (prng.chance(0.1))
-          volume.bytesMax = prng.chance(0.6) ? Number.POSITIVE_INFINITY : usedOf(volume) + prng.below(9000);
+          volume.bytesMax = prng.chance(0.6) ? Number.POSITIVE_INFINITY : volume.bytesUsed + prng.below(9000);
       },
     }));
   });
@@ -71,9 +70,3 @@ describe('after a crash, the engine', () => {
     }));
   });
 });
-
-function usedOf(volume: SimVolume): number {
-  let bytes = 0;
-  for (const content of volume.files().values()) bytes += content.length;
-  return bytes;
-}
