@@ -40,6 +40,8 @@ export interface WriteBatch {
   isSynced: boolean;
   /** All its changes can wait. See `WritePipeline.deferring`. */
   isDeferred: boolean;
+  /** No tick submits a deferred write batch before this time, in monotonic milliseconds. */
+  deferredUntil: number;
   hasSkippedTick: boolean;
   /** Set if a logged row could not be merged. The write batch then fails, because it may hold a part of that row's entry. */
   failure: CodedError | undefined;
@@ -55,6 +57,7 @@ export function emptyWriteBatch(): WriteBatch {
     bytes: 0,
     isSynced: false,
     isDeferred: false,
+    deferredUntil: Number.POSITIVE_INFINITY,
     hasSkippedTick: false,
     failure: undefined,
   };

@@ -51,6 +51,7 @@ export class WritePipeline {
   /** While this set has a member, no write batch is submitted. */
   readonly holds: Set<object> = new Set();
   readonly #options: ReplicaOptions;
+  readonly #now: () => number;
   readonly #admission: SlotAdmission = new SlotAdmission();
   #open: WriteBatch = emptyWriteBatch();
   #inFlight: WriteBatch | undefined = undefined;
@@ -62,7 +63,8 @@ export class WritePipeline {
   constructor(options: ReplicaOptions) {
     this.#options = options;
     this.size = new DataSize(options.storage, this.flushes);
-    this.writeTime = new WriteTime(options.now ?? (() => 0));
+    this.#now = options.now ?? (() => 0);
+    this.writeTime = new WriteTime(this.#now);
     this.metadata = new MetadataStore({
       storage: options.storage,
       writeBatch: () => this.#open,
@@ -79,6 +81,11 @@ export class WritePipeline {
 
   get inFlight(): WriteBatch | undefined {
     return this.#inFlight;
+  }
+
+  /** True if each write batch costs an fsync. */
+  get syncsWrites(): boolean {
+    return this.#options.durability === 'always' && this.#options.storage.durable;
   }
 
   /** The error after which storage is no longer trusted, if any. */
@@ -193,24 +200,41 @@ export class WritePipeline {
 
   /**
    * Calls `change`, whose writes start no storage write of their own. They are submitted with the next other change,
-   * when one of them is read, or by `submitDeferred`.
+   * when one of them is read, by `submitDeferred`, or by a tick.
+   * @param waitMs for how long ticks leave these changes waiting, if their write batch would cost an fsync
    */
-  deferring(change: () => void): void {
+  deferring(change: () => void, waitMs: number): void {
     assert(!this.#isDeferring, 'deferred changes do not nest');
-    this.#open.isDeferred ||= isWriteBatchEmpty(this.#open);
+    const writeBatch = this.#open;
+    const wasEmpty = isWriteBatchEmpty(writeBatch);
     this.#isDeferring = true;
     try {
       change();
     } finally {
       this.#isDeferring = false;
     }
+    if (wasEmpty) writeBatch.isDeferred = !isWriteBatchEmpty(writeBatch);
+    if (!writeBatch.isDeferred) return;
+    writeBatch.deferredUntil = Math.min(
+      writeBatch.deferredUntil,
+      this.syncsWrites ? this.#now() + waitMs : 0,
+    );
   }
 
-  /** @param mayWait another change is likely before the next tick, so the write batch may skip this one */
-  submitDeferred(mayWait = false): void {
+  submitDeferred(): void {
+    if (this.#open.isDeferred) this.schedule();
+  }
+
+  /**
+   * Submits a deferred write batch whose time has come.
+   * @param isBusy another change is likely before the next tick, so the write batch may skip one
+   * @param isWatched clients are notified when a row is stored, so the write batch waits for nothing but the tick
+   */
+  tick(isBusy: boolean, isWatched: boolean): void {
+    this.lookups.tick();
     const writeBatch = this.#open;
-    if (!writeBatch.isDeferred) return;
-    if (mayWait && !writeBatch.hasSkippedTick) writeBatch.hasSkippedTick = true;
+    if (!writeBatch.isDeferred || (!isWatched && this.#now() < writeBatch.deferredUntil)) return;
+    if (isBusy && !writeBatch.hasSkippedTick) writeBatch.hasSkippedTick = true;
     else this.schedule();
   }
 

@@ -76,7 +76,7 @@ export class NodeLoop {
     services.expiries.tick(now);
     services.evictor.onTick(now);
     const isBusy = lanes.waiting > busyRequestsMin;
-    replica.tick(isBusy);
+    replica.tick(isBusy, this.#isWatched);
     groups.onTick(now);
 
     if (isBusy && now - this.#backgroundTickedAt < busyBackgroundTickMs && this.#isBackgroundQuiet) return;
@@ -144,6 +144,11 @@ export class NodeLoop {
     return this.#lanes.waiting >= loadedRequestsMin;
   }
 
+  /** True if blocked clients or client-side caches are notified when a row is stored. */
+  get #isWatched(): boolean {
+    return this.#services.pubsub.hasNodeTopics || this.#services.tracking.isWanted;
+  }
+
   /** True if none of the services that `#tickBackground` drives has work in progress that needs every tick. */
   get #isBackgroundQuiet(): boolean {
     const services = this.#services;
@@ -191,10 +196,9 @@ export class NodeLoop {
     groups.send();
     // A log with one member commits as it sends, which may apply a flush.
     services.tracking.endIteration();
-    // Blocked clients and caches are notified when a row is stored, which would otherwise wait for a tick.
-    // The size limit also counts only stored rows.
-    const isWatched = services.pubsub.hasNodeTopics || services.tracking.isWanted;
-    if ((isWatched && !this.isLoaded) || clusterLane.node.capacity.isNearlyFull) replica.submitDeferred();
+    // Watchers would otherwise wait for a tick. The size limit also counts only stored rows.
+    if ((this.#isWatched && !this.isLoaded) || clusterLane.node.capacity.isNearlyFull)
+      replica.submitDeferred();
 
     // The frames leave last. A read that starts afterwards must not join one whose messages have been sent.
     clusterLane.quorums.reads.stopSharing();

@@ -625,7 +625,7 @@ describe('a deferred change', () => {
     'another change': (fixture) => fixture.merge(row(6, 'other', otherKey), otherKey),
     'an older row of its key': (fixture) => fixture.merge(row(4)),
     'a read of its key': (fixture) => fixture.read(),
-    'a tick': (fixture) => fixture.replica.submitDeferred(),
+    'a tick': (fixture) => fixture.replica.tick(false),
   };
   for (const [name, trigger] of Object.entries(triggers)) {
     test(`is stored after ${name}, in one write`, () => {
@@ -640,10 +640,28 @@ describe('a deferred change', () => {
   test('skips one tick at most', () => {
     const { fixture, stateAfterCommit } = deferred();
     const states = [1, 2].map(() => {
-      fixture.replica.submitDeferred(true);
+      fixture.replica.tick(true);
       return stateAfterCommit();
     });
     assert.deepEqual(states, ['waiting', 'stored']);
+  });
+
+  test('that may wait is stored at the next tick nonetheless if rows are watched, or another change may not wait', () => {
+    const stateAfterTick = (isWatched: boolean, ...waitsMs: number[]): string => {
+      const { replica, merge } = newFixture(new ManualStorage(true));
+      let waiter = new Stored();
+      for (const [at, waitMs] of waitsMs.entries()) {
+        replica.deferring(() => {
+          waiter = merge(row(5 + at));
+        }, waitMs);
+      }
+      replica.tick(false, isWatched);
+      replica.commit();
+      return waiter.state;
+    };
+    assert.equal(stateAfterTick(false, 50), 'waiting');
+    assert.equal(stateAfterTick(true, 50), 'stored');
+    assert.equal(stateAfterTick(false, 50, 0, 50), 'stored');
   });
 
   test('does not delay an earlier change', () => {

@@ -412,7 +412,9 @@ export class DiskLossDetector implements FamilyHandler {
     }
     if (this.#phase === 'reconnected' && now >= this.#reconnectedUntil) this.#onFirstAnswer();
     this.#settleIfAnswered();
-    peerRecords.store(replica);
+    // Under writes, the records advance on every tick. They share the fsync of the next write batch, instead of costing their own.
+    if (peerRecords.isUrgent) peerRecords.store(replica);
+    else replica.deferring(() => peerRecords.store(replica), tickMs);
   }
 
   /** Reports durable progress to the members that have waited longest for a report. */
