@@ -209,6 +209,7 @@ export function simOptions(plan: Plan, index: number): NodeOptions {
       stepsPerSlice: plan.parts?.partsPerIteration,
       warmUpMs: plan.warmUpMs,
       logBytesMax: plan.logBytesMax,
+      busyEntries: plan.busyEntries,
       unstableBytesMax: plan.unstableBytesMax,
       droppedEntriesMax: plan.droppedEntriesMax,
       ...(plan.largeValues === undefined ? {} : LARGE_LIMITS),

@@ -1,4 +1,4 @@
-/** Mutants of the protocol in `src/log/`. `test/property/replicated-log.test.ts` detects them. */
+/** Mutants of the protocol in `src/log/`. `test/property/replicated-log.test.ts` or `fsyncs.test.ts` detects each. */
 
 import { type Mutant, mutant } from './mutant.ts';
 
@@ -11,6 +11,34 @@ export const LOG_MUTANTS: readonly Mutant[] = [
     log,
     'this.#skipBacklogIfAwaited(progress);',
     '',
+  ),
+  mutant(
+    'trailing-for-good',
+    'a leader never awaits a trailing follower again, although that has become the faster one',
+    log,
+    'if (now >= this.#raceAt) this.#startRace();',
+    '',
+  ),
+  mutant(
+    'trailing-never-stores',
+    'a trailing follower stores entries only together with another write',
+    'src/node/logged/replica/log-writer.ts',
+    'this.#joinDeferred(0)',
+    'this.#joinDeferred(Infinity)',
+  ),
+  mutant(
+    'trailing-never-leads',
+    'a leader does not yield to the preferred member while that trails',
+    'src/node/logged/group-member.ts',
+    'log.isMerelyTrailing(progress)',
+    'false',
+  ),
+  mutant(
+    'confirmation-stores-rows',
+    'a follower stores its applied rows whenever the leader asks it to confirm the ballot',
+    log,
+    "if (message.awaited === 'rows')",
+    'if (message.isUrgent)',
   ),
   mutant(
     'skipped-entry-counted',

@@ -311,6 +311,8 @@ export interface Plan {
   readonly warmUpMs?: number;
   /** Present if logs retain nothing for an absent replica, which then needs a checkpoint. */
   readonly logBytesMax?: number;
+  /** Present if logs defer fsyncs even under the few writes of a simulation. */
+  readonly busyEntries?: number;
   /** Present if even small collections are split into parts. */
   readonly parts?: PartLimits;
   readonly tickMs: number;

@@ -159,6 +159,7 @@ function drawBasePlan(seed: number, bias: PlanBias): Plan {
     strict,
     ...(bias.leaderless ? { leaderless: true } : {}),
     ...((bias.checkpoints ?? new Prng(seed ^ 0xc4ec).chance(1 / 3)) ? { logBytesMax: 0 } : {}),
+    ...(new Prng(seed ^ 0x7ace).chance(2 / 3) ? { busyEntries: 1 } : {}),
     durability,
     requestTimeoutMs: prng.pick([200, 500, 1000]),
     requestsMax: prng.chance(0.1) ? 4 : 20_000,
@@ -247,6 +248,7 @@ function drawDisk(prng: Prng): DiskProfile {
     logBytes: prng.pick([4, 16, 64]) * 1024,
     tickUs: prng.pick([50_000, 200_000, 1_000_000]),
     hasBootId: true,
+    hasHoles: prng.chance(0.5),
   };
 }
 

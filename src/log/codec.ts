@@ -4,7 +4,7 @@
  */
 
 import type { ByteReader, ByteWriter } from '../base/bytes.ts';
-import type { Entry, Message, Position } from './messages.ts';
+import { AWAITED, type Entry, type Message, type Position } from './messages.ts';
 
 /** The message types, indexed by their number on the wire. New types must be added at the end. */
 const types = ['append', 'appended', 'poll', 'status', 'campaign', 'request-vote', 'vote'] as const;
@@ -45,6 +45,7 @@ export function writeMessage(writer: ByteWriter, message: Message<Entry>): void 
       writer.u8(Number(message.isUrgent));
       writer.u8(Number(message.checkpoint !== undefined));
       if (message.checkpoint !== undefined) writer.blob(message.checkpoint);
+      writer.u8(AWAITED.indexOf(message.awaited));
       return;
     case 'appended':
       writer.f64(message.ballot);
@@ -91,17 +92,26 @@ export function readMessage<E extends Entry>(
       const entries: E[] = [];
       for (let left = reader.u32(); left > 0; left--)
         entries.push(readEntry(reader, previous.index + 1 + entries.length, decode));
+      const commit = reader.u48();
+      const stable = reader.u48();
+      const common = reader.u48();
+      const isUrgent = reader.u8() === 1;
+      const checkpoint = reader.u8() === 1 ? reader.blob() : undefined;
+      // A leader of 0.5.0 omits this field. It lets no follower trail, and any urgent message may stand for a request that waits for rows.
+      const named = reader.remaining > 0 ? AWAITED[reader.u8()] : undefined;
+      const awaited = named ?? (isUrgent ? 'rows' : 'entries');
       return {
         type,
         ballot,
         round,
         previous,
         entries,
-        commit: reader.u48(),
-        stable: reader.u48(),
-        common: reader.u48(),
-        isUrgent: reader.u8() === 1,
-        checkpoint: reader.u8() === 1 ? reader.blob() : undefined,
+        commit,
+        stable,
+        common,
+        isUrgent,
+        awaited,
+        checkpoint,
       };
     }
     case 'appended':

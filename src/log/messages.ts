@@ -89,6 +89,15 @@ export interface Vote {
   readonly isGranted: boolean;
 }
 
+/**
+ * What a follower must store without delay, because the leader waits for it. The follower stores the rest soon.
+ * - `nothing`: it trails, because commits do not need its acknowledgement.
+ * - `entries`: the entries that it has received.
+ * - `rows`: also the rows of the committed entries, because a request waits for those, or the follower is late.
+ */
+export const AWAITED = ['nothing', 'entries', 'rows'] as const;
+export type Awaited = (typeof AWAITED)[number];
+
 /** Raft's AppendEntries. */
 export interface Append<E extends Entry> {
   readonly type: 'append';
@@ -101,8 +110,9 @@ export interface Append<E extends Entry> {
   readonly commit: number;
   readonly stable: number;
   readonly common: number;
-  /** True if the leader waits for a reply, or a request waits for the follower to apply the committed entries. */
+  /** True if the follower must reply at once, even if it has stored nothing new. */
   readonly isUrgent: boolean;
+  readonly awaited: Awaited;
   /**
    * The group state as of the leader's `commit`, for a follower that cannot catch up from entries. It holds no rows. The follower
    * restarts its log after `previous`, and must fetch the rows of the skipped entries by anti-entropy.

@@ -5,6 +5,8 @@ import type { Appended } from './messages.ts';
 
 /** The leader sends a follower no further entries while this many bytes are unacknowledged. */
 const windowBytes = 4 * 1024 * 1024;
+/** A trailing follower may leave this many bytes unacknowledged. A larger write would save next to nothing, and delay its requests. */
+const trailingBytesMax = 256 * 1024;
 
 export class Progress {
   /**
@@ -21,6 +23,8 @@ export class Progress {
   rejectedAt = -1;
   /** True if the next `flush` must send a message, even one without new entries or a new commit index. */
   isDue = true;
+  /** Like `isDue`, but the leader needs only a reply that confirms its ballot, so the follower need not store anything for it. */
+  isAsked = false;
   sentAt = 0;
   sentCommit = 0;
   /**
@@ -28,6 +32,8 @@ export class Progress {
    * when it decides whether to step down, and does not choose it as its successor.
    */
   isVoter = true;
+  /** True if the latest commit did not need this follower. See `ReplicatedLog.#chooseTrailing`. */
+  isTrailing = false;
   /** Set while the follower receives a backlog and no majority has the entry after `index`. See `#skipBacklogIfAwaited`. */
   stall: { readonly index: number; readonly since: number } | undefined = undefined;
 
@@ -49,6 +55,11 @@ export class Progress {
 
   get hasRoom(): boolean {
     return this.#inFlightBytes < windowBytes;
+  }
+
+  /** True if the follower may collect more entries before it stores them. */
+  get mayCollect(): boolean {
+    return this.isTrailing && this.state === 'replicating' && this.#inFlightBytes < trailingBytesMax;
   }
 
   /** Records that the entries up to `index` were sent. */

@@ -12,6 +12,7 @@ import type { Entries } from './entries.ts';
 import {
   type Append,
   type Appended,
+  type Awaited,
   type Ballot,
   ballotAfter,
   comparePositions,
@@ -48,6 +49,11 @@ export interface LogHost<E extends Entry> {
   readonly mayVote: boolean;
   /** False while the node's writes fail. The replica could store no promise, so it starts and supports no election. */
   readonly canStore?: boolean;
+  /**
+   * The number of entries in quick succession from which a log is busy, so that it saves fsyncs by delaying what nobody awaits. It is
+   * infinite if the log must delay nothing, or would gain nothing.
+   */
+  readonly busyEntries: number;
   /** A byte that each follower reports to the leader. The log does not interpret it; the host chooses successors by it. */
   readonly health: number;
   /** How long the log waits for a reply before it repeats a message, in milliseconds. */
@@ -121,6 +127,8 @@ export class ReplicatedLog<E extends Entry> {
   /** The index up to which the log is known to match that of the leader of `promised`, or -1 before the first match. */
   #verified = -1;
   #leaderRound = 0;
+  /** The leader waits for this follower to store the entries up to this index. */
+  #awaitedUpTo = 0;
   /** The message that the follower owes the owner of `promised`. `#reply` sends it. */
   #due: 'nothing' | 'vote' | 'reply' = 'nothing';
   #replied: Appended | undefined = undefined;
@@ -131,6 +139,10 @@ export class ReplicatedLog<E extends Entry> {
   #first = 0;
   /** The latest round whose confirmation a read waits for. */
   #awaitedRound = 0;
+  /** The first entries of the latest race and of the one before, and the time of the next. See `#chooseTrailing`. */
+  #raceFrom = 0;
+  #previousRaceFrom = 0;
+  #raceAt = 0;
 
   /** @param firstRound a random number, so that a late reply to an earlier process of this node matches no poll */
   constructor(host: LogHost<E>, entries: Entries<E>, promised: Ballot, firstRound: number) {
@@ -156,6 +168,11 @@ export class ReplicatedLog<E extends Entry> {
   /** True for a leader that has committed an entry of its own, and so knows all committed entries (invariant 3). */
   get isEstablished(): boolean {
     return this.role === 'leader' && this.commit >= this.#first;
+  }
+
+  /** True if nobody waits for the entries that this replica has not stored yet, so that it may store them with later ones. */
+  get mayStoreLater(): boolean {
+    return this.role === 'follower' && this.entries.stored >= this.#awaitedUpTo;
   }
 
   /** True if `tick` has nothing to do. */
@@ -209,6 +226,7 @@ export class ReplicatedLog<E extends Entry> {
     const isActive = this.role !== 'follower' && this.role !== 'recovering';
     if (isActive && !this.#reachesQuorum) this.#become('follower');
     if (this.role === 'leader') {
+      if (now >= this.#raceAt) this.#startRace();
       const isUnconfirmed = this.confirmedRound < this.#awaitedRound;
       for (const progress of this.followers.values()) {
         // `confirm` has asked only a bare majority. If one of those is late, a read should not wait a whole retry for it.
@@ -399,6 +417,7 @@ export class ReplicatedLog<E extends Entry> {
     this.#become('leader');
     this.#first = this.entries.last.index + 1;
     this.#awaitedRound = 0;
+    this.#raceFrom = this.#previousRaceFrom = this.#first;
     for (const peer of this.#host.peers) this.followers.set(peer, new Progress(this.#first));
     // Committing this entry commits all earlier ones, and so tells the new leader the true commit index (invariant 3).
     this.append(this.#host.emptyEntry({ index: this.#first, ballot: this.promised }));
@@ -415,10 +434,9 @@ export class ReplicatedLog<E extends Entry> {
       this.#sendAppended(this.entries.positionAt(this.commit), false);
       return;
     }
-    if (message.isUrgent) {
-      this.#due = 'reply';
-      this.urgentUpTo = message.commit;
-    }
+    if (message.isUrgent) this.#due = 'reply';
+    if (message.awaited !== 'nothing') this.#awaitedUpTo = this.entries.last.index;
+    if (message.awaited === 'rows') this.urgentUpTo = message.commit;
     // The entries after `#verified` may be a deposed leader's, so the new leader's commit index says nothing about them.
     this.commitUpTo(Math.min(message.commit, this.#verified));
     this.stable = Math.max(this.stable, Math.min(message.stable, this.commit));
@@ -532,7 +550,7 @@ export class ReplicatedLog<E extends Entry> {
     this.#awaitedRound = this.#round + 1;
     const live = [...this.followers].filter(([member]) => this.#host.isLive(member));
     live.sort(([, a], [, b]) => b.round - a.round);
-    for (const [, progress] of live.slice(0, this.#host.quorum - 1)) progress.isDue = true;
+    for (const [, progress] of live.slice(0, this.#host.quorum - 1)) progress.isAsked = true;
     return this.#awaitedRound;
   }
 
@@ -625,9 +643,41 @@ export class ReplicatedLog<E extends Entry> {
     const stored = this.#reached(quorum, this.entries.stored, matchOf);
     // Only an entry of this ballot is committed by counting replicas. One of an earlier ballot can still be replaced although
     // a majority holds it (figure 8 of the Raft paper), so it commits only together with a later entry of this ballot.
+    const { commit } = this;
     if (stored >= this.#first) this.commitUpTo(stored);
+    if (this.commit > commit) this.#chooseTrailing();
     this.stable = Math.max(this.stable, Math.min(this.commit, this.appliedBy(quorum)));
     this.common = Math.min(this.stable, this.appliedBy(peers.length + 1));
+  }
+
+  /**
+   * Lets each follower *trail* that the latest commit did not need. A trailing follower gets the same messages in the same order, but
+   * they wait for other traffic, and it stores many entries with one fsync. Only the timing changes, so no invariant depends on this.
+   *
+   * The members that do not trail have just committed an entry, and so are a majority. If one of them stalls, a trailing follower still
+   * stores the entry within a few ticks. That commits it, and the two change places.
+   *
+   * A trailing follower could never show that it has become the faster one. So the leader periodically starts a *race*, in which it
+   * awaits all followers for `busyEntries` entries. No follower trails unless the previous period had as many entries, because it
+   * would have none to collect.
+   */
+  #chooseTrailing(): void {
+    const { busyEntries } = this.#host;
+    const wasBusy = this.#raceFrom - this.#previousRaceFrom >= busyEntries;
+    if (!wasBusy || this.commit < this.#raceFrom + busyEntries - 1) return;
+    for (const progress of this.followers.values()) progress.isTrailing = progress.match < this.commit;
+  }
+
+  #startRace(): void {
+    this.#raceAt = this.#now + this.#host.retryMs;
+    this.#previousRaceFrom = this.#raceFrom;
+    this.#raceFrom = this.entries.last.index + 1;
+    for (const progress of this.followers.values()) progress.isTrailing = false;
+  }
+
+  /** Returns true if a follower trails by choice: it lacks only entries since the race before the latest, and so has not stalled. */
+  isMerelyTrailing({ isTrailing, match }: Progress): boolean {
+    return isTrailing && match >= this.#previousRaceFrom - 1;
   }
 
   /** Returns the highest value that at least `count` members have reached. @param own the value of this member */
@@ -654,7 +704,8 @@ export class ReplicatedLog<E extends Entry> {
     for (const [member, progress] of this.followers) {
       const hasEntries = progress.next <= this.entries.last.index && progress.hasRoom;
       const hasNews = progress.state === 'replicating' && (hasEntries || progress.sentCommit < this.commit);
-      if ((progress.isDue || hasNews) && this.#host.isLive(member)) this.#sendAppend(member, progress);
+      if ((progress.isDue || progress.isAsked || hasNews) && this.#host.isLive(member))
+        this.#sendAppend(member, progress);
     }
   }
 
@@ -682,11 +733,12 @@ export class ReplicatedLog<E extends Entry> {
       this.#sendAppend(to, progress);
       return;
     }
-    const isUrgent = progress.isDue || progress.applied < Math.min(commit, this.urgentUpTo);
     const checkpoint = progress.state === 'checkpointing' ? this.#host.checkpoint() : undefined;
     if (checkpoint !== undefined) progress.state = 'probing';
     if (sent.length > 0) progress.sent(index + sent.length, bytes);
-    progress.isDue = false;
+    const awaited = this.#awaitedOf(progress);
+    const isUrgent = progress.isAsked || awaited === 'rows';
+    progress.isDue = progress.isAsked = false;
     progress.sentAt = this.#now;
     progress.sentCommit = commit;
     const previous = { index, ballot: previousBallot };
@@ -703,10 +755,16 @@ export class ReplicatedLog<E extends Entry> {
         stable,
         common,
         isUrgent,
+        awaited,
         checkpoint,
       },
-      !isUrgent && sent.length === 0,
+      !isUrgent && (sent.length === 0 || awaited === 'nothing'),
     );
+  }
+
+  #awaitedOf({ isDue, applied, mayCollect }: Progress): Awaited {
+    if (isDue || applied < Math.min(this.commit, this.urgentUpTo)) return 'rows';
+    return mayCollect ? 'nothing' : 'entries';
   }
 }
 

@@ -55,6 +55,7 @@ class Host implements LogHost<Entry> {
   readonly quorum: number;
   readonly epoch = 1;
   readonly health = 0;
+  readonly busyEntries = 1;
   readonly retryMs = 100;
   mayVote = true;
   log!: ReplicatedLog<Entry>;

@@ -253,12 +253,15 @@ export class GroupMember implements ReplicaListener, Scheduled {
     const own = replica.health & FITNESS_MASK;
     // A fit leader hands over only to the preferred member (`#shouldYield`), and then rarely, because each transfer delays requests.
     if (own >= FITNESS.cold && now < this.#balanceAt) return undefined;
-    const { followers, entries } = replica.log;
+    const { log } = replica;
     const { links } = this.#environment.context;
     const fitnessOf = (member: Member): number => {
-      const progress = followers.get(member);
+      const progress = log.followers.get(member);
+      if (!progress?.isVoter || !replica.isLive(member)) return FITNESS.unfit;
+      // A fit leader looks only now and then, and under load would rarely find that a trailing follower has the evicted entries.
       const isCurrent =
-        progress?.isVoter && replica.isLive(member) && progress.match >= entries.evicted.index;
+        progress.match >= log.entries.evicted.index ||
+        (own >= FITNESS.cold && log.isMerelyTrailing(progress));
       if (!isCurrent) return FITNESS.unfit;
       const fitness = (progress.health ?? 0) & FITNESS_MASK;
       const isSlow = replica.isSlow(member) || links.isSlow(replica.group.members[member]!);

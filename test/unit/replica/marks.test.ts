@@ -104,7 +104,7 @@ describe('high-water marks of slots', () => {
     const cluster = new PumpedCluster({ policy: 'PA/EC' });
     for (let i = 0; i < 30; i++) {
       cluster.mustWrite(`n${(i % 3) + 1}`, `key${i % 7}`, `value ${i}`);
-      cluster.advance(20);
+      cluster.advance(60);
       for (const id of ['n1', 'n2', 'n3']) {
         const mark = clockMark(cluster.machine(id).storage);
         assert.ok(mark !== undefined);

@@ -74,6 +74,8 @@ export const REJECTS_TIME = 8;
 
 /** The value of `LogHost.retryMs` for a group within one site. */
 const retryMs = 100;
+/** The value of `LogHost.busyEntries` if each write costs an fsync. */
+const busyEntriesDefault = 8;
 const retentionEveryMs = 250;
 
 export interface ReplicaListener {
@@ -309,6 +311,14 @@ export class GroupReplica implements LogHost<GroupEntry>, LogWriterHost {
 
   get retryMs(): number {
     return retryMs + 2 * roundTripMsOf(this.#context, this.group);
+  }
+
+  get busyEntries(): number {
+    const { replica, limits } = this.#context;
+    const { capacity } = this.#environment.lane('cluster').node;
+    // Each replica evicts by the size of its stored rows. One that stored the deletions later would evict too much meanwhile.
+    if (!replica.syncsWrites || capacity.limit.bytesMax > 0) return Number.POSITIVE_INFINITY;
+    return limits.busyEntries ?? busyEntriesDefault;
   }
 
   get mayVote(): boolean {

@@ -21,6 +21,11 @@ import type { Retention } from './retention.ts';
 const batchBytesMax = 1024 * 1024;
 /** The pause after a failed write, in milliseconds. */
 const retryMs = 100;
+/**
+ * How long the applied rows of a busy log wait for the next entry, whose fsync they can share, in milliseconds. It is below the time
+ * after which a leader asks a follower again.
+ */
+const rowsWaitMs = 50;
 const checkpointEveryMs = 1000;
 /** The value of `checkpointIndex` that makes the next write include a checkpoint. */
 const checkpointDue = -1;
@@ -30,6 +35,8 @@ export interface LogWriterHost {
   readonly log: ReplicatedLog<GroupEntry>;
   readonly isSole: boolean;
   readonly isComplete: boolean;
+  /** See `LogHost.busyEntries`. */
+  readonly busyEntries: number;
   /** The index of the last entry that the group state includes. */
   readonly stateIndex: number;
   currentCheckpoint(): Checkpoint;
@@ -55,6 +62,10 @@ export class LogWriter implements StoredWaiter {
   readonly #store: LogStore;
   readonly #retention: Retention;
   #applied = 0;
+  /** When an entry was last applied. */
+  #appliedAt = 0;
+  /** The end of the last pause of more than `rowsWaitMs` between entries, and the value of `applied` then. */
+  #pause: { readonly endedAt: number; readonly applied: number } = { endedAt: 0, applied: 0 };
   #failure: CodedError | undefined = undefined;
   #storedHeader: LogHeader | undefined = undefined;
   /** The write batch that this writer has joined, until it is submitted. */
@@ -145,14 +156,20 @@ export class LogWriter implements StoredWaiter {
 
   /**
    * Merges the rows of committed entries into the key space, where reads see them at once. They start no storage write of their own,
-   * but wait for another write, for a request that needs them stored, or at most two ticks. After a crash meanwhile, the stored header
-   * does not count these entries as applied, so the replica applies them again.
+   * but wait for another write, for a request that needs them stored, or for a tick; in a busy log, for `rowsWaitMs` first. After a crash
+   * meanwhile, the stored header does not count these entries as applied, so the replica applies them again.
+   *
+   * The rows could be written at once without an fsync, since the entry is durable. But whatever finds a row in storage takes it for
+   * durable: the index `stable`, the acknowledgement of a repair, and the comparison that lets tombstones be collected.
    */
   apply(): void {
     const target = this.applyLimit;
     if (this.#applied >= target) return;
     const { entries } = this.#host.log;
     const { replica } = this.#context;
+    const now = this.#context.now();
+    if (now - this.#appliedAt > rowsWaitMs) this.#pause = { endedAt: now, applied: this.#applied };
+    this.#appliedAt = now;
     replica.deferring(() => {
       if (!this.#joinBatch()) return;
       while (this.#applied < target && this.#batchBytes < batchBytesMax) {
@@ -165,8 +182,15 @@ export class LogWriter implements StoredWaiter {
         this.#addSources(entry);
         this.#applied++;
       }
-    });
+    }, this.#waitMsUpTo(target));
     if (this.#applied < target) replica.submitDeferred();
+  }
+
+  /** Returns how long the changes up to an entry wait for the next one. After a lone write or burst, that would only delay their fsync. */
+  #waitMsUpTo(index: number): number {
+    const { endedAt, applied } = this.#pause;
+    const isBusy = index - applied >= this.#host.busyEntries && this.#appliedAt - endedAt >= rowsWaitMs;
+    return isBusy ? rowsWaitMs : 0;
   }
 
   /** Lets the engine store the entry's rows as references into its record. The entries of a group of one omit their rows. */
@@ -203,23 +227,31 @@ export class LogWriter implements StoredWaiter {
   /** Applies the committed entries, and joins the next write batch if the log has changed. */
   save(): void {
     this.apply();
-    if (this.#hasUnsavedChanges) this.#joinBatch();
+    const header = this.#writing?.header ?? this.#storedHeader;
+    if (header === undefined || this.#hasAwaitedChanges(header)) this.#joinBatch();
+    else if (this.#hasNewEntries) this.#joinDeferred(0);
+    else if (header.base !== this.#host.log.entries.base) this.#joinDeferred(this.#waitMsUpTo(this.#applied));
   }
 
-  get #hasUnsavedChanges(): boolean {
+  #joinDeferred(waitMs: number): void {
+    this.#context.replica.deferring(() => this.#joinBatch(), waitMs);
+  }
+
+  /** While a write is in flight, new entries and a due checkpoint can wait, because `stored` schedules another `save`. */
+  get #hasNewEntries(): boolean {
+    const { entries } = this.#host.log;
+    return this.#writing === undefined && entries.stored !== entries.last.index;
+  }
+
+  /** Returns true if the log has changes since `header` that justify a write of their own. */
+  #hasAwaitedChanges(header: LogHeader): boolean {
     const { log, isComplete } = this.#host;
-    const header = this.#writing?.header ?? this.#storedHeader;
-    if (header === undefined) return true;
-    // While a write is in flight, new entries and a due checkpoint can wait, because `stored` schedules another `save`.
-    if (this.#writing === undefined) {
-      if (log.entries.stored !== log.entries.last.index) return true;
-      if (this.#checkpointIndex === checkpointDue) return true;
-    }
+    if (this.#hasNewEntries && !log.mayStoreLater) return true;
+    if (this.#writing === undefined && this.#checkpointIndex === checkpointDue) return true;
     // Newly applied rows justify a write only if a request waits for them. Otherwise they stay in the deferred write batch.
     if (header.applied < Math.min(this.#applied, log.urgentUpTo)) return true;
     return (
       header.promised !== log.promised ||
-      header.base !== log.entries.base ||
       header.isComplete !== isComplete ||
       header.isRecovering !== log.isRecovering ||
       header.generation !== this.#context.identity.generation

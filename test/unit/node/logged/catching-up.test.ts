@@ -41,6 +41,8 @@ class Returning {
 
   /** Starts n3 with a disk that completes a write batch only in `step`. */
   restart(): void {
+    // The leader stores its last rows first. That write would make it send the backlog before the disk is slowed down.
+    this.cluster.advance(100, 10);
     this.cluster.restart('n3');
     this.#loading = new Loading(this.cluster.node('n3'));
     this.slowDown();

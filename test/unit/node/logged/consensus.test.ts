@@ -224,11 +224,11 @@ describe('a strict write', () => {
   it('is sent once, however long its group is busy', () => {
     const cluster = new PumpedCluster({ policy: strict });
     const tag = `{${cluster.keyOf('n1', 'n2', 'n3')}}`;
-    let longest = 0;
-    cluster.watch = (_from, _to, frame) => {
-      longest = Math.max(longest, frame.length);
-    };
     elect(cluster, 'n1', tag);
+    const sent = { n2: 0, n3: 0 };
+    cluster.watch = (from, to, frame) => {
+      if (from === 'n1') sent[to as keyof typeof sent] += frame.length;
+    };
     const writes = Array.from({ length: 100 }, (_, i) => {
       const write = cluster.write('n1', `${tag}${i}`, 'x'.repeat(1000));
       // A new write is waiting whenever a round trip ends.
@@ -246,7 +246,8 @@ describe('a strict write', () => {
     });
     cluster.advance(1000, 50);
     for (const { error, isDone } of writes) assert.deepEqual([isDone, error], [true, undefined]);
-    assert.ok(longest > 1000 && longest < 10_000, `a frame has ${longest} bytes`);
+    for (const bytes of Object.values(sent))
+      assert.ok(bytes > 100_000 && bytes < 140_000, `a follower gets ${bytes} bytes`);
     cluster.finish();
   });
 

@@ -335,6 +335,8 @@ describe('damaged rows', () => {
     test(`${policy}: a read repairs the coordinator's own damaged row`, () => {
       const cluster = new PumpedCluster({ policy });
       cluster.mustWrite('n1', 'plum', 'blue');
+      // A leader reads the row from its overlay until the entry is stable.
+      cluster.advance(30);
       const intact = cluster.stored('n1', 'plum')!;
       damage(cluster, 'n1', 'plum');
       assert.equal(cluster.mustRead('n1', 'plum'), 'blue');

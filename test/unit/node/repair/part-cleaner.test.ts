@@ -46,7 +46,7 @@ class Hash {
     });
     this.key = this.cluster.keyOf('n1');
     for (let i = 0; i < fieldCount; i++) this.run('edit', `+field-${i}`);
-    this.cluster.advance(20);
+    this.cluster.advance(100);
   }
 
   run(transaction: string, ...args: string[]): unknown {
