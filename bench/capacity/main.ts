@@ -4,13 +4,13 @@
  * All processes share this machine's cores, so throughput cannot grow here. *Capacity* is the throughput that a core for each
  * process would allow: the inverse of the busiest process's CPU time for each operation of the cluster. The clusters run one
  * after the other. Connections, keys, warm-up and measured time are the same for each process, whatever the size.
- * Dure runs with `durability: interval`, to match `appendfsync everysec`.
+ * All systems sync each write.
  */
 
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import type { LoadJob, Operation } from '../load/job.ts';
+import type { LoadJob, OperationName } from '../load/job.ts';
 import { LoadGenerator } from '../load/load-generator.ts';
 import { listOf, positive, readFlags } from '../support/flags.ts';
 import { scratchDirectory } from '../support/scratch.ts';
@@ -49,10 +49,10 @@ const flags = readFlags(usage, {
   keys: { type: 'string', default: '10000' },
 });
 
-const times = (count: number, ...operations: Operation[]): Operation[] =>
+const times = (count: number, ...operations: OperationName[]): OperationName[] =>
   Array.from({ length: count }, () => operations).flat();
 
-const mixes: Readonly<Record<string, readonly Operation[]>> = {
+const mixes: Readonly<Record<string, readonly OperationName[]>> = {
   GET: ['get'],
   SET: ['set'],
   INCR: ['incr'],
@@ -71,7 +71,7 @@ async function start(size: string): Promise<{ system: System; count: number }> {
   const starter = { valkey: startRedis, kvrocks: startKvrocks }[size] ?? startDure;
   const system = await starter({
     directory: join(directory, size),
-    durability: 'interval',
+    durability: 'always',
     isBuilt: true,
     nodes,
     dureFlags,
@@ -93,7 +93,7 @@ async function measure(
   clients: readonly string[],
 ): Promise<Capacity[]> {
   const { system, count } = await start(size);
-  const { protocol, targets, waitReplicas } = system;
+  const { protocol, targets, waitReplicas, waitsForFsync } = system;
   const isDure = system.name === 'dure';
   const processes = withChildren(system.processes);
   const totalMs = (): number => cpuMsOf(processes);
@@ -103,7 +103,16 @@ async function measure(
   const run = async (workload: string, client: string, changes?: Partial<LoadJob>) => {
     const mix = mixes[workload]!;
     const job: LoadJob = {
-      ...{ protocol, targets, waitReplicas, operation: mix[0]!, mix, pipeline: 1, valueBytes: 100 },
+      ...{
+        protocol,
+        targets,
+        waitReplicas,
+        waitsForFsync,
+        operation: mix[0]!,
+        mix,
+        pipeline: 1,
+        valueBytes: 100,
+      },
       ...{
         isRouted: isDure && client === 'cluster',
         isOnce: false,

@@ -60,8 +60,8 @@ const panel = { width: 330, left: 60, plotWidth: 220, top: 80, height: 220 };
 const series = {
   cluster: ['dure', 'Dure, cluster clients'],
   plain: ['plain', 'Dure, plain clients'],
-  valkey: ['redis', 'Valkey with WAIT'],
-  kvrocks: ['kvrocks', 'Kvrocks with WAIT'],
+  valkey: ['redis', 'Valkey with WAITAOF'],
+  kvrocks: ['kvrocks', 'Kvrocks'],
 } as const;
 
 const isDure = ({ size }: Capacity): boolean => /^\d/.test(size);

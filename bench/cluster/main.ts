@@ -14,6 +14,7 @@ import type { LoadResult } from '../load/job.ts';
 import { LoadGenerator } from '../load/load-generator.ts';
 import { redisBenchmark } from '../load/redis-benchmark.ts';
 import { ms } from '../support/format.ts';
+import { describe, type Span, summarize } from '../support/profile.ts';
 import { scratchDirectory } from '../support/scratch.ts';
 import { countsFrom, startCounting } from '../systems/counts.ts';
 import { startBefore, startDure } from '../systems/dure.ts';
@@ -26,7 +27,6 @@ import type { Starter, System, SystemName } from '../systems/system.ts';
 import { cpuMsOf, cpuMsOfEach, cpuTime, threadTimes, untilQuiet } from '../systems/usage.ts';
 import { chart } from './chart.ts';
 import { readOptions } from './options.ts';
-import { describe, type Span, summarize } from './profile.ts';
 import {
   comparisons,
   comparisonsTable,

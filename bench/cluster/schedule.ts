@@ -46,9 +46,10 @@ export function schedule(
 
   const add = (system: System, workload: Workload, phase: Step['phase'], changes?: Partial<LoadJob>) => {
     const { operation, pipeline, keys = options.keys, valueBytes = options.valueBytes } = workload;
-    const { protocol, targets, waitReplicas } = system;
+    const { protocol, targets, waitReplicas, waitsForFsync } = system;
     const job: LoadJob = {
       ...{ protocol, targets, waitReplicas, operation, pipeline, connections, keys, valueBytes, measureMs },
+      waitsForFsync,
       firstKey: Math.max(keys, options.keys) * (workload.keyRange ?? 0),
       isOnce: false,
       isDrained: isQuick,

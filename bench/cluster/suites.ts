@@ -1,11 +1,11 @@
 /** What the cluster benchmark measures. A suite starts its systems once, and runs its workloads on them in order. */
 
-import type { Operation } from '../load/job.ts';
+import type { OperationName } from '../load/job.ts';
 import type { Durability, SystemName } from '../systems/system.ts';
 
 export interface Workload {
   readonly name: string;
-  readonly operation: Operation;
+  readonly operation: OperationName;
   readonly pipeline: number;
   /** The number of keys, in place of `--keys`. */
   readonly keys?: number;
@@ -40,7 +40,7 @@ const reads: readonly Workload[] = [
 ];
 
 /** Returns an update of random keys, and the same update of one hot key. */
-function spreadAndHot(name: string, operation: Operation): Workload[] {
+function spreadAndHot(name: string, operation: OperationName): Workload[] {
   return [
     { name, operation, pipeline: 1 },
     { name: `${name} 1 key`, operation, pipeline: 1, keys: 1 },

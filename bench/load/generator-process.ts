@@ -11,7 +11,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { repliesOf, replyShapeOf, spansSlots, waitOf } from './commands.ts';
 import type { LoadJob, LoadMessage, LoadResult, Operation, Target } from './job.ts';
 import { Latencies } from './latency.ts';
-import { EtcdReplies, type ReplyReader, RespReplies } from './replies.ts';
+import { EtcdReplies, HttpReplies, type ReplyReader, RespReplies } from './replies.ts';
 import { frame, frameType, Random32, Requests, values } from './requests.ts';
 import { routesOf } from './routes.ts';
 
@@ -132,7 +132,10 @@ class Connection {
       const job = { ...run.job, operation };
       exchanges.set(operation, {
         requests: new Requests(job, values, random, `${target.host}:${target.port}`),
-        replies: this.#etcd ?? new RespReplies(waitOf(job), onReply, repliesOf(operation), replyShapeOf(job)),
+        replies:
+          job.protocol === 'http'
+            ? new HttpReplies(onReply)
+            : (this.#etcd ?? new RespReplies(waitOf(job), onReply, repliesOf(operation), replyShapeOf(job))),
         keyOf: spansSlots(operation) ? run.keyOf : keyOf,
       });
     }

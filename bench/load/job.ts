@@ -7,14 +7,44 @@ export interface Target {
   readonly port: number;
 }
 
-/** `resp`: the Redis protocol. `etcd`: the Put of etcd over gRPC. */
-export type Protocol = 'resp' | 'etcd';
+/** `resp`: the Redis protocol. `etcd`: the Put of etcd over gRPC. `http`: Dure's HTTP API. */
+export type Protocol = 'resp' | 'etcd' | 'http';
+
+/**
+ * The requests of one operation. The generator replaces `<key>` by a number below `LoadJob.keys`, `<member>` by one below
+ * `members`, `<random>` by nine random digits, and `<value>` by `LoadJob.valueBytes` bytes. Numbers have leading zeros.
+ */
+export interface Recipe {
+  readonly commands: readonly (readonly string[])[];
+  /**
+   * The RESP type of each reply and array element, in order, with `_` for a null. If it is omitted, any reply is accepted
+   * that holds no error, null or empty array.
+   */
+  readonly replyTypes?: string | undefined;
+  /** Every bulk string of the reply has `LoadJob.valueBytes` bytes. */
+  readonly readsValues?: boolean;
+  /** Only writes wait for replicas. */
+  readonly isWrite: boolean;
+  /** Each `<key>` is drawn separately. Otherwise all are the same. */
+  readonly spansSlots?: boolean;
+  /** 100 if omitted. */
+  readonly members?: number;
+  /** The equivalent request for the protocol `http`. */
+  readonly http?: HttpRequest;
+}
+
+export interface HttpRequest {
+  /** The method and the path. */
+  readonly line: string;
+  readonly body?: string;
+  readonly contentType?: string;
+}
 
 /**
  * `eval`: a script that reads a key and writes it. `push-pop`: LPUSH and RPOP together. `fill-hash` writes what `hgetall`
  * reads, 20 fields. `mget` reads ten keys, `…-2` has two, and `multi` is a transaction of two INCRs.
  */
-export type Operation =
+export type OperationName =
   | 'set'
   | 'get'
   | 'incr'
@@ -30,6 +60,8 @@ export type Operation =
   | 'del-2'
   | 'multi'
   | 'fill-hash';
+
+export type Operation = OperationName | Recipe;
 
 export interface LoadJob {
   readonly protocol: Protocol;
@@ -49,6 +81,8 @@ export interface LoadJob {
   readonly isDrained?: boolean;
   /** Each pipeline of writes ends with `WAIT waitReplicas`, whose reply completes them. 0 for no WAIT. */
   readonly waitReplicas: number;
+  /** That command is `WAITAOF 1 waitReplicas`, which also waits for the fsyncs. */
+  readonly waitsForFsync?: boolean | undefined;
   readonly connections: number;
   /** Operations that a connection sends at once; it sends the next ones when all are complete. */
   readonly pipeline: number;

@@ -88,11 +88,12 @@ export class RespReplies implements ReplyReader {
         this.#error ??= this.#text.trim();
         break;
       case 0x24: // $
-        if (this.#negative) this.#error ??= 'no value';
-        else {
+        if (!this.#negative) {
           this.#skip = this.#number + 2;
           return;
         }
+        if (this.#shape?.types[this.#position] === '_') this.#type = 0x5f;
+        else this.#error ??= 'no value';
         break;
       case 0x2a: // *
         if (this.#number === 0 || this.#negative) this.#error ??= 'nothing';
@@ -135,12 +136,61 @@ export class RespReplies implements ReplyReader {
     else this.#onReply(error);
   }
 
+  /** WAITAOF replies with an array: the number of local fsyncs, which is 0 or 1, and then that of replicas. */
   #completeWait(): void {
-    const isConfirmed = this.#type === 0x3a && this.#number >= this.#waitReplicas;
-    const waitError = isConfirmed ? undefined : (this.#error ?? `WAIT answered ${this.#number}`);
+    const elementsLeft = this.#left - this.#each;
+    const needed = elementsLeft === 1 ? 1 : this.#waitReplicas;
+    const isConfirmed = this.#type === 0x2a || (this.#type === 0x3a && this.#number >= needed);
+    if (!isConfirmed) this.#error ??= `WAIT answered ${this.#number}`;
     this.#type = 0;
+    if (elementsLeft > 0) {
+      this.#left -= 1;
+      return;
+    }
+    const waitError = this.#error;
     this.#error = undefined;
     for (const error of this.#waiting.splice(0)) this.#onReply(error ?? waitError);
+  }
+}
+
+/** Reads HTTP/1.1 responses that declare their length. A status of 2xx is a success. */
+export class HttpReplies implements ReplyReader {
+  pipeline = 1;
+  readonly #onReply: ReplyHandler;
+  /** The part of a head that has arrived. */
+  #head = '';
+  /** Bytes of the body that have yet to arrive. */
+  #skip = 0;
+  #error: string | undefined;
+
+  constructor(onReply: ReplyHandler) {
+    this.#onReply = onReply;
+  }
+
+  read(chunk: Buffer, length: number): void {
+    let at = 0;
+    while (at < length) {
+      if (this.#skip === 0) {
+        const known = this.#head.length;
+        const end = Math.min(length, at + 512);
+        this.#head += chunk.toString('latin1', at, end);
+        const blankLineAt = this.#head.indexOf('\r\n\r\n');
+        at = blankLineAt < 0 ? end : at + blankLineAt + 4 - known;
+        if (blankLineAt < 0) continue;
+        this.#readHead(this.#head.slice(0, blankLineAt));
+      }
+      const taken = Math.min(this.#skip, length - at);
+      this.#skip -= taken;
+      at += taken;
+      if (this.#skip === 0) this.#onReply(this.#error);
+    }
+  }
+
+  #readHead(head: string): void {
+    if (/^transfer-encoding:/im.test(head)) throw new Error('a response does not declare its length');
+    this.#error = head.startsWith('HTTP/1.1 2') ? undefined : head.split('\r')[0];
+    this.#skip = Number(/^content-length: (\d+)/im.exec(head)?.[1] ?? 0);
+    this.#head = '';
   }
 }
 

@@ -6,7 +6,16 @@
  * the buffer is free by then.
  */
 
-import { keyDigits, respTemplate, spansSlots, type Template, waitCommand } from './commands.ts';
+import {
+  keyDigits,
+  memberDigitsOf,
+  membersDefault,
+  randomDigits,
+  recipeOf,
+  type Template,
+  templateOf,
+  waitCommand,
+} from './commands.ts';
 import type { LoadJob } from './job.ts';
 
 const keyBytes = 4 + keyDigits;
@@ -108,7 +117,8 @@ function etcdTemplate(job: LoadJob, authority: string): Template {
     bytes: Buffer.concat([headers, data]),
     keyAt: [messageAt + beforeKey.length],
     memberAt: [],
-    valueAt: messageAt + beforeValue.length,
+    randomAt: [],
+    valueAt: [messageAt + beforeValue.length],
     streamAt: [5, headers.length + 5],
   };
 }
@@ -125,12 +135,17 @@ export class Requests {
   readonly #pipeline: number;
   readonly #firstKey: number;
   readonly #spansSlots: boolean;
+  readonly #members: number;
+  readonly #memberDigits: number;
 
   constructor(job: LoadJob, values: readonly Buffer[], random: Random32, authority: string) {
-    this.#template = job.protocol === 'etcd' ? etcdTemplate(job, authority) : respTemplate(job);
+    this.#template = job.protocol === 'etcd' ? etcdTemplate(job, authority) : templateOf(job, authority);
     this.#pipeline = job.pipeline;
     this.#firstKey = job.firstKey ?? 0;
-    this.#spansSlots = spansSlots(job.operation);
+    const { spansSlots = false, members = membersDefault } = recipeOf(job.operation);
+    this.#spansSlots = spansSlots;
+    this.#members = members;
+    this.#memberDigits = memberDigitsOf(members);
     this.#wait = waitCommand(job);
     this.bytes = Buffer.concat([...new Array<Buffer>(job.pipeline).fill(this.#template.bytes), this.#wait]);
     this.#values = values;
@@ -140,7 +155,7 @@ export class Requests {
 
   /** Gives each of the first `count` requests its key and value. @returns the bytes to send */
   next(count: number, keyOf: (random: number) => number, streamFirst: number): Buffer {
-    const { keyAt, memberAt, valueAt, streamAt, bytes: one } = this.#template;
+    const { keyAt, memberAt, randomAt, valueAt, streamAt, bytes: one } = this.#template;
     for (let index = 0; index < count; index += 1) {
       const base = index * one.length;
       const random = this.#random.next();
@@ -149,8 +164,10 @@ export class Requests {
         if (this.#spansSlots && at !== keyAt[0]) key = keyOf(this.#random.next());
         this.#digits(base + at, this.#firstKey + key, keyDigits);
       }
-      for (const at of memberAt) this.#digits(base + at, (random >>> 8) % 100, 2);
-      if (valueAt >= 0) this.#values[random % valuesDistinct]!.copy(this.bytes, base + valueAt);
+      for (const at of memberAt) this.#digits(base + at, (random >>> 8) % this.#members, this.#memberDigits);
+      for (const at of randomAt) this.#digits(base + at, this.#random.next(), randomDigits);
+      for (const at of valueAt)
+        this.#values[this.#random.next() % valuesDistinct]!.copy(this.bytes, base + at);
       for (const at of streamAt) this.bytes.writeUInt32BE(streamFirst + 2 * index, base + at);
     }
     if (count === this.#pipeline) return this.bytes;

@@ -1,7 +1,6 @@
 /** Formats the numbers and tables of reports. */
 
-export const count = (value: number): string =>
-  Math.round(value).toLocaleString('en-US').replaceAll(',', ' ');
+export const count = (value: number): string => Math.round(value).toLocaleString('en-US');
 
 /** Formats microseconds as milliseconds, with at least three digits. */
 export const ms = (us: number): string => (us / 1000).toFixed(us < 10_000 ? 2 : 1);

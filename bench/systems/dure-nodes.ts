@@ -4,12 +4,13 @@ import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import type { NodeOptions } from '../../embed/index.ts';
 import type { Target } from '../load/job.ts';
 import { type CountedNode, heapProbeFlags } from './counts.ts';
 import { type Machine, startOn, THIS_MACHINE } from './machine.ts';
 import { ask, freePort, type Started, until } from './processes.ts';
 
-const checkout = fileURLToPath(new URL('../../', import.meta.url));
+export const checkout: string = fileURLToPath(new URL('../../', import.meta.url));
 const readyInARow = 20;
 
 export interface NodesOptions {
@@ -29,6 +30,8 @@ export interface NodesOptions {
   readonly isBuilt?: boolean;
   /** One for each node, if they do not run on loopback. */
   readonly machines?: readonly Machine[];
+  /** Starts the first node inside this process, instead of a process of its own. */
+  readonly embed?: ((options: NodeOptions<string>) => Promise<unknown>) | undefined;
 }
 
 export interface Nodes {
@@ -51,7 +54,8 @@ export async function startNodes(options: NodesOptions): Promise<Nodes> {
   }
   const probePorts: number[] = [];
   while (options.isCounted && probePorts.length < count) probePorts.push(await freePort());
-  const processes = members.map(({ id }, at) => {
+  const processes = members.flatMap(({ id }, at) => {
+    if (at === 0 && options.embed !== undefined) return [];
     const own = join(directory, id);
     mkdirSync(own, { recursive: true });
     const file = join(own, 'node.yaml');
@@ -71,6 +75,7 @@ export async function startNodes(options: NodesOptions): Promise<Nodes> {
     const args = [...profile, ...probe, ...program, 'start', '--config', file, ...flags];
     return startOn(machineOf(at), `dure ${id}`, [process.execPath, ...args], join(own, 'output.txt'));
   });
+  await options.embed?.({ nodeId: 'n1', clusterName: 'bench', dataDir: join(directory, 'n1'), members });
   const respPorts = members.map(({ respPort }) => respPort);
   await until(processes, () => acceptWrites(members.map(({ host, respPort }) => ({ host, port: respPort }))));
   const httpPorts = members.map(({ httpPort }) => httpPort);

@@ -24,7 +24,7 @@ async function startCheckout(options: SystemStart, source?: string): Promise<Sys
     nodes = 3,
   } = options;
   const isMemory = durability === 'memory';
-  const { respPorts, processes, counted } = await startNodes({
+  const { respPorts, httpPorts, processes, counted } = await startNodes({
     count: isMemory ? 1 : nodes,
     directory,
     settings: { storage: isMemory ? { engine: 'memory' } : { durability } },
@@ -33,6 +33,7 @@ async function startCheckout(options: SystemStart, source?: string): Promise<Sys
     isCounted,
     isBuilt,
     source,
+    embed: options.embed,
   });
   let currentPolicy: string | undefined;
   return {
@@ -44,6 +45,7 @@ async function startCheckout(options: SystemStart, source?: string): Promise<Sys
         : `Dure, ${nodes} nodes, W=2, ${durability}`,
     protocol: 'resp',
     targets: respPorts.map((port) => target(port)),
+    httpTargets: httpPorts.map((port) => target(port)),
     waitReplicas: 0,
     processes,
     counted,

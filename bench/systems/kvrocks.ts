@@ -1,6 +1,7 @@
 /**
- * Kvrocks, a Redis-compatible server on RocksDB, set up like Redis (`redis.ts`): a master and two replicas,
- * and WAIT 1 after writes. By default it does not fsync its write-ahead log; for `always`, all three do.
+ * Kvrocks, a Redis-compatible server on RocksDB, set up like Redis (`redis.ts`): a master and two replicas. By
+ * default it does not fsync its write-ahead log; for `always`, all three do. Writes wait for no replica, which favours it:
+ * under load, the replies of Kvrocks 2.14 to SET and WAIT arrive out of step.
  */
 
 import { mkdirSync } from 'node:fs';
@@ -28,13 +29,13 @@ export const startKvrocks: Starter = async (options) => {
   for (const name of ['replica1', 'replica2'])
     processes.push(startOne(await freePort(), options, name, ['--slaveof', `${loopback} ${port}`]));
   await until(processes, () => isReplicated(port));
-  const writes = `${options.durability === 'always' ? 'fsync' : 'no fsync'}, WAIT 1`;
+  const writes = `${options.durability === 'always' ? 'fsync' : 'no fsync'}, no WAIT`;
   return {
     name: 'kvrocks',
     label: `Kvrocks, 2 replicas, ${options.isRead ? 'GET at the master' : writes}`,
     protocol: 'resp',
     targets: [target(port)],
-    waitReplicas: 1,
+    waitReplicas: 0,
     processes,
   };
 };

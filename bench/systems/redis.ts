@@ -1,7 +1,7 @@
 /**
  * Redis as a measured system, or Valkey if that provides the `redis-server` on the PATH: a master and two replicas, each with
- * an append-only file. Writes are followed by WAIT 1, so that two of three servers have them at the reply, as with W=2. That
- * still promises less: WAIT does not undo a write that too few replicas have, and does not wait for a replica's fsync.
+ * an append-only file. Writes are followed by WAIT 1, so that two of three servers have them at the reply, as with W=2. Under
+ * `always` it is WAITAOF 1 1, so that both have synced them. Neither undoes a write that too few replicas have.
  */
 
 import { mkdirSync } from 'node:fs';
@@ -69,12 +69,15 @@ export async function startReplicated(
     processes.push(startOne(await freePort(), options, `redis replica${at}`, extra, machines[at]));
   }
   await until(processes, () => isReplicated(master));
+  const waitsForFsync = fsync === 'always';
+  const wait = waitsForFsync ? 'WAITAOF 1 1' : 'WAIT 1';
   return {
     name: 'redis',
-    label: `${productName()}, 2 replicas, ${options.isRead ? 'GET at the master' : `${fsync}, WAIT 1`}`,
+    label: `${productName()}, 2 replicas, ${options.isRead ? 'GET at the master' : `${fsync}, ${wait}`}`,
     protocol: 'resp',
     targets: [master],
     waitReplicas: 1,
+    waitsForFsync,
     processes,
   };
 }

@@ -2,6 +2,7 @@
 
 import type { Protocol, Target } from '../load/job.ts';
 import type { CountedNode } from './counts.ts';
+import type { NodesOptions } from './dure-nodes.ts';
 import { loopback, type Started } from './processes.ts';
 
 /** When writes are synced to the disk. `memory`: there is no disk, and only one server. */
@@ -16,8 +17,12 @@ export interface System {
   readonly label: string;
   readonly protocol: Protocol;
   readonly targets: readonly Target[];
+  /** The HTTP ports of Dure's nodes. */
+  readonly httpTargets?: readonly Target[];
   /** The number of replicas that writes wait for with WAIT; 0 for no WAIT. */
   readonly waitReplicas: number;
+  /** Writes wait with WAITAOF instead. */
+  readonly waitsForFsync?: boolean;
   readonly processes: readonly Started[];
   /** Dure's nodes, if they were started with `isCounted`. */
   readonly counted?: readonly CountedNode[];
@@ -39,6 +44,7 @@ export interface SystemStart {
   readonly isBuilt?: boolean;
   /** Settings of Dure, as flags: `--storage-hot-bytes-max`, `512MiB`. */
   readonly dureFlags?: readonly string[];
+  readonly embed?: NodesOptions['embed'];
 }
 
 /** Resolves when the system is ready for its first request. */

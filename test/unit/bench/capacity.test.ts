@@ -15,9 +15,9 @@ const capacities = (
 test('the capacity table has the ratios between the measured cluster sizes', () => {
   assert.deepEqual(capacityTable(capacities).split('\n').toSpliced(1, 1), [
     '| Capacity, operations/s | Client | 3 | 6 | valkey | 6 ÷ 3 | 3 ÷ valkey | Kept |',
-    '| SET | plain | 10 000 | 18 000 | 40 000 | 1.80 | 0.25 |  |',
-    `| ${MIXED} | plain |  | 20 000 |  |  |  |  |`,
-    `| ${SPANNING} | plain |  | 15 000 |  |  |  | 0.75 |`,
+    '| SET | plain | 10,000 | 18,000 | 40,000 | 1.80 | 0.25 |  |',
+    `| ${MIXED} | plain |  | 20,000 |  |  |  |  |`,
+    `| ${SPANNING} | plain |  | 15,000 |  |  |  | 0.75 |`,
   ]);
 });
 

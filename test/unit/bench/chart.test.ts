@@ -44,8 +44,8 @@ function barsOf(svg: string): number[] {
 test('the chart shows each system with its throughput, CPU time and percentiles', () => {
   const texts = textsOf(chart([dure, redis], machine));
   const after = (label: string) => texts.slice(texts.indexOf(label), texts.indexOf(label) + 6);
-  assert.deepEqual(after('Dure, 3 nodes'), ['Dure, 3 nodes', '12 345', '55.5', '1.11', '22.2', '333.3']);
-  assert.deepEqual(after('Redis, WAIT 1'), ['Redis, WAIT 1', '24 690', '55.5', '4.44', '22.2', '333.3']);
+  assert.deepEqual(after('Dure, 3 nodes'), ['Dure, 3 nodes', '12,345', '55.5', '1.11', '22.2', '333.3']);
+  assert.deepEqual(after('Redis, WAIT 1'), ['Redis, WAIT 1', '24,690', '55.5', '4.44', '22.2', '333.3']);
   for (const words of ['set, SET', 'p50', 'p99', 'p99.9']) {
     assert.equal(texts.filter((text) => text === words).length, 1, words);
   }

@@ -4,14 +4,14 @@ import { type AddressInfo, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { summarize } from '../../../bench/cluster/profile.ts';
 import { comparisons, type Measurement } from '../../../bench/cluster/report.ts';
 import { repliesOf, replyShapeOf } from '../../../bench/load/commands.ts';
 import type { LoadJob, Operation } from '../../../bench/load/job.ts';
 import { LoadGenerator } from '../../../bench/load/load-generator.ts';
 import { parseOutput } from '../../../bench/load/redis-benchmark.ts';
-import { EtcdReplies, type ReplyReader, RespReplies } from '../../../bench/load/replies.ts';
+import { EtcdReplies, HttpReplies, type ReplyReader, RespReplies } from '../../../bench/load/replies.ts';
 import { frame, frameType, Random32, Requests, values } from '../../../bench/load/requests.ts';
+import { summarize } from '../../../bench/support/profile.ts';
 import { medianInterval } from '../../../bench/support/statistics.ts';
 import { requireRunnable } from '../../../bench/systems/dure-nodes.ts';
 import { SLOT_COUNT, slotOf } from '../../../src/ring/slots.ts';
@@ -64,6 +64,31 @@ test('SET + WAIT is one operation, and fails when too few replicas confirm it', 
   }
 });
 
+test('WAITAOF completes an operation only if the master and a replica have synced it', () => {
+  const synced = (local: number, replicas: number) => `+OK\r\n*2\r\n:${local}\r\n:${replicas}\r\n`;
+  const bytes = Buffer.from(
+    [synced(1, 2), synced(0, 2), synced(1, 0), '+OK\r\n-ERR no\r\n', synced(1, 1)].join(''),
+  );
+  for (let size = 1; size <= bytes.length; size += 1) {
+    const { reader, replies } = collect((onReply) => new RespReplies(1, onReply));
+    feed(reader, bytes, size);
+    assert.deepEqual(replies, [undefined, 'WAIT answered 0', 'WAIT answered 0', 'ERR no', undefined]);
+  }
+});
+
+test('HTTP responses are counted the same however they are split into chunks', () => {
+  const body = 'HTTP/1.1 500 in a body\r\n\r\n';
+  const bytes = Buffer.from(
+    `HTTP/1.1 200 OK\r\netag: ${'x'.repeat(600)}\r\ncontent-length: ${body.length}\r\n\r\n${body}` +
+      'HTTP/1.1 204 No Content\r\n\r\nHTTP/1.1 404 Not Found\r\nContent-Length: 2\r\n\r\n{}',
+  );
+  for (let size = 1; size <= bytes.length; size += 1) {
+    const { reader, replies } = collect((onReply) => new HttpReplies(onReply));
+    feed(reader, bytes, size);
+    assert.deepEqual(replies, [undefined, undefined, 'HTTP/1.1 404 Not Found'], `chunks of ${size}`);
+  }
+});
+
 test('a pipeline of writes ends with one WAIT, whose reply completes them all', () => {
   const requests = new Requests({ ...job, pipeline: 3, waitReplicas: 1 }, values(32, 1), new Random32(3), '');
   const commandsOf = (count: number) =>
@@ -89,6 +114,7 @@ test('a reply of the wrong type or length fails its operation, and not the next'
   const cases: readonly [Operation, string, ...string[]][] = [
     ['get', value, '$3\r\nabc\r\n', '$-1\r\n', '+OK\r\n'],
     ['incr', ':7\r\n', value],
+    [{ commands: [['LPOP', 'empty']], replyTypes: '_', isWrite: true }, '$-1\r\n', value],
     ['mget', array(10), array(9), array(11), `*10\r\n${value.repeat(9)}$-1\r\n`],
     [
       'multi',
