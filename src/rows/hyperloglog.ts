@@ -66,11 +66,12 @@ export function mergeInto(registers: Registers, value: Uint8Array): number | und
   return at === REGISTER_COUNT ? raised : undefined;
 }
 
-/** Raises a register to at least `register`. Returns 1 if it changed. */
+/** Raises a register to at least `register`. Returns 1 if it changed. It has no branch, because none could be predicted. */
 function raise(registers: Registers, at: number, register: number): number {
-  if (registers[at]! >= register) return 0;
-  registers[at] = register;
-  return 1;
+  const before = registers[at]!;
+  const isRaised = (before - register) >>> 31;
+  registers[at] = before + isRaised * (register - before);
+  return isRaised;
 }
 
 /** Three bytes hold four registers. */
@@ -78,7 +79,6 @@ function mergeDense(registers: Registers, value: Uint8Array): number {
   let raised = 0;
   for (let at = 0, from = headerBytes; at < REGISTER_COUNT; at += 4, from += 3) {
     const bits = value[from]! | (value[from + 1]! << 8) | (value[from + 2]! << 16);
-    if (bits === 0) continue;
     raised += raise(registers, at, bits & 63);
     raised += raise(registers, at + 1, (bits >> 6) & 63);
     raised += raise(registers, at + 2, (bits >> 12) & 63);
@@ -89,7 +89,11 @@ function mergeDense(registers: Registers, value: Uint8Array): number {
 
 /** Encodes registers, in the sparse encoding if that is allowed and fits. */
 export function encodedRegisters(registers: Registers, mayBeSparse: boolean): Uint8Array {
-  const value = (mayBeSparse ? sparseOf(registers) : undefined) ?? denseOf(registers);
+  return withHeader((mayBeSparse ? sparseOf(registers) : undefined) ?? denseOf(registers));
+}
+
+/** Completes a header that has only its encoding. The cached estimate is marked as invalid. */
+function withHeader(value: Uint8Array): Uint8Array {
   value.set([0x48, 0x59, 0x4c, 0x4c]);
   value[headerBytes - 1] = 0x80;
   return value;
@@ -107,11 +111,18 @@ function denseOf(registers: Registers): Uint8Array {
   return value;
 }
 
-/** Returns the end of a run of zeros. Most registers of a sparse sketch are 0, so it skips four at a time. */
-function endOfZeros(registers: Registers, from: number): number {
-  const words = new Uint32Array(registers.buffer, registers.byteOffset, REGISTER_COUNT / 4);
+/** Most registers of a sparse sketch are 0, so loops skip four at a time. */
+function wordsOf(registers: Registers): Int32Array {
+  return new Int32Array(registers.buffer, registers.byteOffset, REGISTER_COUNT / 4);
+}
+
+/** Returns the end of a run of zeros. */
+function endOfZeros(registers: Registers, words: Int32Array, from: number): number {
   let at = from;
-  while (at < REGISTER_COUNT && registers[at] === 0) at += at % 4 === 0 && words[at / 4] === 0 ? 4 : 1;
+  while (at % 4 !== 0 && registers[at] === 0) at++;
+  if (at % 4 !== 0) return at;
+  while (at < REGISTER_COUNT && words[at >> 2] === 0) at += 4;
+  while (at < REGISTER_COUNT && registers[at] === 0) at++;
   return at;
 }
 
@@ -125,11 +136,12 @@ function endOfRun(registers: Registers, from: number): number {
 /** Returns the sparse encoding, or undefined if it would be too long or a register is too large. */
 function sparseOf(registers: Registers): Uint8Array | undefined {
   const value = new Uint8Array(sparseBytesMax + 2);
+  const words = wordsOf(registers);
   value[4] = 1;
   let to = headerBytes;
   for (let at = 0; at < REGISTER_COUNT;) {
     const register = registers[at]!;
-    const end = register === 0 ? endOfZeros(registers, at) : endOfRun(registers, at);
+    const end = register === 0 ? endOfZeros(registers, words, at) : endOfRun(registers, at);
     if (register > sparseRegisterMax) return undefined;
     if (register > 0) {
       value[to++] = 0x80 | ((register - 1) << 2) | (end - at - 1);
@@ -153,7 +165,14 @@ export function cachedEstimate(value: Uint8Array): number | bigint | undefined {
 
 export function estimateOf(registers: Registers): number {
   const counts = new Uint32Array(64);
-  for (let at = 0; at < REGISTER_COUNT; at++) counts[registers[at]!]!++;
+  const words = wordsOf(registers);
+  let zeroWords = 0;
+  for (let at = 0; at < words.length; at++) {
+    const word = words[at]!;
+    if (word === 0) zeroWords++;
+    else for (let shift = 0; shift < 32; shift += 8) counts[(word >> shift) & 63]!++;
+  }
+  counts[0]! += 4 * zeroWords;
   let z = REGISTER_COUNT * tau((REGISTER_COUNT - counts[registerMax]!) / REGISTER_COUNT);
   for (let register = registerMax - 1; register > 0; register--) z = (z + counts[register]!) / 2;
   z += REGISTER_COUNT * sigma(counts[0]! / REGISTER_COUNT);
@@ -237,10 +256,38 @@ function lowestSetBit(bits: number): number {
   return 32 - Math.clz32(bits & -bits);
 }
 
-export function addElement(registers: Registers, element: Uint8Array): void {
-  hash(element);
-  const at = low & (REGISTER_COUNT - 1);
+/** Returns the number of the register that the last hash selects. */
+function hashedRegister(): number {
+  return low & (REGISTER_COUNT - 1);
+}
+
+/** Returns the value to which the last hash raises its register. */
+function hashedValue(): number {
   const near = (low >>> 14) | (high << 18);
-  const register = near === 0 ? 32 + lowestSetBit((high >>> 14) | (1 << 18)) : lowestSetBit(near);
-  raise(registers, at, register);
+  return near === 0 ? 32 + lowestSetBit((high >>> 14) | (1 << 18)) : lowestSetBit(near);
+}
+
+/** Returns 1 if a register was raised, and otherwise 0. */
+export function addElement(registers: Registers, element: Uint8Array): number {
+  hash(element);
+  return raise(registers, hashedRegister(), hashedValue());
+}
+
+/** Returns a dense sketch with the elements added, without decoding it. That is `value` itself if no register is raised. */
+export function denseWithElements(value: Uint8Array, elements: readonly Uint8Array[]): Uint8Array {
+  let result = value;
+  for (const element of elements) {
+    hash(element);
+    const bit = 6 * hashedRegister();
+    const at = headerBytes + (bit >> 3);
+    const shift = bit & 7;
+    // The last register ends with its byte.
+    const pair = result[at]! | ((result[at + 1] ?? 0) << 8);
+    if (((pair >> shift) & 63) >= hashedValue()) continue;
+    if (result === value) result = withHeader(new Uint8Array(value).fill(0, 0, headerBytes));
+    const changed = (pair & ~(63 << shift)) | (hashedValue() << shift);
+    result[at] = changed;
+    result[at + 1] = changed >> 8;
+  }
+  return result;
 }

@@ -8,6 +8,7 @@ import { OK, type RespValue } from '../../resp/value.ts';
 import {
   addElement,
   cachedEstimate,
+  denseWithElements,
   encodedRegisters,
   estimateOf,
   isDense,
@@ -38,24 +39,60 @@ function mergeAll(registers: Registers, { versions }: Versions): string | undefi
   return undefined;
 }
 
-/** Merges sketches into a key. Returns 0 if nothing changed, 1 if a register changed, or 2 if the key is new. */
-function mergeSketches(
+const scratch: Registers = new Uint8Array(REGISTER_COUNT);
+
+/** Returns registers of 0, which are valid until the next call. */
+function emptyRegisters(): Registers {
+  return scratch.fill(0);
+}
+
+/** The result of a write: 0 if nothing changed, 1 if a register changed, or 2 if the key is new. */
+type Change = number | UpdateError;
+
+function store(view: ValuesView, key: ByteString, { versions: [newest] }: Versions, value: Uint8Array): void {
+  view.put(key, { kind: KIND_STRING, value, expireAt: newest?.expireAt ?? 0 }, newest === undefined, true);
+}
+
+/**
+ * Merges the versions of a key, lets `raise` change the registers, and stores them.
+ * @param raise returns the number of raised registers
+ */
+function changeSketch(
   view: ValuesView,
   key: ByteString,
-  values: readonly Uint8Array[],
-): number | UpdateError {
-  const seen = view.versions(key);
-  const registers: Registers = new Uint8Array(REGISTER_COUNT);
+  seen: Versions,
+  mayBeSparse: boolean,
+  raise: (registers: Registers) => number,
+): Change {
+  const registers = emptyRegisters();
   const problem = mergeAll(registers, seen);
   if (problem !== undefined) return new UpdateError(problem);
-  const raised = values.reduce((sum, value) => sum + (mergeInto(registers, value) ?? 0), 0);
-  const [newest] = seen.versions;
+  const raised = raise(registers);
   if (raised === 0 && seen.versions.length === 1) return 0;
-  const mayBeSparse = ![...seen.versions.map(({ value }) => value), ...values].some(isDense);
-  const value = encodedRegisters(registers, mayBeSparse);
-  view.put(key, { kind: KIND_STRING, value, expireAt: newest?.expireAt ?? 0 }, newest === undefined, true);
-  if (newest === undefined) return 2;
+  const wasSparse = !seen.versions.some(({ value }) => isDense(value));
+  store(view, key, seen, encodedRegisters(registers, mayBeSparse && wasSparse));
+  if (seen.versions.length === 0) return 2;
   return raised === 0 ? 0 : 1;
+}
+
+function mergeSketches(view: ValuesView, key: ByteString, values: readonly Uint8Array[]): Change {
+  return changeSketch(view, key, view.versions(key), !values.some(isDense), (registers) =>
+    values.reduce((sum, value) => sum + (mergeInto(registers, value) ?? 0), 0),
+  );
+}
+
+function addElements(view: ValuesView, key: ByteString, elements: readonly Uint8Array[]): Change {
+  const seen = view.versions(key);
+  const only = seen.versions.length === 1 ? seen.versions[0] : undefined;
+  if (only?.kind !== KIND_STRING || !isHyperLogLog(only.value) || !isDense(only.value)) {
+    return changeSketch(view, key, seen, true, (registers) =>
+      elements.reduce((sum, element) => sum + addElement(registers, element), 0),
+    );
+  }
+  const value = denseWithElements(only.value, elements);
+  if (value === only.value) return 0;
+  store(view, key, seen, value);
+  return 1;
 }
 
 /** `hyperloglog key value …`: writes the destination of PFMERGE, whose sources may be in other slots. */
@@ -65,9 +102,7 @@ export const HYPERLOGLOG: TransactionFunction = {
 };
 
 function pfadd(call: Call, view: ValuesView): RespValue {
-  const registers: Registers = new Uint8Array(REGISTER_COUNT);
-  for (const element of call.args.slice(2)) addElement(registers, element);
-  const result = mergeSketches(view, call.key, [encodedRegisters(registers, true)]);
+  const result = addElements(view, call.key, call.args.slice(2));
   if (result instanceof UpdateError) return errorReply(result.message);
   if (result === 0) return 0;
   if (result === 2) emit(call, 'new');
@@ -86,7 +121,7 @@ function readAll(call: Call, then: (read: readonly Versions[], registers: Regist
       statistics.countLookup(versions.length > 0);
       if (versions.length === 0) data.notifyKeyspaceEvent(keys[at]!, 'keymiss');
     }
-    const registers: Registers = new Uint8Array(REGISTER_COUNT);
+    const registers = emptyRegisters();
     for (const seen of read) {
       const problem = mergeAll(registers, seen);
       if (problem === undefined) continue;
