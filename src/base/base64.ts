@@ -10,13 +10,7 @@ const sixBits: ReadonlyMap<string, number> = new Map([...alphabet].map((letter, 
 
 /** Encodes bytes as base64url. */
 export function encodeBase64Url(bytes: Uint8Array): string {
-  let text = '';
-  for (let at = 0; at < bytes.length; at += 3) {
-    const bits = (bytes[at]! << 16) | ((bytes[at + 1] ?? 0) << 8) | (bytes[at + 2] ?? 0);
-    const letters = Math.min(4, bytes.length - at + 1);
-    for (let i = 0; i < letters; i++) text += alphabet[(bits >> (18 - 6 * i)) & 63]!;
-  }
-  return text;
+  return bytes.toBase64({ alphabet: 'base64url', omitPadding: true });
 }
 
 /** Decodes base64url. Returns undefined unless the text is a canonical encoding. */

@@ -4,12 +4,23 @@
  */
 
 const utf8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
+const lenientUtf8 = new TextDecoder('utf-8', { ignoreBOM: true });
 
 /** Arrays and objects may be nested this deep, as in Go's `encoding/json`. */
 export const JSON_DEPTH_MAX = 10_000;
 
+/** Up to this size, decoding twice is cheaper than the exception of the strict decoder. */
+const decodedLenientlyBytesMax = 1024;
+
 /** Decodes strict UTF-8. Returns undefined if the bytes are malformed. */
 export function strictUtf8Text(bytes: Uint8Array): string | undefined {
+  if (bytes.length <= decodedLenientlyBytesMax) {
+    const text = lenientUtf8.decode(bytes);
+    if (!text.includes('\ufffd')) return text;
+    // The replacement character stands for malformed bytes, unless the input holds it.
+    if (!bytes.some((byte, at) => byte === 0xef && bytes[at + 1] === 0xbf && bytes[at + 2] === 0xbd))
+      return undefined;
+  }
   try {
     return utf8.decode(bytes);
   } catch {
@@ -19,118 +30,125 @@ export function strictUtf8Text(bytes: Uint8Array): string | undefined {
 
 /** Returns the bytes as text if they are valid JSON, and undefined otherwise. */
 export function jsonTextOf(bytes: Uint8Array): string | undefined {
-  return jsonSyntaxErrorOf(bytes) === undefined ? strictUtf8Text(bytes) : undefined;
+  return scanJson(bytes).error === undefined ? strictUtf8Text(bytes) : undefined;
 }
 
-/** Returns why the bytes are not JSON (RFC 8259), or undefined if they are. It does not check that strings are UTF-8. */
-export function jsonSyntaxErrorOf(bytes: Uint8Array): string | undefined {
-  const scanner = new Scanner(bytes);
-  if (scanner.document()) return undefined;
-  if (scanner.closers.length > JSON_DEPTH_MAX) return `it is nested more than ${JSON_DEPTH_MAX} levels deep`;
-  return scanner.at < bytes.length ? `byte ${scanner.at} is unexpected` : 'it ends too early';
+export interface JsonScan {
+  /** Why the bytes are not JSON, or undefined if they are. */
+  readonly error: string | undefined;
+  /** True if there is whitespace outside strings. */
+  readonly hasWhitespace: boolean;
 }
 
 const codeOf = (letter: string): number => letter.charCodeAt(0);
 const quote = codeOf('"');
 const backslash = codeOf('\\');
 const space = codeOf(' ');
+const comma = codeOf(',');
+const colon = codeOf(':');
+const minus = codeOf('-');
 const zero = codeOf('0');
-const hexDigits = '0123456789abcdefABCDEF';
+const arrayStart = codeOf('[');
+const arrayEnd = codeOf(']');
+const objectStart = codeOf('{');
+const objectEnd = codeOf('}');
 
-/** Each method that returns a boolean consumes its token, or stops at the first wrong byte and returns false. */
-class Scanner {
-  at = 0;
-  /** The closing brackets of the open arrays and objects. */
-  readonly closers: (']' | '}')[] = [];
-  readonly #bytes: Uint8Array;
+/** What the next token must be. A closing bracket may also take the place of the first name or value. */
+type Expected = 'value' | 'name' | 'colon' | 'separator';
 
-  constructor(bytes: Uint8Array) {
-    this.#bytes = bytes;
-  }
-
-  document(): boolean {
-    const { closers } = this;
-    for (;;) {
-      if (closers.at(-1) === '}' && !(this.#token('"') && this.#stringRest() && this.#token(':')))
-        return false;
-      const closer = this.#token('[') ? ']' : this.#take('{') ? '}' : undefined;
-      if (closer !== undefined) {
-        if (closers.push(closer) > JSON_DEPTH_MAX) return false;
-        if (!this.#token(closer)) continue;
-        closers.pop();
-      } else if (!this.#scalar()) return false;
-      while (closers.length > 0 && this.#token(closers.at(-1)!)) closers.pop();
-      this.#skipWhitespace();
-      if (closers.length === 0) return this.at === this.#bytes.length;
-      if (!this.#take(',')) return false;
+/** Checks the syntax of JSON (RFC 8259). It does not check that strings are UTF-8. */
+export function scanJson(bytes: Uint8Array): JsonScan {
+  /** The closing brackets that were awaited outside each open array or object. */
+  const outerClosers: number[] = [];
+  let closer = -1;
+  let mayClose = false;
+  let expected: Expected = 'value';
+  let hasWhitespace = false;
+  let at = 0;
+  while (at >= 0 && at < bytes.length) {
+    const byte = bytes[at]!;
+    if (byte <= space && (byte === space || byte === 10 || byte === 13 || byte === 9)) {
+      hasWhitespace = true;
+      at++;
+    } else if (byte === closer && mayClose) {
+      closer = outerClosers.pop()!;
+      expected = 'separator';
+      at++;
+    } else if (expected === 'separator') {
+      at = byte === comma && closer >= 0 ? at + 1 : ~at;
+      expected = closer === objectEnd ? 'name' : 'value';
+      mayClose = false;
+    } else if (expected === 'name') {
+      at = byte === quote ? stringEnd(bytes, at + 1) : ~at;
+      expected = 'colon';
+      mayClose = false;
+    } else if (expected === 'colon') {
+      at = byte === colon ? at + 1 : ~at;
+      expected = 'value';
+    } else if (byte === arrayStart || byte === objectStart) {
+      if (outerClosers.push(closer) > JSON_DEPTH_MAX)
+        return { error: `it is nested more than ${JSON_DEPTH_MAX} levels deep`, hasWhitespace };
+      closer = byte === arrayStart ? arrayEnd : objectEnd;
+      expected = byte === arrayStart ? 'value' : 'name';
+      mayClose = true;
+      at++;
+    } else {
+      at = byte === quote ? stringEnd(bytes, at + 1) : literalEnd(bytes, at);
+      expected = 'separator';
+      mayClose = true;
     }
   }
+  if (at < 0 && ~at < bytes.length) return { error: `byte ${~at} is unexpected`, hasWhitespace };
+  const isComplete = at >= 0 && expected === 'separator' && closer < 0;
+  return { error: isComplete ? undefined : 'it ends too early', hasWhitespace };
+}
 
-  #take(letter: string): boolean {
-    if (this.#bytes[this.at] !== codeOf(letter)) return false;
-    this.at++;
-    return true;
-  }
+// Each of the following returns the position after its token, or the complement (`~`) of that of the first wrong byte.
 
-  #takeOneOf(letters: string): boolean {
-    const byte = this.#bytes[this.at];
-    if (byte === undefined || !letters.includes(String.fromCharCode(byte))) return false;
-    this.at++;
-    return true;
+/** @param from the position after the opening quote */
+function stringEnd(bytes: Uint8Array, from: number): number {
+  let at = from;
+  while (at >= 0 && at < bytes.length) {
+    const byte = bytes[at]!;
+    if (byte === quote) return at + 1;
+    if (byte < space) return ~at;
+    at = byte === backslash ? escapeEnd(bytes, at + 1) : at + 1;
   }
+  return at < 0 ? at : ~at;
+}
 
-  #skipWhitespace(): void {
-    for (let byte = this.#bytes[this.at]; byte === space || byte === 10 || byte === 13 || byte === 9;)
-      byte = this.#bytes[++this.at];
-  }
+function isOneOf(letters: string, byte: number | undefined): boolean {
+  return byte !== undefined && letters.includes(String.fromCharCode(byte));
+}
 
-  #token(letter: string): boolean {
-    this.#skipWhitespace();
-    return this.#take(letter);
-  }
+function escapeEnd(bytes: Uint8Array, from: number): number {
+  if (bytes[from] !== codeOf('u')) return isOneOf('"\\/bfnrt', bytes[from]) ? from + 1 : ~from;
+  for (let at = from + 1; at < from + 5; at++) if (!isOneOf('0123456789abcdefABCDEF', bytes[at])) return ~at;
+  return from + 5;
+}
 
-  #scalar(): boolean {
-    if (this.#take('"')) return this.#stringRest();
-    if (this.#take('t')) return this.#word('rue');
-    if (this.#take('f')) return this.#word('alse');
-    return this.#take('n') ? this.#word('ull') : this.#number();
-  }
+function literalEnd(bytes: Uint8Array, from: number): number {
+  const first = bytes[from];
+  if (first === codeOf('t')) return wordEnd(bytes, from, 'true');
+  if (first === codeOf('f')) return wordEnd(bytes, from, 'false');
+  return first === codeOf('n') ? wordEnd(bytes, from, 'null') : numberEnd(bytes, from);
+}
 
-  #word(letters: string): boolean {
-    for (const letter of letters) if (!this.#take(letter)) return false;
-    return true;
-  }
+function wordEnd(bytes: Uint8Array, from: number, word: string): number {
+  for (let at = 1; at < word.length; at++) if (bytes[from + at] !== word.charCodeAt(at)) return ~(from + at);
+  return from + word.length;
+}
 
-  #number(): boolean {
-    this.#take('-');
-    if (!this.#take('0') && !this.#digits()) return false;
-    if (this.#take('.') && !this.#digits()) return false;
-    if (!this.#take('e') && !this.#take('E')) return true;
-    this.#takeOneOf('+-');
-    return this.#digits();
-  }
+function numberEnd(bytes: Uint8Array, from: number): number {
+  let at = bytes[from] === minus ? from + 1 : from;
+  at = bytes[at] === zero ? at + 1 : digitsEnd(bytes, at);
+  if (at >= 0 && bytes[at] === codeOf('.')) at = digitsEnd(bytes, at + 1);
+  if (at < 0 || (bytes[at] !== codeOf('e') && bytes[at] !== codeOf('E'))) return at;
+  return digitsEnd(bytes, isOneOf('+-', bytes[at + 1]) ? at + 2 : at + 1);
+}
 
-  #digits(): boolean {
-    const from = this.at;
-    while (((this.#bytes[this.at] ?? 0) - zero) >>> 0 <= 9) this.at++;
-    return this.at > from;
-  }
-
-  /** Consumes a string whose opening quote has been consumed. */
-  #stringRest(): boolean {
-    const bytes = this.#bytes;
-    for (;;) {
-      const byte = bytes[this.at] ?? 0;
-      if (byte < space) return false;
-      this.at++;
-      if (byte === quote) return true;
-      if (byte === backslash && !this.#escapeRest()) return false;
-    }
-  }
-
-  #escapeRest(): boolean {
-    if (!this.#take('u')) return this.#takeOneOf('"\\/bfnrt');
-    for (let count = 0; count < 4; count++) if (!this.#takeOneOf(hexDigits)) return false;
-    return true;
-  }
+function digitsEnd(bytes: Uint8Array, from: number): number {
+  let at = from;
+  while (at < bytes.length && (bytes[at]! - zero) >>> 0 <= 9) at++;
+  return at > from ? at : ~at;
 }

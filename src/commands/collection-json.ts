@@ -6,7 +6,6 @@
  * Redis clients write it, becomes a string, and binary data becomes `{"base64": "…"}`.
  */
 
-import { encodeBase64Url } from '../base/base64.ts';
 import { type ByteString, byteString, bytesOf, utf8Bytes } from '../base/bytes.ts';
 import type { CodedError } from '../base/errors.ts';
 import { jsonTextOf, strictUtf8Text } from '../base/json.ts';
@@ -23,16 +22,11 @@ import {
 import { ID_MAX, ID_MIN, idText, Stream } from '../rows/stream.ts';
 import { scoreOf } from './sorted-sets/score-order.ts';
 
-function base64Of(bytes: Uint8Array): string {
-  const text = encodeBase64Url(bytes).replaceAll('-', '+').replaceAll('_', '/');
-  return text.padEnd(Math.ceil(text.length / 4) * 4, '=');
-}
-
 function elementJson(bytes: Uint8Array): string {
   const json = jsonTextOf(bytes);
   if (json !== undefined) return json;
   const text = strictUtf8Text(bytes);
-  return text === undefined ? `{"base64":"${base64Of(bytes)}"}` : JSON.stringify(text);
+  return text === undefined ? `{"base64":"${bytes.toBase64()}"}` : JSON.stringify(text);
 }
 
 const array = (items: readonly string[]): string => `[${items.join(',')}]`;

@@ -5,7 +5,7 @@
  * stored bytes (docs/reference/http.md).
  */
 
-import { jsonSyntaxErrorOf, jsonTextOf, strictUtf8Text } from '../../base/json.ts';
+import { jsonTextOf, scanJson, strictUtf8Text } from '../../base/json.ts';
 import { Problem } from './problem.ts';
 
 export type Representation = 'json' | 'text' | 'bytes';
@@ -63,9 +63,9 @@ export function compactJson(bytes: Uint8Array): Uint8Array {
   const json = byteOrderMark.every((byte, at) => bytes[at] === byte)
     ? bytes.subarray(byteOrderMark.length)
     : bytes;
-  const reason = jsonSyntaxErrorOf(json);
-  if (reason !== undefined) throw notJson(reason);
-  return withoutWhitespace(json);
+  const { error, hasWhitespace } = scanJson(json);
+  if (error !== undefined) throw notJson(error);
+  return hasWhitespace ? withoutWhitespace(json) : json;
 }
 
 const byteOrderMark: readonly number[] = [0xef, 0xbb, 0xbf];
@@ -140,13 +140,13 @@ export function negotiateRepresentation(
     const description = { json: 'JSON', text: 'text in UTF-8', bytes: '' };
     throw new Problem('not-acceptable', `the value is not ${description[as]}; ask for it with ?as=bytes`);
   }
-  const ranges = accept === undefined ? [] : rangesOf(accept);
-  const preference = (kind: Representation): number =>
-    ranges.length === 0 ? (kind === 'text' ? 0 : 1) : qualityOf(MEDIA_TYPES[kind].split(';')[0]!, ranges);
+  const ranges = accept === undefined || accept === '*/*' ? [] : rangesOf(accept);
+  const small = value.length <= sniffBytesMax;
+  if (ranges.length === 0) return small && fitsRepresentation(value, 'json') ? 'json' : 'bytes';
+  const preference = (kind: Representation): number => qualityOf(MEDIA_TYPES[kind].split(';')[0]!, ranges);
   const acceptable = kinds
     .filter((kind) => preference(kind) > 0)
     .sort((a, b) => preference(b) - preference(a));
-  const small = value.length <= sniffBytesMax;
   const only = acceptable.length === 1;
   for (const kind of acceptable)
     if ((small || kind !== 'json' || only) && fitsRepresentation(value, kind)) return kind;

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { utf8Bytes } from '../../../src/base/bytes.ts';
-import { JSON_DEPTH_MAX, jsonSyntaxErrorOf, jsonTextOf } from '../../../src/base/json.ts';
+import { JSON_DEPTH_MAX, jsonTextOf, scanJson, strictUtf8Text } from '../../../src/base/json.ts';
 import { Prng } from '../../../src/base/prng.ts';
 
 const documents = [
@@ -43,10 +43,28 @@ test('it accepts exactly the edits of a document that JSON.parse accepts', () =>
 });
 
 test('it says what is wrong', () => {
-  const errorOf = (text: string): string | undefined => jsonSyntaxErrorOf(utf8Bytes(text));
+  const errorOf = (text: string): string | undefined => scanJson(utf8Bytes(text)).error;
   const nested = (depth: number): string => '['.repeat(depth) + ']'.repeat(depth);
   assert.equal(errorOf(nested(JSON_DEPTH_MAX)), undefined);
   assert.equal(errorOf(nested(JSON_DEPTH_MAX + 1)), 'it is nested more than 10000 levels deep');
   assert.equal(errorOf('[1,]'), 'byte 3 is unexpected');
   assert.equal(errorOf('{"a":'), 'it ends too early');
+});
+
+test('only whitespace outside strings is reported', () => {
+  const texts = ['{"a b":" "}', '{"a": 1}', '1\n', '\t1'];
+  assert.deepEqual(
+    texts.map((text) => scanJson(utf8Bytes(text)).hasWhitespace),
+    [false, true, true, true],
+  );
+});
+
+test('a replacement character is text, unlike the malformed bytes that it stands for', () => {
+  for (const padding of ['', 'x'.repeat(2000)]) {
+    const textOf = (...bytes: number[]) => strictUtf8Text(Uint8Array.of(...bytes, ...utf8Bytes(padding)));
+    assert.equal(textOf(0xef, 0xbf, 0xbd), `\ufffd${padding}`);
+    assert.equal(textOf(0xef, 0xbb, 0xbf), `\ufeff${padding}`);
+    assert.equal(textOf(0xef, 0xbf), undefined);
+    assert.equal(textOf(0xef, 0xbf, 0xbd, 0xff), undefined);
+  }
 });
