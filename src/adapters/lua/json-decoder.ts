@@ -41,8 +41,6 @@ const escapes: Readonly<Record<string, string>> = {
 const number = /[+-]?(?:0x[\da-f]+(?:\.[\da-f]*)?|inf(?:inity)?|nan|(?:\d+\.?\d*|\.\d+)(?:e[+-]?\d+)?)/iy;
 /** The prefixes of numbers that `strtod` accepts and JSON does not. */
 const invalidNumber = /\+|-?(?:0(?:x|\d)|inf|nan)/iy;
-const plainText = /[^"\\\0]*/y;
-const space = /[ \t\n\r]*/y;
 const word = /true|false|null/y;
 const unicodeEscape = /u([\da-f]{4})/iy;
 
@@ -77,23 +75,30 @@ export class JsonDecoder {
 
   #match(pattern: RegExp): string | undefined {
     pattern.lastIndex = this.#at;
-    const found = pattern.exec(this.#text);
-    if (found === null) return undefined;
-    this.#at = pattern.lastIndex;
-    return found[0];
+    return pattern.test(this.#text) ? this.#takeUntil(pattern.lastIndex) : undefined;
+  }
+
+  #takeUntil(end: number): string {
+    const taken = this.#text.slice(this.#at, end);
+    this.#at = end;
+    return taken;
   }
 
   #next(): Token {
     this.#lua.machine.spend(1);
-    this.#match(space);
-    const at = this.#at;
-    const char = this.#text[at] ?? '\0';
+    const text = this.#text;
+    let at = this.#at;
+    while (at < text.length && isSpace(text.charCodeAt(at))) at++;
+    this.#at = at;
+    const char = at < text.length ? text[at]! : '\0';
     if (char === '\0') return { kind: 'end', at };
     if (char === '"') return this.#string(at);
-    if ('{}[],:'.includes(char)) {
+    if (char === ',' || char === ':' || char === '{' || char === '}' || char === '[' || char === ']') {
       this.#at++;
-      return { kind: char as keyof typeof tokenNames, at };
+      return { kind: char, at };
     }
+    // This is the most common kind of number, and is valid under all options.
+    if (char >= '1' && char <= '9') return { kind: 'number', at, value: this.#match(number)! };
     const known = this.#match(word);
     if (known !== undefined) return { kind: known as keyof typeof tokenNames, at };
     const isDigit = char === '-' || (char >= '0' && char <= '9');
@@ -117,7 +122,7 @@ export class JsonDecoder {
     this.#at++;
     let value = '';
     for (;;) {
-      const plain = this.#match(plainText)!;
+      const plain = this.#takeUntil(plainTextEnd(this.#text, this.#at));
       value += plain;
       this.#lua.machine.spend(plain.length >> 6);
       const char = this.#text[this.#at];
@@ -225,6 +230,19 @@ export class JsonDecoder {
   }
 }
 
+function isSpace(code: number): boolean {
+  return code === 32 || code === 9 || code === 10 || code === 13;
+}
+
+/** Returns the position of the next quote, backslash or zero byte, or the end of the text. */
+function plainTextEnd(text: ByteString, from: number): number {
+  for (let at = from; at < text.length; at++) {
+    const code = text.charCodeAt(at);
+    if (code === 0x22 || code === 0x5c || code === 0) return at;
+  }
+  return text.length;
+}
+
 function unexpected(expected: string, token: Token): LuaError {
   const found =
     token.kind === 'invalid'
@@ -238,6 +256,8 @@ function unexpected(expected: string, token: Token): LuaError {
 }
 
 function numberOf(text: string): number {
+  const parsed = Number(text);
+  if (!Number.isNaN(parsed)) return parsed;
   const sign = text.startsWith('-') ? -1 : 1;
   const plain = text.replace(/^[+-]/, '').toLowerCase();
   if (plain.startsWith('inf')) return sign * Number.POSITIVE_INFINITY;
