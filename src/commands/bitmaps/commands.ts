@@ -93,9 +93,12 @@ function isBitUnit(args: readonly Uint8Array[], at: number): boolean {
   return isWord(unit, 'BIT') || syntaxError();
 }
 
-const ones: readonly number[] = Array.from({ length: 256 }, (_, byte) => {
-  return byte.toString(2).replaceAll('0', '').length;
-});
+/** Returns the number of set bits, by adding them in pairs, then in fours, then in bytes. */
+function onesOf(word: number): number {
+  const pairs = (word - ((word >>> 1) & 0x5555_5555)) | 0;
+  const fours = (pairs & 0x3333_3333) + ((pairs >>> 2) & 0x3333_3333);
+  return Math.imul((fours + (fours >>> 4)) & 0x0f0f_0f0f, 0x0101_0101) >>> 24;
+}
 
 /** The range arguments of BITCOUNT and BITPOS. They are parsed only if the key exists. */
 interface RangeArguments {
@@ -149,9 +152,9 @@ function countOnes({ bytes, from, to }: Piece): number {
   let count = 0;
   let at = from;
   for (; at < to && at % 8 !== 0; at++) count += bitAt(bytes, at);
-  const end = Math.floor(to / 8);
-  for (let byte = Math.ceil(at / 8); byte < end; byte++) count += ones[bytes[byte]!]!;
-  for (at = Math.max(at, end * 8); at < to; at++) count += bitAt(bytes, at);
+  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
+  for (; at + 32 <= to; at += 32) count += onesOf(view.getInt32(at >> 3, true));
+  for (; at < to; at++) count += bitAt(bytes, at);
   return count;
 }
 
