@@ -319,7 +319,7 @@ export const ROWS: readonly Row[] = [
   ]),
   ...family('client', apiEntries('client')),
   // Kvrocks lacks `XADD … MAXLEN ~`, which BullMQ needs.
-  ...family('queue', [{ name: 'BullMQ job', data: undefined, run: jobs, length: 3, against: ['redis'] }]),
+  ...family('queue', [{ name: 'BullMQ job', data: undefined, run: jobs, length: 5, against: ['redis'] }]),
   // These leave the most work for compaction, so they come last in their stages.
   ...family('strings', [
     write('SET, 10 KB', absent('big:', 10_000, 10_240), 'SET K <value>', '+', { ...headline, length: 4 }),

@@ -13,6 +13,7 @@ import { fileURLToPath } from 'node:url';
 import type { LoadJob, OperationName } from '../load/job.ts';
 import { LoadGenerator } from '../load/load-generator.ts';
 import { listOf, positive, readFlags } from '../support/flags.ts';
+import { publish } from '../support/publish.ts';
 import { scratchDirectory } from '../support/scratch.ts';
 import { median } from '../support/statistics.ts';
 import { startDure } from '../systems/dure.ts';
@@ -29,10 +30,11 @@ const usage = `npm run bench -- capacity [options]     after npm run build
                                       others have three processes, and are taken from the PATH
   --workloads GET,SET,INCR,mix        mix runs on size 6: GET and SET, without and with requests across groups
   --clients cluster,plain             a cluster client routes by CLUSTER SLOTS
-  --rounds 5                          of each workload. Each process counts with its median
+  --rounds 3                          of each workload. Each process counts with its median
   --plot FILE                         default bench/results/capacity.svg
+  --publish                           write the table and the plot into docs/
  for each process:
-  --warm-up 12                        CPU-seconds of load, on average, before the first round
+  --warm-up 8                         CPU-seconds of load, on average, before the first round
   --seconds 0.14                      of each round
   --connections 24
   --keys 10000`;
@@ -42,8 +44,9 @@ const flags = readFlags(usage, {
   workloads: { type: 'string', default: 'GET,SET,INCR,mix' },
   clients: { type: 'string', default: 'cluster,plain' },
   plot: { type: 'string', default: fileURLToPath(new URL('../results/capacity.svg', import.meta.url)) },
-  'warm-up': { type: 'string', default: '12' },
-  rounds: { type: 'string', default: '5' },
+  publish: { type: 'boolean', default: false },
+  'warm-up': { type: 'string', default: '8' },
+  rounds: { type: 'string', default: '3' },
   seconds: { type: 'string', default: '0.14' },
   connections: { type: 'string', default: '24' },
   keys: { type: 'string', default: '10000' },
@@ -201,4 +204,8 @@ for (const size of sizes) {
 }
 mkdirSync(dirname(flags.plot), { recursive: true });
 writeFileSync(flags.plot, capacityPlot(all));
+if (flags.publish) {
+  publish('capacity', capacityTable(all));
+  writeFileSync(new URL('../../docs/images/capacity.svg', import.meta.url), capacityPlot(all));
+}
 console.log(`\n${capacityTable(all)}\n\n${Math.round(process.uptime())} s; drawn in ${flags.plot}`);

@@ -11,7 +11,8 @@ import { keyName } from '../load/commands.ts';
 import type { LoadJob } from '../load/job.ts';
 import { LoadGenerator } from '../load/load-generator.ts';
 import { positive, readFlags, whole } from '../support/flags.ts';
-import { count, ms } from '../support/format.ts';
+import { count, ms, table } from '../support/format.ts';
+import { publish } from '../support/publish.ts';
 import { scratchDirectory } from '../support/scratch.ts';
 import { median } from '../support/statistics.ts';
 import { startNodes } from '../systems/dure-nodes.ts';
@@ -20,16 +21,18 @@ import { target } from '../systems/system.ts';
 import { cpuMsOf, memoryOf } from '../systems/usage.ts';
 
 const usage = `npm run bench -- large [options]
-  --keys 10000000     each takes about 1 KiB in the temporary directory
-  --seconds 15        of each of the three random workloads
+  --keys 1000000      each takes about 1 KiB in the temporary directory
+  --seconds 5         of each of the three random workloads
   --source CHECKOUT   measure the Dure of another checkout
-  --built             run dist/ (npm run build) instead of the sources`;
+  --built             run dist/ (npm run build) instead of the sources
+  --publish           write the results into docs/reference/benchmarks.md`;
 
 const flags = readFlags(usage, {
-  keys: { type: 'string', default: '10000000' },
-  seconds: { type: 'string', default: '15' },
+  keys: { type: 'string', default: '1000000' },
+  seconds: { type: 'string', default: '5' },
   source: { type: 'string' },
   built: { type: 'boolean', default: false },
+  publish: { type: 'boolean', default: false },
 });
 const keys = whole(flags, 'keys');
 const measureMs = positive(flags, 'seconds') * 1000;
@@ -41,6 +44,7 @@ type Workload = Pick<LoadJob, 'operation' | 'isOnce' | 'pipeline'>;
 
 const reading: Workload = { operation: 'get', isOnce: false, pipeline: 1 };
 
+const lines: string[][] = [];
 const directory = scratchDirectory();
 const [load, otherLoad] = [new LoadGenerator(), new LoadGenerator()];
 const { respPorts, processes } = await startNodes({
@@ -73,8 +77,8 @@ async function measure(name: string, workload: Workload): Promise<void> {
   const { operations, elapsedMs, latency, errors, firstError } = result;
   if (errors > 0) throw new Error(`${name}: ${errors} requests failed, the first with ${firstError}`);
   const cpuUs = ((cpuMsOf(processes) - cpuMsBefore) * 1000) / operations;
-  const speed = `${count((operations * 1000) / elapsedMs)}/s, p99 ${ms(latency.p99Us)} ms`;
-  console.log(`${name}: ${speed}, ${cpuUs.toFixed(1)} µs of CPU time each; ${memoryText()}`);
+  lines.push([name, count((operations * 1000) / elapsedMs), ms(latency.p99Us), count(cpuUs)]);
+  console.log(`${name}: done; ${memoryText()}`);
 }
 
 /** Reads random keys from the device, while one connection reads a cached key. */
@@ -85,7 +89,7 @@ async function measureColdReads(): Promise<void> {
     spawnSync('dd', [`if=${join(store, name)}`, 'iflag=nocache', 'count=0'], { stdio: 'ignore' });
   const [{ latency }] = await Promise.all([
     otherLoad.perform({ ...jobOf(reading, 1), keys: 1, connections: 1 }),
-    measure('GET from the device', reading),
+    measure('random `GET` from the device', reading),
   ]);
   console.log(`GET of a cached key meanwhile: p50 ${ms(latency.p50Us)} ms, p99 ${ms(latency.p99Us)} ms`);
 }
@@ -103,24 +107,29 @@ async function measureCommand(...command: readonly string[]): Promise<void> {
   console.log(`${command.join(' ')}: ${times}; ${reply.trim().split('\r\n').at(-1)}`);
 }
 
-async function measureRestart(): Promise<void> {
+/** Returns the seconds until the node serves again after SIGKILL. */
+async function measureRestart(): Promise<number> {
   await kill(node);
   const startedAt = performance.now();
   const isServing = async (): Promise<boolean> =>
     (await ask(port, 'GET', keyName('get', keys - 1))).length === valueBytes &&
     (await ask(port, 'SET', 'again', '1')) === '+OK';
   await until([restart(node)], isServing);
-  console.log(
-    `after kill -9 it reads and writes in ${((performance.now() - startedAt) / 1000).toFixed(1)} s`,
-  );
+  return (performance.now() - startedAt) / 1000;
 }
 
-await measure('load', { operation: 'set', isOnce: true, pipeline: 4 });
+await measure('loading, in pipelines of 4', { operation: 'set', isOnce: true, pipeline: 4 });
 // The count is exact once writes have paused.
 await sleep(5000);
 await measureCommand('DBSIZE');
 await measureCommand('INFO', 'keyspace');
-await measure('GET', reading);
+await measure('random `GET`', reading);
 await measureColdReads();
-await measure('overwrite', { operation: 'set', isOnce: false, pipeline: 1 });
-await measureRestart();
+await measure('random overwrites', { operation: 'set', isOnce: false, pipeline: 1 });
+const peak = count(memoryOf(node).bytesMax / 2 ** 20);
+const restartSeconds = (await measureRestart()).toFixed(1);
+const results = `${table(['Workload', 'Per second', 'p99 latency, ms', 'CPU, µs'], lines, 1)}
+
+Its memory peaked at ${peak} MiB. After SIGKILL, it served reads and writes again in ${restartSeconds} s.`;
+console.log(`\n${results}`);
+if (flags.publish) publish('large', results);
