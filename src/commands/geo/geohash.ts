@@ -48,17 +48,22 @@ function cellCenter(step: number, max: number): number {
   return Math.min(Math.max((low + high) / 2, -max), max);
 }
 
+/** Returns the even bits of a word, moved together. */
+function evenBitsOf(word: number): number {
+  let bits = word & 0x5555_5555;
+  bits = (bits | (bits >> 1)) & 0x3333_3333;
+  bits = (bits | (bits >> 2)) & 0x0f0f_0f0f;
+  bits = (bits | (bits >> 4)) & 0x00ff_00ff;
+  return (bits | (bits >> 8)) & 0xffff;
+}
+
 /** Decodes a score. An out-of-range score is clamped to the edge. */
 export function positionOfScore(score: number): Position {
-  let left = Math.min(Math.max(Math.trunc(score), 0), scoreMax);
-  let across = 0;
-  let up = 0;
-  for (let bit = 1; bit <= steps; bit *= 2) {
-    const pair = left % 4;
-    if (pair >= 2) across += bit;
-    if (pair % 2 === 1) up += bit;
-    left = (left - pair) / 4;
-  }
+  const hash = Math.min(Math.max(Math.trunc(score), 0), scoreMax);
+  const high = Math.floor(hash / 2 ** 32);
+  const low = hash | 0;
+  const across = (evenBitsOf(high >> 1) << 16) | evenBitsOf(low >> 1);
+  const up = (evenBitsOf(high) << 16) | evenBitsOf(low);
   return { longitude: cellCenter(across, LONGITUDE_MAX), latitude: cellCenter(up, LATITUDE_MAX) };
 }
 
