@@ -3,17 +3,27 @@
  * It is checked without `JSON.parse`, whose objects take up to 80 times the memory of their text.
  */
 
+import { byteString } from './bytes.ts';
+
 const utf8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 const lenientUtf8 = new TextDecoder('utf-8', { ignoreBOM: true });
 
 /** Arrays and objects may be nested this deep, as in Go's `encoding/json`. */
 export const JSON_DEPTH_MAX = 10_000;
 
-/** Up to this size, decoding twice is cheaper than the exception of the strict decoder. */
+/** Up to this size, copying ASCII is cheaper than a call of the decoder. */
+const copiedBytesMax = 32;
+/** Up to this size, decoding malformed bytes is cheaper than the exception of the strict decoder. */
 const decodedLenientlyBytesMax = 1024;
+
+function isAscii(bytes: Uint8Array): boolean {
+  for (let at = 0; at < bytes.length; at++) if (bytes[at]! >= 0x80) return false;
+  return true;
+}
 
 /** Decodes strict UTF-8. Returns undefined if the bytes are malformed. */
 export function strictUtf8Text(bytes: Uint8Array): string | undefined {
+  if (bytes.length <= copiedBytesMax && isAscii(bytes)) return byteString(bytes);
   if (bytes.length <= decodedLenientlyBytesMax) {
     const text = lenientUtf8.decode(bytes);
     if (!text.includes('\ufffd')) return text;
