@@ -44,6 +44,26 @@ export function readQuorumAt({ plans, n }: KeyspaceLane, policy: Policy, slot: n
   return quorumOf(readQuorumOf(policyIn(plan, policy, length), n), length);
 }
 
+/** For each partition of a table, the slot at which its run ends. */
+const runEnds = new WeakMap<Table, Uint16Array>();
+
+function findRunEnds(table: Table): Uint16Array {
+  const { partitionCount, slotsPerPartition } = table;
+  const ends = new Uint16Array(partitionCount).fill(SLOT_COUNT);
+  for (let partition = partitionCount - 2; partition >= 0; partition--) {
+    const end = (partition + 1) * slotsPerPartition;
+    const replicas = table.preferenceList(end - 1);
+    const isSameRun = table.preferenceList(end).every((id) => replicas.includes(id));
+    ends[partition] = isSameRun ? ends[partition + 1]! : end;
+  }
+  return ends;
+}
+
+/** Returns the end of the run of slots from `slot` that have the same replicas, in any order. */
+function runEndOf(table: Table, slot: number): number {
+  return runEnds.getOrInsertComputed(table, findRunEnds)[Math.floor(slot / table.slotsPerPartition)]!;
+}
+
 /** Returns true if one replica's entry for a key takes precedence over another's. */
 function takesPrecedence(row: ScanRow, known: ScanRow): boolean {
   const order = compareTimestamps(row.timestamp, known.timestamp);
@@ -132,8 +152,7 @@ export class ClusterScan extends InFlightRequest {
   /** Requests the run at the cursor: the longest range of slots with the same replicas. */
   #askRun(): void {
     const slot = Math.floor(this.#cursor / HASH_SPAN);
-    const replicas = this.#table.preferenceList(slot);
-    this.#slotEnd = this.#runEnd(slot, replicas);
+    this.#slotEnd = Math.min(runEndOf(this.#table, slot), this.#end / HASH_SPAN);
     this.#r = readQuorumAt(this.#lane, this.#policy, slot);
     this.#runsAsked++;
     this.#pages = [];
@@ -260,19 +279,6 @@ export class ClusterScan extends InFlightRequest {
     const wall = lane.node.links.hasOlderMember ? undefined : this.#lockedAt;
     if (writer === undefined) this.peerLost(peer);
     else writeScan(writer, this.id, timeoutMs, this.#cursor, this.#slotEnd, this.#count, wall);
-  }
-
-  /** Returns the end of the run of slots from `slot` that have the same replicas, in any order. */
-  #runEnd(slot: number, replicas: readonly NodeId[]): number {
-    const step = SLOT_COUNT / this.#table.partitionCount;
-    const last = this.#end / HASH_SPAN;
-    let end = Math.floor(slot / step) * step + step;
-    while (end < last) {
-      const next = this.#table.preferenceList(end);
-      if (next !== replicas && !next.every((id) => replicas.includes(id))) break;
-      end += step;
-    }
-    return Math.min(end, last);
   }
 
   override scanReply(peer: NodeId, cursorNext: number, rows: readonly ScanRow[]): void {

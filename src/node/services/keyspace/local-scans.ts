@@ -239,7 +239,8 @@ export class LocalScans {
       this.#activeScans--;
       done(error, cursorNext, rowsAt(page, wall ?? this.#wall()));
     };
-    const limit = Math.min(pageEntries, Math.max(16, rows * 2));
+    // The first and the last slot have further rows, outside the page.
+    const limit = Math.min(pageEntries, rows + (rows >> 2) + 16);
     const state: ScanState = {
       slotEnd,
       cursor,
