@@ -21,7 +21,7 @@ import type { LoadJob, Recipe } from '../load/job.ts';
 import { runQueue } from '../queue/workload.ts';
 import { checkout, type Nodes } from '../systems/dure-nodes.ts';
 import { ask, kill, type Started, until } from '../systems/processes.ts';
-import { cpuMsOf, untilQuiet } from '../systems/usage.ts';
+import { cpuMsOf, untilQuiet, withChildren } from '../systems/usage.ts';
 import type { Dataset } from './datasets.ts';
 import { type Figures, isDure, type Row, type Trial } from './row.ts';
 
@@ -33,7 +33,8 @@ const quietMsMax = 10_000;
 function meter(processes: readonly Started[]): () => Promise<number> {
   const beforeMs = cpuMsOf(processes);
   return async () => {
-    await untilQuiet(processes, quietMsMax);
+    // Redis rewrites its log in a child process.
+    await untilQuiet(withChildren(processes), quietMsMax);
     return cpuMsOf(processes) - beforeMs;
   };
 }

@@ -54,8 +54,9 @@ const rows = selectRows(flags.rows);
 const unitMs = positive(flags, 'seconds') * 1000;
 const warmUpFactor = positive(flags, 'warm-up');
 /** The other systems have no compiler and fewer bursts of background work, so their means need less time. */
-const othersShare = 0.6;
-const leadShare = 0.25;
+const othersShare = 0.5;
+/** The unmeasured load before a trial, as a share of its measured time. */
+const leadShare = 0.15;
 /** The stages that share their servers. */
 const testbeds: readonly (readonly Stage[])[] = [['core', 'rest', 'transfer'], ['embedded'], ['interval']];
 
@@ -150,6 +151,8 @@ class Run {
         if (stage !== 'transfer') await this.#warmUp(staged, contenders);
         for (const row of staged) await this.#measure(row, contenders);
       }
+    } catch (error) {
+      this.#fail(`the stages ${stages.join(', ')}`, error);
     } finally {
       for (const { embedded } of contenders) await embedded?.close();
       await stopStarted();
@@ -162,7 +165,12 @@ class Run {
     console.log(`${Math.round(process.uptime())} s`.padStart(6), text);
   }
 
-  /** A failure does not end the run, so that one row does not cost the results of all others. */
+  /** A failure does not end the run, so that it does not cost the results of all other rows. */
+  #fail(subject: string, error: unknown): void {
+    this.failures.push(`${subject}: ${(error as Error).message}`);
+    this.#print(`FAILED ${this.failures.at(-1)}`);
+  }
+
   async #try(
     row: Row,
     contender: Contender,
@@ -172,8 +180,7 @@ class Run {
     try {
       return await row.run({ ...contender, load: this.#load, leadMs, measureMs, seed: ++this.#seed });
     } catch (error) {
-      this.failures.push(`${row.name}, ${contender.system.label}: ${(error as Error).message}`);
-      this.#print(`FAILED ${this.failures.at(-1)}`);
+      this.#fail(`${row.name}, ${contender.system.label}`, error);
       return undefined;
     }
   }
@@ -195,7 +202,7 @@ class Run {
       const { system } = contender;
       const measureMs = row.length * unitMs * (isDure(system) ? 1 : othersShare);
       const fromUs = nowUs();
-      const figures = await this.#try(row, contender, Math.min(leadShare * measureMs, unitMs), measureMs);
+      const figures = await this.#try(row, contender, leadShare * measureMs, measureMs);
       if (figures !== undefined) result.figures[system.name] = figures;
       if (system.name === 'dure') this.#spans.set(row.name, { fromUs, toUs: nowUs() });
     }

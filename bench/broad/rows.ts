@@ -62,7 +62,7 @@ function family(name: string, entries: readonly Entry[], common: Partial<Row> = 
 }
 
 /** A row that a bound refers to. */
-const core = { stage: 'core', length: 2.5 } as const;
+const core = { stage: 'core', length: 2 } as const;
 const headline = { ...core, isHeadline: true } as const;
 const values = { readsValues: true } as const;
 

@@ -22,10 +22,12 @@ export function openRedis({ targets, waitReplicas, waitsForFsync }: System, numb
     }
   }
   const Client = waitReplicas > 0 ? WaitingRedis : Redis;
-  return new Client({
+  const options = {
     ...targets[number % targets.length]!,
     db,
     maxRetriesPerRequest: null,
     retryStrategy: null,
-  });
+  };
+  // The commands of a lost connection are rejected, so its error needs no report.
+  return new Client(options).on('error', () => {});
 }
