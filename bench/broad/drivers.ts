@@ -15,6 +15,7 @@ import {
   valueBytes,
   withCluster,
 } from '../backup/steps.ts';
+import { promptAcknowledgements } from '../load/acknowledgements.ts';
 import { openRedis } from '../load/clients.ts';
 import { encodeCommand, keyText } from '../load/commands.ts';
 import type { LoadJob, Recipe } from '../load/job.ts';
@@ -185,8 +186,9 @@ export function calls({ dure, redis, isRead }: Call, { prefix, keys }: Dataset):
     });
   return async (trial) => {
     const { system, embedded, installation } = trial;
+    using _ = isRead ? undefined : promptAcknowledgements(system);
     if (!isDure(system))
-      return withClients(trial, connections, (clients) =>
+      return await withClients(trial, connections, (clients) =>
         repeat(trial, (at, key) => redis(clients[at]!, key)),
       );
     const api = await importApi<typeof ClientApi>(installation, 'client');

@@ -8,6 +8,7 @@
 
 import { connect, type Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { promptAcknowledgements } from './acknowledgements.ts';
 import { repliesOf, replyShapeOf, spansSlots, waitOf } from './commands.ts';
 import type { LoadJob, LoadMessage, LoadResult, Operation, Target } from './job.ts';
 import { Latencies } from './latency.ts';
@@ -278,6 +279,7 @@ async function perform(job: LoadJob): Promise<LoadResult> {
     fail = reject;
   });
   const run = new Run(job, fail);
+  using _ = waitOf(job) > 0 ? promptAcknowledgements(job) : undefined;
   const connections = await Promise.race([open(run, values(job.valueBytes, job.seed)), failed]);
   try {
     const result = await Promise.race([measure(run, connections), failed]);

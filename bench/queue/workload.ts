@@ -5,6 +5,7 @@
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Queue, Worker } from 'bullmq';
+import { promptAcknowledgements } from '../load/acknowledgements.ts';
 import { openRedis } from '../load/clients.ts';
 import type { System } from '../systems/system.ts';
 import { cpuMsOf } from '../systems/usage.ts';
@@ -31,6 +32,7 @@ const lateMsMax = 30_000;
 /** Adds jobs for `ms`, and ends when the last one is done. */
 export async function runQueue(system: System, load: QueueLoad, ms: number): Promise<QueueRun> {
   const { connections, db } = load;
+  using _ = promptAcknowledgements(system);
   const clients = Array.from({ length: 2 * connections }, (_, at) => openRedis(system, at, db));
   const streams = { events: { maxLen: load.eventsKept } };
   const queues = clients.slice(connections).map((connection) => new Queue('bench', { connection, streams }));
