@@ -34,7 +34,7 @@ const announcementValidMs = 2500;
  */
 export const IDLE_MS = 5000;
 /** The most changed parts that are reread per tick. */
-const partsPerTick = 32;
+const partsPerTick = 8;
 
 const loadingMessage = 'this node is still loading a large collection into memory';
 
