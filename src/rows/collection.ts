@@ -63,6 +63,7 @@ import {
   ENTRY_OVERHEAD_BYTES,
   headBytesOf,
   indexTooLargeError,
+  isAliveInPart,
   isSameDigest,
   PART_LIMITS,
   type PartLimits,
@@ -1103,24 +1104,34 @@ export class Collection {
    * @returns false if the head row describes its parts differently now, so they must be reloaded
    */
   refresh(set: RowVersions, wall: number, flushedUpTo: Timestamp): boolean {
-    const layout = this.#layout;
-    const { kind, expireAt, begunAt, offsetMs, siblings } = liveSet(set, wall, flushedUpTo);
-    const declared = seriesIn(siblings, kind);
-    const isSame =
-      declared.size === layout.parts?.series.size &&
-      [...declared.keys()].every((one) => layout.parts!.series.has(one));
-    if (
-      kind !== this.#kind ||
-      !isSame ||
-      deletionFingerprintOf(set) !== this.#limits ||
-      begunAt !== this.#begunAt
-    )
-      return false;
-    this.#expireAt = expireAt;
-    this.#offsetMs = offsetMs;
-    layout.reindex(layout.head, siblings);
+    const live = liveSet(set, wall, flushedUpTo);
+    if (!this.#isDescribedBy(set, live)) return false;
+    this.#expireAt = live.expireAt;
+    this.#offsetMs = live.offsetMs;
+    this.#layout.reindex(this.#layout.head, live.siblings);
     this.#countHead();
     return true;
+  }
+
+  /**
+   * Returns the predicate for `loadPart`, or undefined if `refresh` would fail. Such a head row would hide values of the loaded
+   * collection. The digests cover only timestamps, so the index would then lack those values and still match a later head row.
+   */
+  aliveInParts(set: RowVersions, wall: number, flushedUpTo: Timestamp): IsAlive | undefined {
+    const isDescribed = this.#isDescribedBy(set, liveSet(set, wall, flushedUpTo));
+    return isDescribed ? isAliveInPart(set, wall, flushedUpTo) : undefined;
+  }
+
+  #isDescribedBy(set: RowVersions, { kind, begunAt, siblings }: ReturnType<typeof liveSet>): boolean {
+    const series = this.#layout.parts?.series;
+    const declared = seriesIn(siblings, kind);
+    return (
+      kind === this.#kind &&
+      declared.size === series?.size &&
+      declared.keys().every((one) => series.has(one)) &&
+      deletionFingerprintOf(set) === this.#limits &&
+      begunAt === this.#begunAt
+    );
   }
 
   /** Hides the fields that have expired. Their rows keep them until `removeExpiredFields`, or another write. */

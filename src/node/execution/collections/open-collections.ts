@@ -242,12 +242,16 @@ export class OpenCollections implements Collections {
     return isStandby || (!isRemote && this.#lane().node.now() - usedAt > IDLE_MS);
   }
 
-  /** Applies a backlog of changed parts, a few per iteration. */
+  /** Applies a backlog of changed parts, a few per iteration. Evicts an index that must be reloaded. */
   #followChanged(cached: CachedCollection, { versions }: Head, pending: PendingRows | undefined): void {
     const { rowKey, collection, changed } = cached;
     const { replica, now, wall } = this.#lane().node;
-    const isAlive = isAliveInPart(versions, wall(), replica.flushes.of(rowKey));
     collection.rollBack(0);
+    const isAlive = collection.aliveInParts(versions, wall(), replica.flushes.of(rowKey));
+    if (isAlive === undefined) {
+      this.evict(rowKey);
+      return;
+    }
     cached.setPending(pending);
     cached.waiting = [];
     const step = (): void => {

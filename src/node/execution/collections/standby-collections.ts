@@ -13,7 +13,6 @@
 import { CodedError } from '../../../base/errors.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { type RowKey, rowKeySlot } from '../../../rows/key.ts';
-import { isAliveInPart } from '../../../rows/parts.ts';
 import { versionsOfRow } from '../../../rows/siblings.ts';
 import { markLane } from '../../../wire/messages.ts';
 import { CACHED, writeHeadKey } from '../../../wire/part-messages.ts';
@@ -158,7 +157,11 @@ export class StandbyCollections {
     if (cached.waiting !== undefined || collection.changes > 0 || this.#collections.isInUse(rowKey)) return;
     try {
       const head = newestOf(replica, rowKey, undefined);
-      const isAlive = isAliveInPart(versionsOfRow(head), wall(), replica.flushes.of(rowKey));
+      const isAlive = collection.aliveInParts(versionsOfRow(head), wall(), replica.flushes.of(rowKey));
+      if (isAlive === undefined) {
+        this.#cache.delete(rowKey);
+        return;
+      }
       for (const element of cached.firstChanged(partsPerTick, now))
         cached.applyChanged(element, newestOf(replica, rowKey + element, undefined), isAlive);
       this.#cache.grew(cached);

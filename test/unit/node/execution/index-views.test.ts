@@ -166,4 +166,24 @@ describe('a read of a large collection', () => {
     assert.equal(read(follower, 'HEXISTS KEY f7').reply, ':0|');
     cluster.finish();
   });
+
+  it('keeps the fields of a key whose PERSIST reaches the follower after the former expiry', () => {
+    const { cluster, key, leader, follower, read, fillHash } = begin();
+    fillHash(3000);
+    read(follower, 'HLEN KEY');
+    cluster.advance(50);
+    assert.deepEqual(read(follower, 'HLEN KEY'), { reply: ':3000|', ran: 'locally' });
+    cluster.hold('n1', 'n2');
+    leader.askAndWait(`HSET ${key} f7 new`, `PEXPIRE ${key} 100`);
+    cluster.advance(30);
+    const beforePersist = cluster.waiting('n1', 'n2').length;
+    assert.equal(leader.askAndWait(`PERSIST ${key}`), ':1|');
+    cluster.advance(100);
+    for (const _ of upTo(beforePersist)) cluster.deliver('n1', 'n2');
+    cluster.advance(20);
+    cluster.releaseAll();
+    cluster.advance(20);
+    assert.equal(read(follower, 'HLEN KEY').reply, ':3000|');
+    cluster.finish();
+  });
 });
