@@ -240,6 +240,7 @@ export class Collection {
     const series = seriesIn(siblings, kind);
     this.#layout = this.isCollection ? new Layout(limits, kind, siblings, series) : new Layout(limits, 0);
     this.#layout.isAnchored = kind === KIND_CHUNKED;
+    if (series.size > 0) this.#layout.noteExpiries(set.siblings);
     this.#limits = series.size === 0 ? '' : deletionFingerprintOf(set);
     const visible = this.#layout.head.entries.length;
     this.#isAllVisible = series.size === 0 && set.register === undefined && set.siblings.length === visible;
@@ -1108,6 +1109,7 @@ export class Collection {
     if (!this.#isDescribedBy(set, live)) return false;
     this.#expireAt = live.expireAt;
     this.#offsetMs = live.offsetMs;
+    this.#layout.noteExpiries(set.siblings);
     this.#layout.reindex(this.#layout.head, live.siblings);
     this.#countHead();
     return true;

@@ -24,7 +24,7 @@ import {
   valueOfScore,
 } from './entry-index.ts';
 import { ExpiryQueue } from './expiry-queue.ts';
-import { KIND_SET, KIND_SORTED_SET, letterOf } from './names.ts';
+import { KIND_HASH, KIND_SET, KIND_SORTED_SET, letterOf } from './names.ts';
 import { type Entry, type NamedValue, Part, seriesOf } from './part.ts';
 import { newestByName, PartValues } from './part-values.ts';
 import { bytesOfEntry, indexTooLargeError, type PartLimits, Parts, type SeriesDigests } from './parts.ts';
@@ -120,6 +120,8 @@ export class Layout {
   mayLackParts = false;
   /** True if the head row has the anchor of this layout's chunks (`ANCHOR_NAME`). */
   isAnchored = false;
+  /** True once a loaded row had a value with an expiry of its own. One that had expired by then has no entry. */
+  #hasLoadedExpiry = false;
   /** True if a loaded row has disappeared, because its write to storage failed. */
   isLost = false;
   /**
@@ -353,7 +355,12 @@ export class Layout {
   /** False if no value in a row has an expiry of its own. Reads no part row. */
   get mayHaveExpiry(): boolean {
     const expires = ({ value }: Entry): boolean => typeof value === 'object' && value.expireAt > 0;
-    return this.#expiring !== undefined || this.head.entries.some(expires);
+    return this.#hasLoadedExpiry || this.#expiring !== undefined || this.head.entries.some(expires);
+  }
+
+  /** Call it with all values of a row that is loaded, including the dead ones. */
+  noteExpiries(siblings: RowVersions['siblings']): void {
+    this.#hasLoadedExpiry ||= this.kind === KIND_HASH && siblings.some(({ value }) => value.expireAt > 0);
   }
 
   /** Returns what the index caches of a value in a part: a score, a set's empty value, or nothing. */
@@ -441,7 +448,9 @@ export class Layout {
       this.#deferredLoads.push(() => this.loadPart(element, row, isAlive));
       return true;
     }
-    const siblings = row === undefined ? [] : versionsOfRow(row).siblings.filter(isAlive);
+    const stored = row === undefined ? [] : versionsOfRow(row).siblings;
+    this.noteExpiries(stored);
+    const siblings = stored.filter(isAlive);
     parts.recordWrite(part, row);
     if (this.#sorter === undefined) {
       try {

@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { slotOf } from '../../../../src/ring/slots.ts';
 import { isHeadKey } from '../../../../src/rows/key.ts';
 import { PART_LIMITS } from '../../../../src/rows/parts.ts';
 import { OPERATIONS } from '../../../../test/support/scripts.ts';
@@ -184,6 +185,26 @@ describe('a read of a large collection', () => {
     cluster.releaseAll();
     cluster.advance(20);
     assert.equal(read(follower, 'HLEN KEY').reply, ':3000|');
+    cluster.finish();
+  });
+
+  it('sees a field and another key expire together, in a transaction over several groups', () => {
+    const cluster = new PumpedCluster({ nodes: 5, updates: OPERATIONS, limits: { parts: PART_LIMITS } });
+    const [key, other] = [cluster.keyOf('n2'), cluster.keyNotAt('n2')];
+    elect(cluster, 'n2', key);
+    const origin = cluster.table.preferenceList(slotOf(key))[1]!;
+    const [leader, follower] = [new PumpedClient(cluster, 'n2'), new PumpedClient(cluster, origin)];
+    const { clock } = cluster.machine(origin);
+    leader.askAndWait(['HSET', key, ...upTo(100).flatMap((at) => [`f${at}`, value])]);
+    leader.askAndWait(`SET ${other} 1`);
+    const expireAt = clock.wallMs + 200;
+    leader.askAndWait(`HPEXPIREAT ${key} ${expireAt} FIELDS 1 f7`, `PEXPIREAT ${other} ${expireAt}`);
+    cluster.advance(expireAt - 20 - clock.wallMs);
+    for (const command of ['MULTI', `HEXISTS ${key} f7`, `EXISTS ${other}`]) follower.send(command);
+    const answer = follower.send('EXEC');
+    cluster.advanceClocks(40);
+    advanceUntil(cluster, () => !answer.pending);
+    assert.match(shown(answer), /^\*2\|:(\d)\|:\1\|$/);
     cluster.finish();
   });
 });
