@@ -100,6 +100,10 @@ export class CollectionCache {
     return this.get(cached.rowKey) === cached;
   }
 
+  isQuick({ rowKey }: CachedCollection): boolean {
+    return this.#quick.all.has(rowKey);
+  }
+
   /** Inserts an entry as the most recently used, with its current size. May evict others. */
   set(cached: CachedCollection): void {
     this.delete(cached.rowKey);

@@ -127,8 +127,18 @@ export class OpenCollections implements Collections {
     if (this.#cache.isEmpty) return;
     const element = rowKeyElement(rowKey);
     const head = rowKey.slice(0, -element.length);
-    if (row === undefined) this.#cache.delete(head);
-    else this.#cache.get(head)?.partChanged(element, row);
+    const cached = this.#cache.get(head);
+    if (row === undefined || (cached !== undefined && this.#isAbandoned(cached))) this.#cache.delete(head);
+    else cached?.partChanged(element, row);
+  }
+
+  /**
+   * Returns true for a small copy with a long backlog. Only its next use would apply that, and a key that is deleted and written
+   * again adds new parts to it without limit. Loading the collection again costs no more.
+   */
+  #isAbandoned(cached: CachedCollection): boolean {
+    const { changed, isStandby, waiting } = cached;
+    return changed.size > changedMax && isStandby && waiting === undefined && this.#cache.isQuick(cached);
   }
 
   /**

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { slotOf } from '../../../../src/ring/slots.ts';
-import { isHeadKey } from '../../../../src/rows/key.ts';
+import { isHeadKey, rowKeyOf } from '../../../../src/rows/key.ts';
 import { PART_LIMITS } from '../../../../src/rows/parts.ts';
 import { OPERATIONS } from '../../../../test/support/scripts.ts';
 import { nodesWithMutant } from '../../../support/mutant-nodes.ts';
@@ -31,6 +31,9 @@ function begin(options: PumpedOptions = {}) {
     leader!.askAndWait(['HSET', key, ...upTo(count).flatMap((at) => [`f${at}`, value])]);
   return { cluster, key, leader: leader!, follower: follower!, read, fillHash };
 }
+
+const hasIndex = (cluster: PumpedCluster, id: string, key: string) =>
+  cluster.node(id).groups.environment.lane('cluster').collections.isCached(rowKeyOf(key));
 
 const types: Record<string, { add: (at: number) => string[]; reads: string[] }> = {
   HSET: {
@@ -205,6 +208,19 @@ describe('a read of a large collection', () => {
     cluster.advanceClocks(40);
     advanceUntil(cluster, () => !answer.pending);
     assert.match(shown(answer), /^\*2\|:(\d)\|:\1\|$/);
+    cluster.finish();
+  });
+
+  it('leaves no index that records the changed parts of a key forever', () => {
+    const { cluster, key, leader, follower, read, fillHash } = begin();
+    fillHash(100);
+    assert.equal(read(follower, 'HLEN KEY').ran, 'locally');
+    assert.equal(hasIndex(cluster, 'n2', key), true);
+    for (const _ of upTo(10)) {
+      leader.askAndWait(`DEL ${key}`);
+      fillHash(300);
+    }
+    assert.equal(hasIndex(cluster, 'n2', key), false);
     cluster.finish();
   });
 });
