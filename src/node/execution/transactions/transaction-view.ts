@@ -191,9 +191,13 @@ export class KeyState {
     const known = this.#collection;
     // A closed collection may have been loaded into memory since, or may have expired.
     if (known !== undefined && (!known.isClosed || known.changes > 0)) return known;
-    this.#collection =
-      this.#indexed(lane, needsValues) ??
-      new Collection(this.versions, wall, replica.flushes.of(this.rowKey), limits.parts);
+    const indexed = this.#indexed(lane, needsValues);
+    if (indexed !== undefined && indexed.kind !== 0) this.#collection = indexed;
+    else {
+      const head = new Collection(this.versions, wall, replica.flushes.of(this.rowKey), limits.parts);
+      // The index of a hash outlives its last field. A write to that index would make the dead parts those of the next collection.
+      this.#collection = head.isClosed ? (indexed ?? head) : head;
+    }
     return this.#collection;
   }
 

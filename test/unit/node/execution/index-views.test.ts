@@ -5,6 +5,7 @@ import { describe, it } from 'node:test';
 import { slotOf } from '../../../../src/ring/slots.ts';
 import { isHeadKey, rowKeyOf } from '../../../../src/rows/key.ts';
 import { PART_LIMITS } from '../../../../src/rows/parts.ts';
+import { seriesNamedBy } from '../../../../src/rows/row-summary.ts';
 import { OPERATIONS } from '../../../../test/support/scripts.ts';
 import { nodesWithMutant } from '../../../support/mutant-nodes.ts';
 import { PumpedCluster, type PumpedOptions } from '../../../support/pumped-cluster.ts';
@@ -221,6 +222,39 @@ describe('a read of a large collection', () => {
       fillHash(300);
     }
     assert.equal(hasIndex(cluster, 'n2', key), false);
+    cluster.finish();
+  });
+
+  it('leaves no index of a deleted key that takes the room of a standby index', () => {
+    const { cluster, key, leader, follower, read } = begin({
+      limits: { parts: { ...PART_LIMITS, standbyBytes: 50_000, cachedBytesMax: 600_000 } },
+    });
+    const fill = (name: string) =>
+      leader.askAndWait(['HSET', name, ...upTo(600).flatMap((at) => [`f${at}`, value])]);
+    const others = upTo(3).map((at) => `{${key}}${at}`);
+    for (const other of others) fill(other);
+    for (const other of others) {
+      read(follower, `HLEN ${other}`);
+      cluster.advance(20);
+      leader.askAndWait(`DEL ${other}`);
+    }
+    fill(key);
+    leader.askAndWait(`HSET ${key} f1 1`);
+    cluster.advance(2000, 50);
+    assert.equal(hasIndex(cluster, 'n2', key), true);
+    cluster.finish();
+  });
+});
+
+describe('a write after the last field of a large hash has expired', () => {
+  it('starts a new collection, although the leader still has the index', () => {
+    const { cluster, key, leader, fillHash } = begin();
+    fillHash(100);
+    leader.askAndWait(['HPEXPIRE', key, '200', 'FIELDS', '100', ...upTo(100).map((at) => `f${at}`)]);
+    cluster.advanceClocks(201);
+    assert.equal(leader.askAndWait(`RPUSH ${key} a b c`), ':3|');
+    cluster.advance(50);
+    assert.deepEqual(seriesNamedBy(cluster.stored('n1', key)), []);
     cluster.finish();
   });
 });
