@@ -44,8 +44,14 @@ export class IndexBudget {
     this.#recount(cached, holding);
     if (holding.bytes > this.#bytesMax) return indexTooLargeError(this.#bytesMax);
     if (this.#bytes <= this.#bytesMax) return undefined;
+    // No request waits for a copy. Its load yields instead, and is abandoned at its next step.
+    if (!cached.isStandby && this.#bytes - this.#bytesOfCopies() <= this.#bytesMax) return undefined;
     const message = `the large collections in use need more than ${this.#bytesMax} bytes of memory on this node; nothing was written; try again, use fewer at a time, or ${MORE_MEMORY}`;
     return new CodedError('overloaded', 'fail', message);
+  }
+
+  #bytesOfCopies(): number {
+    return this.#held.entries().reduce((sum, [{ isStandby }, { bytes }]) => sum + (isStandby ? bytes : 0), 0);
   }
 
   #recount({ heapBytes }: CachedCollection, holding: Holding): void {

@@ -244,6 +244,28 @@ describe('a read of a large collection', () => {
     assert.equal(hasIndex(cluster, 'n2', key), true);
     cluster.finish();
   });
+
+  it('starts no load that takes the memory of a write at the same node', () => {
+    const parts = { ...PART_LIMITS, standbyBytes: 1e8, partsPerIteration: 4, indexBytesMax: 700_000 };
+    const cluster = new PumpedCluster({ nodes: 5, updates: OPERATIONS, limits: { parts } });
+    const replicasOf = (key: string) => cluster.table.preferenceList(slotOf(key));
+    const written = cluster.keyOf('n2');
+    const followed = upTo(500)
+      .map((at) => `key-${at}`)
+      .find(
+        (key) => replicasOf(key).indexOf('n2') > 0 && !replicasOf(written).includes(replicasOf(key)[0]!),
+      )!;
+    const [reader, writer] = [new PumpedClient(cluster, 'n2'), new PumpedClient(cluster, 'n2')];
+    for (const key of [followed, written]) {
+      elect(cluster, replicasOf(key)[0]!, key);
+      writer.askAndWait(['HSET', key, ...upTo(3000).flatMap((at) => [`f${at}`, 'v'.repeat(20)])]);
+    }
+    cluster.advance(50);
+    const answers = [reader.send(`HLEN ${followed}`), writer.send(`HSET ${written} new 1`)];
+    advanceUntil(cluster, () => answers.every(({ pending }) => !pending));
+    assert.deepEqual(answers.map(shown), [':3000|', ':1|']);
+    cluster.finish();
+  });
 });
 
 describe('a write after the last field of a large hash has expired', () => {
