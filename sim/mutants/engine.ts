@@ -20,8 +20,8 @@ export const ENGINE_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'src/engine/write-ahead-log.ts',
-        original: 'const isComplete = file.read(at, found) === commit.length &&',
-        mutated: 'const isComplete = false &&',
+        original: 'isComplete = file.read(at, found) === commit.length &&',
+        mutated: 'isComplete = false &&',
       },
     ],
   },

@@ -338,9 +338,8 @@ export class WriteAheadLog {
     // The end of the buffer may cut the zeros short. The last buffer of a file ends at the file's size limit.
     const written = buffer.bytes.subarray(start, frameStart + bytes + zeros);
     this.#isWriting = true;
-    file.write(at, written, (writeError) => {
-      const error =
-        this.#failure ?? (writeError && this.#afterWriteError(writeError, at, written.subarray(0, end - at)));
+    const finish: DiskDone = (writeError) => {
+      const error = this.#failure ?? writeError;
       if (error !== undefined) {
         this.#isWriting = false;
         forgetPlaces(rows);
@@ -362,6 +361,10 @@ export class WriteAheadLog {
         this.#stored(batches);
       }
       this.drainQueue();
+    };
+    file.write(at, written, (error) => {
+      if (error?.code !== 'storage-full' || this.#failure !== undefined) finish(error);
+      else this.#onDiskFull(error, at, written.subarray(0, end - at), finish);
     });
   }
 
@@ -422,24 +425,34 @@ export class WriteAheadLog {
   }
 
   /**
-   * Handles a failed write of a commit. If the disk is full, it truncates what has been written in vain, so that the WAL can
-   * continue later.
+   * Handles a write of a commit that did not fit. It truncates what has been written in vain, so that the WAL can continue later.
    *
    * The commit may be complete nonetheless: only the zeros behind it did not fit, or the part that is missing equals the preallocated
    * zeros, which a copy-on-write file system needs space to overwrite. Such a commit counts as written. If it were rejected, a power
    * loss could undo the truncation, and recovery would apply it.
-   * @returns the error for the commit's write batches, or undefined if the commit is written
+   *
+   * A commit that lacks only zeros beyond the end of the file is rejected after an fsync of the truncation. A power loss could otherwise
+   * keep its sectors together with the file size of another preallocation, whose zeros would complete it.
+   * @param done gets the error for the commit's write batches, or undefined if the commit is written
    */
-  #afterWriteError(error: CodedError, at: number, commit: Uint8Array): CodedError | undefined {
-    if (error.code !== 'storage-full') return error;
+  #onDiskFull(error: CodedError, at: number, commit: Uint8Array, done: DiskDone): void {
     const file = this.#file!;
+    const found = new Uint8Array(commit.length);
+    let isComplete: boolean;
     try {
-      const found = new Uint8Array(file.size < at + commit.length ? 0 : commit.length);
-      const isComplete = file.read(at, found) === commit.length && equalBytes(found, commit);
+      isComplete = file.read(at, found) === commit.length && equalBytes(found, commit);
       file.truncate(isComplete ? at + commit.length : at);
-      return isComplete ? undefined : error;
     } catch (failure) {
-      return failure as CodedError;
+      done(failure as CodedError);
+      return;
+    }
+    if (isComplete) done(undefined);
+    else if (!equalBytes(found, commit)) done(error);
+    else {
+      file.sync((syncError) => {
+        if (syncError !== undefined && this.#failure === undefined) this.#options.onFail(syncError);
+        done(error);
+      });
     }
   }
 

@@ -105,4 +105,21 @@ describe('on a nearly full disk', () => {
       assert.deepEqual(world.open().get('last'), value);
     });
   }
+
+  it('a rejected commit is not completed by the zeros of the next preallocation', () => {
+    for (let seed = 1; seed <= 100; seed++) {
+      const world = new EngineWorld(seed, {}, { writeBackShare: 1 });
+      world.open();
+      put(world, 'first', 100, 'interval');
+      world.advance(500);
+      // The frame takes 152 bytes, of which the last 80 are zeros.
+      world.volume.bytesMax = world.volume.bytesUsed + 100;
+      const error = world.write([{ key: 'last', value: new Uint8Array(120).fill(7, 0, 40) }], 'always');
+      assert.deepEqual([error?.code, error?.outcome], ['storage-full', 'fail']);
+      world.volume.bytesMax = Number.POSITIVE_INFINITY;
+      world.engine.write([{ key: 'next', value: new Uint8Array(10) }], 'always', () => {});
+      world.volume.losePower();
+      assert.equal(world.open().get('last'), undefined, `seed ${seed}`);
+    }
+  });
 });
