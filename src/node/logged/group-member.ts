@@ -244,11 +244,14 @@ export class GroupMember implements ReplicaListener, Scheduled {
 
   /** True if this node leads but is unfit or incomplete, and a better member can take over. The time 0 rules out mere balancing. */
   get hasSuccessor(): boolean {
-    return this.replica.log.role === 'leader' && this.#successor(0) !== undefined;
+    return this.replica.log.role === 'leader' && this.#successor(0, true) !== undefined;
   }
 
-  /** Returns the member that should lead instead of this one, if any. */
-  #successor(now: number): Member | undefined {
+  /**
+   * Returns the member that should lead instead of this one, if any.
+   * @param mayTrail a trailing follower counts even for an unfit leader, which starts the transfer only once that follower is current
+   */
+  #successor(now: number, mayTrail = false): Member | undefined {
     const { replica } = this;
     const own = replica.health & FITNESS_MASK;
     // A fit leader hands over only to the preferred member (`#shouldYield`), and then rarely, because each transfer delays requests.
@@ -261,7 +264,7 @@ export class GroupMember implements ReplicaListener, Scheduled {
       // A fit leader looks only now and then, and under load would rarely find that a trailing follower has the evicted entries.
       const isCurrent =
         progress.match >= log.entries.evicted.index ||
-        (own >= FITNESS.cold && log.isMerelyTrailing(progress));
+        ((mayTrail || own >= FITNESS.cold) && log.isMerelyTrailing(progress));
       if (!isCurrent) return FITNESS.unfit;
       const fitness = (progress.health ?? 0) & FITNESS_MASK;
       const isSlow = replica.isSlow(member) || links.isSlow(replica.group.members[member]!);

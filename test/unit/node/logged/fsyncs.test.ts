@@ -207,6 +207,18 @@ describe('under many writes', () => {
     assert.equal(msOfWrite(), 0);
   });
 
+  it('a draining leader hands over to the trailing follower if the other one is drained', () => {
+    const fixture = new Fixture();
+    const { cluster, leader } = fixture;
+    const { trailing, prompt } = fixture.untilTrailing();
+    cluster.node(prompt).drain();
+    fixture.load(20);
+    cluster.node(leader).drain();
+    assert.equal(cluster.node(leader).groups.report.leadershipsToTransfer, 1, 'the shutdown waits');
+    cluster.advance(50);
+    assert.equal(leaderOf(cluster, key), trailing);
+  });
+
   itDetects('trailing-never-leads', 'a leader still yields to a preferred member that trails', (options) => {
     const fixture = new Fixture(options);
     const { cluster, leader, followers } = fixture;
