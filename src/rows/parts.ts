@@ -74,7 +74,8 @@ export interface PartLimits {
 
 export const PART_LIMITS: PartLimits = {
   headBytes: 4096,
-  objectBytes: 16 * 1024,
+  // 16 KiB of fields and values, and the overhead of each.
+  objectBytes: 20 * 1024,
   partBytes: 4096,
   scatteredPartBytes: 1024,
   stringBytes: 16 * 1024,
@@ -103,7 +104,8 @@ export function tooManyNamesError(bytesMax: number): CodedError {
   return new CodedError('invalid', 'fail', message);
 }
 
-const objectFieldsMax = 64;
+/** A hash with more fields is usually a map that goes on growing, and not an object. */
+const objectFieldsMax = 128;
 
 /** Returns the size up to which a collection of this kind and number of values stays in one row. */
 export function headBytesOf(

@@ -7,17 +7,20 @@ import { isHeadKey, rowKeyOf } from '../../../../src/rows/key.ts';
 import { PART_LIMITS } from '../../../../src/rows/parts.ts';
 import { seriesNamedBy } from '../../../../src/rows/row-summary.ts';
 import { OPERATIONS } from '../../../../test/support/scripts.ts';
+import { mayNameSeries } from '../../../../src/rows/siblings.ts';
 import { nodesWithMutant } from '../../../support/mutant-nodes.ts';
 import { PumpedCluster, type PumpedOptions } from '../../../support/pumped-cluster.ts';
 import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
 import { advanceUntil } from '../../../support/pumped-faults.ts';
 import { elect } from '../../../support/pumped-logs.ts';
 
+/** With these limits, a hash of a hundred fields has parts. */
+const splitEarly = { ...PART_LIMITS, objectBytes: PART_LIMITS.headBytes };
 const value = 'v'.repeat(100);
 const upTo = (count: number) => Array.from({ length: count }, (_, at) => at);
 
 function begin(options: PumpedOptions = {}) {
-  const cluster = new PumpedCluster({ updates: OPERATIONS, limits: { parts: PART_LIMITS }, ...options });
+  const cluster = new PumpedCluster({ updates: OPERATIONS, limits: { parts: splitEarly }, ...options });
   const key = cluster.keyOf('n1', 'n2', 'n3');
   elect(cluster, 'n1', key);
   const [leader, follower] = cluster.ids.map((id) => new PumpedClient(cluster, id));
@@ -51,6 +54,17 @@ const types: Record<string, { add: (at: number) => string[]; reads: string[] }> 
     reads: [`ZRANK KEY ${value}7`, 'ZREVRANGE KEY 0 99 WITHSCORES'],
   },
 };
+
+it('a hash of 128 fields and 16 KiB is one row', () => {
+  const { cluster, key, leader } = begin({ limits: { parts: PART_LIMITS } });
+  for (const at of upTo(128)) leader.askAndWait(['HSET', key, `${at}`.padStart(8, 'f'), 'v'.repeat(120)]);
+  cluster.advance(100);
+  assert.equal(mayNameSeries(cluster.stored('n2', key)!), false);
+  leader.askAndWait(`HSET ${key} one more`);
+  cluster.advance(100);
+  assert.equal(mayNameSeries(cluster.stored('n2', key)!), true);
+  cluster.finish();
+});
 
 describe('a read of a large collection', () => {
   for (const [write, { add, reads }] of Object.entries(types)) {
@@ -193,7 +207,7 @@ describe('a read of a large collection', () => {
   });
 
   it('sees a field and another key expire together, in a transaction over several groups', () => {
-    const cluster = new PumpedCluster({ nodes: 5, updates: OPERATIONS, limits: { parts: PART_LIMITS } });
+    const cluster = new PumpedCluster({ nodes: 5, updates: OPERATIONS, limits: { parts: splitEarly } });
     const [key, other] = [cluster.keyOf('n2'), cluster.keyNotAt('n2')];
     elect(cluster, 'n2', key);
     const origin = cluster.table.preferenceList(slotOf(key))[1]!;
@@ -227,7 +241,7 @@ describe('a read of a large collection', () => {
 
   it('leaves no index of a deleted key that takes the room of a standby index', () => {
     const { cluster, key, leader, follower, read } = begin({
-      limits: { parts: { ...PART_LIMITS, standbyBytes: 50_000, cachedBytesMax: 600_000 } },
+      limits: { parts: { ...splitEarly, standbyBytes: 50_000, cachedBytesMax: 600_000 } },
     });
     const fill = (name: string) =>
       leader.askAndWait(['HSET', name, ...upTo(600).flatMap((at) => [`f${at}`, value])]);
@@ -246,7 +260,7 @@ describe('a read of a large collection', () => {
   });
 
   it('starts no load that takes the memory of a write at the same node', () => {
-    const parts = { ...PART_LIMITS, standbyBytes: 1e8, partsPerIteration: 4, indexBytesMax: 700_000 };
+    const parts = { ...splitEarly, standbyBytes: 1e8, partsPerIteration: 4, indexBytesMax: 700_000 };
     const cluster = new PumpedCluster({ nodes: 5, updates: OPERATIONS, limits: { parts } });
     const replicasOf = (key: string) => cluster.table.preferenceList(slotOf(key));
     const written = cluster.keyOf('n2');
