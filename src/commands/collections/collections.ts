@@ -1,7 +1,7 @@
 /**
  * Builds handlers for commands on collections. Such a command is a function of the collections at its keys. A
- * read-only command runs on the result of a read, which for a large collection is this node's index. A write runs at the key's leader or coordinator as a
- * single-command transaction, and may be executed again on newer data.
+ * read-only command runs on the result of a read, which for a large collection is this node's index. A write runs at
+ * the key's leader or coordinator as a single-command transaction, and may be executed again on newer data.
  */
 
 import type { ByteString } from '../../base/bytes.ts';
