@@ -43,11 +43,12 @@ function letterAt(row: Row, at: number): string {
   return String.fromCharCode(row[at + NAMED_VALUE.name]!);
 }
 
-/** Returns the series that a head row names, whether or not they are alive. Their names sort before all others. */
+/** Returns the series that a head row names, whether or not they are alive. Only concurrent strings, which have no name, sort before them. */
 export function seriesNamedBy(row: Row | undefined): readonly ByteString[] {
   if (row === undefined) return noSeries;
   let series = noSeries;
   for (let at = firstValueOf(row); hasValueAt(row, at); at = endOfValue(row, at)) {
+    if (readU16(row, at + NAMED_VALUE.nameLength) === 0) continue;
     if (!isSeriesName(letterAt(row, at))) break;
     series = [
       ...series,

@@ -310,17 +310,6 @@ export function skipToNamedValues(reader: ByteReader): boolean {
   return true;
 }
 
-/**
- * Returns false if a row certainly names no series of parts. Among the names of a collection those sort first, so only one is read.
- * @throws CodedError if the row is malformed
- */
-export function mayNameSeries(row: Row): boolean {
-  const reader = new ByteReader(row, ROW_HEADER_BYTES);
-  if (!isSiblingsRow(row) || !skipToNamedValues(reader)) return false;
-  reader.skip(NAMED_VALUE.nameLength);
-  return reader.u16() === 0 || isSeriesName(String.fromCharCode(reader.u8()));
-}
-
 type WriteVisitor = (actorIndex: number, counter: number, time: number, logical: number) => void;
 
 /**

@@ -9,7 +9,8 @@ import { serializeCollection } from '../../rows/collection-bytes.ts';
 import { makeRowKey, type RowKey, rowKeyOf } from '../../rows/key.ts';
 import { KIND_CHUNKED } from '../../rows/names.ts';
 import { isRowLive, liveBody, type Row, rowExpireAt, rowKind } from '../../rows/row.ts';
-import { isSiblingsRow, lazyVersionsOfRow, mayNameSeries } from '../../rows/siblings.ts';
+import { seriesNamedBy } from '../../rows/row-summary.ts';
+import { isSiblingsRow, lazyVersionsOfRow } from '../../rows/siblings.ts';
 import { valuesOfRow } from '../../rows/values.ts';
 import type { CollectionDone, ReadDone, RequestOptions, ValuesDone, VersionsDone } from '../api/api.ts';
 import { LARGE_BYTES, type ReadOptions } from '../api/large-values.ts';
@@ -232,7 +233,8 @@ export class Reads {
   /** Returns this node's index of a large collection; see `Collections.view`. A higher R demands a comparison of the parts. */
   #view(rowKey: RowKey, row: Row | undefined, policy: Policy, bytesMax?: number): Collection | undefined {
     const lane = this.#lane;
-    if (row === undefined || !mayNameSeries(row) || !mayReadCommittedRow(lane, policy)) return undefined;
+    if (row === undefined || seriesNamedBy(row).length === 0 || !mayReadCommittedRow(lane, policy))
+      return undefined;
     return rowKind(row) === KIND_CHUNKED ? undefined : lane.collections.view(rowKey, row, bytesMax);
   }
 

@@ -47,12 +47,8 @@ import {
   rowTimestamp,
   type Timestamp,
 } from '../../../rows/row.ts';
-import {
-  lazyVersionsOfRow,
-  mayNameSeries,
-  type RowVersions,
-  versionsOfBody,
-} from '../../../rows/siblings.ts';
+import { seriesNamedBy } from '../../../rows/row-summary.ts';
+import { lazyVersionsOfRow, type RowVersions, versionsOfBody } from '../../../rows/siblings.ts';
 import type { Flush, ListingRequests } from '../../api/api.ts';
 import {
   KeyNotLoaded,
@@ -203,7 +199,7 @@ export class KeyState {
 
   /** Returns the index of a large collection, if this node has it. */
   #indexed({ collections, node }: ExecutionLane, needsValues: boolean): Collection | undefined {
-    if (this.row === undefined || !mayNameSeries(this.row)) return undefined;
+    if (this.row === undefined || seriesNamedBy(this.row).length === 0) return undefined;
     if (this.batch !== undefined) {
       this.#refreshHead(node.replica);
       return collections.getIfLoaded(this, this.pending, needsValues);

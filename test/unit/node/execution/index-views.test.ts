@@ -6,13 +6,12 @@ import { slotOf } from '../../../../src/ring/slots.ts';
 import { isHeadKey, rowKeyOf } from '../../../../src/rows/key.ts';
 import { PART_LIMITS } from '../../../../src/rows/parts.ts';
 import { seriesNamedBy } from '../../../../src/rows/row-summary.ts';
-import { OPERATIONS } from '../../../../test/support/scripts.ts';
-import { mayNameSeries } from '../../../../src/rows/siblings.ts';
 import { nodesWithMutant } from '../../../support/mutant-nodes.ts';
 import { PumpedCluster, type PumpedOptions } from '../../../support/pumped-cluster.ts';
 import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
 import { advanceUntil } from '../../../support/pumped-faults.ts';
 import { elect } from '../../../support/pumped-logs.ts';
+import { OPERATIONS } from '../../../support/scripts.ts';
 
 /** With these limits, a hash of a hundred fields has parts. */
 const splitEarly = { ...PART_LIMITS, objectBytes: PART_LIMITS.headBytes };
@@ -59,10 +58,10 @@ it('a hash of 128 fields and 16 KiB is one row', () => {
   const { cluster, key, leader } = begin({ limits: { parts: PART_LIMITS } });
   for (const at of upTo(128)) leader.askAndWait(['HSET', key, `${at}`.padStart(8, 'f'), 'v'.repeat(120)]);
   cluster.advance(100);
-  assert.equal(mayNameSeries(cluster.stored('n2', key)!), false);
+  assert.equal(seriesNamedBy(cluster.stored('n2', key)).length, 0);
   leader.askAndWait(`HSET ${key} one more`);
   cluster.advance(100);
-  assert.equal(mayNameSeries(cluster.stored('n2', key)!), true);
+  assert.equal(seriesNamedBy(cluster.stored('n2', key)).length, 1);
   cluster.finish();
 });
 
