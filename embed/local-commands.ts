@@ -24,7 +24,7 @@ import { Call, type CallRunner, type CommandContext, findCommand } from '../src/
 import { CommandTable } from '../src/commands/table/command-lookup.ts';
 import { storedKeysOf } from '../src/commands/table/key-specs.ts';
 import type { NodeApi, RequestOptions } from '../src/node/api/api.ts';
-import { ErrorReply, NULL_ARRAY, PackedMapReply, type RespValue } from '../src/resp/value.ts';
+import { ErrorReply, NULL_ARRAY, PackedReply, type RespValue } from '../src/resp/value.ts';
 import { type Done, errorOf } from './local-call.ts';
 
 const table = new CommandTable(COMMANDS, HANDLERS, new Map());
@@ -144,7 +144,7 @@ export class LocalCommands {
     const finish = (call: Call, reply: RespValue | undefined): void => {
       call.replied = true;
       if (reply instanceof ErrorReply) done(errorOfReply(reply, outcome), null);
-      else if (reply instanceof PackedMapReply) done(undefined, reply.unpacked());
+      else if (reply instanceof PackedReply) done(undefined, reply.unpacked());
       else done(undefined, reply === undefined || reply === NULL_ARRAY ? null : reply);
     };
     const runner: CallRunner = {

@@ -21,7 +21,7 @@ import {
   DoubleReply,
   ErrorReply,
   MapReply,
-  PackedMapReply,
+  PackedReply,
   type RespValue,
   SetReply,
   SimpleString,
@@ -189,7 +189,7 @@ export function replyOf(value: RespValue): Reply {
   if (value instanceof SimpleString) return value.text;
   if (value instanceof DoubleReply) return String(value.value);
   if (value instanceof SetReply) return value.items.map(replyOf);
-  if (value instanceof PackedMapReply) return replyOf(value.unpacked());
+  if (value instanceof PackedReply) return replyOf(value.unpacked());
   if (value instanceof MapReply) return value.pairs.flatMap((pair) => pair.map(replyOf));
   return Array.isArray(value) ? value.map(replyOf) : null;
 }

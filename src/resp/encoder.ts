@@ -9,6 +9,7 @@
 
 import { assertInCommand, CommandAssertionError } from '../base/assert.ts';
 import { type ByteWriter, utf8Bytes } from '../base/bytes.ts';
+import { extentOf, type Spans } from '../base/spans.ts';
 import { fitsInteger64, formatDouble, writeDigits } from './number.ts';
 import {
   type ErrorReply,
@@ -17,7 +18,7 @@ import {
   NULL_ARRAY_RESP2,
   NULL_RESP2,
   NULL_RESP3,
-  type PackedMapReply,
+  type PackedReply,
   type RespValue,
   type VerbatimReply,
 } from './value.ts';
@@ -132,8 +133,8 @@ function encodeObject(
     case 'map':
       writeMap(writer, value, protocol);
       return;
-    case 'packed-map':
-      writePackedMap(writer, value, protocol);
+    case 'packed':
+      writePacked(writer, value, protocol);
       return;
     case 'set':
       writeItems(writer, protocol === 3 ? TILDE : STAR, value.items, protocol);
@@ -267,18 +268,33 @@ function writeMap(writer: ByteWriter, map: MapReply, protocol: Protocol): void {
   }
 }
 
-function writePackedMap(writer: ByteWriter, { bytes, spans }: PackedMapReply, protocol: Protocol): void {
-  writeMapHeader(writer, spans.length / 4, protocol);
-  writer.reserve(bytes.length + (spans.length / 2) * (headerBytesMax + 2));
+function writePacked(writer: ByteWriter, { shape, runs }: PackedReply, protocol: Protocol): void {
+  let count = 0;
+  for (const { offsets } of runs) count += offsets.length / 2;
+  writeAggregateHeader(writer, shape, shape === 'map' ? count / 2 : count, protocol);
+  for (const run of runs) if (run.offsets.length > 0) writeSpans(writer, run);
+}
+
+/**
+ * Copying between two arrays needs a view for each string, which costs more than the copy. So the whole run is copied behind the room
+ * for its headers, and each string then moves forward within the writer's array.
+ */
+function writeSpans(writer: ByteWriter, run: Spans): void {
+  const { bytes, offsets } = run;
+  const first = offsets[0]!;
+  const extent = extentOf(run);
+  const headerBytes = (offsets.length / 2) * (headerBytesMax + 2);
+  writer.reserve(headerBytes + extent);
   const out = writer.bytes;
   let at = writer.length;
-  for (let span = 0; span < spans.length; span += 2) {
-    const from = spans[span]!;
-    const length = spans[span + 1]! - from;
+  const shift = at + headerBytes - first;
+  out.set(new Uint8Array(bytes.buffer, bytes.byteOffset + first, extent), first + shift);
+  for (let span = 0; span < offsets.length; span += 2) {
+    const from = offsets[span]! + shift;
+    const length = offsets[span + 1]! + shift - from;
     at = header(out, at, DOLLAR, length);
-    // Creating a subarray to copy from is costly, so the loop wins up to a greater length here.
-    if (length <= 4 * loopBytesMax) for (let i = 0; i < length; i++) out[at + i] = bytes[from + i]!;
-    else out.set(bytes.subarray(from, from + length), at);
+    if (length <= loopBytesMax) for (let i = 0; i < length; i++) out[at + i] = out[from + i]!;
+    else out.copyWithin(at, from, from + length);
     at += length;
     out[at++] = CR;
     out[at++] = LF;

@@ -17,7 +17,7 @@
  * | `ErrorReply`          | `-CODE message`     | `-CODE message`       |
  * | `DoubleReply`         | bulk of its digits  | `,1.5`                |
  * | `MapReply`            | `*` of 2n, flat     | `%` of n              |
- * | `PackedMapReply`      | as `MapReply`       | as `MapReply`         |
+ * | `PackedReply`         | as its `shape`      | as its `shape`        |
  * | `SetReply`            | `*`                 | `~`                   |
  * | `PushReply`           | `*`                 | `>`                   |
  * | `VerbatimReply`       | bulk of its text    | `=` with its format   |
@@ -38,6 +38,7 @@ import {
   utf8Bytes,
   utf8Text,
 } from '../base/bytes.ts';
+import { type Spans, viewsOf } from '../base/spans.ts';
 
 /** Any reply of a command. See the table at the top of the file. */
 export type RespValue =
@@ -52,7 +53,7 @@ export type RespValue =
   | ErrorReply
   | DoubleReply
   | MapReply
-  | PackedMapReply
+  | PackedReply
   | SetReply
   | PushReply
   | VerbatimReply
@@ -147,26 +148,26 @@ export function mapReply(fields: Readonly<Record<string, RespValue | undefined>>
 }
 
 /**
- * A map whose keys and values are bulk strings in one buffer. It is encoded without allocating an object for
- * each.
+ * An array or map of bulk strings that are still in their stored rows. It is encoded without allocating an object for each. Only
+ * a command outside a transaction may return it.
  */
-export class PackedMapReply {
-  readonly kind = 'packed-map';
-  readonly bytes: Uint8Array;
-  /** Four offsets into `bytes` per entry: the start and end of the key, then of the value. */
-  readonly spans: readonly number[];
+export class PackedReply {
+  readonly kind = 'packed';
+  /** In a map, keys and values alternate. */
+  readonly shape: 'array' | 'map';
+  readonly runs: readonly Spans[];
 
-  constructor(bytes: Uint8Array, spans: readonly number[]) {
-    this.bytes = bytes;
-    this.spans = spans;
+  constructor(shape: 'array' | 'map', runs: readonly Spans[]) {
+    this.shape = shape;
+    this.runs = runs;
   }
 
-  /** Converts to a `MapReply`, for in-process callers that bypass the encoder. */
-  unpacked(): MapReply {
-    const { bytes, spans } = this;
-    const bulkAt = (span: number): Uint8Array => bytes.subarray(spans[span], spans[span + 1]);
+  /** Converts it for in-process callers, which bypass the encoder. */
+  unpacked(): readonly Uint8Array[] | MapReply {
+    const bulks = this.runs.flatMap(viewsOf);
+    if (this.shape === 'array') return bulks;
     return new MapReply(
-      Array.from({ length: spans.length / 4 }, (_, at) => [bulkAt(4 * at), bulkAt(4 * at + 2)]),
+      Array.from({ length: bulks.length / 2 }, (_, at) => [bulks[2 * at]!, bulks[2 * at + 1]!]),
     );
   }
 }

@@ -15,6 +15,7 @@ import { BYTES_EMPTY, type ByteString, bytesOf } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import { mapFor, type TextMap } from '../base/sharded-map.ts';
 import type { SortedList } from '../base/sorted-list.ts';
+import type { Spans } from '../base/spans.ts';
 import {
   filterInSteps,
   forEachInSteps,
@@ -73,7 +74,7 @@ import {
   tooManyNamesError,
   UNKNOWN_DIGEST,
 } from './parts.ts';
-import { readValues } from './read-values.ts';
+import { readSpans, readValues } from './read-values.ts';
 import { KIND_STRING, type Row, TIMESTAMP_NONE, type Timestamp, timestampTime } from './row.ts';
 import { LazyVersions, liveSet, type RowVersions, rowOfVersions, type SiblingValue } from './siblings.ts';
 import { type Prune, splicedRow, type ValueChange } from './splice.ts';
@@ -417,6 +418,14 @@ export class Collection {
   /** Like `valuesOf`, without the lookups. */
   valuesOfEntries(entries: readonly Entry[], bytesMax: number): Steps<(at: number) => NamedValue> {
     return readValues(this.#layout, entries, Math.min(bytesMax, this.#readBytesMax));
+  }
+
+  /**
+   * Returns where the values with ranks in [`from`, `to`) are stored, or undefined if they exceed `bytesMax`. It suits lists, whose
+   * parts hold consecutive values. @throws CodedError as `get`
+   */
+  spansBetween(from: number, to: number, bytesMax: number): Spans[] | undefined {
+    return readSpans(this.#layout, this.entriesBetween(from, to), bytesMax);
   }
 
   /** Deletes values, as `delete` does. */

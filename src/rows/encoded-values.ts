@@ -7,6 +7,7 @@
 
 import { type ByteString, byteString, readU16, readU32, readU48 } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
+import { type Spans, viewsOf } from '../base/spans.ts';
 import type { HlcReading } from '../causality/hlc.ts';
 import {
   EXPIRY_NAME,
@@ -168,15 +169,22 @@ export class EncodedValues {
     return new Uint8Array(this.#buffer, this.row.byteOffset + from, to - from);
   }
 
+  /** The names and values, alternating. */
+  get spans(): Spans {
+    return { bytes: this.row, offsets: this.offsets };
+  }
+
+  /** Returns the values with ranks in [`from`, `to`). */
+  valueSpans(from: number, to: number): Spans {
+    const offsets: number[] = [];
+    for (let at = from * offsetsPerValue; at < to * offsetsPerValue; at += offsetsPerValue)
+      offsets.push(this.offsets[at + 2]!, this.offsets[at + 3]!);
+    return { bytes: this.row, offsets };
+  }
+
   pairs(): [Uint8Array, Uint8Array][] {
-    const { offsets } = this;
-    const pairs: [Uint8Array, Uint8Array][] = [];
-    for (let at = 0; at < offsets.length; at += offsetsPerValue)
-      pairs.push([
-        this.#view(offsets[at]!, offsets[at + 1]!),
-        this.#view(offsets[at + 2]!, offsets[at + 3]!),
-      ]);
-    return pairs;
+    const views = viewsOf(this.spans);
+    return Array.from({ length: this.size }, (_, rank) => [views[2 * rank]!, views[2 * rank + 1]!]);
   }
 
   /** Returns the entries in order. Each decodes its name and value on first use. */

@@ -8,6 +8,7 @@ import { type ByteString, equalBytes, flatSlice } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import { murmur3 } from '../base/murmur3.ts';
 import type { SortedList } from '../base/sorted-list.ts';
+import { type Spans, wholeSpan } from '../base/spans.ts';
 import { STEP_ITEMS, type Steps } from '../base/steps.ts';
 import type { Sibling } from '../causality/version-set.ts';
 import { AbbreviatedEntry, Abbreviations } from './abbreviations.ts';
@@ -288,14 +289,26 @@ export class Layout {
   /** Reads an entry's value from its part row. @throws CodedError as `valueOf` */
   #read(entry: Entry): NamedValue {
     if (entry instanceof AbbreviatedEntry) return this.#readAbbreviated(entry).value;
-    const part = entry.part!;
+    return this.#valuesIn(entry.part!).get(entry.name) ?? this.#throwLost();
+  }
+
+  /** Returns the values of entries that follow each other in the index, and that are all in one part. @throws CodedError as `valueOf` */
+  spansOf(entries: readonly Entry[]): Spans[] {
+    const first = entries[0]!;
+    const isInRow = first.value === undefined && !this.hasAbbreviations;
+    const spans =
+      isInRow && this.#valuesIn(first.part!).spansBetween(first.name, entries.at(-1)!.name, entries.length);
+    return spans ? [spans] : entries.map((entry) => wholeSpan(this.valueOf(entry).value));
+  }
+
+  #valuesIn(part: Part): PartValues {
     if (lastRead?.part !== part || lastRead.version !== part.version) {
       const row = this.#currentRowOf(part);
       // A later row than the indexed one is read again each time.
       const version = part.isVersion(row) ? part.version : laterVersion;
       lastRead = { part, version, values: new PartValues(row, this.kind) };
     }
-    return lastRead.values.get(entry.name) ?? this.#throwLost();
+    return lastRead.values;
   }
 
   #readAbbreviated(entry: AbbreviatedEntry): Sibling<SiblingValue> {

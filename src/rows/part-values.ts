@@ -1,6 +1,7 @@
 /** Finds values by name in one row of a large collection, whose index says only which row has a name. */
 
 import type { ByteString } from '../base/bytes.ts';
+import type { Spans } from '../base/spans.ts';
 import type { Sibling } from '../causality/version-set.ts';
 import { EncodedValues } from './encoded-values.ts';
 import { letterOf } from './names.ts';
@@ -28,6 +29,15 @@ export class PartValues {
     if (rank < 0) return undefined;
     this.#nextRank = rank + 1;
     return values.valueAt(rank);
+  }
+
+  /** Returns the values from one name to another, unless the row has more or fewer than `count` there, or must be decoded. */
+  spansBetween(first: ByteString, last: ByteString, count: number): Spans | undefined {
+    const values = this.#values;
+    if (!(values instanceof EncodedValues)) return undefined;
+    const from = values.rankOf(first, 0);
+    const to = from + count;
+    return from >= 0 && values.rankOf(last, to - 1) === to - 1 ? values.valueSpans(from, to) : undefined;
   }
 }
 

@@ -7,6 +7,7 @@
 import { BYTES_EMPTY } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import { copyBytes } from '../base/slab.ts';
+import { extentOf, type Spans } from '../base/spans.ts';
 import { forEachInSteps, type Steps } from '../base/steps.ts';
 import type { Layout } from './layout.ts';
 import type { Entry, NamedValue, Part } from './part.ts';
@@ -93,6 +94,28 @@ function* copies(
     yield;
   }
   return (at) => ({ value: chunks[chunkAt[at]!]!.subarray(starts[at], ends[at]), expireAt: expiries[at]! });
+}
+
+/** See `Collection.spansBetween`. */
+export function readSpans(layout: Layout, entries: readonly Entry[], bytesMax: number): Spans[] | undefined {
+  const runs: Spans[] = [];
+  let bytes = 0;
+  for (let from = 0, to = 1; from < entries.length; from = to++) {
+    const { part, value } = entries[from]!;
+    while (
+      value === undefined &&
+      to < entries.length &&
+      entries[to]!.part === part &&
+      entries[to]!.value === undefined
+    )
+      to++;
+    for (const run of layout.spansOf(entries.slice(from, to))) {
+      runs.push(run);
+      bytes += extentOf(run);
+    }
+    if (bytes > bytesMax) return undefined;
+  }
+  return runs;
 }
 
 function tooManyBytesError(bytesMax: number): CodedError {

@@ -8,7 +8,7 @@ import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
 import { afterEach, countWhere, type Steps, type Stepwise } from '../../base/steps.ts';
 import { LONG_REPLY_BYTES_MAX } from '../../resp/long-reply.ts';
 import { fitsInteger64, parseInteger64 } from '../../resp/number.ts';
-import { type ErrorReply, MapReply, OK, PackedMapReply, type RespValue } from '../../resp/value.ts';
+import { type ErrorReply, MapReply, OK, PackedReply, type RespValue } from '../../resp/value.ts';
 import type { Collection } from '../../rows/collection.ts';
 import { EncodedValues } from '../../rows/encoded-values.ts';
 import { KIND_HASH } from '../../rows/names.ts';
@@ -157,7 +157,7 @@ export const HASHES_HANDLERS: HandlerTable = {
   hgetall: readingValues(
     KIND_HASH,
     (_, hash) =>
-      hash instanceof EncodedValues ? new PackedMapReply(hash.row, hash.offsets) : new MapReply(hash.pairs()),
+      hash instanceof EncodedValues ? new PackedReply('map', [hash.spans]) : new MapReply(hash.pairs()),
     hgetall,
   ),
   hkeys: reading(KIND_HASH, (_, hash) => hkeys(hash)),

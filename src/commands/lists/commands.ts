@@ -6,11 +6,14 @@
  */
 
 import { type ByteString, equalBytes } from '../../base/bytes.ts';
-import { afterEach, STEP_ITEMS, type Steps, thenInSteps } from '../../base/steps.ts';
-import { NULL_ARRAY, OK, type RespValue } from '../../resp/value.ts';
+import { afterEach, STEP_ITEMS, type Steps, type Stepwise, thenInSteps } from '../../base/steps.ts';
+import { LARGE_BYTES } from '../../node/api/large-values.ts';
+import { NULL_ARRAY, OK, PackedReply, type RespValue } from '../../resp/value.ts';
 import type { Collection } from '../../rows/collection.ts';
+import type { EncodedValues } from '../../rows/encoded-values.ts';
 import { positionBetween, push, type Side } from '../../rows/list-positions.ts';
 import { KIND_LIST } from '../../rows/names.ts';
+import type { Values } from '../../rows/values.ts';
 import { clampedIntegerOf, integerFrom, isWord, refuse, syntaxError } from '../arguments.ts';
 import {
   expectKind,
@@ -98,7 +101,7 @@ function positionAt(list: Collection, index: Uint8Array): ByteString | undefined
  * Converts the inclusive indices of LRANGE and LTRIM to a half-open range. Negative indices count from the
  * end.
  */
-function rangeOf({ args }: Call, list: Collection): { from: number; to: number } {
+function rangeOf({ args }: Call, list: Values): { from: number; to: number } {
   const first = clampedIntegerOf(args[2]!);
   const last = clampedIntegerOf(args[3]!);
   expectKind(list, KIND_LIST);
@@ -108,10 +111,24 @@ function rangeOf({ args }: Call, list: Collection): { from: number; to: number }
   return { from, to: Math.max(from, to) };
 }
 
-function* lrange(call: Call, list: Collection): Steps<RespValue> {
+/** The longest range that is read without a pause. */
+const packedItemsMax = 1024;
+
+function lrange(call: Call, list: Collection): Stepwise<RespValue> {
   const { from, to } = rangeOf(call, list);
+  const mayPack = !call.isInTransaction && to - from <= packedItemsMax;
+  const runs = mayPack ? list.spansBetween(from, to, LARGE_BYTES) : undefined;
+  return runs === undefined ? rangeInSteps(list, from, to) : new PackedReply('array', runs);
+}
+
+function* rangeInSteps(list: Collection, from: number, to: number): Steps<RespValue> {
   const entries = yield* list.entriesByRank(from, to);
   return yield* listReply(entries, (entry) => list.valueOfEntry(entry).value);
+}
+
+function lrangeInPlace(call: Call, list: EncodedValues): RespValue {
+  const { from, to } = rangeOf(call, list);
+  return new PackedReply('array', [list.valueSpans(from, to)]);
 }
 
 function* ltrim(call: Call, list: Collection): Steps<RespValue> {
@@ -266,7 +283,7 @@ export const LISTS_HANDLERS: HandlerTable = {
     const name = positionAt(list, args[2]!);
     return name === undefined ? null : list.get(name)!.value;
   }),
-  lrange: readingAny(lrange),
+  lrange: readingAny(lrange, { runInPlace: lrangeInPlace }),
   lpos: readingAny(lpos),
   lset: writing(KIND_LIST, lset),
   linsert: writingAny(linsert),

@@ -1,5 +1,6 @@
 /** Estimates the sizes of requests and replies, for COMMANDLOG and HOTKEYS. */
 
+import { extentOf } from '../../base/spans.ts';
 import type { RespValue } from '../../resp/value.ts';
 
 /** The size of a longer list is extrapolated from this many evenly spaced values. */
@@ -15,6 +16,7 @@ export function replyBytes(reply: RespValue | undefined): number {
   if (Array.isArray(reply)) return listBytes(reply as readonly RespValue[]);
   if ('chunks' in reply) return reply.length;
   if ('items' in reply) return listBytes(reply.items);
+  if ('runs' in reply) return reply.runs.reduce((sum, run) => sum + extentOf(run), frameBytes);
   if ('pairs' in reply) return listBytes(reply.pairs);
   return 'bytes' in reply ? reply.bytes.length : frameBytes;
 }

@@ -18,7 +18,7 @@ import {
   MapReply,
   NULL_ARRAY,
   OK,
-  PackedMapReply,
+  PackedReply,
   PONG,
   PushReply,
   type RespValue,
@@ -63,9 +63,19 @@ const vectors: [value: RespValue, resp2: string, resp3?: string][] = [
   [[], '*0\r\n'],
   [[1, 'a', [null]], '*3\r\n:1\r\n$1\r\na\r\n*1\r\n$-1\r\n', '*3\r\n:1\r\n$1\r\na\r\n*1\r\n_\r\n'],
   [new MapReply([['a', 1]]), '*2\r\n$1\r\na\r\n:1\r\n', '%1\r\n$1\r\na\r\n:1\r\n'],
-  [new PackedMapReply(bytesOf('.key..'), []), '*0\r\n', '%0\r\n'],
+  [new PackedReply('map', [{ bytes: bytesOf('.key..'), offsets: [] }]), '*0\r\n', '%0\r\n'],
   [
-    new PackedMapReply(bytesOf(`.key..${'v'.repeat(200)}!`), [1, 4, 6, 206, 0, 0, 206, 207]),
+    new PackedReply('array', [
+      { bytes: bytesOf('.a..bc'), offsets: [1, 2, 4, 6] },
+      { bytes: bytesOf('..d').subarray(1), offsets: [1, 2] },
+    ]),
+    '*3\r\n$1\r\na\r\n$2\r\nbc\r\n$1\r\nd\r\n',
+    '*3\r\n$1\r\na\r\n$2\r\nbc\r\n$1\r\nd\r\n',
+  ],
+  [
+    new PackedReply('map', [
+      { bytes: bytesOf(`.key..${'v'.repeat(200)}!`), offsets: [1, 4, 6, 206, 206, 206, 206, 207] },
+    ]),
     `*4\r\n$3\r\nkey\r\n$200\r\n${'v'.repeat(200)}\r\n$0\r\n\r\n$1\r\n!\r\n`,
     `%2\r\n$3\r\nkey\r\n$200\r\n${'v'.repeat(200)}\r\n$0\r\n\r\n$1\r\n!\r\n`,
   ],
