@@ -28,6 +28,7 @@
  *                                 # cancel at a, rebalance at a, remove b c at a, replace c by d at a,
  *                                 # site eu at a (names the first site)
  *                                 # (remove and replace first power off the lost nodes)
+ * elect d k                       # transfers the leadership of the group of k to d, unless d has it
  * lose c                          # powers c off permanently
  * refresh c                       # c fetches the topology from its peers
  * cut a b                         # a network partition; cut a > b, reconnect a b, isolate c, heal
@@ -470,6 +471,7 @@ class Scenario {
     else if (verb === 'within') this.#within(durationMs(first), tokens.slice(2));
     else if (verb === 'disk') this.#disk(this.#machine(first), second, third);
     else if (verb === 'clock') this.#machine(first).clock.setSkew(Number(second));
+    else if (verb === 'elect') this.#elect(this.#machine(first), second!);
     else if (verb === 'lose') this.#members!.lose(first);
     else if (verb === 'refresh') this.#members!.refreshTopology(this.#machine(first));
     else if (verb === 'isolate') this.#isolate(this.#machine(first));
@@ -477,6 +479,23 @@ class Scenario {
     else if (verb === 'busy') this.#cluster!.slowCpu(this.#machine(first).index, durationMs(second) * 1000);
     else if (LINK_ACTIONS.has(verb!)) this.#link(verb!, tokens.slice(1));
     else this.#process(verb, this.#machine(first));
+  }
+
+  /** The first election of a group is a race, which any change of the product may decide differently. */
+  #elect(successor: Machine, key: string): void {
+    const memberAt = ({ node }: Machine) => {
+      const groups = (node as Node | undefined)?.groups;
+      const group = groups?.layout.ownerOf(groups.environment.lane('cluster').plans.of(slotOf(key)));
+      return group && groups!.members.get(group.id);
+    };
+    const leader = this.#cluster!.machines.find((machine) => memberAt(machine)?.leader !== undefined);
+    if (leader !== undefined && leader !== successor) {
+      const { log, group } = memberAt(leader)!.replica;
+      this.#cluster!.input(leader, () => log.transferTo(group.members.indexOf(successor.id)));
+      this.#advance(50);
+    }
+    if (memberAt(successor)?.leader === undefined)
+      throw new ScenarioError(`${successor.id} does not lead ${key}`);
   }
 
   #process(verb: string | undefined, machine: Machine): void {
