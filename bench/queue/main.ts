@@ -18,7 +18,7 @@ const usage = `npm run bench -- queue [options]
   --producers 32
   --workers 32        jobs that are processed concurrently
   --connections 16    of the producers, and as many of the workers
-  --warm-up 8         seconds for each database of Dure
+  --warm-up 30        seconds for each database of Dure, while V8 compiles
   --seconds 2         of each round
   --rounds 3
   --kept 10000        the length of the queue's event stream; the default is BullMQ's
@@ -33,7 +33,7 @@ const flags = readFlags(usage, {
   producers: { type: 'string', default: '32' },
   workers: { type: 'string', default: '32' },
   connections: { type: 'string', default: '16' },
-  'warm-up': { type: 'string', default: '8' },
+  'warm-up': { type: 'string', default: '30' },
   seconds: { type: 'string', default: '2' },
   rounds: { type: 'string', default: '3' },
   kept: { type: 'string', default: '10000' },
