@@ -281,7 +281,7 @@ describe('a queue that spans several rows', () => {
     const nameOf = (position: number): string => String(position).padStart(8, '0');
     let [first, end] = [0, 0];
     const counts: number[] = [];
-    for (let round = 0; round < 8; round++) {
+    for (let round = 0; round < 24; round++) {
       while (end - first < 600) {
         collection.set(nameOf(end++), new Uint8Array(60));
         write();
@@ -292,7 +292,7 @@ describe('a queue that spans several rows', () => {
       }
       counts.push(rows.size);
     }
-    // In the first round, the head row holds some of the values.
-    assert.ok(counts.at(-1)! <= counts[1]!, `rows: ${counts.join(' ')}`);
+    // In the first round, the head row holds some of the values. Later, the two ends of the queue fall on varying places in their parts.
+    assert.ok(counts.at(-1)! <= Math.max(...counts.slice(1, 4)), `rows: ${counts.join(' ')}`);
   });
 });

@@ -304,8 +304,8 @@ it('an object of 10 KB is one row, unlike a list of that size and a hash of many
     const event = { time: 1000, logical: 0, actor: 1, counter: 1 };
     return collection.rowsOfChange(rowKeyOf('key'), none, none, event).size;
   };
-  assert.deepEqual([rowsOf(KIND_HASH, 10, 1024), rowsOf(KIND_HASH, 64, 200)], [1, 1]);
-  for (const rows of [rowsOf(KIND_LIST, 10, 1024), rowsOf(KIND_HASH, 65, 200), rowsOf(KIND_HASH, 16, 1024)])
+  assert.deepEqual([rowsOf(KIND_HASH, 16, 1024), rowsOf(KIND_HASH, 128, 100)], [1, 1]);
+  for (const rows of [rowsOf(KIND_LIST, 10, 1024), rowsOf(KIND_HASH, 129, 100), rowsOf(KIND_HASH, 20, 1024)])
     assert.ok(rows > 3, `${rows} rows`);
 });
 
@@ -338,7 +338,7 @@ it("a disk error while a part is read restarts the transaction, instead of becom
   const collection = new Collection(none, 1000, TIMESTAMP_NONE);
   collection.maySplit = true;
   collection.kindNew = KIND_HASH;
-  collection.set('field', new Uint8Array(20_000));
+  collection.set('field', new Uint8Array(30_000));
   collection.rowsOfChange(rowKeyOf('key'), none, none, { time: 1000, logical: 0, actor: 1, counter: 1 });
   collection.readParts(() => {
     throw new CodedError('storage-failed', 'unknown', 'input/output error');
