@@ -59,6 +59,9 @@ describe('the client and a cluster of three', async () => {
       const load = new Load(client, 'kill');
       const control = new Load(bare, 'control');
       await until(() => load.calls > 1000 && control.calls > 1000, 'the load runs');
+      // At a given instant, the node may hold no call of a client. Calls accumulate at a stopped node.
+      process.kill(cluster.node(1).pid, 'SIGSTOP');
+      await delay(200);
       await cluster.kill(1);
       const killedAt = load.calls;
       await until(() => load.calls > killedAt + 2000, 'calls while the node is dead');
