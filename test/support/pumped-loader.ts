@@ -5,7 +5,7 @@ import { setImmediate } from 'node:timers/promises';
 import { byteString, bytesOf } from '../../src/base/bytes.ts';
 import type { KeyPiece } from '../../src/rdb/items.ts';
 import { RdbWriter } from '../../src/rdb/rdb.ts';
-import { ErrorReply, type RespValue, SimpleString } from '../../src/resp/value.ts';
+import { ErrorReply, PackedReply, type RespValue, SimpleString } from '../../src/resp/value.ts';
 import type { Cluster } from '../../src/transfer/cluster.ts';
 import type { SkippedKey } from '../../src/transfer/load-limits.ts';
 import { Loader, type LoaderOptions } from '../../src/transfer/loader.ts';
@@ -205,6 +205,7 @@ export type Plain = null | number | string | Plain[];
 function plainOf(reply: RespValue | undefined): Plain {
   if (reply instanceof ErrorReply || reply instanceof SimpleString) return reply.text;
   if (reply instanceof Uint8Array) return byteString(reply);
+  if (reply instanceof PackedReply) return plainOf(reply.unpacked());
   if (Array.isArray(reply)) return reply.map(plainOf);
   if (reply === null || typeof reply === 'string') return reply;
   assert.ok(typeof reply === 'number' || typeof reply === 'bigint', 'a reply of a plain type');
