@@ -23,7 +23,15 @@ import type { UpdateReply } from '../../node/api/api.ts';
 import { encodeLossless, writeArrayHeader } from '../../resp/encoder.ts';
 import { LONG_REPLY_BYTES_MAX, OWN_REPLY_LIMITS, replyTooLongError } from '../../resp/long-reply.ts';
 import { ReplyParser } from '../../resp/reply-parser.ts';
-import { EncodedReply, MapReply, OK, type RespValue, SetReply, SimpleString } from '../../resp/value.ts';
+import {
+  EncodedReply,
+  MapReply,
+  OK,
+  PackedReply,
+  type RespValue,
+  SetReply,
+  SimpleString,
+} from '../../resp/value.ts';
 import { DATABASE_COUNT } from '../../ring/databases.ts';
 import { TIMESTAMP_BYTES, type Timestamp } from '../../rows/row.ts';
 import {
@@ -367,7 +375,8 @@ export class ReplyList {
 const decodedBytesMax = 1024 * 1024;
 
 function isAggregate(reply: RespValue): boolean {
-  return Array.isArray(reply) ? reply.length > 0 : reply instanceof MapReply || reply instanceof SetReply;
+  if (Array.isArray(reply)) return reply.length > 0;
+  return reply instanceof MapReply || reply instanceof SetReply || reply instanceof PackedReply;
 }
 
 function mayBeLarge(reply: RespValue): boolean {
