@@ -38,13 +38,13 @@ export function deliverOne(cluster: PumpedCluster): boolean {
   return next !== undefined;
 }
 
-/** Lets one millisecond pass, in which every waiting frame arrives. With `holdAll`, its replies wait for the next call. */
-export function hop(cluster: PumpedCluster): void {
+/** Lets one network delay pass, in which every waiting frame arrives. With `holdAll`, its replies wait for the next call. */
+export function hop(cluster: PumpedCluster, ms = 1): void {
   const due = directionsOf(cluster).map(
     ([from, to]) => [from, to, cluster.waiting(from, to).length] as const,
   );
   for (const [from, to, count] of due) for (let left = count; left > 0; left--) cluster.deliver(from, to);
-  cluster.advance(1, 1);
+  cluster.advance(ms, Math.min(ms, 10));
 }
 
 /**

@@ -38,7 +38,7 @@ import { Votes } from './votes.ts';
 /** How long this node keeps a request that it cannot answer yet, in ms. The proposer repeats its request sooner. */
 const keepRequestMs = 1000;
 
-/** How long another proposer counts as active after it has competed with a proposal of this node, in ms. */
+/** How long another proposer counts as active after it has competed with a proposal of this node and backed off, in ms. */
 const contendedMs = 500;
 
 /** What the agreement needs of the topology and the cluster state. */
@@ -119,19 +119,30 @@ export class Agreement {
    * @param deadline monotonic milliseconds
    */
   propose(value: Uint8Array, deadline: number): Proposal {
-    const { topology, self } = this.#context;
+    const { topology, self, now } = this.#context;
     const { position } = this;
     const acceptors = topology.voters.map(({ id }) => id);
     const proposal = new Proposal(
-      { self, acceptors, position, value, random: this.#random, deadline },
+      { self, acceptors, position, value, random: this.#random, deadline, phasesMs: this.#phasesMs },
       {
         prepare: (to, ballot) => this.#request(to, position, ballot, undefined),
         accept: (to, ballot, proposed) => this.#request(to, position, ballot, proposed),
       },
     );
-    if (this.#hasOpenProposal) this.#contendedUntil = this.#context.now() + contendedMs;
+    // A first ballot can exceed that of a proposer that is about to finish, and would make it start again.
+    if ((this.votes.promisedAt(position)?.node ?? self) !== self) proposal.backOff(now());
+    if (this.#hasOpenProposal) this.#noteContention();
     this.#proposals.add(proposal);
     return proposal;
+  }
+
+  /** See `ProposalOptions.phasesMs`. */
+  get #phasesMs(): number {
+    return 2 * this.#context.links.interSiteRoundTripMs;
+  }
+
+  #noteContention(): void {
+    this.#contendedUntil = this.#context.now() + this.#phasesMs + contendedMs;
   }
 
   get #hasOpenProposal(): boolean {
@@ -193,7 +204,7 @@ export class Agreement {
       const position = { epoch: epoch - 1, revision: id };
       const order = comparePositions(position, this.position);
       if (order !== 0) this.#host.positionDiffers(link, position);
-      if (order < 0 || this.#hasOpenProposal) this.#contendedUntil = this.#context.now() + contendedMs;
+      if (order < 0 || this.#hasOpenProposal) this.#noteContention();
       this.#onRequest(link.member.id, { position, ballot, value, receivedAt: this.#context.now() });
     } else if (type === TOPOLOGY_PROMISE || type === TOPOLOGY_ACCEPTED || type === TOPOLOGY_REFUSED) {
       const { epoch, answer } = readAnswer(type, reader);

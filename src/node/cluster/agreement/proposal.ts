@@ -2,7 +2,8 @@
  * One proposal for one position: single-decree Paxos among the voters of the current epoch.
  *
  * It adds timers to `src/paxos/proposer.ts`. Requests are resent to acceptors that do not reply. A stalled or
- * refused attempt is abandoned and retried after a random backoff, so that duelling proposers do not livelock.
+ * refused attempt is abandoned and retried after a backoff. The backoff lasts for the two round trips that a competing proposer
+ * needs, and then for a random time, so that duelling proposers do not livelock.
  */
 
 import type { AcceptorAnswer } from '../../../paxos/acceptor.ts';
@@ -15,7 +16,7 @@ import type { Position } from './position.ts';
 
 /** Interval for resending unanswered requests, in milliseconds. */
 const resendMs = 250;
-/** Timeout of an attempt, in milliseconds. */
+/** Timeout of an attempt, in milliseconds, beyond its round trips. */
 const attemptMaxMs = 1500;
 /** Base and limit of the random backoff, which doubles with each attempt. Milliseconds. */
 const backoffMs = 100;
@@ -37,6 +38,8 @@ export interface ProposalOptions {
   readonly random: Random;
   /** Monotonic time at which the proposal is abandoned. */
   readonly deadline: number;
+  /** The time for both phases of an attempt, in milliseconds. It is 0 within one site. */
+  readonly phasesMs: number;
 }
 
 export class Proposal {
@@ -45,6 +48,7 @@ export class Proposal {
   readonly #proposer: Proposer;
   readonly #sender: ProposalSender;
   readonly #random: Random;
+  readonly #phasesMs: number;
   #attempts = 0;
   /** When the next attempt starts, or the current one times out. */
   #attemptAt = Number.NEGATIVE_INFINITY;
@@ -61,6 +65,7 @@ export class Proposal {
     this.position = options.position;
     this.deadline = options.deadline;
     this.#random = options.random;
+    this.#phasesMs = options.phasesMs;
     this.#sender = sender;
     this.#proposer = new Proposer({ node: self, acceptors, value });
   }
@@ -79,23 +84,23 @@ export class Proposal {
     if (this.#proposer.phase === 'chosen') return;
     if (now >= this.#attemptAt) {
       if (this.#isBackingOff) this.#attempt(now);
-      else this.#backOff(now);
+      else this.backOff(now);
     } else if (!this.#isBackingOff && now >= this.#resendAt) this.#sendRequests(now);
   }
 
   #attempt(now: number): void {
     this.#attempts++;
     this.#isBackingOff = false;
-    this.#attemptAt = now + attemptMaxMs;
+    this.#attemptAt = now + this.#phasesMs + attemptMaxMs;
     this.#proposer.attempt(this.#random.u32());
     this.#sendRequests(now);
   }
 
-  /** Abandons the attempt and schedules the next after a random backoff. */
-  #backOff(now: number): void {
+  /** Abandons the current attempt, if any, and schedules the next. */
+  backOff(now: number): void {
     const most = Math.min(backoffMaxMs, backoffMs * 2 ** Math.min(this.#attempts, 10));
     this.#isBackingOff = true;
-    this.#attemptAt = now + (this.#random.u32() % most);
+    this.#attemptAt = now + this.#phasesMs + (this.#random.u32() % most);
   }
 
   /** Sends the current phase's request to the acceptors that have not replied. */
@@ -127,7 +132,7 @@ export class Proposal {
     else {
       proposer.refused(from, ballot, answer.promised);
       // Another proposer is at work. The remaining acceptors may be down, so their answers are not awaited.
-      if (compareBallots(ballot, proposer.ballot) === 0) this.#backOff(now);
+      if (compareBallots(ballot, proposer.ballot) === 0) this.backOff(now);
     }
   }
 }

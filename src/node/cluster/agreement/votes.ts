@@ -86,6 +86,11 @@ export class Votes {
     if (wasLost) this.#store(() => {});
   }
 
+  /** Returns the highest ballot that this node has promised at a position, if any. */
+  promisedAt(position: Position): Ballot | undefined {
+    return comparePositions(position, this.#position) === 0 ? this.#acceptor.state.promised : undefined;
+  }
+
   /** Returns the value that this node has accepted at a position, if any. */
   votedAt(position: Position): Uint8Array | undefined {
     return comparePositions(position, this.#position) === 0 ? this.#acceptor.state.vote?.value : undefined;

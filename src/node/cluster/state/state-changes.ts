@@ -58,6 +58,7 @@ interface Change {
 interface Attempt {
   readonly decree: Decree;
   readonly proposal: Proposal;
+  /** The changes in the decree that have not been answered. */
   readonly changes: readonly Change[];
 }
 
@@ -190,27 +191,34 @@ export class StateChanges {
       ),
       changes: isComplete ? entries : all,
     };
-    const deadline = Math.min(...changes.map((change) => change.deadline));
+    const deadline = Math.max(...changes.map((change) => change.deadline));
     this.#attempt = { decree, changes, proposal: agreement.propose(encodeDecree(decree), deadline) };
   }
 
   #checkAttempt({ decree, proposal, changes }: Attempt, now: number): void {
+    const { agreement } = this.#deps;
     const outcome = this.#outcomeOf(decree);
-    if (outcome === 'open' && now < proposal.deadline) return;
-    proposal.isOver = true;
-    this.#attempt = undefined;
-    if (outcome === 'chosen' && this.#deps.agreement.isContended)
-      this.#proposeAt = now + yieldMs + this.#context.links.interSiteRoundTripMs;
+    if (outcome === 'open' && changes.every(({ deadline }) => now < deadline)) return;
     this.#awaited = outcome === 'open' ? proposal.awaited : [];
-    if (outcome === 'chosen')
-      this.#chosen.push({ revision: decree.revision, changes, at: this.#context.now() });
-    else if (outcome === 'displaced' || !proposal.hasSentAccept) this.#queue.unshift(...changes);
-    else {
-      // Some voter may have accepted the decree, and the next proposer would then get it chosen.
-      const message = `${this.#deps.agreement.describeMissingVotes(this.#awaited)}; the change may still take effect`;
-      for (const { done } of changes)
-        done(new CodedError('quorum-unreachable', 'unknown', message), undefined);
+    this.#attempt = undefined;
+    if (outcome === 'open' && proposal.hasSentAccept) {
+      // Some voter may have accepted the decree, and the next proposer would then get it chosen. Its other changes cannot be
+      // proposed again, since they might take effect twice. They wait for this decree until their own deadlines.
+      const waiting = changes.filter(({ deadline }) => now < deadline);
+      if (waiting.length > 0) this.#attempt = { decree, proposal, changes: waiting };
+      else proposal.isOver = true;
+      const message = `${agreement.describeMissingVotes(this.#awaited)}; the change may still take effect`;
+      for (const { done, deadline } of changes)
+        if (now >= deadline) done(new CodedError('quorum-unreachable', 'unknown', message), undefined);
+      return;
     }
+    proposal.isOver = true;
+    if (outcome !== 'chosen') {
+      this.#queue.unshift(...changes);
+      return;
+    }
+    if (agreement.isContended) this.#proposeAt = now + yieldMs + this.#context.links.interSiteRoundTripMs;
+    this.#chosen.push({ revision: decree.revision, changes, at: this.#context.now() });
   }
 
   /** `displaced`: another decree or an epoch was chosen at its position. `open`: this node does not know. */

@@ -243,6 +243,45 @@ describe('competing changes', () => {
     });
   }
 
+  test('distant sites that change the state at once, or shortly after each other, all succeed', () => {
+    const cluster = new PumpedCluster({ sites: ['eu', 'us', 'asia'] });
+    // A node measures the round trip anew on each connection.
+    for (const id of cluster.ids) cluster.isolate(id);
+    holdAll(cluster);
+    cluster.healAll();
+    const wait = (hops: number): void => {
+      for (let left = hops; left > 0; left--) hop(cluster, 150);
+    };
+    wait(40);
+    for (let round = 0; round < 12; round++) {
+      const answers = [...cluster.ids, ...cluster.ids].map((id) => {
+        wait(round % 4);
+        return append(cluster, id, id);
+      });
+      wait(40);
+      for (const { isDone, error } of answers) assert.deepEqual([isDone, error?.message], [true, undefined]);
+    }
+    assert.equal(entryAt(cluster, 'n1', 'log')?.length, 12 * 2 * 'n1n2n3'.length);
+  });
+
+  test('a change that shares its decree with an older one keeps its own deadline', () => {
+    const cluster = new PumpedCluster();
+    cluster.advance(1000, 50);
+    holdAll(cluster);
+    const first = append(cluster, 'n1', 'a');
+    hop(cluster);
+    const older = append(cluster, 'n1', 'b');
+    cluster.advance(400, 50);
+    const newer = append(cluster, 'n1', 'c');
+    // The first decree is chosen, and the second gets as far as its ACCEPT.
+    for (let hops = 0; hops < 6; hops++) hop(cluster);
+    for (let hops = 0; hops < 100 && !older.isDone; hops++) cluster.advance(50, 50);
+    assert.deepEqual([first.error, older.error?.outcome, newer.isDone], [undefined, 'unknown', false]);
+    cluster.releaseAll();
+    advanceUntil(cluster, () => newer.isDone, 1000);
+    assert.deepEqual([newer.error, entryAt(cluster, 'n1', 'log')], [undefined, 'abc']);
+  });
+
   test('a removal whose outcome is unknown is settled within seconds, and not by some later decree', () => {
     const cluster = new PumpedCluster({ nodes: 4 });
     cluster.advance(1000, 50);
