@@ -131,6 +131,18 @@ interface ExpiryUndo {
   readonly isEmptied: boolean;
 }
 
+/** What a write changes in the head row. */
+interface HeadChange {
+  /** All changed names, in whichever row. */
+  readonly originals: TextMap<unknown>;
+  /** Those that are replaced in the head row. */
+  readonly changed: NameSet;
+  /** The entries that the write adds to the head row. */
+  readonly inHead: readonly Entry[];
+  /** True if it adds an entry to any row. */
+  readonly hasWritten: boolean;
+}
+
 /** What a write has removed because it had expired: nothing, some fields of a hash, or its last ones. */
 export type ExpiredFields = 'none' | 'some' | 'last';
 
@@ -804,22 +816,11 @@ export class Collection {
               written.filter(({ name }) => staying.get(name) === head),
             );
     const changed = changedIn(head);
-    const isAllKept = this.#isAllVisible && this.isCollection && !this.#isWholeKeyChange;
-    const keeps = isAllKept
-      ? keepsAllBut(letterOf(this.#kind), originals)
-      : this.#keepPredicate(changed, head, seen);
-    // Any node may change the expiry of a chunked string, but only the writer of its chunks knows their digest.
-    const digests =
-      this.#kind === KIND_CHUNKED && written.length === 0 ? [] : this.#digests(seen, event, inHead, changed);
-    const metadata = [...digests, ...this.#markers(seen, event)];
-    const next = inHead.map((entry) => this.#sibling(entry, event));
-    let keepsInHead = keeps;
-    if (metadata.length > 0) {
-      next.push(...metadata);
-      next.sort((a, b) => (a.name! < b.name! ? -1 : 1));
-      keepsInHead = (sibling) => keeps(sibling) && !metadata.some(({ name }) => name === sibling.name);
-    }
-    const row = rowOfVersions(rowKey, prune(rowKey, changeIn(current, seen, event, keepsInHead, next)))!;
+    const change = { originals, changed, inHead, hasWritten: written.length > 0 };
+    const maySplice = current === seen && rows.size > 0 && staying.size === 0 && !this.#isWholeKeyChange;
+    const row =
+      (maySplice ? this.#spliceHead(rowKey, seen, changed, event, prune) : undefined) ??
+      this.#rewriteHead(rowKey, seen, current, change, event, prune);
     rows.set(rowKey, row);
     this.isBehind =
       current !== seen && current.siblings.some((sibling) => !covers(seen.vector, sibling.event));
@@ -830,6 +831,56 @@ export class Collection {
     this.#countHead();
     this.#endWrite();
     return rows;
+  }
+
+  #rewriteHead(
+    rowKey: RowKey,
+    seen: RowVersions,
+    current: RowVersions,
+    { originals, changed, inHead, hasWritten }: HeadChange,
+    event: WriteEvent,
+    prune: Prune,
+  ): Row {
+    const isAllKept = this.#isAllVisible && this.isCollection && !this.#isWholeKeyChange;
+    const keeps = isAllKept
+      ? keepsAllBut(letterOf(this.#kind), originals)
+      : this.#keepPredicate(changed, this.#layout.head, seen);
+    // Any node may change the expiry of a chunked string, but only the writer of its chunks knows their digest.
+    const digests =
+      this.#kind === KIND_CHUNKED && !hasWritten ? [] : this.#digests(seen.siblings, event, inHead, changed);
+    const metadata = [...digests, ...this.#markers(seen, event)];
+    const next = inHead.map((entry) => this.#sibling(entry, event));
+    let keepsInHead = keeps;
+    if (metadata.length > 0) {
+      next.push(...metadata);
+      next.sort((a, b) => (a.name! < b.name! ? -1 : 1));
+      keepsInHead = (sibling) => keeps(sibling) && !metadata.some(({ name }) => name === sibling.name);
+    }
+    return rowOfVersions(rowKey, prune(rowKey, changeIn(current, seen, event, keepsInHead, next)))!;
+  }
+
+  /**
+   * Like `#splice`, for the head row of a collection whose parts the write has changed. A collection that has grown by small
+   * writes keeps its first values in that row, and decoding them would cost more than the rest of the write.
+   */
+  #spliceHead(
+    rowKey: RowKey,
+    seen: RowVersions,
+    changed: NameSet,
+    event: WriteEvent,
+    prune: Prune,
+  ): Row | undefined {
+    const layout = this.#layout;
+    const [digest, other] = this.#digests([], event, [], changed);
+    if (digest === undefined || other !== undefined) return undefined;
+    if (!(seen instanceof LazyVersions) || layout.hasAbbreviations) return undefined;
+    const encoded = EncodedValues.ofHead(seen.row, digest.name!.slice(1));
+    if (encoded?.kind !== this.#kind || !layout.hasEntryForEveryValue(layout.head, encoded.size))
+      return undefined;
+    const changes: ValueChange[] = [];
+    for (const { name } of layout.head.entries) if (changed.has(name)) changes.push([name, undefined]);
+    this.hasAbandonedSeries = false;
+    return splicedRow(rowKey, encoded, seen.vector, event, changes, prune, digest);
   }
 
   /**
@@ -987,9 +1038,9 @@ export class Collection {
     return { event, name, value: { kind: this.#kind, expireAt, value, origin: this.#originOf(event) } };
   }
 
-  /** Returns the series digests that changed, as head row entries. See `#lastFieldExpiry` for the last parameters. */
+  /** Returns the series digests that differ from those among `siblings`, as head row entries. See `#lastFieldExpiry` for the last parameters. */
   #digests(
-    seen: RowVersions,
+    siblings: RowVersions['siblings'],
     event: WriteEvent,
     inHead: readonly Entry[],
     changed: NameSet,
@@ -997,13 +1048,12 @@ export class Collection {
     const metadata: Sibling<SiblingValue>[] = [];
     const { parts } = this.#layout;
     if (parts === undefined || !this.isCollection || this.isClosed) return metadata;
-    const declared = seriesIn(seen.siblings, this.#kind);
+    const declared = seriesIn(siblings, this.#kind);
     const expireAt = this.#lastFieldExpiry(parts, inHead, changed);
     for (const [series, digest] of parts.series) {
       const name = partsLetterOf(this.#kind) + series;
       const isSame = isSameDigest(declared.get(series), digest);
-      if (isSame && seen.siblings.find((sibling) => sibling.name === name)?.value.expireAt === expireAt)
-        continue;
+      if (isSame && siblings.find((sibling) => sibling.name === name)?.value.expireAt === expireAt) continue;
       const value = this.mayLackParts ? UNKNOWN_DIGEST : digestValue(digest);
       metadata.push(this.#metadataSibling(name, value, event, expireAt));
     }

@@ -5,11 +5,12 @@
  * are no counters or parts. That is the usual case, and it avoids the several objects per value that decoding allocates.
  */
 
-import { type ByteString, byteString, readU16, readU32, readU48 } from '../base/bytes.ts';
+import { type ByteString, byteString, isTextAt, readU16, readU32, readU48 } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import { type Spans, viewsOf } from '../base/spans.ts';
 import type { HlcReading } from '../causality/hlc.ts';
 import {
+  DELETED_NAME,
   EXPIRY_NAME,
   expiryOf,
   isCollectionKind,
@@ -17,9 +18,10 @@ import {
   LIFETIME_NONE,
   type Lifetime,
   letterOf,
+  partsLetterOf,
 } from './names.ts';
 import type { Entry, NamedValue, Part } from './part.ts';
-import { type Row, rowKind, type Timestamp, timestampTime } from './row.ts';
+import { type Row, rowKind, TIMESTAMP_NONE, type Timestamp, timestampTime } from './row.ts';
 import { COUNTER_BIT, NAMED_VALUE, namedValuesOf, ORIGIN_BIT, ORIGIN_BYTES } from './siblings.ts';
 
 /**
@@ -55,9 +57,28 @@ export class EncodedValues {
    * @throws CodedError if the row is malformed
    */
   static of(row: Row, wall: number, flushedUpTo: Timestamp): EncodedValues | undefined {
+    const values = EncodedValues.#scan(row, wall, flushedUpTo, undefined);
+    return values?.size === 0 ? undefined : values;
+  }
+
+  /**
+   * Like `of`, for the values that remain in the head row of a large collection. There may be none, and they may have expired or been
+   * flushed. Returns undefined unless the row begins with the digest of `series`, and has no other.
+   */
+  static ofHead(row: Row, series: ByteString): EncodedValues | undefined {
+    return EncodedValues.#scan(row, 0, TIMESTAMP_NONE, series);
+  }
+
+  static #scan(
+    row: Row,
+    wall: number,
+    flushedUpTo: Timestamp,
+    series: ByteString | undefined,
+  ): EncodedValues | undefined {
     const kind = rowKind(row);
     const reader = isCollectionKind(kind) && kind !== KIND_CHUNKED ? namedValuesOf(row) : undefined;
     if (reader === undefined) return undefined;
+    const count = reader.u32();
     const flushedAt = timestampTime(flushedUpTo);
     const letter = letterOf(kind).charCodeAt(0);
     const offsets: number[] = [];
@@ -65,7 +86,7 @@ export class EncodedValues {
     let lastName = 0;
     let lastLength = -1;
     // This loop is most of the cost of a read, so it checks the row's length once for each value, and not for each field.
-    for (let left = reader.u32(), at = reader.offset; left > 0; left--) {
+    for (let left = count, at = reader.offset; left > 0; left--) {
       const name = at + NAMED_VALUE.name;
       const length = readU16(row, at + NAMED_VALUE.nameLength);
       const value = name + length + 4;
@@ -79,14 +100,17 @@ export class EncodedValues {
       if (length === lastLength && isSameAt(row, name, lastName, length)) return undefined;
       lastName = name;
       lastLength = length;
-      if (row[name] === letter) offsets.push(name + 1, name + length, value, end - originBytes);
+      if (series !== undefined && left === count) {
+        if (length !== 1 + series.length || !isTextAt(row, name, partsLetterOf(kind) + series))
+          return undefined;
+      } else if (row[name] === letter) offsets.push(name + 1, name + length, value, end - originBytes);
       else if (length === 1 && row[name] === EXPIRY_NAME.charCodeAt(0) && originBytes === 0) {
         lifetime = expiryOf(row.subarray(value, end));
         if (lifetime.begunAt !== 0 || hasExpired(lifetime.expireAt, wall)) return undefined;
-      } else return undefined;
+      } else if (series === undefined || row[name] !== DELETED_NAME.charCodeAt(0)) return undefined;
       at = end;
     }
-    return offsets.length === 0 ? undefined : new EncodedValues(row, offsets, lifetime);
+    return new EncodedValues(row, offsets, lifetime);
   }
 
   /** The total length of all names and values. */

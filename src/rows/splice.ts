@@ -15,7 +15,7 @@ import {
 import { ACTOR_OF_HORIZON, mergeVectors, type Sibling, type WriteEvent } from '../causality/version-set.ts';
 import { type EncodedValues, hasOrigin } from './encoded-values.ts';
 import type { RowKey } from './key.ts';
-import { letterOf } from './names.ts';
+import { isMarkerName } from './names.ts';
 import { ROW_HEADER_BYTES, type Row } from './row.ts';
 import {
   ACTOR_INDEX_MASK,
@@ -41,6 +41,7 @@ export type Prune = (rowKey: RowKey, set: RowVersions) => RowVersions;
  * Returns the row after a write that leaves at least one value. Returns undefined if its version vector would lose an entry.
  * @param before the row's version vector
  * @param changes one for each name; they are sorted in place
+ * @param digest replaces that of a head row (`EncodedValues.ofHead`)
  */
 export function splicedRow(
   rowKey: RowKey,
@@ -49,6 +50,7 @@ export function splicedRow(
   event: WriteEvent,
   changes: ValueChange[],
   prune: Prune,
+  digest?: Sibling<SiblingValue>,
 ): Row | undefined {
   if (before.at(-1)?.actor === ACTOR_OF_HORIZON) return undefined;
   const vector = mergeVectors(before, [event]);
@@ -66,6 +68,10 @@ export function splicedRow(
   writeVector(payload, vector, true);
   payload.u8(0);
   const countAt = payload.blobBegin();
+  if (digest !== undefined) {
+    writeNamedValues(payload, causal, vector, [digest]);
+    from = endOfValue(row, from);
+  }
   for (const [name, sibling] of changes) {
     const rank = values.rankOf(name);
     const start = values.startOf(rank < 0 ? ~rank : rank);
@@ -113,15 +119,10 @@ function writeCausalState(causal: ByteWriter, { bytes, length }: ByteWriter, cou
 }
 
 /** Returns when the last value expires; 0 if one never does. */
-function lastExpiry(
-  { kind, lifetime }: EncodedValues,
-  { bytes, length }: ByteWriter,
-  countAt: number,
-): number {
-  const letter = letterOf(kind).charCodeAt(0);
+function lastExpiry({ lifetime }: EncodedValues, { bytes, length }: ByteWriter, countAt: number): number {
   let last = 0;
   for (let at = countAt + 4; at < length; at = endOfValue(bytes, at)) {
-    if (bytes[at + NAMED_VALUE.name] !== letter) continue;
+    if (isMarkerName(String.fromCharCode(bytes[at + NAMED_VALUE.name]!))) continue;
     const originAt = hasOrigin(bytes, at) ? endOfValue(bytes, at) - ORIGIN_BYTES : at + NAMED_VALUE.time;
     const own = readU48(bytes, at + NAMED_VALUE.expireAt);
     const expireAt = expiryOfValue(lifetime, readU48(bytes, originAt), own);

@@ -106,3 +106,59 @@ test('splicing a row equals decoding it, through expiry, flushes, merges, new wr
     JSON.stringify(paths),
   );
 });
+
+test('splicing the head row of a large collection equals decoding it', () => {
+  const prng = new Prng(20_270_108);
+  const paths = { spliced: 0, withValues: 0, withExpiry: 0, withNewActor: 0, decoded: 0 };
+  for (let run = 0; run < 150; run++) {
+    const kind = prng.pick([KIND_HASH, KIND_LIST, KIND_STREAM]);
+    const writers = [false, true].map((isLazy) => {
+      const rows = new Map<string, Row>();
+      const collection = new Collection(versionsOfRow(undefined), 0, TIMESTAMP_NONE, limits);
+      return { isLazy, rows, collection: Object.assign(collection, { kindNew: kind, maySplit: true }) };
+    });
+    for (let time = 1; time <= 80; time++) {
+      const event = { time, logical: 0, actor: 1 + prng.below(2 + (time >> 4)), counter: time };
+      const prune: Prune = (_, set) => (set.vector.length > 5 ? withHorizon(set, time - 4) : set);
+      const seed = prng.u32();
+      const [decoded, lazy] = writers.map(({ isLazy, rows, collection }) => {
+        const random = new Prng(seed);
+        if (random.chance(0.01)) collection.clear();
+        collection.readParts((element) => rows.get(rowKey + element));
+        for (let left = random.below(2); left > 0; left--) collection.delete(`n${random.below(40)}`);
+        collection.set(
+          `n${random.below(40)}`,
+          bytesOf('v'.repeat(random.below(60))),
+          random.chance(0.003) ? 500 : 0,
+        );
+        if (random.chance(0.03)) collection.expireAt = random.pick([0, 1000]);
+        const before = rows.get(rowKey);
+        const watched = isLazy && before !== undefined ? new WatchedVersions(before) : undefined;
+        const seen = watched ?? versionsOfRow(before);
+        const written = collection.rowsOfChange(rowKey, seen, seen, event, prune);
+        for (const [key, row] of written) rows.set(key, row);
+        return { written, watched, shown: shown(collection) };
+      });
+      assert.deepEqual(
+        [lazy!.written, lazy!.shown],
+        [decoded!.written, decoded!.shown],
+        `run ${run}, time ${time}`,
+      );
+      const { watched, written } = lazy!;
+      if (watched === undefined || written.size === 1) continue;
+      if (watched.isDecoded) {
+        paths.decoded++;
+        continue;
+      }
+      const kept = versionsOfRow(written.get(rowKey)).siblings.map(({ name }) => name!);
+      paths.spliced++;
+      if (kept.some((name) => name[1] === 'n')) paths.withValues++;
+      if (kept.includes('t')) paths.withExpiry++;
+      if (!watched.vector.some(({ actor }) => actor === event.actor)) paths.withNewActor++;
+    }
+  }
+  assert.ok(
+    Object.values(paths).every((count) => count > 200),
+    JSON.stringify(paths),
+  );
+});
