@@ -25,9 +25,10 @@ import {
   DELETED_NAME,
   isCollectionKind,
   isSeriesName,
+  KIND_CHUNKED,
   KIND_HASH,
-  KIND_SET,
-  KIND_SORTED_SET,
+  KIND_LIST,
+  KIND_STREAM,
   partsLetterOf,
 } from './names.ts';
 import { type Digest, type Entry, type NamedValue, NEVER, Part, SERIES_BYTES, seriesOf } from './part.ts';
@@ -47,8 +48,8 @@ export interface PartLimits {
   readonly objectBytes?: number;
   readonly partBytes: number;
   /**
-   * The target size for hashes, sets and sorted sets, where each changed element rewrites a part of its own. Lists and streams
-   * change at their ends, and are read in ranges. Defaults to `partBytes`.
+   * The target size for hashes, sets, sorted sets and streams, where each changed element or consumer group rewrites a part of its
+   * own. Lists change at their ends, and are read in ranges. Defaults to `partBytes`.
    */
   readonly scatteredPartBytes?: number;
   /** A longer string is chunked when it is changed in place (`chunked-string.ts`). If omitted, none is. */
@@ -109,10 +110,12 @@ const objectFieldsMax = 128;
 
 /** Returns the size up to which a collection of this kind and number of values stays in one row. */
 export function headBytesOf(
-  { headBytes, objectBytes = headBytes }: PartLimits,
+  { headBytes, objectBytes = headBytes, scatteredPartBytes = headBytes }: PartLimits,
   kind: number,
   values: number,
 ): number {
+  // A stream's entries never change, so those in the head row would be rewritten by every write until they are trimmed.
+  if (kind === KIND_STREAM) return Math.min(headBytes, scatteredPartBytes);
   return kind === KIND_HASH && values <= objectFieldsMax ? objectBytes : headBytes;
 }
 
@@ -164,7 +167,7 @@ export class Parts {
   readonly #partBytesMax: number;
 
   constructor({ partBytes, scatteredPartBytes = partBytes }: PartLimits, kind: number) {
-    const isScattered = kind === KIND_HASH || kind === KIND_SET || kind === KIND_SORTED_SET;
+    const isScattered = kind !== KIND_LIST && kind !== KIND_CHUNKED;
     this.#partBytes = isScattered ? scatteredPartBytes : partBytes;
     this.#partBytesMax = partBytes;
   }
