@@ -70,11 +70,13 @@ export function memberName(member: string, bytes: number, digits: number = membe
   return 'member:'.padEnd(bytes - digits, '-') + member;
 }
 
+/** @param isGrown each command adds one element. XADD can add no more */
 export function collections(
   type: CollectionType,
   keys: number,
   members: number,
   valueBytes: number,
+  isGrown: boolean = type === 'stream',
 ): Dataset {
   const prefix = `${type}${members}:`;
   const [command, argumentsOf] = adders[type];
@@ -82,8 +84,7 @@ export function collections(
     const pool = values(valueBytes, 1);
     const element = (at: number): Word[] =>
       argumentsOf(String(at).padStart(memberDigitsOf(members), '0'), pool[at % pool.length]!);
-    // XADD takes one entry.
-    for (const range of ranges(members, type === 'stream' ? commandBytesMax : valueBytes))
+    for (const range of ranges(members, isGrown ? commandBytesMax : valueBytes))
       for (let key = 0; key < keys; key++) yield [command, prefix + keyText(key), ...range.flatMap(element)];
   }
   return { prefix, keys, members, valueBytes, commands };

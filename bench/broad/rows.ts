@@ -241,6 +241,7 @@ export const ROWS: readonly Row[] = [
     read('ZREVRANGE of 100, large', zset.large, 'ZREVRANGE K 0 99', bulks(100)),
     write('ZADD, small', zset.small, 'ZADD K <random> M', ':'),
     write('ZADD, 10 KB', zset.medium, 'ZADD K <random> M', ':'),
+    write('ZADD, grown', collections('zset', 50, 200, 20, true), 'ZADD K <random> new<member>', ':'),
     write('ZADD, large', zset.large, 'ZADD K <random> M', ':', core),
   ]),
   ...family('streams', [
