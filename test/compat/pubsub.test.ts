@@ -91,12 +91,40 @@ async function untilSubscribed(chats: readonly Chat[]): Promise<void> {
   await until(isSeen, 'every server sees the sockets of all servers', 30_000);
 }
 
+/** Sends one command to each of some nodes. */
+function askEach(ports: readonly number[], ...[name, ...args]: [string, ...string[]]): Promise<unknown[]> {
+  return Promise.all(
+    ports.map((port) => {
+      const client = new Redis({ host, port });
+      return client.call(name, ...args).finally(() => client.disconnect());
+    }),
+  );
+}
+
+/** Waits until all nodes have reported the same slot map for a second. A shard subscriber misses messages while its slot moves. */
+async function untilSlotsAreSettled(ports: readonly number[]): Promise<void> {
+  const isSettled = async (): Promise<boolean> => {
+    const maps: Set<string> = new Set();
+    for (let round = 0; round < 10 && maps.size <= 1; round++) {
+      for (const map of await askEach(ports, 'CLUSTER', 'SLOTS')) {
+        const ranges = map as [from: number, to: number, master: [host: string, port: number]][];
+        const starts = ranges.filter(([, , [, port]], at) => port !== ranges[at - 1]?.[2][1]);
+        maps.add(starts.map(([from, , [, port]]) => `${from} ${port}`).join());
+      }
+      await delay(100);
+    }
+    return maps.size === 1;
+  };
+  await until(isSettled, 'the slot map is settled', 30_000);
+}
+
 /** Five nodes have several groups, so a node is not a replica of every slot. */
 const nodeCount = 5;
 
 describe('libraries for publish and subscribe', () => {
   let cluster: TestCluster;
   let balancer: Link;
+  let ports: number[];
   let nodes: { host: string; port: number }[];
   const closers: (() => unknown)[] = [];
   const ignoringErrors = <T extends { on(event: 'error', listener: () => void): unknown }>(client: T): T => {
@@ -112,7 +140,9 @@ describe('libraries for publish and subscribe', () => {
       hasLongTimeouts: true,
     });
     balancer = await Link.open(cluster.respPort(0));
-    nodes = [0, 1, 2].map((index) => ({ host, port: cluster.respPort(index) }));
+    ports = Array.from({ length: nodeCount }, (_, index) => cluster.respPort(index));
+    nodes = ports.slice(0, 3).map((port) => ({ host, port }));
+    await untilSlotsAreSettled(ports);
   });
   after(async () => {
     for (const close of closers) await close();
@@ -126,6 +156,29 @@ describe('libraries for publish and subscribe', () => {
   const news: unknown[] = [];
   let nodeRedis: ReturnType<typeof clusterOf>[];
   const received: string[] = [];
+
+  it('ioredis keeps one subscription when it finds another master for a shard channel', async (t) => {
+    // At first the client takes the next node for the master of each slot, as it might with an outdated map.
+    let shift = 1;
+    const natMap = (address: string) => ({
+      host,
+      port: ports[(ports.indexOf(Number(address.split(':')[1])) + shift) % nodeCount]!,
+    });
+    const client = ignoringErrors(new Cluster(nodes, { shardedSubscribers: true, natMap }));
+    t.after(() => client.disconnect());
+    await once(client, 'ready');
+    await client.ssubscribe('moving');
+    shift = 0;
+    client.refreshSlotsCache();
+    const slot = Number(await client.cluster('KEYSLOT', 'moving'));
+    const ranges = await client.cluster('SLOTS');
+    const master = ranges.find(([, to]) => slot <= to)![2]![1];
+    await until(async () => {
+      const lists = await askEach(ports, 'CLIENT', 'LIST');
+      return ports.filter((_, at) => String(lists[at]).includes(' ssub=1 ')).join() === String(master);
+    }, 'the client is subscribed only at the master');
+    assert.equal(await client.spublish('moving', 'once'), 1);
+  });
 
   it('connect and subscribe', async () => {
     const url = `redis://${host}:${balancer.port}`;
@@ -218,6 +271,7 @@ describe('libraries for publish and subscribe', () => {
       await cluster.kill(0);
       balancer.retarget(cluster.respPort(1));
       await untilUnreachable(left, id);
+      await untilSlotsAreSettled(ports.slice(1));
       await untilSubscribed(chats);
       await untilSubscribed(sharded);
       await until(async () => {

@@ -1,5 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { closeMovedSubscribers } from '../../../src/commands/pubsub/moved-subscribers.ts';
+import { slotOf } from '../../../src/ring/slots.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 import { FakeClient, fakeServer, showReply } from '../../support/fake-server.ts';
 
@@ -151,5 +153,27 @@ describe('publish and subscribe', () => {
     subscriber.session.end();
     assert.equal(publisher.ask('PUBLISH a x'), ':0|');
     assert.equal(publisher.ask('PUBSUB CHANNELS'), '*0|');
+  });
+});
+
+describe('shard subscribers', () => {
+  it('are disconnected when their slot moves away only if they belong to ioredis', () => {
+    const node = new FakeNode();
+    const { dispatcher, serverContext, client } = fakeServer(node);
+    const channel = ['a', 'b', 'c', 'd'].find(
+      (name) => node.topology.read.preferenceList(slotOf(name))[0] !== node.id,
+    );
+    const ioredis = new FakeClient(dispatcher, serverContext);
+    ioredis.ask('CLIENT SETNAME ioredis-cluster(ssubscriber):chat');
+    for (const each of [ioredis, client]) each.ask(`SSUBSCRIBE ${channel}`);
+    const closes = () => {
+      closeMovedSubscribers(dispatcher.context);
+      return { ioredis: ioredis.closes.length, other: client.closes.length };
+    };
+    // This node is the master of all slots only while the others are down.
+    node.dead.add('n2').add('n3');
+    assert.deepEqual(closes(), { ioredis: 0, other: 0 });
+    node.dead.clear();
+    assert.deepEqual(closes(), { ioredis: 1, other: 0 });
   });
 });
