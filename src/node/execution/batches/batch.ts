@@ -104,6 +104,8 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
   readonly #footprint: BatchFootprint;
   /** The large collections that must be loaded. */
   #unopened: KeyState[] = [];
+  /** The keys of the large collections for which it has handed a job back to a `long` batch. */
+  #leftToLoad: Set<ByteString> | undefined = undefined;
   /** The job that is running. */
   #job: J | undefined = undefined;
   #obstacle: Obstacle = 'none';
@@ -501,8 +503,16 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
       return;
     }
     source.checkCollection?.(this, this.#job!, state);
-    if (this.mode !== 'long') this.#require('long');
-    else if (!this.#unopened.includes(state)) this.#unopened.push(state);
+    if (this.mode === 'long') {
+      if (!this.#unopened.includes(state)) this.#unopened.push(state);
+    } else if (this.#leftToLoad?.has(state.key) === true) {
+      // An earlier job will load the collection. This one keeps its mode, or each job of a busy key would need a batch of its own.
+      this.#obstacle = 'wait';
+    } else {
+      this.#leftToLoad ??= new Set();
+      this.#leftToLoad.add(state.key);
+      this.#require('long');
+    }
   }
 
   // Between runs.

@@ -43,6 +43,7 @@ export interface BatchJob {
 
 /** A batch, as its jobs see it. `batch.ts` describes the members. */
 export interface RunningBatch {
+  readonly mode?: BatchMode;
   readonly isProgressing: boolean;
   withdraw(job: BatchJob): void;
 }

@@ -121,8 +121,12 @@ export class Executor implements BatchOwner<Job, LoggedLane> {
     }
     if (this.#isOpen) {
       this.#runBatches('immediate');
-      if (this.queue.length > 0) this.#runBatches('fetching');
-      if (this.queue.length > 0) this.#runBatches('long');
+      // Both kinds of batch lock keys. If fetching batches always went first, they could keep a busy key locked for ever.
+      const isLongFirst = this.queue.some(
+        (job) => job.mode === 'long' && job.blockedBy?.mode === 'fetching' && isReady(job),
+      );
+      if (this.queue.length > 0) this.#runBatches(isLongFirst ? 'long' : 'fetching');
+      if (this.queue.length > 0) this.#runBatches(isLongFirst ? 'fetching' : 'long');
     }
     this.ownership.borrower?.request(this.#listener.wake);
   }
