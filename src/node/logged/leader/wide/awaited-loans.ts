@@ -33,6 +33,7 @@ export class AwaitedLoans {
   add({ lane, mode }: LeaderBatch, guess: KeyState, isAnswered: Condition): boolean {
     if (mode === 'immediate' || !this.#ownership.borrower?.isExpected(lane, guess.rowKey)) return false;
     this.#answers.set(guess, isAnswered);
+    this.#ownership.borrower.noteLockingWait(lane, guess.rowKey);
     return true;
   }
 

@@ -21,6 +21,7 @@ import { type LoanKey, loanKeyOf } from '../../loan-key.ts';
 import type { Draft } from '../draft.ts';
 import type { Job, LeaderBatch } from '../job.ts';
 import { BALANCE_MAX, type RequestCounts } from '../request-counts.ts';
+import { LOANS_AHEAD_MAX, LoanRounds } from './borrow-ahead.ts';
 import { BorrowedRows, type CacheBudget } from './borrowed-rows.ts';
 import { type GrantedLoans, requestLoans } from './lend-request.ts';
 import { type Grant, OwnerRows } from './owner-rows.ts';
@@ -78,6 +79,9 @@ export class Borrower {
   /** For each partition, its recent wide requests minus its other requests. A loan is worth keeping while that is positive. */
   readonly #balances: Map<LoanKey, number> = new Map();
   #wanted: LoanKey[] = [];
+  /** The owners of the wanted partitions for which a batch keeps its keys locked, each with the batch's lane. */
+  readonly #lockingOwners: Map<Group, LoggedLane> = new Map();
+  readonly #rounds = new LoanRounds();
   /** The partitions whose balance was not positive after their last use. The next delivery to the owner may return them. */
   readonly #dispensable: Set<LoanKey> = new Set();
   /** The partitions whose loans were refused. Their jobs are returned, and a new request is allowed after the next full tick. */
@@ -133,6 +137,10 @@ export class Borrower {
 
   /** Adds a partition to those that this iteration asks for. Returns the condition that its owner has answered. */
   borrow(lane: LoggedLane, job: Job, loanKey: LoanKey, owner: Group, rowKey: RowKey | undefined): Condition {
+    return awaitLoan(lane, this.#want(loanKey, owner), job, rowKey);
+  }
+
+  #want(loanKey: LoanKey, owner: Group): Loan {
     const loan: Loan = {
       owner,
       index: Number.POSITIVE_INFINITY,
@@ -148,7 +156,29 @@ export class Borrower {
     };
     this.#loans.set(loanKey, loan);
     this.#wanted.push(loanKey);
-    return awaitLoan(lane, loan, job, rowKey);
+    return loan;
+  }
+
+  /** Call it when a batch keeps its keys locked until a row's partition is lent. */
+  noteLockingWait(lane: LoggedLane, rowKey: RowKey): void {
+    const loan = this.#loans.get(loanKeyOf(lane, rowKeySlot(rowKey)));
+    if (loan?.phase === 'wanted') this.#lockingOwners.set(loan.owner, lane);
+  }
+
+  /**
+   * Adds an owner's other partitions to this iteration's request; see `borrow-ahead.ts`. A partition that was never lent counts
+   * as having had one wide request. If its owner reports any other request, the first recall therefore ends the loan, and the
+   * partition is not borrowed ahead again.
+   */
+  #borrowAhead(lane: LoggedLane, owner: Group): void {
+    const { layout } = this.#draft.environment;
+    const table = lane.topology.read;
+    for (let at = 0; at < table.partitionCount && this.#loans.size < LOANS_AHEAD_MAX; at++) {
+      const slot = table.firstSlotOf(at);
+      const loanKey = loanKeyOf(lane, slot);
+      if (this.#loans.has(loanKey) || layout.ownerOf(lane.plans.of(slot)) !== owner) continue;
+      if (this.#balances.getOrInsert(loanKey, 1) > 0) this.#want(loanKey, owner);
+    }
   }
 
   /** Returns true if a row's partition has been requested from another group, and that group has a live majority to grant it. */
@@ -260,6 +290,9 @@ export class Borrower {
   /** Asks for the loans that jobs have wanted in this iteration. */
   request(wake: () => void): void {
     if (this.#wanted.length === 0) return;
+    if (this.#lockingOwners.size > 0 && this.#rounds.add(this.#draft.environment.context.now()))
+      for (const [owner, lane] of this.#lockingOwners) this.#borrowAhead(lane, owner);
+    this.#lockingOwners.clear();
     for (const [owner, loanKeys] of Map.groupBy(this.#wanted, (loanKey) => this.#loans.get(loanKey)!.owner)) {
       const loans = loanKeys.map((loanKey) => this.#loans.get(loanKey)!);
       for (const loan of loans) loan.phase = 'requested';
@@ -379,6 +412,7 @@ export class Borrower {
   clear(): void {
     for (const loanKey of this.#wanted) this.#loans.get(loanKey)!.phase = 'refused';
     this.#loans.clear();
+    this.#lockingOwners.clear();
     this.#wanted = [];
   }
 
