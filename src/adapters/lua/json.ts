@@ -5,7 +5,7 @@
  * scripts.
  */
 
-import { ByteWriter } from '../../base/bytes.ts';
+import { type ByteWriter, transientWriter } from '../../base/bytes.ts';
 import { BOOLEAN, LIGHT_USERDATA, NIL, NUMBER, STRING, TABLE, UPVALUE } from './exports.ts';
 import { JsonDecoder } from './json-decoder.ts';
 import { LuaArgumentError, LuaError, type LuaFunction, type LuaState } from './state.ts';
@@ -50,7 +50,7 @@ class JsonEncoder {
   readonly #lua: LuaState;
   readonly #L: number;
   readonly #options: Options;
-  readonly out: ByteWriter = new ByteWriter(256);
+  readonly out: ByteWriter = transientWriter(256);
 
   constructor(lua: LuaState, L: number, options: Options) {
     this.#lua = lua;
@@ -239,9 +239,7 @@ export class LuaJson {
       },
       decode: (L) => {
         checkOne(L);
-        lua.checkBytes(L, 1);
-        const { decodeDepthMax: depthMax, takesInvalidNumbers } = this.#optionsOf(L);
-        new JsonDecoder(lua, L, lua.textAt(L, 1), { depthMax, takesInvalidNumbers }).decode();
+        new JsonDecoder(lua, L, this.#optionsOf(L)).decode();
         return 1;
       },
       new: (L) => {

@@ -37,6 +37,8 @@ const pageBytes = 65_536;
 const fuelPerTick = 50_000;
 /** Steps reported to `spend` between two clock checks. */
 const stepsPerTick = 10_000;
+/** A run's CPU time is counted only after this many milliseconds, so that a short script needs no system call. */
+const uncountedMs = 1;
 /** Number of bytes that count as one step. */
 const bytesPerStep = 100;
 /** See `allowTransfer`: a value above 256 KiB earns 8 ms per MiB, up to 250 ms in one run. */
@@ -67,10 +69,10 @@ export class LuaMachine {
   bytes: Uint8Array;
   view: DataView;
   readonly #bytesMax: number;
-  /** The earliest time at which the CPU time limit can be exceeded. */
+  /** When the CPU time must next be read: first to begin counting it, and then once the limit can be exceeded. */
   #deadline = 0;
   #timeLimitMs = Number.POSITIVE_INFINITY;
-  /** CPU time at the first clock check; 0 before it. */
+  /** The CPU time at its first reading in this run; 0 before it. */
   #cpuStartMs = 0;
   #spent = 0;
   /** What remains of `transferMsMax` in this run. */
@@ -149,10 +151,14 @@ export class LuaMachine {
    */
   tick(): void {
     this.exports.fuel.value = fuelPerTick;
-    if (performance.now() < this.#deadline && this.#cpuStartMs !== 0) return;
+    const now = performance.now();
+    if (now < this.#deadline) return;
     // The limit is on CPU time, because wall time also passes while a busy host deschedules this thread.
     const cpuMs = cpuTimeMs();
-    if (this.#cpuStartMs === 0) this.#cpuStartMs = cpuMs;
+    if (this.#cpuStartMs === 0) {
+      this.#cpuStartMs = cpuMs;
+      this.#deadline = now + this.#timeLimitMs;
+    }
     if (cpuMs >= this.#cpuStartMs + this.#timeLimitMs)
       throw new LuaTimeout('the script exceeded its time limit');
   }
@@ -186,7 +192,7 @@ export class LuaMachine {
    * @throws LuaTimeout
    */
   withTimeLimit<T>(milliseconds: number, run: () => T): T {
-    this.#deadline = performance.now() + milliseconds;
+    this.#deadline = performance.now() + uncountedMs;
     this.#timeLimitMs = milliseconds;
     this.#transferMsLeft = transferMsMax;
     this.#cpuStartMs = 0;

@@ -1,6 +1,6 @@
 /** The `cmsgpack` library of scripts: MessagePack encoding and decoding (https://msgpack.org). */
 
-import { ByteWriter } from '../../base/bytes.ts';
+import { type ByteWriter, transientWriter } from '../../base/bytes.ts';
 import { BOOLEAN, NUMBER, STRING, TABLE } from './exports.ts';
 import { LuaArgumentError, LuaError, type LuaFunction, type LuaState } from './state.ts';
 
@@ -74,7 +74,7 @@ function writeNumber(out: ByteWriter, value: number): void {
 class Packer {
   readonly #lua: LuaState;
   readonly #L: number;
-  readonly out: ByteWriter = new ByteWriter(64);
+  readonly out: ByteWriter = transientWriter(256);
 
   constructor(lua: LuaState, L: number) {
     this.#lua = lua;
@@ -144,29 +144,33 @@ class Packer {
   }
 }
 
+/** Reads its input where it lies in the machine's memory, so its positions are pointers. */
 class Unpacker {
   readonly #lua: LuaState;
   readonly #L: number;
-  readonly #bytes: Uint8Array;
-  readonly #view: DataView;
+  readonly #end: number;
   at: number;
 
-  constructor(lua: LuaState, L: number, bytes: Uint8Array, at: number) {
+  constructor(lua: LuaState, L: number, at: number, end: number) {
     this.#lua = lua;
     this.#L = L;
-    this.#bytes = bytes;
-    this.#view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
+    this.#end = end;
     this.at = at;
   }
 
-  get isAtEnd(): boolean {
-    return this.at >= this.#bytes.length;
+  /** Any call into Lua may grow the memory and replace this view. */
+  get #view(): DataView {
+    return this.#lua.machine.view;
   }
 
-  /** Consumes `count` bytes and returns their offset. */
+  get isAtEnd(): boolean {
+    return this.at >= this.#end;
+  }
+
+  /** Consumes `count` bytes and returns their position. */
   #take(count: number): number {
     const { at } = this;
-    if (at + count > this.#bytes.length) throw new LuaError('Missing bytes in input.');
+    if (at + count > this.#end) throw new LuaError('Missing bytes in input.');
     this.at += count;
     return at;
   }
@@ -225,7 +229,8 @@ class Unpacker {
 
   #pushString(length: number): void {
     const at = this.#take(length);
-    this.#lua.pushBytes(this.#L, this.#bytes.subarray(at, at + length));
+    this.#lua.machine.allowTransfer(length);
+    this.#lua.api.lua_pushlstring(this.#L, at, length);
   }
 
   #pushList(count: number): void {
@@ -271,16 +276,15 @@ function pack(lua: LuaState, L: number): number {
  */
 function unpack(lua: LuaState, L: number, limit: number, offset: number, returnsOffset: boolean): number {
   const { api } = lua;
-  const bytes = lua.checkBytes(L, 1).slice();
+  // The input stays on the stack, which keeps it from being collected.
+  const { byteOffset: start, length } = lua.checkBytes(L, 1);
   if (offset < 0 || limit < 0) {
-    throw new LuaError(
-      `Invalid request to unpack with offset of ${offset | 0} and limit of ${bytes.length}.`,
-    );
+    throw new LuaError(`Invalid request to unpack with offset of ${offset | 0} and limit of ${length}.`);
   }
-  if (offset > bytes.length) {
-    throw new LuaError(`Start offset ${offset | 0} greater than input length ${bytes.length}.`);
+  if (offset > length) {
+    throw new LuaError(`Start offset ${offset | 0} greater than input length ${length}.`);
   }
-  const reader = new Unpacker(lua, L, bytes, offset);
+  const reader = new Unpacker(lua, L, start + offset, start + length);
   const before = api.lua_gettop(L);
   while (!reader.isAtEnd && (limit === 0 || api.lua_gettop(L) - before < limit)) {
     lua.reserve(L, 1);
@@ -288,7 +292,7 @@ function unpack(lua: LuaState, L: number, limit: number, offset: number, returns
   }
   if (returnsOffset && limit > 0) {
     lua.reserve(L, 1);
-    api.lua_pushnumber(L, reader.isAtEnd ? -1 : reader.at);
+    api.lua_pushnumber(L, reader.isAtEnd ? -1 : reader.at - start);
     api.lua_insert(L, before + 1);
   }
   return api.lua_gettop(L) - before;

@@ -7,8 +7,8 @@
  * error; any other exception terminates the script.
  */
 
-import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
-import { Slab } from '../../base/slab.ts';
+import { type ByteString, byteString, bytesOf, writeText } from '../../base/bytes.ts';
+import { copyBytes, Slab } from '../../base/slab.ts';
 import { BOOLEAN, GLOBALS, type LuaExports, NUMBER, REGISTRY, STRING } from './exports.ts';
 import { LuaMachine, LuaPanic } from './machine.ts';
 
@@ -54,8 +54,8 @@ const typeNames = [
 
 /** Strings up to this length are passed through a preallocated buffer. */
 const bufferBytes = 65_536;
-/** Up to this length a loop is faster than `set`. */
-const loopBytesMax = 32;
+/** Up to this length a loop is faster than a view and a call of `set`. */
+const loopBytesMax = 48;
 
 export class LuaState {
   readonly machine: LuaMachine;
@@ -66,6 +66,8 @@ export class LuaState {
   /** Holds strings copied out of the machine: command arguments and replies. */
   readonly #slab: Slab = new Slab();
   readonly #lengthAt: number;
+  /** The length of the string that was last located. */
+  #length = 0;
   /** Registry reference to the original `string.format`. */
   readonly #format: number;
   /** Interned C strings by their text. Those created after the snapshot are dropped by `restore`. */
@@ -118,54 +120,61 @@ export class LuaState {
     return pointer;
   }
 
-  /** Copies bytes into the machine's memory for the duration of `use`. */
-  withBytes<T>(bytes: Uint8Array, use: (pointer: number) => T): T {
-    const { length } = bytes;
-    const isShort = length <= bufferBytes;
-    const pointer = isShort ? this.#buffer : this.#allocate(length);
-    const memory = this.machine.bytes;
-    if (length > loopBytesMax) memory.set(bytes, pointer);
-    else for (let i = 0; i < length; i++) memory[pointer + i] = bytes[i]!;
-    const result = use(pointer);
-    if (!isShort) this.api.free(pointer);
-    return result;
+  /** Returns space in the machine's memory for a string on its way into Lua. Pass it to `#release` afterwards. */
+  #spaceFor(length: number): number {
+    return length <= bufferBytes ? this.#buffer : this.#allocate(length);
+  }
+
+  #release(pointer: number): void {
+    if (pointer !== this.#buffer) this.api.free(pointer);
   }
 
   pushBytes(L: number, bytes: Uint8Array): void {
     this.machine.allowTransfer(bytes.length);
-    this.withBytes(bytes, (pointer) => this.api.lua_pushlstring(L, pointer, bytes.length));
+    const pointer = this.#spaceFor(bytes.length);
+    copyBytes(bytes, this.machine.bytes, pointer);
+    this.api.lua_pushlstring(L, pointer, bytes.length);
+    this.#release(pointer);
   }
 
   /** Pushes a byte string. */
   pushText(L: number, text: ByteString): void {
-    const { length } = text;
-    const isShort = length <= bufferBytes;
-    const pointer = isShort ? this.#buffer : this.#allocate(length);
-    const { bytes } = this.machine;
-    for (let i = 0; i < length; i++) bytes[pointer + i] = text.charCodeAt(i);
-    this.api.lua_pushlstring(L, pointer, length);
-    if (!isShort) this.api.free(pointer);
+    const pointer = this.#spaceFor(text.length);
+    writeText(this.machine.bytes, pointer, text);
+    this.api.lua_pushlstring(L, pointer, text.length);
+    this.#release(pointer);
+  }
+
+  /** Returns the pointer to the bytes of a string or number, and sets `#length`. */
+  #locate(L: number, index: number): number {
+    const pointer = this.api.lua_tolstring(L, index, this.#lengthAt);
+    this.#length = this.machine.view.getUint32(this.#lengthAt, true);
+    this.machine.spendBytes(this.#length);
+    return pointer;
   }
 
   /**
    * Returns the bytes of a string or number as a view of the machine's memory, valid until Lua runs again.
    */
   viewAt(L: number, index: number): Uint8Array {
-    const pointer = this.api.lua_tolstring(L, index, this.#lengthAt);
-    const { bytes, view } = this.machine;
-    const length = view.getUint32(this.#lengthAt, true);
-    this.machine.spendBytes(length);
-    return bytes.subarray(pointer, pointer + length);
+    const pointer = this.#locate(L, index);
+    return this.machine.bytes.subarray(pointer, pointer + this.#length);
   }
 
   bytesAt(L: number, index: number): Uint8Array {
-    const view = this.viewAt(L, index);
-    this.machine.allowTransfer(view.length);
-    return this.#slab.copy(view);
+    const pointer = this.#locate(L, index);
+    const length = this.#length;
+    const { bytes } = this.machine;
+    this.machine.allowTransfer(length);
+    const copy = this.#slab.take(length);
+    if (length > loopBytesMax) copy.set(bytes.subarray(pointer, pointer + length));
+    else for (let i = 0; i < length; i++) copy[i] = bytes[pointer + i]!;
+    return copy;
   }
 
   textAt(L: number, index: number): ByteString {
-    return byteString(this.viewAt(L, index));
+    const pointer = this.#locate(L, index);
+    return byteString(this.machine.bytes, pointer, pointer + this.#length);
   }
 
   /** Reads a NUL-terminated C string. */
@@ -260,7 +269,10 @@ export class LuaState {
     const { bytes } = this.machine;
     for (let i = 0; i < name.length; i++) bytes[pointer + i] = name.charCodeAt(i);
     bytes[pointer + name.length] = 0;
-    const status = this.withBytes(text, (at) => this.api.luaL_loadbuffer(L, at, text.length, pointer));
+    const at = this.#spaceFor(text.length);
+    this.machine.bytes.set(text, at);
+    const status = this.api.luaL_loadbuffer(L, at, text.length, pointer);
+    this.#release(at);
     this.api.free(pointer);
     return status === 0;
   }

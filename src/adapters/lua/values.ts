@@ -5,7 +5,7 @@
  */
 
 import { assertInCommand } from '../../base/assert.ts';
-import { type ByteString, byteString, bytesOf, utf8Bytes, utf8Text } from '../../base/bytes.ts';
+import { type ByteString, byteString, bytesOf, utf8ByteString, utf8Text } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import { SCRIPT_RESULT_BYTES_MAX } from '../../ports/scripts.ts';
 import { replyTooLongError } from '../../resp/long-reply.ts';
@@ -67,7 +67,7 @@ export class LuaValues {
     if (value === null) this.#pushNull(L);
     else if (typeof value === 'number') api.lua_pushnumber(L, value);
     else if (typeof value === 'bigint') api.lua_pushnumber(L, Number(value));
-    else if (typeof value === 'string') this.#lua.pushBytes(L, utf8Bytes(value));
+    else if (typeof value === 'string') this.#lua.pushText(L, utf8ByteString(value));
     else if (typeof value === 'boolean') {
       if (this.protocol === 3) api.lua_pushboolean(L, value ? 1 : 0);
       else api.lua_pushnumber(L, value ? 1 : 0);
@@ -85,9 +85,9 @@ export class LuaValues {
     const { api } = this.#lua;
     this.#lua.reserve(L, 4);
     api.lua_createtable(L, items.length, 0);
-    for (const [index, item] of items.entries()) {
-      this.push(L, item);
-      api.lua_rawseti(L, -2, index + 1);
+    for (let at = 0; at < items.length; at++) {
+      this.push(L, items[at]!);
+      api.lua_rawseti(L, -2, at + 1);
     }
   }
 
@@ -98,10 +98,7 @@ export class LuaValues {
     const isResp3 = this.protocol === 3;
     switch (value.kind) {
       case 'simple':
-        this.#pushField(L, 'ok', () => {
-          if (value === OK) this.#lua.pushText(L, 'OK');
-          else this.push(L, value.text);
-        });
+        this.#pushField(L, 'ok', () => this.push(L, value.text));
         return;
       case 'error':
         this.#pushField(L, 'err', () => this.#lua.pushText(L, value.line));
@@ -112,7 +109,7 @@ export class LuaValues {
         return;
       case 'map':
         if (isResp3) this.#pushField(L, 'map', () => this.#pushPairs(L, value.pairs));
-        else this.#pushList(L, value.pairs.flat());
+        else this.#pushList(L, flatten(value.pairs));
         return;
       case 'set':
         if (isResp3)
@@ -288,6 +285,13 @@ export class LuaValues {
 /** Returns true for `OK`, the most common status, which has a shared reply object. */
 function isOk(status: Uint8Array): boolean {
   return status.length === 2 && status[0] === 0x4f && status[1] === 0x4b;
+}
+
+/** Like `pairs.flat()`, which is much slower. */
+function flatten(pairs: readonly (readonly [RespValue, RespValue])[]): readonly RespValue[] {
+  const items: RespValue[] = [];
+  for (const pair of pairs) items.push(pair[0], pair[1]);
+  return items;
 }
 
 function isList(value: object): value is readonly RespValue[] {

@@ -187,3 +187,23 @@ describe('scripts of one node', () => {
     assert.equal(run('return {("abc"):byte(2, 2^40)}'), '[98, 99]');
   });
 });
+
+describe('the decoders, which read their input in place', () => {
+  it('go on when the memory grows under them', () => {
+    const scripts = [
+      `local t = cjson.decode('[' .. ('{"a":"b\\\\n"},'):rep(3e5) .. '"last"]') return {#t, t[3e5].a, t[#t]}`,
+      `local t = cmsgpack.unpack('\\221\\0\\4\\147\\225' .. ('\\129\\161a\\162b\\n'):rep(3e5) .. '\\164last')
+        return {#t, t[3e5].a, t[#t]}`,
+    ];
+    const expected = makeRun(5000)('return {300001, "b\\n", "last"}');
+    for (const script of scripts) assert.equal(makeRun(20_000, 256 * MiB)(script), expected);
+  });
+
+  it('round each JSON number as `tonumber` does', () => {
+    const script = `for i = 1, 20000 do
+      local text = string.format('%.' .. i % 18 .. 'f', (math.random() - 0.5) * 10 ^ (i % 19))
+      if cjson.decode(text) ~= tonumber(text) then return text end
+    end return 1`;
+    assert.equal(makeRun(20_000)(script), '1');
+  });
+});
