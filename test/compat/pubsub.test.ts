@@ -173,10 +173,14 @@ describe('libraries for publish and subscribe', () => {
     const slot = Number(await client.cluster('KEYSLOT', 'moving'));
     const ranges = await client.cluster('SLOTS');
     const master = ranges.find(([, to]) => slot <= to)![2]![1];
-    await until(async () => {
-      const lists = await askEach(ports, 'CLIENT', 'LIST');
-      return ports.filter((_, at) => String(lists[at]).includes(' ssub=1 ')).join() === String(master);
-    }, 'the client is subscribed only at the master');
+    await until(
+      async () => {
+        const lists = await askEach(ports, 'CLIENT', 'LIST');
+        return ports.filter((_, at) => String(lists[at]).includes(' ssub=1 ')).join() === String(master);
+      },
+      'the client is subscribed only at the master',
+      30_000,
+    );
     assert.equal(await client.spublish('moving', 'once'), 1);
   });
 

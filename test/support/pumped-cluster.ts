@@ -284,6 +284,12 @@ export class PumpedCluster extends PumpedNetwork {
     return true;
   }
 
+  /** Ends the iterations, and delivers one frame on each link. */
+  hop(): void {
+    this.endIterations();
+    this.deliverOneEach();
+  }
+
   /** Runs until no node has anything to send. */
   pump(): void {
     for (let round = 0; ; round++) {

@@ -41,8 +41,7 @@ class Producers {
       }
       cluster.advanceClocks(1);
       if (hops % 5 === 0) for (const { node } of cluster.machines.values()) node.tick();
-      cluster.endIterations();
-      cluster.deliverOneEach();
+      cluster.hop();
     }
     return hops;
   }
