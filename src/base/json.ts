@@ -21,9 +21,24 @@ function isAscii(bytes: Uint8Array): boolean {
   return true;
 }
 
+/** A sample of this length nearly always reveals binary data. */
+const sampledBytes = 16;
+
+/** Returns true if one of the first bytes is a continuation byte where none may be, or is none where one must be. */
+function startsMalformed(bytes: Uint8Array): boolean {
+  const end = Math.min(bytes.length, sampledBytes);
+  for (let at = 1; at < end; at++) {
+    const previous = bytes[at - 1]!;
+    if ((bytes[at]! & 0xc0) === 0x80 ? previous < 0x80 : previous >= 0xc0) return true;
+  }
+  return false;
+}
+
 /** Decodes strict UTF-8. Returns undefined if the bytes are malformed. */
 export function strictUtf8Text(bytes: Uint8Array): string | undefined {
   if (bytes.length <= copiedBytesMax && isAscii(bytes)) return byteString(bytes);
+  // Either decoder takes ten times as long for binary data as for text.
+  if (startsMalformed(bytes)) return undefined;
   if (bytes.length <= decodedLenientlyBytesMax) {
     const text = lenientUtf8.decode(bytes);
     if (!text.includes('\ufffd')) return text;

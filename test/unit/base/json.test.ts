@@ -1,6 +1,7 @@
 /** The check for JSON, against `JSON.parse`. */
 
 import assert from 'node:assert/strict';
+import { isUtf8 } from 'node:buffer';
 import { test } from 'node:test';
 import { utf8Bytes } from '../../../src/base/bytes.ts';
 import { JSON_DEPTH_MAX, jsonTextOf, scanJson, strictUtf8Text } from '../../../src/base/json.ts';
@@ -66,5 +67,15 @@ test('a replacement character is text, unlike the malformed bytes that it stands
     assert.equal(textOf(0xef, 0xbb, 0xbf), `\ufeff${padding}`);
     assert.equal(textOf(0xef, 0xbf), undefined);
     assert.equal(textOf(0xef, 0xbf, 0xbd, 0xff), undefined);
+  }
+});
+
+test('short byte sequences are text exactly if they are UTF-8', () => {
+  const bytes = [0x00, 0x41, 0x7f, 0x80, 0xa0, 0xbf, 0xc0, 0xc3, 0xe0, 0xed, 0xf0, 0xff];
+  for (let number = 0; number < bytes.length ** 4; number++) {
+    const sequence = Buffer.from(
+      [0, 1, 2, 3].map((at) => bytes[Math.floor(number / bytes.length ** at) % bytes.length]!),
+    );
+    assert.equal(strictUtf8Text(sequence), isUtf8(sequence) ? sequence.toString() : undefined);
   }
 });
