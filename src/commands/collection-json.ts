@@ -9,6 +9,7 @@
 import { type ByteString, byteString, bytesOf, utf8Bytes } from '../base/bytes.ts';
 import type { CodedError } from '../base/errors.ts';
 import { jsonTextOf, strictUtf8Text } from '../base/json.ts';
+import { runToEnd } from '../base/steps.ts';
 import type { KeysApi, RequestOptions, Versions } from '../node/api/api.ts';
 import type { Collection } from '../rows/collection.ts';
 import {
@@ -19,6 +20,7 @@ import {
   KIND_SET,
   KIND_SORTED_SET,
 } from '../rows/names.ts';
+import type { Entry } from '../rows/part.ts';
 import { ID_MAX, ID_MIN, idText, Stream } from '../rows/stream.ts';
 import { scoreOf } from './sorted-sets/score-order.ts';
 
@@ -31,13 +33,13 @@ function elementJson(bytes: Uint8Array): string {
 
 const array = (items: readonly string[]): string => `[${items.join(',')}]`;
 
-/** Renders a JSON object. A field name that is not valid text is rendered with one character per byte. */
-function object(pairs: readonly (readonly [Uint8Array, Uint8Array])[]): string {
-  const members = pairs.map(([name, value]) => {
-    return `${JSON.stringify(strictUtf8Text(name) ?? byteString(name))}:${elementJson(value)}`;
-  });
-  return `{${members.join(',')}}`;
+/** Renders an object's member. A field name that is not valid text is rendered with one character per byte. */
+function member(name: ByteString, value: Uint8Array): string {
+  const isPlain = /^[ !#-[\]-~]*$/.test(name);
+  return `${isPlain ? `"${name}"` : JSON.stringify(strictUtf8Text(bytesOf(name)) ?? name)}:${elementJson(value)}`;
 }
+
+const object = (members: readonly string[]): string => `{${members.join(',')}}`;
 
 /** Renders a score. JSON has no infinity, so infinite scores become the strings that Redis uses. */
 function scoreJson(score: number): string {
@@ -45,41 +47,51 @@ function scoreJson(score: number): string {
 }
 
 function collectionJson(collection: Collection): string {
-  const names = collection.names();
-  const valueAt = (name: ByteString): Uint8Array => collection.get(name)!.value;
+  const entries = (): readonly Entry[] => runToEnd(collection.entriesInSteps());
+  const valueAt = (entry: Entry): Uint8Array => collection.valueOfEntry(entry).value;
   switch (collection.kind) {
     case KIND_HASH:
-      return object(names.map((name) => [bytesOf(name), valueAt(name)]));
+      return object(entries().map((entry) => member(collection.nameOf(entry), valueAt(entry))));
     case KIND_SET:
-      return array(names.map((name) => elementJson(bytesOf(name))));
+      return array(collection.names().map((name) => elementJson(bytesOf(name))));
     case KIND_SORTED_SET:
       return array(
-        names
+        collection
+          .names()
           .map((name) => ({ name, score: scoreOf(collection, name)! }))
           .sort((a, b) => a.score - b.score)
           .map(({ name, score }) => `{"member":${elementJson(bytesOf(name))},"score":${scoreJson(score)}}`),
       );
     case KIND_LIST:
-      return array(names.map((name) => elementJson(valueAt(name))));
+      return array(entries().map((entry) => elementJson(valueAt(entry))));
     default: {
       const stream = new Stream(collection);
-      const entries = stream.range(ID_MIN, ID_MAX).map((entry) => {
+      const texts = stream.range(ID_MIN, ID_MAX).map((entry) => {
         const flat = stream.fieldsOf(entry);
-        const fields = flat.flatMap((field, at) => (at % 2 === 0 ? [[field, flat[at + 1]!] as const] : []));
+        const fields = flat.flatMap((field, at) =>
+          at % 2 === 0 ? [member(byteString(field), flat[at + 1]!)] : [],
+        );
         return `{"id":"${idText(entry.id)}","fields":${object(fields)}}`;
       });
-      return array(entries);
+      return array(texts);
     }
   }
 }
 
-/** Reads a key like the node's `readVersions`, but returns a collection as a JSON value. */
+/**
+ * Reads a key like the node's `readVersions`, but returns a collection as a JSON value.
+ *
+ * That takes a second read, which must not see an older state than the first: a write that requires the context would then
+ * succeed, although its caller has seen a stale value. A first read that was not answered at once may have seen the leader's row,
+ * so the second does not use `options.barrier`.
+ */
 export function readVersionsAsJson(
   data: Pick<KeysApi, 'readVersions' | 'readCollection'>,
   key: ByteString,
   options: RequestOptions,
   done: (error: CodedError | undefined, read: Versions | undefined) => void,
 ): void {
+  let isAtOnce = true;
   data.readVersions(key, options, (error, read) => {
     const newest = read?.versions[0];
     if (newest === undefined || !isCollectionKind(newest.kind)) {
@@ -87,15 +99,17 @@ export function readVersionsAsJson(
       return;
     }
     options.order?.onSecondRequest();
-    data.readCollection(key, options, (failure, collection) => {
+    const { barrier: _, ...unshared } = options;
+    data.readCollection(key, isAtOnce ? options : unshared, (failure, collection) => {
       if (failure !== undefined) done(failure, undefined);
       // The key was replaced between the two reads.
       else if (!isCollectionKind(collection!.kind) || collection!.kind === KIND_CHUNKED)
-        readVersionsAsJson(data, key, options, done);
+        readVersionsAsJson(data, key, unshared, done);
       else {
         const value = utf8Bytes(collectionJson(collection!));
         done(undefined, { ...read!, versions: [{ ...newest, value }] });
       }
     });
   });
+  isAtOnce = false;
 }
