@@ -9,7 +9,7 @@
  */
 
 import { ByteReader, ByteWriter, equalBytes, readU32 } from '../base/bytes.ts';
-import { crc32 } from '../base/crc32.ts';
+import { crc32, crc32Of } from '../base/crc32.ts';
 import { CodedError } from '../base/errors.ts';
 import { murmur3 } from '../base/murmur3.ts';
 import type { CausalContext, WriteEvent } from '../causality/version-set.ts';
@@ -29,15 +29,16 @@ export const CONTEXT_BYTES_MAX: number = 12 + (VECTOR_ENTRIES_MAX * 2 + 1) * eve
 /** Encodes the context of a read of `set`. */
 export function encodeContext(rowKey: RowKey, set: RowVersions): Uint8Array {
   const { vector, register } = contextOf(set);
-  const writer = new ByteWriter(16 + (vector.length + 1) * eventBytes);
+  // The size is exact, because a view of a small array would make V8 move it off the heap.
+  const writer = new ByteWriter(12 + (vector.length + Number(register !== undefined)) * eventBytes);
   writer.u8(formatVersion);
   writer.u32(murmur3(rowKey));
   writer.u16(vector.length);
   for (const event of vector) writeEvent(writer, event);
   writer.u8(register === undefined ? 0 : 1);
   if (register !== undefined) writeEvent(writer, register);
-  writer.u32(crc32(writer.view()));
-  return writer.view();
+  writer.u32(crc32Of(writer.bytes, 0, writer.length));
+  return writer.bytes;
 }
 
 /** Counters from here on mark reaffirming writes; ordinary counters never get this high. */

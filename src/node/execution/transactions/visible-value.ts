@@ -9,7 +9,7 @@ import { encodeContext } from '../../../rows/causal-context.ts';
 import type { RowKey } from '../../../rows/key.ts';
 import type { Row, RowBody, Timestamp } from '../../../rows/row.ts';
 import { encodeRow, isRowLive, KIND_TOMBSTONE, TIMESTAMP_NONE } from '../../../rows/row.ts';
-import { isSiblingsRow, liveVersions, versionsOfRow } from '../../../rows/siblings.ts';
+import { isSiblingsRow, lazyVersionsOfRow, liveVersions } from '../../../rows/siblings.ts';
 import type { Versions } from '../../api/api.ts';
 import type { ExecutionLane } from '../dependencies.ts';
 
@@ -75,7 +75,7 @@ export function visibleVersions(
       ...value,
       time: lane.node.identity.offset.wallOf(event.time),
     })),
-    context: encodeContext(rowKey, versionsOfRow(row)),
+    context: encodeContext(rowKey, lazyVersionsOfRow(row)),
   };
 }
 
