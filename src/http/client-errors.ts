@@ -7,22 +7,16 @@
  * earlier requests have been answered.
  */
 
-import type { IncomingMessage, Server, ServerResponse } from 'node:http';
+import type { Server } from 'node:http';
 import type { Duplex } from 'node:stream';
 import { PROBLEM_TYPE, Problem, type ProblemCode, problemBody, problemHeaders } from './api/problem.ts';
+import type { Connections } from './connections.ts';
 
 /**
  * How long a rejected connection stays open, in milliseconds. Closing it immediately could discard the last
  * response.
  */
 const lingerMs = 1000;
-
-interface Connection {
-  /** Requests whose responses are not complete. */
-  readonly requests: Set<IncomingMessage>;
-  /** The error in the input that followed those requests. */
-  pendingError: Error | undefined;
-}
 
 export interface ClientErrorLimits {
   /** Limit on a request's URL and headers, in bytes. */
@@ -36,47 +30,26 @@ type ParserError = Error & { readonly code?: string };
 
 export class ClientErrorHandler {
   readonly #limits: ClientErrorLimits;
-  readonly #connections: WeakMap<Duplex, Connection> = new WeakMap();
+  readonly #connections: Connections;
   /** Connections that have been sent their final response. */
   readonly #ended: WeakSet<Duplex> = new WeakSet();
 
-  constructor(limits: ClientErrorLimits) {
+  /** Also handles `Expect` and `CONNECT`, which Node.js would otherwise handle without a problem response. */
+  constructor(server: Server, connections: Connections, limits: ClientErrorLimits) {
     this.#limits = limits;
-  }
-
-  /** Handles `Expect` and `CONNECT`, which Node.js would otherwise handle without a problem response. */
-  attach(server: Server): void {
+    this.#connections = connections;
     // A server may ignore an unknown `Expect` value (RFC 9110, 10.1.1).
     server.on('checkExpectation', (request, response) => server.emit('request', request, response));
     server.on('checkContinue', (request, response) => {
       // For a pipelined request, Node.js would send "100 Continue" between the headers and the body of its
       // response.
-      if (!this.#hasPendingResponse(request.socket)) response.writeContinue();
+      if (connections.of(request.socket)?.isIdle !== false) response.writeContinue();
       server.emit('request', request, response);
     });
     server.on('connect', (_request, socket) => {
       const detail = 'CONNECT is not allowed: this server is not a proxy; nothing was done';
       const allow = 'GET, HEAD, PUT, POST, DELETE';
       this.#end(socket, new Problem('method-not-allowed', detail, 'fail', { allow }));
-    });
-  }
-
-  #hasPendingResponse(socket: Duplex): boolean {
-    return (this.#connections.get(socket)?.requests.size ?? 0) > 0;
-  }
-
-  /** Tracks a request whose headers have arrived. */
-  begin(request: IncomingMessage, response: ServerResponse): void {
-    const { socket } = request;
-    const connection = this.#connections.getOrInsertComputed(socket, () => ({
-      requests: new Set(),
-      pendingError: undefined,
-    }));
-    const { requests } = connection;
-    requests.add(request);
-    response.once('close', () => {
-      requests.delete(request);
-      if (connection.pendingError !== undefined) this.reject(connection.pendingError, socket);
     });
   }
 
@@ -88,10 +61,10 @@ export class ClientErrorHandler {
       socket.destroy();
       return;
     }
-    const connection = this.#connections.get(socket);
+    const connection = this.#connections.of(socket);
     // Wait only for complete requests. An incomplete one caused the error and was never executed.
-    if (connection !== undefined && [...connection.requests].some(({ complete }) => complete)) {
-      connection.pendingError ??= error;
+    if (connection?.hasCompleteRequest === true) {
+      connection.onAnswered ??= () => this.reject(error, socket);
       return;
     }
     this.#end(socket, this.#problemOf(error));

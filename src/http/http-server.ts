@@ -33,12 +33,13 @@ import { rewriteKeyUrl, splitUrl } from './api/key.ts';
 import { OriginCheck } from './api/origin-check.ts';
 import { Problem } from './api/problem.ts';
 import { DATA_API_LIMITS_DEFAULT, type DataApiLimits } from './api/request-budget.ts';
+import { addRequestState } from './api/request-state.ts';
 import { TIMEOUT_MS_MAX } from './api/schemas.ts';
 import type { AccessContext } from './api/user-node.ts';
 import { withCertificates } from './certificate.ts';
 import { ClientErrorHandler } from './client-errors.ts';
 import { withClientLimits } from './client-limits.ts';
-import { limitConnections } from './connection-limit.ts';
+import { Connections } from './connections.ts';
 import { type Readiness, readinessOf, rebuiltReadinessOf } from './health.ts';
 import { withoutKeyNames } from './key-names.ts';
 import { KEEP_ALIVE_MS_DEFAULT } from './limits.ts';
@@ -189,7 +190,6 @@ export class HttpServer {
     this.#machine = new Machine(sources.node, own, sources.siblings);
     this.#authenticator = new Authenticator(sources.node, options.commands, options);
     const arrivalMsMax = options.arrivalMsMax ?? arrivalMsMaxDefault;
-    this.#clientErrors = new ClientErrorHandler({ headerBytesMax, arrivalMsMax });
     this.#app = Fastify({
       logger: false,
       bodyLimit: bodyBytesMax,
@@ -212,11 +212,11 @@ export class HttpServer {
       clientErrorHandler: (error, socket) => this.#clientErrors.reject(error, socket),
     });
     const { server } = this.#app;
-    limitConnections(this.#app.server, options.connectionsMax ?? connectionsMaxDefault);
+    const connections = new Connections(server, options.connectionsMax ?? connectionsMaxDefault);
     // Header bytes are already limited. A limit on their count would silently drop the excess, which could
     // include `If-Match`.
     server.maxHeadersCount = 0;
-    this.#clientErrors.attach(server);
+    this.#clientErrors = new ClientErrorHandler(server, connections, { headerBytesMax, arrivalMsMax });
     if (options.tls !== undefined) this.#enableTls(options.tls);
     this.#addRequestChecks();
     this.#addRoutes();
@@ -275,25 +275,31 @@ export class HttpServer {
     const authenticator = this.#authenticator;
     const { peerAddress } = this.#options;
     const plainText = { tlsRequired, peerAddress, needsLogin: () => authenticator.requiresPassword };
-    this.#app.addHook('onRequest', async (request, reply) => {
-      const { raw, routeOptions, originalUrl, headers } = request;
-      this.#clientErrors.begin(raw, reply.raw);
+    addRequestState(this.#app);
+    // A hook that answers the request does not call `done`.
+    this.#app.addHook('onRequest', (request, reply, done) => {
+      const { raw, originalUrl, headers } = request;
+      request.route = request.routeOptions;
       if (headers.host === undefined && raw.httpVersion !== '1.0') {
         throw new Problem('invalid', 'the header Host is missing; nothing was done');
       }
-      const { url = '' } = routeOptions;
+      const { url = '' } = request.route;
       if (origins.length > 0) addVary(reply, 'Origin');
       if (!anyHostRoutes.has(url))
         originCheck.checkSite(siteHeaders(url, headers), splitUrl(originalUrl).host);
-      if (checkPlainText(request, reply, plainText)) return reply;
+      if (checkPlainText(request, reply, plainText)) return;
       if (originCheck.isAllowedOrigin(headers.origin)) {
         addCorsHeaders(request, reply);
-        if (isPreflight(request)) return sendPreflightResponse(request, reply);
+        if (isPreflight(request)) {
+          sendPreflightResponse(request, reply);
+          return;
+        }
       }
       if (pageRoutes.has(url)) authenticator.admit(request);
       // A repair loads the whole cluster, so it needs a login. Read-only monitoring routes do not, and `/v1`
       // has its own hook.
-      if (url === '/repair') (await authenticator.authenticate(request)).authorizeRepair();
+      if (url === '/repair') authenticator.afterLogin(request, done, (user) => user.authorizeRepair());
+      else done();
     });
     addDataApi(this.#app, {
       node,

@@ -11,6 +11,8 @@ import type { TLSSocket } from 'node:tls';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { isLoopback } from '../base/loopback.ts';
 import { Problem } from './api/problem.ts';
+// It declares `FastifyRequest.route`.
+import type {} from './api/request-state.ts';
 
 /** Every response on this path has the two headers below, also a refusal. */
 export const TLS_PROBE_PATH = '/v1/activity';
@@ -36,7 +38,7 @@ const adminRoutes = ['/v1/topology', '/v1/nodes', '/v1/policies', '/repair'];
  */
 export function checkPlainText(request: FastifyRequest, reply: FastifyReply, rules: PlainTextRules): boolean {
   const { method, headers, raw } = request;
-  const { url = '' } = request.routeOptions;
+  const { url = '' } = request.route;
   if (request.url === TLS_PROBE_PATH) {
     if (rules.tlsRequired) reply.header(TLS_HEADER, 'required');
     if (rules.peerAddress !== undefined) reply.header(PEER_ADDRESS_HEADER, rules.peerAddress);

@@ -13,7 +13,7 @@
  */
 
 import type { Socket } from 'node:net';
-import type { FastifyRequest } from 'fastify';
+import type { FastifyRequest, HookHandlerDoneFunction } from 'fastify';
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
 import type { Requester } from '../../commands/table/command.ts';
 import type { NodeApi } from '../../node/api/api.ts';
@@ -61,7 +61,6 @@ export class Authenticator {
   readonly #node: NodeApi;
   readonly #access: AccessContext | undefined;
   readonly #admission: AdmissionOptions;
-  readonly #nodes: WeakMap<FastifyRequest, UserNode> = new WeakMap();
   /** The `Authorization` header of each connection's last successful login. */
   readonly #accepted: WeakMap<Socket, string> = new WeakMap();
   /** The last membership change that was started by a request to this node. */
@@ -109,11 +108,31 @@ export class Authenticator {
    * Authenticates a request. This may take seconds after failed logins from the same address.
    * @throws Problem `unauthorized`, `overloaded`, or that of `admit`
    */
-  async authenticate(request: FastifyRequest): Promise<UserNode> {
+  authenticate(request: FastifyRequest): UserNode | Promise<UserNode> {
     this.admit(request);
-    const account = await this.#accountOf(request, 'submit');
-    // The default user may have lost its password while the login waited.
-    this.admit(request);
+    const login = this.#accountOf(request, 'submit');
+    if (!(login instanceof Promise)) return this.#logIn(request, login);
+    return login.then((account) => {
+      // The default user may have lost its password while the login waited.
+      this.admit(request);
+      return this.#logIn(request, account);
+    });
+  }
+
+  /**
+   * Authenticates a request in a hook, runs `check`, and ends the hook. All this is synchronous, unless the login waits for the
+   * throttle. The hook fails with the error of either step.
+   */
+  afterLogin(request: FastifyRequest, done: HookHandlerDoneFunction, check: (user: UserNode) => void): void {
+    const user = this.authenticate(request);
+    if (user instanceof Promise) user.then(check).then(() => done(), done);
+    else {
+      check(user);
+      done();
+    }
+  }
+
+  #logIn(request: FastifyRequest, account: Login): UserNode {
     if (account === 'throttled') {
       const detail =
         'too many failed logins from this address; the password was not checked and nothing was done';
@@ -124,9 +143,8 @@ export class Authenticator {
         'send the password of the cluster as Authorization: Bearer, or that of a user as Basic; nothing was done';
       throw new Problem('unauthorized', detail, 'none', { 'www-authenticate': 'Bearer realm="dure"' });
     }
-    const node = this.#nodeOf(request, account);
-    this.#nodes.set(request, node);
-    return node;
+    request.userNode = this.#nodeOf(request, account);
+    return request.userNode;
   }
 
   /**
@@ -147,7 +165,7 @@ export class Authenticator {
 
   /** Returns the node restricted to the permissions of the request's user. */
   nodeFor(request: FastifyRequest): UserNode {
-    return this.#nodes.get(request) ?? this.#nodeOf(request, anonymous);
+    return request.userNode ?? this.#nodeOf(request, anonymous);
   }
 
   #nodeOf({ socket }: FastifyRequest, account: Account): UserNode {
@@ -160,7 +178,7 @@ export class Authenticator {
     if (this.#access === undefined) return OWNER;
     const { users } = this.#access;
     const { authorization = '' } = headers;
-    const credentials = credentialsOf(authorization);
+    const credentials = authorization === '' ? undefined : credentialsOf(authorization);
     const isKnownUser = credentials !== undefined && users.find(credentials.name) !== undefined;
     if (!isKnownUser && users.default.isOpen) return users.default;
     if (credentials === undefined) return undefined;

@@ -6,11 +6,13 @@
  */
 
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
-import { BYTES_EMPTY, type ByteString } from '../../base/bytes.ts';
+import type { ByteString } from '../../base/bytes.ts';
+import type { Versions } from '../../node/api/api.ts';
 import type { Log } from '../../ports/log.ts';
 import type { Authenticator } from './authentication.ts';
 import { etagOf, type Precondition, preconditionOf, UNCONDITIONAL } from './etag.ts';
 import { keyOfJson, storedKey } from './key.ts';
+import { JSON_TEXT_TYPE } from './media.ts';
 import {
   deleteKey,
   isIdempotent,
@@ -27,15 +29,18 @@ import {
 import { PROBLEM_KINDS, Problem, problemBody, problemOf, withRequestOutcome } from './problem.ts';
 import { type RequestBudget, responsesFullProblem } from './request-budget.ts';
 import { expireAtOf, optionsOf } from './request-options.ts';
-import { type BatchOperation, BODIES, type ConsistencyQuery, QUERIES, validate } from './schemas.ts';
+import { type BatchOperation, BODIES, type ConsistencyQuery, QUERIES, validateQuery } from './schemas.ts';
 import type { UserNode } from './user-node.ts';
-import { type Fields, keyFields, objectText, siblingsText, valueFields } from './value-json.ts';
+import { keyField, siblingsText, valueFields } from './value-json.ts';
 import { type KeyWrite, writeOnce } from './write-once.ts';
 
 /** Limit on the concurrent operations of one batch. */
 const concurrencyMax = 16;
 /** Limit on the response size in bytes. Reads that would exceed it fail. */
 const responseBytesMax = 32 * 1024 * 1024;
+/** A longer result is kept as bytes, outside the heap. */
+const resultCharsMax = 4096;
+
 export function addBatchRoute(
   app: FastifyInstance,
   authenticator: Authenticator,
@@ -67,12 +72,11 @@ async function run(
   budget: RequestBudget,
   request: FastifyRequest,
   reply: FastifyReply,
-): Promise<FastifyReply> {
-  const query = validate(QUERIES.batch, request.query, 'query');
+): Promise<void> {
+  const query = validateQuery(QUERIES.batch, request);
   const { operations, values } = parseOperations(node, request, BODIES.batch, 'batch');
   const once = node.onceFor(request);
-  // They are kept as bytes, outside the heap.
-  const results: Uint8Array[] = new Array(operations.length).fill(BYTES_EMPTY);
+  const results: (string | Buffer)[] = new Array(operations.length).fill('');
   let next = 0;
   let size = 0;
   const checkRoom = (bytes: number): void => {
@@ -84,19 +88,27 @@ async function run(
     size += text.length;
     return text;
   };
+  const room = { checkRoom, take };
   const worker = async (): Promise<void> => {
     while (next < operations.length && !reply.raw.destroyed) {
       const index = next++;
       const operation = operations[index]!;
       const write: WriteOnce | undefined =
         once && ((keyWrite, options) => writeOnce(once, index, keyWrite, options));
-      const result = await resultOf(node, log, operation, values, query, write, { checkRoom, take });
-      results[index] = Buffer.from(index === 0 ? result : `,${result}`);
+      const result = await resultOf(node, log, operation, values, query, write, room);
+      const text = index === 0 ? result : `,${result}`;
+      results[index] = text.length > resultCharsMax ? Buffer.from(text) : text;
     }
   };
-  await Promise.all(Array.from({ length: Math.min(concurrencyMax, operations.length) }, worker));
-  const body = Buffer.concat([Buffer.from('{"results":['), ...results.splice(0), Buffer.from(']}')]);
-  return reply.type('application/json; charset=utf-8').send(body);
+  const workers: Promise<void>[] = [];
+  for (let left = Math.min(concurrencyMax, operations.length); left > 0; left--) workers.push(worker());
+  await Promise.all(workers);
+  reply.type(JSON_TEXT_TYPE).send(joined(['{"results":[', ...results.splice(0), ']}']));
+}
+
+function joined(parts: readonly (string | Buffer)[]): string | Buffer {
+  if (parts.every((part) => typeof part === 'string')) return parts.join('');
+  return Buffer.concat(parts.map((part) => (typeof part === 'string' ? Buffer.from(part) : part)));
 }
 
 type OperationValues = ParsedOperations<BatchOperation>['values'];
@@ -119,7 +131,8 @@ async function resultOf(
     const options = optionsOf(node, key, query);
     const condition = operation.op === 'get' ? UNCONDITIONAL : preconditionOf(operation);
     idempotent = operation.op === 'get' || once !== undefined || isIdempotent(condition, options);
-    if (operation.op === 'get') return await get(node, key, operation, options, room);
+    if (operation.op === 'get')
+      return readResult(key, operation, await readVersions(node, key, options), room);
     return await execute(node, key, operation, values, condition, options, once);
   } catch (error) {
     const problem = problemOf(error) ?? internalError(log, error);
@@ -135,11 +148,10 @@ function internalError(log: Log, error: unknown): Problem {
 }
 
 function failure(problem: Problem, idempotent: boolean): string {
-  const body = problemBody(problem, idempotent);
-  return objectText([
-    ['status', String(PROBLEM_KINDS[problem.code].status)],
-    ['problem', JSON.stringify(body)],
-  ]);
+  return JSON.stringify({
+    status: PROBLEM_KINDS[problem.code].status,
+    problem: problemBody(problem, idempotent),
+  });
 }
 
 async function execute(
@@ -154,33 +166,31 @@ async function execute(
   if (operation.op === 'delete') {
     if (once !== undefined) await once({ key, value: undefined, condition }, options);
     else await deleteKey(node, key, condition, options);
-    return objectText([['status', '204']]);
+    return '{"status":204}';
   }
   const { ttl } = operation;
   const expireAt = expireAtOf(node, ttl);
   const value = bytesOfOperation(node, operation, values);
   if (once !== undefined) await once({ key, value, ttl, condition }, options);
   else await putValue(node, key, value, expireAt, condition, options);
-  return objectText([['status', condition.kind === 'absent' ? '201' : '204']]);
+  return condition.kind === 'absent' ? '{"status":201}' : '{"status":204}';
 }
 
-async function get(
-  node: UserNode,
+function readResult(
   key: ByteString,
   { as, siblings }: Extract<BatchOperation, { op: 'get' }>,
-  options: ResolvedRequestOptions,
+  read: Versions,
   room: ResponseRoom,
-): Promise<string> {
-  const read = await readVersions(node, key, options);
-  const [newest] = read.versions;
+): string {
+  const { versions } = read;
+  const newest = versions[0];
   if (newest === undefined) throw new Problem('not-found', 'there is no such key');
   // Formatting a value takes several times its memory.
   room.checkRoom(newest.value.length);
-  const keyAndEtag: Fields = [...keyFields(key), ['etag', JSON.stringify(etagOf(read))]];
-  if (read.versions.length > 1 && siblings !== 'newest') {
-    return room.take(
-      objectText([['status', '300'], ...keyAndEtag, ['siblings', siblingsText(read.versions, as)]]),
-    );
-  }
-  return room.take(objectText([['status', '200'], ...keyAndEtag, ...valueFields(newest, as)]));
+  const keyAndEtag = `${keyField(key)},"etag":${JSON.stringify(etagOf(read))}`;
+  return room.take(
+    versions.length > 1 && siblings !== 'newest'
+      ? `{"status":300,${keyAndEtag},"siblings":${siblingsText(versions, as)}}`
+      : `{"status":200,${keyAndEtag},${valueFields(newest, as)}}`,
+  );
 }

@@ -25,7 +25,6 @@ import { addMessageRoutes, MESSAGES_ROUTE } from './messages.ts';
 import { openApiDocument } from './openapi.ts';
 import { addPolicyRoutes } from './policies.ts';
 import {
-  isMarkedIdempotent,
   PROBLEM_KINDS,
   PROBLEM_TYPE,
   Problem,
@@ -90,19 +89,28 @@ function addHooks(
   { authenticator, log }: DataApiDependencies,
   budget: RequestBudget,
 ): void {
-  scope.addHook('onRequest', async (request, reply) => {
-    reply.header('x-content-type-options', 'nosniff');
-    // Authenticate first, so that requests waiting for the login throttle do not count against the limit.
-    if (!isPublicRoute(request)) await authenticator.authenticate(request);
+  const admit = (request: FastifyRequest, reply: FastifyReply): void => {
     const isBatch = countsAsBatch(request);
     budget.check(request, isBatch);
     // Message streams are long-lived and have their own limit.
-    if (request.method !== 'GET' || request.routeOptions.url !== `/v1${MESSAGES_ROUTE}`)
+    if (request.method !== 'GET' || request.route.url !== `/v1${MESSAGES_ROUTE}`)
       budget.add(request, reply, isBatch);
     checkQuery(request.originalUrl);
+  };
+  scope.addHook('onRequest', (request, reply, done) => {
+    reply.header('x-content-type-options', 'nosniff');
+    if (isPublicRoute(request)) {
+      admit(request, reply);
+      done();
+    } else {
+      // Authenticate first, so that requests waiting for the login throttle do not count against the limit.
+      authenticator.afterLogin(request, done, () => admit(request, reply));
+    }
   });
   scope.addHook('preParsing', (request, _reply, body, done) => done(null, budget.countedBody(request, body)));
-  scope.addHook('onSend', async (request, _reply, payload) => budget.heldResponse(request, payload));
+  scope.addHook('onSend', (request, _reply, payload, done) =>
+    done(null, budget.heldResponse(request, payload)),
+  );
   scope.removeAllContentTypeParsers();
   scope.addContentTypeParser('*', { parseAs: 'buffer' }, (_request, body, done) => done(null, body));
   scope.setErrorHandler((error: FastifyError, request, reply) => sendProblem(error, request, reply, log));
@@ -114,11 +122,11 @@ function addHooks(
 /** A transaction with a body up to this size counts as an ordinary request, not as a batch. */
 const smallBodyBytes = 64 * 1024;
 
-function countsAsBatch({ routeOptions, headers }: FastifyRequest): boolean {
-  if (routeOptions.url === '/v1/batch') return true;
+function countsAsBatch({ route, headers }: FastifyRequest): boolean {
+  if (route.url === '/v1/batch') return true;
   // A body without `Content-Length` counts as large.
   const isSmall = Number(headers['content-length']) <= smallBodyBytes;
-  return routeOptions.url === `/v1${TRANSACTIONS_ROUTE}` && !isSmall;
+  return route.url === `/v1${TRANSACTIONS_ROUTE}` && !isSmall;
 }
 
 /**
@@ -196,6 +204,6 @@ export function sendProblem(
       .type(PROBLEM_TYPE)
       // Send bytes, or Fastify would add a charset parameter, which `application/problem+json` does not
       // define.
-      .send(Buffer.from(JSON.stringify(problemBody(problem, isRead || isMarkedIdempotent(request)))))
+      .send(Buffer.from(JSON.stringify(problemBody(problem, isRead || request.isIdempotent === true))))
   );
 }

@@ -12,6 +12,7 @@
  * | `If-None-Match: *` | the key does not exist                                                    |
  */
 
+import { encodeBase64Url } from '../../base/base64.ts';
 import type { Versions } from '../../node/api/api.ts';
 import { CONTEXT_BYTES_MAX } from '../../rows/causal-context.ts';
 import { Problem } from './problem.ts';
@@ -31,7 +32,7 @@ export const UNCONDITIONAL: Precondition = { kind: 'any' };
 
 /** Encodes a context as base64url. */
 export function contextText(context: Uint8Array): string {
-  return Buffer.from(context.buffer, context.byteOffset, context.byteLength).toString('base64url');
+  return encodeBase64Url(context);
 }
 
 /** Decodes a context, or returns undefined if the text is malformed. */
@@ -66,8 +67,12 @@ function parseEntityTags(list: string): readonly EntityTag[] | undefined {
 
 /** Returns the ETag of a read result. */
 export function etagOf({ versions, context }: Versions): string {
-  const count = versions.length > 1 ? `.${versions.length}` : '';
-  return `"${contextText(context)}${count}"`;
+  return etagOfText(contextText(context), versions.length);
+}
+
+/** Like `etagOf`, for a context that is already encoded. */
+export function etagOfText(context: string, versionCount: number): string {
+  return versionCount > 1 ? `"${context}.${versionCount}"` : `"${context}"`;
 }
 
 /** Parses `If-Match` as a list of ETags, ignoring their sibling counts, or as a bare context. */

@@ -5,7 +5,7 @@
  * unreachable member would block every later membership change.
  */
 
-import type { FastifyInstance } from 'fastify';
+import type { FastifyInstance, FastifyRequest } from 'fastify';
 import { z } from 'zod';
 import type { Authenticator } from './authentication.ts';
 import { parseBody } from './body.ts';
@@ -61,16 +61,21 @@ export function addJoinTokenRoute(
       'fail',
     );
   });
-  app.addHook('preHandler', async (request) => {
-    if (request.method !== 'POST' || request.routeOptions.url !== '/v1/nodes') return;
-    const joiningMode = request.headers[PEERS_HEADER];
-    // Only the joining node itself sends `cluster`. Skip the check when an operator registers a node in
-    // advance.
-    if (parseBody(JOIN, request).cluster === undefined) return;
-    if (peers?.isRequired === true && joiningMode === undefined)
-      throw new Problem('invalid', tokenRequiredMessage, 'fail');
-    if (peers === undefined && joiningMode === 'tls') throw new Problem('invalid', plainTextMessage, 'fail');
+  app.addHook('preHandler', (request, _reply, done) => {
+    if (request.method === 'POST' && request.route.url === '/v1/nodes') checkJoiningMode(request, peers);
+    done();
   });
+}
+
+/** @throws Problem `invalid` if a joining node and the cluster disagree on TLS */
+function checkJoiningMode(request: FastifyRequest, peers: PeerTlsView | undefined): void {
+  const joiningMode = request.headers[PEERS_HEADER];
+  // Only the joining node itself sends `cluster`. Skip the check when an operator registers a node in
+  // advance.
+  if (parseBody(JOIN, request).cluster === undefined) return;
+  if (peers?.isRequired === true && joiningMode === undefined)
+    throw new Problem('invalid', tokenRequiredMessage, 'fail');
+  if (peers === undefined && joiningMode === 'tls') throw new Problem('invalid', plainTextMessage, 'fail');
 }
 
 const tokenRequiredMessage =

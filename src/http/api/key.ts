@@ -31,7 +31,7 @@ function pathEnd(url: string): number {
  * host.
  */
 export function splitUrl(url: string): { readonly path: string; readonly host: string | undefined } {
-  const host = /^https?:\/\/([^/?#]*)/i.exec(url);
+  const host = url.startsWith('/') ? null : /^https?:\/\/([^/?#]*)/i.exec(url);
   if (host === null) return { path: url, host: undefined };
   const path = url.slice(host[0].length);
   return { path: path.startsWith('/') ? path : `/${path}`, host: host[1]! };
@@ -74,6 +74,7 @@ export function pathDecoded(encoded: string): ByteString {
 }
 
 function percentDecoded(text: string): ByteString | undefined {
+  if (!text.includes('%')) return text;
   if (/%(?![0-9a-f]{2})/i.test(text)) return undefined;
   return text.replace(/%../g, (triple) => String.fromCharCode(Number.parseInt(triple.slice(1), 16)));
 }
@@ -118,9 +119,16 @@ export function storedKey(key: ByteString, db = 0): ByteString {
   return databasePrefix(db) + key;
 }
 
+/** ASCII text is its own byte string. */
+function isAscii(text: string): boolean {
+  return !/[\u0080-\uffff]/.test(text);
+}
+
 /** @param key in stored form */
 export function keyJson(key: ByteString): KeyJson {
-  const bytes = bytesOf(keyInDatabase(key));
+  const own = keyInDatabase(key);
+  if (isAscii(own)) return { key: own };
+  const bytes = bytesOf(own);
   const text = strictUtf8Text(bytes);
   return text === undefined ? { keyBase64: base64Of(bytes) } : { key: text };
 }
@@ -130,7 +138,7 @@ export function keyOfJson({ key, keyBase64 }: KeyJson): ByteString {
   if ((key === undefined) === (keyBase64 === undefined)) {
     throw new Problem('invalid', 'expected either key (text) or keyBase64');
   }
-  if (key !== undefined) return byteString(bytesOfText(key, 'key'));
+  if (key !== undefined) return isAscii(key) ? key : byteString(bytesOfText(key, 'key'));
   const bytes = bytesOfBase64(keyBase64!);
   if (bytes === undefined) throw new Problem('invalid', 'keyBase64 is not base64');
   return byteString(bytes);

@@ -5,7 +5,8 @@
  * stored bytes (docs/reference/http.md).
  */
 
-import { jsonTextOf, scanJson, strictUtf8Text } from '../../base/json.ts';
+import { isUtf8 } from 'node:buffer';
+import { scanJson } from '../../base/json.ts';
 import { Problem } from './problem.ts';
 
 export type Representation = 'json' | 'text' | 'bytes';
@@ -16,6 +17,9 @@ export const MEDIA_TYPES: Readonly<Record<Representation, string>> = {
   bytes: 'application/octet-stream',
 };
 
+/** The type of the JSON that Dure itself builds. */
+export const JSON_TEXT_TYPE = 'application/json; charset=utf-8';
+
 /** Allowance in bytes for whitespace in a JSON body, which is removed before the value is stored. */
 export const WHITESPACE_BYTES_MAX: number = 16 * 1024;
 
@@ -24,18 +28,22 @@ export const WHITESPACE_BYTES_MAX: number = 16 * 1024;
  */
 const sniffBytesMax = 1024 * 1024;
 
-/**
- * Decodes a JSON request body. A leading byte-order mark is ignored, as RFC 8259 (8.1) allows, because
- * Windows editors write one.
- * @throws Problem `invalid` if the body is not UTF-8
- */
+/** It skips a leading byte-order mark, as RFC 8259 (8.1) allows, because Windows editors write one. */
+const decoder = new TextDecoder();
+
+/** Decodes a JSON request body. @throws Problem `invalid` if it is not UTF-8 */
 export function decodeJsonBody(bytes: Uint8Array): string {
-  const [first, second] = bytes;
+  checkEncoding(bytes);
+  return decoder.decode(bytes);
+}
+
+function checkEncoding(bytes: Uint8Array): void {
+  const first = bytes[0];
+  const second = bytes[1];
   // JSON contains no zero bytes, so they identify UTF-16 that has no byte-order mark.
   const isUtf16 =
     first === 0 || second === 0 || (first === 0xff && second === 0xfe) || (first === 0xfe && second === 0xff);
-  const text = isUtf16 ? undefined : strictUtf8Text(bytes);
-  if (text !== undefined) return text.startsWith('\ufeff') ? text.slice(1) : text;
+  if (!isUtf16 && isUtf8(bytes)) return;
   const description = isUtf16 ? 'the body is UTF-16, and JSON is sent as UTF-8' : 'the body is not UTF-8';
   throw new Problem('invalid', `${description}; nothing was done`, 'fail');
 }
@@ -59,7 +67,7 @@ function notJson(reason: string): Problem {
  * @throws Problem `invalid` if the bytes are not JSON in UTF-8
  */
 export function compactJson(bytes: Uint8Array): Uint8Array {
-  decodeJsonBody(bytes);
+  checkEncoding(bytes);
   const json = byteOrderMark.every((byte, at) => bytes[at] === byte)
     ? bytes.subarray(byteOrderMark.length)
     : bytes;
@@ -119,36 +127,38 @@ function qualityOf(type: string, ranges: readonly MediaRange[]): number {
 
 const kinds: readonly Representation[] = ['json', 'bytes', 'text'];
 
-function fitsRepresentation(value: Uint8Array, kind: Representation): boolean {
-  if (kind === 'bytes') return true;
-  return kind === 'json' ? jsonTextOf(value) !== undefined : strictUtf8Text(value) !== undefined;
+function fitsRepresentation(value: Uint8Array, kind: Representation, isJson: boolean): boolean {
+  if (kind === 'bytes' || isJson) return true;
+  return (kind === 'text' || scanJson(value).error === undefined) && isUtf8(value);
 }
 
 /**
  * Chooses the representation of a value.
  * @param as the `as` query parameter
  * @param accept the `Accept` header
+ * @param isJson true if the value is known to be JSON
  * @throws Problem `not-acceptable` if the value fits none of the requested representations
  */
 export function negotiateRepresentation(
   value: Uint8Array,
   as: Representation | undefined,
   accept: string | undefined,
+  isJson = false,
 ): Representation {
   if (as !== undefined) {
-    if (fitsRepresentation(value, as)) return as;
+    if (fitsRepresentation(value, as, isJson)) return as;
     const description = { json: 'JSON', text: 'text in UTF-8', bytes: '' };
     throw new Problem('not-acceptable', `the value is not ${description[as]}; ask for it with ?as=bytes`);
   }
   const ranges = accept === undefined || accept === '*/*' ? [] : rangesOf(accept);
   const small = value.length <= sniffBytesMax;
-  if (ranges.length === 0) return small && fitsRepresentation(value, 'json') ? 'json' : 'bytes';
+  if (ranges.length === 0) return small && fitsRepresentation(value, 'json', isJson) ? 'json' : 'bytes';
   const preference = (kind: Representation): number => qualityOf(MEDIA_TYPES[kind].split(';')[0]!, ranges);
   const acceptable = kinds
     .filter((kind) => preference(kind) > 0)
     .sort((a, b) => preference(b) - preference(a));
   const only = acceptable.length === 1;
   for (const kind of acceptable)
-    if ((small || kind !== 'json' || only) && fitsRepresentation(value, kind)) return kind;
+    if ((small || kind !== 'json' || only) && fitsRepresentation(value, kind, isJson)) return kind;
   throw new Problem('not-acceptable', `the value matches no type in Accept; omit the header, or send */*`);
 }

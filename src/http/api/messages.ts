@@ -12,6 +12,7 @@
  * have their own concurrency limit. A subscriber that falls behind is disconnected, as on the Redis port.
  */
 
+import { isUtf8 } from 'node:buffer';
 import { PassThrough } from 'node:stream';
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { z } from 'zod';
@@ -29,12 +30,11 @@ import {
 import { promised } from '../promised.ts';
 import type { Authenticator } from './authentication.ts';
 import { idempotencyKeyOf } from './idempotency.ts';
-import { base64Of } from './key.ts';
 import { type Json, jsonBody, type Problems } from './openapi-parts.ts';
 import { Problem } from './problem.ts';
 import { validate } from './schemas.ts';
 import type { UserNode } from './user-node.ts';
-import { keyFields, objectText } from './value-json.ts';
+import { keyField, valueField } from './value-json.ts';
 
 /** Relative to `/v1`. */
 export const MESSAGES_ROUTE = '/messages';
@@ -161,9 +161,8 @@ class MessageStream extends PassThrough {
   send({ kind, name, channel, payload }: Message): void {
     if (this.destroyed) return;
     const pattern =
-      kind === TOPIC_PATTERN ? [['pattern', JSON.stringify(strictUtf8Text(bytesOf(name)))] as const] : [];
-    const names = keyFields(channel).map(([field, json]) => [field.replace('key', 'channel'), json] as const);
-    const data = objectText([...names, ...pattern, payloadField(payload)]);
+      kind === TOPIC_PATTERN ? `"pattern":${JSON.stringify(strictUtf8Text(bytesOf(name)))},` : '';
+    const data = `{${keyField(channel, 'channel')},${pattern}${payloadField(payload)}}`;
     // JSON may span several lines, and each needs its own `data:` prefix.
     this.write(`data: ${data.replace(/\r\n|\r|\n/g, '\ndata: ')}\n\n`);
     if (this.writableLength + this.readableLength > unreadBytesMax) this.destroy();
@@ -176,11 +175,9 @@ class MessageStream extends PassThrough {
 }
 
 /** Embeds JSON verbatim, other UTF-8 as `text`, and anything else as `base64`. */
-function payloadField(payload: Uint8Array): readonly [string, string] {
+function payloadField(payload: Uint8Array): string {
   const json = jsonTextOf(payload);
-  if (json !== undefined) return ['value', json];
-  const text = strictUtf8Text(payload);
-  return text === undefined ? ['base64', JSON.stringify(base64Of(payload))] : ['text', JSON.stringify(text)];
+  return json === undefined ? valueField(payload, isUtf8(payload) ? 'text' : 'bytes') : `"value":${json}`;
 }
 
 /** Returns the OpenAPI path item. */

@@ -9,9 +9,9 @@
 
 import type { ByteString } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
-import { readVersionsAsJson } from '../../commands/collection-json.ts';
 import type { WriteCondition } from '../../commands/execution/write-if.ts';
 import type { RequestOptions, Versions } from '../../node/api/api.ts';
+import { ConnectionOrder } from '../../node/api/connection-order.ts';
 import type { Policy } from '../../policy/policy.ts';
 import { decodeContext } from '../../rows/causal-context.ts';
 import { rowKeyOf } from '../../rows/key.ts';
@@ -30,11 +30,25 @@ export function readVersions(
   key: ByteString,
   options: ResolvedRequestOptions,
 ): Promise<Versions> {
-  return promised((done) => readVersionsAsJson(node, key, options, done));
+  return promised((done) => node.readAsJson(key, options, done));
 }
 
-function write(node: UserNode, key: ByteString, body: RowBody, options: RequestOptions): Promise<void> {
-  return promised((done) => node.write(key, body, options, (error) => done(error)));
+/**
+ * The node sends an iteration's small writes to their leader together, but only those that name an order and no policy
+ * (`src/node/logged/origin/shared-writes.ts`). HTTP requests are not ordered, so each write has an order of its own. A sloppy
+ * policy stays named, because `isIdempotent` has relied on it.
+ */
+function write(
+  node: UserNode,
+  key: ByteString,
+  body: RowBody,
+  options: ResolvedRequestOptions,
+): Promise<void> {
+  const { policy, timeoutMs, context } = options;
+  const isPlain =
+    policy.strict && timeoutMs === undefined && context === undefined && policy === node.policyOf(key);
+  const sent = isPlain ? { order: new ConnectionOrder() } : options;
+  return promised((done) => node.write(key, body, sent, (error) => done(error)));
 }
 
 /** Resolves to true if the condition held. */
@@ -124,14 +138,25 @@ async function contextOf(
 }
 
 /** @throws Problem `precondition-failed`; CodedError */
-async function writeUnder(
+function writeUnder(
   node: UserNode,
   key: ByteString,
   body: RowBody,
   condition: Precondition,
   options: ResolvedRequestOptions,
 ): Promise<void> {
-  if (condition.kind === 'any') return write(node, key, body, options);
+  return condition.kind === 'any'
+    ? write(node, key, body, options)
+    : writeConditionally(node, key, body, condition, options);
+}
+
+async function writeConditionally(
+  node: UserNode,
+  key: ByteString,
+  body: RowBody,
+  condition: Exclude<Precondition, { kind: 'any' }>,
+  options: ResolvedRequestOptions,
+): Promise<void> {
   let required: WriteCondition;
   if (condition.kind === 'seen') {
     const context = await contextOf(node, key, condition, options);

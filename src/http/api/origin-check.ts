@@ -64,6 +64,8 @@ export class OriginCheck {
   readonly #hosts: ReadonlySet<string>;
   readonly #memberHosts: () => readonly string[];
   readonly #origins: ReadonlySet<string>;
+  /** The last accepted host, unless it is that of a member, which may leave. Most requests repeat it. */
+  #lastHost: string | undefined = undefined;
 
   constructor(options: OriginCheckOptions) {
     this.#hosts = new Set([...loopbackNames, ...options.hosts.map((host) => host.toLowerCase())]);
@@ -77,8 +79,7 @@ export class OriginCheck {
    * @throws Problem `host-refused` or `origin-refused`
    */
   checkSite(headers: IncomingHttpHeaders, host: string = headers.host ?? ''): void {
-    const name = parseHostName(host);
-    if (name === undefined || (isIP(name) === 0 && !this.#isOwnHost(name))) {
+    if (!this.#isAcceptedHost(host)) {
       throw new Problem(
         'host-refused',
         `"${host.slice(0, 100)}" is not a name of this node; add it to http.hosts if it is one; nothing was done`,
@@ -99,14 +100,27 @@ export class OriginCheck {
 
   /** Returns true if the origin matches `http.origins`. */
   isAllowedOrigin(origin: string | undefined): boolean {
-    const [, scheme, host] = /^(https?:\/\/)(.+)$/.exec(origin?.toLowerCase() ?? '') ?? [];
+    if (origin === undefined) return false;
+    const [, scheme, host] = /^(https?:\/\/)(.+)$/.exec(origin.toLowerCase()) ?? [];
     return host !== undefined && matchesAny(this.#origins, host, scheme);
+  }
+
+  #isAcceptedHost(host: string): boolean {
+    if (host === this.#lastHost) return true;
+    const name = parseHostName(host);
+    if (name === undefined) return false;
+    if (isIP(name) === 0 && !this.#isOwnHost(name)) return this.#isMemberHost(name);
+    this.#lastHost = host;
+    return true;
   }
 
   #isOwnHost(name: string): boolean {
     if (name.endsWith('.localhost')) return true;
+    return matchesAny(this.#hosts, name) || matchesAny(this.#hosts, name.replace(clusterDomain, ''));
+  }
+
+  #isMemberHost(name: string): boolean {
     const short = name.replace(clusterDomain, '');
-    if (matchesAny(this.#hosts, name) || matchesAny(this.#hosts, short)) return true;
     return this.#memberHosts().some((host) => {
       const member = host.toLowerCase();
       if (member === name) return true;

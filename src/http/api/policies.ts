@@ -20,7 +20,7 @@ import type { Authenticator } from './authentication.ts';
 import { base64Of, POLICIES_PATH, POLICY_ROUTE, pathDecoded, splitUrl, storedKey } from './key.ts';
 import { decodeJsonBody, parseJsonBody } from './media.ts';
 import { POLICY_CHANGE_QUERY, POLICY_QUERY } from './policy-schemas.ts';
-import { markIdempotent, Problem } from './problem.ts';
+import { Problem } from './problem.ts';
 import { validate } from './schemas.ts';
 import { isJson } from './single-key.ts';
 import type { UserNode } from './user-node.ts';
@@ -140,7 +140,7 @@ async function change(
     return { ...prefixJson(prefix), now, ...next };
   }
   // Safe to retry: setting is idempotent, and unsetting a second time only returns an error.
-  markIdempotent(request);
+  request.isIdempotent = true;
   return new Promise((resolve, reject) => {
     const answer: PolicyDone = (error, done) => {
       if (error !== undefined) reject(error);

@@ -203,14 +203,3 @@ export function problemOf(error: unknown): Problem | undefined {
       return undefined;
   }
 }
-
-const idempotentRequests: WeakSet<object> = new WeakSet();
-
-/** Marks a request as safe to retry even if its first attempt took effect. */
-export function markIdempotent(request: object): void {
-  idempotentRequests.add(request);
-}
-
-export function isMarkedIdempotent(request: object): boolean {
-  return idempotentRequests.has(request);
-}

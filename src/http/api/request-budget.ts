@@ -7,7 +7,7 @@
 import { type Readable, Transform } from 'node:stream';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { BODY_BYTES_DEFAULT } from '../limits.ts';
-import { isMarkedIdempotent, Problem } from './problem.ts';
+import { Problem } from './problem.ts';
 
 export interface DataApiLimits {
   /** Limit on in-flight requests. A request is in flight until its response has been read. */
@@ -31,7 +31,7 @@ export const DATA_API_LIMITS_DEFAULT: DataApiLimits = {
 const countedResponseBytesMin = 64 * 1024;
 
 /** What one request holds. */
-interface Charge {
+export interface Charge {
   bodyBytes: number;
   responseBytes: number;
 }
@@ -48,7 +48,7 @@ export function responsesFullProblem(): Problem {
 
 export class RequestBudget {
   readonly #limits: DataApiLimits;
-  readonly #charges: Map<FastifyRequest, Charge> = new Map();
+  #requestCount = 0;
   #batchCount = 0;
   #bodyBytes = 0;
   #responseBytes = 0;
@@ -61,20 +61,22 @@ export class RequestBudget {
   check(request: FastifyRequest, isBatch: boolean): void {
     const { requestsMax, batchesMax, bodyBytesMax } = this.#limits;
     const isFull =
-      this.#charges.size >= requestsMax || this.#bodyBytes + declaredBytesOf(request) > bodyBytesMax;
+      this.#requestCount >= requestsMax || this.#bodyBytes + declaredBytesOf(request) > bodyBytesMax;
     if (isFull || (isBatch && this.#batchCount >= batchesMax)) throw overloaded();
   }
 
   /** Counts a request until its response ends. */
   add(request: FastifyRequest, reply: FastifyReply, isBatch: boolean): void {
     const charge = { bodyBytes: declaredBytesOf(request), responseBytes: 0 };
-    this.#charges.set(request, charge);
+    request.charge = charge;
+    this.#requestCount++;
     this.#batchCount += Number(isBatch);
     this.#bodyBytes += charge.bodyBytes;
     const timer = setTimeout(() => request.raw.socket.destroy(), this.#limits.responseMsMax).unref();
     reply.raw.once('close', () => {
       clearTimeout(timer);
-      this.#charges.delete(request);
+      request.charge = undefined;
+      this.#requestCount--;
       this.#batchCount -= Number(isBatch);
       this.#bodyBytes -= charge.bodyBytes;
       this.#responseBytes -= charge.responseBytes;
@@ -86,7 +88,7 @@ export class RequestBudget {
     if (request.headers['transfer-encoding'] === undefined) return body;
     const counted = new Transform({
       transform: (chunk: Uint8Array, _encoding, done) => {
-        const charge = this.#charges.get(request);
+        const { charge } = request;
         // The rest of a refused body is read and dropped, so that its client gets the response.
         if (charge === undefined || counted.listenerCount('data') === 0) done();
         else if (this.#bodyBytes + chunk.length > this.#limits.bodyBytesMax) {
@@ -108,7 +110,7 @@ export class RequestBudget {
    * @param factor raises the limit
    */
   tryHold(request: FastifyRequest, bytes: number, factor = 1): boolean {
-    const charge = this.#charges.get(request);
+    const { charge } = request;
     if (charge === undefined || bytes < countedResponseBytesMin || bytes <= charge.responseBytes) return true;
     const others = this.#responseBytes - charge.responseBytes;
     if (others > 0 && others + bytes > factor * this.#limits.bodyBytesMax) return false;
@@ -126,7 +128,7 @@ export class RequestBudget {
     const isLargeText = typeof payload === 'string' && payload.length >= countedResponseBytesMin;
     const held = isLargeText ? Buffer.from(payload) : payload;
     if (!(held instanceof Uint8Array) || request.method === 'HEAD') return held;
-    if (request.method === 'GET' || isMarkedIdempotent(request)) {
+    if (request.method === 'GET' || request.isIdempotent === true) {
       if (!this.tryHold(request, held.length)) throw responsesFullProblem();
     } else if (!this.tryHold(request, held.length, 2)) request.raw.socket.destroy();
     return held;
@@ -134,7 +136,7 @@ export class RequestBudget {
 }
 
 /** A body beyond the limit of its route is rejected unread. */
-function declaredBytesOf({ headers, routeOptions }: FastifyRequest): number {
+function declaredBytesOf({ headers, route }: FastifyRequest): number {
   const declared = Number(headers['content-length'] ?? 0);
-  return declared <= routeOptions.bodyLimit ? declared : 0;
+  return declared <= route.bodyLimit ? declared : 0;
 }

@@ -31,7 +31,7 @@ function overrideOf(
   query: ConsistencyQuery,
 ): Policy | undefined {
   const { consistency, quorum } = query;
-  if ([consistency, query.r, query.w, quorum].every((each) => each === undefined)) return undefined;
+  if ((consistency ?? query.r ?? query.w ?? quorum) === undefined) return undefined;
   const policies = keys.map((key) => node.policyOf(key));
   const named = consistency === undefined ? {} : requestPolicyFromText(consistency, node.replicas);
   const policy: Policy = {
@@ -71,7 +71,8 @@ export function optionsOf(
   key: ByteString,
   query: ConsistencyQuery,
 ): RequestOptions & { policy: Policy } {
-  return { policy: policyOf(node, key, query), ...timeoutOf(query) };
+  const policy = policyOf(node, key, query);
+  return query.timeout === undefined ? { policy } : { policy, ...timeoutOf(query) };
 }
 
 /**

@@ -5,6 +5,7 @@
  * Unknown parameters are errors: the typo `?tlt=30s` must not store a value that never expires.
  */
 
+import type { FastifyRequest } from 'fastify';
 import { z } from 'zod';
 import { DATABASE_COUNT } from '../../ring/databases.ts';
 import type { KeyJson } from './key.ts';
@@ -390,4 +391,9 @@ export function validate<T>(schema: z.ZodType<T>, input: unknown, where: string)
     return code === 'unrecognized_keys' && field === '' ? `${text}, expected ${namesOf(schema)}` : text;
   });
   throw new Problem('invalid', `${where}: ${errors.join('; ')}; nothing was done`);
+}
+
+/** Like `validate`, for a query whose parameters are all optional. Most requests have none. */
+export function validateQuery<T>(schema: z.ZodType<Partial<T>>, { query }: FastifyRequest): Partial<T> {
+  return Object.keys(query as object).length === 0 ? {} : validate(schema, query, 'query');
 }

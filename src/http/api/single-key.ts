@@ -15,12 +15,13 @@
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { BYTES_EMPTY } from '../../base/bytes.ts';
 import { kindName } from '../../commands/keys/type-names.ts';
-import type { Version, Versions } from '../../node/api/api.ts';
+import type { Version } from '../../node/api/api.ts';
+import { isCollectionKind } from '../../rows/names.ts';
 import type { Authenticator } from './authentication.ts';
 import { addVary } from './cors.ts';
 import {
   contextText,
-  etagOf,
+  etagOfText,
   isNotModified,
   type Precondition,
   parseContext,
@@ -37,9 +38,9 @@ import {
   type ResolvedRequestOptions,
   readVersions,
 } from './operations.ts';
-import { markIdempotent, notWritten, Problem } from './problem.ts';
+import { notWritten, Problem } from './problem.ts';
 import { expireAtOf, optionsOf } from './request-options.ts';
-import { type ConsistencyQuery, type GetQuery, QUERIES, validate } from './schemas.ts';
+import { type ConsistencyQuery, type GetQuery, QUERIES, validate, validateQuery } from './schemas.ts';
 import type { UserNode } from './user-node.ts';
 import { formatTime, siblingsBody } from './value-json.ts';
 import { writeOnce } from './write-once.ts';
@@ -54,56 +55,56 @@ export function addKeyRoutes(app: FastifyInstance, authenticator: Authenticator)
   );
 }
 
-async function get(node: UserNode, request: FastifyRequest, reply: FastifyReply): Promise<FastifyReply> {
-  const query = validate(QUERIES.get, request.query, 'query');
+async function get(node: UserNode, request: FastifyRequest, reply: FastifyReply): Promise<void> {
+  const query = validateQuery(QUERIES.get, request);
   const key = storedKey(keyOfUrl(request.originalUrl), query.db);
   const read = await readVersions(node, key, optionsOf(node, key, query));
   const { versions, context } = read;
   const [newest] = versions;
-  reply.header('dure-context', contextText(context));
+  const text = contextText(context);
+  reply.header('dure-context', text);
   if (newest === undefined) throw new Problem('not-found', 'there is no such key');
+  const etag = etagOfText(text, versions.length);
   addVary(reply, 'Accept');
   reply
-    .header('etag', etagOf(read))
+    .header('etag', etag)
     .header('cache-control', 'private, no-cache')
     .header('dure-siblings', String(versions.length));
   if (versions.length > 1 && query.siblings !== 'newest') {
-    return reply
+    reply
       .code(300)
       .type('application/json')
       .send(siblingsBody(key, read, query.as));
-  }
-  return sendVersion(request, reply, query, read, newest);
+  } else sendVersion(request, reply, query, etag, newest);
 }
 
 function sendVersion(
   request: FastifyRequest,
   reply: FastifyReply,
   query: GetQuery,
-  read: Versions,
+  etag: string,
   { kind, value, time, expireAt }: Version,
 ): FastifyReply {
   reply.header('dure-type', kindName(kind)).header('dure-written-at', formatTime(time));
   if (expireAt !== 0) reply.header('dure-expires-at', formatTime(expireAt));
-  const etag = etagOf(read);
   if (!satisfiesIfMatch(etag, request.headers['if-match'])) {
     throw new Problem('precondition-failed', 'the key does not match If-Match');
   }
   if (isNotModified(etag, request.headers['if-none-match'])) return reply.code(304).send();
-  const media = negotiateRepresentation(value, query.as, request.headers.accept);
+  const media = negotiateRepresentation(value, query.as, request.headers.accept, isCollectionKind(kind));
   const bytes = Buffer.from(value.buffer, value.byteOffset, value.byteLength);
   return reply.type(MEDIA_TYPES[media]).send(bytes);
 }
 
-async function put(node: UserNode, request: FastifyRequest, reply: FastifyReply): Promise<FastifyReply> {
-  const { ttl, ...query } = validate(QUERIES.put, request.query, 'query');
+async function put(node: UserNode, request: FastifyRequest, reply: FastifyReply): Promise<void> {
+  const query = validateQuery(QUERIES.put, request);
   const key = storedKey(keyOfUrl(request.originalUrl), query.db);
   const condition = preconditionOfRequest(request);
-  const requestedTtl = ttl ?? headerOf(request, 'dure-ttl');
+  const requestedTtl = query.ttl ?? headerOf(request, 'dure-ttl');
   if (requestedTtl !== undefined) validate(QUERIES.put, { ttl: requestedTtl }, 'header Dure-TTL');
   const value = bytesOfRequest(request);
   const options = optionsFor(node, key, query, request);
-  if (isIdempotent(condition, options)) markIdempotent(request);
+  if (isIdempotent(condition, options)) request.isIdempotent = true;
   const once = node.onceFor(request);
   if (requestedTtl === 'keep') {
     if (once !== undefined) throw notWritten('invalid', 'ttl=keep takes no Idempotency-Key: use If-Match');
@@ -111,19 +112,19 @@ async function put(node: UserNode, request: FastifyRequest, reply: FastifyReply)
   } else if (once !== undefined)
     await writeOnce(once, 0, { key, value, ttl: requestedTtl, condition }, options);
   else await putValue(node, key, value, expireAtOf(node, requestedTtl), condition, options);
-  return reply.code(condition.kind === 'absent' ? 201 : 204).send();
+  reply.code(condition.kind === 'absent' ? 201 : 204).send();
 }
 
-async function remove(node: UserNode, request: FastifyRequest, reply: FastifyReply): Promise<FastifyReply> {
-  const query = validate(QUERIES.delete, request.query, 'query');
+async function remove(node: UserNode, request: FastifyRequest, reply: FastifyReply): Promise<void> {
+  const query = validateQuery(QUERIES.delete, request);
   const key = storedKey(keyOfUrl(request.originalUrl), query.db);
   const condition = preconditionOfRequest(request);
   const options = optionsFor(node, key, query, request);
-  if (isIdempotent(condition, options)) markIdempotent(request);
+  if (isIdempotent(condition, options)) request.isIdempotent = true;
   const once = node.onceFor(request);
   if (once !== undefined) await writeOnce(once, 0, { key, value: undefined, condition }, options);
   else await deleteKey(node, key, condition, options);
-  return reply.code(204).send();
+  reply.code(204).send();
 }
 
 function headerOf(request: FastifyRequest, name: string): string | undefined {
@@ -175,7 +176,9 @@ function bytesOfRequest(request: FastifyRequest): Uint8Array {
 
 /** Returns true if the content type is JSON. @throws Problem if its charset is not UTF-8 */
 export function isJson(contentType: string | undefined): boolean {
-  const [type = '', ...parameters] = (contentType ?? '')
+  if (contentType === undefined) return false;
+  if (!contentType.includes(';')) return contentType.toLowerCase().trim() === 'application/json';
+  const [type = '', ...parameters] = contentType
     .toLowerCase()
     .split(';')
     .map((token) => token.trim());

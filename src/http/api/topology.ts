@@ -14,7 +14,7 @@ import { encodeTopology } from '../../topology/codec.ts';
 import type { Authenticator } from './authentication.ts';
 import { memberIdOf, parseBody } from './body.ts';
 import { base64Of } from './key.ts';
-import { markIdempotent, Problem } from './problem.ts';
+import { Problem } from './problem.ts';
 import { validate } from './schemas.ts';
 import { listsJson, type TopologyResponse, topologyResponse } from './topology-json.ts';
 import { planOf, type TopologyPlan } from './topology-plan.ts';
@@ -38,8 +38,8 @@ const bodyBytesMax = 96 * 1024;
 const PUBLIC_ROUTE: { readonly config: { readonly open: true } } = { config: { open: true } };
 
 /** Returns true if the request's route needs no authentication. */
-export function isPublicRoute({ routeOptions }: FastifyRequest): boolean {
-  return (routeOptions.config as { readonly open?: boolean }).open === true;
+export function isPublicRoute({ route }: FastifyRequest): boolean {
+  return (route.config as { readonly open?: boolean }).open === true;
 }
 
 /** The routes under `/v1` that change the topology, each with its request parser. */
@@ -125,7 +125,7 @@ async function change(
     return planOf(node, topologyRequest);
   }
   // Changes are idempotent, except `force`, which must be sent once and to one node only.
-  if (topologyRequest.kind !== 'force') markIdempotent(request);
+  if (topologyRequest.kind !== 'force') request.isIdempotent = true;
   const before = node.topology.change?.id;
   return new Promise((resolve, reject) => {
     node.changeTopology(topologyRequest, (error, topology, warnings = []) => {

@@ -20,7 +20,7 @@ import {
 import type { Authenticator } from './authentication.ts';
 import { type Precondition, preconditionOf } from './etag.ts';
 import { bytesOfText, keyOfJson, storedKey } from './key.ts';
-import type { Representation } from './media.ts';
+import { JSON_TEXT_TYPE, type Representation } from './media.ts';
 import { NO_USABLE_ETAG, requested } from './operations.ts';
 import {
   bytesOfOperation,
@@ -28,11 +28,11 @@ import {
   type ParsedOperations,
   parseOperations,
 } from './operations-body.ts';
-import { type FailedOperation, markIdempotent, notWritten, Problem } from './problem.ts';
+import { type FailedOperation, notWritten, Problem } from './problem.ts';
 import { sharedOptionsOf, ttlMsOf } from './request-options.ts';
-import { BODIES, QUERIES, type TransactionOperation, validate } from './schemas.ts';
+import { BODIES, QUERIES, type TransactionOperation, validateQuery } from './schemas.ts';
 import type { UserNode } from './user-node.ts';
-import { keyFields, objectText, valueField } from './value-json.ts';
+import { keyField, valueField } from './value-json.ts';
 
 /** Relative to `/v1`. */
 export const TRANSACTIONS_ROUTE = '/transactions';
@@ -50,14 +50,20 @@ interface OperationStep extends Step {
   readonly operation: number;
 }
 
-async function run(node: UserNode, request: FastifyRequest, reply: FastifyReply): Promise<FastifyReply> {
-  const query = validate(QUERIES.transaction, request.query, 'query');
+async function run(node: UserNode, request: FastifyRequest, reply: FastifyReply): Promise<void> {
+  const query = validateQuery(QUERIES.transaction, request);
   const { operations, values } = parseOperations(node, request, BODIES.transaction, 'transaction');
-  const steps = operations.flatMap((operation, at) =>
-    stepsOf(node, operation, values, at, query.db).map((step) => ({ ...step, operation: at })),
-  );
+  const steps: OperationStep[] = [];
+  /** An operation's result is that of its last step other than PEXPIRE. The earlier steps are preconditions. */
+  const resultSteps: number[] = [];
+  for (let at = 0; at < operations.length; at++) {
+    for (const { key, name, argument } of stepsOf(node, operations[at]!, values, at, query.db)) {
+      if (name !== 'PEXPIRE') resultSteps[at] = steps.length;
+      steps.push({ key, name, argument, operation: at });
+    }
+  }
   const isRead = operations.every(({ op }) => op === 'get' || op === 'check');
-  if (isRead) markIdempotent(request);
+  if (isRead) request.isIdempotent = true;
   const once = isRead ? undefined : node.onceFor(request);
   const options = sharedOptionsOf(
     node,
@@ -67,12 +73,8 @@ async function run(node: UserNode, request: FastifyRequest, reply: FastifyReply)
   const { failed, results } = await (once?.(0, steps, options) ??
     requested<TransactResult>((done) => transact(node, steps, options, done)));
   if (failed.length > 0) throw problemOfSteps(failed.map((stepIndex) => steps[stepIndex]!));
-  const resultTexts = operations.map((operation, at) => {
-    // An operation's result is that of its last step other than PEXPIRE. The earlier steps are preconditions.
-    const stepIndex = steps.findLastIndex((step) => step.operation === at && step.name !== 'PEXPIRE');
-    return formatResult(operation, results[stepIndex]!);
-  });
-  return reply.type('application/json').send(`{"results":[${resultTexts.join(',')}]}`);
+  const resultTexts = operations.map((operation, at) => formatResult(operation, results[resultSteps[at]!]!));
+  reply.type(JSON_TEXT_TYPE).send(`{"results":[${resultTexts.join(',')}]}`);
 }
 
 /** @throws Problem */
@@ -202,19 +204,12 @@ function formatResult(operation: TransactionOperation, result: StepResult): stri
     case 'get':
     case 'shift':
       if (!(result instanceof Uint8Array)) return '{"status":404}';
-      return objectText([
-        ['status', '200'],
-        ...keyFields(keyOfJson(operation)),
-        valueFieldOrDefault(result, operation.as),
-      ]);
+      return `{"status":200,${keyField(keyOfJson(operation))},${valueFieldOrDefault(result, operation.as)}}`;
     case 'increment':
     case 'push':
     case 'add':
     case 'remove':
-      return objectText([
-        ['status', '200'],
-        ['value', String(result)],
-      ]);
+      return `{"status":200,"value":${result}}`;
     case 'put':
       return operation.ifNoneMatch === undefined ? '{"status":204}' : '{"status":201}';
     default:
@@ -226,7 +221,7 @@ function formatResult(operation: TransactionOperation, result: StepResult): stri
  * Falls back to the default representation if the requested one does not fit, because the transaction has
  * already committed.
  */
-function valueFieldOrDefault(value: Uint8Array, as: Representation | undefined): readonly [string, string] {
+function valueFieldOrDefault(value: Uint8Array, as: Representation | undefined): string {
   try {
     return valueField(value, as);
   } catch (error) {

@@ -8,6 +8,7 @@ import type { FastifyRequest } from 'fastify';
 import { assert } from '../../base/assert.ts';
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
 import { accessRequestsOf, firstDenial } from '../../commands/acl/authorization.ts';
+import { readVersionsAsJson } from '../../commands/collection-json.ts';
 import type { WriteCondition, WriteIfDone } from '../../commands/execution/write-if.ts';
 import { replaceValue, writeIf } from '../../commands/execution/write-if.ts';
 import { mayReceive } from '../../commands/session/subscriptions.ts';
@@ -18,7 +19,6 @@ import {
   type TransactResult,
 } from '../../commands/transactions/conditional.ts';
 import type {
-  CollectionDone,
   NodeApi,
   PolicyChangeOptions,
   PolicyDone,
@@ -42,7 +42,7 @@ import { KIND_TOMBSTONE, type RowBody } from '../../rows/row.ts';
 import type { Account } from '../../users/account.ts';
 import { formatDenial } from '../../users/permissions.ts';
 import { IdempotentRequest, idempotencyKeyOf } from './idempotency.ts';
-import { markIdempotent, Problem, problemOf } from './problem.ts';
+import { Problem, problemOf } from './problem.ts';
 
 /** The users, command table, ACL log and audit log, shared with the Redis listener. */
 export type AccessContext = Pick<CommandContext, 'users' | 'table' | 'scripts' | 'audit'>;
@@ -79,7 +79,7 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
   readonly #caller: Caller;
   readonly #access: AccessContext | undefined;
   /** Maps each subscriber to the wrapper that filters its messages by permission. */
-  readonly #filters: Map<Subscriber, Subscriber> = new Map();
+  #filters: Map<Subscriber, Subscriber> | undefined = undefined;
 
   /** @param access if undefined, access control is disabled */
   constructor(node: NodeApi, caller: Caller, access: AccessContext | undefined) {
@@ -195,17 +195,30 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
 
   // Keys.
 
-  readVersions(key: ByteString, options: RequestOptions, done: VersionsDone): void {
+  /** See `readVersionsAsJson`. The read shares a barrier with the other reads of this iteration, if it can. */
+  readAsJson(key: ByteString, options: RequestOptions, done: VersionsDone): void {
     const auditOutcome = this.#authorize('dure.get', keyInDatabase(key));
-    this.#node.readVersions(key, options, (error, read) => {
-      auditOutcome?.(error?.code);
-      done(error, read);
+    const node = this.#node;
+    const audited: VersionsDone =
+      auditOutcome === undefined
+        ? done
+        : (error, read) => {
+            auditOutcome(error?.code);
+            done(error, read);
+          };
+    const barrier = node.joinBarrier(key, options);
+    if (barrier === undefined) {
+      readVersionsAsJson(node, key, options, audited);
+      return;
+    }
+    barrier.addWaiter({
+      barrierEnded() {
+        const waitingSince = barrier.openedAt;
+        const after =
+          barrier.state === 'passed' ? { barrier, waitingSince, ...options } : { waitingSince, ...options };
+        readVersionsAsJson(node, key, after, audited);
+      },
     });
-  }
-
-  readCollection(key: ByteString, options: RequestOptions, done: CollectionDone): void {
-    this.#authorize('dure.get', keyInDatabase(key));
-    this.#node.readCollection(key, options, done);
   }
 
   #authorizeWrite(key: ByteString, { kind }: RowBody): AuditOutcome | undefined {
@@ -271,7 +284,7 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
   onceFor(request: FastifyRequest): TransactOnce | undefined {
     const idempotencyKey = idempotencyKeyOf(request);
     if (idempotencyKey === undefined) return undefined;
-    markIdempotent(request);
+    request.isIdempotent = true;
     const writes = new IdempotentRequest(this.#node, this.#caller.account.name, idempotencyKey, request);
     return async (index, steps, options, command) => {
       const tokens =
@@ -312,6 +325,7 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
     const isPattern = kind === TOPIC_PATTERN;
     if (names.length > 0) this.#authorize(isPattern ? 'psubscribe' : 'subscribe', ...names);
     const { account } = this.#caller;
+    this.#filters ??= new Map();
     const filter = this.#filters.get(subscriber) ?? {
       take(message: Message): void {
         const { permissions } = account;
@@ -324,7 +338,7 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
   }
 
   unsubscribe(...[kind, names, subscriber]: Parameters<PubSubApi['unsubscribe']>): void {
-    const filter = this.#filters.get(subscriber);
+    const filter = this.#filters?.get(subscriber);
     if (filter !== undefined) this.#node.pubsub.unsubscribe(kind, names, filter);
   }
 

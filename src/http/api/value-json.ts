@@ -7,50 +7,54 @@ import type { ByteString } from '../../base/bytes.ts';
 import { jsonTextOf, strictUtf8Text } from '../../base/json.ts';
 import type { Version, Versions } from '../../node/api/api.ts';
 import { contextText } from './etag.ts';
-import { base64Of, keyJson } from './key.ts';
+import { keyJson } from './key.ts';
 import type { Representation } from './media.ts';
 import { Problem } from './problem.ts';
 
-/** The members of a JSON object, as names and serialized values. */
-export type Fields = readonly (readonly [name: string, json: string])[];
-
-export function objectText(fields: Fields): string {
-  return `{${fields.map(([name, json]) => `${JSON.stringify(name)}:${json}`).join(',')}}`;
-}
+const dayMs = 86_400_000;
+/** The day that was formatted last. `toISOString` takes several times as long as the rest of `formatTime`. */
+let lastDay = { number: Number.NaN, text: '' };
+const twoDigits = Array.from({ length: 100 }, (_, number) => String(number).padStart(2, '0'));
 
 /** Formats a Unix time in milliseconds as ISO 8601. */
-export function formatTime(ms: number): string {
-  return new Date(ms).toISOString();
+export function formatTime(time: number): string {
+  const number = Math.floor(time / dayMs);
+  if (number !== lastDay.number)
+    lastDay = { number, text: new Date(time).toISOString().slice(0, -'00:00:00.000Z'.length) };
+  const ms = Math.floor(time - number * dayMs);
+  const digits = (unitMs: number, count: number): string => twoDigits[Math.floor(ms / unitMs) % count]!;
+  return `${lastDay.text}${digits(3_600_000, 24)}:${digits(60_000, 60)}:${digits(1000, 60)}.${digits(10, 100)}${ms % 10}Z`;
 }
 
-export function keyFields(key: ByteString): Fields {
-  return Object.entries(keyJson(key)).map(([name, value]) => [name, JSON.stringify(value)]);
+// A field is the text of an object's member: `"name":value`.
+
+/** Returns the field for a key, or for another name that is arbitrary bytes. */
+export function keyField(key: ByteString, name = 'key'): string {
+  const { key: text, keyBase64 } = keyJson(key);
+  return text === undefined ? `"${name}Base64":"${keyBase64}"` : `"${name}":${JSON.stringify(text)}`;
 }
 
 /**
- * Returns the JSON fields for a value and its write and expiry times.
+ * Returns the fields for a value and its write and expiry times.
  * @param as the requested representation; by default JSON if the value is valid JSON, otherwise base64
  * @throws Problem `not-acceptable`
  */
-export function valueFields({ value, time, expireAt }: Version, as: Representation | undefined): Fields {
-  return [
-    valueField(value, as),
-    ['writtenAt', JSON.stringify(formatTime(time))],
-    ...(expireAt === 0 ? [] : [['expiresAt', JSON.stringify(formatTime(expireAt))] as const]),
-  ];
+export function valueFields({ value, time, expireAt }: Version, as: Representation | undefined): string {
+  const fields = `${valueField(value, as)},"writtenAt":"${formatTime(time)}"`;
+  return expireAt === 0 ? fields : `${fields},"expiresAt":"${formatTime(expireAt)}"`;
 }
 
 /** Returns the `value`, `text` or `base64` field for a value. @throws Problem `not-acceptable` */
-export function valueField(value: Uint8Array, as: Representation | undefined): readonly [string, string] {
+export function valueField(value: Uint8Array, as: Representation | undefined): string {
   if (as === 'text') {
     const text = strictUtf8Text(value);
     if (text === undefined) throw new Problem('not-acceptable', 'the value is not text in UTF-8');
-    return ['text', JSON.stringify(text)];
+    return `"text":${JSON.stringify(text)}`;
   }
   const json = as === 'bytes' ? undefined : jsonTextOf(value);
-  if (json !== undefined) return ['value', json];
+  if (json !== undefined) return `"value":${json}`;
   if (as === 'json') throw new Problem('not-acceptable', 'the value is not JSON');
-  return ['base64', JSON.stringify(base64Of(value))];
+  return `"base64":"${value.toBase64()}"`;
 }
 
 /**
@@ -60,9 +64,9 @@ export function valueField(value: Uint8Array, as: Representation | undefined): r
 export function siblingsText(versions: readonly Version[], as: Representation | undefined): string {
   const texts = versions.map((version) => {
     try {
-      return objectText(valueFields(version, as));
+      return `{${valueFields(version, as)}}`;
     } catch (error) {
-      if (error instanceof Problem) return objectText(valueFields(version, undefined));
+      if (error instanceof Problem) return `{${valueFields(version, undefined)}}`;
       throw error;
     }
   });
@@ -75,9 +79,5 @@ export function siblingsBody(
   { versions, context }: Versions,
   as: Representation | undefined,
 ): string {
-  return objectText([
-    ...keyFields(key),
-    ['context', JSON.stringify(contextText(context))],
-    ['siblings', siblingsText(versions, as)],
-  ]);
+  return `{${keyField(key)},"context":"${contextText(context)}","siblings":${siblingsText(versions, as)}}`;
 }

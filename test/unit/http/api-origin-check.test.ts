@@ -87,6 +87,14 @@ describe('host names', () => {
       }
     }));
 
+  test('of a member are refused once it has left', (t) =>
+    withNames(async (api) => {
+      const sent = { headers: { host: 'n2.farm.example' } };
+      assert.equal(await resultOf(api, '/v1/keys/a', sent), 'not-found');
+      t.mock.method(api.node, 'members', () => []);
+      assert.equal(await resultOf(api, '/v1/keys/a', sent), 'host-refused');
+    }));
+
   test('of any other domain are refused, as after DNS rebinding, and nothing is read or written', () =>
     withNames(async (api) => {
       for (const host of foreign) {

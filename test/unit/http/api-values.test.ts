@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { bytesOf } from '../../../src/base/bytes.ts';
 import { jsonTextOf } from '../../../src/base/json.ts';
+import { formatTime } from '../../../src/http/api/value-json.ts';
 import { pairError } from '../../../src/node/execution/admission/size-limit.ts';
 import { KIND_STRING, rowValue } from '../../../src/rows/row.ts';
 import { FakeNode } from '../../support/fake-node.ts';
@@ -283,3 +284,19 @@ test('a value written by a Redis command is read like any other', () =>
     api.node.write('r', { kind: KIND_STRING, value: bytesOf('[1]'), expireAt: 0 }, {}, () => {});
     assert.equal(await (await api.ask('/v1/keys/r')).text(), '[1]');
   }));
+
+test('times are formatted as by toISOString', () => {
+  const dayMs = 86_400_000;
+  const times = [
+    0,
+    7,
+    dayMs - 1,
+    dayMs,
+    1_799_999_999_999,
+    1_800_000_000_050,
+    1_800_003_723_004.5,
+    2 ** 48 - 1,
+  ];
+  for (const time of [...times, ...times.toReversed()])
+    assert.equal(formatTime(time), new Date(time).toISOString());
+});
