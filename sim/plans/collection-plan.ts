@@ -138,6 +138,13 @@ export function collectionRead(
 /** Returns limits that split even small collections. With an even seed, their first parts are always staged. With two in five, parts go ahead in continued entries. */
 export function smallParts(seed: number, partBytes: number): PartLimits {
   const fragments = [1, 2].includes(seed % 5) ? { entryFragmentBytes: 1 } : {};
-  const parts = { headBytes: 40, partBytes, standbyBytes: 100, partsPerIteration: 1, ...fragments };
+  const parts = {
+    headBytes: 40,
+    partBytes,
+    standbyBytes: 100,
+    partCacheBytes: 32 * partBytes,
+    partsPerIteration: 1,
+    ...fragments,
+  };
   return seed % 2 === 0 ? { ...parts, unstagedPartsMax: 0 } : parts;
 }

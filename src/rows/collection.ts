@@ -497,6 +497,16 @@ export class Collection {
     return this.#layout.entries.byHash();
   }
 
+  /** True if `byHash` takes no steps. */
+  get hasByHash(): boolean {
+    return this.#layout.entries.hasByHash;
+  }
+
+  /** See `EntryIndex.prepareByHash`. */
+  prepareByHash(): Steps<void> {
+    return this.#layout.entries.prepareByHash();
+  }
+
   /**
    * Sets a value. A missing key becomes a collection of kind `kindNew`.
    * @throws CodedError `pair-too-large`

@@ -133,6 +133,8 @@ export class EntryIndex {
   /** Secondary indexes, built on first use and maintained from then on. */
   #secondary: Map<IsBefore, SortedList<Entry>> | undefined = undefined;
   readonly #orders: EntryOrders;
+  /** Set during `prepareByHash`: an entry for each name that has changed since it began. */
+  #changed: Map<ByteString, Entry> | undefined = undefined;
 
   /**
    * @param entries sorted by name
@@ -184,6 +186,44 @@ export class EntryIndex {
     return this.#indexBy(isBeforeByHash, sortedByHash);
   }
 
+  get hasByHash(): boolean {
+    return this.#secondary?.has(isBeforeByHash) === true;
+  }
+
+  /** Builds `byHash`, unless that is under way. Unlike in a transaction, the entries may change between the steps. */
+  *prepareByHash(): Steps<void> {
+    if (this.#changed !== undefined) return;
+    const changed: Map<ByteString, Entry> = new Map();
+    this.#changed = changed;
+    try {
+      const order = new SortedList(yield* sortedByHash(yield* this.#copyInSteps()));
+      if (this.hasByHash || changed.size > stepItems) return;
+      for (const [name, probe] of changed) {
+        const spotOfName = (): ListPosition => order.find((entry) => isBeforeByHash(entry, probe));
+        if (order.get(spotOfName())?.name === name) order.remove(spotOfName());
+        const current = this.get(name);
+        if (current !== undefined) order.insert(spotOfName(), current);
+      }
+      this.#secondary ??= new Map();
+      this.#secondary.set(isBeforeByHash, order);
+    } finally {
+      this.#changed = undefined;
+    }
+  }
+
+  /** Returns, in name order, at least the entries that do not change meanwhile. */
+  *#copyInSteps(): Steps<Entry[]> {
+    const { byName } = this;
+    const entries: Entry[] = [];
+    for (let from = 0; from < byName.size;) {
+      entries.push(...byName.slice(from, from + stepItems));
+      const last = entries.at(-1)!;
+      yield;
+      from = byName.rankOf(byName.find(({ name }) => name <= last.name));
+    }
+    return entries;
+  }
+
   byBucket({ bucketOf, isBefore }: Bucketing): Steps<SortedList<Entry>> {
     return this.#indexBy(isBefore, (entries) => sortedByBucket(entries, bucketOf));
   }
@@ -214,11 +254,15 @@ export class EntryIndex {
 
   /** Replaces an entry with another of the same name. Omit `before` to insert, or `after` to delete. */
   swap(before: Entry | undefined, after: Entry | undefined): void {
-    const spot = this.spotOf((before ?? after)!.name);
+    const changed = (before ?? after)!;
+    const spot = this.spotOf(changed.name);
+    // Beyond this number, `prepareByHash` gives up.
+    if (this.#changed !== undefined && this.#changed.size <= stepItems)
+      this.#changed.set(changed.name, changed);
     if (before === undefined) this.byName.insert(spot, after!);
     else if (after === undefined) this.byName.remove(spot);
     else this.byName.replace(spot, after);
-    this.derived?.changed((before ?? after)!.name, after !== undefined);
+    this.derived?.changed(changed.name, after !== undefined);
     if (this.#secondary === undefined) return;
     for (const [isBefore, order] of this.#secondary) {
       if (before !== undefined) order.remove(order.find((entry) => isBefore(entry, before)));

@@ -26,7 +26,8 @@ import {
 } from './entry-index.ts';
 import { ExpiryQueue } from './expiry-queue.ts';
 import { KIND_HASH, KIND_SET, KIND_SORTED_SET, letterOf } from './names.ts';
-import { type Entry, type NamedValue, Part, seriesOf } from './part.ts';
+import { type Entry, type NamedValue, Part, seriesOf, type ValuesOfPart } from './part.ts';
+import { PartCache } from './part-cache.ts';
 import { newestByName, PartValues } from './part-values.ts';
 import { bytesOfEntry, indexTooLargeError, type PartLimits, Parts, type SeriesDigests } from './parts.ts';
 import type { Row } from './row.ts';
@@ -139,7 +140,7 @@ export class Layout {
   #deferredLoads: (() => void)[] = [];
   /** Set only for a collection that was loaded with parts. */
   readonly #abbreviations: Abbreviations | undefined = undefined;
-  readonly #indexBytesMax: number | undefined;
+  readonly #limits: PartLimits;
   /** While a sorted set loads, an abbreviated entry for each hash of a score and a prefix. */
   #firstOfTie: Map<number, Entry> | undefined = undefined;
 
@@ -154,7 +155,7 @@ export class Layout {
     series?: SeriesDigests,
   ) {
     this.kind = kind;
-    this.#indexBytesMax = limits.indexBytesMax;
+    this.#limits = limits;
     if (series !== undefined && series.size > 0) {
       this.isClosed = true;
       this.#abbreviations = limits.abbreviations && new Abbreviations(limits.abbreviations);
@@ -252,7 +253,7 @@ export class Layout {
   }
 
   *#pinNameTies(entries: readonly Entry[]): Steps<void> {
-    const bytesMax = this.#indexBytesMax ?? Number.POSITIVE_INFINITY;
+    const bytesMax = this.#limits.indexBytesMax ?? Number.POSITIVE_INFINITY;
     for (let at = 1; at < entries.length; at++) {
       const isTied = this.#abbreviations!.areTied(entries[at - 1]!, entries[at]!);
       if (isTied) for (const tied of entries.slice(at - 1, at + 1)) this.#pin(tied);
@@ -289,7 +290,10 @@ export class Layout {
   /** Reads an entry's value from its part row. @throws CodedError as `valueOf` */
   #read(entry: Entry): NamedValue {
     if (entry instanceof AbbreviatedEntry) return this.#readAbbreviated(entry).value;
-    return this.#valuesIn(entry.part!).get(entry.name) ?? this.#throwLost();
+    const part = entry.part!;
+    // A part's entries are mostly in the order of its row.
+    const likelyRank = Math.max(0, part.entries.indexOf(entry));
+    return this.#valuesIn(part).get(entry.name, likelyRank) ?? this.#throwLost();
   }
 
   /** Returns the values of entries that follow each other in the index, and that are all in one part. @throws CodedError as `valueOf` */
@@ -301,12 +305,15 @@ export class Layout {
     return spans ? [spans] : entries.map((entry) => wholeSpan(this.valueOf(entry).value));
   }
 
-  #valuesIn(part: Part): PartValues {
+  #valuesIn(part: Part): ValuesOfPart {
+    const cached = part.cached?.values;
+    if (cached !== undefined) return cached;
     if (lastRead?.part !== part || lastRead.version !== part.version) {
       const row = this.#currentRowOf(part);
       // A later row than the indexed one is read again each time.
-      const version = part.isVersion(row) ? part.version : laterVersion;
-      lastRead = { part, version, values: new PartValues(row, this.kind) };
+      lastRead = part.isVersion(row)
+        ? { part, version: part.version, values: PartCache.of(this.#limits).read(part, row, this.kind) }
+        : { part, version: laterVersion, values: new PartValues(row, this.kind) };
     }
     return lastRead.values;
   }

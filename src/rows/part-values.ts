@@ -5,14 +5,12 @@ import type { Spans } from '../base/spans.ts';
 import type { Sibling } from '../causality/version-set.ts';
 import { EncodedValues } from './encoded-values.ts';
 import { letterOf } from './names.ts';
-import type { NamedValue } from './part.ts';
+import type { NamedValue, ValuesOfPart } from './part.ts';
 import { type Row, TIMESTAMP_NONE } from './row.ts';
 import { compareNamed, type SiblingValue, versionsOfRow } from './siblings.ts';
 
-export class PartValues {
+export class PartValues implements ValuesOfPart {
   readonly #values: EncodedValues | ReadonlyMap<ByteString, Sibling<SiblingValue>>;
-  /** The rank after that of the last value found. Ranges ask for consecutive values, which then need no search. */
-  #nextRank = 0;
 
   /** @throws CodedError if the row is malformed */
   constructor(row: Row, kind: number) {
@@ -21,14 +19,22 @@ export class PartValues {
     this.#values = encoded?.kind === kind ? encoded : newestByName(row, kind);
   }
 
-  /** Returns the newest value of a name, which is given without its kind's letter. */
-  get(name: ByteString): NamedValue | undefined {
+  /** The estimated memory beside the row. */
+  get heapBytes(): number {
+    const values = this.#values;
+    if (values instanceof EncodedValues) return 512 + 12 * values.offsets.length;
+    return values.keys().reduce((bytes, name) => bytes + 512 + name.length, 512);
+  }
+
+  /**
+   * Returns the newest value of a name, which is given without its kind's letter.
+   * @param likelyRank where the search begins
+   */
+  get(name: ByteString, likelyRank: number): NamedValue | undefined {
     const values = this.#values;
     if (!(values instanceof EncodedValues)) return values.get(name)?.value;
-    const rank = values.rankOf(name, this.#nextRank);
-    if (rank < 0) return undefined;
-    this.#nextRank = rank + 1;
-    return values.valueAt(rank);
+    const rank = values.rankOf(name, likelyRank);
+    return rank < 0 ? undefined : values.valueAt(rank);
   }
 
   /** Returns the values from one name to another, unless the row has more or fewer than `count` there, or must be decoded. */

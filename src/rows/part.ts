@@ -2,6 +2,7 @@
 
 import { type ByteString, byteString, isTextAt, transientBytesOf } from '../base/bytes.ts';
 import { murmur3 } from '../base/murmur3.ts';
+import type { Spans } from '../base/spans.ts';
 import type { HlcReading } from '../causality/hlc.ts';
 import {
   isTombstone,
@@ -37,6 +38,19 @@ export interface Entry {
   part: Part | undefined;
 }
 
+/** The values in a part's row. `part-values.ts` implements and describes it. */
+export interface ValuesOfPart {
+  get(name: ByteString, likelyRank: number): NamedValue | undefined;
+  spansBetween(first: ByteString, last: ByteString, count: number): Spans | undefined;
+}
+
+/** A place in the cache of `part-cache.ts`. */
+export interface CachedValues {
+  /** Undefined once it has been evicted. */
+  values: ValuesOfPart | undefined;
+  readonly bytes: number;
+}
+
 /** The length of a series id, which prefixes the elements of its parts. */
 export const SERIES_BYTES = 12;
 
@@ -65,6 +79,8 @@ export class Part {
   digestLow = 0;
   /** When its last value expires, in wall-clock milliseconds; `NEVER`, or 0 if it has no value. */
   lastExpiry = 0;
+  /** The values of the loaded version; see `part-cache.ts`. */
+  cached: CachedValues | undefined = undefined;
   /** As a typed array it would take seven times the memory. */
   #timestamp: ByteString = '';
 
@@ -106,6 +122,7 @@ export class Part {
   update(row: Row | undefined): void {
     this.#timestamp = row === undefined ? '' : byteString(rowTimestamp(row));
     this.bytes = row?.length ?? 0;
+    this.cached = undefined;
     this.digestHigh = this.digestLow = this.lastExpiry = 0;
     // Empty rows are excluded from the digest, because each replica collects them at its own time.
     if (row === undefined || isTombstone(row)) return;

@@ -61,6 +61,8 @@ export interface PartLimits {
   readonly standbyBytes: number;
   /** The heap bytes of the indexes that a node caches. */
   readonly cachedBytesMax?: number;
+  /** The bytes of part rows that a node keeps ready for reads (`part-cache.ts`). None if omitted. */
+  readonly partCacheBytes?: number;
   /** The heap bytes of the indexes that are loading or in use, and so of any one index. Unlimited if omitted. */
   readonly indexBytesMax?: number;
   /** If omitted, an index holds all names in full. */
@@ -81,6 +83,7 @@ export const PART_LIMITS: PartLimits = {
   scatteredPartBytes: 1024,
   stringBytes: 16 * 1024,
   standbyBytes: 256 * 1024,
+  partCacheBytes: 16 * 1024 * 1024,
 };
 
 /** The remedy for the errors that the memory budget causes. */

@@ -26,17 +26,16 @@ export function* readValues(
   bytesMax: number,
 ): Steps<(at: number) => NamedValue> {
   /** The positions of the values that the index does not hold. */
-  const byPart: Map<Part, number[]> = new Map();
+  const byPart: Map<Part | undefined, number[]> = new Map();
+  const isFew = entries.length <= viewsMax;
   yield* forEachInSteps(entries, ({ value, part }, at) => {
-    if (value === undefined) byPart.getOrInsertComputed(part!, () => []).push(at);
+    if (value !== undefined) return;
+    // A few values of cached parts may be read in any order.
+    const group = isFew && part!.cached?.values !== undefined ? undefined : part;
+    byPart.getOrInsertComputed(group, () => []).push(at);
   });
   if (byPart.size === 0) return (at) => layout.valueOf(entries[at]!);
-  const read = yield* (entries.length <= viewsMax ? views : copies)(
-    layout,
-    entries,
-    byPart.values(),
-    bytesMax,
-  );
+  const read = yield* (isFew ? views : copies)(layout, entries, byPart.values(), bytesMax);
   return (at) => (entries[at]!.value === undefined ? read(at) : layout.valueOf(entries[at]!));
 }
 
