@@ -227,8 +227,8 @@ export const COLLECTION_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'src/node/execution/collections/index-views.ts',
-        original: 'this.#matches(cached, head, row) ?',
-        mutated: 'cached.waiting === undefined ?',
+        original: '!this.#matches(cached, head, row)',
+        mutated: 'cached.waiting !== undefined',
       },
     ],
   },

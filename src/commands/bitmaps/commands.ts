@@ -100,6 +100,30 @@ function onesOf(word: number): number {
   return Math.imul((fours + (fours >>> 4)) & 0x0f0f_0f0f, 0x0101_0101) >>> 24;
 }
 
+/** Returns the number of set bits in 32-bit words. Carry-save adders reduce each four words to one (Harley and Seal). */
+function onesOfWords(view: DataView, start: number, words: number): number {
+  const end = start + 4 * words;
+  let at = start;
+  let ones = 0;
+  let twos = 0;
+  let fours = 0;
+  for (; at + 16 <= end; at += 16) {
+    const a = view.getInt32(at, true);
+    const b = view.getInt32(at + 4, true);
+    const c = view.getInt32(at + 8, true);
+    const d = view.getInt32(at + 12, true);
+    const firstCarry = (a & b) | ((a ^ b) & ones);
+    ones ^= a ^ b;
+    const secondCarry = (c & d) | ((c ^ d) & ones);
+    ones ^= c ^ d;
+    fours += onesOf((firstCarry & secondCarry) | ((firstCarry ^ secondCarry) & twos));
+    twos ^= firstCarry ^ secondCarry;
+  }
+  let count = 4 * fours + 2 * onesOf(twos) + onesOf(ones);
+  for (; at < end; at += 4) count += onesOf(view.getInt32(at, true));
+  return count;
+}
+
 /** The range arguments of BITCOUNT and BITPOS. They are parsed only if the key exists. */
 interface RangeArguments {
   readonly start: number;
@@ -153,8 +177,9 @@ function countOnes({ bytes, from, to }: Piece): number {
   let at = from;
   for (; at < to && at % 8 !== 0; at++) count += bitAt(bytes, at);
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
-  for (; at + 32 <= to; at += 32) count += onesOf(view.getInt32(at >> 3, true));
-  for (; at < to; at++) count += bitAt(bytes, at);
+  const words = (to - at) >>> 5;
+  count += onesOfWords(view, at >>> 3, words);
+  for (at += 32 * words; at < to; at++) count += bitAt(bytes, at);
   return count;
 }
 

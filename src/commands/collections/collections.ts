@@ -95,12 +95,17 @@ export function readingValues(
 export interface ReadingOptions {
   /** Used instead of `run` for values that can be read in their row. */
   readonly runInPlace?: (call: Call, values: EncodedValues) => RespValue;
-  /** A collection of more elements is read at its leader, because the command builds an order of its own for all of them. */
-  readonly localSizeMax?: number;
+  /** Returns false if a large collection must be read at its leader, although this node has its index. */
+  readonly mayUseIndex?: (call: Call, index: Collection) => boolean;
 }
 
-/** The options of such a command. */
-export const WITH_OWN_ORDER: ReadingOptions = { localSizeMax: 1024 };
+/** The most elements for which a read builds an order of its own without a pause. */
+export const UNPAUSED_ORDER_SIZE_MAX = 1024;
+
+/** The options of a command that builds such an order. */
+export const WITH_OWN_ORDER: ReadingOptions = {
+  mayUseIndex: (_, { size }) => size <= UNPAUSED_ORDER_SIZE_MAX,
+};
 
 /**
  * Like `reading`, for keys of any type. A command on a large collection is sent to its leader or coordinator, unless this node
@@ -134,9 +139,9 @@ export function readingAny(run: CollectionRun, options: ReadingOptions = {}): Ha
 }
 
 function replyWithValues(call: Call, values: Values, run: CollectionRun, options: ReadingOptions): void {
-  const { runInPlace, localSizeMax = Number.POSITIVE_INFINITY } = options;
+  const { runInPlace, mayUseIndex } = options;
   if (values.hasParts) {
-    const mayRun = !values.isClosed && values.size <= localSizeMax;
+    const mayRun = !values.isClosed && mayUseIndex?.(call, values) !== false;
     const reply = mayRun ? replyWithoutPause(() => run(call, values)) : undefined;
     if (reply === undefined) executeAsTransaction([call]);
     else {

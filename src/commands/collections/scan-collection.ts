@@ -3,18 +3,20 @@
  * during the whole scan is returned, however the collection changes.
  */
 
-import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
+import { type ByteString, byteString, bytesOf, transientBytesOf } from '../../base/bytes.ts';
+import { CodedError } from '../../base/errors.ts';
 import { matchesAll, matchesGlob } from '../../base/glob.ts';
-import { filterInSteps, type Steps } from '../../base/steps.ts';
+import { filterInSteps, mapInSteps, type Steps } from '../../base/steps.ts';
 import { LONG_REPLY_BYTES_MAX } from '../../resp/long-reply.ts';
 import type { RespValue } from '../../resp/value.ts';
 import { hashOfEntry } from '../../rows/abbreviations.ts';
 import type { Collection, NamedValue } from '../../rows/collection.ts';
+import type { Entry } from '../../rows/part.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from '../arguments.ts';
 import { ERROR_CURSOR } from '../error-replies.ts';
 import { encodingOf } from '../keys/encodings.ts';
 import type { Call, Handler } from '../table/command.ts';
-import { expectKind, readingAny, WITH_OWN_ORDER } from './collections.ts';
+import { expectKind, readingAny, UNPAUSED_ORDER_SIZE_MAX } from './collections.ts';
 import { listReply } from './long-commands.ts';
 
 const countDefault = 10;
@@ -60,7 +62,22 @@ type RenderValue = (value: NamedValue) => RespValue;
  * @param word the keyword that asks for only names, such as NOVALUES
  */
 export function scanHandler(kind: number, render?: RenderValue, word?: string): Handler {
-  return readingAny((call, collection) => page(call, collection!, kind, render, word), WITH_OWN_ORDER);
+  return readingAny((call, collection) => page(call, collection!, kind, render, word), { mayUseIndex });
+}
+
+/** The leader answers until this node has sorted its own index, which it begins now. */
+function mayUseIndex({ node }: Call, index: Collection): boolean {
+  if (index.hasByHash || index.size <= UNPAUSED_ORDER_SIZE_MAX) return true;
+  node.runSteps(untilNodeStops(index.prepareByHash()));
+  return index.hasByHash;
+}
+
+function* untilNodeStops(steps: Steps<void>): Steps<void> {
+  try {
+    yield* steps;
+  } catch (error) {
+    if (!(error instanceof CodedError)) throw error;
+  }
 }
 
 function* page(
@@ -75,7 +92,7 @@ function* page(
   // As in Redis, the options are not validated for a missing key.
   if (collection.kind === 0) return [bytesOf('0'), []];
   const { pattern, count, hasWord } = optionsOf(args, word);
-  let names: readonly ByteString[] = [];
+  let entries: readonly Entry[];
   let next = 0;
   if (!compactEncodings.has(encodingOf(collection))) {
     const { size } = collection;
@@ -86,11 +103,17 @@ function* page(
     // A page must not end between two names with the same hash.
     while (end > from && end < size && hashAt(end) === hashAt(end - 1)) end++;
     next = end < size ? hashAt(end) : 0;
-    names = yield* collection.namesOf(yield* byHash.sliceInSteps(from, end));
-  } else names = collection.names();
-  if (!matchesAll(pattern)) names = yield* filterInSteps(names, (name) => matchesGlob(pattern, name));
+    entries = yield* byHash.sliceInSteps(from, end);
+  } else entries = yield* collection.entriesInSteps();
+  let names: readonly ByteString[] = yield* collection.namesOf(entries);
+  if (!matchesAll(pattern)) {
+    const matches = yield* mapInSteps(names, (name) => matchesGlob(pattern, name));
+    names = yield* filterInSteps(names, (_, at) => matches[at]!);
+    entries = yield* filterInSteps(entries, (_, at) => matches[at]!);
+  }
   const cursorNext = bytesOf(String(next));
-  if (render === undefined || hasWord) return [cursorNext, yield* listReply(names, bytesOf)];
-  const valueAt = yield* collection.valuesOf(names, LONG_REPLY_BYTES_MAX);
-  return [cursorNext, yield* listReply(names, (name, at) => [bytesOf(name), render(valueAt(at))], 'flat')];
+  if (render === undefined || hasWord) return [cursorNext, yield* listReply(names, transientBytesOf)];
+  const valueAt = yield* collection.valuesOfEntries(entries, LONG_REPLY_BYTES_MAX);
+  const pairOf = (name: ByteString, at: number): RespValue => [transientBytesOf(name), render(valueAt(at))];
+  return [cursorNext, yield* listReply(names, pairOf, 'flat')];
 }

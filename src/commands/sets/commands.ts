@@ -1,6 +1,6 @@
 /** Set commands. A member is stored as a name with an empty value, and members are returned in byte order. */
 
-import { BYTES_EMPTY, type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
+import { BYTES_EMPTY, type ByteString, byteString, bytesOf, transientBytesOf } from '../../base/bytes.ts';
 import {
   countWhere,
   filterInSteps,
@@ -34,15 +34,33 @@ const errorLimit = errorReply("ERR LIMIT can't be negative");
 /** A set operation. A set that is named several times is traversed once. */
 type Combine = (sets: readonly Collection[]) => Steps<readonly ByteString[]>;
 
+/** The limits of the sets that one command copies into hash tables. */
+const hashedSetsMax = 16;
+const hashedBytesMax = 64 * 1024;
+
+/**
+ * Returns a test of membership for each set. A lookup in an index compares about ten names, so a small set is copied into a
+ * hash table if many of its members will be looked up.
+ */
+function membershipTests(sets: readonly Collection[], lookups: number): ((name: ByteString) => boolean)[] {
+  return sets.map((set, at) => {
+    if (at >= hashedSetsMax || set.bytes > hashedBytesMax || set.size > 4 * lookups)
+      return (name) => set.entryOf(name) !== undefined;
+    const names = new Set(set.namesBetween(0, set.size));
+    return (name) => names.has(name);
+  });
+}
+
 /** @param countMax stop after this many members */
 function* intersection(sets: readonly Collection[], countMax = Infinity): Steps<ByteString[]> {
   const [smallest, ...others] = [...new Set(sets)].sort((a, b) => a.size - b.size);
   const common: ByteString[] = [];
   const { size, stepItems } = smallest!;
+  const tests = membershipTests(others, Math.min(size, countMax));
   for (let at = 0; at < size; at += stepItems) {
     for (const name of smallest!.namesBetween(at, at + stepItems)) {
       if (common.length >= countMax) return common;
-      if (others.every((other) => other.get(name) !== undefined)) common.push(name);
+      if (tests.every((has) => has(name))) common.push(name);
     }
     yield;
   }
@@ -62,8 +80,8 @@ function* union(sets: readonly Collection[]): Steps<readonly ByteString[]> {
 }
 
 export function* difference([first, ...rest]: readonly Collection[]): Steps<readonly ByteString[]> {
-  const others = [...new Set(rest)];
-  const isOnlyInFirst = (name: ByteString): boolean => others.every((other) => other.get(name) === undefined);
+  const tests = membershipTests([...new Set(rest)], first!.size);
+  const isOnlyInFirst = (name: ByteString): boolean => !tests.some((has) => has(name));
   return yield* filterInSteps(yield* first!.namesInSteps(), isOnlyInFirst);
 }
 
@@ -76,7 +94,7 @@ function add(set: Collection, name: ByteString): boolean {
 
 function combineHandler(combine: Combine): Handler {
   return reading(KIND_SET, function* (_, ...sets) {
-    return yield* listReply(yield* combine(sets), bytesOf, 'set');
+    return yield* listReply(yield* combine(sets), transientBytesOf, 'set');
   });
 }
 

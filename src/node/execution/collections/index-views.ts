@@ -9,7 +9,7 @@
 import { CodedError } from '../../../base/errors.ts';
 import type { Collection } from '../../../rows/collection.ts';
 import { type RowKey, rowKeySlot } from '../../../rows/key.ts';
-import { compareRowTimestamps, type Row } from '../../../rows/row.ts';
+import { compareRowTimestamp, compareRowTimestamps, type Row } from '../../../rows/row.ts';
 import { lazyVersionsOfRow } from '../../../rows/siblings.ts';
 import type { CachedCollection, CollectionCache } from './collection-cache.ts';
 import type { Head, PendingRows } from './collections.ts';
@@ -22,6 +22,9 @@ interface CachedCollections {
   loadAtOnce(head: Head, pending: PendingRows | undefined): CachedCollection | undefined;
   catchUp(cached: CachedCollection, head: Head, pending: PendingRows | undefined): boolean;
 }
+
+/** How often reads make an index the most recently used one, in milliseconds. */
+const renewalMs = 250;
 
 export class IndexViews {
   readonly #lane: () => CollectionsLane;
@@ -48,16 +51,36 @@ export class IndexViews {
     // A batch changes its collections in place, before anything is committed.
     if (this.#collections.isInUse(rowKey) || !this.#lane().plans.of(rowKeySlot(rowKey)).selfIsTarget)
       return undefined;
+    const known = this.#cache.get(rowKey);
+    if (known !== undefined && this.#isUnchanged(known, row))
+      return exceeds(known, bytesMax) ? undefined : lend(known);
     const head = { rowKey, row, versions: lazyVersionsOfRow(row) };
     try {
-      const cached = this.#cache.get(rowKey) ?? this.#load(head, bytesMax);
-      if (cached === undefined || cached.collection.bytes > bytesMax) return undefined;
-      return this.#matches(cached, head, row) ? this.#lend(cached) : undefined;
+      const cached = known ?? this.#load(head, bytesMax);
+      if (cached === undefined || exceeds(cached, bytesMax) || !this.#matches(cached, head, row))
+        return undefined;
+      cached.readAt = this.#lane().node.now();
+      return lend(cached);
     } catch (error) {
       // A part is corrupt or lost here. The leader reads it from another replica.
       if (error instanceof CodedError) return undefined;
       throw error;
     }
+  }
+
+  /** Returns true if `#matches` would find nothing to do, except to renew the index's place in the cache, as a recent read has. */
+  #isUnchanged(cached: CachedCollection, row: Row): boolean {
+    const { collection, timestamp } = cached;
+    const { replica, now } = this.#lane().node;
+    if (timestamp === undefined || compareRowTimestamp(row, timestamp) !== 0) return false;
+    if (cached.changed.size > 0 || cached.damaged.size > 0 || cached.flushes !== replica.flushes.changes)
+      return false;
+    if (cached.waiting !== undefined || cached.isRemote || collection.isLost || collection.mayLackParts)
+      return false;
+    // The last test also finds uncommitted changes.
+    return (
+      now() - cached.readAt < renewalMs && collection.expireAt === 0 && !collection.mayHaveExpiringValues
+    );
   }
 
   /** Returns the index if it takes only a moment to build. Otherwise a later read may find it. */
@@ -88,12 +111,14 @@ export class IndexViews {
     if (!this.#collections.catchUp(cached, head, pending)) return false;
     return cached.timestamp !== undefined && cached.damaged.size === 0 && !cached.collection.mayLackParts;
   }
+}
 
-  #lend(cached: CachedCollection): Collection {
-    const { collection } = cached;
-    cached.readAt = this.#lane().node.now();
-    collection.reader = { nameBytesRead: 0 };
-    collection.onLost = undefined;
-    return collection;
-  }
+function exceeds({ collection }: CachedCollection, bytesMax: number): boolean {
+  return bytesMax < Number.POSITIVE_INFINITY && collection.bytes > bytesMax;
+}
+
+function lend({ collection }: CachedCollection): Collection {
+  collection.reader = { nameBytesRead: 0 };
+  collection.onLost = undefined;
+  return collection;
 }

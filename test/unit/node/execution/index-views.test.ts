@@ -167,11 +167,40 @@ describe('a read of a large collection', () => {
     leader.askAndWait(['HSET', key, 'large', 'v'.repeat(300_000)]);
     read(follower, 'HLEN KEY');
     cluster.advance(50);
-    const commands = ['HLEN KEY', 'HGETALL KEY', 'HGET KEY large', 'HSCAN KEY 0'];
+    const commands = ['HLEN KEY', 'HGETALL KEY', 'HGET KEY large', 'HSCAN KEY 0 COUNT 4000'];
     assert.deepEqual(
       commands.map((command) => read(follower, command).ran),
       ['locally', 'at the leader', 'at the leader', 'at the leader'],
     );
+    cluster.finish();
+  });
+
+  it('scans at a follower once that has sorted its index, and returns the current value of every field', () => {
+    const { cluster, key, leader, follower, read, fillHash } = begin();
+    fillHash(4000);
+    read(follower, 'HLEN KEY');
+    cluster.advance(50);
+    read(follower, 'HSCAN KEY 0');
+    cluster.advance(50);
+    const atLeader = leader.askAndWait('MULTI', `HSCAN ${key} 0 COUNT 50`, 'SET other 1', 'EXEC');
+    assert.equal(`*2|${read(follower, 'HSCAN KEY 0 COUNT 50').reply}+OK|`, atLeader);
+    // The first pass fills the cache of part values, and the second must find the changes.
+    for (const expected of [value, 'new']) {
+      const found = new Map<string, string>();
+      let cursor = '0';
+      for (const _ of upTo(20)) {
+        const { reply, ran } = read(follower, `HSCAN KEY ${cursor} MATCH f*0 COUNT 500`);
+        assert.equal(ran, 'locally');
+        for (const [, field, text] of reply.matchAll(/\|(f\d+)\|\$\d+\|(\w+)/g)) found.set(field!, text!);
+        cursor = reply.split('|')[2]!;
+        if (cursor === '0') break;
+      }
+      assert.deepEqual(found, new Map(upTo(400).map((at) => [`f${10 * at}`, expected])));
+      for (const at of upTo(8)) {
+        leader.askAndWait(['HSET', key, ...upTo(50).flatMap((i) => [`f${500 * at + 10 * i}`, 'new'])]);
+        read(follower, 'HLEN KEY');
+      }
+    }
     cluster.finish();
   });
 
