@@ -47,6 +47,18 @@ export function runToEnd<T>(work: Stepwise<T>): T {
   }
 }
 
+/** The most steps that `runWithin` takes. They suffice for a reply of about two thousand elements. */
+const unpausedStepsMax = 128;
+
+/** Runs work on data that may change as soon as it pauses. The work is abandoned if it takes long or waits. */
+export function runWithin<T>(steps: Steps<T>): IteratorResult<Wait | undefined, T> {
+  let step = steps.next();
+  for (let count = 1; step.done !== true && step.value === undefined && count < unpausedStepsMax; count++)
+    step = steps.next();
+  if (step.done !== true) steps.return(undefined as T);
+  return step;
+}
+
 export function* forEachInSteps<T>(items: readonly T[], visit: (item: T, at: number) => void): Steps<void> {
   for (let at = 0; at < items.length;) {
     for (const end = Math.min(at + STEP_ITEMS, items.length); at < end; at++) visit(items[at]!, at);

@@ -1,7 +1,7 @@
 /**
  * Runs a command on one key without a `Call` and without pipeline ordering, if its connection has nothing else in flight. The
- * command's fast path replies at once if no other node is needed. A read through the log first waits for a read barrier
- * (`session/barrier-queue.ts`). Whatever is unusual takes the dispatcher's regular path.
+ * command's fast path replies at once if no other node is needed. A read through the log, of one key or of several in one group,
+ * first waits for a read barrier (`session/barrier-queue.ts`). Whatever is unusual takes the dispatcher's regular path.
  */
 
 import { type ByteString, byteString } from '../base/bytes.ts';
@@ -10,15 +10,15 @@ import { KEY_BYTES_MAX, type RequestOptions } from '../node/api/api.ts';
 import type { ReadBarrier } from '../node/api/read-barrier.ts';
 import { copyArguments } from '../resp/feed.ts';
 import type { RespValue } from '../resp/value.ts';
-import { databasePrefix } from '../ring/databases.ts';
 import { keepsOrderBetweenGroups } from './cluster/cluster-clients.ts';
 import { internalErrorReply } from './error-replies.ts';
+import { joinBarrierOfAll, SNAPSHOT_KEYS_MAX } from './execution/barrier-reads.ts';
 import type { CallRecorder } from './monitoring/call-recorder.ts';
 import { admissionErrorOf } from './session/admission.ts';
 import { BarrierQueue, type WaitingRead } from './session/barrier-queue.ts';
 import type { Session } from './session/session.ts';
 import { Call, type CallRunner, type Command, type CommandContext, type Complete } from './table/command.ts';
-import { validateKey } from './table/key-specs.ts';
+import { keysOf, storedKeysOf, validateKey } from './table/key-specs.ts';
 
 /** Holds the arguments of waiting reads. */
 const slab = new Slab();
@@ -45,22 +45,25 @@ export class Shortcuts {
     override: RequestOptions | undefined,
     complete: Complete,
   ): boolean {
-    if ((command.fastPath === undefined && !command.readsOneKey) || !this.isPlain(session, command))
+    if ((command.fastPath === undefined && !command.readsRows) || !this.isPlain(session, command))
       return false;
-    const key = keyOf(session, command, args);
-    if (key === undefined || (override !== undefined && session.account.permissions !== undefined))
+    const keys = validKeysOf(session, command, args);
+    if (keys === undefined || (override !== undefined && session.account.permissions !== undefined))
       return false;
+    const key = keys[0]!;
     const options = override ?? session.requestOptions;
     const isFirst = session.barrierQueue?.isEmpty !== false;
     if (isFirst && this.runFastPath(session, command, args, key, options, 0, complete)) return true;
-    if (!command.readsOneKey || override !== undefined) return false;
-    const barrier = this.#context.node.joinBarrier(key, options);
+    if (!command.readsRows || override !== undefined) return false;
+    const { node } = this.#context;
+    const barrier =
+      keys.length === 1 ? node.joinBarrier(key, options) : joinBarrierOfAll(node, keys, options);
     if (barrier === undefined) return false;
     session.barrierQueue ??= new BarrierQueue();
     if (session.barrierQueue.hasOtherGroup(barrier) && keepsOrderBetweenGroups(this.#context, session, key))
       return false;
     session.barrierQueue.add(
-      new BarrierRead(this, session, command, copyArguments(args, slab), key, barrier, complete),
+      new BarrierRead(this, session, command, copyArguments(args, slab), keys, barrier, complete),
       options,
     );
     return true;
@@ -118,13 +121,18 @@ export class Shortcuts {
   }
 }
 
-/** Returns the stored form of a command's key, or undefined if the key is invalid. */
-function keyOf({ database }: Session, command: Command, args: readonly Uint8Array[]): ByteString | undefined {
-  const bytes = args[command.spec.keys!.first]!;
-  if (bytes.length > KEY_BYTES_MAX) return undefined;
-  const named = byteString(bytes);
-  if (validateKey(named) !== undefined) return undefined;
-  return database === 0 ? named : databasePrefix(database) + named;
+/** Returns the stored form of a command's keys, or undefined if it has none, too many, or an invalid one. */
+function validKeysOf(
+  { database }: Session,
+  command: Command,
+  args: readonly Uint8Array[],
+): readonly ByteString[] | undefined {
+  if (command.hasOneKey ? args[1]!.length > KEY_BYTES_MAX : args.length > SNAPSHOT_KEYS_MAX + 1)
+    return undefined;
+  const named = command.hasOneKey ? [byteString(args[1]!)] : keysOf(command, args);
+  for (const key of named) if (validateKey(key) !== undefined) return undefined;
+  if (named.length === 0) return undefined;
+  return database === 0 ? named : storedKeysOf(command, args, database, named);
 }
 
 class BarrierRead implements WaitingRead {
@@ -133,7 +141,7 @@ class BarrierRead implements WaitingRead {
   readonly #session: Session;
   readonly #command: Command;
   readonly #args: readonly Uint8Array[];
-  readonly #key: ByteString;
+  readonly #keys: readonly ByteString[];
   readonly #complete: Complete;
 
   constructor(
@@ -141,7 +149,7 @@ class BarrierRead implements WaitingRead {
     session: Session,
     command: Command,
     args: readonly Uint8Array[],
-    key: ByteString,
+    keys: readonly ByteString[],
     barrier: ReadBarrier,
     complete: Complete,
   ) {
@@ -150,7 +158,7 @@ class BarrierRead implements WaitingRead {
     this.#session = session;
     this.#command = command;
     this.#args = args;
-    this.#key = key;
+    this.#keys = keys;
     this.#complete = complete;
   }
 
@@ -158,22 +166,21 @@ class BarrierRead implements WaitingRead {
     const shortcuts = this.#shortcuts;
     const session = this.#session;
     const command = this.#command;
+    const keys = this.#keys;
     const { openedAt } = this.barrier;
     const isAnswered =
       options !== undefined &&
+      command.fastPath !== undefined &&
       shortcuts.isPlain(session, command) &&
-      shortcuts.runFastPath(session, command, this.#args, this.#key, options, openedAt, this.#complete);
+      shortcuts.runFastPath(session, command, this.#args, keys[0]!, options, openedAt, this.#complete);
     if (!isAnswered) {
-      const call = new Call(
-        shortcuts.runner,
-        session,
-        command,
-        this.#args,
-        [this.#key],
-        undefined,
-        this.#complete,
-      );
-      call.optionsAfterBarrier = options ?? { ...session.requestOptions, waitingSince: openedAt };
+      const call = new Call(shortcuts.runner, session, command, this.#args, keys, undefined, this.#complete);
+      call.snapshotOptions = options;
+      // Without a snapshot, the reads of several keys may be far apart in time, so only a single one may still use the barrier.
+      call.optionsAfterBarrier =
+        options !== undefined && keys.length === 1
+          ? options
+          : { ...session.requestOptions, waitingSince: openedAt };
       call.waitingSince = openedAt;
       session.pipeline.enter(call);
     }

@@ -360,6 +360,10 @@ export class FakeNode implements NodeApi {
     return undefined;
   }
 
+  snapshotBehindBarrier(): undefined {
+    return undefined;
+  }
+
   readNow(key: ByteString, _options: RequestOptions): Row | null | undefined {
     if (this.holdsReplies || this.failures.length > 0) return undefined;
     this.log.push(`read ${key}`);

@@ -41,6 +41,8 @@ export class PumpedClient {
         const member = Reflect.get(target, name, target);
         if (typeof member !== 'function') return member;
         return (...args: unknown[]) => {
+          // A read behind a barrier would make no request.
+          if (this.held !== undefined && name === 'joinBarrier') return undefined;
           if (this.held === undefined || !requests.has(name)) return member.apply(target, args);
           this.held.push(() => member.apply(target, args));
         };

@@ -4,7 +4,14 @@
  */
 
 import { CodedError } from '../../base/errors.ts';
-import { forEachInSteps, isSteps, STEP_ITEMS, type Steps, type Stepwise } from '../../base/steps.ts';
+import {
+  forEachInSteps,
+  isSteps,
+  runWithin,
+  STEP_ITEMS,
+  type Steps,
+  type Stepwise,
+} from '../../base/steps.ts';
 import { LARGE_BYTES } from '../../node/api/large-values.ts';
 import {
   ChunkWriter,
@@ -38,9 +45,6 @@ export function replyAfterSteps(call: Call, work: Stepwise<RespValue>): void {
   afterSteps(call, work, (reply) => call.reply(flattened(reply)));
 }
 
-/** The most steps that `replyWithoutPause` takes. They suffice for a reply of about two thousand elements. */
-const unpausedStepsMax = 128;
-
 /**
  * Runs a read on a collection that may change as soon as the read pauses. Returns undefined if the leader must run it instead: it
  * takes long, a part is unreadable on this node, or the reply is so large that it needs the leader's budget.
@@ -48,7 +52,7 @@ const unpausedStepsMax = 128;
 export function replyWithoutPause(run: () => Stepwise<RespValue>): RespValue | undefined {
   try {
     const work = run();
-    const reply = isSteps(work) ? resultWithin(work, unpausedStepsMax) : work;
+    const reply = isSteps(work) ? resultWithin(work) : work;
     return reply === undefined || replyBytes(reply) > LARGE_BYTES ? undefined : flattened(reply);
   } catch (error) {
     if (error instanceof CommandError) return error.reply;
@@ -57,13 +61,9 @@ export function replyWithoutPause(run: () => Stepwise<RespValue>): RespValue | u
   }
 }
 
-function resultWithin(steps: Steps<RespValue>, countMax: number): RespValue | undefined {
-  let step = steps.next();
-  for (let count = 1; step.done !== true && step.value === undefined && count < countMax; count++)
-    step = steps.next();
-  if (step.done === true) return step.value;
-  steps.return(null);
-  return undefined;
+function resultWithin(steps: Steps<RespValue>): RespValue | undefined {
+  const step = runWithin(steps);
+  return step.done === true ? step.value : undefined;
 }
 
 /** With `map` and `flat`, each item is rendered as a pair. `flat` is an array of both halves of each. */

@@ -113,7 +113,8 @@ function prepare(
     isLogged: !flags.has('blocking') && !flags.has('no_auth') && !/^(wait|acl|config)/.test(fullName),
     selects: fullName === 'select' || fullName === 'reset',
     namesDatabase: fullName === 'copy' || fullName === 'move',
-    readsOneKey: readsOneKey(spec, fullName),
+    readsRows: readsRows(spec, fullName),
+    hasOneKey: hasOneKey(spec),
     takesPolicy:
       (spec.keys !== undefined && spec.keys.flags !== 'not_key') ||
       spec.categories.split(' ').includes('keyspace'),
@@ -157,11 +158,24 @@ const rowReadingFamilies: ReadonlySet<string> = new Set([
   'sorted-set',
   'stream',
   'geo',
+  'hyperloglog',
 ]);
 
-function readsOneKey({ order, keys, family, flags }: CommandSpec, fullName: string): boolean {
-  const hasOneKey =
-    keys?.first === 1 && keys.last === 1 && keys.countAt === undefined && keys.after === undefined;
-  const isOfRow = rowReadingFamilies.has(family) || ['ttl', 'pttl', 'type'].includes(fullName);
-  return order === 'read' && hasOneKey && isOfRow && !flags.includes('blocking');
+const rowReadingCommands: ReadonlySet<string> = new Set([
+  'exists',
+  'touch',
+  'type',
+  'ttl',
+  'pttl',
+  'expiretime',
+  'pexpiretime',
+]);
+
+function readsRows({ order, keys, family, flags }: CommandSpec, fullName: string): boolean {
+  const isOfRows = rowReadingFamilies.has(family) || rowReadingCommands.has(fullName);
+  return order === 'read' && keys !== undefined && isOfRows && !flags.includes('blocking');
+}
+
+function hasOneKey({ keys }: CommandSpec): boolean {
+  return keys?.first === 1 && keys.last === 1 && keys.countAt === undefined && keys.after === undefined;
 }

@@ -218,8 +218,10 @@ export interface Command {
   readonly namesDatabase: boolean;
   /** Accesses data, so it accepts a policy override. */
   readonly takesPolicy: boolean;
-  /** Reads the value of one key, starting with its row, so it may wait for a read barrier. */
-  readonly readsOneKey: boolean;
+  /** Only reads the values of the keys that it names, starting with their rows, so it may wait for a read barrier. */
+  readonly readsRows: boolean;
+  /** It names exactly one key, as its first argument. */
+  readonly hasOneKey: boolean;
 }
 
 /** Receives the reply, or `undefined` if none is to be sent (CLIENT REPLY OFF). */
@@ -299,6 +301,8 @@ export class Call implements Footprint {
   requestId: RequestId | undefined;
   /** The connection's options, and what the call has gained and spent by waiting for a read barrier. */
   optionsAfterBarrier: RequestOptions | undefined = undefined;
+  /** Set until the call starts, if its barrier has passed: the options of its snapshot. */
+  snapshotOptions: RequestOptions | undefined = undefined;
 
   constructor(
     runner: CallRunner,
@@ -422,6 +426,11 @@ export class Call implements Footprint {
    */
   get isInTransaction(): boolean {
     return this.#runner.context.outbox !== undefined;
+  }
+
+  /** See `KeysApi.isSnapshot`. */
+  get isOnSnapshot(): boolean {
+    return this.#runner.data.isSnapshot === true;
   }
 
   /** The key space of this call: the cluster's, or a transaction's view. */

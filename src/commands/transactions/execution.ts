@@ -2,16 +2,18 @@
  * Runs the commands of an EXEC, and puts their replies in queue order.
  *
  * The commands that access data go to their leader as one transaction (`src/commands/transaction-functions.ts`), unless
- * `division.ts` divides them. The others run last, on this node.
+ * `division.ts` divides them. The others run last, on this node. A short transaction that only reads keys of one group waits for a
+ * read barrier instead, like a single read (`src/commands/execution/barrier-reads.ts`).
  */
 
 import type { ByteString } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
 import { flattened } from '../../resp/long-reply.ts';
-import { EncodedReply, NULL_ARRAY, type RespValue } from '../../resp/value.ts';
+import { EncodedReply, NULL_ARRAY, PackedReply, type RespValue } from '../../resp/value.ts';
 import { databasePrefix } from '../../ring/databases.ts';
 import { permissionErrorInTransaction } from '../acl/authorization.ts';
 import { replyOfError } from '../error-replies.ts';
+import { joinBarrierOfAll, repliesBehindBarrier } from '../execution/barrier-reads.ts';
 import { gather } from '../execution/node-requests.ts';
 import { decodeOutboxMessage, publishAll } from '../execution/outbox.ts';
 import {
@@ -36,6 +38,9 @@ import { isReadOnly, readErrorOf, readOnlyOptions } from './read-only.ts';
 import { routingKeyOf } from './send.ts';
 import { forgetCounts, withWholeDatabases } from './whole-database.ts';
 import { accessesAllKeys } from './whole-database-steps.ts';
+
+/** The most commands of a transaction that waits for a read barrier. They all run without a pause. */
+const barrierReadsMax = 32;
 
 export class Execution {
   readonly #call: Call;
@@ -94,7 +99,7 @@ export class Execution {
       const step = this.#steps[this.#begun++];
       if (step === undefined) this.#end();
       else if (typeof step === 'number') this.#runStandalone(step);
-      else this.#sendParts(step);
+      else if (step.length > 1 || !this.#readBehindBarrier(step[0]!)) this.#sendParts(step);
     }
     this.#isAdvancing = false;
   }
@@ -107,6 +112,39 @@ export class Execution {
         context.audit.logCommand(session.requester, context.table.all[index]!, args, this.#replies[at]);
     const isLong = this.#replies.some((reply) => reply instanceof EncodedReply);
     this.#call.reply(isLong ? flattened(this.#replies) : this.#replies);
+  }
+
+  /** Returns false if the commands cannot wait for a barrier. EXEC runs alone on its connection, so nothing overtakes them. */
+  #readBehindBarrier(part: Part): boolean {
+    const call = this.#call;
+    const { context, session, requestOptions } = call;
+    const { all } = context.table;
+    if (this.#watched.length > 0 || session.tracking !== undefined || part.length > barrierReadsMax)
+      return false;
+    if (this.#begun > 1 || !part.every((at) => all[this.#queued[at]!.index]!.readsRows)) return false;
+    const barrier = joinBarrierOfAll(context.node, this.#division.keysOf(part), requestOptions);
+    const barrierEnded = (): void => {
+      const reads = part.map((at) => {
+        const { index, args, keys } = this.#queued[at]!;
+        return { command: all[index]!, args, keys };
+      });
+      const replies =
+        barrier?.state === 'passed'
+          ? repliesBehindBarrier(call, reads, { ...requestOptions, barrier })
+          : undefined;
+      if (replies === undefined) {
+        call.optionsAfterBarrier = { ...requestOptions, waitingSince: barrier!.openedAt };
+        this.#sendParts([part]);
+        return;
+      }
+      for (const [index, reply] of replies.entries()) {
+        context.statistics.countCall(reads[index]!.command.index);
+        this.#replies[part[index]!] = reply instanceof PackedReply ? reply.unpacked() : reply;
+      }
+      this.#resume();
+    };
+    barrier?.addWaiter({ barrierEnded: call.guarded(barrierEnded) });
+    return barrier !== undefined;
   }
 
   #sendParts(parts: readonly Part[]): void {

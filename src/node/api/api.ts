@@ -506,6 +506,8 @@ export type TopologyDone = (
  * (`src/commands/transactions/transaction-keys.ts`).
  */
 export interface KeysApi {
+  /** Set if all reads see one state, without being in a transaction; see `KeysSnapshot`. */
+  readonly isSnapshot?: true;
   /** Set inside a transaction, for synchronous read-modify-writes. It emits no keyspace events. */
   readonly view?: ValuesView;
   /** Set inside a transaction. */
@@ -557,6 +559,12 @@ export interface KeysApi {
    * acknowledged.
    */
   notifyKeyspaceEvent(key: ByteString, event: string): void;
+}
+
+/** The key space behind a read barrier. It is valid only until the caller returns, and completes every request at once. */
+export interface KeysSnapshot extends KeysApi {
+  /** Returns true if it has answered every request. Otherwise all its answers must be discarded. */
+  end(): boolean;
 }
 
 /** The requests that a node serves. `src/node/node.ts` is the only implementation. */
@@ -633,6 +641,11 @@ export interface NodeApi extends KeysApi {
    * are unlikely to serve it. The connection must have no other request in flight.
    */
   joinBarrier(key: ByteString, options: RequestOptions): ReadBarrier | undefined;
+  /**
+   * Returns the local rows of the keys that have joined `options.barrier`, which must have passed. Returns undefined while
+   * something must learn of every read.
+   */
+  snapshotBehindBarrier(options: RequestOptions): KeysSnapshot | undefined;
   /**
    * Fast path for a purely local read (R=1 or `options.barrier`, and the row is available without waiting). Returns
    * the live row, or null if the key does not exist. Returns undefined if the fast path does not apply or

@@ -14,6 +14,7 @@ import type { Values } from '../../rows/values.ts';
 import type {
   CollectionDone,
   KeysApi,
+  KeysSnapshot,
   ReadDone,
   RequestOptions,
   UpdateDone,
@@ -26,6 +27,7 @@ import type { ReadBarrier } from '../api/read-barrier.ts';
 import type { RequestGate } from '../cluster/policies/request-gate.ts';
 import type { LeaderlessPath } from '../leaderless/leaderless-path.ts';
 import type { Groups } from '../logged/groups.ts';
+import { BarrierSnapshot } from './barrier-snapshot.ts';
 import type { RequestLane } from './dependencies.ts';
 import { type LanePair, laneOfKey } from './lane-choice.ts';
 import type { Requests } from './requests.ts';
@@ -140,6 +142,10 @@ export class KeyRequests {
   joinBarrier(key: ByteString, options: RequestOptions): ReadBarrier | undefined {
     if (this.#gate.holds(key, options)) return undefined;
     return laneOfKey(this.#lanes, key, options).requests.reads.joinBarrier(key, options);
+  }
+
+  snapshotBehindBarrier(options: RequestOptions): KeysSnapshot | undefined {
+    return this.#events.reportsMisses ? undefined : new BarrierSnapshot(this.#lanes, this.#gate, options);
   }
 
   readNow(

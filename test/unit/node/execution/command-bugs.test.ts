@@ -8,6 +8,7 @@ import { Dispatcher } from '../../../../src/commands/dispatcher.ts';
 import type { Command } from '../../../../src/commands/table/command.ts';
 import { TransactionKeys } from '../../../../src/commands/transactions/transaction-keys.ts';
 import { TransactionView } from '../../../../src/node/execution/transactions/transaction-view.ts';
+import { BarrierSnapshot } from '../../../../src/node/requests/barrier-snapshot.ts';
 import { Collection } from '../../../../src/rows/collection.ts';
 import { rowKeyOf } from '../../../../src/rows/key.ts';
 import { PumpedCluster, type PumpedOptions } from '../../../support/pumped-cluster.ts';
@@ -108,11 +109,15 @@ for (const [path, policy] of [
       client.askAndWait('MSET {a}n 0 {a}bug 0');
       breakMethod(test, TransactionView.prototype, 'get');
       breakMethod(test, TransactionView.prototype, 'peek');
-      for (const name of ['MGET', 'EXISTS'])
-        assert.match(
-          client.askAndWait(`${name} {a}n {a}bug`),
-          /^-ERR the command failed with an internal error/,
-        );
+      breakMethod(test, BarrierSnapshot.prototype, 'read');
+      // A read behind a write does not wait for a barrier.
+      for (const before of [[], ['SET other 1']])
+        for (const name of ['MGET', 'EXISTS'])
+          assert.match(
+            client.askAndWait(...before, `${name} {a}bug {a}n`),
+            /^-ERR the command failed with an internal error/,
+          );
+      assert.equal(alarmsOf(cluster), 4);
       assert.equal(client.askAndWait('MGET {a}n {a}none'), '*2|$1|0|$-1|');
       cluster.finish();
     });
