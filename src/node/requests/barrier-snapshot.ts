@@ -36,6 +36,9 @@ import { type LanePair, laneOfKey } from './lane-choice.ts';
 
 const errorIncomplete = new CodedError('unavailable', 'none', 'the rows of this node cannot answer the read');
 
+/** The time for the steps of all commands of one snapshot, in milliseconds. Slower ones become a request, which can pause. */
+const stepsMsMax = 10;
+
 /** Returns what a read makes of a stored row. */
 type Decode<T> = (lane: RequestLane, rowKey: RowKey, row: Row | undefined, policy: Policy) => T | CodedError;
 
@@ -48,6 +51,7 @@ export class BarrierSnapshot implements KeysSnapshot {
   /** All keys expire by this one reading of the clock. Otherwise a read could find only one of two keys that expire together. */
   readonly #wall: number;
   #rowBytes = 0;
+  #stepsDeadline: number | undefined = undefined;
   #isComplete = true;
 
   /** @param options those of the connection, with a barrier that has passed */
@@ -158,7 +162,10 @@ export class BarrierSnapshot implements KeysSnapshot {
   }
 
   runSteps(steps: Steps<void>): void {
-    if (runWithin(steps).done !== true) this.#fail();
+    const { now } = this.#lanes.clusterLane.node;
+    const deadline = this.#stepsDeadline ?? now() + stepsMsMax;
+    this.#stepsDeadline = deadline;
+    if (runWithin(steps, () => now() >= deadline).done !== true) this.#fail();
   }
 
   /** A read emits only `keymiss`, and a node that reports those makes no snapshots. */
