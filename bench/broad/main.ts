@@ -33,7 +33,7 @@ Ranks requests by their gap: Dure's CPU time over that of Kvrocks, or of Valkey 
   --systems NAME,...  of dure, redis, kvrocks, etcd. Each is taken from the PATH; redis-server may be Valkey
   --before CHECKOUT   also measure the Dure of another checkout
   --seconds 1         measured time of most rows on Dure. Those with a bound take up to ten times as long
-  --warm-up 1         each row first runs on Dure for this multiple of its time, while V8 compiles
+  --warm-up 2         each row first runs on Dure for this multiple of its time, while V8 compiles
   --built             run dist/ (npm run build) instead of the sources
   --profile           print a CPU profile of Dure's nodes for each row
   --publish           write the tables into docs/reference/benchmarks.md`;
@@ -45,7 +45,7 @@ const flags = readFlags(usage, {
   systems: { type: 'string', default: systemNames.join() },
   before: { type: 'string' },
   seconds: { type: 'string', default: '1' },
-  'warm-up': { type: 'string', default: '1' },
+  'warm-up': { type: 'string', default: '2' },
   built: { type: 'boolean', default: false },
   profile: { type: 'boolean', default: false },
   publish: { type: 'boolean', default: false },

@@ -63,6 +63,8 @@ function family(name: string, entries: readonly Entry[], common: Partial<Row> = 
 
 /** A row that a bound refers to. */
 const core = { stage: 'core', length: 2 } as const;
+/** A write must run long enough that one flush or compaction, which earlier rows have made due, does not decide its mean. */
+const coreWrite = { ...core, length: 6 } as const;
 const headline = { ...core, isHeadline: true } as const;
 const values = { readsValues: true } as const;
 
@@ -213,7 +215,7 @@ export const ROWS: readonly Row[] = [
     read('HGETALL, 10 KB', hash.medium, 'HGETALL K', bulks(200), core),
     read('HGET, large', hash.large, 'HGET K field<member>', '$', values),
     write('HSET, small', hash.small, 'HSET K field<member> <value>', ':', headline),
-    write('HSET, 10 KB', hash.medium, 'HSET K field<member> <value>', ':', core),
+    write('HSET, 10 KB', hash.medium, 'HSET K field<member> <value>', ':', coreWrite),
     write('HSET, large', hash.large, 'HSET K field<member> <value>', ':'),
   ]),
   ...family('lists', [
@@ -242,7 +244,7 @@ export const ROWS: readonly Row[] = [
     write('ZADD, small', zset.small, 'ZADD K <random> M', ':'),
     write('ZADD, 10 KB', zset.medium, 'ZADD K <random> M', ':'),
     write('ZADD, grown', collections('zset', 50, 200, 20, true), 'ZADD K <random> new<member>', ':'),
-    write('ZADD, large', zset.large, 'ZADD K <random> M', ':', core),
+    write('ZADD, large', zset.large, 'ZADD K <random> M', ':', coreWrite),
   ]),
   ...family('streams', [
     read('XRANGE of 100', stream, 'XRANGE K - + COUNT 100', `*${'*$*$$'.repeat(100)}`),
