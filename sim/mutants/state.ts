@@ -81,8 +81,8 @@ export const STATE_MUTANTS: readonly Mutant[] = [
     'accepted-change-fails',
     'a change is reported as failed although a voter may have accepted it',
     changes,
-    "outcome === 'displaced' || !proposal.hasSentAccept",
-    'true',
+    "outcome === 'open' && proposal.hasSentAccept",
+    'false',
   ),
   mutant(
     'displaced-change-acknowledged',

@@ -78,6 +78,8 @@ export class Agreement {
   /** A majority of the members has answered the disk check in this run, so most losses have been noticed. */
   #isDiskChecked = false;
   #contendedUntil = 0;
+  /** The proposal that this node made last. */
+  #latest: Proposal | undefined = undefined;
 
   constructor(context: AgreementContext, random: Random, host: AgreementHost) {
     this.#context = context;
@@ -130,10 +132,19 @@ export class Agreement {
       },
     );
     // A first ballot can exceed that of a proposer that is about to finish, and would make it start again.
-    if ((this.votes.promisedAt(position)?.node ?? self) !== self) proposal.backOff(now());
+    if (this.#mayDefer && (this.votes.promisedAt(position)?.node ?? self) !== self) proposal.backOff(now());
+    this.#latest = proposal;
     if (this.#hasOpenProposal) this.#noteContention();
     this.#proposals.add(proposal);
     return proposal;
+  }
+
+  /**
+   * False if the latest proposal has sent nothing. A busy proposer pauses only for a competitor that it has heard of, so a node that
+   * waited at every position would be starved.
+   */
+  get #mayDefer(): boolean {
+    return this.#latest?.hasAttempted !== false;
   }
 
   /** See `ProposalOptions.phasesMs`. */

@@ -75,6 +75,10 @@ export class Proposal {
     return this.#proposer.phase === 'chosen' ? this.#proposer.value : undefined;
   }
 
+  get hasAttempted(): boolean {
+    return this.#attempts > 0;
+  }
+
   /** The acceptors that have not replied in the current attempt. */
   get awaited(): readonly NodeId[] {
     return this.#isBackingOff ? [] : this.#proposer.awaited;
