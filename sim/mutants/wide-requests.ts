@@ -32,15 +32,15 @@ export const WIDE_REQUEST_MUTANTS: readonly Mutant[] = [
     'read-without-loan',
     'an owner grants a loan without logging it',
     control,
-    'draft.change(loan);',
+    'draft.change({ ...loan, units });',
     '',
   ),
   mutant(
     'loan-granted-before-applied',
     'a loan is granted before a majority has the earlier rows',
     control,
-    'draft.change(loan);',
-    'draft.change(loan);\n  return null;',
+    'draft.change({ ...loan, units });',
+    'draft.change({ ...loan, units });\n  return null;',
   ),
   mutant(
     'loan-forgotten-by-new-leader',

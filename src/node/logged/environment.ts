@@ -34,6 +34,9 @@ export type LendReply = readonly [
   flushes: UpdateReply,
 ];
 
+/** Takes the place of a partition's requests in a `LendReply`, if the owner has not lent it. */
+export const DECLINED = -1;
+
 /** A loan that the wide leader has stopped using. The delivery that names it contains the last rows that were written under it. */
 export type ReturnedLoan = readonly [loanKey: LoanKey, id: number];
 
@@ -70,6 +73,8 @@ export type Control =
       readonly id?: number | undefined;
       /** The flushes that the wide leader knows. If it is set, the owner also returns rows, which saves a `fetch`. */
       readonly flushes?: KnownFlushes | undefined;
+      /** So many of the last partitions are borrowed ahead. The owner declines those for which it would have to wait. */
+      readonly ahead?: number | undefined;
     }
   /** An owner asks the wide leader to return its partitions. The wide leader replies with one of `RECALLED` for each loan. */
   | {

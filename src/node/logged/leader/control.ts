@@ -17,7 +17,14 @@ import { compareMarks } from '../../cluster/identity/identity.ts';
 import { nextTimestamp, observeTime, observeTimestamp } from '../../cluster/identity/timestamps.ts';
 import type { Condition } from '../../execution/batches/job.ts';
 import type { GroupsContext } from '../context.ts';
-import { type Control, type Environment, type LendReply, liveCountOf, mayCommit } from '../environment.ts';
+import {
+  type Control,
+  DECLINED,
+  type Environment,
+  type LendReply,
+  liveCountOf,
+  mayCommit,
+} from '../environment.ts';
 import { type LoanKey, laneOf, partitionOf } from '../loan-key.ts';
 import { type Delivery, parseObject, readRows, timeOfMark, timeOfRow } from '../replica/entry.ts';
 import type { GroupState } from '../replica/group-state.ts';
@@ -222,7 +229,7 @@ function* settle(draft: Draft, request: Extract<Control, { type: 'settle' }>): C
  */
 function* lend(
   leader: ControlledLeader,
-  { id, flushes = [], ...loan }: Extract<Control, { type: 'lend' }>,
+  { id, flushes = [], ahead = 0, ...loan }: Extract<Control, { type: 'lend' }>,
   keys: Uint8Array,
 ): ControlSteps {
   const { draft, executor } = leader;
@@ -235,21 +242,28 @@ function* lend(
     const access = state.accessTo(environment.lane(laneOf(loanKey)), slot, replica.group, environment.layout);
     return access === 'awaited' && earlier === undefined;
   };
-  const usersOf = (): LeaderBatch[] =>
+  const usersOf = (loanKeys: readonly LoanKey[]): LeaderBatch[] =>
     loan.to === replica.group.id
       ? []
       : [...executor.running].filter((batch) => {
           const used = executor.loanKeysUsedBy([batch]);
-          return loan.units.some((loanKey) => used.has(loanKey));
+          return loanKeys.some((loanKey) => used.has(loanKey));
         });
+  const needed = loan.units.slice(0, loan.units.length - ahead);
   yield () =>
     state.epoch !== loan.epoch ||
-    !(loan.units.some(isAwaited) || usersOf().some(({ mode }) => mode === 'long'));
+    !(needed.some(isAwaited) || usersOf(needed).some(({ mode }) => mode === 'long'));
   requireEpoch(state, loan.epoch);
-  for (const batch of usersOf()) batch.invalidate();
-  const requests = loan.units.map((loanKey) => executor.ownership.lender.grant(loanKey, id));
+  const inLongUse = executor.loanKeysUsedBy([...executor.running].filter(({ mode }) => mode === 'long'));
+  const requests = loan.units.map((loanKey, at) =>
+    at >= needed.length && (isAwaited(loanKey) || inLongUse.has(loanKey))
+      ? DECLINED
+      : executor.ownership.lender.grant(loanKey, id),
+  );
+  const units = loan.units.filter((_, at) => requests[at] !== DECLINED);
+  for (const batch of usersOf(units)) batch.invalidate();
   draft.coverLocalRows();
-  draft.change(loan);
+  draft.change({ ...loan, units });
   // The borrower reads the lent keys from this group's replicas, so a majority must have stored all earlier rows. The loan
   // must also survive a power loss, or this group would serve the keys again while the borrower's new rows are undelivered.
   const end = yield* durable(leader, draft.index);

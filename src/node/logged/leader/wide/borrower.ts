@@ -15,7 +15,13 @@ import type { ExecutionLane } from '../../../execution/dependencies.ts';
 import { returnedFor } from '../../../execution/remote/returned-request.ts';
 import type { KeyState } from '../../../execution/transactions/transaction-view.ts';
 import type { LoggedLane } from '../../dependencies.ts';
-import { type LoanReport, liveCountOf, type ReturnedLoan, roundTripMsOf } from '../../environment.ts';
+import {
+  DECLINED,
+  type LoanReport,
+  liveCountOf,
+  type ReturnedLoan,
+  roundTripMsOf,
+} from '../../environment.ts';
 import type { Group } from '../../layout.ts';
 import { type LoanKey, loanKeyOf } from '../../loan-key.ts';
 import type { Draft } from '../draft.ts';
@@ -300,12 +306,14 @@ export class Borrower {
         this.#draft,
         owner,
         loanKeys,
+        loans.filter(({ jobs }) => jobs.length === 0).length,
         loans.flatMap(({ rowKeys }) => [...rowKeys]),
         (granted) => {
           for (const [at, loan] of loans.entries()) {
             loan.phase = granted === undefined ? 'refused' : 'held';
             loan.usedAt = this.#now;
             if (granted === undefined) this.#refused.add(loanKeys[at]!);
+            else if (granted.requests[at] === DECLINED) this.#onDeclined(loanKeys[at]!, loan);
             else this.#onGranted(loanKeys[at]!, loan, granted, granted.requests[at] ?? 0);
           }
           wake();
@@ -313,6 +321,13 @@ export class Borrower {
       );
     }
     this.#wanted = [];
+  }
+
+  /** A job that has come to need the partition meanwhile asks for it again, and the partition is not borrowed ahead again. */
+  #onDeclined(loanKey: LoanKey, loan: Loan): void {
+    loan.phase = 'refused';
+    if (this.#loans.get(loanKey) === loan) this.#loans.delete(loanKey);
+    this.#addToBalance(loanKey, -1);
   }
 
   #onGranted(loanKey: LoanKey, loan: Loan, { index, id, rows }: GrantedLoans, requests: number): void {

@@ -20,17 +20,21 @@ export interface GrantedLoans {
   readonly index: number;
   /** A random number by which a delivery can return the loans. It is undefined if the group borrows from itself. */
   readonly id: number | undefined;
-  /** For each partition, the number of requests that its owner has served since its last report. */
+  /** For each partition, the number of requests that its owner has served since its last report, or `DECLINED`. */
   readonly requests: readonly number[];
   /** The latest versions of those keys that the owner could answer for. */
   readonly rows: ReadonlyMap<RowKey, Row | undefined>;
 }
 
-/** @param done called with undefined if the request has failed */
+/**
+ * @param ahead how many of the last partitions no job needs yet
+ * @param done called with undefined if the request has failed
+ */
 export function requestLoans(
   { environment, replica, state, overlay }: Draft,
   owner: Group,
   loanKeys: readonly LoanKey[],
+  ahead: number,
   wantedKeys: readonly RowKey[],
   done: (granted: GrantedLoans | undefined) => void,
 ): void {
@@ -44,7 +48,15 @@ export function requestLoans(
   const undelivered = rowKeys.map((rowKey) => overlay.pendingRow(rowKey));
   environment.control(
     owner,
-    { type: 'lend', units: loanKeys, to: replica.group.id, epoch: state.epoch, id, flushes },
+    {
+      type: 'lend',
+      units: loanKeys,
+      to: replica.group.id,
+      epoch: state.epoch,
+      id,
+      flushes,
+      ahead: ahead || undefined,
+    },
     (error, reply) => {
       if (error !== undefined) {
         done(undefined);
