@@ -9,7 +9,7 @@ import { readFileSync } from 'node:fs';
 import { describe, it } from 'node:test';
 import type { PolicyPreset } from '../../../../src/policy/policy.ts';
 import { isHeadKey, rowKeyOf } from '../../../../src/rows/key.ts';
-import { PART_LIMITS } from '../../../../src/rows/parts.ts';
+import { PART_LIMITS, type PartLimits } from '../../../../src/rows/parts.ts';
 import { fakeServer, showReply } from '../../../support/fake-server.ts';
 import { PumpedCluster } from '../../../support/pumped-cluster.ts';
 import { OPERATIONS } from '../../../support/scripts.ts';
@@ -359,8 +359,14 @@ const ofStrings: readonly Rule[] = [
   },
 ];
 
-/** Hashes are split into parts at the same size as the other types. */
-const limits = { parts: { ...PART_LIMITS, objectBytes: PART_LIMITS.headBytes } };
+/** Returns limits under which hashes and streams are split into parts at the same size as the other types. */
+function limitsOf({ given }: Rule): { parts: PartLimits } {
+  const { headBytes } = PART_LIMITS;
+  const isStream = given.some((command) => command.startsWith('XADD'));
+  return {
+    parts: { ...PART_LIMITS, objectBytes: headBytes, ...(isStream && { scatteredPartBytes: headBytes }) },
+  };
+}
 
 /** The size of an element that is written as one lowercase letter, and whether three of them are stored in parts. */
 const sizes = {
@@ -381,6 +387,7 @@ const policies: readonly PolicyPreset[] = ['PA/EC', 'PA/EL'];
 
 function runCase(rule: Rule, size: Size, policy: PolicyPreset, isOneLater: boolean): void {
   const where = `${policy}, ${isOneLater ? 'the first' : 'the other'} side later`;
+  const limits = limitsOf(rule);
   const cluster = new PumpedCluster({ nodes: 4, replicas: 3, policy, updates: OPERATIONS, limits });
   const key = cluster.keyOf('n1', 'n2', 'n3');
   const clients = new Map(cluster.ids.map((id) => [id, fakeServer(cluster.node(id)).client]));
