@@ -311,10 +311,12 @@ export class Eviction {
     const excessOf = (machine: Machine): number =>
       Math.max(0, sizeOf(machine) - (machine.node?.sizeLimit.bytesMax ?? Infinity));
     let stalledMs = 0;
-    for (let least = Infinity, idleMs = 0; idleMs < patienceMs; idleMs += 100) {
+    for (let least = Infinity, most = 0, idleMs = 0; idleMs < patienceMs; idleMs += 100) {
       const excess = this.#cluster.present.reduce((sum, machine) => sum + excessOf(machine), 0);
       if (excess === 0) return 0;
-      if (excess < least) [least, idleMs, stalledMs] = [excess, 0, 0];
+      // Acknowledged writes may still be only in the log. Eviction can begin only once they are among the stored rows.
+      if (excess < least || excess > most) [least, idleMs, stalledMs] = [excess, 0, 0];
+      most = Math.max(most, excess);
       const before = this.#cluster.present.map(({ disk }) => ({ disk, batch: disk.awaitedBatch }));
       this.#schedule.runUntil(this.#schedule.now + 100_000);
       if (before.some(({ disk, batch }) => batch !== undefined && batch === disk.awaitedBatch))
@@ -337,7 +339,7 @@ export class Eviction {
     }
     client.settle();
     const roundTripMs = sites?.roundTripMs ?? 0;
-    // All replicas have the counters by then.
+    // All replicas have logged the counters by then.
     client.advance(100 + roundTripMs);
     const patienceMs = countersPatienceMs + (isLinearizablePlan(this.#plan) ? 12 * roundTripMs : 0);
     const sizeOf = ({ disk }: Machine): number => storedBytesOn(disk);
