@@ -35,7 +35,7 @@ import { HASH_SPAN } from './slot-order.ts';
 /** The most runs of slots that one page covers. A run is a range of slots with the same replicas. */
 const runsMax = 64;
 /** A page ends after this many bytes of keys. */
-const pageKeyBytesMax = 4 * 1024 * 1024;
+export const PAGE_KEY_BYTES_MAX: number = 4 * 1024 * 1024;
 
 /** Returns how many replicas of a slot a read needs. With sites, those of a linearizable key are a majority of all sites'. */
 export function readQuorumAt({ plans, n }: KeyspaceLane, policy: Policy, slot: number): number {
@@ -60,8 +60,15 @@ function findRunEnds(table: Table): Uint16Array {
 }
 
 /** Returns the end of the run of slots from `slot` that have the same replicas, in any order. */
-function runEndOf(table: Table, slot: number): number {
+export function runEndOf(table: Table, slot: number): number {
   return runEnds.getOrInsertComputed(table, findRunEnds)[Math.floor(slot / table.slotsPerPartition)]!;
+}
+
+/** Returns the first position of a scan, and the one behind its last. A database other than 0 lies in one slot. */
+export function rangeOfScan(cursor: number, database: number | undefined): [from: number, end: number] {
+  if (database === undefined || database === 0) return [cursor, SLOT_COUNT * HASH_SPAN];
+  const slot = databaseSlot(database);
+  return [Math.max(cursor, slot * HASH_SPAN), (slot + 1) * HASH_SPAN];
 }
 
 /** Returns true if one replica's entry for a key takes precedence over another's. */
@@ -117,7 +124,8 @@ export class ClusterScan extends InFlightRequest {
 
   /**
    * @param policy its read quorum is the number of replicas to merge for each page
-   * @param lockedAt set if the database is locked: the wall-clock time as of which keys expire
+   * @param locked set for a part of a locked database (`locked-scan.ts`): the wall-clock time as of which keys expire, and the
+   *   position at which the scan ends
    */
   constructor(
     lane: KeyspaceLane,
@@ -128,16 +136,16 @@ export class ClusterScan extends InFlightRequest {
     deadline: number,
     done: ScanDone,
     database: number | undefined,
-    lockedAt?: number,
+    locked?: { readonly wall: number; readonly end: number },
   ) {
     super(deadline);
-    this.#lockedAt = lockedAt;
+    this.#lockedAt = locked?.wall;
     this.#lane = lane;
     this.#local = local;
     this.#database = database;
-    const slot = database === undefined || database === 0 ? undefined : databaseSlot(database);
-    this.#cursor = slot === undefined ? cursor : Math.max(cursor, slot * HASH_SPAN);
-    this.#end = (slot === undefined ? SLOT_COUNT : slot + 1) * HASH_SPAN;
+    const [from, end] = rangeOfScan(cursor, database);
+    this.#cursor = from;
+    this.#end = locked?.end ?? end;
     this.#count = count;
     this.#policy = policy;
     this.#done = done;
@@ -324,7 +332,7 @@ export class ClusterScan extends InFlightRequest {
     if (reach >= this.#end) this.#finishAll();
     else if (
       this.#entries.length >= this.#count ||
-      this.#keyBytes >= pageKeyBytesMax ||
+      this.#keyBytes >= PAGE_KEY_BYTES_MAX ||
       this.#runs >= runsMax
     ) {
       this.#finish(undefined);

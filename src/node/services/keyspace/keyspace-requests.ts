@@ -19,6 +19,7 @@ import { ClusterScan } from './cluster-scan.ts';
 import type { KeyspaceLane } from './dependencies.ts';
 import { FlushRequests } from './flush-requests.ts';
 import type { LocalScans } from './local-scans.ts';
+import { LockedScan } from './locked-scan.ts';
 import { HASH_SPAN } from './slot-order.ts';
 
 /** The default timeout of a scan or count, in milliseconds. */
@@ -87,19 +88,16 @@ export class KeyspaceRequests {
     database: number | undefined,
     wall: number,
   ): void {
-    const lane = this.#lane;
-    if (!(cursor < SLOT_COUNT * HASH_SPAN)) {
-      done(undefined, { cursor: 0, entries: [] });
-      return;
-    }
-    const policy = policyFor('PC/EC', lane.n);
     const deadline = this.#deadline(options);
-    const scanned: ScanDone = (error, page) => {
-      if (page === undefined) done(error, page);
-      else this.#mergeRows(page, [...scan.diverged], wall, deadline, done);
-    };
-    const scan = new ClusterScan(lane, this.#scans, cursor, count, policy, deadline, scanned, database, wall);
-    scan.start();
+    new LockedScan(
+      this.#lane,
+      this.#scans,
+      { cursor, count, database, wall, deadline },
+      (result, diverged) => {
+        if (result instanceof CodedError) done(result, undefined);
+        else this.#mergeRows(result, diverged, wall, deadline, done);
+      },
+    ).start();
   }
 
   /** Replaces a page's entries for some keys by what a majority read finds. */
