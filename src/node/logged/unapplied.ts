@@ -64,6 +64,11 @@ export class UnappliedWrites {
     }));
   }
 
+  /** See `GroupReplica.hasFallenBehindSince`. */
+  hasFallenBehindSince(time: number): boolean {
+    return this.#members.replicas.some((replica) => replica.hasFallenBehindSince(time));
+  }
+
   /** The number of callers that wait in `afterApplied`. */
   get waitCount(): number {
     return this.#waits.length;

@@ -199,6 +199,11 @@ export class GroupReplica implements LogHost<GroupEntry>, LogWriterHost {
     return this.#writer.failure;
   }
 
+  /** Returns true if storage lacks committed rows, because its writes have begun to fail after a monotonic time. */
+  hasFallenBehindSince(time: number): boolean {
+    return !this.canStore && this.#writer.failingSince > time && this.log.storedApplied < this.log.commit;
+  }
+
   get isStored(): boolean {
     return this.#writer.storedHeader !== undefined;
   }

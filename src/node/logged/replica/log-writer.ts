@@ -67,6 +67,7 @@ export class LogWriter implements StoredWaiter {
   /** The end of the last pause of more than `rowsWaitMs` between entries, and the value of `applied` then. */
   #pause: { readonly endedAt: number; readonly applied: number } = { endedAt: 0, applied: 0 };
   #failure: CodedError | undefined = undefined;
+  #failingSince = 0;
   #storedHeader: LogHeader | undefined = undefined;
   /** The write batch that this writer has joined, until it is submitted. */
   #batch: WriteBatch | undefined = undefined;
@@ -103,6 +104,11 @@ export class LogWriter implements StoredWaiter {
   /** The error of the last write batch, if that has failed. */
   get failure(): CodedError | undefined {
     return this.#failure;
+  }
+
+  /** When the current series of failed write batches began, in monotonic milliseconds. */
+  get failingSince(): number {
+    return this.#failingSince;
   }
 
   /** The header on disk. */
@@ -323,6 +329,7 @@ export class LogWriter implements StoredWaiter {
     const { log } = this.#host;
     const writing = this.#writing;
     this.#writing = undefined;
+    if (error !== undefined && this.#failure === undefined) this.#failingSince = this.#context.now();
     this.#failure = error;
     this.#host.schedule();
     if (error !== undefined) {

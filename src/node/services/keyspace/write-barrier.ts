@@ -6,12 +6,14 @@
  * any later request. The request is a COUNT without ranges.
  */
 
-import type { CodedError } from '../../../base/errors.ts';
+import { CodedError } from '../../../base/errors.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { writeCount } from '../../../wire/messages.ts';
 import { hasWaitedForSlow } from '../../cluster/peers/slow-waits.ts';
 import { InFlightRequest } from '../../runtime/in-flight-requests.ts';
 import type { KeyspaceLane } from './dependencies.ts';
+
+const errorBehind = new CodedError('unavailable', 'none', 'this node has failed to store recent writes');
 
 export class WriteBarrier extends InFlightRequest {
   readonly #lane: KeyspaceLane;
@@ -66,6 +68,13 @@ export class WriteBarrier extends InFlightRequest {
     const { inFlight } = this.#lane.node;
     this.#waiting.clear();
     inFlight.remove(this);
-    groups.unapplied.afterApplied(this.#proceed);
+    // The survey that chose this replica may have come just before its disk filled up. Another replica must count then. An older
+    // failure was known to the survey, which has found no better replica.
+    const surveyedAfter = this.#beganAt - this.#lane.node.limits.requestTimeoutMs;
+    groups.unapplied.afterApplied((error) =>
+      this.#proceed(
+        error ?? (groups.unapplied.hasFallenBehindSince(surveyedAfter) ? errorBehind : undefined),
+      ),
+    );
   }
 }

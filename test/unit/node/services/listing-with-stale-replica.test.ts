@@ -86,3 +86,21 @@ test('a listing of one replica avoids a full one', () => {
   cluster.advance(500, 50);
   assert.deepEqual(countsAt(cluster, 'n3'), ['60', '60', '60']);
 });
+
+test('a replica whose disk fills up before it has stored acknowledged rows leaves the count to another', () => {
+  for (const full of ['n1', 'n2', 'n3']) {
+    for (const origin of ['n1', 'n2', 'n3']) {
+      const cluster = new PumpedCluster({ updates: OPERATIONS });
+      write(cluster, 'n1', 0, 10);
+      cluster.advance(200, 50);
+      // Its rows wait for the next write batch, so the failure shows only after the survey.
+      assert.equal(new PumpedClient(cluster, 'n1').ask('SET last v'), '+OK|');
+      cluster.machine(full).storage.writeError = noSpace;
+      assert.equal(
+        new PumpedClient(cluster, origin).askAndWait('DBSIZE'),
+        ':11|',
+        `${full} is full, at ${origin}`,
+      );
+    }
+  }
+});
