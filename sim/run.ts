@@ -419,7 +419,7 @@ class Run {
     this.#nemesis.healAll();
     cost.calmSince = Math.min(cost.calmSince, chaosEndedAt + SETTLING_US);
     this.#churn.healed();
-    this.#recovery.awaitFounding(() => this.#stateMonitor.revisions.length > 0);
+    this.#cluster.network.limitsQueuesBetweenSites = false;
     this.#transfers?.settle();
     this.#pipelines?.settle();
     this.#client.settle();

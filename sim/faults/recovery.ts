@@ -70,26 +70,6 @@ export class Recovery {
     this.#churn = churn;
   }
 
-  /**
-   * Lifts a small queue limit between sites until the cluster is founded.
-   *
-   * The limit counts frames in flight, so over a long round trip even an idle cluster exceeds it, and every link
-   * between the sites breaks about once a second. The founding needs both Paxos phases to reach every member, and
-   * is not promised while that fault lasts. The rest of recovery runs under the limit, and reports a cluster that
-   * is still not founded.
-   */
-  awaitFounding(isFounded: () => boolean): void {
-    if (this.#plan.sites === undefined || this.#plan.network.queueFramesMax >= 100) return;
-    const { network } = this.#cluster;
-    const deadline = this.#schedule.now + RECOVERY_MAX_MS * 1000;
-    network.ignoresQueueLimit = true;
-    while (!isFounded() && this.#schedule.now < deadline) {
-      this.#startExited();
-      this.#schedule.runUntil(this.#schedule.now + pollIntervalMs * 1000);
-    }
-    network.ignoresQueueLimit = false;
-  }
-
   /** A process that was shutting down when the faults ended may have exited only now. */
   #startExited(): void {
     for (const machine of this.#cluster.present) if (!machine.up) this.#cluster.start(machine.index);

@@ -133,6 +133,11 @@ export class SimNetwork {
   framesReordered = 0;
   /** If true, `queueFramesMax` is ignored. */
   ignoresQueueLimit = false;
+  /**
+   * The limit counts frames in flight, so over a long round trip even an idle cluster exceeds it. Between sites it is therefore a
+   * fault that breaks every link about once a second, and it ends with the other faults. Within a site it stays.
+   */
+  limitsQueuesBetweenSites = true;
   /** When that limit last rejected a frame. */
   overflowedAt: Micros = Number.NEGATIVE_INFINITY;
   #healed = false;
@@ -388,11 +393,17 @@ export class SimNetwork {
     return this.isOpen(from, to) && Math.max(openedAt, lostFrameAt) < since && delayUs < lateUs;
   }
 
+  #limitsQueue(from: number, to: number): boolean {
+    const sites = this.#profile.interSite?.ofNode;
+    return !this.ignoresQueueLimit && (this.limitsQueuesBetweenSites || sites?.[from] === sites?.[to]);
+  }
+
   #send(from: number, to: number, frame: Uint8Array): boolean {
     if (to < 0 || to === from) return false;
     const connection = this.#connections[from]![to]!;
     const isFull =
-      !this.ignoresQueueLimit && connection.queue.length - connection.head >= this.#profile.queueFramesMax;
+      connection.queue.length - connection.head >= this.#profile.queueFramesMax &&
+      this.#limitsQueue(from, to);
     if (isFull) connection.lostFrameAt = this.#schedule.now;
     if (isFull) this.overflowedAt = this.#schedule.now;
     if (!connection.up || !connection.wanted || isFull) return false;
