@@ -134,6 +134,8 @@ export class StateMonitor {
     const unedited = this.#cluster.machines
       .slice(0, this.#plan.nodes)
       .filter(({ id }) => node.topology.has(id) && !this.#edited.has(id));
+    // The founding takes the most common value, so it may have that of the edited files if they are not a minority.
+    if (node.cluster.revision === 1 && this.#edited.size >= unedited.length) return;
     for (const { id } of unedited)
       this.#violations.add(`an edited configuration took effect, although the file of ${id} is unchanged`);
   }
