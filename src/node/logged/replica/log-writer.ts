@@ -19,8 +19,12 @@ import type { Retention } from './retention.ts';
 
 /** The approximate limit on the bytes of entries that one log adds to a write batch. The same limit applies to its rows. */
 const batchBytesMax = 1024 * 1024;
-/** The pause after a failed write, in milliseconds. */
+/**
+ * The pause after a failed write, in milliseconds. It grows with the time for which writes have been failing, because each retry
+ * encodes and writes the same entries again.
+ */
 const retryMs = 100;
+const retryMaxMs = 400;
 /**
  * How long the applied rows of a busy log wait for the next entry, whose fsync they can share, in milliseconds. It is below the time
  * after which a leader asks a follower again.
@@ -334,7 +338,8 @@ export class LogWriter implements StoredWaiter {
     this.#host.schedule();
     if (error !== undefined) {
       this.#rewindApplied();
-      this.#retryAt = this.#context.now() + retryMs;
+      const now = this.#context.now();
+      this.#retryAt = now + Math.min(Math.max(retryMs, now - this.#failingSince), retryMaxMs);
     } else if (writing !== undefined) {
       this.#storedHeader = writing.header;
       this.#store.written(writing.header);
