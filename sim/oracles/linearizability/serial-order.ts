@@ -8,6 +8,7 @@
  *
  * - A read that matches the state is ordered at once.
  * - A value is not replaced while a remaining request must read it, since no other request writes its first token.
+ * - A token is not appended to a value while a remaining request must read it behind other tokens, since it is written only once.
  * - A key is not written while a remaining request must find it absent, and no remaining request can delete it in time.
  * - An optional request is ordered only where it changes the state, and of identical ones only the first.
  *
@@ -73,6 +74,8 @@ export function serialOrderViolation(
 const isOptional = (request: Request): boolean => request.return === Infinity;
 
 const firstTokenOf = (value: string | undefined = ''): string => value.slice(0, value.indexOf(';') + 1);
+
+const lastTokenOf = (value: string): string => value.slice(value.lastIndexOf(';', value.length - 2) + 1);
 
 class Search {
   /** In the order of their invocations. */
@@ -204,10 +207,11 @@ class Search {
     );
     if (after !== '' && isMissedInVain) return true;
     const firsts = [firstTokenOf(before), firstTokenOf(after)];
-    return (this.#readsOfKey.get(key) ?? []).some(
-      ({ at, value, first }) =>
-        isOrdered[at] === 0 && firsts.includes(first) && (after === '' || !value.startsWith(after)),
-    );
+    const last = `;${lastTokenOf(after)}`;
+    return (this.#readsOfKey.get(key) ?? []).some(({ at, value, first }) => {
+      if (isOrdered[at] === 1 || (after !== '' && value.startsWith(after))) return false;
+      return firsts.includes(first) || (after.endsWith(';') && value.includes(last));
+    });
   }
 
   /** Orders the reads that match, and keeps the configuration unless it was visited. */
