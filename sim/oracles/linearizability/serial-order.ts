@@ -42,7 +42,7 @@ export interface Request {
   readonly steps: readonly Step[];
 }
 
-const configurationsMaxDefault = 200_000;
+const configurationsMaxDefault = 1_000_000;
 
 /** An optional request whose value nobody read costs a configuration as much rank as so many replies gain. */
 const unseenPenalty = 6;
