@@ -66,12 +66,18 @@ export function disablePretenuring(): void {
 }
 
 /**
- * Keeps optimized code through idle periods, by postponing V8's idle collection. That collection frees the hidden classes
- * that have no instance, as those of requests then do, and discards all code that depends on them. Lowering
- * `--memory-reducer-gc-count` instead would abort the process if an idle collection had begun.
+ * Keeps the optimized code of commands that pause for a while, because compiling it again takes seconds under load.
+ *
+ * A major collection frees the hidden classes that have had no instance lately, as those of requests then do, and discards all code that
+ * depends on them. It also discards the bytecode of functions that have not run during the last few collections, and large writes cause
+ * one about every second. V8's idle collection does both at once, and is postponed. Lowering `--memory-reducer-gc-count` instead would
+ * abort the process if an idle collection had begun.
  */
 export function retainOptimizedCode(): void {
   if (!process.versions.v8.startsWith(versionKnown)) return;
+  const forever = 2 ** 30 - 1;
+  setFlagsFromString('--no-flush-bytecode');
+  setFlagsFromString(`--retain-maps-for-n-gc=${forever}`);
   const delayMsMax = 2 ** 31 - 1;
   setFlagsFromString(`--gc-memory-reducer-start-delay-ms=${delayMsMax}`);
   setFlagsFromString(`--memory-reducer-delay-ms=${delayMsMax}`);

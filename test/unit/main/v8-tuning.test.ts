@@ -129,3 +129,32 @@ it('a function stays optimized through an idle period in which its class has no 
   assert.equal(run('', 50_000), 'true,false\n');
   assert.equal(run('retainOptimizedCode();', 3000), 'true,true\n');
 });
+
+it('a function stays optimized through many major collections during which it does not run', () => {
+  const run = (call: string): string => {
+    const program = `
+      import { retainOptimizedCode } from '${new URL('../../../src/main/process/v8-tuning.ts', import.meta.url)}';
+      ${call}
+      globalThis.Update = class { constructor(id) { this.id = id; } };
+      const idOf = (update) => update.id;
+      const serve = () => idOf(new Update(1));
+      %PrepareFunctionForOptimization(idOf);
+      serve();
+      %OptimizeFunctionOnNextCall(idOf);
+      serve();
+      const before = %ActiveTierIsTurbofan(idOf);
+      for (let count = 0; count < 20; count++) gc();
+      console.log([before, %ActiveTierIsTurbofan(idOf)].join());`;
+    const flags = [
+      '--allow-natives-syntax',
+      '--expose-gc',
+      '--no-concurrent-recompilation',
+      '--input-type=module',
+    ];
+    const { stdout, stderr } = spawnSync(process.execPath, [...flags, '-e', program], { encoding: 'utf8' });
+    assert.equal(stderr, '');
+    return stdout;
+  };
+  assert.equal(run(''), 'true,false\n');
+  assert.equal(run('retainOptimizedCode();'), 'true,true\n');
+});
