@@ -33,7 +33,7 @@ Ranks requests by their gap: Dure's CPU time over that of Kvrocks, or of Valkey 
   --systems NAME,...  of dure, redis, kvrocks, etcd. Each is taken from the PATH; redis-server may be Valkey
   --before CHECKOUT   also measure the Dure of another checkout
   --seconds 1         measured time of most rows on Dure. Those with a bound take up to ten times as long
-  --warm-up 2         each row first runs on Dure for this multiple of its time, while V8 compiles
+  --warm-up 10        the longest time for which a row first runs on Dure, until its CPU time stops falling
   --built             run dist/ (npm run build) instead of the sources
   --profile           print a CPU profile of Dure's nodes for each row
   --publish           write the tables into docs/reference/benchmarks.md`;
@@ -45,14 +45,17 @@ const flags = readFlags(usage, {
   systems: { type: 'string', default: systemNames.join() },
   before: { type: 'string' },
   seconds: { type: 'string', default: '1' },
-  'warm-up': { type: 'string', default: '2' },
+  'warm-up': { type: 'string', default: '10' },
   built: { type: 'boolean', default: false },
   profile: { type: 'boolean', default: false },
   publish: { type: 'boolean', default: false },
 });
 const rows = selectRows(flags.rows);
 const unitMs = positive(flags, 'seconds') * 1000;
-const warmUpFactor = positive(flags, 'warm-up');
+const warmUpMsMax = positive(flags, 'warm-up') * 1000;
+/** A warm-up runs in slices of this length, and ends after two that cost at least `steadyShare` of the cheapest earlier one. */
+const sliceMs = 1000;
+const steadyShare = 0.9;
 /** The other systems have no compiler and fewer bursts of background work, so their means need less time. */
 const othersShare = 0.5;
 /** The unmeasured load before a trial, as a share of its measured time. */
@@ -148,7 +151,7 @@ class Run {
           await Promise.all(contenders.map(({ system }) => system.protocol === 'resp' && fill(system, data)));
         }
         for (const { system } of contenders) await untilQuiet(system.processes, 10_000);
-        if (stage !== 'transfer') await this.#warmUp(staged, contenders);
+        if (stage !== 'transfer') await this.#mix(staged, contenders);
         for (const row of staged) await this.#measure(row, contenders);
       }
     } catch (error) {
@@ -185,14 +188,22 @@ class Run {
     }
   }
 
-  async #warmUp(staged: readonly Row[], contenders: readonly Contender[]): Promise<void> {
-    // In a short stage, the rows must also warm up the code that all requests share.
-    const length = staged.reduce((sum, row) => sum + row.length, 0);
-    const factor = warmUpFactor * Math.max(1, 14 / length);
-    for (const row of staged) {
-      this.#print(`warming up ${row.name}`);
+  /** Runs each row briefly, so that V8 compiles the code that they share for all of them, as it would for an application. */
+  async #mix(staged: readonly Row[], contenders: readonly Contender[]): Promise<void> {
+    this.#print(`running each of ${staged.length} rows briefly`);
+    for (const row of staged)
       for (const contender of contenders.filter(({ system }) => isDure(system)))
-        await this.#try(row, contender, 0, factor * row.length * unitMs);
+        await this.#try(row, contender, 0, Math.min(warmUpMsMax, sliceMs / 4));
+  }
+
+  /** Runs a row until V8 has compiled its code. Three nodes on two busy cores need up to ten seconds for that. */
+  async #warmUp(row: Row, contender: Contender): Promise<void> {
+    let cheapestUs = Number.POSITIVE_INFINITY;
+    for (let leftMs = warmUpMsMax, steady = 0; leftMs > 0 && steady < 2; leftMs -= sliceMs) {
+      const figures = await this.#try(row, contender, 0, Math.min(leftMs, sliceMs));
+      if (figures === undefined) return;
+      steady = figures.cpuUs < steadyShare * cheapestUs ? 0 : steady + 1;
+      cheapestUs = Math.min(cheapestUs, figures.cpuUs);
     }
   }
 
@@ -201,6 +212,7 @@ class Run {
     for (const contender of contenders.filter(({ system }) => runsOn(row, system.name))) {
       const { system } = contender;
       const measureMs = row.length * unitMs * (isDure(system) ? 1 : othersShare);
+      if (isDure(system) && row.stage !== 'transfer') await this.#warmUp(row, contender);
       const fromUs = nowUs();
       const figures = await this.#try(row, contender, leadShare * measureMs, measureMs);
       if (figures !== undefined) result.figures[system.name] = figures;
