@@ -17,10 +17,10 @@ import type { CountDone } from '../../api/api.ts';
 import type { Group } from '../../logged/layout.ts';
 import { InFlightRequest } from '../../runtime/in-flight-requests.ts';
 import { deadlineError, quorumError } from '../../runtime/request-errors.ts';
-import { readQuorumAt } from './cluster-scan.ts';
 import type { KeyspaceLane } from './dependencies.ts';
 import type { LocalScans } from './local-scans.ts';
 import { type Need, type Ranking, ReplicaSurvey } from './replica-survey.ts';
+import { readQuorumAt } from './run-scan.ts';
 
 /** The part of a range that lies in one partition. */
 interface Piece {

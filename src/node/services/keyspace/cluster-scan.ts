@@ -1,381 +1,138 @@
 /**
- * Cluster-wide scans (SCAN).
+ * One page of a cluster-wide scan (SCAN).
  *
  * A scan cursor is a position on the ring: slot * 2^32 + Murmur3 of the key. It is a plain number and needs
  * no state on any node, and a key that exists throughout a scan is returned regardless of other changes.
  *
- * For each page, R replicas list their keys from the cursor on, and report how far their lists reach. The
- * shortest reach becomes the next cursor. A key's newest timestamp determines whether it is live; with
- * siblings, any live version suffices, and the key is reported as disputed.
- *
- * A replica that is lost or refuses is replaced by another, and so is a slow one if possible. A page fails only if none is left.
+ * A page consists of consecutive runs, which are ranges of slots with the same replicas (`run-scan.ts`). Once a node has joined,
+ * most partitions are each a run of their own, and a page of a small database spans hundreds of them. So a page is read in rounds.
+ * The first reads one run. Each further round reads as many runs at once as the page is expected to need, judging by the density
+ * of the keys in the run before.
  */
 
-import { assert } from '../../../base/assert.ts';
-import type { ByteString } from '../../../base/bytes.ts';
-import { CodedError, type ErrorCode } from '../../../base/errors.ts';
-import { isLinearizablePolicy, type Policy, quorumOf, readQuorumOf } from '../../../policy/policy.ts';
-import type { NodeId } from '../../../ports/transport.ts';
-import { policyIn } from '../../../quorum/plan.ts';
-import { databaseOf, databaseSlot } from '../../../ring/databases.ts';
+import { CodedError } from '../../../base/errors.ts';
+import { databaseSlot } from '../../../ring/databases.ts';
 import { SLOT_COUNT } from '../../../ring/slots.ts';
-import type { Table } from '../../../ring/table.ts';
-import { compareTimestamps } from '../../../rows/row.ts';
-import { isDerivedTimestamp } from '../../../rows/siblings.ts';
-import { type ScanRow, writeScan } from '../../../wire/messages.ts';
-import type { ScanDone, ScanEntry } from '../../api/api.ts';
-import type { Group } from '../../logged/layout.ts';
-import { InFlightRequest } from '../../runtime/in-flight-requests.ts';
-import { deadlineError, quorumError } from '../../runtime/request-errors.ts';
 import type { KeyspaceLane } from './dependencies.ts';
-import type { LocalScanDone, LocalScans } from './local-scans.ts';
-import { ReplicaSurvey } from './replica-survey.ts';
+import type { LocalScans } from './local-scans.ts';
+import { type FoundKeys, type RunKeys, RunScan, runEndOf, type ScanScope } from './run-scan.ts';
 import { HASH_SPAN } from './slot-order.ts';
 
-/** The most runs of slots that one page covers. A run is a range of slots with the same replicas. */
-const runsMax = 64;
-/** A page ends after this many bytes of keys. */
-export const PAGE_KEY_BYTES_MAX: number = 4 * 1024 * 1024;
+/** The most runs that one round reads. */
+export const RUNS_IN_FLIGHT_MAX = 16;
+/** A page ends after this many rounds, or this many bytes of keys. */
+const roundsMax = 64;
+const keyBytesMax = 4 * 1024 * 1024;
 
-/** Returns how many replicas of a slot a read needs. With sites, those of a linearizable key are a majority of all sites'. */
-export function readQuorumAt({ plans, n }: KeyspaceLane, policy: Policy, slot: number): number {
-  const plan = plans.of(slot);
-  const { length } = plan.replicas;
-  return quorumOf(readQuorumOf(policyIn(plan, policy, length), n), length);
+export interface ClusterScanRequest extends ScanScope {
+  readonly cursor: number;
+  readonly count: number;
+  /** The most runs to read at once. */
+  readonly runsMax: number;
 }
 
-/** For each partition of a table, the slot at which its run ends. */
-const runEnds = new WeakMap<Table, Uint16Array>();
-
-function findRunEnds(table: Table): Uint16Array {
-  const { partitionCount, slotsPerPartition } = table;
-  const ends = new Uint16Array(partitionCount).fill(SLOT_COUNT);
-  for (let partition = partitionCount - 2; partition >= 0; partition--) {
-    const end = (partition + 1) * slotsPerPartition;
-    const replicas = table.preferenceList(end - 1);
-    const isSameRun = table.preferenceList(end).every((id) => replicas.includes(id));
-    ends[partition] = isSameRun ? ends[partition + 1]! : end;
-  }
-  return ends;
+export interface ClusterPage extends FoundKeys {
+  /** The position of the next page, or 0 after the last one. */
+  readonly cursor: number;
 }
 
-/** Returns the end of the run of slots from `slot` that have the same replicas, in any order. */
-export function runEndOf(table: Table, slot: number): number {
-  return runEnds.getOrInsertComputed(table, findRunEnds)[Math.floor(slot / table.slotsPerPartition)]!;
-}
+type ClusterScanDone = (result: ClusterPage | CodedError) => void;
 
 /** Returns the first position of a scan, and the one behind its last. A database other than 0 lies in one slot. */
-export function rangeOfScan(cursor: number, database: number | undefined): [from: number, end: number] {
+function rangeOf({ cursor, database }: ClusterScanRequest): [from: number, end: number] {
   if (database === undefined || database === 0) return [cursor, SLOT_COUNT * HASH_SPAN];
   const slot = databaseSlot(database);
   return [Math.max(cursor, slot * HASH_SPAN), (slot + 1) * HASH_SPAN];
 }
 
-/** Returns true if one replica's entry for a key takes precedence over another's. */
-function takesPrecedence(row: ScanRow, known: ScanRow): boolean {
-  const order = compareTimestamps(row.timestamp, known.timestamp);
-  // Of two replicas with the same row, one may know that it was flushed or has expired.
-  if (order === 0) return !row.live;
-  // A row with siblings does not supersede one with a lesser timestamp. Their merge may be live, and a live
-  // key must be listed.
-  return isDerivedTimestamp(order > 0 ? row.timestamp : known.timestamp) ? row.live : order > 0;
-}
-
-function isDisputed(one: ScanRow, other: ScanRow): boolean {
-  return (
-    one.live !== other.live && (isDerivedTimestamp(one.timestamp) || isDerivedTimestamp(other.timestamp))
-  );
-}
-
-function hasDiverged({ timestamp: one }: ScanRow, { timestamp: other }: ScanRow): boolean {
-  return (isDerivedTimestamp(one) || isDerivedTimestamp(other)) && compareTimestamps(one, other) !== 0;
-}
-
-export class ClusterScan extends InFlightRequest {
-  /** Keys that one replica lists as live and another as dead, where only the merged row can decide. */
-  readonly disputed: Set<ByteString> = new Set();
-  /** Keys of the database whose rows differ and must be merged, so that their type and expiry are uncertain too. */
-  readonly diverged: Set<ByteString> = new Set();
+export class ClusterScan {
   readonly #lane: KeyspaceLane;
   readonly #local: LocalScans;
-  readonly #count: number;
-  readonly #policy: Policy;
-  #r = 1;
-  readonly #done: ScanDone;
-  /** The database to list; undefined for all. */
-  readonly #database: number | undefined;
-  readonly #lockedAt: number | undefined;
+  readonly #request: ClusterScanRequest;
+  readonly #done: ClusterScanDone;
   /** The exclusive end position. */
   readonly #end: number;
+  /** The page is complete up to this position. */
   #cursor: number;
-  #slotEnd = 0;
-  #entries: ScanEntry[] = [];
+  readonly #found: FoundKeys = { entries: [], disputed: new Set(), diverged: new Set() };
   #keyBytes = 0;
-  #runs = 0;
-  /** The number of reachable replicas that may not list this run. */
-  #notReady = 0;
-  /** For the current run: the replies, the replicas asked, and those whose reply is outstanding. */
-  #pages: { cursorNext: number; rows: readonly ScanRow[] }[] = [];
-  #asked: NodeId[] = [];
-  #waiting: NodeId[] = [];
-  #finished = false;
-  /** Counts the runs requested, so that late local results for an earlier run are discarded. */
-  #runsAsked = 0;
+  #rounds = 0;
+  /** The runs of the current round that are not in the page yet, in order. The first begins at the cursor. */
+  #runs: RunScan[] = [];
 
-  /**
-   * @param policy its read quorum is the number of replicas to merge for each page
-   * @param locked set for a part of a locked database (`locked-scan.ts`): the wall-clock time as of which keys expire, and the
-   *   position at which the scan ends
-   */
-  constructor(
-    lane: KeyspaceLane,
-    local: LocalScans,
-    cursor: number,
-    count: number,
-    policy: Policy,
-    deadline: number,
-    done: ScanDone,
-    database: number | undefined,
-    locked?: { readonly wall: number; readonly end: number },
-  ) {
-    super(deadline);
-    this.#lockedAt = locked?.wall;
+  constructor(lane: KeyspaceLane, local: LocalScans, request: ClusterScanRequest, done: ClusterScanDone) {
     this.#lane = lane;
     this.#local = local;
-    this.#database = database;
-    const [from, end] = rangeOfScan(cursor, database);
-    this.#cursor = from;
-    this.#end = locked?.end ?? end;
-    this.#count = count;
-    this.#policy = policy;
+    this.#request = request;
     this.#done = done;
+    [this.#cursor, this.#end] = rangeOf(request);
   }
 
   start(): void {
-    this.#lane.node.inFlight.add(this);
-    if (this.#cursor < this.#end) this.#askRun();
-    else this.#finishAll();
+    if (this.#cursor < this.#end) this.#startRound(1);
+    else this.#finish();
   }
 
-  /** Requests the run at the cursor: the longest range of slots with the same replicas. */
-  #askRun(): void {
-    const slot = Math.floor(this.#cursor / HASH_SPAN);
-    this.#slotEnd = Math.min(runEndOf(this.#table, slot), this.#end / HASH_SPAN);
-    this.#r = readQuorumAt(this.#lane, this.#policy, slot);
-    this.#runsAsked++;
-    this.#pages = [];
-    this.#asked = [];
-    this.#waiting = [];
-    this.#notReady = 0;
-    const group = this.#groupWithoutQuorum(slot);
-    if (group === undefined) this.#askReplicas();
-    else this.#askAfterSurvey(group);
+  get #keysLeft(): number {
+    return this.#request.count - this.#found.entries.length;
   }
 
-  /**
-   * Returns the slot's group if the scan is linearizable, and any live quorum includes a replica that has reported data loss. That
-   * replica lists what it has rebuilt from the live ones, which may both lack acknowledged writes.
-   */
-  #groupWithoutQuorum(slot: number): Group | undefined {
-    const { plans, groups, n } = this.#lane;
-    const { links } = this.#lane.node;
-    const group = groups.layout.ownerOf(plans.of(slot));
-    if (group === undefined || links.hasOlderMember || !isLinearizablePolicy(this.#policy, n))
-      return undefined;
-    const live = group.candidates.filter((id) => links.isLive(id));
-    const intact = live.filter((id) => groups.directory.inabilityOf(id, group) !== 'lost-data');
-    return live.length >= this.#r && intact.length < this.#r ? group : undefined;
-  }
-
-  /** The reports of data loss may be outdated, so a survey decides whether the run fails. */
-  #askAfterSurvey(group: Group): void {
+  /** Reads the runs that contain the next `span` positions. */
+  #startRound(span: number): void {
     const lane = this.#lane;
-    const run = this.#runsAsked;
-    const need = { group, quorum: Math.min(this.#r, group.quorum) };
-    new ReplicaSurvey(lane, [need], this.deadline, (result) => {
-      if (this.#finished || this.#runsAsked !== run) return;
-      if (result instanceof CodedError) this.#finish(result);
-      else if (result === 'new-epoch') this.#askRun();
-      else this.#askReplicas();
-    }).start();
+    const until = Math.min(this.#end, this.#cursor + span);
+    const runs: RunScan[] = [];
+    let from = this.#cursor;
+    do {
+      const end = Math.min(this.#end, runEndOf(lane.topology.read, from));
+      const range = { from, end, count: this.#keysLeft };
+      runs.push(new RunScan(lane, this.#local, this.#request, range, () => this.#collect()));
+      from = end;
+    } while (from < until && runs.length < this.#request.runsMax);
+    this.#rounds++;
+    // A run may end at once, which removes it from `#runs`.
+    this.#runs = [...runs];
+    for (const run of runs) run.start(run !== this.#runs[0]);
   }
 
-  #askReplicas(): void {
-    this.#askEnough();
-    // Requests wait for a locked database, so its scan must not wait for a replica that is not yet known to be slow.
-    while (this.#lockedAt !== undefined && !this.#finished) {
-      const peer = this.#nextReplica();
-      if (peer === undefined) break;
-      this.#askAnother(peer);
-    }
-  }
-
-  /** The table that currently serves reads. */
-  get #table(): Table {
-    return this.#lane.topology.read;
-  }
-
-  /** Restarts the current run at the cursor, with the new epoch's replicas. */
-  override topologyChanged(): void {
-    if (this.#finished) return;
-    this.#lane.node.inFlight.renumber(this);
-    this.#askRun();
-  }
-
-  /** Asks further replicas, each once per run, until R replies are possible. Fails if there are too few. */
-  #askEnough(): void {
-    while (!this.#finished && this.#pages.length + this.#waiting.length < this.#r) {
-      const peer = this.#nextReplica();
-      if (peer === undefined) {
-        const have = this.#pages.length + this.#waiting.length;
-        this.#finish(quorumError(this.#lane, 'read', have, this.#r, 'none', this.#notReady));
+  /** Adds the runs that have ended to the page, in order. A run's error thus counts only if the page needs that run. */
+  #collect(): void {
+    for (let run = this.#runs[0]; run?.result !== undefined; run = this.#runs[0]) {
+      const { result } = run;
+      this.#runs.shift();
+      if (result instanceof CodedError) {
+        this.#cancelRuns();
+        this.#done(result);
         return;
       }
-      this.#askAnother(peer);
-    }
-  }
-
-  /** Returns the nearest replica that has not been asked for this run. A slow one comes last, and before it one that may be behind. */
-  #nextReplica(): NodeId | undefined {
-    const { plans, groups } = this.#lane;
-    const { links, self } = this.#lane.node;
-    const plan = plans.of(Math.floor(this.#cursor / HASH_SPAN));
-    const group = groups.layout.ownerOf(plan);
-    const replicas = plan.selfIsReplica ? [self, ...plan.remotesLive] : plan.remotesLive;
-    const left = replicas.filter((id) => !this.#asked.includes(id));
-    const prompt = left.filter((id) => !links.isSlow(id));
-    const isCurrent = (id: NodeId): boolean =>
-      group === undefined || !groups.directory.mayBeBehind(id, group);
-    return prompt.find(isCurrent) ?? prompt[0] ?? left.find(isCurrent) ?? left[0];
-  }
-
-  #askAnother(peer: NodeId): void {
-    this.#asked.push(peer);
-    this.#waiting.push(peer);
-    this.#ask(peer);
-  }
-
-  /** Asks one more replica in place of one that has become slow. */
-  override tick(): void {
-    const { links } = this.#lane.node;
-    // Nobody has been asked while a survey is in progress.
-    if (this.#asked.length === 0) return;
-    if (this.#pages.length + this.#waiting.filter((id) => !links.isSlow(id)).length >= this.#r) return;
-    const peer = this.#nextReplica();
-    if (peer !== undefined) this.#askAnother(peer);
-  }
-
-  #ask(peer: NodeId): void {
-    const lane = this.#lane;
-    if (peer === lane.node.self) {
-      if (!lane.node.readiness.mayList(Math.floor(this.#cursor / HASH_SPAN), this.#slotEnd)) {
-        this.refusedBy(peer, 'unavailable');
-        return;
-      }
-      const run = this.#runsAsked;
-      const wanted = (): boolean => !this.#finished && this.#runsAsked === run;
-      const done: LocalScanDone = (error, cursorNext, rows) => {
-        if (!wanted()) return;
-        if (error === undefined) this.scanReply(lane.node.self, cursorNext, rows);
-        else this.refusedBy(lane.node.self, error.code);
-      };
-      this.#local.scan(this.#cursor, this.#slotEnd, this.#count, wanted, done, this.#lockedAt);
+      const positionsPerKey = (result.reach - this.#cursor) / (result.examined + 1);
+      this.#add(result);
+      const isComplete = this.#cursor === this.#end || this.#keysLeft <= 0 || this.#keyBytes >= keyBytesMax;
+      // If a run was not read to its end, the following ones would leave a gap in the page.
+      if (isComplete || this.#cursor < run.end) this.#cancelRuns();
+      if (this.#runs.length > 0) continue;
+      if (isComplete || this.#rounds === roundsMax) this.#finish();
+      else this.#startRound(this.#keysLeft * positionsPerKey);
       return;
     }
-    const writer = lane.node.links.writerTo(peer);
-    const timeoutMs = this.deadline - lane.node.now();
-    const wall = lane.node.links.hasOlderMember ? undefined : this.#lockedAt;
-    if (writer === undefined) this.peerLost(peer);
-    else writeScan(writer, this.id, timeoutMs, this.#cursor, this.#slotEnd, this.#count, wall);
   }
 
-  override scanReply(peer: NodeId, cursorNext: number, rows: readonly ScanRow[]): void {
-    const at = this.#waiting.indexOf(peer);
-    if (this.#finished || at < 0) return;
-    // Ignore a duplicate or invalid reply.
-    if (cursorNext <= this.#cursor || cursorNext > this.#slotEnd * HASH_SPAN) return;
-    this.#waiting.splice(at, 1);
-    this.#pages.push({ cursorNext, rows });
-    if (this.#pages.length === this.#r) this.#mergePages();
-  }
-
-  #mergePages(): void {
-    let reach = Number.POSITIVE_INFINITY;
-    for (const page of this.#pages) reach = Math.min(reach, page.cursorNext);
-    assert(reach > this.#cursor, 'a scan makes progress');
-    const { flushes } = this.#lane.node.replica;
-    const newest: Map<ByteString, ScanRow> = new Map();
-    for (const page of this.#pages) {
-      for (const row of page.rows) {
-        if (row.position < this.#cursor || row.position >= reach) continue;
-        const known = newest.get(row.key);
-        if (known === undefined || takesPrecedence(row, known)) newest.set(row.key, row);
-        if (known !== undefined && isDisputed(row, known)) this.disputed.add(row.key);
-        if (known !== undefined && hasDiverged(row, known) && this.#isListed(row.key))
-          this.diverged.add(row.key);
-      }
+  #add({ entries, disputed, diverged, reach }: RunKeys): void {
+    const found = this.#found;
+    for (const entry of entries) {
+      found.entries.push(entry);
+      this.#keyBytes += entry.key.length;
     }
-    for (const row of newest.values()) {
-      if (!row.live || !this.#isListed(row.key)) continue;
-      // A replica may not know of an earlier flush. Without a lock, the flush may also be later than the page, and have written
-      // the key again.
-      if (
-        this.#lockedAt !== undefined &&
-        compareTimestamps(row.timestamp, flushes.ofDatabase(databaseOf(row.key))) <= 0
-      )
-        continue;
-      this.#entries.push({ key: row.key, kind: row.kind });
-      this.#keyBytes += row.key.length;
-    }
+    for (const key of disputed) found.disputed.add(key);
+    for (const key of diverged) found.diverged.add(key);
     this.#cursor = reach;
-    this.#runs++;
-    if (reach >= this.#end) this.#finishAll();
-    else if (
-      this.#entries.length >= this.#count ||
-      this.#keyBytes >= PAGE_KEY_BYTES_MAX ||
-      this.#runs >= runsMax
-    ) {
-      this.#finish(undefined);
-    } else {
-      this.#askRun();
-    }
   }
 
-  #isListed(key: ByteString): boolean {
-    return this.#database === undefined || databaseOf(key) === this.#database;
+  #cancelRuns(): void {
+    for (const run of this.#runs.splice(0)) run.cancel();
   }
 
-  #finishAll(): void {
-    this.#cursor = 0;
-    this.#finish(undefined);
-  }
-
-  override refusedBy(peer: NodeId, code: ErrorCode): void {
-    if (code === 'unavailable' && this.#waiting.includes(peer)) this.#notReady++;
-    this.peerLost(peer);
-  }
-
-  override peerLost(peer: NodeId): void {
-    const at = this.#waiting.indexOf(peer);
-    // For a removed member, `topologyChanged` follows and restarts the run.
-    if (this.#finished || at < 0 || !this.#lane.topology.has(peer)) return;
-    this.#waiting.splice(at, 1);
-    this.#askEnough();
-  }
-
-  override framesLost(peer: NodeId): void {
-    if (!this.#finished && this.#waiting.includes(peer)) this.#ask(peer);
-  }
-
-  override expire(): void {
-    this.#finish(deadlineError(this.#lane.node, 'scan', 'none'));
-  }
-
-  #finish(error: CodedError | undefined): void {
-    if (this.#finished) return;
-    this.#finished = true;
-    this.#lane.node.inFlight.remove(this);
-    if (error !== undefined) this.#done(error, undefined);
-    else this.#done(undefined, { cursor: this.#cursor, entries: this.#entries });
+  #finish(): void {
+    this.#done({ cursor: this.#cursor < this.#end ? this.#cursor : 0, ...this.#found });
   }
 }

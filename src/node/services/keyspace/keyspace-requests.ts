@@ -10,16 +10,15 @@ import { SLOT_COUNT } from '../../../ring/slots.ts';
 import { makeRowKey, rowKeySlot } from '../../../rows/key.ts';
 import { isRowLive } from '../../../rows/row.ts';
 import { visibleKind } from '../../../rows/siblings.ts';
-import type { CountDone, RequestOptions, ScanDone, ScanPage } from '../../api/api.ts';
+import type { CountDone, RequestOptions, ScanDone } from '../../api/api.ts';
 import type { Reads } from '../../requests/reads.ts';
 import type { Requests } from '../../requests/requests.ts';
 import { backgroundConcurrency } from '../../runtime/in-flight-requests.ts';
 import { ClusterCount } from './cluster-count.ts';
-import { ClusterScan } from './cluster-scan.ts';
+import { type ClusterPage, ClusterScan, RUNS_IN_FLIGHT_MAX } from './cluster-scan.ts';
 import type { KeyspaceLane } from './dependencies.ts';
 import { FlushRequests } from './flush-requests.ts';
 import type { LocalScans } from './local-scans.ts';
-import { LockedScan } from './locked-scan.ts';
 import { HASH_SPAN } from './slot-order.ts';
 
 /** The default timeout of a scan or count, in milliseconds. */
@@ -31,6 +30,8 @@ export class KeyspaceRequests {
   readonly #lane: KeyspaceLane;
   readonly #reads: Reads;
   readonly #scans: LocalScans;
+  /** The number of pages that `scan` is reading. */
+  #pageCount = 0;
 
   constructor(lane: KeyspaceLane, { reads, updates }: Requests, scans: LocalScans) {
     this.flushes = new FlushRequests(lane, updates, () => this.#refusal());
@@ -54,25 +55,20 @@ export class KeyspaceRequests {
     const { r, w } = policy;
     const bounded = Math.max(1, Math.min(10_000, count));
     const deadline = this.#deadline({ timeoutMs: scanTimeoutMs, ...options });
-    const scanned: ScanDone = (error, page) => {
-      if (page === undefined || scan.disputed.size === 0) done(error, page);
-      else {
-        this.#findDead([...scan.disputed], { r, w, strict: false }, (dead) =>
-          done(undefined, { ...page, entries: page.entries.filter(({ key }) => !dead.has(key)) }),
-        );
+    // Concurrent pages share the limit, so that reading ahead does not multiply their memory or exhaust the replicas' scans.
+    const runsMax = Math.ceil(RUNS_IN_FLIGHT_MAX / ++this.#pageCount);
+    const request = { cursor, count: bounded, runsMax, policy, database, deadline };
+    new ClusterScan(this.#lane, this.#scans, request, (page) => {
+      this.#pageCount--;
+      if (page instanceof CodedError) {
+        done(page, undefined);
+        return;
       }
-    };
-    const scan = new ClusterScan(
-      this.#lane,
-      this.#scans,
-      cursor,
-      bounded,
-      policy,
-      deadline,
-      scanned,
-      database,
-    );
-    scan.start();
+      this.#findDead([...page.disputed], { r, w, strict: false }, (dead) => {
+        const entries = dead.size === 0 ? page.entries : page.entries.filter(({ key }) => !dead.has(key));
+        done(undefined, { cursor: page.cursor, entries });
+      });
+    }).start();
   }
 
   /**
@@ -89,28 +85,33 @@ export class KeyspaceRequests {
     wall: number,
   ): void {
     const deadline = this.#deadline(options);
-    new LockedScan(
-      this.#lane,
-      this.#scans,
-      { cursor, count, database, wall, deadline },
-      (result, diverged) => {
-        if (result instanceof CodedError) done(result, undefined);
-        else this.#mergeRows(result, diverged, wall, deadline, done);
-      },
-    ).start();
+    const policy = policyFor('PC/EC', this.#lane.n);
+    const request = {
+      cursor,
+      count,
+      runsMax: RUNS_IN_FLIGHT_MAX,
+      policy,
+      database,
+      deadline,
+      lockedAt: wall,
+    };
+    new ClusterScan(this.#lane, this.#scans, request, (page) => {
+      if (page instanceof CodedError) done(page, undefined);
+      else this.#mergeRows(page, policy, wall, deadline, done);
+    }).start();
   }
 
-  /** Replaces a page's entries for some keys by what a majority read finds. */
-  #mergeRows(page: ScanPage, keys: ByteString[], wall: number, deadline: number, done: ScanDone): void {
+  /** Replaces a page's entries for its diverged keys by what a majority read finds. */
+  #mergeRows(page: ClusterPage, policy: Policy, wall: number, deadline: number, done: ScanDone): void {
     const lane = this.#lane;
-    const policy = policyFor('PC/EC', lane.n);
-    const unsure = new Set(keys);
-    const entries = page.entries.filter(({ key }) => !unsure.has(key));
+    const { cursor, diverged } = page;
+    const keys = [...diverged];
+    const entries = page.entries.filter(({ key }) => !diverged.has(key));
     let failure: CodedError | undefined;
     const readNext = (): void => {
       const next = failure === undefined ? keys.splice(0, readsInFlightMax) : [];
       let left = next.length;
-      if (left === 0) done(failure, failure === undefined ? { ...page, entries } : undefined);
+      if (left === 0) done(failure, failure === undefined ? { cursor, entries } : undefined);
       for (const key of next) {
         const rowKey = makeRowKey(key);
         const plan = lane.plans.of(rowKeySlot(rowKey));
