@@ -3,6 +3,7 @@
  * blocks the event loop. A scan is dropped when its requester gives up.
  */
 
+import { flatSlice } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import type { Storage, StorageEntry } from '../../../ports/storage.ts';
 import type { Replica } from '../../../replica/replica.ts';
@@ -17,7 +18,7 @@ import {
 } from '../../../ring/databases.ts';
 import { isIdempotencyRecordKey } from '../../../ring/idempotency-record-keys.ts';
 import { SLOT_COUNT } from '../../../ring/slots.ts';
-import { type RowKey, rowKeyElement, rowKeySlot, rowKeyUserKey, slotStart } from '../../../rows/key.ts';
+import { isHeadKey, type RowKey, rowKeySlot, rowKeyUserKey, slotStart } from '../../../rows/key.ts';
 import {
   isRowIntact,
   isRowLive,
@@ -40,6 +41,7 @@ import {
   type ScannedRow,
   SlotOrder,
   scanPositionOf,
+  sortByPosition,
 } from './slot-order.ts';
 
 const pageEntries = 512;
@@ -149,7 +151,7 @@ export class LocalScans {
   #rowNow(rowKey: RowKey): ScannedRow | undefined {
     try {
       const value = this.#replica.current(rowKey);
-      return value === undefined ? undefined : this.#scanRow({ key: rowKey, value }, rowKeySlot(rowKey));
+      return value === undefined ? undefined : this.#scanRow({ key: rowKey, value }, this.#wall());
     } catch (error) {
       // A corrupt row is counted and repaired when it is read.
       if (error instanceof CodedError) return undefined;
@@ -240,7 +242,7 @@ export class LocalScans {
       done(error, cursorNext, rowsAt(page, wall ?? this.#wall()));
     };
     // The first and the last slot have further rows, outside the page.
-    const limit = Math.min(pageEntries, rows + (rows >> 2) + 16);
+    const limit = Math.min(pageEntries, rows + (rows >> 3) + 16);
     const state: ScanState = {
       slotEnd,
       cursor,
@@ -270,11 +272,12 @@ export class LocalScans {
         state.done(error, state.cursor, []);
         return;
       }
+      const wall = this.#wall();
       for (const entry of entries) {
         const slot = rowKeySlot(entry.key);
         if (slot !== state.slot && this.#closeSlot(state)) return;
         state.slot = slot;
-        const row = this.#scanRow(entry, slot);
+        const row = this.#scanRow(entry, wall);
         if (row !== undefined && row.position >= state.cursor) state.slotRows.push(row);
       }
       this.#trimSlot(state);
@@ -300,7 +303,7 @@ export class LocalScans {
 
   /** Appends a completely read slot to the page, in order. Returns true if that filled and ended the page. */
   #closeSlot(state: ScanState): boolean {
-    const sorted = state.slotRows.sort((a, b) => a.position - b.position);
+    const sorted = sortByPosition(state.slotRows);
     state.slotRows = [];
     if (state.pass !== undefined) this.#order.end(state.pass, state.cursor, sorted);
     state.pass = undefined;
@@ -319,18 +322,16 @@ export class LocalScans {
     return true;
   }
 
-  #scanRow({ key: rowKey, value }: StorageEntry, slot: number): ScannedRow | undefined {
-    if (rowKeyElement(rowKey) !== '' || value.length < ROW_HEADER_BYTES) return undefined;
+  #scanRow({ key: rowKey, value }: StorageEntry, wall: number): ScannedRow | undefined {
+    if (!isHeadKey(rowKey) || value.length < ROW_HEADER_BYTES) return undefined;
     if (isIdempotencyRecordKey(rowKey, 2)) return undefined;
-    const key = rowKeyUserKey(rowKey);
+    // The key is hashed, compared and copied.
+    const key = flatSlice(rowKeyUserKey(rowKey), 0);
+    const position = scanPositionOf(rowKeySlot(rowKey), key);
     const timestamp = rowTimestamp(value);
     const expireAt = rowExpireAt(value);
-    const live = this.#isLive(
-      rowKey,
-      value,
-      expireAt === 0 ? this.#wall() : Math.min(this.#wall(), expireAt - 1),
-    );
-    return { position: scanPositionOf(slot, key), key, kind: visibleKind(value), live, timestamp, expireAt };
+    const live = this.#isLive(rowKey, value, expireAt === 0 ? wall : Math.min(wall, expireAt - 1));
+    return { position, key, kind: visibleKind(value), live, timestamp, expireAt };
   }
 
   /**
@@ -459,7 +460,7 @@ export class LocalScans {
   }
 
   #isLiveKey({ key, value }: StorageEntry): boolean {
-    return rowKeyElement(key) === '' && !isIdempotencyRecordKey(key, 2) && this.#isLive(key, value);
+    return isHeadKey(key) && !isIdempotencyRecordKey(key, 2) && this.#isLive(key, value);
   }
 
   /** Continues a count at `from`, which is in the range at index `at` or in the gap before it. */

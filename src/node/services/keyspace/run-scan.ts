@@ -103,6 +103,17 @@ function hasDiverged({ timestamp: one }: ScanRow, { timestamp: other }: ScanRow)
   return (isDerivedTimestamp(one) || isDerivedTimestamp(other)) && compareTimestamps(one, other) !== 0;
 }
 
+/** Returns the number of rows at the start of two lists that are equal, up to `most`. */
+function equalPrefixOf(one: readonly ScanRow[], other: readonly ScanRow[], most: number): number {
+  const end = Math.min(most, one.length, other.length);
+  for (let at = 0; at < end; at++) {
+    const a = one[at]!;
+    const b = other[at]!;
+    if (a.key !== b.key || a.live !== b.live || compareTimestamps(a.timestamp, b.timestamp) !== 0) return at;
+  }
+  return end;
+}
+
 export class RunScan extends InFlightRequest {
   /** The exclusive end position. */
   readonly end: number;
@@ -302,12 +313,16 @@ export class RunScan extends InFlightRequest {
     let reach = Number.POSITIVE_INFINITY;
     for (const page of this.#pages) reach = Math.min(reach, page.cursorNext);
     assert(reach > this.#cursor, 'a scan makes progress');
+    const isInRange = ({ position }: ScanRow): boolean => position >= this.#cursor && position < reach;
+    // Replicas mostly agree, and only the rows from their first difference on need to be matched by key.
+    const [first = [], ...others] = this.#pages.map(({ rows }) => rows);
+    const equal = others.reduce((most, rows) => equalPrefixOf(first, rows, most), first.length);
     const newest: Map<ByteString, ScanRow> = new Map();
     const disputed: Set<ByteString> = new Set();
     const diverged: Set<ByteString> = new Set();
     for (const page of this.#pages) {
-      for (const row of page.rows) {
-        if (row.position < this.#cursor || row.position >= reach) continue;
+      for (const row of page.rows.slice(equal)) {
+        if (!isInRange(row)) continue;
         const known = newest.get(row.key);
         if (known === undefined || takesPrecedence(row, known)) newest.set(row.key, row);
         if (known !== undefined && isDisputed(row, known)) disputed.add(row.key);
@@ -315,11 +330,12 @@ export class RunScan extends InFlightRequest {
       }
     }
     const entries: ScanEntry[] = [];
-    for (const row of newest.values()) {
+    const merged = [...first.slice(0, equal).filter(isInRange), ...newest.values()];
+    for (const row of merged) {
       if (row.live && this.#isListed(row.key) && !this.#isFlushed(row))
         entries.push({ key: row.key, kind: row.kind });
     }
-    return { entries, disputed, diverged, reach, examined: newest.size };
+    return { entries, disputed, diverged, reach, examined: merged.length };
   }
 
   #isListed(key: ByteString): boolean {

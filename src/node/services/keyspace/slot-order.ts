@@ -59,6 +59,21 @@ export function scanPositionOf(slot: number, key: string): number {
   return slot * HASH_SPAN + murmur3(key);
 }
 
+/** Up to this many rows, insertion sort beats `Array.sort`, which copies its input and calls back for each comparison. */
+const insertionSortMax = 24;
+
+/** Sorts rows in place, and returns them. */
+export function sortByPosition(rows: ScannedRow[]): ScannedRow[] {
+  if (rows.length > insertionSortMax) return rows.sort((a, b) => a.position - b.position);
+  for (let i = 1; i < rows.length; i++) {
+    const row = rows[i]!;
+    let at = i;
+    for (; at > 0 && row.position < rows[at - 1]!.position; at--) rows[at] = rows[at - 1]!;
+    rows[at] = row;
+  }
+  return rows;
+}
+
 export class SlotOrder {
   readonly #rowOf: (rowKey: RowKey) => ScannedRow | undefined;
   readonly #wall: () => number;
@@ -140,7 +155,7 @@ export class SlotOrder {
     const gone = new Set([...cached.changed].map(rowKeyUserKey));
     cached.changed.clear();
     const rows = cached.rows.filter(({ key }) => !gone.has(key));
-    cached.rows = [...rows, ...changed].sort((a, b) => a.position - b.position);
+    cached.rows = sortByPosition([...rows, ...changed]);
   }
 
   /** Drops an unused cache. Call this periodically. */
