@@ -7,7 +7,8 @@
  * Alvaro 2020).
  *
  * Under an available policy with a majority as W, that holds for the accounts of which no write fell back or was split, and
- * for the reads that did not (`fallbacks.ts`). Single-key reads are exempt if R+W≤N.
+ * for the reads that did not (`fallbacks.ts`). Single-key reads are exempt if R+W≤N. With a sloppy R=1 and W=N, a read
+ * outside a transaction must see the writes that were acknowledged before it began, and may miss the others.
  *
  * A flush empties the ledgers. Under default settings, `sim/oracles/linearizability/serial-order.ts` then searches for
  * the order. Other runs with a flush are skipped.
@@ -50,7 +51,8 @@ export function checkSerializable(run: RunRecord): Finding[] {
     const ledgers = final.accesses.map((access) => (isExact(access) ? access.entries : undefined));
     const ordered = transfers.filter((record) => isOrdered(run, record));
     const exact = ordered.map((record) => ({ ...record, accesses: record.accesses.filter(isExact) }));
-    if (!isFlushed) texts.push(...safetyViolations(exact, ledgers), ...earlyViolations(ordered, exactUntil));
+    if (!isFlushed)
+      texts.push(...safetyViolations(plan, exact, ledgers), ...earlyViolations(ordered, exactUntil));
   }
   return texts.map((text) => ({ oracle: 'P14', text }));
 }
@@ -116,10 +118,20 @@ function isOrdered(run: RunRecord, record: TransferRecord): boolean {
   const keys = kind === 'pair' ? PAIR_KEYS : accesses.map(({ account }) => accountKeyOf(account));
   if (hasReadFallenBack(run, node, keys, { from: sentAt, until: answeredAt })) return false;
   if (kind === 'pair' && answeredAt >= exactUntilOf(run, keys)) return false;
-  // With R=1 a sloppy read takes the nearest row. It can miss a write that has failed to reach all replicas (P6).
-  const isNearestRow = kind === 'lookup' && plan.r === 1 && !plan.strict;
-  if (isNearestRow && run.fallbacks.some(({ at }) => at <= answeredAt)) return false;
+  if (readsNearestRows(plan, record)) {
+    // The pair has two slots. After a fallback, even an acknowledged write may have failed to reach all replicas.
+    if (kind === 'pair' || run.fallbacks.some(({ at }) => at <= answeredAt)) return false;
+  }
   return hasLoggedReads(plan) || (kind === 'audit' && plan.r > 1);
+}
+
+/**
+ * Returns true if the request takes each key's row from the nearest replica, without asking a leader. P6 does not cover
+ * such a read, and it is a snapshot of each slot only. Replicas apply a write at different times, so until the write is
+ * acknowledged, the read may miss it although another request has seen it.
+ */
+function readsNearestRows({ n, r, strict }: Plan, { kind, isMulti }: TransferRecord): boolean {
+  return n > 1 && r === 1 && !strict && !isMulti && kind !== 'transfer' && kind !== 'append';
 }
 
 export function describeTransfer({ kind, number, node, sentAt }: TransferRecord): string {
@@ -145,11 +157,11 @@ function hasFlush({ ops }: Plan): boolean {
   return ops.some(({ kind }) => kind === 'flush');
 }
 
-export function safetyViolations(history: readonly TransferRecord[], ledgers: Ledgers): string[] {
+function safetyViolations(plan: Plan, history: readonly TransferRecord[], ledgers: Ledgers): string[] {
   const texts = history.flatMap((record) => effectViolation(record, ledgers) ?? []);
   const total = ledgers.flat().reduce((sum, entry) => sum + (Number(entry) || 0), 0);
   if (total !== 0 && !ledgers.includes(undefined)) texts.push(`the total of the accounts is ${total}`);
-  const cycle = texts.length === 0 ? cycleIn(dependencies(history, ledgers)) : undefined;
+  const cycle = texts.length === 0 ? cycleIn(dependencies(plan, history, ledgers)) : undefined;
   return cycle === undefined
     ? texts
     : [`each of these must precede the next: ${cycle.map(describeTransfer).join(', ')}`];
@@ -180,7 +192,7 @@ function effectViolation(record: TransferRecord, ledgers: Ledgers): string | und
 type Graph = ReadonlyMap<TransferRecord, ReadonlySet<TransferRecord>>;
 
 /** Maps each request that took effect to those that must follow it. */
-function dependencies(history: readonly TransferRecord[], ledgers: Ledgers): Graph {
+function dependencies(plan: Plan, history: readonly TransferRecord[], ledgers: Ledgers): Graph {
   const byNumber = new Map(history.map((record) => [record.number, record]));
   const writers = ledgers.map((ledger = []) => ledger.map((entry) => byNumber.get(Number(entry.slice(1)))!));
   const effective = [...new Set([...writers.flat(), ...history.filter(({ outcome }) => outcome === 'ok')])];
@@ -190,10 +202,13 @@ function dependencies(history: readonly TransferRecord[], ledgers: Ledgers): Gra
   };
   for (const order of writers) for (const [at, writer] of order.entries()) precedes(order[at - 1], writer);
   for (const record of effective) {
+    const mayMiss = ({ outcome, answeredAt }: TransferRecord): boolean =>
+      readsNearestRows(plan, record) && (outcome !== 'ok' || answeredAt >= record.sentAt);
     for (const { account, entries } of record.accesses) {
       if (entries === undefined) continue;
       precedes(writers[account]![entries.length - 1], record);
-      precedes(record, writers[account]![entries.length]);
+      const missed = writers[account]!.slice(entries.length).find((writer) => !mayMiss(writer));
+      precedes(record, missed);
     }
     if (record.outcome !== 'ok') continue;
     for (const later of effective) if (record.answeredAt < later.sentAt) precedes(record, later);

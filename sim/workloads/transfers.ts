@@ -65,6 +65,8 @@ export interface TransferRecord {
   /** A `lookup` is a single-key read, which only a linearizable policy orders. */
   readonly kind: 'transfer' | 'append' | 'audit' | 'lookup' | 'pair';
   readonly accesses: readonly Access[];
+  /** It is sent between MULTI and EXEC. */
+  readonly isMulti: boolean;
   readonly isFinal: boolean;
   readonly sentAt: Micros;
   answeredAt: Micros;
@@ -224,8 +226,9 @@ export class Transfers {
   ): void {
     const schedule = this.#schedule;
     const { index: node, incarnation, id } = machine;
+    const isMulti = commands.at(-1)![0] === 'EXEC';
     const record: TransferRecord = {
-      ...{ number: this.history.length, node, kind, accesses, isFinal: this.#isFinal },
+      ...{ number: this.history.length, node, kind, accesses, isMulti, isFinal: this.#isFinal },
       ...{ sentAt: schedule.now, answeredAt: Infinity, outcome: 'pending', error: undefined, isTorn: false },
     };
     this.history.push(record);
