@@ -3,7 +3,7 @@
  * Resilient Overlay Networks: Andersen et al. 2001). It sits between the node and its transport, and the node sees an
  * ordinary connection, so every kind of message takes the detour. See docs/internals/connections.md.
  *
- * A change of path sends the recent frames again (`sent-frames.ts`), and the receiver drops those that it has, by their
+ * A change of path sends the unacknowledged frames again (`sent-frames.ts`), and the receiver drops those that it has, by their
  * numbers. Frames are lost only if a connection breaks or carries bulk data, and the receiver then sees a gap.
  *
  * Probes are sent only for a route that is lost, suspected, or on a detour.
@@ -100,6 +100,11 @@ export class Detours implements Transport, TransportHandler {
   suspect(peer: NodeId): void {
     const route = this.#routes.get(peer);
     if (route !== undefined) route.isSuspected = true;
+  }
+
+  /** Records that a peer has accepted the frame with this number. */
+  acknowledge(peer: NodeId, sequence: number): void {
+    this.#routes.get(peer)?.sent.acknowledge(sequence);
   }
 
   // The transport, as the node sees it.
@@ -386,7 +391,7 @@ export class Detours implements Transport, TransportHandler {
   }
 
   #continueOnNewPath(route: Route): void {
-    const isResent = route.sent.all().every((frame) => this.#sendOnPath(route, frame));
+    const isResent = route.sent.unacknowledged().every((frame) => this.#sendOnPath(route, frame));
     this.#listener.pathChanged(route.peer, !isResent || !route.sent.isComplete);
   }
 

@@ -58,6 +58,8 @@ export class Link {
   readonly delay: PeerDelay = new PeerDelay();
   /** The sequence number of the latest ping; -1 if none was sent since the peer restarted. */
   pingSequence = 0;
+  /** The number of the frame that carries that ping. */
+  pingFrameSequence = 0;
   /** The ping that announced this node's shutdown, until it is answered. */
   shutdownSequence: number | undefined = undefined;
   /**

@@ -60,7 +60,7 @@ export interface LinkEvents {
   slownessChanged(): void;
 }
 
-export type LinkTransport = Transport & Pick<Detours, 'viaOf' | 'isSearching' | 'suspect'>;
+export type LinkTransport = Transport & Pick<Detours, 'viaOf' | 'isSearching' | 'suspect' | 'acknowledge'>;
 
 export interface LinksOptions {
   readonly self: Member;
@@ -490,6 +490,7 @@ export class Links implements Liveness, MembershipActions {
     if (writer === undefined) return;
     this.#pingSequence = (this.#pingSequence + 1) >>> 0;
     link.pingSequence = this.#pingSequence;
+    link.pingFrameSequence = link.frameSequence + 1;
     link.clock.pingSent(this.#pingSequence, this.#now);
     link.delay.pingSent(this.#pingSequence, this.#now, 0.75 * this.#limits.heartbeatIntervalMs);
     const { least } = this.#flushes;
@@ -598,6 +599,7 @@ export class Links implements Liveness, MembershipActions {
     if (link.number === NO_NUMBER) return;
     this.#membership.readGossip(gossip, link.number, now);
     this.#membership.answered(link.number, now);
+    if (sequence === link.pingSequence) this.#transport.acknowledge(link.member.id, link.pingFrameSequence);
     link.clock.pongReceived(sequence, peerWall, now);
     link.delay.distanceMs = this.#distanceMsOf(link);
     link.delay.pongReceived(sequence, now);

@@ -1,9 +1,13 @@
 /**
  * Copies of the frames that were last sent to one peer. A route that changes its path sends them again, because they may
  * still be on the slow path, where the next frame would overtake them. The receiver drops those that it has.
+ *
+ * Frames up to the latest answered ping are not sent again. The receiver would drop them all, and they would delay the
+ * new path, which also carries the frames for its intermediate node. On a lossy link, each of them can stall the connection.
  */
 
 import { ByteWriter, readU32 } from '../../../base/bytes.ts';
+import { frameSequence } from '../../../wire/frame.ts';
 
 /** A generation of frames ends at this size, and the one before it is then discarded. */
 const generationBytesMax = 1024 * 1024;
@@ -15,8 +19,10 @@ export class SentFrames {
   #newer: ByteWriter = new ByteWriter(0);
   /** The number of generations that must still pass before the buffers hold every recent frame again. */
   #generationsIncomplete = 0;
+  /** The number of the latest frame that the peer is known to have accepted. */
+  #acknowledged = 0;
 
-  /** True if no recent frame was skipped or displaced by the size limit, so that resending `all` loses nothing. */
+  /** True if no recent frame was skipped or displaced by the size limit, so that resending loses nothing. */
   get isComplete(): boolean {
     return this.#generationsIncomplete === 0;
   }
@@ -56,12 +62,18 @@ export class SentFrames {
     this.#generationsIncomplete = Math.max(0, this.#generationsIncomplete - 1);
   }
 
-  /** Returns a copy of each frame, the oldest first. */
-  all(): readonly Uint8Array[] {
+  acknowledge(sequence: number): void {
+    this.#acknowledged = sequence;
+  }
+
+  /** Returns a copy of each frame that the peer may still accept, the oldest first. */
+  unacknowledged(): readonly Uint8Array[] {
     const frames: Uint8Array[] = [];
     for (const bytes of [this.#older.view(), this.#newer.view()])
-      for (let at = 0; at < bytes.length; at += readU32(bytes, at))
-        frames.push(new Uint8Array(bytes.subarray(at, at + readU32(bytes, at))));
+      for (let at = 0; at < bytes.length; at += readU32(bytes, at)) {
+        const frame = bytes.subarray(at, at + readU32(bytes, at));
+        if (frameSequence(frame) > this.#acknowledged) frames.push(new Uint8Array(frame));
+      }
     return frames;
   }
 }

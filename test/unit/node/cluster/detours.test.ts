@@ -102,6 +102,19 @@ describe('a detour', () => {
     assert.deepEqual(new Set(answers.map(shown)), new Set([':1|']));
   });
 
+  it('does not carry the frames again that precede an answered ping', () => {
+    const framesToTakeDetour = (increments: number): number => {
+      const { cluster, key, viaOf } = begin();
+      for (let left = increments; left > 0; left--) replyOf(cluster, cluster.update('n2', key, 'incr'));
+      cluster.advance(500, 10);
+      cluster.delay('n1', 'n2', 400);
+      advanceUntil(cluster, () => viaOf('n2', 'n1') === 'n3' && viaOf('n1', 'n2') === 'n3');
+      return cluster.detourFrames;
+    };
+    const [afterIdle, afterBusy] = [framesToTakeDetour(0), framesToTakeDetour(100)];
+    assert.ok(afterBusy < afterIdle + 20, `${afterBusy} frames, and ${afterIdle} on an idle link`);
+  });
+
   it('leads through two nodes if no one node reaches both ends', () => {
     const { cluster, key, fallbacks } = begin({ nodes: 4 });
     cutBetween(cluster, 'n1', 'n3', 'n4');

@@ -43,6 +43,7 @@ class LinksFixture {
       setPeers: () => {},
       viaOf: () => undefined,
       isSearching: () => false,
+      acknowledge: () => {},
       suspect: () => {},
     };
     const events = {
