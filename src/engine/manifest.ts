@@ -2,6 +2,9 @@
  * The manifest: the list of the store's files. It is small, so each version is written in full, alternating
  * between two files; a torn write leaves the previous version intact. Each file holds two copies, so a
  * flipped bit or a lost sector does no harm.
+ *
+ * A file that had an unreadable sector at open is replaced before it is written again. A write to that sector may succeed
+ * and still not read back, and the next start would then load the previous version, whose files have been deleted.
  */
 
 import {
@@ -16,7 +19,15 @@ import {
 import { CodedError } from '../base/errors.ts';
 import type { Disk, DiskFile } from '../ports/disk.ts';
 import { fileName } from './file-output.ts';
-import { FRAME_HEADER_BYTES, FRAME_KIND, FrameScanner, frameBytes, saltOf, sealFrame } from './frame.ts';
+import {
+  FRAME_HEADER_BYTES,
+  FRAME_KIND,
+  FrameScanner,
+  frameBytes,
+  readOrZero,
+  saltOf,
+  sealFrame,
+} from './frame.ts';
 import { type PlainCounts, PrefixCounts } from './prefix.ts';
 import type { DamagedBlock, SSTableInfo } from './sstable.ts';
 import type { Task } from './task.ts';
@@ -83,12 +94,16 @@ const salt = saltOf(0, 1);
 export class ManifestFiles {
   /** The newest intact version, if any. */
   readonly found: Manifest | undefined;
-  readonly #files: readonly DiskFile[];
+  readonly #disk: Disk;
+  readonly #files: DiskFile[];
+  readonly #hasBadSector: boolean[];
 
   /** Opens or creates both files. */
   constructor(disk: Disk) {
+    this.#disk = disk;
     const names = disk.list();
     this.#files = fileNames.map((name) => (names.includes(name) ? disk.open(name) : disk.create(name)));
+    this.#hasBadSector = this.#files.map((file) => !readOrZero(file, 0, new Uint8Array(file.size)));
     for (const file of this.#files) {
       // Leftovers of an older, longer version come after both copies, so the first frame is the newest.
       const frame = new FrameScanner(file, salt).next();
@@ -109,7 +124,9 @@ export class ManifestFiles {
       sealFrame(bothCopies, at, payload.length, { salt, at, kind: FRAME_KIND.manifest, number });
     }
     yield stepCost;
-    const file = this.#files[number % 2]!;
+    const index = number % 2;
+    if (this.#hasBadSector[index]) yield* this.#replace(index);
+    const file = this.#files[index]!;
     // Overwrite instead of truncating first, which may wait for the file system's journal.
     try {
       yield (done) => file.write(0, bothCopies, done);
@@ -120,6 +137,18 @@ export class ManifestFiles {
       throw error;
     }
     yield (done) => file.sync(done);
+  }
+
+  /** Replaces a file with an empty one. The other file holds the current version meanwhile. After an error, it may be called again. */
+  *#replace(index: number): Task {
+    const disk = this.#disk;
+    const name = fileNames[index]!;
+    if (disk.list().includes(name)) yield (done) => disk.remove(name, done);
+    const file = disk.create(name);
+    this.#files[index]!.close();
+    this.#files[index] = file;
+    yield (done) => disk.syncNames(done);
+    this.#hasBadSector[index] = false;
   }
 
   /** Fsyncs both files. */

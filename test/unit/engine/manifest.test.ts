@@ -36,6 +36,17 @@ function contentOf(manifest: Manifest | undefined): unknown {
   return { ...manifest, counts: manifest?.counts.numbers };
 }
 
+function write(world: EngineWorld, files: ManifestFiles, manifest: Manifest): void {
+  const jobs = [files.write(manifest)];
+  const runner = new TaskRunner(
+    () => jobs.pop(),
+    (error) => assert.fail(String(error)),
+    () => runner.step(1000),
+  );
+  runner.step(1000);
+  world.advance(1000);
+}
+
 test('the newest manifest is read, although a longer one was in its file before', () => {
   const world = new EngineWorld(1);
   const disk = world.volume.open();
@@ -47,14 +58,7 @@ test('the newest manifest is read, although a longer one was in its file before'
     [3, 2],
     [4, 500],
   ] as const) {
-    const jobs = [files.write(manifestOf(version, slots))];
-    const runner = new TaskRunner(
-      () => jobs.pop(),
-      (error) => assert.fail(String(error)),
-      () => runner.step(1000),
-    );
-    runner.step(1000);
-    world.advance(1000);
+    write(world, files, manifestOf(version, slots));
     assert.deepEqual(contentOf(new ManifestFiles(disk).found), contentOf(manifestOf(version, slots)));
   }
   // Corrupt the first copy of the newest version. Its second copy is used, not the remains of an older version.
@@ -62,4 +66,18 @@ test('the newest manifest is read, although a longer one was in its file before'
   file.write(10, new Uint8Array([1, 2, 3]), () => {});
   world.advance(1000);
   assert.deepEqual(contentOf(new ManifestFiles(disk).found), contentOf(manifestOf(4, 500)));
+});
+
+test('a file with unreadable sectors is replaced, so that later versions can be read', () => {
+  const world = new EngineWorld(1);
+  const first = new ManifestFiles(world.volume.open());
+  for (const version of [1, 2]) write(world, first, manifestOf(version, 2));
+  for (const copyAt of [0, 4096]) world.volume.break('manifest-1', copyAt);
+  world.volume.crash();
+  write(world, new ManifestFiles(world.volume.open()), manifestOf(3, 2));
+  const versionFound = (): number | undefined => new ManifestFiles(world.volume.open()).found?.version;
+  world.volume.crash();
+  assert.equal(versionFound(), 3);
+  world.volume.losePower(0);
+  assert.equal(versionFound(), 3, 'the name of the new file is durable');
 });
