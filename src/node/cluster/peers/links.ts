@@ -468,6 +468,7 @@ export class Links implements Liveness, MembershipActions {
   /** Handles a peer's restart. Replies to earlier pings prove nothing about its new run. */
   peerRestarted(link: Link): void {
     link.pingSequence = -1;
+    this.slow.peerRestarted(link.member.id);
   }
 
   /** Records that a frame arrived from the peer. */

@@ -119,6 +119,11 @@ export class SlowMembers {
     return id === this.#sources.self || this.#sources.links().get(id)?.live === true;
   }
 
+  /** Ends the verdict on a member at the next review. Its new process is judged by its own delays. */
+  peerRestarted(id: NodeId): void {
+    if (this.#slowUntil.has(id)) this.#slowUntil.set(id, 0);
+  }
+
   /** Returns true if `has` has changed for any member. */
   tick(now: number): boolean {
     this.#pauseMs = Math.max(this.#pauseMs, now - this.#tickedAt - this.floorMs);
@@ -141,6 +146,7 @@ export class SlowMembers {
     const links = this.#sources.links();
     const live = [this.#sources.self];
     for (const [id, link] of links) if (link.live) live.push(id);
+    const heldUntil = now + slowIntervals * this.#limits.heartbeatIntervalMs;
     let isChanged = false;
     for (const id of live) {
       if (!this.isSlowAmong(id, live, (live.length >> 1) + 1, now)) continue;
@@ -148,11 +154,15 @@ export class SlowMembers {
         isChanged = true;
         this.#log.write('info', 'member-slow', { peer: id, delayMs: Math.round(this.delayMsOf(id, now)) });
       }
-      this.#slowUntil.set(id, now + slowIntervals * this.#limits.heartbeatIntervalMs);
+      this.#slowUntil.set(id, heldUntil);
     }
     for (const [id, until] of this.#slowUntil) {
-      // A starved member is often lost for a moment, and is still slow when it returns.
-      if (now < until) continue;
+      if (now < until) {
+        // A starved member is often lost, and is still slow when it returns. If the verdict expired meanwhile, requests
+        // would wait for the member after each return, until new samples showed its delay again.
+        if (links.get(id)?.live === false) this.#slowUntil.set(id, heldUntil);
+        continue;
+      }
       isChanged = true;
       this.#slowUntil.delete(id);
       if (live.includes(id)) this.#log.write('info', 'member-no-longer-slow', { peer: id });

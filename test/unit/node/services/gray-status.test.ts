@@ -6,7 +6,7 @@ import { slotMapOf } from '../../../../src/commands/cluster/slot-map.ts';
 import { readinessOf } from '../../../../src/http/health.ts';
 import { fakeServer } from '../../../support/fake-server.ts';
 import { GrayCluster } from '../../../support/gray-cluster.ts';
-import { advanceUntil, cutBetween } from '../../../support/pumped-faults.ts';
+import { advanceUntil, cutBetween, freeze } from '../../../support/pumped-faults.ts';
 import { SentinelCluster } from '../../../support/pumped-sentinels.ts';
 
 function begin() {
@@ -105,6 +105,36 @@ describe('a slow member', () => {
     cluster.recover('n3');
     cluster.advance(5000, 50);
     assert.equal(cluster.node('n1').members()[2]!.slowMs, 0);
+  });
+
+  /** Freezes n3 until it has been lost for five seconds. */
+  function loseFrozenMember() {
+    const { cluster } = begin();
+    const { links } = cluster.node('n1').groups.environment.context;
+    const thaw = freeze(cluster, 'n3');
+    advanceUntil(cluster, () => links.isSlow('n3'));
+    advanceUntil(cluster, () => !links.isLive('n3'));
+    cluster.advance(5000, 50);
+    return { cluster, links, thaw };
+  }
+
+  it('is still slow when it returns from a long pause, until it has been prompt for a while', () => {
+    const { cluster, links, thaw } = loseFrozenMember();
+    thaw();
+    advanceUntil(cluster, () => links.isLive('n3'));
+    cluster.advance(1000, 50);
+    assert.equal(links.isSlow('n3'), true);
+    cluster.advance(3000, 50);
+    assert.equal(links.isSlow('n3'), false);
+  });
+
+  it('is no longer slow after a restart', () => {
+    const { cluster, links } = loseFrozenMember();
+    cluster.kill('n3');
+    cluster.restart('n3');
+    advanceUntil(cluster, () => links.isLive('n3'));
+    cluster.advance(100, 10);
+    assert.equal(links.isSlow('n3'), false);
   });
 });
 
