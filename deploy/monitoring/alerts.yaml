@@ -234,6 +234,12 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.job }} has never been backed up: run dure backup, and schedule it"
+      - alert: DureBackupShrunk
+        expr: max by (cluster, namespace, job) (dure_backup_shrunk) == 1
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "The latest backup of {{ $labels.job }} has shrunk sharply, so data may have been deleted by mistake: dure status says what to do"
       - alert: DureNotWell
         expr: max by (cluster, namespace, job) (dure_verdict) > 0
         for: 15m

@@ -327,6 +327,11 @@ export const STATUS_METRICS: readonly Metric<NodeStatus>[] = [
     (s) => seconds(s.backup?.ageMs),
   ],
   [
+    'dure_backup_shrunk',
+    'Whether a backup has shrunk sharply, and no good one has followed it',
+    (s) => s.shrunkBackup !== undefined,
+  ],
+  [
     'dure_whole',
     'Whether the node is authoritative for all its partitions; 0 while it checks its disk or rebuilds',
     (s) => s.past?.whole,

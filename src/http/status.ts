@@ -191,6 +191,7 @@ export const STATUS_SCHEMA: object = objectSchema(
       }),
     ),
     backup: objectSchema({ id: STRING, time: INTEGER, ageMs: NUMBER }),
+    shrunkBackup: objectSchema({ id: STRING, time: INTEGER, ageMs: NUMBER }),
     past: objectSchema({
       whole: BOOLEAN,
       state: enumSchema('sure', 'asking', 'new', 'lost'),

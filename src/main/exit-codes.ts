@@ -16,6 +16,8 @@ export const EXIT = {
   restart: 4,
   /** The node was decommissioned or removed from its cluster. Restarting it does not help. */
   notMember: 5,
+  /** `dure backup`: the backup is stored, but has shrunk sharply. Repeating it does not help. */
+  shrunk: 6,
   /** A bug in Dure. */
   bug: 70,
 } as const;

@@ -3,7 +3,7 @@
 import { bytesOf } from '../../base/bytes.ts';
 import { BACKUP_AHEAD_MS_MAX, lastBackupOf, recordBackup } from '../../node/api/last-backup.ts';
 import { mapReply, OK } from '../../resp/value.ts';
-import { clampedIntegerOf, refuse } from '../arguments.ts';
+import { clampedIntegerOf, isWord, refuse, syntaxError } from '../arguments.ts';
 import { errorReply } from '../error-replies.ts';
 import type { Call, HandlerTable } from '../table/command.ts';
 
@@ -23,6 +23,8 @@ const errorId = errorReply(
 
 function record(call: Call): void {
   const { node, args } = call;
+  const isShrunk = args.length === 6 && isWord(args[5]!, 'SHRUNK');
+  if (args.length > 5 && !isShrunk) syntaxError();
   const time = clampedIntegerOf(args[2]!);
   if (time <= 0 || time > node.wall() + BACKUP_AHEAD_MS_MAX) refuse(errorTime);
   if (args[3]!.length === 0 || args[3]!.length > locationBytesMax) refuse(errorLocation);
@@ -30,7 +32,7 @@ function record(call: Call): void {
   const id = call.text(4);
   if (/^\w+:\/\/[^/]*@/.test(location)) refuse(errorLocation);
   if (!idPattern.test(id)) refuse(errorId);
-  recordBackup(node, { time, location, id }, (error) => {
+  recordBackup(node, isShrunk ? 'shrunk' : 'good', { time, location, id }, (error) => {
     if (error === undefined) call.reply(OK);
     else call.fail(error);
   });

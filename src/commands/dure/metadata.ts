@@ -128,9 +128,10 @@ export const DURE_COMMANDS: readonly CommandSpec[] = commandFamily('dure', [
         since: '0.3.0',
         summary: 'Record a completed backup on all nodes, unless a later one is recorded',
         complexity: 'One commit per node',
-        syntax: 'unix-time-milliseconds location id',
+        syntax: 'unix-time-milliseconds location id [SHRUNK]',
         order: 'barrier',
-        differs: '`dure backup` calls it last. It makes no backup.',
+        differs:
+          '`dure backup` calls it last. It makes no backup. With `SHRUNK`, the backup does not count as good, and the status reports it.',
       },
       {
         name: 'last',

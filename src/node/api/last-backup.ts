@@ -1,9 +1,13 @@
-/** The record of the last good backup, in the cluster state. */
+/** The records of the last good backup and of the last shrunk one, in the cluster state. */
 
 import { ByteReader, type ByteString, ByteWriter } from '../../base/bytes.ts';
 import type { NodeApi, PolicyDone } from './api.ts';
 
-const entryName: ByteString = 'backup';
+const entryNames = { good: 'backup', shrunk: 'backup-shrunk' } as const;
+/** A shrunk backup is no longer reported once another location has a good one that is this much newer: its own is no longer in use. */
+const abandonedMs = 8 * 24 * 3_600_000;
+
+export type BackupKind = keyof typeof entryNames;
 
 export interface BackupRecord {
   /** When its snapshot was taken, in Unix milliseconds. */
@@ -30,24 +34,40 @@ function decode(bytes: Uint8Array): BackupRecord {
 }
 
 /** Ignores a record from the future, which a wrong clock wrote: it would hide that backups have stopped. */
-function recordIn(metadata: NodeApi['metadata'], now: number): BackupRecord | undefined {
-  const entry = metadata.get(entryName);
+function recordIn(metadata: NodeApi['metadata'], kind: BackupKind, now: number): BackupRecord | undefined {
+  const entry = metadata.get(entryNames[kind]);
   const record = entry && decode(entry);
   return record !== undefined && record.time <= now + BACKUP_AHEAD_MS_MAX ? record : undefined;
 }
 
 export function lastBackupOf(node: Pick<NodeApi, 'metadata' | 'wall'>): BackupRecord | undefined {
-  return recordIn(node.metadata, node.wall());
+  return recordIn(node.metadata, 'good', node.wall());
 }
 
-/** Records a backup on all nodes, unless a later one is recorded. */
+/** Returns the last shrunk backup, unless a good one has followed it in its location. */
+export function shrunkBackupOf(node: Pick<NodeApi, 'metadata' | 'wall'>): BackupRecord | undefined {
+  const shrunk = recordIn(node.metadata, 'shrunk', node.wall());
+  return shrunk && (lastBackupOf(node)?.time ?? 0) - shrunk.time < abandonedMs ? shrunk : undefined;
+}
+
+/**
+ * Records a backup on all nodes, unless a later one is recorded. A good backup ends the report of a shrunk one only in the same location,
+ * because the first backup in another location is good whatever it holds.
+ */
 export function recordBackup(
   node: Pick<NodeApi, 'changeMetadata' | 'wall'>,
+  kind: BackupKind,
   record: BackupRecord,
   done: PolicyDone,
 ): void {
   node.changeMetadata((entries) => {
-    const isLatest = (recordIn(entries, node.wall())?.time ?? 0) <= record.time;
-    return new Map(isLatest ? [[entryName, encode(record)]] : []);
+    const changes = new Map<ByteString, Uint8Array | undefined>();
+    const recorded = (each: BackupKind): BackupRecord | undefined => recordIn(entries, each, node.wall());
+    const [good, shrunk] = [recorded('good'), recorded('shrunk')];
+    if (good?.location === record.location && good.time > record.time) return changes;
+    if ((recorded(kind)?.time ?? 0) <= record.time) changes.set(entryNames[kind], encode(record));
+    if (kind === 'good' && shrunk?.location === record.location && shrunk.time <= record.time)
+      changes.set(entryNames.shrunk, undefined);
+    return changes;
   }, done);
 }

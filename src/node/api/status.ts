@@ -57,6 +57,7 @@ export type ReasonCode =
   | 'client-buffers-full'
   | 'saturated'
   | 'wide-leader-saturated'
+  | 'backup-shrunk'
   | 'certificate-expires'
   | 'certificate-refused'
   | 'peer-unproven';
@@ -344,7 +345,7 @@ export interface SiteStatus extends Site {
   readonly isLossSurvived: boolean;
 }
 
-/** The last good backup. Its location is left out, because the status needs no login. */
+/** A backup. Its location is left out, because the status needs no login. */
 export interface BackupStatus {
   readonly id: string;
   /** When its snapshot was taken, in Unix milliseconds. */
@@ -521,6 +522,8 @@ export interface NodeStatus extends LogsStatus {
   readonly sites?: readonly SiteStatus[];
   /** Omitted if no backup is recorded. */
   readonly backup?: BackupStatus;
+  /** The last backup that has shrunk sharply, until a good one follows it. */
+  readonly shrunkBackup?: BackupStatus;
   /** Omitted until a key under the `siblings` policy has been accessed. */
   readonly siblings?: SiblingsStatus;
   /** Omitted if there were none. */

@@ -70,6 +70,7 @@ export function reasonsOf(findings: Findings, context: VerdictContext): readonly
   localRebuildReason(findings, reasons);
   horizonReason(findings, reasons);
   siblingsReason(findings, reasons);
+  backupReason(findings, reasons);
   return reasons
     .filter(({ severity }) => severity === 'critical')
     .concat(reasons.filter(({ severity }) => severity !== 'critical'));
@@ -522,6 +523,18 @@ function horizonReason({ horizon, members }: Findings, reasons: StatusReason[]):
         : isAlive
           ? `check ${heldBy}: collection resumes when it finishes; if it makes no progress, restart it`
           : `start ${heldBy} again`,
+    ]),
+  );
+}
+
+function backupReason({ shrunkBackup }: Findings, reasons: StatusReason[]): void {
+  if (shrunkBackup === undefined) return;
+  const { id } = shrunkBackup;
+  reasons.push(
+    reason('degraded', 'backup-shrunk', '', [
+      `backup ${id} has shrunk sharply: a database has lost most of its data`,
+      'keys may have been deleted by mistake; that backup does not count as good, and prune keeps the earlier ones',
+      `see "dure backup list LOCATION"; restore the last good backup, or, if the loss was intended, run "dure backup LOCATION --accept ${id}"`,
     ]),
   );
 }

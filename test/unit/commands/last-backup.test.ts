@@ -23,7 +23,7 @@ describe('DURE.BACKUP', () => {
     assert.equal(client.ask('dure.backup last'), '$-1|');
     assert.equal(client.ask('lastsave'), ':0|');
     assert.equal(node.status().backup, undefined);
-    assert.deepEqual(metricsOf(node), ['dure_backup_timestamp_seconds 0']);
+    assert.deepEqual(metricsOf(node), ['dure_backup_timestamp_seconds 0', 'dure_backup_shrunk 0']);
     assert.doesNotMatch(client.ask('info persistence'), /rdb_last_save_time/);
 
     const time = node.now - hourMs;
@@ -34,6 +34,7 @@ describe('DURE.BACKUP', () => {
     assert.deepEqual(metricsOf(node), [
       `dure_backup_timestamp_seconds ${time / 1000}`,
       'dure_backup_age_seconds 3600',
+      'dure_backup_shrunk 0',
     ]);
     assert.match(
       client.ask('info persistence'),
@@ -49,6 +50,36 @@ describe('DURE.BACKUP', () => {
     assert.equal(node.status().backup?.id, 'new');
     client.ask(`dure.backup record ${node.now + 1} /b newest`);
     assert.equal(node.status().backup?.id, 'newest');
+  });
+
+  it('a shrunk backup is not the last good one, and is reported until a good one follows in its location', () => {
+    const node = new FakeNode();
+    const { client } = fakeServer(node);
+    const record = (words: string, ageMs = 0): void => {
+      node.now += hourMs;
+      assert.equal(client.ask(`dure.backup record ${node.now - ageMs} ${words}`), '+OK|');
+    };
+    const reported = (): string | undefined =>
+      node.status().reasons.find(({ code }) => code === 'backup-shrunk')?.action;
+    record('/b full');
+    record('/b empty SHRUNK');
+    assert.equal(node.status().backup?.id, 'full');
+    assert.match(reported()!, /--accept empty/);
+    assert.ok(metricsOf(node).includes('dure_backup_shrunk 1'));
+    record('/b begun-before', 1.5 * hourMs);
+    record('/elsewhere first');
+    assert.match(reported()!, /--accept empty/);
+    record('/b accepted');
+    assert.equal(reported(), undefined);
+    record('/b begun-before SHRUNK', 1.5 * hourMs);
+    assert.equal(reported(), undefined);
+    assert.ok(metricsOf(node).includes('dure_backup_shrunk 0'));
+
+    record('/abandoned empty SHRUNK');
+    node.now += 9 * 24 * hourMs;
+    assert.match(reported()!, /--accept empty/);
+    record('/b later');
+    assert.equal(reported(), undefined);
   });
 
   it('a record from a clock that was far ahead is ignored and replaced', () => {
@@ -71,6 +102,8 @@ describe('DURE.BACKUP', () => {
       [['1', '', 'id'], /the location must/],
       [['1', 'x'.repeat(70_000), 'id'], /the location must/],
       [['1', 's3://key:secret@bucket/p', 'id'], /the location must/],
+      [['1', '/b', 'id', 'small'], /syntax error/],
+      [['1', '/b', 'id', 'shrunk', 'shrunk'], /syntax error/],
       [['1', '/b', '\x1b[2J'], /the id must/],
     ] as const)
       assert.match(client.askArgs(['dure.backup', 'record', ...args]), error);

@@ -467,6 +467,15 @@ describe('monitoring, evaluated by promtool', { skip: skipWithout('promtool') },
     );
   });
 
+  test('a shrunk backup raises an alert for its cluster', () => {
+    const shrunk = (labels: Labels, values: string): Series =>
+      series('dure_backup_shrunk', { ...labels, instance: 'n1' }, values);
+    assertFiring(
+      [...neighbours, shrunk(shop, '1x30'), shrunk(others[0]!, '0x30')],
+      [{ alertname: 'DureBackupShrunk', ...shop }],
+    );
+  });
+
   test('every panel shows the selected cluster and no other', () => {
     const expressions = panels.flatMap(({ targets }) => targets.map(({ expr }) => expr));
     const metrics = new Set(expressions.flatMap((expr) => expr.match(/\bdure_\w+/g) ?? []));

@@ -9,7 +9,7 @@ import type { NodeId } from '../../../ports/transport.ts';
 import { memberState } from '../../../topology/member-state.ts';
 import type { MemberView, NodeApi } from '../../api/api.ts';
 import type { FullReason } from '../../api/eviction.ts';
-import { lastBackupOf } from '../../api/last-backup.ts';
+import { type BackupRecord, lastBackupOf, shrunkBackupOf } from '../../api/last-backup.ts';
 import { NO_REBALANCING } from '../../api/rebalance-stats.ts';
 import type {
   BackupStatus,
@@ -141,10 +141,14 @@ function changeStatus(node: NodeApi): { change?: ChangeStatus } {
   };
 }
 
-function backupStatus(node: NodeApi): { backup?: BackupStatus } {
-  const last = lastBackupOf(node);
-  if (last === undefined) return {};
-  return { backup: { id: last.id, time: last.time, ageMs: rounded(Math.max(0, node.wall() - last.time)) } };
+function backupStatus(node: NodeApi): { backup?: BackupStatus; shrunkBackup?: BackupStatus } {
+  const statusOf = ({ id, time }: BackupRecord): BackupStatus => ({
+    id,
+    time,
+    ageMs: rounded(Math.max(0, node.wall() - time)),
+  });
+  const [good, shrunk] = [lastBackupOf(node), shrunkBackupOf(node)];
+  return { ...(good && { backup: statusOf(good) }), ...(shrunk && { shrunkBackup: statusOf(shrunk) }) };
 }
 
 function horizonView({ horizon, horizonAlarmMs }: StatusSources): { horizon?: HorizonView } {
