@@ -274,7 +274,7 @@ describe('dure restore', () => {
       assert.equal(code, 1);
       assert.ok(stderr.includes(`--resume --backup ${id}`), stderr);
       await ask(client, 'FLUSHALL');
-      await runDureOk(cluster, ['backup', location]);
+      await runDureOk(cluster, ['backup', location, '--may-shrink', 'all']);
       assert.match(
         (await runDure(cluster, ['restore', location, '--resume'])).stderr,
         /--resume needs --backup/,

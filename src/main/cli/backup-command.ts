@@ -1,12 +1,14 @@
 /** The options of `dure backup` and its subcommands. */
 
 import { Command } from 'commander';
+import type { Exemption } from '../../transfer/backup/shrinkage.ts';
 import { duration, integer } from '../config/values.ts';
 import type * as Commands from './backup.ts';
 import {
   addSeedOptions,
   exitOnBrokenPipe,
   type ParsedOptions,
+  parseDatabase,
   parseRate,
   parser,
   runTransfer,
@@ -92,18 +94,39 @@ function pruneCommand(): Command {
   });
 }
 
+interface BackupFlags {
+  readonly full?: true;
+  readonly rate?: number;
+  readonly accept?: string;
+  readonly mayShrink?: Exemption;
+}
+
+function parseExemption(text: string, earlier: Exemption = []): Exemption {
+  if (text === 'all' || earlier === 'all') return 'all';
+  return [...earlier, ...text.split(',').map(parseDatabase)];
+}
+
 export function backupCommand(): Command {
   const command = repositoryCommand('backup', 'back up a running cluster to a directory or to S3')
     .usage('<location> [options]\n       dure backup list|verify|prune <location> [options]')
     .option('--full', 'store every key again, instead of reusing the files of the previous backup')
-    .option('--rate <size>', 'read at most this much per second, such as 20MiB', parseRate);
+    .option('--rate <size>', 'read at most this much per second, such as 20MiB', parseRate)
+    .option(
+      '--accept <id>',
+      'accept the losses of this shrunk backup as intended, and compare the new one with it',
+    )
+    .option(
+      '--may-shrink <databases>',
+      'never mark a backup as shrunk for these databases, such as 1,2 or all',
+      parseExemption,
+    );
   return addSeedOptions(command)
     .addCommand(listCommand())
     .addCommand(verifyCommand())
     .addCommand(pruneCommand())
-    .action((location: string, { full, rate }: { full?: true; rate?: number }) => {
+    .action((location: string, { full, rate, accept, mayShrink }: BackupFlags) => {
       const seeds = seedOptionsOf(command.opts<ParsedOptions>());
-      const options = { seeds, isFull: full === true, bytesPerSecond: rate };
+      const options = { seeds, isFull: full === true, bytesPerSecond: rate, acceptedId: accept, mayShrink };
       return run(({ runBackup }) => runBackup(requestOf(command, location), options));
     });
 }

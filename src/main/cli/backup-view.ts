@@ -4,12 +4,13 @@ import { formatBytes, formatCount, formatDuration, plural } from '../../base/for
 import type { BackupSummary } from '../../transfer/backup/catalog.ts';
 import { LEASE_MS } from '../../transfer/backup/lease.ts';
 import type { PruneResult } from '../../transfer/backup/prune.ts';
+import { describeLosses } from '../../transfer/backup/shrinkage.ts';
 import type { Verification } from '../../transfer/backup/verify.ts';
 import { describeCluster } from '../../transfer/cluster-identity.ts';
 import { alignedLines } from './output.ts';
 
 /** A backup with a damaged manifest has only an ID and problems. */
-export type ListEntry = Partial<BackupSummary> & {
+type ListEntry = Partial<BackupSummary> & {
   readonly id: string;
   readonly problems: readonly string[];
 };
@@ -22,23 +23,41 @@ export function formatBackup(summary: BackupSummary & { location: string }, elap
   ];
 }
 
+export function formatShrunk({ id, location, losses }: BackupSummary & { location: string }): string {
+  return [
+    `backup ${id} has shrunk sharply: ${describeLosses(losses)}.`,
+    'It is stored, but does not count as good: prune keeps the earlier backups, and a restore must name its backup.',
+    `  If data was lost, restore the last good backup; "dure backup list ${location}" shows it.`,
+    `  If the data was deleted on purpose, repeat this command with --accept ${id}`,
+    '  If such a database is a cache or a queue, always add --may-shrink with its number.',
+  ].join('\n');
+}
+
+function stateOf({ problems, losses, omissions }: ListEntry): string {
+  if (problems.length > 0) return 'damaged';
+  if (losses?.length) return 'shrunk';
+  return omissions?.length ? 'lacks metadata' : 'complete';
+}
+
 export function formatList(location: string, backups: readonly ListEntry[], now: number): string[] {
   if (backups.length === 0) return [`There is no complete backup in ${location}.`];
   const cell = (value: number | undefined, format: (value: number) => string): string =>
     value === undefined ? '-' : format(value);
   const titles = ['ID', 'AGE', 'CLUSTER', 'CLUSTER ID', 'KEYS', 'SIZE', 'NEW', 'STATE'];
-  const rows = backups.map(({ id, time, cluster, clusterId, keys, bytes, newBytes, omissions, problems }) => [
-    id,
-    cell(time, (at) => formatDuration(now - at)),
-    cluster ?? '-',
-    cluster === undefined ? '-' : (clusterId ?? 'none'),
-    cell(keys, formatCount),
-    cell(bytes, formatBytes),
-    cell(newBytes, formatBytes),
-    problems.length > 0 ? 'damaged' : omissions?.length ? 'lacks metadata' : 'complete',
+  const rows = backups.map((backup) => [
+    backup.id,
+    cell(backup.time, (at) => formatDuration(now - at)),
+    backup.cluster ?? '-',
+    backup.cluster === undefined ? '-' : (backup.clusterId ?? 'none'),
+    cell(backup.keys, formatCount),
+    cell(backup.bytes, formatBytes),
+    cell(backup.newBytes, formatBytes),
+    stateOf(backup),
   ]);
   const table = alignedLines([titles, ...rows]);
   const notes = new Set(backups.flatMap(({ problems, omissions = [] }) => [...problems, ...omissions]));
+  for (const { id, losses = [] } of backups)
+    if (losses.length > 0) notes.add(`${id} has shrunk sharply: ${describeLosses(losses)}`);
   return notes.size === 0 ? table : [...table, '', ...notes];
 }
 
@@ -69,6 +88,11 @@ export function formatPruned(location: string, result: PruneResult, isDryRun: bo
     ...deleted.map(({ id }) => `${verb} backup ${id}.`),
     `${verb} ${plural(files, 'unused file')}${size}, leaving ${plural(kept.length, 'backup')} in ${location}.`,
   ];
+  const shrunk = kept.filter(({ losses }) => losses.length > 0).length;
+  if (shrunk > 0)
+    lines.push(
+      `Not counted as good: ${plural(shrunk, 'shrunk backup')}. "dure backup list ${location}" shows the losses.`,
+    );
   if (new Set(kept.map(({ clusterId }) => clusterId)).size > 1)
     lines.push(
       'They have several cluster ids, each counted on its own. --drop-cluster deletes the backups of one.',

@@ -2,11 +2,12 @@
 
 import { formatBytes, plural } from '../../base/format.ts';
 import { ErrorReply } from '../../resp/value.ts';
-import { readCatalog, summaryOf } from '../../transfer/backup/catalog.ts';
-import { type BackupProgress, createBackup } from '../../transfer/backup/create.ts';
+import { listBackups, summaryOf } from '../../transfer/backup/catalog.ts';
+import { type BackupProgress, type CreateOptions, createBackup } from '../../transfer/backup/create.ts';
 import { listBackupIds, type Manifest } from '../../transfer/backup/manifest.ts';
 import { openStore } from '../../transfer/backup/open-store.ts';
 import { type PruneOptions, prune } from '../../transfer/backup/prune.ts';
+import { isShrunk } from '../../transfer/backup/shrinkage.ts';
 import type { ObjectStore, StoreOptions } from '../../transfer/backup/store.ts';
 import { verifyBackups } from '../../transfer/backup/verify.ts';
 import type { Cluster } from '../../transfer/cluster.ts';
@@ -15,7 +16,7 @@ import { readClusterMetadata } from '../../transfer/metadata.ts';
 import { withSnapshot } from '../../transfer/snapshot.ts';
 import { EXIT } from '../exit-codes.ts';
 import { VERSION } from '../version.ts';
-import { formatBackup, formatList, formatPruned, formatVerification, type ListEntry } from './backup-view.ts';
+import { formatBackup, formatList, formatPruned, formatShrunk, formatVerification } from './backup-view.ts';
 import type { SeedOptions } from './cluster-seeds.ts';
 import { openSelectedCluster } from './open-cluster.ts';
 import { bar, ProgressLine } from './progress-line.ts';
@@ -26,9 +27,8 @@ export interface RepositoryRequest {
   readonly json: boolean;
 }
 
-export interface BackupOptions {
+export interface BackupOptions extends Pick<CreateOptions, 'isFull' | 'acceptedId' | 'mayShrink'> {
   readonly seeds: SeedOptions;
-  readonly isFull: boolean;
   readonly bytesPerSecond: number | undefined;
 }
 
@@ -45,7 +45,9 @@ export function runBackup(request: RepositoryRequest, options: BackupOptions): P
       await recordBackup(cluster, store.location, manifest);
       const summary = { location: store.location, ...summaryOf(manifest) };
       print(request, summary, formatBackup(summary, performance.now() - startedAt));
-      return 0;
+      if (!isShrunk(manifest)) return 0;
+      warn(formatShrunk(summary));
+      return EXIT.shrunk;
     } finally {
       cluster.close();
     }
@@ -55,7 +57,7 @@ export function runBackup(request: RepositoryRequest, options: BackupOptions): P
 async function backUp(
   cluster: Cluster,
   store: ObjectStore,
-  { isFull, bytesPerSecond }: BackupOptions,
+  { isFull, acceptedId, mayShrink, bytesPerSecond }: BackupOptions,
   signal: AbortSignal,
 ): Promise<Manifest> {
   const onProgress = ({ snapshots, share, keys, recordBytes, storedBytes }: BackupProgress): void => {
@@ -76,7 +78,7 @@ async function backUp(
         omissions,
         withSnapshot: (use) => withSnapshot(cluster, { bytesPerSecond, signal, warn }, use),
       },
-      { isFull, signal, warn, onProgress },
+      { isFull, acceptedId, mayShrink, signal, warn, onProgress },
     );
   } catch (error) {
     if (!(error instanceof TransferError)) throw error;
@@ -106,9 +108,17 @@ async function interruptible<T>(run: (signal: AbortSignal) => Promise<T>): Promi
 }
 
 /** Reports the backup to the cluster, for its status and metrics. A failure does not affect the backup. */
-async function recordBackup(cluster: Cluster, location: string, { id, time }: Manifest): Promise<void> {
+async function recordBackup(cluster: Cluster, location: string, manifest: Manifest): Promise<void> {
+  const mark = isShrunk(manifest) ? ['SHRUNK'] : [];
   try {
-    const reply = await cluster.call(['DURE.BACKUP', 'RECORD', time, location, id]);
+    const reply = await cluster.call([
+      'DURE.BACKUP',
+      'RECORD',
+      manifest.time,
+      location,
+      manifest.id,
+      ...mark,
+    ]);
     if (reply instanceof ErrorReply) throw new TransferError(reply.text);
   } catch (error) {
     if (!(error instanceof TransferError)) throw error;
@@ -118,9 +128,8 @@ async function recordBackup(cluster: Cluster, location: string, { id, time }: Ma
 
 export function runList(request: RepositoryRequest): Promise<number> {
   return withStore(request, async (store) => {
-    const backups: ListEntry[] = [];
-    for await (const { id, manifest, problems } of readCatalog(store, await listBackupIds(store)))
-      backups.push({ id, ...(manifest && summaryOf(manifest)), problems });
+    const listing = await listBackups(store, await listBackupIds(store));
+    const backups = [...listing.backups, ...listing.unreadable].sort((a, b) => (a.id < b.id ? 1 : -1));
     const { location } = store;
     print(request, { location, backups }, formatList(location, backups, Date.now()));
     return 0;

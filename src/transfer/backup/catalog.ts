@@ -1,8 +1,9 @@
-/** Summarizes the backups in a repository, for `list`, `verify` and `prune`. */
+/** Summarizes the backups in a repository, for `list`, `verify`, `prune` and `restore`. */
 
 import { knownProblems, listSizes } from './integrity.ts';
 import { writerOf } from './layout.ts';
-import { keyCountOf, type Manifest, objectsOf, readManifest } from './manifest.ts';
+import { keyCountOf, type Manifest, measuredOf, objectsOf, readManifest } from './manifest.ts';
+import { assessAll, type Loss, type Measured } from './shrinkage.ts';
 import { DamagedObject, MissingObject, type ObjectStore } from './store.ts';
 
 export interface BackupSummary {
@@ -18,6 +19,15 @@ export interface BackupSummary {
   /** The size of the files that it added. */
   readonly newBytes: number;
   readonly omissions: readonly string[];
+  /** Not empty if it has shrunk sharply. */
+  readonly losses: readonly Loss[];
+}
+
+export interface Listing {
+  /** Newest first. `problems` describes each file that is known to be missing or damaged. */
+  readonly backups: readonly (BackupSummary & { readonly problems: readonly string[] })[];
+  /** The backups with a damaged manifest, newest first. */
+  readonly unreadable: readonly Pick<CatalogEntry, 'id' | 'problems'>[];
 }
 
 export interface CatalogEntry {
@@ -36,7 +46,34 @@ export function summaryOf(manifest: Manifest): BackupSummary {
     bytes += object.bytes;
     if (writerOf(object.name) === id) newBytes += object.bytes;
   }
-  return { id, time, cluster, clusterId, keys: keyCountOf(manifest), databases, bytes, newBytes, omissions };
+  const losses = manifest.assessment?.losses ?? [];
+  return {
+    id,
+    time,
+    cluster,
+    clusterId,
+    keys: keyCountOf(manifest),
+    databases,
+    bytes,
+    newBytes,
+    omissions,
+    losses,
+  };
+}
+
+/** Summarizes the backups, with the losses of those that an earlier release has made. @param ids see `readCatalog` */
+export async function listBackups(store: ObjectStore, ids: readonly string[]): Promise<Listing> {
+  const readable: (Measured & { summary: Listing['backups'][number] })[] = [];
+  const unreadable: Listing['unreadable'][number][] = [];
+  for await (const { id, manifest, problems } of readCatalog(store, ids)) {
+    if (manifest === undefined) unreadable.push({ id, problems });
+    else readable.push({ ...measuredOf(manifest), summary: { ...summaryOf(manifest), problems } });
+  }
+  const backups = assessAll(readable).map(({ summary, assessment }) => ({
+    ...summary,
+    losses: assessment.losses,
+  }));
+  return { backups, unreadable };
 }
 
 /**

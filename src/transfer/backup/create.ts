@@ -17,11 +17,22 @@ import {
   type FileUse,
   listBackupIds,
   type Manifest,
+  measuredOf,
   objectsOf,
   readManifest,
   writeManifest,
 } from './manifest.ts';
 import { ReusedFiles } from './reuse.ts';
+import {
+  type Assessed,
+  asBaseline,
+  assess,
+  assessAll,
+  type Exemption,
+  isShrunk,
+  type Measured,
+  predecessorOf,
+} from './shrinkage.ts';
 import { DamagedObject, MissingObject, type ObjectStore } from './store.ts';
 
 export interface BackupSource {
@@ -51,6 +62,9 @@ export interface BackupProgress {
 export interface CreateOptions {
   /** Whether to store every key again. */
   readonly isFull: boolean;
+  /** The ID of a shrunk backup whose losses were intended. The new backup is compared with that one. */
+  readonly acceptedId?: string | undefined;
+  readonly mayShrink?: Exemption | undefined;
   /** Stops the backup, which then fails with the signal's reason. */
   readonly signal: AbortSignal;
   readonly limits?: FileLimits;
@@ -75,7 +89,8 @@ export async function createBackup(
     store.remove(unused.flatMap((stem) => [recordsName(stem), fingerprintsName(stem)]));
   let mayHaveManifest = false;
   try {
-    const previous = await previousManifest(store, source, options.warn);
+    const { previous, history } = await readHistory(store, source, options.warn);
+    const reference = referenceOf(history, source.clusterId, options);
     const reusable = options.isFull ? [] : await presentFiles(store, previous?.files ?? [], options.warn);
     let snapshots = 0;
     let storedBytes = 0;
@@ -105,6 +120,11 @@ export async function createBackup(
       version,
       metadata,
       omissions,
+      assessment: assess(
+        { keys: content.databases, bytes: content.databaseBytes },
+        reference,
+        options.mayShrink,
+      ),
       ...content,
     };
     lease.check();
@@ -132,7 +152,7 @@ async function writeData(
   snapshot: Snapshot,
   writer: DataWriter,
   onProgress: (progress: Omit<BackupProgress, 'snapshots'>) => void,
-): Promise<Pick<Manifest, 'time' | 'fill' | 'databases' | 'files'>> {
+): Promise<Pick<Manifest, 'time' | 'fill' | 'files'> & Pick<DataWriter, 'databases' | 'databaseBytes'>> {
   try {
     for await (const page of snapshot.pages()) {
       await writer.add(page);
@@ -140,23 +160,27 @@ async function writeData(
       onProgress({ share: snapshot.progress, keys, recordBytes, storedBytes });
     }
     const { time, fill } = snapshot;
-    return { time, ...(fill && { fill }), databases: writer.databases, files: await writer.finish() };
+    const { databases, databaseBytes } = writer;
+    return { time, ...(fill && { fill }), databases, databaseBytes, files: await writer.finish() };
   } finally {
     await writer.settle();
   }
 }
 
 /**
- * Returns the cluster's latest readable manifest. The location may also hold backups of a cluster with the same name and another id,
- * such as the one that this cluster has replaced. They share no files, so that each cluster's backups can be deleted on their own.
+ * Returns the cluster's latest readable manifest, and the backups back to its last good one, newest first. The location may also hold
+ * backups of a cluster with the same name and another id, such as the one that this cluster has replaced.
+ * They share no files, so that each cluster's backups can be deleted on their own.
  *
  * @throws TransferError if the location holds backups of a cluster with another name
  */
-async function previousManifest(
+async function readHistory(
   store: ObjectStore,
   { cluster, clusterId }: BackupSource,
   warn: (message: string) => void,
-): Promise<Manifest | undefined> {
+): Promise<{ previous: Manifest | undefined; history: Assessed[] }> {
+  const history: Measured[] = [];
+  let previous: Manifest | undefined;
   let other: string | undefined;
   for (const id of await listBackupIds(store)) {
     const manifest = await readManifest(store, id).catch((error: unknown) => {
@@ -170,16 +194,42 @@ async function previousManifest(
           `give cluster ${cluster} its own directory or prefix`,
       );
     }
-    if (manifest.clusterId === clusterId) return manifest;
-    other ??= describeCluster(cluster, manifest.clusterId);
+    history.push(measuredOf(manifest));
+    if (manifest.clusterId !== clusterId) {
+      other ??= describeCluster(cluster, manifest.clusterId);
+      continue;
+    }
+    previous ??= manifest;
+    if (manifest.assessment !== undefined && !isShrunk(manifest)) break;
   }
-  if (other !== undefined) {
+  if (previous === undefined && other !== undefined) {
     warn(
       `this is the first backup of cluster ${describeCluster(cluster, clusterId)} in ${store.location}, so it stores every key. ` +
         `The backups of cluster ${other} stay until "dure backup prune --drop-cluster" deletes them`,
     );
   }
-  return undefined;
+  return { previous, history: assessAll(history) };
+}
+
+/**
+ * Returns the backup with which the new one is compared. An acceptance counts only until the next good backup, so one that is left in a
+ * schedule cannot hide a later loss.
+ */
+function referenceOf(
+  history: readonly Assessed[],
+  clusterId: string | undefined,
+  { acceptedId, warn }: CreateOptions,
+): Assessed | undefined {
+  const predecessor = predecessorOf(history, clusterId);
+  if (acceptedId === undefined) return predecessor;
+  for (const backup of history.filter((each) => each.clusterId === predecessor?.clusterId)) {
+    if (!isShrunk(backup)) break;
+    if (backup.id === acceptedId) return asBaseline(backup);
+  }
+  warn(
+    `--accept has no effect: ${JSON.stringify(acceptedId)} is not a shrunk backup since the last good one`,
+  );
+  return predecessor;
 }
 
 async function presentFiles(

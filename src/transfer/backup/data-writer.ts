@@ -70,6 +70,8 @@ export interface DataWriterOptions {
 export class DataWriter {
   /** The number of keys in each database. */
   readonly databases: Record<number, number> = {};
+  /** The uncompressed size of each database. */
+  readonly databaseBytes: Record<number, number> = {};
   keys = 0;
   /** The uncompressed size of all records, reused or not. */
   recordBytes = 0;
@@ -94,9 +96,12 @@ export class DataWriter {
     this.#throwIfStopped();
     for (const key of keys) {
       if (reused.isBehind(key.position)) await reused.advance(key.position);
+      const bytesBefore = this.recordBytes;
       if (!this.#addSmall(key)) await this.#addLarge(key);
       this.keys++;
       this.databases[key.database] = (this.databases[key.database] ?? 0) + 1;
+      this.databaseBytes[key.database] =
+        (this.databaseBytes[key.database] ?? 0) + this.recordBytes - bytesBefore;
       if (this.#buffer.length >= limits.fileBytes || this.#buffer.records === FILE_RECORDS_MAX)
         await this.#flush();
     }

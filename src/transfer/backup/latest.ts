@@ -8,41 +8,38 @@
 import { plural } from '../../base/format.ts';
 import { describeCluster } from '../cluster-identity.ts';
 import { TransferError } from '../errors.ts';
-import { readCatalog } from './catalog.ts';
-import { keyCountOf, type Manifest } from './manifest.ts';
+import { type BackupSummary, listBackups } from './catalog.ts';
+import { describeLosses } from './shrinkage.ts';
 import type { ObjectStore } from './store.ts';
-
-interface Candidate extends Pick<Manifest, 'id' | 'cluster' | 'clusterId'> {
-  readonly keys: number;
-}
 
 /**
  * Returns the ID of the target's own latest backup or, if it has none, of the latest of the only cluster. A damaged manifest that
  * may be that backup is returned too, so that opening it fails.
  *
  * @param ids newest first, at least one
- * @throws TransferError if there are several such clusters, or that backup has no keys while an earlier one has some
+ * @throws TransferError if there are several such clusters, or that backup has shrunk, or has no keys while another has some
  */
 export async function latestBackupId(
   store: ObjectStore,
   ids: readonly string[],
   targetId: string | undefined,
 ): Promise<string> {
-  const seen: Candidate[] = [];
-  const isOwn = ({ clusterId }: Candidate): boolean => clusterId !== undefined && clusterId === targetId;
-  let damaged: string | undefined;
-  for await (const { id, manifest } of readCatalog(store, ids)) {
-    if (manifest === undefined) {
-      damaged ??= id;
-      continue;
-    }
-    const { cluster, clusterId } = manifest;
-    seen.push({ id, cluster, clusterId, keys: keyCountOf(manifest) });
-    if (seen.some(isOwn) && seen.some(({ keys }) => keys > 0)) break;
-  }
+  const { backups: seen, unreadable } = await listBackups(store, ids);
+  const isOwn = ({ clusterId }: BackupSummary): boolean => clusterId !== undefined && clusterId === targetId;
   const chosen = seen.find(isOwn) ?? seen[0];
   if (chosen === undefined) return ids[0]!;
+  const damaged = unreadable[0]?.id;
   if (damaged !== undefined && damaged > chosen.id) return damaged;
+  if (chosen.losses.length > 0) {
+    const good = seen.filter(
+      ({ id, losses, problems }) => id < chosen.id && losses.length + problems.length === 0,
+    );
+    const lastGood = good.find(({ clusterId }) => clusterId === chosen.clusterId) ?? good[0];
+    throw choiceError(
+      `the latest backup in ${store.location} has shrunk sharply: ${describeLosses(chosen.losses)}`,
+      lastGood === undefined ? [chosen] : [lastGood, chosen],
+    );
+  }
   const withKeys = seen.find(({ keys }) => keys > 0);
   if (chosen.keys === 0 && withKeys !== undefined)
     throw choiceError(`the latest backup in ${store.location} has no keys, but another has`, [
@@ -57,10 +54,10 @@ export async function latestBackupId(
   throw choiceError(`${store.location} holds backups of several clusters`, latestOfEach);
 }
 
-function choiceError(fault: string, candidates: readonly Candidate[]): TransferError {
+function choiceError(fault: string, candidates: readonly BackupSummary[]): TransferError {
   const lines = candidates.map(
-    ({ id, cluster, clusterId, keys }) =>
-      `\n  --backup ${id}  for ${plural(keys, 'key')} of cluster ${describeCluster(cluster, clusterId)}`,
+    ({ id, cluster, clusterId, keys, losses }) =>
+      `\n  --backup ${id}  for ${plural(keys, 'key')} of cluster ${describeCluster(cluster, clusterId)}${losses.length > 0 ? ', shrunk' : ''}`,
   );
   return new TransferError(`${fault}. Nothing was written. Name the backup, such as:${lines.join('')}`);
 }

@@ -10,6 +10,7 @@ import type { NodeFill } from '../../node/api/snapshot.ts';
 import { TransferError } from '../errors.ts';
 import { type ClusterMetadata, clusterMetadataSchema } from '../metadata.ts';
 import { fingerprintsName, MANIFESTS, manifestName, recordsName, STEM_PATTERN, writerOf } from './layout.ts';
+import { type Assessment, type Measured, UNITS } from './shrinkage.ts';
 import { concatenated, DamagedObject, type ObjectStore, pathOf } from './store.ts';
 
 export const FINGERPRINT_BYTES = 16;
@@ -53,6 +54,10 @@ export interface Manifest {
   readonly version: string;
   /** The number of keys in each database that has any. */
   readonly databases: Readonly<Record<string, number>>;
+  /** The uncompressed size of each. Releases up to 0.5.0 neither write nor read it, nor `assessment`. */
+  readonly databaseBytes?: Readonly<Record<string, number>> | undefined;
+  /** Whether it had shrunk sharply when it was made. */
+  readonly assessment?: Assessment | undefined;
   /** How full the fullest node was. Releases up to 0.4.0 neither write nor read it. */
   readonly fill?: NodeFill | undefined;
   readonly metadata: ClusterMetadata;
@@ -62,6 +67,7 @@ export interface Manifest {
 }
 
 const count = z.int().nonnegative();
+const perDatabase = z.record(z.string(), count);
 const envelopeSchema = z.object({ format: z.int(), sha256: z.string(), backup: z.unknown() });
 const manifestSchema = z.object({
   id: z.string(),
@@ -69,7 +75,16 @@ const manifestSchema = z.object({
   cluster: z.string(),
   clusterId: z.string().optional(),
   version: z.string(),
-  databases: z.record(z.string(), count),
+  databases: perDatabase,
+  databaseBytes: perDatabase.optional(),
+  assessment: z
+    .object({
+      peaks: z.object({ keys: perDatabase, bytes: perDatabase }),
+      losses: z.array(
+        z.object({ database: count, unit: z.enum(UNITS), amount: count, peak: count, needed: count }),
+      ),
+    })
+    .optional(),
   fill: z.object({ bytesMax: count, usedBytes: count }).optional(),
   metadata: clusterMetadataSchema,
   omissions: z.array(z.string()),
@@ -110,6 +125,10 @@ export function objectsOf(file: DataFile): ExpectedObject[] {
 
 export function keyCountOf({ databases }: Manifest): number {
   return Object.values(databases).reduce((sum, keys) => sum + keys, 0);
+}
+
+export function measuredOf({ id, clusterId, databases, databaseBytes = {}, assessment }: Manifest): Measured {
+  return { id, clusterId, amounts: { keys: databases, bytes: databaseBytes }, assessment };
 }
 
 /** Returns the IDs of all backups, newest first. */

@@ -8,14 +8,14 @@
  */
 
 import { TransferError } from '../errors.ts';
-import { type BackupSummary, readCatalog, summaryOf } from './catalog.ts';
+import { type BackupSummary, listBackups, readCatalog } from './catalog.ts';
 import { DATA, damageMarkerName, LEASES, leaseName, MANIFESTS, manifestName, writerOf } from './layout.ts';
 import { listLeases } from './lease.ts';
-import { listBackupIds, type Manifest, objectsOf } from './manifest.ts';
+import { listBackupIds, objectsOf } from './manifest.ts';
 import type { ObjectStore, UnfinishedWrite } from './store.ts';
 
 export interface PruneOptions {
-  /** Keep this many of each cluster's newest good backups: those with no file known to be missing or damaged. At least 1. */
+  /** Keep this many of each cluster's newest good backups: those that have not shrunk, with no file known to be missing or damaged. At least 1. */
   readonly keep: number;
   /** Also keep every backup from this time on, in Unix milliseconds. */
   readonly keepSince: number;
@@ -41,14 +41,17 @@ export async function prune(store: ObjectStore, options: PruneOptions): Promise<
   const deleted: BackupSummary[] = [];
   const { droppedCluster } = options;
   const goodCounts = new Map<string, number>();
-  for await (const { manifest, problems } of readableBackups(store, 'Nothing was deleted')) {
-    const { clusterId = 'none' } = manifest;
+  const { backups, unreadable } = await listBackups(store, await listBackupIds(store));
+  if (unreadable[0] !== undefined) throw unreadableError(unreadable[0].problems, 'Nothing was deleted');
+  for (const { problems, ...backup } of backups) {
+    const { id, time, clusterId = 'none', losses } = backup;
     const goodCount = goodCounts.get(clusterId) ?? 0;
-    const isRecent = goodCount < Math.max(1, options.keep) || manifest.time >= options.keepSince;
+    const isRecent = goodCount < Math.max(1, options.keep) || time >= options.keepSince;
     const isKept = isRecent && clusterId !== droppedCluster;
-    (isKept ? kept : deleted).push(summaryOf(manifest));
-    if (problems.length === 0) goodCounts.set(clusterId, goodCount + 1);
-    else if (isKept) options.warn(`backup ${manifest.id} is damaged, so it is not counted: ${problems[0]}`);
+    (isKept ? kept : deleted).push(backup);
+    if (problems.length + losses.length === 0) goodCounts.set(clusterId, goodCount + 1);
+    else if (isKept && problems.length > 0)
+      options.warn(`backup ${id} is damaged, so it is not counted: ${problems[0]}`);
   }
   if (droppedCluster !== undefined) checkDropped(store, droppedCluster, deleted, goodCounts);
   const deletedIds = deleted.map(({ id }) => id);
@@ -80,7 +83,8 @@ async function deleteUnusedFiles(
   const unused = new Map(own.map(({ name, bytes }) => [name, bytes]));
   const unfinished = await listUnfinished(store, warn);
   const before = await listLeases(store);
-  for await (const { manifest } of readableBackups(store, 'No data file was deleted')) {
+  for await (const { manifest, problems } of readCatalog(store, await listBackupIds(store))) {
+    if (manifest === undefined) throw unreadableError(problems, 'No data file was deleted');
     if (deletedIds.has(manifest.id)) continue;
     for (const { name } of manifest.files.flatMap(objectsOf)) {
       unused.delete(name);
@@ -114,18 +118,9 @@ async function listUnfinished(store: ObjectStore, warn: PruneOptions['warn']): P
   }
 }
 
-/** Reads all manifests, newest first. @throws TransferError at a damaged one, whose files are unknown */
-async function* readableBackups(
-  store: ObjectStore,
-  outcome: string,
-): AsyncGenerator<{ manifest: Manifest; problems: readonly string[] }> {
-  for await (const { manifest, problems } of readCatalog(store, await listBackupIds(store))) {
-    if (manifest === undefined) {
-      throw new TransferError(
-        `${problems[0]}. ${outcome}, because the files of that backup are unknown. ` +
-          'Replace the manifest with a good copy, or delete it to give up that backup.',
-      );
-    }
-    yield { manifest, problems };
-  }
+function unreadableError(problems: readonly string[], outcome: string): TransferError {
+  return new TransferError(
+    `${problems[0]}. ${outcome}, because the files of that backup are unknown. ` +
+      'Replace the manifest with a good copy, or delete it to give up that backup.',
+  );
 }

@@ -37,9 +37,9 @@ describe('a backup', () => {
 
 describe('prune', () => {
   it('counts the backups of each cluster on their own', async () => {
-    const { store, ids } = await storeOf(undefined, undefined, 'a', 'a', 'empty', 'empty', 'empty');
+    const { store, ids } = await storeOf(undefined, undefined, 'a', 'a', 'b', 'b', 'b', 'empty');
     await pruneTo(store, 1);
-    assert.deepEqual(await listBackupIds(store), [ids[6], ids[3], ids[1]]);
+    assert.deepEqual(await listBackupIds(store), [ids[7], ids[6], ids[3], ids[1]]);
     assert.deepEqual(await readBack(store, ids[3]), keys(10));
   });
 
