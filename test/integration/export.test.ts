@@ -194,10 +194,13 @@ describe('exporting a cluster', { skip: skipWithout('redis-server') || skipWitho
     }
   });
 
-  it('exports the newest of several siblings, and reports them', async () => {
+  it('exports the newest of several siblings, and fails unless that loss is accepted', async () => {
     await change(dure, ['DURE.POLICY', 'SET', 'cart:', 'PA/EC', 'SIBLINGS']);
     for (const value of ['older', 'newer']) await change(dure, ['SET', 'cart:1', value]);
-    assert.match(succeeded(await exportTo('siblings.rdb')).stderr, /1 key had siblings/);
+    const { code, stderr } = await exportTo('siblings.rdb');
+    assert.equal(code, 1);
+    assert.match(stderr, /1 key had siblings.*--drop-siblings/s);
+    assert.match(succeeded(await exportTo('accepted.rdb', '--drop-siblings')).stderr, /1 key had siblings/);
     assert.equal(show(await withRedis('siblings.rdb', (redis) => redis.ask(['GET', 'cart:1']))), '"newer"');
     await change(dure, ['DEL', 'cart:1']);
   });

@@ -15,6 +15,7 @@ interface Flags {
   readonly database?: number;
   readonly rate?: number;
   readonly dropFieldExpiry?: true;
+  readonly dropSiblings?: true;
   readonly functions: boolean;
   readonly force?: true;
 }
@@ -30,6 +31,7 @@ export function exportCommand(): Command {
     .option('--database <number>', 'export only this database', parseDatabase)
     .option('--rate <size>', 'read at most this much per second, such as 20MiB', parseRate)
     .option('--drop-field-expiry', 'keep hash fields without their expiry if the server has no field expiry')
+    .option('--drop-siblings', 'succeed even if keys have siblings, of which the file holds only the newest')
     .option('--no-functions', 'leave out the function libraries')
     .option('--force', 'replace the file if it exists');
   return addSeedOptions(command).action(async (file: string) => {
@@ -43,6 +45,7 @@ export function exportCommand(): Command {
         database: flags.database,
         bytesPerSecond: flags.rate,
         dropsFieldExpiry: flags.dropFieldExpiry === true,
+        dropsSiblings: flags.dropSiblings === true,
         withFunctions: flags.functions,
         mayReplace: flags.force === true,
       }),

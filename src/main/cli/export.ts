@@ -6,6 +6,7 @@ import { type ContentOptions, formatOf, readLibraries, writeSnapshot } from '../
 import { type ExportOutput, FileOutput, StreamOutput } from '../../transfer/export/output.ts';
 import { SpooledOutput } from '../../transfer/export/spooled-output.ts';
 import { withSnapshot } from '../../transfer/snapshot.ts';
+import { EXIT } from '../exit-codes.ts';
 import type { SeedOptions } from './cluster-seeds.ts';
 import { openSelectedCluster } from './open-cluster.ts';
 import { bar, ProgressLine } from './progress-line.ts';
@@ -15,6 +16,7 @@ export interface ExportOptions extends ContentOptions {
   /** A path, or `-` for standard output. */
   readonly file: string;
   readonly mayReplace: boolean;
+  readonly dropsSiblings: boolean;
   readonly withFunctions: boolean;
   readonly bytesPerSecond: number | undefined;
 }
@@ -61,7 +63,12 @@ export async function runExport(options: ExportOptions): Promise<number> {
       warn(
         `field expiry was dropped from ${plural(counts.hashesWithoutExpiry, 'hash', 'hashes')}; those fields will not expire`,
       );
-    return 0;
+    if (counts.keysWithSiblings === 0 || options.dropsSiblings) return 0;
+    warn(
+      'the file is valid, but lacks those other values. Resolve the siblings with DURE.GET and DURE.SET and export again, ' +
+        'or accept the loss with --drop-siblings. "dure backup" keeps siblings',
+    );
+    return EXIT.failed;
   } finally {
     for (const signal of stopSignals) process.off(signal, onSignal);
     progress.clear();
