@@ -35,8 +35,8 @@ const converted = (): Promise<CodedError | undefined> =>
     (error: CodedError) => error,
   );
 
-const { bavail, bsize } = statfsSync(directory);
-writeFileSync(ballast, new Uint8Array(bavail * bsize - 1024 * 1024));
+const { bavail, frsize } = statfsSync(directory);
+writeFileSync(ballast, new Uint8Array(bavail * frsize - 1024 * 1024));
 const before = readdirSync(dataDir);
 const refusal = await converted();
 const after = readdirSync(dataDir);

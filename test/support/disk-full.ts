@@ -52,8 +52,8 @@ const acknowledged: number[] = [];
 const unknown: number[] = [];
 await write(0);
 acknowledged.push(0);
-const { bavail, bsize } = await statfs(directory);
-await writeFile(join(directory, 'ballast'), new Uint8Array(bavail * bsize - 6 * 1024 * 1024));
+const { bavail, frsize } = await statfs(directory);
+await writeFile(join(directory, 'ballast'), new Uint8Array(bavail * frsize - 6 * 1024 * 1024));
 
 const errors: Record<string, number> = {};
 let failed = 0;

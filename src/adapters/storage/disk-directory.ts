@@ -267,8 +267,9 @@ function diskError(action: string, path: string, error: unknown): CodedError {
 /** Returns the bytes that this process may still write to a directory's file system, or 0 if that is unknown. */
 export function freeBytesOf(directory: string): number {
   try {
-    const { bavail, bsize } = statfsSync(directory);
-    return bavail * bsize;
+    const { bavail, frsize } = statfsSync(directory);
+    // Blocks are counted in `frsize`. `bsize` is the preferred size of a transfer, and can be far larger, as on virtiofs.
+    return bavail * frsize;
   } catch {
     return 0;
   }

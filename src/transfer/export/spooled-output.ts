@@ -17,8 +17,8 @@ const inMemoryBytesMax = 128 * 1024 * 1024;
 
 /** Returns the largest size of the temporary file. It leaves half of the free space to others, such as large collections. */
 function roomInTemporaryDirectory(): number {
-  const { type, bavail, bsize } = statfsSync(tmpdir());
-  return Math.min((bavail * bsize) / 2, type === tmpfsType ? inMemoryBytesMax : Number.POSITIVE_INFINITY);
+  const { type, bavail, frsize } = statfsSync(tmpdir());
+  return Math.min((bavail * frsize) / 2, type === tmpfsType ? inMemoryBytesMax : Number.POSITIVE_INFINITY);
 }
 
 interface Spool {

@@ -1,11 +1,12 @@
 /** The disk port on a directory, with synchronous writes and with writes through the thread pool. */
 
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync } from 'node:fs';
+import fs, { mkdtempSync, rmSync } from 'node:fs';
+import { syncBuiltinESMExports } from 'node:module';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { it } from 'node:test';
-import { DirectoryDisk } from '../../../src/adapters/storage/disk-directory.ts';
+import { DirectoryDisk, freeBytesOf } from '../../../src/adapters/storage/disk-directory.ts';
 import { diskConformance } from '../../conformance/disk.ts';
 
 // With -1 every write counts as slow, so all but the first of a file go to the pool.
@@ -39,4 +40,18 @@ it('only the first slow write blocks the event loop', (context) => {
     });
     order.push('second handed in');
   });
+});
+
+it('counts free space in fragments, not in the preferred size of a transfer', (context) => {
+  assert.ok(freeBytesOf(tmpdir()) > 0);
+  const statfs = context.mock.method(fs, 'statfsSync', () => ({
+    bavail: 10,
+    frsize: 4096,
+    bsize: 1024 * 1024,
+  }));
+  syncBuiltinESMExports();
+  const free = freeBytesOf(tmpdir());
+  statfs.mock.restore();
+  syncBuiltinESMExports();
+  assert.equal(free, 40_960);
 });
