@@ -122,6 +122,20 @@ describe('backups in S3', { skip: skipWithout('weed') }, () => {
     await assert.rejects(store.remove(['data/none']), /the bucket does not exist/);
   });
 
+  it('finds its own unfinished uploads on a server that lists none by prefix, as MinIO', async () => {
+    const store = await open('minio');
+    for (const Key of ['minio/data/own', 'minio-other/data/foreign'])
+      await server.client.createMultipartUpload({ Bucket: BUCKET, Key });
+    const hasPrefix = (url = ''): boolean => url.includes('prefix=');
+    server.refusal = ({ url }) => hasPrefix(url) && [200, 'Empty'];
+    assert.deepEqual(
+      (await store.listUnfinished('data')).map(({ name }) => name),
+      ['data/own'],
+    );
+    server.refusal = ({ url }) => !hasPrefix(url) && [403, 'AccessDenied'];
+    assert.deepEqual(await store.listUnfinished('leases'), []);
+  });
+
   it('finds its files on the third page of a listing', async () => {
     const store = await open('pages');
     const foreign = Array.from({ length: 2010 }, (_, i) => `pages/data/0-${i}`);

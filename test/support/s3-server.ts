@@ -19,7 +19,7 @@ const credentials = { accessKeyId: 'dure-test', secretAccessKey: 'dure-test-secr
 /** `reject` answers 503, `reset` closes the connection, and `truncate` closes it within the response body. */
 export type Fault = 'reject' | 'reset' | 'truncate';
 
-/** Returns the status and code of the error with which another service would answer a request. */
+/** Returns the status and code of the error with which another service would answer a request. 200 is an empty result. */
 export type Refusal = (request: IncomingMessage) => readonly [number, string] | false;
 
 export class S3Server {
@@ -113,7 +113,10 @@ export class S3Server {
       const { method, url: path, headers } = incoming;
       const refusal = this.refusal(incoming);
       if (refusal) {
-        const body = `<Error><Code>${refusal[1]}</Code><Message>Refused</Message></Error>`;
+        const body =
+          refusal[0] === 200
+            ? '<Result></Result>'
+            : `<Error><Code>${refusal[1]}</Code><Message>Refused</Message></Error>`;
         return void incoming.resume().on('end', () => outgoing.writeHead(refusal[0]).end(body));
       }
       const fault = this.fault(`${method} ${path}`);

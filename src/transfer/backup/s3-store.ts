@@ -100,11 +100,16 @@ class S3Store implements ObjectStore {
   }
 
   async listUnfinished(folder: string): Promise<UnfinishedWrite[]> {
+    const prefix = `${this.#prefix}${folder}/`;
     // One page of 1,000 is enough, because the next prune finds the rest.
-    const page = await this.#client
-      .listMultipartUploads({ Bucket: this.#bucket, Prefix: `${this.#prefix}${folder}/` })
-      .catch(this.#fail('list the unfinished uploads in', folder));
-    return (page.Uploads ?? []).map(({ Key, UploadId }) => {
+    const list = async (filter: { Prefix?: string }): Promise<S3.MultipartUpload[]> => {
+      const { Uploads = [] } = await this.#client.listMultipartUploads({ Bucket: this.#bucket, ...filter });
+      return Uploads.filter(({ Key }) => Key?.startsWith(prefix));
+    };
+    let uploads = await list({ Prefix: prefix }).catch(this.#fail('list the unfinished uploads in', folder));
+    // MinIO takes a prefix for a whole key, and lists all uploads only without one. Other servers may deny that request.
+    if (uploads.length === 0) uploads = await list({}).catch(() => []);
+    return uploads.map(({ Key, UploadId }) => {
       const name = this.#nameOf(Key!);
       const discard = async (): Promise<void> => {
         await this.#client
