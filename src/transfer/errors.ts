@@ -4,3 +4,6 @@
 export class TransferError extends Error {
   override readonly name = 'TransferError';
 }
+
+/** A location or URL on the command line is malformed. Nothing was attempted. */
+export class InvalidAddress extends TransferError {}

@@ -222,7 +222,7 @@ describe('dure status', () => {
     assert.equal(redis.code, 1);
     assert.match(redis.stderr, /no node answers/);
     const nonsense = await status('--node', 'nowhere');
-    assert.equal(nonsense.code, 1);
+    assert.equal(nonsense.code, 2);
     assert.match(nonsense.stderr, /--node nowhere: expected host:port/);
     const empty = mkdtempSync(join(tmpdir(), 'dure-test-'));
     try {

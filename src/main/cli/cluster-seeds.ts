@@ -154,8 +154,8 @@ function seedsOfConfig(path: string, environment: NodeJS.ProcessEnv): readonly s
   return seeds;
 }
 
-/** Parses `host:port`, `[::1]:port` or `:port`, optionally as a URL. */
-function addressOf(node: string): string {
+/** Parses `host:port`, `[::1]:port` or `:port`, optionally as a URL. @throws Error with a message for the user. */
+export function addressOf(node: string): string {
   const rest = node.replace(/^https?:\/\/(?:[^@/]*@)?/, '');
   if (rest.includes('@')) {
     throw new Error(

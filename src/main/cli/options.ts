@@ -2,8 +2,9 @@
 
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import { DATABASE_COUNT } from '../../ring/databases.ts';
-import { TransferError } from '../../transfer/errors.ts';
+import { InvalidAddress, TransferError } from '../../transfer/errors.ts';
 import { bytes, type ValueType } from '../config/values.ts';
+import { EXIT } from '../exit-codes.ts';
 import type { SeedOptions } from './cluster-seeds.ts';
 import { fail } from './output.ts';
 
@@ -24,7 +25,7 @@ export async function runTransfer(run: () => Promise<number>): Promise<void> {
     process.exitCode = await run();
   } catch (error) {
     if (!(error instanceof TransferError)) throw error;
-    process.exitCode = fail(error.message);
+    process.exitCode = fail(error.message, error instanceof InvalidAddress ? EXIT.config : EXIT.failed);
   }
 }
 
@@ -32,9 +33,22 @@ export async function runTransfer(run: () => Promise<number>): Promise<void> {
 const tlsOption = (name: string, description: string): Option =>
   new Option(`--tls-${name}-file <file>`, description).env(`DURE_TLS_${name.toUpperCase()}_FILE`);
 
+/** Rejects a malformed `--node` like any other invalid option. The error of an option's parser would repeat a password in it. */
+async function checkNodeOption(command: Command): Promise<void> {
+  const { node } = command.opts<{ node?: string }>();
+  if (!node) return;
+  const { addressOf } = await import('./cluster-seeds.ts');
+  try {
+    addressOf(node);
+  } catch (error) {
+    command.error(`error: ${(error as Error).message}`);
+  }
+}
+
 /** Adds the options that select the cluster and the login. */
 export function addSeedOptions(command: Command): Command {
   return command
+    .hook('preAction', checkNodeOption)
     .option(
       '--node <host:port>',
       'HTTP address of a node from which to discover the others; https://host:port requires TLS',

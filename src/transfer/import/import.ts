@@ -7,7 +7,7 @@ import { NODE_LIMITS_DEFAULT } from '../../node/api/options.ts';
 import { CHUNKED_BYTES_MAX } from '../../rows/chunked-string.ts';
 import { COLLECTION_BYTES_MAX } from '../../rows/collection.ts';
 import { EVICTION_ADVICE, type Evictions, readCapacities, watchEvictions } from '../capacity.ts';
-import { TransferError } from '../errors.ts';
+import { InvalidAddress, TransferError } from '../errors.ts';
 import { problemOfPiece, readLoadLimits } from '../load-limits.ts';
 import { Comparison, SAMPLE_KEYS } from './comparison.ts';
 import { DureSink } from './dure-sink.ts';
@@ -96,7 +96,7 @@ export class Import {
       }
       return isComplete && this.#findings.leftOut === 0;
     } catch (error) {
-      if (!(error instanceof TransferError)) throw error;
+      if (!(error instanceof TransferError) || error instanceof InvalidAddress) throw error;
       const said = /nothing was written/i.test(error.message) && this.#consequence.startsWith('Nothing');
       throw said ? error : new TransferError(`${error.message.replace(/\.$/, '')}.\n${this.#consequence}`);
     } finally {

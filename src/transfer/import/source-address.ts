@@ -1,7 +1,7 @@
 /** Parses the URL of a Redis or Valkey server, with its login and TLS files. No message repeats the URL, which may hold a password. */
 
 import { readFileSync } from 'node:fs';
-import { TransferError } from '../errors.ts';
+import { InvalidAddress, TransferError } from '../errors.ts';
 import type { Endpoint } from '../resp-connection.ts';
 
 export interface SourceLogin {
@@ -25,7 +25,7 @@ export function isUrl(source: string): boolean {
 }
 
 export function parseSourceAddress(source: string, login: SourceLogin): SourceAddress {
-  const invalid = new TransferError(
+  const invalid = new InvalidAddress(
     `the source URL is invalid: expected ${form}, or rediss:// for TLS. Percent-encode special characters in the password, or put it in DURE_SOURCE_PASSWORD`,
   );
   const url = URL.parse(source);
