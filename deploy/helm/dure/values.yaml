@@ -200,7 +200,7 @@ backup:
     secretKey: password
   # A service account that grants access to S3, instead of s3.secretName.
   serviceAccountName: ""
-  # Further options of "dure backup".
+  # Further options of "dure backup", such as --may-shrink=1 or --accept=ID.
   extraArgs: []
   # A job that runs for longer is stopped.
   deadlineSeconds: 72000

@@ -22,6 +22,7 @@ import { makeKey, signNode } from '../../../src/adapters/net/certificate-authori
 import { backupCommand } from '../../../src/main/cli/backup-command.ts';
 import { AUTOSCALE_SETTINGS, loadAutoscale } from '../../../src/main/config/autoscale.ts';
 import { loadConfig, type NodeConfig } from '../../../src/main/config/config.ts';
+import { EXIT } from '../../../src/main/exit-codes.ts';
 import { CHART, type Manifest, renderChart as render, type Values } from '../../support/helm.ts';
 import { skipWithout } from '../../support/tools.ts';
 
@@ -516,6 +517,9 @@ describe('the Helm chart', { skip: skipWithout('helm') }, () => {
     assert.ok(!render().some(({ kind }) => kind === 'CronJob'));
     const { job, steps } = backupJob(everything);
     assert.equal(job.concurrencyPolicy, 'Forbid');
+    assert.deepEqual(job.jobTemplate.spec!.podFailurePolicy!.rules, [
+      { action: 'FailJob', onExitCodes: { operator: 'In', values: [EXIT.config, EXIT.shrunk] } },
+    ]);
     assert.deepEqual(
       steps.map(({ args }) => args!.join(' ')),
       ['backup s3://bucket/shop --node=shop.data.svc:8371', 'backup prune s3://bucket/shop --keep=30'],

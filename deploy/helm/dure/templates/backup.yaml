@@ -34,6 +34,13 @@ spec:
   jobTemplate:
     spec:
       backoffLimit: 2
+      # Another attempt cannot fix invalid options (2) or a shrunk backup (6).
+      podFailurePolicy:
+        rules:
+          - action: FailJob
+            onExitCodes:
+              operator: In
+              values: [2, 6]
       # A job that hangs would otherwise block all later ones.
       activeDeadlineSeconds: {{ int (default 72000 $backup.deadlineSeconds) }}
       template:
