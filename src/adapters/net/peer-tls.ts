@@ -8,7 +8,7 @@
  */
 
 import { constants } from 'node:crypto';
-import type { Socket } from 'node:net';
+import type { LookupFunction, Socket } from 'node:net';
 import {
   connect,
   createSecureContext,
@@ -122,10 +122,11 @@ export class PeerTls {
   }
 
   /** Dials a peer. The caller must verify it with `faultOf` on 'secureConnect'. */
-  dial(host: string, port: number, protocol: string = peerProtocol): TLSSocket {
+  dial(host: string, port: number, protocol: string = peerProtocol, lookup?: LookupFunction): TLSSocket {
     return connect({
       host,
       port,
+      lookup,
       secureContext: this.#context,
       ALPNProtocols: [protocol],
       rejectUnauthorized: false,
