@@ -10,9 +10,11 @@
  *
  * The backoff counts from the start of the previous attempt, so an attempt that timed out is retried
  * immediately, and a link is back in use within a second after a network partition heals.
+ *
+ * The handshake's timeout starts once the host name is resolved (`host-lookups.ts`).
  */
 
-import { connect, type Socket } from 'node:net';
+import { connect, isIP, type LookupFunction, type Socket } from 'node:net';
 import { CodedError } from '../../base/errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Introduction, PeerRefusal } from '../../ports/cluster-check.ts';
@@ -36,11 +38,12 @@ import {
   weightierRefusal,
 } from '../../wire/handshake.ts';
 import type { DialTarget, DialTargets } from './dial-targets.ts';
+import type { HostLookups } from './host-lookups.ts';
 import type { PeerTls } from './peer-tls.ts';
 
 /** Timeouts and backoff of a transport. */
 export interface TransportTimes {
-  /** Limit from dialing to the welcome, and from accepting to the hello. */
+  /** Limit from dialing an IP address to the welcome, and from accepting to the hello. */
   readonly handshakeTimeoutMs: number;
   readonly redialMinMs: number;
   readonly redialMaxMs: number;
@@ -54,6 +57,7 @@ export type DirectWriteTo = (socket: Socket) => (bytes: Uint8Array, length: numb
 export interface OutboundOptions {
   readonly peer: NodeId;
   readonly targets: DialTargets;
+  readonly lookups: HostLookups;
   /** Overrides `targets`, so that a test can insert a proxy. */
   readonly proxy: () => DialTarget | undefined;
   /** Returns this node's greeting, or undefined until it has started. */
@@ -120,6 +124,10 @@ export class OutboundConnection {
   #hangUps = 0;
   /** True once TCP is connected. The TLS handshake that follows can be slow on a busy machine. */
   #isReached = false;
+  /** True while the attempt waits for the addresses of a host name. */
+  #isResolving = false;
+  /** The IP address from which the peer last dialed this node. Behind NAT or a proxy, it is not the peer's own. */
+  #callerAddress: string | undefined = undefined;
   #welcome: Welcome | undefined = undefined;
 
   constructor(options: OutboundOptions) {
@@ -162,6 +170,14 @@ export class OutboundConnection {
     return this.#options.isDistant?.() === true ? DISTANT_HANDSHAKE_MS : 0;
   }
 
+  /** The peer has dialed this node from `address`. It is therefore up, and can be tried there if the name server is slow. */
+  calledFrom(address: string | undefined): void {
+    const { lookups, targets } = this.#options;
+    if (isIP(targets.current.host) === 0) this.#callerAddress = address;
+    lookups.resume(targets.current.host);
+    this.dialNow();
+  }
+
   /**
    * Dials without waiting for the backoff, unless the connection is up. Called at startup and when the peer
    * is known to be up. A stale attempt is restarted, because it was probably made during a network partition.
@@ -170,7 +186,7 @@ export class OutboundConnection {
     const { clock, times } = this.#options;
     const sinceAttemptMs = clock.monotonic() - this.#attemptAt;
     const isStale = sinceAttemptMs >= staleMs + this.#extraMs / 4;
-    const hangs = this.#state === 'dialling' && !this.#isReached && isStale;
+    const hangs = this.#state === 'dialling' && !this.#isReached && (isStale || this.#isResolving);
     if (this.#state !== 'waiting' && !hangs) return;
     this.#abandon();
     this.#state = 'waiting';
@@ -250,7 +266,24 @@ export class OutboundConnection {
     this.#isReached = false;
     this.#attemptAt = clock.monotonic();
     const target = this.#options.proxy() ?? this.#options.targets.current;
-    const socket = tls?.dial(target.host, target.port) ?? connect(target);
+    const timeoutMs = times.handshakeTimeoutMs + this.#extraMs;
+    const noAnswer = `no answer from ${target.host}:${target.port} in ${timeoutMs} ms`;
+    const lookup: LookupFunction = (host, options, done) => {
+      const resolved: typeof done = (...result) => {
+        if (!this.#owns(socket)) return;
+        this.#isResolving = false;
+        this.#attemptAt = clock.monotonic();
+        this.#failAfter(timeoutMs, noAnswer);
+        done(...result);
+      };
+      this.#options.lookups.lookup(host, options, resolved, this.#callerAddress);
+    };
+    this.#isResolving = isIP(target.host) === 0;
+    // The lookup outlasts an attempt that gives up on it, and the next attempt gets its result.
+    if (this.#isResolving)
+      this.#failAfter(lateMs, `the name server has not resolved ${target.host} in ${lateMs} ms`);
+    else this.#failAfter(timeoutMs, noAnswer);
+    const socket = tls?.dial(target.host, target.port, undefined, lookup) ?? connect({ ...target, lookup });
     this.#socket = socket;
     const splitter = new FrameSplitter(
       (frame) => this.#handleHandshakeReply(socket, frame),
@@ -308,10 +341,11 @@ export class OutboundConnection {
     socket.on('close', () => {
       if (this.#owns(socket)) this.#fail('the peer closed the connection', 'lost');
     });
-    const timeoutMs = times.handshakeTimeoutMs + this.#extraMs;
-    this.#timer = setTimeout(() => {
-      this.#fail(`no answer from ${target.host}:${target.port} in ${timeoutMs} ms`, 'lost');
-    }, timeoutMs);
+  }
+
+  #failAfter(ms: number, reason: string): void {
+    clearTimeout(this.#timer);
+    this.#timer = setTimeout(() => this.#fail(reason, 'lost'), ms);
   }
 
   /**
@@ -391,6 +425,7 @@ export class OutboundConnection {
     this.#lastFailure = failure;
     this.#pendingRefusals = failure === 'pending' ? this.#pendingRefusals + 1 : 0;
     const backoffMs = this.#backoffMs(failure);
+    if (failure === 'refused') this.#callerAddress = undefined;
     this.#failures += 1;
     const jitter = 0.5 + random.u32() / 0x2_0000_0000;
     const from = wasUp ? now : this.#attemptAt;
@@ -404,7 +439,8 @@ export class OutboundConnection {
     if (failure === 'pending')
       return this.#pendingRefusals > promptRetriesMax ? times.redialMaxMs : times.redialMinMs;
     // A refusal at one address says nothing about the next.
-    if (failure === 'refused' && !targets.hasSeveral) return times.redialRefusedMs;
+    const hasSeveral = targets.hasSeveral || this.#callerAddress !== undefined;
+    if (failure === 'refused' && !hasSeveral) return times.redialRefusedMs;
     return Math.min(times.redialMaxMs, times.redialMinMs * 2 ** Math.min(this.#failures, 20));
   }
 
@@ -439,6 +475,7 @@ function describeSocketError(error: NodeJS.ErrnoException, target: DialTarget): 
     case 'EPIPE':
       return 'the connection was reset';
     case 'ENOTFOUND':
+    case 'EAI_AGAIN':
       return `the host name ${target.host} cannot be resolved`;
     default:
       return error.message;

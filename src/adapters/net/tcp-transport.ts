@@ -34,6 +34,7 @@ import {
   weightierRefusal,
 } from '../../wire/handshake.ts';
 import { type DialTarget, DialTargets } from './dial-targets.ts';
+import { HOST_LOOKUPS, type HostLookups } from './host-lookups.ts';
 import { InboundConnection, type ReadFrom } from './inbound-connection.ts';
 import {
   DISTANT_HANDSHAKE_MS,
@@ -101,6 +102,8 @@ export interface TcpTransportOptions {
   readonly directWriteTo?: DirectWriteTo;
   /** Bytes queued per peer above which `send` returns false. Defaults to `FRAME_BYTES_MAX`. */
   readonly queueBytesMax?: number;
+  /** Defaults to those of the process. */
+  readonly lookups?: HostLookups;
   /** Overrides a member's address, so that a test can insert a proxy. */
   readonly dialTarget?: (peer: NodeId) => DialTarget | undefined;
   /** The latest and the oldest protocol version to speak. Default to those of this release. */
@@ -286,6 +289,7 @@ export class TcpTransport implements Transport {
     return new OutboundConnection({
       peer,
       targets,
+      lookups: this.#options.lookups ?? HOST_LOOKUPS,
       proxy: () => dialTarget?.(peer),
       greeting: () => this.#greeting,
       admit: (introduction, version) => this.#clusterCheck!.admit(peer, introduction, version),
@@ -381,7 +385,7 @@ export class TcpTransport implements Transport {
     );
     const greeting = hello.greeting && this.#greeting;
     if (refusal !== undefined) return { kind: 'refusal', ...refusal, greeting };
-    this.#register(connection, hello);
+    this.#register(connection, hello, socket);
     const { nodeId, bootId } = this.#identity;
     return { kind: 'welcome', nodeId, bootId, firstTable: firstTableInUse(this.#identity), greeting };
   }
@@ -399,15 +403,14 @@ export class TcpTransport implements Transport {
   }
 
   /** Registers a peer's connection in place of any older one. */
-  #register(connection: InboundConnection, hello: Hello): void {
+  #register(connection: InboundConnection, hello: Hello, socket: Socket): void {
     const peer = hello.nodeId;
     this.#inbound.get(peer)?.close();
     this.#inbound.set(peer, connection);
     const outbound = this.#outbound.get(peer);
     if (outbound?.isUp && outbound.bootIdOfPeer !== hello.bootId) outbound.reset('the peer was restarted');
     if (hello.greeting?.mayHaveMoved) this.suggestAddress({ id: peer, ...hello.greeting.address });
-    // The peer is up, so skip the backoff.
-    outbound?.dialNow();
+    outbound?.calledFrom(socket.remoteAddress);
   }
 
   /** A refused node keeps retrying, so each reason is logged as a warning only once. */

@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
 import { SystemClock } from '../../../src/adapters/clock.ts';
 import { makeAuthority } from '../../../src/adapters/net/certificate-authority.ts';
+import { HostLookups } from '../../../src/adapters/net/host-lookups.ts';
 import { TcpTransport, type TcpTransportOptions } from '../../../src/adapters/net/tcp-transport.ts';
 import { SecureRandom } from '../../../src/adapters/random.ts';
 import type { ClusterCheck, Introduction } from '../../../src/ports/cluster-check.ts';
@@ -157,6 +158,59 @@ describe('TcpTransport', () => {
   }
 
   const member = (id: NodeId, peerPort: number) => ({ id, host: '127.0.0.1', peerPort });
+
+  for (const hasTls of [false, true]) {
+    describe(`with host names, ${hasTls ? 'with' : 'without'} TLS`, () => {
+      const loopback = [{ address: '127.0.0.1', family: 4 }];
+      const silence = new Promise<never>(() => {});
+      /** Starts a member whose name server is `resolve`. */
+      const named = (id: NodeId, ports: readonly number[], resolve: () => Promise<typeof loopback>) =>
+        endpoint(id, {
+          members: ['a', 'b'].map((each, at) => ({
+            id: each,
+            host: `${each}.invalid`,
+            peerPort: ports[at]!,
+          })),
+          lookups: new HostLookups(resolve),
+          tls: hasTls ? peerTlsOf(writePeerFiles(folder, id, authority)) : undefined,
+        });
+
+      it('connects although each lookup takes longer than a handshake may', async () => {
+        const ports = [await freePort(), await freePort()];
+        const slowly = () => delay(1000).then(() => loopback);
+        const [a, b] = [await named('a', ports, slowly), await named('b', ports, slowly)];
+        await until(
+          () => a.handler.count('up b') === 1 && b.handler.count('up a') === 1,
+          'both are connected',
+        );
+      });
+
+      it('reconnects to a restarted peer while the name server is silent', async () => {
+        const ports = [await freePort(), await freePort()];
+        let isSilent = false;
+        let unanswered = 0;
+        const resolve = async () => {
+          if (!isSilent) return loopback;
+          unanswered++;
+          return silence;
+        };
+        const [a, b] = [await named('a', ports, resolve), await named('b', ports, resolve)];
+        await until(
+          () => a.handler.count('up b') === 1 && b.handler.count('up a') === 1,
+          'both are connected',
+        );
+        isSilent = true;
+        await closed(b.transport);
+        // Node a has the last good address. The new process of b has only the address from which a dials it.
+        const restarted = await named('b', ports, resolve);
+        await until(
+          () => a.handler.count('up b') === 2 && restarted.handler.count('up a') === 1,
+          'both are connected again',
+        );
+        assert.equal(unanswered, 2);
+      });
+    });
+  }
 
   it('refuses a node of another cluster, with the reason logged at both ends', async () => {
     const members = [member('a', await freePort()), member('b', await freePort())];
