@@ -6,6 +6,7 @@
  */
 
 import type { DeduplicatingLog } from '../../adapters/deduplicating-log.ts';
+import { useForAllConnections } from '../../adapters/net/host-lookups.ts';
 import { PREFETCHES } from '../../adapters/storage/prefetch-queue.ts';
 import { callTlsOf } from '../../http/client/call-tls.ts';
 import type { NodeConfig } from '../config/config.ts';
@@ -29,6 +30,7 @@ export async function runNode(
 ): Promise<MoreProcesses> {
   const { log, supervisor } = options;
   PREFETCHES.poolThreads = Number(process.env.UV_THREADPOOL_SIZE) || PREFETCHES.poolThreads;
+  useForAllConnections();
   disablePretenuring();
   retainOptimizedCode();
   if (config.storage.engine !== 'memory') {
