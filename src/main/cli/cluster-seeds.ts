@@ -112,8 +112,16 @@ function tlsOf({ node, tls }: SeedOptions, config: NodeConfig | undefined): Call
   return { ...callTlsOf(config?.tls), ...tls, ...(isTlsRequested ? { requiredFor: 'all' } : {}) };
 }
 
+/** Returns the variables that apply to a configuration. A named user's password is not the setting, and would conflict with `passwordFile`. */
+function settingsIn({ user, environment }: SeedOptions): NodeJS.ProcessEnv {
+  const { DURE_PASSWORD: _, ...others } = environment;
+  return user ? others : environment;
+}
+
 /** Loads the given configuration, or that of the first node of `dure dev`. */
-function configOf({ config, dataDir, environment }: SeedOptions): NodeConfig | undefined {
+function configOf(options: SeedOptions): NodeConfig | undefined {
+  const { config, dataDir } = options;
+  const environment = settingsIn(options);
   try {
     const file = config === '' ? readClusterFile(resolve(dataDir))?.nodes[0]?.config : config;
     return file === undefined ? undefined : loadConfig({ file, flags: new Map(), environment }).config;
@@ -134,9 +142,10 @@ export function describeNoResponse({ problems }: Pick<ClusterReport, 'problems'>
 }
 
 /** Returns the seeds as `host:port`. @throws Error with a message for the user. */
-export function seedsOf({ node, config, dataDir, environment }: SeedOptions): readonly string[] {
+export function seedsOf(options: SeedOptions): readonly string[] {
+  const { node, config, dataDir } = options;
   if (node !== '') return [addressOf(node)];
-  if (config !== '') return seedsOfConfig(config, environment);
+  if (config !== '') return seedsOfConfig(config, settingsIn(options));
   const directory = resolve(dataDir);
   const file = readClusterFile(directory);
   if (file === undefined) return [defaultAddress];

@@ -1,6 +1,9 @@
 /** The user as which a `dure` command logs in: from the address, from `--user`, or the default user. */
 
 import assert from 'node:assert/strict';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { test } from 'node:test';
 import { headersOf } from '../../../src/http/client/http-call.ts';
 import { findSeeds, loginOf, type SeedOptions } from '../../../src/main/cli/cluster-seeds.ts';
@@ -16,6 +19,17 @@ test('the password belongs to the default user, or to the one that --user names'
   assert.deepEqual(loginOf(options({ user: 'root' })), { user: 'root', password: 'sesame' });
   assert.equal(loginOf(options({ environment: {} })), undefined);
   assert.deepEqual(loginOf(options({ user: 'root', environment: {} })), { user: 'root', password: '' });
+});
+
+test("a user's password does not conflict with the password file of a configuration", (context) => {
+  const directory = mkdtempSync(join(tmpdir(), 'dure-login-'));
+  context.after(() => rmSync(directory, { recursive: true }));
+  const [config, passwordFile] = [join(directory, 'node.yaml'), join(directory, 'password')];
+  writeFileSync(passwordFile, 'admin');
+  writeFileSync(config, `passwordFile: ${passwordFile}`);
+  const given = options({ config, user: 'saver' });
+  assert.deepEqual(findSeeds(given, { write: assert.fail }), ['127.0.0.1:8371']);
+  assert.deepEqual(loginOf(given), { user: 'saver', password: 'sesame' });
 });
 
 test('an address may contain user and password, and an error about it shows neither', () => {
