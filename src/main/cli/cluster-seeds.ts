@@ -108,7 +108,8 @@ function passwordOf({ environment }: SeedOptions, config: NodeConfig | undefined
 }
 
 function tlsOf({ node, tls }: SeedOptions, config: NodeConfig | undefined): CallTls {
-  const isTlsRequested = node.startsWith('https://') || tls?.authorityFile !== undefined;
+  const isTlsRequested =
+    node.startsWith('https://') || tls?.authorityFile !== undefined || config?.isJoinHttps === true;
   return { ...callTlsOf(config?.tls), ...tls, ...(isTlsRequested ? { requiredFor: 'all' } : {}) };
 }
 

@@ -36,7 +36,7 @@ import { bootstrapSites, checkSites } from './sites.ts';
 import { type ConfigProblem, type MergedSources, mergeSources, type Sources, suggestion } from './sources.ts';
 import { decodedText, withoutLineEnd } from './text.ts';
 import { checkTls, type PeerFiles, peerFilesOf, type TlsFiles, tlsFilesOf } from './tls.ts';
-import { type Report, resolveFrom } from './values.ts';
+import { HTTPS_PREFIX, type Report, resolveFrom } from './values.ts';
 
 /** A validated configuration. */
 export interface NodeConfig {
@@ -58,6 +58,8 @@ export interface NodeConfig {
    * HTTP addresses (`host:port`) of members to send a join request to, if this node is not yet in a cluster.
    */
   readonly join: readonly string[];
+  /** True if `join` named an address with `https://`. The node then asks every member over HTTPS only. */
+  readonly isJoinHttps: boolean;
   /** Used to obtain a certificate from the cluster being joined. */
   readonly joinToken: JoinToken | undefined;
   readonly partitions: number;
@@ -107,7 +109,7 @@ export interface LoadedConfig {
 export function loadConfig(sources: Sources, runningOf?: (config: NodeConfig) => number): LoadedConfig {
   const merged = mergeSources(sources);
   const { values: read, issues } = readTree(merged.tree);
-  const { values, token } = withToken(read, merged);
+  const { values, ...joining } = withJoin(read, merged);
   const problems = [...merged.problems, ...issues.map((issue) => problemOf(issue, merged))];
   const report: Report = (path, message) => void problems.push({ where: merged.whereOf(path), message });
   const hasUnreadableSource = merged.problems.length > 0;
@@ -124,7 +126,7 @@ export function loadConfig(sources: Sources, runningOf?: (config: NodeConfig) =>
   const all = [...empty, ...problems.filter(({ where }) => !empty.some((each) => each.where === where))];
   if (all.length > 0) return { config: undefined, problems: all, warnings };
   const raw = { ...(values as RawConfig), password };
-  const whole = { ...complete(raw, members!, merged, sources), joinToken: token };
+  const whole = { ...complete(raw, members!, merged, sources), ...joining };
   const message = processesProblem(whole.processes, whole.self, whole.members);
   if (message !== undefined)
     return { config: undefined, problems: [{ where: merged.whereOf(['processes']), message }], warnings };
@@ -141,18 +143,22 @@ export function loadConfig(sources: Sources, runningOf?: (config: NodeConfig) =>
   };
 }
 
-/** Expands a join token into its member addresses, and takes the default cluster name from it. */
-function withToken(values: Partial<RawConfig>, merged: MergedSources): TokenRead {
-  const token = values.join?.map(readToken).find((each) => each !== undefined);
-  if (token === undefined) return { values, token };
-  const join = values.join!.flatMap((word) => readToken(word)?.members ?? word);
-  const clusterName = merged.tree.clusterName === undefined ? token.cluster : values.clusterName;
-  return { values: { ...values, join, ...(clusterName === undefined ? {} : { clusterName }) }, token };
+/** Reduces `join` to addresses without a scheme. A join token gives its members' addresses, and the default cluster name. */
+function withJoin(values: Partial<RawConfig>, merged: MergedSources): JoinRead {
+  if (values.join === undefined) return { values, joinToken: undefined, isJoinHttps: false };
+  const joinToken = values.join.map(readToken).find((each) => each !== undefined);
+  const isJoinHttps = values.join.some((word) => word.startsWith(HTTPS_PREFIX));
+  const join = values.join.flatMap((word) => readToken(word)?.members ?? word.replace(HTTPS_PREFIX, ''));
+  const clusterName = merged.tree.clusterName === undefined ? joinToken?.cluster : undefined;
+  return {
+    values: { ...values, join, ...(clusterName === undefined ? {} : { clusterName }) },
+    joinToken,
+    isJoinHttps,
+  };
 }
 
-interface TokenRead {
+interface JoinRead extends Pick<NodeConfig, 'joinToken' | 'isJoinHttps'> {
   readonly values: Partial<RawConfig>;
-  readonly token: JoinToken | undefined;
 }
 
 /** Returns a rule's key prefix in stored form, including the database prefix. */
@@ -388,7 +394,7 @@ function complete(
   members: readonly MemberConfig[],
   merged: MergedSources,
   sources: Sources,
-): Omit<NodeConfig, 'joinToken'> {
+): Omit<NodeConfig, 'joinToken' | 'isJoinHttps'> {
   const self = members.find((member) => member.id === values.nodeId)!;
   const memoryBudgetBytes = machineBudgetOf(values.limits);
   // A relative path is resolved against the configuration file's directory or, if it came from a flag or a

@@ -167,17 +167,23 @@ export function stringList(
   };
 }
 
-const addressPattern = /^(?:http:\/\/)?([^:[\]\s/,]+|\[[0-9a-fA-F:.]+\]):(\d{1,5})\/?$/;
+export const HTTPS_PREFIX = 'https://';
+const addressPattern = /^(?:https?:\/\/)?([^:[\]\s/,]+|\[[0-9a-fA-F:.]+\]):(\d{1,5})\/?$/;
 
-const addressesExpected = 'HTTP addresses of members, such as http://10.0.0.1:8371, or a token';
-const addresses = stringList(addressesExpected, '(http://)?[^\\s,/]+:[0-9]+/?|dure-join-[^\\s,]+', (word) => {
-  if (readToken(word) !== undefined) return word;
-  const [, host, port] = addressPattern.exec(word) ?? [];
-  return Number(port) >= 1 && Number(port) <= 65_535 ? `${host}:${Number(port)}` : undefined;
-});
+const addressesExpected = 'HTTP addresses of members, such as https://10.0.0.1:8371, or a token';
+const addresses = stringList(
+  addressesExpected,
+  '(https?://)?[^\\s,/]+:[0-9]+/?|dure-join-[^\\s,]+',
+  (word) => {
+    if (readToken(word) !== undefined) return word;
+    const [, host, port] = addressPattern.exec(word) ?? [];
+    const scheme = word.startsWith(HTTPS_PREFIX) ? HTTPS_PREFIX : '';
+    return Number(port) >= 1 && Number(port) <= 65_535 ? `${scheme}${host}:${Number(port)}` : undefined;
+  },
+);
 
 /**
- * HTTP addresses, normalized to `host:port`, or join tokens, which are left unchanged. An empty string is an
+ * HTTP addresses, normalized to `host:port` or `https://host:port`, or join tokens, which are left unchanged. An empty string is an
  * error, because the node would bootstrap a new cluster.
  */
 export const ADDRESSES: ValueType<readonly string[]> = {

@@ -36,7 +36,12 @@ export interface QueryConfig extends NodeConfig {
 
 /** Returns the credentials with which a node calls the HTTP API of a member. */
 export function loginOf(config: QueryConfig): Login {
-  return { password: config.password, tls: { ...callTlsOf(config.tls), dialPeer: config.dialPeer } };
+  return { password: config.password, tls: { ...memberTlsOf(config), dialPeer: config.dialPeer } };
+}
+
+/** `https://` in `join` also covers the members that those addresses list, or one of them could get the password in plain text. */
+function memberTlsOf({ tls, isJoinHttps }: NodeConfig): CallTls {
+  return { ...callTlsOf(tls), ...(isJoinHttps ? { requiredFor: 'all' } : {}) };
 }
 
 /** What a node with this node's cluster name has reported. */
@@ -99,7 +104,8 @@ export async function askMember(config: QueryConfig, address: string): Promise<M
 
 async function fetchAnswer(config: NodeConfig, address: string, timeoutMs: number): Promise<MemberAnswer> {
   // The route needs no login, so the password is not sent.
-  const response = await httpCall(address, '/v1/topology?encoded=true', { timeoutMs });
+  const login = { tls: memberTlsOf(config) };
+  const response = await httpCall(address, '/v1/topology?encoded=true', { timeoutMs, login });
   const text = await readBodyText(response);
   if (response.status !== 200) {
     throw new Error(objectIn<ProblemBody>(text)?.detail ?? `it answered HTTP ${response.status}`);

@@ -431,7 +431,7 @@ limits: {silenceMaxMs: 210, outputBytesSoft: 256MiB, horizonMarginMs: 1s, horizo
     assert.deepEqual(single.policy, { r: 2, w: 2, strict: true }, 'the policy is not reduced to one node');
     assert.deepEqual(validConfig({ values: { join: null } }).join, []);
     const flags = (...pairs: readonly [string, string][]): Sources => ({ flags: new Map(pairs) });
-    for (const address of ['n1', 'https://n1:1', 'n1:0', 'n1:70000', 'n1:1/v1', '']) {
+    for (const address of ['n1', 'redis://n1:1', 'n1:0', 'n1:70000', 'n1:1/v1', '']) {
       assert.match(problemsOf(flags(['join', address])).join(), /--join.*expected HTTP addresses/, address);
     }
     assert.match(problemsOf(flags(['join', '127.0.0.1:8371'])).join(), /join.*other members than this node/);
