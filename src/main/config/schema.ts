@@ -453,7 +453,7 @@ const tree: { readonly [K in keyof RawConfig]: z.ZodType<RawConfig[K]> } = {
   join: setting(
     ADDRESSES,
     [],
-    'HTTP addresses of members, or a join token (dure node token): used to join if this node is not yet in a cluster',
+    'HTTP addresses of members (https:// requires TLS), or a join token (dure node token): used to join if this node is not yet in a cluster',
   ),
   partitions: setting(
     {
