@@ -6,6 +6,7 @@
 import type { NodeStatus, StatusReason } from '../node/api/status.ts';
 import { verdictOf } from '../node/api/verdict.ts';
 import type { PeerTlsView } from './api/join-tokens.ts';
+import type { AuthoritiesView } from './authorities.ts';
 
 /** See `Validity` in `src/adapters/net/certificate-chain.ts`. */
 export interface ValidityView {
@@ -19,7 +20,11 @@ export interface ValidityView {
 
 /** Implemented by `Certificates`. */
 export interface CertificateView {
-  readonly now: { readonly expiresAt: number; readonly validities: readonly ValidityView[] };
+  readonly now: {
+    readonly expiresAt: number;
+    readonly validities: readonly ValidityView[];
+    readonly authorities: AuthoritiesView;
+  };
   /** Why the current files were rejected; empty if they are in use. */
   readonly problem: string;
 }

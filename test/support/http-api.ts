@@ -40,7 +40,17 @@ export function idleRespServer(): RespServerView {
 const peers: PeerCertificateView = {
   isRequired: false,
   isOwn: true,
-  certificates: { now: { expiresAt: Date.now() + 365 * 24 * 3_600_000, validities: [] }, problem: '' },
+  certificates: {
+    now: {
+      expiresAt: Date.now() + 365 * 24 * 3_600_000,
+      validities: [],
+      authorities: {
+        issuer: { subject: 'CN=test', fingerprint: 'AB' },
+        trusted: [{ subject: 'CN=test', fingerprint: 'AB' }],
+      },
+    },
+    problem: '',
+  },
   unproven: new Map(),
   makeToken: () => ({ token: 'dure-join-x', expiresAt: new Date().toISOString() }),
 };

@@ -46,6 +46,13 @@ export function peerTlsOf(files: PeerFiles, isRequired = true, log: Log = LOG_SI
   const [cert, key, ca] = [files.certificateFile, files.keyFile, files.clientAuthorityFile].map((path) =>
     readFileSync(path),
   );
-  const now = { cert: cert!, key: key!, ca: ca!, expiresAt: 0, validities: [] };
+  const now = {
+    cert: cert!,
+    key: key!,
+    ca: ca!,
+    expiresAt: 0,
+    validities: [],
+    authorities: { issuer: { subject: '' }, trusted: [] },
+  };
   return new PeerTls({ certificates: { now, onChange() {} }, isRequired, log });
 }

@@ -15,6 +15,20 @@ export interface Validity {
   readonly isEssential: boolean;
 }
 
+/** Identifies a CA. */
+export interface AuthorityName {
+  readonly subject: string;
+  /** The SHA-256 fingerprint of its certificate, as OpenSSL prints it. Absent if the node lacks that certificate. */
+  readonly fingerprint?: string;
+}
+
+export interface Authorities {
+  /** The CA that signed the node's certificate. */
+  readonly issuer: AuthorityName;
+  /** The CAs in the node's CA files. */
+  readonly trusted: readonly AuthorityName[];
+}
+
 /** The certificates of one file. */
 export interface Bundle {
   readonly file: string;
@@ -65,8 +79,12 @@ export function expiryOf(certificate: X509Certificate): number {
 
 /** Returns the subject on one line, such as `CN=shop`. */
 export function subjectOf(certificate: X509Certificate): string {
-  // Undefined for an empty subject, whatever the type says.
-  return (certificate.subject ?? '').replaceAll('\n', ', ');
+  return oneLine(certificate.subject);
+}
+
+/** @param name undefined for an empty name, whatever the types of Node.js say */
+function oneLine(name: string | undefined): string {
+  return (name ?? '').replaceAll('\n', ', ');
 }
 
 /** Returns `first` and its chain of issuers, as far as they are among `candidates`. */
@@ -108,6 +126,24 @@ export function validitiesOf(own: Bundle, authorities: readonly Bundle[]): Valid
         return { role, subject: subjectOf(certificate), file: bundle.file, expiresAt, warnsAt, isEssential };
       }),
   );
+}
+
+/** Takes the arguments of `validitiesOf`. */
+export function authoritiesOf(own: Bundle, authorities: readonly Bundle[]): Authorities {
+  const nameOf = (certificate: X509Certificate): AuthorityName => ({
+    subject: subjectOf(certificate),
+    fingerprint: certificate.fingerprint256,
+  });
+  const leaf = own.certificates[0]!;
+  const trusted = authorities.flatMap(({ certificates }) => certificates);
+  // The signature decides, because the old and the new CA of a cluster may have the same name.
+  const issuer = [...trusted, ...own.certificates].find(
+    (each) => each.subject === leaf.issuer && leaf.verify(each.publicKey),
+  );
+  return {
+    issuer: issuer === undefined ? { subject: oneLine(leaf.issuer) } : nameOf(issuer),
+    trusted: [...new Map(trusted.map((each) => [each.fingerprint256, nameOf(each)])).values()],
+  };
 }
 
 /** Names a certificate other than the leaf, for messages. */

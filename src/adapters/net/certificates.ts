@@ -7,6 +7,8 @@ import { readFile } from 'node:fs/promises';
 import { createSecureContext } from 'node:tls';
 import type { Log } from '../../ports/log.ts';
 import {
+  type Authorities,
+  authoritiesOf,
   certificatesIn,
   expiredIssuer,
   expiryOf,
@@ -36,6 +38,7 @@ export interface Certificate {
   readonly expiresAt: number;
   /** One entry per certificate in the files. */
   readonly validities: readonly Validity[];
+  readonly authorities: Authorities;
 }
 
 const pollIntervalMs = 10_000;
@@ -171,5 +174,10 @@ async function read(files: CertificateFiles): Promise<Certificate> {
   } catch (error) {
     throw new Error(`OpenSSL rejects the certificate in ${certificateFile}: ${(error as Error).message}`);
   }
-  return { ...context, validities, expiresAt: Math.min(...validities.map(({ expiresAt }) => expiresAt)) };
+  return {
+    ...context,
+    validities,
+    authorities: authoritiesOf(own, authorities),
+    expiresAt: Math.min(...validities.map(({ expiresAt }) => expiresAt)),
+  };
 }

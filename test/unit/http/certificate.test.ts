@@ -13,7 +13,10 @@ describe('certificates in the status', () => {
     const expiresAt = Date.now() + (days + 0.5) * dayMs;
     const leaf = { role: 'leaf', subject: '', file: '', isEssential: true } as const;
     const validities = [{ ...leaf, expiresAt, warnsAt: expiresAt - 21 * dayMs }];
-    const certificates = { now: { expiresAt, validities }, problem };
+    const certificates = {
+      now: { expiresAt, validities, authorities: { issuer: { subject: '' }, trusted: [] } },
+      problem,
+    };
     const view = { isRequired: true, isOwn: false, unproven: new Map(), makeToken: assert.fail, ...more };
     const { reasons, verdict } = withCertificates(status, { peers: { ...view, certificates } });
     const found = reasons.slice(status.reasons.length);
