@@ -374,6 +374,10 @@ export class HttpServer {
         ...(isAdministrator ? status : withoutKeyNames(status)),
         version,
         fault: this.#sources.fault() ?? '',
+        authorities: {
+          peers: this.#sources.peers?.certificates.now.authorities,
+          clients: this.#sources.certificates?.now.authorities,
+        },
       };
     });
     addRepairRoute(app, node);

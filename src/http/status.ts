@@ -9,6 +9,7 @@ import { EVICTION_POLICIES } from '../node/api/eviction.ts';
 import { LEADER_CHANGE_REASONS } from '../node/api/leader-changes.ts';
 import type { NodeStatus } from '../node/api/status.ts';
 import { SITE_ROLES } from '../ring/sites.ts';
+import { AUTHORITIES_SCHEMA, type NodeAuthorities } from './authorities.ts';
 import { BOOLEAN, enumSchema, INTEGER, listSchema, NUMBER, objectSchema, STRING } from './schema.ts';
 
 /** The response to `GET /status`. */
@@ -17,6 +18,8 @@ export interface StatusResponse extends NodeStatus {
   readonly version: string;
   /** Why the process is not serving (starting, stopping); empty if it is. */
   readonly fault: string;
+  /** Absent in the answer of release 0.5.0. */
+  readonly authorities?: NodeAuthorities;
 }
 
 export const STATUS_SCHEMA: object = objectSchema(
@@ -166,6 +169,7 @@ export const STATUS_SCHEMA: object = objectSchema(
       raised: INTEGER,
       abandoned: INTEGER,
     }),
+    authorities: AUTHORITIES_SCHEMA,
     clusterState: objectSchema(
       {
         version: INTEGER,

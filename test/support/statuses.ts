@@ -92,6 +92,7 @@ function answerOf(id: string, ids: readonly string[]): AnswerDraft {
     node: id,
     version: '0.1.0',
     fault: '',
+    authorities: {},
     cluster: 'shop',
     clusterState: {
       id: '5409'.repeat(8),

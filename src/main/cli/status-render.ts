@@ -17,6 +17,7 @@ import type { StatusResponse } from '../../http/status.ts';
 import type { FileStats } from '../../ports/storage.ts';
 import { machineCountOf, machineOf } from '../../ring/machines.ts';
 import type { MemberState } from '../../topology/member-state.ts';
+import { authorityTexts } from './authority-view.ts';
 import { groupLines, withoutMajorityTexts } from './log-render.ts';
 import { formatReplicas } from './node-view.ts';
 import { alignedLines } from './output.ts';
@@ -180,6 +181,7 @@ export function renderCluster(view: ClusterView, options: RenderOptions): string
   if (view.advice !== '') lines.push('', ...wrapped(view.advice, textWidth));
   lines.push('', ...wrapped(legend, textWidth).map((line) => paint(line, 'dim')));
   if (view.clusterId !== undefined) lines.push(...wrapped(`Cluster id: ${view.clusterId}`, textWidth));
+  for (const text of authorityTexts(view.nodes)) lines.push(...wrapped(text, textWidth));
   const hidden = columns
     .filter((column) => !visible.includes(column))
     .map(({ title }) => title.toLowerCase());
