@@ -14,6 +14,7 @@ import {
   sign,
   X509Certificate,
 } from 'node:crypto';
+import { isIP } from 'node:net';
 import { AsnConvert, OctetString } from '@peculiar/asn1-schema';
 import {
   AlgorithmIdentifier,
@@ -106,6 +107,7 @@ export function makeAuthority(clusterName: string): CertificateWithKey {
  * @param authority the CA; if its PEM holds several certificates, the first one signs
  * @param publicKey the node's public key, in PEM
  * @param days lifetime, capped at the CA's; a negative value gives an expired certificate
+ * @param host the name or IP address for which clients are to accept the certificate too
  * @throws Error if the CA or the key is unusable
  */
 export function signNode(
@@ -113,6 +115,7 @@ export function signNode(
   nodeId: string,
   publicKey: string,
   days: number = nodeDays,
+  host?: string,
 ): string {
   const [own, ...others] = certificatesIn(authority.cert, 'the CA file') as [X509Certificate];
   const signer = privateKeyIn(authority.key, 'the CA key file');
@@ -131,6 +134,8 @@ export function signNode(
   ).tbsCertificate;
   const caKeyId = caExtensions.find(({ extnID }) => extnID === id_ce_subjectKeyIdentifier);
   const names = new SubjectAlternativeName([new GeneralName({ dNSName: nodeId })]);
+  if (host !== undefined)
+    names.push(new GeneralName(isIP(host) === 0 ? { dNSName: host } : { iPAddress: host }));
   const extensions = [
     extension(id_ce_basicConstraints, new BasicConstraints({ cA: false }), true),
     extension(id_ce_keyUsage, new KeyUsage(KeyUsageFlags.digitalSignature), true),

@@ -133,6 +133,7 @@ function adviceOf(config: NodeConfig, hasDirectory: boolean): string[] {
   }
   return [
     'Choose one, the same on all members:',
+    '  TLS, with the certificates, password and configurations that "dure config init DIRECTORY HOST..." writes.',
     '  TLS, with a CA shared by all bootstrap nodes: peers.authorityFile and peers.authorityKeyFile. To create one:',
     '    openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 7300 -subj /CN=dure \\',
     '      -keyout authority.key -out authority.crt',
