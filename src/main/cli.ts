@@ -19,6 +19,7 @@ import { backupCommand } from './cli/backup-command.ts';
 import { completionScript, SHELLS, type Shell } from './cli/completion.ts';
 import { exportCommand } from './cli/export-command.ts';
 import { importCommand } from './cli/import-command.ts';
+import { initCommand } from './cli/init-command.ts';
 import { nodeCommand, ringCommand } from './cli/node-commands.ts';
 import {
   addSeedOptions,
@@ -321,7 +322,8 @@ function configCommand(): Command {
       process.stdout.write(`${JSON.stringify(configJsonSchema(), undefined, 2)}\n`);
     });
   return new Command('config')
-    .description('validate configurations, print their schema, and create their secrets')
+    .description('create the files of a secure cluster, validate configurations, and print their schema')
+    .addCommand(initCommand())
     .addCommand(check)
     .addCommand(secretsCommand())
     .addCommand(schema);
