@@ -190,6 +190,36 @@ describe('the package', {
     assert.ok(!existsSync(join(installed, 'test')));
   });
 
+  test('contains the files that the deployment guide lists', () => {
+    const guide = readFileSync(join(root, 'docs', 'operating', 'deployment.md'), 'utf8');
+    assert.ok(guide.includes('`$(npm root --global)/dure/deploy`'));
+    for (const file of [
+      'systemd/dure.service',
+      'monitoring/alerts.yaml',
+      'monitoring/grafana-dashboard.json',
+    ]) {
+      assert.ok(guide.includes(`| \`${file}\` |`), file);
+      assert.deepEqual(
+        readFileSync(join(installed, 'deploy', file)),
+        readFileSync(join(root, 'deploy', file)),
+      );
+    }
+  });
+
+  test('creates the files of a secure cluster', async () => {
+    const argv = [
+      process.execPath,
+      join(installed, manifest.bin.dure!),
+      'config',
+      'init',
+      'shop',
+      'db1.example',
+    ];
+    const { code, stderr } = await run(argv, { cwd: directory });
+    assert.equal(code, 0, stderr);
+    assert.ok(existsSync(join(directory, 'shop', 'n1', 'node.crt')));
+  });
+
   test('lets plain JavaScript create a node and use it through a client', async () => {
     const base = await freePortBase(1);
     const ports = [String(base), String(base + 2000)];
