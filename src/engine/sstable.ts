@@ -94,6 +94,10 @@ export class SSTable {
     return this.#blocks.firstKeys[0] ?? '';
   }
 
+  firstKeyOf(block: number): ByteString {
+    return this.#blocks.firstKeys[block]!;
+  }
+
   /** Approximate memory use of index and filter. */
   get bytesMemory(): number {
     return this.#filter.length + this.#blocks.offsets.length * 80;

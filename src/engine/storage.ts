@@ -42,6 +42,7 @@ import {
 } from './compaction-policy.ts';
 import { fileName } from './file-output.ts';
 import type { IsCounted } from './flush.ts';
+import { sampleKeys } from './key-sample.ts';
 import type { LsmTree } from './lsm-tree.ts';
 import { Memtable, type WalBuffer } from './memtable.ts';
 import { coldRangeOf, prefetchAll } from './prefetch.ts';
@@ -371,7 +372,7 @@ export class EngineStorage implements Storage, Prefetcher, StorageInspector {
       else done(undefined, entries);
     };
     // An empty write acts as a barrier behind all earlier write batches.
-    if (this.#wal.hasQueued) this.#wal.write([], 'interval', read);
+    if (this.#wal.hasQueued && query.skipsUnacknowledged !== true) this.#wal.write([], 'interval', read);
     else read();
   }
 
@@ -402,6 +403,10 @@ export class EngineStorage implements Storage, Prefetcher, StorageInspector {
 
   countRows(ranges: readonly number[]): RowCount {
     return countRows(this.#memtables(), this.#tree, this.#isCounted, ranges);
+  }
+
+  sampleKeys(countMax: number): ByteString[] {
+    return sampleKeys(this.#memtables(), this.#tree.state.runs, countMax);
   }
 
   /** Call about once a second. Fsyncs the WAL and, if the disk was full, probes for space. */

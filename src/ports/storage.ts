@@ -68,7 +68,12 @@ export interface RangeQuery {
   readonly bytesMax?: number;
   /** Only the first `VALUE_HEAD_BYTES` of each value are needed; the engine may omit the rest. */
   readonly headsOnly?: boolean;
+  /** The page need not reflect write batches that are not acknowledged yet, so the engine does not wait for them. */
+  readonly skipsUnacknowledged?: boolean;
 }
+
+/** `Storage.sampleKeys` returns at most one key for about this many rows. */
+export const SAMPLE_GAP_ROWS_MIN = 128;
 
 export const VALUE_HEAD_BYTES = 32;
 
@@ -273,6 +278,11 @@ export interface Storage {
    * @param ranges sorted (start, end) pairs over the first two bytes of the key
    */
   countRows?(ranges: readonly number[]): RowCount;
+  /**
+   * Returns at most `countMax` keys, in any order, such that the ranges between them take similar times to read. Some may no
+   * longer exist. It reads no file.
+   */
+  sampleKeys?(countMax: number): ByteString[];
   stats(): StorageStats;
   /** Waits for operations in flight, makes them durable, and closes the engine. No calls may follow. */
   close(done: (error?: CodedError) => void): void;

@@ -173,6 +173,22 @@ function rowTests({ withEngine }: SuiteContext): void {
       assert.equal(engine.storage.get(keyOf(1, 'a')), undefined);
     }));
 
+  it('samples its keys in proportion to their number, if it can', () =>
+    withEngine(async (engine) => {
+      if (engine.storage.sampleKeys === undefined) return;
+      assert.deepEqual(engine.storage.sampleKeys(10), []);
+      const rows = (slot: number, count: number): StorageWrite[] =>
+        Array.from({ length: count }, (_, at) => put(keyOf(slot, `key:${at}`), 'v'.repeat(100)));
+      await engine.write(rows(1, 1000));
+      await engine.write(rows(2, 5000));
+      const sampled = engine.storage.sampleKeys(12);
+      const inLarger = sampled.filter((key) => key >= keyOf(2, '')).length;
+      assert.ok(
+        sampled.length <= 12 && inLarger >= 8 && inLarger < sampled.length,
+        `${inLarger} of ${sampled.length}`,
+      );
+    }));
+
   it('stores keys and values of any bytes and lengths', () =>
     withEngine(async (engine) => {
       const all = Array.from({ length: 256 }, (_, i) => String.fromCharCode(i)).join('');

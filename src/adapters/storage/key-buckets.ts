@@ -6,7 +6,7 @@
 import { assert } from '../../base/assert.ts';
 import type { ByteString } from '../../base/bytes.ts';
 import { countBelow } from '../../engine/ordered-keys.ts';
-import type { RangeQuery, StorageEntry } from '../../ports/storage.ts';
+import { type RangeQuery, SAMPLE_GAP_ROWS_MIN, type StorageEntry } from '../../ports/storage.ts';
 
 /** Rows that can be read in key order: those of the engine, or of a snapshot. */
 export interface OrderedRows {
@@ -32,6 +32,12 @@ export class KeyBucket {
     this.#added.push(key);
     // Bound the lists when keys churn and no range read prunes them.
     if (this.#sorted.length + this.#added.length > this.size * 2 + 64) this.keys(exists);
+  }
+
+  /** Returns the key at a fraction, from 0 to below 1, of the lists as they are. It may have been deleted. */
+  keyAt(fraction: number): ByteString {
+    const at = Math.floor(fraction * (this.#sorted.length + this.#added.length));
+    return this.#sorted[at] ?? this.#added[at - this.#sorted.length]!;
   }
 
   /** Returns the keys in order. The array never changes. */
@@ -86,4 +92,18 @@ export function readRange(rows: OrderedRows, query: RangeQuery): StorageEntry[] 
     }
   }
   return entries;
+}
+
+/** See `Storage.sampleKeys`. It sorts no bucket. */
+export function sampleKeys(buckets: readonly (KeyBucket | undefined)[], countMax: number): ByteString[] {
+  const used = buckets.filter((bucket) => bucket !== undefined);
+  const total = used.reduce((sum, { size }) => sum + size, 0);
+  const gap = Math.max(SAMPLE_GAP_ROWS_MIN, Math.ceil(total / countMax));
+  const keys: ByteString[] = [];
+  let row = gap - 1;
+  for (const bucket of used) {
+    for (; row < bucket.size; row += gap) keys.push(bucket.keyAt(row / bucket.size));
+    row -= bucket.size;
+  }
+  return keys;
 }

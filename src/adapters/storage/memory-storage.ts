@@ -24,7 +24,14 @@ import type {
   StorageWrite,
 } from '../../ports/storage.ts';
 import { ByteArena } from './byte-arena.ts';
-import { bucketOf, KeyBucket, type KeyExists, type OrderedRows, readRange } from './key-buckets.ts';
+import {
+  bucketOf,
+  KeyBucket,
+  type KeyExists,
+  type OrderedRows,
+  readRange,
+  sampleKeys,
+} from './key-buckets.ts';
 import { MemorySnapshot } from './memory-snapshot.ts';
 import { ROW_TOUCHED, ROW_WORDS, RowTable } from './row-table.ts';
 
@@ -136,6 +143,10 @@ export class MemoryStorage implements Storage {
     done: (error: CodedError | undefined, entries: readonly StorageEntry[]) => void,
   ): void {
     done(undefined, readRange(this.#ordered, query));
+  }
+
+  sampleKeys(countMax: number): ByteString[] {
+    return sampleKeys(this.#buckets, countMax);
   }
 
   snapshot(): StorageSnapshot {
