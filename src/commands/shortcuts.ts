@@ -114,7 +114,7 @@ export class Shortcuts {
       if (waitingSince > 0) session.lastCommandAt = now;
       this.#recorder.record({ session, command, args, keys: [key] }, reply, now - startedAt);
     }
-    statistics.activity?.recordKey(key, false);
+    statistics.activity?.recordKey(key, command.flags.has('write'));
     session.lastCommand = command.fullName;
     complete(reply);
     return true;

@@ -1,23 +1,20 @@
 /**
  * Live client activity on this node: the hottest keys, and the recent latency of each command.
  *
- * Activity is tracked only while it is being observed (`Statistics.watch`). At most about 2,000 keys per
- * second are counted; a faster stream is sampled randomly. Keys are counted with the Misra–Gries
- * heavy-hitters algorithm, whose bounded table is guaranteed to contain every key with more than 1/`keysMax`
- * of the accesses.
+ * Activity is tracked only while it is being observed (`Statistics.watch`). Key accesses are sampled (`access-sample.ts`).
  */
 
 import type { ByteString } from '../../base/bytes.ts';
 import { Histogram } from '../../base/histogram.ts';
 import { Prng } from '../../base/prng.ts';
+import { AccessSample } from './access-sample.ts';
 
-/** Approximate number of keys sampled per second. */
-const samplesPerSecond = 2000;
-const keysMax = 128;
+/** Up to this rate of commands, every call is timed. */
+const timedPerSecondMax = 2000;
 const hotKeysMax = 10;
 /** Latency is reported for the last complete window of this length. */
 const latencyWindowMs = 1500;
-/** Two windows of key counts are kept, so rates cover one to two times this duration. */
+/** Two windows of key accesses are kept, so rates cover one to two times this duration. */
 const keysWindowMs = 10_000;
 
 /** The recent latency of a command. */
@@ -34,60 +31,39 @@ export interface HotKey {
   readonly writes: number;
 }
 
-/** A Misra–Gries summary with `keysMax` entries. A count is too low by at most 1/`keysMax` of all samples. */
-class KeyCounts {
-  readonly counts: Map<ByteString, number> = new Map<ByteString, number>();
-
-  record(key: ByteString): void {
-    const { counts } = this;
-    const count = counts.get(key);
-    if (count !== undefined || counts.size < keysMax) {
-      counts.set(key, (count ?? 0) + 1);
-      return;
-    }
-    for (const [other, least] of counts) {
-      if (least === 1) counts.delete(other);
-      else counts.set(other, least - 1);
-    }
-  }
-}
-
-/** The key accesses in one time window. */
-class KeysWindow {
-  readonly reads: KeyCounts = new KeyCounts();
-  readonly writes: KeyCounts = new KeyCounts();
-  readonly startedAt: number;
-  /** The number of key accesses, and how many of them were sampled. */
-  seen = 0;
-  sampled = 0;
-
-  constructor(startedAt: number) {
-    this.startedAt = startedAt;
-  }
-}
-
 export class Activity {
   /** Indexed by command; undefined for commands that were not called. */
   #latency: (Histogram | undefined)[] = [];
   #latencySince: number;
   #lastLatencies: ReadonlyMap<number, CommandLatency> = new Map();
-  #current: KeysWindow;
-  #previous: KeysWindow;
+  #current: AccessSample;
+  #previous: AccessSample;
+  /** The samples of `openSample`. */
+  #opened: readonly AccessSample[] = [];
   readonly #random = new Prng(1);
-  /** The mean sampling interval: one access in this many is counted. */
-  #sampleInterval = 1;
-  #skip = 1;
+  /** True if the load is low enough to time every call. */
+  timesAll = true;
 
   /** @param now monotonic time in milliseconds */
   constructor(now: number) {
     this.#latencySince = now;
-    this.#current = new KeysWindow(now);
+    this.#current = new AccessSample(now, this.#random);
     this.#previous = this.#current;
   }
 
-  /** True if the load is low enough to time every call. */
-  get timesAll(): boolean {
-    return this.#sampleInterval === 1;
+  get openSamples(): number {
+    return this.#opened.length;
+  }
+
+  /** Returns a sample that receives the key accesses from now until `closeSample`. */
+  openSample(now: number): AccessSample {
+    const sample = new AccessSample(now, this.#random);
+    this.#opened = [...this.#opened, sample];
+    return sample;
+  }
+
+  closeSample(sample: AccessSample): void {
+    this.#opened = this.#opened.filter((each) => each !== sample);
   }
 
   recordLatency(index: number, milliseconds: number): void {
@@ -101,21 +77,17 @@ export class Activity {
 
   /** Records an access to a key. */
   recordKey(key: ByteString, isWrite: boolean): void {
-    const window = this.#current;
-    window.seen++;
-    if (--this.#skip > 0) return;
-    this.#skip = this.#sampleInterval === 1 ? 1 : 1 + this.#random.below(2 * this.#sampleInterval - 1);
-    window.sampled++;
-    (isWrite ? window.writes : window.reads).record(key);
+    this.#current.record(key, isWrite);
+    for (const sample of this.#opened) sample.record(key, isWrite);
   }
 
   /**
-   * Rotates expired windows and adjusts the sampling rate. Call it before reading results.
+   * Rotates expired windows and adjusts the timing of calls. Call it before reading results.
    * @param now monotonic time in milliseconds
    * @param commandsPerSecond the recent command rate
    */
   refresh(now: number, commandsPerSecond: number): void {
-    this.#sampleInterval = Math.max(1, Math.ceil(commandsPerSecond / samplesPerSecond));
+    this.timesAll = commandsPerSecond <= timedPerSecondMax;
     if (now - this.#latencySince >= latencyWindowMs) {
       const latencies = this.#latency.flatMap((each, index) =>
         each === undefined ? [] : [[index, latencyOf(each)] as const],
@@ -126,7 +98,7 @@ export class Activity {
     }
     if (now - this.#current.startedAt >= keysWindowMs) {
       this.#previous = this.#current;
-      this.#current = new KeysWindow(now);
+      this.#current = new AccessSample(now, this.#random);
     }
   }
 
@@ -137,28 +109,16 @@ export class Activity {
 
   /** Returns the hottest keys, hottest first. @param now monotonic time in milliseconds */
   hotKeys(now: number): readonly HotKey[] {
-    const windows = [...new Set([this.#previous, this.#current])];
-    const sum = (of: (window: KeysWindow) => number): number =>
-      windows.reduce((all, window) => all + of(window), 0);
     const seconds = Math.max(1, (now - this.#previous.startedAt) / 1000);
-    const perCount =
-      sum(({ seen }) => seen) /
-      Math.max(
-        1,
-        sum(({ sampled }) => sampled),
-      ) /
-      seconds;
-    const keys = new Set(
-      windows.flatMap(({ reads, writes }) => [...reads.counts.keys(), ...writes.counts.keys()]),
-    );
-    return [...keys]
-      .map((key) => ({
-        key,
-        reads: sum(({ reads }) => reads.counts.get(key) ?? 0) * perCount,
-        writes: sum(({ writes }) => writes.counts.get(key) ?? 0) * perCount,
-      }))
+    const counts = new Map<ByteString, { key: ByteString; reads: number; writes: number }>();
+    for (const { accesses, weight } of new Set([this.#previous, this.#current])) {
+      for (const { key, isWrite } of accesses)
+        counts.getOrInsert(key, { key, reads: 0, writes: 0 })[isWrite ? 'writes' : 'reads'] += weight;
+    }
+    return [...counts.values()]
       .sort((a, b) => b.reads + b.writes - a.reads - a.writes)
-      .slice(0, hotKeysMax);
+      .slice(0, hotKeysMax)
+      .map(({ key, reads, writes }) => ({ key, reads: reads / seconds, writes: writes / seconds }));
   }
 }
 

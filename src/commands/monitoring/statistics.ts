@@ -109,7 +109,7 @@ export class Statistics {
     this.activity?.recordLatency(index, milliseconds);
   }
 
-  /** Starts or extends activity tracking. It stops ten seconds after the last call. */
+  /** Starts or extends activity tracking. It stops ten seconds after the last call, once no sample is open. */
   watch(now: number): Activity {
     this.#watchedAt = now;
     this.activity ??= new Activity(now);
@@ -144,7 +144,7 @@ export class Statistics {
    * @param inputBytes, outputBytes totals since startup or the last reset
    */
   sampleRate(now: number, inputBytes = 0, outputBytes = 0): void {
-    if (now - this.#watchedAt > watchTimeoutMs) this.activity = undefined;
+    if (now - this.#watchedAt > watchTimeoutMs && this.activity?.openSamples === 0) this.activity = undefined;
     if (this.keyUsage !== undefined && now >= this.keyUsage.options.endsAt) this.keyUsage.stop(now);
     const elapsed = now - this.#sampledAt;
     if (elapsed <= 0) return;

@@ -4,6 +4,8 @@ import type { ByteString } from '../../../src/base/bytes.ts';
 import { Prng } from '../../../src/base/prng.ts';
 import { Activity } from '../../../src/commands/monitoring/activity.ts';
 import { Statistics } from '../../../src/commands/monitoring/statistics.ts';
+import { FakeNode } from '../../support/fake-node.ts';
+import { fakeServer } from '../../support/fake-server.ts';
 
 const key = (name: string): ByteString => name as ByteString;
 
@@ -39,6 +41,55 @@ describe('client activity', () => {
     assert.equal(activity.hotKeys(20_000).length, 2);
     activity.refresh(20_000, 3);
     assert.deepEqual(activity.hotKeys(20_000), []);
+  });
+
+  test('keeps a bounded sample of many accesses and of long keys, and still estimates their number', () => {
+    for (const [length, count, entriesMax] of [
+      [10, 1_000_000, 8192],
+      [4096, 100_000, 256],
+    ] as const) {
+      const sample = new Activity(0).openSample(0);
+      const name = key('k'.repeat(length));
+      for (let i = 0; i < count; i++) sample.record(name, false);
+      assert.ok(sample.accesses.length <= entriesMax);
+      const error = Math.abs(sample.accesses.length * sample.weight - count);
+      assert.ok(error < 3 * Math.sqrt(count * sample.weight), `${error} of ${count}`);
+    }
+  });
+
+  test('goes on while a sample is open, which receives only the accesses of its time', () => {
+    const statistics = new Statistics(3);
+    const activity = statistics.watch(0);
+    activity.recordKey(key('before'), false);
+    const sample = activity.openSample(0);
+    statistics.sampleRate(20_000);
+    statistics.activity?.recordKey(key('during'), true);
+    activity.closeSample(sample);
+    activity.recordKey(key('after'), false);
+    assert.deepEqual(sample.accesses, [{ key: 'during', isWrite: true }]);
+    statistics.sampleRate(21_000);
+    assert.equal(statistics.activity, undefined);
+  });
+
+  test('tells reads from writes for each key, also in transactions and scripts, and leaves out channels', () => {
+    const { dispatcher, client } = fakeServer(new FakeNode());
+    const sample = dispatcher.statistics.watch(0).openSample(0);
+    const commands = [
+      'set a 1',
+      'get a',
+      'sunionstore to from',
+      'spublish channel hello',
+      'multi',
+      'incr n',
+      'exec',
+    ];
+    for (const command of commands) client.ask(command);
+    client.askArgs(['eval', 'return 1', '1', 'scripted']);
+    client.askArgs(['eval_ro', 'return 1', '1', 'scripted']);
+    assert.deepEqual(
+      sample.accesses.map((access) => `${access.isWrite ? 'write' : 'read'} ${access.key}`),
+      ['write a', 'read a', 'write to', 'read from', 'write n', 'write scripted', 'read scripted'],
+    );
   });
 
   test('reports the latency of the last complete window', () => {
