@@ -15,7 +15,7 @@ import { packArguments, unpackArguments } from '../base/packed-arguments.ts';
 import { ErrorReply } from '../resp/value.ts';
 import { hasKeys, keyAccessOf } from './key-access.ts';
 import type { KnownCommand, KnownCommands } from './known-command.ts';
-import type { Selector } from './selector.ts';
+import { ACCESS_READ, type Selector } from './selector.ts';
 import { type Digests, UserRules } from './user-rules.ts';
 
 /** The reason for a denial, as ACL LOG reports it. */
@@ -67,6 +67,14 @@ export class Permissions {
   /** Returns true if the user may see a key's name, which requires some permission on the key. */
   canSeeKey(key: ByteString): boolean {
     return this.#allow((selector) => selector.allowsKey(key, 0));
+  }
+
+  canReadKey(key: ByteString): boolean {
+    return this.#allow((selector) => selector.allowsKey(key, ACCESS_READ));
+  }
+
+  get canReadEveryKey(): boolean {
+    return this.#allow((selector) => selector.canReadAllKeys);
   }
 
   /** Returns true if the user may see some key that starts with the prefix. */

@@ -50,7 +50,8 @@ function scan(
   return promised((done) => node.scan(cursor, count, options, done, database ?? 0));
 }
 
-function prefixOf({ prefix, prefixBase64 }: ListQuery): ByteString {
+/** @throws Problem `invalid` */
+export function prefixOf({ prefix, prefixBase64 }: Pick<ListQuery, 'prefix' | 'prefixBase64'>): ByteString {
   if (prefix !== undefined && prefixBase64 !== undefined) {
     throw new Problem('invalid', 'prefix and prefixBase64 are mutually exclusive');
   }

@@ -11,6 +11,7 @@ import { accessRequestsOf, firstDenial } from '../../commands/acl/authorization.
 import { readVersionsAsJson } from '../../commands/collection-json.ts';
 import type { WriteCondition, WriteIfDone } from '../../commands/execution/write-if.ts';
 import { replaceValue, writeIf } from '../../commands/execution/write-if.ts';
+import type { Activity } from '../../commands/monitoring/activity.ts';
 import { mayReceive } from '../../commands/session/subscriptions.ts';
 import type { CommandContext, Requester } from '../../commands/table/command.ts';
 import {
@@ -43,9 +44,10 @@ import type { Account } from '../../users/account.ts';
 import { formatDenial } from '../../users/permissions.ts';
 import { IdempotentRequest, idempotencyKeyOf } from './idempotency.ts';
 import { Problem, problemOf } from './problem.ts';
+import { recordEncodedSteps, recordSteps } from './step-accesses.ts';
 
-/** The users, command table, ACL log and audit log, shared with the Redis listener. */
-export type AccessContext = Pick<CommandContext, 'users' | 'table' | 'scripts' | 'audit'>;
+/** The users, command table, ACL log, audit log and statistics, shared with the Redis listener. */
+export type AccessContext = Pick<CommandContext, 'users' | 'table' | 'scripts' | 'audit' | 'statistics'>;
 
 /** The account and remote address of a request. */
 export interface Caller {
@@ -195,9 +197,15 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
 
   // Keys.
 
+  /** Undefined while nobody observes the key accesses. */
+  get #activity(): Activity | undefined {
+    return this.#access?.statistics.activity;
+  }
+
   /** See `readVersionsAsJson`. The read shares a barrier with the other reads of this iteration, if it can. */
   readAsJson(key: ByteString, options: RequestOptions, done: VersionsDone): void {
     const auditOutcome = this.#authorize('dure.get', keyInDatabase(key));
+    this.#activity?.recordKey(key, false);
     const node = this.#node;
     const audited: VersionsDone =
       auditOutcome === undefined
@@ -236,6 +244,7 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
     done: WriteIfDone,
   ): void {
     const auditOutcome = this.#authorizeWrite(key, body);
+    this.#activity?.recordKey(key, true);
     writeIf(this.#node, key, body, condition, options, (error, isApplied, progress) => {
       auditOutcome?.(error?.code);
       done(error, isApplied, progress);
@@ -250,6 +259,7 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
     done: WriteIfDone,
   ): void {
     const auditOutcome = this.#authorize('set', keyInDatabase(key), '');
+    this.#activity?.recordKey(key, true);
     replaceValue(this.#node, key, value, context, options, (error, isApplied, progress) => {
       auditOutcome?.(error?.code);
       done(error, isApplied, progress);
@@ -258,6 +268,7 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
 
   write(key: ByteString, body: RowBody, options: RequestOptions, done: WriteDone): void {
     const auditOutcome = this.#authorizeWrite(key, body);
+    this.#activity?.recordKey(key, true);
     this.#node.write(key, body, options, (error, progress) => {
       auditOutcome?.(error?.code);
       done(error, progress);
@@ -274,6 +285,7 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
     assert(operation === CONDITIONAL_TRANSACTION, 'an update without an equivalent command');
     const tokens = args.map((arg, at) => (at % 3 === 0 ? keyInDatabase(byteString(arg)) : byteString(arg)));
     const auditOutcome = this.#authorize('dure.transact', ...tokens);
+    if (this.#activity !== undefined) recordEncodedSteps(this.#activity, args);
     this.#node.update(key, operation, args, options, (error, reply, progress) => {
       auditOutcome?.(error?.code);
       done(error, reply, progress);
@@ -292,6 +304,7 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
           ? steps.flatMap(({ key, name, argument }) => [keyInDatabase(key), name, byteString(argument)])
           : [keyInDatabase(steps[0]!.key), ...(command === 'set' ? [''] : [])];
       const auditOutcome = this.#authorize(command ?? 'dure.transact', ...tokens);
+      if (this.#activity !== undefined) recordSteps(this.#activity, steps);
       try {
         const result = await writes.transact(index, steps, options);
         auditOutcome?.(undefined);
@@ -313,6 +326,21 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
     };
     this.#node.scan(cursor, count, options, filtered, database);
   }
+
+  /** @throws Problem `forbidden` if the user may not list keys, which the reports on keys do */
+  authorizeReport(): void {
+    this.#authorize('scan', '0');
+  }
+
+  /** @param key without its database prefix */
+  mayRead(key: ByteString): boolean {
+    return this.#caller.account.permissions?.canReadKey(key) ?? true;
+  }
+
+  get mayReadAll(): boolean {
+    return this.#caller.account.permissions?.canReadEveryKey ?? true;
+  }
+
   // Publish/subscribe.
 
   publish(...args: Parameters<PubSubApi['publish']>): void {
