@@ -50,6 +50,7 @@ import { addInspectionRoute } from './page/inspection.ts';
 import { addPageRoutes, siteHeaders } from './page/page.ts';
 import { checkPlainText } from './plain-text.ts';
 import { addRepairRoute } from './repair.ts';
+import type { ReportSources } from './reports/routes.ts';
 import { BOOLEAN, INTEGER, listSchema, NUMBER, objectSchema, STRING } from './schema.ts';
 import { STATUS_SCHEMA } from './status.ts';
 
@@ -100,6 +101,7 @@ export interface HttpSources extends MetricsSources {
   readonly siblings?: Siblings | undefined;
   /** Source of Redis client activity. */
   readonly activity?: ActivitySources;
+  readonly reports?: ReportSources;
 }
 
 const bodyBytesMax = 16 * 1024;
@@ -312,6 +314,7 @@ export class HttpServer {
       peers: this.#sources.peers,
       presentAddresses: this.#sources.presentAddresses,
       activity: this.#sources.activity,
+      reports: this.#sources.reports,
     });
     const { faultInjector, storage } = this.#sources;
     if (faultInjector === undefined) return;

@@ -7,7 +7,9 @@
 
 import assert from 'node:assert/strict';
 import { connect } from 'node:net';
+import { MemoryStorage } from '../../src/adapters/storage/memory-storage.ts';
 import { Histogram } from '../../src/base/histogram.ts';
+import { Prng } from '../../src/base/prng.ts';
 import { emptySet } from '../../src/causality/version-set.ts';
 import type { PeerCertificateView } from '../../src/http/certificate.ts';
 import { HttpServer, type HttpServerOptions } from '../../src/http/http-server.ts';
@@ -18,6 +20,7 @@ import { KIND_STRING } from '../../src/rows/row.ts';
 import { type RowVersions, rowOfVersions } from '../../src/rows/siblings.ts';
 import { FakeNode } from './fake-node.ts';
 import { type FakeClient, fakeServer } from './fake-server.ts';
+import { virtualEnvironment } from './report-environment.ts';
 
 /** Returns the statistics of an idle RESP server. */
 export function idleRespServer(): RespServerView {
@@ -106,7 +109,9 @@ export async function withHttpApi(
     assert.equal(client.ask(`ACL SETUSER application ${applicationRules}`), '+OK|');
     node.log.length = length;
   }
-  const server = new HttpServer({ port: 0, commands, ...options }, sources, log);
+  const storage = new MemoryStorage({ random: new Prng(1) });
+  const reports = { statistics: dispatcher.statistics, storage, tls: {}, environment: virtualEnvironment() };
+  const server = new HttpServer({ port: 0, commands, ...options }, { ...sources, reports }, log);
   const port = await server.listen();
   const ask = (path: string, init?: RequestInit): Promise<Response> => {
     const headers = new Headers(init?.headers);

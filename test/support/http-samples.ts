@@ -31,6 +31,8 @@ export const plain: readonly Sample[] = [
   { operation: 'putKey', path: '/v1/keys/new', sent: text('v') },
   { operation: 'deleteKey', path: '/v1/keys/json', sent: { method: 'DELETE' } },
   { operation: 'listKeys', path: '/v1/keys', sent: {} },
+  { operation: 'getTop', path: '/v1/top', sent: {} },
+  { operation: 'getUsage', path: '/v1/usage', sent: {} },
   { operation: 'batch', path: '/v1/batch', sent: batch({ op: 'get', key: 'json' }) },
   { operation: 'transact', path: '/v1/transactions', sent: batch({ op: 'put', key: 'new', value: 1 }) },
   { operation: 'listen', path: '/v1/messages?channel=a', sent: {} },

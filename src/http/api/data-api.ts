@@ -14,6 +14,7 @@ import type { FastifyError, FastifyInstance, FastifyReply, FastifyRequest } from
 import type { NodeApi } from '../../node/api/api.ts';
 import type { Log } from '../../ports/log.ts';
 import type { MemberAddress } from '../../topology/addresses.ts';
+import { addReportRoutes, REPORT_METHODS, type ReportSources } from '../reports/routes.ts';
 import { type ActivitySources, addActivityRoute } from './activity.ts';
 import type { Authenticator } from './authentication.ts';
 import { addBatchRoute } from './batch.ts';
@@ -55,6 +56,8 @@ export interface DataApiDependencies {
   readonly presentAddresses?: (() => readonly MemberAddress[]) | undefined;
   /** Source of Redis client activity. If omitted, `/v1/activity` is not served. */
   readonly activity?: ActivitySources | undefined;
+  /** If omitted, `/v1/top` and `/v1/usage` are not served. */
+  readonly reports?: ReportSources | undefined;
 }
 
 export function addDataApi(app: FastifyInstance, deps: DataApiDependencies): void {
@@ -72,6 +75,8 @@ export function addDataApi(app: FastifyInstance, deps: DataApiDependencies): voi
       addDrainRoute(scope, deps.authenticator, deps.drain);
       addJoinTokenRoute(scope, deps.authenticator, deps.peers);
       if (deps.activity !== undefined) addActivityRoute(scope, deps.node, deps.authenticator, deps.activity);
+      if (deps.reports !== undefined)
+        addReportRoutes(scope, deps.node, deps.authenticator, deps.reports, deps.data);
       if (!deps.data) return;
       addKeyRoutes(scope, deps.authenticator);
       addListRoute(scope, deps.authenticator);
@@ -158,6 +163,7 @@ const methods: AllowedMethods = new Map([
   DRAIN_METHODS,
   TOKEN_METHODS,
   ['/v1/activity', 'GET, HEAD'],
+  ...REPORT_METHODS,
 ]);
 
 /** Returns the problem for a request that matches no route: `no-such-page` or `method-not-allowed`. */

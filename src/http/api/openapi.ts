@@ -5,6 +5,7 @@
 
 import { z } from 'zod';
 import type { NodeApi } from '../../node/api/api.ts';
+import { REPORT_QUERY, reportPaths, TOP_RESPONSE, USAGE_RESPONSE } from '../reports/schemas.ts';
 import { DRAIN_REQUEST, DRAIN_RESPONSE, drainPath } from './drain.ts';
 import { TOKEN_REQUEST, TOKEN_RESPONSE, tokenPath } from './join-tokens.ts';
 import { messagesPath, PUBLISH_RESPONSE } from './messages.ts';
@@ -277,6 +278,7 @@ export function openApiDocument(parts: {
     paths: {
       '/v1/keys/{key}': keyPath(parts.node.pairBytesMax),
       '/v1/keys': listPath,
+      ...reportPaths(problems, parametersOf(REPORT_QUERY)),
       '/v1/batch': batchPath,
       '/v1/transactions': transactionsPath,
       '/v1/messages': messagesPath(problems),
@@ -290,6 +292,8 @@ export function openApiDocument(parts: {
         Problem: schemaOf(BODIES.problem),
         Siblings: schemaOf(BODIES.siblings),
         Keys: schemaOf(BODIES.keys),
+        Top: schemaOf(TOP_RESPONSE),
+        Usage: schemaOf(USAGE_RESPONSE),
         Batch: schemaOf(BODIES.batch),
         BatchAnswer: schemaOf(BODIES.batchAnswer),
         Transaction: schemaOf(BODIES.transaction),

@@ -21,6 +21,8 @@ const commands: Readonly<Record<string, string>> = {
   putKey: 'set new v',
   deleteKey: 'del json',
   listKeys: 'scan 0',
+  getTop: 'scan 0',
+  getUsage: 'scan 0',
   listen: 'subscribe a',
   publish: 'publish a hello',
   transact: 'set new 1',
