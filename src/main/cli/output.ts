@@ -9,6 +9,9 @@ export interface Output {
   write(text: string): unknown;
 }
 
+/** Erases a terminal and its scrollback. */
+export const CLEAR_SCREEN = '\x1b[H\x1b[2J\x1b[3J';
+
 /** Prints an error, and returns the exit code. */
 export function fail(message: string, exitCode: number = EXIT.failed): number {
   process.stderr.write(`dure: ${message}\n`);

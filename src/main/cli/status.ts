@@ -13,7 +13,7 @@ import { withKeyNames } from '../../http/client/status-login.ts';
 import { restartCommand } from '../dev/command-hints.ts';
 import { EXIT } from '../exit-codes.ts';
 import { devDirectory, findSeeds, formatNoResponse, loginOf, type SeedOptions } from './cluster-seeds.ts';
-import { isColored, type Output } from './output.ts';
+import { CLEAR_SCREEN, isColored, type Output } from './output.ts';
 import { renderCluster, siteLines } from './status-render.ts';
 
 export interface StatusOptions extends SeedOptions {
@@ -27,7 +27,6 @@ export interface StatusOptions extends SeedOptions {
 }
 
 const timeoutMs = 1000;
-const clearScreen = '\x1b[H\x1b[2J\x1b[3J';
 
 /** Returns the exit code. */
 export async function runStatus(
@@ -71,7 +70,7 @@ async function printStatus(
   const watched = options.watchSeconds !== undefined;
   const clears = watched && out.isTTY === true && !options.json;
   if (cluster.nodes.length === 0) {
-    if (clears) out.write(clearScreen);
+    if (clears) out.write(CLEAR_SCREEN);
     stderr.write(formatNoResponse(cluster, 'status'));
     return EXIT.failed;
   }
@@ -82,7 +81,7 @@ async function printStatus(
     const { storage = false, environment } = options;
     const text = renderCluster(view, { width: widthOf(out), color: isColored(out, environment), storage });
     const time = watched ? `${new Date().toISOString()}\n` : '';
-    out.write(`${clears ? clearScreen : ''}${time}${text}${watched && !clears ? '\n' : ''}`);
+    out.write(`${clears ? CLEAR_SCREEN : ''}${time}${text}${watched && !clears ? '\n' : ''}`);
   }
   // Clients of two clusters see different data, which no script should overlook.
   const isSplit = view.reasons.some(({ code }) => code === 'wrong-cluster');
