@@ -59,3 +59,18 @@ function twoUnits(
   const majorText = `${Math.floor(minorCount / minorPerMajor)}${majorName}`;
   return rest === 0 ? majorText : `${majorText} ${rest}${minorName}`;
 }
+
+/** Formats a rate, with one decimal if it is below 10. */
+export function formatRate(value: number): string {
+  return value > 0 && value < 10 ? value.toFixed(1) : formatCount(value);
+}
+
+/** Formats an estimate's margin of error, rounded up: `±3%`. It is empty for an exact figure, and for 0. */
+export function formatMargin(value: number, margin: number): string {
+  return value === 0 || margin === 0 ? '' : `±${formatCount(Math.ceil((100 * margin) / value))}%`;
+}
+
+/** Formats a share from 0 to 1 with two digits: `0.39%`, `25%`. Only the whole is `100%`. */
+export function formatShare(share: number): string {
+  return `${share < 1 ? Math.min(99, Number((100 * share).toPrecision(2))) : 100}%`;
+}
