@@ -30,6 +30,7 @@ import {
   seedOptionsOf,
 } from './cli/options.ts';
 import { fail } from './cli/output.ts';
+import { topCommand, usageCommand } from './cli/report-commands.ts';
 import { restoreCommand } from './cli/restore-command.ts';
 import { secretsCommand } from './cli/secrets-command.ts';
 import { siteCommand } from './cli/site-commands.ts';
@@ -378,6 +379,8 @@ async function main(): Promise<void> {
     .addCommand(startCommand())
     .addCommand(processCommand(), { hidden: true })
     .addCommand(statusCommand())
+    .addCommand(topCommand())
+    .addCommand(usageCommand())
     .addCommand(repairCommand())
     .addCommand(policyCommand())
     .addCommand(tuned(backupCommand()))
