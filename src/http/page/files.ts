@@ -31,9 +31,12 @@ export const LIBRARIES: ReadonlyMap<string, string> = new Map([
   ['preact/hooks', 'preact/hooks'],
   ['htm', 'htm'],
   ['htm/preact', 'htm/preact'],
-  ['uplot', 'uplot/dist/uPlot.esm.js'],
+  ['uplot', 'uplot/dist/uPlot.iife.min.js'],
   ['uplot.css', 'uplot/dist/uPlot.min.css'],
 ]);
+
+/** uPlot has a minified build, of half the size, only as a script. This makes it a module. */
+const uplotExport = '\nexport default uPlot;\n';
 
 const javascript = 'text/javascript; charset=utf-8';
 const css = 'text/css; charset=utf-8';
@@ -55,7 +58,7 @@ export function pageFile(path: string): PageFile | undefined {
   if (filePath === undefined || changedAt === undefined) return undefined;
   const cached = cache.get(path);
   if (cached?.changedAt === changedAt) return cached.file;
-  const source = readFileSync(filePath, 'utf8');
+  const source = readFileSync(filePath, 'utf8') + (path === 'lib/uplot' ? uplotExport : '');
   const text = filePath.endsWith('.ts') ? stripTypes(source) : source;
   const file = { type: filePath.endsWith('.css') ? css : javascript, text, zipped: gzipSync(text) };
   cache.set(path, { changedAt, file });
