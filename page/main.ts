@@ -19,8 +19,16 @@ import { hrefOf, useRoute, VIEWS } from './route.ts';
 import { ignoreRepeatedClicks } from './single-action.ts';
 import { cancelTour } from './tour-run.ts';
 import { TourBanner } from './tours.ts';
+import { Usage } from './usage.ts';
 
-const views = { overview: Overview, ring: Ring, data: Data, manage: Manage, trial: FaultInjection } as const;
+const views = {
+  overview: Overview,
+  ring: Ring,
+  data: Data,
+  usage: Usage,
+  manage: Manage,
+  trial: FaultInjection,
+} as const;
 
 function App(): VNode {
   const [language, setLanguage] = useState(initialLanguage);

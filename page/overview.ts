@@ -2,7 +2,7 @@
 
 import { html } from 'htm/preact';
 import type { VNode } from 'preact';
-import { formatBytes, formatCount, formatDuration } from '../src/base/format.ts';
+import { formatBytes, formatDuration, formatRate } from '../src/base/format.ts';
 import type { ClusterOverview, PageNode } from '../src/http/page/cluster-overview.ts';
 import { Chart, type Line } from './chart.ts';
 import { Groups } from './groups.ts';
@@ -150,10 +150,6 @@ function milliseconds(value: number | null): string {
   return value < 10 ? `${value.toFixed(1)}ms` : formatDuration(value);
 }
 
-function perSecond(value: number): string {
-  return value > 0 && value < 10 ? value.toFixed(1) : formatCount(value);
-}
-
 interface RatesProps {
   readonly rates: Rates | undefined;
   readonly say: Say;
@@ -177,8 +173,8 @@ function Commands({ rates, say }: RatesProps): VNode {
               ${commands.map(
                 ({ name, calls, errors, p50Ms, p99Ms }) => html`<tr key=${name}>
                   <th><code>${name.replace('|', ' ')}</code></th>
-                  <td>${perSecond(calls)}</td>
-                  <td class=${errors > 0 ? 'waits' : ''}>${perSecond(errors)}</td>
+                  <td>${formatRate(calls)}</td>
+                  <td class=${errors > 0 ? 'waits' : ''}>${formatRate(errors)}</td>
                   <td>${milliseconds(p50Ms)}</td>
                   <td>${milliseconds(p99Ms)}</td>
                 </tr>`,
@@ -210,8 +206,8 @@ function HotKeys({ rates, say }: RatesProps): VNode {
                     <a href=${hrefOf('data', key, db)}>${key}</a>${db === 0 ? '' : ` (db ${db})`}
                     ${isCopied && html`<span class="dim"> ${say('copiedKey')}</span>`}
                   </th>
-                  <td>${perSecond(reads)}</td>
-                  <td>${perSecond(writes)}</td>
+                  <td>${formatRate(reads)}</td>
+                  <td>${formatRate(writes)}</td>
                 </tr>`,
               )}
             </tbody>

@@ -5,9 +5,9 @@
 
 import { useEffect, useState } from 'preact/hooks';
 
-export type View = 'overview' | 'ring' | 'data' | 'manage' | 'trial';
+export type View = 'overview' | 'ring' | 'data' | 'usage' | 'manage' | 'trial';
 
-export const VIEWS: readonly View[] = ['overview', 'ring', 'data', 'manage', 'trial'];
+export const VIEWS: readonly View[] = ['overview', 'ring', 'data', 'usage', 'manage', 'trial'];
 
 export interface Route {
   readonly view: View;
