@@ -79,7 +79,11 @@ export class EmbeddedNode<T> extends LocalSpace<T> {
       this.#emitter.emit('failed', { reason });
     });
     running.departed.then(({ kind }) => {
-      this.#closing ??= this.#close(1000, kind === 'left' ? 'it has left the cluster' : 'it was removed');
+      if (kind === 'replaced')
+        this.#emitter.emit('failed', {
+          reason: 'the cluster has replaced this node: create it again, and it rejoins',
+        });
+      this.#closing ??= this.#close(1000, kind === 'left' ? 'it has left the cluster' : `it was ${kind}`);
     });
   }
 

@@ -205,6 +205,26 @@ const messages = {
   means: ['Means', '의미'],
   do: ['Do', '할 일'],
   lastBackup: ['Last backup: {0} ago', '마지막 백업: {0} 전'],
+  replacedIn: [
+    'The other nodes take over the replicas of {0} in {1}.',
+    '{1} 뒤에 다른 노드가 {0}의 복제본을 넘겨받습니다.',
+  ],
+  replacedNow: [
+    'The other nodes take over the replicas of {0} now.',
+    '지금 다른 노드가 {0}의 복제본을 넘겨받습니다.',
+  ],
+  notReplaced: [
+    'The cluster does not replace {0} by itself.',
+    '클러스터가 {0} 노드를 스스로 대체하지 않습니다.',
+  ],
+  wasReplaced: [
+    '{0} was replaced {1} ago, and joins again by itself if it returns.',
+    '{0} 노드는 {1} 전에 대체되었습니다. 돌아오면 스스로 다시 합류합니다.',
+  ],
+  maintenance: [
+    'The maintenance window ends in {0}. No member is replaced until then.',
+    '유지보수 시간이 {0} 뒤에 끝납니다. 그때까지는 노드를 대체하지 않습니다.',
+  ],
   saidBy: ['reported by {0}', '{0}의 보고'],
   cluster: ['Cluster {0}', '클러스터 {0}'],
   copies: ['{0} replicas of each key', '키마다 복제본 {0}개'],

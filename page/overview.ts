@@ -11,6 +11,7 @@ import { Nodes } from './nodes.ts';
 import { Original } from './notice.ts';
 import type { Rates } from './rates.ts';
 import { adviceInKorean, detailsInKorean, REASONS_IN_KOREAN } from './reasons.ts';
+import { Replacement } from './replacement.ts';
 import { hrefOf } from './route.ts';
 import { WithoutMajority } from './without-majority.ts';
 
@@ -67,6 +68,7 @@ export function Verdict({ overview, language, say }: ViewProps): VNode {
       </article>`;
     })}
     ${withoutMajority !== null && html`<${WithoutMajority} ...${{ record: withoutMajority, language, say }} />`}
+    <${Replacement} ...${{ overview, say }} />
     ${backup ? html`<p class="dim">${say('lastBackup', formatDuration(backup.ageMs))}</p>` : ''}
     ${advice === '' ? '' : html`<p class="dim">${language === 'ko' ? adviceInKorean(advice) : advice}</p>`}
   </section>`;

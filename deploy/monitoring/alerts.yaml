@@ -107,6 +107,28 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.peer }} is down or stopped, so its keys have one replica fewer: start it, or run dure node remove"
+      - alert: DureReplacementSoon
+        expr: >-
+          min by (cluster, namespace, job, peer) (dure_replacement_seconds) < 900
+          unless on (cluster, namespace, job) dure_replacement_blocked
+        for: 1m
+        labels: { severity: ticket }
+        annotations:
+          summary: "The other nodes take over the replicas of {{ $labels.peer }} in {{ $value | humanizeDuration }}: start it, or postpone that with dure node maintenance"
+      - alert: DureReplacementBlocked
+        expr: >-
+          max by (cluster, namespace, job, obstacle) (dure_replacement_blocked)
+          and on (cluster, namespace, job) min by (cluster, namespace, job) (dure_replacement_seconds) == 0
+        for: 1m
+        labels: { severity: ticket }
+        annotations:
+          summary: "A node stays down, and the cluster cannot replace it ({{ $labels.obstacle }}): dure status says why"
+      - alert: DureNodeReplaced
+        expr: min by (cluster, namespace, job, peer) (dure_replaced_age_seconds)
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.peer }} was replaced {{ $value | humanizeDuration }} ago: start it, and it joins again, or run dure node remove if it is gone for good"
       - alert: DureSiteLag
         expr: >-
           max by (cluster, namespace, job, site) (dure_site_lag_seconds) > 60

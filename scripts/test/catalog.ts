@@ -97,4 +97,5 @@ export const ALONE: readonly string[] = [
   'integration/kill-one-of-five',
   'integration/nemesis',
   'integration/overload',
+  'integration/replacement',
 ];

@@ -167,6 +167,13 @@ export class Controller {
         reason: `${plural(count, 'node')}, and the minimum is ${nodesMin}`,
       };
     }
+    const { nodes, vacancies = [] } = observation;
+    if (vacancies.length > 0 && nodes.filter(({ id }) => !vacancies.includes(id)).length < nodesMax)
+      return {
+        action: 'grow',
+        code: 'vacancy',
+        reason: `${vacancies[0]} was lost, and a new node takes its place`,
+      };
     const worst = worstOf(measures);
     if (worst !== undefined) return this.#decideGrow(now, count, worst, nodesMax);
     if (measures.some(({ ratio }) => Number.isNaN(ratio))) {

@@ -20,6 +20,7 @@ export type Action = 'grow' | 'shrink' | 'hold';
  * - `none-removable`: a node is surplus, but none can be removed.
  * - `failed`: the change could not be started and will be retried.
  * - `below-floor`: the cluster is below its minimum size.
+ * - `vacancy`: a node was lost, and a new one takes its place.
  * - `load`: the load requires the change.
  */
 export type DecisionCode =
@@ -36,6 +37,7 @@ export type DecisionCode =
   | 'none-removable'
   | 'failed'
   | 'below-floor'
+  | 'vacancy'
   | 'load';
 
 export interface Decision {

@@ -36,6 +36,8 @@ export interface Observation {
   readonly progress: string;
   /** Describes what prevents a change now. Empty if nothing does. */
   readonly obstacle: string;
+  /** The lost nodes whose place a new one would take. One may still be a member. */
+  readonly vacancies?: readonly string[];
   /** Members that may be removed, oldest first. */
   readonly removable: readonly string[];
 }

@@ -108,6 +108,9 @@ export class Autoscaler {
         this.#siteProblemOf(snapshot),
         listed instanceof Error ? `${provisioner!.name}: ${listed.message}` : '',
       ),
+      vacancies: (snapshot.topology?.vacancies ?? [])
+        .filter(({ site }) => site === (this.#options.site ?? site))
+        .map(({ id }) => id),
       removable: instances
         .filter(({ id, removable }) => removable && members.includes(id))
         .map(({ id }) => id),

@@ -5,6 +5,7 @@
  * | The instance is | and                        | Action                    |
  * |-----------------|----------------------------|---------------------------|
  * | a member        | the topology is steady     | none                      |
+ * | not a member    | it was replaced            | none: it may return       |
  * | not a member    | it has left (`departedOf`) | delete it, if removable   |
  * | not a member    | otherwise                  | wait: it joins by itself  |
  *
@@ -15,6 +16,7 @@
 
 import { formatDuration } from '../base/format.ts';
 import type { TopologyResponse } from '../http/api/topology-json.ts';
+import { machineOf } from '../ring/machines.ts';
 import type { ClusterSnapshot } from './metrics-poller.ts';
 import type { Instance } from './provisioner.ts';
 
@@ -70,12 +72,16 @@ export function scalingStateOf(
     };
   }
   const members = new Set(topology.members.map(({ id }) => id));
-  const unreachable = topology.members.filter(({ live }) => live !== true).map(({ id }) => id);
+  // The join of a new node removes a member whose place is vacant, and so does not wait for it.
+  const vacant = new Set(topology.vacancies?.map(({ id }) => id));
+  const unreachable = topology.members
+    .filter(({ id, live }) => live !== true && !vacant.has(machineOf(id)))
+    .map(({ id }) => id);
   const obstacle =
     unreachable.length === 0
       ? ''
       : `a change would wait for ${unreachable.join(', ')}, which cannot be reached`;
-  const nonMembers = instances.filter(({ id }) => !members.has(id));
+  const nonMembers = instances.filter(({ id }) => !members.has(id) && !topology.replaced?.includes(id));
   const isGone = ({ id }: Instance): boolean => departed.includes(id);
   const left = nonMembers.find((instance) => instance.removable && isGone(instance));
   if (left !== undefined) {

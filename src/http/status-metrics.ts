@@ -332,6 +332,31 @@ export const STATUS_METRICS: readonly Metric<NodeStatus>[] = [
     (s) => s.shrunkBackup !== undefined,
   ],
   [
+    'dure_replacement_seconds',
+    'Time until a node that is down is due for automatic replacement',
+    ({ replacement }) =>
+      labelled('peer', replacement?.nodes.map((id) => [id, replacement.inMs / 1000]) ?? []),
+  ],
+  [
+    'dure_replacement_blocked',
+    'Present while the nodes that are down could not be replaced automatically',
+    ({ replacement }) => labelled('obstacle', replacement?.obstacle ? [[replacement.obstacle.code, 1]] : []),
+  ],
+  [
+    'dure_replaced_age_seconds',
+    'Time since a node was replaced automatically, until it returns or is removed for good',
+    ({ replaced = [] }) =>
+      labelled(
+        'peer',
+        replaced.map(({ id, ageMs }) => [id, ageMs / 1000]),
+      ),
+  ],
+  [
+    'dure_maintenance_seconds',
+    'Time until the maintenance window ends; 0 if none is open',
+    (s) => (s.maintenanceMs ?? 0) / 1000,
+  ],
+  [
     'dure_whole',
     'Whether the node is authoritative for all its partitions; 0 while it checks its disk or rebuilds',
     (s) => s.past?.whole,

@@ -7,6 +7,7 @@
 
 import { EVICTION_POLICIES } from '../node/api/eviction.ts';
 import { LEADER_CHANGE_REASONS } from '../node/api/leader-changes.ts';
+import { OBSTACLE_CODES } from '../node/api/replacement.ts';
 import type { NodeStatus } from '../node/api/status.ts';
 import { SITE_ROLES } from '../ring/sites.ts';
 import { AUTHORITIES_SCHEMA, type NodeAuthorities } from './authorities.ts';
@@ -196,6 +197,12 @@ export const STATUS_SCHEMA: object = objectSchema(
     ),
     backup: objectSchema({ id: STRING, time: INTEGER, ageMs: NUMBER }),
     shrunkBackup: objectSchema({ id: STRING, time: INTEGER, ageMs: NUMBER }),
+    replacement: objectSchema(
+      { nodes: listSchema(STRING), inMs: NUMBER },
+      { obstacle: objectSchema({ code: enumSchema(...OBSTACLE_CODES), nodes: listSchema(STRING) }) },
+    ),
+    replaced: listSchema(objectSchema({ id: STRING, ageMs: NUMBER })),
+    maintenanceMs: NUMBER,
     past: objectSchema({
       whole: BOOLEAN,
       state: enumSchema('sure', 'asking', 'new', 'lost'),

@@ -23,9 +23,10 @@ export const ENTRY_BYTES = 25;
 const formNamed = 2;
 const formNumbered = 3;
 
-/** The low bits of the first byte. The bits above the flag are reserved. */
+/** The low bits of the first byte. The bits above the flags are reserved. */
 const statusMask = 0b11;
 const flagRebuilding = 0b100;
+const flagRoom = 0b1000;
 
 /** The sorted member ids. A member's number is its index. */
 export class MemberIndex {
@@ -62,7 +63,7 @@ export function writeMember(writer: ByteWriter, index: MemberIndex, numbered: bo
 
 export function writeEntry(writer: ByteWriter, entry: GossipEntry): void {
   const isRebuilding = entry.rebuildingSince > 0;
-  writer.u8(entry.status | (isRebuilding ? flagRebuilding : 0));
+  writer.u8(entry.status | (isRebuilding ? flagRebuilding : 0) | (entry.hasRoom ? flagRoom : 0));
   writer.u48(entry.incarnation);
   writer.u32(entry.counter);
   writer.u32(entry.epoch);
@@ -115,6 +116,7 @@ export function readMember(reader: ByteReader, index: MemberIndex, numbered: boo
 export function readEntry(reader: ByteReader, entry: GossipEntry): void {
   const header = reader.u8();
   entry.status = (header & statusMask) as GossipStatus;
+  entry.hasRoom = (header & flagRoom) !== 0;
   entry.incarnation = reader.u48();
   entry.counter = reader.u32();
   entry.epoch = reader.u32();

@@ -41,6 +41,8 @@ export interface ReportedState {
    * none.
    */
   readonly hintsClosedUpTo: number;
+  /** True if it finds members down, and has room for its share of their replicas. */
+  readonly hasRoom: boolean;
 }
 
 export class GossipEntry {
@@ -55,6 +57,7 @@ export class GossipEntry {
   settledEpoch = 0;
   rebuildingSince = 0;
   hintsClosedUpTo = 0;
+  hasRoom = false;
 }
 
 /** Bit flags for what a merge changed. */
@@ -85,6 +88,7 @@ export function mergeEntry(into: GossipEntry, from: GossipEntry): number {
     into.settledEpoch = from.settledEpoch;
     into.rebuildingSince = from.rebuildingSince;
     into.hintsClosedUpTo = from.hintsClosedUpTo;
+    into.hasRoom = from.hasRoom;
     return changed | CHANGED_COUNTER;
   }
   if (from.counter === into.counter) {
@@ -93,6 +97,7 @@ export function mergeEntry(into: GossipEntry, from: GossipEntry): number {
     into.settledEpoch = Math.max(into.settledEpoch, from.settledEpoch);
     into.rebuildingSince = Math.max(into.rebuildingSince, from.rebuildingSince);
     into.hintsClosedUpTo = Math.max(into.hintsClosedUpTo, from.hintsClosedUpTo);
+    into.hasRoom ||= from.hasRoom;
   }
   return changed;
 }
@@ -105,6 +110,7 @@ export function copyEntry(into: GossipEntry, from: GossipEntry): void {
   into.settledEpoch = from.settledEpoch;
   into.rebuildingSince = from.rebuildingSince;
   into.hintsClosedUpTo = from.hintsClosedUpTo;
+  into.hasRoom = from.hasRoom;
 }
 
 /** Number of refutations possible between two process starts. */

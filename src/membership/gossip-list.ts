@@ -134,6 +134,7 @@ export class GossipList {
     own.settledEpoch = state.settledEpoch;
     own.rebuildingSince = state.rebuildingSince;
     own.hintsClosedUpTo = state.hintsClosedUpTo;
+    own.hasRoom = state.hasRoom;
   }
 
   /** Marks this node as having left. */

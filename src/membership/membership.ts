@@ -68,6 +68,7 @@ export interface PeerView {
   readonly settledEpoch: number;
   readonly rebuildingSince: number;
   readonly hintsClosedUpTo: number;
+  readonly hasRoom: boolean;
 }
 
 const gossipLimits: GossipLimits = { entriesMax: ENTRIES_MAX, entriesUsual: ENTRIES_USUAL };
@@ -85,7 +86,13 @@ export class Membership implements GossipEvents {
   /** Peers that are being probed or are suspect. They are also reviewed between rounds. */
   readonly #reviewed: Set<Peer> = new Set();
   readonly #relays: Relays = new Relays();
-  #reportedState: ReportedState = { epoch: 0, settledEpoch: 0, rebuildingSince: 0, hintsClosedUpTo: 0 };
+  #reportedState: ReportedState = {
+    epoch: 0,
+    settledEpoch: 0,
+    rebuildingSince: 0,
+    hintsClosedUpTo: 0,
+    hasRoom: false,
+  };
   #begun: boolean;
   /** True if the previous tick was late. */
   #lateBefore = false;
@@ -167,9 +174,9 @@ export class Membership implements GossipEvents {
 
   /** Sets the state that this node reports, starting with the next message. */
   setReportedState(state: ReportedState): void {
-    const { epoch, settledEpoch, rebuildingSince, hintsClosedUpTo } = this.#reportedState;
+    const { epoch, settledEpoch, rebuildingSince, hintsClosedUpTo, hasRoom } = this.#reportedState;
     const isSameEpoch = epoch === state.epoch && settledEpoch === state.settledEpoch;
-    const isSame = isSameEpoch && hintsClosedUpTo === state.hintsClosedUpTo;
+    const isSame = isSameEpoch && hintsClosedUpTo === state.hintsClosedUpTo && hasRoom === state.hasRoom;
     if (isSame && rebuildingSince === state.rebuildingSince) return;
     this.#reportedState = { ...state };
     this.list.advanceOwn(this.#reportedState);
@@ -331,6 +338,7 @@ export class Membership implements GossipEvents {
       settledEpoch: entry.settledEpoch,
       rebuildingSince: entry.rebuildingSince,
       hintsClosedUpTo: entry.hintsClosedUpTo,
+      hasRoom: entry.hasRoom,
     };
   }
 

@@ -24,6 +24,7 @@ import { type MemberAddress, unrecordedAmong, withAddresses } from './addresses.
 import { checkAddresses, checkMember, checkWeight, invalidRequest, ringMember } from './checks.ts';
 import { membersNamed } from './processes.ts';
 import { checkRemoval, type RemovalContext } from './removal-check.ts';
+import { isReplaced } from './replacements.ts';
 import type { TopologyRequest } from './request.ts';
 import {
   type ChangeKind,
@@ -97,6 +98,8 @@ export function applyRequest(
       checkRemoval(topology, replacement.topology, [id], context);
       return replacement;
     }
+    case 'forget':
+      return forgetReplaced(topology, request.ids);
     case 'weight':
       return startWeightChange(topology, request.id, request.weight, origin);
     case 'address':
@@ -261,7 +264,7 @@ export function isBusy({ phase, change }: Topology): boolean {
  * may copy for hours, so it must not delay a join, or the repair after a removal.
  */
 export function mustYield({ phase, change }: Topology, { kind }: TopologyRequest): boolean {
-  const exempt: readonly TopologyRequest['kind'][] = ['rebalance', 'address', 'cancel', 'force'];
+  const exempt: readonly TopologyRequest['kind'][] = ['rebalance', 'address', 'forget', 'cancel', 'force'];
   return phase !== 'steady' && change?.kind === 'rebalance' && !exempt.includes(kind);
 }
 
@@ -289,6 +292,12 @@ function recordAddresses(
   if (unrecordedAmong(topology, addresses).length === 0) return { topology, warnings: [] };
   checkSteady(topology, origin.wall);
   return { topology: withAddresses(topology, addresses, epochAfter(topology)), warnings: [] };
+}
+
+/** The epoch differs only in its record of replacements, which `replacementsAfter` supplies. */
+function forgetReplaced(topology: Topology, ids: readonly string[]): Transition {
+  if (!ids.some((id) => isReplaced(topology, id))) return { topology, warnings: [] };
+  return { topology: withAddresses(topology, [], epochAfter(topology)), warnings: [] };
 }
 
 function startJoin(topology: Topology, member: TopologyMember, origin: ChangeOrigin): Transition {
@@ -559,7 +568,8 @@ function lostAmong(topology: Topology, ids: readonly string[]): string[] {
   if (distinct.length === 0) throw invalidRequest('specify which members are lost');
   const { gone = [], nodes = [], isCancelled } = topology.change ?? {};
   // Losing a joining node cancels its change, which leaves no other trace of it.
-  const isGone = (id: string): boolean => gone.includes(id) || (isCancelled === true && nodes.includes(id));
+  const isGone = (id: string): boolean =>
+    gone.includes(id) || isReplaced(topology, id) || (isCancelled === true && nodes.includes(id));
   checkKnown(
     topology,
     distinct.filter((id) => !isGone(id)),

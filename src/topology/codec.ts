@@ -10,6 +10,7 @@
  *            · text zone; then each partition's replicas, primary first, u16 each
  *   other    like read; only in `copy` and `switch`
  *   revision u32; omitted if it is 0, as it is while a member may run release 0.5.0
+ *   replaced u16 count, each: text machine · text site · f64 weight · u48 time · u8 count · u8 1 if vacant; omitted if there are none
  *
  * A cluster with sites has format 2. Each zone is then followed by the text of the site, and each table's members by
  * u8 count and its sites, each: text name · u8 role (0 full, 1 witness, 2 new).
@@ -22,10 +23,11 @@ import { CodedError } from '../base/errors.ts';
 import { SITE_ROLES, type Site } from '../ring/sites.ts';
 import { SLOT_COUNT } from '../ring/slots.ts';
 import { checkShape, listLengthOf, MEMBER_COUNT_MAX, type RingMember, Table } from '../ring/table.ts';
-import { checkTopology } from './checks.ts';
+import { checkTopology, checkWeight } from './checks.ts';
 import {
   type ChangeKind,
   hasTwoTables,
+  type Replacement,
   Topology,
   type TopologyChange,
   type TopologyMember,
@@ -48,7 +50,7 @@ const kinds: readonly (ChangeKind | undefined)[] = [
 ];
 
 export function encodeTopology(topology: Topology): Uint8Array {
-  const { epoch, phase, members, lost, change, read, other, revision } = topology;
+  const { epoch, phase, members, lost, change, read, other, revision, replacements } = topology;
   const writer = new ByteWriter(16_384);
   writer.u8(topology.hasSites ? formatWithSites : format);
   writer.u32(epoch);
@@ -59,6 +61,7 @@ export function encodeTopology(topology: Topology): Uint8Array {
   writeTable(writer, read);
   if (other !== undefined) writeTable(writer, other);
   if (revision > 0) writer.u32(revision);
+  if (revision > 0 && replacements.length > 0) writeReplacements(writer, replacements);
   return writer.take();
 }
 
@@ -87,9 +90,10 @@ export function decodeTopology(bytes: Uint8Array): Topology {
   const change = readChange(reader);
   const read = readTable(reader, hasSites);
   const other = hasTwoTables(phase) ? readTable(reader, hasSites) : undefined;
-  const revision = reader.remaining === 4 ? reader.u32() : undefined;
+  const revision = reader.remaining >= 4 ? reader.u32() : undefined;
+  const replacements = reader.remaining > 0 ? readReplacements(reader) : [];
   if (reader.remaining > 0 || revision === 0) throw malformed('length');
-  const content = { epoch, phase, members, lost, change, read, other, revision: revision ?? 0 };
+  const content = { epoch, phase, members, lost, change, read, other, revision: revision ?? 0, replacements };
   checkTopology(content);
   return new Topology(content);
 }
@@ -148,6 +152,31 @@ function readChange(reader: ByteReader): TopologyChange | undefined {
   const gone = readIds(reader);
   const change = { kind, id, nodes, gone, epoch, beganAt };
   return flags === 1 ? { ...change, isCancelled: true } : change;
+}
+
+function writeReplacements(writer: ByteWriter, replacements: readonly Replacement[]): void {
+  writer.u16(replacements.length);
+  for (const { machine, site = '', weight, at, count, isVacant } of replacements) {
+    writeText(writer, machine);
+    writeText(writer, site);
+    writer.f64(weight);
+    writer.u48(at);
+    writer.u8(count);
+    writer.u8(Number(isVacant));
+  }
+}
+
+function readReplacements(reader: ByteReader): Replacement[] {
+  const replacements = Array.from({ length: readCount(reader) }, (): Replacement => {
+    const [machine, site] = [readText(reader), readText(reader) || undefined];
+    const fields = { machine, site, weight: reader.f64(), at: reader.u48(), count: reader.u8() };
+    const flags = reader.u8();
+    if (flags > 1) throw malformed('flags');
+    checkWeight(fields.machine, fields.weight);
+    return { ...fields, isVacant: flags === 1 };
+  });
+  if (replacements.length === 0) throw malformed('length');
+  return replacements;
 }
 
 function writeTable(writer: ByteWriter, table: Table): void {

@@ -13,11 +13,18 @@ export type TopologyRequest =
   /**
    * Removes dead members, whose data is rebuilt from the other replicas. Their processes must be stopped.
    * Accepted even during another change, which would otherwise wait for them forever. Like `replace`, it is refused if it
-   * could lose a write (`removal-check.ts`).
+   * could lose a write (`removal-check.ts`). If the cluster requests either by itself, the members may return (`replacements.ts`).
    */
-  | { readonly kind: 'remove'; readonly ids: readonly NodeId[] }
+  | { readonly kind: 'remove'; readonly ids: readonly NodeId[]; readonly isAutomatic?: true }
   /** Replaces a dead member with a new node. */
-  | { readonly kind: 'replace'; readonly id: NodeId; readonly member: TopologyMember }
+  | {
+      readonly kind: 'replace';
+      readonly id: NodeId;
+      readonly member: TopologyMember;
+      readonly isAutomatic?: true;
+    }
+  /** Keeps machines that the cluster has replaced from returning. Succeeds without a change if none of them could. */
+  | { readonly kind: 'forget'; readonly ids: readonly NodeId[] }
   | { readonly kind: 'weight'; readonly id: NodeId; readonly weight: number }
   /** Records where members now listen. Succeeds without a change if the topology has these addresses. */
   | { readonly kind: 'address'; readonly addresses: readonly MemberAddress[] }

@@ -54,6 +54,20 @@ export interface TopologyChange {
   readonly isCancelled?: boolean;
 }
 
+/** A machine that the cluster has removed by itself (`replacements.ts`). It may have joined again since. */
+export interface Replacement {
+  readonly machine: string;
+  readonly site: string | undefined;
+  /** The weight with which it joins again. */
+  readonly weight: number;
+  /** When it was last removed, in Unix milliseconds. */
+  readonly at: number;
+  /** How often it has been removed lately. */
+  readonly count: number;
+  /** True until a machine has joined in its place, which may be itself. */
+  readonly isVacant: boolean;
+}
+
 /** The highest epoch; frames carry it in 32 bits. */
 export const EPOCH_MAX = 0xffff_ffff;
 
@@ -69,6 +83,8 @@ export interface TopologyContent {
   readonly lost?: readonly TopologyMember[];
   /** See `Topology.revision`. Defaults to 0. */
   readonly revision?: number;
+  /** See `Topology.replacements`. Defaults to empty. */
+  readonly replacements?: readonly Replacement[];
 }
 
 /** Returns true if the phase has both an old and a new table. */
@@ -91,11 +107,13 @@ export class Topology {
   readonly lost: readonly TopologyMember[];
   /** The revision of the cluster state at which this epoch was chosen. It orders the epoch among the changes of that state. */
   readonly revision: number;
+  /** The oldest first. */
+  readonly replacements: readonly Replacement[];
   readonly #byId: ReadonlyMap<string, TopologyMember>;
   #servingSites: readonly string[] | undefined = undefined;
 
   constructor(content: TopologyContent) {
-    const { epoch, phase, members, read, other, change, lost, revision = 0 } = content;
+    const { epoch, phase, members, read, other, change, lost, revision = 0, replacements = [] } = content;
     assert(hasTwoTables(phase) === (other !== undefined), 'copy and switch, and only these, have two tables');
     this.epoch = epoch;
     this.phase = phase;
@@ -105,6 +123,7 @@ export class Topology {
     this.change = change;
     this.lost = lost ?? [];
     this.revision = revision;
+    this.replacements = replacements;
     this.#byId = new Map(this.members.map((member) => [member.id, member]));
   }
 
@@ -120,9 +139,10 @@ export class Topology {
     });
   }
 
-  atRevision(revision: number): Topology {
+  /** Completes an epoch of `changes.ts` for its proposal. */
+  atRevision(revision: number, replacements: readonly Replacement[] = []): Topology {
     const { epoch, phase, members, read, other, change, lost } = this;
-    return new Topology({ epoch, phase, members, read, other, change, lost, revision });
+    return new Topology({ epoch, phase, members, read, other, change, lost, revision, replacements });
   }
 
   has(id: string): boolean {
@@ -150,6 +170,11 @@ export class Topology {
   get joiningNodes(): readonly TopologyMember[] {
     if (this.phase !== 'enrol' && this.phase !== 'copy') return [];
     return this.members.filter(({ id }) => !this.read.has(id));
+  }
+
+  /** The members that hold the data once the change in progress has ended. */
+  get owners(): readonly TopologyMember[] {
+    return this.phase === 'enrol' ? this.members : this.members.filter(({ id }) => this.next.has(id));
   }
 
   get hasSites(): boolean {

@@ -38,6 +38,7 @@ const entries = fc
       settledEpoch: counter,
       rebuildingSince: counter * 5,
       hintsClosedUpTo: counter * 7,
+      hasRoom: counter % 2 === 1,
     });
     return entry;
   });
@@ -103,7 +104,7 @@ test('the flags that a merge returns match the fields that it changed', async ()
   );
 });
 
-const facts = { epoch: 0, settledEpoch: 0, rebuildingSince: 0, hintsClosedUpTo: 0 };
+const facts = { epoch: 0, settledEpoch: 0, rebuildingSince: 0, hintsClosedUpTo: 0, hasRoom: false };
 const limits: GossipLimits = { entriesMax: 8, entriesUsual: 3 };
 const idsOf = (size: number): string[] => Array.from({ length: size }, (_, i) => `n${i}`);
 

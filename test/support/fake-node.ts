@@ -95,6 +95,7 @@ export class FakeNode implements NodeApi {
   groupsCatchingUp = 0;
   awaitedPeers: readonly string[] = [];
   mayCrossSlots = true;
+  readonly replacement = undefined;
   readonly id = 'n1';
   readonly idHex: string = nodeIdHex('n1');
   readonly clusterName = 'fake';

@@ -22,6 +22,8 @@ export class FakeTopology {
   /** If true, no node responds. */
   isUnreachable = false;
   readonly down: Set<string> = new Set();
+  /** What the nodes report about automatic replacement. */
+  replacements: Pick<TopologyResponse, 'replaced' | 'vacancies'> = {};
   /** Nodes asked to leave, in order. */
   readonly leaves: string[] = [];
   #now = 0;
@@ -91,6 +93,7 @@ export class FakeTopology {
     const topology: TopologyResponse = {
       node: this.members[0]!,
       cluster: 'c',
+      ...this.replacements,
       epoch,
       phase,
       partitions: 64,

@@ -39,6 +39,11 @@ export const plain: readonly Sample[] = [
   { operation: 'publish', path: '/v1/messages?channel=a', sent: { method: 'POST', body: 'hello' } },
   { operation: 'listPolicies', path: '/v1/policies', sent: {} },
   { operation: 'setPolicy', path: '/v1/policies/p', sent: { method: 'PUT', headers: json, body: '"PC/EC"' } },
+  {
+    operation: 'setMaintenance',
+    path: '/v1/maintenance',
+    sent: { method: 'PUT', headers: json, body: '{"durationMs":1000}' },
+  },
   { operation: 'unsetPolicy', path: '/v1/policies/p', sent: { method: 'DELETE' } },
   { operation: 'getTopology', path: '/v1/topology', sent: {} },
   { operation: 'joinNode', path: '/v1/nodes', sent: post(joiningMember) },

@@ -14,7 +14,16 @@ export type Draft<T> = T extends readonly (infer Item)[]
     ? { -readonly [Name in keyof T]: Draft<T[Name]> }
     : T;
 
-type Optional = 'change' | 'backup' | 'shrunkBackup' | 'sites' | 'migration' | keyof LogsStatus;
+type Optional =
+  | 'change'
+  | 'backup'
+  | 'shrunkBackup'
+  | 'replacement'
+  | 'replaced'
+  | 'maintenanceMs'
+  | 'sites'
+  | 'migration'
+  | keyof LogsStatus;
 
 export type AnswerDraft = Draft<Required<Omit<StatusResponse, Optional>> & Pick<StatusResponse, Optional>>;
 

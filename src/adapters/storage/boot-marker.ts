@@ -10,7 +10,7 @@
  * which costs only an unnecessary comparison with the other replicas.
  */
 
-import { closeSync, fsyncSync, openSync, readFileSync, writeSync } from 'node:fs';
+import { closeSync, fsyncSync, openSync, readFileSync, rmSync, writeSync } from 'node:fs';
 import { uptime } from 'node:os';
 import { join } from 'node:path';
 import { syncPath } from './durable-file.ts';
@@ -45,6 +45,11 @@ function bootId(): string {
 
 function isSameBoot(one: string, other: string): boolean {
   return one === other || Math.abs(Number(one) - Number(other)) < bootSlackSeconds;
+}
+
+/** Call it when the store is deleted. */
+export function deleteBootMarker(directory: string): void {
+  rmSync(markerPath(directory), { force: true });
 }
 
 export class BootMarker {

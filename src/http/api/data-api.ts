@@ -22,6 +22,7 @@ import { addDrainRoute, DRAIN_METHODS } from './drain.ts';
 import { addJoinTokenRoute, type PeerTlsView, TOKEN_METHODS } from './join-tokens.ts';
 import { KEY_ROUTE, POLICY_ROUTE } from './key.ts';
 import { addListRoute } from './list.ts';
+import { addMaintenanceRoute, MAINTENANCE_METHODS } from './maintenance.ts';
 import { addMessageRoutes, MESSAGES_ROUTE } from './messages.ts';
 import { openApiDocument } from './openapi.ts';
 import { addPolicyRoutes } from './policies.ts';
@@ -73,6 +74,7 @@ export function addDataApi(app: FastifyInstance, deps: DataApiDependencies): voi
       addHooks(scope, deps, budget);
       addTopologyRoutes(scope, deps.authenticator, deps.node, deps.presentAddresses);
       addDrainRoute(scope, deps.authenticator, deps.drain);
+      addMaintenanceRoute(scope, deps.authenticator);
       addJoinTokenRoute(scope, deps.authenticator, deps.peers);
       if (deps.activity !== undefined) addActivityRoute(scope, deps.node, deps.authenticator, deps.activity);
       if (deps.reports !== undefined)
@@ -161,6 +163,7 @@ const methods: AllowedMethods = new Map([
   [`/v1${POLICY_ROUTE}`, 'PUT, DELETE'],
   ...TOPOLOGY_METHODS,
   DRAIN_METHODS,
+  MAINTENANCE_METHODS,
   TOKEN_METHODS,
   ['/v1/activity', 'GET, HEAD'],
   ...REPORT_METHODS,

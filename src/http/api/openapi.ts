@@ -8,6 +8,7 @@ import type { NodeApi } from '../../node/api/api.ts';
 import { REPORT_QUERY, reportPaths, TOP_RESPONSE, USAGE_RESPONSE } from '../reports/schemas.ts';
 import { DRAIN_REQUEST, DRAIN_RESPONSE, drainPath } from './drain.ts';
 import { TOKEN_REQUEST, TOKEN_RESPONSE, tokenPath } from './join-tokens.ts';
+import { MAINTENANCE_WINDOW, maintenancePath } from './maintenance.ts';
 import { messagesPath, PUBLISH_RESPONSE } from './messages.ts';
 import { type Json, jsonBody, refTo } from './openapi-parts.ts';
 import { POLICY_QUERY, POLICY_SCHEMAS, policyPaths } from './policy-schemas.ts';
@@ -285,6 +286,7 @@ export function openApiDocument(parts: {
       ...policyPaths(problems, coordinatorErrors, parametersOf(POLICY_QUERY)),
       ...topologyPaths(problems, coordinatorErrors),
       '/v1/nodes/{id}/drain': drainPath(problems),
+      '/v1/maintenance': maintenancePath(problems, coordinatorErrors),
       '/v1/nodes/token': tokenPath(problems),
     },
     components: {
@@ -306,6 +308,7 @@ export function openApiDocument(parts: {
         ...topologySchemas,
         NodeDrain: schemaOf(DRAIN_REQUEST, 'input'),
         NodeDrained: schemaOf(DRAIN_RESPONSE),
+        MaintenanceWindow: schemaOf(MAINTENANCE_WINDOW),
         TokenWish: schemaOf(TOKEN_REQUEST, 'input'),
         Token: schemaOf(TOKEN_RESPONSE),
       },

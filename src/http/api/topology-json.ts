@@ -9,6 +9,7 @@
 
 import type { NodeApi } from '../../node/api/api.ts';
 import type { RebalanceStats } from '../../node/api/rebalance-stats.ts';
+import { needsNewNode } from '../../node/api/replacement.ts';
 import type { Site } from '../../ring/sites.ts';
 import type { Shares, Table } from '../../ring/table.ts';
 import type { MemberAddress } from '../../topology/addresses.ts';
@@ -76,6 +77,10 @@ export interface TopologyResponse {
   readonly change?: TopologyChangeJson;
   /** Sorted by id. */
   readonly members: readonly TopologyMemberJson[];
+  /** The machines that were replaced automatically, and may return. Omitted if there are none. */
+  readonly replaced?: readonly string[];
+  /** The lost machines whose place a new node would take. One that is still a member waits for that. Omitted if there are none. */
+  readonly vacancies?: readonly { readonly id: string; readonly site?: string }[];
   readonly zones: readonly ZoneJson[];
   /** After the change in progress. Absent in a cluster without sites. */
   readonly sites?: readonly Site[];
@@ -93,7 +98,7 @@ export interface TopologyResponse {
 /** The parts of a node that can be read without authentication. */
 type TopologySource = Pick<
   NodeApi,
-  'id' | 'clusterName' | 'cluster' | 'topology' | 'replicas' | 'members' | 'rebalanceStats'
+  'id' | 'clusterName' | 'cluster' | 'topology' | 'replicas' | 'members' | 'rebalanceStats' | 'replacement'
 >;
 
 export function topologyResponse(node: TopologySource): TopologyResponse {
@@ -110,9 +115,26 @@ export function topologyResponse(node: TopologySource): TopologyResponse {
     replicas: read.replicaCount,
     ...(change === undefined ? {} : { change: changeJson(change) }),
     members: membersJson(node),
+    ...replacementsJson(node),
     zones: zonesJson(read),
     ...(topology.hasSites ? { sites: topology.next.sites } : {}),
     moves: node.rebalanceStats(),
+  };
+}
+
+function replacementsJson({
+  topology,
+  replacement,
+}: TopologySource): Pick<TopologyResponse, 'replaced' | 'vacancies'> {
+  const absent = topology.replacements.filter(({ machine }) => !topology.has(machine));
+  const overdue = replacement !== undefined && needsNewNode(replacement) ? replacement.nodes : [];
+  const vacancies = [
+    ...absent.filter(({ isVacant }) => isVacant),
+    ...overdue.map((machine) => ({ machine, site: topology.siteOf(machine) })),
+  ].map(({ machine, site }) => ({ id: machine, ...(site === undefined ? {} : { site }) }));
+  return {
+    ...(absent.length === 0 ? {} : { replaced: absent.map(({ machine }) => machine) }),
+    ...(vacancies.length === 0 ? {} : { vacancies }),
   };
 }
 

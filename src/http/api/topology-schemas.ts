@@ -203,6 +203,13 @@ export const TOPOLOGY_SCHEMAS: TopologySchemas = {
       .optional()
       .meta({ description: 'The change in progress or, in phase steady, the last one.' }),
     members: z.array(memberJson),
+    replaced: z.array(z.string()).optional().meta({
+      description: 'The machines that were replaced automatically, and join again when they return.',
+    }),
+    vacancies: z
+      .array(z.object({ id: z.string(), site: z.string().optional() }))
+      .optional()
+      .meta({ description: 'The lost machines whose place a new node would take.' }),
     zones: z.array(z.object({ zone: z.string(), members: count, ...shares })),
     sites: z
       .array(z.object({ name: z.string(), role }))

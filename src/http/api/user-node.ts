@@ -7,6 +7,7 @@
 import type { FastifyRequest } from 'fastify';
 import { assert } from '../../base/assert.ts';
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
+import type { CodedError } from '../../base/errors.ts';
 import { accessRequestsOf, firstDenial } from '../../commands/acl/authorization.ts';
 import { readVersionsAsJson } from '../../commands/collection-json.ts';
 import type { WriteCondition, WriteIfDone } from '../../commands/execution/write-if.ts';
@@ -33,7 +34,9 @@ import type {
   WriteDone,
 } from '../../node/api/api.ts';
 import type { ClusterView } from '../../node/api/cluster.ts';
+import { setMaintenance } from '../../node/api/maintenance.ts';
 import { type Message, type PubSubApi, type Subscriber, TOPIC_PATTERN } from '../../node/api/pubsub.ts';
+import type { ReplacementStatus } from '../../node/api/replacement.ts';
 import type { NodeStatus } from '../../node/api/status.ts';
 import type { Policy } from '../../policy/policy.ts';
 import { policyText } from '../../policy/policy-text.ts';
@@ -422,6 +425,19 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
     });
   }
 
+  setMaintenance(durationMs: number, done: (error: CodedError | undefined) => void): void {
+    this.#authorize(...commandOfMembers);
+    setMaintenance(this.#node, durationMs, (error) => {
+      this.#audit('members|maintenance', `${durationMs} ms`, error?.code);
+      done(error);
+    });
+  }
+
+  /** See `NodeApi.replacement`. */
+  get replacement(): ReplacementStatus | undefined {
+    return this.#node.replacement;
+  }
+
   /** @throws Problem `forbidden` if the user may not change membership, which a dry run also requires */
   authorizePlan(): void {
     this.#authorize(...commandOfMembers);
@@ -467,6 +483,7 @@ function idsOf(request: TopologyRequest): string {
     case 'replace':
       return `${request.id} by ${request.member.id}`;
     case 'remove':
+    case 'forget':
       return request.ids.join(' ');
     case 'force':
       return request.gone.join(' ');

@@ -6,6 +6,7 @@
  */
 
 import { plural } from '../../base/format.ts';
+import type { ReplacedStatus, ReplacementStatus } from '../../node/api/replacement.ts';
 import type {
   BackupStatus,
   GroupStatus,
@@ -82,6 +83,11 @@ export interface ClusterView {
   readonly notes: readonly string[];
   /** The latest backup that any node knows of. */
   readonly backup: BackupStatus | null;
+  /** What will become of the members that are down, according to the node that would act first. */
+  readonly replacement: ReplacementStatus | null;
+  /** See `NodeStatus.replaced` and `NodeStatus.maintenanceMs`. */
+  readonly replaced: readonly ReplacedStatus[];
+  readonly maintenanceMs: number;
   /** The groups of the responding nodes. */
   readonly groups: readonly GroupStatus[];
   /** Does not affect the verdict. */
@@ -128,10 +134,24 @@ export function clusterView({ nodes }: ClusterReport): ClusterView {
     advice: adviceOf(answers),
     notes: notesOf(answers),
     backup: answers.flatMap(({ backup }) => backup ?? []).sort((a, b) => b.time - a.time)[0] ?? null,
+    ...replacementViewOf(answers),
     groups: groupsOf(answers),
     withoutMajority: withoutMajorityOf(answers),
     nodes: views,
   };
+}
+
+function replacementViewOf(
+  answers: readonly StatusResponse[],
+): Pick<ClusterView, 'replacement' | 'replaced' | 'maintenanceMs'> {
+  const epoch = Math.max(0, ...answers.map((answer) => answer.epoch));
+  const current = answers.filter((answer) => answer.epoch === epoch);
+  // A node that is cut off finds more members down than the others do.
+  const [replacement = null] = current
+    .flatMap((answer) => answer.replacement ?? [])
+    .sort((a, b) => a.nodes.length - b.nodes.length || a.inMs - b.inMs);
+  const maintenanceMs = Math.max(0, ...current.map((answer) => answer.maintenanceMs ?? 0));
+  return { replacement, replaced: current[0]?.replaced ?? [], maintenanceMs };
 }
 
 const commandOfFamily = { lock: 'SET NX', counter: 'INCR', watch: 'WATCH' } as const;

@@ -88,7 +88,13 @@ export async function runNodeChange(command: NodeCommand, options: NodeCommandOp
   const isIdle = phase === 'steady' || (change?.kind === 'rebalance' && resolved.kind !== 'remove');
   const isNoOp = command.kind !== 'cancel' && isIdle && change?.id === snapshot.answers[0]?.change?.id;
   if (isNoOp && !options.json) {
-    process.stdout.write(`Already in that state; nothing was changed. Epoch ${epoch}.\n`);
+    const forgotten =
+      snapshot.answers[0]?.replaced?.filter((id) => !result.body.replaced?.includes(id)) ?? [];
+    const outcome =
+      forgotten.length === 0
+        ? 'Already in that state; nothing was changed.'
+        : `The cluster had replaced ${forgotten.join(', ')} already, and no longer accepts a return.`;
+    process.stdout.write(`${outcome} Epoch ${epoch}.\n`);
     return 0;
   }
   if (options.noWait || isNoOp) {

@@ -28,6 +28,7 @@ export function nodeCommand(): Command {
     .addCommand(replaceCommand())
     .addCommand(weightCommand())
     .addCommand(drainCommand())
+    .addCommand(maintenanceCommand())
     .addCommand(cancelCommand());
 }
 
@@ -262,6 +263,19 @@ function drainCommand(): Command {
       const grace = String(options.grace);
       const json = options.json === true;
       process.exitCode = await runNodeDrain({ ...seedOptionsOf(options), id, grace, json });
+    });
+}
+
+function maintenanceCommand(): Command {
+  return baseCommand('maintenance', 'keep the cluster from replacing members that are down, for a while')
+    .argument('<duration>', 'such as 2h, from now on; "off" ends the window')
+    .action(async (length: string, options: ParsedOptions) => {
+      const { runNodeMaintenance } = await import('./node-maintenance.ts');
+      process.exitCode = await runNodeMaintenance({
+        ...seedOptionsOf(options),
+        length,
+        json: options.json === true,
+      });
     });
 }
 

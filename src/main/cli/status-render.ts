@@ -22,6 +22,7 @@ import { groupLines, withoutMajorityTexts } from './log-render.ts';
 import { formatReplicas } from './node-view.ts';
 import { alignedLines } from './output.ts';
 import { namesOf } from './policy-view.ts';
+import { replacementNotes } from './replacement-view.ts';
 
 export interface RenderOptions {
   /** Terminal width in columns; Infinity for no limit. */
@@ -177,7 +178,7 @@ export function renderCluster(view: ClusterView, options: RenderOptions): string
     const texts = withoutMajorityTexts(view.withoutMajority);
     lines.push('', ...reasonLines({ ...texts, severity: 'degraded', subject: '' }, textWidth, paint));
   }
-  for (const note of view.notes) lines.push('', ...wrapped(note, textWidth));
+  for (const note of [...replacementNotes(view), ...view.notes]) lines.push('', ...wrapped(note, textWidth));
   if (view.advice !== '') lines.push('', ...wrapped(view.advice, textWidth));
   lines.push('', ...wrapped(legend, textWidth).map((line) => paint(line, 'dim')));
   if (view.clusterId !== undefined) lines.push(...wrapped(`Cluster id: ${view.clusterId}`, textWidth));

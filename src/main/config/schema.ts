@@ -273,6 +273,11 @@ const limits = z.strictObject({
     nodeDefaults.horizonAlarmMs,
     'raise an alarm when a tombstone horizon has been blocked for this long',
   ),
+  replaceAfterMs: setting(
+    duration(0, 30 * 24 * 3_600_000),
+    nodeDefaults.replaceAfterMs,
+    'the other nodes take over the replicas of a member that has been down for this long; 0: never',
+  ),
   drainGraceMs: setting(
     duration(0, 600_000),
     0,
@@ -620,6 +625,7 @@ export interface LimitsConfig {
   readonly horizonIntervalMs: number;
   readonly horizonMarginMs: number;
   readonly horizonAlarmMs: number;
+  readonly replaceAfterMs: number;
   readonly drainGraceMs: number;
   readonly scriptTimeMs: number;
   readonly scriptMemoryBytes: number;

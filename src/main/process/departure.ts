@@ -18,6 +18,7 @@ import type { Log } from '../../ports/log.ts';
 import type { MemberAddress } from '../../topology/addresses.ts';
 import { isBusy } from '../../topology/changes.ts';
 import { membersNamed, processOf } from '../../topology/processes.ts';
+import { isReplaced } from '../../topology/replacements.ts';
 import type { Topology } from '../../topology/topology.ts';
 import type { NodeConfig } from '../config/config.ts';
 import { isSurplus } from '../machine/process-config.ts';
@@ -28,9 +29,10 @@ import { latestAnswer, ownAnswers } from './own-cluster.ts';
 /** Why a node is no longer a member. */
 export interface Departure {
   /**
-   * `left`: it was decommissioned and has transferred its data. `removed`: the cluster continues without it.
+   * `left`: it was decommissioned and has transferred its data. `removed`: the cluster continues without it. `replaced`: likewise, but
+   * it joins again at its next start (`rejoining.ts`).
    */
-  readonly kind: 'left' | 'removed';
+  readonly kind: 'left' | 'removed' | 'replaced';
   readonly epoch: number;
 }
 
@@ -50,6 +52,7 @@ const partialSilenceFactor = 5;
 export function departureOf(topology: Topology, id: string): Departure | undefined {
   if (topology.has(id)) return undefined;
   const { change, epoch } = topology;
+  if (isReplaced(topology, id)) return { kind: 'replaced', epoch };
   const left = change?.kind === 'leave' && change.nodes.includes(id) && !change.gone.includes(id);
   return { kind: left ? 'left' : 'removed', epoch };
 }
@@ -106,7 +109,7 @@ export function watchTopology(
       const isIsolated = silent.length > 0 && silent.length === node.members().length - 1;
       const isDue = isIsolated ? wasIsolated : ++checksSinceFetch > 2 * partialSilenceFactor;
       if (isDue || silent.length === 0) checksSinceFetch = 0;
-      if (isDue && silent.length > 0) void refreshTopology(config, node, silent, log);
+      if (isDue && silent.length > 0) void refreshTopology(config, node, silent, log, resolve);
       if (isSurplus(config) && silent.length === 0) requestLeave(node, log);
       checkedAt = performance.now();
       wasIsolated = isIsolated && !wasIsolated;
@@ -149,6 +152,7 @@ async function refreshTopology(
   node: WatchedNode,
   silent: readonly string[],
   log: Log,
+  onReplaced: (departure: Departure) => void,
 ): Promise<void> {
   const members = [...node.topology.members, ...config.members].filter(({ id }) => silent.includes(id));
   const result = await queryMembers(config, [...httpAddresses(members), ...config.join]);
@@ -163,6 +167,11 @@ async function refreshTopology(
   const latest = latestAnswer(unheard, node.topology.epoch)?.topology;
   if (latest === undefined) return;
   log.write('warn', 'topology-fetched', { epoch: latest.epoch, before: node.topology.epoch });
+  // The node does not store that epoch, so it can resume with its data if the operator cancels the replacement.
+  if (isReplaced(latest, config.nodeId)) {
+    onReplaced({ kind: 'replaced', epoch: latest.epoch });
+    return;
+  }
   try {
     node.learnTopology(latest);
   } catch (error) {

@@ -213,6 +213,10 @@ export function writeIdentity(config: Pick<NodeConfig, 'dataDir'>, identity: Ide
   writeDurably(pathOf(config), textFor({ ...identity, format }));
 }
 
+export function deleteIdentity(config: Pick<NodeConfig, 'dataDir'>): void {
+  rmSync(pathOf(config), { force: true });
+}
+
 /** Reads the copy in the database. Returns undefined if it is damaged, or missing as in earlier releases. */
 export function copiedIdentity(storage: Storage): IdentityFile | undefined {
   try {

@@ -14,6 +14,7 @@ import type { Log } from '../../ports/log.ts';
 import { machineOf } from '../../ring/machines.ts';
 import { isBusy } from '../../topology/changes.ts';
 import { membersNamed, processOf } from '../../topology/processes.ts';
+import { replacementOf } from '../../topology/replacements.ts';
 import type { Topology } from '../../topology/topology.ts';
 import type { NodeConfig } from '../config/config.ts';
 import { EXIT } from '../exit-codes.ts';
@@ -152,7 +153,7 @@ export async function joinCluster(
 }
 
 /** A member responded but did not accept the join; it may be retried. */
-class JoinDeferredError extends Error {
+export class JoinDeferredError extends Error {
   /** HTTP addresses of the members that it listed. */
   readonly members: readonly string[];
 
@@ -198,7 +199,8 @@ async function postJoin(
   const machine = machineOf(id);
   if (machine !== id) checkTurn(config, topology);
   // The topology takes precedence over the configuration, also for the machine's further processes.
-  const { zone, site, weight } = topology.member(machine) ?? config.self;
+  const { zone, site } = topology.member(machine) ?? config.self;
+  const { weight } = topology.member(machine) ?? replacementOf(topology, id) ?? config.self;
   const cluster = { cluster: config.clusterName, clusterId: clusterIdOf(introduction) };
   const body = { id, host, respPort, peerPort, httpPort, zone, site, weight, ...cluster };
   await config.beforeJoin?.();

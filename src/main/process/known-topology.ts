@@ -20,6 +20,7 @@ import type { Storage } from '../../ports/storage.ts';
 import { machineCountOf } from '../../ring/machines.ts';
 import { META_PREFIX } from '../../rows/key.ts';
 import type { MemberAddress } from '../../topology/addresses.ts';
+import { isReplaced, mayRejoin } from '../../topology/replacements.ts';
 import type { Topology } from '../../topology/topology.ts';
 import type { NodeConfig } from '../config/config.ts';
 import { EXIT } from '../exit-codes.ts';
@@ -45,6 +46,7 @@ import {
 } from './identity-file.ts';
 import {
   type JoinConfig,
+  JoinDeferredError,
   type JoinTimes,
   joinCluster,
   notMember,
@@ -61,6 +63,7 @@ import {
   ownAnswers,
   storedIntroduction,
 } from './own-cluster.ts';
+import { awaitReplacement, MustRejoin } from './rejoining.ts';
 import { StartError } from './start-error.ts';
 
 export interface FindTopologyOptions {
@@ -96,15 +99,20 @@ interface Search extends FindTopologyOptions {
 }
 
 /**
- * @throws StartError if the node is no longer a member, has the directory of another cluster or the id of a running node,
+ * @throws MustRejoin if the cluster has replaced the node; StartError if it is no longer a member otherwise, has the directory of another cluster or the id of a running node,
  *   cannot join, or fails `checkDefaultPolicy`
  */
 export async function findTopology(options: FindTopologyOptions): Promise<KnownTopology> {
   const { config, storage, log, hasDirectory } = options;
   const { topology: stored } = storedTopology(storage);
   if (hasDirectory) restoreIdentity(config, storage, stored, log);
-  if (stored !== undefined && !stored.has(config.nodeId)) throw notMember(config, stored);
   const saved = hasDirectory ? readMembersFile(config) : undefined;
+  if (stored !== undefined && !stored.has(config.nodeId)) {
+    // The node has dropped its logs with that epoch, so it cannot resume even if the operator cancels its replacement.
+    if (isReplaced(stored, config.nodeId))
+      await awaitReplacement(config, storedIntroduction(storage), stored, knownAddresses(config, saved), log);
+    throw notMember(config, stored);
+  }
   // A node that has lost only its `members.json` has listened too, and needs no caller.
   const listening = stored === undefined ? options.formerMembers : options.formerMembers?.catch(() => []);
   const callers = (await listening) ?? [];
@@ -134,11 +142,15 @@ async function mustJoin({ config, log, stored, saved, callers, times = {} }: Sea
 
 /** Asks members until one supplies a topology that has this node. */
 async function join(search: Search): Promise<KnownTopology> {
-  const { config, log, saved, tlsMode, times, callers } = search;
+  const { config, log, own, saved, tlsMode, times, callers } = search;
   const addresses = saved === undefined ? config.join : knownAddresses(config, saved);
   const checkCluster = async (answer: MemberAnswer): Promise<void> => {
     checkJoinedCluster(search, answer);
-    if (config.join.length === 0 && !answer.topology.has(config.nodeId))
+    if (isReplaced(answer.topology, config.nodeId)) {
+      if (!mayRejoin(answer.topology, config.nodeId))
+        throw new JoinDeferredError('the cluster is still replacing this node');
+      if (own.kind !== 'empty') throw new MustRejoin(answer.topology);
+    } else if (config.join.length === 0 && !answer.topology.has(config.nodeId))
       throw notMember(config, answer.topology);
     await checkDefaultPolicy({ ...search, topology: answer.topology, addresses: [answer.address] });
   };
@@ -178,7 +190,9 @@ async function resume(search: Search): Promise<KnownTopology> {
   await checkOwnCluster(config, own, result);
   const answers = ownAnswers(own, result.answers);
   const latest = latestAnswer(answers, stored?.epoch ?? 1);
-  const topology = latest?.topology ?? stored;
+  let topology = latest?.topology ?? stored;
+  if (topology !== undefined && isReplaced(topology, config.nodeId))
+    topology = await awaitReplacement(config, own, topology, addresses, search.log);
   await checkDefaultPolicy({ ...search, topology, addresses });
   if (topology !== undefined) {
     if (!topology.has(config.nodeId)) throw notMember(config, topology);

@@ -12,7 +12,6 @@ import { callTlsOf } from '../../http/client/call-tls.ts';
 import type { NodeConfig } from '../config/config.ts';
 import { onLinkFault, parentFaultInjector } from '../dev/fault-injection.ts';
 import { EXIT } from '../exit-codes.ts';
-import type { Departure } from './departure.ts';
 import { MORE_PROCESSES_REASON, type MoreProcesses, STOP_MAX_MS } from './node-child.ts';
 import { type NodeProcess, type NodeProcessOptions, startNode } from './node-process.ts';
 import { collectByGrowth, collectEagerlyNear, disablePretenuring, retainOptimizedCode } from './v8-tuning.ts';
@@ -23,7 +22,7 @@ const redirectMs = 2000;
 /** Maximum wait for peer connections before reporting readiness to the parent, in milliseconds. */
 const linkedMaxMs = 5000;
 
-/** Runs the node. The process exits when it stops, except to become a supervisor. @throws StartError */
+/** Runs the node. The process exits when it stops, except to become a supervisor or to rejoin. @throws StartError */
 export async function runNode(
   config: NodeConfig,
   options: NodeProcessOptions & { readonly log: DeduplicatingLog },
@@ -44,6 +43,7 @@ export async function runNode(
     onLinks: onLinkFault,
   };
   const more = Promise.withResolvers<MoreProcesses>();
+  const again = Promise.withResolvers<MoreProcesses>();
   const onProcesses = (processes: readonly number[]): void => {
     if (supervisor !== undefined) supervisor.send({ processes });
     else if (processes.length > 1) more.resolve({ processes });
@@ -55,7 +55,19 @@ export async function runNode(
   // Install the new signal handlers before removing the old ones, or a signal in between could be lost.
   const stop = stopOnSignal(node, log, STOP_MAX_MS + config.limits.drainGraceMs);
   started();
-  node.departed.then((departure) => depart(departure, config, log, stop));
+  node.departed.then(({ kind, epoch }) => {
+    if (kind !== 'replaced') depart(kind, epoch, config, log, stop);
+    else {
+      log.write('warn', 'node-replaced', {
+        epoch,
+        meaning: 'this node was cut off for too long; it restarts, and joins again',
+      });
+      stop(
+        'it was replaced',
+        supervisor === undefined ? () => again.resolve({ processes: [] }) : EXIT.restart,
+      );
+    }
+  });
   node.failed.then((reason) => {
     log.write('alarm', 'storage-failed-exit', {
       reason,
@@ -70,9 +82,8 @@ export async function runNode(
   // The parent expects requests to succeed once the node is ready, so wait for the peers first.
   if (process.send !== undefined)
     void node.linked(linkedMaxMs).then(() => process.connected && process.send?.({ ready: true }));
-  const needed = await more.promise;
-  await new Promise<void>((resolve) => stop(MORE_PROCESSES_REASON, resolve));
-  return needed;
+  more.promise.then((needed) => stop(MORE_PROCESSES_REASON, () => again.resolve(needed)));
+  return again.promise;
 }
 
 /**
@@ -97,7 +108,8 @@ function exitOnSignalDuringStart(): () => void {
 
 /** Stops a node that is no longer a member of its cluster. */
 function depart(
-  { kind, epoch }: Departure,
+  kind: 'left' | 'removed',
+  epoch: number,
   { dataDir }: NodeConfig,
   log: DeduplicatingLog,
   stop: Stop,

@@ -28,6 +28,7 @@ import type { PubSubApi } from './pubsub.ts';
 import type { ReadBarrier } from './read-barrier.ts';
 import type { RebalanceStats } from './rebalance-stats.ts';
 import type { RepairDone, RepairProgress, RepairRequest, RepairStats } from './repair.ts';
+import type { ReplacementStatus } from './replacement.ts';
 import type { ScriptsApi } from './scripts.ts';
 import type { SnapshotDone, SnapshotReplyDone } from './snapshot.ts';
 import type { NodeStatus } from './status.ts';
@@ -708,6 +709,8 @@ export interface NodeApi extends KeysApi {
    * show its progress.
    */
   changeTopology(request: TopologyRequest, done: TopologyDone): void;
+  /** What will become of the members that are down. Undefined if none is, or replacement is turned off. */
+  readonly replacement: ReplacementStatus | undefined;
   /** Returns this node's rebalancing progress. */
   rebalanceStats(): RebalanceStats;
   /** Runs anti-entropy on demand. Calls `progress` periodically and `done` once. See `RepairRequest`. */

@@ -16,6 +16,7 @@ import type { ChangeKind } from '../../topology/topology.ts';
 import type { ClusterView } from './cluster.ts';
 import type { FullReason, SizeLimit } from './eviction.ts';
 import type { LeaderChange, LeaderChangeReason } from './leader-changes.ts';
+import type { ReplacedStatus, ReplacementStatus } from './replacement.ts';
 
 /**
  * - `well`: no problem needs attention.
@@ -511,6 +512,12 @@ export interface NodeStatus extends LogsStatus {
   // Sections that do not apply to this node are omitted.
   /** Omitted unless a change is in progress. */
   readonly change?: ChangeStatus;
+  /** Omitted unless a member is down, or if `limits.replaceAfterMs` is 0. */
+  readonly replacement?: ReplacementStatus;
+  /** The machines that were replaced automatically, and may return. Omitted if there are none. */
+  readonly replaced?: readonly ReplacedStatus[];
+  /** The milliseconds until the maintenance window ends. Omitted if none is open. */
+  readonly maintenanceMs?: number;
   readonly hints?: HintsStatus;
   readonly repair?: RepairStatus;
   readonly horizon?: HorizonView;

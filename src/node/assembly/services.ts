@@ -19,9 +19,11 @@ import { isLinearizablePolicy } from '../../policy/policy.ts';
 import { CONFIGURED_POLICIES_ENTRY } from '../../policy/policy-entries.ts';
 import { SLOT_COUNT } from '../../ring/slots.ts';
 import type { RowKey } from '../../rows/key.ts';
+import type { RemovalContext } from '../../topology/removal-check.ts';
 import type { Topology } from '../../topology/topology.ts';
 import type { NodeApi } from '../api/api.ts';
 import { NO_SIZE_LIMIT } from '../api/eviction.ts';
+import { maintenanceMsLeft } from '../api/maintenance.ts';
 import type { NodeOptions, NodePorts } from '../api/options.ts';
 import { Agreement } from '../cluster/agreement/agreement.ts';
 import type { AgreementContext } from '../cluster/agreement/dependencies.ts';
@@ -30,6 +32,7 @@ import { GossipHandler } from '../cluster/peers/gossip-handler.ts';
 import type { FamilyHandler, NodeListener } from '../cluster/peers/handler.ts';
 import { crossSlotModeOf } from '../cluster/policies/cross-slot-setting.ts';
 import { PolicyHandler } from '../cluster/policies/policy-handler.ts';
+import { Replacer } from '../cluster/replacement/replacer.ts';
 import { isDecree } from '../cluster/state/cluster-state.ts';
 import { StateHandler } from '../cluster/state/state-handler.ts';
 import type { TopologyContext } from '../cluster/topology/dependencies.ts';
@@ -85,6 +88,7 @@ export class Services {
   readonly agreement: Agreement;
   readonly state: StateHandler;
   readonly topologyHandler: TopologyHandler;
+  readonly replacer: Replacer;
   readonly policyHandler: PolicyHandler;
 
   // Repair.
@@ -263,6 +267,7 @@ export class Services {
       areIndexesHandedOver: () => lanes.all.every(({ collections }) => collections.isHandedOver()),
     });
     this.topologyHandler = this.#makeTopologyHandler(contextWith({ readiness, inFlight }), rebuild, host);
+    this.replacer = this.#makeReplacer(contextWith({ readiness, inFlight }));
     this.clocks = new ClockRecovery(base, () => Math.max(replica.horizons.fenceMax, hints.rejectedUpTo));
     this.migration = (options.migration ?? noMigration)(contextWith({ peerRecords }), {
       storage,
@@ -285,6 +290,7 @@ export class Services {
       this.state,
       this.policyHandler,
       this.topologyHandler,
+      this.replacer,
       this.rebalancing,
       clusterLane.collections,
       this.pubsub,
@@ -450,14 +456,8 @@ export class Services {
         (clusterLane.groups.epochs.isSettled ||
           (mayPassDisk(clusterLane.topology) && clusterLane.groups.epochs.needsNoReceipts)),
       mayPassDisk,
-      removalContext: () => ({
-        rebuilding: this.reporter
-          .members()
-          .flatMap(({ id, rebuildingSince }) => (rebuildingSince > 0 ? id : [])),
-        hasSiteQuorums: clusterLane.node.policies
-          .list()
-          .some(({ policy }) => !isLinearizablePolicy(policy, clusterLane.n)),
-      }),
+      removalContext: () => this.#removalContext(),
+      isStillDue: (request) => this.replacer.isStillDue(request),
       isNewCluster: () => this.state.hasSeenFounding,
       isBusy: () => lanes.waiting > 0,
       drainClients: () => host.drainClients(),
@@ -467,6 +467,34 @@ export class Services {
       },
       servingChanged: () => host.updateAdmission(),
       wake: () => eventLoop.wake(),
+    });
+  }
+
+  #removalContext(): RemovalContext {
+    const { node, n } = this.#lanes.clusterLane;
+    return {
+      rebuilding: this.reporter
+        .members()
+        .flatMap(({ id, rebuildingSince }) => (rebuildingSince > 0 ? id : [])),
+      hasSiteQuorums: node.policies.list().some(({ policy }) => !isLinearizablePolicy(policy, n)),
+    };
+  }
+
+  #makeReplacer(context: TopologyContext): Replacer {
+    const { policies, capacity, replica } = this.#lanes.clusterLane.node;
+    const { storage, diskFreeBytes } = this.#ports;
+    return new Replacer(context, {
+      request: (request, done) => this.topologyHandler.request(request, done),
+      removalContext: () => this.#removalContext(),
+      hasQuorum: (mayAnswer) => this.agreement.hasQuorum(mayAnswer),
+      policies: () => policies.list().map(({ policy }) => policy),
+      maintenanceMsLeft: () => maintenanceMsLeft(this.state.entries, context.wall()),
+      usage: () => ({
+        storage: storage.stats(),
+        diskFreeBytes: diskFreeBytes?.(),
+        limit: capacity.limit,
+        liveBytes: replica.size.liveBytes,
+      }),
     });
   }
 
@@ -503,6 +531,7 @@ export class Services {
       diskLoss: this.diskLoss,
       policies: clusterLane.node.policies,
       topologyHandler: this.topologyHandler,
+      replacer: this.replacer,
       evictor: this.evictor,
     });
   }

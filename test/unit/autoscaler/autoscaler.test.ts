@@ -134,6 +134,40 @@ describe('the autoscaler in a cluster with sites', () => {
   });
 });
 
+describe('the autoscaler, when a node is lost,', () => {
+  function fixtureOf(members: readonly string[], instances: readonly string[]) {
+    const machines = new FakeProvisioner(instances);
+    const fixture = new AutoscalerFixture(members, machines);
+    fixture.topology.load = 800 * members.length;
+    return { machines, fixture };
+  }
+
+  test('adds one node for a replaced one, and keeps the machine that may return', async () => {
+    const { machines, fixture } = fixtureOf([...three, 'n4'], [...three, 'n4']);
+    fixture.topology.begin('remove', ['n4']);
+    fixture.topology.advanceEpoch();
+    fixture.topology.advanceEpoch();
+    fixture.topology.load = 2900;
+    fixture.topology.replacements = { replaced: ['n4'], vacancies: [{ id: 'n4' }] };
+    assert.equal((await fixture.cycle(20)).reason, 'waiting for n5 to join');
+    fixture.topology.begin('join', ['n5']);
+    fixture.topology.advanceEpoch();
+    fixture.topology.advanceEpoch();
+    fixture.topology.replacements = { replaced: ['n4'] };
+    await fixture.cycle(20);
+    assert.deepEqual(machines.actions, ['add n5']);
+  });
+
+  test('adds a node for a dead member only once the cluster waits for that', async () => {
+    const { machines, fixture } = fixtureOf(three, three);
+    fixture.topology.down.add('n3');
+    assert.equal((await fixture.cycle(20)).code, 'obstacle');
+    fixture.topology.replacements = { vacancies: [{ id: 'n3' }] };
+    await fixture.cycle(20);
+    assert.deepEqual(machines.actions, ['add n4']);
+  });
+});
+
 describe('the autoscaler', () => {
   test('grows, waits for the new node, and grows again only after the cool-down', async () => {
     const machines = new FakeProvisioner(three);

@@ -277,6 +277,27 @@ describe('monitoring, evaluated by promtool', { skip: skipWithout('promtool') },
     );
   });
 
+  test('a replacement alerts before it happens, while it is blocked, and afterwards', () => {
+    const mail = { ...shop, job: 'mail' };
+    const due = (labels: Labels, values: string) =>
+      series('dure_replacement_seconds', { ...labels, peer: 'n3' }, values);
+    assertFiring(
+      [
+        ...cluster(shop, healthy),
+        ...cluster(mail, healthy),
+        due(shop, '600x30'),
+        due(mail, '0x30'),
+        series('dure_replacement_blocked', { ...mail, obstacle: 'few-nodes' }, '1x30'),
+        series('dure_replaced_age_seconds', { ...shop, peer: 'n7' }, '0+60x30'),
+      ],
+      [
+        { alertname: 'DureReplacementSoon', ...shop, peer: 'n3' },
+        { alertname: 'DureReplacementBlocked', ...mail, obstacle: 'few-nodes' },
+        { alertname: 'DureNodeReplaced', ...shop, peer: 'n7' },
+      ],
+    );
+  });
+
   for (const scenario of ['fails', 'vanishes'] as const) {
     test(`a cluster is down when every target ${scenario}, alone or beside healthy clusters`, () => {
       const dead = (labels: Labels): Series[] => cluster(labels, [scenario, scenario, scenario]);

@@ -36,6 +36,7 @@ const commands: Readonly<Record<string, string>> = {
   replaceNode: membershipCommand,
   weighNode: membershipCommand,
   cancelChange: membershipCommand,
+  setMaintenance: membershipCommand,
   changeSite: membershipCommand,
   forceTopology: membershipCommand,
   drainNode: 'shutdown',

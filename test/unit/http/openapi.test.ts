@@ -242,6 +242,15 @@ const samples: readonly (readonly [number, Sample])[] = [
     },
   ],
   [413, { operation: 'setPolicy', path: '/v1/policies/p', sent: text('x'.repeat(20_000)) }],
+  [
+    413,
+    {
+      operation: 'setMaintenance',
+      path: '/v1/maintenance',
+      sent: { method: 'PUT', headers: json, body: ' '.repeat(100_000) },
+    },
+  ],
+  [415, { operation: 'setMaintenance', path: '/v1/maintenance', sent: text('2h') }],
   [415, { operation: 'setPolicy', path: '/v1/policies/p', sent: text('PC/EC') }],
   [
     413,
@@ -269,6 +278,7 @@ const writeOnlyCodes: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
 const reads: ReadonlySet<string> = new Set(['getKey', 'headKey', 'listKeys', 'listPolicies', 'getTopology']);
 /** A change of policies or of the topology writes no row of a key. */
 const withoutRows: ReadonlySet<string> = new Set([
+  'setMaintenance',
   'setPolicy',
   'unsetPolicy',
   ...changes.map(({ operation }) => operation),

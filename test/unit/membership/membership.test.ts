@@ -219,6 +219,7 @@ test('the latest reported state of a node reaches all members', () => {
     settledEpoch: 5,
     rebuildingSince: 1_600_000_000_000,
     hintsClosedUpTo: 1_700_000_000_000,
+    hasRoom: false,
   });
   network.run(5000);
   network.nodes[3]!.core.setReportedState({
@@ -226,6 +227,7 @@ test('the latest reported state of a node reaches all members', () => {
     settledEpoch: 5,
     rebuildingSince: 0,
     hintsClosedUpTo: 1_700_000_000_001,
+    hasRoom: false,
   });
   network.run(5000);
   for (let peer = 0; peer < 30; peer++) {

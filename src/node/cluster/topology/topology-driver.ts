@@ -29,6 +29,7 @@ import {
 import { decodeTopology, encodeTopology } from '../../../topology/codec.ts';
 import { membersNamed } from '../../../topology/processes.ts';
 import type { RemovalContext } from '../../../topology/removal-check.ts';
+import { isAutomatic, replacementsAfter } from '../../../topology/replacements.ts';
 import type { TopologyRequest } from '../../../topology/request.ts';
 import type { Topology } from '../../../topology/topology.ts';
 import type { TopologyDone } from '../../api/api.ts';
@@ -63,6 +64,8 @@ export interface DriverActions {
   /** Returns true while an epoch awaits installation or storage. Nothing is proposed meanwhile. */
   hasPendingEpoch(): boolean;
   removalContext(): RemovalContext;
+  /** See `Replacer.isStillDue`. */
+  isStillDue(request: TopologyRequest): boolean;
   /** See `StateHandler.hasSeenFounding`. */
   isNewCluster(): boolean;
 }
@@ -224,6 +227,11 @@ export class TopologyDriver {
       this.#succeed(queued);
       return;
     }
+    // A maintenance window is a decree, and so is ordered with this proposal: no replacement begins after it.
+    if (isAutomatic(queued.request) && !this.#actions.isStillDue(queued.request)) {
+      this.#fail(queued, 'unavailable', 'the members that are down can no longer be replaced');
+      return;
+    }
     queued.warnings = queued.draft.transition.warnings;
     if (!this.#areGoneMembersDown(queued, next, now)) return;
     if (queued.request.kind === 'force') this.#force(queued, next, now);
@@ -346,7 +354,7 @@ export class TopologyDriver {
     }
     log.write('alarm', 'topology-forced', { epoch: next.epoch, gone: next.change?.gone.join(',') ?? '' });
     queued.isUncertain = true;
-    this.#actions.forced(this.#encode(next));
+    this.#actions.forced(this.#encode(next, queued));
   }
 
   #succeed(queued: QueuedChange): void {
@@ -497,14 +505,15 @@ export class TopologyDriver {
 
   // Proposals.
 
-  #encode(next: Topology): Uint8Array {
-    return encodeTopology(next.atRevision(this.#agreement.position.revision));
+  #encode(next: Topology, queued: QueuedChange | undefined): Uint8Array {
+    const replacements = replacementsAfter(this.#context.topology, next, queued?.request, queued?.wall ?? 0);
+    return encodeTopology(next.atRevision(this.#agreement.position.revision, replacements));
   }
 
   #propose(next: Topology, deadline: number, queued: QueuedChange | undefined): void {
     const { now } = this.#context;
     if (!this.#agreement.isCaughtUp) return;
-    const value = this.#encode(next);
+    const value = this.#encode(next, queued);
     if (value.length > VALUE_BYTES_MAX) {
       const fault = `the topology would be ${value.length} bytes long`;
       if (queued === undefined) this.#cannotPropose(fault, now());

@@ -23,6 +23,7 @@ import type { Random } from '../../../ports/random.ts';
 import type { Storage } from '../../../ports/storage.ts';
 import { decodeTopology, encodedEpoch, encodeTopology } from '../../../topology/codec.ts';
 import type { RemovalContext } from '../../../topology/removal-check.ts';
+import { isReplaced } from '../../../topology/replacements.ts';
 import type { TopologyRequest } from '../../../topology/request.ts';
 import type { Topology } from '../../../topology/topology.ts';
 import { FAMILY_TOPOLOGY } from '../../../wire/messages.ts';
@@ -58,6 +59,8 @@ export interface TopologyDependencies {
   /** Returns true if this node need not wait for its disk to store an epoch. */
   mayPassDisk(topology: Topology): boolean;
   removalContext(): RemovalContext;
+  /** See `Replacer.isStillDue`. */
+  isStillDue(request: TopologyRequest): boolean;
   /** See `StateHandler.hasSeenFounding`. */
   isNewCluster(): boolean;
   /** Returns true while client requests are in flight. */
@@ -120,6 +123,7 @@ export class TopologyHandler implements FamilyHandler {
       rejectionReason: () => this.#rejectionReason,
       hasPendingEpoch: () => this.#pending !== undefined || this.#unstored !== undefined,
       removalContext: () => deps.removalContext(),
+      isStillDue: (request) => deps.isStillDue(request),
       isNewCluster: () => deps.isNewCluster(),
     });
   }
@@ -428,6 +432,7 @@ export class TopologyHandler implements FamilyHandler {
     );
     const { change } = topology;
     const wasRequested = change?.kind === 'leave' && change.nodes.includes(this.#context.self);
+    if (isReplaced(topology, this.#context.self)) return;
     this.#context.log.write(wasRequested ? 'info' : 'alarm', 'left-cluster', {
       epoch: topology.epoch,
       meaning: 'this node is no longer a member: its process can be stopped, and its data deleted',

@@ -11,6 +11,7 @@ import { REFUSED_RECENTLY_MS } from '../../api/verdict.ts';
 import { clockSetBackMs } from '../../cluster/identity/timestamps.ts';
 import { memberViews } from '../../cluster/peers/member-views.ts';
 import type { Policies } from '../../cluster/policies/policies.ts';
+import type { Replacer } from '../../cluster/replacement/replacer.ts';
 import type { TopologyHandler } from '../../cluster/topology/topology-handler.ts';
 import type { Admission } from '../../execution/admission/admission.ts';
 import type { HintHandler } from '../../leaderless/handoff/hint-handler.ts';
@@ -40,6 +41,7 @@ export interface ReporterSources {
   readonly diskLoss: DiskLossDetector;
   readonly policies: Policies;
   readonly topologyHandler: TopologyHandler;
+  readonly replacer: Replacer;
   readonly evictor: Evictor;
 }
 
@@ -90,7 +92,7 @@ export class NodeReporter {
 
   /** Refreshes the gossiped state now, after a change that other members wait for. */
   updateGossip(): void {
-    const { context, diskLoss, hints, topologyHandler } = this.#sources;
+    const { context, diskLoss, hints, topologyHandler, replacer } = this.#sources;
     this.#gossipedAt = context.now();
     const { rebuildingSince } = diskLoss;
     const { epoch, settledEpoch } = topologyHandler;
@@ -99,6 +101,7 @@ export class NodeReporter {
       settledEpoch,
       rebuildingSince,
       hintsClosedUpTo: hints.hintsClosedUpTo(),
+      hasRoom: replacer.hasRoom,
     });
   }
 
@@ -171,6 +174,7 @@ export class NodeReporter {
       policies: policies.status(),
       logs: context.groups.report.status(),
       wideShare: this.#wideShare,
+      replacement: this.#sources.replacer.status(),
       sites: sitesStatus(context, { ...this.#sources, differenceAgeMs: lagMs }),
     });
   }

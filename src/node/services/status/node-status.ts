@@ -10,7 +10,9 @@ import { memberState } from '../../../topology/member-state.ts';
 import type { MemberView, NodeApi } from '../../api/api.ts';
 import type { FullReason } from '../../api/eviction.ts';
 import { type BackupRecord, lastBackupOf, shrunkBackupOf } from '../../api/last-backup.ts';
+import { maintenanceMsLeft } from '../../api/maintenance.ts';
 import { NO_REBALANCING } from '../../api/rebalance-stats.ts';
+import type { ReplacementStatus } from '../../api/replacement.ts';
 import type {
   BackupStatus,
   ChangeStatus,
@@ -60,6 +62,7 @@ export interface StatusSources extends VerdictContext {
   readonly wideShare?: number;
   readonly sites?: readonly SiteStatus[];
   readonly policies?: PoliciesStatus;
+  readonly replacement?: ReplacementStatus | undefined;
 }
 
 /** Rounds to three decimal places, for display and JSON. */
@@ -97,6 +100,7 @@ export function nodeStatus(sources: StatusSources): NodeStatus {
     ...(policies === undefined ? {} : { policies }),
     ...(sites.length === 0 ? {} : { sites }),
     ...backupStatus(node),
+    ...replacementStatus(sources),
     ...(unsafeUpdates.length === 0 ? {} : { unsafeUpdates }),
     ...(wideShare === 0 ? {} : { wideShare }),
     ...(groupsCatchingUp === 0 ? {} : { groupsCatchingUp }),
@@ -149,6 +153,22 @@ function backupStatus(node: NodeApi): { backup?: BackupStatus; shrunkBackup?: Ba
   });
   const [good, shrunk] = [lastBackupOf(node), shrunkBackupOf(node)];
   return { ...(good && { backup: statusOf(good) }), ...(shrunk && { shrunkBackup: statusOf(shrunk) }) };
+}
+
+function replacementStatus({
+  node,
+  replacement,
+}: StatusSources): Pick<NodeStatus, 'replacement' | 'replaced' | 'maintenanceMs'> {
+  const { topology } = node;
+  const replaced = topology.replacements
+    .filter(({ machine }) => !topology.has(machine))
+    .map(({ machine, at }) => ({ id: machine, ageMs: rounded(Math.max(0, node.wall() - at)) }));
+  const maintenanceMs = Math.round(maintenanceMsLeft(node.metadata, node.wall()));
+  return {
+    ...(replacement === undefined ? {} : { replacement }),
+    ...(replaced.length === 0 ? {} : { replaced }),
+    ...(maintenanceMs === 0 ? {} : { maintenanceMs }),
+  };
 }
 
 function horizonView({ horizon, horizonAlarmMs }: StatusSources): { horizon?: HorizonView } {

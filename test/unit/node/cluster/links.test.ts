@@ -20,7 +20,7 @@ const membersOf = (...ids: readonly string[]): Member[] => ids.map((id) => pumpe
 function gossipOf(id: string, incarnation: number, ...ids: readonly string[]): ByteReader {
   const limits = { entriesMax: 8, entriesUsual: 3 };
   const list = new GossipList(id, ids, incarnation, limits);
-  list.advanceOwn({ epoch: 7, settledEpoch: 6, rebuildingSince: 0, hintsClosedUpTo: 5 });
+  list.advanceOwn({ epoch: 7, settledEpoch: 6, rebuildingSince: 0, hintsClosedUpTo: 5, hasRoom: false });
   const writer = new ByteWriter();
   list.write(writer, 0);
   return new ByteReader(writer.take());

@@ -1,0 +1,53 @@
+/** `PUT /v1/maintenance`: opens or closes the window in which no member is replaced automatically. */
+
+import type { FastifyInstance } from 'fastify';
+import { z } from 'zod';
+import { MAINTENANCE_MS_MAX } from '../../node/api/maintenance.ts';
+import { promised } from '../promised.ts';
+import type { Authenticator } from './authentication.ts';
+import { parseBody } from './body.ts';
+import { jsonBody, type Problems } from './openapi-parts.ts';
+import type { ProblemCode } from './problem.ts';
+import { validate } from './schemas.ts';
+
+export interface MaintenanceWindow {
+  readonly durationMs: number;
+}
+
+export const MAINTENANCE_WINDOW: z.ZodType<MaintenanceWindow> = z.strictObject({
+  durationMs: z
+    .int()
+    .min(0)
+    .max(MAINTENANCE_MS_MAX)
+    .meta({ description: 'The length of the window, from now. 0 closes it.' }),
+});
+
+export const MAINTENANCE_METHODS: readonly [path: string, methods: string] = ['/v1/maintenance', 'PUT'];
+
+export function addMaintenanceRoute(app: FastifyInstance, authenticator: Authenticator): void {
+  app.put('/maintenance', async (request): Promise<MaintenanceWindow> => {
+    const node = authenticator.nodeFor(request);
+    validate(z.strictObject({}), request.query, 'query');
+    const window = parseBody(MAINTENANCE_WINDOW, request);
+    request.isIdempotent = true;
+    await promised((done) => node.setMaintenance(window.durationMs, done));
+    return window;
+  });
+}
+
+/** Returns the OpenAPI path item. @param coordinatorErrors errors of routes that involve other nodes */
+export function maintenancePath(problems: Problems, coordinatorErrors: readonly ProblemCode[]): object {
+  return {
+    put: {
+      operationId: 'setMaintenance',
+      summary: 'Open or close a maintenance window',
+      description:
+        'While the window is open, no member that is down is replaced automatically. It takes the place of any other window.',
+      requestBody: { required: true, content: jsonBody('MaintenanceWindow') },
+      responses: {
+        200: { description: 'The cluster has agreed on the window.', content: jsonBody('MaintenanceWindow') },
+        ...problems(...coordinatorErrors, 'storage-full', 'body-too-large', 'unsupported-media-type'),
+      },
+    },
+  };
+}
