@@ -21,8 +21,9 @@ export const USAGE = `npm run sim -- [options]
   --liveness                  only liveness plans (sim/plans/liveness-plan.ts); combines with --defaults, --churn and --transfers
   --transfers                 transactions over several slots in every plan
   --sites                     sites in every plan
+  --replacement               members that stay away until the cluster replaces them, in every plan
   --eviction                  a cache beside protected keys in every plan
-                              (the other seven combine with each other and with the options above)
+                              (the other eight combine with each other and with the options above)
   --seed 17 --mutant NAME        run a mutant (sim/mutants/) on a plan of its search
   --mutants [--mutant NAME]         search for every mutant, or for one, and record the seed that catches it
   --seeds 500 --ci            a sweep, and some of its seeds again in a second process
@@ -48,6 +49,7 @@ export interface Flags {
   readonly liveness: boolean;
   readonly transfers: boolean;
   readonly eviction: boolean;
+  readonly replacement: boolean;
   readonly sites: boolean;
   readonly shrink: boolean;
   readonly mutant?: string;
@@ -80,6 +82,7 @@ export function readFlags(argv: readonly string[]): Flags {
         liveness: { type: 'boolean', default: false },
         transfers: { type: 'boolean', default: false },
         eviction: { type: 'boolean', default: false },
+        replacement: { type: 'boolean', default: false },
         sites: { type: 'boolean', default: false },
         trace: { type: 'boolean', default: false },
         shrink: { type: 'boolean', default: false },
@@ -103,7 +106,7 @@ export function readFlags(argv: readonly string[]): Flags {
     if (text === undefined || (/^\d{1,15}$/.test(text) && Number(text) >= minimum)) continue;
     throw new UsageError(`--${name} ${text}: expected a whole number from ${minimum}`);
   }
-  if (flags.liveness && (flags.failover || flags.sites || flags.eviction))
-    throw new UsageError('--liveness does not combine with --failover, --sites or --eviction');
+  if (flags.liveness && (flags.failover || flags.sites || flags.eviction || flags.replacement))
+    throw new UsageError('--liveness does not combine with --failover, --sites, --eviction or --replacement');
   return flags;
 }

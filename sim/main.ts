@@ -76,9 +76,9 @@ function seedRange(from: number, count: number, stride = 1): number[] {
 }
 
 /** The features that flags force on. */
-const forced = (['defaults', 'churn', 'state', 'failover', 'transfers', 'sites', 'eviction'] as const).filter(
-  (name) => flags[name],
-);
+const forced = (
+  ['defaults', 'churn', 'state', 'failover', 'transfers', 'sites', 'eviction', 'replacement'] as const
+).filter((name) => flags[name]);
 
 function planOf(seed: number): Plan {
   if (flags.mutant !== undefined) return drawPlan(seed, mutantSearchOf(flags.mutant).bias);

@@ -309,6 +309,7 @@ class Run {
       optionsOf: (index: number) => ({
         ...simOptions(plan, index),
         ...(this.#cluster.machines[index]!.isConfigEdited ? { policies: editedPoliciesOf(plan) } : {}),
+        limits: { ...simOptions(plan, index).limits, ...this.#churn.limits },
         updates: this.#longCommands?.operationsFor(this.#cluster.machines[index]!) ?? OPERATIONS,
       }),
       tickUs: plan.tickMs * 1000,
@@ -337,7 +338,14 @@ class Run {
       : undefined;
     this.#nemesis = new Nemesis(this.#schedule, this.#trace, this.#cluster, plan, this.#foreignDisks);
     this.#grayNemesis = plan.liveness && new GrayNemesis(this.#schedule, this.#trace, this.#cluster, plan);
-    this.#churn = new Churn(this.#schedule, this.#trace, this.#cluster, plan, membersOf(plan));
+    this.#churn = new Churn(
+      this.#schedule,
+      this.#trace,
+      this.#cluster,
+      plan,
+      membersOf(plan),
+      this.#coverage,
+    );
     this.#backups =
       plan.backups && new Backups(this.#schedule, this.#trace, this.#cluster, plan, this.#coverage);
     this.#transfers = plan.transfers && new Transfers(this.#schedule, this.#trace, this.#cluster, plan);
@@ -408,7 +416,7 @@ class Run {
       plan.transfers?.forMs ?? 0,
       plan.eviction?.forMs ?? 0,
       ...plan.ops.map((op) => op.atMs),
-      ...(plan.churn?.changes ?? []).map(({ atMs }) => atMs + 300),
+      ...(plan.churn?.changes ?? []).map(({ atMs, absence }) => atMs + Math.min(absence?.forMs ?? 300, 7000)),
       ...plan.faults.map(awaitedUntilMs),
     );
     this.#advance(startMs + lastMs + 20);

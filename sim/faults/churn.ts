@@ -9,16 +9,21 @@
  *
  * `remove-cut-off` is the exception: its members keep running and serving until the faults end, so it must be refused if it could
  * lose a write.
+ *
+ * An `absence` is no request: `absences.ts` takes a member away, and brings it back after the cluster may have replaced it.
  */
 
 import { Prng } from '../../src/base/prng.ts';
 import type { TopologyRequest } from '../../src/node/api/api.ts';
+import type { NodeLimits } from '../../src/node/api/options.ts';
 import type { Topology, TopologyMember } from '../../src/topology/topology.ts';
+import type { Coverage } from '../monitors/coverage.ts';
 import type { PlanChange } from '../plans/churn-plan.ts';
 import type { Plan } from '../plans/plan.ts';
 import type { Cluster, Machine } from '../world/cluster.ts';
 import type { Schedule } from '../world/schedule.ts';
 import { EVENT, type Trace } from '../world/trace.ts';
+import { Absences } from './absences.ts';
 
 /** Poll interval, and retry interval for a change, in microseconds. */
 const pollIntervalUs = 50_000;
@@ -54,6 +59,7 @@ export class Churn {
   #isOver = false;
   #forceFrom = Number.POSITIVE_INFINITY;
   readonly #inFlight: Set<WaitingChange> = new Set();
+  readonly #absences: Absences;
   readonly #prng: Prng;
   readonly #members: readonly TopologyMember[];
 
@@ -63,14 +69,24 @@ export class Churn {
     cluster: Cluster,
     plan: Plan,
     members: readonly TopologyMember[],
+    coverage: Coverage,
   ) {
     this.#schedule = schedule;
     this.#trace = trace;
     this.#cluster = cluster;
     this.#plan = plan;
     this.#members = members;
+    this.#absences = new Absences(schedule, trace, cluster, coverage, (node) =>
+      this.#add({ atMs: 0, kind: 'rejoin', node, lost: node, through: 0, weight: 1 }),
+    );
     this.#prng = new Prng(plan.seed ^ 0x6e657773);
     if (plan.churn !== undefined) cluster.fetchTopology = (machine) => this.#fetchTopology(machine);
+  }
+
+  /** The limits of a process that starts now. The final checks stop nodes for long, and expect them to stay members. */
+  get limits(): Partial<NodeLimits> {
+    const { replaceAfterMs } = this.#plan.churn ?? {};
+    return replaceAfterMs === undefined || this.#isOver ? {} : { replaceAfterMs };
   }
 
   /** Schedules each change of the plan. */
@@ -86,27 +102,36 @@ export class Churn {
   /** Ends the fault phase. Drops changes that have not started, except those for lost members. */
   healed(): void {
     this.#isOver = true;
+    this.#absences.healed();
     this.#forceFrom = this.#schedule.now + forceAfterUs;
     // A request in flight may still start its change.
     for (const waiting of this.#waiting) if (waiting.isInFlight) this.#inFlight.add(waiting);
-    this.#waiting = this.#waiting.filter(({ change }) => isForLost(change));
+    this.#waiting = this.#waiting.filter(({ change }) => outlastsFaults(change));
   }
 
   /** Number of requests that may still change the topology. */
   get pending(): number {
     return (
-      this.#waiting.filter(({ change, isInFlight }) => isInFlight || isForLost(change)).length +
+      this.#waiting.filter(({ change, isInFlight }) => isInFlight || outlastsFaults(change)).length +
+      this.#absences.pending +
       this.#inFlight.size
     );
   }
 
   #add(change: PlanChange): void {
-    if (this.#isOver && !isForLost(change)) return;
+    if (this.#isOver && !outlastsFaults(change)) return;
+    if (change.absence !== undefined) {
+      this.#absences.begin(change.node, change.absence);
+      return;
+    }
     // The founding needs every member.
     if (isForLost(change) && !this.#cluster.isFounded) return;
     this.#trace.add(this.#schedule.now, EVENT.fault, change.node, -2, change.through);
     this.#trace.log(this.#schedule.now, () => `CHANGE ${change.kind} ${this.#id(change.node)}`);
-    for (const index of this.#lostBy(change)) this.#cluster.retire(index, true);
+    for (const index of this.#lostBy(change)) {
+      this.#absences.destroyed.add(index);
+      this.#cluster.retire(index, true);
+    }
     this.#waiting.push({
       change,
       next: change.through,
@@ -127,6 +152,7 @@ export class Churn {
   #poll(): void {
     this.#schedule.after(pollIntervalUs, () => this.#poll());
     const { topology } = this.#cluster;
+    if (topology !== undefined) this.#absences.poll(topology);
     if (topology !== undefined) this.#reconcileMachines(topology);
     for (const waiting of [...this.#waiting]) {
       if (waiting.isInFlight || this.#schedule.now < waiting.retryAt) continue;
@@ -185,6 +211,8 @@ export class Churn {
       case 'join':
         // If the join was cancelled after admission, the process has exited and does not return.
         return isMember(change.node) || this.#cluster.machines[change.node]!.state === 'gone';
+      case 'rejoin':
+        return isMember(change.node);
       case 'leave':
         return !isMember(change.node) || topology.change?.nodes.includes(this.#id(change.node)) === true;
       case 'remove':
@@ -235,7 +263,7 @@ export class Churn {
           error?.message.includes('--force') === true;
         // A started change is not requested again, even if it is cancelled later. Changes for lost members
         // are retried until the topology shows them.
-        if (error === undefined && !isForLost(change)) this.#drop(waiting);
+        if (error === undefined && !outlastsFaults(change)) this.#drop(waiting);
         else if (error?.code === 'invalid' && change.kind === 'cancel') this.#drop(waiting);
       }),
     );
@@ -270,6 +298,9 @@ export class Churn {
     switch (kind) {
       case 'join':
         return { kind, member };
+      case 'absence':
+      case 'rejoin':
+        return { kind: 'join', member };
       case 'leave':
         return { kind, id: member.id };
       case 'remove':
@@ -312,4 +343,8 @@ export class Churn {
 
 function isForLost({ kind }: PlanChange): boolean {
   return kind === 'remove' || kind === 'remove-site' || kind === 'replace';
+}
+
+function outlastsFaults(change: PlanChange): boolean {
+  return isForLost(change) || change.kind === 'rejoin';
 }

@@ -8,7 +8,9 @@ export function isFaultFree(plan: Plan): boolean {
     plan.faults.length === 0 &&
     plan.liveness === undefined &&
     plan.longCommands === undefined &&
-    !plan.churn?.changes.some(({ kind }) => kind.startsWith('remove') || kind === 'replace') &&
+    !plan.churn?.changes.some(
+      ({ kind }) => kind.startsWith('remove') || kind === 'replace' || kind === 'absence',
+    ) &&
     plan.network.tailShare === 0 &&
     !isDiskSlow(plan) &&
     plan.requestsMax > 100 &&

@@ -3,6 +3,8 @@
 import type { Prng } from '../../src/base/prng.ts';
 import type { SiteRole } from '../../src/ring/sites.ts';
 
+export const ABSENCE_CAUSES = ['isolate', 'isolate', 'crash', 'stop', 'freeze'] as const;
+
 /** A topology change. It is requested repeatedly until it starts or the fault phase ends. */
 export interface PlanChange {
   readonly atMs: number;
@@ -16,7 +18,9 @@ export interface PlanChange {
     | 'rebalance'
     | 'site'
     | 'remove-site'
-    | 'remove-cut-off';
+    | 'remove-cut-off'
+    | 'absence'
+    | 'rejoin';
   /** The node that joins, leaves, is removed or changes weight. For `replace`, the joining node. */
   readonly node: number;
   /** For `replace`: the permanently lost node. */
@@ -28,6 +32,8 @@ export interface PlanChange {
   readonly role?: SiteRole;
   /** For `remove-cut-off`: members that still run behind a network partition. Their removal is never forced. */
   readonly cutOff?: readonly number[];
+  /** For `absence`, which no operator requests: how `node` fails, and for how long. The cluster may replace it meanwhile. */
+  readonly absence?: { readonly cause: (typeof ABSENCE_CAUSES)[number]; readonly forMs: number };
 }
 
 /** The topology changes of a run. */
@@ -37,6 +43,8 @@ export interface ChurnPlan {
   readonly zones: number;
   /** True if the cluster starts with the scattered table of earlier releases. */
   readonly isScattered?: boolean;
+  /** `limits.replaceAfterMs` during the faults, if it is not the default. */
+  readonly replaceAfterMs?: number;
   readonly changes: readonly PlanChange[];
 }
 
@@ -104,13 +112,32 @@ export function drawChurn(prng: Prng, { nodes, w, durationMs, kinds, count }: Ch
 }
 
 /**
+ * Adds absences that may outlast a short delay of replacement. Some follow each other at one node, and some overlap.
+ * A member takes about four seconds to count as down.
+ */
+export function withAbsences(prng: Prng, churn: ChurnPlan, nodes: number, durationMs: number): ChurnPlan {
+  const absences: PlanChange[] = [];
+  let node = prng.below(nodes);
+  for (let atMs = prng.between(500, 2000); atMs < durationMs - 6000;) {
+    const absence = { cause: prng.pick(ABSENCE_CAUSES), forMs: prng.between(5000, 11_000) };
+    absences.push({ atMs, kind: 'absence', node, lost: node, through: 0, weight: 1, absence });
+    const isSameNode = prng.chance(0.4);
+    atMs +=
+      isSameNode || prng.chance(0.5) ? absence.forMs + prng.between(100, 2000) : prng.below(absence.forMs);
+    if (!isSameNode) node = (node + 1 + prng.below(nodes - 1)) % nodes;
+  }
+  const changes = [...churn.changes, ...absences].sort((a, b) => a.atMs - b.atMs);
+  return { ...churn, replaceAfterMs: prng.pick([500, 1500]), changes };
+}
+
+/**
  * Returns how many machines may lose data. They lose their votes too, so the other voters must remain a
  * majority, or the topology could never change again (docs/internals/topology.md).
  */
 export function lossyNodesMax(nodes: number, churn: ChurnPlan | undefined): number {
   if (churn === undefined) return nodes;
   const isLoss = ({ kind }: PlanChange): boolean => kind.startsWith('remove') || kind === 'replace';
-  if (churn.changes.some(isLoss)) return 0;
+  if (churn.changes.some(isLoss) || churn.replaceAfterMs !== undefined) return 0;
   const voters = nodes - churn.changes.filter(({ kind }) => kind === 'leave').length;
   return Math.max(0, voters - (Math.floor(voters / 2) + 1));
 }

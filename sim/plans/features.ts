@@ -27,6 +27,7 @@ export const FEATURE_SHARES = {
   processes: 0.4,
   split: 0.5,
   state: 0.45,
+  replacement: 0.15,
 } as const;
 
 export type Feature = keyof typeof FEATURE_SHARES;
@@ -45,6 +46,8 @@ export const EXCLUSIONS: readonly (readonly [kept: Feature, dropped: Feature, re
   ['backups', 'flushes', 'a flush would delete the transactions that a snapshot must contain'],
   ['failover', 'leaderless', 'P13 needs the log'],
   ['siblings', 'leaderless', 'siblings never use the log'],
+  ['failover', 'replacement', 'P13 allows a single fault, which is brief'],
+  ['replacement', 'processes', 'an absence names one node, but the cluster replaces only whole machines'],
   ['churn', 'processes', 'a planned change names one node, but its request would apply to the whole machine'],
   ['sites', 'processes', 'the layout of sites counts nodes'],
 ];
@@ -106,6 +109,7 @@ export function ordinaryBias(seed: number, forced: readonly Feature[] = []): Pla
     ...(features.has('partialOutage') ? { nodes: [3, 4, 5, 5, 5] } : {}),
     // A sole node evicts in a way of its own.
     ...(features.has('eviction') ? { nodes: [1, 1, 1, 2, 3, 3, 3, 4, 5] } : {}),
+    ...(features.has('replacement') ? replacementBias(churn) : {}),
     ...(size === undefined ? {} : { sites, nodes: [size.nodes], n: size.n }),
     ...(isFailover ? { failover: { churn, parts, ...size } } : {}),
     // Lists cannot have siblings, and eviction may remove the lists.
@@ -116,16 +120,42 @@ export function ordinaryBias(seed: number, forced: readonly Feature[] = []): Pla
   };
 }
 
+/** The cluster needs a spare member, and the run must outlast a replacement and a return. */
+function replacementBias(hasRequests: boolean): PlanBias {
+  const requests: PlanBias = hasRequests
+    ? { changeKinds: ['join', 'join', 'weight', 'cancel'] }
+    : { changes: [0, 0] };
+  return {
+    churn: true,
+    absences: true,
+    nodes: [3, 4, 5, 5, 5],
+    durationMs: 18_000,
+    tickMs: 20,
+    ops: 200,
+    ...requests,
+  };
+}
+
 /** Each variation of `stress-plan.ts`, with its probability in a plan that has none of the features that it excludes. */
 const STRESSES: readonly (readonly [Stress, share: number, excluded: readonly Feature[]])[] = [
-  ['long-outage', 0.2, ['failover', 'sites', 'eviction', 'backups', 'siblings', 'leaderless']],
+  ['long-outage', 0.2, ['failover', 'replacement', 'sites', 'eviction', 'backups', 'siblings', 'leaderless']],
   ['long-commands', 0.12, ['failover', 'eviction', 'backups']],
   ['large-values', 0.2, ['sites', 'eviction', 'backups', 'siblings', 'flushes']],
   ['policy-changes', 0.3, ['failover', 'eviction', 'siblings', 'flushes']],
   [
     'slow-retention',
     0.1,
-    ['failover', 'sites', 'eviction', 'backups', 'transfers', 'churn', 'siblings', 'leaderless'],
+    [
+      'failover',
+      'sites',
+      'eviction',
+      'backups',
+      'transfers',
+      'churn',
+      'replacement',
+      'siblings',
+      'leaderless',
+    ],
   ],
   ['large-strings', 0.2, ['failover', 'sites', 'eviction', 'backups']],
   ['pending-entries', 0.15, ['failover', 'sites', 'eviction', 'backups']],

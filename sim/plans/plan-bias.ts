@@ -53,6 +53,8 @@ export interface PlanBias {
   readonly maintenance?: Partial<Maintenance>;
   /** If true, the topology changes. */
   readonly churn?: boolean;
+  /** With `churn`: members stay away for so long that the cluster replaces them. */
+  readonly absences?: boolean;
   /** Kinds of change to draw from. */
   readonly changeKinds?: readonly PlanChange['kind'][];
   /** Minimum and maximum number of topology changes. */

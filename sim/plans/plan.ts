@@ -13,7 +13,7 @@ import { drawFaults, FAULT_KINDS, type PlanFault } from '../faults/faults.ts';
 import type { DiskProfile } from '../world/disk.ts';
 import type { NetworkProfile } from '../world/network.ts';
 import { withBackups } from './backup-plan.ts';
-import { drawChurn, lossyNodesMax, type PlanChange } from './churn-plan.ts';
+import { drawChurn, lossyNodesMax, type PlanChange, withAbsences } from './churn-plan.ts';
 import { withWrongDate } from './clock-plan.ts';
 import { drawCollectionOps, drawReAddOps } from './collection-plan.ts';
 import {
@@ -139,9 +139,13 @@ function drawBasePlan(seed: number, bias: PlanBias): Plan {
   // A separate generator, so that these draws do not affect the rest of the plan.
   const generator = new Prng(seed ^ 0x51b1);
   const churnPrng = new Prng(seed ^ 0x70b0);
-  const churn = bias.churn
+  const requested = bias.churn
     ? drawChurn(churnPrng, { nodes, w, durationMs, kinds: bias.changeKinds, count: bias.changes })
     : undefined;
+  const churn =
+    requested && bias.absences
+      ? withAbsences(new Prng(seed ^ 0xab5e), requested, nodes, durationMs)
+      : requested;
   const machines = nodes + (churn?.spares ?? 0);
   const { siblings = false, collections } = bias;
   // Half of the linearizable plans also use INCR and SETNX.

@@ -28,6 +28,7 @@ const isIn: Readonly<Record<Feature, (plan: Plan) => boolean>> = {
   leaderless: ({ leaderless }) => leaderless === true,
   processes: ({ pairs }) => pairs !== undefined,
   state: ({ stateChanges }) => stateChanges !== undefined,
+  replacement: ({ churn }) => churn?.changes.some(({ kind }) => kind === 'absence') === true,
   flushes: ({ ops }) => ops.some(({ kind }) => kind === 'flush'),
 };
 
