@@ -21,6 +21,7 @@ function causeOf({ code, nodes }: Obstacle): Translated {
     unreachable: [`${names} cannot be reached either.`, `${names}에도 닿지 않습니다.`],
     'no-quorum': ['Too few members can vote.', '투표할 수 있는 멤버가 부족합니다.'],
     'only-copy': ['Acknowledged writes could be lost.', '확인된 쓰기를 잃을 수 있습니다.'],
+    'no-http': ['No other member has an HTTP port.', 'HTTP 포트가 있는 다른 멤버가 없습니다.'],
     'few-nodes': ['Too few nodes would remain: add one.', '남는 노드가 부족합니다. 노드를 추가하세요.'],
     'few-zones': [
       'No other node is in that zone: add one there.',

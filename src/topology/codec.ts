@@ -10,7 +10,7 @@
  *            · text zone; then each partition's replicas, primary first, u16 each
  *   other    like read; only in `copy` and `switch`
  *   revision u32; omitted if it is 0, as it is while a member may run release 0.5.0
- *   replaced u16 count, each: text machine · text site · f64 weight · u48 time · u8 count · u8 1 if vacant; omitted if there are none
+ *   replaced u16 count, each: text machine · text site · text host · u16 peer port · f64 weight · u48 time · u8 count · u8 1 if vacant; omitted if there are none
  *
  * A cluster with sites has format 2. Each zone is then followed by the text of the site, and each table's members by
  * u8 count and its sites, each: text name · u8 role (0 full, 1 witness, 2 new).
@@ -156,9 +156,11 @@ function readChange(reader: ByteReader): TopologyChange | undefined {
 
 function writeReplacements(writer: ByteWriter, replacements: readonly Replacement[]): void {
   writer.u16(replacements.length);
-  for (const { machine, site = '', weight, at, count, isVacant } of replacements) {
+  for (const { machine, site = '', host, peerPort, weight, at, count, isVacant } of replacements) {
     writeText(writer, machine);
     writeText(writer, site);
+    writeText(writer, host);
+    writer.u16(peerPort);
     writer.f64(weight);
     writer.u48(at);
     writer.u8(count);
@@ -169,7 +171,8 @@ function writeReplacements(writer: ByteWriter, replacements: readonly Replacemen
 function readReplacements(reader: ByteReader): Replacement[] {
   const replacements = Array.from({ length: readCount(reader) }, (): Replacement => {
     const [machine, site] = [readText(reader), readText(reader) || undefined];
-    const fields = { machine, site, weight: reader.f64(), at: reader.u48(), count: reader.u8() };
+    const address = { host: readText(reader), peerPort: reader.u16() };
+    const fields = { machine, site, ...address, weight: reader.f64(), at: reader.u48(), count: reader.u8() };
     const flags = reader.u8();
     if (flags > 1) throw malformed('flags');
     checkWeight(fields.machine, fields.weight);

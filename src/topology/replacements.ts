@@ -5,6 +5,7 @@
  * The record is part of the epoch that removes a machine, so a machine that finds itself removed also learns whether it may return.
  */
 
+import type { PeerAddress } from '../ports/transport.ts';
 import { machineOf } from '../ring/machines.ts';
 import type { TopologyRequest } from './request.ts';
 import type { Replacement, Topology } from './topology.ts';
@@ -31,6 +32,16 @@ export function mayRejoin(topology: Topology, id: string): boolean {
   return isReplaced(topology, id) && !topology.departedReplicas.includes(id);
 }
 
+/** Returns the addresses of the replaced machines that have not returned, unless a member has taken them over. */
+export function absentPeersOf(topology: Topology): PeerAddress[] {
+  return topology.replacements
+    .filter(({ machine }) => !topology.has(machine))
+    .map(({ machine, host, peerPort }) => ({ id: machine, host, peerPort }))
+    .filter(
+      ({ host, peerPort }) => !topology.members.some((it) => it.host === host && it.peerPort === peerPort),
+    );
+}
+
 function recentCountOf(topology: Topology, id: string, wall: number): number {
   const replacement = replacementOf(topology, id);
   return replacement !== undefined && wall - replacement.at < rememberedMs ? replacement.count : 0;
@@ -49,7 +60,7 @@ export function replacementDelayOf(
   return firstDelayMs * 2 ** recentCountOf(topology, id, wall);
 }
 
-/** Returns the members that a request takes out of the cluster, as it names them. */
+/** Returns the members that a request other than `force` takes out of the cluster, as it names them. */
 export function departuresOf(request: TopologyRequest): readonly string[] {
   switch (request.kind) {
     case 'remove':
@@ -58,8 +69,6 @@ export function departuresOf(request: TopologyRequest): readonly string[] {
     case 'replace':
     case 'leave':
       return [request.id];
-    case 'force':
-      return request.gone;
     default:
       return [];
   }
@@ -82,15 +91,20 @@ export function replacementsAfter(
   wall: number,
 ): readonly Replacement[] {
   if (request === undefined) return withVacancyFilled(before, next);
-  const machines = new Set(departuresOf(request).map(machineOf));
+  // After the loss of a majority, the disk of a replaced machine may be the last copy of some keys, so none may delete its own.
+  if (request.kind === 'force') return [];
+  const isJoinCancelled = request.kind === 'cancel' && before.change?.kind === 'join';
+  const machines = new Set((isJoinCancelled ? before.change!.nodes : departuresOf(request)).map(machineOf));
   const others = before.replacements.filter(({ machine }) => !machines.has(machine));
   // An operator who takes a machine out does not want it back. That also holds for one that dies while it is being decommissioned.
   if (!isAutomatic(request)) return others;
   const replaced = before.owners
     .filter(({ id }) => machines.has(id))
-    .map(({ id, site, weight }) => ({
+    .map(({ id, site, host, peerPort, weight }) => ({
       machine: id,
       site,
+      host,
+      peerPort,
       weight,
       at: Math.floor(wall),
       count: Math.min(recentCountOf(before, id, wall) + 1, 255),

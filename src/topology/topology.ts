@@ -58,6 +58,9 @@ export interface TopologyChange {
 export interface Replacement {
   readonly machine: string;
   readonly site: string | undefined;
+  /** Where the members go on dialling it, so that it does not found a cluster of its own if it returns with an empty disk. */
+  readonly host: string;
+  readonly peerPort: number;
   /** The weight with which it joins again. */
   readonly weight: number;
   /** When it was last removed, in Unix milliseconds. */

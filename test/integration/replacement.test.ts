@@ -84,3 +84,21 @@ test('a node that was frozen for too long rejoins within its process, with its f
   assert.equal((await nodes.topology(0)).members[3]!.weight, 0.5);
   assert.deepEqual(await valuesAt(nodes.respPort(3), ['key']), ['new']);
 });
+
+test('a node that began alone founds no second cluster when it returns with an empty disk', async (context) => {
+  const nodes = await HandStartedNodes.open(4);
+  context.after(() => nodes.close());
+  const alone = { ...nodes.at(0), limits };
+  const first = nodes.start('n1', alone);
+  await nodes.steady(0);
+  for (const at of [1, 2, 3]) nodes.start(`n${at + 1}`, { ...nodes.at(at, 0), limits });
+  await nodes.steady(0, 1, 2, 3);
+  await nodes.ask(0, 'SET', 'key', 'value');
+  await first.end('SIGKILL');
+  nodes.loseDisk('n1');
+  await nodes.until(async () => (await nodes.topology(1)).replaced?.[0] === 'n1', 'n1 is replaced');
+  await nodes.steady(1, 2, 3);
+  nodes.start('n1', alone);
+  await nodes.steady(0, 1, 2, 3);
+  assert.deepEqual(await valuesAt(nodes.respPort(0), ['key']), ['value']);
+});

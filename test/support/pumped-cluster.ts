@@ -91,6 +91,8 @@ export interface PumpedOptions {
   readonly nodes?: number;
   /** Replaces `nodes`, which names them n1, n2 and so on. */
   readonly ids?: readonly NodeId[];
+  /** If true, the first members name an HTTP port. Nothing listens on it. */
+  readonly hasHttpPorts?: boolean;
   readonly replicas?: number;
   readonly partitionCount?: number;
   /** The released table has every combination of a few nodes, for a test that names the replicas of its key. */
@@ -146,6 +148,7 @@ export class PumpedCluster extends PumpedNetwork {
     this.#prng = new Prng(options.seed ?? 20_240_607);
     this.#members = this.ids.map((id, i) => ({
       ...pumpedMember(id, options.zones?.[i], options.weights?.[i]),
+      ...(options.hasHttpPorts && { httpPort: 8371 + i }),
       ...(options.hasRespPorts === true ? { respPort: 6371 + i } : {}),
       ...(options.sites === undefined ? {} : { site: options.sites[i]! }),
     }));

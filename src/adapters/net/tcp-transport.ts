@@ -14,7 +14,7 @@ import type { NodeAddress } from '../../base/address.ts';
 import { assert } from '../../base/assert.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { ClusterCheck } from '../../ports/cluster-check.ts';
-import type { Log, LogLevel } from '../../ports/log.ts';
+import { LOG_SILENT, type Log, type LogLevel } from '../../ports/log.ts';
 import type { Random } from '../../ports/random.ts';
 import type { NodeId, PeerAddress, Transport, TransportHandler } from '../../ports/transport.ts';
 import { FRAME_BYTES_MAX, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN } from '../../wire/frame.ts';
@@ -40,6 +40,7 @@ import {
   DISTANT_HANDSHAKE_MS,
   type DirectWriteTo,
   OutboundConnection,
+  type OutboundOptions,
   type TransportTimes,
 } from './outbound-connection.ts';
 import type { PeerTls } from './peer-tls.ts';
@@ -123,6 +124,8 @@ export class TcpTransport implements Transport {
   readonly #addresses: Map<NodeId, DialTargets> = new Map();
   /** Connections to former members that are still draining. */
   readonly #finishing: Set<OutboundConnection> = new Set();
+  /** See `setAbsentPeers`. */
+  #toAbsent: readonly OutboundConnection[] = [];
   /** Each peer's one inbound connection that completed the handshake. */
   readonly #inbound: Map<NodeId, InboundConnection> = new Map();
   readonly #open: Set<InboundConnection> = new Set();
@@ -212,6 +215,25 @@ export class TcpTransport implements Transport {
     }
   }
 
+  /**
+   * Dials former members that may return, so that one with an empty disk learns of this cluster (`caller-listener.ts`). These connections
+   * end after the handshake, and the handler hears nothing of them.
+   */
+  setAbsentPeers(peers: readonly PeerAddress[]): void {
+    for (const connection of this.#toAbsent) connection.close();
+    if (this.#closed) return;
+    this.#toAbsent = peers.map(
+      ({ id, host, peerPort }) =>
+        new OutboundConnection({
+          ...this.#outboundOptions(id, new DialTargets({ host, port: peerPort })),
+          admit: () => ({ reason: 'it is no member', isPending: false }),
+          times: { ...this.#times, redialRefusedMs: this.#times.redialMaxMs },
+          log: LOG_SILENT,
+        }),
+    );
+    for (const connection of this.#toAbsent) connection.dialNow();
+  }
+
   /** Tries another address for a member that is not connected (`dial-targets.ts`). */
   suggestAddress({ id, host, peerPort }: PeerAddress): void {
     if (this.#outbound.get(id)?.isUp !== false) return;
@@ -230,7 +252,7 @@ export class TcpTransport implements Transport {
   #add(peer: PeerAddress): void {
     const targets = new DialTargets({ host: peer.host, port: peer.peerPort });
     this.#addresses.set(peer.id, targets);
-    const connection = this.#connectionTo(peer.id, targets);
+    const connection = new OutboundConnection(this.#outboundOptions(peer.id, targets));
     this.#outbound.set(peer.id, connection);
     this.#inbound.get(peer.id)?.resume();
     if (this.#handler !== undefined) connection.dialNow();
@@ -263,6 +285,7 @@ export class TcpTransport implements Transport {
   /** Closes all connections and the port. The handler receives no further calls. */
   close(done: () => void): void {
     this.#closed = true;
+    this.setAbsentPeers([]);
     for (const connection of this.#outbound.values()) connection.close();
     for (const connection of this.#finishing) connection.close();
     for (const connection of this.#open) connection.close();
@@ -284,9 +307,9 @@ export class TcpTransport implements Transport {
     return { introduction, ...(announcement?.() ?? { address, mayHaveMoved: false }) };
   }
 
-  #connectionTo(peer: NodeId, targets: DialTargets): OutboundConnection {
+  #outboundOptions(peer: NodeId, targets: DialTargets): OutboundOptions {
     const { clock, random, log, dialTarget, queueBytesMax, tls } = this.#options;
-    return new OutboundConnection({
+    return {
       peer,
       targets,
       lookups: this.#options.lookups ?? HOST_LOOKUPS,
@@ -305,7 +328,7 @@ export class TcpTransport implements Transport {
       onUp: (version) => this.#handler?.peerUp(peer, version),
       onDown: (reason) => this.#handler?.peerDown(peer, reason),
       onReleasedPeer: this.#options.onReleasedPeer,
-    });
+    };
   }
 
   /** Accepts a connection that may be TLS or plaintext. */

@@ -15,10 +15,11 @@ import type { NodeApi } from '../../node/api/api.ts';
 import { JoinWait } from '../../node/cluster/topology/join-wait.ts';
 import type { ClusterId } from '../../ports/cluster-check.ts';
 import type { Log } from '../../ports/log.ts';
+import type { PeerAddress } from '../../ports/transport.ts';
 import type { MemberAddress } from '../../topology/addresses.ts';
 import { isBusy } from '../../topology/changes.ts';
 import { membersNamed, processOf } from '../../topology/processes.ts';
-import { isReplaced } from '../../topology/replacements.ts';
+import { absentPeersOf, isReplaced } from '../../topology/replacements.ts';
 import type { Topology } from '../../topology/topology.ts';
 import type { NodeConfig } from '../config/config.ts';
 import { isSurplus } from '../machine/process-config.ts';
@@ -65,6 +66,8 @@ export interface WatchConfig extends QueryConfig {
   readonly onClusterId?: ((id: ClusterId) => void) | undefined;
   /** Called with the address at which a silent member is said to listen. */
   readonly onAddress?: ((address: MemberAddress) => void) | undefined;
+  /** Called for each epoch, with `absentPeersOf` it. */
+  readonly onAbsentPeers?: ((peers: readonly PeerAddress[]) => void) | undefined;
   /** Called for each epoch in a machine's first process, with the numbers of the machine's processes that are members. */
   readonly onProcesses?: ((processes: readonly number[]) => void) | undefined;
 }
@@ -118,6 +121,7 @@ export function watchTopology(
     if (topology === seen) return;
     seen = topology;
     if (hasDirectory) saveMembers(config, topology, log);
+    config.onAbsentPeers?.(absentPeersOf(topology));
     const departure = departureOf(topology, config.nodeId);
     if (departure !== undefined) resolve(departure);
     else if (processOf(config.nodeId) === 1)

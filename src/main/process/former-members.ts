@@ -2,7 +2,7 @@
  * Keeps a node with an empty directory and no `join` from founding a cluster that exists already.
  *
  * A cluster is founded only when all of `members` are empty. But that list lacks the nodes that have joined later, and a
- * node that began alone has no list at all. Those nodes still dial this one, at least every 0.8 s. So it listens on its peer
+ * node that began alone has no list at all. Those nodes still dial this one, at least every 0.8 s, also after they have replaced it. So it listens on its peer
  * port before it founds a cluster, creates a CA or writes `identity.json`, and then joins through whoever has called.
  *
  * If all former members are down too, it founds a cluster with a new id, which they refuse when they return.

@@ -10,6 +10,7 @@ export const OBSTACLE_CODES = [
   'unreachable',
   'no-quorum',
   'only-copy',
+  'no-http',
   'few-nodes',
   'few-zones',
   'no-room',
@@ -59,6 +60,7 @@ export function describeObstacle({ code, nodes }: ReplacementObstacle): string {
     'no-quorum': 'too few members can vote',
     'only-copy':
       'acknowledged writes could be lost, as under a policy with W=1 or while another replica is rebuilt',
+    'no-http': 'no other member has an HTTP port, which a replaced node needs to join again',
     'few-nodes': 'too few nodes would remain for all replicas',
     'few-zones': 'no other node is in that zone',
     'no-room': `there is too little room on ${names}`,

@@ -55,6 +55,9 @@ export function obstacleIn(
   if (!situation.hasQuorum) return { code: 'no-quorum', nodes: [] };
   if (mayLoseWrites(situation)) return { code: 'only-copy', nodes: [] };
   const remaining = remainingOf(topology, down);
+  if (remaining.every(({ httpPort }) => httpPort === 0)) return { code: 'no-http', nodes: [] };
+  // The removal of a node that was only joining rolls its change back, and takes no replica away.
+  if (down.every(({ id }) => !topology.read.has(id))) return undefined;
   const shortage = shortageWith(topology, successor === undefined ? remaining : [...remaining, successor]);
   if (shortage !== undefined) return { code: shortage === 'zones' ? 'few-zones' : 'few-nodes', nodes: [] };
   return successor === undefined && withoutRoom.length > 0

@@ -17,7 +17,12 @@ const slackMs = 8000;
 const keys = Array.from({ length: 40 }, (_, at) => `key${at}`);
 
 function clusterOf(options: PumpedOptions = {}): TopologyCluster {
-  const cluster = new TopologyCluster({ nodes: 5, ...options, limits: { replaceAfterMs: delayMs } });
+  const cluster = new TopologyCluster({
+    nodes: 5,
+    hasHttpPorts: true,
+    ...options,
+    limits: { replaceAfterMs: delayMs },
+  });
   cluster.allowGaps();
   return cluster;
 }
@@ -66,6 +71,39 @@ describe('a member that stays down', () => {
     const { topology } = cluster.node('n1');
     assert.deepEqual(decodeTopology(encodeTopology(topology)).replacements, topology.replacements);
     cluster.finish();
+  });
+
+  it('must keep its data, which may be the last copy, once other members are forced out', () => {
+    const cluster = clusterOf();
+    cluster.remove('n5');
+    awaitReplaced(cluster, 'n5');
+    for (const id of ['n3', 'n4']) cluster.remove(id);
+    wait(cluster, slackMs);
+    cluster.mustBegin('n1', { kind: 'force', gone: ['n3', 'n4'] });
+    wait(cluster, slackMs);
+    assert.deepEqual(
+      [membersOf(cluster), mayRejoin(cluster.node('n1').topology, 'n5')],
+      [['n1', 'n2'], false],
+    );
+  });
+
+  it('stays out if the operator cancels its join', () => {
+    const cluster = clusterOf();
+    cluster.remove('n5');
+    awaitReplaced(cluster, 'n5');
+    cluster.mustBegin('n1', { kind: 'join', member: pumpedMember('n5') });
+    assert.equal(isReplaced(cluster.mustBegin('n1', { kind: 'cancel' }), 'n5'), false);
+  });
+
+  it('gets another successor if the first one dies', () => {
+    const cluster = clusterOf({ nodes: 3 });
+    cluster.remove('n3');
+    wait(cluster, delayMs + slackMs);
+    cluster.mustBegin('n1', { kind: 'join', member: pumpedMember('n4') });
+    wait(cluster, 3 * delayMs + 2 * slackMs);
+    assert.deepEqual(membersOf(cluster), ['n1', 'n2', 'n3']);
+    join(cluster, 'n5');
+    assert.deepEqual(membersOf(cluster), ['n1', 'n2', 'n5']);
   });
 
   it('is kept if it returns in time, however often it leaves', () => {
@@ -164,6 +202,12 @@ describe('a member that stays down', () => {
 });
 
 describe('no member is replaced', () => {
+  it('while no other member has an HTTP port, through which it could return', () => {
+    const cluster = clusterOf({ hasHttpPorts: false });
+    cluster.remove('n5');
+    assertBlocked(cluster, { code: 'no-http', nodes: [] });
+  });
+
   it('while many are down, although the others have a majority', () => {
     const cluster = clusterOf({ nodes: 7 });
     for (const id of ['n3', 'n7']) cluster.kill(id);
