@@ -451,6 +451,7 @@ class Run {
       leftovers.push(...this.#recovery.await(this.#schedule.now));
     }
     this.#probe();
+    if (this.#stateChanges !== undefined) this.#awaitDisks();
     this.#stateChanges?.finish();
     // Its writes reach the other sites later.
     if (plan.sites !== undefined) leftovers.push(...this.#recovery.await(this.#schedule.now));
@@ -623,6 +624,14 @@ class Run {
   #awaitIdle(): void {
     const deadline = this.#schedule.now + finalTimeoutMsOf(this.#plan) * 1000;
     while (this.#schedule.now < deadline && this.#leftovers().length > 0) this.#advance(50);
+  }
+
+  /** Waits until no disk has a write in flight. A slow one may need seconds for earlier writes, and would rightly miss a change. */
+  #awaitDisks(): void {
+    const deadline = this.#schedule.now + finalTimeoutMsOf(this.#plan) * 1000;
+    const isWriting = (): boolean =>
+      this.#cluster.present.some(({ writingSince }) => writingSince !== undefined);
+    while (this.#schedule.now < deadline && isWriting()) this.#advance(5);
   }
 
   /**
