@@ -4,7 +4,7 @@
  */
 
 import { databaseOf } from '../../src/ring/databases.ts';
-import { isIdempotencyRecordKey } from '../../src/ring/idempotency-record-keys.ts';
+import { isInternalKey } from '../../src/ring/internal-keys.ts';
 import { rowKeyElement } from '../../src/rows/key.ts';
 import { compareRowTimestamp, isRowLive, type Row, rowExpireAt, TIMESTAMP_NONE } from '../../src/rows/row.ts';
 import { isSiblingsRow, liveVersions } from '../../src/rows/siblings.ts';
@@ -29,7 +29,7 @@ export function checkListing(run: RunRecord): Finding[] {
     const { name, kind } = state;
     const row = greatest(state, run);
     // Idempotency records are not keys.
-    const live = isVisible(name, row, run) && !isIdempotencyRecordKey(name);
+    const live = isVisible(name, row, run) && !isInternalKey(name);
     const expireAt = row === undefined ? 0 : rowExpireAt(row);
     // Under wrong clocks some replicas may have stripped the value early.
     if (

@@ -9,7 +9,7 @@
 import { Prng } from '../../src/base/prng.ts';
 import type { RequestOptions } from '../../src/node/api/api.ts';
 import { ErrorReply } from '../../src/resp/value.ts';
-import { hashTagOf } from '../../src/ring/idempotency-record-keys.ts';
+import { hashTagOf } from '../../src/ring/internal-keys.ts';
 import { WIDE_SLOT } from '../../src/ring/slots.ts';
 import { LOG_TIME } from '../monitors/reruns.ts';
 import { isLinearizablePlan, type Plan } from '../plans/plan.ts';

@@ -8,7 +8,7 @@ import type { KeyPiece } from '../rdb/items.ts';
 import { RdbError } from '../rdb/rdb.ts';
 import { ErrorReply } from '../resp/value.ts';
 import { DATABASE_COUNT, databaseOf, databasePrefix } from '../ring/databases.ts';
-import { isIdempotencyRecordKey } from '../ring/idempotency-record-keys.ts';
+import { isInternalKey } from '../ring/internal-keys.ts';
 import type { Cluster } from './cluster.ts';
 import { TransferError } from './errors.ts';
 
@@ -42,7 +42,7 @@ export function problemOfKey({ database, key }: Pick<KeyPiece, 'database' | 'key
   const bytesMax = KEY_BYTES_MAX - databasePrefix(database).length;
   if (key.length > bytesMax)
     return { reason: 'too-large', detail: `the key is ${key.length} bytes, and the limit is ${bytesMax}` };
-  if (isIdempotencyRecordKey(key))
+  if (isInternalKey(key))
     return {
       reason: 'unsupported',
       detail: "keys that begin with the bytes 0xff 0xfe and 'receipt' are reserved",

@@ -11,7 +11,7 @@ import { ByteReader, type ByteString, byteString, bytesOf, transientWriter } fro
 import type { KeysView, NodeApi } from '../../node/api/api.ts';
 import { isLinearizablePolicy, isLoggedPolicy, type Policy } from '../../policy/policy.ts';
 import { ErrorReply } from '../../resp/value.ts';
-import { idempotencyRecordKeyOf } from '../../ring/idempotency-record-keys.ts';
+import { idempotencyRecordKeyOf } from '../../ring/internal-keys.ts';
 import type { Table } from '../../ring/table.ts';
 import { COLLECTION_BYTES_MAX } from '../../rows/collection.ts';
 import { KIND_STRING } from '../../rows/row.ts';

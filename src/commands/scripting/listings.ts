@@ -12,7 +12,7 @@ import type { Steps } from '../../base/steps.ts';
 import { KeyNotLoaded, type Keyspace, type RequestOptions, type ScanEntry } from '../../node/api/api.ts';
 import type { RespValue } from '../../resp/value.ts';
 import { databaseOf, databaseSlot, keyInDatabase } from '../../ring/databases.ts';
-import { isIdempotencyRecordKey } from '../../ring/idempotency-record-keys.ts';
+import { isInternalKey } from '../../ring/internal-keys.ts';
 import { POSITIONS_PER_SLOT, SLOT_COUNT } from '../../ring/slots.ts';
 import { KIND_TOMBSTONE } from '../../rows/row.ts';
 import type { Account } from '../../users/account.ts';
@@ -210,8 +210,7 @@ export class Listings {
       kind: keyspace.writtenKind(key) ?? kind,
     });
     if (!isFirst) return entries.map(current).filter(isListed);
-    const isOwn = (key: ByteString): boolean =>
-      databaseOf(key) === this.#database && !isIdempotencyRecordKey(key);
+    const isOwn = (key: ByteString): boolean => databaseOf(key) === this.#database && !isInternalKey(key);
     const written = keyspace.writtenKeys().filter(isOwn);
     return [
       ...entries.filter(({ key }) => keyspace.writtenKind(key) === undefined),

@@ -17,7 +17,7 @@ import {
 } from '../../ports/scripts.ts';
 import { type ErrorReply, OK, type RespValue } from '../../resp/value.ts';
 import { databaseOf, databasePrefix } from '../../ring/databases.ts';
-import { isIdempotencyRecordKey } from '../../ring/idempotency-record-keys.ts';
+import { isInternalKey } from '../../ring/internal-keys.ts';
 import { slotOf } from '../../ring/slots.ts';
 import { crossSlotError, ERROR_DB_INDEX, errorReply } from '../error-replies.ts';
 import type { OutboxMessage } from '../execution/outbox.ts';
@@ -121,7 +121,7 @@ class CommandHost implements ScriptHost<RespValue> {
     if (mayBeStoredAsIs && named.some((key) => databaseOf(key) !== 0)) return ERROR_SCRIPT_SLOT;
     const stored = storedKeysOf(command, args, this.#database, named);
     for (const key of stored) {
-      if (isIdempotencyRecordKey(key)) return ERROR_RESERVED_KEY;
+      if (isInternalKey(key)) return ERROR_RESERVED_KEY;
       if (!this.#mayAccess(key)) return ERROR_SCRIPT_SLOT;
     }
     return this.#execute(command, args, stored);

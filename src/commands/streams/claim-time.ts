@@ -3,7 +3,7 @@
 import type { ByteString } from '../../base/bytes.ts';
 import type { Steps } from '../../base/steps.ts';
 import type { KeysView } from '../../node/api/api.ts';
-import { isIdempotencyRecordKey } from '../../ring/idempotency-record-keys.ts';
+import { isInternalKey } from '../../ring/internal-keys.ts';
 import { oldestDeliveryOf } from './consumer-groups.ts';
 
 export interface Claim {
@@ -18,7 +18,7 @@ export function* claimableAt(
   { group, minIdleMs }: Claim,
 ): Steps<number | undefined> {
   let oldest: number | undefined;
-  for (const key of keys.filter((each) => !isIdempotencyRecordKey(each))) {
+  for (const key of keys.filter((each) => !isInternalKey(each))) {
     const deliveredAt = yield* oldestDeliveryOf(view.collection(key), group);
     if (deliveredAt !== undefined) oldest = Math.min(oldest ?? deliveredAt, deliveredAt);
   }

@@ -5,7 +5,7 @@ import { KEY_BYTES_MAX } from '../../node/api/api.ts';
 import { parseSafeInteger } from '../../resp/number.ts';
 import type { ErrorReply } from '../../resp/value.ts';
 import { DATABASE_COUNT, databaseOf, databasePrefix } from '../../ring/databases.ts';
-import { isIdempotencyRecordKey } from '../../ring/idempotency-record-keys.ts';
+import { isInternalKey } from '../../ring/internal-keys.ts';
 import { clampedIntegerOf, isWord } from '../arguments.ts';
 import { errorReply } from '../error-replies.ts';
 import type { Command } from './command.ts';
@@ -23,7 +23,7 @@ export function validateKey(key: ByteString): ErrorReply | undefined {
   const { length } = key;
   if (length > KEY_BYTES_MAX)
     return errorReply(`ERR key is too long: ${length} bytes, the limit is ${KEY_BYTES_MAX}`);
-  if (isIdempotencyRecordKey(key)) return ERROR_RESERVED_KEY;
+  if (isInternalKey(key)) return ERROR_RESERVED_KEY;
   return databaseOf(key) === 0 ? undefined : errorReserved;
 }
 

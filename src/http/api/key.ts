@@ -10,7 +10,7 @@
 import { type ByteString, byteString, bytesOf, utf8Bytes } from '../../base/bytes.ts';
 import { strictUtf8Text } from '../../base/json.ts';
 import { databaseOf, databasePrefix, keyInDatabase } from '../../ring/databases.ts';
-import { isIdempotencyRecordKey } from '../../ring/idempotency-record-keys.ts';
+import { isInternalKey } from '../../ring/internal-keys.ts';
 import { Problem } from './problem.ts';
 
 const keysPath = '/v1/keys/';
@@ -115,7 +115,7 @@ export function storedKey(key: ByteString, db = 0): ByteString {
   if (databaseOf(key) !== 0) {
     throw new Problem('invalid', 'this key prefix is reserved; use ?db= for the keys of other databases');
   }
-  if (isIdempotencyRecordKey(key)) throw new Problem('invalid', 'this key prefix is reserved');
+  if (isInternalKey(key)) throw new Problem('invalid', 'this key prefix is reserved');
   return databasePrefix(db) + key;
 }
 

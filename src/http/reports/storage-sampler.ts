@@ -11,7 +11,7 @@ import type { NodeApi } from '../../node/api/api.ts';
 import type { Storage, StorageEntry } from '../../ports/storage.ts';
 import { peekStored } from '../../replica/stored-bytes.ts';
 import { databaseOf, databasePrefix } from '../../ring/databases.ts';
-import { isIdempotencyRecordKey } from '../../ring/idempotency-record-keys.ts';
+import { isInternalKey } from '../../ring/internal-keys.ts';
 import { type RowKey, rowKeyElement, rowKeyUserKey } from '../../rows/key.ts';
 import { seriesOf } from '../../rows/part.ts';
 import { compareRowTimestamp, isRowIntact, isRowLive, ROW_HEADER_BYTES, type Row } from '../../rows/row.ts';
@@ -110,7 +110,7 @@ export class StorageSampler {
     const wall = this.#node.wall();
     let head: { readonly rowKey: RowKey; readonly series: readonly ByteString[] } | undefined;
     for (const { key: rowKey, value, valueLength = value.length } of page) {
-      if (isIdempotencyRecordKey(rowKey, 2) || !this.#isLive(rowKey, value, wall)) continue;
+      if (isInternalKey(rowKey, 2) || !this.#isLive(rowKey, value, wall)) continue;
       const group = selection.groupOf(rowKeyUserKey(rowKey));
       if (group === undefined) continue;
       const element = rowKeyElement(rowKey);

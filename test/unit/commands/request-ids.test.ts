@@ -8,7 +8,7 @@ import { EVENTS_METADATA_KEY } from '../../../src/node/api/events.ts';
 import { KeyAssembler, MemoryPartStore } from '../../../src/node/services/snapshots/key-assembler.ts';
 import { POLICY_PRESETS, policyFor } from '../../../src/policy/policy.ts';
 import { FlushMarks } from '../../../src/replica/flush-marks.ts';
-import { idempotencyRecordKeyOf, isIdempotencyRecordKey } from '../../../src/ring/idempotency-record-keys.ts';
+import { idempotencyRecordKeyOf, isInternalKey } from '../../../src/ring/internal-keys.ts';
 import { SLOT_COUNT, slotOf } from '../../../src/ring/slots.ts';
 import { rowKeyUserKey } from '../../../src/rows/key.ts';
 import type { SnapshotKey } from '../../../src/rows/snapshot-key.ts';
@@ -50,7 +50,7 @@ function setUp(options: PumpedOptions = {}) {
 }
 
 function idempotencyRecordsOf(cluster: PumpedCluster, id: string): string[] {
-  return [...cluster.machine(id).storage.entries.keys()].filter((key) => isIdempotencyRecordKey(key, 2));
+  return [...cluster.machine(id).storage.entries.keys()].filter((key) => isInternalKey(key, 2));
 }
 
 const script = "redis.call('rpush', KEYS[1], 'x') return {redis.call('llen', KEYS[1]), 'done'}";

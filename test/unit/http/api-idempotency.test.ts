@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { CLAIM_TRANSACTION } from '../../../src/commands/once/transactions.ts';
 import { POLICY_PRESETS } from '../../../src/policy/policy.ts';
-import { isIdempotencyRecordKey } from '../../../src/ring/idempotency-record-keys.ts';
+import { isInternalKey } from '../../../src/ring/internal-keys.ts';
 import { type HttpApi, withHttpApi } from '../../support/http-api.ts';
 
 type Headers = Readonly<Record<string, string>>;
@@ -89,7 +89,7 @@ describe('Idempotency-Key', () => {
       ];
       assert.deepEqual(new Set(statuses), new Set(['422 idempotency-key-reused']));
       assert.deepEqual(
-        [...api.node.rows.keys()].filter((key) => !isIdempotencyRecordKey(key)),
+        [...api.node.rows.keys()].filter((key) => !isInternalKey(key)),
         ['k'],
       );
       assert.equal(await read(api, 'k'), '1');

@@ -14,7 +14,7 @@ import { mergedNames, mergedTotal, Tally } from '../../../src/http/reports/tally
 import { clusterTop, topPartOf } from '../../../src/http/reports/top.ts';
 import { clusterUsage, samplePartitions } from '../../../src/http/reports/usage.ts';
 import { databaseOf, databasePrefix } from '../../../src/ring/databases.ts';
-import { idempotencyRecordKeyOf } from '../../../src/ring/idempotency-record-keys.ts';
+import { idempotencyRecordKeyOf } from '../../../src/ring/internal-keys.ts';
 import { SLOT_COUNT } from '../../../src/ring/slots.ts';
 import { rowKeyOf, slotStart } from '../../../src/rows/key.ts';
 import {

@@ -21,7 +21,7 @@ import {
 import { reachableNodes, reachableOthers } from '../../../quorum/plan.ts';
 import type { Replica } from '../../../replica/replica.ts';
 import { databaseOf } from '../../../ring/databases.ts';
-import { isIdempotencyRecordKey } from '../../../ring/idempotency-record-keys.ts';
+import { isInternalKey } from '../../../ring/internal-keys.ts';
 import { ChunkedString, missingChunksError } from '../../../rows/chunked-string.ts';
 import { Collection, type NameReader, type WriterMark } from '../../../rows/collection.ts';
 import { isEvictionTombstone } from '../../../rows/eviction-tombstone.ts';
@@ -420,7 +420,7 @@ export class TransactionView implements KeysView {
 
   /** The idempotency record of an earlier command must stay, or a retry would run that command again. */
   #deleteFlushed(key: ByteString): void {
-    if (isIdempotencyRecordKey(key) || this.clearExpiredCollection(key)) return;
+    if (isInternalKey(key) || this.clearExpiredCollection(key)) return;
     if (this.peek(key) !== undefined) this.put(key, BODY_TOMBSTONE, true);
   }
 
@@ -429,7 +429,7 @@ export class TransactionView implements KeysView {
     for (const state of this.#keys.states) {
       const { key, rowKey, row } = state;
       const written = this.#writtenOf(state);
-      if (written === undefined || databaseOf(key) !== database || isIdempotencyRecordKey(key)) continue;
+      if (written === undefined || databaseOf(key) !== database || isInternalKey(key)) continue;
       if ((written.collection ?? written.body)?.kind !== KIND_TOMBSTONE) change++;
       if (row !== undefined && isRowLive(row, this.wall) && !this.#lane.node.replica.isFlushed(rowKey, row))
         change--;
@@ -485,7 +485,7 @@ export class TransactionView implements KeysView {
   isUnknown(key: ByteString): boolean {
     const { lacksReplica, uncommitted } = this.#state(key, true);
     if (!lacksReplica || uncommitted !== undefined || this.#policies.isReadOnly === true) return false;
-    return !isIdempotencyRecordKey(key) && isLoggedPolicy(this.#policies.policyOf(key), this.#lane.n);
+    return !isInternalKey(key) && isLoggedPolicy(this.#policies.policyOf(key), this.#lane.n);
   }
 
   #writtenOf(state: KeyState): KeyWrite | undefined {
@@ -780,7 +780,7 @@ export class TransactionView implements KeysView {
 
   /** Estimates the bytes that the transaction adds to a key. An idempotency record must not block a delete. */
   #growthOf({ key, rowKey, row, written, uncommitted, opened }: KeyState): number {
-    if (this.#exemptKeys?.includes(key) || isIdempotencyRecordKey(key)) return 0;
+    if (this.#exemptKeys?.includes(key) || isInternalKey(key)) return 0;
     const { size } = this.#lane.node.replica;
     const bytesOf = (valueBytes: number): number => size.bytesOf(rowKey, ROW_HEADER_BYTES + valueBytes);
     const bytesOfBody = ({ kind, value }: RowBody): number =>

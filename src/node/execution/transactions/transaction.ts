@@ -16,7 +16,7 @@ import {
 } from '../../../policy/policy.ts';
 import { policyText } from '../../../policy/policy-text.ts';
 import { NO_DATABASES } from '../../../ring/databases.ts';
-import { isIdempotencyRecordKey } from '../../../ring/idempotency-record-keys.ts';
+import { isInternalKey } from '../../../ring/internal-keys.ts';
 import { slotOf } from '../../../ring/slots.ts';
 import type { PreparedTransaction, TransactionFunction, UpdateReply } from '../../api/api.ts';
 import { mixedKeysError } from '../../api/mixed-keys.ts';
@@ -205,9 +205,9 @@ export class Transaction implements KeyPolicies {
     if (this.#isUniform) return operation.policy;
     let policy = this.#policiesOfKeys?.get(key);
     if (policy === undefined) {
-      policy = isIdempotencyRecordKey(key) ? operation.policy : this.#policies.of(key, this.#override);
+      policy = isInternalKey(key) ? operation.policy : this.#policies.of(key, this.#override);
       this.#checkSlot(key);
-      if (!isIdempotencyRecordKey(key)) this.#checkPolicy(key, policy);
+      if (!isInternalKey(key)) this.#checkPolicy(key, policy);
       this.#policiesOfKeys ??= new Map();
       this.#policiesOfKeys.set(key, policy);
     }

@@ -12,7 +12,7 @@ import { verifiedBody, withChecksum } from '../../../base/checksummed-record.ts'
 import { CodedError } from '../../../base/errors.ts';
 import type { StoredWaiter } from '../../../replica/write-batch.ts';
 import { keyInDatabase } from '../../../ring/databases.ts';
-import { isIdempotencyRecordKey } from '../../../ring/idempotency-record-keys.ts';
+import { isInternalKey } from '../../../ring/internal-keys.ts';
 import { META_PREFIX, rowKeyOf } from '../../../rows/key.ts';
 import { PREFIXES_REMEMBERED_MAX, type WithoutMajorityStatus } from '../../api/status.ts';
 import { prefixOf } from '../../execution/versions/sibling-monitor.ts';
@@ -68,7 +68,7 @@ export class FallbackRecord implements StoredWaiter {
     tally.updates++;
     tally.lastAt = Math.max(tally.lastAt, wall);
     const { prefixes } = tally;
-    const ofClient = keys.filter((key) => !isIdempotencyRecordKey(key)).map(keyInDatabase);
+    const ofClient = keys.filter((key) => !isInternalKey(key)).map(keyInDatabase);
     for (const prefix of new Set(ofClient.map((key) => prefixOf(rowKeyOf(key))))) {
       if (prefixes.has(prefix) || prefixes.size < PREFIXES_REMEMBERED_MAX)
         prefixes.set(prefix, (prefixes.get(prefix) ?? 0) + 1);

@@ -9,7 +9,7 @@
 
 import { Prng } from '../../../base/prng.ts';
 import type { PlanCache } from '../../../quorum/plan.ts';
-import { isIdempotencyRecordKey } from '../../../ring/idempotency-record-keys.ts';
+import { isInternalKey } from '../../../ring/internal-keys.ts';
 import { isHeadKey, type RowKey, rowKeySlot } from '../../../rows/key.ts';
 import { isTombstone, type Row, rowExpireAt } from '../../../rows/row.ts';
 import { sweptBytesOf } from '../../repair/tombstones/sweep.ts';
@@ -68,7 +68,7 @@ export class ExpiryCounter {
   #end(rowKey: RowKey, { expireAt, weight }: SampledKey, wall: number): void {
     const { plans, self, counters } = this.#context;
     this.#remove(rowKey);
-    if (expireAt > wall || isIdempotencyRecordKey(rowKey, 2)) return;
+    if (expireAt > wall || isInternalKey(rowKey, 2)) return;
     if (plans.of(rowKeySlot(rowKey)).primary === self) counters.expiredKeys += weight;
   }
 

@@ -6,7 +6,7 @@
  */
 
 import type { Storage } from '../../../ports/storage.ts';
-import { isIdempotencyRecordKey } from '../../../ring/idempotency-record-keys.ts';
+import { isInternalKey } from '../../../ring/internal-keys.ts';
 import { SLOT_COUNT } from '../../../ring/slots.ts';
 import { isHeadKey, type RowKey, slotStart } from '../../../rows/key.ts';
 import { KIND_HASH } from '../../../rows/names.ts';
@@ -111,7 +111,7 @@ export class ExpiryWatcher {
 
   /** Tracks the row's expiry, if it has one at or after `since`. */
   #track(rowKey: RowKey, row: Row | undefined, since = 0): void {
-    if (isIdempotencyRecordKey(rowKey, 2)) return;
+    if (isInternalKey(rowKey, 2)) return;
     const kept = row === undefined ? 0 : keyExpiryOf(row);
     const owedAt = this.backlog.expiryOf(rowKey);
     const dueAt = this.#times.get(rowKey) ?? owedAt ?? 0;

@@ -9,7 +9,7 @@ import { type ByteReader, type ByteString, bytesOf } from '../../../base/bytes.t
 import { CodedError } from '../../../base/errors.ts';
 import { isLinearizablePolicy, isSiblingsPolicy, type Policy, quorumOf } from '../../../policy/policy.ts';
 import { reachableNodes } from '../../../quorum/plan.ts';
-import { isIdempotencyRecordKey } from '../../../ring/idempotency-record-keys.ts';
+import { isInternalKey } from '../../../ring/internal-keys.ts';
 import { evictionTombstone } from '../../../rows/eviction-tombstone.ts';
 import { isHeadKey, isRowKey, type RowKey, rowKeySlot, rowKeyUserKey } from '../../../rows/key.ts';
 import { KIND_HASH } from '../../../rows/names.ts';
@@ -248,7 +248,7 @@ export class Evictions {
   }
 
   #report(rowKey: RowKey): void {
-    if (isIdempotencyRecordKey(rowKey, 2)) return;
+    if (isInternalKey(rowKey, 2)) return;
     this.count++;
     this.#deps.notify(rowKeyUserKey(rowKey));
   }

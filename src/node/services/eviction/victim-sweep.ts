@@ -9,7 +9,7 @@
 import { murmur3 } from '../../../base/murmur3.ts';
 import type { Random } from '../../../ports/random.ts';
 import type { Storage, StorageEntry } from '../../../ports/storage.ts';
-import { isIdempotencyRecordKey } from '../../../ring/idempotency-record-keys.ts';
+import { isInternalKey } from '../../../ring/internal-keys.ts';
 import { isHeadKey, type RowKey, rowKeySlot, rowKeyUserKey } from '../../../rows/key.ts';
 import { isCollectionKind } from '../../../rows/names.ts';
 import {
@@ -190,8 +190,7 @@ export class VictimSweep {
     const policies = this.#policies;
     if (!evicts) return false;
     // A request id may belong to a write of any key.
-    if (isIdempotencyRecordKey(rowKey, 2))
-      return !policies.hasProtectedPrefix && limit.policy.startsWith('allkeys');
+    if (isInternalKey(rowKey, 2)) return !policies.hasProtectedPrefix && limit.policy.startsWith('allkeys');
     return !policies.hasProtectedPrefix || policies.mayEvict(rowKeyUserKey(rowKey));
   }
 

@@ -16,7 +16,7 @@ import {
   databaseSlot,
   slotOfCountPosition,
 } from '../../../ring/databases.ts';
-import { isIdempotencyRecordKey } from '../../../ring/idempotency-record-keys.ts';
+import { isInternalKey } from '../../../ring/internal-keys.ts';
 import { SLOT_COUNT } from '../../../ring/slots.ts';
 import { isHeadKey, type RowKey, rowKeySlot, rowKeyUserKey, slotStart } from '../../../rows/key.ts';
 import {
@@ -324,7 +324,7 @@ export class LocalScans {
 
   #scanRow({ key: rowKey, value }: StorageEntry, wall: number): ScannedRow | undefined {
     if (!isHeadKey(rowKey) || value.length < ROW_HEADER_BYTES) return undefined;
-    if (isIdempotencyRecordKey(rowKey, 2)) return undefined;
+    if (isInternalKey(rowKey, 2)) return undefined;
     // The key is hashed, compared and copied.
     const key = flatSlice(rowKeyUserKey(rowKey), 0);
     const position = scanPositionOf(rowKeySlot(rowKey), key);
@@ -460,7 +460,7 @@ export class LocalScans {
   }
 
   #isLiveKey({ key, value }: StorageEntry): boolean {
-    return isHeadKey(key) && !isIdempotencyRecordKey(key, 2) && this.#isLive(key, value);
+    return isHeadKey(key) && !isInternalKey(key, 2) && this.#isLive(key, value);
   }
 
   /** Continues a count at `from`, which is in the range at index `at` or in the gap before it. */

@@ -7,7 +7,7 @@ import { CodedError } from '../../../base/errors.ts';
 import type { Steps } from '../../../base/steps.ts';
 import type { FlushMarks } from '../../../replica/flush-marks.ts';
 import { databaseOf, keyInDatabase } from '../../../ring/databases.ts';
-import { isIdempotencyRecordKey } from '../../../ring/idempotency-record-keys.ts';
+import { isInternalKey } from '../../../ring/internal-keys.ts';
 import { ChunkedString } from '../../../rows/chunked-string.ts';
 import { Collection } from '../../../rows/collection.ts';
 import { isHeadKey, type RowKey, rowKeySlot, rowKeyUserKey } from '../../../rows/key.ts';
@@ -109,7 +109,7 @@ export class KeyAssembler {
   add(rowKey: RowKey, row: Row, keys: SnapshotKey[]): void {
     const large = this.#large;
     if (large !== undefined) large.collection.loadPart(rowKey.slice(large.rowKey.length), row, large.isAlive);
-    else if (!isHeadKey(rowKey) || isIdempotencyRecordKey(rowKey, 2)) return;
+    else if (!isHeadKey(rowKey) || isInternalKey(rowKey, 2)) return;
     else if (isSiblingsRow(row)) this.#addVersions(rowKey, row, keys);
     else if (isRowLive(row, this.#wall)) keys.push(keyOf(rowKey, rowValue(row), rowExpireAt(row)));
   }

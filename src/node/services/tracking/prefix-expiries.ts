@@ -4,7 +4,7 @@
  */
 
 import type { Storage } from '../../../ports/storage.ts';
-import { isIdempotencyRecordKey } from '../../../ring/idempotency-record-keys.ts';
+import { isInternalKey } from '../../../ring/internal-keys.ts';
 import { isHeadKey, isRowKey, type RowKey } from '../../../rows/key.ts';
 import { isTombstone, type Row, rowExpireAt } from '../../../rows/row.ts';
 import type { TombstonesContext } from '../../repair/tombstones/dependencies.ts';
@@ -16,7 +16,7 @@ const keysPerTick = 1024;
 
 function timeOf(rowKey: RowKey, header: Row | undefined): number {
   const expireAt = header === undefined || isTombstone(header) ? 0 : rowExpireAt(header);
-  return expireAt !== 0 && isHeadKey(rowKey) && !isIdempotencyRecordKey(rowKey, 2) ? expireAt : 0;
+  return expireAt !== 0 && isHeadKey(rowKey) && !isInternalKey(rowKey, 2) ? expireAt : 0;
 }
 
 type ExpiriesContext = Pick<TombstonesContext, 'limits' | 'now' | 'wall' | 'replica' | 'throttle'>;

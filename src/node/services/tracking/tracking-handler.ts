@@ -21,7 +21,7 @@
 import type { ByteReader, ByteString } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import { keyInDatabase } from '../../../ring/databases.ts';
-import { isIdempotencyRecordKey } from '../../../ring/idempotency-record-keys.ts';
+import { isInternalKey } from '../../../ring/internal-keys.ts';
 import { type RowKey, rowKeyUserKey } from '../../../rows/key.ts';
 import { isTombstone, type Row, rowExpireAt } from '../../../rows/row.ts';
 import { firstFieldExpiryOf, keyExpiryOf } from '../../../rows/row-summary.ts';
@@ -304,7 +304,7 @@ export class TrackingHandler implements FamilyHandler, TrackingApi {
    *   notification
    */
   rowChanged(rowKey: RowKey, isDeleted: boolean): void {
-    if (isIdempotencyRecordKey(rowKey, 2) || (isDeleted && this.#context.replica.isDead(rowKey))) return;
+    if (isInternalKey(rowKey, 2) || (isDeleted && this.#context.replica.isDead(rowKey))) return;
     const key = rowKeyUserKey(rowKey);
     for (const link of this.#notified.keys()) this.#notify(link, key);
     for (const link of this.#watches.get(key)?.peers ?? []) this.#notify(link, key);

@@ -1,10 +1,10 @@
 /**
- * The keys of idempotency records, which hold the replies to requests that carry an id
- * (`src/commands/once/idempotency-records.ts`).
+ * The keys that the cluster stores for itself. They belong to ordinary rows, which are replicated, repaired and rebalanced like
+ * any other. Client keys that begin with their marker are rejected, and scans, counts, snapshots and notifications skip them.
  *
- * A record is an ordinary row, so it is replicated, repaired, rebalanced and flushed with the keys of its
- * request. Its key is `database prefix | marker | hash tag | name`. Client keys that begin with the marker are
- * rejected, and scans, counts, snapshots and notifications skip them.
+ * - An idempotency record holds the reply to a request that carries an id (`src/commands/once/idempotency-records.ts`). Its key is
+ *   `database prefix | marker | hash tag | name`, so it is flushed with the keys of its request.
+ * - A row of the change feed (`src/rows/feed-rows.ts`) has the key `marker | "feed" | hash tag | position`.
  */
 
 import type { ByteString } from '../base/bytes.ts';
@@ -14,10 +14,11 @@ import { SLOT_COUNT, slotOf } from './slots.ts';
 
 /** Part of the stored keys, so it cannot change. */
 const marker = '\xff\xfereceipt';
+export const FEED_KEY_PREFIX: ByteString = `${marker}feed`;
 const closeBrace = 0x7d;
 
-/** Returns true if the stored key that starts at offset `at` belongs to an idempotency record. */
-export function isIdempotencyRecordKey(key: ByteString, at = 0): boolean {
+/** Returns true if the stored key that starts at offset `at` is an internal one. */
+export function isInternalKey(key: ByteString, at = 0): boolean {
   if (key.charCodeAt(at) !== 0xff) return false;
   return key.startsWith(marker, databaseOf(key, at) === 0 ? at : at + DATABASE_PREFIX_BYTES);
 }

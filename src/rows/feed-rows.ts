@@ -1,0 +1,186 @@
+/**
+ * The rows of the change feed. A row holds consecutive records of one leader. Its key and its timestamp both encode its position, so
+ * the rows of a slot sort by position, and one timestamp can mark all older rows as dead. A large row is stored in fragments.
+ *
+ *   key:      `FEED_KEY_PREFIX` | hash tag | u48 time | u16 logical | u16 fragment
+ *   value:    u16 number of fragments | this fragment of the content
+ *   content:  u48 wall-clock time | for each record: blob commands
+ *   command:  u8 database | u8 index in `COMMAND_NAMES` | u32 count | for each argument: blob
+ */
+
+import { ByteReader, type ByteString, ByteWriter, readU16, transientWriter } from '../base/bytes.ts';
+import type { HlcReading } from '../causality/hlc.ts';
+import { FEED_KEY_PREFIX, hashTagOf } from '../ring/internal-keys.ts';
+import { type FeedPosition, positionAt, readingOf, slotOfPosition } from './feed-position.ts';
+import { makeRowKey, type RowKey } from './key.ts';
+import {
+  encodeRow,
+  encodeTimestamp,
+  KIND_STRING,
+  ROW_HEADER_BYTES,
+  type Row,
+  rowActor,
+  rowCounter,
+  rowLogical,
+  rowTime,
+  type Timestamp,
+} from './row.ts';
+
+/** All commands that records contain. The indexes are stored, so append only. */
+export const COMMAND_NAMES = [
+  'SET',
+  'SETRANGE',
+  'DEL',
+  'PEXPIREAT',
+  'PERSIST',
+  'HSET',
+  'HDEL',
+  'HPEXPIREAT',
+  'HPERSIST',
+  'SADD',
+  'SREM',
+  'ZADD',
+  'ZREM',
+  'LPUSH',
+  'RPUSH',
+  'LPOP',
+  'RPOP',
+  'LSET',
+  'LINSERT',
+  'LREM',
+  'XADD',
+  'XDEL',
+  'XTRIM',
+  'XSETID',
+  'XGROUP',
+  'XCLAIM',
+  'XACK',
+  'FLUSHDB',
+  'FLUSHALL',
+] as const;
+
+export type CommandName = (typeof COMMAND_NAMES)[number];
+
+/** A Redis command on at most one key, whose effect depends on neither chance nor the time of its execution. */
+export interface FeedCommand {
+  readonly database: number;
+  readonly name: CommandName;
+  /** Without the name. */
+  readonly args: readonly Uint8Array[];
+}
+
+/** The effects of one command, transaction or script. */
+export interface FeedRecord {
+  readonly position: FeedPosition;
+  /** The leader's wall-clock time when it ran, in Unix milliseconds. */
+  readonly time: number;
+  readonly commands: readonly FeedCommand[];
+}
+
+export const FRAGMENT_MAX = 0xffff;
+const fragmentBytes = 512 * 1024;
+
+export function isFeedRowKey(rowKey: RowKey): boolean {
+  return rowKey.charCodeAt(2) === 0xff && rowKey.startsWith(FEED_KEY_PREFIX, 2);
+}
+
+/** Returns the key of a fragment. Between two readings lie the keys of all rows in between. */
+export function feedRowKeyOf(slot: number, { time, logical }: HlcReading, fragment: number): RowKey {
+  const high = Math.floor(time / 2 ** 24);
+  const low = time % 2 ** 24;
+  const reading: ByteString = String.fromCharCode(
+    ...[high >> 16, (high >> 8) & 0xff, high & 0xff, low >> 16, (low >> 8) & 0xff, low & 0xff],
+    ...[logical >> 8, logical & 0xff, fragment >> 8, fragment & 0xff],
+  );
+  return makeRowKey(FEED_KEY_PREFIX + hashTagOf(slot) + reading);
+}
+
+/** Returns the timestamp at or below which the rows up to a position lie. @param position that of a row */
+export function timestampAt(position: FeedPosition): Timestamp {
+  return encodeTimestamp({ ...readingOf(position), actor: slotOfPosition(position), counter: FRAGMENT_MAX });
+}
+
+/** @param header at least the header of a row */
+export function positionOfRow(header: Row): FeedPosition {
+  return positionAt({ time: rowTime(header), logical: rowLogical(header) }, rowActor(header));
+}
+
+export function fragmentOfRow(header: Row): number {
+  return rowCounter(header);
+}
+
+export function isLastFragment(row: Row): boolean {
+  return fragmentOfRow(row) + 1 === readU16(row, ROW_HEADER_BYTES);
+}
+
+/** Returns the fragments of one row. @param records encoded, in one or several pieces */
+export function encodeFeedRow(
+  slot: number,
+  reading: HlcReading,
+  wall: number,
+  records: readonly Uint8Array[],
+): { readonly rowKey: RowKey; readonly row: Row }[] {
+  const contentBytes = records.reduce((sum, { length }) => sum + length, 6);
+  const count = Math.ceil(contentBytes / fragmentBytes);
+  const writer = transientWriter(2 + contentBytes);
+  writer.u16(count);
+  writer.u48(Math.floor(wall));
+  for (const piece of records) writer.raw(piece);
+  const bytes = writer.view();
+  const header = bytes.slice(0, 2);
+  return Array.from({ length: count }, (_, fragment) => {
+    // The header of a later fragment overwrites bytes that the previous row has already copied.
+    const value = bytes.subarray(fragment * fragmentBytes, 2 + (fragment + 1) * fragmentBytes);
+    value.set(header);
+    const rowKey = feedRowKeyOf(slot, reading, fragment);
+    const timestamp = { ...reading, actor: slot, counter: fragment };
+    return { rowKey, row: encodeRow(rowKey, { kind: KIND_STRING, value, expireAt: 0 }, timestamp) };
+  });
+}
+
+/** Returns the records of a row. They refer to its bytes. @param fragments all of them, in order */
+export function decodeFeedRow(fragments: readonly Row[]): FeedRecord[] {
+  const reader = new ByteReader(contentOf(fragments));
+  const time = reader.u48();
+  const records: FeedCommand[][] = [];
+  while (reader.remaining > 0) records.push(readCommands(reader.blobReader()));
+  const last = positionOfRow(fragments[0]!);
+  const first = last.sequence - records.length + 1;
+  return records.map((commands, at) => ({
+    position: { time: last.time, sequence: first + at },
+    time,
+    commands,
+  }));
+}
+
+function contentOf(fragments: readonly Row[]): Uint8Array {
+  const pieces = fragments.map((row) => row.subarray(ROW_HEADER_BYTES + 2));
+  if (pieces.length === 1) return pieces[0]!;
+  const writer = new ByteWriter(pieces.reduce((sum, { length }) => sum + length, 0));
+  for (const piece of pieces) writer.raw(piece);
+  return writer.view();
+}
+
+/** Begins a command. The caller then writes each argument as a blob. */
+export function writeCommandHeader(
+  writer: ByteWriter,
+  database: number,
+  name: CommandName,
+  argumentCount: number,
+): void {
+  writer.u8(database);
+  writer.u8(COMMAND_NAMES.indexOf(name));
+  writer.u32(argumentCount);
+}
+
+function readCommands(reader: ByteReader): FeedCommand[] {
+  const commands: FeedCommand[] = [];
+  while (reader.remaining > 0) {
+    const database = reader.u8();
+    const name = COMMAND_NAMES[reader.u8()]!;
+    const args: Uint8Array[] = [];
+    for (let left = reader.u32(); left > 0; left--) args.push(reader.blob());
+    commands.push({ database, name, args });
+  }
+  return commands;
+}
