@@ -11,8 +11,9 @@
 import type { Storage, StorageEntry, StorageWrite } from '../ports/storage.ts';
 import { ALL_DATABASES, DATABASE_COUNT, databaseOf } from '../ring/databases.ts';
 import { SLOT_COUNT } from '../ring/slots.ts';
+import { isFeedRowKey } from '../rows/feed-rows.ts';
 import { isHeadKey, type RowKey, slotStart } from '../rows/key.ts';
-import { compareRowTimestamp, isTombstone, type Row } from '../rows/row.ts';
+import { isTombstone, type Row } from '../rows/row.ts';
 import type { FlushMarks } from './flush-marks.ts';
 import { peekHeader, peekSize, peekStored } from './stored-bytes.ts';
 
@@ -169,6 +170,8 @@ export class DataSize {
   }
 
   #add(rowKey: RowKey, header: Row, bytes: number): void {
+    // The change feed has a limit of its own. Each eviction adds to it, so eviction could never make room for it.
+    if (isFeedRowKey(rowKey)) return;
     if (isTombstone(header)) {
       if (this.#isCounted(header)) this.tombstoneBytes += bytes;
       return;
@@ -176,7 +179,7 @@ export class DataSize {
     const database = databaseOf(rowKey, 2);
     this.liveBytes += bytes;
     this.#bytesIn[database]! += bytes;
-    if (this.#flushes.changes === 0 || compareRowTimestamp(header, this.#flushes.of(rowKey)) > 0) return;
+    if (!this.#flushes.covers(rowKey, header)) return;
     const flushed = Math.max(bytes, -this.#flushedIn[database]!);
     this.#flushedIn[database]! += flushed;
     this.#flushedBytes += flushed;

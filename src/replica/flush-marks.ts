@@ -11,8 +11,16 @@ import { verifiedBody, verifiedFixedBody, withChecksum } from '../base/checksumm
 import { CodedError } from '../base/errors.ts';
 import type { Storage, StorageWrite } from '../ports/storage.ts';
 import { DATABASE_COUNT, databaseOf, databaseSlot } from '../ring/databases.ts';
+import { isFeedRowKey } from '../rows/feed-rows.ts';
 import { META_PREFIX, type RowKey } from '../rows/key.ts';
-import { compareTimestamps, TIMESTAMP_BYTES, TIMESTAMP_NONE, type Timestamp } from '../rows/row.ts';
+import {
+  compareRowTimestamp,
+  compareTimestamps,
+  type Row,
+  TIMESTAMP_BYTES,
+  TIMESTAMP_NONE,
+  type Timestamp,
+} from '../rows/row.ts';
 import { readMetadata } from './stored-bytes.ts';
 
 /** Storage keys of the lowest mark, and of the per-database marks (written only if they differ). */
@@ -65,6 +73,8 @@ export class FlushMarks {
   above: readonly FlushMark[] = [];
   /** The number of times a mark was raised; 0 if nothing was ever flushed. */
   changes = 0;
+  /** The rows of the change feed outlive flushes, and have this mark instead. It comes from the cluster state. */
+  feedFloor: Timestamp = TIMESTAMP_NONE;
 
   /** Returns the marks of the flushed databases that can have keys in the slot. */
   ofSlot(slot: number): readonly FlushMark[] {
@@ -80,9 +90,15 @@ export class FlushMarks {
     return this.ofSlot(slot).some((mark) => isLaterFlush(mark, marks));
   }
 
-  /** Returns the mark of the row's database. */
+  /** Returns the mark that applies to a row. */
   of(rowKey: RowKey): Timestamp {
-    return this.#timestamps[databaseOf(rowKey, 2)]!;
+    return isFeedRowKey(rowKey) ? this.feedFloor : this.#timestamps[databaseOf(rowKey, 2)]!;
+  }
+
+  /** Returns true if a row is at or below its mark. @param row at least its header */
+  covers(rowKey: RowKey, row: Row): boolean {
+    const mayCover = this.changes > 0 || this.feedFloor !== TIMESTAMP_NONE;
+    return mayCover && compareRowTimestamp(row, this.of(rowKey)) <= 0;
   }
 
   ofDatabase(database: number): Timestamp {

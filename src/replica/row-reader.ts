@@ -69,7 +69,7 @@ export class RowReader {
 
   /** Returns true if the row is at or below its database's flush mark. */
   isFlushed(rowKey: RowKey, row: Row): boolean {
-    return this.#flushes.changes > 0 && compareRowTimestamp(row, this.#flushes.of(rowKey)) <= 0;
+    return this.#flushes.covers(rowKey, row);
   }
 
   /** Returns at least the header of the local row, without verifying its checksum. */

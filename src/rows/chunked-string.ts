@@ -79,6 +79,11 @@ function offsetOfName(name: ByteString): number {
   return offset;
 }
 
+/** Returns the offset of the chunk with this name, or undefined for the value that counts the holes. */
+export function offsetOfChunk(name: ByteString): number | undefined {
+  return name === holesName ? undefined : offsetOfName(name);
+}
+
 function isZero(bytes: Uint8Array): boolean {
   for (let at = 0; at < bytes.length; at++) if (bytes[at] !== 0) return false;
   return true;

@@ -131,6 +131,14 @@ interface ExpiryUndo {
   readonly isEmptied: boolean;
 }
 
+/** An element before and after some changes. At least one of the two exists. */
+export interface ElementChange {
+  /** As in `Entry`. */
+  readonly name: ByteString;
+  readonly before: Entry | undefined;
+  readonly after: Entry | undefined;
+}
+
 /** What a write changes in the head row. */
 interface HeadChange {
   /** All changed names, in whichever row. */
@@ -192,6 +200,8 @@ export class Collection {
   hasAbandonedSeries = false;
   /** Of the last write. */
   expiredFields: ExpiredFields = 'none';
+  /** Their names. */
+  expiredNames: ByteString[] = [];
   /** The last head row written also contains other writers' values that this view lacks. */
   isBehind = false;
   #kind = 0;
@@ -671,6 +681,27 @@ export class Collection {
     return this.#undoLog.findLastIndex(({ isReaffirmed }) => isReaffirmed !== true) >= changes;
   }
 
+  /** Returns the net changes since a savepoint. If the collection was cleared meanwhile, they are those since then. */
+  changesSince(changes: number): {
+    readonly isCleared: boolean;
+    readonly elements: readonly ElementChange[];
+  } {
+    const elements = new Map<ByteString, ElementChange>();
+    let isCleared = false;
+    for (const step of this.#undoLog.slice(changes)) {
+      if (step.name !== undefined) {
+        const { name, after } = step;
+        const { before } = elements.get(name) ?? step;
+        if (before === undefined && after === undefined) elements.delete(name);
+        else elements.set(name, { name, before, after });
+      } else if (step.isClear === true) {
+        isCleared = true;
+        elements.clear();
+      }
+    }
+    return { isCleared, elements: [...elements.values()] };
+  }
+
   /** Total bytes of names and values. */
   get bytes(): number {
     return this.#bytes + (this.#layout.parts?.bytes ?? 0);
@@ -749,6 +780,7 @@ export class Collection {
     let partsWithExpired: readonly Part[] = [];
     let count = 0;
     this.expiredFields = 'none';
+    if (this.expiredNames.length > 0) this.expiredNames = [];
     for (const step of this.#undoLog) {
       if (step.name !== undefined) {
         if (originals.has(step.name)) {
@@ -1009,9 +1041,10 @@ export class Collection {
   }
 
   /** Sets `expiredFields`, unless the field had already gone with its key. */
-  #noteRemoved({ event, value: { origin = event } }: Sibling<SiblingValue>): void {
+  #noteRemoved({ name = '', event, value: { origin = event } }: Sibling<SiblingValue>): void {
     if (origin.time < this.#begunAt || event.time <= this.#flushedAt || this.expiredFields === 'last') return;
     this.expiredFields = this.#wasMissing ? 'last' : 'some';
+    if (!isSeriesName(name)) this.expiredNames.push(name.slice(1));
   }
 
   #sibling(entry: Entry, event: WriteEvent): Sibling<SiblingValue> {

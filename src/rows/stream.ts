@@ -219,6 +219,14 @@ export function groupOfPendingName(name: ByteString): ByteString {
   return name.slice(3, -idBytes);
 }
 
+export function consumerOfName(name: ByteString): {
+  readonly group: ByteString;
+  readonly consumer: ByteString;
+} {
+  const end = 3 + name.charCodeAt(1) * 256 + name.charCodeAt(2);
+  return { group: name.slice(3, end), consumer: name.slice(end) };
+}
+
 /** Returns the ID in the name of an entry or a pending entry. */
 export function idOfName(name: ByteString): StreamId {
   return name[0] === 'p' ? name.slice(-idBytes) : name.slice(1, 1 + idBytes);

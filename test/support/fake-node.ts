@@ -34,6 +34,7 @@ import {
   type WriteDone,
   type WriteProgress,
 } from '../../src/node/api/api.ts';
+import { type ChangesApi, FeedOff } from '../../src/node/api/changes.ts';
 import type { ClusterView } from '../../src/node/api/cluster.ts';
 import { type KeyAccess, NO_SIZE_LIMIT, type SizeLimit } from '../../src/node/api/eviction.ts';
 import { NODE_LIMITS_DEFAULT } from '../../src/node/api/options.ts';
@@ -116,6 +117,13 @@ export class FakeNode implements NodeApi {
   readonly pubsub: PubSubHandler;
   readonly scripts: ScriptHandler;
   readonly tracking: TrackingHandler;
+  /** The feed needs the logs of a real node, so it stays off. */
+  readonly changes: ChangesApi = {
+    status: undefined,
+    enable: (_options, done) => done(new CodedError('unsupported', 'fail', 'this node has no log')),
+    disable: (done) => done(undefined),
+    read: (_read, done) => done(new FeedOff(), undefined),
+  };
   /** Wall and monotonic time in milliseconds. */
   now = 1_700_000_000_000;
   readonly rows: Map<ByteString, Row> = new Map();

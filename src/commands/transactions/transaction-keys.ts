@@ -83,6 +83,12 @@ export class TransactionKeys implements KeysApi, ValuesView {
     isScript: boolean,
   ): void {
     const view = this.#view;
+    try {
+      view.endCommand?.();
+    } catch (error) {
+      this.failure = error;
+      throw error;
+    }
     const added = view.additionKey;
     view.additionKey = undefined;
     // A script has seen the reply of its addition, and may have chosen this command by it. That counts as a read.

@@ -16,10 +16,12 @@ import type { NodeId } from '../../ports/transport.ts';
 import type { Table } from '../../ring/table.ts';
 import type { ChunkedString } from '../../rows/chunked-string.ts';
 import type { Collection } from '../../rows/collection.ts';
+import type { FeedPosition } from '../../rows/feed-position.ts';
 import type { Row, RowBody, Timestamp } from '../../rows/row.ts';
 import type { Values } from '../../rows/values.ts';
 import type { TopologyRequest } from '../../topology/request.ts';
 import type { Topology, TopologyMember } from '../../topology/topology.ts';
+import type { ChangesApi } from './changes.ts';
 import type { ClusterView } from './cluster.ts';
 import type { ConnectionOrder } from './connection-order.ts';
 import type { KeyAccess, SizeLimit } from './eviction.ts';
@@ -220,6 +222,8 @@ export interface KeysView {
   isUnknown?(key: ByteString): boolean;
   /** While it is set, this key reads as the answering nodes know it, for a command that only adds to it. */
   additionKey?: ByteString | undefined;
+  /** Call it between commands, so that the change feed has the effects of each. @throws as `collection`; that aborts the transaction */
+  endCommand?(): void;
   /** Lets the transaction enlarge this key although the size limit is reached. */
   exemptFromSizeLimit?(key: ByteString): void;
   readonly keyspace: Keyspace;
@@ -601,6 +605,7 @@ export interface NodeApi extends KeysApi {
   readonly pubsub: PubSubApi;
   readonly scripts: ScriptsApi;
   readonly tracking: TrackingApi;
+  readonly changes: ChangesApi;
   /** Set by the simulation. Called when the parts of a command or transaction run separately, because it failed as a whole. */
   onSplit?: (keys: readonly ByteString[], policy: Policy, isReadOnly: boolean) => void;
   /** Raises the alarm for an unexpected exception in a command. @throws that exception if the node must stop */
@@ -715,8 +720,8 @@ export interface NodeApi extends KeysApi {
   rebalanceStats(): RebalanceStats;
   /** Runs anti-entropy on demand. Calls `progress` periodically and `done` once. See `RepairRequest`. */
   repair(request: RepairRequest, progress: (progress: RepairProgress) => void, done: RepairDone): void;
-  /** Opens a snapshot of all keys in the cluster, to be read through this node. */
-  readSnapshot(done: SnapshotDone): void;
+  /** Opens a snapshot of all keys in the cluster, to be read through this node. @param changesAfter see `SnapshotReader.changes` */
+  readSnapshot(done: SnapshotDone, changesAfter?: FeedPosition): void;
   /** Passes a request of a snapshot's reader to a member, which may be this node. */
   snapshotRequest(node: NodeId, request: Uint8Array, done: SnapshotReplyDone): void;
   members(): readonly MemberView[];

@@ -6,17 +6,9 @@ import {
   laterPosition,
   positionText,
 } from '../../rows/feed-position.ts';
-import { SnapshotOutdated } from './snapshot.ts';
+import { type SnapshotChanges, SnapshotOutdated } from './snapshot.ts';
 
-/**
- * A snapshot cuts each group's log at the same instant, but not at the same position. So it has all records up to a cursor that was
- * taken before it opened, and some of the later ones.
- */
-export interface SnapshotChanges {
-  readonly after: FeedPosition;
-  /** The later records that it has, in order. */
-  readonly included: readonly FeedPosition[];
-}
+export type { SnapshotChanges };
 
 /** Returns the earliest position at which the snapshot and the records that it lacks give a state of the cluster. */
 export function endOfSnapshot({ after, included }: SnapshotChanges): FeedPosition {

@@ -2,6 +2,7 @@
 
 import { CodedError } from '../../base/errors.ts';
 import type { NodeId } from '../../ports/transport.ts';
+import type { FeedPosition } from '../../rows/feed-position.ts';
 import type { SnapshotKey } from '../../rows/snapshot-key.ts';
 
 /** How full a node was at the instant of a snapshot. */
@@ -11,6 +12,16 @@ export interface NodeFill {
   readonly usedBytes: number;
 }
 
+/**
+ * The records of the change feed that a snapshot has. It cuts each group's log at the same instant, but not at the same position. So it has
+ * all records up to a cursor that was taken before it opened, and some of the later ones. `snapshot-changes.ts` applies this.
+ */
+export interface SnapshotChanges {
+  readonly after: FeedPosition;
+  /** The later records that it has, in order. */
+  readonly included: readonly FeedPosition[];
+}
+
 export interface SnapshotReader {
   /** The instant of the snapshot, in Unix milliseconds. */
   readonly time: number;
@@ -18,6 +29,11 @@ export interface SnapshotReader {
   readonly progress: number;
   /** The members that take no part, or no longer, with the reasons. */
   readonly missing: ReadonlyMap<NodeId, string>;
+  /**
+   * Valid after the last page, if the snapshot was opened with a cursor. It is undefined if the feed cannot continue the snapshot: a collection
+   * was being loaded, and is shown with its previous value.
+   */
+  readonly changes?: SnapshotChanges | undefined;
   /**
    * Delivers the next page of keys, possibly empty, or undefined at the end. A page is valid until the next call.
    * `done` may be called before this returns.

@@ -67,10 +67,11 @@ export class NodeLoop {
       lanes.waiting,
       services.hasManyTombstones,
     );
-    // These four spend from one budget. The sweep goes last, because the others soon wait for their writes.
+    // These five spend from one budget. The sweep goes last, because the others soon wait for their writes.
     services.reaper.tick(now);
     services.abandoned.tick(now);
     services.cleaner.tick();
+    services.changes.retention.tick();
     services.sweep.tick(now);
     lanes.scans.tick();
     services.expiries.tick(now);
@@ -154,6 +155,7 @@ export class NodeLoop {
     const services = this.#services;
     return (
       services.snapshots.local.isIdle &&
+      services.changes.isQuiet &&
       services.repair.isQuiet &&
       services.state.isQuiet &&
       services.policyHandler.isQuiet &&

@@ -81,6 +81,7 @@ export class Lanes {
             inFlight,
             scripts,
             unseenWrites,
+            storedFeed: shared.storedFeed,
             collections: lane.collections,
           }),
           storage,

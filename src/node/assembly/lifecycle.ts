@@ -107,6 +107,7 @@ export class Lifecycle {
     services.state.stop();
     services.policyHandler.stop();
     services.topologyHandler.stop();
+    services.changes.stop();
     services.snapshots.local.closeAll('the node is stopping');
     replica.submitDeferred();
     inFlight.expireAll();

@@ -1,5 +1,6 @@
 /** Passes each row that changes in the local replica to the parts that watch rows. It runs for every write: avoid allocation. */
 
+import { isFeedRowKey } from '../../rows/feed-rows.ts';
 import type { RowKey } from '../../rows/key.ts';
 import { isTombstone, type Row } from '../../rows/row.ts';
 import type { Lanes } from './lanes.ts';
@@ -27,6 +28,13 @@ export class RowChanges {
     if (isDeleted) shared.counters.rowsRemoved++;
     if (isDeleted || isTombstone(row)) clusterLane.node.accesses.forget(rowKey);
     services.repairMarks.rowChanged(rowKey, row);
+    if (isFeedRowKey(rowKey)) {
+      if (isDeleted) return;
+      clusterLane.node.throttle.countWrites(1);
+      shared.storedFeed.rowStored(rowKey, row);
+      services.changes.retention.rowStored(rowKey, row);
+      return;
+    }
     services.replacedValues.rowChanged(rowKey, row);
     lanes.scans.rowChanged(rowKey);
     services.sweep.rowChanged(rowKey, row);

@@ -53,6 +53,7 @@ import { HorizonHandler } from '../repair/tombstones/horizon-handler.ts';
 import { PartCleaner } from '../repair/tombstones/part-cleaner.ts';
 import { Sweep } from '../repair/tombstones/sweep.ts';
 import type { Updates } from '../requests/updates.ts';
+import { ChangeFeed } from '../services/changes/change-feed.ts';
 import { ExpiryCounter } from '../services/events/expiry-counter.ts';
 import { KeyEvents } from '../services/events/key-events.ts';
 import type { EvictionContext } from '../services/eviction/dependencies.ts';
@@ -115,6 +116,7 @@ export class Services {
   readonly prefixExpiries: PrefixExpiries;
   readonly snapshots: SnapshotHandler;
   readonly replacedValues: ReplacedValues;
+  readonly changes: ChangeFeed;
   readonly reporter: NodeReporter;
 
   /** The handlers of the message families of the cluster's lane. */
@@ -244,7 +246,14 @@ export class Services {
       random,
       wake,
     );
+    this.changes = new ChangeFeed(
+      contextWith({ policies, inFlight, throttle, groups }),
+      storage,
+      (update, done) => this.state.change(update, done),
+    );
     storage.onReopened = () => {
+      shared.storedFeed.forgetEnds();
+      this.changes.retention.measureAgain();
       this.snapshots.local.closeAll('storage was reopened');
       forest.markRange(0, SLOT_COUNT);
       replica.size.recount();
@@ -300,6 +309,7 @@ export class Services {
       this.prefixExpiries,
       groups,
       this.snapshots,
+      this.changes,
       this.evictor,
     ];
     this.clusterHandlers = this.#listeners.filter((listener) => 'family' in listener);

@@ -28,6 +28,7 @@ import { TypeConflictMonitor } from '../leaderless/conflicts/type-conflict-monit
 import { UnsafeUpdates } from '../leaderless/conflicts/unsafe-updates.ts';
 import { UnseenWrites } from '../leaderless/conflicts/unseen-writes.ts';
 import { HintRegistry } from '../leaderless/handoff/hint-registry.ts';
+import { StoredFeed } from '../logged/feed/stored-feed.ts';
 import { InFlightRequests } from '../runtime/in-flight-requests.ts';
 import { StepScheduler } from '../runtime/step-scheduler.ts';
 import { Throttle } from '../runtime/throttle.ts';
@@ -64,6 +65,7 @@ export interface SharedParts {
   readonly hedgeBudget: HedgeBudget;
   readonly throttle: Throttle;
   readonly policies: Policies;
+  readonly storedFeed: StoredFeed;
   readonly now: () => number;
   readonly wall: () => number;
 }
@@ -163,6 +165,7 @@ export function makeSharedParts(
     links,
     clusterPlans,
     policies: new Policies(options.policies),
+    storedFeed: new StoredFeed(storage, host.rowDamaged),
     inFlight,
     steps: new StepScheduler(
       inFlight,

@@ -12,6 +12,7 @@ import { type RowKey, rowKeySlot } from '../../rows/key.ts';
 import { encodeRowTransient, KIND_TOMBSTONE, ROW_HEADER_BYTES, type RowBody } from '../../rows/row.ts';
 import type { RequestOptions, WriteDone, WriteProgress } from '../api/api.ts';
 import { nextTimestamp } from '../cluster/identity/timestamps.ts';
+import { ERROR_BYPASSES_FEED } from '../cluster/policies/feed-setting.ts';
 import { plansFor } from '../cluster/sites/site-choice.ts';
 import { isSoleMember } from '../cluster/topology/sole-member.ts';
 import { writeWriteCall } from '../execution/remote/call-codec.ts';
@@ -72,6 +73,10 @@ export class LeaderlessWrites {
   route(write: Write, options: RequestOptions, done: WriteDone): void {
     const lane = this.#lane;
     const { key, rowKey, body, policy, deadline, seen } = write;
+    if (lane.node.policies.isInFeed(key)) {
+      done(ERROR_BYPASSES_FEED, undefined);
+      return;
+    }
     const isElsewhere = plansFor(lane, key, 'write', policy) !== lane.plans;
     const route =
       isElsewhere || seen !== undefined || policy.w === 1 || 2 * policy.w <= lane.node.replicaCount

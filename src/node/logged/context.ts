@@ -10,6 +10,7 @@ import type { ExecutionLane } from '../execution/dependencies.ts';
 import type { ScriptRegistry } from '../execution/script-registry.ts';
 import type { InEpoch } from '../runtime/context.ts';
 import type { InFlightRequests } from '../runtime/in-flight-requests.ts';
+import type { StoredFeed } from './feed/stored-feed.ts';
 
 export interface GroupsContext extends TimestampContext, InEpoch {
   /** See `Lane.n`. */
@@ -18,7 +19,8 @@ export interface GroupsContext extends TimestampContext, InEpoch {
   readonly interSiteRoundTripMs: number;
   /** It may change at run time. */
   readonly crossSlot: CrossSlotMode;
-  readonly policies: Pick<Policies, 'defaultPolicy'>;
+  readonly policies: Pick<Policies, 'defaultPolicy' | 'feed' | 'isInFeed'>;
+  readonly storedFeed: StoredFeed;
   readonly readiness: PartitionReadiness;
   readonly peerRecords: PeerRecords;
   readonly inFlight: InFlightRequests;

@@ -2,6 +2,7 @@
 
 import type { ByteString } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
+import type { HlcReading } from '../../causality/hlc.ts';
 import type { Ballot } from '../../log/messages.ts';
 import type { Random } from '../../ports/random.ts';
 import type { Storage } from '../../ports/storage.ts';
@@ -12,6 +13,7 @@ import type { Operation } from '../execution/operation.ts';
 import type { GroupsContext } from './context.ts';
 import type { LoggedLane } from './dependencies.ts';
 import type { Elections } from './elections.ts';
+import type { FeedRange } from './feed/stored-feed.ts';
 import type { Group, GroupLayout } from './layout.ts';
 import type { LoanKey } from './loan-key.ts';
 import type { Answer, RequestMessage } from './messages.ts';
@@ -93,6 +95,8 @@ export type Control =
       readonly returned?: readonly ReturnedLoan[] | undefined;
       /** The sender's flush marks, if one of its transactions has flushed a partition of the recipient. */
       readonly flushes?: KnownFlushes | undefined;
+      /** The time of the sender's log, if it returns loans while the change feed is on. The owner's later records must follow it. */
+      readonly time?: HlcReading | undefined;
     }
   /**
    * The wide leader asks an owner for the rows of lent keys. The owner returns them only if it has applied the entry `index` and
@@ -109,6 +113,15 @@ export type Control =
    * their rows. Both groups would otherwise serve the same keys. The previous owner replies with its flush marks.
    */
   | { readonly type: 'release'; readonly to: number; readonly epoch: number }
+  /** Raises the group's time to `atLeast`, and replies with that time and its rows of the change feed up to it (`feed/feed-control.ts`). */
+  | {
+      readonly type: 'changes';
+      readonly epoch: number;
+      readonly generation: number;
+      readonly atLeast: HlcReading;
+      /** Without it, the reply has no rows. */
+      readonly range: FeedRange | undefined;
+    }
   /** See `row-lookups.ts`. */
   | { readonly type: 'look-up' }
   // The other requests order a flush that is not a transaction (`origin/flush.ts`).

@@ -124,6 +124,8 @@ export interface RequestMessage extends Answered {
   readonly includesSources: boolean;
   readonly attempts: readonly Attempt[];
   readonly waits?: WaitChanges | undefined;
+  /** The origin's clock, while the change feed is on. The leader adopts it, so that a connection's records are in order across groups. */
+  readonly time?: HlcReading | undefined;
 }
 
 /**
@@ -293,9 +295,13 @@ export function writeRequestMessage(
     }
   }
   for (const { wait } of message.attempts) if (wait !== undefined) writeWaitTerms(writer, wait);
-  if (message.waits === undefined) return;
-  writeNumbers(writer, message.waits.withdrawn);
-  writeNumbers(writer, message.waits.closed);
+  const { waits, time } = message;
+  if (waits === undefined && time === undefined) return;
+  writeNumbers(writer, waits?.withdrawn ?? []);
+  writeNumbers(writer, waits?.closed ?? []);
+  if (time === undefined) return;
+  writer.u48(time.time);
+  writer.u16(time.logical);
 }
 
 function writeWaitTerms(writer: ByteWriter, wait: WaitTerms): void {
@@ -365,7 +371,9 @@ export function readRequestMessage(reader: ByteReader, scripts: ScriptRegistry):
   }
   for (const attempt of waiting) attempt.wait = readWaitTerms(reader);
   if (reader.remaining === 0) return message;
-  return { ...message, waits: { withdrawn: readNumbers(reader), closed: readNumbers(reader) } };
+  const waits = { withdrawn: readNumbers(reader), closed: readNumbers(reader) };
+  if (reader.remaining === 0) return { ...message, waits };
+  return { ...message, waits, time: { time: reader.u48(), logical: reader.u16() } };
 }
 
 function readLoanKeys(reader: ByteReader): readonly LoanKey[] {

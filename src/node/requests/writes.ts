@@ -32,7 +32,8 @@ export class Writes {
     const lane = this.#lane;
     if (!lane.groups.bypass.mayWrite || options.context !== undefined || this.#lane.large.holdsWriteOf(key))
       return undefined;
-    if (this.#lane.admission.refusal(key, true) !== undefined) return undefined;
+    if (this.#lane.admission.refusal(key, true) !== undefined || lane.node.policies.isInFeed(key))
+      return undefined;
     if (pairError(key, given, lane.node.limits.pairBytesMax) !== undefined) return undefined;
     const rowKey = rowKeyOf(key);
     const policy = this.#lane.node.policies.of(key, options.policy);

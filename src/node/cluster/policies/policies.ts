@@ -22,6 +22,7 @@ import type { PolicyEntry } from '../../api/api.ts';
 import type { PoliciesStatus } from '../../api/status.ts';
 import { type Entries, isSameValue } from '../state/cluster-state.ts';
 import { ANNOUNCEMENT_ENTRY, announcementIn, type PolicyEdit } from './announcement.ts';
+import { FEED_ENTRY, FEED_NEVER_USED, type FeedSetting, feedSettingIn, isCovered } from './feed-setting.ts';
 
 export class Policies {
   /** The rules from the cluster's configuration. */
@@ -46,6 +47,8 @@ export class Policies {
   hasProtectedPrefix = false;
   /** The keys whose old path may still be in use; see `src/node/cluster/policies/policy-changes.ts`. */
   moving: MovingKeys = MovingKeys.NONE;
+  /** It is replaced whenever it changes. */
+  feed: FeedSetting = FEED_NEVER_USED;
   /** The rules with EVICT or NOEVICT. */
   #evictionTable: PolicyTable;
   /** Caches merged policies, by override and then by the key's own policy. */
@@ -73,6 +76,11 @@ export class Policies {
 
   policyOf(key: ByteString): Policy {
     return this.#table.policyOf(key);
+  }
+
+  /** Returns true if the change feed must have every write of the key. */
+  isInFeed(key: ByteString): boolean {
+    return isCovered(this.feed, this.#table, key);
   }
 
   /** Returns the site that runs the requests for a key, if its prefix names one. */
@@ -160,6 +168,7 @@ export class Policies {
       const announcement = announcementIn(entries);
       this.announced = announcement && this.tableOf(entries, announcement);
     }
+    if (hasChanged(FEED_ENTRY)) this.feed = feedSettingIn(entries);
     this.metadata = entries;
     for (const listener of this.#listeners) listener(entries);
   }

@@ -23,6 +23,7 @@ import { notChanged } from '../state/state-changes.ts';
 import type { StateHandler } from '../state/state-handler.ts';
 import { ANNOUNCEMENT_ENTRY, announcementIn, encodeAnnouncement, type PolicyEdit } from './announcement.ts';
 import { type PoliciesContext, shapeOf } from './dependencies.ts';
+import { checkNoKeyEntersFeed, feedSettingIn } from './feed-setting.ts';
 import type { Policies } from './policies.ts';
 import type { PolicySwitch } from './policy-switch.ts';
 
@@ -126,6 +127,7 @@ export class PolicyChanges {
       if (entries.has(ANNOUNCEMENT_ENTRY)) return new Map();
       const edit = change.edit(entries);
       const [before, after] = [this.#policies.tableOf(entries), this.#policies.tableOf(entries, edit)];
+      checkNoKeyEntersFeed(feedSettingIn(entries), before, after);
       step =
         MovingKeys.NONE.with(before, after, shapeOf(this.#context)) === MovingKeys.NONE
           ? 'made'

@@ -1,16 +1,16 @@
 /** The transaction that evicts a collection, a counter, a key with siblings or a linearizable key. */
 
 import { assert } from '../../../base/assert.ts';
-import { byteString } from '../../../base/bytes.ts';
-import { BODY_TOMBSTONE, KIND_STRING } from '../../../rows/row.ts';
+import { type ByteString, byteString } from '../../../base/bytes.ts';
+import { BODY_DELETE_UNSEEN, BODY_TOMBSTONE, isTombstone, KIND_STRING } from '../../../rows/row.ts';
 import type { TransactionFunction } from '../../api/api.ts';
 import { TransactionView } from './transaction-view.ts';
 
 /** Reserved: it must not collide with the update names of embedding applications. */
 export const EVICT_KEY_NAME = '@evict';
 
-/** Which keys are deleted: all, those with an expiry, or only collections that have expired. */
-const conditions = ['any', 'volatile', 'expired'] as const;
+/** Which keys are deleted: all, those with an expiry, only collections that have expired, or any that have. Append only. */
+const conditions = ['any', 'volatile', 'expired', 'gone'] as const;
 type EvictCondition = (typeof conditions)[number];
 
 /** @param mayBeString false if the key must stay in case it has become a plain string */
@@ -32,6 +32,7 @@ export const EVICT_KEY: TransactionFunction = {
     assert(view instanceof TransactionView, 'an internal transaction runs in an update batch');
     if (condition === 'expired') return view.clearExpiredCollection(key) ? 1 : 0;
     const current = view.peek(key);
+    if (condition === 'gone') return current === undefined ? deleteForFeed(view, key) : 0;
     if (current === undefined || (condition === 'volatile' && current.expireAt === 0)) return 0;
     if (current.kind === KIND_STRING && view.removeCounter(key)) return 1;
     if (current.kind === KIND_STRING && !mayBeString) return 0;
@@ -39,3 +40,14 @@ export const EVICT_KEY: TransactionFunction = {
     return 1;
   },
 };
+
+/**
+ * Records the expiry of a key in the change feed, because a Redis replica deletes nothing by itself. The key gets a tombstone, or a
+ * leader with a slower clock could find it alive after that record. If the sweep has already replaced its row, only the record is left to make.
+ */
+function deleteForFeed(view: TransactionView, key: ByteString): number {
+  const row = view.rowOf(key);
+  if (row === undefined || isTombstone(row)) view.effects?.put(key, undefined, BODY_TOMBSTONE);
+  else view.put(key, BODY_DELETE_UNSEEN, false);
+  return 1;
+}

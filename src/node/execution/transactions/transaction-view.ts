@@ -63,6 +63,7 @@ import { quorumError } from '../../runtime/request-errors.ts';
 import { pairError } from '../admission/size-limit.ts';
 import { newestOf, type PendingRows } from '../collections/collections.ts';
 import type { ExecutionLane } from '../dependencies.ts';
+import type { EffectRecorder } from '../effects/effect-recorder.ts';
 import { returnedFor } from '../remote/returned-request.ts';
 import { ERROR_NO_REPLICA } from './no-replica.ts';
 import { openChunks } from './open-chunks.ts';
@@ -342,6 +343,8 @@ export class TransactionView implements KeysView {
   additionKey: ByteString | undefined = undefined;
   /** The transaction's flushes. Its leader logs them in the entry of its rows. */
   flushed: Flush | undefined = undefined;
+  /** Set while the change feed is on, unless the transaction only reads. */
+  effects: EffectRecorder | undefined = undefined;
 
   constructor(lane: ExecutionLane, keys: BatchKeys, policies: KeyPolicies) {
     this.#lane = lane;
@@ -415,6 +418,7 @@ export class TransactionView implements KeysView {
     assertInCommand(this.#keys.lock?.databases.has(database) === true, 'a flush has locked its database');
     const mark = this.flushed?.mark ?? encodeTimestamp(nextTimestamp(this.#lane.node, 'flushed'));
     this.flushed = { mark, databases: [...new Set([...(this.flushed?.databases ?? []), database])] };
+    this.effects?.flush(database);
     for (const { key } of this.touched) if (databaseOf(key) === database) this.#deleteFlushed(key);
   }
 
@@ -505,7 +509,13 @@ export class TransactionView implements KeysView {
   /** Opens a collection. For a large one, only the head row may be loaded. */
   #collection(key: ByteString, needsValues = false): Collection {
     const state = this.#knownState(key);
-    if (state.opened !== undefined) return state.opened.collection;
+    const collection = state.opened?.collection ?? this.#openCollection(state, needsValues);
+    this.effects?.open(key, collection);
+    return collection;
+  }
+
+  #openCollection(state: KeyState, needsValues: boolean): Collection {
+    const { key } = state;
     const written = this.#writtenOf(state);
     const { collections, topology, n } = this.#lane;
     const { limits, replica } = this.#lane.node;
@@ -635,6 +645,7 @@ export class TransactionView implements KeysView {
     const expiring = withDefaultExpiry(newBody, this.#policies.policyOf(key), this.wall);
     const body = expiring === newBody || isNew || this.peek(key) === undefined ? expiring : newBody;
     const counter = isSum || !isNew ? this.#counterOf(state, body, isSum) : undefined;
+    this.effects?.put(key, isNew ? undefined : this.peek(key), body);
     this.#close(state);
     state.uncommitted =
       counter === undefined ? { body, context: noBytes } : { body, counter, context: noBytes };
@@ -754,6 +765,10 @@ export class TransactionView implements KeysView {
     }
   }
 
+  endCommand(): void {
+    this.effects?.endCommand();
+  }
+
   exemptFromSizeLimit(key: ByteString): void {
     if (this.#lane.node.capacity.isLimited) this.#exemptKeys = [...(this.#exemptKeys ?? []), key];
   }
@@ -839,7 +854,7 @@ export class TransactionView implements KeysView {
 
   /** Rolls back a failed transaction. */
   rollBack(): void {
-    this.flushed = undefined;
+    this.flushed = this.effects = undefined;
     for (const state of this.touched) {
       state.uncommitted = undefined;
       this.#close(state);

@@ -5,7 +5,7 @@
 
 import type { ByteString } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
-import { isSteps, type Steps, type Stepwise } from '../../../base/steps.ts';
+import { isSteps, type Steps, type Stepwise, thenInSteps } from '../../../base/steps.ts';
 import { MovingKeys } from '../../../policy/moving-keys.ts';
 import {
   isLinearizablePolicy,
@@ -23,6 +23,7 @@ import { mixedKeysError } from '../../api/mixed-keys.ts';
 import type { Policies } from '../../cluster/policies/policies.ts';
 import { failureOf } from '../command-failure.ts';
 import type { ExecutionLane } from '../dependencies.ts';
+import { EffectRecorder } from '../effects/effect-recorder.ts';
 import { argumentCountOf, type Operation } from '../operation.ts';
 import { returnedFor } from '../remote/returned-request.ts';
 import type { KeyPolicies, TransactionView } from './transaction-view.ts';
@@ -163,6 +164,18 @@ export class Transaction implements KeyPolicies {
 
   /** @throws CodedError, `KeyNotLoaded` or `WouldBlock`, after which the view must be rolled back. So do its steps. */
   run(view: TransactionView): Stepwise<UpdateReply> {
+    if (!this.#policies.feed.isOn || this.isReadOnly) return this.#run(view);
+    const effects = new EffectRecorder(this.#policies, this.areWritesIndependent);
+    view.effects = effects;
+    const end = (reply: UpdateReply): UpdateReply => {
+      effects.end(this.isLogged && this.lane.scope === 'cluster');
+      return reply;
+    };
+    const work = this.#run(view);
+    return isSteps(work) ? thenInSteps(work, end) : end(work);
+  }
+
+  #run(view: TransactionView): Stepwise<UpdateReply> {
     const { key, body } = this.#operation;
     if (this.#known !== undefined) return this.#runUpdate(this.#known, view);
     if (body === undefined) return view.rowOf(key) ?? null;

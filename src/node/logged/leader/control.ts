@@ -25,6 +25,7 @@ import {
   liveCountOf,
   mayCommit,
 } from '../environment.ts';
+import { answerChanges } from '../feed/feed-control.ts';
 import { type LoanKey, laneOf, partitionOf } from '../loan-key.ts';
 import { type Delivery, parseObject, readRows, timeOfMark, timeOfRow } from '../replica/entry.ts';
 import type { GroupState } from '../replica/group-state.ts';
@@ -43,6 +44,7 @@ export interface ControlledLeader {
   readonly draft: Draft;
   readonly executor: Executor;
   readonly transfers: Transfers;
+  readonly wake: () => void;
 }
 
 /** Returns the steps of one control request. They begin once the log has reached the request's epoch. @throws CodedError */
@@ -76,6 +78,10 @@ export function* runControl(
     case 'deliver': {
       const received = readRows(new ByteReader(rows));
       for (const { row } of received) observe(context, timeOfRow(row));
+      if (control.time !== undefined) {
+        observe(context, control.time);
+        state.advanceTo(control.time);
+      }
       for (const { mark, database } of control.flushes ?? [])
         if (state.flushes.wouldRaise(bytesOf(mark), database)) logFlush(leader, bytesOf(mark), database);
       draft.write(received, control.isCopy ? 'copied' : 'delivered');
@@ -101,6 +107,8 @@ export function* runControl(
       return lookUpRows(draft.environment, replica, rows, (loanKey) =>
         leader.executor.ownership.requests.add(loanKey),
       );
+    case 'changes':
+      return yield* answerChanges(draft, control, (index) => durable(leader, index), leader.wake);
     case 'await-resume':
       yield () => state.pauses.size === 0;
       return null;

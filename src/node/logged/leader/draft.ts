@@ -7,6 +7,7 @@ import { assert } from '../../../base/assert.ts';
 import { byteString } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import type { HlcReading } from '../../../causality/hlc.ts';
+import { isFeedRowKey } from '../../../rows/feed-rows.ts';
 import { isHeadKey, rowKeySlot } from '../../../rows/key.ts';
 import { compareRowTimestamps, type Row, type Timestamp } from '../../../rows/row.ts';
 import type { UpdateReply } from '../../api/api.ts';
@@ -53,6 +54,10 @@ export type RowProvenance = 'fresh' | 'executed' | 'delivered' | 'copied';
 interface OutgoingRows {
   readonly borrowed: LoggedRow[];
   readonly copies: LoggedRow[];
+}
+
+function isHeadOfKey({ rowKey }: LoggedRow): boolean {
+  return isHeadKey(rowKey) && !isFeedRowKey(rowKey);
 }
 
 export class Draft {
@@ -262,7 +267,7 @@ export class Draft {
   }
 
   /**
-   * Splits rows into fragments. All head rows go into the last one, because a head row makes the parts of its collection visible.
+   * Splits rows into fragments. The head rows of keys go into the last one, because a head row makes the parts of its collection visible.
    */
   #fragmentsOf(rows: readonly LoggedRow[]): (readonly LoggedRow[])[] {
     const fragmentBytes = this.environment.context.limits.parts?.entryFragmentBytes ?? fragmentBytesDefault;
@@ -270,7 +275,7 @@ export class Draft {
     const fragments: LoggedRow[][] = [];
     let fragment: LoggedRow[] = [];
     let bytes = 0;
-    for (const part of rows.filter(({ rowKey }) => !isHeadKey(rowKey))) {
+    for (const part of rows.filter((row) => !isHeadOfKey(row))) {
       fragment.push(part);
       bytes += part.row.length;
       if (bytes < fragmentBytes) continue;
@@ -278,7 +283,7 @@ export class Draft {
       fragment = [];
       bytes = 0;
     }
-    fragments.push(fragment.concat(rows.filter(({ rowKey }) => isHeadKey(rowKey))));
+    fragments.push(fragment.concat(rows.filter(isHeadOfKey)));
     return fragments;
   }
 

@@ -229,6 +229,7 @@ export class Executor implements BatchOwner<Job, LoggedLane> {
     setStatus(this.draft, job, view);
     job.value = reply;
     job.flush = view.flushed;
+    job.records = view.effects?.records;
     if (error !== undefined) job.fail(error);
     this.ownership.used(lane, job, view.touched);
     if (hasFoundNothing(job)) this.draft.parked.add(job);

@@ -14,7 +14,7 @@ import type { Ballot } from '../../../log/messages.ts';
 import { readsThroughLog } from '../../../policy/policy.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { LARGE_BYTES } from '../../api/large-values.ts';
-import { clockSkewError } from '../../cluster/identity/timestamps.ts';
+import { clockSkewError, observeTime } from '../../cluster/identity/timestamps.ts';
 import { ERROR_LARGE_ROW } from '../../execution/admission/large-requests.ts';
 import { checkDeadline, type DeadlineOwner } from '../../execution/batches/deadlines.ts';
 import type { RunningBatch } from '../../execution/batches/job.ts';
@@ -49,11 +49,17 @@ const waitsMax = 60_000;
 /** The most that one tick adds to the silence of an origin, in milliseconds. */
 const silencePerTickMsMax = 500;
 /**
- * The control requests whose replies leave as soon as their steps end, without a confirmation of the ballot. `settle` and `deliver`
- * wait in those steps until their entries are stable. A deposed leader may answer all four, because their results stay true under any
+ * The control requests whose replies leave as soon as their steps end, without a confirmation of the ballot. `settle`, `deliver` and `changes`
+ * wait in those steps until their entries are stable. A deposed leader may answer all five, because their results stay true under any
  * later leader, or are only advice.
  */
-const unconfirmedControls: ReadonlySet<string> = new Set(['settle', 'deliver', 'fetch', 'await-resume']);
+const unconfirmedControls: ReadonlySet<string> = new Set([
+  'settle',
+  'deliver',
+  'fetch',
+  'await-resume',
+  'changes',
+]);
 
 /** The results of one iteration. They are sent once the entry `index` is committed and the round `round` is confirmed. */
 interface Outstanding {
@@ -152,6 +158,7 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
     session.node = from;
     if (message.waits !== undefined) this.#changeWaits(session, message.waits);
     session.advance(message);
+    if (message.time !== undefined) observeTime(this.#environment.context, message.time);
     // The followers normally learn of an acknowledgement with the origin's next receipt. If the origin wrote nothing more, they would
     // keep large receipts in memory until it counts as silent, so the leader logs such an acknowledgement by itself.
     if (this.draft.receipts.release(session) > LARGE_BYTES && this.#writeRefusal() === undefined)
@@ -432,7 +439,7 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
     job.phase = 'executed';
     job.previous = undefined;
     job.batch = undefined;
-    job.transaction = undefined;
+    job.transaction = job.records = undefined;
     job.waitsFor = undefined;
     if (attempt.hasReceipt) this.draft.addResult(job);
     this.#executed.push(job);

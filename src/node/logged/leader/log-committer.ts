@@ -10,6 +10,7 @@ import type { Committer, Write } from '../../execution/batches/ports.ts';
 import { internalErrorOf } from '../../execution/command-failure.ts';
 import type { KeyState } from '../../execution/transactions/transaction-view.ts';
 import type { LoggedLane } from '../dependencies.ts';
+import { feedRowsOf } from '../feed/feed-writes.ts';
 import { slotsOfDatabases } from '../layout.ts';
 import type { Draft } from './draft.ts';
 import type { Job, LeaderBatch } from './job.ts';
@@ -43,6 +44,8 @@ export class LogCommitter implements Committer<Job, LoggedLane> {
       return (done) => {
         if (batch.lock !== undefined) this.#logFlush(lane, batch.jobs[0]?.flush);
         this.#draft.write(rows, batch.hasWaited ? 'executed' : 'fresh');
+        if (this.#draft.environment.context.policies.feed.isOn)
+          this.#draft.write(feedRowsOf(this.#draft, batch), 'fresh');
         const { borrower } = this.#ownership;
         if (borrower !== undefined)
           for (const { rowKey, row } of rows)

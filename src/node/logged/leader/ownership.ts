@@ -12,6 +12,7 @@ import type { ExecutionLane } from '../../execution/dependencies.ts';
 import { returnedFor } from '../../execution/remote/returned-request.ts';
 import type { KeyState } from '../../execution/transactions/transaction-view.ts';
 import type { LoggedLane } from '../dependencies.ts';
+import { feedSlotOf } from '../feed/feed-writes.ts';
 import { slotsOfDatabases } from '../layout.ts';
 import { loanKeyOf } from '../loan-key.ts';
 import type { Draft } from './draft.ts';
@@ -102,7 +103,7 @@ export class Ownership {
     }
     const loanKey = loanKeyOf(lane, slot);
     const loan = this.borrower?.access(lane, job, loanKey, state?.rowKey);
-    if (loan === 'held') return owner === group ? 'own' : 'borrowed';
+    if (loan === 'held') return owner === group ? 'own' : (this.#awaitFeedSlot(lane) ?? 'borrowed');
     if (loan !== undefined) return loan;
     // Only the wide leader borrows, and only for a request that its origin has addressed to the wide leader. Any other request is
     // returned, so that the origin can route it again.
@@ -110,6 +111,15 @@ export class Ownership {
     if (owner === undefined || !isWideGroup || !job.attempt.mayBorrow)
       throw returnedFor(isRouted && owner !== group ? 'moved' : 'wide');
     return this.ensureBorrower().borrow(lane, job, loanKey, owner, state?.rowKey);
+  }
+
+  /** A job with only borrowed keys needs a partition of this group too, for its record in the change feed. */
+  #awaitFeedSlot({ scope }: LoggedLane): Condition | undefined {
+    const draft = this.#draft;
+    const { epoch } = draft.state;
+    if (!draft.environment.context.policies.feed.isOn || scope === 'site' || feedSlotOf(draft) !== undefined)
+      return undefined;
+    return () => draft.state.epoch !== epoch || feedSlotOf(draft) !== undefined;
   }
 
   #endOfHandover(lane: LoggedLane, slot: number): Condition {

@@ -1,6 +1,6 @@
 /**
- * Brings a group's state up to date with its leader's node: it logs new epochs and flush marks, and ends the pauses that have
- * timed out. Epochs and flush marks reach the nodes by gossip, each at another time. The leader executes nothing until it has
+ * Brings a group's state up to date with its leader's node: it logs new epochs, flush marks and generations of the change feed, and ends
+ * the pauses that have timed out. All three reach the nodes by gossip, each at another time. The leader executes nothing until it has
  * logged them (`GroupState.isCurrentAt`), so that they take effect at one position of the log on all replicas.
  */
 
@@ -33,6 +33,8 @@ export class StateUpdater {
     // A waiting batch may have read keys that the group no longer serves, or that a flush has removed.
     this.#executor.invalidate();
     if (state.epoch < context.topology.epoch) this.#logEpoch();
+    const { generation } = context.policies.feed;
+    if (state.feedGeneration < generation) draft.change({ type: 'feed', generation });
     for (const { mark, database } of flushesBeyond(context.replica.flushes, state.flushes))
       draft.flush(bytesOf(mark), database);
     // The origin of a flush may fail before it resumes the group, which would then execute nothing ever again.

@@ -226,6 +226,7 @@ export class Stream<Request extends StreamRequest = StreamRequest> implements Sc
     // group of three that completes a majority, which saves the leader a round trip to its followers.
     const log = readsUpTo > 0 ? this.#replicaOf(group)?.log : undefined;
     const isConfirmation = log?.isVoter === true && log.promised === ballot;
+    const { policies, identity } = this.#environment.context;
     this.#environment.messenger.sendRequests(leader, group, {
       origin: this.origin,
       ballot,
@@ -237,6 +238,7 @@ export class Stream<Request extends StreamRequest = StreamRequest> implements Sc
       includesSources: this.#includesSources,
       attempts,
       waits: this.parked.takeChanges(),
+      time: attempts.length > 0 && policies.feed.isOn ? identity.hlc : undefined,
     });
   }
 

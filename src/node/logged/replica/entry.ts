@@ -45,6 +45,7 @@ export interface Delivery {
  * - `send`, `delivered`: a delivery joins the queue of its recipient, and the recipient has confirmed the oldest `count`.
  * - `pause`, `resume`: the group stops and resumes executing requests, while the origin of a flush chooses its mark.
  * - `flush`: a flush mark rises.
+ * - `feed`: the group follows another generation of the change feed.
  * - `forget`: the receipts of an origin that has gone silent are dropped.
  */
 export type Change =
@@ -62,6 +63,7 @@ export type Change =
   | { readonly type: 'pause'; readonly id: number; readonly timeoutMs: number; readonly time: HlcReading }
   | { readonly type: 'resume'; readonly id: number }
   | { readonly type: 'flush'; readonly database?: number | undefined; readonly mark: ByteString }
+  | { readonly type: 'feed'; readonly generation: number }
   | { readonly type: 'forget'; readonly origin: number };
 
 /**

@@ -36,6 +36,8 @@ export class GroupState {
   /** The pauses of the flushes that are choosing their marks, by id. The group serves nothing while there is one. */
   readonly pauses: Map<number, ChangeOf<'pause'>> = new Map();
   readonly flushes: FlushMarks = new FlushMarks();
+  /** The last generation of the change feed in the log. The group executes requests only at nodes that know the same one. */
+  feedGeneration = 0;
   /** For each origin, the receipts of the requests that it may still repeat. */
   readonly receipts: Map<number, Receipts[]> = new Map();
   /** The sum of the node's and the log's `FlushMarks.changes` when their marks were last equal. It saves comparing them again. */
@@ -98,6 +100,10 @@ export class GroupState {
       case 'flush':
         this.flushes.raise(bytesOf(change.mark), change.database);
         return;
+      case 'feed':
+        assert(change.generation >= this.feedGeneration, 'the generation of the feed does not go back');
+        this.feedGeneration = change.generation;
+        return;
       case 'forget':
         this.receipts.delete(change.origin);
     }
@@ -114,6 +120,7 @@ export class GroupState {
       ...this.pauses.values(),
       ...flushesBeyond(this.flushes, new FlushMarks()),
     ];
+    if (this.feedGeneration > 0) changes.push({ type: 'feed', generation: this.feedGeneration });
     return { time, changes, receipts: [...this.receipts.values()].flat(), rows: [] };
   }
 
@@ -127,12 +134,17 @@ export class GroupState {
   }
 
   /**
-   * Returns true if the group is not paused, and the node's epoch and flush marks are those of the log. A replica serves
-   * requests only then. Epochs and marks also spread by gossip, and would otherwise take effect at a different position of
+   * Returns true if the group is not paused, and the node's epoch, flush marks and generation of the feed are those of the log.
+   * A replica serves requests only then. All three also spread by gossip, and would otherwise take effect at a different position of
    * the log on each replica.
    */
-  isCurrentAt({ topology, replica: { flushes } }: Pick<GroupsContext, 'topology' | 'replica'>): boolean {
+  isCurrentAt({
+    topology,
+    policies,
+    replica: { flushes },
+  }: Pick<GroupsContext, 'topology' | 'policies' | 'replica'>): boolean {
     if (this.epoch !== topology.epoch || this.pauses.size > 0) return false;
+    if (this.feedGeneration !== policies.feed.generation) return false;
     const changes = flushes.changes + this.flushes.changes;
     if (changes === this.#flushesEqualAt) return true;
     if (flushesBeyond(flushes, this.flushes).length + flushesBeyond(this.flushes, flushes).length > 0)

@@ -1,5 +1,5 @@
 /**
- * Finds the keys that expire, while `expired` events are enabled, and passes them to `expiry-backlog.ts` when they do.
+ * Finds the keys that expire, while `expired` events or the change feed are enabled, and passes them to `expiry-backlog.ts` when they do.
  *
  * Expiring keys are found by one scan of local storage, and from then on by watching changes. If there are
  * too many, only those that expire first are tracked, and a later scan finds the next ones.

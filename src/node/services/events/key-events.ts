@@ -34,6 +34,7 @@ import { type PubSubApi, TOPIC_CHANNEL } from '../../api/pubsub.ts';
 import type { FamilyHandler } from '../../cluster/peers/handler.ts';
 import type { Link } from '../../cluster/peers/links.ts';
 import type { Policies } from '../../cluster/policies/policies.ts';
+import { EVICT_KEY_NAME, evictKeyArguments } from '../../execution/transactions/evict-key.ts';
 import type { Requests } from '../../requests/requests.ts';
 import type { EventsContext } from './dependencies.ts';
 import type { NotifyExpiry } from './expiry-backlog.ts';
@@ -64,16 +65,28 @@ export class KeyEvents implements FamilyHandler {
   #configure(metadata: ReadonlyMap<ByteString, Uint8Array>): void {
     const classes = eventClassesIn(metadata);
     this.classes = (classes & (EVENTS_BY_KEY | EVENTS_BY_NAME)) === 0 ? 0 : classes;
-    if ((this.classes & EVENTS_EXPIRED) === 0) this.#expiry = undefined;
+    if ((this.classes & EVENTS_EXPIRED) === 0 && !this.#deps.policies.feed.isOn) this.#expiry = undefined;
     else if (this.#expiry === undefined) {
       const { context, storage, requestsOf } = this.#deps;
       const reads: Pick<Requests['reads'], 'readVersions'> = {
         readVersions: (key, options, done) => requestsOf(key, options).reads.readVersions(key, options, done),
       };
-      const notify: NotifyExpiry = (key, done) => this.#send(key, 'expired', done);
-      this.#expiry = new ExpiryWatcher(context, storage, reads, notify);
+      this.#expiry = new ExpiryWatcher(context, storage, reads, this.#expired);
     }
   }
+
+  /** Has the change feed record an expiry, and then publishes its event. */
+  readonly #expired: NotifyExpiry = (key, done) => {
+    const { policies, requestsOf } = this.#deps;
+    const publish = (): void =>
+      (this.classes & EVENTS_EXPIRED) === 0 ? done(true) : this.#send(key, 'expired', done);
+    if (!policies.isInFeed(key)) return publish();
+    const args = evictKeyArguments(bytesOf(key), 'gone', true);
+    const options = { commandCount: 0 };
+    requestsOf(key, options).updates.update(key, EVICT_KEY_NAME, args, options, false, (error) =>
+      error === undefined ? publish() : done(false),
+    );
+  };
 
   /** Called for every row that changes in storage. */
   rowChanged(rowKey: RowKey): void {

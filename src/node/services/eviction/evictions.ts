@@ -115,7 +115,8 @@ export class Evictions {
       return false;
     const policy = this.#deps.policies.policyOf(rowKeyUserKey(rowKey));
     if (rowKind(header) !== KIND_STRING) return this.#delete(victim, policy, needsRoom);
-    if (mayDropRow(this.#context, rowKey)) this.#drop(rowKey, timestamp);
+    if (mayDropRow(this.#context, rowKey) && !this.#deps.policies.isInFeed(rowKeyUserKey(rowKey)))
+      this.#drop(rowKey, timestamp);
     else if (isLinearizablePolicy(policy, n)) return this.#delete(victim, policy, needsRoom);
     else if (!this.#evictString(rowKey, timestamp)) return false;
     replica.size.reservedBytes -= victim.bytes;

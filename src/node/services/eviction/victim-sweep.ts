@@ -10,6 +10,7 @@ import { murmur3 } from '../../../base/murmur3.ts';
 import type { Random } from '../../../ports/random.ts';
 import type { Storage, StorageEntry } from '../../../ports/storage.ts';
 import { isInternalKey } from '../../../ring/internal-keys.ts';
+import { isFeedRowKey } from '../../../rows/feed-rows.ts';
 import { isHeadKey, type RowKey, rowKeySlot, rowKeyUserKey } from '../../../rows/key.ts';
 import { isCollectionKind } from '../../../rows/names.ts';
 import {
@@ -188,7 +189,7 @@ export class VictimSweep {
   #mayEvict(rowKey: RowKey): boolean {
     const { evicts, limit } = this.#context.capacity;
     const policies = this.#policies;
-    if (!evicts) return false;
+    if (!evicts || isFeedRowKey(rowKey)) return false;
     // A request id may belong to a write of any key.
     if (isInternalKey(rowKey, 2)) return !policies.hasProtectedPrefix && limit.policy.startsWith('allkeys');
     return !policies.hasProtectedPrefix || policies.mayEvict(rowKeyUserKey(rowKey));

@@ -62,6 +62,8 @@ export class FlushRequests {
   #isTransaction(override: Policy | undefined): boolean {
     const { topology, groups, n } = this.#lane;
     const { links, policies } = this.#lane.node;
+    // Only a transaction has a record in the change feed.
+    if (policies.feed.isOn) return true;
     if (links.hasOlderMember) return false;
     if (override === undefined ? policies.linearizable !== 'none' : isLinearizablePolicy(override, n))
       return true;

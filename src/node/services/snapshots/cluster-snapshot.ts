@@ -7,9 +7,12 @@ import { CodedError } from '../../../base/errors.ts';
 import type { StorageEntry } from '../../../ports/storage.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { SLOT_COUNT } from '../../../ring/slots.ts';
+import { type FeedPosition, POSITION_MAX } from '../../../rows/feed-position.ts';
+import { isFeedRowKey } from '../../../rows/feed-rows.ts';
 import { rowKeySlot } from '../../../rows/key.ts';
 import type { SnapshotKey } from '../../../rows/snapshot-key.ts';
-import type { NodeFill, SnapshotReader } from '../../api/snapshot.ts';
+import type { NodeFill, SnapshotChanges, SnapshotReader } from '../../api/snapshot.ts';
+import { IncludedRecords } from './included-records.ts';
 import { KeyAssembler, type PartStore } from './key-assembler.ts';
 import type { OpenedSnapshot } from './opening.ts';
 import { coverageError, PartitionReader, unreadableReason } from './partition-reader.ts';
@@ -18,6 +21,11 @@ import { coverageError, PartitionReader, unreadableReason } from './partition-re
 export const RENEW_INTERVAL_MS = 2000;
 const partitionsAhead = 6;
 const pageRowsDefault = 1024;
+/**
+ * A snapshot that the change feed continues keeps the keys that have just expired, with their expiry. A leader whose clock is behind may
+ * yet renew one, and its record assumes that the key exists.
+ */
+const expiredKeptMs = 10_000;
 
 type KeysDone = Parameters<SnapshotReader['next']>[0];
 
@@ -32,6 +40,7 @@ export class ClusterSnapshot implements SnapshotReader {
   readonly #parts: PartStore;
   readonly #assembler: KeyAssembler;
   readonly #pageRows: number;
+  readonly #included: IncludedRecords | undefined;
   /** Replicas that serve no reads of some partition, or that the reader did not know of. */
   readonly #unread: Map<NodeId, string> = new Map();
   readonly #ahead: ReadAhead[] = [];
@@ -45,11 +54,22 @@ export class ClusterSnapshot implements SnapshotReader {
   /** The size of the merged rows so far. */
   bytesRead = 0;
 
-  constructor(opened: OpenedSnapshot, parts: PartStore, pageRows: number = pageRowsDefault) {
+  /** @param changesAfter see `SnapshotReader.changes` */
+  constructor(
+    opened: OpenedSnapshot,
+    parts: PartStore,
+    pageRows: number = pageRowsDefault,
+    changesAfter?: FeedPosition,
+  ) {
+    this.#included = changesAfter && new IncludedRecords(changesAfter);
     this.#pageRows = pageRows;
     this.#opened = opened;
     this.#parts = parts;
-    this.#assembler = new KeyAssembler(opened.wall, opened.flushes, parts);
+    this.#assembler = new KeyAssembler(
+      opened.wall - (changesAfter ? expiredKeptMs : 0),
+      opened.flushes,
+      parts,
+    );
     for (const [partition, replicas] of opened.replicas.entries()) {
       this.#failure ??= coverageError(opened, partition);
       for (const node of replicas) {
@@ -61,6 +81,12 @@ export class ClusterSnapshot implements SnapshotReader {
 
   get time(): number {
     return this.#opened.wall;
+  }
+
+  get changes(): SnapshotChanges | undefined {
+    return [...this.#opened.views.values()].some(({ hasLoads }) => hasLoads)
+      ? undefined
+      : this.#included?.changes;
   }
 
   get progress(): number {
@@ -124,7 +150,12 @@ export class ClusterSnapshot implements SnapshotReader {
   #readAhead(): void {
     while (this.#ahead.length < partitionsAhead && this.#nextPartition < this.#opened.replicas.length) {
       const ahead = {
-        reader: new PartitionReader(this.#opened, this.#nextPartition++, this.#pageRows),
+        reader: new PartitionReader(
+          this.#opened,
+          this.#nextPartition++,
+          this.#pageRows,
+          this.#included?.after ?? POSITION_MAX,
+        ),
         rows: undefined,
       };
       this.#ahead.push(ahead);
@@ -147,7 +178,8 @@ export class ClusterSnapshot implements SnapshotReader {
   #take(first: ReadAhead): void {
     this.#rows = first.rows!;
     this.#at = 0;
-    for (const { key, value } of this.#rows) this.bytesRead += key.length + value.length;
+    for (const { key, value } of this.#rows)
+      if (!isFeedRowKey(key)) this.bytesRead += key.length + value.length;
     if (first.reader.isDone) this.#ahead.shift();
     else this.#read(first);
     this.#readAhead();
@@ -161,7 +193,8 @@ export class ClusterSnapshot implements SnapshotReader {
     for (; this.#at < this.#rows.length; this.#at++) {
       const { key, value } = this.#rows[this.#at]!;
       if (assembler.mustFinishBefore(key)) break;
-      assembler.add(key, value, keys);
+      if (isFeedRowKey(key)) this.#included?.add(value);
+      else assembler.add(key, value, keys);
     }
     const following = this.#rows[this.#at]?.key;
     if ((following !== undefined || isLastPage) && assembler.mustFinishBefore(following))

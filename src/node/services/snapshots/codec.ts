@@ -96,6 +96,8 @@ export interface NodeView {
   /** The members for which this node may hold hinted rows. */
   readonly hintTargets: readonly NodeId[];
   readonly fill: NodeFill;
+  /** True if it shows a collection that is being loaded with its previous value. */
+  readonly hasLoads: boolean;
 }
 
 export function encodeView({
@@ -107,6 +109,7 @@ export function encodeView({
   flushes,
   hintTargets,
   fill,
+  hasLoads,
 }: NodeView): Uint8Array {
   const writer = new ByteWriter(16 * 1024);
   const writeIds = (ids: readonly NodeId[]): void => {
@@ -125,6 +128,7 @@ export function encodeView({
   writer.text(site);
   writer.u48(Math.min(fill.bytesMax, 2 ** 48 - 1));
   writer.u48(fill.usedBytes);
+  writer.u8(Number(hasLoads));
   return writer.take();
 }
 
@@ -143,7 +147,9 @@ export function decodeView(bytes: Uint8Array): NodeView {
   }
   const site = reader.text();
   const fill = { bytesMax: reader.u48(), usedBytes: reader.u48() };
-  return { wall, epoch, site, replicas, isReady, flushes, hintTargets, fill };
+  // A node of 0.5.0 sends no such flag.
+  const hasLoads = reader.remaining > 0 && reader.u8() === 1;
+  return { wall, epoch, site, replicas, isReady, flushes, hintTargets, fill, hasLoads };
 }
 
 /** Consecutive entries. The range is covered up to `end`, exclusive. */

@@ -10,6 +10,7 @@ import { DATABASE_COUNT, databasePrefix } from '../../../ring/databases.ts';
 import { SLOT_COUNT } from '../../../ring/slots.ts';
 import { rowKeyOf, slotStart } from '../../../rows/key.ts';
 import type { NodeFill, SnapshotReplyDone } from '../../api/snapshot.ts';
+import { hasLoadMark } from '../../execution/active-loads.ts';
 import { HINTS_FIRST } from '../../leaderless/handoff/hint-keys.ts';
 import type { HintRegistry } from '../../leaderless/handoff/hint-registry.ts';
 import type { LogTail } from '../../logged/unapplied.ts';
@@ -185,6 +186,7 @@ export class LocalSnapshots {
         timestamp: replica.flushes.of(rowKeyOf(databasePrefix(database))),
       })),
       fill: this.#fill(tails),
+      hasLoads: !this.#replaced.isEmpty || tails.some(({ rows }) => rows.some(({ row }) => hasLoadMark(row))),
       hintTargets: [
         ...new Set([
           ...[...hints.targets()].filter(({ full }) => full.oldest() !== undefined).map(({ id }) => id),

@@ -8,9 +8,11 @@ import { CodedError } from '../../../base/errors.ts';
 import type { StorageEntry } from '../../../ports/storage.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { SLOT_COUNT } from '../../../ring/slots.ts';
+import { type FeedPosition, readingOf } from '../../../rows/feed-position.ts';
+import { feedRowKeyOf, isFeedRowKey } from '../../../rows/feed-rows.ts';
 import { type RowKey, rowKeySlot, slotStart } from '../../../rows/key.ts';
 import { mergeRows } from '../../../rows/merge.ts';
-import { compareRowTimestamp, isRowIntact, type Row } from '../../../rows/row.ts';
+import { isRowIntact, type Row } from '../../../rows/row.ts';
 import { SnapshotOutdated } from '../../api/snapshot.ts';
 import { hasLoadMark } from '../../execution/active-loads.ts';
 import { hintKey } from '../../leaderless/handoff/hint-keys.ts';
@@ -32,6 +34,7 @@ export class PartitionReader {
   readonly #partition: number;
   readonly #pageRows: number;
   readonly #to: RowKey;
+  readonly #feedFrom: RowKey;
   readonly #pendingRows: readonly StorageEntry[];
   /** The first row key that has not been delivered. */
   from: RowKey;
@@ -41,7 +44,8 @@ export class PartitionReader {
    */
   #required: readonly NodeId[] = [];
 
-  constructor(snapshot: OpenedSnapshot, partition: number, pageRows: number) {
+  /** @param feedFrom the rows of the change feed before this position are not needed */
+  constructor(snapshot: OpenedSnapshot, partition: number, pageRows: number, feedFrom: FeedPosition) {
     this.#snapshot = snapshot;
     this.#pageRows = pageRows;
     this.#partition = partition;
@@ -50,6 +54,7 @@ export class PartitionReader {
     const to = slotStart((partition + 1) * slots);
     this.from = from;
     this.#to = to;
+    this.#feedFrom = feedRowKeyOf(partition * slots, readingOf(feedFrom), 0);
     this.#pendingRows = snapshot.pendingRows.filter(({ key }) => key >= from && key < to);
   }
 
@@ -139,14 +144,13 @@ export class PartitionReader {
       if (end.length === 2 || rowKeySlot(end) !== rowKeySlot(this.from)) this.#required = [];
       if (end.length > 2 && 'disputedSlot' in merged && merged.disputedSlot === rowKeySlot(end))
         this.#required = [...new Set([...this.#required, ...replicas, ...hints.map(({ node }) => node)])];
-      this.from = end;
+      this.from = isFeedRowKey(end) && end < this.#feedFrom ? this.#feedFrom : end;
       done(undefined, merged.rows);
     });
   }
 
   #isFlushed(rowKey: RowKey, row: Row): boolean {
-    const { flushes } = this.#snapshot;
-    return flushes.changes > 0 && compareRowTimestamp(row, flushes.of(rowKey)) <= 0;
+    return this.#snapshot.flushes.covers(rowKey, row);
   }
 
   /**

@@ -44,6 +44,10 @@ export class ReplacedValues {
     this.#now = now;
   }
 
+  get isEmpty(): boolean {
+    return this.#replaced.size === 0;
+  }
+
   /** Returns the rows for a snapshot of the write batches submitted so far. */
   snapshot(): ReplacedRows {
     return new Map([...this.#replaced].map(([rowKey, { row }]) => [rowKey, row]));

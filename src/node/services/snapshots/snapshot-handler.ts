@@ -7,6 +7,7 @@ import { type ByteReader, utf8Bytes, utf8Text } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import type { Random } from '../../../ports/random.ts';
 import type { NodeId } from '../../../ports/transport.ts';
+import type { FeedPosition } from '../../../rows/feed-position.ts';
 import { FAMILY_SNAPSHOTS } from '../../../wire/messages.ts';
 import {
   SNAPSHOT_FAILED,
@@ -111,12 +112,12 @@ export class SnapshotHandler implements FamilyHandler {
   }
 
   /** Opens a snapshot of the whole cluster. */
-  read(done: SnapshotDone): void {
+  read(done: SnapshotDone, changesAfter?: FeedPosition): void {
     const nodes = this.#context.topology.members.map(({ id }) => id);
     const send = this.request.bind(this);
     openSnapshot({ nodes, send, random: this.#random }, (error, opened) => {
       if (opened === undefined) return done(error, undefined);
-      const reader = new ClusterSnapshot(opened, new MemoryPartStore(partBytesMax));
+      const reader = new ClusterSnapshot(opened, new MemoryPartStore(partBytesMax), undefined, changesAfter);
       this.#readers.add(reader);
       done(undefined, reader);
     });

@@ -115,7 +115,8 @@ export class Transfers {
     const flushes = sent.some(({ rows }) => rows.length === 0)
       ? flushesBeyond(draft.environment.context.replica.flushes, new FlushMarks())
       : undefined;
-    this.#ask(to, { type: 'deliver', isCopy, returned, flushes }, delivered, writer.view());
+    const time = returned && draft.environment.context.policies.feed.isOn ? draft.state.time : undefined;
+    this.#ask(to, { type: 'deliver', isCopy, returned, flushes, time }, delivered, writer.view());
   }
 
   /**
@@ -167,7 +168,10 @@ export class Transfers {
           if (answer === 'returned') returned.push(loanKey);
           else if (answer === 'kept') lender.kept(loanKey);
         }
-        if (returned.length > 0) draft.change({ type: 'reclaim', units: returned });
+        if (returned.length === 0) return;
+        // The reply has raised this node's clock above the borrower's records in the change feed. A later leader must start above them too.
+        if (draft.environment.context.policies.feed.isOn) draft.coverLocalRows();
+        draft.change({ type: 'reclaim', units: returned });
       });
     }
   }

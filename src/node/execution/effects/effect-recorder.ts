@@ -1,0 +1,80 @@
+/**
+ * Derives a transaction's record for the change feed from what it does to its view, so no command needs code of its own for that. A
+ * string is recorded when it is written. A collection is changed in place, and recorded from its undo log when the command ends.
+ */
+
+import type { ByteString } from '../../../base/bytes.ts';
+import { CodedError } from '../../../base/errors.ts';
+import { DATABASE_COUNT, databaseOf } from '../../../ring/databases.ts';
+import type { Collection } from '../../../rows/collection.ts';
+import type { RowBody } from '../../../rows/row.ts';
+import { RECORD_BYTES_MAX } from '../../api/changes.ts';
+import { ERROR_BYPASSES_FEED } from '../../cluster/policies/feed-setting.ts';
+import type { Policies } from '../../cluster/policies/policies.ts';
+import { type Savepoint, savepointOf, writeCollectionEffects } from './collection-effects.ts';
+import { EffectWriter } from './effect-writer.ts';
+import { writeStringEffects } from './string-effects.ts';
+
+export class EffectRecorder {
+  /** The encoded records, if there are any. Valid after `end`. */
+  records: Uint8Array | undefined = undefined;
+  readonly #policies: Pick<Policies, 'isInFeed'>;
+  readonly #areWritesIndependent: boolean;
+  readonly #out = new EffectWriter();
+  /** The collections that the running command has opened. */
+  #opened: Map<ByteString, Savepoint> | undefined = undefined;
+  /** The databases that it has flushed. They are recorded together, so that all of them make one FLUSHALL. */
+  #flushed: Set<number> | undefined = undefined;
+
+  /** @param areWritesIndependent each write is a request of its own, and gets a record of its own */
+  constructor(policies: Pick<Policies, 'isInFeed'>, areWritesIndependent: boolean) {
+    this.#policies = policies;
+    this.#areWritesIndependent = areWritesIndependent;
+  }
+
+  /** Records a string or a delete. @param before the value from which `after` is derived, if any */
+  put(key: ByteString, before: RowBody | undefined, after: RowBody): void {
+    if (!this.#policies.isInFeed(key)) return;
+    this.#opened?.delete(key);
+    if (this.#flushed?.has(databaseOf(key)) === true) return;
+    writeStringEffects(this.#out, key, before, after);
+    if (this.#areWritesIndependent) this.#out.endRecord();
+  }
+
+  /** Call it before a command may change a collection. */
+  open(key: ByteString, collection: Collection): void {
+    if (this.#opened?.has(key) === true || !this.#policies.isInFeed(key)) return;
+    this.#opened ??= new Map();
+    this.#opened.set(key, savepointOf(collection));
+  }
+
+  /** Until the command ends, the view only deletes keys of this database, which the flush covers. */
+  flush(database: number): void {
+    this.#flushed ??= new Set();
+    this.#flushed.add(database);
+  }
+
+  /** @throws as `Collection.get`. The transaction must then be rolled back */
+  endCommand(): void {
+    const flushed = this.#flushed;
+    if (this.#opened !== undefined)
+      for (const [key, before] of this.#opened)
+        if (flushed?.has(databaseOf(key)) !== true) writeCollectionEffects(this.#out, key, before);
+    if (flushed?.size === DATABASE_COUNT) this.#out.write(0, 'FLUSHALL', []);
+    else for (const database of flushed ?? []) this.#out.write(database, 'FLUSHDB', []);
+    this.#opened = this.#flushed = undefined;
+    if (this.#out.length <= RECORD_BYTES_MAX) return;
+    const message = `the change feed takes at most ${RECORD_BYTES_MAX} bytes from one command, transaction or script; nothing was written; change less at a time`;
+    throw new CodedError('invalid', 'fail', message);
+  }
+
+  /**
+   * @param isOrdered a log of linearizable keys commits the transaction
+   * @throws as `endCommand`, or if the feed cannot have its changes
+   */
+  end(isOrdered: boolean): void {
+    this.endCommand();
+    this.records = this.#out.end();
+    if (this.records !== undefined && !isOrdered) throw ERROR_BYPASSES_FEED;
+  }
+}

@@ -1,0 +1,180 @@
+/** The node's entry point for the change feed: its settings, its readers and its retention. See docs/internals/change-feed.md. */
+
+import { CodedError } from '../../../base/errors.ts';
+import type { Storage } from '../../../ports/storage.ts';
+import { type FeedPosition, laterPosition } from '../../../rows/feed-position.ts';
+import { timestampAt } from '../../../rows/feed-rows.ts';
+import type { MetadataUpdate, PolicyDone } from '../../api/api.ts';
+import type {
+  ChangesApi,
+  FeedChangeDone,
+  FeedOptions,
+  FeedPageDone,
+  FeedRead,
+  FeedStatus,
+} from '../../api/changes.ts';
+import type { NodeListener } from '../../cluster/peers/handler.ts';
+import {
+  encodeFeedSetting,
+  FEED_ENTRY,
+  FEED_NEVER_USED,
+  type FeedSetting,
+  feedSettingIn,
+  uncoveredPrefixesOf,
+} from '../../cluster/policies/feed-setting.ts';
+import type { Entries } from '../../cluster/state/cluster-state.ts';
+import type { ChangesContext } from './dependencies.ts';
+import { disabled, enabled } from './feed-edits.ts';
+import { FeedReader } from './feed-reader.ts';
+import { FeedRetention } from './feed-retention.ts';
+import { findEnd } from './group-pages.ts';
+
+const readersMax = 1024;
+/** The interval between checks of the floor. A node that has only watched a change of the setting waits as long before it finishes it. */
+const upkeepEveryMs = 250;
+
+const errorTooManyReaders = new CodedError(
+  'overloaded',
+  'none',
+  `${readersMax} readers follow the change feed at this node; use another node`,
+);
+const errorUnsettled = new CodedError(
+  'quorum-unreachable',
+  'unknown',
+  'the setting of the change feed is stored, but a replica set has no majority to follow it; it takes effect once all have one',
+);
+
+/** A change of the setting that waits for all groups to follow it. */
+interface Waiter {
+  readonly deadline: number;
+  readonly done: FeedChangeDone;
+}
+
+export class ChangeFeed implements ChangesApi, NodeListener {
+  readonly retention: FeedRetention;
+  readonly #context: ChangesContext;
+  readonly #changeState: (update: MetadataUpdate, done: PolicyDone) => void;
+  readonly #readers: Set<FeedReader> = new Set();
+  #waiters: Waiter[] = [];
+  #setting: FeedSetting = FEED_NEVER_USED;
+  /** Infinite while this node is raising the floor. */
+  #upkeepAt = 0;
+
+  constructor(
+    context: ChangesContext,
+    storage: Storage,
+    changeState: (update: MetadataUpdate, done: PolicyDone) => void,
+  ) {
+    this.#context = context;
+    this.#changeState = changeState;
+    this.retention = new FeedRetention(context, storage);
+    context.policies.onMetadata(() => this.#follow(context.policies.feed));
+  }
+
+  #follow(setting: FeedSetting): void {
+    if (setting === this.#setting) return;
+    this.#setting = setting;
+    this.#context.replica.flushes.feedFloor = timestampAt(setting.floor);
+    this.retention.floorChanged(setting.floor);
+  }
+
+  get status(): FeedStatus | undefined {
+    const { feed, table } = this.#context.policies;
+    const { isOn, isSettled, floor, ...rest } = feed;
+    if (!isOn) return undefined;
+    const uncovered = uncoveredPrefixesOf(feed, table);
+    return { ...rest, floor: isSettled ? floor : undefined, uncovered, bytes: this.retention.bytes };
+  }
+
+  /** True if no work depends on frequent ticks. */
+  get isQuiet(): boolean {
+    return this.#readers.size + this.#waiters.length === 0 && this.retention.isQuiet;
+  }
+
+  enable(options: Partial<FeedOptions>, done: FeedChangeDone): void {
+    const { policies } = this.#context;
+    this.#change((setting, entries) => enabled(setting, options, policies.tableOf(entries), entries), done);
+  }
+
+  disable(done: FeedChangeDone): void {
+    this.#change(disabled, done);
+  }
+
+  #change(edit: (setting: FeedSetting, entries: Entries) => FeedSetting, done: FeedChangeDone): void {
+    const { now, limits } = this.#context;
+    this.#edit(edit, (error) => {
+      if (error !== undefined) return done(error);
+      this.#waiters.push({ deadline: now() + 2 * limits.requestTimeoutMs, done });
+      if (this.#upkeepAt !== Number.POSITIVE_INFINITY) this.#upkeepAt = 0;
+    });
+  }
+
+  #edit(edit: (setting: FeedSetting, entries: Entries) => FeedSetting, done: FeedChangeDone): void {
+    this.#changeState((entries) => {
+      const before = feedSettingIn(entries);
+      const after = edit(before, entries);
+      return new Map(after === before ? [] : [[FEED_ENTRY, encodeFeedSetting(after)]]);
+    }, done);
+  }
+
+  read(read: FeedRead, done: FeedPageDone): void {
+    if (this.#readers.size >= readersMax) {
+      done(errorTooManyReaders, undefined);
+      return;
+    }
+    const reader = new FeedReader(this.#context, read, (error, page) => {
+      this.#readers.delete(reader);
+      done(error, page);
+    });
+    this.#readers.add(reader);
+    reader.attempt();
+  }
+
+  tick(now: number): void {
+    if (this.#setting.generation === 0) return;
+    for (const reader of [...this.#readers]) reader.tick(now);
+    if (this.#waiters.length > 0) this.#answerWaiters(now);
+    if (now >= this.#upkeepAt) this.#keepFloor(now);
+  }
+
+  #answerWaiters(now: number): void {
+    const { isSettled } = this.#setting;
+    for (const waiter of this.#waiters.splice(0)) {
+      if (isSettled) waiter.done(undefined);
+      else if (now >= waiter.deadline) waiter.done(errorUnsettled);
+      else this.#waiters.push(waiter);
+    }
+  }
+
+  /**
+   * Settles a new generation, or trims the feed. Any node may do either, so neither depends on the node that began it.
+   *
+   * A leader answers `findEnd` only once its log has the generation. Every write after that position is therefore recorded as the generation says.
+   */
+  #keepFloor(now: number): void {
+    const { generation, isSettled } = this.#setting;
+    const ended = (): void => {
+      this.#upkeepAt = this.#context.now() + upkeepEveryMs;
+    };
+    const raise = (floor: FeedPosition): void =>
+      this.#edit((setting) => {
+        const isDone =
+          setting.isSettled && (!isSettled || laterPosition(setting.floor, floor) === setting.floor);
+        if (setting.generation !== generation || isDone) return setting;
+        return { ...setting, isSettled: true, floor: laterPosition(setting.floor, floor) };
+      }, ended);
+    const due = isSettled ? this.retention.dueFloor() : undefined;
+    this.#upkeepAt = isSettled && due === undefined ? now + upkeepEveryMs : Number.POSITIVE_INFINITY;
+    if (due !== undefined) raise(due);
+    else if (!isSettled) findEnd(this.#context, (end) => (end instanceof CodedError ? ended() : raise(end)));
+  }
+
+  topologyChanged(): void {
+    if (this.#context.topology.phase === 'steady') this.retention.measureAgain();
+  }
+
+  stop(): void {
+    for (const reader of [...this.#readers]) reader.stop();
+    for (const { done } of this.#waiters.splice(0)) done(errorUnsettled);
+  }
+}
