@@ -3,6 +3,7 @@
 import { ACL_HANDLERS } from './acl/commands.ts';
 import { BITMAP_HANDLERS } from './bitmaps/commands.ts';
 import { BLOCKING_HANDLERS } from './blocking/commands.ts';
+import { CHANGES_HANDLERS } from './changes/commands.ts';
 import { CLUSTER_HANDLERS } from './cluster/commands.ts';
 import { SENTINEL_HANDLERS } from './cluster/sentinel.ts';
 import { CLIENT_HANDLERS } from './connection/client.ts';
@@ -96,6 +97,7 @@ const families: readonly HandlerTable[] = [
   SENTINEL_HANDLERS,
   DURE_HANDLERS,
   SNAPSHOT_HANDLERS,
+  CHANGES_HANDLERS,
   POLICY_HANDLERS,
   TOPOLOGY_HANDLERS,
   HELP_HANDLERS,

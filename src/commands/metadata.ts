@@ -2,6 +2,7 @@
 
 import { BITMAP_COMMANDS } from './bitmaps/metadata.ts';
 import { BLOCKING_COMMANDS } from './blocking/metadata.ts';
+import { CHANGES_COMMANDS } from './changes/metadata.ts';
 import { CLUSTER_COMMANDS } from './cluster/metadata.ts';
 import { SENTINEL_COMMANDS } from './cluster/sentinel-metadata.ts';
 import { CONNECTION_COMMANDS } from './connection/metadata.ts';
@@ -57,4 +58,5 @@ export const COMMANDS: readonly CommandSpec[] = [
   ...SENTINEL_COMMANDS,
   ...DURE_COMMANDS,
   ...SNAPSHOT_COMMANDS,
+  ...CHANGES_COMMANDS,
 ];

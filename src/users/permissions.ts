@@ -91,6 +91,13 @@ export class Permissions {
     return this.#allow((selector) => selector.canReadAllKeys && allowsCommand(selector, command, args));
   }
 
+  /** Returns true if a command may read one key that it does not name. */
+  canReadKeyWith({ command, args }: Pick<AccessRequest, 'command' | 'args'>, key: ByteString): boolean {
+    return this.#allow(
+      (selector) => selector.allowsKey(key, ACCESS_READ) && allowsCommand(selector, command, args),
+    );
+  }
+
   #allow(isAllowedBy: (selector: Selector) => boolean): boolean {
     return this.#rules.length > 0 && this.#rules.every(({ selectors }) => selectors.some(isAllowedBy));
   }

@@ -4,7 +4,7 @@
  *
  * | `log.audit` | Records |
  * |-------------|---------|
- * | `changes`   | changes to users, policies, members, settings and functions; FLUSHALL and FLUSHDB; snapshots; failed logins |
+ * | `changes`   | changes to users, policies, members, settings, functions and the change feed; FLUSHALL and FLUSHDB; snapshots; failed logins |
  * | `writes`    | the above, and every command that writes keys |
  * | `all`       | the above, and every command that reads keys |
  */
@@ -24,6 +24,8 @@ const adminCommands: ReadonlySet<string> = new Set([
   'acl|deluser',
   'dure.policy|set',
   'dure.policy|unset',
+  'dure.changes|enable',
+  'dure.changes|disable',
   'config|set',
   'client|kill',
   'flushall',
@@ -65,6 +67,7 @@ function detailOf(
     case 'acl|deluser':
     case 'dure.policy|set':
     case 'dure.policy|unset':
+    case 'dure.changes|enable':
     case 'function|delete':
       return tokens.join(' ');
     case 'config|set':

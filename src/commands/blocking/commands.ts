@@ -41,7 +41,7 @@ import { storedKeysOf } from '../table/key-specs.ts';
 import { type LeaderAttempt, mayWaitAtLeader, waitAtLeader } from './leader-wait.ts';
 
 const errorTimeout = errorReply('ERR timeout is not a float or out of range');
-const errorUnblocked = new ErrorReply('UNBLOCKED', 'client unblocked via CLIENT UNBLOCK');
+export const ERROR_UNBLOCKED: ErrorReply = new ErrorReply('UNBLOCKED', 'client unblocked via CLIENT UNBLOCK');
 const errorInputEnded = errorReply(
   'ERR the client has closed its side of the connection, so the blocking command was not executed; keep the connection open until the reply',
 );
@@ -269,7 +269,7 @@ export function block(call: Call, request: BlockingRequest): void {
       } else waitAtLeader(call, attempt, wait, ended);
       return wait;
     },
-    giveUp: (isError) => call.reply(isError ? errorUnblocked : NULL_ARRAY),
+    giveUp: (isError) => call.reply(isError ? ERROR_UNBLOCKED : NULL_ARRAY),
   });
 }
 
