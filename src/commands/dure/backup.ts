@@ -1,7 +1,13 @@
 /** DURE.BACKUP and LASTSAVE: the record of the last good backup, which `dure backup` leaves for monitoring. */
 
 import { bytesOf } from '../../base/bytes.ts';
-import { BACKUP_AHEAD_MS_MAX, lastBackupOf, recordBackup } from '../../node/api/last-backup.ts';
+import type { PolicyDone } from '../../node/api/api.ts';
+import {
+  BACKUP_AHEAD_MS_MAX,
+  lastBackupOf,
+  recordArchive,
+  recordBackup,
+} from '../../node/api/last-backup.ts';
 import { mapReply, OK } from '../../resp/value.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from '../arguments.ts';
 import { errorReply } from '../error-replies.ts';
@@ -21,21 +27,29 @@ const errorId = errorReply(
   'ERR the id must have 1 to 128 printable ASCII characters and no spaces; nothing was recorded',
 );
 
+function timeOf({ node, args }: Call): number {
+  const time = clampedIntegerOf(args[2]!);
+  return time <= 0 || time > node.wall() + BACKUP_AHEAD_MS_MAX ? refuse(errorTime) : time;
+}
+
+function replyWhenDone(call: Call): PolicyDone {
+  return (error) => {
+    if (error === undefined) call.reply(OK);
+    else call.fail(error);
+  };
+}
+
 function record(call: Call): void {
   const { node, args } = call;
   const isShrunk = args.length === 6 && isWord(args[5]!, 'SHRUNK');
   if (args.length > 5 && !isShrunk) syntaxError();
-  const time = clampedIntegerOf(args[2]!);
-  if (time <= 0 || time > node.wall() + BACKUP_AHEAD_MS_MAX) refuse(errorTime);
+  const time = timeOf(call);
   if (args[3]!.length === 0 || args[3]!.length > locationBytesMax) refuse(errorLocation);
   const location = call.text(3);
   const id = call.text(4);
   if (/^\w+:\/\/[^/]*@/.test(location)) refuse(errorLocation);
   if (!idPattern.test(id)) refuse(errorId);
-  recordBackup(node, isShrunk ? 'shrunk' : 'good', { time, location, id }, (error) => {
-    if (error === undefined) call.reply(OK);
-    else call.fail(error);
-  });
+  recordBackup(node, isShrunk ? 'shrunk' : 'good', { time, location, id }, replyWhenDone(call));
 }
 
 function last(call: Call): void {
@@ -43,12 +57,18 @@ function last(call: Call): void {
   call.reply(
     backup === undefined
       ? null
-      : mapReply({ time: backup.time, location: bytesOf(backup.location), id: backup.id }),
+      : mapReply({
+          time: backup.time,
+          location: bytesOf(backup.location),
+          id: backup.id,
+          'archived-until': backup.archivedUntil,
+        }),
   );
 }
 
 export const BACKUP_HANDLERS: HandlerTable = {
   'dure.backup|record': record,
+  'dure.backup|archived': (call) => recordArchive(call.node, timeOf(call), replyWhenDone(call)),
   'dure.backup|last': last,
   lastsave: (call) => call.reply(Math.floor((lastBackupOf(call.node)?.time ?? 0) / 1000)),
 };

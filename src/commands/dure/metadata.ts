@@ -134,6 +134,17 @@ export const DURE_COMMANDS: readonly CommandSpec[] = commandFamily('dure', [
           '`dure backup` calls it last. It makes no backup. With `SHRUNK`, the backup does not count as good, and the status reports it.',
       },
       {
+        name: 'archived',
+        flags: 'admin noscript loading stale',
+        since: '0.7.0',
+        summary: 'Record until when the change feed is archived, unless a later time is recorded',
+        complexity: 'One commit per node',
+        syntax: 'unix-time-milliseconds',
+        order: 'barrier',
+        differs:
+          '`dure backup` calls it. It archives nothing, and has no effect before the first good backup.',
+      },
+      {
         name: 'last',
         flags: 'admin noscript loading stale',
         since: '0.3.0',
@@ -141,7 +152,7 @@ export const DURE_COMMANDS: readonly CommandSpec[] = commandFamily('dure', [
         complexity: 'O(1)',
         order: 'free',
         differs:
-          'Returns a map with `time` (of its snapshot, in Unix milliseconds), `location` and `id`, or null.',
+          'Returns a map with `time` (of its snapshot, in Unix milliseconds), `location`, `id` and, once the change feed has been archived, `archived-until`; or null.',
       },
       helpSubcommand('0.3.0'),
     ],

@@ -15,29 +15,36 @@ export interface BackupRecord {
   /** The directory or S3 URL. */
   readonly location: ByteString;
   readonly id: ByteString;
+  /** Of the good backup: until when the change feed is archived, in Unix milliseconds. Absent if it never was. */
+  readonly archivedUntil?: number;
 }
 
 /** How far the time of a backup may be ahead of a node's clock. */
 export const BACKUP_AHEAD_MS_MAX = 60_000;
 
-function encode({ time, location, id }: BackupRecord): Uint8Array {
+function encode({ time, location, id, archivedUntil }: BackupRecord): Uint8Array {
   const writer = new ByteWriter(64);
   writer.u48(time);
   writer.text(location);
   writer.text(id);
+  // Releases up to 0.6.0 ignore it.
+  if (archivedUntil !== undefined) writer.u48(archivedUntil);
   return writer.take();
 }
 
 function decode(bytes: Uint8Array): BackupRecord {
   const reader = new ByteReader(bytes);
-  return { time: reader.u48(), location: reader.text(), id: reader.text() };
+  const record = { time: reader.u48(), location: reader.text(), id: reader.text() };
+  return reader.remaining === 0 ? record : { ...record, archivedUntil: reader.u48() };
 }
 
 /** Ignores a record from the future, which a wrong clock wrote: it would hide that backups have stopped. */
 function recordIn(metadata: NodeApi['metadata'], kind: BackupKind, now: number): BackupRecord | undefined {
   const entry = metadata.get(entryNames[kind]);
   const record = entry && decode(entry);
-  return record !== undefined && record.time <= now + BACKUP_AHEAD_MS_MAX ? record : undefined;
+  if (record === undefined || record.time > now + BACKUP_AHEAD_MS_MAX) return undefined;
+  const { archivedUntil = 0, ...rest } = record;
+  return archivedUntil > now + BACKUP_AHEAD_MS_MAX ? rest : record;
 }
 
 export function lastBackupOf(node: Pick<NodeApi, 'metadata' | 'wall'>): BackupRecord | undefined {
@@ -65,9 +72,23 @@ export function recordBackup(
     const recorded = (each: BackupKind): BackupRecord | undefined => recordIn(entries, each, node.wall());
     const [good, shrunk] = [recorded('good'), recorded('shrunk')];
     if (good?.location === record.location && good.time > record.time) return changes;
-    if ((recorded(kind)?.time ?? 0) <= record.time) changes.set(entryNames[kind], encode(record));
+    const earlier = recorded(kind);
+    if ((earlier?.time ?? 0) <= record.time) changes.set(entryNames[kind], encode({ ...earlier, ...record }));
     if (kind === 'good' && shrunk?.location === record.location && shrunk.time <= record.time)
       changes.set(entryNames.shrunk, undefined);
     return changes;
+  }, done);
+}
+
+/** Records the end of the change feed's archive on all nodes, unless a later one is recorded, or no good backup. */
+export function recordArchive(
+  node: Pick<NodeApi, 'changeMetadata' | 'wall'>,
+  archivedUntil: number,
+  done: PolicyDone,
+): void {
+  node.changeMetadata((entries) => {
+    const good = recordIn(entries, 'good', node.wall());
+    if (good === undefined || (good.archivedUntil ?? 0) >= archivedUntil) return new Map();
+    return new Map([[entryNames.good, encode({ ...good, archivedUntil })]]);
   }, done);
 }

@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { samplesOf } from '../../../src/http/metric.ts';
 import { STATUS_METRICS } from '../../../src/http/status-metrics.ts';
+import { lastBackupOf } from '../../../src/node/api/last-backup.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 import { fakeServer } from '../../support/fake-server.ts';
 
@@ -40,6 +41,23 @@ describe('DURE.BACKUP', () => {
       client.ask('info persistence'),
       new RegExp(`rdb_last_save_time:${Math.floor(time / 1000)}\\b`),
     );
+  });
+
+  it('the end of the archive only advances, and outlasts later backups', () => {
+    const node = new FakeNode();
+    const { client } = fakeServer(node);
+    const archive = (time: number): number | undefined => {
+      assert.equal(client.ask(`dure.backup archived ${time}`), '+OK|');
+      return lastBackupOf(node)?.archivedUntil;
+    };
+    assert.equal(archive(node.now), undefined);
+    client.ask(`dure.backup record ${node.now - 9} /b one`);
+    assert.equal(archive(node.now - 5), node.now - 5);
+    assert.equal(archive(node.now - 6), node.now - 5);
+    assert.match(client.ask(`dure.backup archived ${node.now + hourMs}`), /^-ERR the time must be/);
+    client.ask(`dure.backup record ${node.now - 2} /b shrunk SHRUNK`);
+    client.ask(`dure.backup record ${node.now - 1} /b two`);
+    assert.match(client.ask('dure.backup last'), new RegExp(`two.*archived-until\\|:${node.now - 5}\\|$`));
   });
 
   it('an older backup does not replace a newer one', () => {
