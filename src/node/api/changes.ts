@@ -34,6 +34,8 @@ export interface FeedStatus extends FeedOptions {
    * the default policy. Within a generation, no key becomes covered.
    */
   readonly uncovered: readonly ByteString[];
+  /** True while the feed holds less than its retention, because a node has reached `bytesMax`. */
+  readonly isCutShort: boolean;
   /** The bytes of the feed on this node. The figure is too low for a while after a start. */
   readonly bytes: number;
 }

@@ -21,6 +21,8 @@ export interface FeedSetting extends FeedOptions {
   readonly isSettled: boolean;
   /** The rows up to this position are dead. It only rises. */
   readonly floor: FeedPosition;
+  /** True if `bytesMax` was the reason for the last rise of the floor. */
+  readonly isCutShort: boolean;
 }
 
 export const FEED_NEVER_USED: FeedSetting = {
@@ -29,6 +31,7 @@ export const FEED_NEVER_USED: FeedSetting = {
   isOn: false,
   isSettled: true,
   floor: POSITION_MIN,
+  isCutShort: false,
 };
 
 export const ERROR_BYPASSES_FEED: CodedError = new CodedError(

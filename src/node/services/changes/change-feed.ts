@@ -83,7 +83,9 @@ export class ChangeFeed implements ChangesApi, NodeListener {
     const { isOn, isSettled, floor, ...rest } = feed;
     if (!isOn) return undefined;
     const uncovered = uncoveredPrefixesOf(feed, table);
-    return { ...rest, floor: isSettled ? floor : undefined, uncovered, bytes: this.retention.bytes };
+    const isCutShort = isSettled && feed.isCutShort && floor.time > this.#context.wall() - feed.retentionMs;
+    const { bytes } = this.retention;
+    return { ...rest, floor: isSettled ? floor : undefined, isCutShort, uncovered, bytes };
   }
 
   /** True if no work depends on frequent ticks. */
@@ -152,7 +154,8 @@ export class ChangeFeed implements ChangesApi, NodeListener {
    * A leader answers `findEnd` only once its log has the generation. Every write after that position is therefore recorded as the generation says.
    */
   #keepFloor(now: number): void {
-    const { generation, isSettled } = this.#setting;
+    const { generation, isSettled, bytesMax } = this.#setting;
+    const isCutShort = isSettled && this.retention.bytes > bytesMax;
     const ended = (): void => {
       this.#upkeepAt = this.#context.now() + upkeepEveryMs;
     };
@@ -161,7 +164,7 @@ export class ChangeFeed implements ChangesApi, NodeListener {
         const isDone =
           setting.isSettled && (!isSettled || laterPosition(setting.floor, floor) === setting.floor);
         if (setting.generation !== generation || isDone) return setting;
-        return { ...setting, isSettled: true, floor: laterPosition(setting.floor, floor) };
+        return { ...setting, isSettled: true, isCutShort, floor: laterPosition(setting.floor, floor) };
       }, ended);
     const due = isSettled ? this.retention.dueFloor() : undefined;
     this.#upkeepAt = isSettled && due === undefined ? now + upkeepEveryMs : Number.POSITIVE_INFINITY;

@@ -292,6 +292,7 @@ describe('retention', () => {
       feed.cluster.ids.map((id) => feed.storedRowCount(id)),
       [0, 0, 0],
     );
+    assert.equal(feed.cluster.node('n1').changes.status!.isCutShort, false);
     feed.cursor = last;
     assert.deepEqual(feed.run('SET c 3'), ['SET c 3']);
   });
@@ -311,6 +312,7 @@ describe('retention', () => {
     for (const id of feed.cluster.ids) {
       const { bytes } = feed.cluster.node(id).changes.status!;
       assert.ok(bytes > 5000 * length && bytes <= bytesMax, `${id} counts ${bytes} bytes`);
+      assert.equal(feed.cluster.node(id).changes.status!.isCutShort, true);
       assert.equal(feed.storedRowCount(id), length);
     }
   });
