@@ -45,6 +45,7 @@ export const PROMISES: Readonly<Record<string, readonly string[]>> = {
   P14: ['unit/node/logged/wide-requests', 'unit/commands/multi-key'],
   P15: [...under('unit/node/logged', 'slow-leaders slow-replica'), 'unit/node/cluster/detours'],
   P16: ['property/paxos', ...under('unit/node/cluster', 'cluster-identity cluster-state')],
+  P17: ['unit/node/services/change-feed*'],
 };
 
 /** In-process tests that every CI run includes and `npm test` does not, unless they are in `SLOW_IN_PROCESS`. */

@@ -358,7 +358,10 @@ describe('the setting', () => {
   it('refuses a write of a covered key that would bypass the log', () => {
     const feed = new Fixture();
     for (const command of ['SET a 1', 'INCR a', 'RPUSH a x'])
-      assert.match(feed.client.askAndWait(`DURE.WITH PA/EL DO ${command}`), /^-.*change feed covers this key/);
+      assert.match(
+        feed.client.askAndWait(`DURE.WITH PA/EL DO ${command}`),
+        /^-.*change feed covers this key/,
+      );
     assert.equal(feed.client.askAndWait('EXISTS a'), ':0|');
   });
 });
