@@ -270,9 +270,9 @@ export const COLLECTION_MUTANTS: readonly Mutant[] = [
       },
       {
         file: 'src/node/services/events/key-events.ts',
-        original: "const notify: NotifyExpiry = (key, done) => this.#send(key, 'expired', done);",
+        original: 'this.#expiry = new ExpiryWatcher(context, storage, reads, this.#expired);',
         mutated:
-          "const notify = (key, done) => {\n        const body = { kind: KIND_TOMBSTONE, value: new Uint8Array(0), expireAt: 0 };\n        requestsOf(key, {}).writes.write(key, body, {}, false, () => this.#send(key, 'expired', done));\n      };",
+          "const notify = (key, done) => {\n        const body = { kind: KIND_TOMBSTONE, value: new Uint8Array(0), expireAt: 0 };\n        requestsOf(key, {}).writes.write(key, body, {}, false, () => this.#send(key, 'expired', done));\n      };\n      this.#expiry = new ExpiryWatcher(context, storage, reads, notify);",
       },
     ],
   },

@@ -41,7 +41,9 @@ export const EVICTION_MUTANTS: readonly Mutant[] = [
   {
     name: 'evicted-without-tombstone',
     description: 'each replica drops rows by itself, so that an older version returns from another',
-    patches: [{ file: evictions, original: 'if (mayDropRow(this.#context, rowKey))', mutated: 'if (true)' }],
+    patches: [
+      { file: evictions, original: 'if (mayDropRow(this.#context, rowKey) &&', mutated: 'if (true &&' },
+    ],
   },
   {
     name: 'evicted-with-new-timestamp',

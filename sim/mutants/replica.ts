@@ -31,8 +31,7 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'src/replica/row-reader.ts',
-        original:
-          'return this.#flushes.changes > 0 && compareRowTimestamp(row, this.#flushes.of(rowKey)) <= 0;',
+        original: 'return this.#flushes.covers(rowKey, row);',
         mutated: 'return false;',
       },
       {

@@ -210,7 +210,7 @@ export class Services {
     this.#watchCopies(clusterLane);
     this.expiries = new ExpiryCounter(base, (bytes) => this.sweep.expired(bytes));
     this.events = new KeyEvents({
-      context: base,
+      context: contextWith({ policies }),
       storage,
       requestsOf: (key, requestOptions) => lanes.laneOf(key, requestOptions).requests,
       policies,

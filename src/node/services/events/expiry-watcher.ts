@@ -8,7 +8,7 @@
 import type { Storage } from '../../../ports/storage.ts';
 import { isInternalKey } from '../../../ring/internal-keys.ts';
 import { SLOT_COUNT } from '../../../ring/slots.ts';
-import { isHeadKey, type RowKey, slotStart } from '../../../rows/key.ts';
+import { isHeadKey, type RowKey, rowKeyUserKey, slotStart } from '../../../rows/key.ts';
 import { KIND_HASH } from '../../../rows/names.ts';
 import { isTombstone, type Row, rowExpireAt, rowKind } from '../../../rows/row.ts';
 import { keyExpiryOf } from '../../../rows/row-summary.ts';
@@ -34,7 +34,7 @@ export class ExpiryWatcher {
   readonly backlog: ExpiryBacklog;
   readonly #context: EventsContext;
   readonly #storage: Pick<Storage, 'range'>;
-  /** Keys that expired before this time are not reported. */
+  /** Keys that expired before this time are not reported, unless the change feed covers them. Its record of an expiry leaves a tombstone. */
   #since: number;
   /** When each tracked key expires. */
   readonly #times: Map<RowKey, number> = new Map();
@@ -49,6 +49,7 @@ export class ExpiryWatcher {
   #scanFrom: RowKey | undefined = slotStart(0);
   /** The scan tracks only keys that expire at or after this time; an earlier scan found the others. */
   #scanSince = 0;
+  #mustScanAll = false;
   #isReading = false;
   #scanAt = 0;
   #forgetAt = 0;
@@ -76,6 +77,11 @@ export class ExpiryWatcher {
   /** Called for every row that changes in storage. */
   rowChanged(rowKey: RowKey): void {
     if (isHeadKey(rowKey)) this.#changed.add(rowKey);
+  }
+
+  /** Has the next scan, which starts soon, look at all keys again. */
+  scanAgain(): void {
+    this.#mustScanAll = true;
   }
 
   tick(now: number): void {
@@ -119,7 +125,9 @@ export class ExpiryWatcher {
     if (kept !== 0 && (isTombstone(row!) ? kept <= dueAt : kept === dueAt)) return;
     if (row !== undefined && owedAt !== undefined) this.backlog.cancel(rowKey);
     const expireAt = row === undefined || isTombstone(row) ? 0 : kept;
-    if (expireAt <= this.#since || expireAt >= this.#until) this.#times.delete(rowKey);
+    const isPast =
+      expireAt <= this.#since && (expireAt === 0 || !this.#context.policies.isInFeed(rowKeyUserKey(rowKey)));
+    if (isPast || expireAt >= this.#until) this.#times.delete(rowKey);
     else if (expireAt >= since) this.#remember(rowKey, expireAt);
   }
 
@@ -139,9 +147,10 @@ export class ExpiryWatcher {
   }
 
   #scan(now: number): void {
-    const isNeeded = this.#scanFrom === undefined && this.#until - this.#context.wall() < scanAheadMs;
-    if (isNeeded && !this.#isClockSkewed()) {
-      this.#scanSince = this.#until;
+    const isNeeded = this.#mustScanAll || this.#until - this.#context.wall() < scanAheadMs;
+    if (isNeeded && this.#scanFrom === undefined && !this.#isClockSkewed()) {
+      this.#scanSince = this.#mustScanAll ? 0 : this.#until;
+      this.#mustScanAll = false;
       this.#until = Number.POSITIVE_INFINITY;
       this.#scanFrom = slotStart(0);
     }

@@ -56,6 +56,7 @@ export class KeyEvents implements FamilyHandler {
   /** The enabled event classes; 0 if notifications are off. */
   classes = 0;
   #expiry: ExpiryWatcher | undefined = undefined;
+  #feedGeneration = 0;
 
   constructor(deps: KeyEventsDependencies) {
     this.#deps = deps;
@@ -65,7 +66,11 @@ export class KeyEvents implements FamilyHandler {
   #configure(metadata: ReadonlyMap<ByteString, Uint8Array>): void {
     const classes = eventClassesIn(metadata);
     this.classes = (classes & (EVENTS_BY_KEY | EVENTS_BY_NAME)) === 0 ? 0 : classes;
-    if ((this.classes & EVENTS_EXPIRED) === 0 && !this.#deps.policies.feed.isOn) this.#expiry = undefined;
+    const { isOn, generation } = this.#deps.policies.feed;
+    // A snapshot may hold keys that expired before the feed began, so those need a record too.
+    if (isOn && generation !== this.#feedGeneration) this.#expiry?.scanAgain();
+    this.#feedGeneration = generation;
+    if ((this.classes & EVENTS_EXPIRED) === 0 && !isOn) this.#expiry = undefined;
     else if (this.#expiry === undefined) {
       const { context, storage, requestsOf } = this.#deps;
       const reads: Pick<Requests['reads'], 'readVersions'> = {

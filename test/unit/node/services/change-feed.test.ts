@@ -194,6 +194,23 @@ describe('a record', () => {
     assert.deepEqual(feed.run().sort(), ['DEL a', 'DEL l', 'HDEL h f']);
   });
 
+  it('follows an expiry once, also if no node was running or the feed was off at that time', () => {
+    const feed = new Fixture({ nodes: 1 }, null);
+    feed.client.askAndWait('SET early 1 PX 100');
+    feed.cluster.advance(200, 20);
+    feed.enable({});
+    feed.cluster.advance(1000, 20);
+    assert.deepEqual(feed.run(), ['DEL early']);
+    feed.run('SET a 1 PX 500', 'RPUSH l x', 'PEXPIRE l 500');
+    for (const expected of [['DEL a', 'DEL l'], []]) {
+      feed.cluster.kill('n1');
+      feed.cluster.advance(1000, 20);
+      feed.cluster.restart('n1');
+      feed.cluster.advance(3000, 20);
+      assert.deepEqual(feed.run().sort(), expected);
+    }
+  });
+
   it('is made on a single node too', () => {
     assert.deepEqual(new Fixture({ nodes: 1 }).run('SET a 1', 'INCR a'), ['SET a 1', 'SET a 2']);
   });

@@ -130,6 +130,7 @@ function watcherOf(
       isDown: () => false,
       oneWayWriter: () => undefined,
     },
+    policies: { isInFeed: () => false },
     replica: { current: (rowKey: string) => rows.get(rowKey) },
     plans: { of: () => ({ replicas: ['n1'], targets: ['n1'] }) },
   };
