@@ -11,7 +11,7 @@
 import type { Storage, StorageEntry, StorageWrite } from '../ports/storage.ts';
 import { ALL_DATABASES, DATABASE_COUNT, databaseOf } from '../ring/databases.ts';
 import { SLOT_COUNT } from '../ring/slots.ts';
-import { isFeedRowKey } from '../rows/feed-rows.ts';
+import { isFeedRowKey, keyScanFrom } from '../rows/feed-rows.ts';
 import { isHeadKey, type RowKey, slotStart } from '../rows/key.ts';
 import { isTombstone, type Row } from '../rows/row.ts';
 import type { FlushMarks } from './flush-marks.ts';
@@ -137,7 +137,7 @@ export class DataSize {
       this.#isReading = false;
       if (error !== undefined || changes !== this.#changes) return;
       for (const entry of entries) this.#add(entry.key, entry.value, this.bytesOfEntry(entry));
-      this.#cursor = entries.length < pageRows ? endOfRows : `${entries.at(-1)!.key}\x00`;
+      this.#cursor = entries.length < pageRows ? endOfRows : keyScanFrom(entries.at(-1)!.key);
       this.onCounted(entries);
     });
   }

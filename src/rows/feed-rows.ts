@@ -8,11 +8,11 @@
  *   command:  u8 database | u8 index in `COMMAND_NAMES` | u32 count | for each argument: blob
  */
 
-import { ByteReader, type ByteString, ByteWriter, readU16, transientWriter } from '../base/bytes.ts';
+import { ByteReader, type ByteString, ByteWriter, bytesOf, readU16, transientWriter } from '../base/bytes.ts';
 import type { HlcReading } from '../causality/hlc.ts';
 import { FEED_KEY_PREFIX, hashTagOf } from '../ring/internal-keys.ts';
-import { type FeedPosition, positionAt, readingOf, slotOfPosition } from './feed-position.ts';
-import { makeRowKey, type RowKey } from './key.ts';
+import { type FeedPosition, POSITION_MAX, positionAt, readingOf, slotOfPosition } from './feed-position.ts';
+import { makeRowKey, type RowKey, rowKeySlot, rowKeyUserKey } from './key.ts';
 import {
   encodeRow,
   encodeTimestamp,
@@ -79,6 +79,8 @@ export interface FeedRecord {
 
 export const FRAGMENT_MAX = 0xffff;
 const fragmentBytes = 512 * 1024;
+/** The end of a key, after its hash tag. */
+const readingBytes = 10;
 
 export function isFeedRowKey(rowKey: RowKey): boolean {
   return rowKey.charCodeAt(2) === 0xff && rowKey.startsWith(FEED_KEY_PREFIX, 2);
@@ -93,6 +95,22 @@ export function feedRowKeyOf(slot: number, { time, logical }: HlcReading, fragme
     ...[logical >> 8, logical & 0xff, fragment >> 8, fragment & 0xff],
   );
   return makeRowKey(FEED_KEY_PREFIX + hashTagOf(slot) + reading);
+}
+
+/** The inverse of `feedRowKeyOf`. */
+export function positionOfRowKey(rowKey: RowKey): FeedPosition {
+  const reader = new ByteReader(bytesOf(rowKeyUserKey(rowKey).slice(-readingBytes)));
+  return positionAt({ time: reader.u48(), logical: reader.u16() }, rowKeySlot(rowKey));
+}
+
+/** Returns a key above all of the feed's rows in a slot, and below its later keys. */
+export function endOfFeedRows(slot: number): RowKey {
+  return feedRowKeyOf(slot, readingOf(POSITION_MAX), FRAGMENT_MAX);
+}
+
+/** Returns where a scan for the keys of clients continues after a row. It skips the rest of a slot's feed, which may be large. */
+export function keyScanFrom(last: RowKey): RowKey {
+  return isFeedRowKey(last) ? endOfFeedRows(rowKeySlot(last)) : `${last}\x00`;
 }
 
 /** Returns the timestamp at or below which the rows up to a position lie. @param position that of a row */

@@ -12,6 +12,7 @@ import type { Storage, StorageEntry } from '../../ports/storage.ts';
 import { peekStored } from '../../replica/stored-bytes.ts';
 import { databaseOf, databasePrefix } from '../../ring/databases.ts';
 import { isInternalKey } from '../../ring/internal-keys.ts';
+import { keyScanFrom } from '../../rows/feed-rows.ts';
 import { type RowKey, rowKeyElement, rowKeyUserKey } from '../../rows/key.ts';
 import { seriesOf } from '../../rows/part.ts';
 import { compareRowTimestamp, isRowIntact, isRowLive, ROW_HEADER_BYTES, type Row } from '../../rows/row.ts';
@@ -93,7 +94,7 @@ export class StorageSampler {
         const page = await promised<readonly StorageEntry[]>((done) => this.#storage.range(query, done));
         this.#count(page, selection, tally, read);
         isRead = page.length < pageRows;
-        from = `${page.at(-1)?.key}\x00`;
+        if (!isRead) from = keyScanFrom(page.at(-1)!.key);
         const workedMs = now() - workingSince;
         if (workedMs < workMs) continue;
         // One slow step, such as a garbage collection, must not use up the remaining time.

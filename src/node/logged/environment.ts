@@ -113,9 +113,9 @@ export type Control =
    * their rows. Both groups would otherwise serve the same keys. The previous owner replies with its flush marks.
    */
   | { readonly type: 'release'; readonly to: number; readonly epoch: number }
-  /** Raises the group's time to `atLeast`, and replies with that time and its rows of the change feed up to it (`feed/feed-control.ts`). */
+  /** Raises the group's time to `atLeast`, and replies with that time and its rows of the change feed up to it (`feed/feed-control.ts`). The reply to `feed-end` waits for a confirmation of the ballot. */
   | {
-      readonly type: 'changes';
+      readonly type: 'changes' | 'feed-end';
       readonly epoch: number;
       readonly generation: number;
       readonly atLeast: HlcReading;

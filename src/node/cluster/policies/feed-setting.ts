@@ -14,7 +14,7 @@ export const FEED_ENTRY: ByteString = 'feed';
 
 /** It is stored as JSON, so its field names are part of the format. */
 export interface FeedSetting extends FeedOptions {
-  /** Rises whenever the covered keys change: when the feed is turned on or off, or gets other prefixes. */
+  /** Rises whenever the covered keys change: when the feed is turned on or off, or gets other prefixes. It also rises if records may have been lost. */
   readonly generation: number;
   readonly isOn: boolean;
   /** True once every group has logged the generation, and `floor` has passed all that they wrote before. */
@@ -23,6 +23,8 @@ export interface FeedSetting extends FeedOptions {
   readonly floor: FeedPosition;
   /** True if `bytesMax` was the reason for the last rise of the floor. */
   readonly isCutShort: boolean;
+  /** A recent epoch. A removal by force skips many, which shows that it has happened since. */
+  readonly epoch: number;
 }
 
 export const FEED_NEVER_USED: FeedSetting = {
@@ -32,6 +34,7 @@ export const FEED_NEVER_USED: FeedSetting = {
   isSettled: true,
   floor: POSITION_MIN,
   isCutShort: false,
+  epoch: 0,
 };
 
 export const ERROR_BYPASSES_FEED: CodedError = new CodedError(

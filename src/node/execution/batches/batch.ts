@@ -93,6 +93,7 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
   /** True once it has been `paused` or `loading`, which may take longer than a request. */
   hasBegunLongWork = false;
   wakeups: Wakeups<J> | undefined = undefined;
+  readonly records: Uint8Array[] = [];
   lock: DatabaseLock | undefined = undefined;
   /** The batches that held keys of those databases when it locked them, until they have ended. */
   #earlierUsers: readonly BatchHandle<J, L>[] | undefined = undefined;
@@ -136,6 +137,7 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
     assert(this.phase === 'running' && this.#results !== 'stale', 'a batch runs jobs only on current rows');
     this.wall = this.lock?.wall ?? this.lane.node.wall();
     this.jobs = [];
+    this.records.length = 0;
     this.bytes = 0;
     this.#results = 'valid';
     this.#footprint.beginRun();

@@ -29,6 +29,8 @@ export interface BatchHandle<J extends BatchJob, L extends ExecutionLane> extend
   readonly lock: DatabaseLock | undefined;
   /** Its owner sets it in `record`. */
   wakeups: Wakeups<J> | undefined;
+  /** What the jobs of the current run add to the change feed, in order. Its owner adds to it in `record`. */
+  readonly records: Uint8Array[];
   holds(key: ByteString): boolean;
   noteFetched(): void;
   invalidate(): void;

@@ -24,7 +24,7 @@ export interface GroupChanges extends StoredRows {
   readonly floor: FeedPosition;
 }
 
-type Request = Extract<Control, { type: 'changes' }>;
+type Request = Extract<Control, { type: 'changes' | 'feed-end' }>;
 type Steps<T> = Generator<Condition, T, void>;
 
 /** @param durable waits until the entries up to an index survive any failure, and returns the last index that it awaited */
@@ -48,24 +48,15 @@ export function* answerChanges(
   // Once an entry with this time is committed, every later leader of the group, and every later owner of its partitions, has a later clock.
   const resolved = state.time;
   const end = yield* durable(draft.index);
-  let stored: StoredRows | CodedError | undefined = { rows: [], isWhole: true };
+  let stored: StoredRows = { rows: [], isWhole: true };
   if (request.range !== undefined) {
     yield () => replica.log.storedApplied >= end;
     checkComplete(draft, slots);
-    stored = undefined;
-    context.storedFeed.read(slots, request.range, resolved, (result) => {
-      stored =
-        result instanceof CodedError
-          ? result
-          : { ...result, rows: result.rows.map((row) => new Uint8Array(row)) };
-      wake();
-    });
-    yield () => stored !== undefined;
+    stored = yield* context.storedFeed.read(slots, request.range, resolved, wake);
     // A later epoch may have removed rows during the read, and so may a loss of data.
     checkComplete(draft, ownSlots(draft, request));
   }
-  if (stored instanceof CodedError) throw stored;
-  return encode({ ...stored!, resolved, floor: context.policies.feed.floor });
+  return encode({ ...stored, resolved, floor: context.policies.feed.floor });
 }
 
 /** @throws CodedError if the reader has another epoch or generation */

@@ -12,46 +12,72 @@ import { feedSlotsOf } from './feed-slots.ts';
 /** A row takes no further job beyond this size, which also keeps its records below `RECORDS_PER_ROW_MAX`. */
 const rowBytes = 256 * 1024;
 
+/** A leader turns to its next slot after this share of the feed's byte limit. Anti-entropy would be slow if one slot held all rows. */
+const slotShare = 1 / 1024;
+
 /**
- * Returns the slot for the group's rows, or undefined while it awaits all its partitions. An awaited partition would not do: its
+ * Returns a slot for the group's rows, or undefined while it awaits all its partitions. An awaited partition would not do: its
  * previous owner may still answer readers for it, without this group's rows.
+ * @param turn chooses among the slots
  */
-export function feedSlotOf({ environment, replica: { group }, state }: Draft): number | undefined {
+export function feedSlotOf({ environment, replica: { group }, state }: Draft, turn = 0): number | undefined {
   const { layout } = environment;
   const lane = environment.lane('cluster');
-  return feedSlotsOf(layout)
-    .get(group)
-    ?.find((slot) => state.accessTo(lane, slot, group, layout) !== 'awaited');
+  const slots = feedSlotsOf(layout).get(group) ?? [];
+  for (let step = 0; step < slots.length; step++) {
+    const slot = slots[(turn + step) % slots.length]!;
+    if (state.accessTo(lane, slot, group, layout) !== 'awaited') return slot;
+  }
+  return undefined;
 }
 
-/** Call it when the batch's own rows enter the draft. An earlier position could lie below a time that a reader has been promised meanwhile. */
-export function feedRowsOf(draft: Draft, batch: LeaderBatch): LoggedRow[] {
-  const pieces = [...batch.jobs.map(({ records }) => records), expiredFieldsOf(draft, batch)];
-  const { hlc } = draft.environment.context.identity;
-  const rows: LoggedRow[] = [];
-  let pending: Uint8Array[] = [];
-  let bytes = 0;
-  const endRow = (): void => {
-    const slot = feedSlotOf(draft);
-    assert(slot !== undefined, 'a leader writes covered keys only while it has a slot for the feed');
-    hlc.observe(draft.state.time.time, draft.state.time.logical);
-    for (const { rowKey, row } of encodeFeedRow(slot, hlc.next(0), batch.wall, pending))
-      rows.push({ rowKey, row, base: undefined, isSiteRow: false });
-    pending = [];
-    bytes = 0;
-  };
-  for (const piece of pieces) {
-    if (piece === undefined) continue;
-    pending.push(piece);
-    bytes += piece.length;
-    if (bytes >= rowBytes) endRow();
+export class FeedWriter {
+  readonly #draft: Draft;
+  /** Its integer part chooses the slot. Each leader starts somewhere else. */
+  #turn: number;
+
+  constructor(draft: Draft) {
+    this.#draft = draft;
+    this.#turn = draft.index;
   }
-  if (pending.length > 0) endRow();
-  return rows;
+
+  /** Call it when the batch's own rows enter the draft. An earlier position could lie below a time that a reader has been promised meanwhile. */
+  write(batch: LeaderBatch): void {
+    let pending: Uint8Array[] = [];
+    let bytes = 0;
+    const rows: LoggedRow[] = [];
+    for (const piece of [...batch.records, ...expiredFieldsOf(this.#draft, batch)]) {
+      pending.push(piece);
+      bytes += piece.length;
+      if (bytes < rowBytes) continue;
+      rows.push(...this.#rowsOf(pending, batch.wall));
+      pending = [];
+      bytes = 0;
+    }
+    if (pending.length > 0) rows.push(...this.#rowsOf(pending, batch.wall));
+    this.#draft.write(rows, 'fresh');
+  }
+
+  /** Returns the fragments of one row. */
+  #rowsOf(records: readonly Uint8Array[], wall: number): LoggedRow[] {
+    const draft = this.#draft;
+    const { identity, policies, links, now } = draft.environment.context;
+    const slot = feedSlotOf(draft, Math.floor(this.#turn));
+    assert(slot !== undefined, 'a leader writes covered keys only while it has a slot for the feed');
+    identity.hlc.observe(draft.state.time.time, draft.state.time.logical);
+    // A batch may have a record and no write, so nothing has checked the clock or advanced it.
+    const reading = identity.hlc.next(
+      links.isClockSkewed(now(), wall) ? 0 : Math.floor(wall) + identity.offset.ms,
+    );
+    return encodeFeedRow(slot, reading, wall, records).map(({ rowKey, row }) => {
+      this.#turn += (rowKey.length + row.length) / (slotShare * policies.feed.bytesMax);
+      return { rowKey, row, base: undefined, isSiteRow: false };
+    });
+  }
 }
 
 /** Which expired fields a write removes is known only once its rows are built. */
-function expiredFieldsOf({ environment }: Draft, { states, lane }: LeaderBatch): Uint8Array | undefined {
+function expiredFieldsOf({ environment }: Draft, { states, lane }: LeaderBatch): Uint8Array[] {
   let out: EffectWriter | undefined;
   for (const { key, written } of lane.scope === 'site' ? [] : states) {
     const hash = written?.collection;
@@ -60,5 +86,6 @@ function expiredFieldsOf({ environment }: Draft, { states, lane }: LeaderBatch):
     out ??= new EffectWriter();
     writeExpiredFields(out, key, hash);
   }
-  return out?.end();
+  const record = out?.end();
+  return record === undefined ? [] : [record];
 }

@@ -108,6 +108,7 @@ export function* runControl(
         leader.executor.ownership.requests.add(loanKey),
       );
     case 'changes':
+    case 'feed-end':
       return yield* answerChanges(draft, control, (index) => durable(leader, index), leader.wake);
     case 'await-resume':
       yield () => state.pauses.size === 0;

@@ -229,7 +229,7 @@ export class Executor implements BatchOwner<Job, LoggedLane> {
     setStatus(this.draft, job, view);
     job.value = reply;
     job.flush = view.flushed;
-    job.records = view.effects?.records;
+    if (view.effects?.records !== undefined) (job.batch as LeaderBatch).records.push(view.effects.records);
     if (error !== undefined) job.fail(error);
     this.ownership.used(lane, job, view.touched);
     if (hasFoundNothing(job)) this.draft.parked.add(job);

@@ -55,8 +55,6 @@ export class Job implements BatchJob, Result {
   conditions: ReplyConditions | undefined = undefined;
   /** The flush that the job's latest run has made, if any. */
   flush: Flush | undefined = undefined;
-  /** What that run adds to the change feed, if anything. */
-  records: Uint8Array | undefined = undefined;
   /** The preceding job of the same connection, which must run before this one. */
   previous: Job | undefined = undefined;
   /** The monotonic time after which the job starts no further wait for a brief loan to end. Parking the job resets it. */

@@ -439,7 +439,7 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
     job.phase = 'executed';
     job.previous = undefined;
     job.batch = undefined;
-    job.transaction = job.records = undefined;
+    job.transaction = undefined;
     job.waitsFor = undefined;
     if (attempt.hasReceipt) this.draft.addResult(job);
     this.#executed.push(job);

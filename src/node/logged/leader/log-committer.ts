@@ -10,7 +10,7 @@ import type { Committer, Write } from '../../execution/batches/ports.ts';
 import { internalErrorOf } from '../../execution/command-failure.ts';
 import type { KeyState } from '../../execution/transactions/transaction-view.ts';
 import type { LoggedLane } from '../dependencies.ts';
-import { feedRowsOf } from '../feed/feed-writes.ts';
+import { FeedWriter } from '../feed/feed-writes.ts';
 import { slotsOfDatabases } from '../layout.ts';
 import type { Draft } from './draft.ts';
 import type { Job, LeaderBatch } from './job.ts';
@@ -21,10 +21,12 @@ import { rowsOfWrites } from './written-rows.ts';
 export class LogCommitter implements Committer<Job, LoggedLane> {
   readonly #draft: Draft;
   readonly #ownership: Ownership;
+  readonly #feed: FeedWriter;
 
   constructor(draft: Draft, ownership: Ownership) {
     this.#draft = draft;
     this.#ownership = ownership;
+    this.#feed = new FeedWriter(draft);
   }
 
   /**
@@ -44,8 +46,7 @@ export class LogCommitter implements Committer<Job, LoggedLane> {
       return (done) => {
         if (batch.lock !== undefined) this.#logFlush(lane, batch.jobs[0]?.flush);
         this.#draft.write(rows, batch.hasWaited ? 'executed' : 'fresh');
-        if (this.#draft.environment.context.policies.feed.isOn)
-          this.#draft.write(feedRowsOf(this.#draft, batch), 'fresh');
+        if (this.#draft.environment.context.policies.feed.isOn) this.#feed.write(batch);
         const { borrower } = this.#ownership;
         if (borrower !== undefined)
           for (const { rowKey, row } of rows)

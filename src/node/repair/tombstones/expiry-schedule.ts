@@ -11,6 +11,7 @@ import type { Storage, StorageEntry } from '../../../ports/storage.ts';
 import type { Replica } from '../../../replica/replica.ts';
 import { SLOT_COUNT } from '../../../ring/slots.ts';
 import { ExpiryQueue } from '../../../rows/expiry-queue.ts';
+import { keyScanFrom } from '../../../rows/feed-rows.ts';
 import { type RowKey, slotStart } from '../../../rows/key.ts';
 import type { Row } from '../../../rows/row.ts';
 import type { TombstonesContext } from './dependencies.ts';
@@ -120,7 +121,7 @@ export class ExpirySchedule {
         if (time !== 0 && time >= scan.since) this.add(entry.key, time);
       }
       context.throttle.reclaimed(context.now() - beganAt, entries.length, 0);
-      if (entries.length === pageRows) scan.from = `${entries.at(-1)!.key}\0`;
+      if (entries.length === pageRows) scan.from = keyScanFrom(entries.at(-1)!.key);
       else {
         this.#scanAt = beganAt + scanPauseMs;
         if (error === undefined) this.#scan = undefined;

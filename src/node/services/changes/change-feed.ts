@@ -2,7 +2,7 @@
 
 import { CodedError } from '../../../base/errors.ts';
 import type { Storage } from '../../../ports/storage.ts';
-import { type FeedPosition, laterPosition } from '../../../rows/feed-position.ts';
+import type { FeedPosition } from '../../../rows/feed-position.ts';
 import { timestampAt } from '../../../rows/feed-rows.ts';
 import type { MetadataUpdate, PolicyDone } from '../../api/api.ts';
 import type {
@@ -24,7 +24,7 @@ import {
 } from '../../cluster/policies/feed-setting.ts';
 import type { Entries } from '../../cluster/state/cluster-state.ts';
 import type { ChangesContext } from './dependencies.ts';
-import { disabled, enabled } from './feed-edits.ts';
+import { disabled, enabled, inEpoch, settled, trimmed } from './feed-edits.ts';
 import { FeedReader } from './feed-reader.ts';
 import { FeedRetention } from './feed-retention.ts';
 import { findEnd } from './group-pages.ts';
@@ -80,7 +80,7 @@ export class ChangeFeed implements ChangesApi, NodeListener {
 
   get status(): FeedStatus | undefined {
     const { feed, table } = this.#context.policies;
-    const { isOn, isSettled, floor, ...rest } = feed;
+    const { isOn, isSettled, floor, epoch: _, ...rest } = feed;
     if (!isOn) return undefined;
     const uncovered = uncoveredPrefixesOf(feed, table);
     const isCutShort = isSettled && feed.isCutShort && floor.time > this.#context.wall() - feed.retentionMs;
@@ -94,8 +94,12 @@ export class ChangeFeed implements ChangesApi, NodeListener {
   }
 
   enable(options: Partial<FeedOptions>, done: FeedChangeDone): void {
-    const { policies } = this.#context;
-    this.#change((setting, entries) => enabled(setting, options, policies.tableOf(entries), entries), done);
+    const { policies, topology } = this.#context;
+    this.#change(
+      (setting, entries) =>
+        enabled(inEpoch(setting, topology.epoch), options, policies.tableOf(entries), entries),
+      done,
+    );
   }
 
   disable(done: FeedChangeDone): void {
@@ -148,28 +152,28 @@ export class ChangeFeed implements ChangesApi, NodeListener {
     }
   }
 
-  /**
-   * Settles a new generation, or trims the feed. Any node may do either, so neither depends on the node that began it.
-   *
-   * A leader answers `findEnd` only once its log has the generation. Every write after that position is therefore recorded as the generation says.
-   */
+  /** Trims the feed, or settles a new generation. Any node may do either, so neither depends on the node that began it. */
   #keepFloor(now: number): void {
+    const context = this.#context;
     const { generation, isSettled, bytesMax } = this.#setting;
-    const isCutShort = isSettled && this.retention.bytes > bytesMax;
     const ended = (): void => {
-      this.#upkeepAt = this.#context.now() + upkeepEveryMs;
+      this.#upkeepAt = context.now() + upkeepEveryMs;
     };
-    const raise = (floor: FeedPosition): void =>
-      this.#edit((setting) => {
-        const isDone =
-          setting.isSettled && (!isSettled || laterPosition(setting.floor, floor) === setting.floor);
-        if (setting.generation !== generation || isDone) return setting;
-        return { ...setting, isSettled: true, isCutShort, floor: laterPosition(setting.floor, floor) };
-      }, ended);
-    const due = isSettled ? this.retention.dueFloor() : undefined;
-    this.#upkeepAt = isSettled && due === undefined ? now + upkeepEveryMs : Number.POSITIVE_INFINITY;
-    if (due !== undefined) raise(due);
-    else if (!isSettled) findEnd(this.#context, (end) => (end instanceof CodedError ? ended() : raise(end)));
+    const edit = (change: (setting: FeedSetting) => FeedSetting): void =>
+      this.#edit((setting) => (setting.generation === generation ? change(setting) : setting), ended);
+    const { epoch } = context.topology;
+    const due = this.retention.dueFloor();
+    const isCutShort = this.retention.bytes > bytesMax;
+    this.#upkeepAt = Number.POSITIVE_INFINITY;
+    if (inEpoch(this.#setting, epoch) !== this.#setting) edit((setting) => inEpoch(setting, epoch));
+    else if (due !== undefined) edit((setting) => trimmed(setting, due, isCutShort));
+    else if (isSettled) this.#upkeepAt = now + upkeepEveryMs;
+    else {
+      // A leader answers only once its log has the generation, so every write after this position is recorded as the generation says.
+      const found = (end: FeedPosition | CodedError): void =>
+        end instanceof CodedError ? ended() : edit((setting) => settled(setting, end));
+      findEnd(context, found, true);
+    }
   }
 
   topologyChanged(): void {

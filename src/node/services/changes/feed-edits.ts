@@ -1,7 +1,9 @@
-/** Validates the operator's changes of the feed's setting, and computes the setting that results. */
+/** The changes of the feed's setting: those of the operator, which are validated, and those that the nodes make by themselves. */
 
 import { formatDuration } from '../../../base/format.ts';
 import { isLinearizablePolicy, type PolicyTable } from '../../../policy/policy.ts';
+import { compareFeedPositions, type FeedPosition, laterPosition } from '../../../rows/feed-position.ts';
+import { FORCED_EPOCHS } from '../../../topology/changes.ts';
 import {
   FEED_BYTES_MIN,
   FEED_DEFAULTS,
@@ -42,13 +44,35 @@ export function enabled(
   // Some keys may still be written under their former policy.
   if (entries.has(ANNOUNCEMENT_ENTRY))
     throw notChanged('unavailable', 'a policy is being changed: try again in a moment');
-  return { ...setting, ...options, generation: setting.generation + 1, isOn: true, isSettled: false };
+  return { ...nextGeneration(setting), ...options, isOn: true };
 }
 
 export function disabled(setting: FeedSetting): FeedSetting {
-  return setting.isOn
-    ? { ...setting, generation: setting.generation + 1, isOn: false, isSettled: false }
-    : setting;
+  return setting.isOn ? { ...nextGeneration(setting), isOn: false } : setting;
+}
+
+function nextGeneration(setting: FeedSetting): FeedSetting {
+  return { ...setting, generation: setting.generation + 1, isSettled: false };
+}
+
+export function settled(setting: FeedSetting, end: FeedPosition): FeedSetting {
+  if (setting.isSettled) return setting;
+  return { ...setting, isSettled: true, isCutShort: false, floor: laterPosition(setting.floor, end) };
+}
+
+export function trimmed(setting: FeedSetting, floor: FeedPosition, isCutShort: boolean): FeedSetting {
+  return compareFeedPositions(floor, setting.floor) > 0 ? { ...setting, floor, isCutShort } : setting;
+}
+
+/** Returns true if members have been removed by force since the setting was stored. Records may have been lost with them. */
+export function mayHaveLostRecords(setting: FeedSetting, epoch: number): boolean {
+  return setting.isOn && epoch - setting.epoch >= FORCED_EPOCHS;
+}
+
+/** Begins a generation after a removal by force. Ordinary epochs are noted now and then, so that they never add up to such a jump. */
+export function inEpoch(setting: FeedSetting, epoch: number): FeedSetting {
+  if (epoch - setting.epoch < FORCED_EPOCHS / 10) return setting;
+  return { ...(mayHaveLostRecords(setting, epoch) ? nextGeneration(setting) : setting), epoch };
 }
 
 function checkOptions({ retentionMs, bytesMax, prefixes }: FeedOptions): void {

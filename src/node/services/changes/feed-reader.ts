@@ -10,6 +10,7 @@ import {
   type FeedRead,
 } from '../../api/changes.ts';
 import type { ChangesContext } from './dependencies.ts';
+import { mayHaveLostRecords } from './feed-edits.ts';
 import { findEnd, readPage } from './group-pages.ts';
 
 /** The pause after an empty page or a failure. A poll of idle groups costs a message for each, and no entry. */
@@ -59,7 +60,8 @@ export class FeedReader {
     const beganAt = context.now();
     this.#dueAt = Number.POSITIVE_INFINITY;
     if (!isOn) this.#end(new FeedOff());
-    else if (!isSettled) this.#failed(errorStarting, beganAt);
+    else if (!isSettled || mayHaveLostRecords(context.policies.feed, context.topology.epoch))
+      this.#failed(errorStarting, beganAt);
     else if (after === 'latest') findEnd(context, (end) => this.#onEnd(end, beganAt));
     else if (after !== 'oldest' && compareFeedPositions(after, floor) < 0)
       this.#end(new CursorExpired(after, floor));

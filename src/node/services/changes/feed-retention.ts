@@ -67,7 +67,9 @@ export class FeedRetention {
   rowStored(rowKey: RowKey, row: Row): void {
     const position = positionOfRow(row);
     this.#usedSlots.add(rowKeySlot(rowKey));
-    if (compareFeedPositions(position, this.#measuredUpTo) > 0)
+    // A full disk is offered the same rows again and again.
+    if (this.#context.replica.isLastBatchLost) this.#mustMeasure = true;
+    else if (compareFeedPositions(position, this.#measuredUpTo) > 0)
       this.#size.add(position, rowKey.length + row.length);
   }
 
@@ -109,7 +111,7 @@ export class FeedRetention {
     const { replica, topology, identity } = this.#context;
     const all = (): number[] =>
       Array.from({ length: topology.partitionCount }, (_, at) => (at * SLOT_COUNT) / topology.partitionCount);
-    if (this.#mustMeasure) {
+    if (this.#mustMeasure && !replica.isLastBatchLost) {
       this.#mustMeasure = false;
       this.#size = new FeedSize();
       const upTo = positionAt(identity.hlc);

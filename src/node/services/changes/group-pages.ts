@@ -7,6 +7,7 @@ import {
   type FeedPosition,
   laterPosition,
   positionAt,
+  readingOf,
 } from '../../../rows/feed-position.ts';
 import {
   decodeFeedRow,
@@ -42,17 +43,20 @@ class Round {
   readonly #context: ChangesContext;
   readonly #request: { readonly epoch: number; readonly generation: number; readonly atLeast: HlcReading };
 
-  /** The groups raise their times to this node's clock, which has seen the answers to its writes, and to `atLeast`. */
+  /**
+   * The groups raise their times to this node's clock, which has seen the answers to its writes, and to `atLeast`. They also raise them
+   * to the floor, which may be the row of a group with a faster clock. A reader that began there would miss their writes below it.
+   */
   constructor(context: ChangesContext, atLeast?: HlcReading) {
     const { layout } = context.groups.environment;
     const { time, logical } = context.identity.hlc;
-    const own = { time, logical };
+    const floor = readingOf(context.policies.feed.floor);
     this.groups = [...feedSlotsOf(layout).keys()];
     this.#context = context;
     this.#request = {
       epoch: layout.topology.epoch,
       generation: context.policies.feed.generation,
-      atLeast: atLeast !== undefined && compareMarks(atLeast, own) > 0 ? atLeast : own,
+      atLeast: [{ time, logical }, floor, atLeast ?? floor].reduce(laterReading),
     };
   }
 
@@ -73,7 +77,8 @@ class Round {
   #ask(group: Group, range: FeedRange | undefined, begun: readonly Row[], done: Done<GroupChanges>): void {
     this.#context.groups.environment.control(
       group,
-      { type: 'changes', ...this.#request, range },
+      // A deposed leader's rows and resolved time stay true, but it does not know where the feed ends. It cannot answer `feed-end`.
+      { type: range === undefined ? 'feed-end' : 'changes', ...this.#request, range },
       (error, reply) => {
         if (error !== undefined) return done(error);
         const answer = decodeGroupChanges(reply as Uint8Array);
@@ -95,14 +100,21 @@ class Round {
 }
 
 function latestOf(answers: readonly GroupChanges[]): HlcReading {
-  return answers.map(({ resolved }) => resolved).reduce((a, b) => (compareMarks(a, b) < 0 ? b : a));
+  return answers.map(({ resolved }) => resolved).reduce(laterReading);
 }
 
-/** Finds a position after all acknowledged writes. The groups that are behind it then catch up, so that all later writes follow it. */
-export function findEnd(context: ChangesContext, done: Done<FeedPosition>): void {
+function laterReading(a: HlcReading, b: HlcReading): HlcReading {
+  return compareMarks(a, b) < 0 ? b : a;
+}
+
+/**
+ * Finds a position after all acknowledged writes. The groups that are behind it then catch up, so that all later writes follow it.
+ * @param isNew it is also after every cursor that a reader has got so far
+ */
+export function findEnd(context: ChangesContext, done: Done<FeedPosition>, isNew = false): void {
   new Round(context).askAll(undefined, (answers) => {
     if (answers instanceof CodedError) return done(answers);
-    const latest = latestOf(answers);
+    const latest = isNew ? { time: latestOf(answers).time + 1, logical: 0 } : latestOf(answers);
     const end = positionAt(latest);
     if (answers.every(({ resolved }) => compareMarks(resolved, latest) === 0)) done(end);
     else

@@ -8,6 +8,7 @@
 import type { Storage } from '../../../ports/storage.ts';
 import { isInternalKey } from '../../../ring/internal-keys.ts';
 import { SLOT_COUNT } from '../../../ring/slots.ts';
+import { keyScanFrom } from '../../../rows/feed-rows.ts';
 import { isHeadKey, type RowKey, rowKeyUserKey, slotStart } from '../../../rows/key.ts';
 import { KIND_HASH } from '../../../rows/names.ts';
 import { isTombstone, type Row, rowExpireAt, rowKind } from '../../../rows/row.ts';
@@ -171,7 +172,7 @@ export class ExpiryWatcher {
         const row = rowKind(value) === KIND_HASH ? readableRowOf(this.#context.replica, key) : value;
         this.#track(key, row, this.#scanSince);
       }
-      this.#scanFrom = entries.length < pageRows ? undefined : `${entries.at(-1)!.key}\x00`;
+      this.#scanFrom = entries.length < pageRows ? undefined : keyScanFrom(entries.at(-1)!.key);
     });
   }
 

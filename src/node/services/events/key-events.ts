@@ -88,8 +88,9 @@ export class KeyEvents implements FamilyHandler {
     if (!policies.isInFeed(key)) return publish();
     const args = evictKeyArguments(bytesOf(key), 'gone', true);
     const options = { commandCount: 0 };
-    requestsOf(key, options).updates.update(key, EVICT_KEY_NAME, args, options, false, (error) =>
-      error === undefined ? publish() : done(false),
+    requestsOf(key, options).updates.update(key, EVICT_KEY_NAME, args, options, false, (error, reply) =>
+      // If the leader's clock is behind, the key is still alive there.
+      error === undefined && reply === 1 ? publish() : done(false),
     );
   };
 

@@ -8,6 +8,7 @@
 import type { Random } from '../../../ports/random.ts';
 import type { RangeQuery, StorageEntry } from '../../../ports/storage.ts';
 import { SLOT_COUNT } from '../../../ring/slots.ts';
+import { keyScanFrom } from '../../../rows/feed-rows.ts';
 import { type RowKey, slotStart } from '../../../rows/key.ts';
 
 const pageRows = 256;
@@ -41,7 +42,7 @@ export class SweepCursor {
   advance(entries: readonly StorageEntry[]): 'page' | 'range' | 'pass' {
     this.#rowsOfPass += entries.length;
     if (entries.length === pageRows) {
-      this.#from = `${entries.at(-1)!.key}\x00`;
+      this.#from = keyScanFrom(entries.at(-1)!.key);
       return 'page';
     }
     const endsPass = --this.#rangesLeft === 0;

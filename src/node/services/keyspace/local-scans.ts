@@ -18,6 +18,7 @@ import {
 } from '../../../ring/databases.ts';
 import { isInternalKey } from '../../../ring/internal-keys.ts';
 import { SLOT_COUNT } from '../../../ring/slots.ts';
+import { isFeedRowKey, keyScanFrom } from '../../../rows/feed-rows.ts';
 import { isHeadKey, type RowKey, rowKeySlot, rowKeyUserKey, slotStart } from '../../../rows/key.ts';
 import {
   isRowIntact,
@@ -46,6 +47,8 @@ import {
 
 const pageEntries = 512;
 const countEntries = 2048;
+/** A page that follows the change feed's rows of a slot is short, because it may soon meet those of the next. */
+const entriesAfterFeed = 32;
 /** An upper bound on how long a write stays in flight, in milliseconds. */
 const inFlightMaxMs = 65_536;
 
@@ -282,7 +285,9 @@ export class LocalScans {
       }
       this.#trimSlot(state);
       if (entries.length === limit) {
-        this.#later(() => this.#scanPage(state, `${entries.at(-1)!.key}\x00`));
+        const last = entries.at(-1)!.key;
+        if (isFeedRowKey(last)) state.limit = entriesAfterFeed;
+        this.#later(() => this.#scanPage(state, keyScanFrom(last)));
       } else if (!this.#closeSlot(state)) {
         state.done(undefined, state.slotEnd * HASH_SPAN, state.rows);
       }
@@ -453,7 +458,7 @@ export class LocalScans {
       const found = error === undefined ? entries.filter((entry) => this.#isLiveKey(entry)).length : 0;
       if (error !== undefined || entries.length < countEntries) done(error, sum + found);
       else {
-        const next = `${entries.at(-1)!.key}\x00`;
+        const next = keyScanFrom(entries.at(-1)!.key);
         this.#later(() => this.#countBetween(next, to, sum + found, wanted, done));
       }
     });
@@ -471,6 +476,7 @@ export class LocalScans {
     sum: number,
     wanted: IsWanted,
     done: CountDone,
+    limit: number = countEntries,
   ): void {
     if (!wanted()) {
       this.#activeScans--;
@@ -478,7 +484,7 @@ export class LocalScans {
     }
     // Scan all ranges in one pass: reading the gaps costs less than an iterator per range.
     const to = slotStart(ranges.at(-1) ?? 0);
-    this.#storage.range({ from, to, limit: countEntries, headsOnly: true }, (error, entries) => {
+    this.#storage.range({ from, to, limit, headsOnly: true }, (error, entries) => {
       if (error !== undefined) {
         done(error, 0);
         return;
@@ -490,13 +496,15 @@ export class LocalScans {
         while (slot >= ranges[range + 1]!) range += 2;
         if (slot >= ranges[range]! && databaseOf(entry.key, 2) === 0 && this.#isLiveKey(entry)) live++;
       }
-      if (entries.length < countEntries) {
+      if (entries.length < limit) {
         done(undefined, live);
         return;
       }
-      const next = `${entries.at(-1)!.key}\x00`;
+      const last = entries.at(-1)!.key;
       const start = slotStart(ranges[range]!);
-      this.#later(() => this.#countPage(ranges, range, start > next ? start : next, live, wanted, done));
+      const next = last < start ? start : keyScanFrom(last);
+      const nextLimit = isFeedRowKey(last) ? entriesAfterFeed : Math.min(countEntries, 4 * limit);
+      this.#later(() => this.#countPage(ranges, range, next, live, wanted, done, nextLimit));
     });
   }
 

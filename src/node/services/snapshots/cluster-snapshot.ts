@@ -21,11 +21,6 @@ import { coverageError, PartitionReader, unreadableReason } from './partition-re
 export const RENEW_INTERVAL_MS = 2000;
 const partitionsAhead = 6;
 const pageRowsDefault = 1024;
-/**
- * A snapshot that the change feed continues keeps the keys that have just expired, with their expiry. A leader whose clock is behind may
- * yet renew one, and its record assumes that the key exists.
- */
-const expiredKeptMs = 10_000;
 
 type KeysDone = Parameters<SnapshotReader['next']>[0];
 
@@ -65,11 +60,7 @@ export class ClusterSnapshot implements SnapshotReader {
     this.#pageRows = pageRows;
     this.#opened = opened;
     this.#parts = parts;
-    this.#assembler = new KeyAssembler(
-      opened.wall - (changesAfter ? expiredKeptMs : 0),
-      opened.flushes,
-      parts,
-    );
+    this.#assembler = new KeyAssembler(opened.wall, opened.flushes, parts, changesAfter !== undefined);
     for (const [partition, replicas] of opened.replicas.entries()) {
       this.#failure ??= coverageError(opened, partition);
       for (const node of replicas) {

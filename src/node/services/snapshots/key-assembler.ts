@@ -62,6 +62,12 @@ export class MemoryPartStore implements PartStore {
   }
 }
 
+/**
+ * A snapshot that the change feed continues keeps the keys that have just expired, with their expiry. A leader whose clock is behind may
+ * yet renew one, and its record assumes that the key exists.
+ */
+const expiredKeptMs = 10_000;
+
 /** A collection whose parts are being read. */
 interface LargeCollection {
   readonly rowKey: RowKey;
@@ -75,10 +81,13 @@ export class KeyAssembler {
   readonly #wall: number;
   readonly #flushes: FlushMarks;
   readonly #parts: PartStore;
+  readonly #isContinued: boolean;
   #large: LargeCollection | undefined = undefined;
 
-  constructor(wall: number, flushes: FlushMarks, parts: PartStore) {
-    this.#wall = wall;
+  /** @param isContinued the change feed continues the snapshot, and its records assume every key that a client can see */
+  constructor(wall: number, flushes: FlushMarks, parts: PartStore, isContinued = false) {
+    this.#wall = wall - (isContinued ? expiredKeptMs : 0);
+    this.#isContinued = isContinued;
     this.#flushes = flushes;
     this.#parts = parts;
   }
@@ -124,9 +133,9 @@ export class KeyAssembler {
       keys.push(siblings.length === 0 ? key : { ...key, siblings });
       return;
     }
-    if (isLoadMark(collection.expireAt)) {
+    if (isLoadMark(collection.expireAt) && !(this.#isContinued && this.#isAbandoned(row))) {
       // An abandoned load has destroyed the old value, and left no complete one. `add` skips its parts.
-      if (Math.abs(this.#wall - rowTime(row)) >= LOAD_IDLE_MS) return;
+      if (this.#isAbandoned(row)) return;
       throw new SnapshotOutdated(
         `a collection in slot ${rowKeySlot(rowKey)} is being loaded, and a node no longer has its earlier value, as after a restart; wait until the restore or import has ended, or a minute if it was interrupted`,
       );
@@ -140,6 +149,10 @@ export class KeyAssembler {
       };
     } else if (collection.size > 0) keys.push(keyOfCollection(rowKey, collection));
   }
+
+  #isAbandoned(head: Row): boolean {
+    return Math.abs(this.#wall - rowTime(head)) >= LOAD_IDLE_MS;
+  }
 }
 
 function keyOfCollection(rowKey: RowKey, collection: Collection): SnapshotKey {
@@ -147,7 +160,8 @@ function keyOfCollection(rowKey: RowKey, collection: Collection): SnapshotKey {
   return keyOf(rowKey, content, collection.expireAt);
 }
 
-function keyOf(position: RowKey, content: SnapshotKey['content'], expireAt: number): SnapshotKey {
+function keyOf(position: RowKey, content: SnapshotKey['content'], expiry: number): SnapshotKey {
+  const expireAt = isLoadMark(expiry) ? 0 : expiry;
   const stored = rowKeyUserKey(position);
   return { position, database: databaseOf(stored), key: keyInDatabase(stored), expireAt, content };
 }
