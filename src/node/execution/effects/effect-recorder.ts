@@ -48,6 +48,14 @@ export class EffectRecorder {
     this.#opened.set(key, savepointOf(collection));
   }
 
+  /** Records a string's move into chunks as what it means to a client. @param paddedTo its new length, if zeros were appended */
+  chunked(key: ByteString, chunks: Collection, paddedTo: number | undefined): void {
+    if (!this.#policies.isInFeed(key)) return;
+    if (paddedTo !== undefined) this.#out.command('SETRANGE', key, paddedTo - 1, '\x00');
+    this.#opened ??= new Map();
+    this.#opened.set(key, savepointOf(chunks));
+  }
+
   /** Until the command ends, the view only deletes keys of this database, which the flush covers. */
   flush(database: number): void {
     this.#flushed ??= new Set();

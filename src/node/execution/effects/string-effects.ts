@@ -62,11 +62,13 @@ function changedRanges(before: Uint8Array, after: Uint8Array, changedUpTo = 0): 
   };
   if (changedUpTo > 0) add(0, changedUpTo);
   for (let at = changedUpTo; at < before.length; at++) if (before[at] !== after[at]) add(at, at + 1);
-  if (after.length > before.length) add(before.length, after.length);
+  // SETRANGE pads with zeros, so the last byte gives the length.
+  for (let at = before.length; at < after.length; at++)
+    if (after[at] !== 0 || at === after.length - 1) add(at, at + 1);
   return ranges;
 }
 
-/** A chunk never shrinks, and `SETRANGE` pads with zeros, which is what a hole holds. */
+/** A chunk never shrinks, and a hole holds zeros. */
 export function writeChunkEffects(
   out: EffectWriter,
   key: ByteString,

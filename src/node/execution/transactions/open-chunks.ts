@@ -8,11 +8,12 @@ import { PART_LIMITS } from '../../../rows/parts.ts';
 import { BODY_TOMBSTONE } from '../../../rows/row.ts';
 import type { KeysView } from '../../api/api.ts';
 import type { ExecutionLane } from '../dependencies.ts';
+import type { EffectRecorder } from '../effects/effect-recorder.ts';
 
 /** Implements `KeysView.chunksToChange` for a transaction that is the only writer of the key's chunks. */
 export function openChunks(
   { node: { limits, links } }: ExecutionLane,
-  view: Pick<KeysView, 'peek' | 'put' | 'chunks' | 'collection'>,
+  view: Pick<KeysView, 'peek' | 'put' | 'chunks' | 'collection'> & { effects: EffectRecorder | undefined },
   key: ByteString,
   length: number,
   isReplaced: boolean,
@@ -29,9 +30,18 @@ export function openChunks(
   if (4 * (isUpgraded ? value.length : length) > (parts.indexBytesMax ?? Infinity)) return undefined;
   if (kept?.kind === KIND_CHUNKED) return view.chunks(key).extendedTo(length, isUpgraded);
   if (kept !== undefined && isLoadMark(kept.expireAt)) return undefined;
-  if (current !== undefined) view.put(key, BODY_TOMBSTONE, false);
-  const collection = view.collection(key);
-  const chunks = ChunkedString.create(collection, value, length, parts, isUpgraded);
-  if (kept !== undefined) collection.expireAt = kept.expireAt;
-  return chunks;
+  // The change feed would record a delete and the whole string, although its bytes stay.
+  const { effects } = view;
+  if (kept !== undefined) view.effects = undefined;
+  try {
+    if (current !== undefined) view.put(key, BODY_TOMBSTONE, false);
+    const collection = view.collection(key);
+    const chunks = ChunkedString.create(collection, value, length, parts, isUpgraded);
+    if (kept === undefined) return chunks;
+    collection.expireAt = kept.expireAt;
+    effects?.chunked(key, collection, length > value.length ? length : undefined);
+    return chunks;
+  } finally {
+    view.effects = effects;
+  }
 }

@@ -179,6 +179,14 @@ describe('a record', () => {
     );
   });
 
+  it('is small if the change moves a string into chunks, or fills a hole', () => {
+    const feed = new Fixture();
+    feed.run(['SET', 'text', 'x'.repeat(500_000)], 'SETBIT bits 8000000 1');
+    const [append, setBit] = feed.run('APPEND text yz', 'SETBIT bits 4000001 1');
+    assert.equal(append, 'SETRANGE text 500001 \x00; SETRANGE text 500000 yz');
+    assert.match(setBit!, /^SETRANGE bits 500000 @; SETRANGE bits \d+ \0$/);
+  });
+
   it('may be larger than a row and a page', () => {
     const feed = new Fixture({ limits: { pairBytesMax: 8 * 2 ** 20 } });
     const value = Array.from({ length: 700_000 }, (_, at) => String(at).padStart(10)).join('');
