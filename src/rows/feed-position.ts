@@ -44,6 +44,11 @@ export function laterPosition(a: FeedPosition, b: FeedPosition): FeedPosition {
   return compareFeedPositions(a, b) < 0 ? b : a;
 }
 
+/** Returns the cursor from which a read begins with this position. */
+export function positionBefore({ time, sequence }: FeedPosition): FeedPosition {
+  return sequence > 0 ? { time, sequence: sequence - 1 } : { time: time - 1, sequence: sequenceMax };
+}
+
 export function positionText({ time, sequence }: FeedPosition): string {
   return `${time}-${sequence}`;
 }
