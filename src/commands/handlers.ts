@@ -4,6 +4,7 @@ import { ACL_HANDLERS } from './acl/commands.ts';
 import { BITMAP_HANDLERS } from './bitmaps/commands.ts';
 import { BLOCKING_HANDLERS } from './blocking/commands.ts';
 import { CHANGES_HANDLERS } from './changes/commands.ts';
+import { refusingFeedKey } from './changes/feed-key.ts';
 import { CLUSTER_HANDLERS } from './cluster/commands.ts';
 import { SENTINEL_HANDLERS } from './cluster/sentinel.ts';
 import { CLIENT_HANDLERS } from './connection/client.ts';
@@ -105,10 +106,16 @@ const families: readonly HandlerTable[] = [
 
 const specs = new Map(COMMANDS.map((spec) => [spec.name, spec]));
 
+function wrapped(name: string, handler: Handler): Handler {
+  const spec = specs.get(name);
+  const atomic = spec === undefined ? handler : atomically(spec, handler);
+  return specs.get(name.split('|')[0]!)?.family === 'stream' ? refusingFeedKey(atomic) : atomic;
+}
+
 export const HANDLERS: ReadonlyMap<string, Handler> = new Map(
   families
     .flatMap((family) => Object.entries(family))
-    .map(([name, handler]) => [name, specs.has(name) ? atomically(specs.get(name)!, handler) : handler]),
+    .map(([name, handler]) => [name, wrapped(name, handler)]),
 );
 
 /** The commands that have a fast path. */

@@ -97,6 +97,7 @@ export class Audit implements AuditLog {
   isAudited({ fullName, spec, flags }: Command): boolean {
     if (this.#level === 'off') return false;
     if (adminCommands.has(fullName)) return true;
+    if (fullName === 'dure.changes|read') return this.#level === 'all';
     if (!this.includesKeyCommands || spec.keys === undefined || spec.keys.flags === 'not_key') return false;
     return this.#level === 'all' || flags.has('write') || spec.family === 'scripting';
   }

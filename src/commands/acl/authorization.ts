@@ -15,6 +15,7 @@ import {
   type Permissions,
   replyOfDenial,
 } from '../../users/permissions.ts';
+import { feedAccessOf } from '../changes/visible-feed.ts';
 import { describeSession } from '../connection/client.ts';
 import type { Session } from '../session/session.ts';
 import {
@@ -76,13 +77,17 @@ export function accessRequestsOf(
   return [{ command, args, keys: [] }, ...accessRequestsOfSteps(table, command, args)];
 }
 
-function denialOfCall({ session, context, args, isOverridden }: Call): Denial | undefined {
+function denialOfCall({ session, context, command, args, isOverridden }: Call): Denial | undefined {
   const { permissions } = session.account;
   if (permissions === undefined) return undefined;
   const { table } = context;
   const prefix = isOverridden ? table.findFull('dure.with')! : undefined;
   const requests = prefix === undefined ? [] : [{ command: prefix, args: [], keys: [] }];
-  return firstDenial(permissions, [...requests, ...accessRequestsOf(table, args)]);
+  // The change feed needs a permission of its own, and none for its key. A queued command can only read a stored key.
+  const readsFeed =
+    command.readsFeed && session.queued === undefined && context.node.changes.status !== undefined;
+  const own = readsFeed ? [{ command, args, keys: [] }, feedAccessOf(table)] : accessRequestsOf(table, args);
+  return firstDenial(permissions, [...requests, ...own]);
 }
 
 export function firstDenial(

@@ -7,7 +7,7 @@ import { parsePosition, positionText } from '../../rows/feed-position.ts';
 import { clampedIntegerOf, integerFrom, isWord, refuse, syntaxError } from '../arguments.ts';
 import { ERROR_NOT_POSITIVE, ERROR_TIMEOUT_NEGATIVE, errorReply } from '../error-replies.ts';
 import type { Call, HandlerTable } from '../table/command.ts';
-import { readForCall } from './read-for-call.ts';
+import { readForCall, replyWithin } from './read-for-call.ts';
 import { PAGE_RECORDS_MAX, visibleStatus } from './visible-feed.ts';
 
 const errorCursor = errorReply(
@@ -89,7 +89,7 @@ function read(call: Call): void {
   }
   if (waitMs < 0) refuse(ERROR_TIMEOUT_NEGATIVE);
   readForCall(call, { after, countMax, waitMs }, ({ cursor, records }) =>
-    call.reply([positionText(cursor), records.map(recordReply)]),
+    replyWithin(call, [positionText(cursor), records.map(recordReply)], records),
   );
 }
 

@@ -250,7 +250,11 @@ export function boundOf(bytes: Uint8Array, isStart: boolean): StreamId {
   return (isStart ? idAfter(id) : idBefore(id)) ?? refuse(isStart ? errorStart : errorEnd);
 }
 
-function* xrange({ args }: Call, values: Collection, isReverse: boolean): Steps<RespValue> {
+/** Parses the arguments of XRANGE or XREVRANGE. Both bounds are inclusive. */
+export function rangeOptionsOf(
+  args: readonly Uint8Array[],
+  isReverse: boolean,
+): { readonly from: StreamId; readonly to: StreamId; readonly count: number } {
   const [start, end] = isReverse ? [args[3]!, args[2]!] : [args[2]!, args[3]!];
   const from = boundOf(start, true);
   const to = boundOf(end, false);
@@ -259,6 +263,11 @@ function* xrange({ args }: Call, values: Collection, isReverse: boolean): Steps<
     if (!isWord(args[at]!, 'COUNT') || at + 1 === args.length) syntaxError();
     count = Math.max(0, clampedIntegerOf(args[at + 1]!));
   }
+  return { from, to, count };
+}
+
+function* xrange({ args }: Call, values: Collection, isReverse: boolean): Steps<RespValue> {
+  const { from, to, count } = rangeOptionsOf(args, isReverse);
   const stream = streamToRead(values);
   if (!stream.exists) return [];
   if (count === 0) return NULL_ARRAY;

@@ -75,6 +75,7 @@ export const STREAMS_COMMANDS: readonly CommandSpec[] = commandFamily('stream', 
     complexity:
       'For each stream mentioned: O(N) with N being the number of elements being returned, it means that XREAD-ing with a fixed COUNT is O(1)',
     syntax: '[COUNT count] [BLOCK milliseconds] (streams=STREAMS key... id...)',
+    differs: 'The key `__changes__` is the [change feed](../coding/change-feed.md).',
   },
   {
     name: 'xclaim',
@@ -179,6 +180,7 @@ export const STREAMS_COMMANDS: readonly CommandSpec[] = commandFamily('stream', 
     complexity:
       'O(N) with N being the number of elements being returned. If N is constant (e.g. always asking for the first 10 elements with COUNT), you can consider it O(1)',
     syntax: 'key start:string end:string [COUNT count]',
+    differs: 'The key `__changes__` is the [change feed](../coding/change-feed.md).',
   },
   {
     name: 'xtrim',

@@ -115,6 +115,7 @@ function prepare(
     namesDatabase: fullName === 'copy' || fullName === 'move',
     readsRows: readsRows(spec, fullName),
     hasOneKey: hasOneKey(spec),
+    readsFeed: false,
     takesPolicy:
       (spec.keys !== undefined && spec.keys.flags !== 'not_key') ||
       spec.categories.split(' ').includes('keyspace'),

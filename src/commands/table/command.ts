@@ -222,6 +222,8 @@ export interface Command {
   readonly readsRows: boolean;
   /** It names exactly one key, as its first argument. */
   readonly hasOneKey: boolean;
+  /** It is the variant of XREAD or XRANGE that serves the change feed while that is on. */
+  readonly readsFeed: boolean;
 }
 
 /** Receives the reply, or `undefined` if none is to be sent (CLIENT REPLY OFF). */

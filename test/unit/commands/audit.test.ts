@@ -29,6 +29,21 @@ function setUp(level: AuditLevel): {
 }
 
 describe('the audit log', () => {
+  it('records who controls the change feed, and at the level all, who reads it', () => {
+    const linesAt = (level: 'changes' | 'all'): string[] => {
+      const { client, lines } = setUp(level);
+      for (const words of ['enable prefix a', 'info', 'read oldest', 'disable'])
+        client.ask(`dure.changes ${words}`);
+      return lines;
+    };
+    const changes = [
+      'audit default dure.changes|enable [prefix a] ERR',
+      'audit default dure.changes|disable [] done',
+    ];
+    assert.deepEqual(linesAt('changes'), changes);
+    assert.deepEqual(linesAt('all'), changes.toSpliced(1, 0, 'audit default dure.changes|read [] FEEDOFF'));
+  });
+
   it('records changes of users, policies and settings, and refused attempts', () => {
     const { client, lines } = setUp('changes');
     for (const line of [
