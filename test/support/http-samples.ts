@@ -37,6 +37,10 @@ export const plain: readonly Sample[] = [
   { operation: 'transact', path: '/v1/transactions', sent: batch({ op: 'put', key: 'new', value: 1 }) },
   { operation: 'listen', path: '/v1/messages?channel=a', sent: {} },
   { operation: 'publish', path: '/v1/messages?channel=a', sent: { method: 'POST', body: 'hello' } },
+  { operation: 'followChanges', path: '/v1/changes', sent: {} },
+  { operation: 'describeFeed', path: '/v1/changes/feed', sent: {} },
+  { operation: 'enableFeed', path: '/v1/changes/feed', sent: { method: 'PUT' } },
+  { operation: 'disableFeed', path: '/v1/changes/feed', sent: { method: 'DELETE' } },
   { operation: 'listPolicies', path: '/v1/policies', sent: {} },
   { operation: 'setPolicy', path: '/v1/policies/p', sent: { method: 'PUT', headers: json, body: '"PC/EC"' } },
   {

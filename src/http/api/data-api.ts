@@ -18,6 +18,7 @@ import { addReportRoutes, REPORT_METHODS, type ReportSources } from '../reports/
 import { type ActivitySources, addActivityRoute } from './activity.ts';
 import type { Authenticator } from './authentication.ts';
 import { addBatchRoute } from './batch.ts';
+import { addChangesRoutes, CHANGES_METHODS, CHANGES_ROUTE } from './changes.ts';
 import { addDrainRoute, DRAIN_METHODS } from './drain.ts';
 import { addJoinTokenRoute, type PeerTlsView, TOKEN_METHODS } from './join-tokens.ts';
 import { KEY_ROUTE, POLICY_ROUTE } from './key.ts';
@@ -86,10 +87,17 @@ export function addDataApi(app: FastifyInstance, deps: DataApiDependencies): voi
       addTransactionRoute(scope, deps.authenticator);
       addPolicyRoutes(scope, deps.authenticator);
       addMessageRoutes(scope, deps.authenticator);
+      addChangesRoutes(scope, deps.authenticator);
     },
     { prefix: '/v1' },
   );
 }
+
+/** Streams of events are long-lived, and have limits of their own. */
+const streamRoutes: ReadonlySet<string | undefined> = new Set([
+  `/v1${MESSAGES_ROUTE}`,
+  `/v1${CHANGES_ROUTE}`,
+]);
 
 function addHooks(
   scope: FastifyInstance,
@@ -99,9 +107,7 @@ function addHooks(
   const admit = (request: FastifyRequest, reply: FastifyReply): void => {
     const isBatch = countsAsBatch(request);
     budget.check(request, isBatch);
-    // Message streams are long-lived and have their own limit.
-    if (request.method !== 'GET' || request.route.url !== `/v1${MESSAGES_ROUTE}`)
-      budget.add(request, reply, isBatch);
+    if (request.method !== 'GET' || !streamRoutes.has(request.route.url)) budget.add(request, reply, isBatch);
     checkQuery(request.originalUrl);
   };
   scope.addHook('onRequest', (request, reply, done) => {
@@ -161,6 +167,7 @@ const methods: AllowedMethods = new Map([
   [`/v1${MESSAGES_ROUTE}`, 'GET, POST'],
   ['/v1/policies', 'GET, HEAD'],
   [`/v1${POLICY_ROUTE}`, 'PUT, DELETE'],
+  ...CHANGES_METHODS,
   ...TOPOLOGY_METHODS,
   DRAIN_METHODS,
   MAINTENANCE_METHODS,

@@ -6,6 +6,13 @@
 import { z } from 'zod';
 import type { NodeApi } from '../../node/api/api.ts';
 import { REPORT_QUERY, reportPaths, TOP_RESPONSE, USAGE_RESPONSE } from '../reports/schemas.ts';
+import {
+  CHANGE_RECORD,
+  CHANGES_QUERY,
+  changesPaths,
+  FEED_RESPONSE,
+  FEED_SETTINGS,
+} from './changes-schemas.ts';
 import { DRAIN_REQUEST, DRAIN_RESPONSE, drainPath } from './drain.ts';
 import { TOKEN_REQUEST, TOKEN_RESPONSE, tokenPath } from './join-tokens.ts';
 import { MAINTENANCE_WINDOW, maintenancePath } from './maintenance.ts';
@@ -283,6 +290,7 @@ export function openApiDocument(parts: {
       '/v1/batch': batchPath,
       '/v1/transactions': transactionsPath,
       '/v1/messages': messagesPath(problems),
+      ...changesPaths(problems, coordinatorErrors, parametersOf(CHANGES_QUERY)),
       ...policyPaths(problems, coordinatorErrors, parametersOf(POLICY_QUERY)),
       ...topologyPaths(problems, coordinatorErrors),
       '/v1/nodes/{id}/drain': drainPath(problems),
@@ -301,6 +309,9 @@ export function openApiDocument(parts: {
         Transaction: schemaOf(BODIES.transaction),
         TransactionAnswer: schemaOf(BODIES.transactionAnswer),
         Published: schemaOf(PUBLISH_RESPONSE),
+        ChangeRecord: schemaOf(CHANGE_RECORD),
+        Feed: schemaOf(FEED_RESPONSE),
+        FeedSettings: schemaOf(FEED_SETTINGS),
         Policies: schemaOf(POLICY_SCHEMAS.Policies),
         PolicyWish: schemaOf(POLICY_SCHEMAS.PolicyWish),
         PolicyChange: schemaOf(POLICY_SCHEMAS.PolicyChange),

@@ -7,6 +7,7 @@
  */
 
 import { CodedError, type ErrorCode, type Outcome } from '../../base/errors.ts';
+import { CursorExpired, FeedOff } from '../../node/api/changes.ts';
 
 /** HTTP-specific error codes, in addition to those in `src/base/errors.ts`. */
 export type HttpCode =
@@ -17,6 +18,8 @@ export type HttpCode =
   | 'idempotency-key-reused'
   | 'not-acceptable'
   | 'wrong-type'
+  | 'feed-off'
+  | 'cursor-expired'
   | 'unauthorized'
   | 'forbidden'
   | 'protected-mode'
@@ -69,6 +72,8 @@ export const PROBLEM_KINDS: Readonly<Record<ProblemCode, ProblemKind>> = {
   'idempotency-key-reused': kind(422, 'The idempotency key belongs to another request'),
   'not-acceptable': kind(406, 'No acceptable media type for the value'),
   'wrong-type': kind(409, 'The key holds another type'),
+  'feed-off': kind(409, 'The change feed is off'),
+  'cursor-expired': kind(410, 'Changes after the cursor have been dropped'),
   unauthorized: kind(401, 'Authentication required'),
   forbidden: kind(403, 'Permission denied'),
   'protected-mode': kind(403, 'Without a password, only local clients are served'),
@@ -182,6 +187,8 @@ export function problemHeaders(
 /** Converts an error into a problem. Returns undefined for an unexpected error, which is a bug. */
 export function problemOf(error: unknown): Problem | undefined {
   if (error instanceof Problem) return error;
+  if (error instanceof FeedOff) return new Problem('feed-off', error.message);
+  if (error instanceof CursorExpired) return new Problem('cursor-expired', error.message);
   if (error instanceof CodedError) return new Problem(error.code, error.message, error.outcome);
   const { code, statusCode, message } = error as { code?: string; statusCode?: number; message?: string };
   switch (code) {

@@ -9,6 +9,7 @@ import { assert } from '../../base/assert.ts';
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
 import { accessRequestsOf, firstDenial } from '../../commands/acl/authorization.ts';
+import { feedAccessOf, readVisible, visibleStatus } from '../../commands/changes/visible-feed.ts';
 import { readVersionsAsJson } from '../../commands/collection-json.ts';
 import type { WriteCondition, WriteIfDone } from '../../commands/execution/write-if.ts';
 import { replaceValue, writeIf } from '../../commands/execution/write-if.ts';
@@ -33,6 +34,14 @@ import type {
   VersionsDone,
   WriteDone,
 } from '../../node/api/api.ts';
+import type {
+  FeedChangeDone,
+  FeedOptions,
+  FeedPage,
+  FeedPageDone,
+  FeedRead,
+  FeedStatus,
+} from '../../node/api/changes.ts';
 import type { ClusterView } from '../../node/api/cluster.ts';
 import { setMaintenance } from '../../node/api/maintenance.ts';
 import { type Message, type PubSubApi, type Subscriber, TOPIC_PATTERN } from '../../node/api/pubsub.ts';
@@ -45,6 +54,7 @@ import { keyInDatabase } from '../../ring/databases.ts';
 import { KIND_TOMBSTONE, type RowBody } from '../../rows/row.ts';
 import type { Account } from '../../users/account.ts';
 import { formatDenial } from '../../users/permissions.ts';
+import { promised } from '../promised.ts';
 import { IdempotentRequest, idempotencyKeyOf } from './idempotency.ts';
 import { Problem, problemOf } from './problem.ts';
 import { recordEncodedSteps, recordSteps } from './step-accesses.ts';
@@ -371,6 +381,61 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
   unsubscribe(...[kind, names, subscriber]: Parameters<PubSubApi['unsubscribe']>): void {
     const filter = this.#filters?.get(subscriber);
     if (filter !== undefined) this.#node.pubsub.unsubscribe(kind, names, filter);
+  }
+
+  // The change feed.
+
+  /** Undefined while the feed is off. */
+  describeFeed(): FeedStatus | undefined {
+    this.#authorize('dure.changes', 'info');
+    return this.#visibleFeed();
+  }
+
+  #visibleFeed(): FeedStatus | undefined {
+    const { status } = this.#node.changes;
+    return status && visibleStatus(status, this.#caller.account);
+  }
+
+  /** Resolves to the feed as it then is. */
+  async enableFeed(options: Partial<FeedOptions>): Promise<FeedStatus | undefined> {
+    this.#authorize('dure.changes', 'enable');
+    await promised((done) =>
+      this.#node.changes.enable(options, (error) => {
+        this.#audit('dure.changes|enable', JSON.stringify(options), error?.code);
+        done(error);
+      }),
+    );
+    return this.#visibleFeed();
+  }
+
+  disableFeed(done: FeedChangeDone): void {
+    this.#authorize('dure.changes', 'disable');
+    this.#node.changes.disable((error) => {
+      this.#audit('dure.changes|disable', '', error?.code);
+      done(error);
+    });
+  }
+
+  /** Reads the records that the user may see. The permission is checked again afterwards, because the read may have waited. */
+  readFeed(read: FeedRead): Promise<FeedPage> {
+    const authorize = (): AuditOutcome | undefined => this.#authorize('dure.changes', 'read', '');
+    authorize();
+    return new Promise((resolve, reject) => {
+      const done: FeedPageDone = (error, page) => {
+        try {
+          authorize()?.(error?.code);
+          if (page === undefined) reject(error);
+          else resolve(page);
+        } catch (denial) {
+          reject(denial);
+        }
+      };
+      if (this.#access === undefined) this.#node.changes.read(read, done);
+      else {
+        const access = feedAccessOf(this.#access.table);
+        readVisible({ node: this.#node, account: this.#caller.account, access }, read, done);
+      }
+    });
   }
 
   // Cluster management.

@@ -47,6 +47,8 @@ const statuses: Readonly<Record<ProblemCode, number>> = {
   'idempotency-key-reused': 422,
   'not-acceptable': 406,
   'wrong-type': 409,
+  'feed-off': 409,
+  'cursor-expired': 410,
   unauthorized: 401,
   forbidden: 403,
   'protected-mode': 403,
@@ -221,6 +223,9 @@ describe('the table of errors', () => {
       'wrong-type',
       // api-idempotency.test.ts
       'idempotency-key-reused',
+      // openapi.test.ts
+      'feed-off',
+      'cursor-expired',
       // broken-input.test.ts
       'request-timeout',
       'headers-too-large',

@@ -11,6 +11,7 @@ import addFormats from 'ajv-formats';
 import { bytesOf } from '../../../src/base/bytes.ts';
 import { CodedError, type ErrorCode, type Outcome } from '../../../src/base/errors.ts';
 import { PROBLEM_KINDS } from '../../../src/http/api/problem.ts';
+import { type ChangesApi, CursorExpired, FEED_DEFAULTS, FeedOff } from '../../../src/node/api/changes.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 import { putSiblings, withHttpApi } from '../../support/http-api.ts';
 import { problemIn, type RawAnswer, type RawRequest, sendRaw } from '../../support/http-raw.ts';
@@ -250,6 +251,20 @@ const samples: readonly (readonly [number, Sample])[] = [
       sent: { method: 'PUT', headers: json, body: ' '.repeat(100_000) },
     },
   ],
+  [409, { operation: 'followChanges', path: '/v1/changes?after=1', sent: {} }],
+  [410, { operation: 'followChanges', path: '/v1/changes', sent: { headers: { 'last-event-id': '2' } } }],
+  ...(
+    [
+      ['enableFeed', 'PUT'],
+      ['disableFeed', 'DELETE'],
+    ] as const
+  ).flatMap(([operation, method]): (readonly [number, Sample])[] => [
+    [413, { operation, path: '/v1/changes/feed', sent: { method, body: ' '.repeat(100_000) } }],
+    [
+      415,
+      { operation, path: '/v1/changes/feed', sent: { method, headers: { 'content-type': '?' }, body: 'x' } },
+    ],
+  ]),
   [415, { operation: 'setMaintenance', path: '/v1/maintenance', sent: text('2h') }],
   [415, { operation: 'setPolicy', path: '/v1/policies/p', sent: text('PC/EC') }],
   [
@@ -275,9 +290,19 @@ const writeOnlyCodes: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'siblings-full',
   'straggler',
 ]);
-const reads: ReadonlySet<string> = new Set(['getKey', 'headKey', 'listKeys', 'listPolicies', 'getTopology']);
+const reads: ReadonlySet<string> = new Set([
+  'getKey',
+  'headKey',
+  'listKeys',
+  'listPolicies',
+  'getTopology',
+  'followChanges',
+  'describeFeed',
+]);
 /** A change of policies or of the topology writes no row of a key. */
 const withoutRows: ReadonlySet<string> = new Set([
+  'enableFeed',
+  'disableFeed',
   'setMaintenance',
   'setPolicy',
   'unsetPolicy',
@@ -295,6 +320,35 @@ const errorCodes = Object.keys(PROBLEM_KINDS).slice(
   Object.keys(PROBLEM_KINDS).indexOf('invalid') + 1,
 ) as ErrorCode[];
 
+/** A feed that fails as its node does. It is off for a cursor of time 1, and any other cursor has expired. */
+function emptyFeed({ failures }: FakeNode): ChangesApi {
+  const floor = { time: 3, sequence: 0 };
+  return {
+    status: {
+      ...FEED_DEFAULTS,
+      generation: 1,
+      floor,
+      prefixes: ['\xff'],
+      uncovered: ['a'],
+      bytes: 0,
+      isCutShort: false,
+    },
+    enable: (_options, done) => done(failures.shift()),
+    disable: (done) => done(failures.shift()),
+    read({ after, waitMs = 0 }, done) {
+      if (waitMs > 1) return;
+      const refusal =
+        typeof after === 'string'
+          ? undefined
+          : after.time === 1
+            ? new FeedOff()
+            : new CursorExpired(after, floor);
+      const error = failures.shift() ?? refusal;
+      done(error, error === undefined ? { records: [], cursor: floor } : undefined);
+    },
+  };
+}
+
 /** Resets a node to exactly these keys. */
 function filled(node: FakeNode = new FakeNode(3, 10_240)): FakeNode {
   node.rows.clear();
@@ -311,7 +365,7 @@ function filled(node: FakeNode = new FakeNode(3, 10_240)): FakeNode {
     [new Uint8Array([0xfe]), node.now + 60_000],
   ]);
   node.runtimePolicies.set('p', node.policy);
-  return node;
+  return Object.assign(node, { changes: emptyFeed(node) });
 }
 
 /** Sends all samples, injects each error of the node into each operation, and checks the responses. */

@@ -1,0 +1,129 @@
+/**
+ * `GET /v1/changes` streams the change feed as server-sent events, and `/v1/changes/feed` describes the feed, and turns it on and off.
+ *
+ * ```
+ * id: 1798363200000-17179869183
+ * data: {"id":"1798363200000-17179869183","time":"2026-12-27T09:20:00.000Z","commands":[{"db":0,"name":"DEL","key":"a","args":["a"]}]}
+ * ```
+ *
+ * A stream reads its next page only when the client has taken the last one, so a slow client holds one page and is not disconnected.
+ */
+
+import { Readable } from 'node:stream';
+import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
+import { z } from 'zod';
+import { type ByteString, byteString } from '../../base/bytes.ts';
+import type { FeedPage, FeedRead } from '../../node/api/changes.ts';
+import { parsePosition, positionText } from '../../rows/feed-position.ts';
+import { promised } from '../promised.ts';
+import type { Authenticator } from './authentication.ts';
+import { parseBody } from './body.ts';
+import { type FeedJson, feedJson, recordJson } from './changes-json.ts';
+import { CHANGES_QUERY, FEED_SETTINGS, type FeedSettings } from './changes-schemas.ts';
+import { bytesOfBase64, bytesOfText } from './key.ts';
+import { Problem, problemBody, problemOf } from './problem.ts';
+import { validate } from './schemas.ts';
+import type { UserNode } from './user-node.ts';
+
+/** Relative to `/v1`. */
+export const CHANGES_ROUTE = '/changes';
+const feedRoute = '/changes/feed';
+
+export const CHANGES_METHODS: readonly (readonly [path: string, methods: string])[] = [
+  [`/v1${CHANGES_ROUTE}`, 'GET'],
+  [`/v1${feedRoute}`, 'GET, HEAD, PUT, DELETE'],
+];
+
+/** Limit on open streams. Each also counts against the server's connection limit. */
+const streamsMax = 128;
+const pageLimits = { countMax: 1000, bytesMax: 256 * 1024 };
+/** An idle stream sends its cursor at this interval, in milliseconds, which also stops proxies from closing it. */
+const idleMs = 15_000;
+const noQuery = z.strictObject({});
+
+export function addChangesRoutes(app: FastifyInstance, authenticator: Authenticator): void {
+  const streams = { count: 0 };
+  app.get(CHANGES_ROUTE, { exposeHeadRoute: false }, (request, reply) =>
+    follow(authenticator.nodeFor(request), request, reply, streams),
+  );
+  app.get(feedRoute, (request, reply) => {
+    validate(noQuery, request.query, 'query');
+    const feed = feedJson(authenticator.nodeFor(request).describeFeed());
+    return reply.header('cache-control', 'private, no-store').send(feed);
+  });
+  app.put(feedRoute, async (request): Promise<FeedJson> => {
+    validate(noQuery, request.query, 'query');
+    const { prefixes, ...limits } = parseBody(FEED_SETTINGS, request);
+    const options = { ...limits, ...(prefixes && { prefixes: prefixes.map(prefixOf) }) };
+    request.isIdempotent = true;
+    return feedJson(await authenticator.nodeFor(request).enableFeed(options));
+  });
+  app.delete(feedRoute, async (request): Promise<FeedJson> => {
+    validate(noQuery, request.query, 'query');
+    request.isIdempotent = true;
+    await promised((done) => authenticator.nodeFor(request).disableFeed(done));
+    return feedJson(undefined);
+  });
+}
+
+/** @throws Problem `invalid` */
+function prefixOf(given: NonNullable<FeedSettings['prefixes']>[number]): ByteString {
+  const bytes = typeof given === 'string' ? bytesOfText(given, 'a prefix') : bytesOfBase64(given.base64);
+  if (bytes === undefined) throw new Problem('invalid', 'a prefix is not base64; nothing was changed');
+  return byteString(bytes);
+}
+
+/** A browser that reconnects sends the same URL, so its header takes precedence. @throws Problem `invalid` */
+function afterOf({ headers, query }: FastifyRequest): FeedRead['after'] {
+  const { after = 'latest' } = validate(CHANGES_QUERY, query, 'query');
+  const text = String(headers['last-event-id'] || after);
+  const cursor = text === 'oldest' || text === 'latest' ? text : parsePosition(text);
+  if (cursor !== undefined) return cursor;
+  throw new Problem('invalid', 'after or Last-Event-ID must be oldest, latest, or the id of an event');
+}
+
+async function follow(
+  node: UserNode,
+  request: FastifyRequest,
+  reply: FastifyReply,
+  streams: { count: number },
+): Promise<FastifyReply> {
+  const after = afterOf(request);
+  if (streams.count >= streamsMax)
+    throw new Problem('overloaded', `${streamsMax} change streams are open on this node, which is the limit`);
+  streams.count++;
+  let isOpen = true;
+  reply.raw.once('close', () => {
+    streams.count--;
+    isOpen = false;
+  });
+  const read = (cursor: FeedRead['after'], waitMs: number): Promise<FeedPage> =>
+    node.readFeed({ ...pageLimits, after: cursor, waitMs, isWanted: () => isOpen });
+  // The first page decides the status. The short wait ends a search for records that the user may read.
+  const first = await read(after, after === 'latest' ? 0 : 1);
+
+  async function* events(): AsyncGenerator<string> {
+    yield `retry: 1000\n\n${eventsOf(first)}`;
+    try {
+      for (let page = first; isOpen;) {
+        page = await read(page.cursor, idleMs);
+        yield eventsOf(page);
+      }
+    } catch (error) {
+      const problem = problemOf(error);
+      if (problem === undefined) throw error;
+      yield `event: problem\ndata: ${JSON.stringify(problemBody(problem, true))}\n\n`;
+    }
+  }
+
+  const body = Readable.from(events(), { objectMode: false });
+  return reply.type('text/event-stream').header('cache-control', 'no-store').send(body);
+}
+
+/** An event without data is not dispatched, but sets the client's `Last-Event-ID`. */
+function eventsOf({ records, cursor }: FeedPage): string {
+  if (records.length === 0) return `id: ${positionText(cursor)}\n\n`;
+  return records
+    .map((record) => `id: ${positionText(record.position)}\ndata: ${recordJson(record)}\n\n`)
+    .join('');
+}
