@@ -8,6 +8,7 @@ import { utf8Text } from '../src/base/bytes.ts';
 import type { RespValue } from '../src/resp/value.ts';
 import type { CallOptions } from './call.ts';
 import { CallRouter, type NodeWatcher } from './call-router.ts';
+import { ChangeFeed } from './changes.ts';
 import { type Codec, jsonCodec } from './codec.ts';
 import { type Consistency, consistencyArgs } from './consistency.ts';
 import { sharedDeadline } from './deadlines.ts';
@@ -75,6 +76,8 @@ export interface CloseOptions {
  * publish/subscribe, scripts, events and metrics.
  */
 export class Client<T> extends Space<T> {
+  /** The cluster's change feed. */
+  readonly changes: ChangeFeed;
   readonly #router: CallRouter;
   readonly #store: Store;
   readonly #near: NearCache | undefined;
@@ -93,6 +96,7 @@ export class Client<T> extends Space<T> {
     const store = new RemoteStore(router);
     super(store, near, '', options, consistency);
     this.#consistency = consistency;
+    this.changes = new ChangeFeed(store);
     this.#store = store;
     this.#router = router;
     this.#near = near;

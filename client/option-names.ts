@@ -77,6 +77,7 @@ export const ADD_NAMES: OptionNames = names(
   'consistency',
 );
 export const FOLLOW_NAMES: OptionNames = names('follow', 'after', 'signal', 'consistency');
+export const CHANGES_NAMES: OptionNames = names('changes.follow', 'after', 'signal', 'idleMs');
 export const CONSUME_NAMES: OptionNames = names('consume', 'claimAfterMs', 'begin', 'signal', 'consistency');
 export const LOCK_NAMES: OptionNames = names('lock', 'ttlMs', 'waitMs', 'signal');
 export const SPACE_NAMES: OptionNames = names(

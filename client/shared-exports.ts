@@ -2,6 +2,13 @@
 
 export type { RetryBudgetOptions } from './backoff.ts';
 export type { CallOptions } from './call.ts';
+export {
+  type ChangeCommand,
+  ChangeFeed,
+  type ChangeRecord,
+  type FeedInfo,
+  type FollowChangesOptions,
+} from './changes.ts';
 export type { CloseOptions, PublishOptions } from './client.ts';
 export { bigintCodec, bytesCodec, type Codec, jsonCodec, textCodec } from './codec.ts';
 export type {

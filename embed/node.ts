@@ -6,6 +6,7 @@
  * events. One process may run several nodes.
  */
 
+import { ChangeFeed } from '../client/changes.ts';
 import type { CloseOptions, PublishOptions } from '../client/client.ts';
 import { jsonCodec } from '../client/codec.ts';
 import { consistencyArgs } from '../client/consistency.ts';
@@ -49,6 +50,8 @@ export type NodeFigures = Omit<NodeStats, 'fallbackWrites'> & { readonly standIn
 export class EmbeddedNode<T> extends LocalSpace<T> {
   /** The node's ID in the cluster (`nodeId`). */
   readonly id: string;
+  /** The cluster's change feed. */
+  readonly changes: ChangeFeed;
   readonly #running: NodeProcess;
   readonly #store: LocalStore;
   readonly #emitter: Emitter<NodeEvents>;
@@ -67,6 +70,7 @@ export class EmbeddedNode<T> extends LocalSpace<T> {
   ) {
     super(store, '', options);
     this.id = running.node.id;
+    this.changes = new ChangeFeed(store);
     this.#running = running;
     this.#store = store;
     this.#emitter = emitter;
