@@ -205,6 +205,24 @@ const messages = {
   means: ['Means', '의미'],
   do: ['Do', '할 일'],
   lastBackup: ['Last backup: {0} ago', '마지막 백업: {0} 전'],
+  feed: [
+    'The change feed holds the last {0} of {1}, in {2} of {3}.',
+    '변경 피드: 보존 기간 {1} 중 최근 {0}, 용량 {3} 중 {2}.',
+  ],
+  feedArchived: ['It was archived {0} ago.', '{0} 전에 백업에 보관했습니다.'],
+  feedNotArchived: ['No backup has archived it.', '백업에 보관한 적이 없습니다.'],
+  feedUncovered: [
+    'Prefixes that it does not cover: {0}; see dure changes status.',
+    '기록하지 않는 접두사가 {0}개 있습니다. dure changes status로 확인하세요.',
+  ],
+  feedCutShort: [
+    'The size limit drops records before their retention ends. Raise it with dure changes enable --max-size.',
+    '용량 한도 때문에 보존 기간이 끝나기 전에 기록을 버립니다. dure changes enable --max-size로 한도를 올리세요.',
+  ],
+  feedArchiveLate: [
+    'The feed will soon drop records that no backup has archived, or already has. Run dure backup more often, or keep records longer.',
+    '백업에 보관하지 않은 기록을 곧 버리거나 이미 버렸습니다. dure backup을 더 자주 실행하거나 보존 기간을 늘리세요.',
+  ],
   replacedIn: [
     'The other nodes take over the replicas of {0} in {1}.',
     '{1} 뒤에 다른 노드가 {0}의 복제본을 넘겨받습니다.',

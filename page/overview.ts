@@ -4,6 +4,7 @@ import { html } from 'htm/preact';
 import type { VNode } from 'preact';
 import { formatBytes, formatDuration, formatRate } from '../src/base/format.ts';
 import type { ClusterOverview, PageNode } from '../src/http/page/cluster-overview.ts';
+import { Changes } from './changes.ts';
 import { Chart, type Line } from './chart.ts';
 import { Groups } from './groups.ts';
 import type { Language, Say } from './messages.ts';
@@ -70,6 +71,7 @@ export function Verdict({ overview, language, say }: ViewProps): VNode {
     ${withoutMajority !== null && html`<${WithoutMajority} ...${{ record: withoutMajority, language, say }} />`}
     <${Replacement} ...${{ overview, say }} />
     ${backup ? html`<p class="dim">${say('lastBackup', formatDuration(backup.ageMs))}</p>` : ''}
+    <${Changes} ...${{ overview, say }} />
     ${advice === '' ? '' : html`<p class="dim">${language === 'ko' ? adviceInKorean(advice) : advice}</p>`}
   </section>`;
 }

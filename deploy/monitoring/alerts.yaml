@@ -262,6 +262,21 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "The latest backup of {{ $labels.job }} has shrunk sharply, so data may have been deleted by mistake: dure status says what to do"
+      - alert: DureChangeFeedFull
+        expr: >-
+          max by (cluster, namespace, job) (dure_changes_bytes / dure_changes_bytes_max) > 0.8
+          or max by (cluster, namespace, job) (dure_changes_cut_short) == 1
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "The change feed of {{ $labels.job }} is near its size limit, or already drops records early: raise the limit with dure changes enable --max-size"
+      # A feed that no backup has ever archived raises no alert, since it may serve only readers.
+      - alert: DureChangeArchiveLate
+        expr: min by (cluster, namespace, job) (dure_changes_archive_late) == 1
+        for: 1m
+        labels: { severity: ticket }
+        annotations:
+          summary: "The change feed of {{ $labels.job }} will soon drop records that are not archived, and those times cannot be restored: run dure backup now, and more often"
       - alert: DureNotWell
         expr: max by (cluster, namespace, job) (dure_verdict) > 0
         for: 15m

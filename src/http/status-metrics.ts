@@ -332,6 +332,37 @@ export const STATUS_METRICS: readonly Metric<NodeStatus>[] = [
     (s) => s.shrunkBackup !== undefined,
   ],
   [
+    'dure_changes_bytes',
+    'Size of the change feed on this node; absent while it is off',
+    (s) => s.changes?.bytes,
+  ],
+  ['dure_changes_bytes_max', 'Limit on the size of the change feed on a node', (s) => s.changes?.bytesMax],
+  [
+    'dure_changes_retention_seconds',
+    'Configured retention of the change feed',
+    (s) => seconds(s.changes?.retentionMs),
+  ],
+  [
+    'dure_changes_span_seconds',
+    'How far back the change feed has every write, up to its retention',
+    (s) => seconds(s.changes?.spanMs),
+  ],
+  [
+    'dure_changes_cut_short',
+    'Whether the size limit drops records of the change feed before their retention ends',
+    (s) => s.changes?.isCutShort,
+  ],
+  [
+    'dure_changes_archive_age_seconds',
+    "Time since the end of the change feed's archive; absent if no backup has archived it",
+    (s) => seconds(s.changes?.archiveAgeMs),
+  ],
+  [
+    'dure_changes_archive_late',
+    "Whether the archive's age exceeds three quarters of the time for which the change feed keeps records",
+    (s) => s.changes?.isArchiveLate,
+  ],
+  [
     'dure_replacement_seconds',
     'Time until a node that is down is due for automatic replacement',
     ({ replacement }) =>

@@ -197,6 +197,18 @@ export const STATUS_SCHEMA: object = objectSchema(
     ),
     backup: objectSchema({ id: STRING, time: INTEGER, ageMs: NUMBER }),
     shrunkBackup: objectSchema({ id: STRING, time: INTEGER, ageMs: NUMBER }),
+    changes: objectSchema(
+      {
+        bytes: NUMBER,
+        bytesMax: NUMBER,
+        retentionMs: NUMBER,
+        isCutShort: BOOLEAN,
+        spanMs: NUMBER,
+        uncovered: INTEGER,
+        isArchiveLate: BOOLEAN,
+      },
+      { archiveAgeMs: NUMBER },
+    ),
     replacement: objectSchema(
       { nodes: listSchema(STRING), inMs: NUMBER },
       { obstacle: objectSchema({ code: enumSchema(...OBSTACLE_CODES), nodes: listSchema(STRING) }) },

@@ -16,6 +16,7 @@ import {
   podStopCommand,
 } from './cli/autoscale-commands.ts';
 import { backupCommand } from './cli/backup-command.ts';
+import { changesCommand } from './cli/changes-command.ts';
 import { completionScript, SHELLS, type Shell } from './cli/completion.ts';
 import { exportCommand } from './cli/export-command.ts';
 import { importCommand } from './cli/import-command.ts';
@@ -383,6 +384,7 @@ async function main(): Promise<void> {
     .addCommand(usageCommand())
     .addCommand(repairCommand())
     .addCommand(policyCommand())
+    .addCommand(changesCommand())
     .addCommand(tuned(backupCommand()))
     .addCommand(tuned(restoreCommand()))
     .addCommand(tuned(importCommand()))

@@ -18,6 +18,7 @@ type Optional =
   | 'change'
   | 'backup'
   | 'shrunkBackup'
+  | 'changes'
   | 'replacement'
   | 'replaced'
   | 'maintenanceMs'

@@ -9,6 +9,7 @@ import { plural } from '../../base/format.ts';
 import type { ReplacedStatus, ReplacementStatus } from '../../node/api/replacement.ts';
 import type {
   BackupStatus,
+  ChangesStatus,
   GroupStatus,
   MemberStatus,
   ReasonCode,
@@ -83,6 +84,8 @@ export interface ClusterView {
   readonly notes: readonly string[];
   /** The latest backup that any node knows of. */
   readonly backup: BackupStatus | null;
+  /** The change feed at the node that holds most of it. */
+  readonly changes: ChangesStatus | null;
   /** What will become of the members that are down, according to the node that would act first. */
   readonly replacement: ReplacementStatus | null;
   /** See `NodeStatus.replaced` and `NodeStatus.maintenanceMs`. */
@@ -134,6 +137,7 @@ export function clusterView({ nodes }: ClusterReport): ClusterView {
     advice: adviceOf(answers),
     notes: notesOf(answers),
     backup: answers.flatMap(({ backup }) => backup ?? []).sort((a, b) => b.time - a.time)[0] ?? null,
+    changes: answers.flatMap(({ changes }) => changes ?? []).sort((a, b) => b.bytes - a.bytes)[0] ?? null,
     ...replacementViewOf(answers),
     groups: groupsOf(answers),
     withoutMajority: withoutMajorityOf(answers),

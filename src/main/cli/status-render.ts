@@ -18,6 +18,7 @@ import type { FileStats } from '../../ports/storage.ts';
 import { machineCountOf, machineOf } from '../../ring/machines.ts';
 import type { MemberState } from '../../topology/member-state.ts';
 import { authorityTexts } from './authority-view.ts';
+import { changesStatusLines } from './changes-view.ts';
 import { groupLines, withoutMajorityTexts } from './log-render.ts';
 import { formatReplicas } from './node-view.ts';
 import { alignedLines } from './output.ts';
@@ -160,6 +161,8 @@ export function renderCluster(view: ClusterView, options: RenderOptions): string
     const { ageMs, id } = view.backup;
     lines.push(...wrapped(`Last backup: ${formatDuration(ageMs)} ago (${id})`, textWidth));
   }
+  if (view.changes !== null)
+    lines.push(...changesStatusLines(view.changes).flatMap((line) => wrapped(line, textWidth)));
   lines.push('', ...tableLines(rows, visible, paint), '');
   if (view.sites !== undefined) lines.push(...siteLines(view.sites), '');
   if (!options.storage && view.groups.length > 0) {

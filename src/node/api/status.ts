@@ -354,6 +354,23 @@ export interface BackupStatus {
   readonly ageMs: number;
 }
 
+/** The change feed. Its prefixes are left out, because the status needs no login. */
+export interface ChangesStatus {
+  /** See `FeedStatus`. */
+  readonly bytes: number;
+  readonly bytesMax: number;
+  readonly retentionMs: number;
+  readonly isCutShort: boolean;
+  /** How far back it has every write, up to the retention. */
+  readonly spanMs: number;
+  /** The number of prefixes that their policies keep out of the feed. */
+  readonly uncovered: number;
+  /** The time since the end of the archive. Omitted if no backup has archived the feed. */
+  readonly archiveAgeMs?: number;
+  /** Records that are not archived will soon be dropped, or have been. */
+  readonly isArchiveLate: boolean;
+}
+
 export interface SizeLimitStatus extends SizeLimit {
   /** The size of this node's live rows. */
   readonly bytes: number;
@@ -531,6 +548,8 @@ export interface NodeStatus extends LogsStatus {
   readonly backup?: BackupStatus;
   /** The last backup that has shrunk sharply, until a good one follows it. */
   readonly shrunkBackup?: BackupStatus;
+  /** Omitted while the change feed is off. */
+  readonly changes?: ChangesStatus;
   /** Omitted until a key under the `siblings` policy has been accessed. */
   readonly siblings?: SiblingsStatus;
   /** Omitted if there were none. */

@@ -497,6 +497,24 @@ describe('monitoring, evaluated by promtool', { skip: skipWithout('promtool') },
     );
   });
 
+  test('a change feed raises an alert near its size limit, when it is cut short, and when its archive is late', () => {
+    const feed = (labels: Labels, bytes: number, cutShort: number, late: readonly number[]): Series[] =>
+      late.flatMap((isLate, i) =>
+        Object.entries({ bytes: bytes >> i, bytes_max: 100, cut_short: cutShort, archive_late: isLate }).map(
+          ([name, value]) =>
+            series(`dure_changes_${name}`, { ...labels, instance: `n${i + 1}` }, `${value}x30`),
+        ),
+      );
+    // One node of this cluster has missed the latest record of the archive.
+    const healthy = [...neighbours, ...feed(others[0]!, 79, 0, [0, 1])];
+    assertFiring([...healthy, ...feed(shop, 81, 0, [0, 0])], [{ alertname: 'DureChangeFeedFull', ...shop }]);
+    assertFiring([...healthy, ...feed(shop, 50, 1, [0, 0])], [{ alertname: 'DureChangeFeedFull', ...shop }]);
+    assertFiring(
+      [...healthy, ...feed(shop, 50, 0, [1, 1])],
+      [{ alertname: 'DureChangeArchiveLate', ...shop }],
+    );
+  });
+
   test('every panel shows the selected cluster and no other', () => {
     const expressions = panels.flatMap(({ targets }) => targets.map(({ expr }) => expr));
     const metrics = new Set(expressions.flatMap((expr) => expr.match(/\bdure_\w+/g) ?? []));

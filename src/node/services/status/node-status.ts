@@ -34,6 +34,7 @@ import { isSettled, reasonsOf, STORAGE_STALL_MS, type VerdictContext, verdictOf 
 import type { DiskLossStats } from '../../repair/recovery/disk-loss-detector.ts';
 import type { HorizonStatus } from '../../repair/tombstones/horizon-handler.ts';
 import type { Availability } from './availability.ts';
+import { changesStatus } from './changes-status.ts';
 
 /** The raw inputs from the node's components. */
 export interface StatusSources extends VerdictContext {
@@ -100,6 +101,7 @@ export function nodeStatus(sources: StatusSources): NodeStatus {
     ...(policies === undefined ? {} : { policies }),
     ...(sites.length === 0 ? {} : { sites }),
     ...backupStatus(node),
+    ...changesStatus(node),
     ...replacementStatus(sources),
     ...(unsafeUpdates.length === 0 ? {} : { unsafeUpdates }),
     ...(wideShare === 0 ? {} : { wideShare }),

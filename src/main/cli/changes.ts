@@ -1,0 +1,110 @@
+/** `dure changes enable`, `disable` and `status`. They use the Redis port, so they also work without the HTTP data API. */
+
+import { type ByteString, bytesOf } from '../../base/bytes.ts';
+import { type FeedDescription, feedJson } from '../../http/api/changes-json.ts';
+import { ErrorReply, type RespValue } from '../../resp/value.ts';
+import { parsePosition } from '../../rows/feed-position.ts';
+import type { Cluster } from '../../transfer/cluster.ts';
+import { TransferError } from '../../transfer/errors.ts';
+import { fieldOf, listOf, textOf } from '../../transfer/replies.ts';
+import type { Argument } from '../../transfer/resp-connection.ts';
+import { feedLines, uncoveredLines } from './changes-view.ts';
+import type { SeedOptions } from './cluster-seeds.ts';
+import { openSelectedCluster } from './open-cluster.ts';
+
+export interface EnableOptions {
+  readonly seeds: SeedOptions;
+  readonly json: boolean;
+  readonly retentionMs: number | undefined;
+  readonly bytesMax: number | undefined;
+  /** Empty for all keys. */
+  readonly prefixes: readonly ByteString[] | undefined;
+}
+
+/** Returns a reply of DURE.CHANGES that is no error. @throws TransferError */
+export function checked(reply: RespValue): RespValue {
+  if (!(reply instanceof ErrorReply)) return reply;
+  const isUnknown = reply.message.startsWith('unknown command');
+  throw new TransferError(
+    isUnknown ? 'a node runs a release without the change feed: upgrade all nodes' : reply.message,
+  );
+}
+
+async function ask(cluster: Cluster, ...args: readonly Argument[]): Promise<RespValue> {
+  return checked(await cluster.call(['DURE.CHANGES', ...args]));
+}
+
+/** Returns undefined if the feed is off. @throws TransferError */
+export async function describeFeed(cluster: Cluster): Promise<FeedDescription | undefined> {
+  const reply = await ask(cluster, 'INFO');
+  if (reply === null) return undefined;
+  return {
+    generation: Number(fieldOf(reply, 'generation')),
+    floor: parsePosition(textOf(fieldOf(reply, 'floor'))),
+    retentionMs: Number(fieldOf(reply, 'retention-ms')),
+    bytesMax: Number(fieldOf(reply, 'max-bytes')),
+    bytes: Number(fieldOf(reply, 'bytes')),
+    prefixes: listOf(fieldOf(reply, 'prefixes')).map(textOf),
+    uncovered: listOf(fieldOf(reply, 'uncovered')).map(textOf),
+  };
+}
+
+/** Runs a subcommand that returns its output, and resolves to the exit code. */
+async function run(
+  seeds: SeedOptions,
+  name: string,
+  action: (cluster: Cluster) => Promise<readonly string[]>,
+): Promise<number> {
+  const cluster = await openSelectedCluster(seeds, `changes ${name}`);
+  try {
+    process.stdout.write(`${(await action(cluster)).join('\n')}\n`);
+    return 0;
+  } finally {
+    cluster.close();
+  }
+}
+
+export function runChangesEnable({
+  seeds,
+  json,
+  retentionMs,
+  bytesMax,
+  prefixes,
+}: EnableOptions): Promise<number> {
+  return run(seeds, 'enable', async (cluster) => {
+    const before = await describeFeed(cluster);
+    await ask(
+      cluster,
+      'ENABLE',
+      ...(retentionMs === undefined ? [] : ['RETENTION', Math.round(retentionMs)]),
+      ...(bytesMax === undefined ? [] : ['MAXBYTES', Math.round(bytesMax)]),
+      ...(prefixes?.length === 0 ? ['ALL'] : (prefixes ?? []).flatMap((each) => ['PREFIX', bytesOf(each)])),
+    );
+    const feed = await describeFeed(cluster);
+    if (feed === undefined) throw new TransferError('the change feed has been turned off again meanwhile');
+    if (before !== undefined && before.generation !== feed.generation)
+      process.stderr.write(
+        'dure: other prefixes begin a new feed: earlier records are deleted, readers must copy their keys again, and a restore to a later time needs a new backup\n',
+      );
+    return json ? [JSON.stringify(feedJson(feed))] : feedLines(feed);
+  });
+}
+
+export function runChangesDisable(seeds: SeedOptions): Promise<number> {
+  return run(seeds, 'disable', async (cluster) => {
+    const before = await describeFeed(cluster);
+    await ask(cluster, 'DISABLE');
+    if (before === undefined) return ['The change feed was already off.'];
+    return ['The change feed is off, and its records are deleted.', ...uncoveredLines(before)];
+  });
+}
+
+export function runChangesStatus(seeds: SeedOptions, json: boolean): Promise<number> {
+  return run(seeds, 'status', async (cluster) => {
+    const feed = await describeFeed(cluster);
+    if (json) return [JSON.stringify(feedJson(feed))];
+    return feed === undefined
+      ? ['The change feed is off. "dure changes enable" turns it on.']
+      : feedLines(feed);
+  });
+}
