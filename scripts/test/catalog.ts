@@ -70,7 +70,7 @@ export const SLOW_IN_PROCESS: readonly string[] = [
   ...under('unit/adapters', 'directory-lock leveldb lua peer-tls tcp-transport thread-worker'),
   ...under('unit', 'client/collections embed/embed main/v8-tuning'),
   ...under('unit/commands', 'dumps fuzz load many-arguments multi-key multi-key-limits'),
-  ...under('unit/commands', 'repeated-arguments script-listings'),
+  ...under('unit/commands', 'changes repeated-arguments script-listings'),
   ...under('unit/deploy', 'helm install monitoring'),
   ...under('unit/engine', 'crash damage memory memtable-order model worker'),
   ...under('unit/http', 'api-batch api-conditions api-keys api-problems api-values broken-input openapi'),
