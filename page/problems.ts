@@ -50,6 +50,8 @@ const problemsInKorean: Readonly<Record<ProblemCode, string>> = {
   'idempotency-key-reused': '다른 요청에 쓰인 멱등성 키입니다.',
   'not-acceptable': '값을 요청한 형식으로 보낼 수 없습니다.',
   'wrong-type': '키에 다른 종류의 값이 있습니다.',
+  'feed-off': '변경 피드가 꺼져 있습니다.',
+  'cursor-expired': '이 커서 뒤의 변경 기록이 이미 삭제되었습니다.',
   unauthorized: '로그인이 필요합니다.',
   forbidden: '이 사용자에게는 권한이 없습니다.',
   'protected-mode': '비밀번호가 없으면 같은 컴퓨터의 클라이언트만 받습니다.',
