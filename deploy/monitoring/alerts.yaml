@@ -270,6 +270,13 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "The change feed of {{ $labels.job }} is near its size limit, or already drops records early: raise the limit with dure changes enable --max-size"
+      # Records are dropped by a change of the cluster state, so a feed that stays above its limit can fill the disks.
+      - alert: DureChangeFeedOverLimit
+        expr: max by (cluster, namespace, job) (dure_changes_bytes / dure_changes_bytes_max) > 1.2
+        for: 10m
+        labels: { severity: page }
+        annotations:
+          summary: "The change feed of {{ $labels.job }} cannot drop records, and grows beyond its size limit: run dure status, and start or remove the members that are down"
       # A feed that no backup has ever archived raises no alert, since it may serve only readers.
       - alert: DureChangeArchiveLate
         expr: min by (cluster, namespace, job) (dure_changes_archive_late) == 1

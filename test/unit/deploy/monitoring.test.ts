@@ -497,7 +497,7 @@ describe('monitoring, evaluated by promtool', { skip: skipWithout('promtool') },
     );
   });
 
-  test('a change feed raises an alert near its size limit, when it is cut short, and when its archive is late', () => {
+  test('a change feed raises an alert near and above its size limit, when it is cut short, and when its archive is late', () => {
     const feed = (labels: Labels, bytes: number, cutShort: number, late: readonly number[]): Series[] =>
       late.flatMap((isLate, i) =>
         Object.entries({ bytes: bytes >> i, bytes_max: 100, cut_short: cutShort, archive_late: isLate }).map(
@@ -508,6 +508,10 @@ describe('monitoring, evaluated by promtool', { skip: skipWithout('promtool') },
     // One node of this cluster has missed the latest record of the archive.
     const healthy = [...neighbours, ...feed(others[0]!, 79, 0, [0, 1])];
     assertFiring([...healthy, ...feed(shop, 81, 0, [0, 0])], [{ alertname: 'DureChangeFeedFull', ...shop }]);
+    assertFiring(
+      [...healthy, ...feed(shop, 121, 0, [0, 0])],
+      ['DureChangeFeedFull', 'DureChangeFeedOverLimit'].map((alertname) => ({ alertname, ...shop })),
+    );
     assertFiring([...healthy, ...feed(shop, 50, 1, [0, 0])], [{ alertname: 'DureChangeFeedFull', ...shop }]);
     assertFiring(
       [...healthy, ...feed(shop, 50, 0, [1, 1])],
