@@ -83,7 +83,7 @@ describe('readers of the change feed', () => {
     const enabled = await dure('changes enable --retention 2h --max-size 64MiB');
     assert.match(
       enabled.stdout,
-      /on, for all keys\.\n.* 2h, or up to 64\.0 MiB .*\n.*\nNot covered: cache:\*\./,
+      /on, for all keys\.\n.* 2h, or up to 64\.0 MiB .*\n.* since (?!1970).*\nNot covered: cache:\*\./,
     );
     const described = JSON.parse((await dure('changes status --json')).stdout) as { uncovered: unknown };
     assert.deepEqual(described.uncovered, [{ db: 0, prefix: 'cache:' }]);

@@ -9,6 +9,9 @@ import type { ChangesStatus } from '../../node/api/status.ts';
 import { databaseOf, keyInDatabase } from '../../ring/databases.ts';
 import { positionText } from '../../rows/feed-position.ts';
 
+/** The floor follows the last write before the feed began. If there was none, its time is close to 0. */
+const unwrittenTimeMax = 1_000_000;
+
 function labelOf(stored: ByteString): string {
   if (stored === '') return 'the keys under the default policy';
   const bytes = bytesOf(keyInDatabase(stored));
@@ -34,7 +37,7 @@ export function feedLines(feed: FeedDescription): string[] {
     `It keeps records for ${formatDuration(retentionMs)}, or up to ${formatBytes(bytesMax)} on each node; the node that answered holds ${formatBytes(bytes)}.`,
     floor === undefined
       ? 'It is starting; if that lasts, see "dure status".'
-      : `It has every write since ${floor.time === 0 ? 'the cluster was created' : new Date(floor.time).toISOString()}; its oldest cursor is ${positionText(floor)}.`,
+      : `It has every write since ${floor.time < unwrittenTimeMax ? 'the cluster was created' : new Date(floor.time).toISOString()}; its oldest cursor is ${positionText(floor)}.`,
     ...uncoveredLines(feed),
   ];
 }
