@@ -1,9 +1,9 @@
 /** Defines `dure node …` and `dure ring`, and validates their arguments before any node is contacted. */
 
-import { createInterface } from 'node:readline/promises';
 import { Command } from 'commander';
 import type { TopologyMember } from '../../topology/topology.ts';
 import { EXIT } from '../exit-codes.ts';
+import { isConfirmed } from './confirmation.ts';
 import type { NodeCommand } from './membership-change.ts';
 import { addSeedOptions, exitOnBrokenPipe, type ParsedOptions, seedOptionsOf } from './options.ts';
 import { fail } from './output.ts';
@@ -200,23 +200,6 @@ function removeCommand(): Command {
 /** Returns true if no confirmation is needed: `--yes` was given, or `--plan` changes nothing. */
 function skipsConfirmation({ yes, plan }: ParsedOptions): boolean {
   return yes === true || plan === true;
-}
-
-/** Prompts for confirmation. Without a terminal, suggests `--yes` and returns false. */
-async function isConfirmed(warning: string, question: string): Promise<boolean> {
-  process.stderr.write(warning);
-  if (process.stdin.isTTY !== true) {
-    process.stderr.write('dure: nothing was done: confirm with --yes\n');
-    process.exitCode = EXIT.failed;
-    return false;
-  }
-  const reader = createInterface({ input: process.stdin, output: process.stderr });
-  const answer = await reader.question(`${question}? (yes/no) `);
-  reader.close();
-  if (/^y(es)?$/i.test(answer.trim())) return true;
-  process.stderr.write('Nothing was done.\n');
-  process.exitCode = EXIT.failed;
-  return false;
 }
 
 function replaceCommand(): Command {
