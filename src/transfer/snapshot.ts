@@ -7,11 +7,13 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { SecureRandom } from '../adapters/random.ts';
 import { CodedError } from '../base/errors.ts';
 import { type NodeFill, SnapshotOutdated } from '../node/api/snapshot.ts';
+import type { SnapshotChanges } from '../node/api/snapshot-changes.ts';
 import { ClusterSnapshot, RENEW_INTERVAL_MS } from '../node/services/snapshots/cluster-snapshot.ts';
 import { openSnapshot } from '../node/services/snapshots/opening.ts';
 import type { SnapshotSend } from '../node/services/snapshots/participants.ts';
 import { ErrorReply } from '../resp/value.ts';
 import { machineOf } from '../ring/machines.ts';
+import type { FeedPosition } from '../rows/feed-position.ts';
 import type { SnapshotKey } from '../rows/snapshot-key.ts';
 import type { Cluster } from './cluster.ts';
 import { TransferError } from './errors.ts';
@@ -25,6 +27,8 @@ export interface Snapshot {
   readonly fill?: NodeFill | undefined;
   /** From 0 to 1, by slots. */
   readonly progress: number;
+  /** Valid after the last page, if there was a `feedCursor`. Undefined if the change feed cannot continue the snapshot. */
+  readonly changes?: SnapshotChanges | undefined;
   /** Yields the keys in ascending `position`. A page is valid until the next is requested. */
   pages(): AsyncIterable<readonly SnapshotKey[]>;
 }
@@ -36,6 +40,8 @@ export interface SnapshotOptions {
   readonly signal?: AbortSignal;
   /** The pause between two attempts to open a snapshot. */
   readonly openingDelayMs?: number;
+  /** Returns the latest cursor of the change feed. It is called before each attempt to open a snapshot. */
+  readonly feedCursor?: (() => Promise<FeedPosition | undefined>) | undefined;
   warn(message: string): void;
 }
 
@@ -85,6 +91,9 @@ export async function withSnapshot<T>(
         get progress() {
           return reader.progress;
         },
+        get changes() {
+          return reader.changes;
+        },
         pages: () => pagesOf(reader, missingAtFirst, options),
       });
     } catch (error) {
@@ -113,7 +122,7 @@ export async function withSnapshot<T>(
 async function open(
   cluster: SnapshotSource,
   requests: SnapshotRequests,
-  { bytesPerSecond, signal, openingDelayMs = openingDelayMsDefault, warn }: SnapshotOptions,
+  { bytesPerSecond, signal, openingDelayMs = openingDelayMsDefault, feedCursor, warn }: SnapshotOptions,
   patience: number,
 ): Promise<ClusterSnapshot> {
   const pageRows = bytesPerSecond === undefined ? undefined : limitedPageRows;
@@ -121,11 +130,16 @@ async function open(
   let unchangedAttempts = 0;
   for (let attempt = 1; ; attempt++) {
     signal?.throwIfAborted();
+    const cursor = await feedCursor?.();
     const result = await new Promise<ClusterSnapshot | CodedError>((resolve) => {
       openSnapshot(
         { nodes: cluster.nodes, send: requests.send, random: new SecureRandom() },
         (error, opened) => {
-          resolve(opened === undefined ? error! : new ClusterSnapshot(opened, new FilePartStore(), pageRows));
+          resolve(
+            opened === undefined
+              ? error!
+              : new ClusterSnapshot(opened, new FilePartStore(), pageRows, cursor),
+          );
         },
       );
     });

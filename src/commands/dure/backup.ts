@@ -1,6 +1,6 @@
-/** DURE.BACKUP and LASTSAVE: the record of the last good backup, which `dure backup` leaves for monitoring. */
+/** DURE.BACKUP and LASTSAVE: the record of the last good backup, which `dure backup` leaves for monitoring, and what it needs to know of the change feed. */
 
-import { bytesOf } from '../../base/bytes.ts';
+import { type ByteString, bytesOf } from '../../base/bytes.ts';
 import type { PolicyDone } from '../../node/api/api.ts';
 import {
   BACKUP_AHEAD_MS_MAX,
@@ -8,7 +8,10 @@ import {
   recordArchive,
   recordBackup,
 } from '../../node/api/last-backup.ts';
-import { mapReply, OK } from '../../resp/value.ts';
+import { isLinearizablePolicy } from '../../policy/policy.ts';
+import { ErrorReply, mapReply, OK } from '../../resp/value.ts';
+import { positionText } from '../../rows/feed-position.ts';
+import { mayReadAll } from '../acl/authorization.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from '../arguments.ts';
 import { errorReply } from '../error-replies.ts';
 import type { Call, HandlerTable } from '../table/command.ts';
@@ -26,6 +29,7 @@ const errorLocation = errorReply(
 const errorId = errorReply(
   'ERR the id must have 1 to 128 printable ASCII characters and no spaces; nothing was recorded',
 );
+const errorKeys = new ErrorReply('NOPERM', 'archiving the change feed needs read access to all keys (%R~*)');
 
 function timeOf({ node, args }: Call): number {
   const time = clampedIntegerOf(args[2]!);
@@ -66,9 +70,36 @@ function last(call: Call): void {
   );
 }
 
+/** Unlike DURE.CHANGES INFO, it refuses a user who would get only a part of the records, and lists the covered prefixes too. */
+function feed(call: Call): void {
+  const { node } = call;
+  const { status } = node.changes;
+  if (status === undefined) {
+    call.reply(null);
+    return;
+  }
+  if (!mayReadAll(call)) refuse(errorKeys);
+  const policyPrefixes = (isCovered: boolean): ByteString[] =>
+    node
+      .policies()
+      .filter(({ policy }) => isLinearizablePolicy(policy, node.replicas) === isCovered)
+      .map(({ prefix }) => prefix);
+  call.reply(
+    mapReply({
+      time: Math.floor(node.wall()),
+      generation: status.generation,
+      floor: status.floor === undefined ? null : positionText(status.floor),
+      prefixes: status.prefixes.map(bytesOf),
+      covered: policyPrefixes(true).map(bytesOf),
+      uncovered: policyPrefixes(false).map(bytesOf),
+    }),
+  );
+}
+
 export const BACKUP_HANDLERS: HandlerTable = {
   'dure.backup|record': record,
   'dure.backup|archived': (call) => recordArchive(call.node, timeOf(call), replyWhenDone(call)),
+  'dure.backup|feed': feed,
   'dure.backup|last': last,
   lastsave: (call) => call.reply(Math.floor((lastBackupOf(call.node)?.time ?? 0) / 1000)),
 };

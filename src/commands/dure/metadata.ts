@@ -145,6 +145,16 @@ export const DURE_COMMANDS: readonly CommandSpec[] = commandFamily('dure', [
           '`dure backup` calls it. It archives nothing, and has no effect before the first good backup.',
       },
       {
+        name: 'feed',
+        flags: 'admin noscript no_multi',
+        since: '0.7.0',
+        summary: 'Describe the change feed for a backup or a restore',
+        complexity: 'O(N) for N policies',
+        order: 'barrier',
+        differs:
+          'Internal to `dure backup` and `dure restore`. It returns null if the feed is off, and otherwise needs read access to all keys. The reply may change between releases.',
+      },
+      {
         name: 'last',
         flags: 'admin noscript loading stale',
         since: '0.3.0',

@@ -1,6 +1,6 @@
 /** The options of `dure backup` and its subcommands. */
 
-import { Command } from 'commander';
+import { Command, Option } from 'commander';
 import type { Exemption } from '../../transfer/backup/shrinkage.ts';
 import { duration, integer } from '../config/values.ts';
 import type * as Commands from './backup.ts';
@@ -38,7 +38,10 @@ async function run(action: (commands: typeof Commands) => Promise<number>): Prom
 }
 
 function listCommand(): Command {
-  const command = repositoryCommand('list', 'list the backups, newest first');
+  const command = repositoryCommand(
+    'list',
+    'list the backups, newest first, and the times that can be restored',
+  );
   return command.action((location: string) => {
     exitOnBrokenPipe();
     return run(({ runList }) => runList(requestOf(command, location)));
@@ -95,6 +98,7 @@ function pruneCommand(): Command {
 }
 
 interface BackupFlags {
+  readonly changesOnly?: true;
   readonly full?: true;
   readonly rate?: number;
   readonly accept?: string;
@@ -119,13 +123,20 @@ export function backupCommand(): Command {
       '--may-shrink <databases>',
       'never mark a backup as shrunk for these databases, such as 1,2 or all',
       parseExemption,
+    )
+    .addOption(
+      new Option(
+        '--changes-only',
+        'only archive the change feed, for "dure restore --at"; run it every minute',
+      ).conflicts(['full', 'rate', 'accept', 'mayShrink']),
     );
   return addSeedOptions(command)
     .addCommand(listCommand())
     .addCommand(verifyCommand())
     .addCommand(pruneCommand())
-    .action((location: string, { full, rate, accept, mayShrink }: BackupFlags) => {
+    .action((location: string, { changesOnly, full, rate, accept, mayShrink }: BackupFlags) => {
       const seeds = seedOptionsOf(command.opts<ParsedOptions>());
+      if (changesOnly) return run(({ runArchive }) => runArchive(requestOf(command, location), seeds));
       const options = { seeds, isFull: full === true, bytesPerSecond: rate, acceptedId: accept, mayShrink };
       return run(({ runBackup }) => runBackup(requestOf(command, location), options));
     });

@@ -1,6 +1,8 @@
 /** Formats the results of `dure backup` and its subcommands as lines of text. */
 
 import { formatBytes, formatCount, formatDuration, plural } from '../../base/format.ts';
+import type { ArchiveResult } from '../../transfer/archive/archiver.ts';
+import { describeRanges, type TimeRange, timeText } from '../../transfer/archive/ranges.ts';
 import type { BackupSummary } from '../../transfer/backup/catalog.ts';
 import { LEASE_MS } from '../../transfer/backup/lease.ts';
 import type { PruneResult } from '../../transfer/backup/prune.ts';
@@ -21,6 +23,19 @@ export function formatBackup(summary: BackupSummary & { location: string }, elap
     `Backed up ${plural(keys, 'key')} of cluster ${describeCluster(cluster, clusterId)} to ${location} in ${formatDuration(elapsedMs)}.`,
     `Backup ${id} has ${formatBytes(bytes)}, of which ${formatBytes(newBytes)} are new.`,
   ];
+}
+
+export function formatArchived({ records, bytes, until }: ArchiveResult): string {
+  return `Archived ${plural(records, 'record')} of the change feed (${formatBytes(bytes)}), which is complete until ${timeText(until)}.`;
+}
+
+export function formatRestorable(ranges: readonly TimeRange[], problems: readonly string[]): string[] {
+  const times = [
+    '',
+    '"dure restore --at" can restore these times, and later ones whose changes the running cluster still has:',
+    ...describeRanges(ranges),
+  ];
+  return [...(ranges.length > 0 ? times : []), ...(problems.length > 0 ? ['', ...problems] : [])];
 }
 
 export function formatShrunk({ id, location, losses }: BackupSummary & { location: string }): string {
@@ -61,8 +76,11 @@ export function formatList(location: string, backups: readonly ListEntry[], now:
   return notes.size === 0 ? table : [...table, '', ...notes];
 }
 
-export function formatVerification(location: string, { backups, files, bytes }: Verification): string[] {
-  const problems = new Set(backups.flatMap((backup) => backup.problems));
+export function formatVerification(
+  location: string,
+  { backups, archiveProblems, files, bytes }: Verification,
+): string[] {
+  const problems = new Set([...backups.flatMap((backup) => backup.problems), ...archiveProblems]);
   const clusters = new Set(
     backups.flatMap(({ cluster, clusterId }) =>
       cluster === undefined ? [] : describeCluster(cluster, clusterId),
@@ -75,6 +93,9 @@ export function formatVerification(location: string, { backups, files, bytes }: 
     ...problems,
     '',
     ...backups.map(({ id, problems }) => `${id}  ${problems.length === 0 ? 'intact' : 'damaged'}`),
+    ...(archiveProblems.length > 0
+      ? [`The archive of changes is damaged. "dure backup list ${location}" shows the times that remain.`]
+      : []),
     '',
     `${checked} Make a new backup now: "dure backup --full ${location}" shares no file with these.`,
   ];

@@ -2,6 +2,11 @@
 
 import { formatBytes, plural } from '../../base/format.ts';
 import { ErrorReply } from '../../resp/value.ts';
+import { type ArchiveResult, archiveChanges } from '../../transfer/archive/archiver.ts';
+import { BackupFeed } from '../../transfer/archive/backup-feed.ts';
+import { FeedDenied, FeedGap, LiveFeed } from '../../transfer/archive/live-feed.ts';
+import { archiveProblems, mergedRanges, restorableRanges } from '../../transfer/archive/ranges.ts';
+import { listSegments } from '../../transfer/archive/segment.ts';
 import { listBackups, summaryOf } from '../../transfer/backup/catalog.ts';
 import { type BackupProgress, type CreateOptions, createBackup } from '../../transfer/backup/create.ts';
 import { listBackupIds, type Manifest } from '../../transfer/backup/manifest.ts';
@@ -13,10 +18,19 @@ import { verifyBackups } from '../../transfer/backup/verify.ts';
 import type { Cluster } from '../../transfer/cluster.ts';
 import { TransferError } from '../../transfer/errors.ts';
 import { readClusterMetadata } from '../../transfer/metadata.ts';
+import type { Argument } from '../../transfer/resp-connection.ts';
 import { withSnapshot } from '../../transfer/snapshot.ts';
 import { EXIT } from '../exit-codes.ts';
 import { VERSION } from '../version.ts';
-import { formatBackup, formatList, formatPruned, formatShrunk, formatVerification } from './backup-view.ts';
+import {
+  formatArchived,
+  formatBackup,
+  formatList,
+  formatPruned,
+  formatRestorable,
+  formatShrunk,
+  formatVerification,
+} from './backup-view.ts';
 import type { SeedOptions } from './cluster-seeds.ts';
 import { openSelectedCluster } from './open-cluster.ts';
 import { bar, ProgressLine } from './progress-line.ts';
@@ -41,13 +55,61 @@ export function runBackup(request: RepositoryRequest, options: BackupOptions): P
     const startedAt = performance.now();
     const cluster = await openSelectedCluster(options.seeds, 'backup');
     try {
-      const manifest = await interruptible((signal) => backUp(cluster, store, options, signal));
-      await recordBackup(cluster, store.location, manifest);
-      const summary = { location: store.location, ...summaryOf(manifest) };
-      print(request, summary, formatBackup(summary, performance.now() - startedAt));
-      if (!isShrunk(manifest)) return 0;
-      warn(formatShrunk(summary));
-      return EXIT.shrunk;
+      return await interruptible(async (signal) => {
+        const live = await LiveFeed.open(cluster).catch(warnIfDenied);
+        const feed = live && new BackupFeed(store, live, { signal, warn });
+        const manifest = await backUp(cluster, store, feed, options, signal).finally(() => feed?.close());
+        const mark = isShrunk(manifest) ? ['SHRUNK'] : [];
+        await record(cluster, 'the backup', ['RECORD', manifest.time, store.location, manifest.id, ...mark]);
+        const archived = await feed?.finish(manifest).catch(warnOfArchiveFailure);
+        if (archived !== undefined) await record(cluster, 'the archive', ['ARCHIVED', archived.until]);
+        const summary = { location: store.location, ...summaryOf(manifest), archived };
+        const lines = formatBackup(summary, performance.now() - startedAt);
+        print(request, summary, archived === undefined ? lines : [...lines, formatArchived(archived)]);
+        if (!isShrunk(manifest)) return feed !== undefined && archived === undefined ? EXIT.failed : 0;
+        warn(formatShrunk(summary));
+        return EXIT.shrunk;
+      });
+    } finally {
+      cluster.close();
+    }
+  });
+}
+
+/** A user who was set up for an earlier release cannot even tell whether the feed is on, and still makes backups. */
+function warnIfDenied(error: unknown): undefined {
+  if (!(error instanceof FeedDenied)) throw error;
+  warn(`if the change feed is on, this backup does not archive it: ${error.message}`);
+}
+
+function warnOfArchiveFailure(error: unknown): undefined {
+  if (!(error instanceof TransferError)) throw error;
+  warn(
+    `the backup is complete, but the change feed is not archived, so "dure restore --at" cannot start from it: ${error.message}`,
+  );
+}
+
+export function runArchive(request: RepositoryRequest, seeds: SeedOptions): Promise<number> {
+  return withStore(request, async (store) => {
+    const cluster = await openSelectedCluster(seeds, 'backup');
+    const backupCommand = `"dure backup ${store.location}"`;
+    const onProgress = ({ records, bytes }: ArchiveResult): void =>
+      progress.show(`${plural(records, 'record')} archived, ${formatBytes(bytes)}`);
+    try {
+      const live = await LiveFeed.open(cluster);
+      if (live === undefined)
+        throw new TransferError(
+          `the change feed is off, so nothing was archived. Run "dure changes enable", and then ${backupCommand}`,
+        );
+      const archived = await archiveChanges(store, live, { warn, onProgress });
+      await record(cluster, 'the archive', ['ARCHIVED', archived.until]);
+      print(request, { location: store.location, archived }, [formatArchived(archived)]);
+      return 0;
+    } catch (error) {
+      if (!(error instanceof FeedGap)) throw error;
+      throw new TransferError(
+        `${error.message}.\nNo later change is archived or can be restored until you make a backup, with ${backupCommand}.`,
+      );
     } finally {
       cluster.close();
     }
@@ -57,6 +119,7 @@ export function runBackup(request: RepositoryRequest, options: BackupOptions): P
 async function backUp(
   cluster: Cluster,
   store: ObjectStore,
+  feed: BackupFeed | undefined,
   { isFull, acceptedId, mayShrink, bytesPerSecond }: BackupOptions,
   signal: AbortSignal,
 ): Promise<Manifest> {
@@ -76,7 +139,9 @@ async function backUp(
         version: VERSION,
         metadata,
         omissions,
-        withSnapshot: (use) => withSnapshot(cluster, { bytesPerSecond, signal, warn }, use),
+        withSnapshot: (use) =>
+          withSnapshot(cluster, { bytesPerSecond, signal, feedCursor: feed?.cursor, warn }, use),
+        confirm: feed?.confirm,
       },
       { isFull, acceptedId, mayShrink, signal, warn, onProgress },
     );
@@ -107,22 +172,14 @@ async function interruptible<T>(run: (signal: AbortSignal) => Promise<T>): Promi
   }
 }
 
-/** Reports the backup to the cluster, for its status and metrics. A failure does not affect the backup. */
-async function recordBackup(cluster: Cluster, location: string, manifest: Manifest): Promise<void> {
-  const mark = isShrunk(manifest) ? ['SHRUNK'] : [];
+/** Reports a backup or the archive to the cluster, for its status and metrics. A failure does not affect the files. */
+async function record(cluster: Cluster, subject: string, args: readonly Argument[]): Promise<void> {
   try {
-    const reply = await cluster.call([
-      'DURE.BACKUP',
-      'RECORD',
-      manifest.time,
-      location,
-      manifest.id,
-      ...mark,
-    ]);
+    const reply = await cluster.call(['DURE.BACKUP', ...args]);
     if (reply instanceof ErrorReply) throw new TransferError(reply.text);
   } catch (error) {
     if (!(error instanceof TransferError)) throw error;
-    warn(`the backup is complete, but "dure status" and the metrics will not show it: ${error.message}`);
+    warn(`${subject} is complete, but "dure status" and the metrics will not show it: ${error.message}`);
   }
 }
 
@@ -131,7 +188,13 @@ export function runList(request: RepositoryRequest): Promise<number> {
     const listing = await listBackups(store, await listBackupIds(store));
     const backups = [...listing.backups, ...listing.unreadable].sort((a, b) => (a.id < b.id ? 1 : -1));
     const { location } = store;
-    print(request, { location, backups }, formatList(location, backups, Date.now()));
+    const segments = await listSegments(store);
+    const restorable = mergedRanges(restorableRanges(listing.backups, segments));
+    const problems = archiveProblems(listing.backups, segments);
+    print(request, { location, backups, restorable, archiveProblems: problems }, [
+      ...formatList(location, backups, Date.now()),
+      ...formatRestorable(restorable, problems),
+    ]);
     return 0;
   });
 }
@@ -141,7 +204,8 @@ export function runVerify(request: RepositoryRequest, id: string | undefined): P
     const result = await verifyBackups(store, id, (share) => showProgress(share, 'verified'), warn);
     const { location } = store;
     print(request, { location, ...result }, formatVerification(location, result));
-    return result.backups.some(({ problems }) => problems.length > 0) ? EXIT.failed : 0;
+    const hasProblems = result.backups.some(({ problems }) => problems.length > 0);
+    return hasProblems || result.archiveProblems.length > 0 ? EXIT.failed : 0;
   });
 }
 

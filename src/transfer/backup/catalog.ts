@@ -1,8 +1,18 @@
 /** Summarizes the backups in a repository, for `list`, `verify`, `prune` and `restore`. */
 
+import { endOfSnapshot } from '../../node/api/snapshot-changes.ts';
+import type { FeedPosition } from '../../rows/feed-position.ts';
 import { knownProblems, listSizes } from './integrity.ts';
 import { writerOf } from './layout.ts';
-import { keyCountOf, type Manifest, measuredOf, objectsOf, readManifest } from './manifest.ts';
+import {
+  type BackupChanges,
+  keyCountOf,
+  listBackupIds,
+  type Manifest,
+  measuredOf,
+  objectsOf,
+  readManifest,
+} from './manifest.ts';
 import { assessAll, type Loss, type Measured } from './shrinkage.ts';
 import { DamagedObject, MissingObject, type ObjectStore } from './store.ts';
 
@@ -21,6 +31,8 @@ export interface BackupSummary {
   readonly omissions: readonly string[];
   /** Not empty if it has shrunk sharply. */
   readonly losses: readonly Loss[];
+  /** Absent unless the change feed continues it. See `endOfSnapshot` for `end`. */
+  readonly changes?: Omit<BackupChanges, 'included'> & { readonly end: FeedPosition };
 }
 
 export interface Listing {
@@ -39,7 +51,7 @@ export interface CatalogEntry {
 }
 
 export function summaryOf(manifest: Manifest): BackupSummary {
-  const { id, time, cluster, clusterId, databases, omissions } = manifest;
+  const { id, time, cluster, clusterId, databases, omissions, changes } = manifest;
   let bytes = 0;
   let newBytes = 0;
   for (const object of manifest.files.flatMap(objectsOf)) {
@@ -58,6 +70,14 @@ export function summaryOf(manifest: Manifest): BackupSummary {
     newBytes,
     omissions,
     losses,
+    ...(changes && {
+      changes: {
+        generation: changes.generation,
+        time: changes.time,
+        after: changes.after,
+        end: endOfSnapshot(changes),
+      },
+    }),
   };
 }
 
@@ -89,6 +109,17 @@ export async function* readCatalog(store: ObjectStore, ids: readonly string[]): 
     } catch (error) {
       if (error instanceof DamagedObject) yield { id, manifest: undefined, problems: [error.message] };
       else if (!(error instanceof MissingObject)) throw error;
+    }
+  }
+}
+
+/** Yields the readable manifests, newest first. Unlike `readCatalog`, it lists no data files. */
+export async function* readManifests(store: ObjectStore): AsyncGenerator<Manifest> {
+  for (const id of await listBackupIds(store)) {
+    try {
+      yield await readManifest(store, id);
+    } catch (error) {
+      if (!(error instanceof DamagedObject || error instanceof MissingObject)) throw error;
     }
   }
 }

@@ -14,6 +14,7 @@ import { knownProblems, listSizes } from './integrity.ts';
 import { fingerprintsName, manifestName, nextId, recordsName } from './layout.ts';
 import { Lease } from './lease.ts';
 import {
+  type BackupChanges,
   type FileUse,
   listBackupIds,
   type Manifest,
@@ -45,6 +46,8 @@ export interface BackupSource {
   readonly omissions: readonly string[];
   /** Calls `use` with a snapshot, and again with another if the first is lost. */
   withSnapshot<T>(use: (snapshot: Snapshot) => Promise<T>): Promise<T>;
+  /** Called by `use` after the last page, if the change feed is on. See `BackupFeed.confirm`. */
+  readonly confirm?: ((snapshot: Snapshot) => Promise<BackupChanges | undefined>) | undefined;
 }
 
 export interface BackupProgress {
@@ -105,9 +108,11 @@ export async function createBackup(
       const reused = new ReusedFiles(store, reusable, options.warn);
       const { signal, limits = FILE_LIMITS } = options;
       writer = new DataWriter({ store, reused, limits, signal, nextStem });
-      return writeData(snapshot, writer, (progress) =>
+      const data = await writeData(snapshot, writer, (progress) =>
         options.onProgress({ ...progress, snapshots, storedBytes: storedBytes + progress.storedBytes }),
       );
+      const changes = await source.confirm?.(snapshot);
+      return { ...data, ...(changes && { changes }) };
     });
     const used = new Set(content.files.map(({ stem }) => stem));
     const unused = stems.filter((stem) => !used.has(stem));

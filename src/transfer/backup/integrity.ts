@@ -6,14 +6,14 @@ import { DATA, damageMarkerName } from './layout.ts';
 import type { ExpectedObject } from './manifest.ts';
 import { DamagedObject, MissingObject, type ObjectStore, pathOf } from './store.ts';
 
-/** The size of each object in the data folder, by name. */
+/** The size of each object in a folder, by name. */
 export type Sizes = ReadonlyMap<string, number>;
 
 /** More than any data file that holds several records. */
 const withheldBytesMax = 24 * 1024 * 1024;
 
-export async function listSizes(store: ObjectStore): Promise<Sizes> {
-  return new Map((await store.list(DATA)).map(({ name, bytes }) => [name, bytes]));
+export async function listSizes(store: ObjectStore, folder: string = DATA): Promise<Sizes> {
+  return new Map((await store.list(folder)).map(({ name, bytes }) => [name, bytes]));
 }
 
 /** Describes each object that is missing, has the wrong size, or is marked as damaged. */

@@ -5,6 +5,7 @@
  *     data/ID-N.rdb.zst          records that backup ID stored; later backups may refer to them
  *     data/ID-N.fingerprints     one fingerprint per record of that file
  *     data/….damaged             marks a file whose checksum did not match at the last verify
+ *     changes/….zst              a segment of the change feed's archive (`src/transfer/archive/segment.ts`); it may have a mark too
  *     leases/ID.lease            exists while backup ID runs
  *
  * An ID is a UTC time and a random suffix, such as `20260301T020000Z-3f9a1c`. IDs sort by age.
@@ -14,6 +15,7 @@ import { randomBytes } from 'node:crypto';
 
 export const MANIFESTS = 'backups';
 export const DATA = 'data';
+export const CHANGES = 'changes';
 export const LEASES = 'leases';
 
 const id = String.raw`\d{8}T\d{6}Z-[0-9a-f]{6}`;
@@ -28,6 +30,7 @@ export const leaseName = (backup: string): string => `${LEASES}/${backup}.lease`
 export const recordsName = (stem: string): string => `${DATA}/${stem}.rdb.zst`;
 export const fingerprintsName = (stem: string): string => `${DATA}/${stem}.fingerprints`;
 export const damageMarkerName = (name: string): string => `${name}.damaged`;
+export const unmarkedName = (name: string): string => name.replace(/\.damaged$/, '');
 
 /** Returns the ID of the backup that wrote an object, or undefined for a foreign object. */
 export function writerOf(name: string): string | undefined {

@@ -7,6 +7,7 @@ import { hash } from 'node:crypto';
 import { z } from 'zod';
 import { assert } from '../../base/assert.ts';
 import type { NodeFill } from '../../node/api/snapshot.ts';
+import type { SnapshotChanges } from '../../node/api/snapshot-changes.ts';
 import { TransferError } from '../errors.ts';
 import { type ClusterMetadata, clusterMetadataSchema } from '../metadata.ts';
 import { fingerprintsName, MANIFESTS, manifestName, recordsName, STEM_PATTERN, writerOf } from './layout.ts';
@@ -43,6 +44,13 @@ export interface FileUse extends DataFile {
   readonly used?: string | undefined;
 }
 
+/** Where the change feed continues a backup. */
+export interface BackupChanges extends SnapshotChanges {
+  readonly generation: number;
+  /** The earliest time to which the backup and the feed can be restored, in Unix milliseconds. */
+  readonly time: number;
+}
+
 export interface Manifest {
   readonly id: string;
   /** The instant of the snapshot, in Unix milliseconds. */
@@ -60,6 +68,8 @@ export interface Manifest {
   readonly assessment?: Assessment | undefined;
   /** How full the fullest node was. Releases up to 0.4.0 neither write nor read it. */
   readonly fill?: NodeFill | undefined;
+  /** Absent if the feed was off, or cannot continue the snapshot. Releases up to 0.6.0 neither write nor read it. */
+  readonly changes?: BackupChanges | undefined;
   readonly metadata: ClusterMetadata;
   /** Warnings about metadata that could not be read. */
   readonly omissions: readonly string[];
@@ -68,6 +78,7 @@ export interface Manifest {
 
 const count = z.int().nonnegative();
 const perDatabase = z.record(z.string(), count);
+const position = z.object({ time: count, sequence: count });
 const envelopeSchema = z.object({ format: z.int(), sha256: z.string(), backup: z.unknown() });
 const manifestSchema = z.object({
   id: z.string(),
@@ -86,6 +97,9 @@ const manifestSchema = z.object({
     })
     .optional(),
   fill: z.object({ bytesMax: count, usedBytes: count }).optional(),
+  changes: z
+    .object({ generation: count, time: count, after: position, included: z.array(position) })
+    .optional(),
   metadata: clusterMetadataSchema,
   omissions: z.array(z.string()),
   files: z.array(
@@ -165,7 +179,8 @@ export async function readManifest(store: ObjectStore, id: string): Promise<Mani
   return manifest;
 }
 
-function parseJson(text: string): unknown {
+/** Returns undefined if the text is not JSON. */
+export function parseJson(text: string): unknown {
   try {
     return JSON.parse(text);
   } catch {

@@ -1,5 +1,5 @@
 /**
- * Deletes old backups, and then the files that no backup needs. Each cluster id is counted on its own, so the backups of a new, empty
+ * Deletes old backups, and then the files that no backup needs, among them the archived changes from before the oldest backup. Each cluster id is counted on its own, so the backups of a new, empty
  * cluster never displace those of the cluster that it replaces.
  *
  * Manifests are deleted first, so an interrupted prune leaves only unused files. A file is deleted only if it was
@@ -7,9 +7,21 @@
  * writer had then finished, and a backup that starts later reuses only files of the manifests that were read.
  */
 
+import { isNeededBy } from '../archive/ranges.ts';
+import { segmentOf } from '../archive/segment.ts';
 import { TransferError } from '../errors.ts';
-import { type BackupSummary, listBackups, readCatalog } from './catalog.ts';
-import { DATA, damageMarkerName, LEASES, leaseName, MANIFESTS, manifestName, writerOf } from './layout.ts';
+import { type BackupSummary, listBackups, readCatalog, summaryOf } from './catalog.ts';
+import {
+  CHANGES,
+  DATA,
+  damageMarkerName,
+  LEASES,
+  leaseName,
+  MANIFESTS,
+  manifestName,
+  unmarkedName,
+  writerOf,
+} from './layout.ts';
 import { listLeases } from './lease.ts';
 import { listBackupIds, objectsOf } from './manifest.ts';
 import type { ObjectStore, UnfinishedWrite } from './store.ts';
@@ -81,22 +93,32 @@ async function deleteUnusedFiles(
 ): Promise<Pick<PruneResult, 'files' | 'bytes' | 'running'>> {
   const own = (await store.list(DATA)).filter(({ name }) => writerOf(name) !== undefined);
   const unused = new Map(own.map(({ name, bytes }) => [name, bytes]));
+  const archived = await store.list(CHANGES);
+  const remaining: BackupSummary[] = [];
   const unfinished = await listUnfinished(store, warn);
   const before = await listLeases(store);
   for await (const { manifest, problems } of readCatalog(store, await listBackupIds(store))) {
     if (manifest === undefined) throw unreadableError(problems, 'No data file was deleted');
     if (deletedIds.has(manifest.id)) continue;
+    remaining.push(summaryOf(manifest));
     for (const { name } of manifest.files.flatMap(objectsOf)) {
       unused.delete(name);
       unused.delete(damageMarkerName(name));
     }
   }
+  // `dure backup --changes-only` takes no lease, because it writes only what the latest backup needs.
+  const isUnusedSegment = (name: string): boolean => {
+    const segment = segmentOf(unmarkedName(name));
+    return segment !== undefined && !isNeededBy(remaining, segment);
+  };
+  for (const { name, bytes } of archived) if (isUnusedSegment(name)) unused.set(name, bytes);
   const { live, expired } = await listLeases(store);
   const running = [...new Set([...before.live, ...live])];
   if (running.length > 0) return { files: 0, bytes: 0, running };
   if (!isDryRun) {
     await store.remove([...unused.keys(), ...expired.map(leaseName)]);
     for (const { name, discard } of unfinished) {
+      if (isUnusedSegment(name)) await discard();
       // A backup that is just starting may be writing its first lease.
       const writer = writerOf(name);
       if (writer !== undefined && (name !== leaseName(writer) || expired.includes(writer))) await discard();
@@ -109,7 +131,7 @@ async function deleteUnusedFiles(
 async function listUnfinished(store: ObjectStore, warn: PruneOptions['warn']): Promise<UnfinishedWrite[]> {
   try {
     return (
-      await Promise.all([DATA, MANIFESTS, LEASES].map((folder) => store.listUnfinished(folder)))
+      await Promise.all([DATA, CHANGES, MANIFESTS, LEASES].map((folder) => store.listUnfinished(folder)))
     ).flat();
   } catch (error) {
     if (!(error instanceof TransferError)) throw error;

@@ -24,6 +24,7 @@ import { DamagedObject, type ObjectStore, pathOf, type StoreOptions } from './st
 export interface Repository {
   /** An absolute path or an `s3://` URL. */
   readonly location: string;
+  readonly store: ObjectStore;
   /** Returns the IDs of the complete backups, newest first. */
   backupIds(): Promise<string[]>;
   /** Returns the ID of the backup to restore into the cluster with this id, if none is named. @throws TransferError */
@@ -41,6 +42,7 @@ export interface Backup {
   readonly clusterId: string | undefined;
   readonly keys: number;
   readonly fill?: Manifest['fill'];
+  readonly changes?: Manifest['changes'];
   readonly metadata: ClusterMetadata;
   readonly fileCount: number;
   /** Verifies the checksums of the files that `readFile` reads. @throws TransferError that names each bad one */
@@ -56,6 +58,7 @@ export async function openRepository(location: string, options: StoreOptions): P
   const store = await openStore(location, options);
   return {
     location: store.location,
+    store,
     backupIds: () => listBackupIds(store),
     latestBackupId: async (targetId) =>
       latestBackupId(store, await selectBackupIds(store, undefined), targetId),
@@ -90,6 +93,7 @@ export async function openBackup(store: ObjectStore, id?: string): Promise<Backu
     clusterId,
     keys: keyCountOf(manifest),
     fill: manifest.fill,
+    changes: manifest.changes,
     metadata,
     fileCount: files.length,
     verify: (onProgress) => verifyRecords(store, manifest, onProgress),

@@ -1,9 +1,11 @@
-/** Verifies the checksums of backups. A file that several backups share is read once. */
+/** Verifies the checksums of backups, and of the archived changes that follow them. A file that several backups share is read once. */
 
+import { archiveProblems, isNeededBy } from '../archive/ranges.ts';
+import { listSegments } from '../archive/segment.ts';
 import { TransferError } from '../errors.ts';
-import { readCatalog } from './catalog.ts';
+import { type BackupSummary, readCatalog, summaryOf } from './catalog.ts';
 import { checksumProblems, listSizes } from './integrity.ts';
-import { damageMarkerName } from './layout.ts';
+import { CHANGES, damageMarkerName } from './layout.ts';
 import { type ExpectedObject, objectsOf } from './manifest.ts';
 import { selectBackupIds } from './repository.ts';
 import type { ObjectStore } from './store.ts';
@@ -17,6 +19,8 @@ export interface Verification {
     readonly clusterId: string | undefined;
     readonly problems: readonly string[];
   }[];
+  /** Describes each missing or damaged file of the change feed's archive. */
+  readonly archiveProblems: readonly string[];
   readonly files: number;
   readonly bytes: number;
 }
@@ -30,8 +34,14 @@ export async function verifyBackups(
 ): Promise<Verification> {
   const ids = await selectBackupIds(store, id);
   const objects = new Map<string, ExpectedObject>();
-  for await (const { manifest } of readCatalog(store, ids))
-    for (const object of manifest?.files.flatMap(objectsOf) ?? []) objects.set(object.name, object);
+  let summaries: BackupSummary[] = [];
+  for await (const { manifest } of readCatalog(store, ids)) {
+    if (manifest === undefined) continue;
+    summaries.push(summaryOf(manifest));
+    for (const object of manifest.files.flatMap(objectsOf)) objects.set(object.name, object);
+  }
+  const segments = await listSegments(store);
+  for (const segment of segments) if (isNeededBy(summaries, segment)) objects.set(segment.name, segment);
   const bad = await checksumProblems(store, [...objects.values()], onProgress);
   await updateMarkers(store, objects.values(), bad).catch((error: unknown) => {
     if (!(error instanceof TransferError)) throw error;
@@ -44,8 +54,12 @@ export async function verifyBackups(
     const { cluster, clusterId } = entry.manifest ?? {};
     backups.push({ id: entry.id, cluster, clusterId, problems: problems ?? entry.problems });
   }
+  summaries = summaries.filter((summary) => backups.some((backup) => backup.id === summary.id));
+  const needed = segments
+    .filter((segment) => isNeededBy(summaries, segment))
+    .map((segment) => ({ ...segment, problem: bad.get(segment.name) }));
   const bytes = [...objects.values()].reduce((sum, object) => sum + object.bytes, 0);
-  return { backups, files: objects.size, bytes };
+  return { backups, archiveProblems: archiveProblems(summaries, needed), files: objects.size, bytes };
 }
 
 /** Marks the damage that a listing does not show, so that no backup reuses the file and `prune` keeps a good backup. */
@@ -54,7 +68,7 @@ async function updateMarkers(
   objects: Iterable<ExpectedObject>,
   bad: ReadonlyMap<string, string>,
 ): Promise<void> {
-  const sizes = await listSizes(store);
+  const sizes = new Map([...(await listSizes(store)), ...(await listSizes(store, CHANGES))]);
   for (const { name, bytes } of objects) {
     const marker = damageMarkerName(name);
     const problem = bad.get(name);
