@@ -13,7 +13,7 @@ import { TestCluster } from '../support/cluster.ts';
 import { DURE, run } from '../support/process.ts';
 import { BUCKET, DOMAIN, S3Server } from '../support/s3-server.ts';
 import { skipWithout } from '../support/tools.ts';
-import { ask, connectTo, runDure, runDureOk } from '../support/transfer.ts';
+import { ask, askAt, connectTo, instant, runDure, runDureOk } from '../support/transfer.ts';
 
 describe('backups in S3', { skip: skipWithout('weed') }, () => {
   let server: S3Server;
@@ -153,6 +153,28 @@ describe('backups in S3', { skip: skipWithout('weed') }, () => {
     assert.equal((await store.list('data')).length, foreign.length + 2);
     assert.equal(pages, 3);
     assert.deepEqual(await readBack(store), small);
+  });
+
+  it('archives the change feed, restores a time from it, and prunes it', async (t) => {
+    const cluster = await TestCluster.start({ nodes: 1, hasLongTimeouts: true });
+    t.after(() => cluster.close());
+    const location = `s3://${BUCKET}/feed`;
+    await askAt(cluster.port, ['DURE.CHANGES', 'ENABLE'], ['SET', 'a', 'backed up']);
+    await runDureOk(cluster, ['backup', location]);
+    await askAt(cluster.port, ['SET', 'a', 'archived']);
+    const time = await instant();
+    await askAt(cluster.port, ['SET', 'a', 'too late']);
+    await runDureOk(cluster, ['backup', location, '--changes-only']);
+    await askAt(cluster.port, ['DURE.CHANGES', 'DISABLE']);
+    await runDureOk(cluster, ['restore', location, '--at', time, '--yes']);
+    assert.match(await askAt(cluster.port, ['GET', 'a']), /archived/);
+    await runDureOk(cluster, ['backup', 'verify', location]);
+
+    const store = await open('feed');
+    assert.equal((await store.list('changes')).length, 2);
+    await runDureOk(cluster, ['backup', location]);
+    await pruneTo(store, 1);
+    assert.deepEqual(await store.list('changes'), []);
   });
 
   it('the commands back up a cluster, and explain a truncated file, a missing bucket and wrong credentials', async (t) => {

@@ -10,7 +10,7 @@ import { TestAuthority, writeCertificate } from '../support/certificates.ts';
 import { textOf } from '../support/guide.ts';
 import { freePortBase } from '../support/ports.ts';
 import { DURE, type ProcessResult, run, TestProcess } from '../support/process.ts';
-import { ask, askAll, connectTo } from '../support/transfer.ts';
+import { ask, askAll, connectTo, instant } from '../support/transfer.ts';
 
 const password = 'open-sesame';
 
@@ -162,5 +162,31 @@ describe('backup and restore of a cluster with a password and TLS', () => {
       [users, 7],
     );
     assert.match(JSON.stringify(await ask(client, 'DURE.POLICY', 'GET', 'cache:')), /PA\/EL/);
+  });
+
+  it('archives and restores to a time with the documented permissions, and archives no filtered feed', async () => {
+    await addUser('archiver', documentedRules('[`dure backup`]').flat());
+    await addUser('rewinder', documentedRules('`dure restore --at`').flat());
+    await addUser('partial', ['+dure.backup', '+dure.changes|read', '%R~a*']);
+    await addUser('former', ['+dure.snapshot', '+dure.backup|record', '%R~*']);
+    await ask(client, 'DURE.CHANGES', 'ENABLE');
+    const former = await succeeds('former', 'backup', 'former');
+    assert.match(former.stderr, /this backup does not archive it: .*ACL SETUSER former \+dure\.backup/);
+
+    await succeeds('archiver', 'backup', 'feed');
+    await ask(client, 'SET', 'secret', 'archived');
+    const partial = await dure('partial', 'partial-password', ['backup', 'feed', '--changes-only']);
+    assert.equal(partial.code, 1);
+    assert.match(partial.stderr, /may not read the whole change feed.*%R~\*/);
+    assert.match(
+      (await succeeds('archiver', 'backup', 'feed', '--changes-only')).stdout,
+      /^Archived 1 record /,
+    );
+
+    await ask(client, 'SET', 'later', 'only in the cluster');
+    const time = await instant();
+    await ask(client, 'FLUSHALL');
+    await succeeds('rewinder', 'restore', 'feed', '--at', time, '--yes');
+    assert.deepEqual(await ask(client, 'MGET', 'secret', 'later'), ['archived', 'only in the cluster']);
   });
 });

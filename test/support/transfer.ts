@@ -9,6 +9,7 @@ import type { TestCluster } from './cluster.ts';
 import { DURE, type ProcessResult, type RunOptions, TestProcess } from './process.ts';
 import { show } from './redis-client.ts';
 import { RedisServer } from './redis-server.ts';
+import { until } from './wait.ts';
 
 /** Starts `dure ARGS` against a test cluster. */
 export function startDure(cluster: TestCluster, args: readonly string[], options?: RunOptions): TestProcess {
@@ -33,6 +34,13 @@ export async function runDureOk(
   const finished = await runDure(cluster, args, options);
   assert.equal(finished.code, 0, `dure ${args.join(' ')}:\n${finished.stdout}\n${finished.stderr}`);
   return finished;
+}
+
+/** Returns a time for `dure restore --at` that follows all earlier writes, and precedes all later ones. */
+export async function instant(): Promise<string> {
+  const time = Date.now() + 1;
+  await until(() => Date.now() > time, 'the clock has advanced');
+  return new Date(time).toISOString();
 }
 
 /** Opens a test cluster in this process, as the commands do. */

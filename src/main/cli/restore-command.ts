@@ -3,10 +3,14 @@
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { utf8ByteString } from '../../base/bytes.ts';
 import { type RestoreOptions, SECTIONS } from '../../transfer/restore/options.ts';
+import type { RestorePoint } from '../../transfer/restore/point-in-time/choice.ts';
 import { addSeedOptions, type ParsedOptions, parseDatabase, runTransfer, seedOptionsOf } from './options.ts';
+import { parseRestorePoint } from './restore-point.ts';
 import { addStoreOptions, storeOptionsOf } from './store-options.ts';
 
 interface Flags {
+  readonly at?: RestorePoint | 'latest';
+  readonly yes?: true;
   readonly backup?: string;
   readonly database?: number;
   readonly prefix?: string;
@@ -45,6 +49,15 @@ export function restoreCommand(): Command {
   const command = new Command('restore')
     .description('load a backup into a running cluster')
     .argument('<location>', 'a directory, or s3://bucket/prefix')
+    .addOption(
+      new Option(
+        '--at <time>',
+        'make the keys what they were at this time, and delete newer ones: 2027-01-09T14:30:00Z, 10m for that long ago, latest, or just before the record with this id',
+      )
+        .argParser((text) => parseRestorePoint(text, Date.now()))
+        .conflicts('keys'),
+    )
+    .option('--yes', 'with --at: do not ask for confirmation')
     .option('--backup <id>', 'the backup to restore (default: the latest)')
     .option('--database <number>', 'restore only the keys of this database', parseDatabase)
     .option('--prefix <prefix>', 'restore only the keys with this prefix', parsePrefix)
@@ -76,9 +89,13 @@ export function restoreCommand(): Command {
       command.error('error: --no-keys needs --policies, --functions or --users');
     }
     const given = command.opts<ParsedOptions>();
-    const { runRestore } = await import('./restore.ts');
     const source = { location, store: storeOptionsOf(given), id: flags.backup };
-    const json = flags.json === true;
-    await runTransfer(() => runRestore({ ...source, json, seeds: seedOptionsOf(given), options }));
+    const request = { ...source, json: flags.json === true, seeds: seedOptionsOf(given), options };
+    const { at, yes = false } = flags;
+    await runTransfer(async () =>
+      at === undefined
+        ? (await import('./restore.ts')).runRestore(request)
+        : (await import('./restore-at.ts')).runRestoreAt(request, at, yes),
+    );
   });
 }

@@ -34,6 +34,14 @@ const nouns: Readonly<Record<Section, readonly [string, string]>> = {
   users: ['user', 'users'],
 };
 
+const phaseNames = {
+  verifying: 'verifying checksums',
+  checking: 'looking for existing keys',
+  reading: 'reading the changes',
+  comparing: 'comparing with the cluster',
+  confirming: 'checking the result',
+} as const;
+
 const namedKeysMax = 5;
 
 export function summaryOf(
@@ -65,7 +73,7 @@ export function summaryOf(
     durationMs: Math.round(durationMs),
     keys,
     evictions,
-    leftOut: leftOut.map(skippedJson),
+    leftOut: leftOut.map((key) => ({ ...keyJson(key), reason: key.reason, detail: key.detail })),
     sections,
     notRequested,
   };
@@ -74,17 +82,17 @@ export function summaryOf(
 /** Returns true if `--database` or `--prefix` selects no key, which suggests a typing error. */
 function matchesNothing(
   { selection }: RestoreOptions,
-  { loaded, expired, skipped, failed }: KeyCounts,
+  { loaded, expired, skipped, failed, deleted = 0, uncovered = 0 }: KeyCounts,
 ): boolean {
   const isPartial = selection !== undefined && (selection.database !== undefined || selection.prefix !== '');
-  return isPartial && loaded + expired + skipped + failed === 0;
+  return isPartial && loaded + expired + skipped + failed + deleted + uncovered === 0;
 }
 
-function skippedJson({ database, key, reason, detail }: SkippedKey): object {
+export function keyJson({ database, key }: KeyName): object {
   const text = strictUtf8Text(bytesOf(key));
   const name =
     text === undefined ? { keyBase64: Buffer.from(key, 'latin1').toString('base64') } : { key: text };
-  return { database, ...name, reason, detail };
+  return { database, ...name };
 }
 
 export function formatStart({ id, cluster, clusterId, keys, time }: Backup, target: Cluster): string {
@@ -98,10 +106,10 @@ export function formatProgress(progress: RestoreProgress): string {
   if (progress.phase === 'loading') {
     return `${share} loading: ${plural(progress.keys.loaded, 'key')}, ${formatBytes(progress.keys.bytes)}`;
   }
-  return `${share} ${progress.phase === 'verifying' ? 'verifying checksums' : 'looking for existing keys'}`;
+  return `${share} ${phaseNames[progress.phase]}`;
 }
 
-function formatKey({ database, key }: KeyName): string {
+export function formatKey({ database, key }: KeyName): string {
   return database === 0 ? quotedKey(key) : `${quotedKey(key)} in database ${database}`;
 }
 
@@ -120,11 +128,13 @@ export function formatRefusal(keys: readonly KeyName[], id: string): string {
   ].join('\n');
 }
 
-export function formatSummary(summary: RestoreSummary, options: RestoreOptions): string {
-  const { backup, complete, durationMs, keys, evictions, sections, notRequested } = summary;
-  const lines = [
-    `Restored backup ${backup}${complete ? '' : ' only in part'} in ${formatDuration(durationMs)}`,
-  ];
+export function formatSummary(
+  summary: RestoreSummary,
+  options: RestoreOptions,
+  subject: string = `backup ${summary.backup}`,
+): string {
+  const { complete, durationMs, keys, evictions, sections, notRequested } = summary;
+  const lines = [`Restored ${subject}${complete ? '' : ' only in part'} in ${formatDuration(durationMs)}`];
   if (options.selection !== undefined) lines.push(`  keys: ${formatKeyCounts(keys)}`);
   if (matchesNothing(options, keys)) lines.push('    no key of the backup matches --database and --prefix');
   let hasSkipped = keys.skipped > 0;
@@ -150,9 +160,13 @@ export function formatSummary(summary: RestoreSummary, options: RestoreOptions):
   return `${lines.join('\n')}\n`;
 }
 
-function formatKeyCounts({ loaded, bytes, expired, skipped, failed }: KeyCounts): string {
-  return (
-    `${formatCount(loaded)} loaded (${formatBytes(bytes)}), ${formatCount(expired)} expired, ` +
-    `${formatCount(skipped)} skipped because they exist${failed > 0 ? `, ${formatCount(failed)} failed` : ''}`
-  );
+function formatKeyCounts({ loaded, bytes, expired, skipped, failed, deleted, uncovered }: KeyCounts): string {
+  const counts = [
+    `${formatCount(loaded)} ${deleted === undefined ? `loaded (${formatBytes(bytes)})` : `written or equal already, ${formatCount(deleted)} deleted`}`,
+    `${formatCount(expired)} expired`,
+    `${formatCount(skipped)} skipped because they exist`,
+    ...(uncovered ? [`${formatCount(uncovered)} outside the feed left as they are`] : []),
+    ...(failed > 0 ? [`${formatCount(failed)} failed`] : []),
+  ];
+  return counts.join(', ');
 }

@@ -22,7 +22,7 @@ import { existenceOf, Session, type Side } from './session.ts';
 export const DATABASES: readonly number[] = Array.from({ length: DATABASE_COUNT }, (_, database) => database);
 
 /** An empty string that has expired. Loading it deletes the key. */
-const expiredValue: Omit<KeyPiece, 'database' | 'key'> = {
+export const EXPIRED_VALUE: Omit<KeyPiece, 'database' | 'key'> = {
   type: 'key',
   expireAt: 1,
   version: 9,
@@ -87,7 +87,7 @@ export class Target implements Side {
       replace: true,
       onSkipped: (key) => (refused = key.reason === 'invalid' ? key : refused),
     });
-    await loader.add(keys.map((key) => ({ ...expiredValue, database, key })));
+    await loader.add(keys.map((key) => ({ ...EXPIRED_VALUE, database, key })));
     await loader.flush();
     if (refused === undefined) return;
     throw new TransferError(

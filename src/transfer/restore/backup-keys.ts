@@ -2,7 +2,7 @@
 
 import type { KeyPiece } from '../../rdb/items.ts';
 import type { Backup } from '../backup/repository.ts';
-import type { KeySelection } from './options.ts';
+import { isSelected, type KeySelection } from './options.ts';
 
 export interface KeyPage {
   /** May be empty. */
@@ -28,12 +28,7 @@ function openFile(backup: Source, index: number): OpenFile | undefined {
 }
 
 /** The next file is fetched while the current one is consumed, so that the consumer does not wait between files. */
-export async function* selectedKeys(
-  backup: Source,
-  { database, prefix }: KeySelection,
-): AsyncGenerator<KeyPage> {
-  const isSelected = (piece: KeyPiece): boolean =>
-    (database === undefined || piece.database === database) && piece.key.startsWith(prefix);
+export async function* selectedKeys(backup: Source, selection: KeySelection): AsyncGenerator<KeyPage> {
   let keys = 0;
   let current = openFile(backup, 0);
   let next: OpenFile | undefined;
@@ -42,7 +37,10 @@ export async function* selectedKeys(
       next = openFile(backup, index);
       for (let page = await current.first; page.done !== true; page = await current.pages.next()) {
         for (const { isLast } of page.value) if (isLast) keys++;
-        yield { pieces: page.value.filter(isSelected), share: Math.min(1, keys / Math.max(1, backup.keys)) };
+        yield {
+          pieces: page.value.filter((piece) => isSelected(selection, piece)),
+          share: Math.min(1, keys / Math.max(1, backup.keys)),
+        };
       }
     }
   } finally {

@@ -32,7 +32,7 @@ export interface MetadataListener {
   warn(message: string): void;
 }
 
-const temporaryRules = ['~*', '+dure.load', '+acl|setuser', '+acl|deluser', '+client|kill'];
+const temporaryRules = ['~*', '+dure.load', '+dure.snapshot', '+acl|setuser', '+acl|deluser', '+client|kill'];
 
 export class MetadataWriter {
   readonly #cluster: Cluster;

@@ -1,6 +1,7 @@
 /** What a restore loads, and how it treats what the cluster already has. */
 
 import type { ByteString } from '../../base/bytes.ts';
+import type { DatabaseKey } from '../import/database-key.ts';
 
 /** The parts of a backup besides its keys. */
 export const SECTIONS = ['policies', 'functions', 'users'] as const;
@@ -10,6 +11,10 @@ export interface KeySelection {
   /** Undefined for all databases. */
   readonly database: number | undefined;
   readonly prefix: ByteString;
+}
+
+export function isSelected({ database, prefix }: KeySelection, key: DatabaseKey): boolean {
+  return (database === undefined || key.database === database) && key.key.startsWith(prefix);
 }
 
 export interface RestoreOptions {

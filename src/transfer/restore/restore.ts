@@ -14,7 +14,7 @@ import { allowedExcess, type Evictions, readCapacities, watchEvictions } from '.
 import type { Cluster } from '../cluster.ts';
 import { readLoadLimits, type SkippedKey } from '../load-limits.ts';
 import { Loader } from '../loader.ts';
-import { selectedKeys } from './backup-keys.ts';
+import { type KeyPage, selectedKeys } from './backup-keys.ts';
 import { findExistingKeys, type KeyName } from './existing-keys.ts';
 import { planMetadata } from './metadata-plan.ts';
 import { type MetadataListener, MetadataWriter, type SectionResult } from './metadata-writer.ts';
@@ -33,10 +33,17 @@ export interface KeyCounts {
   readonly skipped: number;
   /** Not written for another reason, such as a size limit. */
   readonly failed: number;
+  /** With `--at`: deleted, because they did not exist at that time or have expired since. */
+  readonly deleted?: number;
+  /** With `--at`: left as they are, because they exist with another value and the change feed does not cover them. */
+  readonly uncovered?: number;
 }
 
 export type RestoreProgress =
-  | { readonly phase: 'verifying' | 'checking'; readonly share: number }
+  | {
+      readonly phase: 'verifying' | 'checking' | 'reading' | 'comparing' | 'confirming';
+      readonly share: number;
+    }
   | { readonly phase: 'loading'; readonly share: number; readonly keys: KeyCounts };
 
 export interface RestoreListener extends MetadataListener {
@@ -89,7 +96,13 @@ export async function restoreBackup(
     const sections = await writer.write(plan);
     if (selection === undefined) return { keys: noKeys, evictions: undefined, sections };
     const evictionsSince = await watchEvictions(cluster);
-    const keys = await loadKeys(cluster, backup, selection, existing === 'replace', listener);
+    const keys = await loadKeys(
+      cluster,
+      backup,
+      selectedKeys(backup, selection),
+      existing === 'replace',
+      listener,
+    );
     return { keys, evictions: await evictionsSince(), sections };
   } finally {
     await writer.finish();
@@ -108,12 +121,12 @@ async function refuseExistingKeys(
   if (found.length > 0) throw new KeysExist(found);
 }
 
-async function loadKeys(
+export async function loadKeys(
   cluster: Cluster,
-  backup: Backup,
-  selection: KeySelection,
+  backup: Pick<Backup, 'fill'>,
+  pages: AsyncIterable<KeyPage>,
   replace: boolean,
-  listener: RestoreListener,
+  listener: Pick<RestoreListener, 'onProgress' | 'onSkipped'>,
 ): Promise<KeyCounts> {
   let skipped = 0;
   let failed = 0;
@@ -132,7 +145,7 @@ async function loadKeys(
     failed,
   });
   try {
-    for await (const { pieces, share } of selectedKeys(backup, selection)) {
+    for await (const { pieces, share } of pages) {
       const losing = new Set(await keysLosingSiblings(cluster, pieces));
       for (const { database, key } of losing)
         onSkipped({ database, key, reason: 'unsupported', detail: detailSiblings });

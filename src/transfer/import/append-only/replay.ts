@@ -10,7 +10,7 @@ import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { byteString } from '../../../base/bytes.ts';
 import { plural } from '../../../base/format.ts';
-import type { RdbItem } from '../../../rdb/items.ts';
+import type { RdbItem, UnsupportedKey } from '../../../rdb/items.ts';
 import type { Cluster } from '../../cluster.ts';
 import { TransferError } from '../../errors.ts';
 import { readLibraries, writeSnapshot } from '../../export/export.ts';
@@ -33,6 +33,8 @@ export interface Replayed {
   readonly items: ReadItems;
   /** True if the log was a base file without any commands after it. */
   readonly isBaseOnly: boolean;
+  /** The keys whose value the node does not have. They are also the last of `items`. */
+  readonly lost: readonly UnsupportedKey[];
 }
 
 /** Has field expiry, so every value suits it. */
@@ -42,7 +44,7 @@ const content = { server: 'redis-7.4', database: undefined, dropsFieldExpiry: fa
 export async function replay(
   log: AsyncIterable<LogPart>,
   directory: string,
-  { output, withScratchNode }: ImportHost,
+  { output, withScratchNode }: Pick<ImportHost, 'output' | 'withScratchNode'>,
 ): Promise<Replayed> {
   const dataDir = join(directory, 'node');
   const path = join(directory, 'result.rdb');
@@ -56,8 +58,13 @@ export async function replay(
   output.say(`Replayed ${countsOf(replayer)} in a temporary node.`);
   const { lost, fields, commandCount } = replayer;
   const isBase = fields.some(({ name, value }) => name === 'aof-base' && byteString(value) === '1');
+  const lostKeys = Array.from(lost.values(), (key) => ({
+    ...key,
+    database: replayer.databaseOf(key.database),
+  }));
   return {
     isBaseOnly: isBase && commandCount === 0,
+    lost: lostKeys,
     items: async function* (open) {
       yield fields;
       for await (const items of readRdb(await open(path), path)) {
@@ -68,7 +75,7 @@ export async function replay(
           return { ...(item.type === 'key' ? withExpiries(item, unshifted) : item), database };
         });
       }
-      yield Array.from(lost.values(), (key) => ({ ...key, database: replayer.databaseOf(key.database) }));
+      yield lostKeys;
     },
   };
 }
