@@ -177,6 +177,8 @@ backup:
   enabled: false
   # The alert DureBackupOld expects a backup every day.
   schedule: "0 3 * * *"
+  # When to archive the change feed for "dure restore --at", such as "* * * * *". Empty: only with each backup.
+  archiveSchedule: ""
   # Empty: the time zone of the controller manager.
   timeZone: ""
   # Number of backups to keep.

@@ -547,6 +547,19 @@ describe('the Helm chart', { skip: skipWithout('helm') }, () => {
     assert.ok(!matches(one<client.V1Service>(manifests, 'Service').spec!.selector!));
   });
 
+  test("the archive job has the backup's destination and login, and none of its options", () => {
+    const login = { user: 'backup', password: { secretName: 'backup-password' } };
+    const values = { backup: { ...toVolume, ...login, extraArgs: ['--full'], archiveSchedule: '* * * * *' } };
+    const job = one<client.V1CronJob>(render(values), 'CronJob', 'shop-archive').spec!;
+    const { initContainers, containers } = job.jobTemplate.spec!.template.spec!;
+    assert.deepEqual(
+      [job.schedule, job.concurrencyPolicy, initContainers, containers.map(({ args }) => args!.join(' '))],
+      ['* * * * *', 'Forbid', undefined, ['backup /backups --node=shop.data.svc:8371 --user=backup --changes-only']],
+    );
+    const [backup] = backupJob(values).steps;
+    assert.deepEqual([containers[0]!.env, containers[0]!.volumeMounts], [backup!.env, backup!.volumeMounts]);
+  });
+
   test('the backup job writes to a volume, as a user of its own, over TLS', () => {
     const backup = { ...toVolume, user: 'backup', password: { secretName: 'backup-password' } };
     const { pod, steps } = backupJob({

@@ -18,22 +18,33 @@
 {{- $store := ternary (list $destination) (list $destination (printf "--s3-addressing=%v" $s3.addressing)) (empty $s3.addressing) }}
 {{- $backupArgs := concat (list "backup") $store $login (default (list) $backup.extraArgs) }}
 {{- $pruneArgs := concat (list "backup" "prune") $store (list (printf "--keep=%d" (int (default 7 $backup.keep)))) }}
+{{- /* The backup is an init container, so old backups are pruned only after it has succeeded. */}}
+{{- $steps := list (list "initContainers" "backup" $backupArgs) (list "containers" "prune" $pruneArgs) }}
+{{- $jobs := list (dict "name" $name "schedule" (default "0 3 * * *" $backup.schedule) "steps" $steps "retries" 2 "seconds" (default 72000 $backup.deadlineSeconds)) }}
+{{- with $backup.archiveSchedule }}
+{{- $archive := list (list "containers" "archive" (concat (list "backup") $store $login (list "--changes-only"))) }}
+{{- $archiveName := printf "%s-archive" (include "dure.name" $ | trunc 44 | trimSuffix "-") }}
+{{- $jobs = append $jobs (dict "name" $archiveName "schedule" . "steps" $archive "retries" 0 "seconds" 900) }}
+{{- end }}
+{{- range $job := $jobs }}
+{{- with $ }}
+---
 apiVersion: batch/v1
 kind: CronJob
 metadata:
-  name: {{ $name }}
+  name: {{ $job.name }}
   namespace: {{ .Release.Namespace }}
   labels:
     {{- include "dure.labels" . | nindent 4 }}
 spec:
-  schedule: {{ default "0 3 * * *" $backup.schedule | quote }}
+  schedule: {{ $job.schedule | quote }}
   {{- with $backup.timeZone }}
   timeZone: {{ . | quote }}
   {{- end }}
   concurrencyPolicy: Forbid
   jobTemplate:
     spec:
-      backoffLimit: 2
+      backoffLimit: {{ $job.retries }}
       # Another attempt cannot fix invalid options (2) or a shrunk backup (6).
       podFailurePolicy:
         rules:
@@ -42,7 +53,7 @@ spec:
               operator: In
               values: [2, 6]
       # A job that hangs would otherwise block all later ones.
-      activeDeadlineSeconds: {{ int (default 72000 $backup.deadlineSeconds) }}
+      activeDeadlineSeconds: {{ int $job.seconds }}
       template:
         metadata:
           labels:
@@ -63,9 +74,8 @@ spec:
           securityContext:
             {{- toYaml . | nindent 12 }}
           {{- end }}
-          # The backup is an init container, so old backups are pruned only after it has succeeded.
-          {{- range list (list "initContainers" "backup" $backupArgs) (list "containers" "prune" $pruneArgs) }}
-          {{- $logsIn := eq (index . 1) "backup" }}
+          {{- range $job.steps }}
+          {{- $logsIn := ne (index . 1) "prune" }}
           {{ index . 0 }}:
             - name: {{ index . 1 }}
               image: {{ include "dure.image" $ | quote }}
@@ -140,4 +150,6 @@ spec:
                     path: ca.crt
                 {{- end }}
             {{- end }}
+{{- end }}
+{{- end }}
 {{- end }}
