@@ -29,6 +29,8 @@ export interface ClusterLayout {
   readonly id: string | undefined;
   /** The replication factor N. */
   readonly replicas: number;
+  /** Whether the change feed is on. */
+  readonly hasFeed: boolean;
   /** The members that accept Redis clients. */
   readonly members: ReadonlyMap<string, Member>;
   /** The replicas of each partition, in slot order. Empty if the data API is disabled (`http.api`). */
@@ -78,7 +80,7 @@ async function fetchLayoutAt(
     callNode<TopologyResponse>(node, { ...call, path: '/v1/topology?lists=true' }, { tls }),
   ]);
   if (!('body' in status)) throw new Error(status.problem);
-  const { cluster, clusterState, replicas = 0, members } = status.body ?? {};
+  const { cluster, clusterState, replicas = 0, changes, members } = status.body ?? {};
   if (typeof cluster !== 'string' || !Array.isArray(members)) {
     throw new Error(`${address}: it is not a Dure node, or runs an incompatible version`);
   }
@@ -90,6 +92,7 @@ async function fetchLayoutAt(
     name: cluster,
     id,
     replicas,
+    hasFeed: changes !== undefined,
     members: membersOf(status.body as StatusResponse, address),
     partitions: lists?.read.map((list) => list.map((index) => lists.ids[index] ?? '')) ?? [],
   };

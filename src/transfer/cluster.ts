@@ -21,6 +21,8 @@ export interface Cluster {
   readonly nodes: readonly string[];
   /** The replication factor N. */
   readonly replicas: number;
+  /** See `ClusterLayout.hasFeed`. */
+  readonly hasFeed: boolean;
   /** The user that the connections are logged in as. */
   readonly user: string;
   /** Closes all connections. Later ones use this login. */
@@ -160,6 +162,10 @@ class ClusterConnections implements Cluster {
 
   get replicas(): number {
     return this.#layout.replicas;
+  }
+
+  get hasFeed(): boolean {
+    return this.#layout.hasFeed;
   }
 
   get user(): string {

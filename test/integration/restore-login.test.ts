@@ -170,8 +170,10 @@ describe('backup and restore of a cluster with a password and TLS', () => {
     await addUser('partial', ['+dure.backup', '+dure.changes|read', '%R~a*']);
     await addUser('former', ['+dure.snapshot', '+dure.backup|record', '%R~*']);
     await ask(client, 'DURE.CHANGES', 'ENABLE');
-    const former = await succeeds('former', 'backup', 'former');
-    assert.match(former.stderr, /this backup does not archive it: .*ACL SETUSER former \+dure\.backup/);
+    const former = await dure('former', 'former-password', ['backup', 'former']);
+    assert.equal(former.code, 1);
+    assert.match(former.stdout, /^Backed up /);
+    assert.match(former.stderr, /the change feed is not archived.*ACL SETUSER former \+dure\.backup/);
 
     await succeeds('archiver', 'backup', 'feed');
     await ask(client, 'SET', 'secret', 'archived');

@@ -29,6 +29,10 @@ export function formatArchived({ records, bytes, until }: ArchiveResult): string
   return `Archived ${plural(records, 'record')} of the change feed (${formatBytes(bytes)}), which is complete until ${timeText(until)}.`;
 }
 
+export function formatUnarchived(reason: string): string {
+  return `the backup is complete, but the change feed is not archived, so "dure restore --at" cannot start from it: ${reason}`;
+}
+
 export function formatRestorable(ranges: readonly TimeRange[], problems: readonly string[]): string[] {
   const times = [
     '',

@@ -4,7 +4,7 @@ import { formatBytes, plural } from '../../base/format.ts';
 import { ErrorReply } from '../../resp/value.ts';
 import { type ArchiveResult, archiveChanges } from '../../transfer/archive/archiver.ts';
 import { BackupFeed } from '../../transfer/archive/backup-feed.ts';
-import { FeedDenied, FeedGap, LiveFeed } from '../../transfer/archive/live-feed.ts';
+import { FeedGap, LiveFeed } from '../../transfer/archive/live-feed.ts';
 import { archiveProblems, mergedRanges, restorableRanges } from '../../transfer/archive/ranges.ts';
 import { listSegments } from '../../transfer/archive/segment.ts';
 import { listBackups, summaryOf } from '../../transfer/backup/catalog.ts';
@@ -29,6 +29,7 @@ import {
   formatPruned,
   formatRestorable,
   formatShrunk,
+  formatUnarchived,
   formatVerification,
 } from './backup-view.ts';
 import type { SeedOptions } from './cluster-seeds.ts';
@@ -56,17 +57,20 @@ export function runBackup(request: RepositoryRequest, options: BackupOptions): P
     const cluster = await openSelectedCluster(options.seeds, 'backup');
     try {
       return await interruptible(async (signal) => {
-        const live = await LiveFeed.open(cluster).catch(warnIfDenied);
-        const feed = live && new BackupFeed(store, live, { signal, warn });
+        const live = await LiveFeed.open(cluster).catch(feedFailure);
+        const feed = live instanceof LiveFeed ? new BackupFeed(store, live, { signal, warn }) : undefined;
         const manifest = await backUp(cluster, store, feed, options, signal).finally(() => feed?.close());
         const mark = isShrunk(manifest) ? ['SHRUNK'] : [];
         await record(cluster, 'the backup', ['RECORD', manifest.time, store.location, manifest.id, ...mark]);
-        const archived = await feed?.finish(manifest).catch(warnOfArchiveFailure);
+        const outcome =
+          live instanceof TransferError ? live : await feed?.finish(manifest).catch(feedFailure);
+        const archived = outcome instanceof TransferError ? undefined : outcome;
+        if (outcome instanceof TransferError) warn(formatUnarchived(outcome.message));
         if (archived !== undefined) await record(cluster, 'the archive', ['ARCHIVED', archived.until]);
         const summary = { location: store.location, ...summaryOf(manifest), archived };
         const lines = formatBackup(summary, performance.now() - startedAt);
         print(request, summary, archived === undefined ? lines : [...lines, formatArchived(archived)]);
-        if (!isShrunk(manifest)) return feed !== undefined && archived === undefined ? EXIT.failed : 0;
+        if (!isShrunk(manifest)) return outcome instanceof TransferError ? EXIT.failed : 0;
         warn(formatShrunk(summary));
         return EXIT.shrunk;
       });
@@ -76,17 +80,10 @@ export function runBackup(request: RepositoryRequest, options: BackupOptions): P
   });
 }
 
-/** A user who was set up for an earlier release cannot even tell whether the feed is on, and still makes backups. */
-function warnIfDenied(error: unknown): undefined {
-  if (!(error instanceof FeedDenied)) throw error;
-  warn(`if the change feed is on, this backup does not archive it: ${error.message}`);
-}
-
-function warnOfArchiveFailure(error: unknown): undefined {
-  if (!(error instanceof TransferError)) throw error;
-  warn(
-    `the backup is complete, but the change feed is not archived, so "dure restore --at" cannot start from it: ${error.message}`,
-  );
+/** A failure of the change feed is reported once the backup is stored. */
+function feedFailure(error: unknown): TransferError {
+  if (error instanceof TransferError) return error;
+  throw error;
 }
 
 export function runArchive(request: RepositoryRequest, seeds: SeedOptions): Promise<number> {

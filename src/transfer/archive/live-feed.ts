@@ -35,7 +35,7 @@ export class FeedDenied extends TransferError {
   }
 }
 
-type FeedSource = Pick<Cluster, 'id' | 'user' | 'pipeline'>;
+type FeedSource = Pick<Cluster, 'id' | 'hasFeed' | 'user' | 'pipeline'>;
 
 const askState = ['DURE.BACKUP', 'FEED'];
 /** A node may learn of another node's writes a moment later. */
@@ -58,9 +58,13 @@ export class LiveFeed {
 
   /** Returns undefined if the feed is off, or the nodes are of a release without one. @throws FeedDenied, TransferError */
   static async open(cluster: FeedSource): Promise<LiveFeed | undefined> {
-    const [reply] = await ask(cluster, [askState]);
+    const [reply = null] = await ask(cluster, [askState]).catch((error: unknown) => {
+      // While the feed is off, a user needs no permission for it.
+      if (error instanceof FeedDenied && !cluster.hasFeed) return [];
+      throw error;
+    });
     if (reply instanceof ErrorReply && /^unknown (sub)?command/i.test(reply.message)) return undefined;
-    const state = stateOf(cluster, reply!);
+    const state = stateOf(cluster, reply);
     return state && new LiveFeed(cluster, state);
   }
 

@@ -554,7 +554,12 @@ describe('the Helm chart', { skip: skipWithout('helm') }, () => {
     const { initContainers, containers } = job.jobTemplate.spec!.template.spec!;
     assert.deepEqual(
       [job.schedule, job.concurrencyPolicy, initContainers, containers.map(({ args }) => args!.join(' '))],
-      ['* * * * *', 'Forbid', undefined, ['backup /backups --node=shop.data.svc:8371 --user=backup --changes-only']],
+      [
+        '* * * * *',
+        'Forbid',
+        undefined,
+        ['backup /backups --node=shop.data.svc:8371 --user=backup --changes-only'],
+      ],
     );
     const [backup] = backupJob(values).steps;
     assert.deepEqual([containers[0]!.env, containers[0]!.volumeMounts], [backup!.env, backup!.volumeMounts]);

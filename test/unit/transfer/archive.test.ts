@@ -67,7 +67,7 @@ class Fixture {
   async live(): Promise<LiveFeed> {
     const pipeline = async (commands: readonly (readonly Argument[])[]) =>
       commands.map((args) => bulked(this.#answer(args)));
-    return (await LiveFeed.open({ id: identity.clusterId, user: 'default', pipeline }))!;
+    return (await LiveFeed.open({ id: identity.clusterId, hasFeed: true, user: 'default', pipeline }))!;
   }
 
   /** @param during runs after the cursor is taken, and returns the later records that the snapshot holds; undefined for a load */

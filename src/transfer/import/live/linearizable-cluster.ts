@@ -24,6 +24,7 @@ export function linearizableCluster(cluster: Cluster): Cluster {
     id: cluster.id,
     user: cluster.user,
     replicas: cluster.replicas,
+    hasFeed: cluster.hasFeed,
     get nodes() {
       return cluster.nodes;
     },
