@@ -6,7 +6,9 @@ import type { Collection, ElementChange } from '../../../rows/collection.ts';
 import {
   consumerOfName,
   entryOfName,
+  type Group,
   groupOfPendingName,
+  ID_MIN,
   idOfName,
   idText,
   Stream,
@@ -46,23 +48,41 @@ export function writeStreamEffects(
   writeGroups(out, key, stream, groups, consumers, pending);
 
   // XDEL raises the greatest deleted id, and trimming does not.
-  const hasNewMetadata = metadata.some(({ name }) => name === 'm');
-  const isTrimmed = !hasNewMetadata && removed.length > 0 && isBelowAll(stream, removed.at(-1)!);
-  if (isTrimmed) out.command('XTRIM', key, 'MAXLEN', stream.length);
-  else out.commands('XDEL', key, [...removed, ...[...placeholders].map(idOfName)].map(idText));
-  // An entry that its own command has trimmed leaves a trace only in the metadata.
-  if (hasNewMetadata || (metadata.length > 0 && added.length === 0)) {
-    const { lastId, entriesAdded, maxDeletedId } = stream.metadata;
-    out.command(
-      'XSETID',
-      key,
-      idText(lastId),
-      'ENTRIESADDED',
-      entriesAdded,
-      'MAXDELETEDID',
-      idText(maxDeletedId),
-    );
-  }
+  const gone = [...removed, ...[...placeholders].map(idOfName)];
+  const inside = gone.filter((id) => !isBelowAll(stream, id));
+  out.commands('XDEL', key, inside.map(idText));
+  if (inside.length < gone.length) out.command('XTRIM', key, 'MAXLEN', stream.length);
+
+  // A trim with ACKED also removes entries inside the stream. XSETID undoes what their XDEL has raised, but it ignores the id 0-0.
+  const isRaised = inside.length > 0 && inside.toSorted().at(-1)! > stream.metadata.maxDeletedId;
+  // An entry that its own command has trimmed, or that was trimmed before the stream was copied, leaves a trace only in the metadata.
+  const isImplied =
+    !metadata.some(({ name }) => name === 'm') &&
+    (added.length === 0
+      ? !isNew && metadata.length === 0
+      : !isNew || stream.metadata.entriesAdded === added.length);
+  if (isImplied && !isRaised) return;
+  const { lastId, entriesAdded, maxDeletedId } = stream.metadata;
+  const deleted = isRaised && maxDeletedId === ID_MIN ? '0-1' : idText(maxDeletedId);
+  const counts = ['ENTRIESADDED', entriesAdded, 'MAXDELETEDID', deleted];
+  out.command('XSETID', key, idText(lastId), ...counts);
+  // Redis limits the entries that a group has read to those added so far, which XSETID has only now restored.
+  for (const name of isNew ? stream.groups() : [])
+    writePosition(out, key, 'SETID', name, stream.group(name)!);
+}
+
+function writeXgroup(out: EffectWriter, key: ByteString, action: string, ...args: readonly Argument[]): void {
+  out.write(databaseOf(key), 'XGROUP', [action, keyInDatabase(key), ...args]);
+}
+
+function writePosition(
+  out: EffectWriter,
+  key: ByteString,
+  action: string,
+  name: ByteString,
+  group: Group,
+): void {
+  writeXgroup(out, key, action, name, idText(group.lastId), 'ENTRIESREAD', group.entriesRead);
 }
 
 function isBelowAll(stream: Stream, id: StreamId): boolean {
@@ -77,21 +97,20 @@ function writeGroups(
   consumers: readonly ElementChange[],
   pending: readonly ElementChange[],
 ): void {
-  const xgroup = (action: string, ...args: readonly Argument[]): void =>
-    out.write(databaseOf(key), 'XGROUP', [action, keyInDatabase(key), ...args]);
   const destroyed = new Set<ByteString>();
   for (const { name: stored, before } of groups) {
     const name = stored.slice(1);
     const group = stream.group(name);
     if (group === undefined) {
       destroyed.add(name);
-      xgroup('DESTROY', name);
-    } else xgroup(before ? 'SETID' : 'CREATE', name, idText(group.lastId), 'ENTRIESREAD', group.entriesRead);
+      writeXgroup(out, key, 'DESTROY', name);
+    } else writePosition(out, key, before ? 'SETID' : 'CREATE', name, group);
   }
   for (const { name, before, after } of consumers) {
     const { group, consumer } = consumerOfName(name);
-    if (before === undefined) xgroup('CREATECONSUMER', group, consumer);
-    else if (after === undefined && !destroyed.has(group)) xgroup('DELCONSUMER', group, consumer);
+    if (before === undefined) writeXgroup(out, key, 'CREATECONSUMER', group, consumer);
+    else if (after === undefined && !destroyed.has(group))
+      writeXgroup(out, key, 'DELCONSUMER', group, consumer);
   }
   for (const [group, own] of Map.groupBy(pending, ({ name }) => groupOfPendingName(name))) {
     if (destroyed.has(group)) continue;
