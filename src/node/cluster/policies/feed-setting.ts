@@ -53,7 +53,11 @@ export function encodeFeedSetting(setting: FeedSetting): Uint8Array {
 }
 
 /** @param key as it is stored, with its database */
-export function isCovered({ isOn, prefixes }: FeedSetting, table: PolicyTable, key: ByteString): boolean {
+export function isCovered(
+  { isOn, prefixes }: Pick<FeedSetting, 'isOn' | 'prefixes'>,
+  table: Pick<PolicyTable, 'policyOf' | 'n'>,
+  key: ByteString,
+): boolean {
   if (!isOn || isInternalKey(key) || !isLinearizablePolicy(table.policyOf(key), table.n)) return false;
   return prefixes.length === 0 || prefixes.some((prefix) => keyInDatabase(key).startsWith(prefix));
 }
