@@ -30,6 +30,7 @@ import { COMMANDS } from './metadata.ts';
 import { MONITORING_HANDLERS } from './monitoring/commands.ts';
 import { atomically } from './multi-key.ts';
 import { PUBSUB_HANDLERS } from './pubsub/commands.ts';
+import { REPLICATION_HANDLERS } from './replication/commands.ts';
 import { SCRIPTING_HANDLERS } from './scripting/commands.ts';
 import { FUNCTIONS_HANDLERS } from './scripting/functions.ts';
 import { SERVER_HANDLERS } from './server/commands.ts';
@@ -88,6 +89,7 @@ const families: readonly HandlerTable[] = [
   CONNECTION_HANDLERS,
   CLIENT_HANDLERS,
   SERVER_HANDLERS,
+  REPLICATION_HANDLERS,
   ACL_HANDLERS,
   DIAGNOSTICS_HANDLERS,
   MONITORING_HANDLERS,

@@ -18,6 +18,7 @@ import { LISTS_COMMANDS } from './lists/metadata.ts';
 import { LOAD_COMMANDS } from './load/metadata.ts';
 import { MONITORING_COMMANDS } from './monitoring/metadata.ts';
 import { PUBSUB_COMMANDS } from './pubsub/metadata.ts';
+import { REPLICATION_COMMANDS } from './replication/metadata.ts';
 import { FUNCTIONS_COMMANDS } from './scripting/functions-metadata.ts';
 import { SCRIPTING_COMMANDS } from './scripting/metadata.ts';
 import { DIAGNOSTICS_COMMANDS } from './server/diagnostics-metadata.ts';
@@ -51,6 +52,7 @@ export const COMMANDS: readonly CommandSpec[] = [
   ...FUNCTIONS_COMMANDS,
   ...CONNECTION_COMMANDS,
   ...SERVER_COMMANDS,
+  ...REPLICATION_COMMANDS,
   ...DIAGNOSTICS_COMMANDS,
   ...MONITORING_COMMANDS,
   ...UNSUPPORTED_COMMANDS,

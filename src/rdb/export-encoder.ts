@@ -106,6 +106,13 @@ export class ExportEncoder {
     }
   }
 
+  /** Returns the bytes that `encode` has left, and at least a few, to show a reader that the file goes on. */
+  flush(): Uint8Array {
+    this.#database = Math.max(0, this.#database);
+    this.#pending.raw(selectDatabase(this.#database));
+    return this.#take();
+  }
+
   /** Returns the rest of the file. */
   end(): Uint8Array[] {
     return [this.#take(), fileFooter(this.#checksum)];

@@ -173,7 +173,7 @@ export class Connection implements SessionLink, ReplySink, ControlledConnection 
     readFrom(socket, (chunk) => this.#onData(chunk));
     socket.on('drain', () => this.#onDrain());
     socket.on('end', () => this.#onEnd());
-    socket.on('error', (error) => this.#log('debug', 'client-socket-error', { error: error.message }));
+    socket.on('error', (error) => this.log('debug', 'client-socket-error', { error: error.message }));
     socket.on('close', () => this.#onClose());
   }
 
@@ -261,7 +261,7 @@ export class Connection implements SessionLink, ReplySink, ControlledConnection 
   disconnect(event: string, fields: LogFields = {}): void {
     if (this.#socketClosed) return;
     this.#host.statistics.connectionsDropped++;
-    this.#log('warn', event, fields);
+    this.log('warn', event, fields);
     this.#destroy();
   }
 
@@ -302,6 +302,7 @@ export class Connection implements SessionLink, ReplySink, ControlledConnection 
       limits.idleTimeoutMs > 0 &&
       (this.session.subscriptions?.size ?? 0) === 0 &&
       !this.session.isMonitor &&
+      !this.session.isReplica &&
       now - this.#commandAt > limits.idleTimeoutMs
     ) {
       this.disconnect('client-idle-timeout');
@@ -502,7 +503,7 @@ export class Connection implements SessionLink, ReplySink, ControlledConnection 
   #failProtocol(error: ProtocolError): void {
     this.#host.statistics.protocolErrors++;
     this.#host.statistics.connectionsDropped++;
-    this.#log('info', 'client-protocol-error', { error: error.message });
+    this.log('info', 'client-protocol-error', { error: error.message });
     const ticket = this.#replies.open();
     ticket.complete(new ErrorReply('ERR', error.message));
     this.#replies.settle(ticket, this.#arrivedAt);
@@ -750,7 +751,7 @@ export class Connection implements SessionLink, ReplySink, ControlledConnection 
     this.#host.closed(this);
   }
 
-  #log(level: LogLevel, event: string, fields: LogFields): void {
+  log(level: LogLevel, event: string, fields: LogFields): void {
     this.#host.log.write(level, event, { client: this.session.id, address: this.session.address, ...fields });
   }
 }

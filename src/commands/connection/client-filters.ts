@@ -33,6 +33,7 @@ export function flagsOf(session: Session): string {
   const { tracking } = session;
   const letters: readonly (readonly [string, boolean | undefined])[] = [
     ['O', session.isMonitor],
+    ['S', session.isReplica],
     ['P', isSubscriber(session)],
     ['b', session.blocked],
     ['t', tracking !== undefined],
@@ -144,11 +145,12 @@ function filterOfWord(call: Call, word: string, value: Uint8Array): Filter {
   }
 }
 
-/** Sessions with subscriptions are `pubsub`, and all others are `normal`. */
+/** A session is a `replica` after PSYNC, `pubsub` with subscriptions, and otherwise `normal`. */
 function filterOfType(type: Uint8Array): Filter {
-  if (isWord(type, 'NORMAL')) return (session) => !isSubscriber(session);
+  if (isWord(type, 'NORMAL')) return (session) => !isSubscriber(session) && !session.isReplica;
   if (isWord(type, 'PUBSUB')) return isSubscriber;
-  for (const other of ['MASTER', 'PRIMARY', 'SLAVE', 'REPLICA']) if (isWord(type, other)) return () => false;
+  if (isWord(type, 'SLAVE') || isWord(type, 'REPLICA')) return (session) => session.isReplica;
+  if (isWord(type, 'MASTER') || isWord(type, 'PRIMARY')) return () => false;
   return refuse(errorReply(`ERR Unknown client type '${utf8Text(type)}'`));
 }
 

@@ -41,6 +41,12 @@ export class Statistics {
   errorReplies = 0;
   keyspaceHits = 0;
   keyspaceMisses = 0;
+  /** The resynchronizations of Redis replicas. */
+  syncs: { full: number; partial: number; partialRefused: number } = {
+    full: 0,
+    partial: 0,
+    partialRefused: 0,
+  };
   /** Error counts by prefix. Bounded, because the server defines the prefixes. */
   readonly errorsByCode: Map<string, number> = new Map<string, number>();
   /** The rate over about the last second; see `sampleRate`. */
@@ -169,6 +175,7 @@ export class Statistics {
     this.errorReplies = 0;
     this.keyspaceHits = 0;
     this.keyspaceMisses = 0;
+    this.syncs = { full: 0, partial: 0, partialRefused: 0 };
     this.errorsByCode.clear();
     this.#sampledCount = 0;
   }

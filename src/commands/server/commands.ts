@@ -1,4 +1,4 @@
-/** Server commands: TIME, ROLE, WAIT, WAITAOF, FLUSHDB and FLUSHALL, and the handlers of `sync.ts`. */
+/** Server commands: TIME, ROLE, WAIT, WAITAOF, FLUSHDB and FLUSHALL. */
 
 import { OK, type RespValue } from '../../resp/value.ts';
 import { clampedIntegerOf, integerFrom, isWord, refuse, syntaxError } from '../arguments.ts';
@@ -8,8 +8,8 @@ import {
   ERROR_TIMEOUT_NOT_INTEGER,
   errorReply,
 } from '../error-replies.ts';
+import { masterRoleOf } from '../replication/replicas.ts';
 import type { Call, HandlerTable } from '../table/command.ts';
-import { SYNC_HANDLERS } from './sync.ts';
 
 const errorLocal = errorReply('ERR value is out of range, value must between 0 and 1');
 const errorDurability = errorReply(
@@ -24,12 +24,13 @@ function time(call: Call): void {
 
 /**
  * Every node accepts writes and reports the role master, except to a client that a Sentinel has sent here for a replica.
- * There are no replication offsets.
  */
 function role(call: Call): void {
   const master = call.context.masters.masterOfReplica(call.session);
   call.reply(
-    master === undefined ? ['master', 0, []] : ['slave', master.host, master.respPort, 'connected', 0],
+    master === undefined
+      ? masterRoleOf(call.context)
+      : ['slave', master.host, master.respPort, 'connected', 0],
   );
 }
 
@@ -127,5 +128,4 @@ export const SERVER_HANDLERS: HandlerTable = {
   flushdb: (call) => flush(call, call.session.database),
   wait,
   waitaof,
-  ...SYNC_HANDLERS,
 };

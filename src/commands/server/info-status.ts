@@ -5,6 +5,7 @@
 
 import type { MemberView } from '../../node/api/api.ts';
 import type { GroupStatus, MemberStatus, NodeStatus } from '../../node/api/status.ts';
+import { replicaFields } from '../replication/replicas.ts';
 import type { Session } from '../session/session.ts';
 import type { CommandContext } from '../table/command.ts';
 
@@ -12,16 +13,15 @@ export type Field = readonly [name: string, value: string | number];
 
 /** The role is that of the ROLE command. Other members are listed with their known replication lag. */
 export function replicationFields(
-  { node, server, masters }: CommandContext,
+  context: CommandContext,
   status: NodeStatus,
   session: Session,
 ): readonly Field[] {
+  const { node, masters } = context;
   const others = status.members.filter(({ id }) => id !== node.id);
   return [
     ...roleFields(masters.masterOfReplica(session)),
-    ['connected_slaves', 0],
-    ['master_replid', server.runId],
-    ['master_repl_offset', 0],
+    ...replicaFields(context),
     ['dure_replicas', node.replicas],
     ['dure_verdict', status.verdict],
     ['dure_settled', status.settled ? 1 : 0],

@@ -141,7 +141,7 @@ export const SERVER_COMMANDS: readonly CommandSpec[] = commandFamily('server', [
     syntax: '[section]...',
     order: 'free',
     differs:
-      'Reports only measured values. Dure adds the sections `groups` (not by default), `membership`, `hints`, `repair`, `horizon`, `siblings`, `dure` and `dure_members`, and its fields in Redis sections start with `dure_`. With `maxmemory`, `used_memory` is the data that the limit counts, and otherwise the JavaScript heap. `expired_keys` and `evicted_keys` count each key at one node; `expired_keys` is estimated from a sample if a node holds more than about 8,000 keys with an expiry. `replication` shows the known lag of each other member. `keyspace` covers the whole cluster. Up to 10,000 keys are counted on every call. Above that, `INFO` reports the last background count, or an estimate from a subset of slots until the first one completes; `INFO keyspace` counts as `DBSIZE` does. With more than 200 keys, `expires` and `avg_ttl` are estimated from a sample, which may be a minute old with more than 100,000 keys. So it may be if sampling takes more than 25 ms, unless `keyspace` is named. If counting takes more than 10 ms, a connection in databases 1 to 15 also gets the last count, unless it names `keyspace`. Times in `commandstats` include waiting for the quorum; after the first 64 calls of a command, one in eight is timed.',
+      'Reports only measured values. Dure adds the sections `groups` (not by default), `membership`, `hints`, `repair`, `horizon`, `siblings`, `dure` and `dure_members`, and its fields in Redis sections start with `dure_`. With `maxmemory`, `used_memory` is the data that the limit counts, and otherwise the JavaScript heap. `expired_keys` and `evicted_keys` count each key at one node; `expired_keys` is estimated from a sample if a node holds more than about 8,000 keys with an expiry. `replication` shows the known lag of each other member, and the Redis replicas of this node with `behind_ms`, the age of their data; `dure_slaves_lack` names the keys that they do not get. `keyspace` covers the whole cluster. Up to 10,000 keys are counted on every call. Above that, `INFO` reports the last background count, or an estimate from a subset of slots until the first one completes; `INFO keyspace` counts as `DBSIZE` does. With more than 200 keys, `expires` and `avg_ttl` are estimated from a sample, which may be a minute old with more than 100,000 keys. So it may be if sampling takes more than 25 ms, unless `keyspace` is named. If counting takes more than 10 ms, a connection in databases 1 to 15 also gets the last count, unless it names `keyspace`. Times in `commandstats` include waiting for the quorum; after the first 64 calls of a command, one in eight is timed.',
   },
   {
     ...CONTAINER,
@@ -232,26 +232,6 @@ export const SERVER_COMMANDS: readonly CommandSpec[] = commandFamily('server', [
     differs: 'The clock has millisecond resolution, so the last three digits are 0.',
   },
   {
-    name: 'sync',
-    flags: 'admin noscript no_async_loading no_multi',
-    since: '1.0.0',
-    summary: 'Send a snapshot of the whole cluster as one RDB file',
-    complexity: 'O(N) where N is the size of the data',
-    order: 'barrier',
-    differs:
-      'Only for `redis-cli --rdb` and `--functions-rdb`: it needs `REPLCONF capa eof` and `REPLCONF rdb-only 1` first, and no command stream follows the file. It also needs the permission of `DURE.SNAPSHOT`.',
-  },
-  {
-    name: 'replconf',
-    arity: -1,
-    flags: 'admin noscript loading stale allow_busy',
-    since: '3.0.0',
-    summary: 'Set the options of a following SYNC',
-    complexity: 'O(1)',
-    order: 'barrier',
-    differs: 'Accepts only `capa`, `rdb-only` and `rdb-filter-only`.',
-  },
-  {
     name: 'role',
     flags: 'noscript loading stale fast',
     categories: 'admin fast dangerous',
@@ -260,6 +240,6 @@ export const SERVER_COMMANDS: readonly CommandSpec[] = commandFamily('server', [
     complexity: 'O(1)',
     order: 'free',
     differs:
-      'Reports a master without replicas, except to an application that a Sentinel has sent here for a replica. Every node accepts reads and writes, and there is no replication offset.',
+      'Reports a master, except to an application that a Sentinel has sent here for a replica. Every node accepts reads and writes. The list has only the Redis replicas of this node, and the offset is 0 without one.',
   },
 ]);

@@ -26,8 +26,8 @@ const adminFlags = 'admin noscript no_async_loading';
 const replicationFlags = 'admin noscript stale no_async_loading';
 const replicaofSyntax = '(args=(host-port=host port:integer)|(no-one=(NO) ONE))';
 
-export const REPLICA_REFUSAL =
-  'there is no master-replica replication: every node accepts writes and replicates them itself; use `dure import` and `dure export` to move data from and to Redis';
+const replicaRefusal =
+  'a node cannot become a replica: every node accepts writes and replicates them itself; use `dure import` to copy or follow a Redis, and `dure export` or REPLICAOF at that Redis for the way back';
 
 /** Unsupported top-level commands. */
 export const UNSUPPORTED_COMMANDS: readonly CommandSpec[] = commandFamily('server', [
@@ -39,7 +39,7 @@ export const UNSUPPORTED_COMMANDS: readonly CommandSpec[] = commandFamily('serve
       ['bgrewriteaof', adminFlags, '1.0.0', ''],
     ],
   ),
-  ...unsupported(REPLICA_REFUSAL, [
+  ...unsupported(replicaRefusal, [
     ['replicaof', replicationFlags, '5.0.0', replicaofSyntax],
     ['slaveof', replicationFlags, '1.0.0', replicaofSyntax],
     [
@@ -49,9 +49,6 @@ export const UNSUPPORTED_COMMANDS: readonly CommandSpec[] = commandFamily('serve
       '[target=TO host port:integer [FORCE]] [ABORT] [TIMEOUT milliseconds]',
     ],
   ]),
-  ...unsupported(REPLICA_REFUSAL, [
-    ['psync', `${adminFlags} no_multi`, '2.8.0', 'replicationid:string offset:integer'],
-  ]).map((psync) => ({ ...psync, arity: -3 })),
   ...unsupported('to stop a node, send SIGTERM to its process', [
     [
       'shutdown',

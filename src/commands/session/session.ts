@@ -10,7 +10,7 @@ import type { RequestOptions, WriteProgress } from '../../node/api/api.ts';
 import { ConnectionOrder } from '../../node/api/connection-order.ts';
 import type { KeyWait } from '../../node/api/key-wait.ts';
 import { ARGUMENT_BYTES, KEY_BYTES } from '../../node/api/request-cost.ts';
-import type { LogFields } from '../../ports/log.ts';
+import type { LogFields, LogLevel } from '../../ports/log.ts';
 import { type Account, OWNER } from '../../users/account.ts';
 import type { WatchedKey } from '../transactions/codec.ts';
 import type { BarrierQueue } from './barrier-queue.ts';
@@ -30,6 +30,8 @@ export interface SessionLink {
   close(when: 'after-replies' | 'at-once'): void;
   /** Closes the connection at once for a server-side reason, and logs that. Omitted if there is no socket. */
   disconnect?(event: string, fields: LogFields): void;
+  /** Logs an event with the client's id and address. Omitted if there is no socket. */
+  log?(level: LogLevel, event: string, fields: LogFields): void;
   /**
    * Sends an out-of-band message, after the replies already written and ahead of pending ones.
    * @param message encoded; the bytes are shared and must not be modified
@@ -112,6 +114,8 @@ export class Session {
   hasRedirectCapability = false;
   /** Set by MONITOR. */
   isMonitor = false;
+  /** Set by PSYNC. */
+  isReplica = false;
   /** Set by READONLY. It has no effect, because every node serves reads. */
   readOnly = false;
   replyMode: ReplyMode = 'on';

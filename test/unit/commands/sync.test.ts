@@ -167,9 +167,9 @@ describe('SYNC', () => {
     assert.deepEqual([keysIn(received), openings], [[], []]);
   });
 
-  it('refuses a replica, and names the command to use', () => {
+  it('refuses a client that is no replica and wants more than the file, and names the command to use', () => {
     const { client, received } = setUp();
-    for (const line of ['sync', 'psync ? -1', 'replconf listening-port 1', 'save', 'bgsave', 'bgrewriteaof'])
+    for (const line of ['sync', 'psync ? -1', 'save', 'bgsave', 'bgrewriteaof'])
       assert.match(client.ask(line), /^-ERR .*dure export/, line);
     assert.equal(client.ask('replconf capa eof capa psync2'), '+OK|');
     assert.match(client.ask('sync'), /^-ERR .*dure export/);

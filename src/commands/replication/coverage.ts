@@ -1,0 +1,34 @@
+/** The keys that a replica gets: those that the change feed covers. Any other key would become stale on it. */
+
+import { type ByteString, bytesOf } from '../../base/bytes.ts';
+import { quotedKey } from '../../base/quoted-key.ts';
+import type { NodeApi } from '../../node/api/api.ts';
+import type { FeedStatus } from '../../node/api/changes.ts';
+import { isCovered } from '../../node/cluster/policies/feed-setting.ts';
+import { databasePrefix } from '../../ring/databases.ts';
+import type { SnapshotKey } from '../../rows/snapshot-key.ts';
+import type { ServerContext } from '../server/server-context.ts';
+
+/** Returns a text that changes whenever the covered keys do. Within a generation, only `uncovered` can change. */
+export function coverageDigestOf({ generation, uncovered }: FeedStatus, server: ServerContext): string {
+  return server.sha256(bytesOf(`${generation} ${listOf(uncovered.toSorted())}`)).slice(0, 32);
+}
+
+/** Returns the test of whether a replica gets a key. */
+export function coverageOf(node: NodeApi, { prefixes }: FeedStatus): (key: SnapshotKey) => boolean {
+  const policies = { policyOf: (key: ByteString) => node.policyOf(key), n: node.replicas };
+  return ({ database, key }) => isCovered({ isOn: true, prefixes }, policies, databasePrefix(database) + key);
+}
+
+/** Names the keys that a replica lacks, or returns undefined if it has all. */
+export function describeLeftOut({ prefixes, uncovered }: FeedStatus): string | undefined {
+  const parts = [
+    ...(prefixes.length > 0 ? [`outside the prefixes ${listOf(prefixes)}`] : []),
+    ...(uncovered.length > 0 ? [`under the policies of the prefixes ${listOf(uncovered)}`] : []),
+  ];
+  return parts.length === 0 ? undefined : `the keys ${parts.join(', and those ')}`;
+}
+
+function listOf(prefixes: readonly ByteString[]): string {
+  return prefixes.map(quotedKey).join(' ');
+}
