@@ -98,5 +98,6 @@ export const ALONE: readonly string[] = [
   'integration/kill-one-of-five',
   'integration/nemesis',
   'integration/overload',
+  'integration/redis-replica-faults',
   'integration/replacement',
 ];

@@ -13,13 +13,15 @@ import { DURE, TestProcess } from '../support/process.ts';
 import { RedisServer } from '../support/redis-server.ts';
 import { seed } from '../support/seed.ts';
 import { skipWithout } from '../support/tools.ts';
+import { until } from '../support/wait.ts';
 
-const skip = skipWithout('redis-server') || skipWithout('redis-cli');
+const skip = skipWithout('redis-server') || skipWithout('redis-8') || skipWithout('redis-cli');
 
 it('the migration guide leads from Redis to Dure and back', { skip }, async (t) => {
   const guide = textOf('docs/operating/migrating-from-redis.md');
   const lines = [...guide.matchAll(/```sh\n(.*?)```/gs)].flatMap(([, block]) => block!.trim().split('\n'));
-  const [check, follow, copy, exportFile, startRedis, fetchFile, ...rest] = lines.map((line) => line.trim());
+  const [check, follow, copy, ...back] = lines.map((line) => line.trim());
+  const [enable, replicate, info, wait, promote, exportFile, startRedis, fetchFile, ...rest] = back;
   assert.deepEqual(rest, [], 'every command of the guide is run');
 
   const directory = mkdtempSync(join(tmpdir(), 'dure-migration-'));
@@ -31,9 +33,9 @@ it('the migration guide leads from Redis to Dure and back', { skip }, async (t) 
   t.after(() => cluster.close());
   symlinkSync(cluster.directory, join(directory, '.dure'));
 
-  const start = (line: string): TestProcess => {
+  const start = (line: string, redisPort = redis.port): TestProcess => {
     const [program, ...words] = line
-      .replace(/\b(6379|6371)\b/, (port) => String(port === '6379' ? redis.port : cluster.respPort(0)))
+      .replace(/\b(6379|6371)\b/g, (port) => String(port === '6379' ? redisPort : cluster.respPort(0)))
       .split(' ');
     const started = new TestProcess([...(program === 'dure' ? DURE : [program!]), ...words], {
       cwd: directory,
@@ -70,6 +72,22 @@ it('the migration guide leads from Redis to Dure and back', { skip }, async (t) 
   following.child.kill('SIGINT');
   assert.match(await succeeds(following), switchNow!);
   assert.equal(await ask(cluster.respPort(1), ['GET', 'visits']), '"100"');
+
+  const successor = await RedisServer.start(flags, 'redis-8');
+  t.after(() => successor.end());
+  await succeeds(start(enable!));
+  await succeeds(start(replicate!, successor.port));
+  await until(
+    async () => /state=online.*behind_ms=\d/.test(await succeeds(start(info!))),
+    'the replica is online',
+  );
+  for (const port of [redis.port, cluster.respPort(1)]) await send(port, [['INCR', 'visits']]);
+  assert.equal(await succeeds(start(wait!)), 'OK\n');
+  await succeeds(start(promote!, successor.port));
+  assert.equal(await ask(successor.port, ['DEBUG', 'DIGEST']), await ask(redis.port, ['DEBUG', 'DIGEST']));
+  assert.equal(await ask(successor.port, ['FCALL', 'greet', 0]), '"hello"');
+  assert.equal(await ask(successor.port, ['INCR', 'visits']), '102');
+  await until(async () => (await start(wait!).finished()).code === 1, 'the wait fails without a replica');
 
   await succeeds(start(exportFile!));
   await assertRedisLoadsEqualData();

@@ -50,6 +50,15 @@ export class RedisServer {
     return server;
   }
 
+  /** Its log so far. */
+  get output(): string {
+    return this.#process.stdout;
+  }
+
+  signal(signal: 'SIGSTOP' | 'SIGCONT'): void {
+    this.#process.child.kill(signal);
+  }
+
   async end(): Promise<void> {
     await this.#process.end('SIGKILL');
     await rm(this.#directory, { recursive: true, force: true });
