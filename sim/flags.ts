@@ -18,12 +18,13 @@ export const USAGE = `npm run sim -- [options]
   --churn                     topology changes in every plan
   --state                     changes of the cluster state in every plan (sim/plans/state-plan.ts)
   --failover                  only failover plans (sim/plans/failover-plan.ts)
-  --liveness                  only liveness plans (sim/plans/liveness-plan.ts); combines with --defaults, --churn and --transfers
+  --liveness                  only liveness plans (sim/plans/liveness-plan.ts); combines with --defaults, --churn, --transfers and --changes
   --transfers                 transactions over several slots in every plan
   --sites                     sites in every plan
   --replacement               members that stay away until the cluster replaces them, in every plan
+  --changes                   the change feed and its readers in every plan
   --eviction                  a cache beside protected keys in every plan
-                              (the other eight combine with each other and with the options above)
+                              (the other nine combine with each other and with the options above)
   --seed 17 --mutant NAME        run a mutant (sim/mutants/) on a plan of its search
   --mutants [--mutant NAME]         search for every mutant, or for one, and record the seed that catches it
   --seeds 500 --ci            a sweep, and some of its seeds again in a second process
@@ -48,6 +49,7 @@ export interface Flags {
   readonly failover: boolean;
   readonly liveness: boolean;
   readonly transfers: boolean;
+  readonly changes: boolean;
   readonly eviction: boolean;
   readonly replacement: boolean;
   readonly sites: boolean;
@@ -81,6 +83,7 @@ export function readFlags(argv: readonly string[]): Flags {
         failover: { type: 'boolean', default: false },
         liveness: { type: 'boolean', default: false },
         transfers: { type: 'boolean', default: false },
+        changes: { type: 'boolean', default: false },
         eviction: { type: 'boolean', default: false },
         replacement: { type: 'boolean', default: false },
         sites: { type: 'boolean', default: false },

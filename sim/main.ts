@@ -77,7 +77,17 @@ function seedRange(from: number, count: number, stride = 1): number[] {
 
 /** The features that flags force on. */
 const forced = (
-  ['defaults', 'churn', 'state', 'failover', 'transfers', 'sites', 'eviction', 'replacement'] as const
+  [
+    'defaults',
+    'churn',
+    'state',
+    'failover',
+    'transfers',
+    'sites',
+    'eviction',
+    'replacement',
+    'changes',
+  ] as const
 ).filter((name) => flags[name]);
 
 function planOf(seed: number): Plan {
@@ -138,6 +148,7 @@ function describe(result: RunResult): string {
     (plan.transfers === undefined ? '' : 'transfers, ') +
     (plan.eviction === undefined ? '' : `${plan.eviction.limit.policy}, `) +
     (plan.backups === undefined ? '' : 'backups, ') +
+    (plan.changes === undefined ? '' : 'change feed, ') +
     (plan.longCommands === undefined ? '' : 'long commands, ') +
     (plan.largeStrings === undefined ? '' : 'large strings, ') +
     (plan.pendingEntries === undefined ? '' : 'pending entries, ') +

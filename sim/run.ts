@@ -61,16 +61,25 @@ import { ORACLES } from './oracles/all.ts';
 import { checkFallbacks } from './oracles/fallbacks.ts';
 import { isFaultFree } from './oracles/fault-free.ts';
 import { CLOCK_UNCERTAINTY_MS, type Finding, type RunRecord } from './oracles/oracle.ts';
+import { FEED_PREFIX } from './plans/changes-plan.ts';
 import { collectionKey, collectionRead } from './plans/collection-plan.ts';
 import { PAUSE_MS_MAX } from './plans/liveness-plan.ts';
-import { hasDefaultSettings, type Plan, type PlanOp, policyOfPlan } from './plans/plan.ts';
+import {
+  hasDefaultSettings,
+  isLinearizablePlan,
+  type Plan,
+  type PlanOp,
+  policyOfPlan,
+} from './plans/plan.ts';
 import { CLOCK_OFFSET_MAX_MS, finalTimeoutMsOf, startMsOf } from './plans/plan-types.ts';
 import { idOfNode } from './plans/process-plan.ts';
 import { Backups } from './workloads/backups.ts';
 import { BlockedWorkers, WORKER_KEYS } from './workloads/blocked-clients.ts';
+import { ChangeFeed } from './workloads/change-feed.ts';
 import { Client } from './workloads/client.ts';
 import { Connections } from './workloads/connections.ts';
 import { CACHE_PREFIX, Eviction } from './workloads/eviction.ts';
+import { FEED_KEYS } from './workloads/feed-commands.ts';
 import { LargeStrings } from './workloads/large-strings.ts';
 import { LARGE_LIMITS, LargeValues } from './workloads/large-values.ts';
 import { LongCommands } from './workloads/long-commands.ts';
@@ -230,15 +239,20 @@ export function simOptions(plan: Plan, index: number): NodeOptions {
 function policiesOf(plan: Plan): PolicyTable {
   const home = plan.sites?.home;
   const policy = home === undefined ? policyOfPlan(plan) : { ...policyOfPlan(plan), home };
-  if (plan.eviction === undefined) return new PolicyTable(policy, [], plan.n);
+  const majority = (plan.n >> 1) + 1;
+  // The plan's W bounds the machines that lose data.
+  const feed = { prefix: FEED_PREFIX, policy: { r: majority, w: Math.max(majority, plan.w), strict: true } };
+  const rules = plan.changes === undefined || isLinearizablePlan(plan) ? [] : [feed];
+  if (plan.eviction === undefined) return new PolicyTable(policy, rules, plan.n);
   const cache = { prefix: CACHE_PREFIX, policy: { ...policy, evict: true } };
-  return new PolicyTable({ ...policy, evict: false }, [cache], plan.n);
+  return new PolicyTable({ ...policy, evict: false }, [cache, ...rules], plan.n);
 }
 
 /** Returns the policies of an edited configuration. */
 function editedPoliciesOf(plan: Plan): PolicyTable {
   const { defaultPolicy, rules, n } = policiesOf(plan);
-  const policy = policyFor(plan.strict ? 'PA/EL' : 'PC/EC', n);
+  // While the change feed is on, a policy that would bring keys under it is refused.
+  const policy = policyFor(plan.strict || plan.changes !== undefined ? 'PA/EL' : 'PC/EC', n);
   return new PolicyTable(defaultPolicy, [...rules, { prefix: EDITED_PREFIX, policy }], n);
 }
 
@@ -285,6 +299,7 @@ class Run {
   readonly #largeValues: LargeValues | undefined;
   readonly #policyChanges: PolicyChanges | undefined;
   readonly #workers: BlockedWorkers | undefined;
+  readonly #feed: ChangeFeed | undefined;
   readonly #coverage = new Coverage();
   /** The number of register keys in use, and the keys of collections. */
   #keys: number;
@@ -365,6 +380,8 @@ class Run {
     this.#largeValues = plan.largeValues && new LargeValues(this.#client, plan);
     this.#policyChanges = plan.policyChanges ? new PolicyChanges(this.#client, plan) : undefined;
     this.#workers = plan.hasBlockedClients && new BlockedWorkers(this.#client, plan);
+    this.#feed =
+      plan.changes && new ChangeFeed(this.#client, this.#trace, this.#workload, plan, this.#coverage);
     this.#recovery = new Recovery(
       this.#schedule,
       this.#cluster,
@@ -394,6 +411,7 @@ class Run {
     this.#overwrites?.begin(startMs);
     this.#connections?.begin(startMs);
     this.#pipelines?.begin(startMs);
+    this.#feed?.begin(startMs);
     this.#renewals?.begin(startMs);
     this.#longCommands?.begin(startMs);
     const policyChangesMs = this.#policyChanges?.begin(startMs) ?? 0;
@@ -428,8 +446,10 @@ class Run {
     cost.calmSince = Math.min(cost.calmSince, chaosEndedAt + SETTLING_US);
     this.#churn.healed();
     this.#cluster.network.limitsQueuesBetweenSites = false;
+    this.#feed?.healed();
     this.#transfers?.settle();
     this.#pipelines?.settle();
+    this.#feed?.writers.settle();
     this.#client.settle();
     const leftovers = this.#recovery.await(this.#schedule.now);
     this.#advance(plan.maintenance.lingerMs);
@@ -480,6 +500,7 @@ class Run {
       ...(this.#workers?.check(fallbacks) ?? []),
       ...cost.check(),
     ];
+    this.#feed?.checkHistory(this.#histories());
     this.#connections?.checkReplies();
     this.#smallKeys?.beforeKill();
     for (const { index } of this.#cluster.present) {
@@ -497,6 +518,7 @@ class Run {
     this.#pipelines?.readAll();
     leftovers.push(...(this.#pipelines?.faults ?? []));
     this.#rewrite();
+    const feedFindings = this.#feed?.checkAgain() ?? [];
     this.#quiesce();
     const stateFindings = [
       ...this.#stateMonitor.awaitConvergence(),
@@ -505,10 +527,7 @@ class Run {
     this.#awaitSameEpoch();
     const record: RunRecord = {
       plan,
-      history: this.#workload.history,
-      transfers: this.#transfers?.history ?? [],
-      overwrites: this.#overwrites?.history ?? [],
-      pipelines: this.#pipelines?.history ?? [],
+      ...this.#histories(),
       diskMonitor: this.#diskMonitor,
       expiryEvents,
       fallbacks: [...fallbacks],
@@ -541,7 +560,7 @@ class Run {
       leftovers: [...leftovers, ...this.#leftovers(), ...this.#limitViolations],
     };
     const findings = [...ORACLES.flatMap((oracle) => oracle(record)), ...backupFindings, ...evictionFindings];
-    findings.push(...(this.#connections?.check(record) ?? []));
+    findings.push(...(this.#connections?.check(record) ?? []), ...feedFindings);
     findings.push(...stressFindings, ...this.#indexFindings, ...this.#lastPhase());
     findings.push(...stateFindings, ...this.#stateMonitor.check(), ...(this.#foreignDisks?.check() ?? []));
     findings.push(...checkFallbacks({ fallbacks: fallbacks.slice(record.fallbacks.length) }));
@@ -555,6 +574,15 @@ class Run {
       ops: record.history.length,
       opsOk: record.history.filter((op) => op.outcome === 'ok').length,
       virtualMs: this.#schedule.now / 1000,
+    };
+  }
+
+  #histories(): Pick<RunRecord, 'history' | 'transfers' | 'overwrites' | 'pipelines'> {
+    return {
+      history: this.#workload.history,
+      transfers: this.#transfers?.history ?? [],
+      overwrites: this.#overwrites?.history ?? [],
+      pipelines: this.#pipelines?.history ?? [],
     };
   }
 
@@ -651,6 +679,7 @@ class Run {
     if (this.#overwrites !== undefined) this.#client.readKeys(OVERWRITTEN_KEYS, options);
     this.#client.readKeys(this.#connections?.keys ?? [], options);
     if (this.#pipelines !== undefined) this.#client.readKeys(PIPELINE_STORED_KEYS, options);
+    if (this.#feed !== undefined) this.#client.readKeys(FEED_KEYS, options);
     if (this.#workers !== undefined) this.#client.readKeys(WORKER_KEYS, options);
     if (this.#renewals !== undefined) this.#client.readKeys(RENEWED_KEYS, options);
     // Only a key's coordinator reads its parts. On other replicas, the background scan must find the damage.

@@ -30,6 +30,10 @@ export const SHARES_MIN = {
   restart: 0.8,
   listing: 0.8,
   backups: 0.8,
+  // The acknowledged writes of covered keys. Those before a reader's snapshot are skipped.
+  changes: 0.65,
+  // The runs in which the change feed was replayed from before the end of the faults.
+  'feed-replay': 0.75,
   // The entries of the cluster state.
   state: 0.8,
 } as const;

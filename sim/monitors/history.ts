@@ -12,6 +12,7 @@ import type { Sibling, WriteEvent } from '../../src/causality/version-set.ts';
 import { LOG_PREFIX } from '../../src/node/logged/replica/log-store.ts';
 import type { StorageWrite } from '../../src/ports/storage.ts';
 import { isEvictionTombstone } from '../../src/rows/eviction-tombstone.ts';
+import { isFeedRowKey } from '../../src/rows/feed-rows.ts';
 import { isHeadKey, META_PREFIX, type RowKey, rowKeyElement, rowKeyUserKey } from '../../src/rows/key.ts';
 import { isSeriesName } from '../../src/rows/names.ts';
 import { seriesOf } from '../../src/rows/part.ts';
@@ -235,7 +236,8 @@ export class DiskMonitor {
 
   /** Records a row, whether stored directly or as a hint. */
   #recordRow(key: RowKey, value: Uint8Array): void {
-    if (value.length < ROW_HEADER_BYTES) return;
+    // The timestamp of a row of the change feed is its position, and no dot.
+    if (value.length < ROW_HEADER_BYTES || isFeedRowKey(key)) return;
     if (isSiblingsRow(value)) {
       if (!isRowIntact(key, value)) return;
       if (this.isStaging && !this.#isLogged) this.#recordStaged(key, value);

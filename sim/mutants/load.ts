@@ -9,6 +9,7 @@
 import { readFileSync } from 'node:fs';
 import { registerHooks } from 'node:module';
 import { AGREEMENT_MUTANTS } from './agreement.ts';
+import { CHANGE_FEED_MUTANTS } from './change-feed.ts';
 import { CLIENT_MUTANTS } from './client.ts';
 import { CLOCK_MUTANTS } from './clocks.ts';
 import { COLLECTION_MUTANTS } from './collections.ts';
@@ -65,6 +66,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...SNAPSHOT_MUTANTS,
   ...EVICTION_MUTANTS,
   ...SITE_MUTANTS,
+  ...CHANGE_FEED_MUTANTS,
 ];
 
 const root = new URL('../../', import.meta.url).href;

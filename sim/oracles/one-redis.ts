@@ -25,7 +25,7 @@ import { type Finding, mayHaveApplied, type RunRecord } from './oracle.ts';
 type Run = Pick<RunRecord, 'plan' | 'history' | 'pipelines' | 'coverage'>;
 
 /** A command, or the commands between MULTI and EXEC with the reply to EXEC. */
-interface Unit extends Omit<PipelinedCommand, 'words'> {
+export interface Unit extends Omit<PipelinedCommand, 'words'> {
   readonly commands: readonly CommandLine[];
   readonly isTransaction: boolean;
 }
@@ -52,7 +52,7 @@ export function flushRequestsOf(plan: Plan, history: readonly OpRecord[]): Reque
 }
 
 /** Groups the commands of a connection as its server did. A client sees no reply behind a missing one. */
-function unitsOf({ commands }: ConnectionRecord): Unit[] {
+export function unitsOf({ commands }: ConnectionRecord): Unit[] {
   const units: Unit[] = [];
   let queued: CommandLine[] | undefined;
   let isLost = false;
@@ -111,7 +111,7 @@ function requestsOf(run: Run, connection: ConnectionRecord, findings: Finding[])
   return requests;
 }
 
-function stepsOf(
+export function stepsOf(
   commands: readonly CommandLine[],
   first: number,
   replies: readonly Reply[] | undefined,

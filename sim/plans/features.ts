@@ -28,6 +28,7 @@ export const FEATURE_SHARES = {
   split: 0.5,
   state: 0.45,
   replacement: 0.15,
+  changes: 0.25,
 } as const;
 
 export type Feature = keyof typeof FEATURE_SHARES;
@@ -61,7 +62,7 @@ export function drawFeatures(seed: number, forced: readonly Feature[] = []): Rea
 }
 
 /** The features that a liveness plan can have. */
-export const LIVENESS_FEATURES: readonly Feature[] = ['defaults', 'churn', 'transfers'];
+export const LIVENESS_FEATURES: readonly Feature[] = ['defaults', 'churn', 'transfers', 'changes'];
 
 /** Returns the bias of a liveness plan. Most have transactions and scripts across groups. */
 export function livenessBias(seed: number, forced: readonly Feature[] = []): PlanBias {
@@ -70,7 +71,17 @@ export function livenessBias(seed: number, forced: readonly Feature[] = []): Pla
   const transfers = prng.chance(0.7) || forced.includes('transfers');
   const defaults = prng.chance(FEATURE_SHARES.defaults) || forced.includes('defaults');
   const split = !defaults && !transfers && prng.chance(FEATURE_SHARES.split);
-  return { liveness: { churn }, defaults, split, transfers, pipelines: true, ops: 0, faultFree: true };
+  const changeFeed = drawFeatures(seed, forced).has('changes');
+  return {
+    liveness: { churn },
+    defaults,
+    split,
+    transfers,
+    changeFeed,
+    pipelines: true,
+    ops: 0,
+    faultFree: true,
+  };
 }
 
 /** Returns the bias that gives a seed its ordinary plan. Every third is a liveness plan, unless a forced feature excludes that. */
@@ -97,6 +108,7 @@ export function ordinaryBias(seed: number, forced: readonly Feature[] = []): Pla
     eviction: features.has('eviction'),
     transfers: features.has('transfers'),
     backups: features.has('backups'),
+    changeFeed: features.has('changes'),
     expiry: features.has('expiry'),
     partialOutage: features.has('partialOutage'),
     processes: features.has('processes'),

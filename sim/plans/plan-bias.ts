@@ -70,6 +70,8 @@ export interface PlanBias {
   readonly flushes?: boolean;
   /** If true, snapshots are taken. The bias must exclude flushes. */
   readonly backups?: boolean;
+  /** If true, the change feed is enabled and followed. */
+  readonly changeFeed?: boolean;
   /** If true, transactions span slots. */
   readonly transfers?: boolean;
   /** If true, a cache exceeds a size limit. */

@@ -1,5 +1,6 @@
 /** The data types of a simulation plan, shared by `plan.ts` and the generators that it calls. */
 
+import type { FeedOptions } from '../../src/node/api/changes.ts';
 import type { SizeLimit } from '../../src/node/api/eviction.ts';
 import { NODE_LIMITS_DEFAULT } from '../../src/node/api/options.ts';
 import { INTER_SITE_TRIPS } from '../../src/node/execution/admission/admission.ts';
@@ -123,6 +124,21 @@ export interface TransfersPlan {
   readonly loanIdleMs: number;
 }
 
+/** The workload of `sim/workloads/change-feed.ts`. */
+export interface ChangesPlan {
+  /** If it is omitted, the feed is enabled as soon as the cluster is founded, and the plan's times begin later. */
+  readonly enableAtMs?: number;
+  /** So long after it was enabled, the feed is disabled and enabled again. Every cursor must then expire. */
+  readonly restartAfterMs?: number;
+  readonly options: Partial<FeedOptions>;
+  /** If there are none, one begins after the faults. */
+  readonly readers: number;
+  /** Besides those with which readers begin. */
+  readonly snapshots: number;
+  /** How often its own clients send their pipelines. */
+  readonly rounds: number;
+}
+
 /** See `site-plan.ts`. */
 export interface SitesPlan {
   /** Those of the bootstrap nodes. */
@@ -235,8 +251,9 @@ export function raceWindowMsOf({ network, disk, iterationUs }: Plan): number {
 }
 
 /** Virtual time at which a plan's times begin, in milliseconds. Normally the nodes have founded the cluster by then. */
-export function startMsOf({ sites, isFoundingDisturbed }: Plan): number {
-  return isFoundingDisturbed ? 0 : 600 + 12 * (sites?.roundTripMs ?? 0);
+export function startMsOf({ sites, isFoundingDisturbed, changes }: Plan): number {
+  const foundingMs = isFoundingDisturbed ? 0 : 600 + 12 * (sites?.roundTripMs ?? 0);
+  return changes !== undefined && changes.enableAtMs === undefined ? 2 * foundingMs : foundingMs;
 }
 
 /** The timeout of requests after healing, in milliseconds: a node's default, since the plan's own may be very short. */
@@ -268,6 +285,8 @@ export interface Plan {
   readonly notifications?: NotificationsPlan;
   /** Present if snapshots are taken. */
   readonly backups?: BackupsPlan;
+  /** Present if the change feed is enabled. */
+  readonly changes?: ChangesPlan;
   /** Present if the cluster is in the mode `split`, and not in the default mode `atomic`. */
   readonly isSplit?: true;
   /** Present if transactions span slots. */

@@ -13,6 +13,7 @@ import { drawFaults, FAULT_KINDS, type PlanFault } from '../faults/faults.ts';
 import type { DiskProfile } from '../world/disk.ts';
 import type { NetworkProfile } from '../world/network.ts';
 import { withBackups } from './backup-plan.ts';
+import { withChangeFeed } from './changes-plan.ts';
 import { drawChurn, lossyNodesMax, type PlanChange, withAbsences } from './churn-plan.ts';
 import { withWrongDate } from './clock-plan.ts';
 import { drawCollectionOps, drawReAddOps } from './collection-plan.ts';
@@ -74,6 +75,7 @@ export function drawPlan(seed: number, given: PlanBias = ordinaryBias(seed)): Pl
     plan = withStateChanges(new Prng(seed ^ 0x57a7), plan, hasDefaultSettings(plan), bias.hazards);
   if (bias.pipelines && hasDefaultSettings(plan)) plan = withPipelineClients(plan);
   else if (plan.hasOverwrites === true || bias.connections === true) plan = { ...plan, hasConnections: true };
+  if (bias.changeFeed) plan = withChangeFeed(new Prng(seed ^ 0xfee1), plan);
   return withAffordableFragments(plan);
 }
 

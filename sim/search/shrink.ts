@@ -116,6 +116,7 @@ function simplifications(plan: Plan): ((plan: Plan) => Plan)[] {
     (p) => ({ ...p, disk: { ...p.disk, writeLaterShare: 0, writeBackShare: 0 } }),
     (p) => ({ ...p, iterationUs: 0 }),
     ({ backups: _, ...p }) => p,
+    ({ changes: _, ...p }) => p,
     ({ transfers: _, ...p }) => p,
     ({ hasOverwrites: _, ...p }) => p,
     ({ hasConnections: _, ...p }) => p,

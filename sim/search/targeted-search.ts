@@ -76,6 +76,15 @@ const TRANSFERS: PlanBias = {
   skewMs: 200,
   transfers: true,
 };
+/** The change feed of several groups, whose clocks differ. */
+const FEED: PlanBias = {
+  ...TRANSFERS,
+  defaults: true,
+  ops: 60,
+  tickMs: 20,
+  transfers: false,
+  changeFeed: true,
+};
 /** Deletes whose tombstones are collected within the run. */
 const DELETES: PlanBias = {
   ...SLOPPY,
@@ -594,6 +603,40 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
     mutant: 'removal-takes-quorum',
     bias: { ...STATE, nodes: [5], keys: 12, ops: 100, durationMs: 6000, hazards: ['removal'] },
   },
+  ...[
+    ...['feed-record-dropped', 'feed-record-repeated', 'feed-records-reordered'].map((mutant) => ({
+      mutant,
+      bias: { ...FEED, nodes: [3], bursts: 5, iterationUs: 1500 },
+    })),
+    { mutant: 'feed-position-of-batch-start', bias: FEED },
+    { mutant: 'feed-request-without-time', bias: FEED },
+    {
+      mutant: 'feed-read-during-handover',
+      bias: {
+        ...FEED,
+        nodes: [3],
+        n: 1,
+        ops: 300,
+        bursts: 0,
+        churn: true,
+        changeKinds: ['join', 'leave'] as const,
+        changes: [3, 4] as const,
+      },
+      mayDetect: ({ changes }: Plan) => changes!.readers > 1,
+    },
+    { mutant: 'feed-time-resolved-early', bias: FEED },
+    { mutant: 'feed-passes-slow-group', bias: FEED },
+    {
+      mutant: 'feed-gap-is-silent',
+      bias: { ...FEED, nodes: [3], durationMs: 6000 },
+      mayDetect: ({ changes }: Plan) => changes!.options.retentionMs !== undefined && changes!.readers > 1,
+    },
+    {
+      mutant: 'snapshot-lists-no-records',
+      bias: { ...FEED, nodes: [3], ops: 300, bursts: 0 },
+      mayDetect: ({ changes }: Plan) => changes!.snapshots > 1,
+    },
+  ].map((search) => ({ ...search, oracle: 'P17' })),
   { mutant: 'entries-retained-too-long', oracle: 'cost', bias: { ...AVAILABLE, faultFree: true } },
   { mutant: 'entries-stored-repeatedly', oracle: 'cost', bias: { ...AVAILABLE, faultFree: true } },
 ];

@@ -10,6 +10,7 @@ import { byteString } from '../../src/base/bytes.ts';
 import { Prng } from '../../src/base/prng.ts';
 import type { RequestOptions } from '../../src/node/api/api.ts';
 import { ErrorReply } from '../../src/resp/value.ts';
+import { isFeedRowKey } from '../../src/rows/feed-rows.ts';
 import { isHeadKey, isRowKey, rowKeyElement } from '../../src/rows/key.ts';
 import { seriesOf } from '../../src/rows/part.ts';
 import {
@@ -398,7 +399,8 @@ function abandonedBytesOn(disk: Machine['disk']): number {
 
 function storedBytesOn(disk: Machine['disk']): number {
   let bytes = 0;
+  // The change feed has a limit of its own.
   for (const [key, row] of disk.entries())
-    if (isRowKey(key) && !isTombstone(row)) bytes += key.length + row.length;
+    if (isRowKey(key) && !isTombstone(row) && !isFeedRowKey(key)) bytes += key.length + row.length;
   return bytes;
 }

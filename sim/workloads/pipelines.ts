@@ -19,7 +19,6 @@ import { type Item, PipelineCommands } from './pipeline-commands.ts';
 import type { Workload } from './workload.ts';
 
 const clients = 4;
-const rounds = 7;
 /** A client with more unanswered commands skips a round. */
 const unansweredMax = 8;
 /** Every command of a pipeline may wait for its own deadline. */
@@ -35,6 +34,7 @@ export interface PipelinedCommand {
 
 export interface ConnectionRecord {
   readonly name: string;
+  readonly node: number;
   readonly commands: readonly PipelinedCommand[];
   /** True if every command must succeed, unless it is one that a node may refuse. */
   readonly mustSucceed: boolean;
@@ -47,6 +47,27 @@ interface Connection extends ConnectionRecord {
   session: Session | undefined;
 }
 
+/** Draws the pipelines, and the moments at which they are sent. */
+export interface PipelineSource {
+  /** The names of the connections begin with it. */
+  readonly name: string;
+  readonly random: Prng;
+  readonly commands: Pick<PipelineCommands, 'pipeline'>;
+  /** In each round, most clients send one pipeline. */
+  readonly rounds: number;
+}
+
+function defaultSourceOf(plan: Plan): PipelineSource {
+  const random = new Prng(plan.seed ^ 0x919e);
+  const commands = new PipelineCommands(random.fork(), {
+    sharedFlushes: plan.ops.some(({ kind }) => kind === 'flush') ? 3 : 0,
+    oversizedValues: plan.largeValues === undefined ? 1 : 0,
+    // Where collections have parts, a command takes an iteration for each key.
+    wideCommands: random.chance(0.3) && plan.parts === undefined ? 1 : 0,
+  });
+  return { name: 'connection', random, commands, rounds: 7 };
+}
+
 export class Pipelines {
   readonly #connections: Connection[] = [];
   /** The current connection of each client. */
@@ -56,23 +77,24 @@ export class Pipelines {
   readonly #workload: Workload;
   readonly #plan: Plan;
   readonly #random: Prng;
-  readonly #commands: PipelineCommands;
+  readonly #source: PipelineSource;
   /** Messages about commands that got no reply, or two. */
   readonly faults: string[] = [];
 
   /** @param workload the main workload, whose history must have every flush of its keys */
-  constructor(client: Client, trace: Trace, workload: Workload, plan: Plan) {
+  constructor(
+    client: Client,
+    trace: Trace,
+    workload: Workload,
+    plan: Plan,
+    source: PipelineSource = defaultSourceOf(plan),
+  ) {
     this.#client = client;
     this.#trace = trace;
     this.#workload = workload;
     this.#plan = plan;
-    this.#random = new Prng(plan.seed ^ 0x919e);
-    this.#commands = new PipelineCommands(this.#random.fork(), {
-      sharedFlushes: plan.ops.some(({ kind }) => kind === 'flush') ? 3 : 0,
-      oversizedValues: plan.largeValues === undefined ? 1 : 0,
-      // Where collections have parts, a command takes an iteration for each key.
-      wideCommands: this.#random.chance(0.3) && plan.parts === undefined ? 1 : 0,
-    });
+    this.#random = source.random;
+    this.#source = source;
   }
 
   get history(): readonly ConnectionRecord[] {
@@ -87,7 +109,7 @@ export class Pipelines {
     // The majority has moved on by the end of a fault, and what the other nodes did arrives only afterwards.
     const ends = this.#plan.faults.map(({ atMs, forMs }) => atMs + 0.9 * forMs);
     const moments = [...starts, ...ends].filter((atMs) => atMs <= lastMs);
-    for (let round = 0; round < rounds; round++) {
+    for (let round = 0; round < this.#source.rounds; round++) {
       const isAtFault = moments.length > 0 && random.chance(0.6);
       const atMs = isAtFault
         ? Math.max(0, random.pick(moments) - 4 * windowMs * random.unit())
@@ -110,13 +132,21 @@ export class Pipelines {
     const mustSucceed = isFaultFree(this.#plan) && this.#plan.churn === undefined;
     const connection = stays ? old : this.#connect(machine, mustSucceed);
     this.#current[number] = connection;
-    this.#send(connection, this.#commands.pipeline());
+    this.#send(connection, this.#source.commands.pipeline());
   }
 
   #connect(machine: Machine, mustSucceed: boolean): Connection {
-    const name = `connection ${this.#connections.length} at ${machine.id}`;
-    const { incarnation } = machine;
-    this.#connections.push({ name, machine, incarnation, mustSucceed, commands: [], session: undefined });
+    const name = `${this.#source.name} ${this.#connections.length} at ${machine.id}`;
+    const { incarnation, index: node } = machine;
+    this.#connections.push({
+      name,
+      node,
+      machine,
+      incarnation,
+      mustSucceed,
+      commands: [],
+      session: undefined,
+    });
     return this.#connections.at(-1)!;
   }
 

@@ -18,8 +18,8 @@ import { lastRequestMsOf, type Plan, raceWindowMsOf } from '../plans/plan-types.
 import { LONG_ISOLATION_MS } from '../plans/stress-plan.ts';
 import type { Call, Client } from './client.ts';
 
-const prefix = 'changing:';
-const keys = [`${prefix}a`, `${prefix}b`];
+export const CHANGING_PREFIX = 'changing:';
+const keys = [`${CHANGING_PREFIX}a`, `${CHANGING_PREFIX}b`];
 const policies = ['PA/EC', 'PC/EC', 'PC/EL', 'PA/EC LEADERLESS', 'PA/EL'];
 const incrementsPerChange = 30;
 
@@ -79,7 +79,7 @@ export class PolicyChanges {
     this.#policies.push(policy);
     const force = this.#random.chance(0.3);
     this.#hasForced ||= force;
-    cluster.input(machine, (node) => node.setPolicy(prefix, policy, () => {}, { force }));
+    cluster.input(machine, (node) => node.setPolicy(CHANGING_PREFIX, policy, () => {}, { force }));
   }
 
   /** Call after recovery. */

@@ -4,6 +4,7 @@ import { type ByteString, equalBytes, readU48 } from '../../src/base/bytes.ts';
 import { Identity } from '../../src/node/cluster/identity/identity.ts';
 import { databaseOf } from '../../src/ring/databases.ts';
 import type { Table } from '../../src/ring/table.ts';
+import { isFeedRowKey, timestampAt } from '../../src/rows/feed-rows.ts';
 import {
   isRowKey,
   META_PREFIX,
@@ -33,7 +34,10 @@ import { keyOf } from '../plans/keys.ts';
 import type { Cluster, Machine } from './cluster.ts';
 import { loggedRows } from './stored-logs.ts';
 
-/** One replica's stored row for a key. A damaged row counts as missing, and so does a flushed one of a database other than 0. */
+/**
+ * One replica's stored row for a key. A damaged row counts as missing, and so does a flushed one of a database other than 0,
+ * or one below the floor of the change feed.
+ */
 export interface ReplicaState {
   readonly node: string;
   readonly row: Row | undefined;
@@ -69,8 +73,12 @@ export function inspectKeys(cluster: Cluster, table: Table, keys: number): KeySt
   const copies = intactCopies(cluster, wantedKeys(keys));
   const offsetMs = Math.max(0, ...cluster.present.map(inspectOffset));
   const states: KeyState[] = [];
+  // A node of an earlier release has no feed.
+  const feedFloors = cluster.present.flatMap(({ node }) => node?.changes?.status?.floor ?? []);
   // The oracles know only the flush mark of database 0.
   const isFlushedElsewhere = (rowKey: RowKey, row: Row): boolean => {
+    if (isFeedRowKey(rowKey))
+      return feedFloors.some((floor) => compareRowTimestamp(row, timestampAt(floor)) <= 0);
     const database = databaseOf(rowKeyUserKey(rowKey));
     return (
       database !== 0 &&

@@ -29,6 +29,7 @@ const isIn: Readonly<Record<Feature, (plan: Plan) => boolean>> = {
   processes: ({ pairs }) => pairs !== undefined,
   state: ({ stateChanges }) => stateChanges !== undefined,
   replacement: ({ churn }) => churn?.changes.some(({ kind }) => kind === 'absence') === true,
+  changes: ({ changes }) => changes !== undefined,
   flushes: ({ ops }) => ops.some(({ kind }) => kind === 'flush'),
 };
 

@@ -31,6 +31,7 @@ function verdictOf(phases: readonly (readonly Sent[])[][], mustSucceed = false):
   const pipelines = phases.flatMap((connections, phase) =>
     connections.map((sent) => ({
       name: 'a connection',
+      node: 0,
       mustSucceed,
       commands: sent.map(([command, reply]) => ({
         words: command.split(' '),
