@@ -4,17 +4,16 @@ import { once } from 'node:events';
 import type { ByteString } from '../../base/bytes.ts';
 import { type FeedDescription, recordJson } from '../../http/api/changes-json.ts';
 import { type FeedCommand, FeedOff, type FeedRecord, keyOfCommand } from '../../node/api/changes.ts';
-import type { RespValue } from '../../resp/value.ts';
 import {
   compareFeedPositions,
   type FeedPosition,
-  parsePosition,
   positionBefore,
   positionText,
 } from '../../rows/feed-position.ts';
+import { positionOf, recordOf } from '../../transfer/archive/records.ts';
 import type { Cluster } from '../../transfer/cluster.ts';
 import { TransferError } from '../../transfer/errors.ts';
-import { listOf, textOf } from '../../transfer/replies.ts';
+import { listOf } from '../../transfer/replies.ts';
 import { checked, describeFeed } from './changes.ts';
 import { keysText, uncoveredLines } from './changes-view.ts';
 import type { SeedOptions } from './cluster-seeds.ts';
@@ -101,20 +100,11 @@ interface Page {
   readonly records: readonly FeedRecord[];
 }
 
-function recordOf(reply: RespValue): FeedRecord {
-  const [id, time, all] = listOf(reply);
-  const commands = listOf(all).map((command) => {
-    const [database, name, ...args] = listOf(command);
-    return { database: Number(database), name: textOf(name), args } as FeedCommand;
-  });
-  return { position: parsePosition(textOf(id))!, time: Number(time), commands };
-}
-
 /** `Cluster.call` repeats a read at another node if one fails. */
 async function read(cluster: Cluster, after: string, mayWait: boolean): Promise<Page> {
   const args = ['DURE.CHANGES', 'READ', after, ...(mayWait ? ['BLOCK', blockMs] : [])];
   const [cursor, records] = listOf(checked(await cluster.call(args)));
-  return { cursor: parsePosition(textOf(cursor))!, records: listOf(records).map(recordOf) };
+  return { cursor: positionOf(cursor), records: listOf(records).map(recordOf) };
 }
 
 /** Ends before the first record that is later than `until`, or at the end that the feed had once that time had passed. */
