@@ -196,6 +196,25 @@ describe('the archive of the change feed', () => {
     );
   });
 
+  it('gives a restore the later records, although a node whose clock was ahead has served an earlier run', async () => {
+    const fixture = new Fixture();
+    const backup = await fixture.backUp();
+    const dayMs = 86_400_000;
+    const written = [fixture.write()];
+    fixture.now += dayMs;
+    await fixture.archive();
+    fixture.now -= dayMs;
+    written.push(fixture.write(), fixture.write());
+    const time = fixture.now;
+    fixture.write();
+    await fixture.archive();
+    assert.deepEqual(positionsOf(await fixture.applied(backup, { time })), written);
+    await assert.rejects(
+      fixture.applied(backup, { time: fixture.now + 1000 }),
+      /neither the archive nor the cluster has the changes after 1970-01-01T00:00:01/,
+    );
+  });
+
   it('archives a lost file again while the cluster has its records, and detects a renamed one', async () => {
     const fixture = new Fixture();
     const { objects } = fixture.store;

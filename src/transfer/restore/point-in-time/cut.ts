@@ -22,6 +22,9 @@ export interface Cut {
  * A time ends the result before the first record that is later, and not at each such record. So the result is a prefix of the feed,
  * even if the leaders' clocks differ.
  *
+ * A page that claims to be complete until the time does not end the search. The claim is one node's clock reading, and a clock that was
+ * ahead would hide all later pages. The restore would then delete every key that those have created.
+ *
  * @param pages from `changes.after` on
  * @param onRecord receives the records to apply, in order
  * @throws TransferError if the pages end before the point, or it names no record
@@ -40,22 +43,26 @@ export async function findCut(
       : compareFeedPositions(record.position, point.before) >= 0;
   let position = changes.after;
   let reached = changes.time;
+  /** The result, unless a later page has another record that precedes the time. */
+  let candidate: Cut | undefined;
   for await (const { records, cursor, until, coverage } of pages) {
     for (const record of records) {
       if (isExcluded(record)) {
-        if ('time' in point) return { position, time: point.time, coverage };
+        if ('time' in point) return candidate ?? { position, time: point.time, coverage };
         if (compareFeedPositions(record.position, point.before) > 0) throw noRecordError(point.before);
         return { position, time: record.time, coverage };
       }
       if (filter.lacks(record.position)) await onRecord(record);
       position = record.position;
+      if (candidate !== undefined) [candidate, reached] = [undefined, record.time];
     }
     filter.passed(cursor);
     reached = Math.max(reached, until);
     if ('time' in point) {
-      if (until >= point.time && filter.isConfirmed) return { position, time: point.time, coverage };
+      if (until >= point.time && filter.isConfirmed) candidate ??= { position, time: point.time, coverage };
     } else if (compareFeedPositions(cursor, point.before) >= 0) throw noRecordError(point.before);
   }
+  if (candidate !== undefined) return candidate;
   throw new TransferError(
     `cannot restore to ${describePoint(point)}: neither the archive nor the cluster has ${'time' in point ? 'the changes' : 'that record among the changes'} after ${timeText(reached)}`,
   );

@@ -65,8 +65,11 @@ export async function buildPastState(
     feed: Parameters<typeof readChanges>[1],
     { after, time }: NonNullable<typeof changes>,
   ) {
+    let isArchiveEnough = false;
     for await (const page of readChanges(sources, feed, after)) {
-      hasUnarchivedRecords ||= !page.isArchived;
+      const addsRecords = page.records.length > 0 && page.records[0]!.time <= targetTime;
+      if (page.isArchived) isArchiveEnough = 'time' in point && page.until >= point.time;
+      else hasUnarchivedRecords ||= !isArchiveEnough || addsRecords;
       const share = (page.until - time) / Math.max(1, targetTime - time);
       onProgress({ phase: 'reading', share: Math.max(0, Math.min(1, share)) });
       yield page;
