@@ -5,13 +5,29 @@ import { quotedKey } from '../../base/quoted-key.ts';
 import type { NodeApi } from '../../node/api/api.ts';
 import type { FeedStatus } from '../../node/api/changes.ts';
 import { isCovered } from '../../node/cluster/policies/feed-setting.ts';
+import { isLinearizablePolicy } from '../../policy/policy.ts';
 import { databasePrefix } from '../../ring/databases.ts';
 import type { SnapshotKey } from '../../rows/snapshot-key.ts';
 import type { ServerContext } from '../server/server-context.ts';
 
-/** Returns a text that changes whenever the covered keys do. Within a generation, only `uncovered` can change. */
-export function coverageDigestOf({ generation, uncovered }: FeedStatus, server: ServerContext): string {
-  return server.sha256(bytesOf(`${generation} ${listOf(uncovered.toSorted())}`)).slice(0, 32);
+/** Returns a text that changes whenever the covered keys do. Within a generation, only the policies can change them. */
+export function coverageDigestOf(node: NodeApi, feed: FeedStatus, server: ServerContext): string {
+  const lists = [feed.uncovered, coveredExceptionsOf(node, feed)].map((list) => listOf(list.toSorted()));
+  return server.sha256(bytesOf(`${feed.generation} ${lists.join(' but ')}`)).slice(0, 32);
+}
+
+/** Returns the covered prefixes within uncovered ones. Deleting the policy of one takes its keys out of the feed, and leaves `uncovered` as it is. */
+function coveredExceptionsOf(node: NodeApi, { prefixes, uncovered }: FeedStatus): ByteString[] {
+  if (uncovered.length === 0) return [];
+  return node
+    .policies()
+    .filter(
+      ({ prefix, policy }) =>
+        (prefixes.length === 0 || prefixes.some((each) => prefix.startsWith(each))) &&
+        isLinearizablePolicy(policy, node.replicas) &&
+        !isLinearizablePolicy(node.policyOf(prefix.slice(0, -1)), node.replicas),
+    )
+    .map(({ prefix }) => prefix);
 }
 
 /** Returns the test of whether a replica gets a key. */

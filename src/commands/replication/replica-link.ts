@@ -109,7 +109,7 @@ export class ReplicaLink {
     this.#id = randomId(context.server.random);
     this.#format = formatOfReplica(handshake);
     this.#feed = feed;
-    this.#coverage = coverageDigestOf(feed, context.server);
+    this.#coverage = coverageDigestOf(node, feed, context.server);
     this.heardAt = node.monotonic();
     this.#checkedAt = this.heardAt;
   }
@@ -370,7 +370,7 @@ export class ReplicaLink {
   #isCoverageUnchanged(): boolean {
     const { node, server } = this.#call.context;
     const { status } = node.changes;
-    return status !== undefined && coverageDigestOf(status, server) === this.#coverage;
+    return status !== undefined && coverageDigestOf(node, status, server) === this.#coverage;
   }
 
   #tick(): void {

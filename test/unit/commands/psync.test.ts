@@ -13,6 +13,7 @@ import {
   type FeedRecord,
 } from '../../../src/node/api/changes.ts';
 import type { SnapshotChanges } from '../../../src/node/api/snapshot-changes.ts';
+import { POLICY_PRESETS } from '../../../src/policy/policy.ts';
 import type { FeedPosition } from '../../../src/rows/feed-position.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 import { type Answer, FakeClient, FakeServerContext, showReply } from '../../support/fake-server.ts';
@@ -183,6 +184,21 @@ describe('PSYNC', () => {
     assert.equal(new Replica(world, id, 0).reply, 'CONTINUE');
     Object.assign(world.node.changes.status!, { generation: 2 });
     assert.equal(new Replica(world, id, 0).reply, 'FULLRESYNC');
+  });
+
+  it('drops a replica, and sends a snapshot, if keys leave the feed because their policy is deleted', () => {
+    const world = new World();
+    const { node } = world;
+    node.policy = POLICY_PRESETS['PA/EL'];
+    Object.assign(node.changes.status!, { uncovered: [''] });
+    node.runtimePolicies.set('order:', POLICY_PRESETS['PC/EC']);
+    const replica = world.online();
+    assert.equal(new Replica(world, replica.id, 0).reply, 'CONTINUE');
+    // The keys fall under the default policy, which is among the uncovered ones already.
+    node.runtimePolicies.delete('order:');
+    world.pass(1500);
+    assert.equal(new Replica(world, replica.id, 0).reply, 'FULLRESYNC');
+    assert.match(replica.dropped!, /covers other keys/);
   });
 
   it('sends nothing after the file until the replica has loaded it, and then the records that it lacks', () => {
