@@ -81,12 +81,14 @@ export class LiveFeed {
     // The cursor of an idle feed does not advance, so only a time from before the goal says until when the records are complete.
     const { time } = this.#check((await ask(this.#cluster, [askState]))[0]!);
     const goal = await this.latest();
+    let newest = 0;
     for (let cursor = after, laggingReads = 0; ;) {
       const page = await this.#read(positionText(cursor));
       const isLast = compareFeedPositions(page.cursor, goal) >= 0;
-      // A restore stops before the first record that is later than its time, so such a record completes all earlier times.
-      const until = page.records.reduce((latest, record) => Math.max(latest, record.time - 1), 0);
-      yield { ...page, until: isLast ? Math.max(until, time) : until };
+      newest = page.records.reduce((latest, record) => Math.max(latest, record.time), newest);
+      // A restore stops before the first record that is later than its time, so such a record completes all earlier times. The last
+      // page includes the newest record's own time, or a restore to the archive's end would omit that record and all that follow it.
+      yield { ...page, until: isLast ? Math.max(newest, time) : Math.max(0, newest - 1) };
       if (isLast) return;
       laggingReads = compareFeedPositions(page.cursor, cursor) > 0 ? 0 : laggingReads + 1;
       if (laggingReads > laggingReadsMax)

@@ -215,6 +215,16 @@ describe('the archive of the change feed', () => {
     );
   });
 
+  it("restores all its records as the latest state, although a leader's clock is ahead of the node's", async () => {
+    const fixture = new Fixture();
+    const backup = await fixture.backUp();
+    const written = [fixture.write(undefined, 100), fixture.write(), fixture.write()];
+    await fixture.archive();
+    const request = { point: 'latest', id: undefined, targetId: undefined, live: undefined } as const;
+    const { point } = await chooseBackup(fixture.store, request);
+    assert.deepEqual(positionsOf(await fixture.applied(backup, point)), written);
+  });
+
   it('archives a lost file again while the cluster has its records, and detects a renamed one', async () => {
     const fixture = new Fixture();
     const { objects } = fixture.store;
