@@ -30,6 +30,10 @@ const errorId = errorReply(
   'ERR the id must have 1 to 128 printable ASCII characters and no spaces; nothing was recorded',
 );
 const errorKeys = new ErrorReply('NOPERM', 'archiving the change feed needs read access to all keys (%R~*)');
+const errorClock = new ErrorReply(
+  'TRYAGAIN',
+  'the clock of this node disagrees with the others; use another node',
+);
 
 function timeOf({ node, args }: Call): number {
   const time = clampedIntegerOf(args[2]!);
@@ -79,6 +83,8 @@ function feed(call: Call): void {
     return;
   }
   if (!mayReadAll(call)) refuse(errorKeys);
+  // The archive would claim to be complete until a wrong time.
+  if (node.isClockSkewed === true) refuse(errorClock);
   const policyPrefixes = (isCovered: boolean): ByteString[] =>
     node
       .policies()

@@ -594,6 +594,8 @@ export interface NodeApi extends KeysApi {
   readonly builtInPolicy?: Policy | undefined;
   /** True until every member has run this release. */
   readonly hasOlderMember?: boolean;
+  /** True while `wall` disagrees with the clocks of most other nodes. */
+  readonly isClockSkewed?: boolean;
   /** Set until the data of an earlier release is converted: the members that are down, or still run that release. */
   readonly upgradeWaitsFor?: readonly NodeId[] | undefined;
   /** Sentences for the operator about a migration that waits while the node serves. */

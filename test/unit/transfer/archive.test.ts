@@ -225,6 +225,19 @@ describe('the archive of the change feed', () => {
     assert.deepEqual(positionsOf(await fixture.applied(backup, point)), written);
   });
 
+  it('refuses a time that lies behind a record from a clock that was far ahead', async () => {
+    const fixture = new Fixture();
+    const backup = await fixture.backUp();
+    const first = fixture.write();
+    const early = fixture.now;
+    fixture.write(undefined, 86_400_000);
+    fixture.write();
+    fixture.now += 600_000;
+    await fixture.archive();
+    await assert.rejects(fixture.applied(backup, { time: fixture.now - 1000 }), /a clock was wrong/);
+    assert.deepEqual(positionsOf(await fixture.applied(backup, { time: early })), [first]);
+  });
+
   it('archives a lost file again while the cluster has its records, and detects a renamed one', async () => {
     const fixture = new Fixture();
     const { objects } = fixture.store;

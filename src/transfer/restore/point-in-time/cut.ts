@@ -18,6 +18,9 @@ export interface Cut {
   readonly coverage: Coverage;
 }
 
+/** Clocks that differ by more were wrong. */
+const clockErrorMsMax = 10_000;
+
 /**
  * A time ends the result before the first record that is later, and not at each such record. So the result is a prefix of the feed,
  * even if the leaders' clocks differ.
@@ -45,10 +48,21 @@ export async function findCut(
   let reached = changes.time;
   /** The result, unless a later page has another record that precedes the time. */
   let candidate: Cut | undefined;
+  /** The record that has ended the result, if it is so late that its clock may have been wrong. */
+  let doubted: FeedRecord | undefined;
   for await (const { records, cursor, until, coverage } of pages) {
     for (const record of records) {
+      if (doubted !== undefined) {
+        if (record.time < candidate!.time - clockErrorMsMax) throw wrongClockError(doubted);
+        continue;
+      }
       if (isExcluded(record)) {
-        if ('time' in point) return candidate ?? { position, time: point.time, coverage };
+        if ('time' in point) {
+          candidate ??= { position, time: point.time, coverage };
+          if (record.time <= point.time + clockErrorMsMax) return candidate;
+          doubted = record;
+          continue;
+        }
         if (compareFeedPositions(record.position, point.before) > 0) throw noRecordError(point.before);
         return { position, time: record.time, coverage };
       }
@@ -56,6 +70,7 @@ export async function findCut(
       position = record.position;
       if (candidate !== undefined) [candidate, reached] = [undefined, record.time];
     }
+    if (doubted !== undefined) continue;
     filter.passed(cursor);
     reached = Math.max(reached, until);
     if ('time' in point) {
@@ -65,6 +80,12 @@ export async function findCut(
   if (candidate !== undefined) return candidate;
   throw new TransferError(
     `cannot restore to ${describePoint(point)}: neither the archive nor the cluster has ${'time' in point ? 'the changes' : 'that record among the changes'} after ${timeText(reached)}`,
+  );
+}
+
+function wrongClockError({ position, time }: FeedRecord): TransferError {
+  return new TransferError(
+    `cannot restore to that time: record ${positionText(position)} has the time ${timeText(time)}, and later records have far earlier ones, so a clock was wrong. Nothing was changed. Give --at the id of a record, which "dure changes follow" shows`,
   );
 }
 
