@@ -57,6 +57,10 @@ export const COMMAND_NAMES = [
   'XACK',
   'FLUSHDB',
   'FLUSHALL',
+  'JSON.SET',
+  'JSON.DEL',
+  'JSON.ARRINSERT',
+  'JSON.STRAPPEND',
 ] as const;
 
 export type CommandName = (typeof COMMAND_NAMES)[number];

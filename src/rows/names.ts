@@ -15,6 +15,8 @@ export const KIND_LIST = 19;
 export const KIND_STREAM = 20;
 /** A string in chunks (`chunked-string.ts`). */
 export const KIND_CHUNKED = 21;
+/** A JSON document (`document.ts`). */
+export const KIND_JSON = 22;
 /** The pseudo-kind of markers, which describe the whole collection. */
 const kindMarker = 15;
 
@@ -25,6 +27,7 @@ const letters: ReadonlyMap<number, string> = new Map([
   [KIND_LIST, 'l'],
   [KIND_STREAM, 'x'],
   [KIND_CHUNKED, 'b'],
+  [KIND_JSON, 'j'],
 ]);
 
 /** The name of the marker that holds the collection's expiry. */

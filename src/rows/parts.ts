@@ -27,6 +27,7 @@ import {
   isSeriesName,
   KIND_CHUNKED,
   KIND_HASH,
+  KIND_JSON,
   KIND_LIST,
   KIND_STREAM,
   partsLetterOf,
@@ -117,6 +118,7 @@ export function headBytesOf(
   kind: number,
   values: number,
 ): number {
+  if (kind === KIND_JSON) return Number.POSITIVE_INFINITY;
   // A stream's entries never change, so those in the head row would be rewritten by every write until they are trimmed.
   if (kind === KIND_STREAM) return Math.min(headBytes, scatteredPartBytes);
   return kind === KIND_HASH && values <= objectFieldsMax ? objectBytes : headBytes;

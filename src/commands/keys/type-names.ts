@@ -3,6 +3,7 @@
 import {
   KIND_CHUNKED,
   KIND_HASH,
+  KIND_JSON,
   KIND_LIST,
   KIND_SET,
   KIND_SORTED_SET,
@@ -18,6 +19,7 @@ const names: ReadonlyMap<number, string> = new Map([
   [KIND_SORTED_SET, 'zset'],
   [KIND_LIST, 'list'],
   [KIND_STREAM, 'stream'],
+  [KIND_JSON, 'ReJSON-RL'],
 ]);
 
 /** Returns the name that TYPE reports. A kind written by a newer release is `unknown`. */

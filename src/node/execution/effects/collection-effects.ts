@@ -3,9 +3,18 @@
 import type { ByteString } from '../../../base/bytes.ts';
 import { formatDouble } from '../../../resp/number.ts';
 import type { Collection, ElementChange } from '../../../rows/collection.ts';
+import { documentOf } from '../../../rows/document.ts';
 import { scoreOfEntry } from '../../../rows/entry-index.ts';
 import { isLoadMark } from '../../../rows/load-mark.ts';
-import { KIND_CHUNKED, KIND_HASH, KIND_LIST, KIND_SORTED_SET, KIND_STREAM } from '../../../rows/names.ts';
+import {
+  KIND_CHUNKED,
+  KIND_HASH,
+  KIND_JSON,
+  KIND_LIST,
+  KIND_SORTED_SET,
+  KIND_STREAM,
+} from '../../../rows/names.ts';
+import { writeDocumentEffects } from './document-effects.ts';
 import type { Argument, EffectWriter } from './effect-writer.ts';
 import { writeListEffects } from './list-effects.ts';
 import { writeStreamEffects } from './stream-effects.ts';
@@ -38,6 +47,9 @@ export function writeCollectionEffects(out: EffectWriter, key: ByteString, befor
   else if (kind === KIND_STREAM) writeStreamEffects(out, key, collection, changes, isNew);
   else if (kind === KIND_CHUNKED) writeChunkEffects(out, key, collection, changes);
   else if (kind === KIND_HASH) writeHashEffects(out, key, collection, changes);
+  else if (kind === KIND_JSON)
+    for (const { before: old } of changes)
+      writeDocumentEffects(out, key, old && collection.valueOfEntry(old).value, documentOf(collection)!);
   else writeMemberEffects(out, key, collection, changes);
   const expireAt = visibleExpiry(collection.expireAt);
   if (expireAt !== (isNew ? 0 : visibleExpiry(before.expireAt))) out.expiry(key, expireAt);

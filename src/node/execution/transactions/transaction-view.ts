@@ -27,7 +27,7 @@ import { Collection, type NameReader, type WriterMark } from '../../../rows/coll
 import { isEvictionTombstone } from '../../../rows/eviction-tombstone.ts';
 import { type RowKey, rowKeySlot } from '../../../rows/key.ts';
 import { mergeRows } from '../../../rows/merge.ts';
-import { COUNTER_NAME, isCollectionKind, KIND_CHUNKED } from '../../../rows/names.ts';
+import { COUNTER_NAME, isCollectionKind, KIND_CHUNKED, KIND_JSON } from '../../../rows/names.ts';
 import {
   BODY_DELETE_UNSEEN,
   BODY_TOMBSTONE,
@@ -65,6 +65,7 @@ import { newestOf, type PendingRows } from '../collections/collections.ts';
 import type { ExecutionLane } from '../dependencies.ts';
 import type { EffectRecorder } from '../effects/effect-recorder.ts';
 import { returnedFor } from '../remote/returned-request.ts';
+import { checkMayStoreDocument } from './document-rules.ts';
 import { ERROR_NO_REPLICA } from './no-replica.ts';
 import { openChunks } from './open-chunks.ts';
 import { stringCounterOf, visibleString } from './string-counter.ts';
@@ -823,6 +824,9 @@ export class TransactionView implements KeysView {
   commit(): void {
     const { capacity, accesses } = this.#lane.node;
     this.#checkWriteQuorums();
+    for (const { key, opened } of this.touched)
+      if (opened?.collection.kind === KIND_JSON && isChanged(opened))
+        checkMayStoreDocument(this.#lane, this.#policies.policyOf(key));
     if (capacity.isLimited) this.#checkCapacity();
     if (this.deletedUnseen !== undefined)
       for (const state of this.deletedUnseen) state.isDeletedUnseen = true;

@@ -1,0 +1,22 @@
+/** Says where a JSON document may be stored, whichever command would store it. */
+
+import { CodedError } from '../../../base/errors.ts';
+import { isSiblingsPolicy, type Policy } from '../../../policy/policy.ts';
+import type { ExecutionLane } from '../dependencies.ts';
+
+const errorOlderMember = new CodedError(
+  'invalid',
+  'fail',
+  'a member runs an earlier release, which cannot read JSON documents; nothing was written; finish the upgrade first',
+);
+const errorSiblings = new CodedError(
+  'invalid',
+  'fail',
+  'a JSON document keeps only the later of two concurrent writes, and the policy of this key promises siblings; nothing was written; store the JSON text as a string, or use another prefix',
+);
+
+/** @throws CodedError */
+export function checkMayStoreDocument({ node }: ExecutionLane, policy: Policy): void {
+  if (node.links.hasOlderMember) throw errorOlderMember;
+  if (isSiblingsPolicy(policy)) throw errorSiblings;
+}
