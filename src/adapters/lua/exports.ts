@@ -82,6 +82,7 @@ export interface LuaExports {
   lua_rawset(L: number, index: number): void;
   lua_rawgeti(L: number, index: number, at: number): void;
   lua_rawseti(L: number, index: number, at: number): void;
+  lua_objlen(L: number, index: number): number;
   lua_next(L: number, index: number): number;
   lua_getmetatable(L: number, index: number): number;
   lua_setmetatable(L: number, index: number): number;

@@ -13,7 +13,11 @@ export interface DecodeOptions {
   readonly decodeDepthMax: number;
   /** Accepts numbers that C parses but JSON forbids: `nan`, `inf`, `0x1f`, `+5`. */
   readonly takesInvalidNumbers: boolean;
+  /** Gives each array a metatable with `ARRAY_MARK`, so that it is encoded as an array even if it is empty. */
+  readonly marksArrays: boolean;
 }
+
+export const ARRAY_MARK = '__is_cjson_array';
 
 /** The names are those of lua-cjson's error messages. */
 type Token =
@@ -256,7 +260,16 @@ export class JsonDecoder {
     this.#lua.api.lua_createtable(this.#L, 0, 0);
   }
 
+  #markArray(): void {
+    const { api } = this.#lua;
+    api.lua_createtable(this.#L, 0, 1);
+    api.lua_pushboolean(this.#L, 1);
+    api.lua_setfield(this.#L, -2, this.#lua.name(ARRAY_MARK));
+    api.lua_setmetatable(this.#L, -2);
+  }
+
   #pushList(): void {
+    if (this.#options.marksArrays) this.#markArray();
     let token = this.#next();
     if (token === 'T_ARR_END') return;
     for (let index = 1; ; index++) {

@@ -7,7 +7,7 @@
 
 import { type ByteWriter, transientWriter } from '../../base/bytes.ts';
 import { BOOLEAN, LIGHT_USERDATA, NIL, NUMBER, STRING, TABLE, UPVALUE } from './exports.ts';
-import { JsonDecoder } from './json-decoder.ts';
+import { ARRAY_MARK, JsonDecoder } from './json-decoder.ts';
 import { LuaArgumentError, LuaError, type LuaFunction, type LuaState } from './state.ts';
 
 interface Options {
@@ -21,6 +21,7 @@ interface Options {
   keepsBuffer: boolean;
   encodesInvalid: boolean | 'null';
   takesInvalidNumbers: boolean;
+  marksArrays: boolean;
 }
 
 const integerMax = 0x7fffffff;
@@ -35,6 +36,7 @@ const defaultOptions: Options = {
   keepsBuffer: true,
   encodesInvalid: false,
   takesInvalidNumbers: true,
+  marksArrays: false,
 };
 
 /** The escape sequence for each byte in a string, or undefined if it needs none. */
@@ -111,18 +113,31 @@ class JsonEncoder {
     }
     // Stack space for this table and for `formatNumber`.
     this.#lua.reserve(L, 8);
-    const length = this.#listLength();
-    if (length === 0) {
+    const isMarked = this.#isMarkedArray();
+    const length = isMarked ? api.lua_objlen(L, -1) : this.#listLength();
+    if (length === 0 && !isMarked) {
       this.#object(depth);
       return;
     }
+    this.out.u8(0x5b);
     for (let index = 1; index <= length; index++) {
-      this.out.u8(index === 1 ? 0x5b : 0x2c);
+      if (index > 1) this.out.u8(0x2c);
       api.lua_rawgeti(L, -1, index);
       this.write(depth);
       this.#lua.pop(L);
     }
     this.out.u8(0x5d);
+  }
+
+  #isMarkedArray(): boolean {
+    const { api } = this.#lua;
+    const L = this.#L;
+    if (api.lua_getmetatable(L, -1) === 0) return false;
+    this.#lua.pushText(L, ARRAY_MARK);
+    api.lua_rawget(L, -2);
+    const isMarked = api.lua_toboolean(L, -1) !== 0;
+    this.#lua.pop(L, 2);
+    return isMarked;
   }
 
   /**
@@ -264,7 +279,7 @@ export class LuaJson {
         return pushResult(L, options[name]);
       };
     };
-    const choice = (name: 'keepsBuffer' | 'takesInvalidNumbers'): LuaFunction => {
+    const choice = (name: 'keepsBuffer' | 'takesInvalidNumbers' | 'marksArrays'): LuaFunction => {
       return (L) => {
         const options = this.#optionsToSet(L, 1);
         options[name] = (this.#choice(L, 1, false) ?? options[name]) === true;
@@ -277,6 +292,7 @@ export class LuaJson {
       encode_number_precision: number('precision', 14),
       encode_keep_buffer: choice('keepsBuffer'),
       decode_invalid_numbers: choice('takesInvalidNumbers'),
+      decode_array_with_array_mt: choice('marksArrays'),
       encode_invalid_numbers: (L) => {
         const options = this.#optionsToSet(L, 1);
         options.encodesInvalid = this.#choice(L, 1, true) ?? options.encodesInvalid;

@@ -149,6 +149,16 @@ describe('scripts of one node', () => {
     );
   });
 
+  it('keep empty arrays with cjson.decode_array_with_array_mt, which lasts for one script', () => {
+    const again = `cjson.encode(cjson.decode('[[],{},[1]]'))`;
+    assert.equal(run(`cjson.decode_array_with_array_mt(true) return ${again}`), '"[[],{},[1]]"');
+    assert.equal(run(`return ${again}`), '"[{},{},[1]]"');
+    // Redis 8.8 encodes only the sequence of a marked table.
+    const marked = (table: string, mark: string): string =>
+      run(`return cjson.encode(setmetatable(${table}, {__is_cjson_array = ${mark}}))`);
+    assert.deepEqual([marked('{1, a = 2}', 'true'), marked('{}', 'false')], ['"[1]"', '"{}"']);
+  });
+
   it('have their garbage collected, whatever an earlier script set or allocated', () => {
     const garbage = 'for i = 1, 1000 do local text = ("x"):rep(1e5) .. i end return 1';
     assert.equal(run('collectgarbage("stop") return 1'), '1');
