@@ -12,6 +12,7 @@ const summaries: Readonly<Record<string, string>> = {
   failover: 'a fixed load while the leader fails, beside Redis or Valkey with Sentinel',
   queue: 'a BullMQ queue',
   changes: 'the cost of the change feed, and the lag of a reader',
+  json: 'one field of a JSON document, beside SET, GET and Kvrocks',
   large: 'one node with millions of keys',
   backup: 'backup, export, restore and import',
   engine: 'the storage engine alone',
