@@ -87,12 +87,18 @@ export function endOfValue(text: JsonText, start: number): number {
 }
 
 /** Returns the child of an array or object that follows `previous`, or else its first one. A scalar has none. */
-export function nextChild(text: JsonText, parent: Span, previous?: Span): Child | undefined {
-  const opening = text[parent.start];
+export function nextChild(text: JsonText, parent: Pick<Span, 'start'>, previous?: Span): Child | undefined {
+  if (previous === undefined ? !hasChildren(text, parent.start) : text[previous.end] !== COMMA)
+    return undefined;
   const nameStart = (previous?.end ?? parent.start) + 1;
-  if ((opening !== OPEN_ARRAY && opening !== OPEN_OBJECT) || nameStart >= parent.end - 1) return undefined;
-  const start = opening === OPEN_OBJECT ? endOfString(text, nameStart) + 1 : nameStart;
+  const start = text[parent.start] === OPEN_OBJECT ? endOfString(text, nameStart) + 1 : nameStart;
   return { nameStart, start, end: endOfValue(text, start) };
+}
+
+/** Returns true if the value that begins at `start` is an array or object that is not empty. */
+export function hasChildren(text: JsonText, start: number): boolean {
+  if (text[start] === OPEN_ARRAY) return text[start + 1] !== CLOSE_ARRAY;
+  return text[start] === OPEN_OBJECT && text[start + 1] !== CLOSE_OBJECT;
 }
 
 export function* childrenOf(text: JsonText, parent: Span): Generator<Child, void, void> {
@@ -110,15 +116,35 @@ export function nameSpanOf({ nameStart, start }: Child): Span {
  * @param name as a canonical JSON string (`stringText`), so that equal names have equal bytes
  */
 export function memberOf(text: JsonText, parent: Span, name: JsonText): Child | undefined {
-  if (text[parent.start] !== OPEN_OBJECT) return undefined;
-  for (let nameStart = parent.start + 1; nameStart < parent.end - 1;) {
-    const start = endOfString(text, nameStart) + 1;
-    const end = endOfValue(text, start);
-    if (start - 1 - nameStart === name.length && isAt(text, nameStart, name))
-      return { nameStart, start, end };
-    nameStart = end + 1;
+  const nameStart = seekMember(text, parent.start, name);
+  if (nameStart < 0) return undefined;
+  const start = nameStart + name.length + 1;
+  return { nameStart, start, end: endOfValue(text, start) };
+}
+
+/**
+ * Returns the `nameStart` of a member of the value at `start`, without reading the member's value. If there is no such member, returns the
+ * complement (`~`) of the position at which the search ended.
+ */
+export function seekMember(text: JsonText, start: number, name: JsonText): number {
+  if (text[start] !== OPEN_OBJECT || !hasChildren(text, start)) return ~start;
+  let at = start;
+  do {
+    if (isAt(text, at + 1, name)) return at + 1;
+    at = endOfValue(text, endOfString(text, at + 1) + 1);
+  } while (text[at] === COMMA);
+  return ~at;
+}
+
+/** Like `seekMember`, for an element of an array. */
+export function seekElement(text: JsonText, start: number, index: number): number {
+  if (text[start] !== OPEN_ARRAY || !hasChildren(text, start)) return ~start;
+  let at = start;
+  for (let skipped = 0; skipped < index; skipped++) {
+    at = endOfValue(text, at + 1);
+    if (text[at] !== COMMA) return ~at;
   }
-  return undefined;
+  return at + 1;
 }
 
 function isAt(text: JsonText, start: number, part: JsonText): boolean {
