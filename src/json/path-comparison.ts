@@ -17,18 +17,16 @@ import {
   typeAt,
 } from './spans.ts';
 
-const cost = { comparison: 200, byte: 2, unescaping: 500 };
+const cost = { comparison: 160, byte: 2, unescaping: 500 };
 
-/** A missing value is unequal to every value, also to another missing one. Values of different types have no order. */
+/** Values of different types are unequal, and have no order. */
 export function holds(
-  left: JsonText | undefined,
-  comparator: Comparator,
-  right: JsonText | undefined,
+  left: JsonText,
+  comparator: Exclude<Comparator, '!='>,
+  right: JsonText,
   budget: PathBudget,
 ): boolean {
-  if (left === undefined || right === undefined) return comparator === '!=';
-  if (comparator === '==' || comparator === '!=')
-    return areEqual(left, right, budget) === (comparator === '==');
+  if (comparator === '==') return areEqual(left, right, budget);
   const order = orderOf(left, right, budget);
   if (order === 0) return comparator === '<=' || comparator === '>=';
   return comparator === '<' || comparator === '<=' ? order < 0 : order > 0;

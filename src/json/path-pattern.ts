@@ -3,50 +3,60 @@
  * match can be interrupted, so the worst case of each is charged to the budget before it begins.
  */
 
-import { RE2JS, RE2JSSyntaxException } from 're2js';
+import { RE2JSSyntaxException, RE2Set } from 're2js';
+import { equalBytes } from '../base/bytes.ts';
 import { JsonError } from './canonical.ts';
 import { type PathBudget, spend } from './path.ts';
+import { type JsonText, QUOTE, rootOf, stringAt } from './spans.ts';
 
-export const PATTERN_LENGTH_MAX = 512;
-export const PROGRAM_SIZE_MAX = 5000;
+export const PATTERN_BYTES_MAX = 512;
 /** RE2 refuses a larger count, and also nested counts with a larger product. */
 const repetitionsMax = 1000;
+/** Beyond this, RE2 matches without its cache of states. */
+const cacheBytesMax = 256 * 1024;
 const cost = {
   compilation: 50_000,
   instruction: 400,
   unicodeClass: 500_000,
+  foldedCharacter: 5000,
   foldedRange: 10_000_000,
+  match: 400,
   step: 16,
 };
 
 /** Serves one `=~` of a path, and keeps its latest pattern compiled. */
 export class PatternMatcher {
   readonly #position: number | undefined;
-  #latest: { readonly pattern: string; readonly program: RE2JS | undefined } | undefined;
+  #latest: { readonly pattern: JsonText; readonly compiled: RE2Set | undefined } | undefined;
 
   /** @param position of the pattern in the path; undefined if the pattern comes from the document, where an invalid one matches nothing */
   constructor(position: number | undefined) {
     this.#position = position;
   }
 
-  /** Returns true if the pattern matches a part of the subject. @throws JsonError */
-  test(pattern: string, subject: string, budget: PathBudget): boolean {
-    if (this.#latest?.pattern !== pattern)
-      this.#latest = { pattern, program: this.#compile(pattern, budget) };
-    const { program } = this.#latest;
-    if (program === undefined) return false;
-    spend(budget, (subject.length + 1) * program.programSize() * cost.step);
-    return program.test(subject);
+  /** Returns true if both values are strings, and the pattern matches a part of the subject. @throws JsonError */
+  test(pattern: JsonText, subject: JsonText, budget: PathBudget): boolean {
+    spend(budget, cost.match + pattern.length + subject.length);
+    if (pattern[0] !== QUOTE || subject[0] !== QUOTE) return false;
+    if (this.#latest === undefined || !equalBytes(this.#latest.pattern, pattern))
+      this.#latest = { pattern, compiled: this.#compile(pattern, budget) };
+    const { compiled } = this.#latest;
+    if (compiled === undefined) return false;
+    const string = stringAt(subject, rootOf(subject));
+    spend(budget, (string.length + 1) * compiled.prog.numInst() * cost.step);
+    return compiled.match(string).length > 0;
   }
 
-  #compile(pattern: string, budget: PathBudget): RE2JS | undefined {
-    if (pattern.length > PATTERN_LENGTH_MAX) this.#fail(`it has more than ${PATTERN_LENGTH_MAX} characters`);
-    spend(budget, compilationCost(pattern));
+  /** Uses a set of one pattern, because `RE2JS.compile` also builds a one-pass matcher, which takes seconds for some short patterns. */
+  #compile(pattern: JsonText, budget: PathBudget): RE2Set | undefined {
+    if (pattern.length - 2 > PATTERN_BYTES_MAX) this.#fail(`it has more than ${PATTERN_BYTES_MAX} bytes`);
+    const source = stringAt(pattern, rootOf(pattern));
+    spend(budget, compilationCost(source));
     try {
-      const program = RE2JS.compile(pattern);
-      if (program.programSize() > PROGRAM_SIZE_MAX)
-        this.#fail('it is too complex; use smaller repetition counts');
-      return program;
+      const compiled = new RE2Set(RE2Set.UNANCHORED, 0, cacheBytesMax);
+      compiled.add(source);
+      compiled.compile();
+      return compiled;
     } catch (error) {
       if (!(error instanceof RE2JSSyntaxException)) throw error;
       return this.#position === undefined ? undefined : this.#fail(error.getDescription());
@@ -61,21 +71,18 @@ export class PatternMatcher {
 }
 
 /**
- * An upper bound. A counted repetition is compiled to copies, a Unicode class to a long table, and a range that ignores case is folded one
- * character at a time, which takes long only if it ends beyond ASCII.
+ * Estimates the worst case. A counted repetition is compiled to copies, and a Unicode class to a long table. A class that ignores case is
+ * folded one character at a time, which takes longest for a range that ends beyond ASCII.
  */
-function compilationCost(pattern: string): number {
+function compilationCost(source: string): number {
+  const count = (part: RegExp): number => source.match(part)?.length ?? 0;
   let copies = 1;
-  for (const [, least, most] of pattern.matchAll(/\{(\d+)(?:,(\d*))?\}/g))
+  for (const [, least, most] of source.matchAll(/\{(\d+)(?:,(\d*))?\}/g))
     copies = Math.min(repetitionsMax, copies * Math.max(1, Number(least), Number(most ?? 0)));
-  const classes = pattern.match(/\\p/gi)?.length ?? 0;
-  const ranges = /\(\?[a-zA-Z]*i/.test(pattern)
-    ? (pattern.match(/-(?:\\x\{|[\u0800-\uffff])/g)?.length ?? 0)
-    : 0;
+  const plain =
+    cost.compilation + source.length * copies * cost.instruction + count(/\\p/gi) * cost.unicodeClass;
+  if (!/\(\?[a-zA-Z]*i/.test(source)) return plain;
   return (
-    cost.compilation +
-    pattern.length * copies * cost.instruction +
-    classes * cost.unicodeClass +
-    ranges * cost.foldedRange
+    plain + source.length * cost.foldedCharacter + count(/-(?:\\x\{|\\?[\u0800-\uffff])/g) * cost.foldedRange
   );
 }

@@ -12,19 +12,17 @@ import {
   type JsonText,
   nextChild,
   OPEN_ARRAY,
-  OPEN_OBJECT,
-  QUOTE,
-  rootOf,
   seekElement,
   seekMember,
-  stringAt,
   textAt,
 } from './spans.ts';
 
 /** The most values that a path, or any of its steps, may select. */
 export const MATCHES_MAX = 250_000;
-const cost = { value: 32, condition: 32, term: 80, decoding: 400, decodedByte: 2 };
+const cost = { value: 32, condition: 32, term: 32 };
 const endUnknown = -1;
+
+type PairTest = (a: JsonText, b: JsonText) => boolean;
 
 /** A match whose end may not be known yet. */
 interface Place extends Match {
@@ -43,8 +41,8 @@ class Selection {
   readonly root: Place;
   readonly #text: JsonText;
   readonly #budget: PathBudget;
-  /** A `$` path in a filter has the same value for each candidate. */
-  #rootValues: Map<Term, JsonText | undefined> | undefined;
+  /** A `$` path in a filter has the same values for each candidate. */
+  #rootValues: Map<Term, Place[]> | undefined;
 
   constructor(text: JsonText, budget: PathBudget) {
     this.root = { nameStart: 0, start: 0, end: text.length, depth: 0 };
@@ -147,10 +145,7 @@ class Selection {
       this.#descend(child, out);
   }
 
-  /** As in Redis, a filter tests the children of an array or object, and any other value itself. */
   #filter(condition: Condition, place: Place, out: Place[]): void {
-    const opening = this.#text[place.start];
-    if (opening !== OPEN_ARRAY && opening !== OPEN_OBJECT && this.#test(condition, place)) add(out, place);
     for (let child = this.#next(place); child !== undefined; child = this.#next(place, child))
       if (this.#test(condition, child)) add(out, child);
   }
@@ -163,41 +158,39 @@ class Selection {
       case 'and':
         return condition.parts.every((part) => this.#test(part, current));
       case 'exists':
-        return this.#valueOf(condition.term, current) !== undefined;
+        return condition.term.kind === 'literal' || this.#placesOf(condition.term, current).length > 0;
       case 'compare': {
-        const { left, comparator, right } = condition;
-        return holds(this.#valueOf(left, current), comparator, this.#valueOf(right, current), this.#budget);
+        const { comparator } = condition;
+        const isNegated = comparator === '!=';
+        const test: PairTest = (a, b) => holds(a, isNegated ? '==' : comparator, b, this.#budget);
+        return this.#somePair(condition.left, condition.right, current, test) !== isNegated;
       }
-      case 'match': {
-        const subject = this.#stringOf(condition.left, current);
-        if (subject === undefined) return false;
-        const pattern = this.#stringOf(condition.right, current);
-        return pattern !== undefined && condition.matcher.test(pattern, subject, this.#budget);
-      }
+      case 'match':
+        return this.#somePair(condition.right, condition.left, current, (pattern, subject) =>
+          condition.matcher.test(pattern, subject, this.#budget),
+        );
     }
   }
 
-  #stringOf(term: Term, current: Place): string | undefined {
-    const value = this.#valueOf(term, current);
-    if (value?.[0] !== QUOTE) return undefined;
-    spend(this.#budget, cost.decoding + value.length * cost.decodedByte);
-    return stringAt(value, rootOf(value));
+  /** As in Redis, a comparison of paths holds if it holds for any of their values, and so never for a path without a match. */
+  #somePair(first: Term, second: Term, current: Place, test: PairTest): boolean {
+    const [firsts, seconds] = [this.#placesOf(first, current), this.#placesOf(second, current)];
+    if (seconds.length === 0) return false;
+    return firsts.some((a) => seconds.some((b) => test(this.#textOf(a), this.#textOf(b))));
   }
 
-  #valueOf(term: Term, current: Place): JsonText | undefined {
-    if (term.kind === 'literal') return term.text;
-    if (term.kind === 'current') return this.#onlyValue(term.steps, current);
-    this.#rootValues ??= new Map();
-    return this.#rootValues.getOrInsertComputed(term, () => this.#onlyValue(term.steps, this.root));
-  }
-
-  /** As in Redis, a path in a filter has a value only if it has exactly one match. */
-  #onlyValue(steps: readonly Step[], origin: Place): JsonText | undefined {
+  #placesOf(term: Term, current: Place): readonly (Place | JsonText)[] {
+    if (term.kind === 'literal') return [term.text];
     spend(this.#budget, cost.term);
-    const [place, second] = this.follow(steps, origin);
-    if (place === undefined || second !== undefined) return undefined;
-    this.complete(place);
-    return textAt(this.#text, place);
+    if (term.kind === 'current') return this.follow(term.steps, current);
+    this.#rootValues ??= new Map();
+    return this.#rootValues.getOrInsertComputed(term, () => this.follow(term.steps, this.root));
+  }
+
+  #textOf(value: Place | JsonText): JsonText {
+    if (value instanceof Uint8Array) return value;
+    this.complete(value);
+    return textAt(this.#text, value);
   }
 }
 
