@@ -162,12 +162,19 @@ class Canonicalizer {
       members.set(name, { start, end: out.length });
       count++;
     } while (this.#take(COMMA));
-    if (members.size < count) {
-      const kept = [...members.values()].map(({ start, end }) => byteString(out.bytes, start, end));
-      out.length = first;
-      out.rawText(kept.join());
-    }
+    if (members.size < count) this.#keepOnly(members.values(), first);
     if (!this.#take(CLOSE_OBJECT)) this.#fail('expected `,` or `}`');
+  }
+
+  /** Replaces the output from `first` on by some of its members. */
+  #keepOnly(members: Iterable<Span>, first: number): void {
+    const out = this.#out;
+    const written = new Uint8Array(out.bytes.subarray(first, out.length));
+    out.length = first;
+    for (const { start, end } of members) {
+      if (out.length > first) out.u8(COMMA);
+      out.raw(written.subarray(start - first, end - first));
+    }
   }
 
   #string(): void {
