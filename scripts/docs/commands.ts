@@ -19,6 +19,7 @@ const families: readonly (readonly [family: string, title: string])[] = [
   ['list', 'Lists'],
   ['set', 'Sets'],
   ['sorted-set', 'Sorted sets'],
+  ['json', 'JSON documents'],
   ['geo', 'Geospatial'],
   ['stream', 'Streams'],
   ['transactions', 'Transactions'],

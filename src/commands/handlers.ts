@@ -18,6 +18,10 @@ import { GEO_HANDLERS } from './geo/commands.ts';
 import { HASHES_HANDLERS } from './hashes/commands.ts';
 import { HASH_EXPIRY_HANDLERS } from './hashes/field-expiry.ts';
 import { HYPERLOGLOGS_HANDLERS } from './hyperloglog/commands.ts';
+import { JSON_ARRAY_HANDLERS } from './json/arrays.ts';
+import { JSON_READ_HANDLERS } from './json/reads.ts';
+import { JSON_SCALAR_HANDLERS } from './json/scalars.ts';
+import { JSON_WRITE_HANDLERS } from './json/writes.ts';
 import { KEYS_HANDLERS } from './keys/commands.ts';
 import { COPY_HANDLERS } from './keys/copy.ts';
 import { OBJECT_HANDLERS } from './keys/object.ts';
@@ -74,6 +78,10 @@ const families: readonly HandlerTable[] = [
   SORTED_SET_ALGEBRA_HANDLERS,
   BLOCKING_HANDLERS,
   GEO_HANDLERS,
+  JSON_READ_HANDLERS,
+  JSON_WRITE_HANDLERS,
+  JSON_SCALAR_HANDLERS,
+  JSON_ARRAY_HANDLERS,
   COPY_HANDLERS,
   DUMP_HANDLERS,
   LOAD_HANDLERS,

@@ -12,6 +12,7 @@ import { SNAPSHOT_COMMANDS } from './dure/snapshot.ts';
 import { GEO_COMMANDS } from './geo/metadata.ts';
 import { HASHES_COMMANDS } from './hashes/metadata.ts';
 import { HYPERLOGLOGS_COMMANDS } from './hyperloglog/metadata.ts';
+import { JSON_COMMANDS } from './json/metadata.ts';
 import { KEYS_COMMANDS } from './keys/metadata.ts';
 import { SORT_COMMANDS } from './keys/sort-metadata.ts';
 import { LISTS_COMMANDS } from './lists/metadata.ts';
@@ -46,6 +47,7 @@ export const COMMANDS: readonly CommandSpec[] = [
   ...SORTED_SETS_COMMANDS,
   ...BLOCKING_COMMANDS,
   ...GEO_COMMANDS,
+  ...JSON_COMMANDS,
   ...TRANSACTIONS_COMMANDS,
   ...PUBSUB_COMMANDS,
   ...SCRIPTING_COMMANDS,

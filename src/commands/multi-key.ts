@@ -58,6 +58,7 @@ export const VALUE_FAMILIES: ReadonlySet<string> = new Set([
   'bitmap',
   'hyperloglog',
   'geo',
+  'json',
 ]);
 
 /**

@@ -25,6 +25,10 @@ const sorted: States = [
   ['zadd {t}a 3 r 4 s 5 u', 'zadd {t}b 3 r 4 s'],
 ];
 const geo: States = [['geoadd {t}a 1 1 p'], ['geoadd {t}a 1 1 p 1.001 1 q', 'geoadd {t}c 2 2 r']];
+const documents: States = [
+  ['json.set {t}a $ {"n":1}', 'json.set {t}b $ {"n":2}'],
+  ['json.set {t}a $ {"n":3,"m":0}', 'json.set {t}b $ {"n":4,"m":0}'],
+];
 const weighted: States = [
   ['rpush {t}c a b', 'set {t}a 1', 'set {t}b 2'],
   ['rpush {t}c b a b', 'set {t}a 4', 'set {t}b 3'],
@@ -98,6 +102,8 @@ export const MULTI_KEY_SAMPLES: readonly (readonly [line: string, states: States
   ['geosearchstore {t}c {t}a frommember p byradius 9 km', geo],
   ['georadius {t}a 1 1 9 km store {t}c', geo],
   ['georadiusbymember {t}a p 9 km store {t}c', geo],
+  ['json.mget {t}a {t}b $.n', documents],
+  ['json.mset {t}a $.n 7 {t}b $.n 8', documents],
   [`eval ${move} 2 {t}a {t}c`, strings],
   [`evalsha ${sha(move)} 2 {t}a {t}c`, strings],
   ['fcall move 2 {t}a {t}c', strings],

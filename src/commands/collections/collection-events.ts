@@ -34,6 +34,7 @@ export function emitCollectionEvents(
     // Storing an empty result only deletes the destination.
     const event = eventOf(call, at);
     if (kind !== 0 || !event.endsWith('store')) call.data.notifyKeyspaceEvent(key, event);
-    if (kind === 0 && was.kind !== 0) call.data.notifyKeyspaceEvent(key, 'del');
+    // In Redis, JSON.DEL emits only its own event.
+    if (kind === 0 && was.kind !== 0 && event !== 'json.del') call.data.notifyKeyspaceEvent(key, 'del');
   }
 }

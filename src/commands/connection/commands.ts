@@ -25,7 +25,7 @@ import {
   replyOrRefusal,
 } from '../error-replies.ts';
 import { isInSubscribedMode } from '../pubsub/commands.ts';
-import { REDIS_VERSION } from '../server/versions.ts';
+import { MODULES_REPLY, REDIS_VERSION } from '../server/versions.ts';
 import type { Call, HandlerTable } from '../table/command.ts';
 import { checkName, setName } from './client.ts';
 
@@ -130,7 +130,7 @@ function helloReply({ session }: Call): MapReply {
     id: session.id,
     mode: 'cluster',
     role: 'master',
-    modules: [],
+    modules: MODULES_REPLY,
   });
 }
 

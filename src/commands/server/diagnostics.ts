@@ -14,7 +14,7 @@ import { readContent } from '../execution/node-requests.ts';
 import { encodingOf } from '../keys/encodings.ts';
 import { type Call, type HandlerTable, replying } from '../table/command.ts';
 import { validateKey } from '../table/key-specs.ts';
-import { REDIS_VERSION } from './versions.ts';
+import { MODULES_REPLY, REDIS_VERSION } from './versions.ts';
 
 const errorDebug = errorReply('ERR DEBUG command not allowed. Only DEBUG OBJECT is supported');
 const errorKeyDenied = errorReply('NOPERM No permissions to access a key');
@@ -73,7 +73,7 @@ function debug(call: Call): void {
 }
 
 export const DIAGNOSTICS_HANDLERS: HandlerTable = {
-  'module|list': replying(() => []),
+  'module|list': replying(() => MODULES_REPLY),
   'memory|doctor': replying(memoryDoctor),
   'memory|malloc-stats': replying(() => new VerbatimReply('Stats not supported for the current allocator\n')),
   'memory|purge': replying(() => OK),

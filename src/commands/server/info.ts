@@ -27,7 +27,7 @@ import {
 } from './info-status.ts';
 import { type KeyStats, statisticsOptions } from './key-sample.ts';
 import type { ServerStats } from './server-context.ts';
-import { REDIS_VERSION } from './versions.ts';
+import { JSON_MODULE, REDIS_VERSION } from './versions.ts';
 
 /**
  * Statistics shared by several sections, computed lazily and once per call, because reconnecting clients all
@@ -263,6 +263,11 @@ function errorstats({ statistics }: CommandContext): readonly Field[] {
   return [...statistics.errorsByCode].map(([code, count]) => [`errorstat_${code}`, `count=${count}`]);
 }
 
+function modules(): readonly Field[] {
+  const { name, ver } = JSON_MODULE;
+  return [['module', `name=${name},ver=${ver},api=1,filters=0,usedby=[],using=[],options=[]`]];
+}
+
 interface Section {
   readonly title: string;
   readonly make: SectionBuilder;
@@ -285,6 +290,7 @@ const sections: ReadonlyMap<string, Section> = new Map<string, Section>([
     },
   ],
   ['cpu', { title: 'CPU', make: cpu, isDefault: true }],
+  ['modules', { title: 'Modules', make: modules, isDefault: true }],
   ['commandstats', { title: 'Commandstats', make: commandstats, isDefault: false }],
   ['latencystats', { title: 'Latencystats', make: latencystats, isDefault: false }],
   ['errorstats', { title: 'Errorstats', make: errorstats, isDefault: true }],

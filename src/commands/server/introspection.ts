@@ -24,6 +24,7 @@ import {
 } from '../table/command.ts';
 import { keysOf } from '../table/key-specs.ts';
 import { type Argument, parseSyntax } from '../table/syntax.ts';
+import { JSON_MODULE } from './versions.ts';
 
 const errorNoCommand = errorReply('ERR Invalid command specified');
 const errorNoKeys = errorReply('ERR The command has no key arguments');
@@ -182,8 +183,10 @@ function list(call: Call): void {
   let commands = call.context.table.all;
   if (args.length === 5 && isWord(args[2]!, 'FILTERBY')) {
     const text = byteString(args[4]!).toLowerCase();
-    if (isWord(args[3]!, 'MODULE')) commands = [];
-    else if (isWord(args[3]!, 'ACLCAT')) {
+    if (isWord(args[3]!, 'MODULE')) {
+      const isJson = text === JSON_MODULE.name.toLowerCase();
+      commands = commands.filter(({ spec }) => isJson && spec.family === 'json');
+    } else if (isWord(args[3]!, 'ACLCAT')) {
       commands = commands.filter(({ spec }) => tokens(spec.categories).includes(text));
     } else if (isWord(args[3]!, 'PATTERN')) {
       const pattern = text.slice(0, PATTERN_CHARS_MAX);

@@ -160,6 +160,7 @@ const rowReadingFamilies: ReadonlySet<string> = new Set([
   'stream',
   'geo',
   'hyperloglog',
+  'json',
 ]);
 
 const rowReadingCommands: ReadonlySet<string> = new Set([

@@ -46,6 +46,7 @@ export const CATEGORY_NAMES: readonly string[] = [
   'connection',
   'transaction',
   'scripting',
+  'json',
 ];
 
 /** The families whose ACL category has another name. */

@@ -65,6 +65,7 @@ const names: readonly (readonly [RegExp, number])[] = [
   [/^s(add|rem|pop|(diff|inter|union)store)$/, bitOf('s')],
   [/^(z|geo)/, bitOf('z')],
   [/^x/, bitOf('t')],
+  [/^json\./, bitOf('d')],
   [/^expired$/, EXPIRED],
   [/^evicted$/, bitOf('e')],
   [/^keymiss$/, EVENTS_MISS],

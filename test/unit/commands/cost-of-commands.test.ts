@@ -10,7 +10,7 @@ import { PumpedCluster } from '../../support/pumped-cluster.ts';
 import { PumpedClient, shown } from '../../support/pumped-commands.ts';
 import { advanceUntil } from '../../support/pumped-faults.ts';
 
-/** These read or write a whole value, or apply only to a small one. */
+/** These read or write a whole value, or apply only to a small one. So do all JSON commands. */
 const wholeValueCommands = `
   get getex getdel getset mget delifeq digest lcs incr incrby decr decrby incrbyfloat pfadd pfcount pfmerge move dump restore
   hgetall hkeys hvals smembers sunion sunionstore zunion zunionstore
@@ -27,7 +27,7 @@ describe('the cost of a command', () => {
       ...wholeValueCommands.split(/\s+/),
     ]);
     const onValues = COMMANDS.filter(
-      ({ family, keys, refusal }) => VALUE_FAMILIES.has(family) && keys && !refusal,
+      ({ family, keys, refusal }) => VALUE_FAMILIES.has(family) && family !== 'json' && keys && !refusal,
     );
     assert.deepEqual(
       onValues.map(({ name }) => name).filter((name) => !known.has(name)),

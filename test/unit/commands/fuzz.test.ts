@@ -96,6 +96,7 @@ const contents: Readonly<Record<string, Words>> = {
   set: ['SADD # a 1'],
   'sorted-set': ['ZADD # 1 a inf b'],
   geo: ['GEOADD # 1 1 a 1.001 1 b'],
+  json: ['JSON.SET # $ {"a":[1,"a",true,{"a":1.5}]}'],
   stream: [
     'XADD # 1-1 a 1',
     'XADD # 2-1 a 2',
