@@ -89,12 +89,25 @@ const generator = new LoadGenerator();
 let seed = 0;
 
 /** Returns the servers' CPU time for each request, in microseconds. @param measureMs 0 to use each key once */
-async function measure(system: System, { keys, connections }: Size, row: Row, measureMs: number): Promise<number> {
+async function measure(
+  system: System,
+  { keys, connections }: Size,
+  row: Row,
+  measureMs: number,
+): Promise<number> {
   const { targets, waitReplicas, processes } = system;
   const cpuMsBefore = cpuMsOf(processes);
   const { operations, errors, firstError } = await generator.perform({
     ...{ protocol: 'resp', targets, isRouted: false, waitReplicas, operation: row.recipe, pipeline: 1, keys },
-    ...{ connections, isOnce: measureMs === 0, isDrained: true, valueBytes: 0, warmUpMs: 0, measureMs, seed: ++seed },
+    ...{
+      connections,
+      isOnce: measureMs === 0,
+      isDrained: true,
+      valueBytes: 0,
+      warmUpMs: 0,
+      measureMs,
+      seed: ++seed,
+    },
   });
   if (errors > 0) throw new Error(`${system.label}: ${errors} requests failed, the first with ${firstError}`);
   return ((cpuMsOf(processes) - cpuMsBefore) * 1000) / operations;
@@ -119,6 +132,10 @@ for (const size of sizes) {
     lines.push([size.name, name, count(dure), ratio, count(kvrocks), (dure / kvrocks).toFixed(2)]);
   }
 }
-const results = table(['Document', 'Request', 'Dure, µs', '÷ SET or GET', 'Kvrocks, µs', 'Dure ÷ Kvrocks'], lines, 2);
+const results = table(
+  ['Document', 'Request', 'Dure, µs', '÷ SET or GET', 'Kvrocks, µs', 'Dure ÷ Kvrocks'],
+  lines,
+  2,
+);
 console.log(results);
 if (flags.publish) publish('json', results);

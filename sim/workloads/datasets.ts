@@ -4,10 +4,12 @@ import { byteString } from '../../src/base/bytes.ts';
 import { ErrorReply } from '../../src/resp/value.ts';
 import { ALL_DATABASES } from '../../src/ring/databases.ts';
 import type { Collection } from '../../src/rows/collection.ts';
+import { documentOf } from '../../src/rows/document.ts';
 import { scoreOfValue } from '../../src/rows/entry-index.ts';
-import { KIND_HASH, KIND_LIST, KIND_SET, KIND_STREAM } from '../../src/rows/names.ts';
+import { KIND_HASH, KIND_JSON, KIND_LIST, KIND_SET, KIND_STREAM } from '../../src/rows/names.ts';
 import type { SnapshotKey } from '../../src/rows/snapshot-key.ts';
 import { ID_MAX, ID_MIN, idText, Stream } from '../../src/rows/stream.ts';
+import { documentOfText } from '../oracles/changes/document-model.ts';
 import {
   type Dataset,
   type Entry,
@@ -29,6 +31,7 @@ export const READS_BY_TYPE: Readonly<Record<string, (key: string) => CommandLine
   set: (key) => ['SMEMBERS', key],
   zset: (key) => ['ZRANGE', key, '0', '-1', 'WITHSCORES'],
   stream: (key) => ['XINFO', 'STREAM', key, 'FULL', 'COUNT', '0'],
+  'ReJSON-RL': (key) => ['JSON.GET', key],
 };
 
 /** A read has failed, perhaps because its key expired in between. */
@@ -108,6 +111,7 @@ export function valueOfReply(type: string, reply: Reply, fieldExpiries: readonly
   if (type === 'string') return { type, text: String(reply) };
   if (type === 'list') return { type, items: reply as string[] };
   if (type === 'stream') return streamOfReply(reply);
+  if (type === 'ReJSON-RL') return documentOfText(String(reply));
   const pairs = type === 'set' ? (reply as string[]).map((member) => [member, ''] as const) : pairsOf(reply);
   const members = pairs.map(([name, value], at): [string, Member] => [
     name,
@@ -157,6 +161,7 @@ export function entryOfSnapshotKey({ content, expireAt }: SnapshotKey): Entry {
 function valueOfCollection(collection: Collection): Value {
   const { kind } = collection;
   if (kind === KIND_STREAM) return valueOfStream(new Stream(collection));
+  if (kind === KIND_JSON) return documentOfText(byteString(documentOf(collection)!));
   const elements = [...collection.names()].map((name) => [name, collection.get(name)!] as const);
   if (kind === KIND_LIST) return { type: 'list', items: elements.map(([, { value }]) => byteString(value)) };
   const type = kind === KIND_HASH ? 'hash' : kind === KIND_SET ? 'set' : 'zset';

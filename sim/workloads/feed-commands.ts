@@ -22,7 +22,7 @@ const texts = keysOf('text');
 const registers = keysOf('register');
 export const TOKEN_KEYS: ReadonlySet<string> = new Set([...lists, ...texts, ...registers]);
 
-const types = ['string', 'hash', 'set', 'sorted', 'list', 'stream'] as const;
+const types = ['string', 'hash', 'set', 'sorted', 'list', 'stream', 'document'] as const;
 export const FEED_KEYS: readonly string[] = [...TOKEN_KEYS, ...keysOf(...types)];
 
 export class FeedCommands {
@@ -128,6 +128,23 @@ export class FeedCommands {
           ['LTRIM', key, '1', '-2'],
           ['LMOVE', key, random.pick([key, other]), 'LEFT', 'RIGHT'],
         ];
+      case 'document': {
+        const text = (): string => JSON.stringify(name());
+        // The feed records a short value whole, so these are long.
+        const long = 'z'.repeat(300);
+        const whole = { count: 0, text: long, list: [long, name(), { count: 1, long }], inner: { long } };
+        const member = `$.inner.${name()}`;
+        return [
+          ...thrice(['JSON.SET', key, '$', JSON.stringify(whole), ...random.pick([[], ['NX'], ['NX']])]),
+          ['JSON.SET', key, member, text()],
+          ['JSON.DEL', key, random.pick([member, `$.list[${number()}]`])],
+          ['JSON.NUMINCRBY', key, '$..count', number()],
+          ['JSON.STRAPPEND', key, '$.text', text()],
+          ['JSON.ARRINSERT', key, '$.list', number(), text(), text()],
+          ['JSON.ARRTRIM', key, '$.list', random.pick(['0', '1']), '-2'],
+          ['JSON.MERGE', key, '$', `{"inner":{${text()}:null,"new":[]},"count":7}`],
+        ];
+      }
       case 'stream': {
         const consumer = random.pick(['one', 'two']);
         return [

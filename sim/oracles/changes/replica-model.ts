@@ -4,6 +4,7 @@
  */
 
 import type { CommandLine } from '../../world/resp.ts';
+import { applyToDocument, type DocumentValue } from './document-model.ts';
 import { applyToStream, emptyStream, integerOf, reject, type StreamValue } from './stream-model.ts';
 
 /** A field with its value, a member with its score, or a member of a set with the empty text. */
@@ -17,7 +18,8 @@ export type Value =
   | { readonly type: 'string'; text: string }
   | { readonly type: 'list'; items: string[] }
   | { readonly type: 'hash' | 'set' | 'zset'; readonly members: Map<string, Member> }
-  | StreamValue;
+  | StreamValue
+  | DocumentValue;
 
 export interface Entry {
   readonly value: Value;
@@ -75,6 +77,7 @@ export function hasExpired(dataset: Dataset, wall: number): boolean {
 export function contentOf(value: Value): string {
   if (value.type === 'string') return value.text;
   if (value.type === 'list') return value.items.join('');
+  if (value.type === 'ReJSON-RL') return JSON.stringify(value.root);
   if (value.type === 'stream') return [...value.entries.values()].flat().join('');
   return [...value.members].map(([name, member]) => (value.type === 'hash' ? member.value : name)).join('');
 }
@@ -122,6 +125,7 @@ const typesByLetter: Readonly<Record<string, Value['type']>> = {
   L: 'list',
   R: 'list',
   X: 'stream',
+  J: 'ReJSON-RL',
 };
 
 /** @param args without the key */
@@ -149,6 +153,7 @@ function applyToKey(old: Entry | undefined, name: string, args: string[]): Entry
   const { value } = entry;
   if (value.type === 'stream') return applyToStream(value, old !== undefined, name, args) ? entry : undefined;
   if (value.type === 'list') applyToList(value, name, args);
+  else if (value.type === 'ReJSON-RL') applyToDocument(value, old !== undefined, name, args);
   else if (value.type !== 'string') applyToMembers(value.members, name, args);
   else {
     expectArguments(args.length === 2);
@@ -164,6 +169,7 @@ function applyToKey(old: Entry | undefined, name: string, args: string[]): Entry
 function emptyValueOf(type: Value['type']): Value {
   if (type === 'string') return { type, text: '' };
   if (type === 'list') return { type, items: [] };
+  if (type === 'ReJSON-RL') return { type, root: undefined };
   return type === 'stream' ? emptyStream() : { type, members: new Map() };
 }
 

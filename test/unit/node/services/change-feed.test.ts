@@ -179,6 +179,28 @@ describe('a record', () => {
     );
   });
 
+  it('has only the paths of a document that have changed', () => {
+    const feed = new Fixture();
+    const long = 'x'.repeat(300);
+    feed.run(['JSON.SET', 'd', '$', JSON.stringify({ n: 1, list: [long, 2, 3], long, 'a"b': 1 })]);
+    const records = feed.run(
+      'JSON.NUMINCRBY d $.n 1',
+      'JSON.ARRAPPEND d $.list 4 5',
+      'JSON.ARRPOP d $.list 1',
+      ['JSON.STRAPPEND', 'd', '$.long', '"y"'],
+      ['JSON.MERGE', 'd', '$', '{"n":null,"m":2.0}'],
+      ['JSON.SET', 'd', `$['a"b']`, '2'],
+    );
+    assert.match(records.pop()!, /^JSON.SET d \$ \{"list".*"a\\"b":2,"m":2.0\}$/);
+    assert.deepEqual(records, [
+      'JSON.SET d $["n"] 2',
+      'JSON.ARRINSERT d $["list"] 3 4 5',
+      'JSON.DEL d $["list"][1:2]',
+      'JSON.STRAPPEND d $["long"] "y"',
+      'JSON.SET d $["m"] 2.0; JSON.DEL d $["n"]',
+    ]);
+  });
+
   it('is small if the change moves a string into chunks, or fills a hole', () => {
     const feed = new Fixture();
     feed.run(['SET', 'text', 'x'.repeat(500_000)], 'SETBIT bits 8000000 1');
