@@ -29,6 +29,8 @@ export const TYPE = {
   set: 2,
   hash: 4,
   sortedSet: 5,
+  /** Of these, Dure has only JSON documents (`documents.ts`). */
+  module: 7,
   /** Streams in Redis 5, 7.0, 7.2, 8.6 and 8.8. */
   stream50: 15,
   stream70: 19,

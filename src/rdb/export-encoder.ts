@@ -2,6 +2,7 @@
 
 import { ByteWriter } from '../base/bytes.ts';
 import { quotedKey } from '../base/quoted-key.ts';
+import { KIND_JSON } from '../rows/names.ts';
 import type { SnapshotKey } from '../rows/snapshot-key.ts';
 import { Crc64 } from './crc64.ts';
 import {
@@ -49,6 +50,8 @@ export interface ExportOptions {
   readonly database?: number | undefined;
   /** See `WriteOptions.onMismatch`. */
   onMismatch(mismatch: Mismatch, key: SnapshotKey): void;
+  /** Called before a JSON document is written, which only a server with a JSON module loads. It may throw. */
+  onDocument?(key: SnapshotKey): void;
 }
 
 export class ExportEncoder {
@@ -88,6 +91,8 @@ export class ExportEncoder {
       // Keys are in slot order, so the databases alternate.
       if (key.database !== this.#database) pending.raw(selectDatabase(key.database));
       this.#database = key.database;
+      if (!(key.content instanceof Uint8Array) && key.content.kind === KIND_JSON)
+        this.#options.onDocument?.(key);
       const weight = key.content instanceof Uint8Array ? 1 : key.content.size;
       for (const chunk of encodeRecord(key, this.#recordOptions)) {
         let rest = chunk;

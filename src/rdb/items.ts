@@ -45,8 +45,10 @@ export interface UnsupportedKey {
   readonly database: number;
   readonly key: ByteString;
   readonly reason: 'unsupported' | 'too-large';
-  /** For the user, such as `a value of the module type ReJSON-RL`. */
+  /** For the user, such as `a value of the module type vectorset`. */
   readonly detail: string;
+  /** A JSON document that only its server can decode (`documents.ts`). */
+  readonly isBinaryDocument?: true;
 }
 
 export interface FunctionLibrary {

@@ -8,6 +8,7 @@
 
 import type { ChunkedInput, Steps } from './chunked-input.ts';
 import { TYPE } from './codes.ts';
+import { BINARY_DOCUMENT, documentEncodingOf } from './documents.ts';
 import { isTemplateType, TemplateScanner } from './hash-templates.ts';
 import type { UnsupportedKey, ValuePiece } from './items.ts';
 import { decompressLzf, isValkeyVersion, RdbError, RdbReader, TYPE_SHARED_MAX } from './rdb.ts';
@@ -30,7 +31,7 @@ const pieceBytesMax = stringBytesMax + 1024 * 1024;
 const groupsBytesMax = 2 * 1024 * 1024 * 1024;
 
 /** Why a value is skipped. */
-export type ValueProblem = Pick<UnsupportedKey, 'reason' | 'detail'>;
+export type ValueProblem = Pick<UnsupportedKey, 'reason' | 'detail' | 'isBinaryDocument'>;
 
 const stringTooLarge: ValueProblem = {
   reason: 'too-large',
@@ -39,6 +40,11 @@ const stringTooLarge: ValueProblem = {
 const pieceTooLarge: ValueProblem = {
   reason: 'too-large',
   detail: 'an element of more than 64 MiB, or consumer groups of more than 2 GiB',
+};
+const binaryDocument: ValueProblem = {
+  reason: 'unsupported',
+  detail: `${BINARY_DOCUMENT}; import it from the server, as a user that may run JSON.GET`,
+  isBinaryDocument: true,
 };
 
 /** A string that holds many values, and has their number in its header. */
@@ -96,7 +102,6 @@ const layouts: Readonly<Record<number, Layout>> = {
   27: stream,
 };
 const layoutsOfValkey: Readonly<Record<number, Layout>> = { 22: counted('string', 'string', 'eight bytes') };
-const typeModule = 7;
 const typeArray = 28;
 const streamIdBytes = 16;
 /** A pending entry has an id, a time and a count in its consumer group, and the id again in its consumer. */
@@ -109,7 +114,7 @@ function layoutOf(version: number, type: number): Layout | undefined {
 /** Returns true if the scanner can find the end of a value of this type. */
 export function isKnownType(version: number, type: number): boolean {
   if (type === typeArray || isTemplateType(type)) return !isValkeyVersion(version);
-  return type === typeModule || layoutOf(version, type) !== undefined;
+  return type === TYPE.module || layoutOf(version, type) !== undefined;
 }
 
 const setWithExpiry = 'a set whose members expire';
@@ -152,6 +157,11 @@ export function moduleNameOf(bits: bigint, length: number): string {
   return name;
 }
 
+/** The low ten bits of an id are a version. */
+function nameOfModuleId(id: bigint): string {
+  return moduleNameOf(id >> 10n, 9);
+}
+
 export class ValueScanner {
   readonly templates: TemplateScanner;
   readonly #input: ChunkedInput;
@@ -179,9 +189,13 @@ export class ValueScanner {
   *value(version: number, type: number): Steps<ValueProblem | undefined> {
     const input = this.#input;
     if (isTemplateType(type)) return (yield* this.templates.hash(type)) ? undefined : stringTooLarge;
-    const layout = layoutOf(version, type);
-    if (layout === undefined) return { reason: 'unsupported', detail: yield* this.#unsupported(type) };
     this.#problem = undefined;
+    if (type === TYPE.module) return yield* this.#moduleValue();
+    const layout = layoutOf(version, type);
+    if (layout === undefined) {
+      yield* this.#skipArray();
+      return { reason: 'unsupported', detail: 'an array of Redis 8.8' };
+    }
     const head = layout.hasTime ? [type, ...(yield* input.read(8))] : [type];
     let left = layout.isCounted ? yield* input.readLength() : 1;
     do {
@@ -224,13 +238,17 @@ export class ValueScanner {
     return new RdbReader(this.#input.takeRecording([]), stringBytesMax).string();
   }
 
-  /** Reads the id of a module's data type, and returns its name. The low ten bits are a version. */
+  /** Reads the id of a module's data type, and returns its name. */
   *moduleName(): Steps<string> {
+    return nameOfModuleId(yield* this.#moduleId());
+  }
+
+  *#moduleId(): Steps<bigint> {
     const input = this.#input;
     while (!input.hasLength()) yield;
     const id = new RdbReader(input.bytes.subarray(input.at), 0).u64();
     input.length();
-    return moduleNameOf(id >> 10n, 9);
+    return id;
   }
 
   /** Skips what a module has stored: fields that each start with their type, up to a zero. */
@@ -241,6 +259,7 @@ export class ValueScanner {
       else if (kind <= 4) yield* input.skip(kind === 3 ? 4 : 8);
       else if (kind === 5) yield* this.#string();
       else throw new RdbError('invalid module data');
+      this.#limit(0);
     }
   }
 
@@ -369,15 +388,18 @@ export class ValueScanner {
     yield* input.skipLengths(2);
   }
 
-  /** Skips a value of a type that Dure lacks, and returns its description. */
-  *#unsupported(type: number): Steps<string> {
-    if (type === typeArray) {
-      yield* this.#skipArray();
-      return 'an array of Redis 8.8';
-    }
-    const name = yield* this.moduleName();
+  /** A JSON document in a text encoding is one piece. Any other value of a module is skipped. */
+  *#moduleValue(): Steps<ValueProblem | undefined> {
+    this.#startPiece();
+    const id = yield* this.#moduleId();
+    const encoding = documentEncodingOf(id);
+    if (encoding === 'binary') this.#skipRest(binaryDocument);
+    else if (encoding === undefined)
+      this.#skipRest({ reason: 'unsupported', detail: `a value of the module type ${nameOfModuleId(id)}` });
     yield* this.skipModuleData();
-    return `a value of the module type ${name}`;
+    if (this.#problem === undefined)
+      this.#onPieces([{ payload: this.#input.takeRecording([TYPE.module]), isLast: true }]);
+    return this.#problem;
   }
 
   /** An array is a count, an optional insertion index, and for each element an index, a tag and a value. */

@@ -1,14 +1,16 @@
 /**
  * Encodes values in RDB format, for DUMP and for files (`file-writer.ts`). Uses the simplest RDB type of each data
- * type, which Redis 5 can read. Streams and hashes with field expiry need later versions.
+ * type, which Redis 5 can read. Streams and hashes with field expiry need later versions, and documents a JSON module.
  */
 
 import type { ByteString } from '../base/bytes.ts';
 import { runToEnd, type Steps } from '../base/steps.ts';
 import type { Collection, NamedValue } from '../rows/collection.ts';
+import { documentOf } from '../rows/document.ts';
 import { scoreOfValue } from '../rows/entry-index.ts';
-import { KIND_LIST, KIND_SET, KIND_SORTED_SET, KIND_STREAM } from '../rows/names.ts';
+import { KIND_JSON, KIND_LIST, KIND_SET, KIND_SORTED_SET, KIND_STREAM } from '../rows/names.ts';
 import { TYPE } from './codes.ts';
+import { writeDocument } from './documents.ts';
 import { RdbWriter, VERSION_VALKEY } from './rdb.ts';
 import { writeStream } from './stream-writer.ts';
 import { STEP_BYTES, STEP_ELEMENTS, type WriteOptions, type WriteSteps } from './target.ts';
@@ -19,6 +21,14 @@ const versionFieldExpiry = 12;
 
 export function dumpOfString(value: Uint8Array): Uint8Array {
   return runToEnd(dumpOfStringInSteps(value));
+}
+
+/** @param text JSON, which is not validated */
+export function dumpOfDocument(text: Uint8Array): Uint8Array {
+  const writer = new RdbWriter(text.length + 20);
+  writer.u8(TYPE.module);
+  writeDocument(writer, text);
+  return writer.finish(versionPlain);
 }
 
 export function* dumpOfStringInSteps(value: Uint8Array): Steps<Uint8Array> {
@@ -54,6 +64,10 @@ export function* writeCollection(
         writer.text(member);
         writer.f64(scoreOfValue(value));
       });
+      return versionPlain;
+    case KIND_JSON:
+      options.begin(TYPE.module);
+      writeDocument(writer, documentOf(collection)!);
       return versionPlain;
     case KIND_STREAM:
       return yield* writeStream(writer, collection, options);

@@ -8,11 +8,13 @@
 import { type ByteString, byteString } from '../base/bytes.ts';
 import { parseDouble, parseInteger64 } from '../resp/number.ts';
 import type { Collection } from '../rows/collection.ts';
+import { DOCUMENT_NAME } from '../rows/document.ts';
 import { valueOfScore } from '../rows/entry-index.ts';
 import { positionOfIndex, push } from '../rows/list-positions.ts';
-import { KIND_HASH, KIND_LIST, KIND_SET, KIND_SORTED_SET, KIND_STREAM } from '../rows/names.ts';
+import { KIND_HASH, KIND_JSON, KIND_LIST, KIND_SET, KIND_SORTED_SET, KIND_STREAM } from '../rows/names.ts';
 import { EXPIRE_AT_MAX, KIND_STRING } from '../rows/row.ts';
 import { OPCODE, TYPE } from './codes.ts';
+import { readDocument } from './documents.ts';
 import { TYPES_WITH_INLINE_NAMES, templateHashStrings } from './hash-templates.ts';
 import {
   intsetValues,
@@ -148,6 +150,7 @@ const decoders: ReadonlyMap<number, Decoder> = new Map(
   (
     [
       [KIND_STRING, TYPE.string, (reader) => [{ name: '', value: reader.string() }]],
+      [KIND_JSON, TYPE.module, (reader) => [{ name: DOCUMENT_NAME, value: readDocument(reader) }]],
       [KIND_LIST, TYPE.list, (reader, state) => positioned(countedStrings(reader), state)],
       [KIND_LIST, 10, (reader, state) => positioned(ziplistValues(reader.string()), state)],
       [KIND_LIST, 14, (reader, state) => positioned(quicklistValues(reader, false), state)],

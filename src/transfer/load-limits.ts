@@ -4,6 +4,7 @@ import type { ByteString } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import { type LoadLimits, StepEncoder } from '../commands/load/step-encoder.ts';
 import { KEY_BYTES_MAX } from '../node/api/api.ts';
+import { DocumentTooLarge } from '../rdb/documents.ts';
 import type { KeyPiece } from '../rdb/items.ts';
 import { RdbError } from '../rdb/rdb.ts';
 import { ErrorReply } from '../resp/value.ts';
@@ -53,7 +54,8 @@ export function problemOfKey({ database, key }: Pick<KeyPiece, 'database' | 'key
 
 /** Converts an error of `StepEncoder`, and rethrows any other. */
 export function problemOfError(error: unknown): LoadProblem {
-  if (error instanceof CodedError) return { reason: 'too-large', detail: error.message };
+  if (error instanceof CodedError || error instanceof DocumentTooLarge)
+    return { reason: 'too-large', detail: error.message };
   if (!(error instanceof RdbError)) throw error;
   if (error.message === 'too large')
     return { reason: 'too-large', detail: 'the value is too large to decompress' };

@@ -22,7 +22,7 @@ import { fitsOneRow, longStringError, readChunkedString } from '../strings/long-
 import type { Call, HandlerTable } from '../table/command.ts';
 import { executeAsTransaction } from '../transactions/send.ts';
 import { dumpOf } from './payload.ts';
-import { ERROR_BUSY_KEY, ERROR_DATA_FORMAT, type RestoreRequest, reject } from './restore-request.ts';
+import { ERROR_BUSY_KEY, type RestoreRequest, reject, replyOfRdbError } from './restore-request.ts';
 import { mayNeedSteps, restoreInSteps } from './restore-steps.ts';
 import { restoreWhole } from './restore-whole.ts';
 
@@ -97,7 +97,7 @@ function restoreAtomically(call: Call, target: Collection): Stepwise<RespValue> 
       return target;
     });
   } catch (error) {
-    if (error instanceof RdbError) refuse(ERROR_DATA_FORMAT);
+    if (error instanceof RdbError) refuse(replyOfRdbError(error));
     throw error;
   }
   if (expireAt !== 0 && expireAt <= data.wall()) {

@@ -24,7 +24,7 @@ import {
 } from '../load/step.ts';
 import { type EncodedStep, type LoadLimits, StepEncoder } from '../load/step-encoder.ts';
 import type { Call, Handler } from '../table/command.ts';
-import { ERROR_BUSY_KEY, ERROR_DATA_FORMAT, type RestoreRequest, reject } from './restore-request.ts';
+import { ERROR_BUSY_KEY, type RestoreRequest, reject, replyOfRdbError } from './restore-request.ts';
 import { restoreWhole } from './restore-whole.ts';
 
 const errorChanged = errorReply(
@@ -106,7 +106,7 @@ class SteppedRestore {
         }
       } catch (error) {
         if (!(error instanceof RdbError || error instanceof CodedError)) throw error;
-        reject(call, error instanceof RdbError ? ERROR_DATA_FORMAT : replyOfError(error));
+        reject(call, error instanceof RdbError ? replyOfRdbError(error) : replyOfError(error));
         return true;
       }
       if (isSmall) {

@@ -6,7 +6,7 @@
 import { type ByteString, bytesOf } from '../../base/bytes.ts';
 import { parseInteger } from '../../resp/number.ts';
 import type { Collection } from '../../rows/collection.ts';
-import { KIND_HASH, KIND_LIST, KIND_SET, KIND_SORTED_SET, KIND_STREAM } from '../../rows/names.ts';
+import { KIND_HASH, KIND_JSON, KIND_LIST, KIND_SET, KIND_SORTED_SET, KIND_STREAM } from '../../rows/names.ts';
 
 /** The longest string with the `embstr` encoding. */
 const embeddedBytesMax = 44;
@@ -59,6 +59,9 @@ export function encodingOf(content: Uint8Array | Collection): string {
       return fitsListpack(content, setSizeMax) ? 'listpack' : 'hashtable';
     case KIND_SORTED_SET:
       return fitsListpack(content, setSizeMax) ? 'listpack' : 'skiplist';
+    // Redis reports this for the value of any module.
+    case KIND_JSON:
+      return 'raw';
     default:
       return content.kind === KIND_STREAM ? 'stream' : 'unknown';
   }

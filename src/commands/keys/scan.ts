@@ -36,13 +36,13 @@ export function patternOf(bytes: Uint8Array): ByteString {
 
 export interface KeyFilter {
   readonly pattern: ByteString;
-  /** The TYPE filter, or undefined for all types. */
+  /** The TYPE filter in lower case, or undefined for all types. */
   readonly type: string | undefined;
 }
 
 /** @param stored the key with its database prefix */
 export function matchesFilter({ pattern, type }: KeyFilter, stored: ByteString, kind: number): boolean {
-  if (type !== undefined && kindName(kind) !== type) return false;
+  if (type !== undefined && kindName(kind).toLowerCase() !== type) return false;
   return matchesAll(pattern) || matchesGlob(pattern, keyInDatabase(stored));
 }
 

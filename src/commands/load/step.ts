@@ -8,19 +8,23 @@
  * ```
  *
  * The elements of a string are its siblings, newest first. A string above the limit for one value has the kind `KIND_CHUNKED`, and
- * one element without a name in each step: its next bytes, which begin at `earlierCount`.
+ * one element without a name in each step: its next bytes, which begin at `earlierCount`. A JSON document is one step, whose
+ * only element is its canonical text.
  */
 
-import { ByteReader, ByteWriter } from '../../base/bytes.ts';
+import { ByteReader, ByteWriter, equalBytes } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import { Slab } from '../../base/slab.ts';
+import { DocumentError, storedText } from '../../rdb/documents.ts';
 import type { Element } from '../../rdb/values.ts';
 import { DATABASE_COUNT } from '../../ring/databases.ts';
+import { DOCUMENT_NAME } from '../../rows/document.ts';
 import { scoreOfValue } from '../../rows/entry-index.ts';
 import { positionOfIndex } from '../../rows/list-positions.ts';
 import {
   KIND_CHUNKED,
   KIND_HASH,
+  KIND_JSON,
   KIND_LIST,
   KIND_SET,
   KIND_SORTED_SET,
@@ -134,12 +138,13 @@ export function parseStep(bytes: Uint8Array): Step | undefined {
     const { flags, database, kind, index, elements } = step;
     if (flags > flagsAll || database >= DATABASE_COUNT) return undefined;
     if ((flags & STEP_ABORT) !== 0) return elements.length === 0 ? step : undefined;
-    if (kind === KIND_STRING && (index > 0 || (flags & STEP_LAST) === 0)) return undefined;
+    const isWhole = index === 0 && (flags & STEP_LAST) !== 0;
+    if (!isWhole && (kind === KIND_STRING || kind === KIND_JSON)) return undefined;
     return elements.length > 0 && elements.every((element, at) => isValid(step, element, at))
       ? step
       : undefined;
   } catch (error) {
-    if (error instanceof CodedError) return undefined;
+    if (error instanceof CodedError || error instanceof DocumentError) return undefined;
     throw error;
   }
 }
@@ -151,6 +156,7 @@ function isValid({ kind, index, earlierCount }: Step, element: Element, at: numb
   if (expireAt !== 0) return false;
   if (kind === KIND_CHUNKED)
     return name === '' && at === 0 && value.length > 0 && (index === 0) === (earlierCount === 0);
+  if (kind === KIND_JSON) return name === DOCUMENT_NAME && at === 0 && equalBytes(value, storedText(value));
   if (kind === KIND_SET) return value.length === 0;
   if (kind === KIND_SORTED_SET) return value.length === 8 && !Number.isNaN(scoreOfValue({ value, expireAt }));
   if (kind === KIND_LIST) return name === positionOfIndex(earlierCount + at);

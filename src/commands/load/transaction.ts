@@ -21,7 +21,7 @@ import type { Element } from '../../rdb/values.ts';
 import { PlainString } from '../../rows/chunked-string.ts';
 import type { Collection } from '../../rows/collection.ts';
 import { isLoadMark, LOAD_MARK_COUNT, LOAD_MARK_FIRST } from '../../rows/load-mark.ts';
-import { KIND_CHUNKED, KIND_LIST } from '../../rows/names.ts';
+import { KIND_CHUNKED, KIND_JSON, KIND_LIST } from '../../rows/names.ts';
 import { BODY_TOMBSTONE, KIND_STRING, type RowBody } from '../../rows/row.ts';
 import { noChunksError } from '../strings/long-strings.ts';
 import {
@@ -60,8 +60,9 @@ export function isExpired({ expireAt = 0 }: Pick<Element, 'expireAt'>, wall: num
   return expireAt !== 0 && expireAt <= wall;
 }
 
+/** A document is written in one step, so no further step may add to it, whatever its expiry. */
 function isUnfinished({ kind, expireAt }: RowBody): boolean {
-  return kind !== KIND_STRING && isLoadMark(expireAt);
+  return kind !== KIND_STRING && kind !== KIND_JSON && isLoadMark(expireAt);
 }
 
 /** Returns how many steps of this load the key has had, or a larger number if it has no mark of this load. */

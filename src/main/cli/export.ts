@@ -63,6 +63,10 @@ export async function runExport(options: ExportOptions): Promise<number> {
       warn(
         `field expiry was dropped from ${plural(counts.hashesWithoutExpiry, 'hash', 'hashes')}; those fields will not expire`,
       );
+    if (counts.documents > 0)
+      warn(
+        `the file has ${plural(counts.documents, 'JSON document')}, so only Redis with its JSON module or Valkey with valkey-json loads it; any other server refuses the whole file. MODULE LIST shows a server's modules`,
+      );
     if (counts.keysWithSiblings === 0 || options.dropsSiblings) return 0;
     warn(
       'the file is valid, but lacks those other values. Resolve the siblings with DURE.GET and DURE.SET and export again, ' +

@@ -29,6 +29,7 @@ export interface ExportCounts {
   bytes: number;
   keysWithSiblings: number;
   hashesWithoutExpiry: number;
+  documents: number;
 }
 
 const progressEveryMs = 200;
@@ -58,14 +59,20 @@ export async function writeSnapshot(
   options: ContentOptions,
   onProgress: (counts: ExportCounts) => void,
 ): Promise<ExportCounts> {
-  const counts: ExportCounts = { keys: 0, bytes: 0, keysWithSiblings: 0, hashesWithoutExpiry: 0 };
+  const counts: ExportCounts = {
+    keys: 0,
+    bytes: 0,
+    keysWithSiblings: 0,
+    hashesWithoutExpiry: 0,
+    documents: 0,
+  };
   const onMismatch = (mismatch: Mismatch, key: SnapshotKey): void => {
     if (mismatch !== 'field-expiry' || !options.dropsFieldExpiry) throw mismatchError(mismatch, key);
     counts.hashesWithoutExpiry++;
   };
   const { database } = options;
   const encoder = new ExportEncoder(
-    { format: formatOf(options), database, onMismatch },
+    { format: formatOf(options), database, onMismatch, onDocument: () => counts.documents++ },
     snapshot.time,
     libraries,
   );

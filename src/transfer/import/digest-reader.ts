@@ -1,12 +1,13 @@
 /** Computes the digests of keys in Redis or Dure with ordinary read commands. Collections are read in ranges, so no server blocks. */
 
 import { type ByteString, bytesOf } from '../../base/bytes.ts';
+import { DocumentError, storedText } from '../../rdb/documents.ts';
 import { parseDouble } from '../../resp/number.ts';
 import { ErrorReply, type RespValue } from '../../resp/value.ts';
 import { idAfter, idText, parseId } from '../../rows/stream.ts';
 import { fieldOf, listOf, textOf } from '../replies.ts';
 import { pagesBySize } from './dump-reader.ts';
-import { KeyDigest } from './key-digest.ts';
+import { KeyDigest, TYPE_DOCUMENT, TYPE_UNREADABLE } from './key-digest.ts';
 import { askByServer, CommandRefused, type Request, type Session, type Side } from './session.ts';
 
 export interface DigestOptions {
@@ -25,6 +26,7 @@ const lengthCommands: Readonly<Record<string, string>> = {
 };
 /** The type of a key that was replaced while it was being read. */
 const typeChanging = 'a changing type';
+const errorsOfChangedKey = /^(WRONGTYPE|NOGROUP|ERR no such key|Existing key has wrong Redis type)/;
 const collectionsAtOnce = 16;
 const pageBytesTarget = 512 * 1024;
 const pageCountFirst = 8;
@@ -89,7 +91,8 @@ async function readAtServer(
       },
     );
   }
-  const collections = known.filter(({ digest }) => digest.type !== 'string').values();
+  const documents = all.filter(({ digest }) => digest.type === TYPE_DOCUMENT);
+  const collections = [...known.filter(({ digest }) => digest.type !== 'string'), ...documents].values();
   const work = async (): Promise<void> => {
     for (const { key, digest } of collections) {
       if (digest.length > elementsMax) digest.sum = undefined;
@@ -125,13 +128,23 @@ class CollectionReader {
     const digest = this.#digest;
     try {
       if (digest.type === 'stream') await this.#readStream();
+      else if (digest.type === TYPE_DOCUMENT) await this.#readDocument();
       else if (digest.type === 'hash' || digest.type === 'set')
         await this.#readByCursor(digest.type === 'hash');
       else if (digest.type !== typeChanging) await this.#readByRank(digest.type === 'list');
     } catch (error) {
-      if (!(error instanceof CommandRefused && /^(WRONGTYPE|NOGROUP|ERR no such key)/.test(error.reply.text)))
-        throw error;
+      if (!(error instanceof CommandRefused && errorsOfChangedKey.test(error.reply.text))) throw error;
       digest.type = typeChanging;
+    }
+  }
+
+  async #readDocument(): Promise<void> {
+    const text = await this.#session.call(this.#database, ['JSON.GET', this.#key]);
+    try {
+      if (text instanceof Uint8Array) this.#digest.addDocument(storedText(text));
+    } catch (error) {
+      if (!(error instanceof DocumentError)) throw error;
+      this.#digest.type = TYPE_UNREADABLE;
     }
   }
 

@@ -1,13 +1,15 @@
-/** Reads keys from a master with DUMP, in pages of bounded size. */
+/** Reads keys from a master with DUMP, in pages of bounded size. A JSON document whose dump is binary is read with JSON.GET. */
 
 import { type ByteString, bytesOf } from '../../base/bytes.ts';
+import { isBinaryDocument } from '../../rdb/documents.ts';
 import type { KeyPiece, UnsupportedKey } from '../../rdb/items.ts';
 import { RdbError } from '../../rdb/rdb.ts';
 import { piecesOfDump } from '../../rdb/split-value.ts';
+import { dumpOfDocument } from '../../rdb/value-writer.ts';
 import { ErrorReply, type RespValue } from '../../resp/value.ts';
 import { slotOf } from '../../ring/slots.ts';
 import { infoField, listOf, textOf } from '../replies.ts';
-import { CommandRefused, type Request } from './session.ts';
+import { CommandRefused, isRedirect, type Request } from './session.ts';
 import type { Master } from './source.ts';
 
 export interface DumpedKey {
@@ -23,6 +25,10 @@ export interface DumpedKey {
 const pageBytesMax = 8 * 1024 * 1024;
 /** Assumed for each key if MEMORY USAGE is not permitted. */
 const keyBytesAssumed = 128 * 1024;
+/** A key may get another type between its DUMP and its JSON.GET. */
+const documentAttemptsMax = 5;
+
+type ReadCommand = 'DUMP' | 'JSON.GET';
 
 /** Splits keys into pages whose values together take about `pageBytesMax` at most. A larger key is alone. */
 export function pagesBySize<T>(items: readonly T[], bytesOfItem: (item: T, at: number) => number): T[][] {
@@ -53,16 +59,40 @@ export async function* readDumps(
   );
   for (const page of pagesBySize(keys, (_, at) =>
     sizes[at] instanceof ErrorReply ? keyBytesAssumed : Number(sizes[at]),
-  )) {
-    const atomic = withOffsets ? await readAtomically(master, database, page) : undefined;
-    yield atomic ??
-      dumpedKeys(master, database, page, await master.session.run(database, requestsOf(master, page)), -1);
+  ))
+    yield await readPage(master, database, page, withOffsets);
+}
+
+/** If JSON.GET keeps failing, the documents keep their binary dumps, and are then reported as left out. */
+async function readPage(
+  master: Master,
+  database: number,
+  keys: readonly ByteString[],
+  withOffsets: boolean,
+): Promise<DumpedKey[]> {
+  const read = async (command: ReadCommand, names: readonly ByteString[]): Promise<DumpedKey[]> => {
+    const atomic = withOffsets ? await readAtomically(master, database, command, names) : undefined;
+    if (atomic !== undefined) return atomic;
+    const replies = await master.session.run(database, requestsOf(master, command, names));
+    return dumpedKeys(master, database, command, names, replies, -1);
+  };
+  const isBinary = ({ dump }: DumpedKey): boolean => dump !== undefined && isBinaryDocument(dump);
+  for (let attempt = 1; ; attempt++) {
+    const dumped = await read('DUMP', keys);
+    const documents = dumped.filter(isBinary).map(({ key }) => key);
+    if (documents.length === 0) return dumped;
+    try {
+      return [...dumped.filter((key) => !isBinary(key)), ...(await read('JSON.GET', documents))];
+    } catch (error) {
+      if (!(error instanceof CommandRefused) || isRedirect(error.reply)) throw error;
+      if (error.reply.code === 'NOPERM' || attempt === documentAttemptsMax) return dumped;
+    }
   }
 }
 
-function requestsOf({ hasExpireTime }: Master, keys: readonly ByteString[]): Request[] {
+function requestsOf({ hasExpireTime }: Master, command: ReadCommand, keys: readonly ByteString[]): Request[] {
   return keys.map(bytesOf).flatMap((key) => [
-    ['DUMP', key],
+    [command, key],
     [hasExpireTime ? 'PEXPIRETIME' : 'PTTL', key],
   ]);
 }
@@ -70,6 +100,7 @@ function requestsOf({ hasExpireTime }: Master, keys: readonly ByteString[]): Req
 async function readAtomically(
   master: Master,
   database: number,
+  command: ReadCommand,
   keys: readonly ByteString[],
 ): Promise<DumpedKey[] | undefined> {
   // Redis Cluster confines a transaction to one slot.
@@ -78,7 +109,7 @@ async function readAtomically(
   ];
   const requests = transactions.flatMap((names) => [
     ['MULTI'],
-    ...requestsOf(master, names),
+    ...requestsOf(master, command, names),
     ['INFO', 'replication'],
     ['EXEC'],
   ]);
@@ -94,22 +125,24 @@ async function readAtomically(
   const results = replies.filter((_, at) => requests[at]![0] === 'EXEC').map(listOf);
   return transactions.flatMap((names, at) => {
     const offset = Number(infoField(textOf(results[at]!.at(-1)), 'master_repl_offset') ?? -1);
-    return dumpedKeys(master, database, names, results[at]!, offset);
+    return dumpedKeys(master, database, command, names, results[at]!, offset);
   });
 }
 
 function dumpedKeys(
   master: Master,
   database: number,
+  command: ReadCommand,
   keys: readonly ByteString[],
   replies: readonly RespValue[],
   offset: number,
 ): DumpedKey[] {
   const failure = replies.find((reply) => reply instanceof ErrorReply);
-  if (failure !== undefined) throw new CommandRefused(master.session.name, ['DUMP'], failure);
+  if (failure !== undefined) throw new CommandRefused(master.session.name, [command], failure);
   const now = Date.now();
   return keys.map((key, at) => {
-    const dump = replies[2 * at];
+    const reply = replies[2 * at];
+    const dump = command === 'JSON.GET' && reply instanceof Uint8Array ? dumpOfDocument(reply) : reply;
     const expiry = Number(replies[2 * at + 1]);
     // -2: the key expired or was deleted after its DUMP.
     const exists = dump instanceof Uint8Array && expiry !== -2;

@@ -4,7 +4,7 @@ import type { ByteString } from '../../base/bytes.ts';
 import type { KeyPiece } from '../../rdb/items.ts';
 import { RdbError } from '../../rdb/rdb.ts';
 import { ValueDecoder } from '../../rdb/values.ts';
-import { addPiece, KeyDigest } from './key-digest.ts';
+import { addPiece, KeyDigest, TYPE_UNREADABLE } from './key-digest.ts';
 
 export interface DigestedKey {
   readonly database: number;
@@ -26,7 +26,7 @@ export class PieceDigester {
     } catch (error) {
       // Dure cannot hold the value either, so the loader reports the key.
       if (!(error instanceof RdbError)) throw error;
-      digest.type = 'an unreadable value';
+      digest.type = TYPE_UNREADABLE;
     }
     return piece.isLast ? { database, key, digest } : undefined;
   }

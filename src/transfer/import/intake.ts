@@ -6,6 +6,8 @@ import { isExpiringHash } from '../../rdb/codes.ts';
 import { AUX_MODULE_DATA, type AuxiliaryField, type KeyPiece, type RdbItem } from '../../rdb/items.ts';
 import { kindOfType } from '../../rdb/values.ts';
 import { DATABASE_COUNT } from '../../ring/databases.ts';
+import { KIND_JSON } from '../../rows/names.ts';
+import type { DatabaseKey } from './database-key.ts';
 import type { Findings } from './findings.ts';
 import { type KeyCount, type Master, ownsKey } from './source.ts';
 
@@ -17,7 +19,7 @@ export interface Sink {
   addLibrary(source: Uint8Array): Promise<void>;
 }
 
-export const TYPE_NAMES = ['string', 'list', 'hash', 'set', 'zset', 'stream', 'other'] as const;
+export const TYPE_NAMES = ['string', 'list', 'hash', 'set', 'zset', 'stream', 'json', 'other'] as const;
 type TypeName = (typeof TYPE_NAMES)[number];
 
 const warningsMax = 20;
@@ -69,6 +71,11 @@ export class Intake {
     if (pieces.length > 0) await this.#sink.add(pieces);
   }
 
+  /** Returns true if a key would be passed on, whatever its value. */
+  wants({ database, key }: DatabaseKey, master: Master): boolean {
+    return (this.#database ?? database) === database && database < DATABASE_COUNT && ownsKey(master, key);
+  }
+
   /** Removes the part of a collection whose rest cannot be read. */
   abortUnfinished(): void {
     if (this.#unfinished !== undefined) this.#sink.abort(this.#unfinished.database, this.#unfinished.key);
@@ -105,15 +112,15 @@ export class Intake {
       tally = {
         keys: 0,
         expiring: 0,
-        byType: { string: 0, list: 0, hash: 0, set: 0, zset: 0, stream: 0, other: 0 },
+        byType: { string: 0, list: 0, hash: 0, set: 0, zset: 0, stream: 0, json: 0, other: 0 },
       };
       this.databases.set(item.database, tally);
     }
     const rdbType = item.type === 'key' ? item.payload[0]! : -1;
     this.keys++;
     tally.keys++;
-    const kind = kindOfType(rdbType);
-    tally.byType[kind === undefined ? 'other' : (kindName(kind) as TypeName)]++;
+    const kind = item.type === 'unsupported' && item.isBinaryDocument ? KIND_JSON : kindOfType(rdbType);
+    tally.byType[kind === undefined ? 'other' : kind === KIND_JSON ? 'json' : (kindName(kind) as TypeName)]++;
     if (item.type === 'key' && (item.expireAt !== 0 || isExpiringHash(rdbType))) tally.expiring++;
   }
 }

@@ -11,9 +11,13 @@ import { RdbReader } from '../../rdb/rdb.ts';
 import type { StreamItem } from '../../rdb/streams.ts';
 import type { ValueDecoder } from '../../rdb/values.ts';
 import { scoreOfValue } from '../../rows/entry-index.ts';
-import { KIND_HASH, KIND_LIST, KIND_SET } from '../../rows/names.ts';
+import { KIND_HASH, KIND_JSON, KIND_LIST, KIND_SET } from '../../rows/names.ts';
 import { EXPIRE_AT_MAX, KIND_STRING } from '../../rows/row.ts';
 import { idText } from '../../rows/stream.ts';
+
+export const TYPE_DOCUMENT: string = kindName(KIND_JSON);
+/** Stands for the type of a value that cannot be decoded. */
+export const TYPE_UNREADABLE = 'an unreadable value';
 
 const sumModulus = 2 ** 52;
 const decompressedBytesMax = 512 * 1024 * 1024;
@@ -23,7 +27,7 @@ export class KeyDigest {
   type: string;
   /** Unix milliseconds; 0 for never. */
   readonly expireAt: number;
-  /** Bytes of a string, or elements of a collection. */
+  /** Bytes of a string or a document, or elements of a collection. */
   length = 0;
   /** Undefined if the elements were not read. */
   sum: number | undefined = 0;
@@ -42,6 +46,12 @@ export class KeyDigest {
     // Bytes 8 to 15 of a HyperLogLog cache its cardinality, and PFCOUNT rewrites them.
     const isHyperLogLog = value.length > 16 && isTextAt(value, 0, 'HYLL');
     this.#addHashOf(isHyperLogLog ? value.subarray(16) : value);
+  }
+
+  /** @param text canonical, because servers differ in how they print a value */
+  addDocument(text: Uint8Array): void {
+    this.length = text.length;
+    this.#addHashOf(text);
   }
 
   addListElement(value: ByteString): void {
@@ -105,6 +115,7 @@ export function addPiece(
     if (expireAt !== 0 && expireAt <= now) continue;
     digest.length++;
     if (kind === KIND_STRING) digest.addString(value);
+    else if (kind === KIND_JSON) digest.addDocument(value);
     else if (kind === KIND_LIST) digest.addListElement(byteString(value));
     else if (kind === KIND_HASH) digest.addField(name, byteString(value), expireAt);
     else digest.addMember(name, kind === KIND_SET ? 0 : scoreOfValue({ value, expireAt }));
@@ -138,7 +149,7 @@ export function differenceOf(
     return source.type === 'none' ? 'only in Dure' : `${source.type} in the source, ${dure.type} in Dure`;
   }
   if (source.type === 'none') return undefined;
-  const unit = source.type === 'string' ? 'bytes' : 'elements';
+  const unit = source.type === 'string' || source.type === TYPE_DOCUMENT ? 'bytes' : 'elements';
   if (source.length !== dure.length) return `${source.length} ${unit} in the source, ${dure.length} in Dure`;
   if (source.sum !== undefined && dure.sum !== undefined && source.sum !== dure.sum)
     return 'the values differ';

@@ -2,7 +2,7 @@
 
 import { type ByteString, bytesOf } from '../../base/bytes.ts';
 import { formatBytes, plural } from '../../base/format.ts';
-import type { FunctionLibrary } from '../../rdb/items.ts';
+import type { FunctionLibrary, RdbItem, UnsupportedKey } from '../../rdb/items.ts';
 import { ErrorReply } from '../../resp/value.ts';
 import { readRdb } from '../rdb-input.ts';
 import { fieldOf, listOf, textOf } from '../replies.ts';
@@ -57,13 +57,38 @@ export async function readServer(source: Source, intake: Intake, output: ImportO
   await source.checkSlots();
 }
 
+/** JSON documents in a binary encoding are read from the master instead, so they may be newer than the snapshot. */
 export async function readSnapshot(
   master: Master,
   chunks: AsyncIterable<Uint8Array>,
   intake: Intake,
 ): Promise<void> {
-  for await (const items of readRdb(chunks, `the snapshot of ${master.name}`))
-    await intake.add(items, master);
+  const needsServer = (item: RdbItem): item is UnsupportedKey =>
+    item.type === 'unsupported' && item.isBinaryDocument === true && intake.wants(item, master);
+  for await (const items of readRdb(chunks, `the snapshot of ${master.name}`)) {
+    // The pieces of a key must stay together. No key is unfinished at the place of a document.
+    const end = items.findLastIndex(needsServer) + 1;
+    const head = items.slice(0, end);
+    await intake.add(
+      head.filter((item) => !needsServer(item)),
+      master,
+    );
+    await readFromServer(master, head.filter(needsServer), intake);
+    await intake.add(items.slice(end), master);
+  }
+}
+
+/** Reads keys of a snapshot as they are now. */
+async function readFromServer(
+  master: Master,
+  keys: readonly UnsupportedKey[],
+  intake: Intake,
+): Promise<void> {
+  for (const [database, own] of Map.groupBy(keys, ({ database }) => database)) {
+    const names = own.map(({ key }) => key);
+    for await (const page of readDumps(master, database, names, false))
+      for (const items of piecesOfKeys(page)) await intake.add(items, master);
+  }
 }
 
 export async function* scanMaster(source: Source, master: Master): AsyncGenerator<DumpedKey[]> {

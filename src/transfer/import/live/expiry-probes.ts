@@ -61,6 +61,11 @@ export class ExpiryProbes {
     if (expireAt !== 0 || hasFieldExpiry) this.#add(key);
   }
 
+  /** Must see every key of the RDB that has no pieces there, and whose expiry is therefore unknown. */
+  observeKey(key: ByteString): void {
+    this.#add(key);
+  }
+
   /** Must see every write of the stream, skipped ones included, after `probesOf`. */
   observeWrite({ command: { name, args }, keys, written, isOpaque }: Write): void {
     this.#hasFieldExpiry ||=

@@ -173,6 +173,7 @@ export class Replicator {
     try {
       await this.#context.unknownWrites.resolveAll();
       await this.#options.loadRdb(observed(synchronization, applier), isAgain);
+      await applier.endLoad();
     } finally {
       this.#isLoading = false;
     }

@@ -51,6 +51,8 @@ const ignored: ReadonlySet<string> = new Set(['ping', 'replconf', 'publish', 'sp
 const barriers: ReadonlySet<string> = new Set(['flushdb', 'flushall', 'swapdb', 'function']);
 /** Keys that move between masters would be written by two replicators, in no defined order. */
 const slotMigrations: ReadonlySet<string> = new Set(['restore-asking', 'trimslots', 'sflush', 'cluster']);
+/** The replayed commands that can take a document from one key to another. */
+const documentMovers: ReadonlySet<string> = new Set(['rename', 'renamenx', 'copy']);
 
 export class StreamApplier {
   readonly #context: ApplierContext;
@@ -60,6 +62,12 @@ export class StreamApplier {
   #parser: StreamParser;
   #replicationId: string;
   #isRedis5 = false;
+  /**
+   * Documents in a binary encoding are read from the master while the RDB is loaded, so they may be ahead of the stream up to this offset.
+   * That is harmless for one key: a JSON command makes it dirty, and any other deletes it, replaces it or sets its expiry. But a command
+   * that moves it would give another key a value from the future, and a failover may have lost the history that it came from.
+   */
+  #documentsAheadUntil = -1;
   #copiedAt = 0;
   #commandCount = 0;
 
@@ -88,11 +96,22 @@ export class StreamApplier {
   /** Must see every item of the RDB. */
   observe(item: RdbItem): void {
     if (item.type === 'key') this.#expiry.observePiece(item);
+    if (item.type === 'unsupported' && item.isBinaryDocument) {
+      this.#expiry.observeKey(item.key);
+      this.#documentsAheadUntil = Infinity;
+    }
     if (item.type !== 'aux') return;
     const value = byteString(item.value);
     if (item.name === 'redis-ver') this.#isRedis5 = Number.parseInt(value, 10) < 6;
     // A source that is itself a replica passes its master's stream on, which then begins without SELECT.
     if (item.name === 'repl-stream-db') this.#parser = new StreamParser(this.offset, Number(value));
+  }
+
+  /** Call it once the RDB has been loaded. */
+  async endLoad(): Promise<void> {
+    if (this.#documentsAheadUntil < 0) return;
+    const position = await this.#context.source.position();
+    if (position?.id === this.#replicationId) this.#documentsAheadUntil = position.offset;
   }
 
   /**
@@ -123,7 +142,7 @@ export class StreamApplier {
   #checkHistory(): boolean {
     if (this.#replicationId === this.#synchronization.id) return true;
     this.#replicationId = this.#synchronization.id;
-    return this.#ledger.distrustCopies();
+    return this.offset >= this.#documentsAheadUntil && this.#ledger.distrustCopies();
   }
 
   #parse(chunk: Uint8Array): StreamCommand[] {
@@ -186,7 +205,9 @@ export class StreamApplier {
       if (command.name === 'eval' || command.name === 'evalsha') this.#warnOfScript();
       for (const write of known[at] ?? [foreign.get(command)!]) {
         for (const key of write.written) checkWrite(key);
-        const needsCopy = write.keys.some(isLeftOut) || this.#mayHideExpiry(write);
+        const mayMoveDocument =
+          command.offset <= this.#documentsAheadUntil && documentMovers.has(command.name);
+        const needsCopy = mayMoveDocument || write.keys.some(isLeftOut) || this.#mayHideExpiry(write);
         plan.add(needsCopy ? { ...write, replay: undefined } : write);
         this.#expiry.observeWrite(write);
       }

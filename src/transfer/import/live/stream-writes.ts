@@ -30,7 +30,7 @@ export interface Write {
 
 /**
  * The commands whose result in Dure is that of Redis, byte for byte. Left out are scripts, RESTORE, SORT (it reads
- * keys that it does not name), HyperLogLogs (encoding) and floating-point results that depend on the platform or on
+ * keys that it does not name), HyperLogLogs (encoding), JSON commands (the modules' dialects of paths differ) and floating-point results that depend on the platform or on
  * the order of summation.
  */
 const replayable: ReadonlySet<string> = new Set(
