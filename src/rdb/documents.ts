@@ -27,7 +27,7 @@ const FIELD = { end: 0n, unsigned: 2n, string: 5n } as const;
 /** The byte that precedes a length of 64 bits. */
 const longLength = 0x81;
 
-export const BINARY_DOCUMENT = 'a JSON document in a binary encoding, as Redis 8.8 writes it';
+export const BINARY_DOCUMENT = 'a JSON document in a binary encoding (Redis 8.8 and later, or RedisJSON 1)';
 
 /** A document cannot be stored. The message is meant for the user. */
 export class DocumentError extends RdbError {}

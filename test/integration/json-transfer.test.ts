@@ -94,7 +94,7 @@ describe('JSON documents in transfers', () => {
     const checked = await run([join(dirname(reference('redis-8')), 'redis-check-rdb'), file]);
     assert.match(checked.stdout, /RDB looks OK.*3 keys read/s);
     await ask(dure, 'FLUSHALL');
-    assert.match(await importing(0, file, '--compare', 'full'), /all 3 keys: 0 differences/);
+    assert.match(await importing(0, file, '--compare', 'full'), /all 3 keys: no differences/);
     assert.deepEqual(await contents(), expected);
   });
 
