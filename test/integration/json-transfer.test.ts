@@ -14,6 +14,7 @@ import { DURE, run } from '../support/process.ts';
 import { command } from '../support/resp-server.ts';
 import { reference, skipWithout } from '../support/tools.ts';
 import { ask, askAll, connectTo, instant, runDureOk } from '../support/transfer.ts';
+import { until } from '../support/wait.ts';
 
 const numbers = Array.from({ length: 200 }, (_, at) => at);
 const product = `{"z":2.0,"barcode":9007199254740993,"name":"é","list":[${numbers}],"text":"${'x'.repeat(300)}"}`;
@@ -84,6 +85,16 @@ describe('JSON documents in transfers', () => {
     await askAll(dure, [['DURE.CHANGES', 'DISABLE'], ['FLUSHALL']]);
     await runDureOk(cluster, ['restore', location]);
     assert.deepEqual(await contents(), backedUp);
+  });
+
+  it('repeats the expiry in the feed after a whole document, because valkey-json drops it there', async () => {
+    await ask(dure, 'DURE.CHANGES', 'ENABLE', 'ALL');
+    const [cursor] = (await ask(dure, 'DURE.CHANGES', 'READ', 'LATEST')) as string[];
+    await ask(dure, 'JSON.SET', 'product', '$', '[]');
+    const read = async (): Promise<string> =>
+      JSON.stringify(await ask(dure, 'DURE.CHANGES', 'READ', cursor!));
+    await until(async () => (await read()).includes('JSON.SET'), 'the record');
+    assert.match(await read(), /"JSON.SET","product","\$","\[\]".*"PEXPIREAT","product","?4000000000000/);
   });
 
   it('exports a file that Redis parses, and imports it', { skip: skipWithout('redis-8') }, async () => {

@@ -43,16 +43,23 @@ export function writeCollectionEffects(out: EffectWriter, key: ByteString, befor
   if (isNew) out.command('DEL', key);
   if (kind === 0) return;
   const changes = isNew ? additionsAmong(elements) : elements;
+  let mayHaveLostExpiry = false;
   if (kind === KIND_LIST) writeListEffects(out, key, collection, changes);
   else if (kind === KIND_STREAM) writeStreamEffects(out, key, collection, changes, isNew);
   else if (kind === KIND_CHUNKED) writeChunkEffects(out, key, collection, changes);
   else if (kind === KIND_HASH) writeHashEffects(out, key, collection, changes);
   else if (kind === KIND_JSON)
     for (const { before: old } of changes)
-      writeDocumentEffects(out, key, old && collection.valueOfEntry(old).value, documentOf(collection)!);
+      mayHaveLostExpiry = writeDocumentEffects(
+        out,
+        key,
+        old && collection.valueOfEntry(old).value,
+        documentOf(collection)!,
+      );
   else writeMemberEffects(out, key, collection, changes);
   const expireAt = visibleExpiry(collection.expireAt);
-  if (expireAt !== (isNew ? 0 : visibleExpiry(before.expireAt))) out.expiry(key, expireAt);
+  const isChanged = expireAt !== (isNew ? 0 : visibleExpiry(before.expireAt));
+  if (isChanged || (mayHaveLostExpiry && expireAt !== 0)) out.expiry(key, expireAt);
 }
 
 function additionsAmong(changes: readonly ElementChange[]): ElementChange[] {

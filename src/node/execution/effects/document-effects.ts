@@ -12,14 +12,19 @@ const changesMax = 64;
 
 type Change = readonly [name: CommandName, path: ByteString, ...rest: readonly Argument[]];
 
-/** @param before undefined for a new document */
+/**
+ * Returns true if the document is recorded whole. valkey-json then drops its expiry.
+ * @param before undefined for a new document
+ */
 export function writeDocumentEffects(
   out: EffectWriter,
   key: ByteString,
   before: JsonText | undefined,
   after: JsonText,
-): void {
-  for (const [name, ...args] of changesOf('$', before, after)) out.command(name, key, ...args);
+): boolean {
+  const changes = changesOf('$', before, after);
+  for (const [name, ...args] of changes) out.command(name, key, ...args);
+  return changes.some(([name, path]) => name === 'JSON.SET' && path === '$');
 }
 
 function changesOf(path: ByteString, before: JsonText | undefined, after: JsonText): readonly Change[] {
