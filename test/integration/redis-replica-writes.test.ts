@@ -95,7 +95,9 @@ describe('a Redis or Valkey replica of one node', { skip: SKIP_WITHOUT_REPLICAS 
       (spec) => spec.subcommands?.map((each) => ({ ...each, name: `${spec.name}|${each.name}` })) ?? spec,
     )
       .filter(({ flags, refusal }) => refusal === undefined && flags.split(' ').includes('write'))
-      .map(({ name }) => name);
+      .map(({ name }) => name)
+      // No packaged server has a JSON module.
+      .filter((name) => !name.startsWith('json.'));
     const missing = (): string[] =>
       [...writes, 'eval', 'fcall', 'exec'].filter(
         (name) => !load.succeeded.has(name) && !LOAD_COMMANDS.includes(name),

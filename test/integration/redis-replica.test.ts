@@ -191,6 +191,25 @@ describe('a Redis or Valkey replica', { skip: SKIP_WITHOUT_REPLICAS || skipWitho
     });
   }
 
+  for (const place of ['file', 'stream']) {
+    it(`gets a JSON document in the ${place} only once its module has been declared`, async (t) => {
+      const refusals = (): number => (node.stdout + node.stderr).split('replica-announce-ip json').length;
+      const earlier = refusals();
+      const write = () => run('JSON.SET', 'document', '$', '{}');
+      if (place === 'file') await write();
+      const replica = await startReplica(t, 'redis-8', '--repl-diskless-load', 'swapdb');
+      if (place === 'stream') await replica.linked().then(write);
+      await until(() => refusals() > earlier, 'the refusal', 60_000);
+      await assert.rejects(run('DURE.WAITREPLICAS', 200));
+      // This server has no module, so its complaint shows that the document was sent.
+      const complaint = /no matching module type 'ReJSON-RL'|unknown command 'JSON.SET'/;
+      assert.doesNotMatch(replica.server.output, complaint);
+      const declared = place === 'file' ? 'json' : 'redis-8.8-json';
+      await ask(replica.connection, 'CONFIG', 'SET', 'replica-announce-ip', declared);
+      await replica.logged(complaint);
+    });
+  }
+
   it('connects and resumes while the cluster is at its size limit', async (t) => {
     t.after(() => run('CONFIG', 'SET', 'maxmemory', 0));
     for (let count = 0; count < 3; count++) await run('SET', `large:${count}`, randomBytes(900_000));

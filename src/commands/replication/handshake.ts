@@ -21,6 +21,8 @@ export interface Handshake {
   isRedis8: boolean;
   /** Valkey states its version. Redis does not, but its operator can, as `replica-announce-ip`. */
   format: FileFormat | undefined;
+  /** No server states its modules. Its operator can, as a `replica-announce-ip` of `json` or `redis-8.8-json`. */
+  hasJson: boolean;
 }
 
 /** For a Redis of unknown version. One that lacks Redis 7.4's type for field expiry rejects a file that has it. */
@@ -39,6 +41,7 @@ const initial: Readonly<Handshake> = {
   host: undefined,
   isRedis8: false,
   format: undefined,
+  hasJson: false,
 };
 
 const handshakes: WeakMap<Session, Handshake> = new WeakMap();
@@ -83,9 +86,10 @@ function setOption(handshake: Handshake, name: string, value: string): void {
     case 'ip-address': {
       // It becomes part of a line of INFO.
       if (!/^[\w.:%-]{1,255}$/.test(value)) syntaxError();
-      const format = fileFormatOf(value);
-      if (format === undefined) handshake.host = value;
-      else handshake.format = format;
+      const format = fileFormatOf(value.replace(/-json$/, ''));
+      handshake.hasJson = value === 'json' || (format !== undefined && value.endsWith('-json'));
+      if (format !== undefined) handshake.format = format;
+      else if (!handshake.hasJson) handshake.host = value;
       break;
     }
     case 'version':

@@ -65,6 +65,9 @@ const errorLoading = errorReply(
   'ERR a restore or import was loading a collection at the instant of the snapshot; the replica needs a new one',
 );
 const errorFieldExpiry = errorReply(`ERR a field of a hash has been given an expiry; ${needsFieldExpiry}`);
+const errorDocument = errorReply(
+  'ERR the cluster has a JSON document, which only a replica with a JSON module can load; if MODULE LIST at the replica shows one, say so there with CONFIG SET replica-announce-ip json, or with a version, as in redis-8.8-json',
+);
 
 const digestsOfLibraries: WeakMap<Library, string> = new WeakMap();
 
@@ -84,6 +87,7 @@ export class ReplicaLink {
   readonly #sender: Sender;
   readonly #id: string;
   readonly #format: FileFormat;
+  readonly #hasJson: boolean;
   readonly #feed: FeedStatus;
   readonly #coverage: string;
   /** The last one that the replica has acknowledged, and all later ones. */
@@ -108,6 +112,7 @@ export class ReplicaLink {
     this.#sender = new Sender(call);
     this.#id = randomId(context.server.random);
     this.#format = formatOfReplica(handshake);
+    this.#hasJson = handshake.hasJson;
     this.#feed = feed;
     this.#coverage = coverageDigestOf(node, feed, context.server);
     this.heardAt = node.monotonic();
@@ -247,7 +252,13 @@ export class ReplicaLink {
         const advice = mismatch === 'field-expiry' ? needsFieldExpiry : nameVersion;
         refuse(errorReply(`ERR ${describeMismatch(mismatch, key)}; ${advice}`));
       },
+      onDocument: () => this.#checkHasJson(),
     };
+  }
+
+  /** Without the module, a replica exits on a file that has a document, and skips a JSON command while its offset advances. */
+  #checkHasJson(): void {
+    if (!this.#hasJson) refuse(errorDocument);
   }
 
   /** Answers PSYNC. The connection then executes the replica's acknowledgements, and no reply may interrupt the stream. */
@@ -318,6 +329,7 @@ export class ReplicaLink {
   #inspect({ name, database }: FeedCommand): void {
     if (name === 'FLUSHALL' || (name === 'FLUSHDB' && database === CHECKPOINTS_DATABASE))
       this.#checkpointDueAt = 0;
+    if (name.startsWith('JSON.')) this.#checkHasJson();
     const isFieldExpiry = name === 'HPEXPIREAT' || name === 'HPERSIST';
     if (isFieldExpiry && this.#format.target.fieldExpiry === undefined) refuse(errorFieldExpiry);
   }

@@ -8,7 +8,7 @@ import { databasePrefix } from '../../../ring/databases.ts';
 import { makeRowKey } from '../../../rows/key.ts';
 import type { DatabaseKey } from '../../import/database-key.ts';
 import { type DigestedKey, PieceDigester } from '../../import/file-sample.ts';
-import { differenceOf, KeyDigest } from '../../import/key-digest.ts';
+import { differenceOf, KeyDigest, TYPE_UNREADABLE } from '../../import/key-digest.ts';
 import { readRdb } from '../../rdb-input.ts';
 import type { Snapshot } from '../../snapshot.ts';
 import type { PastState } from './past-state.ts';
@@ -101,9 +101,7 @@ async function* digestsOf(
     for (const item of items) {
       if ((item.type !== 'key' && item.type !== 'unsupported') || !includes(item)) continue;
       const key =
-        item.type === 'key'
-          ? digester.add(item)
-          : { ...item, digest: new KeyDigest('an unreadable value', 0) };
+        item.type === 'key' ? digester.add(item) : { ...item, digest: new KeyDigest(TYPE_UNREADABLE, 0) };
       if (key === undefined) continue;
       const position = makeRowKey(databasePrefix(key.database) + key.key);
       assert(position > previous, 'a snapshot has its keys in the order of their row keys');
