@@ -39,7 +39,7 @@ Dure speaks RESP2 and RESP3, and has the core commands of Redis ${REDIS_VERSION.
 [Differences from Redis](../coding/redis-differences.md) covers the general differences and limits. A command that is not listed
 returns Redis's unknown-command error.
 
-- Modules (JSON, search, time series, probabilistic types), vector sets and the administration of a Redis Cluster are not supported. Nor are
+- [JSON](../coding/json.md) is built in. Other modules (search, time series, probabilistic types), vector sets and the administration of a Redis Cluster are not supported. Nor are
   the additions of Redis 8.6 and later, and Valkey's \`CLIENT IMPORT-SOURCE\` and \`BITCOUNT\` without an end.
 - \`INFO\` and \`HELLO\` report version ${REDIS_VERSION}.
 - The commands that Redis 7.2 has keep its replies, errors and keyspace events. The event classes \`o\` and \`c\` of Redis 8.2 do not exist.

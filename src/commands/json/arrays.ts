@@ -64,7 +64,6 @@ function insert({ args }: Call, collection: Collection, valuesAt: number, index?
   const values = args.slice(valuesAt).map(jsonOf);
   let deepest = -1;
   const results = changeSelected(collection, path, ['array'], (array, depth) => {
-    if (depth > deepest) for (const value of values) checkDepth(depth + 1, value);
     deepest = Math.max(deepest, depth);
     const count = childCount(array);
     const at = index === undefined ? count : index < 0 ? count + index : index;
@@ -72,6 +71,7 @@ function insert({ args }: Call, collection: Collection, valuesAt: number, index?
     const next = at === count ? undefined : elementAt(array, at);
     return [spliced(array, [insertion(rootOf(array), values, next)]), count + values.length];
   });
+  if (deepest >= 0) for (const value of values) checkDepth(deepest + 1, value);
   return changeReply(path, results, errorNoArray);
 }
 

@@ -74,6 +74,7 @@ export const JSON_COMMANDS: readonly CommandSpec[] = commandFamily('json', [
   {
     ...grow,
     name: 'json.merge',
+    arity: -4,
     keys: { first: 1, last: 1, step: 1, flags: 'RW update' },
     since: '2.6.0',
     summary: 'Apply a JSON Merge Patch to the values at a path',

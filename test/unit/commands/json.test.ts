@@ -1,0 +1,252 @@
+/** The JSON commands: their replies and limits, and documents in transactions, scripts, notifications and a failover. */
+
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { bytesOf } from '../../../src/base/bytes.ts';
+import { EVENTS_METADATA_KEY } from '../../../src/node/api/events.ts';
+import { OWN_REPLY_LIMITS } from '../../../src/resp/long-reply.ts';
+import { ReplyParser } from '../../../src/resp/reply-parser.ts';
+import { encoded } from '../../support/fake-server.ts';
+import {
+  AS_IN_REDIS,
+  DOCUMENTED,
+  describeReply,
+  exchangesOf,
+  isExpected,
+} from '../../support/json-transcripts.ts';
+import { PumpedCluster } from '../../support/pumped-cluster.ts';
+import { PumpedClient, shown } from '../../support/pumped-commands.ts';
+import { advanceUntil, holdAll, hop } from '../../support/pumped-faults.ts';
+import { leaderOf } from '../../support/pumped-logs.ts';
+import { OPERATIONS } from '../../support/scripts.ts';
+
+function setUp() {
+  const cluster = new PumpedCluster({ updates: OPERATIONS });
+  const client = new PumpedClient(cluster, 'n2');
+  const ask = (...args: readonly string[]): string => {
+    const answer = client.send(args);
+    advanceUntil(cluster, () => !answer.pending);
+    const parser = new ReplyParser(OWN_REPLY_LIMITS);
+    parser.push(encoded(answer.reply!, client.client.session.protocol));
+    return describeReply(parser.next()!);
+  };
+  const play = (transcript: string): void => {
+    for (const { args, expected } of exchangesOf(transcript)) {
+      const reply = ask(...args);
+      if (!isExpected(reply, expected))
+        assert.fail(`${args.join(' ').slice(0, 100)} gave ${reply.slice(0, 200)}, not ${expected}`);
+    }
+  };
+  return { cluster, client, ask, play };
+}
+
+for (const [title, transcripts] of [
+  ["the examples of Redis's documentation", DOCUMENTED],
+  ['the replies of Redis', AS_IN_REDIS],
+] as const) {
+  describe(title, () => {
+    for (const [name, transcript] of Object.entries(transcripts)) it(name, () => setUp().play(transcript));
+  });
+}
+
+describe('a JSON command', () => {
+  it('changes nothing after invalid input, and names the position', () => {
+    setUp().play(`
+      JSON.SET k $ {"n":1,"a":[[1,2],[]]}
+      JSON.SET k $.n {"x":1,} → -…line 1 column 8; nothing was written
+      JSON.SET k $.a[ 1 → -…nothing was written
+      JSON.GET k $.n $.a[ → -…ERR
+      JSON.ARRAPPEND k $.a 1 nul → -…expected value
+      JSON.ARRINSERT k $.a[*] 1 0 → -ERR index out of bounds
+      JSON.ARRPOP k $.a last → -…not an integer
+      JSON.DEL k $.n $.a → -…wrong number of arguments
+      JSON.GET k INDENT → -…wrong number of arguments
+      JSON.MSET k $.n 2 j $ → -…wrong number of arguments
+      JSON.MSET k $.n 2 j $ { → -…nothing was written
+      JSON.MSET k $.n 2 j $.x 1 → -…at the root
+      JSON.MSET j $ 1 k $.x.y 1 → -…path 2 is not within an object
+      JSON.MGET k j . → ('{"n":1,"a":[[1,2],[]]}' null)
+      JSON.MSET j $ {} j $.x [] k $.n 2 j $.y 1
+      JSON.MGET k j . → ('{"n":2,"a":[[1,2],[]]}' '{"x":[],"y":1}')`);
+  });
+
+  it('calculates integers exactly, and refuses an overflow', () => {
+    setUp().play(`
+      JSON.SET k $ [1,9223372036854775806,-9223372036854775808,18446744073709551614,-1,2]
+      JSON.NUMINCRBY k $[0,1] 2 → -…numeric overflow
+      JSON.NUMINCRBY k $[0,1] 1 → '[2,9223372036854775807]'
+      JSON.NUMINCRBY k $[2] -1 → -…numeric overflow
+      JSON.NUMMULTBY k $[2] -1 → -…numeric overflow
+      JSON.NUMINCRBY k $[3] 1 → '[18446744073709551615]'
+      JSON.NUMINCRBY k $[3] 1 → -…numeric overflow
+      JSON.NUMPOWBY k $[4] 9223372036854775807 → '[-1]'
+      JSON.NUMPOWBY k $[5] 9223372036854775807 → -…numeric overflow
+      JSON.NUMPOWBY k $[5] 63 → -…numeric overflow
+      JSON.NUMPOWBY k $[5] -1 → '[0.5]'
+      JSON.NUMMULTBY k $[1] 2.0 → '[1.8446744073709552e19]'`);
+  });
+
+  it('keeps nesting within 128 levels', () => {
+    const nested = (levels: number): string => '['.repeat(levels) + ']'.repeat(levels);
+    setUp().play(`
+      JSON.SET k $ ${nested(129)} → -…128 levels
+      JSON.SET k $ {"a":[]}
+      JSON.SET k $.a ${nested(128)} → -…128 levels
+      JSON.SET k $.b ${nested(128)} → -…128 levels
+      JSON.MERGE k $.a ${nested(128)} → -…128 levels
+      JSON.ARRAPPEND k $.a 1 ${nested(127)} → -…128 levels
+      JSON.ARRAPPEND k $.a ${nested(126)} → (1)
+      JSON.MERGE k $.b ${nested(127)}
+      JSON.RESP k $ → ?
+      MULTI
+      JSON.RESP k $ → +QUEUED
+      JSON.CLEAR k → +QUEUED
+      EXEC → ?`);
+  });
+
+  it('refuses to multiply a value into a huge document or reply', () => {
+    const long = 'x'.repeat(100_000);
+    const repeated = `$[${Array(1000).fill(0).join()}]`;
+    setUp().play(`
+      JSON.SET k $ [${Array(1000).fill('[]').join()}]
+      JSON.SET k $[*] "${long}" → -…the document would have
+      JSON.ARRAPPEND k $[*] "${long}" → -…the document would have
+      JSON.MERGE k $[*] "${long}" → -…the document would have
+      JSON.GET k INDENT ${long} → -…the reply would take
+      JSON.ARRAPPEND k ${repeated} "${long.slice(0, 5000)}" → -…would process more than
+      JSON.DEBUG MEMORY k → 3001
+      JSON.SET k $ ["${long}"]
+      JSON.GET k ${repeated} → -…ERR
+      JSON.MGET ${'k '.repeat(400)}. → -…the reply would take
+      JSON.GET k ${'$ '.repeat(1025)}$ → -…at most 1024 paths
+      JSON.SET k $ [[${Array(1000).fill(0).join()}]]
+      JSON.RESP k ${repeated} → -…the reply would take`);
+  });
+
+  it('keeps the expiry, also when it replaces the document', () => {
+    setUp().play(`
+      JSON.SET k $ {"n":1}
+      EXPIREAT k 4000000000 → 1
+      JSON.NUMINCRBY k $.n 1 → '[2]'
+      JSON.SET k $ {"a":1,"b":2}
+      JSON.MSET k $.c 3
+      JSON.MERGE k $ {"d":4}
+      JSON.DEL k $.a → 1
+      JSON.CLEAR k → 1
+      EXPIRETIME k → 4000000000
+      JSON.DEL k → 1
+      JSON.SET k $ 1
+      TTL k → -1`);
+  });
+
+  it('runs in transactions and scripts, where its error does not stop the rest', () => {
+    setUp().play(`
+      MULTI
+      JSON.SET k $ {"n":1} → +QUEUED
+      JSON.SET k $.n { → +QUEUED
+      JSON.GET k $[ → +QUEUED
+      JSON.NUMINCRBY k $.n 1 → +QUEUED
+      EXEC → ?
+      EVAL redis.pcall('JSON.SET',KEYS[1],'$','{')␣return␣redis.call('JSON.NUMINCRBY',KEYS[1],'.n',1) 1 k → '3'
+      EVAL_RO return␣redis.call('JSON.RESP',KEYS[1]) 1 k → (+{ 'n' 3)
+      EVAL_RO return␣redis.call('JSON.DEL',KEYS[1]) 1 k → -…read-only
+      SET s v
+      SCAN 0 TYPE ReJSON-RL COUNT 100000 → ('0' ('k'))`);
+  });
+
+  it('is in the ACL category json, and in the module ReJSON', () => {
+    const { ask, play } = setUp();
+    assert.match(ask('INFO'), /# Modules\r\nmodule:name=ReJSON,ver=80400,/);
+    assert.match(ask('COMMAND', 'LIST', 'FILTERBY', 'MODULE', 'ReJSON'), /^\(('json\.[a-z|]+' ?){25,}\)$/);
+    play(`
+      MODULE LIST → (('name' 'ReJSON' 'ver' 80400 'path' '' 'args' ()))
+      ACL SETUSER shop on >secret ~item:* +@json -json.clear
+      AUTH shop secret
+      JSON.MSET item:1 $ 1 item:2 $ 2
+      JSON.MGET item:1 item:2 . → ('1' '2')
+      JSON.DEBUG MEMORY item:1 → 1
+      JSON.MSET item:1 $ 3 other $ 4 → -…NOPERM
+      JSON.MGET item:1 other . → -…NOPERM
+      JSON.DEBUG MEMORY other → -…NOPERM
+      JSON.CLEAR item:1 → -…NOPERM
+      GET item:1 → -…NOPERM`);
+  });
+
+  it('emits its event in the class of modules, if it wrote', () => {
+    const { cluster, play } = setUp();
+    const listener = new PumpedClient(cluster, 'n1');
+    listener.ask('SUBSCRIBE __keyspace@0__:k');
+    const enable = (classes: string): void => {
+      listener.node.setMetadata(new Map([[EVENTS_METADATA_KEY, bytesOf(classes)]]), () => {});
+      cluster.advance(200, 50);
+    };
+    enable('Kg');
+    play('JSON.SET k $ 1');
+    enable('Kgd');
+    play(`
+      JSON.SET k $ {"n":1,"a":[]}
+      JSON.SET k $.n 1
+      JSON.SET k $.n 2 NX → null
+      JSON.NUMINCRBY k $.a 1 → '[null]'
+      JSON.ARRPOP k $.a → (null)
+      JSON.NUMINCRBY k $.n 1 → '[2]'
+      JSON.MSET k $.n 3 j $ 1
+      JSON.FORGET k → 1`);
+    cluster.advance(50);
+    assert.deepEqual(
+      listener.client.messages.map((message) => message.split('|').at(-2)),
+      ['json.set', 'json.set', 'json.numincrby', 'json.mset', 'json.del'],
+    );
+  });
+
+  it('invalidates the key for a client that tracks it', () => {
+    const { cluster, play } = setUp();
+    cluster.advance(2000, 50);
+    play('JSON.SET k $ {"n":1}');
+    const cache = new PumpedClient(cluster, 'n1');
+    cache.askAndWait('HELLO 3', 'CLIENT TRACKING ON');
+    cache.askAndWait('JSON.GET k $.n');
+    cache.client.messages.length = 0;
+    play(`JSON.NUMINCRBY k $.n 1 → '[2]'`);
+    cluster.advance(50);
+    assert.deepEqual(cache.client.messages, ['>2|$10|invalidate|*1|$1|k|']);
+  });
+});
+
+it("100 clients that increment different fields of one document lose nothing in its leader's death", () => {
+  const { cluster, ask } = setUp();
+  const rounds = 10;
+  const fields = Array.from({ length: 100 }, (_, at) => `f${at}`);
+  const documentOf = (count: number): string =>
+    JSON.stringify(Object.fromEntries(fields.map((name) => [name, count])));
+  ask('JSON.SET', 'k', '$', documentOf(0));
+  const leader = leaderOf(cluster, 'k')!;
+  const others = cluster.ids.filter((id) => id !== leader);
+  const workers = fields.map((field, at) => {
+    const client = new PumpedClient(cluster, others[at % 2]!);
+    const send = () => client.send(`JSON.NUMINCRBY k .${field} 1`);
+    return { send, answer: send(), done: 0 };
+  });
+  let isKilled = false;
+  holdAll(cluster);
+  for (let hops = 0; hops < 5000 && workers.some(({ done }) => done < rounds); hops++) {
+    hop(cluster, isKilled ? 10 : 1);
+    for (const worker of workers) {
+      if (worker.answer.pending || worker.done === rounds) continue;
+      assert.equal(shown(worker.answer).split('|')[1], String(++worker.done));
+      if (worker.done < rounds) worker.answer = worker.send();
+    }
+    if (isKilled || workers.some(({ done }) => done < 3)) continue;
+    // The next increments reach the leader, and then its followers. It dies before it has their acknowledgements.
+    cluster.endIterations();
+    hop(cluster);
+    hop(cluster);
+    assert.ok(workers.some(({ answer }) => answer.pending));
+    cluster.kill(leader);
+    isKilled = true;
+  }
+  assert.ok(isKilled);
+  const read = new PumpedClient(cluster, others[0]!).send('JSON.GET k');
+  for (let hops = 0; hops < 100 && read.pending; hops++) hop(cluster);
+  assert.equal(shown(read).split('|')[1], documentOf(rounds));
+});
