@@ -16,7 +16,7 @@ describe('connection and server commands', () => {
     const { client } = fakeServer(new FakeNode());
     assert.equal(
       client.ask('hello 3'),
-      '%7|$6|server|$5|redis|$7|version|$5|8.4.0|$5|proto|:3|$2|id|:1|$4|mode|$7|cluster|$4|role|$6|master|$7|modules|*0|',
+      '%7|$6|server|$5|redis|$7|version|$5|8.4.0|$5|proto|:3|$2|id|:1|$4|mode|$7|cluster|$4|role|$6|master|$7|modules|*1|%4|$4|name|$6|ReJSON|$3|ver|:80400|$4|path|$0||$4|args|*0|',
     );
     assert.equal(client.ask('hello 4'), '-NOPROTO unsupported protocol version|');
     assert.equal(client.ask('hello x'), '-ERR Protocol version is not an integer or out of range|');
