@@ -1,6 +1,6 @@
 /**
  * Renders a collection as JSON, for clients that read a key without naming its type. A hash is an object, a
- * set or list an array, a sorted set an array of members with scores, and a stream an array of entries.
+ * set or list an array, a sorted set an array of members with scores, and a stream an array of entries. A document is its own text.
  *
  * An element that is valid JSON, as the TypeScript client writes it, is embedded verbatim. Other text, as
  * Redis clients write it, becomes a string, and binary data becomes `{"base64": "…"}`.
@@ -12,10 +12,12 @@ import { jsonTextOf, strictUtf8Text } from '../base/json.ts';
 import { runToEnd } from '../base/steps.ts';
 import type { KeysApi, RequestOptions, Versions } from '../node/api/api.ts';
 import type { Collection } from '../rows/collection.ts';
+import { documentOf } from '../rows/document.ts';
 import {
   isCollectionKind,
   KIND_CHUNKED,
   KIND_HASH,
+  KIND_JSON,
   KIND_LIST,
   KIND_SET,
   KIND_SORTED_SET,
@@ -106,8 +108,9 @@ export function readVersionsAsJson(
       else if (!isCollectionKind(collection!.kind) || collection!.kind === KIND_CHUNKED)
         readVersionsAsJson(data, key, unshared, done);
       else {
-        const value = utf8Bytes(collectionJson(collection!));
-        done(undefined, { ...read!, versions: [{ ...newest, value }] });
+        const { kind } = collection!;
+        const value = kind === KIND_JSON ? documentOf(collection!)! : utf8Bytes(collectionJson(collection!));
+        done(undefined, { ...read!, versions: [{ ...newest, kind, value }] });
       }
     });
   });

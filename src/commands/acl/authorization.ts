@@ -40,14 +40,20 @@ const commandOfStep: Readonly<Record<Exclude<Step['name'], 'COMMAND'>, string>> 
   PEXPIRE: 'pexpire',
   DEL: 'del',
   INCRBY: 'incrby',
+  PATCH: 'set',
+  KEEPTTL: 'exists',
 };
+
+const getName = bytesOf('get');
 
 /** Returns the name and the further arguments of a step's command, or undefined if the step is malformed. */
 function commandTokensOf(word: string, argument: Uint8Array): readonly Uint8Array[] | undefined {
   if (word === 'COMMAND') return collectionCommandOf(argument);
   if (!Object.hasOwn(commandOfStep, word)) return undefined;
   const name = bytesOf(commandOfStep[word as keyof typeof commandOfStep]);
-  return word === 'SET' || word === 'PEXPIRE' || word === 'INCRBY' ? [name, argument] : [name];
+  return word === 'SET' || word === 'PATCH' || word === 'PEXPIRE' || word === 'INCRBY'
+    ? [name, argument]
+    : [name];
 }
 
 /** Returns the access request of each step of DURE.TRANSACT. A malformed step needs full access to its key. */
@@ -59,9 +65,13 @@ function accessRequestsOfSteps(
   const requests: AccessRequest[] = [];
   for (let at = 1; at + 2 < args.length; at += 3) {
     const key = args[at]!;
-    const tokens = commandTokensOf(byteString(args[at + 1]!).toUpperCase(), args[at + 2]!);
+    const word = byteString(args[at + 1]!).toUpperCase();
+    const tokens = commandTokensOf(word, args[at + 2]!);
     const command = tokens === undefined ? transact : table.find(tokens[0]!)!;
     requests.push({ command, args: tokens?.toSpliced(1, 0, key) ?? args, keys: [byteString(key)] });
+    // The outcome of a patch reveals the value.
+    if (word === 'PATCH')
+      requests.push({ command: table.find(getName)!, args: [getName, key], keys: [byteString(key)] });
   }
   return requests;
 }

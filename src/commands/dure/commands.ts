@@ -7,6 +7,9 @@ import { assertInCommand } from '../../base/assert.ts';
 import { decodeBase64Url, encodeBase64Url } from '../../base/base64.ts';
 import { BYTES_EMPTY, type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
+import { strictUtf8Text } from '../../base/json.ts';
+import { JsonError } from '../../json/canonical.ts';
+import { type Pointer, parsePointer, ScanBudget } from '../../json/pointer.ts';
 import { policyText, requestPolicyFromText } from '../../policy/policy-text.ts';
 import { ErrorReply, MapReply, OK, SimpleString } from '../../resp/value.ts';
 import { CONTEXT_BYTES_MAX } from '../../rows/causal-context.ts';
@@ -24,6 +27,7 @@ import { readVersionsAsJson } from '../collection-json.ts';
 import { errorReply } from '../error-replies.ts';
 import { writeBody } from '../execution/node-requests.ts';
 import { withSpan } from '../execution/transaction-scope.ts';
+import { NotJson, partOf } from '../objects/stored-json.ts';
 import { idempotencyRecordOf, optionsOfSteps } from '../once/exec-steps.ts';
 import { performOnce } from '../once/perform.ts';
 import { type TransactOnceDone, transactOnce } from '../once/transactions.ts';
@@ -36,21 +40,43 @@ const contextTextMax = Math.ceil((CONTEXT_BYTES_MAX * 4) / 3);
 
 const connectionDefault = new SimpleString('DEFAULT');
 
+/** Parses the option `PATH`. @throws CommandError; CodedError `invalid` */
+function pathOf({ args }: Call): Pointer | undefined {
+  if (args.length === 2) return undefined;
+  if (args.length !== 4 || !isWord(args[2]!, 'PATH')) syntaxError();
+  return parsePointer(strictUtf8Text(args[3]!) ?? refuse(errorReply('ERR the path is not UTF-8')));
+}
+
+/** Returns the value of each version at a path, or null where it has none. */
+function partsOf(versions: readonly RowBody[], path: Pointer): readonly (Uint8Array | null)[] | ErrorReply {
+  const budget = new ScanBudget();
+  try {
+    return versions.map((version) => partOf(version, path, undefined, budget) ?? null);
+  } catch (error) {
+    if (!(error instanceof JsonError)) throw error;
+    return new ErrorReply(error instanceof NotJson ? 'WRONGTYPE' : 'ERR', error.message);
+  }
+}
+
 function getVersions(call: Call): void {
   const { statistics } = call.context;
+  const path = pathOf(call);
   readVersionsAsJson(call.data, call.key, call.requestOptions, (error, read) => {
     if (read === undefined) {
       call.fail(error!);
       return;
     }
     statistics.countLookup(read.versions.length > 0);
-    const values = read.versions.map(({ value }) => value);
+    const values =
+      path === undefined ? read.versions.map(({ value }) => value) : partsOf(read.versions, path);
     call.reply(
-      new MapReply([
-        // Sent as base64url, because clients that decode replies as UTF-8 would corrupt raw bytes.
-        ['context', encodeBase64Url(read.context)],
-        ['values', values],
-      ]),
+      values instanceof ErrorReply
+        ? values
+        : new MapReply([
+            // Sent as base64url, because clients that decode replies as UTF-8 would corrupt raw bytes.
+            ['context', encodeBase64Url(read.context)],
+            ['values', values],
+          ]),
     );
   });
   // A collection or a chunked string needs a second read. `dure/client` shares its connections among unrelated calls, and needs
@@ -141,6 +167,7 @@ function stepOf(key: ByteString, word: Uint8Array, argument: Uint8Array): Step {
       return collectionCommandOf(argument) === undefined ? refuse(errorStep) : { key, name: step, argument };
     case 'SET':
     case 'VALUE':
+    case 'PATCH':
       return { key, name: step, argument };
     default:
       return argument.length === 0 ? { key, name: step, argument: BYTES_EMPTY } : refuse(errorStep);

@@ -15,6 +15,8 @@
  * | `DEL`             | deletes the key                                                        | null          |
  * | `INCRBY` number   | adds to a 64-bit integer; a missing key counts as 0                    | the sum       |
  * | `COMMAND` tokens  | runs a collection command: its name and its arguments, without the key | its reply     |
+ * | `PATCH` patch     | applies a JSON Patch (`src/commands/objects/patch-step.ts`)            | its sums      |
+ * | `KEEPTTL`         | gives a written value the expiry from before the transaction           | null          |
  *
  * Preconditions are evaluated first, against the state before the transaction. The actions then run in order, and
  * each sees the effects of the earlier ones. Steps are part of the peer protocol, so only additive changes
@@ -31,6 +33,7 @@ import {
 } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import { unpackArguments } from '../../base/packed-arguments.ts';
+import { ScanBudget } from '../../json/pointer.ts';
 import type {
   KeysApi,
   KeysView,
@@ -44,6 +47,8 @@ import { parseInteger } from '../../resp/number.ts';
 import { ErrorReply, type RespValue } from '../../resp/value.ts';
 import { slotOf } from '../../ring/slots.ts';
 import type { Collection } from '../../rows/collection.ts';
+import { setDocument } from '../../rows/document.ts';
+import { KIND_JSON } from '../../rows/names.ts';
 import {
   BODY_DELETE_UNSEEN,
   BODY_TOMBSTONE,
@@ -51,6 +56,7 @@ import {
   KIND_STRING,
   type RowBody,
 } from '../../rows/row.ts';
+import { encodePatchFailure, patchedKey } from '../objects/patch-step.ts';
 import { TRANSACTION_BYTES_MAX } from '../session/queued-commands.ts';
 import { incremented } from '../strings/integer.ts';
 import { readOnlyOptions } from './read-only.ts';
@@ -69,6 +75,8 @@ export const STEP_NAMES = [
   'DEL',
   'INCRBY',
   'COMMAND',
+  'PATCH',
+  'KEEPTTL',
 ] as const;
 export type StepName = (typeof STEP_NAMES)[number];
 
@@ -87,7 +95,7 @@ export interface TransactResult {
    * INCRBY on the wrong type). If empty, all steps were applied; otherwise none was.
    */
   readonly failed: readonly number[];
-  /** One result per step, if the transaction was applied. */
+  /** One result per step, if the transaction was applied. After a failed PATCH, the code and the message of its failure. */
   readonly results: readonly StepResult[];
 }
 
@@ -197,7 +205,7 @@ const events: Partial<Readonly<Record<StepName, string>>> = {
 };
 
 function isWrite({ name }: Step): boolean {
-  return name === 'COMMAND' || name in events;
+  return name === 'COMMAND' || name === 'PATCH' || name in events;
 }
 
 /** Buffers the writes of a transaction, which are applied only after its last step succeeds. */
@@ -207,10 +215,16 @@ class WriteBuffer {
   readonly events: UpdateReply[] = [];
   readonly #pending: Map<ByteString, PendingWrite> = new Map();
   readonly #perform: CommandRunner;
+  readonly #wantsEvents: boolean;
   /** Collections modified in place, with their earlier change counts for rollback. */
   readonly #opened: { readonly collection: Collection; readonly changes: number }[] = [];
+  /** Shared by all patches of the transaction. */
+  #budget: ScanBudget | undefined = undefined;
+  /** Explains the step that has failed. */
+  failure: readonly StepResult[] = [];
 
-  constructor(view: KeysView, perform: CommandRunner) {
+  constructor(view: KeysView, perform: CommandRunner, wantsEvents: boolean) {
+    this.#wantsEvents = wantsEvents;
     this.#view = view;
     this.#perform = perform;
   }
@@ -237,6 +251,34 @@ class WriteBuffer {
     this.events.push(...emitted);
     if (reply instanceof Uint8Array) return reply;
     return typeof reply === 'number' || typeof reply === 'bigint' ? BigInt(reply) : null;
+  }
+
+  #patch(key: ByteString, patch: Uint8Array): StepResult | undefined {
+    this.#budget ??= new ScanBudget();
+    const outcome = patchedKey(this.#view, key, this.#pending.get(key), patch, this.#budget);
+    if ('code' in outcome) {
+      this.failure = encodePatchFailure(outcome);
+      return undefined;
+    }
+    const { before, text, sums } = outcome;
+    if (text === undefined) return sums;
+    if (before.kind === KIND_JSON) {
+      const collection = this.#view.collection(key);
+      this.#opened.push({ collection, changes: collection.changes });
+      setDocument(collection, text);
+    } else this.#change(key, { kind: KIND_STRING, value: text, expireAt: before.expireAt });
+    if (this.#wantsEvents) this.events.push(bytesOf(key), before.kind === KIND_JSON ? 'json.set' : 'set');
+    return sums;
+  }
+
+  /** A key that did not exist keeps the expiry that the transaction or its policy gives it. */
+  #keepExpiry(key: ByteString): void {
+    const body = this.#pending.get(key)?.body;
+    const [newest] = this.#view.versions(key, true).versions;
+    if (body === undefined || newest === undefined) return;
+    const { expireAt } = newest;
+    // A new value without an expiry would get that of the policy.
+    this.#pending.set(key, { body: { ...body, expireAt }, isNew: expireAt !== 0 });
   }
 
   #get(key: ByteString): RowBody | undefined {
@@ -296,6 +338,11 @@ class WriteBuffer {
       }
       case 'COMMAND':
         return this.#command(key, unpackArguments(argument));
+      case 'PATCH':
+        return this.#patch(key, argument);
+      case 'KEEPTTL':
+        this.#keepExpiry(key);
+        return null;
       default:
         return null;
     }
@@ -319,8 +366,8 @@ export const conditionalTransaction = (perform: CommandRunner): TransactionFunct
     const steps = decodeSteps(args);
     const unmet = steps.flatMap((step, at) => (preconditionHolds(view, step) ? [] : [at]));
     if (unmet.length > 0) return [unmet, []];
-    const buffer = new WriteBuffer(view, perform);
     const wantsEvents = args.length % 3 === 1;
+    const buffer = new WriteBuffer(view, perform, wantsEvents);
     const results: StepResult[] = [];
     let bytes = 0;
     for (const [at, step] of steps.entries()) {
@@ -328,7 +375,7 @@ export const conditionalTransaction = (perform: CommandRunner): TransactionFunct
       const result = buffer.execute(step);
       if (result === undefined) {
         buffer.undo();
-        return [[at], []];
+        return [[at], buffer.failure];
       }
       if (result instanceof Uint8Array) bytes += result.length;
       results.push(result);
