@@ -48,7 +48,7 @@ export class ClientErrorHandler {
     });
     server.on('connect', (_request, socket) => {
       const detail = 'CONNECT is not allowed: this server is not a proxy; nothing was done';
-      const allow = 'GET, HEAD, PUT, POST, DELETE';
+      const allow = 'GET, HEAD, PUT, PATCH, POST, DELETE';
       this.#end(socket, new Problem('method-not-allowed', detail, 'fail', { allow }));
     });
   }

@@ -17,6 +17,12 @@ export const batch = (...operations: readonly object[]): RawRequest => ({
   body: JSON.stringify({ operations }),
 });
 
+export const patch = (body: string, type = 'merge-patch'): RawRequest => ({
+  method: 'PATCH',
+  headers: { 'content-type': `application/${type}+json` },
+  body,
+});
+
 export const post = (body: object): RawRequest => ({
   method: 'POST',
   headers: json,
@@ -29,6 +35,7 @@ export const plain: readonly Sample[] = [
   { operation: 'getKey', path: '/v1/keys/json', sent: {} },
   { operation: 'headKey', path: '/v1/keys/json', sent: { method: 'HEAD' } },
   { operation: 'putKey', path: '/v1/keys/new', sent: text('v') },
+  { operation: 'patchKey', path: '/v1/keys/json', sent: patch('{"b":1}') },
   { operation: 'deleteKey', path: '/v1/keys/json', sent: { method: 'DELETE' } },
   { operation: 'listKeys', path: '/v1/keys', sent: {} },
   { operation: 'getTop', path: '/v1/top', sent: {} },

@@ -6,10 +6,9 @@
 import type { FastifyRequest } from 'fastify';
 import { z } from 'zod';
 import { BYTES_EMPTY } from '../../base/bytes.ts';
-import { decodeJsonBody, parseJsonBody } from './media.ts';
+import { decodeJsonBody, isJson, parseJsonBody } from './media.ts';
 import { Problem } from './problem.ts';
 import { validate } from './schemas.ts';
-import { isJson } from './single-key.ts';
 import { MEMBER_ID } from './topology-schemas.ts';
 
 /** Returns the member id in the path. @throws Problem `invalid` */

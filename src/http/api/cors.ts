@@ -21,9 +21,10 @@ const exposedHeaders = [
   'Dure-Outcome',
   'Retry-After',
   'Allow',
+  'Accept-Patch',
 ].join(', ');
 
-const methods = 'GET, HEAD, PUT, POST, DELETE';
+const methods = 'GET, HEAD, PUT, PATCH, POST, DELETE';
 /** How long a browser may cache a preflight response, in seconds. */
 const preflightSeconds = 600;
 

@@ -161,7 +161,7 @@ export type AllowedMethods = ReadonlyMap<string, string>;
 
 const methods: AllowedMethods = new Map([
   ['/v1/keys', 'GET, HEAD'],
-  [`/v1${KEY_ROUTE}`, 'GET, HEAD, PUT, DELETE'],
+  [`/v1${KEY_ROUTE}`, 'GET, HEAD, PUT, PATCH, DELETE'],
   ['/v1/batch', 'POST'],
   [`/v1${TRANSACTIONS_ROUTE}`, 'POST'],
   [`/v1${MESSAGES_ROUTE}`, 'GET, POST'],

@@ -7,7 +7,7 @@
 
 import { isUtf8 } from 'node:buffer';
 import { scanJson } from '../../base/json.ts';
-import { Problem } from './problem.ts';
+import { notWritten, Problem } from './problem.ts';
 
 export type Representation = 'json' | 'text' | 'bytes';
 
@@ -27,6 +27,24 @@ export const WHITESPACE_BYTES_MAX: number = 16 * 1024;
  * Larger values are checked for JSON only if the reader asks for nothing else, because parsing them is slow.
  */
 const sniffBytesMax = 1024 * 1024;
+
+/** Returns true if the content type is JSON, or the given type that is based on it. @throws Problem if its charset is not UTF-8 */
+export function isJson(contentType: string | undefined, expected = 'application/json'): boolean {
+  if (contentType === undefined) return false;
+  if (!contentType.includes(';')) return contentType.toLowerCase().trim() === expected;
+  const [type = '', ...parameters] = contentType
+    .toLowerCase()
+    .split(';')
+    .map((token) => token.trim());
+  if (type !== expected) return false;
+  const charset = parameters
+    .find((token) => token.startsWith('charset='))
+    ?.slice(8)
+    .replaceAll('"', '');
+  if (charset === undefined || charset === 'utf-8' || charset === 'utf8' || charset === 'us-ascii')
+    return true;
+  throw notWritten('unsupported-media-type', `JSON is UTF-8, not ${charset}`);
+}
 
 /** It skips a leading byte-order mark, as RFC 8259 (8.1) allows, because Windows editors write one. */
 const decoder = new TextDecoder();

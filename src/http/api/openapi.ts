@@ -4,6 +4,7 @@
  */
 
 import { z } from 'zod';
+import { PATCH_OPERATIONS_MAX, VALUE_OPERATIONS } from '../../json/patch.ts';
 import type { NodeApi } from '../../node/api/api.ts';
 import { REPORT_QUERY, reportPaths, TOP_RESPONSE, USAGE_RESPONSE } from '../reports/schemas.ts';
 import {
@@ -18,6 +19,7 @@ import { TOKEN_REQUEST, TOKEN_RESPONSE, tokenPath } from './join-tokens.ts';
 import { MAINTENANCE_WINDOW, maintenancePath } from './maintenance.ts';
 import { messagesPath, PUBLISH_RESPONSE } from './messages.ts';
 import { type Json, jsonBody, refTo } from './openapi-parts.ts';
+import { JSON_PATCH_TYPE, MERGE_PATCH_TYPE } from './patch-key.ts';
 import { POLICY_QUERY, POLICY_SCHEMAS, policyPaths } from './policy-schemas.ts';
 import { PROBLEM_KINDS, PROBLEM_TYPE, type ProblemCode } from './problem.ts';
 import { BODIES, QUERIES } from './schemas.ts';
@@ -160,14 +162,65 @@ const readOperation: {
     ...parametersOf(QUERIES.get),
   ],
   responses: {
-    200: { description: 'The value, as stored.', headers: versionHeaders, content: anyBody },
+    200: {
+      description: 'The value as stored, or the selected part.',
+      headers: versionHeaders,
+      content: anyBody,
+    },
     300: {
       description: 'The key has siblings (concurrent writes). A write with this ETag replaces them.',
       headers: valueHeaders,
       content: jsonBody('Siblings'),
     },
     304: { description: 'Not modified.' },
-    ...problems(...coordinatorErrors, 'not-found', 'not-acceptable', 'precondition-failed'),
+    ...problems(
+      ...coordinatorErrors,
+      'not-found',
+      'no-such-path',
+      'wrong-type',
+      'not-acceptable',
+      'precondition-failed',
+    ),
+  },
+};
+
+const pointer = z.string().meta({ description: 'A JSON Pointer (RFC 6901).', example: '/price' });
+const jsonPatch = z
+  .array(
+    z.union([
+      z.looseObject({ op: z.enum(VALUE_OPERATIONS), path: pointer, value: z.unknown() }),
+      z.looseObject({ op: z.enum(['move', 'copy']), path: pointer, from: pointer }),
+      z.looseObject({ op: z.enum(['remove', 'unset']), path: pointer }),
+    ]),
+  )
+  .max(PATCH_OPERATIONS_MAX)
+  .meta({ description: 'A JSON Patch (RFC 6902). set, unset, increment, append and merge are extensions.' });
+const patchSums = z.object({ sums: z.array(z.number()) });
+
+const patchOperation: Json = {
+  operationId: 'patchKey',
+  summary: 'Change parts of a JSON value',
+  description:
+    'The patch is applied atomically to an existing string with JSON, or to a document. The key keeps its type and its expiry. A key with siblings is not changed.',
+  parameters: [
+    headerParameter(
+      'If-Match',
+      'ETags. The response is 412 unless the key matches one, also under siblings.',
+    ),
+    idempotencyKey,
+    ...parametersOf(QUERIES.patch),
+  ],
+  requestBody: {
+    required: true,
+    content: {
+      [MERGE_PATCH_TYPE]: { schema: { description: 'A JSON Merge Patch (RFC 7396).' } },
+      [JSON_PATCH_TYPE]: { schema: refTo('JsonPatch') },
+    },
+  },
+  responses: {
+    200: { description: 'Applied. The result of each increment, in order.', content: jsonBody('PatchSums') },
+    204: { description: 'Applied.' },
+    ...problems(...writeErrors, 'not-found', 'wrong-type', 'patch-failed'),
   },
 };
 
@@ -202,6 +255,7 @@ function keyPath(pairBytesMax: number): Json {
         ...problems(...writeErrors),
       },
     },
+    patch: patchOperation,
     delete: {
       operationId: 'deleteKey',
       summary: 'Delete a key',
@@ -301,6 +355,8 @@ export function openApiDocument(parts: {
       schemas: {
         Problem: schemaOf(BODIES.problem),
         Siblings: schemaOf(BODIES.siblings),
+        JsonPatch: schemaOf(jsonPatch),
+        PatchSums: schemaOf(patchSums),
         Keys: schemaOf(BODIES.keys),
         Top: schemaOf(TOP_RESPONSE),
         Usage: schemaOf(USAGE_RESPONSE),

@@ -8,10 +8,9 @@ import type { z } from 'zod';
 import { BYTES_EMPTY, utf8Bytes } from '../../base/bytes.ts';
 import { splitBatch } from './batch-parser.ts';
 import { bytesOfBase64, bytesOfText } from './key.ts';
-import { compactJson, decodeJsonBody, WHITESPACE_BYTES_MAX } from './media.ts';
+import { compactJson, decodeJsonBody, isJson, WHITESPACE_BYTES_MAX } from './media.ts';
 import { notWritten, Problem } from './problem.ts';
 import { BATCH_OPERATIONS_MAX, type OperationValue, validate } from './schemas.ts';
-import { isJson } from './single-key.ts';
 import type { UserNode } from './user-node.ts';
 
 const bodyBytesMin = 2 * 1024 * 1024;

@@ -116,7 +116,7 @@ function belongsToKey(key: ByteString, context: Uint8Array): boolean {
  * several, this reads the key to find the current one.
  * @throws Problem `precondition-failed` if none matches
  */
-async function contextOf(
+export async function contextOf(
   node: UserNode,
   key: ByteString,
   { contexts, alive }: Extract<Precondition, { kind: 'seen' }>,

@@ -18,11 +18,10 @@ import { policyFromText, policyFromValue, policyText, policyView } from '../../p
 import { databaseOf, keyInDatabase } from '../../ring/databases.ts';
 import type { Authenticator } from './authentication.ts';
 import { base64Of, POLICIES_PATH, POLICY_ROUTE, pathDecoded, splitUrl, storedKey } from './key.ts';
-import { decodeJsonBody, parseJsonBody } from './media.ts';
+import { decodeJsonBody, isJson, parseJsonBody } from './media.ts';
 import { POLICY_CHANGE_QUERY, POLICY_QUERY } from './policy-schemas.ts';
 import { Problem } from './problem.ts';
 import { validate } from './schemas.ts';
-import { isJson } from './single-key.ts';
 import type { UserNode } from './user-node.ts';
 import { formatTime } from './value-json.ts';
 

@@ -13,6 +13,8 @@ import { CursorExpired, FeedOff } from '../../node/api/changes.ts';
 export type HttpCode =
   | 'not-found'
   | 'no-such-page'
+  | 'no-such-path'
+  | 'patch-failed'
   | 'method-not-allowed'
   | 'precondition-failed'
   | 'idempotency-key-reused'
@@ -67,11 +69,13 @@ export const PROBLEM_KINDS: Readonly<Record<ProblemCode, ProblemKind>> = {
   invalid: kind(400, 'Invalid request'),
   'not-found': kind(404, 'No such key'),
   'no-such-page': kind(404, 'No such page'),
+  'no-such-path': kind(404, 'The value has no such path'),
   'method-not-allowed': kind(405, 'Method not allowed'),
   'precondition-failed': kind(412, 'Precondition failed'),
   'idempotency-key-reused': kind(422, 'The idempotency key belongs to another request'),
   'not-acceptable': kind(406, 'No acceptable media type for the value'),
   'wrong-type': kind(409, 'The key holds another type'),
+  'patch-failed': kind(409, 'The patch does not fit the value'),
   'feed-off': kind(409, 'The change feed is off'),
   'cursor-expired': kind(410, 'Changes after the cursor have been dropped'),
   unauthorized: kind(401, 'Authentication required'),

@@ -31,6 +31,8 @@ export interface ConsistencyQuery {
 }
 
 export interface GetQuery extends ConsistencyQuery {
+  readonly path?: string | undefined;
+  readonly fields?: string | undefined;
   readonly as?: Representation | undefined;
   readonly siblings?: 'all' | 'newest' | undefined;
 }
@@ -181,6 +183,7 @@ const consistency = {
 export interface Queries {
   readonly get: z.ZodType<GetQuery>;
   readonly put: z.ZodType<PutQuery>;
+  readonly patch: z.ZodType<ConsistencyQuery>;
   readonly delete: z.ZodType<ConsistencyQuery>;
   readonly list: z.ZodType<ListQuery>;
   readonly batch: z.ZodType<ConsistencyQuery>;
@@ -189,8 +192,22 @@ export interface Queries {
 
 /** The query schema of each route. */
 export const QUERIES: Queries = {
-  get: z.strictObject({ as: as.optional(), siblings: siblings.optional(), ...consistency }),
+  get: z.strictObject({
+    as: as.optional(),
+    siblings: siblings.optional(),
+    path: z.string().optional().meta({
+      description: 'Return only the JSON at this JSON Pointer (RFC 6901).',
+      example: '/stock/berlin',
+    }),
+    fields: z.string().min(1).optional().meta({
+      description:
+        'Return only these members of a JSON value, separated by commas. A slash leads into a member, and through an array into each element.',
+      example: 'name,variants/price',
+    }),
+    ...consistency,
+  }),
   put: z.strictObject({ ttl: ttlOrKeep.optional(), ...consistency }),
+  patch: z.strictObject(consistency),
   delete: z.strictObject(consistency),
   list: z.strictObject({
     prefix: z.string().optional().meta({ description: 'Return only keys with this prefix.' }),

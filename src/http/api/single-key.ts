@@ -1,5 +1,5 @@
 /**
- * `GET | HEAD | PUT | DELETE /v1/keys/{key}`: operations on a single key.
+ * `GET | HEAD | PUT | DELETE /v1/keys/{key}`: operations on a single key. `patch-key.ts` has PATCH.
  *
  * | Status | Meaning                                                                          |
  * |--------|----------------------------------------------------------------------------------|
@@ -13,7 +13,6 @@
  */
 
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
-import { BYTES_EMPTY } from '../../base/bytes.ts';
 import { kindName } from '../../commands/keys/type-names.ts';
 import type { Version } from '../../node/api/api.ts';
 import { isCollectionKind } from '../../rows/names.ts';
@@ -29,7 +28,7 @@ import {
   satisfiesIfMatch,
 } from './etag.ts';
 import { KEY_ROUTE, keyOfUrl, storedKey } from './key.ts';
-import { compactJson, MEDIA_TYPES, negotiateRepresentation, WHITESPACE_BYTES_MAX } from './media.ts';
+import { compactJson, isJson, MEDIA_TYPES, negotiateRepresentation, WHITESPACE_BYTES_MAX } from './media.ts';
 import {
   deleteKey,
   isIdempotent,
@@ -38,9 +37,12 @@ import {
   type ResolvedRequestOptions,
   readVersions,
 } from './operations.ts';
+import { patchKey } from './patch-key.ts';
 import { notWritten, Problem } from './problem.ts';
+import { rawBodyOf } from './raw-body.ts';
 import { expireAtOf, optionsOf } from './request-options.ts';
 import { type ConsistencyQuery, type GetQuery, QUERIES, validate, validateQuery } from './schemas.ts';
+import { type Selection, selectionOf } from './selection.ts';
 import type { UserNode } from './user-node.ts';
 import { formatTime, siblingsBody } from './value-json.ts';
 import { writeOnce } from './write-once.ts';
@@ -50,6 +52,9 @@ export function addKeyRoutes(app: FastifyInstance, authenticator: Authenticator)
   app.put(KEY_ROUTE, { bodyLimit: authenticator.pairBytesMax + WHITESPACE_BYTES_MAX }, (request, reply) =>
     put(authenticator.nodeFor(request), request, reply),
   );
+  app.patch(KEY_ROUTE, { bodyLimit: authenticator.pairBytesMax + WHITESPACE_BYTES_MAX }, (request, reply) =>
+    patchKey(authenticator.nodeFor(request), request, reply),
+  );
   app.delete(KEY_ROUTE, { bodyLimit: WHITESPACE_BYTES_MAX }, (request, reply) =>
     remove(authenticator.nodeFor(request), request, reply),
   );
@@ -58,6 +63,7 @@ export function addKeyRoutes(app: FastifyInstance, authenticator: Authenticator)
 async function get(node: UserNode, request: FastifyRequest, reply: FastifyReply): Promise<void> {
   const query = validateQuery(QUERIES.get, request);
   const key = storedKey(keyOfUrl(request.originalUrl), query.db);
+  const select = selectionOf(query);
   const read = await readVersions(node, key, optionsOf(node, key, query));
   const { versions, context } = read;
   const [newest] = versions;
@@ -75,7 +81,7 @@ async function get(node: UserNode, request: FastifyRequest, reply: FastifyReply)
       .code(300)
       .type('application/json')
       .send(siblingsBody(key, read, query.as));
-  } else sendVersion(request, reply, query, etag, newest);
+  } else sendVersion(request, reply, query, etag, newest, select);
 }
 
 function sendVersion(
@@ -83,15 +89,23 @@ function sendVersion(
   reply: FastifyReply,
   query: GetQuery,
   etag: string,
-  { kind, value, time, expireAt }: Version,
+  version: Version,
+  select: Selection | undefined,
 ): FastifyReply {
+  const { kind, time, expireAt } = version;
+  const value = select?.(version) ?? version.value;
   reply.header('dure-type', kindName(kind)).header('dure-written-at', formatTime(time));
   if (expireAt !== 0) reply.header('dure-expires-at', formatTime(expireAt));
   if (!satisfiesIfMatch(etag, request.headers['if-match'])) {
     throw new Problem('precondition-failed', 'the key does not match If-Match');
   }
   if (isNotModified(etag, request.headers['if-none-match'])) return reply.code(304).send();
-  const media = negotiateRepresentation(value, query.as, request.headers.accept, isCollectionKind(kind));
+  const media = negotiateRepresentation(
+    value,
+    query.as,
+    request.headers.accept,
+    select !== undefined || isCollectionKind(kind),
+  );
   const bytes = Buffer.from(value.buffer, value.byteOffset, value.byteLength);
   return reply.type(MEDIA_TYPES[media]).send(bytes);
 }
@@ -153,41 +167,6 @@ function optionsFor(
 
 /** Returns the bytes to store. @throws Problem */
 function bytesOfRequest(request: FastifyRequest): Uint8Array {
-  const { headers } = request;
-  const encoding = headers['content-encoding'];
-  if (encoding !== undefined && encoding.toLowerCase() !== 'identity') {
-    throw notWritten(
-      'unsupported-media-type',
-      `content-encoding ${encoding} is not supported: send the value unencoded`,
-    );
-  }
-  if (headers['content-range'] !== undefined) {
-    throw notWritten('invalid', 'partial writes (content-range) are not supported');
-  }
-  if (/^multipart\//i.test(headers['content-type'] ?? '')) {
-    throw notWritten(
-      'unsupported-media-type',
-      'multipart forms are not supported: send the value itself as the body (curl --data-binary @FILE)',
-    );
-  }
-  const body = (request.body as Uint8Array | undefined) ?? BYTES_EMPTY;
-  return isJson(headers['content-type']) ? compactJson(body) : body;
-}
-
-/** Returns true if the content type is JSON. @throws Problem if its charset is not UTF-8 */
-export function isJson(contentType: string | undefined): boolean {
-  if (contentType === undefined) return false;
-  if (!contentType.includes(';')) return contentType.toLowerCase().trim() === 'application/json';
-  const [type = '', ...parameters] = contentType
-    .toLowerCase()
-    .split(';')
-    .map((token) => token.trim());
-  if (type !== 'application/json') return false;
-  const charset = parameters
-    .find((token) => token.startsWith('charset='))
-    ?.slice(8)
-    .replaceAll('"', '');
-  if (charset === undefined || charset === 'utf-8' || charset === 'utf8' || charset === 'us-ascii')
-    return true;
-  throw notWritten('unsupported-media-type', `JSON is UTF-8, not ${charset}`);
+  const body = rawBodyOf(request);
+  return isJson(request.headers['content-type']) ? compactJson(body) : body;
 }

@@ -21,21 +21,27 @@ function stepsOf({ key, value, ttl, condition }: KeyWrite): readonly Step[] {
   const step = (name: StepName, argument: Uint8Array = BYTES_EMPTY): Step => ({ key, name, argument });
   const expiry = ttl === undefined ? [] : [step('PEXPIRE', bytesOf(String(ttlMsOf(ttl))))];
   const actions = value === undefined ? [step('DEL')] : [step('SET', value), ...expiry];
+  if (condition.kind === 'absent' && value === undefined)
+    throw notWritten('invalid', 'a delete cannot require that the key does not exist');
+  return [...conditionSteps(key, condition), ...actions];
+}
+
+/** Returns the steps that check the precondition of a write. @throws Problem */
+export function conditionSteps(key: ByteString, condition: Precondition): readonly Step[] {
+  const step = (name: StepName, argument: Uint8Array = BYTES_EMPTY): Step => ({ key, name, argument });
   switch (condition.kind) {
     case 'any':
-      return actions;
+      return [];
     case 'absent':
-      if (value === undefined)
-        throw notWritten('invalid', 'a delete cannot require that the key does not exist');
-      return [step('ABSENT'), ...actions];
+      return [step('ABSENT')];
     case 'present':
-      return [step('EXISTS'), ...actions];
+      return [step('EXISTS')];
     case 'seen': {
       const [context, ...others] = condition.contexts;
       if (context === undefined) throw notWritten('precondition-failed', NO_USABLE_ETAG);
       if (others.length > 0)
         throw notWritten('invalid', 'If-Match takes one ETag in a request with an Idempotency-Key');
-      return [step('VERSION', context), ...(condition.alive ? [step('EXISTS')] : []), ...actions];
+      return [step('VERSION', context), ...(condition.alive ? [step('EXISTS')] : [])];
     }
   }
 }

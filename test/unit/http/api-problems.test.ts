@@ -42,6 +42,8 @@ const statuses: Readonly<Record<ProblemCode, number>> = {
   invalid: 400,
   'not-found': 404,
   'no-such-page': 404,
+  'no-such-path': 404,
+  'patch-failed': 409,
   'method-not-allowed': 405,
   'precondition-failed': 412,
   'idempotency-key-reused': 422,
@@ -298,8 +300,8 @@ describe('errors of the node', () => {
 
 describe('methods', () => {
   const pages: readonly (readonly [path: string, allow: string])[] = [
-    ['/v1/keys/a', 'GET, HEAD, PUT, DELETE'],
-    ['/v1/keys/a/b', 'GET, HEAD, PUT, DELETE'],
+    ['/v1/keys/a', 'GET, HEAD, PUT, PATCH, DELETE'],
+    ['/v1/keys/a/b', 'GET, HEAD, PUT, PATCH, DELETE'],
     ['/v1/keys', 'GET, HEAD'],
     ['/v1/batch', 'POST'],
     ['/v1/transactions', 'POST'],

@@ -91,7 +91,7 @@ describe('a malformed or unusual request', () => {
     withHttpApi(async (api) => {
       const response = answerIn(await api.raw(`CONNECT other:80 HTTP/1.1\r\n${head}\r\n`));
       assert.equal(problemIn(response).code, 'method-not-allowed');
-      assert.equal(response.headers.allow, 'GET, HEAD, PUT, POST, DELETE');
+      assert.equal(response.headers.allow, 'GET, HEAD, PUT, PATCH, POST, DELETE');
     }));
 
   test('is served despite an unknown Expect header, and gets 100 Continue if it asks for that', () =>

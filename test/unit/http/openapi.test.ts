@@ -15,7 +15,7 @@ import { type ChangesApi, CursorExpired, FEED_DEFAULTS, FeedOff } from '../../..
 import { FakeNode } from '../../support/fake-node.ts';
 import { putSiblings, withHttpApi } from '../../support/http-api.ts';
 import { problemIn, type RawAnswer, type RawRequest, sendRaw } from '../../support/http-raw.ts';
-import { batch, changes, json, open, plain, type Sample, text } from '../../support/http-samples.ts';
+import { batch, changes, json, open, patch, plain, type Sample, text } from '../../support/http-samples.ts';
 
 interface Operation {
   readonly operationId: string;
@@ -127,6 +127,8 @@ const samples: readonly (readonly [number, Sample])[] = [
       [400, sample('json?what=ever')],
       [403, sample('json', { origin: 'https://evil.example' })],
       [404, sample('nothing')],
+      [404, sample('json?path=/b')],
+      [409, sample('bytes?fields=a')],
       [406, sample('bytes?as=json')],
       [412, sample('json', { 'if-match': '"another"' })],
       [421, sample('json', { host: 'evil.example' })],
@@ -142,6 +144,18 @@ const samples: readonly (readonly [number, Sample])[] = [
     415,
     { operation: 'putKey', path: '/v1/keys/a', sent: conditional('content-encoding', 'gzip', text('v')) },
   ],
+  ...(
+    [
+      [200, 'json', patch('[{"op":"increment","path":"/a/0","value":1}]', 'json-patch')],
+      [404, 'nothing', patch('{}')],
+      [409, 'json', patch('[{"op":"remove","path":"/b"}]', 'json-patch')],
+      [412, 'nothing', conditional('if-match', '*', patch('{}'))],
+      [415, 'json', { ...patch('{}'), headers: json }],
+    ] as const
+  ).map(([status, key, sent]): readonly [number, Sample] => [
+    status,
+    { operation: 'patchKey', path: `/v1/keys/${key}`, sent },
+  ]),
   [204, { operation: 'deleteKey', path: '/v1/keys/nothing', sent: { method: 'DELETE' } }],
   [
     412,
@@ -388,6 +402,8 @@ async function exercise(contract: Contract): Promise<void> {
         ['transact', '/v1/transactions', deletion],
       ] as const)
         contract.check(operation, await sendRaw(api.port, path, { ...sent, headers }));
+      const reused = conditional('idempotency-key', 'used', patch('{}'));
+      contract.check('patchKey', await sendRaw(api.port, '/v1/keys/a', reused));
       assert.deepEqual(api.logged, []);
     },
     {},
