@@ -34,7 +34,7 @@ export interface KeyValue {
 }
 
 export interface KeyState {
-  /** string, list, hash, set, zset or stream; undefined if the key does not exist. */
+  /** string, list, hash, set, zset, stream or ReJSON-RL; undefined if the key does not exist. */
   readonly type: string | undefined;
   /** The ETag to send in a write that is conditional on this state. */
   readonly etag: string;

@@ -176,7 +176,7 @@ function Editor({ state, name, db, say, isBusy, change }: EditorProps): VNode {
                 onInput=${(event: InputEvent) => setTtl((event.target as HTMLInputElement).value)}
               />
             </label>`
-        : html`<p class="dim">${type === 'string' ? say('binary') : say('collection', type ?? '')}</p>
+        : html`<p class="dim">${whyReadOnly(type, say)}</p>
             <pre>${newest?.text === undefined ? newest?.base64 : prettyJson(newest.text)}</pre>`
     }
     ${
@@ -200,6 +200,11 @@ function Editor({ state, name, db, say, isBusy, change }: EditorProps): VNode {
       html`<p class="buttons"><button type="button" class="danger" onClick=${remove}>${say('reallyRemove')}</button></p>`
     }
   </form>`;
+}
+
+function whyReadOnly(type: string | undefined, say: Say): string {
+  if (type === 'string') return say('binary');
+  return type === 'ReJSON-RL' ? say('document') : say('collection', type ?? '');
 }
 
 interface SiblingsProps {

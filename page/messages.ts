@@ -435,6 +435,10 @@ const messages = {
   takeThis: ['Edit this one', '이 값 편집'],
   value: ['Value', '값'],
   binary: ['This value is not text; it is shown as base64.', '텍스트가 아니므로 base64로 표시합니다.'],
+  document: [
+    'This is a JSON document. Change it with PATCH, or with the JSON commands of Redis.',
+    'JSON 문서입니다. PATCH 또는 Redis의 JSON 명령으로 바꿉니다.',
+  ],
   collection: [
     'A {0} is shown as JSON. Use Redis commands to change its elements.',
     '{0}은(는) JSON으로 표시됩니다. 일부는 Redis 명령으로 바꿉니다.',
