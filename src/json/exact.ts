@@ -4,7 +4,7 @@
  */
 
 import { ByteWriter, equalBytes } from '../base/bytes.ts';
-import { canonicalJson, JsonError } from './canonical.ts';
+import { canonicalJson, isDigit, JsonError } from './canonical.ts';
 import { endOfString, type JsonText, QUOTE, type Span } from './spans.ts';
 
 const numberBytes: ReadonlySet<number | undefined> = new Set(
@@ -16,7 +16,7 @@ function nextToken(text: Uint8Array, at: number): Span | undefined {
   for (let start = at; start < text.length; start++) {
     const byte = text[start]!;
     if (byte === QUOTE) return { start, end: endOfString(text, start) };
-    if (byte !== 0x2d && (byte < 0x30 || byte > 0x39)) continue;
+    if (byte !== 0x2d && !isDigit(byte)) continue;
     let end = start + 1;
     while (numberBytes.has(text[end])) end++;
     return { start, end };

@@ -13,7 +13,7 @@
  */
 
 import { type ByteString, byteString, bytesOf, equalBytes } from '../base/bytes.ts';
-import { JsonError, numberText, stringText } from './canonical.ts';
+import { isDigit, JsonError, numberText, stringText } from './canonical.ts';
 import { exactJson } from './exact.ts';
 import { mergePatched } from './merge-patch.ts';
 import {
@@ -29,7 +29,6 @@ import {
 import {
   type Child,
   childrenOf,
-  depthOf,
   type JsonText,
   memberOf,
   OPEN_ARRAY,
@@ -197,8 +196,8 @@ class Editor implements Patched {
         break;
       }
       case 'merge':
-        // Each level of the patch scans both texts.
-        this.#budget.charge(depthOf(value, rootOf(value)) * ((current?.length ?? 0) + value.length));
+        // A merge also looks up each member's name, which costs several scans.
+        this.#budget.charge(4 * ((current?.length ?? 0) + value.length));
         this.#set(place, mergePatched(current, value));
     }
   }
@@ -251,7 +250,7 @@ class Editor implements Patched {
 
 /** Returns an integer as a bigint, and undefined for anything but a number. */
 function numberOf(value: JsonText): bigint | number | undefined {
-  if (value[0] !== 0x2d && (value[0]! < 0x30 || value[0]! > 0x39)) return undefined;
+  if (value[0] !== 0x2d && !isDigit(value[0])) return undefined;
   const digits = byteString(value);
   return /[.eE]/.test(digits) ? Number(digits) : BigInt(digits);
 }

@@ -13,6 +13,7 @@ import { FakeNode } from '../../support/fake-node.ts';
 import { fakeServer } from '../../support/fake-server.ts';
 import { type HttpApi, type HttpApiOptions, withHttpApi } from '../../support/http-api.ts';
 import { answerIn, problemIn, problemOf, type RawRequest, sendRaw } from '../../support/http-raw.ts';
+import { patch } from '../../support/http-samples.ts';
 
 /** Makes clients appear to be on another machine. */
 const REMOTE_CLIENT: HttpApiOptions = {
@@ -72,6 +73,12 @@ function withDefaultUser(...rules: readonly string[]): FakeNode {
   return node;
 }
 
+function withJson(): FakeNode {
+  const node = new FakeNode();
+  fakeServer(node).client.ask('set json {}');
+  return node;
+}
+
 /** The codes that come from the node, not from the server. */
 const nodeCodes: readonly ErrorCode[] = [
   'quorum-unreachable',
@@ -117,6 +124,14 @@ const cases: readonly {
   { code: 'method-not-allowed', outcome: 'fail', path: '/v1/keys/a', sent: { method: 'POST', body: 'v' } },
   { code: 'precondition-failed', outcome: 'fail', sent: { ...PUT, headers: { 'if-match': '*' } } },
   { code: 'not-acceptable', outcome: 'none', path: '/v1/keys/there?as=json' },
+  { code: 'no-such-path', outcome: 'none', path: '/v1/keys/json?path=/a', node: withJson },
+  {
+    code: 'patch-failed',
+    outcome: 'fail',
+    path: '/v1/keys/json',
+    sent: patch('[{"op":"remove","path":"/a"}]', 'json-patch'),
+    node: withJson,
+  },
   { code: 'unauthorized', outcome: 'none', options: { password: 'x' } },
   { code: 'unauthorized', outcome: 'fail', sent: PUT, options: { password: 'x' } },
   { code: 'forbidden', outcome: 'none', node: () => withDefaultUser('-@all') },

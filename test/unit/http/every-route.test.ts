@@ -19,6 +19,7 @@ const commands: Readonly<Record<string, string>> = {
   getKey: 'dure.get json',
   headKey: 'dure.get json',
   putKey: 'set new v',
+  patchKey: 'dure.transact json patch []',
   deleteKey: 'del json',
   listKeys: 'scan 0',
   getTop: 'scan 0',
