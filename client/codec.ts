@@ -24,13 +24,40 @@ export function jsonCodec<T = unknown>(): Codec<T> {
   return json as Codec<T>;
 }
 
+function jsonBytes(text: string | undefined): Uint8Array {
+  if (text === undefined) throw new TypeError('the value cannot be written as JSON');
+  return utf8Bytes(text);
+}
+
 const json: Codec<unknown> = {
-  encode(value) {
-    const text = JSON.stringify(value) as string | undefined;
-    if (text === undefined) throw new TypeError('the value cannot be written as JSON');
-    return utf8Bytes(text);
-  },
+  encode: (value) => jsonBytes(JSON.stringify(value)),
   decode: (bytes) => JSON.parse(utf8Text(bytes)) as unknown,
+};
+
+/**
+ * Returns a JSON codec that rounds no integer: one beyond 2^53 is decoded as a `bigint`, and a `bigint` is encoded as a number.
+ * It rejects `NaN` and infinities, which `jsonCodec` turns into `null`. It is slower than `jsonCodec`.
+ */
+export function exactJsonCodec<T = unknown>(): Codec<T> {
+  return exactJson as Codec<T>;
+}
+
+/** TypeScript does not declare the access to the source text yet. */
+const { rawJSON } = JSON as JSON & { rawJSON(text: string): unknown };
+
+function withExactNumber(_name: string, value: unknown): unknown {
+  if (typeof value === 'number' && !Number.isFinite(value)) throw new TypeError(`JSON has no ${value}`);
+  return typeof value === 'bigint' ? rawJSON(String(value)) : value;
+}
+
+function withBigint(_name: string, value: unknown, context?: { readonly source?: string }): unknown {
+  const isUnsafe = typeof value === 'number' && !Number.isSafeInteger(value);
+  return isUnsafe && /^-?\d+$/.test(context!.source!) ? BigInt(context!.source!) : value;
+}
+
+const exactJson: Codec<unknown> = {
+  encode: (value) => jsonBytes(JSON.stringify(value, withExactNumber)),
+  decode: (bytes) => JSON.parse(utf8Text(bytes), withBigint) as unknown,
 };
 
 /** Stores raw bytes. `get` returns a copy that the caller owns. */

@@ -31,7 +31,7 @@ export class Collections {
    * Returns a handle to the list at `key`: an ordered sequence, such as a queue or the most recent N items.
    */
   list<V = unknown>(key: string, options?: CollectionOptions<V>): List<V> {
-    return new List(this.#bind(key, options), options?.codec ?? jsonCodec());
+    return new List(this.bind(key, options), options?.codec ?? jsonCodec());
   }
 
   /** Returns a handle to the hash at `key`: an object whose fields are read and written individually. */
@@ -39,17 +39,17 @@ export class Collections {
     key: string,
     options?: CollectionOptions<F[FieldOf<F>]>,
   ): Hash<F> {
-    return new Hash(this.#bind(key, options), options?.codec ?? jsonCodec());
+    return new Hash(this.bind(key, options), options?.codec ?? jsonCodec());
   }
 
   /** Returns a handle to the set at `key`: unordered, unique values. */
   set<V = unknown>(key: string, options?: CollectionOptions<V>): ValueSet<V> {
-    return new ValueSet(this.#bind(key, options), options?.codec ?? jsonCodec());
+    return new ValueSet(this.bind(key, options), options?.codec ?? jsonCodec());
   }
 
   /** Returns a handle to the sorted set at `key`: unique values ordered by score. */
   sortedSet<V = unknown>(key: string, options?: CollectionOptions<V>): SortedSet<V> {
-    return new SortedSet(this.#bind(key, options), options?.codec ?? jsonCodec());
+    return new SortedSet(this.bind(key, options), options?.codec ?? jsonCodec());
   }
 
   /** Returns a handle to the stream at `key`: an append-only log that many consumers can read. */
@@ -57,10 +57,11 @@ export class Collections {
     key: string,
     options?: CollectionOptions<F[FieldOf<F>]>,
   ): Stream<F> {
-    return new Stream(this.#bind(key, options), options?.codec ?? jsonCodec());
+    return new Stream(this.bind(key, options), options?.codec ?? jsonCodec());
   }
 
-  #bind(key: string, options: object | undefined): CollectionBinding {
+  /** @internal */
+  protected bind(key: string, options?: object): CollectionBinding {
     if (options !== undefined && typeof options !== 'object') {
       throw invalid('a collection takes an object with options; a value is written with `put`');
     }

@@ -30,6 +30,10 @@ export type ClientErrorCode =
   | 'merge'
   /** A precondition of a transaction did not hold; nothing was written. */
   | 'precondition-failed'
+  /** The key of an `object` does not exist; nothing was written. */
+  | 'not-found'
+  /** A change of an `object` does not fit its value: a path is missing, a type differs, or a test failed. Nothing was written. */
+  | 'patch-failed'
   /** The lock was held by another holder for the whole wait. */
   | 'locked'
   /** The lock is no longer held. Used as the abort reason of `Lock.signal`. */

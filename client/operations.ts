@@ -212,7 +212,9 @@ export interface RawStep {
     | 'PEXPIRE'
     | 'DEL'
     | 'INCRBY'
-    | 'COMMAND';
+    | 'COMMAND'
+    | 'PATCH'
+    | 'KEEPTTL';
   readonly argument?: Argument | undefined;
 }
 
@@ -220,7 +222,8 @@ export interface RawTransactionResult {
   /** Indexes of the steps that failed. If there are any, nothing was written. */
   readonly failed: readonly number[];
   /**
-   * One result per step: the value for GET, the new value for INCRBY, the reply for COMMAND, otherwise null.
+   * One result per step: the value for GET, the new value for INCRBY, the reply for COMMAND, the sums for PATCH, otherwise null.
+   * After a failed PATCH, its code and message.
    */
   readonly results: readonly (Uint8Array | number | null)[];
 }

@@ -20,6 +20,14 @@ function names(of: string, ...known: readonly string[]): OptionNames {
 const call = ['signal', 'deadlineMs', 'consistency', 'merge', 'fresh', 'context', 'ttlMs', 'repeat'];
 
 export const CALL_NAMES: OptionNames = names('a call', ...call);
+export const UPDATE_NAMES: OptionNames = names('update', ...call, 'keepTtl');
+export const OBJECT_CHANGE_NAMES: OptionNames = names(
+  'a change of an object',
+  'signal',
+  'deadlineMs',
+  'consistency',
+  'repeat',
+);
 export const SCAN_NAMES: OptionNames = names('scan', 'prefix', 'count', 'signal', 'deadlineMs');
 export const BATCH_OPERATION_NAMES: OptionNames = names(
   'a batch operation',
@@ -39,6 +47,7 @@ export const STEP_NAMES: OptionNames = names(
   'check',
   'value',
   'ttlMs',
+  'keepTtl',
   'by',
   'exists',
   'context',

@@ -10,7 +10,7 @@ export {
   type FollowChangesOptions,
 } from './changes.ts';
 export type { CloseOptions, PublishOptions } from './client.ts';
-export { bigintCodec, bytesCodec, type Codec, jsonCodec, textCodec } from './codec.ts';
+export { bigintCodec, bytesCodec, type Codec, exactJsonCodec, jsonCodec, textCodec } from './codec.ts';
 export type {
   ChangeOptions,
   CollectionOptions,
@@ -21,6 +21,8 @@ export type { Consistency, ConsistencyNumbers, ConsistencyPreset } from './consi
 export { DureError, type Outcome } from './errors.ts';
 export type { Listener } from './events.ts';
 export { type FieldOf, Hash, type NumberFieldOf } from './hash.ts';
+export { JsonObject, type PatchOperation } from './json-object.ts';
+export type { JsonPath, MergePatch, PathTo, ValueAt } from './json-path.ts';
 export { List, type ListEnd, type MoveOptions, type TakeOptions } from './list.ts';
 export { Lock, type LockOptions } from './lock.ts';
 export type { NearCacheOptions } from './near-cache.ts';
@@ -72,6 +74,7 @@ export {
 } from './subscription.ts';
 export {
   type ElementOperation,
+  type ExpiryOptions,
   PreconditionError,
   Transaction,
   type TransactionOperation,

@@ -9,6 +9,7 @@ import { Collections } from './collections.ts';
 import type { Consistency } from './consistency.ts';
 import { CallerLimitError, sharedDeadline, withDeadline } from './deadlines.ts';
 import { DureError, invalid } from './errors.ts';
+import { JsonObject } from './json-object.ts';
 import { acquireLock, type Lock, type LockOptions } from './lock.ts';
 import type { NearCache } from './near-cache.ts';
 import {
@@ -18,11 +19,18 @@ import {
   type RawStep,
   type RawVersions,
 } from './operations.ts';
-import { BATCH_OPERATION_NAMES, CALL_NAMES, checkOptionNames, SCAN_NAMES } from './option-names.ts';
+import {
+  BATCH_OPERATION_NAMES,
+  CALL_NAMES,
+  checkOptionNames,
+  SCAN_NAMES,
+  UPDATE_NAMES,
+} from './option-names.ts';
 import { RequestPolicy } from './request-policy.ts';
 import type { Resolver } from './resolver.ts';
 import type { Store } from './store.ts';
 import {
+  type ExpiryOptions,
   type Transaction,
   type TransactionHost,
   type TransactionOperation,
@@ -82,11 +90,10 @@ export interface PutOptions extends WriteOptions {
 }
 
 /** Options of `update`. They have the same meaning as in `get` and `put`. */
-export interface UpdateOptions<T> extends CallOptions {
+export interface UpdateOptions<T> extends CallOptions, ExpiryOptions {
   readonly merge?: Resolver<T> | undefined;
   /** Overrides the consistency for this call. */
   readonly consistency?: Consistency | undefined;
-  readonly ttlMs?: number | undefined;
   readonly repeat?: boolean | undefined;
 }
 
@@ -228,17 +235,35 @@ export class Space<T> extends Collections {
    * receives undefined for a missing key, and the merged value for siblings.
    *
    * This is not atomic. Concurrent updates become siblings under a `siblings` policy; otherwise the last
-   * write wins. Use `transaction` for an atomic read-modify-write.
+   * write wins. Use `transaction` for an atomic read-modify-write. With `keepTtl` it is such a transaction, so
+   * `change` may run again.
    * @returns the value written
    */
   async update(key: string, change: (value: T | undefined) => T, options?: UpdateOptions<T>): Promise<T> {
-    checkOptionNames(options, CALL_NAMES);
+    checkOptionNames(options, UPDATE_NAMES);
+    const { keepTtl, ...rest } = options ?? {};
+    if (keepTtl === true) {
+      // The step that keeps the expiry replaces all siblings, so the write must fail if there is one that `change` has not seen.
+      return this.transaction(async (transaction) => {
+        const changed = change(await transaction.get(key));
+        transaction.put(key, changed, { ttlMs: rest.ttlMs, keepTtl });
+        return changed;
+      }, rest);
+    }
     const fullKey = this.#fullKey(key);
-    const limits = sharedDeadline(options, this.#store.deadlineMs);
+    const limits = sharedDeadline(rest, this.#store.deadlineMs);
     const { values, context } = await this.#rawVersions(fullKey, limits());
     const value = change(this.#mergeSiblings(fullKey, values, options?.merge ?? this.#merge));
     await this.put(key, value, { ...limits(), context });
     return value;
+  }
+
+  /**
+   * Returns a handle that reads and changes parts of the JSON value at `key`, without contacting the cluster. It does not use
+   * the codec of the space.
+   */
+  object<O = T>(key: string): JsonObject<O> {
+    return new JsonObject(this.bind(key));
   }
 
   /**

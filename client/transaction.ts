@@ -37,11 +37,19 @@ export type ElementOperation<T> =
   | { readonly add: string; readonly value: T }
   | { readonly remove: string; readonly value: T };
 
+/** The expiry of a value that a transaction or `update` writes. */
+export interface ExpiryOptions {
+  /** Time to live in milliseconds. Default: the space's `ttlMs`. */
+  readonly ttlMs?: number | undefined;
+  /** Leaves the expiry of an existing key as it is. `ttlMs` then applies only to a new key. */
+  readonly keepTtl?: boolean | undefined;
+}
+
 /** One operation of a transaction. A `check` is a precondition: if it does not hold, nothing is written. */
 export type TransactionOperation<T> =
   | ElementOperation<T>
   | { readonly get: string }
-  | { readonly put: string; readonly value: T; readonly ttlMs?: number | undefined }
+  | ({ readonly put: string; readonly value: T } & ExpiryOptions)
   | { readonly delete: string }
   /** Adds `by` (default 1) to an integer, treating a missing key as 0. */
   | { readonly increment: string; readonly by?: number | undefined }
@@ -103,12 +111,13 @@ function stepsOfPut<T>(
   host: TransactionHost<T>,
   key: string,
   value: T,
-  ttlMs = host.ttlMs,
+  { ttlMs = host.ttlMs, keepTtl = false }: ExpiryOptions,
 ): readonly RawStep[] {
   checkTtl(ttlMs);
   const expiry: readonly RawStep[] =
     ttlMs === undefined ? [] : [{ key, word: 'PEXPIRE', argument: String(ttlMs) }];
-  return [{ key, word: 'SET', argument: host.encode(value) }, ...expiry];
+  const kept: readonly RawStep[] = keepTtl ? [{ key, word: 'KEEPTTL' }] : [];
+  return [{ key, word: 'SET', argument: host.encode(value) }, ...expiry, ...kept];
 }
 
 function stepOfIncrement(key: string, by = 1): RawStep {
@@ -120,7 +129,7 @@ function stepsOf<T>(host: TransactionHost<T>, operation: TransactionOperation<T>
   checkOptionNames(operation, STEP_NAMES);
   if ('get' in operation) return [{ key: host.fullKey(operation.get), word: 'GET' }];
   if ('put' in operation) {
-    return stepsOfPut(host, host.fullKey(operation.put), operation.value, operation.ttlMs);
+    return stepsOfPut(host, host.fullKey(operation.put), operation.value, operation);
   }
   if ('delete' in operation) return [{ key: host.fullKey(operation.delete), word: 'DEL' }];
   if ('increment' in operation) return [stepOfIncrement(host.fullKey(operation.increment), operation.by)];
@@ -269,9 +278,9 @@ export class Transaction<T> {
   }
 
   /** Sets the value of a key when the transaction commits. */
-  put(key: string, value: T, { ttlMs }: { readonly ttlMs?: number | undefined } = {}): void {
+  put(key: string, value: T, options: ExpiryOptions = {}): void {
     const fullKey = this.#host.fullKey(key);
-    this.#steps.push(...stepsOfPut(this.#host, fullKey, value, ttlMs));
+    this.#steps.push(...stepsOfPut(this.#host, fullKey, value, options));
     this.#written.set(fullKey, value);
     this.#changed.delete(fullKey);
   }

@@ -1,0 +1,227 @@
+/** `object` and `keepTtl`, through a client with a restricted user and through an embedded node. */
+
+import assert from 'node:assert/strict';
+import { describe, test } from 'node:test';
+import { fileURLToPath } from 'node:url';
+import { connect, exactJsonCodec, type JsonObject, textCodec } from '../../../client/index.ts';
+import { withClientAndNode } from '../../support/client-and-node.ts';
+import { failure } from '../../support/failure.ts';
+import { run } from '../../support/process.ts';
+import { RedisClient, show } from '../../support/redis-client.ts';
+
+interface Product {
+  readonly barcode: bigint;
+  readonly price: number;
+  readonly tags: readonly string[];
+  readonly stock: Readonly<Record<string, number>>;
+  readonly maker?: { readonly name: string; readonly parts: readonly { readonly id: number }[] };
+}
+
+const product = '{"barcode":9780201379624123,"price":4.9,"tags":[],"stock":{"2":2,"1":1}}';
+
+for (const via of ['client', 'node'] as const) {
+  describe(`through the ${via}`, () => {
+    for (const command of ['SET client:p', 'JSON.SET client:p $']) {
+      test(`parts of a value from ${command.split(' ')[0]} are read and changed, and the rest stays`, () =>
+        withClientAndNode(async (fixture) => {
+          const { administer } = fixture;
+          const space = fixture[via].space('client:', { codec: textCodec });
+          assert.equal(await administer(`${command} ${product}`), '+OK');
+          await administer('EXPIRE client:p 1000');
+          const kept = async (): Promise<string[]> => [
+            await administer('TYPE client:p'),
+            await administer('PEXPIRETIME client:p'),
+          ];
+          const before = await kept();
+          const tea = space.object<Product>('p');
+
+          await tea.set('price', 4.5);
+          assert.equal(await space.get('p'), product.replace('4.9', '4.5'));
+          assert.deepEqual((await space.getVersions('p')).values, [product.replace('4.9', '4.5')]);
+          assert.equal(await tea.get('barcode'), 9780201379624123n);
+          assert.equal(await tea.increment('barcode', 2n), 9780201379624125n);
+          const sums = await Promise.all(Array.from({ length: 30 }, () => tea.increment(['stock', 'a/~b'])));
+          assert.equal(new Set(sums).size, 30);
+          await tea.append('tags', 'green');
+          await tea.merge('stock', { 2: null, x: 7 });
+          await tea.merge([], { maker: { name: 'Ö', parts: [{ id: 1 }, { id: 2 }] } });
+          await tea.delete(['maker', 'parts', 0]);
+          assert.equal(await tea.get(['maker', 'parts', 0, 'id']), 2);
+          assert.equal(await tea.get(['maker', 'parts', 1]), undefined);
+          await tea.delete('maker');
+          assert.equal(
+            await space.get('p'),
+            '{"barcode":9780201379624125,"price":4.5,"tags":["green"],"stock":{"1":1,"a/~b":30,"x":7}}',
+          );
+          assert.deepEqual((await tea.get())?.tags, ['green']);
+          assert.deepEqual(await kept(), before);
+        }));
+    }
+
+    test('a change that fails says why, and writes nothing', () =>
+      withClientAndNode(async ({ spaces, administer }) => {
+        const space = spaces[via];
+        await space.put('p', { a: 'text' });
+        await administer('SET client:plain text');
+        const object = space.object('p');
+        const calls: readonly (readonly [string, () => Promise<unknown>])[] = [
+          ['not-found', () => space.object('none').set('a', 1)],
+          ['WRONGTYPE', () => space.object('plain').set('a', 1)],
+          ['WRONGTYPE', () => space.object('plain').get('a')],
+          ['patch-failed', () => object.increment('a')],
+          ['patch-failed', () => object.set(['b', 'c'], 1)],
+          [
+            'patch-failed',
+            () =>
+              object.patch([
+                { op: 'remove', path: '/a' },
+                { op: 'test', path: '', value: 1 },
+              ]),
+          ],
+          ['invalid', () => object.set('a', undefined)],
+          ['invalid', () => object.set(-1, 1)],
+          ['invalid', () => object.set('a', 1, { ttlMs: 5 } as object)],
+          ['codec', () => object.set('a', Number.NaN)],
+        ];
+        for (const [code, call] of calls) assert.equal((await failure(call())).code, code, String(call));
+        assert.deepEqual(await space.get('p'), { a: 'text' });
+        assert.equal(await space.object('none').get('a'), undefined);
+      }));
+
+    test('a key with siblings is not changed, and `keepTtl` merges them', () =>
+      withClientAndNode(async (fixture) => {
+        const consistency = { preset: 'PA/EC', conflicts: 'siblings' } as const;
+        const space = fixture[via].space<object>('client:', { consistency });
+        const object = space.object<Record<string, number>>('p');
+        await space.put('p', { a: 1 });
+        await object.increment('a');
+        await space.put('p', { b: 1 });
+        assert.equal((await failure(object.set('c', 1))).code, 'SIBLINGS');
+        assert.equal((await failure(object.get('b'))).code, 'SIBLINGS');
+        assert.deepEqual((await space.getVersions('p')).values, [{ b: 1 }, { a: 2 }]);
+        await space.update('p', (value) => value!, {
+          keepTtl: true,
+          merge: (all) => Object.assign({}, ...all),
+        });
+        assert.deepEqual(await object.get(), { a: 2, b: 1 });
+      }));
+
+    test('`keepTtl` keeps an expiry or the lack of one, and a new key gets the default', () =>
+      withClientAndNode(async (fixture) => {
+        const { administer } = fixture;
+        assert.doesNotMatch(await administer('DURE.POLICY SET client: PC/EC TTL=1h'), /^-/);
+        const space = fixture[via].space('client:', { codec: exactJsonCodec(), ttlMs: 7_200_000 });
+        const writes: readonly ((key: string) => Promise<unknown>)[] = [
+          (key) => space.update(key, () => 2n ** 60n, { keepTtl: true }),
+          (key) => space.transaction([{ put: key, value: 2n ** 60n, keepTtl: true }]),
+          (key) => space.transaction((transaction) => transaction.put(key, 2n ** 60n, { keepTtl: true })),
+        ];
+        const expiry = (): Promise<string> => administer('PEXPIRETIME client:k');
+        for (const write of writes) {
+          await space.delete('k');
+          await write('k');
+          assert.ok(Number((await administer('TTL client:k')).replace(':', '')) > 3600);
+          for (const line of ['EXPIRE client:k 100', 'PERSIST client:k']) {
+            await administer('SET client:k 1');
+            await administer(line);
+            const before = await expiry();
+            await write('k');
+            assert.deepEqual([await space.get('k'), await expiry()], [2n ** 60n, before], line);
+          }
+        }
+        await space.object('k').set([], 1);
+        assert.equal(await expiry(), show(-1));
+      }));
+  });
+}
+
+test('a patch with a request id runs once, and invalidates the near cache', () =>
+  withClientAndNode(async ({ login }) => {
+    const nearCache = { entriesMax: 10, bytesMax: 10_000, tracking: false };
+    await using client = await connect({ ...login, consistency: 'PA/EC', nearCache });
+    await client.put('client:p', { n: 0 });
+    await client.get('client:p');
+    await client.object('client:p').increment('n');
+    assert.deepEqual(await client.get('client:p'), { n: 1 });
+
+    const raw = new RedisClient(Number(login.nodes[0]!.split(':')[1]));
+    try {
+      const id = ['DURE.ONCE', 'id', String(Date.now() * 1000)];
+      const step = ['client:p', 'PATCH', '[{"op":"increment","path":"/n","value":1}]'];
+      for (const attempt of ['FIRST', 'RETRY'])
+        assert.match(show(await raw.ask([...id, attempt, 'DURE.TRANSACT', ...step])), /\[2\]/);
+      await raw.ask(['JSON.SET', 'client:d', '$', '{"n":0}']);
+      await raw.ask(['DURE.TRANSACT', ...step.with(0, 'client:d'), ...step, ...step.with(0, 'client:none')]);
+      assert.deepEqual(
+        [await client.object('client:d').get('n'), await client.object('client:p').get('n')],
+        [0, 2],
+      );
+    } finally {
+      raw.end();
+    }
+  }));
+
+test('a patch reaches the change feed and the keyspace notifications', () =>
+  withClientAndNode(async ({ node, administer }) => {
+    for (const line of [
+      'SET s {"n":0}',
+      'JSON.SET d $ {"n":0}',
+      'DURE.CHANGES ENABLE',
+      'CONFIG SET notify-keyspace-events EA',
+    ])
+      assert.equal(await administer(line), '+OK');
+    const records = node.changes.follow({ after: await node.changes.cursor() });
+    await using events = await node.subscribe({ patterns: ['__keyevent@0__:*'] }, { codec: textCodec });
+    const messages = events[Symbol.asyncIterator]();
+    for (const [key, command, event] of [
+      ['s', 'SET s {"n":1}', 'set'],
+      ['d', 'JSON.SET d $ {"n":1}', 'json.set'],
+    ] as const) {
+      await node.object(key).increment('n');
+      const { commands } = (await records.next()).value!;
+      assert.deepEqual(
+        commands.map(({ name, args }) => [name, ...args.map(textCodec.decode)].join(' ')),
+        [command],
+      );
+      const { channel, value } = (await messages.next()).value!;
+      assert.deepEqual([channel, value], [`__keyevent@0__:${event}`, key]);
+    }
+    await records.return();
+  }));
+
+test('examples/shop.ts prints what the shop expects', () =>
+  withClientAndNode(async ({ login }) => {
+    const script = fileURLToPath(new URL('../../../examples/shop.ts', import.meta.url));
+    const { code, stdout, stderr } = await run([process.execPath, script, ...login.nodes]);
+    assert.equal(code, 0, stderr);
+    assert.deepEqual(
+      stdout
+        .trim()
+        .split('\n')
+        .map((line) => line.split(': ')[1]),
+      [
+        '{"name":"Green tea","barcode":9780201379624123,"price":4.5,"stock":{"berlin":30},"reviews":[]}',
+        '10',
+        '1',
+        '{"berlin":10,"seoul":12}',
+        '9780201379624123',
+      ],
+    );
+  }));
+
+/** The type checker tests this function, and nothing calls it. */
+export async function wrongTypes(tea: JsonObject<Product>): Promise<number | undefined> {
+  // @ts-expect-error no such member
+  await tea.get('prize');
+  // @ts-expect-error no such member
+  await tea.get(['maker', 'parts', 0, 'name']);
+  // @ts-expect-error not a number
+  await tea.set('price', '4.50');
+  // @ts-expect-error not a number
+  await tea.increment(['maker', 'name']);
+  // @ts-expect-error not a string
+  await tea.append('tags', 1);
+  // @ts-expect-error not a number
+  await tea.merge([], { stock: { berlin: 'none' } });
+  return tea.get(['maker', 'parts', 0, 'id']);
+}
