@@ -122,9 +122,10 @@ function* getMany({ args }: Call, ...collections: readonly Collection[]): Steps<
   const path = pathOf(args.at(-1));
   const budget = new Budget();
   const replies: RespValue[] = [];
+  const unread = new Set(collections);
   for (const collection of collections) {
     const text = collection.kind === KIND_JSON ? storedText(collection) : undefined;
-    if (text !== undefined) budget.extendFor(text);
+    if (text !== undefined && unread.delete(collection)) budget.extendFor(text);
     replies.push((text && selectedText(text, path, path.isLegacy, budget)) ?? null);
     yield;
   }

@@ -118,6 +118,7 @@ describe('a JSON command', () => {
       JSON.SET k $ ["${long}"]
       JSON.GET k ${repeated} → -…ERR
       JSON.MGET ${'k '.repeat(400)}. → -…the reply would take
+      JSON.MGET ${'k '.repeat(1000)}$..none → -…ERR
       JSON.GET k ${'$ '.repeat(1025)}$ → -…at most 1024 paths
       JSON.SET k $ [[${Array(1000).fill(0).join()}]]
       JSON.RESP k ${repeated} → -…the reply would take`);
