@@ -23,6 +23,8 @@ import { ask, askAll, connectTo } from '../support/transfer.ts';
 import { until } from '../support/wait.ts';
 
 const password = 'open-sesame';
+/** If Redis gets this setting for the first time during a handshake, it waits a minute for the reply to a command that it has not sent. */
+const announced = ['--replica-announce-ip', '127.0.0.1'];
 
 describe('a Redis or Valkey replica', { skip: SKIP_WITHOUT_REPLICAS || skipWithout('redis-server') }, () => {
   const folder = mkdtempSync(join(tmpdir(), 'dure-replica-'));
@@ -182,7 +184,7 @@ describe('a Redis or Valkey replica', { skip: SKIP_WITHOUT_REPLICAS || skipWitho
     it(`${name} gets a stream whose encoding depends on its version, once that is known`, async (t) => {
       await run('XADD', 'stream', '*', 'field', 'x'.repeat(16_378));
       await run('XADD', 'stream', '*', 'field', 'next');
-      const replica = await startReplica(t, name);
+      const replica = await startReplica(t, name, ...announced);
       if (name === 'redis-8') {
         await logged(/the stream.*replica-announce-ip.*replica-dropped/);
         await ask(replica.connection, 'CONFIG', 'SET', 'replica-announce-ip', 'redis-8.8');
@@ -197,7 +199,7 @@ describe('a Redis or Valkey replica', { skip: SKIP_WITHOUT_REPLICAS || skipWitho
       const earlier = refusals();
       const write = () => run('JSON.SET', 'document', '$', '{}');
       if (place === 'file') await write();
-      const replica = await startReplica(t, 'redis-8', '--repl-diskless-load', 'swapdb');
+      const replica = await startReplica(t, 'redis-8', ...announced);
       if (place === 'stream') await replica.linked().then(write);
       await until(() => refusals() > earlier, 'the refusal', 60_000);
       await assert.rejects(run('DURE.WAITREPLICAS', 200));
