@@ -123,7 +123,7 @@ describe('dure import', { skip: skipWithout('redis-server') }, () => {
       const { stdout, stderr } = await ended(start([`${file}.z`, '--check', '--node', unused]), 0);
       assert.match(
         stdout,
-        /\n +0 +48 +12 +6 +6 +12 +6 +6 +0 +0\n[\s\S]*72 keys.*1 function library\.\nEvery key fits/,
+        /\n +0 +48 +12 +6 +6 +12 +6 +6 +0 +0 +0\n[\s\S]*72 keys.*1 function library\.\nEvery key fits/,
       );
       assert.match(stderr, /default limits/);
     }
