@@ -41,13 +41,18 @@ const pauseMaxMs = 30_000;
 /** The most keys that are being read or published at a time. */
 const reportingMax = 256;
 
-/** Publishes a key's event. `hasArrived` is false if the node of a subscriber may have missed it. */
-export type NotifyExpiry = (key: ByteString, done: (hasArrived: boolean) => void) => void;
+/** Publishes a key's event. `hasArrived` is false if the node of a subscriber may have missed it. Without `needsEvent`, only the change feed is told. */
+export type NotifyExpiry = (
+  key: ByteString,
+  done: (hasArrived: boolean) => void,
+  needsEvent: boolean,
+) => void;
 
 interface DueKey extends Expiry {
   state: 'waiting' | 'queued' | 'reporting';
   /** True if a peer has shared it. That peer may be about to report it. */
   readonly isShared: boolean;
+  readonly needsEvent: boolean;
   /** Since when no peer has been busy with keys as old, in monotonic milliseconds. */
   waitingSince: number;
   hasFailed: boolean;
@@ -101,11 +106,21 @@ export class ExpiryBacklog {
   add({ rowKey, expireAt }: Expiry, isShared = false): void {
     const reportedAt = this.#reported.get(rowKey) ?? this.#reportedBefore.get(rowKey);
     if (reportedAt === expireAt || (this.expiryOf(rowKey) ?? 0) >= expireAt) return;
+    this.#add({ rowKey, expireAt }, isShared, true);
+  }
+
+  /** Adds a key whose expiry only the change feed lacks. */
+  addRecord(expiry: Expiry): void {
+    this.#add(expiry, false, false);
+  }
+
+  #add({ rowKey, expireAt }: Expiry, isShared: boolean, needsEvent: boolean): void {
     const key: DueKey = {
       rowKey,
       expireAt,
       state: 'waiting',
       isShared,
+      needsEvent,
       waitingSince: this.#context.now(),
       hasFailed: false,
       pauseMs: 0,
@@ -247,8 +262,10 @@ export class ExpiryBacklog {
     // A member may have become unreachable during the read.
     if (this.#peers.isAnyAwaited(this.#context.now())) this.#endReport(key, 'failed');
     else
-      this.#notify(rowKeyUserKey(key.rowKey), (hasArrived) =>
-        this.#endReport(key, hasArrived ? 'published' : 'failed'),
+      this.#notify(
+        rowKeyUserKey(key.rowKey),
+        (hasArrived) => this.#endReport(key, hasArrived ? 'published' : 'failed'),
+        key.needsEvent,
       );
   }
 

@@ -35,7 +35,7 @@ export class ExpiryWatcher {
   readonly backlog: ExpiryBacklog;
   readonly #context: EventsContext;
   readonly #storage: Pick<Storage, 'range'>;
-  /** Keys that expired before this time are not reported, unless the change feed covers them. Its record of an expiry leaves a tombstone. */
+  /** Keys that expired before this time have no event. */
   #since: number;
   /** When each tracked key expires. */
   readonly #times: Map<RowKey, number> = new Map();
@@ -51,6 +51,8 @@ export class ExpiryWatcher {
   /** The scan tracks only keys that expire at or after this time; an earlier scan found the others. */
   #scanSince = 0;
   #mustScanAll = false;
+  /** A key that expired before this time, and is not waiting here, has had its event. */
+  #publishedUntil = 0;
   #isReading = false;
   #scanAt = 0;
   #forgetAt = 0;
@@ -101,7 +103,7 @@ export class ExpiryWatcher {
     // Anti-entropy and rebalancing also deliver rows that expired long ago.
     const since = isClockSkewed ? 0 : wall - lateMs;
     for (const rowKey of this.#changed)
-      this.#track(rowKey, readableRowOf(this.#context.replica, rowKey), since);
+      this.#notice(rowKey, readableRowOf(this.#context.replica, rowKey), since);
     this.#changed.clear();
     if (isClockSkewed) return;
     this.#findDue(wall);
@@ -126,9 +128,7 @@ export class ExpiryWatcher {
     if (kept !== 0 && (isTombstone(row!) ? kept <= dueAt : kept === dueAt)) return;
     if (row !== undefined && owedAt !== undefined) this.backlog.cancel(rowKey);
     const expireAt = row === undefined || isTombstone(row) ? 0 : kept;
-    const isPast =
-      expireAt <= this.#since && (expireAt === 0 || !this.#context.policies.isInFeed(rowKeyUserKey(rowKey)));
-    if (isPast || expireAt >= this.#until) this.#times.delete(rowKey);
+    if (expireAt <= this.#since || expireAt >= this.#until) this.#times.delete(rowKey);
     else if (expireAt >= since) this.#remember(rowKey, expireAt);
   }
 
@@ -151,12 +151,13 @@ export class ExpiryWatcher {
     const isNeeded = this.#mustScanAll || this.#until - this.#context.wall() < scanAheadMs;
     if (isNeeded && this.#scanFrom === undefined && !this.#isClockSkewed()) {
       this.#scanSince = this.#mustScanAll ? 0 : this.#until;
+      if (this.#mustScanAll) this.#publishedUntil = Math.min(this.#until, this.#context.wall());
       this.#mustScanAll = false;
       this.#until = Number.POSITIVE_INFINITY;
       this.#scanFrom = slotStart(0);
     }
     const from = this.#scanFrom;
-    if (from === undefined || this.#isReading) return;
+    if (from === undefined || this.#isReading || this.backlog.isFull) return;
     this.#isReading = true;
     const query = { from, to: slotStart(SLOT_COUNT), limit: pageRows, headsOnly: true };
     this.#storage.range(query, (error, entries) => {
@@ -170,10 +171,26 @@ export class ExpiryWatcher {
         if (this.backlog.expiryOf(key) !== undefined) continue;
         // The header of a hash may have the expiry of its last field, which causes other events.
         const row = rowKind(value) === KIND_HASH ? readableRowOf(this.#context.replica, key) : value;
-        this.#track(key, row, this.#scanSince);
+        this.#notice(key, row, this.#scanSince);
       }
       this.#scanFrom = entries.length < pageRows ? undefined : keyScanFrom(entries.at(-1)!.key);
     });
+  }
+
+  #notice(rowKey: RowKey, row: Row | undefined, since: number): void {
+    this.#track(rowKey, row, since);
+    if (row === undefined || !this.#lacksOnlyRecord(rowKey, row)) return;
+    this.#times.delete(rowKey);
+    if (this.backlog.expiryOf(rowKey) === undefined && !this.backlog.isFull)
+      this.backlog.addRecord({ rowKey, expireAt: keyExpiryOf(row) });
+  }
+
+  /** Returns true if an expiry needs no event, but the change feed lacks it. Its record would have left a tombstone. */
+  #lacksOnlyRecord(rowKey: RowKey, row: Row): boolean {
+    const expireAt = isTombstone(row) ? 0 : keyExpiryOf(row);
+    const isPublished = expireAt < this.#publishedUntil && !this.#changed.has(rowKey);
+    const needsNoEvent = expireAt !== 0 && (expireAt <= this.#since || isPublished);
+    return needsNoEvent && this.#context.policies.isInFeed(rowKeyUserKey(rowKey));
   }
 
   #findDue(wall: number): void {

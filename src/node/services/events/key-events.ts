@@ -80,19 +80,28 @@ export class KeyEvents implements FamilyHandler {
     }
   }
 
-  /** Has the change feed record an expiry, and then publishes its event. */
-  readonly #expired: NotifyExpiry = (key, done) => {
-    const { policies, requestsOf } = this.#deps;
-    const publish = (): void =>
-      (this.classes & EVENTS_EXPIRED) === 0 ? done(true) : this.#send(key, 'expired', done);
-    if (!policies.isInFeed(key)) return publish();
+  /** Has the change feed record an expiry, and publishes its event. */
+  readonly #expired: NotifyExpiry = (key, done, needsEvent) => {
+    const { policies } = this.#deps;
+    const publish = (then: typeof done): void =>
+      needsEvent && (this.classes & EVENTS_EXPIRED) !== 0 ? this.#send(key, 'expired', then) : then(true);
+    if (policies.isInFeed(key)) this.#record(key, (isRecorded) => (isRecorded ? publish(done) : done(false)));
+    // The feed may begin meanwhile, and its scan skips a key that is being reported.
+    else
+      publish((hasArrived) =>
+        hasArrived && policies.isInFeed(key) ? this.#record(key, done) : done(hasArrived),
+      );
+  };
+
+  /** It fails also if the leader's clock is behind, so that the key is still alive there. */
+  #record(key: ByteString, done: (isRecorded: boolean) => void): void {
     const args = evictKeyArguments(bytesOf(key), 'gone', true);
     const options = { commandCount: 0 };
-    requestsOf(key, options).updates.update(key, EVICT_KEY_NAME, args, options, false, (error, reply) =>
-      // If the leader's clock is behind, the key is still alive there.
-      error === undefined && reply === 1 ? publish() : done(false),
+    const { updates } = this.#deps.requestsOf(key, options);
+    updates.update(key, EVICT_KEY_NAME, args, options, false, (error, reply) =>
+      done(error === undefined && reply === 1),
     );
-  };
+  }
 
   /** Called for every row that changes in storage. */
   rowChanged(rowKey: RowKey): void {

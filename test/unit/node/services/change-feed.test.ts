@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { byteString } from '../../../../src/base/bytes.ts';
+import { byteString, bytesOf } from '../../../../src/base/bytes.ts';
 import {
   CursorExpired,
   type FeedChangeDone,
@@ -12,6 +12,8 @@ import {
   type FeedPageDone,
   type FeedRead,
 } from '../../../../src/node/api/changes.ts';
+import { EVENTS_METADATA_KEY } from '../../../../src/node/api/events.ts';
+import { type Message, TOPIC_PATTERN } from '../../../../src/node/api/pubsub.ts';
 import type { SnapshotDone, SnapshotReader } from '../../../../src/node/api/snapshot.ts';
 import { SnapshotFilter } from '../../../../src/node/api/snapshot-changes.ts';
 import { policyFor } from '../../../../src/policy/policy.ts';
@@ -239,6 +241,21 @@ describe('a record', () => {
       feed.cluster.advance(3000, 20);
       assert.deepEqual(feed.run().sort(), expected);
     }
+  });
+
+  it('follows an expiry whose event was published before the feed began, and that event is not repeated', () => {
+    const feed = new Fixture({}, null);
+    const events: string[] = [];
+    const take = ({ payload }: Message): void => void events.push(byteString(payload));
+    feed.cluster.node('n1').setMetadata(new Map([[EVENTS_METADATA_KEY, bytesOf('Ex')]]), assert.ifError);
+    feed.cluster.advance(100, 20);
+    feed.cluster.node('n2').pubsub.subscribe(TOPIC_PATTERN, ['__key*'], { take }, () => {});
+    feed.client.askAndWait('SET early 1 PX 100');
+    feed.cluster.advance(1000, 20);
+    assert.deepEqual(events, ['early']);
+    feed.enable({});
+    feed.cluster.advance(5000, 20);
+    assert.deepEqual([feed.run(), events], [['DEL early'], ['early']]);
   });
 
   it('is made on a single node too', () => {
