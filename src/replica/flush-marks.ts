@@ -90,15 +90,15 @@ export class FlushMarks {
     return this.ofSlot(slot).some((mark) => isLaterFlush(mark, marks));
   }
 
-  /** Returns the mark that applies to a row. */
+  /** Returns the mark that applies to a row. It is never the feed's floor: a peer that reads the row adopts it for the whole database. */
   of(rowKey: RowKey): Timestamp {
-    return isFeedRowKey(rowKey) ? this.feedFloor : this.#timestamps[databaseOf(rowKey, 2)]!;
+    return isFeedRowKey(rowKey) ? TIMESTAMP_NONE : this.#timestamps[databaseOf(rowKey, 2)]!;
   }
 
-  /** Returns true if a row is at or below its mark. @param row at least its header */
+  /** Returns true if a row is at or below its mark, or the feed's floor. @param row at least its header */
   covers(rowKey: RowKey, row: Row): boolean {
-    const mayCover = this.changes > 0 || this.feedFloor !== TIMESTAMP_NONE;
-    return mayCover && compareRowTimestamp(row, this.of(rowKey)) <= 0;
+    if (this.changes === 0 && this.feedFloor === TIMESTAMP_NONE) return false;
+    return compareRowTimestamp(row, isFeedRowKey(rowKey) ? this.feedFloor : this.of(rowKey)) <= 0;
   }
 
   ofDatabase(database: number): Timestamp {

@@ -15,7 +15,8 @@ import {
 import type { SnapshotDone, SnapshotReader } from '../../../../src/node/api/snapshot.ts';
 import { slotOf } from '../../../../src/ring/slots.ts';
 import { type FeedRecord, isFeedRowKey } from '../../../../src/rows/feed-rows.ts';
-import { rowKeySlot } from '../../../../src/rows/key.ts';
+import { rowKeySlot, rowKeyUserKey } from '../../../../src/rows/key.ts';
+import { TIMESTAMP_NONE } from '../../../../src/rows/row.ts';
 import type { PumpedOptions } from '../../../support/pumped-cluster.ts';
 import { PumpedClient } from '../../../support/pumped-commands.ts';
 import { advanceUntil } from '../../../support/pumped-faults.ts';
@@ -269,6 +270,14 @@ describe("the feed's rows", () => {
       Array.from({ length: count }, (_, at) => `SET a ${at + 1}`),
     );
     assert.ok(read < 2 * count, `${read} rows were read`);
+  });
+
+  it('have no flush mark, because the reader of a missing row would flush its database up to the floor', () => {
+    const feed = new Fixture();
+    feed.ask('SET a 1');
+    feed.cluster.advance(200, 20);
+    const rowKey = [...feed.cluster.machine('n1').storage.entries.keys()].find(isFeedRowKey)!;
+    assert.deepEqual(feed.cluster.node('n1').flushMarkOf(rowKeyUserKey(rowKey)), TIMESTAMP_NONE);
   });
 
   it('count once although a full disk has rejected them many times', () => {
