@@ -89,8 +89,9 @@ export class WriteCost {
   #poll(): void {
     const { now } = this.#schedule;
     const retainedUs = this.#retainedUs;
-    // A full send queue is a fault too, and it can outlast those of the plan.
-    const calmSince = Math.max(this.calmSince, this.#cluster.network.overflowedAt);
+    // A full send queue is a fault too, and it can outlast those of the plan. So can TCP's retransmissions.
+    const { overflowedAt, retransmitsUntil } = this.#cluster.network;
+    const calmSince = Math.max(this.calmSince, overflowedAt, retransmitsUntil);
     // Even without faults, a burst of writes to a slow disk can keep one batch waiting for more than a second.
     const stalled = this.#cluster.machines.filter(
       ({ node, writingSince = now }) => node !== undefined && writingSince <= now - pollIntervalUs,

@@ -64,6 +64,9 @@ const DELAY_MAX_US = 1_500_000;
 /** TCP's first retransmission timeout, and the one after which a simulated packet always arrives. */
 const RETRANSMISSION_US = { min: 200_000, max: 3_200_000 } as const;
 
+/** A link that loses more of its packets is not prompt even while its queue is empty: one frame in ten is then over half a second late. */
+const PROMPT_LOSS_MAX = 0.25;
+
 const slabBytes = 64 * 1024;
 
 /** The network's callbacks into the cluster that runs a process. */
@@ -140,6 +143,8 @@ export class SimNetwork {
   limitsQueuesBetweenSites = true;
   /** When that limit last rejected a frame. */
   overflowedAt: Micros = Number.NEGATIVE_INFINITY;
+  /** Until this time, a frame or a dial may still wait for the retransmission of a lost packet. */
+  retransmitsUntil: Micros = Number.NEGATIVE_INFINITY;
   #healed = false;
   readonly #schedule: Schedule;
   readonly #prng: Prng;
@@ -390,7 +395,8 @@ export class SimNetwork {
   isPrompt(from: number, to: number, since: Micros, lateUs: Micros): boolean {
     const { openedAt, lostFrameAt, lastAt, faults } = this.#connections[from]![to]!;
     const delayUs = Math.max(lastAt - this.#schedule.now, faults.delayUs);
-    return this.isOpen(from, to) && Math.max(openedAt, lostFrameAt) < since && delayUs < lateUs;
+    const isSteady = Math.max(openedAt, lostFrameAt) < since && faults.loss <= PROMPT_LOSS_MAX;
+    return this.isOpen(from, to) && isSteady && delayUs < lateUs;
   }
 
   #limitsQueue(from: number, to: number): boolean {
@@ -498,6 +504,8 @@ export class SimNetwork {
       us *= 2
     )
       totalUs += us;
+    // A dial takes two such delays.
+    if (loss > 0) this.retransmitsUntil = Math.max(this.retransmitsUntil, this.#schedule.now + 2 * totalUs);
     return totalUs;
   }
 
