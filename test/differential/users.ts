@@ -56,9 +56,11 @@ describe('ACL commands get the replies of redis-server', { skip }, () => {
     await server?.end();
   });
 
-  /** Removes the location of an error in a script. */
+  /** Removes the location of an error in a script, and the category of Redis's JSON module, which the packaged server lacks. */
   const comparable = (reply: RespValue): string =>
-    show(reply).replace(/ script: \w+, on @user_script:\d+\.?/, '');
+    show(reply)
+      .replace(/ script: \w+, on @user_script:\d+\.?/, '')
+      .replace(/(?<="scripting"), "json"\]$/, ']');
 
   /** Returns the commands that both servers have. */
   const sharedCommands = async (ours: OwnClients): Promise<readonly Command[]> => {
