@@ -5,7 +5,10 @@
  *   key:      `FEED_KEY_PREFIX` | hash tag | u48 time | u16 logical | u16 fragment
  *   value:    u16 number of fragments | this fragment of the content
  *   content:  u48 wall-clock time | for each record: blob commands
- *   command:  u8 database | u8 index in `COMMAND_NAMES` | u32 count | for each argument: blob
+ *   command:  u8 database | u8 index in `COMMAND_NAMES` | u32 count | for each argument: blob, or a large value
+ *   large value:  u32 length + 2^31 | room for the header of a row | the value
+ *
+ * With its header filled in, a large value is the row of its key. A log entry and the disk then hold that row and the record once.
  */
 
 import { ByteReader, type ByteString, ByteWriter, bytesOf, readU16, transientWriter } from '../base/bytes.ts';
@@ -85,6 +88,11 @@ export const FRAGMENT_MAX = 0xffff;
 const fragmentBytes = 512 * 1024;
 /** The end of a key, after its hash tag. */
 const readingBytes = 10;
+const largeValueFlag = 2 ** 31;
+/** Where the records begin in the first fragment. */
+export const RECORDS_AT: number = ROW_HEADER_BYTES + 2 + 6;
+/** For a shorter value, sharing its bytes would not pay. */
+export const LARGE_VALUE_BYTES_MIN = 512;
 
 export function isFeedRowKey(rowKey: RowKey): boolean {
   return rowKey.charCodeAt(2) === 0xff && rowKey.startsWith(FEED_KEY_PREFIX, 2);
@@ -195,13 +203,30 @@ export function writeCommandHeader(
   writer.u32(argumentCount);
 }
 
+/** Writes an argument, and returns the offset of the room before it. */
+export function writeLargeValue(writer: ByteWriter, value: Uint8Array): number {
+  writer.u32(largeValueFlag + value.length);
+  const at = writer.length;
+  writer.raw(emptyHeader);
+  writer.raw(value);
+  return at;
+}
+
+const emptyHeader = new Uint8Array(ROW_HEADER_BYTES);
+
+function readArgument(reader: ByteReader): Uint8Array {
+  const length = reader.u32();
+  if (length >= largeValueFlag) reader.skip(ROW_HEADER_BYTES);
+  return reader.raw(length % largeValueFlag);
+}
+
 function readCommands(reader: ByteReader): FeedCommand[] {
   const commands: FeedCommand[] = [];
   while (reader.remaining > 0) {
     const database = reader.u8();
     const name = COMMAND_NAMES[reader.u8()]!;
     const args: Uint8Array[] = [];
-    for (let left = reader.u32(); left > 0; left--) args.push(reader.blob());
+    for (let left = reader.u32(); left > 0; left--) args.push(readArgument(reader));
     commands.push({ database, name, args });
   }
   return commands;

@@ -23,6 +23,7 @@ import { timestampNow } from '../../cluster/identity/timestamps.ts';
 import { BatchFootprint } from '../admission/batch-footprint.ts';
 import { internalErrorOf } from '../command-failure.ts';
 import type { ExecutionLane } from '../dependencies.ts';
+import type { Records } from '../effects/effect-writer.ts';
 import { bytesOfReply } from '../remote/call-codec.ts';
 import { ReturnedRequest } from '../remote/returned-request.ts';
 import type { Transaction } from '../transactions/transaction.ts';
@@ -93,7 +94,7 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
   /** True once it has been `paused` or `loading`, which may take longer than a request. */
   hasBegunLongWork = false;
   wakeups: Wakeups<J> | undefined = undefined;
-  readonly records: Uint8Array[] = [];
+  readonly records: Records[] = [];
   lock: DatabaseLock | undefined = undefined;
   /** The batches that held keys of those databases when it locked them, until they have ended. */
   #earlierUsers: readonly BatchHandle<J, L>[] | undefined = undefined;

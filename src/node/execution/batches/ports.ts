@@ -9,6 +9,7 @@ import type { Stepwise } from '../../../base/steps.ts';
 import type { Policy } from '../../../policy/policy.ts';
 import type { ListingRequests, UpdateReply } from '../../api/api.ts';
 import type { ExecutionLane } from '../dependencies.ts';
+import type { Records } from '../effects/effect-writer.ts';
 import type { DatabaseLock, KeyState, TransactionView } from '../transactions/transaction-view.ts';
 import type { BatchJob, BatchMode, Condition, RunningBatch } from './job.ts';
 
@@ -30,7 +31,7 @@ export interface BatchHandle<J extends BatchJob, L extends ExecutionLane> extend
   /** Its owner sets it in `record`. */
   wakeups: Wakeups<J> | undefined;
   /** What the jobs of the current run add to the change feed, in order. Its owner adds to it in `record`. */
-  readonly records: Uint8Array[];
+  readonly records: Records[];
   holds(key: ByteString): boolean;
   noteFetched(): void;
   invalidate(): void;

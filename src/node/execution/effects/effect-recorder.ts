@@ -12,12 +12,12 @@ import { RECORD_BYTES_MAX } from '../../api/changes.ts';
 import { ERROR_BYPASSES_FEED } from '../../cluster/policies/feed-setting.ts';
 import type { Policies } from '../../cluster/policies/policies.ts';
 import { type Savepoint, savepointOf, writeCollectionEffects } from './collection-effects.ts';
-import { EffectWriter } from './effect-writer.ts';
+import { EffectWriter, type Records } from './effect-writer.ts';
 import { writeStringEffects } from './string-effects.ts';
 
 export class EffectRecorder {
   /** The encoded records, if there are any. Valid after `end`. */
-  records: Uint8Array | undefined = undefined;
+  records: Records | undefined = undefined;
   readonly #policies: Pick<Policies, 'isInFeed'>;
   readonly #areWritesIndependent: boolean;
   readonly #out = new EffectWriter();

@@ -2,9 +2,29 @@
 
 import { type ByteString, type ByteWriter, transientWriter } from '../../../base/bytes.ts';
 import { databaseOf, keyInDatabase } from '../../../ring/databases.ts';
-import { type CommandName, writeCommandHeader } from '../../../rows/feed-rows.ts';
+import {
+  type CommandName,
+  LARGE_VALUE_BYTES_MIN,
+  writeCommandHeader,
+  writeLargeValue,
+} from '../../../rows/feed-rows.ts';
 
 export type Argument = Uint8Array | ByteString | number;
+
+/** The value of a SET, with room before it for the header of its row. */
+export interface LargeValue {
+  readonly key: ByteString;
+  /** The array that the transaction has written. */
+  readonly value: Uint8Array;
+  /** The offset of that room in the records. */
+  readonly at: number;
+}
+
+/** The encoded records of one transaction. */
+export interface Records {
+  readonly bytes: Uint8Array;
+  readonly largeValues: readonly LargeValue[];
+}
 
 /** A longer list of elements is divided among several commands, so that a consumer never gets a huge one. */
 const argumentsMax = 1024;
@@ -13,6 +33,7 @@ export class EffectWriter {
   readonly #writer: ByteWriter = transientWriter(256);
   /** Where the open record begins; negative if there is none. */
   #recordAt = -1;
+  readonly #largeValues: LargeValue[] = [];
 
   get length(): number {
     return this.#writer.length;
@@ -35,16 +56,32 @@ export class EffectWriter {
   }
 
   write(database: number, name: CommandName, args: readonly Argument[]): void {
-    const writer = this.#writer;
-    if (this.#recordAt < 0) this.#recordAt = writer.blobBegin();
-    writeCommandHeader(writer, database, name, args.length);
-    for (const arg of args) {
-      if (typeof arg === 'object') writer.blob(arg);
-      else {
-        const text = String(arg);
-        writer.u32(text.length);
-        writer.rawText(text);
-      }
+    this.#begin(database, name, args.length);
+    for (const arg of args) this.#argument(arg);
+  }
+
+  /** @param expireAt 0 for none */
+  set(key: ByteString, value: Uint8Array, expireAt: number): void {
+    this.#begin(databaseOf(key), 'SET', expireAt === 0 ? 2 : 4);
+    this.#argument(keyInDatabase(key));
+    if (value.length < LARGE_VALUE_BYTES_MIN) this.#argument(value);
+    else this.#largeValues.push({ key, value, at: writeLargeValue(this.#writer, value) });
+    if (expireAt === 0) return;
+    this.#argument('PXAT');
+    this.#argument(expireAt);
+  }
+
+  #begin(database: number, name: CommandName, argumentCount: number): void {
+    if (this.#recordAt < 0) this.#recordAt = this.#writer.blobBegin();
+    writeCommandHeader(this.#writer, database, name, argumentCount);
+  }
+
+  #argument(arg: Argument): void {
+    if (typeof arg === 'object') this.#writer.blob(arg);
+    else {
+      const text = String(arg);
+      this.#writer.u32(text.length);
+      this.#writer.rawText(text);
     }
   }
 
@@ -61,8 +98,10 @@ export class EffectWriter {
   }
 
   /** Returns the records, or undefined if there are none. */
-  end(): Uint8Array | undefined {
+  end(): Records | undefined {
     this.endRecord();
-    return this.#writer.length === 0 ? undefined : this.#writer.view();
+    return this.#writer.length === 0
+      ? undefined
+      : { bytes: this.#writer.view(), largeValues: this.#largeValues };
   }
 }

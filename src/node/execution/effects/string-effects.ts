@@ -35,8 +35,7 @@ export function writeStringEffects(
     if (ranges.length > 0 || expireAt !== before!.expireAt) return;
   }
   if (ranges !== undefined && value.length > wholeBytesMax) return;
-  if (expireAt === 0) out.command('SET', key, value);
-  else out.command('SET', key, value, 'PXAT', expireAt);
+  out.set(key, value, expireAt);
 }
 
 /** Returns the ranges to overwrite, or undefined if the string is better recorded whole. */

@@ -1,15 +1,16 @@
 /** Turns the records of a leader's batch into rows of the change feed. They join the entry of the batch, and so commit with its writes. */
 
 import { assert } from '../../../base/assert.ts';
-import { encodeFeedRow } from '../../../rows/feed-rows.ts';
+import { encodeFeedRow, RECORDS_AT } from '../../../rows/feed-rows.ts';
+import { KIND_STRING, ROW_HEADER_BYTES, rowKind } from '../../../rows/row.ts';
 import { writeExpiredFields } from '../../execution/effects/collection-effects.ts';
-import { EffectWriter } from '../../execution/effects/effect-writer.ts';
+import { EffectWriter, type LargeValue, type Records } from '../../execution/effects/effect-writer.ts';
 import type { Draft } from '../leader/draft.ts';
 import type { LeaderBatch } from '../leader/job.ts';
 import type { LoggedRow } from '../replica/entry.ts';
 import { feedSlotsOf } from './feed-slots.ts';
 
-/** A row takes no further job beyond this size, which also keeps its records below `RECORDS_PER_ROW_MAX`. */
+/** A row of several transactions has at most this size, which also keeps its records below `RECORDS_PER_ROW_MAX`. */
 const rowBytes = 256 * 1024;
 
 /** A leader turns to its next slot after this share of the feed's byte limit. Anti-entropy would be slow if one slot held all rows. */
@@ -41,25 +42,40 @@ export class FeedWriter {
     this.#turn = draft.index;
   }
 
-  /** Call it when the batch's own rows enter the draft. An earlier position could lie below a time that a reader has been promised meanwhile. */
-  write(batch: LeaderBatch): void {
-    let pending: Uint8Array[] = [];
-    let bytes = 0;
+  /**
+   * Returns the rows of a batch together with those of its records. Call it when they enter the draft: an earlier position could lie below
+   * a time that a reader has been promised meanwhile.
+   */
+  withRecords(batch: LeaderBatch, written: readonly LoggedRow[]): LoggedRow[] {
+    const all = [...batch.records, ...expiredFieldsOf(this.#draft, batch)];
+    const rowsOfValues = rowsOfLargeValues(batch, all, written);
+    const others = rowsOfValues.size === 0 ? undefined : new Set(written);
     const rows: LoggedRow[] = [];
-    for (const piece of [...batch.records, ...expiredFieldsOf(this.#draft, batch)]) {
-      pending.push(piece);
-      bytes += piece.length;
-      if (bytes < rowBytes) continue;
-      rows.push(...this.#rowsOf(pending, batch.wall));
-      pending = [];
-      bytes = 0;
+    for (const group of groupsOf(all)) {
+      const nested: { readonly own: LoggedRow; readonly at: number }[] = [];
+      let at = RECORDS_AT;
+      for (const { bytes, largeValues } of group) {
+        for (const value of largeValues) {
+          const own = rowsOfValues.get(value);
+          if (own === undefined) continue;
+          bytes.set(own.row.subarray(0, ROW_HEADER_BYTES), value.at);
+          nested.push({ own, at: at + value.at });
+        }
+        at += bytes.length;
+      }
+      const fragments = this.#rowsOf(group, batch.wall);
+      rows.push(...fragments);
+      // A row that follows the one that contains it is logged as a reference (`writeRows`).
+      for (const { own, at: start } of fragments.length === 1 ? nested : []) {
+        rows.push({ ...own, row: fragments[0]!.row.subarray(start, start + own.row.length) });
+        others!.delete(own);
+      }
     }
-    if (pending.length > 0) rows.push(...this.#rowsOf(pending, batch.wall));
-    this.#draft.write(rows, 'fresh');
+    return [...(others ?? written), ...rows];
   }
 
   /** Returns the fragments of one row. */
-  #rowsOf(records: readonly Uint8Array[], wall: number): LoggedRow[] {
+  #rowsOf(records: readonly Records[], wall: number): LoggedRow[] {
     const draft = this.#draft;
     const { identity, policies, links, now } = draft.environment.context;
     const slot = feedSlotOf(draft, Math.floor(this.#turn));
@@ -69,15 +85,49 @@ export class FeedWriter {
     const reading = identity.hlc.next(
       links.isClockSkewed(now(), wall) ? 0 : Math.floor(wall) + identity.offset.ms,
     );
-    return encodeFeedRow(slot, reading, wall, records).map(({ rowKey, row }) => {
+    const pieces = records.map(({ bytes }) => bytes);
+    return encodeFeedRow(slot, reading, wall, pieces).map(({ rowKey, row }) => {
       this.#turn += (rowKey.length + row.length) / (slotShare * policies.feed.bytesMax);
       return { rowKey, row, base: undefined, isSiteRow: false };
     });
   }
 }
 
+/** Divides the records among rows. Only a row of one transaction may need several fragments. */
+function groupsOf(all: readonly Records[]): Records[][] {
+  const groups: Records[][] = [];
+  let bytes = Number.POSITIVE_INFINITY;
+  for (const records of all) {
+    if (bytes + records.bytes.length > rowBytes) {
+      groups.push([]);
+      bytes = 0;
+    }
+    groups.at(-1)!.push(records);
+    bytes += records.bytes.length;
+  }
+  return groups;
+}
+
+/** Returns the rows that consist of a header and a large value. A value that the batch has changed again has none. */
+function rowsOfLargeValues(
+  { states }: LeaderBatch,
+  all: readonly Records[],
+  written: readonly LoggedRow[],
+): Map<LargeValue, LoggedRow> {
+  const found = new Map<LargeValue, LoggedRow>();
+  const lastOfKey = new Map(all.flatMap(({ largeValues }) => largeValues.map((each) => [each.key, each])));
+  if (lastOfKey.size === 0) return found;
+  const byRowKey = new Map(written.map((each) => [each.rowKey, each]));
+  for (const state of states) {
+    const [last, own] = [lastOfKey.get(state.key), byRowKey.get(state.rowKey)];
+    if (last === undefined || own === undefined || state.written?.body?.value !== last.value) continue;
+    if (rowKind(own.row) === KIND_STRING) found.set(last, own);
+  }
+  return found;
+}
+
 /** Which expired fields a write removes is known only once its rows are built. */
-function expiredFieldsOf({ environment }: Draft, { states, lane }: LeaderBatch): Uint8Array[] {
+function expiredFieldsOf({ environment }: Draft, { states, lane }: LeaderBatch): Records[] {
   let out: EffectWriter | undefined;
   for (const { key, written } of lane.scope === 'site' ? [] : states) {
     const hash = written?.collection;

@@ -23,6 +23,7 @@ import {
   CONTENT_NONE,
   encodeContent,
   GroupEntry,
+  offsetWithin,
   timeOfMark,
   timeOfRow,
 } from '../replica/entry.ts';
@@ -56,8 +57,10 @@ interface OutgoingRows {
   readonly copies: LoggedRow[];
 }
 
-function isHeadOfKey({ rowKey }: LoggedRow): boolean {
-  return isHeadKey(rowKey) && !isFeedRowKey(rowKey);
+/** Returns true for the head row of a key, and for a row of the change feed that contains the next one. */
+function holdsHead({ rowKey, row }: LoggedRow, at: number, rows: readonly LoggedRow[]): boolean {
+  if (!isFeedRowKey(rowKey)) return isHeadKey(rowKey);
+  return at + 1 < rows.length && offsetWithin(row, rows[at + 1]!.row) >= 0;
 }
 
 export class Draft {
@@ -233,7 +236,12 @@ export class Draft {
     const isExecuted = source === 'fresh' || source === 'executed';
     let sent: Map<Group, OutgoingRows> | undefined;
     let latest: Row | undefined;
+    let outer: Row | undefined;
     for (const each of rows) {
+      if (offsetWithin(outer, each.row) < 0) {
+        outer = each.row;
+        this.bytes += outer.length;
+      }
       const slot = rowKeySlot(each.rowKey);
       const plan = environment.lane(each.isSiteRow ? 'site' : 'cluster').plans.of(slot);
       const owner = layout.ownerOf(plan);
@@ -243,7 +251,6 @@ export class Draft {
       if (source === 'fresh') derivedAt = context.replica.unloggedChanges[slot];
       else if (source === 'executed') derivedAt = DERIVED_BEFORE_WAIT;
       overlay.add(each, replica.log.entries.last.index + 1, derivedAt);
-      this.bytes += each.row.length;
       if (latest === undefined || compareRowTimestamps(each.row, latest) > 0) latest = each.row;
       if (!isBorrowed) this.#rows.push(each);
       if (other === undefined) continue;
@@ -275,7 +282,7 @@ export class Draft {
     const fragments: LoggedRow[][] = [];
     let fragment: LoggedRow[] = [];
     let bytes = 0;
-    for (const part of rows.filter((row) => !isHeadOfKey(row))) {
+    for (const part of rows.filter((row, at) => !holdsHead(row, at, rows))) {
       fragment.push(part);
       bytes += part.row.length;
       if (bytes < fragmentBytes) continue;
@@ -283,7 +290,7 @@ export class Draft {
       fragment = [];
       bytes = 0;
     }
-    fragments.push(fragment.concat(rows.filter(isHeadOfKey)));
+    fragments.push(fragment.concat(rows.filter(holdsHead)));
     return fragments;
   }
 

@@ -45,8 +45,11 @@ export class LogCommitter implements Committer<Job, LoggedLane> {
       const rows = yield* rowsOfWrites(lane, states, () => batch.deadline);
       return (done) => {
         if (batch.lock !== undefined) this.#logFlush(lane, batch.jobs[0]?.flush);
-        this.#draft.write(rows, batch.hasWaited ? 'executed' : 'fresh');
-        if (this.#draft.environment.context.policies.feed.isOn) this.#feed.write(batch);
+        const { isOn } = this.#draft.environment.context.policies.feed;
+        this.#draft.write(
+          isOn ? this.#feed.withRecords(batch, rows) : rows,
+          batch.hasWaited ? 'executed' : 'fresh',
+        );
         const { borrower } = this.#ownership;
         if (borrower !== undefined)
           for (const { rowKey, row } of rows)

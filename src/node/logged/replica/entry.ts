@@ -3,6 +3,9 @@
  *
  *   u48 time | u16 logical | u32 count, changes | u32 count, receipts | rows up to the end
  *   change: blob JSON | blob rows
+ *   row:    u8 flags | text key | blob row, or u32 length and u32 offset of a nested one | the base's timestamp, if flagged
+ *
+ * A row is *nested* if its bytes lie within the last row before it that is not. The change feed's rows contain large values in that way.
  */
 
 import type { ByteString, ByteWriter } from '../../../base/bytes.ts';
@@ -12,6 +15,7 @@ import type { HlcReading } from '../../../causality/hlc.ts';
 import type { EntryDecoder } from '../../../log/codec.ts';
 import type { Ballot, Entry, Position } from '../../../log/messages.ts';
 import type { ValuePlace } from '../../../ports/storage.ts';
+import { LARGE_VALUE_BYTES_MIN } from '../../../rows/feed-rows.ts';
 import type { RowKey } from '../../../rows/key.ts';
 import type { Row, Timestamp } from '../../../rows/row.ts';
 import { rowLogical, rowTime, TIMESTAMP_BYTES, timestampLogical, timestampTime } from '../../../rows/row.ts';
@@ -129,11 +133,37 @@ export const decodeEntry: EntryDecoder<GroupEntry> = (position, isContinued, pay
 /** The size of a row's flags, the length of its key and its own length. */
 const rowHeaderBytes = 7;
 
+const flags = { base: 1, siteRow: 2, nested: 4 } as const;
+
+/** Returns the offset of a row in another one, or -1 if it is not a view of that one's bytes. */
+export function offsetWithin(outer: Row | undefined, row: Row): number {
+  if (outer === undefined || row.length < LARGE_VALUE_BYTES_MIN) return -1;
+  const offset = row.byteOffset - outer.byteOffset;
+  return offset > 0 && offset + row.length <= outer.length && row.buffer === outer.buffer ? offset : -1;
+}
+
+/** Calls `visit` with each row and the offset of its bytes in the encoding of the list, whose size it returns. */
+function layOutRows(
+  rows: readonly LoggedRow[],
+  visit?: (rowKey: RowKey, row: Row, offset: number) => void,
+): number {
+  let [end, outerAt] = [0, 0];
+  let outer: Row | undefined;
+  for (const { rowKey, row, base } of rows) {
+    end += rowHeaderBytes + rowKey.length;
+    const offset = offsetWithin(outer, row);
+    if (offset < 0) {
+      outer = row;
+      outerAt = end;
+    }
+    visit?.(rowKey, row, outerAt + Math.max(offset, 0));
+    end += (offset < 0 ? row.length : 4) + (base?.length ?? 0);
+  }
+  return end;
+}
+
 export function bytesOfRows(rows: readonly LoggedRow[]): number {
-  let bytes = 0;
-  for (const { rowKey, row, base } of rows)
-    bytes += rowHeaderBytes + rowKey.length + row.length + (base?.length ?? 0);
-  return bytes;
+  return layOutRows(rows);
 }
 
 /** Calls `visit` with each row of an entry whose payload holds its rows, and the row's offset in the payload. */
@@ -141,11 +171,8 @@ export function forEachRowOffset(
   { payload, content }: GroupEntry,
   visit: (rowKey: RowKey, row: Row, offset: number) => void,
 ): void {
-  let end = payload.length - bytesOfRows(content.rows);
-  for (const { rowKey, row, base } of content.rows) {
-    visit(rowKey, row, end + rowHeaderBytes + rowKey.length);
-    end += rowHeaderBytes + rowKey.length + row.length + (base?.length ?? 0);
-  }
+  const start = payload.length - bytesOfRows(content.rows);
+  layOutRows(content.rows, (rowKey, row, offset) => visit(rowKey, row, start + offset));
 }
 
 export function encodeContent({ time, changes, receipts, rows }: EntryContent): Uint8Array {
@@ -203,26 +230,45 @@ export function parseObject<T extends object>(bytes: Uint8Array): T {
 }
 
 export function writeRows(writer: ByteWriter, rows: readonly LoggedRow[]): void {
+  let outer: Row | undefined;
   for (const { rowKey, row, base, isSiteRow } of rows) {
-    writer.u8((base === undefined ? 0 : 1) | (isSiteRow ? 2 : 0));
+    const offset = offsetWithin(outer, row);
+    writer.u8(
+      (base === undefined ? 0 : flags.base) |
+        (isSiteRow ? flags.siteRow : 0) |
+        (offset < 0 ? 0 : flags.nested),
+    );
     writer.text(rowKey);
-    writer.blob(row);
+    writer.u32(row.length);
+    if (offset < 0) {
+      outer = row;
+      writer.raw(row);
+    } else writer.u32(offset);
     if (base !== undefined) writer.raw(base);
   }
 }
 
+/** @throws CodedError `protocol` */
 export function readRows(reader: ByteReader): LoggedRow[] {
   const rows: LoggedRow[] = [];
+  let outer: Row | undefined;
   while (reader.remaining > 0) {
-    const flags = reader.u8();
-    rows.push({
-      rowKey: reader.text(),
-      row: reader.blob(),
-      base: (flags & 1) === 0 ? undefined : reader.raw(TIMESTAMP_BYTES),
-      isSiteRow: (flags & 2) !== 0,
-    });
+    const own = reader.u8();
+    const rowKey = reader.text();
+    const length = reader.u32();
+    const isNested = (own & flags.nested) !== 0;
+    const row = isNested ? nestedRow(outer, reader.u32(), length) : reader.raw(length);
+    if (!isNested) outer = row;
+    const base = (own & flags.base) === 0 ? undefined : reader.raw(TIMESTAMP_BYTES);
+    rows.push({ rowKey, row, base, isSiteRow: (own & flags.siteRow) !== 0 });
   }
   return rows;
+}
+
+function nestedRow(outer: Row | undefined, offset: number, length: number): Row {
+  const row = outer?.subarray(offset, offset + length);
+  if (row?.length === length && offsetWithin(outer, row) === offset) return row;
+  throw new CodedError('protocol', 'none', 'a nested row lies outside the row before it');
 }
 
 export function timeOfRow(row: Row): HlcReading {

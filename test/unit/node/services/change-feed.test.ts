@@ -19,6 +19,8 @@ import { SnapshotFilter } from '../../../../src/node/api/snapshot-changes.ts';
 import { policyFor } from '../../../../src/policy/policy.ts';
 import { compareFeedPositions, type FeedPosition } from '../../../../src/rows/feed-position.ts';
 import { type FeedRecord, isFeedRowKey } from '../../../../src/rows/feed-rows.ts';
+import { isRowKey, rowKeyOf } from '../../../../src/rows/key.ts';
+import { isRowIntact, rowValue } from '../../../../src/rows/row.ts';
 import { setPolicy } from '../../../support/cluster-state.ts';
 import { type PumpedOptions, pumpedMember } from '../../../support/pumped-cluster.ts';
 import { PumpedClient } from '../../../support/pumped-commands.ts';
@@ -72,6 +74,21 @@ class Fixture {
   run(...commands: readonly (string | readonly string[])[]): string[] {
     for (const command of commands) assert.doesNotMatch(this.client.askAndWait(command), /^-/);
     return this.records().map(textOf);
+  }
+
+  /** Returns the bytes that one replica stores beside its rows while `run` runs. */
+  loggedBytesOf(run: () => void): number {
+    const { storage } = this.cluster.machine('n2');
+    const write = storage.write.bind(storage);
+    let bytes = 0;
+    storage.write = (writes, ...rest) => {
+      for (const { key, value } of writes) if (!isRowKey(key)) bytes += value?.length ?? 0;
+      write(writes, ...rest);
+    };
+    run();
+    this.cluster.advance(200, 20);
+    Reflect.deleteProperty(storage, 'write');
+    return bytes;
   }
 
   storedRowCount(id: string): number {
@@ -209,6 +226,29 @@ describe('a record', () => {
     const [append, setBit] = feed.run('APPEND text yz', 'SETBIT bits 4000001 1');
     assert.equal(append, 'SETRANGE text 500001 \x00; SETRANGE text 500000 yz');
     assert.match(setBit!, /^SETRANGE bits 500000 @; SETRANGE bits \d+ \0$/);
+  });
+
+  it('shares a large value with its row, so that the entry has it once', () => {
+    const feed = new Fixture();
+    const [a, b, c] = ['a', 'b', 'c'].map((letter) => letter.repeat(10_000));
+    const logged = feed.loggedBytesOf(() => feed.run(['MSET', 'x', a, 'y', b]));
+    assert.ok(logged > 20_000 && logged < 22_000, `the log has ${logged} bytes`);
+    const records = feed.run(
+      'MULTI',
+      ['SET', 'x', b],
+      ['SET', 'x', c],
+      ['SET', 'y', a, 'PXAT', String(2 ** 47)],
+      'SETRANGE y 0 z',
+      'EXEC',
+    );
+    assert.ok(records.join() === `SET x ${b}; SET x ${c}; SET y ${a} PXAT ${2 ** 47}; SETRANGE y 0 z`);
+    feed.cluster.advance(200, 20);
+    for (const id of feed.cluster.ids) {
+      const { entries } = feed.cluster.machine(id).storage;
+      const stored = ['x', 'y'].map((key) => entries.get(rowKeyOf(key))!);
+      assert.ok(stored.every((row, at) => isRowIntact(rowKeyOf('xy'[at]!), row)));
+      assert.ok(stored.map((row) => byteString(rowValue(row))).join() === `${c},z${a.slice(1)}`);
+    }
   });
 
   it('may be larger than a row and a page', () => {
