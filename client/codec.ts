@@ -18,10 +18,56 @@ export interface Codec<T> {
 
 /**
  * Returns the default codec: JSON in UTF-8. It rejects `undefined`, functions and symbols, which JSON cannot
- * represent.
+ * represent, and writes `NaN` and infinities as `null`.
+ *
+ * Decoding and encoding a value changes no integer. One that a `number` would write back with other digits, which is
+ * possible only beyond 2^53, is decoded as a `bigint`. A `bigint` is encoded as a JSON number.
  */
 export function jsonCodec<T = unknown>(): Codec<T> {
   return json as Codec<T>;
+}
+
+/** TypeScript does not declare the access to the source text yet. */
+const { rawJSON } = JSON as JSON & { rawJSON(text: string): unknown };
+
+function isBeyondSafe(value: unknown): boolean {
+  return typeof value === 'number' && Math.abs(value) > Number.MAX_SAFE_INTEGER;
+}
+
+/** Searches a result of `JSON.parse`. It does not recurse, because the parser accepts any depth. */
+function hasNumberBeyondSafe(parsed: unknown): boolean {
+  if (typeof parsed !== 'object') return isBeyondSafe(parsed);
+  const pending: (object | null)[] = [];
+  for (let next: object | null | undefined = parsed; next !== undefined; next = pending.pop()) {
+    if (Array.isArray(next)) {
+      for (let at = 0; at < next.length; at++) {
+        const element: unknown = next[at];
+        if (typeof element === 'object') pending.push(element);
+        else if (isBeyondSafe(element)) return true;
+      }
+    } else {
+      for (const name in next) {
+        const member = (next as Record<string, unknown>)[name];
+        if (typeof member === 'object') pending.push(member);
+        else if (isBeyondSafe(member)) return true;
+      }
+    }
+  }
+  return false;
+}
+
+function reviveBigint(_name: string, value: unknown, context?: { readonly source?: string }): unknown {
+  if (!isBeyondSafe(value)) return value;
+  const source = context!.source!;
+  return source !== String(value) && isIntegerText(source) ? BigInt(source) : value;
+}
+
+export function isIntegerText(text: string): boolean {
+  return /^-?\d+$/.test(text);
+}
+
+function replaceBigint(_name: string, value: unknown): unknown {
+  return typeof value === 'bigint' ? rawJSON(String(value)) : value;
 }
 
 function jsonBytes(text: string | undefined): Uint8Array {
@@ -29,35 +75,34 @@ function jsonBytes(text: string | undefined): Uint8Array {
   return utf8Bytes(text);
 }
 
+/** A replacer or a reviver is several times slower, so only values that need one get it. */
 const json: Codec<unknown> = {
-  encode: (value) => jsonBytes(JSON.stringify(value)),
-  decode: (bytes) => JSON.parse(utf8Text(bytes)) as unknown,
+  encode(value) {
+    let text: string | undefined;
+    try {
+      text = JSON.stringify(value);
+    } catch {
+      // If a `bigint` was not the cause, this throws again.
+      text = JSON.stringify(value, replaceBigint);
+    }
+    return jsonBytes(text);
+  },
+  decode(bytes) {
+    const text = utf8Text(bytes);
+    const value: unknown = JSON.parse(text);
+    return hasNumberBeyondSafe(value) ? JSON.parse(text, reviveBigint) : value;
+  },
 };
 
-/**
- * Returns a JSON codec that rounds no integer: one beyond 2^53 is decoded as a `bigint`, and a `bigint` is encoded as a number.
- * It rejects `NaN` and infinities, which `jsonCodec` turns into `null`. It is slower than `jsonCodec`.
- */
-export function exactJsonCodec<T = unknown>(): Codec<T> {
-  return exactJson as Codec<T>;
-}
-
-/** TypeScript does not declare the access to the source text yet. */
-const { rawJSON } = JSON as JSON & { rawJSON(text: string): unknown };
-
-function withExactNumber(_name: string, value: unknown): unknown {
+function replaceFinite(name: string, value: unknown): unknown {
   if (typeof value === 'number' && !Number.isFinite(value)) throw new TypeError(`JSON has no ${value}`);
-  return typeof value === 'bigint' ? rawJSON(String(value)) : value;
+  return replaceBigint(name, value);
 }
 
-function withBigint(_name: string, value: unknown, context?: { readonly source?: string }): unknown {
-  const isUnsafe = typeof value === 'number' && !Number.isSafeInteger(value);
-  return isUnsafe && /^-?\d+$/.test(context!.source!) ? BigInt(context!.source!) : value;
-}
-
-const exactJson: Codec<unknown> = {
-  encode: (value) => jsonBytes(JSON.stringify(value, withExactNumber)),
-  decode: (bytes) => JSON.parse(utf8Text(bytes), withBigint) as unknown,
+/** Like the default codec, but rejects `NaN` and infinities, because `null` in a merge patch removes a member. */
+export const patchCodec: Codec<unknown> = {
+  encode: (value) => jsonBytes(JSON.stringify(value, replaceFinite)),
+  decode: json.decode,
 };
 
 /** Stores raw bytes. `get` returns a copy that the caller owns. */
@@ -69,7 +114,7 @@ export const bytesCodec: Codec<Uint8Array> = {
 /** Stores strings as UTF-8. */
 export const textCodec: Codec<string> = { encode: utf8Bytes, decode: utf8Text };
 
-/** Stores integers of any size as decimal digits. Unlike JSON, it is exact beyond 2^53. */
+/** Stores integers of any size as decimal digits. Unlike JSON, it always decodes a `bigint`. */
 export const bigintCodec: Codec<bigint> = {
   encode: (value) => utf8Bytes(value.toString()),
   decode: (bytes) => BigInt(utf8Text(bytes)),

@@ -11,7 +11,7 @@
  */
 
 import { utf8Text } from '../src/base/bytes.ts';
-import { decodeWith, encodeWith, exactJsonCodec } from './codec.ts';
+import { decodeWith, encodeWith, isIntegerText, patchCodec } from './codec.ts';
 import { type ChangeOptions, type CollectionBinding, listOf, type ReadOptions } from './collection.ts';
 import { DureError, invalid } from './errors.ts';
 import type { JsonPath, MergePatch, PathTo, ValueAt } from './json-path.ts';
@@ -33,8 +33,6 @@ const serverCodes: ReadonlyMap<string, string> = new Map([
   ['siblings', 'SIBLINGS'],
 ]);
 
-const codec = exactJsonCodec();
-
 /** Returns a path as a JSON Pointer (RFC 6901). */
 function pointerOf(path: unknown): string {
   const tokens: readonly unknown[] = Array.isArray(path) ? path : [path];
@@ -48,7 +46,7 @@ function pointerOf(path: unknown): string {
 /**
  * A handle to the JSON value of type `T` at a key. Created by `object`.
  *
- * A path is a member name, an index, or an array of those. An integer beyond 2^53 is read and written as a `bigint`.
+ * A path is a member name, an index, or an array of those. Integers are read and written as by `jsonCodec`.
  *
  * Each change is atomic, and keeps the key's expiry. It fails with `not-found` if the key does not exist, with `patch-failed` if the
  * path does not fit the value, with `WRONGTYPE` if the key holds no JSON, and with `SIBLINGS` if it has siblings.
@@ -78,7 +76,7 @@ export class JsonObject<T> {
     };
     const [, values] = listOf(await store.execute(requestPolicy.consistencyOf(options), command, options));
     const [value, ...siblings] = listOf(listOf(values)[1]);
-    if (siblings.length === 0) return value instanceof Uint8Array ? decodeWith(codec, value) : undefined;
+    if (siblings.length === 0) return value instanceof Uint8Array ? decodeWith(patchCodec, value) : undefined;
     const message = `${key} has ${siblings.length + 1} values, written concurrently: call the space's get with \`merge\`, or getVersions`;
     throw new DureError('SIBLINGS', 'none', false, message);
   }
@@ -94,13 +92,14 @@ export class JsonObject<T> {
 
   /**
    * Adds `by` (default 1) to a number, treating a missing member as 0. Integers are exact up to 64 bits.
-   * @returns the sum; a `bigint` if `by` is one and the sum is an integer, or if the sum is an integer beyond 2^53
+   * @returns the sum; a `bigint` if `by` is one and the sum is an integer, or if a `number` would change its digits
    */
   increment(path: PathTo<T, number>, by?: number, options?: ChangeOptions): Promise<number>;
   increment(path: PathTo<T, number | bigint>, by: bigint, options?: ChangeOptions): Promise<bigint>;
   async increment(path: unknown, by: number | bigint = 1, options?: ChangeOptions): Promise<number | bigint> {
     const sum = (await this.patch([{ op: 'increment', path: pointerOf(path), value: by }], options))[0]!;
-    return typeof by === 'bigint' && Number.isSafeInteger(sum) ? BigInt(sum) : sum;
+    // Beyond 2^53, the digits of a `number` are the stored ones, and its binary value may differ from them.
+    return typeof by === 'bigint' && isIntegerText(String(sum)) ? BigInt(String(sum)) : sum;
   }
 
   /** Applies a JSON Merge Patch (RFC 7396): objects merge, `null` removes a member, and anything else replaces it. `[]` is the whole value. */
@@ -133,12 +132,12 @@ export class JsonObject<T> {
   async patch(operations: readonly PatchOperation[], options?: ChangeOptions): Promise<(number | bigint)[]> {
     checkOptionNames(options, OBJECT_CHANGE_NAMES);
     const { store, near, requestPolicy, key } = this.#binding;
-    const step = { key, word: 'PATCH', argument: encodeWith(codec, operations) } as const;
+    const step = { key, word: 'PATCH', argument: encodeWith(patchCodec, operations) } as const;
     near?.invalidate(key);
     const { failed, results } = await store
       .transact(requestPolicy.consistencyOf(options), [step], options?.repeat === true, options)
       .finally(() => near?.invalidate(key));
-    if (failed.length === 0) return codec.decode(results[0] as Uint8Array) as (number | bigint)[];
+    if (failed.length === 0) return patchCodec.decode(results[0] as Uint8Array) as (number | bigint)[];
     const [code, message] = results.map((each) => utf8Text(each as Uint8Array));
     throw new DureError(serverCodes.get(code!) ?? code!, 'fail', false, `\`${key}\`: ${message}`);
   }

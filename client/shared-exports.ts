@@ -10,7 +10,7 @@ export {
   type FollowChangesOptions,
 } from './changes.ts';
 export type { CloseOptions, PublishOptions } from './client.ts';
-export { bigintCodec, bytesCodec, type Codec, exactJsonCodec, jsonCodec, textCodec } from './codec.ts';
+export { bigintCodec, bytesCodec, type Codec, jsonCodec, textCodec } from './codec.ts';
 export type {
   ChangeOptions,
   CollectionOptions,

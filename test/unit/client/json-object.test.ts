@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { connect, exactJsonCodec, type JsonObject, textCodec } from '../../../client/index.ts';
+import { connect, type JsonObject, textCodec } from '../../../client/index.ts';
 import { withClientAndNode } from '../../support/client-and-node.ts';
 import { failure } from '../../support/failure.ts';
 import { run } from '../../support/process.ts';
@@ -58,6 +58,22 @@ for (const via of ['client', 'node'] as const) {
         }));
     }
 
+    test('`update` and `transaction` keep long integers, and `object` reads them as `get` does', () =>
+      withClientAndNode(async ({ spaces, administer }) => {
+        const space = spaces[via];
+        const stored = (n: number): string =>
+          `{"code":12345678901234567,"size":1152921504606847000,"n":${n}}`;
+        await administer(`SET client:p ${stored(0)}`);
+        await space.update('p', (value) => ({ ...(value as object), n: 1 }));
+        await space.transaction(async (transaction) =>
+          transaction.put('p', { ...((await transaction.get('p')) as object), n: 2 }),
+        );
+        assert.equal(await administer('GET client:p'), show(Buffer.from(stored(2))));
+        const expected = { code: 12345678901234567n, size: 2 ** 60, n: 2 };
+        assert.deepEqual([await space.get('p'), await space.object('p').get()], [expected, expected]);
+        assert.equal(await space.object('p').increment('size', 0n), 1152921504606847000n);
+      }));
+
     test('a change that fails says why, and writes nothing', () =>
       withClientAndNode(async ({ spaces, administer }) => {
         const space = spaces[via];
@@ -110,7 +126,7 @@ for (const via of ['client', 'node'] as const) {
       withClientAndNode(async (fixture) => {
         const { administer } = fixture;
         assert.doesNotMatch(await administer('DURE.POLICY SET client: PC/EC TTL=1h'), /^-/);
-        const space = fixture[via].space('client:', { codec: exactJsonCodec(), ttlMs: 7_200_000 });
+        const space = fixture[via].space('client:', { ttlMs: 7_200_000 });
         const writes: readonly ((key: string) => Promise<unknown>)[] = [
           (key) => space.update(key, () => 2n ** 60n, { keepTtl: true }),
           (key) => space.transaction([{ put: key, value: 2n ** 60n, keepTtl: true }]),
