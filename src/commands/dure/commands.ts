@@ -13,6 +13,7 @@ import { type Pointer, parsePointer, ScanBudget } from '../../json/pointer.ts';
 import { policyText, requestPolicyFromText } from '../../policy/policy-text.ts';
 import { ErrorReply, MapReply, OK, SimpleString } from '../../resp/value.ts';
 import { CONTEXT_BYTES_MAX } from '../../rows/causal-context.ts';
+import { KIND_JSON } from '../../rows/names.ts';
 import { BODY_TOMBSTONE, KIND_STRING, type RowBody } from '../../rows/row.ts';
 import {
   EXPIRE_UNITS,
@@ -27,6 +28,7 @@ import { readVersionsAsJson } from '../collection-json.ts';
 import { errorReply } from '../error-replies.ts';
 import { writeBody } from '../execution/node-requests.ts';
 import { withSpan } from '../execution/transaction-scope.ts';
+import { kindName } from '../keys/type-names.ts';
 import { NotJson, partOf } from '../objects/stored-json.ts';
 import { idempotencyRecordOf, optionsOfSteps } from '../once/exec-steps.ts';
 import { performOnce } from '../once/perform.ts';
@@ -69,6 +71,8 @@ function getVersions(call: Call): void {
     statistics.countLookup(read.versions.length > 0);
     const values =
       path === undefined ? read.versions.map(({ value }) => value) : partsOf(read.versions, path);
+    // DURE.SET would turn a document into a string, so a caller that writes the value back must know of one.
+    const isDocument = path === undefined && read.versions[0]?.kind === KIND_JSON;
     call.reply(
       values instanceof ErrorReply
         ? values
@@ -76,6 +80,7 @@ function getVersions(call: Call): void {
             // Sent as base64url, because clients that decode replies as UTF-8 would corrupt raw bytes.
             ['context', encodeBase64Url(read.context)],
             ['values', values],
+            ...(isDocument ? [['type', kindName(KIND_JSON)] as const] : []),
           ]),
     );
   });
