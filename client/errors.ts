@@ -74,6 +74,12 @@ export class DureError extends Error {
   }
 }
 
+/** Returns the error for a read-modify-write of a whole JSON document. */
+export function documentRefusal(key: string): DureError {
+  const message = `\`${key}\` holds a JSON document, which writing it back would turn into a string: change it with \`object\`; nothing was written`;
+  return new DureError('WRONGTYPE', 'fail', false, message);
+}
+
 /** Returns the error for an invalid argument or option. */
 export function invalid(message: string): DureError {
   return new DureError('invalid', 'none', false, message);

@@ -17,6 +17,7 @@ export type Context = Uint8Array;
 export interface RawVersions {
   readonly values: readonly Uint8Array[];
   readonly context: Context;
+  readonly isDocument: boolean;
 }
 
 /** The `DURE.WITH` arguments that override the consistency of one command. Empty for no override. */
@@ -89,10 +90,12 @@ function readVersions(reply: RespValue): RawVersions {
   if (!(reply instanceof MapReply)) throw unexpected('DURE.GET');
   let context: Uint8Array | undefined;
   let values: readonly RespValue[] | undefined;
+  let isDocument = false;
   for (const [name, value] of reply.pairs) {
     const text = name instanceof Uint8Array ? utf8Text(name) : '';
     // Copy the context: callers keep it, and it is a view into a larger receive buffer.
     if (text === 'context' && value instanceof Uint8Array) context = new Uint8Array(value);
+    if (text === 'type' && value instanceof Uint8Array) isDocument = utf8Text(value) === 'ReJSON-RL';
     if (text === 'values' && Array.isArray(value)) values = value as readonly RespValue[];
   }
   if (
@@ -102,7 +105,7 @@ function readVersions(reply: RespValue): RawVersions {
   ) {
     throw unexpected('DURE.GET');
   }
-  return { context, values: values as readonly Uint8Array[] };
+  return { context, values: values as readonly Uint8Array[], isDocument };
 }
 
 export interface WriteParams {

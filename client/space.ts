@@ -8,7 +8,7 @@ import { type Codec, decodeWith, encodeWith } from './codec.ts';
 import { Collections } from './collections.ts';
 import type { Consistency } from './consistency.ts';
 import { CallerLimitError, sharedDeadline, withDeadline } from './deadlines.ts';
-import { DureError, invalid } from './errors.ts';
+import { DureError, documentRefusal, invalid } from './errors.ts';
 import { JsonObject } from './json-object.ts';
 import { acquireLock, type Lock, type LockOptions } from './lock.ts';
 import type { NearCache } from './near-cache.ts';
@@ -238,6 +238,7 @@ export class Space<T> extends Collections {
    * write wins. Use `transaction` for an atomic read-modify-write. With `keepTtl` it is such a transaction, so
    * `change` may run again.
    * @returns the value written
+   * @throws DureError `WRONGTYPE` if the key holds a JSON document; change it with `object`
    */
   async update(key: string, change: (value: T | undefined) => T, options?: UpdateOptions<T>): Promise<T> {
     checkOptionNames(options, UPDATE_NAMES);
@@ -252,7 +253,8 @@ export class Space<T> extends Collections {
     }
     const fullKey = this.#fullKey(key);
     const limits = sharedDeadline(rest, this.#store.deadlineMs);
-    const { values, context } = await this.#rawVersions(fullKey, limits());
+    const { values, context, isDocument } = await this.#rawVersions(fullKey, limits());
+    if (isDocument) throw documentRefusal(fullKey);
     const value = change(this.#mergeSiblings(fullKey, values, options?.merge ?? this.#merge));
     await this.put(key, value, { ...limits(), context });
     return value;

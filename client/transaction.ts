@@ -12,7 +12,7 @@ import { fullJitterMs } from './backoff.ts';
 import type { CallOptions } from './call.ts';
 import type { Consistency } from './consistency.ts';
 import { sharedDeadline } from './deadlines.ts';
-import { DureError, invalid } from './errors.ts';
+import { DureError, documentRefusal, invalid } from './errors.ts';
 import {
   type Context,
   checkTtl,
@@ -169,11 +169,14 @@ function abortError(
 ): DureError {
   const unmet = failed.map((index) => steps[index]!);
   const badStep = unmet.find(({ word }) => reasons[word] === undefined);
+  if (badStep?.word === 'SET') return documentRefusal(badStep.key);
   if (badStep !== undefined) {
     const reason =
       badStep.word === 'COMMAND'
         ? 'is not a collection of that type, or an earlier operation puts or deletes it'
-        : 'does not hold an integer, or the sum overflows';
+        : badStep.word === 'GET'
+          ? 'holds a collection or a JSON document: read it with its handle, such as `object`'
+          : 'does not hold an integer, or the sum overflows';
     return new DureError('WRONGTYPE', 'fail', false, `\`${badStep.key}\` ${reason}; nothing was written`);
   }
   const parts = unmet.map(({ key, word }) => `\`${key}\` ${reasons[word]}`);
@@ -209,7 +212,7 @@ export async function transactList<T>(
   if (steps.length === 0) return [];
   const outcome = await host.transact(steps, options);
   if (outcome.failed.length > 0) {
-    // Only single-step operations can fail, so every failed step is in `starts`.
+    // Only the first step of an operation can fail, so every failed step is in `starts`.
     const failed = outcome.failed.map((index) => starts.indexOf(index));
     throw abortError(steps, outcome, failed);
   }
@@ -277,7 +280,7 @@ export class Transaction<T> {
     return this.#host.mergeSiblings(fullKey, (await read).values, options);
   }
 
-  /** Sets the value of a key when the transaction commits. */
+  /** Sets the value of a key when the transaction commits. The commit fails with `WRONGTYPE` if `get` has read a JSON document there. */
   put(key: string, value: T, options: ExpiryOptions = {}): void {
     const fullKey = this.#host.fullKey(key);
     this.#steps.push(...stepsOfPut(this.#host, fullKey, value, options));

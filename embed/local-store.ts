@@ -40,6 +40,7 @@ import {
 } from '../src/node/api/api.ts';
 import type { RespValue } from '../src/resp/value.ts';
 import { databasePrefix, keyInDatabase } from '../src/ring/databases.ts';
+import { KIND_JSON } from '../src/rows/names.ts';
 import {
   BODY_TOMBSTONE,
   EXPIRE_AT_MAX,
@@ -217,7 +218,11 @@ export class LocalStore implements Store, CallHost {
       readAttempt<RawVersions>((timeoutMs, done) => {
         readVersionsAsJson(this.#node, bytes, withTimeout(request, timeoutMs), (error, read) => {
           if (error !== undefined || read === undefined) done(error, noVersions);
-          else done(undefined, { values: read.versions.map(({ value }) => value), context: read.context });
+          else {
+            const { versions, context } = read;
+            const isDocument = versions[0]?.kind === KIND_JSON;
+            done(undefined, { values: versions.map(({ value }) => value), context, isDocument });
+          }
         });
       }),
       options,
@@ -491,7 +496,7 @@ export class LocalStore implements Store, CallHost {
 }
 
 const emptyResult: RawTransactionResult = { failed: [], results: [] };
-const noVersions: RawVersions = { values: [], context: new Uint8Array(0) };
+const noVersions: RawVersions = { values: [], context: new Uint8Array(0), isDocument: false };
 const lastPage: ScanPage = { cursor: '0', keys: [] };
 
 function readAttempt<T>(run: Attempt<T>['run']): Attempt<T> {

@@ -12,13 +12,8 @@ import type { KeysApi, RequestOptions, ValuesView, WriteProgress } from '../../n
 import type { NodeOptions } from '../../node/api/options.ts';
 import { ErrorReply } from '../../resp/value.ts';
 import { BODY_DELETE_UNSEEN, KIND_STRING, KIND_TOMBSTONE, type RowBody } from '../../rows/row.ts';
-import {
-  decodeReplies,
-  EXEC_TRANSACTION,
-  encodeTransaction,
-  type WatchedKey,
-} from '../transactions/codec.ts';
-import { type Step, sendConditional } from '../transactions/conditional.ts';
+import { decodeReplies, EXEC_TRANSACTION, encodeTransaction } from '../transactions/codec.ts';
+import { isDocumentRefused, type Step, sendConditional } from '../transactions/conditional.ts';
 import { isCommandError } from '../transactions/transaction-keys.ts';
 import { decodeOutboxMessage, emitKeyEvent } from './outbox.ts';
 
@@ -37,6 +32,13 @@ export type WriteIfDone = (
   progress: WriteProgress | undefined,
 ) => void;
 
+/** The error of a write that requires an unchanged key, if that key holds a JSON document. */
+export const errorDocument: CodedError = new CodedError(
+  'invalid',
+  'fail',
+  'the key holds a JSON document, which this write would turn into a string; nothing was written',
+);
+
 /** @param body a string, or `BODY_TOMBSTONE` */
 export function writeIf(
   data: KeysApi,
@@ -49,11 +51,14 @@ export function writeIf(
   if (data.view !== undefined) writeInView(data, data.view, key, body, condition, options, done);
   else if (typeof condition === 'string')
     sendCommand(data, key, commandOf(key, body, condition), options, done);
-  else {
-    sendConditional(data, stepsOf(key, body, condition, data.wall()), options, (error, result, progress) =>
-      done(error, result?.failed.length === 0, progress),
-    );
-  }
+  else sendSteps(data, stepsOf(key, body, condition, data.wall()), options, done);
+}
+
+function sendSteps(data: KeysApi, steps: readonly Step[], options: RequestOptions, done: WriteIfDone): void {
+  sendConditional(data, steps, options, (error, result, progress) => {
+    if (result !== undefined && isDocumentRefused(steps, result)) done(errorDocument, false, undefined);
+    else done(error, result?.failed.length === 0, progress);
+  });
 }
 
 /**
@@ -68,15 +73,14 @@ export function replaceValue(
   options: RequestOptions,
   done: WriteIfDone,
 ): void {
-  const command = [bytesOf('SET'), bytesOf(key), value, bytesOf('XX'), bytesOf('KEEPTTL')];
-  sendCommand(
-    data,
-    key,
-    command,
-    options,
-    done,
-    context === undefined ? [] : [{ key, context, exists: true }],
-  );
+  if (context === undefined) {
+    const command = [bytesOf('SET'), bytesOf(key), value, bytesOf('XX'), bytesOf('KEEPTTL')];
+    sendCommand(data, key, command, options, done);
+    return;
+  }
+  const body: RowBody = { kind: KIND_STRING, value, expireAt: 0 };
+  const steps = stepsOf(key, body, { context, isAlive: true }, data.wall());
+  sendSteps(data, [...steps, { key, name: 'KEEPTTL', argument: BYTES_EMPTY }], options, done);
 }
 
 /** See `NodeOptions.writeAsUpdate`. */
@@ -143,13 +147,11 @@ function sendCommand(
   command: readonly Uint8Array[],
   options: RequestOptions,
   done: WriteIfDone,
-  watched: readonly WatchedKey[] = [],
 ): void {
   const eventClasses = options.isSilent === true ? 0 : data.eventClasses;
-  const args = encodeTransaction({ database: 0, watched, eventClasses, commands: [command] });
+  const args = encodeTransaction({ database: 0, watched: [], eventClasses, commands: [command] });
   data.update(key, EXEC_TRANSACTION, args, options, (error, replies, progress) => {
-    // The reply is null if a watched key has changed.
-    if (error !== undefined || replies === null) {
+    if (error !== undefined) {
       done(error, false, progress);
       return;
     }

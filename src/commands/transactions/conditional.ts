@@ -21,6 +21,9 @@
  * Preconditions are evaluated first, against the state before the transaction. The actions then run in order, and
  * each sees the effects of the earlier ones. Steps are part of the peer protocol, so only additive changes
  * are allowed.
+ *
+ * A `SET` fails if its key has a `VERSION` step and holds a JSON document. The caller has then read the document, and would
+ * turn it into a string by writing it back. A `DEL` before the `SET` replaces the document deliberately.
  */
 
 import {
@@ -97,6 +100,11 @@ export interface TransactResult {
   readonly failed: readonly number[];
   /** One result per step, if the transaction was applied. After a failed PATCH, the code and the message of its failure. */
   readonly results: readonly StepResult[];
+}
+
+/** Returns true if the transaction failed because it would have written a document back as a string. */
+export function isDocumentRefused(steps: readonly Step[], { failed }: TransactResult): boolean {
+  return failed.some((at) => steps[at]!.name === 'SET');
 }
 
 /** The commands allowed in a COMMAND step: single-key commands that return an integer, a string or null. */
@@ -306,6 +314,12 @@ class WriteBuffer {
     this.#pending.set(key, { body, isNew, isSum: !isNew && (isSum || before?.isSum === true) });
   }
 
+  holdsDocument(key: ByteString): boolean {
+    const pending = this.#pending.get(key);
+    const body = pending === undefined ? this.#view.versions(key, true).versions[0] : pending.body;
+    return body?.kind === KIND_JSON;
+  }
+
   /** Executes a step, and returns its result, or undefined if it fails. */
   execute({ key, name, argument }: Step): StepResult | undefined {
     switch (name) {
@@ -369,10 +383,12 @@ export const conditionalTransaction = (perform: CommandRunner): TransactionFunct
     const wantsEvents = args.length % 3 === 1;
     const buffer = new WriteBuffer(view, perform, wantsEvents);
     const results: StepResult[] = [];
+    const readKeys = new Set(steps.filter(({ name }) => name === 'VERSION').map(({ key }) => key));
     let bytes = 0;
     for (const [at, step] of steps.entries()) {
       if (wantsEvents) buffer.recordEvents(step);
-      const result = buffer.execute(step);
+      const isRefused = step.name === 'SET' && readKeys.has(step.key) && buffer.holdsDocument(step.key);
+      const result = isRefused ? undefined : buffer.execute(step);
       if (result === undefined) {
         buffer.undo();
         return [[at], buffer.failure];

@@ -252,7 +252,7 @@ function keyPath(pairBytesMax: number): Json {
       responses: {
         201: { description: 'Created (If-None-Match: *).' },
         204: { description: 'Written.' },
-        ...problems(...writeErrors),
+        ...problems(...writeErrors, 'wrong-type'),
       },
     },
     patch: patchOperation,

@@ -9,7 +9,7 @@
 
 import type { ByteString } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
-import type { WriteCondition } from '../../commands/execution/write-if.ts';
+import { errorDocument, type WriteCondition } from '../../commands/execution/write-if.ts';
 import type { RequestOptions, Versions } from '../../node/api/api.ts';
 import { ConnectionOrder } from '../../node/api/connection-order.ts';
 import type { Policy } from '../../policy/policy.ts';
@@ -62,12 +62,16 @@ function writeIf(
   return requested((done) => node.writeIf(key, body, condition, options, done));
 }
 
-/** Like `promised`, but rewords the `siblings` error for HTTP clients, because the original names Redis commands. */
+/** Like `promised`, but gives the errors for siblings and documents the advice that suits HTTP clients. */
 export function requested<T>(start: (done: (error?: CodedError, result?: T) => void) => void): Promise<T> {
   return promised((done) => start((error, result) => done(error && toHttpError(error), result)));
 }
 
+export const HOLDS_DOCUMENT: string =
+  'the key holds a JSON document, which writing it back would turn into a string: change it with PATCH';
+
 function toHttpError(error: CodedError): Error {
+  if (error === errorDocument) return notWritten('wrong-type', HOLDS_DOCUMENT);
   if (error.code !== 'siblings' || error.outcome === 'unknown') return error;
   return notWritten(
     'siblings',

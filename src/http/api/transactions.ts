@@ -21,7 +21,7 @@ import type { Authenticator } from './authentication.ts';
 import { type Precondition, preconditionOf } from './etag.ts';
 import { bytesOfText, keyOfJson, storedKey } from './key.ts';
 import { JSON_TEXT_TYPE, type Representation } from './media.ts';
-import { NO_USABLE_ETAG, requested } from './operations.ts';
+import { HOLDS_DOCUMENT, NO_USABLE_ETAG, requested } from './operations.ts';
 import {
   bytesOfOperation,
   operationsBytesMax,
@@ -177,6 +177,7 @@ const details: Readonly<Partial<Record<StepName, string>>> = {
   VALUE: 'the key has a different value',
   INCRBY: 'the value is not an integer, or the sum overflows 64 bits',
   GET: 'the key holds another type',
+  SET: HOLDS_DOCUMENT,
   COMMAND: 'the key holds another type, or an earlier operation puts or deletes it',
 };
 
@@ -191,7 +192,7 @@ function transactionFailed(
 function problemOfSteps(failed: readonly OperationStep[]): Problem {
   // If several steps of one operation failed, report only the first.
   const firsts = failed.filter(({ operation }, at) => failed[at - 1]?.operation !== operation);
-  const isTypeError = failed.some(({ name }) => name === 'INCRBY' || name === 'GET' || name === 'COMMAND');
+  const isTypeError = failed.some(({ name }) => ['INCRBY', 'GET', 'SET', 'COMMAND'].includes(name));
   return transactionFailed(
     firsts.map(({ operation, name }) => ({ operation, detail: details[name]! })),
     isTypeError ? 'wrong-type' : 'precondition-failed',

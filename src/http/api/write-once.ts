@@ -1,9 +1,14 @@
 /** Puts and deletes of a request with an `Idempotency-Key`, expressed as the steps of a conditional transaction. */
 
 import { BYTES_EMPTY, type ByteString, bytesOf } from '../../base/bytes.ts';
-import type { Step, StepName } from '../../commands/transactions/conditional.ts';
+import { isDocumentRefused, type Step, type StepName } from '../../commands/transactions/conditional.ts';
 import type { Precondition } from './etag.ts';
-import { NO_USABLE_ETAG, preconditionFailed, type ResolvedRequestOptions } from './operations.ts';
+import {
+  HOLDS_DOCUMENT,
+  NO_USABLE_ETAG,
+  preconditionFailed,
+  type ResolvedRequestOptions,
+} from './operations.ts';
 import { notWritten } from './problem.ts';
 import { ttlMsOf } from './request-options.ts';
 import type { TransactOnce } from './user-node.ts';
@@ -58,6 +63,8 @@ export async function writeOnce(
   { context: _, ...options }: ResolvedRequestOptions,
 ): Promise<void> {
   const { kind } = write.condition;
-  const { failed } = await once(index, stepsOf(write), options, write.value === undefined ? 'del' : 'set');
-  if (failed.length > 0 && kind !== 'any') throw preconditionFailed(kind);
+  const steps = stepsOf(write);
+  const result = await once(index, steps, options, write.value === undefined ? 'del' : 'set');
+  if (isDocumentRefused(steps, result)) throw notWritten('wrong-type', HOLDS_DOCUMENT);
+  if (result.failed.length > 0 && kind !== 'any') throw preconditionFailed(kind);
 }

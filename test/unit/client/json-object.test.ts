@@ -74,6 +74,45 @@ for (const via of ['client', 'node'] as const) {
         assert.equal(await space.object('p').increment('size', 0n), 1152921504606847000n);
       }));
 
+    test('writing back a document is refused, and replacing it deliberately is not', () =>
+      withClientAndNode(async ({ spaces, administer }) => {
+        const space = spaces[via];
+        await administer('JSON.SET client:d $ {"price":2.0}');
+        const { context } = await space.getVersions('d');
+        const writes: readonly (() => Promise<unknown>)[] = [
+          () => space.update('d', (value) => value),
+          () => space.update('d', (value) => value, { keepTtl: true }),
+          () =>
+            space.transaction(async (transaction) => {
+              transaction.change({ push: 'log', value: 1 });
+              transaction.put('d', await transaction.get('d'));
+            }),
+          () =>
+            space.transaction([
+              { put: 'd', value: 1, ttlMs: 1000 },
+              { check: 'd', context },
+            ]),
+        ];
+        for (const write of writes) {
+          const { code, outcome, message } = await failure(write());
+          assert.deepEqual([code, outcome], ['WRONGTYPE', 'fail'], String(write));
+          assert.match(message, /JSON document.*`object`/);
+        }
+        assert.equal(await administer('JSON.GET client:d'), show(Buffer.from('{"price":2.0}')));
+        assert.equal(await administer('EXISTS client:log'), show(0));
+
+        await space.transaction(async (transaction) => transaction.put('copy', await transaction.get('d')));
+        await space.transaction(async (transaction) => {
+          const value = await transaction.get('d');
+          transaction.delete('d');
+          transaction.put('d', value);
+        });
+        await administer('JSON.SET client:blind $ 1');
+        await space.transaction([{ put: 'blind', value: 2 }]);
+        for (const key of ['copy', 'd', 'blind'])
+          assert.equal(await administer(`TYPE client:${key}`), '+string');
+      }));
+
     test('a change that fails says why, and writes nothing', () =>
       withClientAndNode(async ({ spaces, administer }) => {
         const space = spaces[via];

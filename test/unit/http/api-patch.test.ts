@@ -347,3 +347,37 @@ test('no sibling is dropped', () =>
     assert.match(await read(api, { path: '/b' }), /"value":\{"b":2\}.*"value":\{"a":1\}/);
     assert.equal(await read(api, { path: '/b', siblings: 'newest' }), '2');
   }));
+
+test('a write with the tag of a document is refused, and PATCH replaces it', () =>
+  withHttpApi(async (api) => {
+    await stores['ReJSON-RL']!(api, '{"a":2.0}');
+    const ifMatch = await etagOf(api);
+    const put = (query: string, headers: Headers = {}): Promise<Response> =>
+      api.ask(`/v1/keys/k${query}`, {
+        method: 'PUT',
+        body: '1',
+        headers: { 'if-match': ifMatch, ...headers },
+      });
+    const post = (route: string): Promise<Response> =>
+      api.ask(route, {
+        method: 'POST',
+        headers: { 'content-type': 'application/json' },
+        body: JSON.stringify({ operations: [{ op: 'put', key: 'k', value: 1, ifMatch }] }),
+      });
+    for (const write of [
+      () => put(''),
+      () => put('?ttl=keep'),
+      () => put('', { 'idempotency-key': 'once' }),
+      () => post('/v1/batch'),
+      () => post('/v1/transactions'),
+    ]) {
+      const text = await (await write()).text();
+      assert.match(text, /"status":409.*change it with PATCH.*"code":"wrong-type"/, String(write));
+    }
+    assert.equal(await read(api), '{"a":2.0}');
+    assert.equal(await patch(api, [{ op: 'replace', path: '', value: 3 }], { 'if-match': ifMatch }), '204');
+    assert.equal(await shown(put('')), '412 precondition-failed');
+    assert.equal(api.client.ask('TYPE k'), '+ReJSON-RL|');
+    await putText(api, '4');
+    assert.equal(api.client.ask('TYPE k'), '+string|');
+  }));
