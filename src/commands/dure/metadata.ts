@@ -18,7 +18,7 @@ export const DURE_COMMANDS: readonly CommandSpec[] = commandFamily('dure', [
     complexity: 'O(S) for S siblings',
     syntax: 'key [PATH pointer]',
     differs:
-      'Returns `context` and `values`, as a map in RESP3 and a flat array in RESP2. `values` is empty if the key does not exist. A collection is returned as JSON, as over HTTP. With `PATH`, each value is only the JSON at that JSON Pointer (RFC 6901), or null.',
+      'Returns `context` and `values`, as a map in RESP3 and a flat array in RESP2. `values` is empty if the key does not exist. A collection is returned as JSON, as over HTTP. For a JSON document, the reply also has `type`. With `PATH`, each value is only the JSON at that JSON Pointer (RFC 6901), or null.',
   },
   {
     name: 'dure.set',
@@ -57,7 +57,7 @@ export const DURE_COMMANDS: readonly CommandSpec[] = commandFamily('dure', [
     complexity: 'O(N) for N steps',
     syntax: '(step=key word argument)...',
     differs:
-      'The preconditions are `EXISTS`, `ABSENT`, `VERSION` (a context returned by `DURE.GET`) and `VALUE` (exact bytes). The actions are `GET`, `SET`, `PEXPIRE` (milliseconds from now), `DEL`, `INCRBY`, `COMMAND` (a collection command, encoded as the TypeScript client and the HTTP API do), `PATCH` (a JSON Patch, as over HTTP) and `KEEPTTL` (after `SET`: an existing key keeps its expiry). A step that needs no argument takes an empty string. Returns `failed` and `results`, as a map in RESP3. `failed` lists the zero-based indices of the steps that failed; if there are any, nothing was written. `results` has one entry per step: the value for `GET`, the sum for `INCRBY`, the reply for `COMMAND`, a JSON array of sums for `PATCH`, and otherwise null. After a failed `PATCH`, it has an error code and a message. Use it instead of `WATCH`, `MULTI` and `EXEC` on shared connections.',
+      'The preconditions are `EXISTS`, `ABSENT`, `VERSION` (a context returned by `DURE.GET`) and `VALUE` (exact bytes). The actions are `GET`, `SET`, `PEXPIRE` (milliseconds from now), `DEL`, `INCRBY`, `COMMAND` (a collection command, encoded as the TypeScript client and the HTTP API do), `PATCH` (a JSON Patch, as over HTTP) and `KEEPTTL` (after `SET`: an existing key keeps its expiry). A `SET` fails if its key has a `VERSION` step and holds a JSON document. A step that needs no argument takes an empty string. Returns `failed` and `results`, as a map in RESP3. `failed` lists the zero-based indices of the steps that failed; if there are any, nothing was written. `results` has one entry per step: the value for `GET`, the sum for `INCRBY`, the reply for `COMMAND`, a JSON array of sums for `PATCH`, and otherwise null. After a failed `PATCH`, it has an error code and a message. Use it instead of `WATCH`, `MULTI` and `EXEC` on shared connections.',
   },
   {
     name: 'dure.consistency',
