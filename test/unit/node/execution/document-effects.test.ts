@@ -1,0 +1,62 @@
+/** The change feed's commands for a document: a node accepts them, they give the same text, and deriving them takes bounded work. */
+
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { byteString, bytesOf } from '../../../../src/base/bytes.ts';
+import { writeDocumentEffects } from '../../../../src/node/execution/effects/document-effects.ts';
+import type { EffectWriter } from '../../../../src/node/execution/effects/effect-writer.ts';
+import { PumpedCluster } from '../../../support/pumped-cluster.ts';
+import { PumpedClient } from '../../../support/pumped-commands.ts';
+import { OPERATIONS } from '../../../support/scripts.ts';
+
+function commandsOf(before: string, after: string): string[][] {
+  const commands: string[][] = [];
+  const out: Pick<EffectWriter, 'command'> = {
+    command: (...words) =>
+      void commands.push(words.map((word) => (typeof word === 'object' ? byteString(word) : String(word)))),
+  };
+  writeDocumentEffects(out as EffectWriter, 'k', bytesOf(before), bytesOf(after));
+  return commands;
+}
+
+function assertReplays(before: string, after: string): void {
+  const client = new PumpedClient(new PumpedCluster({ updates: OPERATIONS, nodes: 1, replicas: 1 }), 'n1');
+  for (const command of [['JSON.SET', 'k', '$', before], ...commandsOf(before, after)])
+    assert.doesNotMatch(client.askAndWait(command), /^-/);
+  assert.ok(client.askAndWait('JSON.GET k') === `$${after.length}|${after}|`, 'the documents are equal');
+}
+
+const zeros = (count: number): string => Array(count).fill(0).join();
+const text = (length: number): string => `"${'x'.repeat(length)}"`;
+
+describe("a document's record can be replayed", () => {
+  it('after more elements were removed than a path may select', () => {
+    assertReplays(`[${zeros(260_000)}]`, `[${zeros(200)}]`);
+  });
+
+  it('after a change below a name that is longer than a path may be', () => {
+    assertReplays(`{${text(17_000)}:1}`, `{${text(17_000)}:2}`);
+  });
+
+  it('after a member was renamed that takes most of the size limit', () => {
+    assertReplays(`{"old":${text(4_200_000)}}`, `{"new":${text(4_200_000)}}`);
+  });
+});
+
+describe('the comparison of two documents', () => {
+  const pathsOf = (before: string, after: string): string[] =>
+    commandsOf(before, after).map(([, , path]) => path!);
+
+  it('does not list the children of a huge array or object', () => {
+    const members = Array.from({ length: 100_000 }, (_, at) => `"${at}":0`).join();
+    assert.deepEqual(pathsOf(`{"a":[${zeros(100_000)},0]}`, `{"a":[${zeros(100_000)},1]}`), ['$["a"]']);
+    assert.deepEqual(pathsOf(`{"a":{${members},"n":0}}`, `{"a":{${members},"n":1}}`), ['$["a"]']);
+    assert.deepEqual(pathsOf(`[${zeros(10_000)},0]`, `[${zeros(10_000)},1]`), ['$[10000]']);
+  });
+
+  it('does not scan a large value again at each of many levels', () => {
+    const nested = (n: number): string => `${'['.repeat(100)}${text(2_000_000)},${n}${']'.repeat(100)}`;
+    const [path] = pathsOf(nested(0), nested(1));
+    assert.match(path!, /^\$(\[0\]){5,20}$/);
+  });
+});
