@@ -49,6 +49,7 @@ import {
   isSeriesName,
   KIND_CHUNKED,
   KIND_HASH,
+  KIND_JSON,
   KIND_SORTED_SET,
   kindOfName,
   letterOf,
@@ -71,6 +72,7 @@ import {
   Parts,
   seriesIn,
   tooManyChangesError,
+  tooManyDocumentsError,
   tooManyNamesError,
   UNKNOWN_DIGEST,
 } from './parts.ts';
@@ -159,9 +161,12 @@ const changeBytes = 300;
 /** The approximate number of bytes of long names that are read in one step. */
 const stepBytes = 256 * 1024;
 
-/** Counts the bytes of long names that a transaction has read from part rows, in all its collections. */
-export interface NameReader {
+/** Counts the memory that a transaction takes in all its collections. */
+export interface TransactionUsage {
+  /** Of long names that it has read from part rows. */
   nameBytesRead: number;
+  /** Of the documents that it has set. The undo log also keeps those that it has replaced again. */
+  documentBytes: number;
 }
 
 /** Returns a predicate for a single row in which all values are visible. It needs no lookup in the index. */
@@ -187,7 +192,7 @@ export class Collection {
   /** Returns the writer's next mark. Set only on writable collections. */
   mark: () => WriterMark = noMark;
   /** The transaction that uses the collection, if any. */
-  reader: NameReader | undefined = undefined;
+  reader: TransactionUsage | undefined = undefined;
   /** The memory that the running transaction has been charged for its arguments. Its changes may use that too. */
   argumentBytes = 0;
   /** Whether the collection may be split into part rows. */
@@ -568,9 +573,18 @@ export class Collection {
       throw new CodedError('pair-too-large', 'fail', message);
     }
     if (before === undefined && this.#layout.parts !== undefined) this.#checkIndexRoom(name);
+    if (this.#kind === KIND_JSON) this.#countDocument(bytes);
     this.#swap(before, after, false, staysInRow);
     this.#bytesChanged += bytes;
     if (before === undefined) this.#indexBytesAdded += indexBytesOf(name);
+  }
+
+  /** A short command can make a large document, so a transaction's arguments do not bound them. @throws CodedError `invalid` */
+  #countDocument(bytes: number): void {
+    const { reader, temporaryBytesMax } = this;
+    if (reader === undefined) return;
+    if (reader.documentBytes > temporaryBytesMax) throw tooManyDocumentsError(temporaryBytesMax);
+    reader.documentBytes += bytes;
   }
 
   /** @throws CodedError `pair-too-large` */

@@ -103,6 +103,12 @@ export function tooManyChangesError(count: number): CodedError {
   return new CodedError('invalid', 'fail', message);
 }
 
+/** Returns the error for a transaction whose documents do not fit in memory. */
+export function tooManyDocumentsError(bytesMax: number): CodedError {
+  const message = `more than ${bytesMax} bytes of JSON documents would be written at once, for which this node has no memory; nothing was written; make fewer changes at a time, or ${MORE_MEMORY}`;
+  return new CodedError('invalid', 'fail', message);
+}
+
 /** Returns the error for a transaction that reads more long names than fit in the heap. */
 export function tooManyNamesError(bytesMax: number): CodedError {
   const message = `more than ${bytesMax} bytes of members or fields would be read at once, for which this node has no memory; nothing was written; use ranges or a scan, or ${MORE_MEMORY}`;

@@ -6,6 +6,7 @@ import { bytesOf } from '../../../src/base/bytes.ts';
 import { EVENTS_METADATA_KEY } from '../../../src/node/api/events.ts';
 import { OWN_REPLY_LIMITS } from '../../../src/resp/long-reply.ts';
 import { ReplyParser } from '../../../src/resp/reply-parser.ts';
+import { PART_LIMITS } from '../../../src/rows/parts.ts';
 import { encoded } from '../../support/fake-server.ts';
 import {
   AS_IN_REDIS,
@@ -14,14 +15,14 @@ import {
   exchangesOf,
   isExpected,
 } from '../../support/json-transcripts.ts';
-import { PumpedCluster } from '../../support/pumped-cluster.ts';
+import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
 import { PumpedClient, shown } from '../../support/pumped-commands.ts';
 import { advanceUntil, holdAll, hop } from '../../support/pumped-faults.ts';
 import { leaderOf } from '../../support/pumped-logs.ts';
 import { OPERATIONS } from '../../support/scripts.ts';
 
-function setUp() {
-  const cluster = new PumpedCluster({ updates: OPERATIONS });
+function setUp(options: PumpedOptions = {}) {
+  const cluster = new PumpedCluster({ updates: OPERATIONS, ...options });
   const client = new PumpedClient(cluster, 'n2');
   const ask = (...args: readonly string[]): string => {
     const answer = client.send(args);
@@ -122,6 +123,20 @@ describe('a JSON command', () => {
       JSON.GET k ${'$ '.repeat(1025)}$ → -…at most 1024 paths
       JSON.SET k $ [[${Array(1000).fill(0).join()}]]
       JSON.RESP k ${repeated} → -…the reply would take`);
+  });
+
+  it('bounds the memory of all documents that a transaction writes', () => {
+    const { ask } = setUp({ limits: { parts: { ...PART_LIMITS, indexBytesMax: 2_000_000 } } });
+    const script = `
+      for _, key in ipairs(KEYS) do
+        redis.call('JSON.SET', key, '$', '[' .. string.rep('0,', 299) .. '0]')
+        redis.call('JSON.SET', key, '$[*]', '"' .. string.rep('x', 1000) .. '"')
+      end`;
+    const keys = Array.from({ length: 10 }, (_, at) => `{a}${at}`);
+    assert.match(ask('EVAL', script, '10', ...keys), /bytes of JSON documents .*nothing was written/);
+    assert.equal(ask('EXISTS', ...keys), '4');
+    assert.equal(ask('EVAL', script, '3', ...keys), 'null');
+    assert.equal(ask('JSON.SET', 'k', '$', `"${'x'.repeat(1_100_000)}"`), '+OK');
   });
 
   it('keeps the expiry, also when it replaces the document', () => {

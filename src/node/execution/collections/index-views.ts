@@ -118,7 +118,7 @@ function exceeds({ collection }: CachedCollection, bytesMax: number): boolean {
 }
 
 function lend({ collection }: CachedCollection): Collection {
-  collection.reader = { nameBytesRead: 0 };
+  collection.reader = { nameBytesRead: 0, documentBytes: 0 };
   collection.onLost = undefined;
   return collection;
 }

@@ -23,7 +23,7 @@ import type { Replica } from '../../../replica/replica.ts';
 import { databaseOf } from '../../../ring/databases.ts';
 import { isInternalKey } from '../../../ring/internal-keys.ts';
 import { ChunkedString, missingChunksError } from '../../../rows/chunked-string.ts';
-import { Collection, type NameReader, type WriterMark } from '../../../rows/collection.ts';
+import { Collection, type TransactionUsage, type WriterMark } from '../../../rows/collection.ts';
 import { isEvictionTombstone } from '../../../rows/eviction-tombstone.ts';
 import { type RowKey, rowKeySlot } from '../../../rows/key.ts';
 import { mergeRows } from '../../../rows/merge.ts';
@@ -330,7 +330,7 @@ export class TransactionView implements KeysView {
   readonly #policies: KeyPolicies;
   /** The key that was accessed last. */
   #latest: KeyState | undefined = undefined;
-  #nameReader: NameReader | undefined = undefined;
+  #usage: TransactionUsage | undefined = undefined;
   #exemptKeys: readonly ByteString[] | undefined = undefined;
   /** Keys that the transaction deleted and found absent. */
   deletedUnseen: Set<KeyState> | undefined = undefined;
@@ -534,8 +534,8 @@ export class TransactionView implements KeysView {
     collection.onLost = onLost;
     collection.mark = marksOf(this.#lane);
     collection.site = this.#sharingSite;
-    this.#nameReader ??= { nameBytesRead: 0 };
-    collection.reader = this.#nameReader;
+    this.#usage ??= { nameBytesRead: 0, documentBytes: 0 };
+    collection.reader = this.#usage;
     const policy = this.#policies.policyOf(key);
     // Even with a single replica, a fallback node may change the collection concurrently.
     const hasOtherWriters = topology.members.length > 1 || this.#lane.sites?.hasOthers === true;
