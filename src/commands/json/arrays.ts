@@ -120,7 +120,9 @@ function areEqual(one: JsonText, other: JsonText, budget: Budget): boolean {
     );
   const others = one[0] === OPEN_OBJECT ? new Map(named(other)) : undefined;
   const elements = named(other);
+  budget.visit(others?.size ?? 0);
   return named(one).every(([name, value]) => {
+    budget.visit(1);
     const counterpart = others === undefined ? elements.next().value?.[1] : others.get(name);
     return counterpart !== undefined && areEqual(value, counterpart, budget);
   });

@@ -9,6 +9,8 @@ const replyBytesMax = 32 * 1024 * 1024;
 /** The memory of one value in a reply, beside its bytes. */
 const replyValueBytes = 64;
 const scannedBytesMax = 8 * DOCUMENT_BYTES_MAX;
+/** Visiting a value by its name costs as much as scanning this many bytes. */
+const visitBytes = 64;
 
 export class Budget {
   readonly #paths: PathBudget = newPathBudget();
@@ -33,6 +35,11 @@ export class Budget {
     throw new JsonError(
       `the command would process more than ${scannedBytesMax} bytes of selected values; select fewer values at a time`,
     );
+  }
+
+  /** Counts values that the command visits one by one. @throws JsonError */
+  visit(count: number): void {
+    this.scan(count * visitBytes);
   }
 
   /** Counts one value of the reply. @throws JsonError */

@@ -4,7 +4,7 @@ import { bytesOf } from '../../base/bytes.ts';
 import type { Steps } from '../../base/steps.ts';
 import { mergePatched } from '../../json/merge-patch.ts';
 import type { JsonPath, Match } from '../../json/path.ts';
-import { type JsonText, numberAt, typeAt } from '../../json/spans.ts';
+import { COLON, type JsonText, numberAt, typeAt } from '../../json/spans.ts';
 import { addition, checkDepth, removal, replacement, type Splice, spliced } from '../../json/splices.ts';
 import { type ErrorReply, OK, type RespValue } from '../../resp/value.ts';
 import type { Collection } from '../../rows/collection.ts';
@@ -135,6 +135,9 @@ function merge(call: Call, collection: Collection): RespValue {
   const matches = budget.select(path, text);
   if (matches.length === 0) return stored(collection, withMember(text, path, patch, budget));
   checkDepthAt(matches, patch);
+  // Each match reads the patch again. A colon in a string only raises the estimate.
+  const members = matches.length > 1 ? patch.reduce((count, byte) => count + Number(byte === COLON), 0) : 0;
+  budget.visit((matches.length - 1) * members);
   const merged = edited(text, matches, budget, (value) => {
     budget.scan(patch.length);
     return mergePatched(value, patch);

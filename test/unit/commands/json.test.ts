@@ -125,6 +125,19 @@ describe('a JSON command', () => {
       JSON.RESP k ${repeated} → -…the reply would take`);
   });
 
+  it('refuses to visit millions of members in one step', () => {
+    const object = (count: number, value: string): string =>
+      `{${Array.from({ length: count }, (_, at) => `"${at}":${value}`)}}`;
+    const member = object(1000, '0');
+    setUp().play(`
+      JSON.SET k $ [${Array(200).fill('{}')}]
+      JSON.MERGE k $[0:20] ${object(10_000, 'null')}
+      JSON.MERGE k $[*] ${object(10_000, 'null')} → -…would process more than
+      JSON.SET k $ [[${Array(50).fill(member)}]]
+      JSON.ARRINDEX k $[0] ${member.replace(':0', ':1')} → (-1)
+      JSON.ARRINDEX k $[${Array(30).fill(0)}] ${member.replace(':0', ':1')} → -…would process more than`);
+  });
+
   it('bounds the memory of all documents that a transaction writes', () => {
     const { ask } = setUp({ limits: { parts: { ...PART_LIMITS, indexBytesMax: 2_000_000 } } });
     const script = `
