@@ -1,6 +1,6 @@
 /**
  * Derives the access that a command needs to each key from the command table (`keys.flags`, as in COMMAND
- * INFO). For SET and BITFIELD it also depends on the arguments.
+ * INFO). For SET, BITFIELD and some JSON writes it also depends on the arguments.
  */
 
 import { byteString } from '../base/bytes.ts';
@@ -46,10 +46,24 @@ function bitfieldAccess(command: KnownCommand, args: readonly Uint8Array[]): Key
   return read;
 }
 
+const readWrite: KeyAccess = [ACCESS_READ | ACCESS_WRITE, ACCESS_READ | ACCESS_WRITE];
+const questionMark = 0x3f;
+
+/** A filter in a JSON path tests stored values, and the reply shows whether it has matched. A path follows each key. */
+function jsonWriteAccess(command: KnownCommand, args: readonly Uint8Array[]): KeyAccess {
+  const mayFilter = args.some((arg, at) => at % 3 === 2 && arg.includes(questionMark));
+  return mayFilter ? readWrite : declaredAccess(command);
+}
+
 const variable: ReadonlyMap<string, (command: KnownCommand, args: readonly Uint8Array[]) => KeyAccess> =
   new Map([
     ['set', setAccess],
     ['bitfield', bitfieldAccess],
+    ['json.set', jsonWriteAccess],
+    ['json.mset', jsonWriteAccess],
+    ['json.merge', jsonWriteAccess],
+    ['json.del', jsonWriteAccess],
+    ['json.forget', jsonWriteAccess],
   ]);
 
 /** Returns true if a command's key arguments are keys, rather than shard channels. */

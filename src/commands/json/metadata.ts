@@ -129,7 +129,7 @@ export const JSON_COMMANDS: readonly CommandSpec[] = commandFamily('json', [
     {
       ...read,
       name: 'memory',
-      keys: { first: 2, last: 2, step: 1, flags: 'RO' },
+      keys: { first: 2, last: 2, step: 1, flags: 'RO access' },
       summary: 'Get the sizes of the values at a path in bytes',
       differs: 'Reports the length of the stored JSON text.',
     },

@@ -201,6 +201,22 @@ describe('a JSON command', () => {
       GET item:1 → -…NOPERM`);
   });
 
+  it('reveals nothing by a filter to a user who may only write', () => {
+    setUp().play(`
+      ACL SETUSER feeder on >secret %W~* +@json
+      AUTH feeder secret
+      JSON.SET k $ {"pin":4711,"asks":"why?"}
+      JSON.MSET k $.n 1 j $ "?"
+      JSON.MERGE k $.n "?"
+      JSON.DEBUG MEMORY k $[?(@>4000)] → -…NOPERM
+      JSON.SET k $[?(@>4000)] 0 XX → -…NOPERM
+      JSON.MSET j $ 1 k $[?(@>4000)] 0 → -…NOPERM
+      JSON.MERGE k $[?(@>4000)] 0 → -…NOPERM
+      JSON.DEL k $[?(@>4000)] → -…NOPERM
+      JSON.FORGET k $[?(@>4000)] → -…NOPERM
+      JSON.DEL k $.n → 1`);
+  });
+
   it('emits its event in the class of modules, if it wrote', () => {
     const { cluster, play } = setUp();
     const listener = new PumpedClient(cluster, 'n1');
