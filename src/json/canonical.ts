@@ -45,9 +45,12 @@ const literals = ['true', 'false', 'null'];
 /** An integer with no more digits fits 64 bits. */
 const shortDigitsMax = 18;
 
-/** @throws JsonError with the line and column of the fault */
-export function canonicalJson(input: Uint8Array): JsonText {
-  return new Canonicalizer(input).document();
+/**
+ * @param bytesMax bounds the work: no further value is read once the result is longer. The last value may exceed it
+ * @throws JsonError with the line and column of the fault
+ */
+export function canonicalJson(input: Uint8Array, bytesMax: number = Number.POSITIVE_INFINITY): JsonText {
+  return new Canonicalizer(input, bytesMax).document();
 }
 
 /** @throws JsonError if the string has half of a surrogate pair, which UTF-8 cannot hold */
@@ -75,9 +78,11 @@ export function isDigit(byte: number | undefined): boolean {
 class Canonicalizer {
   readonly #input: Uint8Array;
   readonly #out: ByteWriter;
+  readonly #bytesMax: number;
   #at = 0;
 
-  constructor(input: Uint8Array) {
+  constructor(input: Uint8Array, bytesMax: number) {
+    this.#bytesMax = bytesMax;
     this.#input = input;
     this.#out = new ByteWriter(input.length);
   }
@@ -120,6 +125,8 @@ class Canonicalizer {
   }
 
   #value(depth: number): void {
+    if (this.#out.length > this.#bytesMax)
+      this.#fail(`size limit exceeded: more than ${this.#bytesMax} bytes without whitespace`);
     const byte = this.#peek();
     if (byte === QUOTE) this.#string();
     else if (byte === 0x2d || isDigit(byte)) this.#number();

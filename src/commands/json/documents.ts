@@ -5,7 +5,7 @@ import { canonicalJson, JsonError } from '../../json/canonical.ts';
 import type { JsonPath } from '../../json/path.ts';
 import { parsePath } from '../../json/path-parser.ts';
 import type { JsonText } from '../../json/spans.ts';
-import { checkSize } from '../../json/splices.ts';
+import { checkSize, DOCUMENT_BYTES_MAX } from '../../json/splices.ts';
 import { ErrorReply, type RespValue } from '../../resp/value.ts';
 import type { Collection } from '../../rows/collection.ts';
 import { documentOf } from '../../rows/document.ts';
@@ -46,7 +46,7 @@ export function pathOf(argument: Uint8Array = defaultPath): JsonPath {
 }
 
 export function jsonOf(argument: Uint8Array): JsonText {
-  const value = canonicalJson(argument);
+  const value = canonicalJson(argument, DOCUMENT_BYTES_MAX);
   checkSize(value.length);
   return value;
 }

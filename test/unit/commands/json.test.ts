@@ -138,6 +138,12 @@ describe('a JSON command', () => {
       JSON.ARRINDEX k $[${Array(30).fill(0)}] ${member.replace(':0', ':1')} → -…would process more than`);
   });
 
+  it('stops parsing an argument at the size limit', () => {
+    const { ask } = setUp();
+    const invalidAtItsEnd = `[${`"${'x'.repeat(1_000_000)}",`.repeat(10)}}`;
+    assert.match(ask('JSON.ARRINDEX', 'k', '$', invalidAtItsEnd), /more than 8388608 bytes/);
+  });
+
   it('bounds the memory of all documents that a transaction writes', () => {
     const { ask } = setUp({ limits: { parts: { ...PART_LIMITS, indexBytesMax: 2_000_000 } } });
     const script = `
