@@ -133,7 +133,8 @@ export function executeAsTransaction(calls: readonly Call[], then: () => void = 
   sendTransaction(
     calls,
     (error, replies) => {
-      const isOfOneCall = error?.code === 'invalid' || error?.code === 'internal';
+      const isOfOneCall =
+        error?.code === 'invalid' || error?.code === 'internal' || error?.code === 'unsupported';
       if (isOfOneCall && error.outcome !== 'unknown' && calls.length > 1) {
         executeSequentially(calls, then);
         return;

@@ -2,7 +2,10 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { bytesOf } from '../../../src/base/bytes.ts';
+import { byteString, bytesOf } from '../../../src/base/bytes.ts';
+import { CodedError } from '../../../src/base/errors.ts';
+import { EXEC_TRANSACTION } from '../../../src/commands/transactions/codec.ts';
+import type { TransactionFunction } from '../../../src/node/api/api.ts';
 import { EVENTS_METADATA_KEY } from '../../../src/node/api/events.ts';
 import { OWN_REPLY_LIMITS } from '../../../src/resp/long-reply.ts';
 import { ReplyParser } from '../../../src/resp/reply-parser.ts';
@@ -262,6 +265,25 @@ describe('a JSON command', () => {
     cluster.advance(50);
     assert.deepEqual(cache.client.messages, ['>2|$10|invalidate|*1|$1|k|']);
   });
+});
+
+it('a JSON command that a node of release 0.5.0 refuses does not fail the rest of its pipeline', () => {
+  const exec = OPERATIONS.get(EXEC_TRANSACTION)!;
+  const withoutJson: TransactionFunction = {
+    ...exec,
+    prepare(args, key) {
+      if (args.some((arg) => byteString(arg) === 'JSON.SET'))
+        throw new CodedError('unsupported', 'fail', 'this node does not know a command of the transaction');
+      return exec.prepare!(args, key);
+    },
+  };
+  const updates = new Map(OPERATIONS).set(EXEC_TRANSACTION, withoutJson);
+  const { cluster, client } = setUp({ updates, olderMembers: ['n3'], policy: 'PA/EL' });
+  const answers = ['INCR {a}n', 'INCR {a}n', 'JSON.SET {a}k $ 1', 'INCR {a}n'].map((each) =>
+    client.send(each),
+  );
+  advanceUntil(cluster, () => answers.every(({ pending }) => !pending));
+  assert.match(answers.map(shown).join(''), /^:1\|:2\|-ERR this node does not know[^|]*\|:3\|$/);
 });
 
 it("100 clients that increment different fields of one document lose nothing in its leader's death", () => {
