@@ -3,7 +3,9 @@
 import type { ByteString } from '../../base/bytes.ts';
 import type { Policy } from '../../policy/policy.ts';
 import { slotOf } from '../../ring/slots.ts';
+import { rowKeyOf } from '../../rows/key.ts';
 import type { RequestOptions } from '../api/api.ts';
+import { LARGE_BYTES } from '../api/large-values.ts';
 import type { Lane } from '../cluster/sites/lane.ts';
 import { isHomeElsewhere } from '../cluster/sites/site-choice.ts';
 import type { Loans } from '../execution/dependencies.ts';
@@ -12,6 +14,12 @@ import type { Environment } from './environment.ts';
 import { loanKeyOf } from './loan-key.ts';
 import type { Members } from './members.ts';
 import type { Router } from './origin/router.ts';
+
+/** Returns true if a local read would have to wait for a slow disk, or for its turn among the large requests. */
+function wouldWait({ node: { replica }, large }: LoggedLane, key: ByteString): boolean {
+  if (replica.hasSlowReads && replica.wouldBlock(rowKeyOf(key), 'value')) return true;
+  return large.isActive && (large.holdsWriteOf(key) || replica.sizeOf(rowKeyOf(key)) > LARGE_BYTES);
+}
 
 export class Bypass implements Loans {
   readonly #environment: Environment;
@@ -34,6 +42,8 @@ export class Bypass implements Loans {
     // The read must not overtake the requests that its connection has in the log.
     if ((order?.requests ?? 0) > 0) return false;
     if (isHomeElsewhere(lane, key, policy)) return false;
+    // Nor may the connection's later requests overtake it. Only the log keeps their order while it waits.
+    if (order !== undefined && lane.n === 1 && wouldWait(lane, key)) return false;
     // A single node has every acknowledged write.
     const { context, layout } = this.#environment;
     if (context.topology.members.length === 1 && layout.groups.size === 1) return !this.#isFlushing;

@@ -6,7 +6,9 @@ import type { Prefetcher } from '../../../../src/ports/storage.ts';
 import { rowKeyOf } from '../../../../src/rows/key.ts';
 import { SLOPPY_QUORUMS, STRICT_QUORUMS } from '../../../support/leaderless-policies.ts';
 import { PumpedCluster, type PumpedOptions, textOf } from '../../../support/pumped-cluster.ts';
+import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
 import { elect } from '../../../support/pumped-logs.ts';
+import { OPERATIONS } from '../../../support/scripts.ts';
 
 /** A disk on which one key is cold until the test loads it. */
 class SlowDisk implements Prefetcher {
@@ -68,6 +70,24 @@ describe('a cold row on a slow disk', () => {
       cluster.finish();
     });
   }
+
+  test("keeps a single node's later reads of the connection from seeing an earlier state", () => {
+    const { cluster, disks } = clusterWithColdKey(['n1'], { nodes: 1, replicas: 1, updates: OPERATIONS });
+    const [reader, writer] = [new PumpedClient(cluster, 'n1'), new PumpedClient(cluster, 'n1')];
+    const answers = [reader.send('GET cold'), reader.send('GET warm')];
+    cluster.pump();
+    // Only the value stays cold, so the write does not wait.
+    Object.assign(disks[0]!, {
+      mayBlock: true,
+      isCold: (key: string, extent: string) => extent === 'value' && key === rowKeyOf('cold'),
+    });
+    assert.equal(writer.askAndWait('MSET cold new warm new'), '+OK|');
+    assert.ok(answers[0]!.pending);
+    disks[0]!.isCold = () => false;
+    disks[0]!.load();
+    cluster.advance(20);
+    assert.deepEqual(answers.map(shown), ['$3|new|', '$3|new|']);
+  });
 
   for (const id of ['n1', 'n2']) {
     test(`makes a logged read wait only at its origin ${id}`, () => {
