@@ -48,22 +48,36 @@ function pairsOf(count: number): string[] {
   return Array.from({ length: count }, (_, at) => [`f${at}`, filler]).flat();
 }
 
-/** Waits until `find` returns nothing, and otherwise returns its last result. */
+/**
+ * Waits until `find` returns nothing, and otherwise returns its last result. The wait begins again while the result changes, because a
+ * node with few requests and a slow disk empties only one part at a time.
+ */
 function awaitNone(client: Client, find: () => string[]): string[] {
-  for (let waitedMs = 0; find().length > 0 && waitedMs < patienceMs; waitedMs += 200) client.advance(200);
-  return find();
+  let found = find();
+  for (
+    let [waitedMs, totalMs] = [0, 0];
+    found.length > 0 && waitedMs < patienceMs && totalMs < 4 * patienceMs;
+    totalMs += 200
+  ) {
+    client.advance(200);
+    const before = found.join();
+    found = find();
+    waitedMs = found.join() === before ? waitedMs + 200 : 0;
+  }
+  return found;
 }
 
 /** Describes each disk that stores a filler value under one of the keys. */
 function leftovers({ cluster }: Client, keys: readonly string[]): string[] {
   return cluster.present.flatMap(({ id, disk }) => {
     const rows = [...disk.entries()];
-    const isStored = (key: string): boolean =>
-      rows.some(
+    return keys.flatMap((key) => {
+      const { length } = rows.filter(
         ([rowKey, row]) =>
           rowKey.startsWith(rowKeyOf(key)) && !isTombstone(row) && byteString(row).includes(filler),
       );
-    return keys.filter(isStored).map((key) => `${id} still stores dead values of ${key}`);
+      return length === 0 ? [] : `${id} still stores dead values of ${key} in ${length} rows`;
+    });
   });
 }
 

@@ -141,12 +141,14 @@ export class FeedReaders {
       : { time: first.position.time, sequence: first.position.sequence - 1 };
   }
 
-  #checkExpiry(name: string, { after }: FeedRead, { floor }: CursorExpired): void {
+  #checkExpiry(name: string, { after, waitMs = 0 }: FeedRead, { floor }: CursorExpired): void {
     const { retentionMs } = this.#plan.changes!.options;
     this.#coverage.tally('expired cursors of the change feed');
     const ageMs = wallOf(this.#client.schedule.now) - floor.time;
     const isEarly = this.#dropsOnlyByAge && ageMs < (retentionMs ?? Infinity) - CLOCK_UNCERTAINTY_MS;
-    if (isEarly || typeof after === 'string' || !isBefore(after, floor))
+    // A read that waits has a cursor of its own after its first empty page.
+    const mayExpire = typeof after === 'string' ? waitMs > 0 : isBefore(after, floor);
+    if (isEarly || !mayExpire)
       this.violations.push(
         `${name} was told that its cursor has expired, with the floor ${positionText(floor)}`,
       );

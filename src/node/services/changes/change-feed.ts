@@ -30,8 +30,10 @@ import { FeedRetention } from './feed-retention.ts';
 import { findEnd } from './group-pages.ts';
 
 const readersMax = 1024;
-/** The interval between checks of the floor. A node that has only watched a change of the setting waits as long before it finishes it. */
+/** The interval between checks of the floor. */
 const upkeepEveryMs = 250;
+/** A node's turn to change the setting lasts this long, and this many round trips. */
+const turn = { ms: 50, roundTrips: 8 } as const;
 
 const errorTooManyReaders = new CodedError(
   'overloaded',
@@ -59,6 +61,8 @@ export class ChangeFeed implements ChangesApi, NodeListener {
   #setting: FeedSetting = FEED_NEVER_USED;
   /** Infinite while this node is raising the floor. */
   #upkeepAt = 0;
+  /** When this node makes the change that is due, unless another one has changed the setting by then. */
+  #turnAt: number | undefined = undefined;
 
   constructor(
     context: ChangesContext,
@@ -74,6 +78,7 @@ export class ChangeFeed implements ChangesApi, NodeListener {
   #follow(setting: FeedSetting): void {
     if (setting === this.#setting) return;
     this.#setting = setting;
+    this.#turnAt = undefined;
     this.#context.replica.flushes.feedFloor = timestampAt(setting.floor);
     this.retention.floorChanged(setting.floor);
   }
@@ -164,16 +169,31 @@ export class ChangeFeed implements ChangesApi, NodeListener {
     const { epoch } = context.topology;
     const due = this.retention.dueFloor();
     const isCutShort = this.retention.bytes > bytesMax;
-    this.#upkeepAt = Number.POSITIVE_INFINITY;
-    if (inEpoch(this.#setting, epoch) !== this.#setting) edit((setting) => inEpoch(setting, epoch));
+    const isInEpoch = inEpoch(this.#setting, epoch) === this.#setting;
+    if (isInEpoch && due === undefined && isSettled) {
+      this.#turnAt = undefined;
+      this.#upkeepAt = now + upkeepEveryMs;
+      return;
+    }
+    this.#turnAt ??= now + this.#turnInMs;
+    const isOwnTurn = now >= this.#turnAt || this.#waiters.length > 0;
+    this.#upkeepAt = isOwnTurn ? Number.POSITIVE_INFINITY : this.#turnAt;
+    if (!isOwnTurn) return;
+    if (!isInEpoch) edit((setting) => inEpoch(setting, epoch));
     else if (due !== undefined) edit((setting) => trimmed(setting, due, isCutShort));
-    else if (isSettled) this.#upkeepAt = now + upkeepEveryMs;
     else {
       // A leader answers only once its log has the generation, so every write after this position is recorded as the generation says.
       const found = (end: FeedPosition | CodedError): void =>
         end instanceof CodedError ? ended() : edit((setting) => settled(setting, end));
       findEnd(context, found, true);
     }
+  }
+
+  /** All nodes notice at about the same time what is due. If each proposed it, the operator's changes would wait for all those decrees. */
+  get #turnInMs(): number {
+    const { topology, self, links } = this.#context;
+    const ahead = topology.members.filter(({ id }) => id < self && links.isLive(id)).length;
+    return (ahead + 1) * (turn.ms + turn.roundTrips * links.farthestRoundTripMs);
   }
 
   topologyChanged(): void {
