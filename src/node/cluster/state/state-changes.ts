@@ -50,7 +50,9 @@ interface Change {
   readonly update: MetadataUpdate;
   readonly done: PolicyDone;
   /** Monotonic milliseconds. */
-  readonly deadline: number;
+  deadline: number;
+  /** The deadline becomes this once another node's decree has displaced the change, because the voters are then at work. */
+  readonly lastDeadline: number;
   /** What `update` threw in the latest attempt. It is reported once that decree is chosen, since the state may have been stale. */
   error?: CodedError | undefined;
 }
@@ -101,8 +103,10 @@ export class StateChanges {
   /** `advance` proposes it. */
   submit(update: MetadataUpdate, done: PolicyDone): void {
     const { now, limits, links } = this.#context;
-    const deadline = now() + limits.requestTimeoutMs + 4 * links.interSiteRoundTripMs;
-    if (this.#queue.length < changesMax) this.#queue.push({ update, done, deadline });
+    const timeoutMs = limits.requestTimeoutMs + 4 * links.interSiteRoundTripMs;
+    const deadline = now() + timeoutMs;
+    if (this.#queue.length < changesMax)
+      this.#queue.push({ update, done, deadline, lastDeadline: deadline + timeoutMs });
     else
       done(
         notChanged('overloaded', `${changesMax} changes of the cluster state wait on this node`),
@@ -214,6 +218,7 @@ export class StateChanges {
     }
     proposal.isOver = true;
     if (outcome !== 'chosen') {
+      if (outcome === 'displaced') for (const change of changes) change.deadline = change.lastDeadline;
       this.#queue.unshift(...changes);
       return;
     }
