@@ -230,7 +230,7 @@ describe('a record', () => {
 
   it('shares a large value with its row, so that the entry has it once', () => {
     const feed = new Fixture();
-    const [a, b, c] = ['a', 'b', 'c'].map((letter) => letter.repeat(10_000));
+    const [a, b, c] = ['a'.repeat(10_000), 'b'.repeat(10_000), 'c'.repeat(10_000)] as const;
     const logged = feed.loggedBytesOf(() => feed.run(['MSET', 'x', a, 'y', b]));
     assert.ok(logged > 20_000 && logged < 22_000, `the log has ${logged} bytes`);
     const records = feed.run(
