@@ -58,7 +58,7 @@ export const ALWAYS_IN_CI: readonly string[] = [
  * The tests that CI does not always run are divided into this many shares, and a run executes one of them. Raise it when
  * the expected duration of a run approaches 25 minutes.
  */
-export const SHARES = 12;
+export const SHARES = 20;
 
 /** In-process tests that take more than about five seconds. */
 export const SLOW_IN_PROCESS: readonly string[] = [
