@@ -35,7 +35,8 @@ const read = async (words) => {
   process.argv = [process.execPath, ...words, '--help'];
   await import(cli + '?' + words.join());
   for (const [, flag] of help.matchAll(/^  (?:-\\w, )?(--[\\w-]+)/gm)) write(words.join(' ') + ' ' + flag + '\\n');
-  for (const [, name] of (help.split(/^Commands:$/m)[1] ?? '').matchAll(/^  (\\w[\\w-]*)/gm))
+  const [commands] = (help.split(/^Commands:$/m)[1] ?? '').split('\\n\\n');
+  for (const [, name] of commands.matchAll(/^  (\\w[\\w-]*)/gm))
     if (name !== 'help') await read([...words, name]);
 };
 await read(['dure']);

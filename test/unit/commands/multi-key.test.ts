@@ -137,7 +137,7 @@ describe('multi-key commands in one slot', () => {
   it('are found torn with the mutant mget-not-atomic', async () => {
     const checker = new AtomicityChecker({ policy: 'PC/EC' }, await dispatcherWith('mget-not-atomic'));
     const reads =
-      'mget lcs pfcount exists touch xread sintercard sinter sunion sdiff zintercard zinter zunion zdiff';
+      'mget lcs pfcount exists touch xread sintercard sinter sunion sdiff zintercard zinter zunion zdiff json.mget';
     assert.deepEqual(checker.torn(), reads.split(' '));
   });
 
