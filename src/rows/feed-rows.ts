@@ -39,7 +39,6 @@ export const COMMAND_NAMES = [
   'HSET',
   'HDEL',
   'HPEXPIREAT',
-  'HPERSIST',
   'SADD',
   'SREM',
   'ZADD',

@@ -90,6 +90,42 @@ describe('a Redis or Valkey replica of one node', { skip: SKIP_WITHOUT_REPLICAS 
     await assertEqualData();
   });
 
+  it('keeps what was renewed in time, although it applies the renewal after the former expiry', async (t) => {
+    const renewals = [
+      ['HPERSIST', 'persisted', 'FIELDS', 1, 'a'],
+      ['HEXPIRE', 'extended', 9000, 'FIELDS', 1, 'a'],
+      ['HSET', 'overwritten', 'a', 'new'],
+      ['HSETEX', 'set-again', 'EX', 9000, 'FIELDS', 1, 'a', 'new'],
+      ['HSET', 'joined', 'c', 'new'],
+    ];
+    const hashes = renewals.map(([, key]) => key!);
+    await askAll(dure, [
+      ['SELECT', 0],
+      ['RPUSH', 'list', 'x'],
+      ['SADD', 'set', 'x'],
+      ...hashes.map((key) => ['HSET', key, 'a', 1, 'b', 2]),
+    ]);
+    await assertEqualData();
+    t.after(() => {
+      for (const { server } of replicas) server.signal('SIGCONT');
+    });
+    for (const { server } of replicas) server.signal('SIGSTOP');
+    // In a transaction, no time passes before the renewals.
+    await askAll(dure, [
+      ['MULTI'],
+      ...hashes.map((key) => ['HPEXPIRE', key, SHORT_TTL_MS, 'FIELDS', 2, 'a', 'b']),
+      ...['list', 'set'].map((key) => ['PEXPIRE', key, SHORT_TTL_MS]),
+      ...renewals,
+      ['PERSIST', 'list'],
+      ['EXPIRE', 'set', 9000],
+      ['EXEC'],
+    ]);
+    await delay(3 * SHORT_TTL_MS);
+    for (const { server } of replicas) server.signal('SIGCONT');
+    const held = await assertEqualData();
+    assert.ok([...hashes, 'list', 'set'].every((key) => held.has(`0 ${key}`)));
+  });
+
   it('has equal data after every write command', async () => {
     const writes = COMMANDS.flatMap(
       (spec) => spec.subcommands?.map((each) => ({ ...each, name: `${spec.name}|${each.name}` })) ?? spec,

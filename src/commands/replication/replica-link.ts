@@ -330,8 +330,7 @@ export class ReplicaLink {
     if (name === 'FLUSHALL' || (name === 'FLUSHDB' && database === CHECKPOINTS_DATABASE))
       this.#checkpointDueAt = 0;
     if (name.startsWith('JSON.')) this.#checkHasJson();
-    const isFieldExpiry = name === 'HPEXPIREAT' || name === 'HPERSIST';
-    if (isFieldExpiry && this.#format.target.fieldExpiry === undefined) refuse(errorFieldExpiry);
+    if (name === 'HPEXPIREAT' && this.#format.target.fieldExpiry === undefined) refuse(errorFieldExpiry);
   }
 
   /** Stores a checkpoint, and then sends the unit that is due, if any: changed functions, a request to acknowledge, or a PING. */

@@ -105,16 +105,14 @@ function writeHashEffects(
     if (after === undefined) continue;
     const field = hash.nameOf(after);
     const { value, expireAt, origin } = hash.valueOfEntry(after);
-    // Only a change of the expiry alone keeps the origin of a value. HSET removes the expiry of a field.
+    // Only a change of the expiry alone keeps the origin of a value.
     const isValueKept = before !== undefined && origin !== undefined;
-    if (!isValueKept) pairs.push(field, value);
-    if (isValueKept || expireAt !== 0) expiries.push([field, expireAt]);
+    // HSET also removes an expiry. HPERSIST would not do: a Redis 8 replica ignores it once the former expiry has passed there.
+    if (!isValueKept || expireAt === 0) pairs.push(field, value);
+    if (expireAt !== 0) expiries.push([field, expireAt]);
   }
   out.commands('HSET', key, pairs);
-  for (const [field, expireAt] of expiries) {
-    if (expireAt === 0) out.command('HPERSIST', key, 'FIELDS', 1, field);
-    else out.command('HPEXPIREAT', key, expireAt, 'FIELDS', 1, field);
-  }
+  for (const [field, expireAt] of expiries) out.command('HPEXPIREAT', key, expireAt, 'FIELDS', 1, field);
   out.commands('HDEL', key, removedAmong(hash, changes));
 }
 
