@@ -265,7 +265,7 @@ test('get returns a collection in the form of the HTTP API, through the client a
       const space = both[api].space('client:');
       const expected = {
         hash: { name: 'Ada', age: 36 },
-        plain: { name: 'Ada', big: 9007199254740992 },
+        plain: { name: 'Ada', big: 9007199254740993n },
         list: ['a', 1, null],
         set: [[1]],
         scores: [
