@@ -177,7 +177,8 @@ export class FeedReaders {
             if (error !== undefined) return end(undefined, error);
             const name = `the snapshot of ${takenAt / 1000} ms`;
             if (changes === undefined) {
-              this.violations.push(`the feed cannot continue ${name}, although nothing was being loaded`);
+              if (!this.#mayHaveDropped(page.cursor))
+                this.violations.push(`the feed cannot continue ${name}, although nothing was being loaded`);
               return end(undefined);
             }
             this.#trace.log(
@@ -195,6 +196,12 @@ export class FeedReaders {
       };
       this.ask(snapshotMsMax, request, done);
     });
+  }
+
+  /** A node that is down, or between two generations, shows no floor, and may have had a later one. */
+  #mayHaveDropped(cursor: FeedPosition): boolean {
+    const floors = this.#client.cluster.present.map(({ node }) => node?.changes.status?.floor);
+    return floors.some((floor) => floor === undefined || isBefore(cursor, floor));
   }
 
   /**

@@ -61,8 +61,8 @@ const errorDraining = errorReply('ERR this node is stopping; point the replica a
 const errorCoverage = errorReply(
   'ERR the change feed was turned off, or now covers other keys; the replica needs a new snapshot',
 );
-const errorLoading = errorReply(
-  'ERR a restore or import was loading a collection at the instant of the snapshot; the replica needs a new one',
+const errorNotContinued = errorReply(
+  'ERR the change feed cannot continue the snapshot, because a restore or import was loading a collection, or the feed had dropped its latest records; the replica needs a new one',
 );
 const errorFieldExpiry = errorReply(`ERR a field of a hash has been given an expiry; ${needsFieldExpiry}`);
 const errorDocument = errorReply(
@@ -214,7 +214,7 @@ export class ReplicaLink {
     } finally {
       reader.close();
     }
-    const changes = reader.changes ?? refuse(errorLoading);
+    const changes = reader.changes ?? refuse(errorNotContinued);
     // The replica loads no file that lacks its end, so it never holds a write that failed.
     this.#checkpoints = [yield* this.#confirm(changes)];
     yield* this.#store(this.#checkpoints);

@@ -31,7 +31,7 @@ export interface SnapshotReader {
   readonly missing: ReadonlyMap<NodeId, string>;
   /**
    * Valid after the last page, if the snapshot was opened with a cursor. It is undefined if the feed cannot continue the snapshot: a collection
-   * was being loaded, and is shown with its previous value.
+   * was being loaded, and is shown with its previous value, or records after the cursor had been dropped when it opened.
    */
   readonly changes?: SnapshotChanges | undefined;
   /**

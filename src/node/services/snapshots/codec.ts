@@ -18,7 +18,7 @@ import { CodedError } from '../../../base/errors.ts';
 import type { StorageEntry } from '../../../ports/storage.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { type FlushMark, readFlushMarks, writeFlushMarks } from '../../../replica/flush-marks.ts';
-import { ROW_HEADER_BYTES } from '../../../rows/row.ts';
+import { ROW_HEADER_BYTES, TIMESTAMP_NONE, type Timestamp } from '../../../rows/row.ts';
 import type { NodeFill } from '../../api/snapshot.ts';
 
 const formatVersion = 1;
@@ -98,6 +98,8 @@ export interface NodeView {
   readonly fill: NodeFill;
   /** True if it shows a collection that is being loaded with its previous value. */
   readonly hasLoads: boolean;
+  /** It may have deleted the rows of the change feed up to here. */
+  readonly feedFloor: Timestamp;
 }
 
 export function encodeView({
@@ -110,6 +112,7 @@ export function encodeView({
   hintTargets,
   fill,
   hasLoads,
+  feedFloor,
 }: NodeView): Uint8Array {
   const writer = new ByteWriter(16 * 1024);
   const writeIds = (ids: readonly NodeId[]): void => {
@@ -129,6 +132,7 @@ export function encodeView({
   writer.u48(Math.min(fill.bytesMax, 2 ** 48 - 1));
   writer.u48(fill.usedBytes);
   writer.u8(Number(hasLoads));
+  writer.blob(feedFloor);
   return writer.take();
 }
 
@@ -147,9 +151,10 @@ export function decodeView(bytes: Uint8Array): NodeView {
   }
   const site = reader.text();
   const fill = { bytesMax: reader.u48(), usedBytes: reader.u48() };
-  // A node of 0.5.0 sends no such flag.
+  // A node of 0.5.0 sends neither of these.
   const hasLoads = reader.remaining > 0 && reader.u8() === 1;
-  return { wall, epoch, site, replicas, isReady, flushes, hintTargets, fill, hasLoads };
+  const feedFloor = reader.remaining > 0 ? reader.blob().slice() : TIMESTAMP_NONE;
+  return { wall, epoch, site, replicas, isReady, flushes, hintTargets, fill, hasLoads, feedFloor };
 }
 
 /** Consecutive entries. The range is covered up to `end`, exclusive. */

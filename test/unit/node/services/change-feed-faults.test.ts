@@ -188,6 +188,34 @@ describe('the latest cursor', () => {
 });
 
 describe('a snapshot', () => {
+  it('is not continued from a cursor whose later records were dropped before it opened', () => {
+    const feed = new Fixture({}, { bytesMax: 65_536 });
+    const { cluster } = feed;
+    const changesAfter = (cursor) => {
+      const opening = cluster.call<SnapshotDone>('snapshot');
+      cluster.node('n1').readSnapshot(opening.done, cursor);
+      const reader = cluster.answered(opening).value as SnapshotReader;
+      for (let isDone = false; !isDone;) {
+        const call = cluster.call<Parameters<SnapshotReader['next']>[0]>('page');
+        reader.next(call.done);
+        const { error, value } = cluster.answered(call);
+        assert.equal(error, undefined);
+        isDone = value === undefined;
+      }
+      reader.close();
+      return reader.changes;
+    };
+    feed.records();
+    feed.ask('RPUSH list a');
+    assert.equal(changesAfter(feed.cursor)?.included.length, 1);
+    feed.ask(['SET', 'large', 'x'.repeat(70_000)]);
+    cluster.advance(3000, 50);
+    // An archive that has the dropped records would otherwise apply them a second time.
+    assert.equal(changesAfter(feed.cursor), undefined);
+    const { floor } = cluster.node('n1').changes.status!;
+    assert.deepEqual(changesAfter(floor), { after: floor, included: [] });
+  });
+
   it('that omits an interrupted load is not continued by the feed', async () => {
     const world = new PumpedLoad({ nodes: 1, replicas: 1, partitionCount: 16 });
     const { cluster } = world;
