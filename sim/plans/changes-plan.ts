@@ -2,6 +2,7 @@
 
 import type { Prng } from '../../src/base/prng.ts';
 import { FEED_BYTES_MIN, FEED_RETENTION_MS_MIN } from '../../src/node/api/changes.ts';
+import { causesDataLoss, type PlanFault } from '../faults/faults.ts';
 import { lastRequestMsOf, type Plan } from './plan-types.ts';
 import { withRoomForLoans } from './transfer-plan.ts';
 
@@ -32,5 +33,12 @@ export function withChangeFeed(prng: Prng, plan: Plan): Plan {
     rounds: prng.pick([12, 12, 12, 40]),
     ...(hasSnapshots && prng.chance(0.15) ? { restartAfterMs: prng.below(Math.ceil(forMs / 2) + 1) } : {}),
   };
-  return withRoomForLoans({ ...plan, changes });
+  return withRoomForLoans({ ...plan, faults: withinMinority(plan), changes });
+}
+
+/** A reader gets a record once a majority has it on disk, whatever W is. So only a minority of the replicas may lose fsynced data. */
+function withinMinority({ faults, n }: Plan): PlanFault[] {
+  const isLoss = ({ kind }: PlanFault): boolean => causesDataLoss(kind, 'always');
+  const lossy = [...new Set(faults.filter(isLoss).map(({ node }) => node))].slice(0, n >> 1);
+  return faults.filter((fault) => !isLoss(fault) || lossy.includes(fault.node));
 }
