@@ -462,6 +462,8 @@ class Run {
     const workerFindings = this.#workers?.end() ?? [];
     if (this.#workers !== undefined) leftovers.push(...this.#recovery.await(this.#schedule.now));
     this.#quiesce();
+    // The feed records an expiry with a write, which may have begun just now.
+    if (this.#feed !== undefined) leftovers.push(...this.#recovery.await(this.#schedule.now));
     const recovered = this.#states();
     if (this.#transfers !== undefined) {
       // A listing whose request was dropped holds up the wide leader until it times out.

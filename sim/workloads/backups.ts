@@ -317,7 +317,9 @@ export class Backups {
     this.#snapshot(false, (error) => {
       result = { error };
     });
-    this.#runUntil(() => result !== undefined, 30_000_000, 50_000);
+    // Each of its small pages takes a round trip.
+    const limitUs = 30_000_000 * Math.max(1, (this.#plan.sites?.roundTripMs ?? 0) / 100);
+    this.#runUntil(() => result !== undefined, limitUs, 50_000);
     return result === undefined ? 'it never ended' : result.error?.message;
   }
 
