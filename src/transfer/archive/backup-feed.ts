@@ -72,7 +72,7 @@ export class BackupFeed {
     if (this.#failure !== undefined) throw this.#failure;
     if (changes !== undefined) return this.#archiver!.result;
     this.#options.warn(
-      `the change feed cannot continue backup ${id}, because a restore or import was loading a collection, or the feed had dropped its latest records; "dure restore --at" starts from an earlier one`,
+      `the change feed cannot continue backup ${id}, because a restore or import was loading a collection, or the feed had dropped its latest records; "dure restore --at" cannot start from it, so make another`,
     );
     return await archiveChanges(this.#store, this.#live, this.#options);
   }
