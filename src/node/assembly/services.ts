@@ -240,7 +240,7 @@ export class Services {
     );
 
     this.snapshots = new SnapshotHandler(
-      contextWith({ readiness, inFlight, capacity, groups }),
+      contextWith({ policies, readiness, inFlight, capacity, groups }),
       hints,
       this.replacedValues,
       random,

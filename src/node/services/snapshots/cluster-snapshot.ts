@@ -7,10 +7,9 @@ import { CodedError } from '../../../base/errors.ts';
 import type { StorageEntry } from '../../../ports/storage.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { SLOT_COUNT } from '../../../ring/slots.ts';
-import { type FeedPosition, POSITION_MAX } from '../../../rows/feed-position.ts';
-import { isFeedRowKey, timestampAt } from '../../../rows/feed-rows.ts';
+import { compareFeedPositions, type FeedPosition, POSITION_MAX } from '../../../rows/feed-position.ts';
+import { isFeedRowKey } from '../../../rows/feed-rows.ts';
 import { rowKeySlot } from '../../../rows/key.ts';
-import { compareTimestamps } from '../../../rows/row.ts';
 import type { SnapshotKey } from '../../../rows/snapshot-key.ts';
 import type { NodeFill, SnapshotChanges, SnapshotReader } from '../../api/snapshot.ts';
 import { IncludedRecords } from './included-records.ts';
@@ -78,9 +77,8 @@ export class ClusterSnapshot implements SnapshotReader {
   get changes(): SnapshotChanges | undefined {
     const changes = this.#included?.changes;
     if (changes === undefined) return undefined;
-    const after = timestampAt(changes.after);
     const isListExact = [...this.#opened.views.values()].every(
-      ({ hasLoads, feedFloor }) => !hasLoads && compareTimestamps(feedFloor, after) <= 0,
+      ({ hasLoads, feedFloor }) => !hasLoads && compareFeedPositions(feedFloor, changes.after) <= 0,
     );
     return isListExact ? changes : undefined;
   }

@@ -18,7 +18,8 @@ import { CodedError } from '../../../base/errors.ts';
 import type { StorageEntry } from '../../../ports/storage.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { type FlushMark, readFlushMarks, writeFlushMarks } from '../../../replica/flush-marks.ts';
-import { ROW_HEADER_BYTES, TIMESTAMP_NONE, type Timestamp } from '../../../rows/row.ts';
+import { type FeedPosition, POSITION_MIN } from '../../../rows/feed-position.ts';
+import { ROW_HEADER_BYTES } from '../../../rows/row.ts';
 import type { NodeFill } from '../../api/snapshot.ts';
 
 const formatVersion = 1;
@@ -99,7 +100,7 @@ export interface NodeView {
   /** True if it shows a collection that is being loaded with its previous value. */
   readonly hasLoads: boolean;
   /** It may have deleted the rows of the change feed up to here. */
-  readonly feedFloor: Timestamp;
+  readonly feedFloor: FeedPosition;
 }
 
 export function encodeView({
@@ -132,7 +133,8 @@ export function encodeView({
   writer.u48(Math.min(fill.bytesMax, 2 ** 48 - 1));
   writer.u48(fill.usedBytes);
   writer.u8(Number(hasLoads));
-  writer.blob(feedFloor);
+  writer.u48(feedFloor.time);
+  writer.f64(feedFloor.sequence);
   return writer.take();
 }
 
@@ -153,7 +155,7 @@ export function decodeView(bytes: Uint8Array): NodeView {
   const fill = { bytesMax: reader.u48(), usedBytes: reader.u48() };
   // A node of 0.5.0 sends neither of these.
   const hasLoads = reader.remaining > 0 && reader.u8() === 1;
-  const feedFloor = reader.remaining > 0 ? reader.blob().slice() : TIMESTAMP_NONE;
+  const feedFloor = reader.remaining > 0 ? { time: reader.u48(), sequence: reader.f64() } : POSITION_MIN;
   return { wall, epoch, site, replicas, isReady, flushes, hintTargets, fill, hasLoads, feedFloor };
 }
 

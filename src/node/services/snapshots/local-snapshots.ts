@@ -187,7 +187,7 @@ export class LocalSnapshots {
       })),
       fill: this.#fill(tails),
       hasLoads: !this.#replaced.isEmpty || tails.some(({ rows }) => rows.some(({ row }) => hasLoadMark(row))),
-      feedFloor: replica.flushes.feedFloor,
+      feedFloor: this.#context.policies.feed.floor,
       hintTargets: [
         ...new Set([
           ...[...hints.targets()].filter(({ full }) => full.oldest() !== undefined).map(({ id }) => id),

@@ -14,6 +14,7 @@ import {
 } from '../../../../src/node/api/changes.ts';
 import type { SnapshotDone, SnapshotReader } from '../../../../src/node/api/snapshot.ts';
 import { slotOf } from '../../../../src/ring/slots.ts';
+import type { FeedPosition } from '../../../../src/rows/feed-position.ts';
 import { type FeedRecord, isFeedRowKey } from '../../../../src/rows/feed-rows.ts';
 import { rowKeySlot, rowKeyUserKey } from '../../../../src/rows/key.ts';
 import { TIMESTAMP_NONE } from '../../../../src/rows/row.ts';
@@ -191,7 +192,7 @@ describe('a snapshot', () => {
   it('is not continued from a cursor whose later records were dropped before it opened', () => {
     const feed = new Fixture({}, { bytesMax: 65_536 });
     const { cluster } = feed;
-    const changesAfter = (cursor) => {
+    const changesAfter = (cursor: FeedPosition) => {
       const opening = cluster.call<SnapshotDone>('snapshot');
       cluster.node('n1').readSnapshot(opening.done, cursor);
       const reader = cluster.answered(opening).value as SnapshotReader;
@@ -206,14 +207,20 @@ describe('a snapshot', () => {
       return reader.changes;
     };
     feed.records();
+    const cursor = feed.cursor as FeedPosition;
     feed.ask('RPUSH list a');
-    assert.equal(changesAfter(feed.cursor)?.included.length, 1);
+    assert.equal(changesAfter(cursor)?.included.length, 1);
     feed.ask(['SET', 'large', 'x'.repeat(70_000)]);
     cluster.advance(3000, 50);
     // An archive that has the dropped records would otherwise apply them a second time.
-    assert.equal(changesAfter(feed.cursor), undefined);
-    const { floor } = cluster.node('n1').changes.status!;
+    assert.equal(changesAfter(cursor), undefined);
+    const floor = cluster.node('n1').changes.status!.floor!;
     assert.deepEqual(changesAfter(floor), { after: floor, included: [] });
+    assert.equal(
+      changesAfter({ ...floor, sequence: floor.sequence - 1 }),
+      undefined,
+      'within the last dropped row',
+    );
   });
 
   it('that omits an interrupted load is not continued by the feed', async () => {
