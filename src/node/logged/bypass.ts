@@ -48,6 +48,8 @@ export class Bypass implements Loans {
     const { context, layout } = this.#environment;
     if (context.topology.members.length === 1 && layout.groups.size === 1) return !this.#isFlushing;
     const slot = slotOf(key);
+    // While the partition moves, a sole replica's quorum read also waits for the new replicas.
+    if (order !== undefined && lane.n === 1 && lane.plans.of(slot).targets.length > 1) return false;
     const replica = this.#members.replicaOfSlot(lane, slot);
     if (replica === undefined || (strict && !replica.isSole)) return false;
     // With R=1 and R+W>N, a write waits for all replicas, so this one has applied it. But of two replicas, W=2 is only a majority, so
