@@ -9,7 +9,7 @@
 
 import { ANNOUNCEMENT_ENTRY } from '../../src/node/cluster/policies/announcement.ts';
 import type { Table } from '../../src/ring/table.ts';
-import type { Plan } from '../plans/plan.ts';
+import { type Plan, scaledForSites } from '../plans/plan-types.ts';
 import type { Workload } from '../workloads/workload.ts';
 import type { Cluster } from '../world/cluster.ts';
 import {
@@ -78,7 +78,7 @@ export class Recovery {
   /** Waits until the cluster has recovered. Returns the problems that remain at the time limit. */
   await(lastWriteAt: Micros): string[] {
     // Topology changes and anti-entropy take a fixed number of round trips.
-    const limitMs = RECOVERY_MAX_MS * Math.max(1, (this.#plan.sites?.roundTripMs ?? 0) / 100);
+    const limitMs = scaledForSites(this.#plan, RECOVERY_MAX_MS);
     const deadline = this.#schedule.now + limitMs * 1000;
     const stableMs = this.#plan.faults.some(({ kind }) => kind === 'half-open') ? stableForMs : 0;
     let healthySince = this.#schedule.now;

@@ -261,6 +261,11 @@ export function finalTimeoutMsOf({ sites }: Plan): number {
   return NODE_LIMITS_DEFAULT.requestTimeoutMs + INTER_SITE_TRIPS * (sites?.roundTripMs ?? 0);
 }
 
+/** Scales a time limit for work that takes a fixed number of round trips, if those between sites exceed 100 ms. */
+export function scaledForSites({ sites }: Plan, limit: number): number {
+  return limit * Math.max(1, (sites?.roundTripMs ?? 0) / 100);
+}
+
 export interface Plan {
   readonly seed: number;
   readonly nodes: number;

@@ -27,6 +27,7 @@ import { isAlwaysExact } from '../oracles/fallbacks.ts';
 import type { Finding } from '../oracles/oracle.ts';
 import { hasExactTransactions } from '../oracles/serializable.ts';
 import { isLinearizablePlan, type Plan } from '../plans/plan.ts';
+import { scaledForSites } from '../plans/plan-types.ts';
 import type { Cluster } from '../world/cluster.ts';
 import { sendPipeline } from '../world/resp.ts';
 import type { Micros, Schedule } from '../world/schedule.ts';
@@ -318,8 +319,7 @@ export class Backups {
       result = { error };
     });
     // Each of its small pages takes a round trip.
-    const limitUs = 30_000_000 * Math.max(1, (this.#plan.sites?.roundTripMs ?? 0) / 100);
-    this.#runUntil(() => result !== undefined, limitUs, 50_000);
+    this.#runUntil(() => result !== undefined, scaledForSites(this.#plan, 30_000_000), 50_000);
     return result === undefined ? 'it never ended' : result.error?.message;
   }
 

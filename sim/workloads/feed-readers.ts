@@ -200,6 +200,7 @@ export class FeedReaders {
 
   /** A node that is down, or between two generations, shows no floor, and may have had a later one. */
   #mayHaveDropped(cursor: FeedPosition): boolean {
+    if (this.keepsAll) return false;
     const floors = this.#client.cluster.present.map(({ node }) => node?.changes.status?.floor);
     return floors.some((floor) => floor === undefined || isBefore(cursor, floor));
   }

@@ -195,10 +195,9 @@ function applyToMembers(members: Map<string, Member>, name: string, args: string
     case 'ZREM':
       for (const member of args) members.delete(member);
       return;
-    case 'HPEXPIREAT':
-    case 'HPERSIST': {
-      const expireAt = name === 'HPERSIST' ? 0 : expiryOf(args[0]);
-      const [word, count, ...fields] = args.slice(name === 'HPERSIST' ? 0 : 1);
+    case 'HPEXPIREAT': {
+      const expireAt = expiryOf(args[0]);
+      const [word, count, ...fields] = args.slice(1);
       expectArguments(word === 'FIELDS' && fields.length > 0 && integerOf(count) === fields.length);
       for (const member of fields.flatMap((field) => members.get(field) ?? [])) member.expireAt = expireAt;
       return;

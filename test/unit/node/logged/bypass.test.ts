@@ -9,7 +9,7 @@ import { TopologyCluster } from '../../../support/topology-cluster.ts';
 
 describe('a sole replica that copies its rows to a new member', () => {
   // A read that waited for that member would begin again in the next epoch, and see newer rows than the reads behind it.
-  it('answers pipelined reads in order without that member', () => {
+  it('answers pipelined reads without waiting for that member', () => {
     const cluster = new TopologyCluster({ nodes: 1, replicas: 3, updates: OPERATIONS });
     const client = new PumpedClient(cluster, 'n1');
     assert.equal(client.askAndWait('MSET a old b old'), '+OK|');
