@@ -12,7 +12,7 @@ import { type Row, rowTime } from '../../rows/row.ts';
 import { type Environment, liveCountOf } from './environment.ts';
 import { partitionOf } from './loan-key.ts';
 import type { Members } from './members.ts';
-import type { Change, LoggedRow } from './replica/entry.ts';
+import type { Change, EntryContent, LoggedRow } from './replica/entry.ts';
 import type { GroupReplica } from './replica/group-replica.ts';
 
 interface Wait {
@@ -151,12 +151,25 @@ function undeliveredRowsOf({ state, tail }: GroupReplica): readonly LoggedRow[] 
   return changes.flatMap((change) => (change.type === 'send' ? change.rows : []));
 }
 
-/** Returns the flushes of those entries in memory that also write rows, whether for this group or for another. */
+/**
+ * Returns the flushes of those entries in memory that also write rows, whether for this group or for another. A series of continued
+ * entries counts as one, because the record of a flush may precede its mark.
+ */
 function flushesWithRowsOf({ tail }: GroupReplica): LogTail['flushes'] {
-  return tail.flatMap(({ content: { rows, changes } }) => {
-    const hasRows = rows.length > 0 || changes.some((each) => each.type === 'send' && each.rows.length > 0);
-    return hasRows ? changes.filter((each) => each.type === 'flush') : [];
-  });
+  const series: EntryContent[][] = [];
+  // The tail begins with the newest entry, so each series begins with the entry that ends it.
+  for (const { isContinued, content } of tail)
+    if (isContinued) series.at(-1)!.push(content);
+    else series.push([content]);
+  return series
+    .filter((contents) => contents.some(hasRows))
+    .flatMap((contents) =>
+      contents.flatMap(({ changes }) => changes.filter((each) => each.type === 'flush')),
+    );
+}
+
+function hasRows({ rows, changes }: EntryContent): boolean {
+  return rows.length > 0 || changes.some((each) => each.type === 'send' && each.rows.length > 0);
 }
 
 function oldestTimeOf(rows: Iterable<LoggedRow>): number {

@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { loadMutant } from '../../../../sim/mutants/load.ts';
 import { Prng } from '../../../../src/base/prng.ts';
+import type { FeedChangeDone } from '../../../../src/node/api/changes.ts';
 import { encodeFlushHeader, FLUSHING_PREFIX } from '../../../../src/node/execution/transactions/flushing.ts';
 import { ClusterSnapshot } from '../../../../src/node/services/snapshots/cluster-snapshot.ts';
 import { MemoryPartStore } from '../../../../src/node/services/snapshots/key-assembler.ts';
@@ -211,6 +212,39 @@ describe('a snapshot', () => {
       return [...sizes].sort((a, b) => a - b);
     },
   );
+
+  it('is refused while a flush is in doubt whose record of the feed is in an earlier entry', () => {
+    const parts = { headBytes: 150, partBytes: 400, standbyBytes: 100, entryFragmentBytes: 1 };
+    const cluster = begin(3, { limits: { parts } });
+    const enabling = cluster.call<FeedChangeDone>('enable');
+    cluster.node('n1').changes.enable({}, enabling.done);
+    advanceUntil(cluster, () => enabling.isDone);
+    const client = new PumpedClient(cluster, 'n1');
+    client.askAndWait(setAll);
+    const { entries } = replicaOf(cluster, leaderOf(cluster, '')!, '').log;
+    holdAll(cluster);
+    client.send('FLUSHDB');
+    const isLogged = () => entries.inMemory.some(({ content }) => content.changes.at(0)?.type === 'flush');
+    for (let steps = 0; !isLogged(); steps++) {
+      assert.ok(steps < 50, 'the flush is logged');
+      deliverOne(cluster);
+    }
+    assert.ok(entries.inMemory.at(-2)!.isContinued);
+    let outcome = 'pending';
+    opening.openSnapshot(
+      {
+        nodes: cluster.ids,
+        send: (id, request, done) => cluster.node(id).snapshotRequest(id, request, done),
+        random: new Prng(1),
+      },
+      (error) => {
+        outcome = error?.message ?? 'opened';
+      },
+    );
+    cluster.pump();
+    // It would list the record of the flush, and still hold the keys.
+    assert.match(outcome, /a transaction with a flush was not committed/);
+  });
 });
 
 /** Delivers a frame of a random direction. From time to time, or if none waits, it lets 5 ms pass instead. */
