@@ -8,7 +8,7 @@ import { NO_DATABASES } from '../../../ring/databases.ts';
 import { slotOf, WIDE_SLOT } from '../../../ring/slots.ts';
 import type { ReturnReason } from '../../execution/remote/returned-request.ts';
 import type { Transaction } from '../../execution/transactions/transaction.ts';
-import type { Environment } from '../environment.ts';
+import { type Environment, liveCountOf } from '../environment.ts';
 import { type Group, slotsOfDatabases } from '../layout.ts';
 import { type LoanKey, loanKeyOf } from '../loan-key.ts';
 import type { KeyedRequest } from './keyed-request.ts';
@@ -71,11 +71,14 @@ export class GroupChoice {
     const firstOwner = this.firstOwnerOf(request);
     if (firstOwner === undefined || !this.#seemsLent(request, firstOwner)) return firstOwner;
     const wide = this.#ownerOf(request, WIDE_SLOT);
-    // The loan may have ended since the origin learned of it. So if the origin knows no wide leader, a request that has not
-    // been returned yet tries the owner, and does not wait for an election that it may not need.
-    return request.returns > 0 || (wide && this.#table.streamOf(wide).search.leader) !== undefined
-      ? wide
-      : firstOwner;
+    // The loan may have ended since the origin learned of it. So if the wide group cannot run a request now, one that has not been
+    // returned yet tries the owner. It would otherwise wait for an election, or fall back, without need.
+    return request.returns > 0 || (wide !== undefined && this.#canRun(wide, request)) ? wide : firstOwner;
+  }
+
+  #canRun(group: Group, request: KeyedRequest): boolean {
+    const hasLeader = this.#table.streamOf(group).search.leader !== undefined;
+    return hasLeader && liveCountOf(this.#environment.context, group) >= request.quorumIn(group);
   }
 
   /**

@@ -22,6 +22,19 @@ function itGives(
     assert.notDeepEqual(run(beginLoans(await nodesWithMutant(mutant)), t), expected));
 }
 
+describe('a loan that has ended', () => {
+  it('makes no read fall back because the wide group lacks a replica', () => {
+    const { cluster, wide, wideGroup, ownerGroup, near, far, at, loanKeyOfKey } = beginLoans();
+    const node = cluster.node(wide);
+    at(wide).askAndWait(`INCR ${near}`);
+    cluster.kill(wideGroup.members.find((id) => id !== wide && !ownerGroup.members.includes(id))!);
+    cluster.advance(3000, 50);
+    node.groups.router.streamOf(ownerGroup).lent.add(loanKeyOfKey(far));
+    assert.equal(at(wide).askAndWait(`DURE.WITH PA/EC R=3 DO GET ${far}`), '$1|8|');
+    assert.equal(node.stats().requestsWithoutMajority, 0);
+  });
+});
+
 describe('a loan that most requests do not need', () => {
   it('takes neither a fetch nor a recall', (t) => {
     const { cluster, owner, far, at, sendBoth, wait, isLent } = beginLoans();
