@@ -11,7 +11,7 @@ import { tmpdir } from 'node:os';
 import { join, relative } from 'node:path';
 import { type Job, killJobs, type Outcome, runJob } from './test/job.ts';
 import { expectedSeconds, runPool } from './test/pool.ts';
-import { rotationOf } from './test/rotation.ts';
+import { runNumberOf } from './test/rotation.ts';
 import { BUNDLE, type Part, type Step, stepsOfFiles, stepsOfLevel } from './test/steps.ts';
 import { type Level, recordDuration } from './test/suite.ts';
 import { Summary } from './test/summary.ts';
@@ -46,7 +46,7 @@ const { level, part, files } = readArguments(process.argv.slice(2));
 const planned =
   files.length > 0
     ? stepsOfFiles(level, files)
-    : await stepsOfLevel(level, rotationOf('.', process.env.DURE_CI_RUN), part);
+    : await stepsOfLevel(level, runNumberOf('.', process.env.DURE_CI_RUN), part);
 
 /** The file that lists the jobs that have passed, one name in each line. A resumed run skips them. */
 const resumeFile = process.env.DURE_TEST_RESUME;

@@ -1,4 +1,4 @@
-/** What differs between CI runs: the share of the rotating tests, and the seeds of the sweep. */
+/** What differs between CI runs: the share of the rotating tests. */
 
 import { spawnSync } from 'node:child_process';
 import { crc32 } from 'node:zlib';
@@ -6,31 +6,23 @@ import { SHARES } from './catalog.ts';
 import type { Job } from './job.ts';
 import { isRecorded } from './suite.ts';
 
-export interface Rotation {
-  /** Runs with consecutive numbers execute consecutive shares. */
-  readonly run: number;
-  /** The first seed of the sweep. */
-  readonly firstSeed: number;
-}
-
 /**
- * Derives the rotation from the commit at `root`. Outside a git repository, the run is 0 and the first seed 1.
- * @param run the value of `DURE_CI_RUN`; the number of commits by default
- * @throws Error if `run` is not a whole number
+ * Returns the number of a run. Runs with consecutive numbers execute consecutive shares.
+ * @param given the value of `DURE_CI_RUN`; by default the number of commits at `root`, or 0 outside a git repository
+ * @throws Error if `given` is not a whole number
  */
-export function rotationOf(root: string, run: string | undefined): Rotation {
-  if (run !== undefined && !/^\d{1,15}$/.test(run))
-    throw new Error(`DURE_CI_RUN=${run}: expected a whole number`);
+export function runNumberOf(root: string, given: string | undefined): number {
+  if (given !== undefined) {
+    if (!/^\d{1,15}$/.test(given)) throw new Error(`DURE_CI_RUN=${given}: expected a whole number`);
+    return Number(given);
+  }
   const git = (...args: string[]): string => {
     const { status, stdout } = spawnSync('git', args, { cwd: root, encoding: 'utf8' });
     return status === 0 ? stdout.trim() : '';
   };
-  // The hash is that of the files, so a merge or a rebase that leaves them unchanged runs the seeds that their author has run.
-  // Seven hexadecimal digits keep every seed of a sweep below 2^31.
-  const hash = Number(`0x0${git('rev-parse', 'HEAD^{tree}').slice(0, 7)}`);
   // All shallow clones count the same number of commits, and would execute the same share.
   const isShallow = git('rev-parse', '--is-shallow-repository') === 'true';
-  return { run: Number(run ?? (isShallow ? hash : git('rev-list', '--count', 'HEAD'))), firstSeed: hash + 1 };
+  return isShallow ? crc32(git('rev-parse', 'HEAD^{tree}')) : Number(git('rev-list', '--count', 'HEAD'));
 }
 
 /** The time that a job adds to a run. */

@@ -17,7 +17,7 @@ import {
 } from '../../../scripts/test/catalog.ts';
 import type { Job } from '../../../scripts/test/job.ts';
 import { expectedSeconds, runPool } from '../../../scripts/test/pool.ts';
-import { divideIntoShares, rotationOf } from '../../../scripts/test/rotation.ts';
+import { divideIntoShares, runNumberOf } from '../../../scripts/test/rotation.ts';
 import { type Part, type Step, stepsOfLevel } from '../../../scripts/test/steps.ts';
 import { fileJob, isListed, levelOf, SEARCHES_FILE, testFiles } from '../../../scripts/test/suite.ts';
 import { MUTANTS } from '../../../sim/mutants/load.ts';
@@ -70,9 +70,7 @@ describe('the test catalog', () => {
   });
 });
 
-const ciRuns = await Promise.all(
-  Array.from({ length: SHARES }, (_, at) => stepsOfLevel('ci', { run: 1001 + at, firstSeed: 77 })),
-);
+const ciRuns = await Promise.all(Array.from({ length: SHARES }, (_, at) => stepsOfLevel('ci', 1001 + at)));
 
 describe('CI', () => {
   it('runs the tests of every promise, and a sweep from the first seed, in each run', () => {
@@ -83,7 +81,7 @@ describe('CI', () => {
         [],
       );
       assert.ok(
-        jobsOf(steps).some(({ work }) => 'argv' in work && work.argv.join(' ').includes('--from 77')),
+        jobsOf(steps).some(({ work }) => 'argv' in work && work.argv.join(' ').includes('--seeds 150 --ci')),
       );
     }
   });
@@ -118,33 +116,31 @@ describe('CI', () => {
     );
   });
 
-  it('derives the number of the run and the first seed from the commit', (context) => {
+  it('derives the number of the run from the commit', (context) => {
     const root = mkdtempSync(join(tmpdir(), 'dure-rotation-'));
     context.after(() => rmSync(root, { recursive: true, force: true }));
     const git = (...args: string[]): void => {
       const settings = ['user.name=Test', 'user.email=test@example.com', 'commit.gpgsign=false'];
       execFileSync('git', [...settings.flatMap((it) => ['-c', it]), ...args], { cwd: root, stdio: 'pipe' });
     };
-    assert.deepEqual(rotationOf(root, undefined), { run: 0, firstSeed: 1 });
+    assert.equal(runNumberOf(root, undefined), 0);
     git('init');
-    const rotations = [1, 2, 3].map((number) => {
+    const runs = [1, 2, 3].map((number) => {
       writeFileSync(join(root, 'file'), String(number));
       git('add', 'file');
       git('commit', '--message', 'Change a file');
-      return rotationOf(root, undefined);
+      return runNumberOf(root, undefined);
     });
-    assert.deepEqual(
-      rotations.map(({ run }) => run),
-      [1, 2, 3],
-    );
-    assert.equal(new Set(rotations.map(({ firstSeed }) => firstSeed)).size, 3);
-    const { firstSeed } = rotations[2]!;
-    assert.deepEqual(rotationOf(root, '40'), { run: 40, firstSeed });
-    git('commit', '--allow-empty', '--message', 'Change nothing');
-    assert.deepEqual(rotationOf(root, undefined), { run: 4, firstSeed });
-    assert.throws(() => rotationOf(root, 'next'), /DURE_CI_RUN=next/);
+    assert.deepEqual(runs, [1, 2, 3]);
+    assert.equal(runNumberOf(root, '40'), 40);
+    assert.throws(() => runNumberOf(root, 'next'), /DURE_CI_RUN=next/);
     git('clone', '--depth=1', `file://${root}`, 'shallow');
-    assert.deepEqual(rotationOf(join(root, 'shallow'), undefined), { run: firstSeed - 1, firstSeed });
+    git('checkout', 'HEAD~');
+    git('clone', '--depth=1', `file://${root}`, 'earlier');
+    assert.notEqual(
+      runNumberOf(join(root, 'shallow'), undefined),
+      runNumberOf(join(root, 'earlier'), undefined),
+    );
   });
 });
 
@@ -156,9 +152,7 @@ describe('npm test all', () => {
   };
   for (const [how, parts] of Object.entries(divisions))
     it(`runs every check, test and search exactly once, ${how}`, async () => {
-      const steps = (
-        await Promise.all(parts.map((part) => stepsOfLevel('all', { run: 0, firstSeed: 1 }, part)))
-      ).flat();
+      const steps = (await Promise.all(parts.map((part) => stepsOfLevel('all', 0, part)))).flat();
       assert.deepEqual(contentOf(steps).sort(), [...files, ...searches].sort());
       for (const name of [/^lint$/, /^types$/, /^1000 seeds/])
         assert.equal(jobsOf(steps).filter((job) => name.test(job.name)).length, 1);
