@@ -4,7 +4,10 @@
  */
 
 import { rmSync } from 'node:fs';
-import { isAbsolute, join } from 'node:path';
+import { isAbsolute, join, relative } from 'node:path';
+import { declareKnobs } from './knobs/knobs.ts';
+
+const sources = join(import.meta.dirname, '..', 'src');
 
 /** Returns the path of the bundle. It is in the project, where it finds its packages, and is deleted when this process exits. */
 export async function bundleSimulator(): Promise<string> {
@@ -12,10 +15,13 @@ export async function bundleSimulator(): Promise<string> {
   const { lowerClasses } = await import('../scripts/lower-classes.ts');
   const file = join(import.meta.dirname, '..', 'tmp', `sim-${process.pid}.js`);
   await build({
-    input: join(import.meta.dirname, 'main.ts'),
+    input: join(import.meta.dirname, 'command.ts'),
     platform: 'node',
     external: (id) => !id.startsWith('.') && !isAbsolute(id),
-    plugins: [{ name: 'lower-classes', renderChunk: (code) => lowerClasses(code) }],
+    plugins: [
+      { name: 'knobs', transform: (code, id) => declareKnobs(relative(sources, id), code) },
+      { name: 'lower-classes', renderChunk: (code) => lowerClasses(code) },
+    ],
     optimization: { inlineConst: { mode: 'all', pass: 2 } },
     output: { file, codeSplitting: false },
   });

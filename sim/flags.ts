@@ -24,7 +24,8 @@ export const USAGE = `npm run sim -- [options]
   --replacement               members that stay away until the cluster replaces them, in every plan
   --changes                   the change feed and its readers in every plan
   --eviction                  a cache beside protected keys in every plan
-                              (the other nine combine with each other and with the options above)
+  --knobs                     small thresholds in every plan that has no limits of time (sim/knobs/)
+                              (the other ten combine with each other and with the options above)
   --seed 17 --mutant NAME        run a mutant (sim/mutants/) on a plan of its search
   --mutants [--mutant NAME]         search for every mutant, or for one, and record the seed that catches it
   --seeds 500 --ci            a sweep, and some of its seeds again in a second process
@@ -53,6 +54,7 @@ export interface Flags {
   readonly eviction: boolean;
   readonly replacement: boolean;
   readonly sites: boolean;
+  readonly knobs: boolean;
   readonly shrink: boolean;
   readonly mutant?: string;
   readonly mutants: boolean;
@@ -86,6 +88,7 @@ export function readFlags(argv: readonly string[]): Flags {
         changes: { type: 'boolean', default: false },
         eviction: { type: 'boolean', default: false },
         replacement: { type: 'boolean', default: false },
+        knobs: { type: 'boolean', default: false },
         sites: { type: 'boolean', default: false },
         trace: { type: 'boolean', default: false },
         shrink: { type: 'boolean', default: false },

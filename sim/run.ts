@@ -19,6 +19,7 @@
  * - `final-checks/`: the experiments of step 7.
  * - `monitors/`: the history, and the measurements and invariants that are checked during a run.
  * - `oracles/`: the checks of the guarantees, after a run.
+ * - `knobs/`: the product's thresholds, and the small values that plans give them.
  * - `mutants/`: deliberate bugs, as patches of the source, which show that the checks can fail.
  * - `scenarios/`: the interpreter of the scripted runs in `test/scenarios/`.
  * - `search/`: sweeps over seeds, searches for mutants, and the shrinking of a failing plan.

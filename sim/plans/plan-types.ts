@@ -268,6 +268,8 @@ export function scaledForSites({ sites }: Plan, limit: number): number {
 
 export interface Plan {
   readonly seed: number;
+  /** Small values of thresholds (`sim/knobs/`). Only the command line applies them. */
+  readonly knobs?: Readonly<Record<string, number>>;
   readonly nodes: number;
   /** N, R, W and strictness of every key. */
   readonly n: number;

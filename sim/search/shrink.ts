@@ -1,7 +1,7 @@
 /**
  * Shrinking minimizes a failing plan while the same oracle still fails.
  *
- * It applies delta debugging (Zeller and Hildebrandt 2002) to the topology changes, the faults and then the
+ * It applies delta debugging (Zeller and Hildebrandt 2002) to the topology changes, the knobs, the faults and then the
  * requests, removing halves, then quarters, down to single items. Finally it simplifies the rest: correct
  * clocks, uniform latency, one zone. The result is usually short enough to read.
  */
@@ -51,6 +51,9 @@ export function shrinkPlan(
     const { spares = 0 } = smallest.churn ?? {};
     const fewer = withoutSpares(smallest);
     if (fewer.churn !== undefined && fewer.churn.spares < spares) stillFails(fewer);
+    minimize(Object.entries(smallest.knobs ?? {}), (knobs) =>
+      stillFails({ ...smallest, knobs: Object.fromEntries(knobs) }),
+    );
     minimize(smallest.faults, (faults) => stillFails({ ...smallest, faults }));
     minimize(smallest.stateChanges ?? [], (stateChanges) => stillFails({ ...smallest, stateChanges }));
     minimize(smallest.ops, (ops) => stillFails({ ...smallest, ops }));
