@@ -25,7 +25,7 @@ import type { UserNode } from './user-node.ts';
 const scansMax = 16;
 /** Limit on the keys of one scan. Scans grow beyond the page size when the prefix filters out most keys. */
 const keysPerScanMax = 1000;
-/** Default time limit for a page, in milliseconds. */
+/** By default, a page starts no further scan after this many milliseconds. */
 const pageMsMax = 1000;
 
 interface Page {
@@ -95,10 +95,11 @@ async function list(node: UserNode, query: ListQuery): Promise<Page> {
     if (scans > 0 && timeoutMs <= 0) break;
     let page: ScanPage;
     try {
-      page = await scan(node, position, count, { ...options, timeoutMs: Math.max(1, timeoutMs) }, query.db);
+      // The first scan has the node's own time limit, because it may have to read a large slot.
+      page = await scan(node, position, count, scans === 0 ? options : { ...options, timeoutMs }, query.db);
     } catch (error) {
-      // Return the matches so far. If the error persists, the next page reports it.
-      if (matches.length === 0) throw error;
+      // Return the progress so far. If the error persists, the next page reports it.
+      if (scans === 0) throw error;
       break;
     }
     for (const { key } of page.entries) if (key.startsWith(prefix)) matches.push(matchOf(key));

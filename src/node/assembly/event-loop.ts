@@ -73,7 +73,7 @@ export class NodeLoop {
     services.cleaner.tick();
     services.changes.retention.tick();
     services.sweep.tick(now);
-    lanes.scans.tick();
+    lanes.scans.indexes.tick();
     services.expiries.tick(now);
     services.evictor.onTick(now);
     const isBusy = lanes.waiting > busyRequestsMin;

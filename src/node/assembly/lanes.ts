@@ -62,6 +62,8 @@ export class Lanes {
     this.#host = host;
     const flushBarrier = new FlushBarrier(() => this.clusterLane);
     this.scans = new LocalScans(storage, shared.replica, shared.wall, wake, {
+      requestBytesMax: shared.limits.requestBytesMax,
+      now: shared.now,
       afterApplied: (...wait) => this.clusterLane.groups.unapplied.afterApplied(...wait),
       afterFlushes: (proceed) => flushBarrier.pass(proceed),
       afterBarrier: (proceed) => new WriteBarrier(this.listingLane(), proceed).start(),

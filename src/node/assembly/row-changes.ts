@@ -36,7 +36,7 @@ export class RowChanges {
       return;
     }
     services.replacedValues.rowChanged(rowKey, row);
-    lanes.scans.rowChanged(rowKey);
+    lanes.scans.indexes.rowChanged(rowKey);
     services.sweep.rowChanged(rowKey, row);
     clusterLane.node.throttle.countWrites(1);
     if (services.tracking.isWanted) services.tracking.rowChanged(rowKey, isDeleted);

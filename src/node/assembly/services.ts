@@ -258,6 +258,7 @@ export class Services {
       forest.markRange(0, SLOT_COUNT);
       replica.size.recount();
       orphanMarks.storageReopened();
+      lanes.scans.indexes.storageReopened();
       hints.recount();
       this.diskLoss.storageReopened();
     };

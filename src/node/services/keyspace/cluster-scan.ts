@@ -12,11 +12,10 @@
 
 import { CodedError } from '../../../base/errors.ts';
 import { databaseSlot } from '../../../ring/databases.ts';
-import { SLOT_COUNT } from '../../../ring/slots.ts';
+import { POSITIONS_PER_SLOT, SLOT_COUNT } from '../../../ring/slots.ts';
 import type { KeyspaceLane } from './dependencies.ts';
 import type { LocalScans } from './local-scans.ts';
 import { type FoundKeys, type RunKeys, RunScan, runEndOf, type ScanScope } from './run-scan.ts';
-import { HASH_SPAN } from './slot-order.ts';
 
 /** The most runs that one round reads. */
 export const RUNS_IN_FLIGHT_MAX = 16;
@@ -40,9 +39,9 @@ type ClusterScanDone = (result: ClusterPage | CodedError) => void;
 
 /** Returns the first position of a scan, and the one behind its last. A database other than 0 lies in one slot. */
 function rangeOf({ cursor, database }: ClusterScanRequest): [from: number, end: number] {
-  if (database === undefined || database === 0) return [cursor, SLOT_COUNT * HASH_SPAN];
+  if (database === undefined || database === 0) return [cursor, SLOT_COUNT * POSITIONS_PER_SLOT];
   const slot = databaseSlot(database);
-  return [Math.max(cursor, slot * HASH_SPAN), (slot + 1) * HASH_SPAN];
+  return [Math.max(cursor, slot * POSITIONS_PER_SLOT), (slot + 1) * POSITIONS_PER_SLOT];
 }
 
 export class ClusterScan {

@@ -6,7 +6,7 @@
 import type { ByteString } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import { type Policy, policyFor } from '../../../policy/policy.ts';
-import { SLOT_COUNT } from '../../../ring/slots.ts';
+import { POSITIONS_PER_SLOT, SLOT_COUNT } from '../../../ring/slots.ts';
 import { makeRowKey, rowKeySlot } from '../../../rows/key.ts';
 import { isRowLive } from '../../../rows/row.ts';
 import { visibleKind } from '../../../rows/siblings.ts';
@@ -19,7 +19,6 @@ import { type ClusterPage, ClusterScan, RUNS_IN_FLIGHT_MAX } from './cluster-sca
 import type { KeyspaceLane } from './dependencies.ts';
 import { FlushRequests } from './flush-requests.ts';
 import type { LocalScans } from './local-scans.ts';
-import { HASH_SPAN } from './slot-order.ts';
 
 /** The default timeout of a scan or count, in milliseconds. */
 const scanTimeoutMs = 30_000;
@@ -40,14 +39,14 @@ export class KeyspaceRequests {
     this.#scans = scans;
   }
 
-  /** See `NodeApi.scan`. A page examines all keys of a slot, which may be an entire database. */
+  /** See `NodeApi.scan`. A page may have to read all keys of a slot, which may be an entire database. */
   scan(cursor: number, count: number, options: RequestOptions, done: ScanDone, database?: number): void {
     const refusal = this.#refusal();
     if (refusal !== undefined) {
       done(refusal, undefined);
       return;
     }
-    if (!(cursor >= 0 && cursor < SLOT_COUNT * HASH_SPAN)) {
+    if (!(cursor >= 0 && cursor < SLOT_COUNT * POSITIONS_PER_SLOT)) {
       done(undefined, { cursor: 0, entries: [] });
       return;
     }

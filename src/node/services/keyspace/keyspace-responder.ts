@@ -7,7 +7,7 @@ import { CodedError } from '../../../base/errors.ts';
 import { mayListAll, type PartitionReadiness } from '../../../replica/partition-readiness.ts';
 import type { StoredWaiter } from '../../../replica/replica.ts';
 import { DATABASE_COUNT } from '../../../ring/databases.ts';
-import { SLOT_COUNT } from '../../../ring/slots.ts';
+import { POSITIONS_PER_SLOT, SLOT_COUNT } from '../../../ring/slots.ts';
 import { compareTimestamps, TIMESTAMP_NONE, type Timestamp } from '../../../rows/row.ts';
 import { isDerivedTimestamp } from '../../../rows/siblings.ts';
 import {
@@ -22,7 +22,6 @@ import { refuse, stillWanted } from '../../cluster/peers/replies.ts';
 import { PendingAcknowledgement } from '../../leaderless/quorum/pending-acknowledgement.ts';
 import type { Groups } from '../../logged/groups.ts';
 import type { LocalScanDone, LocalScans } from './local-scans.ts';
-import { HASH_SPAN } from './slot-order.ts';
 
 export interface KeyspaceResponderLane {
   readonly node: TimestampContext & {
@@ -59,10 +58,10 @@ export class KeyspaceResponder {
     count: number,
     wall?: number,
   ): void {
-    if (slotEnd > SLOT_COUNT || cursor >= slotEnd * HASH_SPAN) {
+    if (slotEnd > SLOT_COUNT || cursor >= slotEnd * POSITIONS_PER_SLOT) {
       throw new CodedError('protocol', 'none', `a SCAN of slots up to ${slotEnd} from position ${cursor}`);
     }
-    if (!this.#lane.node.readiness.mayList(Math.floor(cursor / HASH_SPAN), slotEnd)) {
+    if (!this.#lane.node.readiness.mayList(Math.floor(cursor / POSITIONS_PER_SLOT), slotEnd)) {
       refuse(this.#lane.node.links, link, id, 'unavailable');
       return;
     }

@@ -1,10 +1,13 @@
 /**
  * Scans of local storage: pages of keys for SCAN, and counts for DBSIZE. Both read in bounded pages, so that neither
  * blocks the event loop. A scan is dropped when its requester gives up.
+ *
+ * A page lists keys by position, which storage orders only by slot. So a small slot is read whole and sorted, and a large one is
+ * read from an index (`slot-indexes.ts`).
  */
 
 import { flatSlice } from '../../../base/bytes.ts';
-import { CodedError } from '../../../base/errors.ts';
+import { CodedError, caught } from '../../../base/errors.ts';
 import type { Storage, StorageEntry } from '../../../ports/storage.ts';
 import type { Replica } from '../../../replica/replica.ts';
 import { peekStored } from '../../../replica/stored-bytes.ts';
@@ -17,7 +20,7 @@ import {
   slotOfCountPosition,
 } from '../../../ring/databases.ts';
 import { isInternalKey } from '../../../ring/internal-keys.ts';
-import { SLOT_COUNT } from '../../../ring/slots.ts';
+import { POSITIONS_PER_SLOT, SLOT_COUNT } from '../../../ring/slots.ts';
 import { isFeedRowKey, keyScanFrom } from '../../../rows/feed-rows.ts';
 import { isHeadKey, type RowKey, rowKeySlot, rowKeyUserKey, slotStart } from '../../../rows/key.ts';
 import {
@@ -25,7 +28,6 @@ import {
   isRowLive,
   ROW_HEADER_BYTES,
   type Row,
-  rowExpireAt,
   rowTime,
   rowTimestamp,
   timestampTime,
@@ -34,16 +36,8 @@ import { isSiblingsRow, liveVersions, visibleKind } from '../../../rows/siblings
 import type { ScanRow } from '../../../wire/messages.ts';
 import type { CountDone } from '../../api/api.ts';
 import type { UnappliedWrites } from '../../logged/unapplied.ts';
-import {
-  CACHED_ROWS_MAX,
-  HASH_SPAN,
-  type Pass,
-  rowsAt,
-  type ScannedRow,
-  SlotOrder,
-  scanPositionOf,
-  sortByPosition,
-} from './slot-order.ts';
+import { type PlacedKey, scanPositionOf, sortByPosition } from './slot-index.ts';
+import { isListedRow, SlotIndexes } from './slot-indexes.ts';
 
 const pageEntries = 512;
 const countEntries = 2048;
@@ -59,6 +53,8 @@ const pageKeyBytesMax = 4 * 1024 * 1024;
 /** The most concurrent scans. Further ones are rejected. */
 const scansMax = 256;
 const pageRowsMax = 10_000;
+/** A slot is read from an index if it has more rows than this, and four times those of the page. */
+const unindexedRowsMax = 64;
 
 export type LocalScanDone = (
   error: CodedError | undefined,
@@ -73,17 +69,28 @@ interface ScanState {
   readonly slotEnd: number;
   readonly cursor: number;
   readonly count: number;
-  readonly rows: ScannedRow[];
-  /** The rows of the current slot, not yet sorted by position. */
-  slotRows: ScannedRow[];
-  /** The pass over the first slot. Rows that do not fit this page are cached for later pages. */
-  pass: Pass | undefined;
+  readonly rows: StoredKey[];
+  /** The keys that count towards the page, including those whose row has been removed, and the position of the last. */
+  examined: number;
+  position: number;
+  keyBytes: number;
+  /** The slot that is being read, its keys from the cursor on, unsorted, and the number of its rows that were read. */
   slot: number;
+  slotKeys: PlacedKey[];
+  slotRowCount: number;
   /** The number of entries to read next. */
   limit: number;
-  keyBytes: number;
   readonly wanted: IsWanted;
-  readonly done: (error: CodedError | undefined, cursorNext: number, rows: readonly ScannedRow[]) => void;
+  /** Ends the scan with the position of the next page. */
+  readonly end: (result: number | CodedError) => void;
+}
+
+interface StoredKey extends PlacedKey {
+  readonly header: Row;
+}
+
+function isFull({ examined, count, keyBytes }: ScanState): boolean {
+  return examined >= count || keyBytes >= pageKeyBytesMax;
 }
 
 function isInRanges(position: number, ranges: readonly number[]): boolean {
@@ -104,6 +111,10 @@ function databaseRangesIn(ranges: readonly number[]): readonly number[] {
 
 /** What scans ask of the node's other parts. */
 export interface ScanHost {
+  /** See `NodeLimits`. */
+  readonly requestBytesMax: number;
+  /** The monotonic clock. */
+  now(): number;
   readonly afterApplied: UnappliedWrites['afterApplied'];
   /** See `FlushBarrier`. */
   afterFlushes?(proceed: (error?: CodedError) => void): void;
@@ -114,12 +125,12 @@ export interface ScanHost {
 }
 
 export class LocalScans {
+  readonly indexes: SlotIndexes;
   readonly #storage: Storage;
   readonly #replica: Replica;
   readonly #wall: () => number;
   readonly #wake: () => void;
   readonly #host: ScanHost;
-  readonly #order: SlotOrder;
   /** Scans that read their next page in the next event-loop iteration. */
   #ready: (() => void)[] = [];
   #activeScans = 0;
@@ -130,7 +141,8 @@ export class LocalScans {
     this.#wall = wall;
     this.#wake = wake;
     this.#host = host;
-    this.#order = new SlotOrder((rowKey) => this.#rowNow(rowKey), wall);
+    const { requestBytesMax, now } = host;
+    this.indexes = new SlotIndexes({ storage, requestBytesMax, now, later: (step) => this.#later(step) });
   }
 
   /** Reads one more page of every scan in progress. Call this once per event-loop iteration. */
@@ -144,22 +156,6 @@ export class LocalScans {
   #later(nextPage: () => void): void {
     this.#ready.push(nextPage);
     this.#wake();
-  }
-
-  /** Called for every row that changes in storage. */
-  rowChanged(rowKey: RowKey): void {
-    this.#order.rowChanged(rowKey);
-  }
-
-  #rowNow(rowKey: RowKey): ScannedRow | undefined {
-    try {
-      const value = this.#replica.current(rowKey);
-      return value === undefined ? undefined : this.#scanRow({ key: rowKey, value }, this.#wall());
-    } catch (error) {
-      // A corrupt row is counted and repaired when it is read.
-      if (error instanceof CodedError) return undefined;
-      throw error;
-    }
   }
 
   /** Admits a scan, or returns an error if too many are in progress. */
@@ -184,7 +180,7 @@ export class LocalScans {
     done: LocalScanDone,
     wall?: number,
   ): void {
-    const slot = Math.floor(cursor / HASH_SPAN);
+    const slot = Math.floor(cursor / POSITIONS_PER_SLOT);
     const isFlushed = this.#watchFlushes(
       ALL_DATABASES.filter(
         (each) => each === 0 || (slot <= databaseSlot(each) && databaseSlot(each) < slotEnd),
@@ -231,35 +227,32 @@ export class LocalScans {
       done(refusal, cursor, []);
       return;
     }
-    const slot = Math.floor(cursor / HASH_SPAN);
-    const rows = Math.max(1, Math.min(pageRowsMax, count));
-    const { changes } = this.#replica.flushes;
-    const cached = this.#order.page(cursor, rows, pageKeyBytesMax, changes, wall);
-    if (cached !== undefined) {
+    const rows: StoredKey[] = [];
+    const end: ScanState['end'] = (result) => {
       this.#activeScans--;
-      done(undefined, cached.cursorNext, cached.rows);
-      return;
-    }
-    const ended: ScanState['done'] = (error, cursorNext, page) => {
-      this.#activeScans--;
-      done(error, cursorNext, rowsAt(page, wall ?? this.#wall()));
+      if (result instanceof CodedError) done(result, cursor, []);
+      else done(undefined, result, this.#scanRowsOf(rows, wall ?? this.#wall()));
     };
-    // The first and the last slot have further rows, outside the page.
-    const limit = Math.min(pageEntries, rows + (rows >> 3) + 16);
+    const slot = Math.floor(cursor / POSITIONS_PER_SLOT);
+    const pageRows = Math.max(1, Math.min(pageRowsMax, count));
     const state: ScanState = {
       slotEnd,
       cursor,
-      count: rows,
-      rows: [],
-      slotRows: [],
-      pass: this.#order.begin(slot, changes),
-      slot,
-      limit,
+      count: pageRows,
+      rows,
+      examined: 0,
+      position: -1,
       keyBytes: 0,
+      slot,
+      slotKeys: [],
+      slotRowCount: 0,
+      // The first and the last slot have further rows, outside the page.
+      limit: Math.min(pageEntries, pageRows + (pageRows >> 3) + 16),
       wanted,
-      done: ended,
+      end,
     };
-    this.#scanPage(state, slotStart(slot));
+    if (this.indexes.has(slot)) this.#scanIndex(state);
+    else this.#scanPage(state, slotStart(slot));
   }
 
   #scanPage(state: ScanState, from: RowKey): void {
@@ -267,76 +260,92 @@ export class LocalScans {
       this.#activeScans--;
       return;
     }
-    // A large slot must be read to its end, so start with a small read and grow.
+    // A slot must be read to its end, so start with a small read and grow.
     const limit = state.limit;
     state.limit = Math.min(pageEntries, limit * 4);
     this.#storage.range({ from, to: slotStart(state.slotEnd), limit, headsOnly: true }, (error, entries) => {
       if (error !== undefined) {
-        state.done(error, state.cursor, []);
+        state.end(error);
         return;
       }
-      const wall = this.#wall();
       for (const entry of entries) {
         const slot = rowKeySlot(entry.key);
         if (slot !== state.slot && this.#closeSlot(state)) return;
         state.slot = slot;
-        const row = this.#scanRow(entry, wall);
-        if (row !== undefined && row.position >= state.cursor) state.slotRows.push(row);
+        if (!isFeedRowKey(entry.key)) state.slotRowCount++;
+        const position = isListedRow(entry) ? scanPositionOf(entry.key) : -1;
+        if (position >= state.cursor)
+          state.slotKeys.push({ position, rowKey: entry.key, header: entry.value });
       }
-      this.#trimSlot(state);
-      if (entries.length === limit) {
+      if (entries.length < limit) {
+        if (!this.#closeSlot(state)) state.end(state.slotEnd * POSITIONS_PER_SLOT);
+      } else if (state.slotRowCount > unindexedRowsMax + 4 * state.count) this.#scanIndex(state);
+      else {
         const last = entries.at(-1)!.key;
         if (isFeedRowKey(last)) state.limit = entriesAfterFeed;
         this.#later(() => this.#scanPage(state, keyScanFrom(last)));
-      } else if (!this.#closeSlot(state)) {
-        state.done(undefined, state.slotEnd * HASH_SPAN, state.rows);
       }
     });
   }
 
-  /**
-   * Bounds the memory used for a large slot, such as that of a popular hash tag. Keeps only the first rows by
-   * position, and one more, where the next page begins.
-   */
-  #trimSlot(state: ScanState): void {
-    const enough = state.pass === undefined ? state.count - state.rows.length + 1 : CACHED_ROWS_MAX;
-    if (state.slotRows.length < 2 * (enough + pageEntries)) return;
-    // Sorting numbers is ten times faster than sorting rows.
-    const last = Float64Array.from(state.slotRows, ({ position }) => position).sort()[enough]!;
-    state.slotRows = state.slotRows.filter(({ position }) => position <= last);
-  }
-
-  /** Appends a completely read slot to the page, in order. Returns true if that filled and ended the page. */
+  /** Appends a completely read slot to the page. Returns true if that filled and ended the page. */
   #closeSlot(state: ScanState): boolean {
-    const sorted = sortByPosition(state.slotRows);
-    state.slotRows = [];
-    if (state.pass !== undefined) this.#order.end(state.pass, state.cursor, sorted);
-    state.pass = undefined;
-    for (const row of sorted) {
-      // A page never ends between two keys with the same position.
-      const full = state.rows.length >= state.count || state.keyBytes >= pageKeyBytesMax;
-      if (full && row.position !== state.rows.at(-1)?.position) {
-        state.done(undefined, row.position, state.rows);
-        return true;
-      }
-      state.rows.push(row);
-      state.keyBytes += row.key.length;
-    }
-    if (state.rows.length < state.count && state.keyBytes < pageKeyBytesMax) return false;
-    state.done(undefined, (state.slot + 1) * HASH_SPAN, state.rows);
+    const next = this.#append(state, sortByPosition(state.slotKeys));
+    state.slotKeys = [];
+    state.slotRowCount = 0;
+    if (next === undefined && !isFull(state)) return false;
+    state.end(next ?? (state.slot + 1) * POSITIONS_PER_SLOT);
     return true;
   }
 
-  #scanRow({ key: rowKey, value }: StorageEntry, wall: number): ScannedRow | undefined {
-    if (!isHeadKey(rowKey) || value.length < ROW_HEADER_BYTES) return undefined;
-    if (isInternalKey(rowKey, 2)) return undefined;
-    // The key is hashed, compared and copied.
-    const key = flatSlice(rowKeyUserKey(rowKey), 0);
-    const position = scanPositionOf(rowKeySlot(rowKey), key);
-    const timestamp = rowTimestamp(value);
-    const expireAt = rowExpireAt(value);
-    const live = this.#isLive(rowKey, value, expireAt === 0 ? wall : Math.min(wall, expireAt - 1));
-    return { position, key, kind: visibleKind(value), live, timestamp, expireAt };
+  /** Takes the rest of the page from the index of the current slot. The page ends with that index at the latest. */
+  #scanIndex(state: ScanState): void {
+    const position = Math.max(state.cursor, state.slot * POSITIONS_PER_SLOT);
+    this.indexes.request({
+      position,
+      wanted: state.wanted,
+      done: (index) => {
+        if (index === undefined) this.#activeScans--;
+        else if (index instanceof CodedError) state.end(index);
+        else state.end(caught(() => this.#append(state, index.keysFrom(position)) ?? index.end));
+      },
+    });
+  }
+
+  /**
+   * Appends sorted keys to the page. Returns the position of the first that does not fit, if there is one.
+   * @throws CodedError if the row of a changed key is unreadable
+   */
+  #append(state: ScanState, keys: Iterable<PlacedKey>): number | undefined {
+    for (const { position, rowKey, header: known } of keys) {
+      // A page never ends between two keys with the same position.
+      if (isFull(state) && position !== state.position) return position;
+      state.examined++;
+      state.position = position;
+      state.keyBytes += rowKey.length;
+      const header = known ?? this.#headerOf(rowKey);
+      if (header !== undefined) state.rows.push({ position, rowKey, header });
+    }
+    return undefined;
+  }
+
+  #headerOf(rowKey: RowKey): Row | undefined {
+    const storage = this.#storage;
+    const value = storage.head === undefined ? storage.get(rowKey) : storage.head(rowKey);
+    if (value === undefined || !isListedRow({ key: rowKey, value })) return undefined;
+    // The engine may reuse the bytes.
+    return new Uint8Array(value.subarray(0, ROW_HEADER_BYTES));
+  }
+
+  #scanRowsOf(keys: readonly StoredKey[], wall: number): ScanRow[] {
+    return keys.map(({ position, rowKey, header }) => ({
+      position,
+      // The key is hashed, compared and copied.
+      key: flatSlice(rowKeyUserKey(rowKey), 0),
+      kind: visibleKind(header),
+      live: this.#isLive(rowKey, header, wall),
+      timestamp: rowTimestamp(header),
+    }));
   }
 
   /**
@@ -506,9 +515,5 @@ export class LocalScans {
       const nextLimit = isFeedRowKey(last) ? entriesAfterFeed : Math.min(countEntries, 4 * limit);
       this.#later(() => this.#countPage(ranges, range, next, live, wanted, done, nextLimit));
     });
-  }
-
-  tick(): void {
-    this.#order.tick();
   }
 }

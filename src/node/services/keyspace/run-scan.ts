@@ -14,7 +14,7 @@ import { isLinearizablePolicy, type Policy, quorumOf, readQuorumOf } from '../..
 import type { NodeId } from '../../../ports/transport.ts';
 import { policyIn } from '../../../quorum/plan.ts';
 import { databaseOf } from '../../../ring/databases.ts';
-import { SLOT_COUNT } from '../../../ring/slots.ts';
+import { POSITIONS_PER_SLOT, SLOT_COUNT } from '../../../ring/slots.ts';
 import type { Table } from '../../../ring/table.ts';
 import { compareTimestamps } from '../../../rows/row.ts';
 import { isDerivedTimestamp } from '../../../rows/siblings.ts';
@@ -26,7 +26,6 @@ import { deadlineError, quorumError } from '../../runtime/request-errors.ts';
 import type { KeyspaceLane } from './dependencies.ts';
 import type { LocalScanDone, LocalScans } from './local-scans.ts';
 import { ReplicaSurvey } from './replica-survey.ts';
-import { HASH_SPAN } from './slot-order.ts';
 
 /** What the runs of one page have in common. */
 export interface ScanScope {
@@ -79,8 +78,8 @@ function findRunEnds(table: Table): Uint16Array {
 
 /** Returns the position behind the run that contains `position`. The order of the replicas does not matter. */
 export function runEndOf(table: Table, position: number): number {
-  const partition = table.partitionOfSlot(Math.floor(position / HASH_SPAN));
-  return runEnds.getOrInsertComputed(table, findRunEnds)[partition]! * HASH_SPAN;
+  const partition = table.partitionOfSlot(Math.floor(position / POSITIONS_PER_SLOT));
+  return runEnds.getOrInsertComputed(table, findRunEnds)[partition]! * POSITIONS_PER_SLOT;
 }
 
 /** Returns true if one replica's entry for a key takes precedence over another's. */
@@ -174,8 +173,8 @@ export class RunScan extends InFlightRequest {
   }
 
   #attempt(): void {
-    const slot = Math.floor(this.#cursor / HASH_SPAN);
-    this.#slotEnd = Math.min(runEndOf(this.#lane.topology.read, this.#cursor), this.end) / HASH_SPAN;
+    const slot = Math.floor(this.#cursor / POSITIONS_PER_SLOT);
+    this.#slotEnd = Math.min(runEndOf(this.#lane.topology.read, this.#cursor), this.end) / POSITIONS_PER_SLOT;
     this.#r = readQuorumAt(this.#lane, this.#scope.policy, slot);
     this.#attempts++;
     this.#pages = [];
@@ -249,7 +248,7 @@ export class RunScan extends InFlightRequest {
   #nextReplica(): NodeId | undefined {
     const { plans, groups } = this.#lane;
     const { links, self } = this.#lane.node;
-    const plan = plans.of(Math.floor(this.#cursor / HASH_SPAN));
+    const plan = plans.of(Math.floor(this.#cursor / POSITIONS_PER_SLOT));
     const group = groups.layout.ownerOf(plan);
     const replicas = plan.selfIsReplica ? [self, ...plan.remotesLive] : plan.remotesLive;
     const left = replicas.filter((id) => !this.#asked.includes(id));
@@ -278,7 +277,7 @@ export class RunScan extends InFlightRequest {
   #ask(peer: NodeId): void {
     const lane = this.#lane;
     if (peer === lane.node.self) {
-      if (!lane.node.readiness.mayList(Math.floor(this.#cursor / HASH_SPAN), this.#slotEnd)) {
+      if (!lane.node.readiness.mayList(Math.floor(this.#cursor / POSITIONS_PER_SLOT), this.#slotEnd)) {
         this.refusedBy(peer, 'unavailable');
         return;
       }
@@ -303,7 +302,7 @@ export class RunScan extends InFlightRequest {
     const at = this.#waiting.indexOf(peer);
     if (this.#finished || at < 0) return;
     // Ignore a duplicate or invalid reply.
-    if (cursorNext <= this.#cursor || cursorNext > this.#slotEnd * HASH_SPAN) return;
+    if (cursorNext <= this.#cursor || cursorNext > this.#slotEnd * POSITIONS_PER_SLOT) return;
     this.#waiting.splice(at, 1);
     this.#pages.push({ cursorNext, rows });
     if (this.#pages.length === this.#r) this.#finish(this.#mergePages());

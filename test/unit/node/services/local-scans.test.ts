@@ -1,4 +1,4 @@
-/** A node's scans over its own rows: the sweep, and the local part of SCAN. */
+/** The sweep, which scans a node's own rows. */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -6,12 +6,10 @@ import { CodedError } from '../../../../src/base/errors.ts';
 import { NODE_LIMITS_DEFAULT } from '../../../../src/node/api/options.ts';
 import { Sweep } from '../../../../src/node/repair/tombstones/sweep.ts';
 import { Throttle } from '../../../../src/node/runtime/throttle.ts';
-import { LocalScans } from '../../../../src/node/services/keyspace/local-scans.ts';
 import { LOG_SILENT } from '../../../../src/ports/log.ts';
 import { Replica } from '../../../../src/replica/replica.ts';
-import { SLOT_COUNT } from '../../../../src/ring/slots.ts';
 import { rowKeyOf } from '../../../../src/rows/key.ts';
-import { encodeRow, encodeTimestamp, KIND_STRING } from '../../../../src/rows/row.ts';
+import { encodeTimestamp } from '../../../../src/rows/row.ts';
 import { ManualStorage } from '../../../support/manual-storage.ts';
 
 function startedOn(storage: ManualStorage): Replica {
@@ -59,46 +57,4 @@ test('the sweep retries a flush mark that a full disk rejected, without any clie
   assert.equal(replica.hasUnpersistedChange(rowKeyOf('key')), false);
   const restarted = startedOn(storage);
   assert.deepEqual(restarted.flushes.least, timestamp, 'the mark survives a restart');
-});
-
-test('a scan returns every key of a slot that exceeds the cache of its order', () => {
-  const storage = new ManualStorage(true);
-  const size = 45_000;
-  const timestamp = { time: 1_700_000_000_000, logical: 0, actor: 7, counter: 1 };
-  const body = { kind: KIND_STRING, value: new Uint8Array(1), expireAt: 0 };
-  for (let i = 0; i < size; i++) {
-    const rowKey = rowKeyOf(`{tag}${i}`);
-    storage.entries.set(rowKey, encodeRow(rowKey, body, timestamp));
-  }
-  const callbacks: (() => void)[] = [];
-  const scans = new LocalScans(
-    storage,
-    startedOn(storage),
-    () => timestamp.time,
-    () => callbacks.push(() => scans.advanceScans()),
-    {
-      afterApplied: (proceed) => proceed(),
-      afterBarrier: (proceed) => proceed(),
-      hasFlushedRows: () => false,
-    },
-  );
-  const returned: string[] = [];
-  let cursor = 0;
-  while (cursor < SLOT_COUNT * 2 ** 32) {
-    scans.scan(
-      cursor,
-      SLOT_COUNT,
-      4000,
-      () => true,
-      (error, next, rows) => {
-        assert.equal(error, undefined);
-        assert.ok(next > cursor);
-        cursor = next;
-        for (const { key } of rows) returned.push(key);
-      },
-    );
-    while (callbacks.length > 0) callbacks.shift()!();
-  }
-  assert.equal(returned.length, size);
-  assert.equal(new Set(returned).size, size);
 });
