@@ -1,4 +1,4 @@
-# The image that deploy/helm/dure runs: docker build -f deploy/Dockerfile -t dure:0.6.0 .
+# The image that deploy/helm/dure runs: docker build -f deploy/Dockerfile -t dure:0.7.0 .
 # It holds the package as `npm run build` makes it. The native packages bring their binaries along, so no script is run.
 
 FROM node:26-slim AS packages

@@ -28,6 +28,7 @@ import { fixtureOf, installReleased, releaseNamed } from '../test/released/packa
 import { until } from '../test/support/wait.ts';
 import { pack } from './released/archive.ts';
 import { writeBackups } from './released/backup.ts';
+import { writeChangeFeed } from './released/change-feed.ts';
 import {
   CHUNK_READS,
   CHUNK_UPDATES,
@@ -186,6 +187,7 @@ async function writeCluster(command: readonly string[]): Promise<Directories> {
     clusterName: 'market',
     partitions: 16,
     replicas: 2,
+    policy: 'PA/EC',
     ...smallLog,
   });
   const anywhere = (i: number): string => names[i % 3]!;
@@ -202,7 +204,8 @@ async function writeCluster(command: readonly string[]): Promise<Directories> {
     const reads = await writeCollections(nodes, anywhere);
     await nodes.end('n3', 'SIGTERM');
     // From here on there are hints for n3, and its own directory is behind.
-    await nodes.policy('n1', 'lock:', 'PA/EL');
+    await nodes.ask('n1', 'DURE.POLICY', 'SET', 'lock:', 'PA/EL', 'FORCE');
+    nodes.policies['lock:'] = 'PA/EL';
     await change(nodes, left);
     for (let i = 40; i < 70; i++) await nodes.set(left(i), `row:${i}`, `while n3 was away ${i}`);
     for (let i = 70; i < 80; i++) await nodes.delete(left(i), `row:${i}`);
@@ -225,7 +228,7 @@ async function writeCluster(command: readonly string[]): Promise<Directories> {
 
 /** One line for each entry and probe. */
 function textOf(manifest: Manifest): string {
-  return `${JSON.stringify(manifest).replace(/\{"(key|words|request)":|"(lone|cluster|logs|multiSite|sizeLimit|backups)":\{/g, '\n$&')}\n`;
+  return `${JSON.stringify(manifest).replace(/\{"(key|words|request)":|"(lone|cluster|logs|multiSite|sizeLimit|backups|feed)":\{/g, '\n$&')}\n`;
 }
 
 try {
@@ -242,6 +245,7 @@ try {
     multiSite: () => writeSites(scratch, hold, fixtureOf(release, 'sites.tar.br')),
     sizeLimit: () => writeSizeLimit(scratch, command, fixtureOf(release, 'size-limit.tar.br')),
     backups: () => writeBackups(scratch, command, release, readManifest(release).cluster),
+    feed: () => writeChangeFeed(scratch, command, release),
   };
   const file = fixtureOf(release, 'manifest.json');
   for (const [part, write] of Object.entries(writers)) {

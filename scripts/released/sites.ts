@@ -68,6 +68,7 @@ export async function writeSites(scratch: string, hold: RowHold, archive: string
     clusterName: 'world',
     partitions: 16,
     replicas: 2,
+    policy: 'PA/EC',
     primarySite: 'eu',
     witnessSite: 'third',
     limits: { requestTimeoutMs: '20s', silenceMaxMs: '3s' },

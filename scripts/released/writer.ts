@@ -83,7 +83,7 @@ export class Writer {
     writeFileSync(file, JSON.stringify({ ...this.settings, ...own }));
     const started = new TestProcess([...this.#command, 'start', '--config', file]);
     this.#processes.set(name, started);
-    await started.waitForOutput(/node-ready/, 60_000);
+    await started.waitForRedisPort(60_000);
     this.#terminals.set(name, await Terminal.open(this.port(name)));
   }
 

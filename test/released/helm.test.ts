@@ -1,4 +1,4 @@
-/** The chart and the nodes of 0.5.0, upgraded by the commands of the manual, with the real StatefulSet controller. */
+/** The chart and the nodes of the previous release, upgraded by the commands of the manual, with the real StatefulSet controller. */
 
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
@@ -9,7 +9,7 @@ import { Redis } from 'ioredis';
 import { skipWithoutApiServer } from '../support/api-server.ts';
 import { type ChartReleases, useControlPlane } from '../support/chart-release.ts';
 import { addressOf } from '../support/fake-kubelet.ts';
-import { FIFTH_RELEASE, installReleased, type Release } from './package.ts';
+import { installReleased, PREVIOUS_RELEASE, type Release } from './package.ts';
 
 const guide = readFileSync(new URL('../../docs/operating/upgrading.md', import.meta.url), 'utf8');
 const members = 'shop-0 shop-1 shop-2 shop-3';
@@ -17,7 +17,8 @@ const members = 'shop-0 shop-1 shop-2 shop-3';
 /** Installs a release, and runs the first shell block below a heading of the manual. Data and members must be the same afterwards. */
 async function upgrade(cluster: ChartReleases, release: Release, heading: string): Promise<void> {
   async function incrementTo(count: number): Promise<void> {
-    const client = new Redis({ host: addressOf('shop-0'), port: cluster.port });
+    const password = await cluster.password();
+    const client = new Redis({ host: addressOf('shop-0'), port: cluster.port, password });
     try {
       for (let i = 0; i < 100; i++) assert.equal(await client.incr(`key:${i}`), count);
     } finally {
@@ -42,6 +43,6 @@ async function upgrade(cluster: ChartReleases, release: Release, heading: string
 describe('an upgrade on Kubernetes keeps the data and the members', { skip: skipWithoutApiServer() }, () => {
   const open = useControlPlane();
 
-  it('from 0.5.0, by a rollout', async (context) =>
-    upgrade(await open(context), FIFTH_RELEASE, 'Upgrading from 0.5.0'));
+  it('by a rollout', async (context) =>
+    upgrade(await open(context), PREVIOUS_RELEASE, `Upgrading from ${PREVIOUS_RELEASE.version}`));
 });

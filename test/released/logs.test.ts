@@ -50,13 +50,13 @@ function testStoredLogs(release: Release): void {
   });
 
   if (release === FOURTH_RELEASE) return;
-  it('have data format 4, with WAL references and chunked strings', async () => {
+  it('have WAL references and chunked strings', async () => {
     const folder = join(directory, 'cluster');
     unpack(release, 'cluster.tar.br', folder);
     // The third node was stopped before the last writes.
     for (const name of cluster.nodes.slice(0, 2)) {
       const dataDir = join(folder, name);
-      assert.equal(readIdentity({ dataDir })?.format, 4);
+      assert.ok(readIdentity({ dataDir })!.format >= 4);
       const counts = await format4CountsOf(installed, dataDir);
       assert.ok(counts.references > 0 && counts.chunkedRows > 0, `${name}: ${JSON.stringify(counts)}`);
     }

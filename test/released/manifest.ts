@@ -100,6 +100,26 @@ export interface Backups {
   readonly reads: readonly Probe[];
 }
 
+/** A cluster with JSON documents and the change feed, and the archive that was made of it afterwards. */
+export interface FeedCluster extends StoredCluster {
+  /** Milliseconds since 1970. The feed keeps its records for a year from then. */
+  readonly writtenAt: number;
+  readonly clusterId: string;
+  /** The id of the feed's last record. */
+  readonly lastId: string;
+  readonly feedReads: readonly Probe[];
+  /** Reads of the keys. */
+  readonly reads: readonly Probe[];
+  /** Reads of the functions, settings, policies and users. */
+  readonly stateReads: readonly Probe[];
+  /** It has a backup, later writes, a FLUSHALL and a last write. */
+  readonly archive: {
+    readonly flushId: string;
+    readonly beforeFlush: readonly Probe[];
+    readonly latest: readonly Probe[];
+  };
+}
+
 /** The optional parts exist from 0.3.0 on. */
 export interface Manifest {
   readonly lone: Directories;
@@ -111,6 +131,8 @@ export interface Manifest {
   readonly multiSite?: SitesCluster;
   readonly sizeLimit?: LimitedCluster;
   readonly backups?: Backups;
+  /** From 0.6.0 on. */
+  readonly feed?: FeedCluster;
 }
 
 const longest = 400;

@@ -1,6 +1,6 @@
 /**
  * Installs the package of a release (`test/fixtures/released/COMMIT/package.tar.br`) as `node_modules/dure` of a folder.
- * Its dependencies come from `dependencies/` if they are there, and otherwise from this checkout. Releases 0.1.0 and 0.2.0 have data only.
+ * A dependency comes from `dependencies/` if that requires the same version, and otherwise from this checkout. Releases 0.1.0 and 0.2.0 have data only.
  */
 
 import assert from 'node:assert/strict';
@@ -9,6 +9,7 @@ import { existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { brotliDecompressSync } from 'node:zlib';
+import older from './dependencies/package.json' with { type: 'json' };
 
 const ownModules = fileURLToPath(new URL('../../node_modules/', import.meta.url));
 const olderModules = fileURLToPath(new URL('./dependencies/node_modules/', import.meta.url));
@@ -24,12 +25,16 @@ export const SECOND_RELEASE: Release = { version: '0.2.0', commit: 'cfb33fa1' };
 export const THIRD_RELEASE: Release = { version: '0.3.0', commit: '83cbe0ae' };
 export const FOURTH_RELEASE: Release = { version: '0.4.0', commit: '3f7f19d8' };
 export const FIFTH_RELEASE: Release = { version: '0.5.0', commit: '1761135a' };
+export const SIXTH_RELEASE: Release = { version: '0.6.0', commit: 'cf6d7314' };
+/** The release from which a running cluster can be upgraded. */
+export const PREVIOUS_RELEASE: Release = SIXTH_RELEASE;
 export const RELEASES: readonly Release[] = [
   FIRST_RELEASE,
   SECOND_RELEASE,
   THIRD_RELEASE,
   FOURTH_RELEASE,
   FIFTH_RELEASE,
+  SIXTH_RELEASE,
 ];
 
 export function releaseNamed(commit: string | undefined): Release {
@@ -71,9 +76,11 @@ export function installReleased(release: Release, directory: string): ReleasedPa
     dependencies: Record<string, string>;
     optionalDependencies?: Record<string, string>;
   };
-  for (const name of [...Object.keys({ ...dependencies, ...optionalDependencies }), '@types/node']) {
-    const found = [olderModules, ownModules].map((folder) => join(folder, name)).find(existsSync);
-    assert.ok(found, `the released package needs ${name} to run: add it to test/released/dependencies`);
+  const olderVersions: Readonly<Record<string, string>> = older.dependencies;
+  const needed = { ...dependencies, ...optionalDependencies, '@types/node': '*' };
+  for (const [name, version] of Object.entries(needed)) {
+    const found = join(olderVersions[name] === version ? olderModules : ownModules, name);
+    assert.ok(existsSync(found), `the released package needs ${name}: add it to test/released/dependencies`);
     mkdirSync(dirname(join(modules, name)), { recursive: true });
     symlinkSync(found, join(modules, name));
   }

@@ -7,7 +7,6 @@
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { after, before, it } from 'node:test';
-import type { PoliciesResponse } from '../../src/http/api/policies.ts';
 import { Terminal } from '../nemesis/terminal.ts';
 import { ExactLoad } from '../support/exact-load.ts';
 import { DURE, run } from '../support/process.ts';
@@ -24,18 +23,20 @@ export function testRollingUpgrade(release: Release, count: number): void {
   const names = Array.from({ length: count }, (_, at) => `n${at + 1}`);
   // Without hash tags, the keys of a transaction span groups if there are several.
   const load = new ExactLoad([
-    ...['{a}', 'plain:', 'strict:'].map((prefix) => ({ database: 0, prefix, hasTransactions: true })),
+    ...['{a}', 'plain:', 'available:'].map((prefix) => ({ database: 0, prefix, hasTransactions: true })),
     { database: 1, prefix: '', hasTransactions: true },
   ]);
   after(() => load.detachAll());
   const settings = {
     partitions: 64,
-    policies: [{ prefix: 'strict:', policy: 'PC/EC' }],
+    policies: [{ prefix: 'available:', policy: 'PA/EC' }],
     // A busy machine may stall a node for a second, which would be a second fault.
     limits: { requestTimeoutMs: '10s', silenceMaxMs: '3s' },
   };
   const { directory, nodes } = temporaryNodes({ nodes: names, settings });
   const released = installReleased(release, join(directory, 'program')).command;
+  let clusterId: string | undefined;
+  let patches = 0;
 
   async function attachWhenReady(name: string): Promise<void> {
     const isReady = async (): Promise<boolean> =>
@@ -72,6 +73,8 @@ export function testRollingUpgrade(release: Release, count: number): void {
         [['MSET', ...keys.flatMap((key) => [key, '1'])], 'OK'],
         ...keys.map((key) => [['INCR', key], '(integer) 2'] as const),
         ...keys.map((key) => [['GET', key], '2'] as const),
+        [['KEYS', '*:23'], '[key:23]'],
+        [['DBSIZE'], `(integer) ${keys.length}`],
         [['FLUSHDB'], 'OK'],
         [['EXISTS', ...keys], '(integer) 0'],
       ];
@@ -88,16 +91,15 @@ export function testRollingUpgrade(release: Release, count: number): void {
     }
   }
 
-  /** Returns the default policy of each node. */
-  function defaults(): Promise<string[]> {
-    return Promise.all(
-      names.map(async (name) => {
-        const { policies } = (await (
-          await fetch(nodes.url(name, '/v1/policies'))
-        ).json()) as PoliciesResponse;
-        return policies[0]!.policy;
-      }),
-    );
+  /** Changes a document through each node. The feed of each must then have every change since the start, in order. */
+  async function patchAndFollow(): Promise<void> {
+    for (const name of names)
+      assert.equal(await nodes.ask(name, 'JSON.NUMINCRBY', 'document', '$.count', '1'), `[${++patches}]`);
+    for (const name of names) {
+      const records = await nodes.ask(name, 'XRANGE', '__changes__', '-', '+');
+      const counts = [...records.matchAll(/count\\":(\d+)/g)].map(([, count]) => Number(count));
+      assert.deepEqual(counts, [...Array(patches + 1).keys()], name);
+    }
   }
 
   /** Checks the users, the policy and the function that `before` stores. */
@@ -125,28 +127,22 @@ export function testRollingUpgrade(release: Release, count: number): void {
       ['n2', 'ACL SETUSER former on >secret +@all'],
       ['n2', 'ACL DELUSER former'],
       ['n3', 'DURE.POLICY SET cart: PA/EC SIBLINGS'],
+      ['n3', 'DURE.CHANGES ENABLE PREFIX document'],
+      ['n1', 'JSON.SET document $ {"count":0}'],
     ] as const)
       assert.doesNotMatch(await nodes.ask(name, ...line.split(' ')), /error/);
+    clusterId = (await nodes.status('n1')).clusterState!.id;
     for (const name of names) await attachWhenReady(name);
     await load.progress();
   });
 
-  it('serves with one upgraded node, although its default policy differs', async () => {
+  it('serves with one upgraded node, and changes users through either release', async () => {
     await restart('n1', DURE);
-    assert.deepEqual(await defaults(), ['PC/EC', ...names.slice(1).map(() => 'PA/EC')]);
-    for (const words of [['status'], ['policy', 'list']]) {
-      const { stdout } = await run([
-        ...DURE,
-        ...words,
-        '--node',
-        `127.0.0.1:${nodes.httpPort('n1')}`,
-        '--json',
-      ]);
-      assert.match(stdout, /they run releases with different defaults/);
-    }
     await load.progress();
     await assertRulesAt('n1');
-    assert.match(await nodes.ask('n1', 'ACL', 'SETUSER', 'late'), /upgrade/);
+    assert.equal(await nodes.ask('n1', 'ACL', 'SETUSER', 'late'), 'OK');
+    assert.equal(await nodes.ask('n2', 'ACL', 'DELUSER', 'late'), '(integer) 1');
+    await patchAndFollow();
     await useChunks('chunks:mixed');
     await fillAndFlush();
   });
@@ -162,6 +158,7 @@ export function testRollingUpgrade(release: Release, count: number): void {
       await restart(name, DURE);
       // The last node of the release then has only upgraded peers.
       if (name === names.at(-2)) await fillAndFlush();
+      await patchAndFollow();
     }
     await load.progress();
   });
@@ -180,17 +177,10 @@ export function testRollingUpgrade(release: Release, count: number): void {
     for (const name of names) assert.match(await nodes.ask(name, 'AUTH', 'reader', 'secret'), /WRONGPASS/);
   });
 
-  it('gives all nodes one cluster id', async () => {
-    const statuses = await Promise.all(names.map((name) => nodes.status(name)));
-    const ids = new Set(statuses.map(({ clusterState }) => clusterState?.id));
-    assert.equal(ids.size, 1);
-    assert.match([...ids].join(), /^[0-9a-f]{32}$/);
-  });
-
-  it('ends with the present default on every node, and nothing outstanding', async () => {
-    assert.deepEqual(new Set(await defaults()), new Set(['PC/EC']));
+  it('ends with the same cluster id, and nothing outstanding', async () => {
+    assert.match(clusterId!, /^[0-9a-f]{32}$/);
+    for (const name of names) assert.equal((await nodes.status(name)).clusterState?.id, clusterId);
     const { code, stdout } = await run([...DURE, 'status', '--node', `127.0.0.1:${nodes.httpPort('n1')}`]);
     assert.equal(code, 0, stdout);
-    assert.doesNotMatch(stdout, /different .*policies/);
   });
 }

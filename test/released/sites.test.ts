@@ -66,7 +66,8 @@ function testUnnamedDefault(release: Release): void {
 
 for (const release of releasesWith('multiSite')) {
   describe(`the data of two sites and a witness of ${release.version}`, () => testSites(release));
-  describe('the same without a named default policy', () => testUnnamedDefault(release));
+  if (readManifest(release).multiSite!.settings.policy === undefined)
+    describe('the same without a named default policy', () => testUnnamedDefault(release));
 }
 
 describe('the sites of 0.3.0 without their consensus records', () => {

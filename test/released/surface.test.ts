@@ -9,19 +9,13 @@ import { describe, it } from 'node:test';
 import { pathToFileURL } from 'node:url';
 import { DURE, run } from '../support/process.ts';
 import type { Nodes } from './nodes.ts';
-import { FIFTH_RELEASE, installReleased } from './package.ts';
+import { PREVIOUS_RELEASE, installReleased } from './package.ts';
 import { temporaryNodes } from './stored.ts';
-
-/** Each has an upgrade step in CHANGELOG.md. */
-const removed = /^dure rebalance|\/v1\/topology\/rebalance$| --protocol-version-max$| --through$/;
 
 function assertKept(released: readonly string[], present: readonly string[], example: string): void {
   assert.ok(released.includes(example), `"${example}" was not read from the release`);
   const lost = new Set(released).difference(new Set(present));
-  assert.deepEqual(
-    [...lost].filter((name) => !removed.test(name)),
-    [],
-  );
+  assert.deepEqual([...lost], []);
 }
 
 /** Prints every command with each of its flags. It reads the help of all commands in one process. */
@@ -84,12 +78,12 @@ async function servedBy(nodes: Nodes, command: readonly string[]): Promise<strin
   return names;
 }
 
-describe(`this checkout keeps the names of ${FIFTH_RELEASE.version}`, () => {
+describe(`this checkout keeps the names of ${PREVIOUS_RELEASE.version}`, () => {
   const { directory, nodes } = temporaryNodes({
     nodes: ['n1', 'n2'],
     settings: { partitions: 16, replicas: 2, storage: { engine: 'memory' } },
   });
-  const { root, command } = installReleased(FIFTH_RELEASE, join(directory, 'program'));
+  const { root, command } = installReleased(PREVIOUS_RELEASE, join(directory, 'program'));
   const [released, present] = [pathToFileURL(join(root, 'dist/')), new URL('../../', import.meta.url)];
 
   it('in the command line, which has a flag for each setting', async () => {

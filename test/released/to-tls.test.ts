@@ -1,5 +1,5 @@
 /**
- * A cluster of 0.5.0 is upgraded, and then switched to TLS between its nodes, one node at a time and under load. It
+ * A cluster of the previous release is upgraded, and then switched to TLS between its nodes, one node at a time and under load. It
  * follows the steps of `docs/operating/security.md`: first both kinds of connection, then TLS only.
  */
 
@@ -14,11 +14,11 @@ import { DURE } from '../support/process.ts';
 import { until } from '../support/wait.ts';
 import { Load } from './load.ts';
 import { Nodes } from './nodes.ts';
-import { FIFTH_RELEASE, installReleased } from './package.ts';
+import { PREVIOUS_RELEASE, installReleased } from './package.ts';
 
 const names = ['n1', 'n2', 'n3'];
 
-describe('a cluster of 0.5.0 that switches to TLS between nodes, one node at a time', () => {
+describe('an upgraded cluster that switches to TLS between nodes, one node at a time', () => {
   const directory = mkdtempSync(join(tmpdir(), 'dure-to-tls-'));
   const nodes = new Nodes(directory, names, {
     partitions: 16,
@@ -35,7 +35,7 @@ describe('a cluster of 0.5.0 that switches to TLS between nodes, one node at a t
   before(async () => {
     writeFileSync(peers.authorityFile, cert);
     writeFileSync(peers.authorityKeyFile, key);
-    const { command } = installReleased(FIFTH_RELEASE, join(directory, 'program'));
+    const { command } = installReleased(PREVIOUS_RELEASE, join(directory, 'program'));
     await nodes.startAll(command);
     await nodes.restartAll(DURE);
     await nodes.settled();
