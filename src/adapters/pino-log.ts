@@ -6,6 +6,7 @@
  */
 
 import { type DestinationStream, type Logger, pino, stdTimeFunctions } from 'pino';
+import { escapeControls } from '../base/control-characters.ts';
 import type { Log, LogFields, LogLevel } from '../ports/log.ts';
 
 export type LogFormat = 'auto' | 'json' | 'pretty';
@@ -25,6 +26,9 @@ export interface PinoLogOptions {
   readonly colors?: boolean;
 }
 
+/** Line ends and colours. Those of a field are escaped already, because both formats write fields as JSON. */
+const ownSequences = /(\n|\x1b\[\d+m)/;
+
 export class PinoLog implements Log {
   readonly #logger: Logger;
   readonly #stream: DestinationStream;
@@ -41,7 +45,8 @@ export class PinoLog implements Log {
     const file = pino.destination({ dest: descriptor, sync: true });
     // The reader of the output may exit first, which must not crash this process.
     file.on('error', () => {});
-    const stream = pretty ? await prettyStream(file, options.colors ?? terminal) : file;
+    const format = pretty ? await prettyFormat(options.colors ?? terminal) : (line: string) => line;
+    const stream = { write: (line: string) => file.write(escapeControls(format(line), ownSequences)) };
     const prettyBase = options.isShared === true ? { name: options.nodeId } : null;
     const logger = pino(
       {
@@ -67,12 +72,10 @@ export class PinoLog implements Log {
   }
 }
 
-async function prettyStream(destination: DestinationStream, colorize: boolean): Promise<DestinationStream> {
+async function prettyFormat(colorize: boolean): Promise<(line: string) => string> {
   // Loaded only when needed.
-  const { default: pretty } = await import('pino-pretty');
-  return pretty({
-    destination: destination as unknown as NodeJS.WritableStream,
-    sync: true,
+  const { prettyFactory } = await import('pino-pretty');
+  return prettyFactory({
     colorize,
     singleLine: true,
     translateTime: 'SYS:HH:MM:ss.l',

@@ -8,7 +8,8 @@
  * left), because clocks differ.
  */
 
-import { ByteReader, type ByteString, type ByteWriter } from '../base/bytes.ts';
+import { ByteReader, type ByteString, type ByteWriter, displayText, utf8ByteString } from '../base/bytes.ts';
+import { escapeControls } from '../base/control-characters.ts';
 import { CodedError, type ErrorCode, type Outcome } from '../base/errors.ts';
 import type { Position } from '../log/messages.ts';
 import { FRAME_HEADER_BYTES } from './frame.ts';
@@ -622,16 +623,15 @@ function codeAt(index: number): ErrorCode {
 
 const outcomes: readonly Outcome[] = ['fail', 'unknown', 'none'];
 
-/** Encodes an error for `readError`. The message is limited to 1,000 printable ASCII characters. */
+/** Encodes an error for `readError`. The message is limited to 1,000 characters, and its control characters are escaped. */
 export function writeError(writer: ByteWriter, error: CodedError): void {
   writer.u8(codes.indexOf(error.code));
   writer.u8(outcomes.indexOf(error.outcome));
-  const message = error.message.slice(0, 1000).replace(/[^\x20-\x7e]/g, '?');
-  writer.text(message);
+  writer.text(utf8ByteString(escapeControls(error.message.slice(0, 1000))));
 }
 
 export function readError(reader: ByteReader): CodedError {
   const code = codeAt(reader.u8());
   const outcome = outcomes[reader.u8()] ?? 'unknown';
-  return new CodedError(code, outcome, reader.text());
+  return new CodedError(code, outcome, displayText(reader.text()));
 }

@@ -17,6 +17,7 @@ import { PassThrough } from 'node:stream';
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { z } from 'zod';
 import { BYTES_EMPTY, type ByteString, bytesOf, utf8ByteString } from '../../base/bytes.ts';
+import { escapeControls } from '../../base/control-characters.ts';
 import type { CodedError } from '../../base/errors.ts';
 import { PATTERN_CHARS_MAX } from '../../base/glob.ts';
 import { jsonTextOf, strictUtf8Text } from '../../base/json.ts';
@@ -163,8 +164,9 @@ class MessageStream extends PassThrough {
     const pattern =
       kind === TOPIC_PATTERN ? `"pattern":${JSON.stringify(strictUtf8Text(bytesOf(name)))},` : '';
     const data = `{${keyField(channel, 'channel')},${pattern}${payloadField(payload)}}`;
-    // JSON may span several lines, and each needs its own `data:` prefix.
-    this.write(`data: ${data.replace(/\r\n|\r|\n/g, '\ndata: ')}\n\n`);
+    // JSON may have tabs and line ends between its tokens, and each line needs its own `data:` prefix.
+    const lines = data.replaceAll('\t', ' ').split(/\r\n|\r|\n/);
+    this.write(`${lines.map((line) => `data: ${escapeControls(line)}\n`).join('')}\n`);
     if (this.writableLength + this.readableLength > unreadBytesMax) this.destroy();
   }
 

@@ -1,5 +1,6 @@
 /** What the output of all commands shares: error messages, tables and colour. */
 
+import { escapeControls } from '../../base/control-characters.ts';
 import { EXIT } from '../exit-codes.ts';
 
 /** An output stream, which may be a terminal. */
@@ -18,16 +19,33 @@ export function fail(message: string, exitCode: number = EXIT.failed): number {
   return exitCode;
 }
 
-/** Aligns rows in columns, to the left unless `isRight` says otherwise. */
+/** Begins a character that takes two columns: the wide and fullwidth ones of Unicode's East Asian Width, and emoji. */
+const wideCharacter =
+  /^[\p{Emoji_Presentation}\u1100-\u115f\u2e80-\u303e\u3041-\ua4cf\ua960-\ua97f\uac00-\ud7a3\uf900-\ufaff\ufe10-\ufe19\ufe30-\ufe6f\uff01-\uff60\uffe0-\uffe6\u{20000}-\u{3fffd}]/u;
+let graphemes: Intl.Segmenter | undefined;
+
+/** Returns the number of columns that a text without control characters takes in a terminal. */
+export function columnsOf(text: string): number {
+  if (/^[ -~]*$/.test(text)) return text.length;
+  graphemes ??= new Intl.Segmenter();
+  let columns = 0;
+  for (const { segment } of graphemes.segment(text)) columns += wideCharacter.test(segment) ? 2 : 1;
+  return columns;
+}
+
+/** Aligns rows in columns, to the left unless `isRight` says otherwise. Control characters are escaped. */
 export function alignedLines(
   rows: readonly (readonly string[])[],
   isRight: (column: number) => boolean = () => false,
   gap = '  ',
 ): string[] {
-  const widths = rows[0]!.map((_, column) => Math.max(...rows.map((row) => row[column]!.length)));
-  const padded = (cell: string, column: number): string =>
-    isRight(column) ? cell.padStart(widths[column]!) : cell.padEnd(widths[column]!);
-  return rows.map((row) => row.map(padded).join(gap).trimEnd());
+  const cells = rows.map((row) => row.map((cell) => escapeControls(cell)));
+  const widths = cells[0]!.map((_, column) => Math.max(...cells.map((row) => columnsOf(row[column]!))));
+  const padded = (cell: string, column: number): string => {
+    const padding = ' '.repeat(widths[column]! - columnsOf(cell));
+    return isRight(column) ? padding + cell : cell + padding;
+  };
+  return cells.map((row) => row.map(padded).join(gap).trimEnd());
 }
 
 /** Follows https://no-color.org: any non-empty NO_COLOR disables colour. */

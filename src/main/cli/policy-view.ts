@@ -6,6 +6,7 @@
  */
 
 import { formatDuration } from '../../base/format.ts';
+import { readableText } from '../../base/quoted-key.ts';
 import type { PoliciesResponse, PolicyJson, PrefixJson } from '../../http/api/policies.ts';
 import { differencesOf } from '../../http/client/policy-differences.ts';
 import { alignedLines } from './output.ts';
@@ -87,8 +88,6 @@ function remarksOf(nodes: readonly NodePolicies[]): readonly string[] {
   return differencesOf(reports).map(({ what, action }) => `${what}: ${action}`);
 }
 
-const printable = /^[\x21-\x7e]+$/;
-
 function bytesText({ prefix, prefixBase64 }: PrefixJson): string {
   const bytes = prefixBase64 === undefined ? Buffer.from(prefix ?? '') : Buffer.from(prefixBase64, 'base64');
   return bytes.toString('latin1');
@@ -102,11 +101,8 @@ export function formatPrefix(policy: PrefixJson): string {
     return text === '' ? `(database ${db})` : `${formatPrefix(own)} (database ${db})`;
   }
   if (text === '') return '(default)';
-  if (text !== undefined && (printable.test(text) || /^[^\p{C}\s"\\]+$/u.test(text))) return text;
-  const escaped = bytesText(policy).replace(/[^\x20-\x7e]|["\\]/g, (byte) => {
-    return `\\x${byte.charCodeAt(0).toString(16).padStart(2, '0')}`;
-  });
-  return `"${escaped}"`;
+  const readable = readableText(bytesText(policy).replace(/["\\]/g, '\\$&'));
+  return readable === text && !text.includes(' ') ? text : `"${readable}"`;
 }
 
 export function namesOf(ids: readonly string[], namesMax = 8): string {

@@ -1,6 +1,7 @@
 /** A progress line, redrawn in place on a terminal and printed periodically to a file or a pipe. */
 
-import type { Output } from './output.ts';
+import { escapeControls } from '../../base/control-characters.ts';
+import { columnsOf, type Output } from './output.ts';
 
 const barCells = 24;
 /** Minimum interval between lines when the output is not a terminal, in milliseconds. */
@@ -16,7 +17,7 @@ export function bar(share: number): string {
 
 export class ProgressLine {
   readonly #out: Output;
-  /** Length of the line currently on the terminal. */
+  /** Columns of the line currently on the terminal. */
   #width = 0;
   #printedAt = Number.NEGATIVE_INFINITY;
 
@@ -25,11 +26,15 @@ export class ProgressLine {
   }
 
   /** @param force print the line even if the minimum interval has not passed */
-  show(line: string, force: boolean = false): void {
+  show(text: string, force: boolean = false): void {
+    const line = escapeControls(text);
     if (this.#out.isTTY === true) {
-      const truncated = line.slice(0, (this.#out.columns ?? columnsDefault) - 1);
-      this.#out.write(`\r${truncated.padEnd(this.#width)}`);
-      this.#width = truncated.length;
+      const columnsMax = Math.max(0, (this.#out.columns || columnsDefault) - 1);
+      let truncated = line.slice(0, columnsMax);
+      while (columnsOf(truncated) > columnsMax) truncated = truncated.slice(0, -1);
+      const width = columnsOf(truncated);
+      this.#out.write(`\r${truncated}${' '.repeat(Math.max(0, this.#width - width))}`);
+      this.#width = width;
       return;
     }
     const now = performance.now();

@@ -8,6 +8,7 @@
 
 import { utf8ByteString } from '../../base/bytes.ts';
 import { plural } from '../../base/format.ts';
+import { keyLabel } from '../../base/key-label.ts';
 import type { ListsJson, TopologyMemberJson, TopologyResponse } from '../../http/api/topology-json.ts';
 import { callNode } from '../../http/client/api-call.ts';
 import { SLOT_COUNT, slotOf } from '../../ring/slots.ts';
@@ -177,7 +178,7 @@ function stripOf(
     }
     lines.push(`${slot} │${cells}│`);
     if (location !== undefined && location.partition >= first && location.partition < first + perLine) {
-      lines.push(`${' '.repeat(labelWidth + 2 + location.partition - first)}▲ ${location.key}`);
+      lines.push(`${' '.repeat(labelWidth + 2 + location.partition - first)}▲ ${keyLabel(location.key)}`);
     }
   }
   return lines;
@@ -212,7 +213,7 @@ function locationLines(
   marks: ReadonlyMap<string, string>,
   paint: Paint,
 ): string[] {
-  const tag = hashed === key ? '' : `, by its hash tag ${hashed}`;
+  const tag = hashed === key ? '' : `, by its hash tag ${keyLabel(hashed)}`;
   const describe = (id: string, location: number): string => {
     const member = members.find((each) => each.id === id);
     const where =
@@ -220,7 +221,7 @@ function locationLines(
     return `  ${location + 1}. ${paint(marks.get(id) ?? ' ', id)} ${id} (${where})`;
   };
   const lines = [
-    `${key} is in slot ${slot}${tag}, partition ${partition}, on`,
+    `${keyLabel(key)} is in slot ${slot}${tag}, partition ${partition}, on`,
     ...owners.map((id, at) => describe(id, at) + (id === leader ? ': leader' : '')),
   ];
   if (leader === null) lines.push('None of them leads now.');

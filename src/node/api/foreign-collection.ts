@@ -2,10 +2,16 @@
 
 import type { ByteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
-import { quotedKey } from '../../base/quoted-key.ts';
 
+const keyBytesMax = 100;
+
+/** Another node recognizes the refusal by this text, so it is part of the protocol, and does not follow `quotedKey`. */
 function messageOf(key: ByteString): string {
-  return `${quotedKey(key)} is a large collection of another group; nothing was written`;
+  const escaped = key
+    .slice(0, keyBytesMax)
+    .replace(/["\\]/g, '\\$&')
+    .replace(/[^ -~]/g, (byte) => `\\x${byte.charCodeAt(0).toString(16).padStart(2, '0')}`);
+  return `"${escaped}"${key.length > keyBytesMax ? '…' : ''} is a large collection of another group; nothing was written`;
 }
 
 export function foreignCollectionError(key: ByteString): CodedError {

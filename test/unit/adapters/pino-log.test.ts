@@ -36,6 +36,22 @@ describe('PinoLog', () => {
     assert.deepEqual([alarm.level, alarm.event, alarm.alarm], ['error', 'clock-ahead', true]);
   });
 
+  it("escapes the control characters of users' text in both formats, and keeps its own colours", async () => {
+    const user = '두레\n\x1b[31m\x7f\x9b\u2028\u202e';
+    const escaped = String.raw`두레\n\u001b[31m\u007f\u009b\u2028\u202e`;
+    for (const format of ['json', 'pretty'] as const)
+      for (const field of ['user', 'error']) {
+        const written = await lines({ level: 'info', format }, (log) =>
+          log.write('warn', 'audit', { [field]: user }),
+        );
+        assert.ok(written.join().includes(escaped), written.join());
+      }
+    const [colored] = await lines({ level: 'info', format: 'pretty', colors: true }, (log) =>
+      log.write('warn', 'audit'),
+    );
+    assert.ok(colored!.includes('\x1b[33mWARN'), colored);
+  });
+
   it('writes a human-readable line in the pretty format', async () => {
     const [line] = await lines({ level: 'debug', format: 'pretty' }, (log) => {
       log.write('warn', 'peer-lost', { peer: 'n3', reason: 'silent' });

@@ -53,6 +53,23 @@ describe('messages over HTTP', () => {
       assert.equal(redis.ask('PUBLISH news x'), ':0|');
     }));
 
+  it('have no control character or line separator that a publisher chose', () =>
+    withHttpApi(async (api) => {
+      const { client: redis } = fakeServer(api.node);
+      const all = await listen(api, 'pattern=*');
+      const text = '두레\x7f\x85\u2028\u2029\u202e';
+      redis.askArgs(['PUBLISH', text, text]);
+      redis.askArgs(['PUBLISH', 'json', `[\t"${text}"]`]);
+      await until(() => all.data.length === 2, 'two events');
+      const escaped = String.raw`"두레\u007f\u0085\u2028\u2029\u202e"`;
+      assert.deepEqual(all.data, [
+        `{"channel":${escaped},"pattern":"*","text":${escaped}}`,
+        `{"channel":"json","pattern":"*","value":[ ${escaped}]}`,
+      ]);
+      all.close();
+      await all.ended;
+    }));
+
   it('work with a standard EventSource, which reconnects after it is disconnected', () =>
     withHttpApi(async (api) => {
       const { port } = new URL((await api.ask('/v1/policies')).url);

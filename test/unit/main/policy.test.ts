@@ -181,7 +181,7 @@ describe('dure policy set and unset', () => {
     assert.equal(set.code, 0);
     assert.match(
       set.out,
-      /^PC\/EC for keys that begin with "a\/b \\xc3\\xa4", on n1, n2\.\nMissed: n3\. It uses the previous policy/,
+      /^PC\/EC for keys that begin with "a\/b ä", on n1, n2\.\nMissed: n3\. It uses the previous policy/,
     );
     const unset = await change(node, '', undefined);
     assert.deepEqual(
@@ -353,7 +353,7 @@ describe('dure policy list', () => {
   it('shows any prefix on one line', () => {
     assert.equal(formatPrefix({ prefix: '' }), '(default)');
     assert.equal(formatPrefix({ prefix: 'straße:' }), 'straße:');
-    assert.equal(formatPrefix({ prefix: 'a\n\x1b[2J"' }), '"a\\x0a\\x1b[2J\\x22"');
+    assert.equal(formatPrefix({ prefix: 'a\n\x1b[2J"' }), '"a\\x0a\\x1b[2J\\""');
     assert.equal(formatPrefix({ prefixBase64: 'AP8=' }), '"\\x00\\xff"');
     assert.equal(formatPrefix({ prefix: '\u202eabc' }), '"\\xe2\\x80\\xaeabc"');
   });

@@ -7,6 +7,7 @@
  */
 
 import type { ByteReader, ByteString } from '../../../base/bytes.ts';
+import { readableText } from '../../../base/quoted-key.ts';
 import { MovingKeys } from '../../../policy/moving-keys.ts';
 import type { Policy, PolicyTable } from '../../../policy/policy.ts';
 import { FAMILY_POLICY } from '../../../wire/messages.ts';
@@ -87,7 +88,7 @@ export class PolicyHandler implements FamilyHandler {
       done: (error, change) => {
         if (change !== undefined)
           log.write('info', 'policy-changed', {
-            prefix,
+            prefix: readableText(prefix),
             set: policy !== undefined,
             forced: isForced,
             missed: change.missed.join(' '),

@@ -7,6 +7,7 @@
  * siblings are not counted.
  */
 
+import { leadingBytes, readableText } from '../../../base/quoted-key.ts';
 import type { Log } from '../../../ports/log.ts';
 import { type RowKey, rowKeyUserKey } from '../../../rows/key.ts';
 import type { SiblingsStatus } from '../../api/status.ts';
@@ -176,14 +177,12 @@ export interface SiblingCounters {
 
 /**
  * Returns a key's prefix for display: up to the first `:` or `/`, or else its first characters and `…`.
- * Unprintable characters become `?`.
+ * Bytes that are no visible characters are escaped.
  */
 export function prefixOf(rowKey: RowKey): string {
   const key = rowKeyUserKey(rowKey);
   const end = key.search(/[:/]/);
   const hasSeparator = end >= 0 && end < prefixBytesMax;
-  const prefixText = hasSeparator ? key.slice(0, end + 1) : key.slice(0, prefixBytesMax / 2);
-  return (
-    prefixText.replace(/[^\x21-\x7e]/g, '?') + (hasSeparator || prefixText.length === key.length ? '' : '…')
-  );
+  const prefixText = hasSeparator ? key.slice(0, end + 1) : leadingBytes(key, prefixBytesMax / 2);
+  return readableText(prefixText) + (hasSeparator || prefixText.length === key.length ? '' : '…');
 }
