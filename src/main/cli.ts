@@ -18,16 +18,19 @@ import {
 import { backupCommand } from './cli/backup-command.ts';
 import { changesCommand } from './cli/changes-command.ts';
 import { completionScript, SHELLS, type Shell } from './cli/completion.ts';
+import { escapeOutput } from './cli/escaped-output.ts';
 import { exportCommand } from './cli/export-command.ts';
 import { importCommand } from './cli/import-command.ts';
 import { initCommand } from './cli/init-command.ts';
 import { nodeCommand, ringCommand } from './cli/node-commands.ts';
+import { refuseDroppedOptions } from './cli/option-rules.ts';
 import {
   addSeedOptions,
   configOption,
   exitOnBrokenPipe,
   flagsOf,
   type ParsedOptions,
+  parseDatabase,
   seedOptionsOf,
 } from './cli/options.ts';
 import { fail } from './cli/output.ts';
@@ -139,8 +142,10 @@ function devCommand(): Command {
     )
     .option('--delay <duration>', 'delay in each direction between two sites, such as 80ms')
     .option('--data-dir <directory>', "parent of the nodes' data directories", '.dure')
-    .option('--engine <name>', 'alias of --storage-engine')
-    .option('--durability <word>', 'alias of --storage-durability')
+    .addOption(new Option('--engine <name>', 'alias of --storage-engine').conflicts('storageEngine'))
+    .addOption(
+      new Option('--durability <word>', 'alias of --storage-durability').conflicts('storageDurability'),
+    )
     .option('--autoscale', 'scale the number of nodes with the load')
     .option('--autoscale-dry-run', 'only print what --autoscale would do');
   addAutoscaleSettings(command);
@@ -151,7 +156,7 @@ function devCommand(): Command {
     const { autoscale, problems } = localAutoscaleOf(command);
     for (const [alias, flag] of Object.entries(devAliases)) {
       const value = options[alias];
-      if (value !== undefined && !flags.has(flag)) flags.set(flag, value);
+      if (value !== undefined) flags.set(flag, value);
     }
     const delay = duration(0, devDelayMsMax);
     const delayMs = options.delay === undefined ? undefined : delay.read(options.delay);
@@ -193,7 +198,7 @@ function statusCommand(): Command {
       'show storage statistics per node: live and dead bytes, write amplification, cache hits, stalls',
     )
     .option('--watch [seconds]', `refresh repeatedly (default: every ${watchSecondsDefault} seconds)`)
-    .option('--check', 'exit with code 2 unless the cluster is healthy');
+    .addOption(new Option('--check', 'exit with code 2 unless the cluster is healthy').conflicts('watch'));
   return command.action(async (options: ParsedOptions) => {
     const { watch } = options;
     const seconds = watch === true ? watchSecondsDefault : watch === undefined ? undefined : Number(watch);
@@ -264,7 +269,7 @@ function policyCommand(): Command {
       '<words...>',
       'PA/EL, PA/EC, PC/EL, PC/EC, or R=1 W=3 STRICT; then modifiers, such as SIBLINGS TTL=30s',
     )
-    .option('--database <number>', 'database number (default: 0)')
+    .option('--database <number>', 'database number (default: 0)', parseDatabase)
     .option('--force', forceHelp)
     .option('--json', 'print JSON');
   set.action((prefix: string, policyText: string[], options: ParsedOptions) =>
@@ -273,7 +278,7 @@ function policyCommand(): Command {
   const unset = addSeedOptions(new Command('unset'))
     .description('remove a policy that was set at run time, so that the configured one applies again')
     .argument('<prefix>', '"" for the default')
-    .option('--database <number>', 'database number (default: 0)')
+    .option('--database <number>', 'database number (default: 0)', parseDatabase)
     .option('--force', forceHelp)
     .option('--json', 'print JSON');
   unset.action((prefix: string, options: ParsedOptions) => change(prefix, undefined, options));
@@ -372,6 +377,7 @@ function refuseKeysAsPaths(command: Command): void {
 }
 
 async function main(): Promise<void> {
+  for (const out of [process.stdout, process.stderr]) escapeOutput(out, process.env);
   const program = new Command('dure')
     .description('Dure: a distributed key-value store that speaks the Redis protocol')
     .version(VERSION, '-v, --version')
@@ -398,6 +404,7 @@ async function main(): Promise<void> {
     .addCommand(completionCommand());
   program.exitOverride();
   hideValuesInErrors(program);
+  refuseDroppedOptions(program);
   program.hook('preAction', (_, command) => refuseKeysAsPaths(command));
   for (const command of program.commands) {
     command.exitOverride().showHelpAfterError(`(dure ${command.name()} --help shows the usage)`);

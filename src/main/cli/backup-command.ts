@@ -4,6 +4,7 @@ import { Command, Option } from 'commander';
 import type { Exemption } from '../../transfer/backup/shrinkage.ts';
 import { duration, integer } from '../config/values.ts';
 import type * as Commands from './backup.ts';
+import { RepeatableOption } from './option-rules.ts';
 import {
   addSeedOptions,
   exitOnBrokenPipe,
@@ -102,12 +103,16 @@ interface BackupFlags {
   readonly full?: true;
   readonly rate?: number;
   readonly accept?: string;
-  readonly mayShrink?: Exemption;
+  readonly mayShrink?: readonly Exemption[];
 }
 
-function parseExemption(text: string, earlier: Exemption = []): Exemption {
-  if (text === 'all' || earlier === 'all') return 'all';
-  return [...earlier, ...text.split(',').map(parseDatabase)];
+function parseExemption(text: string): Exemption {
+  return text === 'all' ? text : text.split(',').map(parseDatabase);
+}
+
+function unionOf(exemptions: readonly Exemption[]): Exemption {
+  const lists = exemptions.filter((each) => each !== 'all');
+  return lists.length < exemptions.length ? 'all' : lists.flat();
 }
 
 export function backupCommand(): Command {
@@ -119,10 +124,12 @@ export function backupCommand(): Command {
       '--accept <id>',
       'accept the losses of this shrunk backup as intended, and compare the new one with it',
     )
-    .option(
-      '--may-shrink <databases>',
-      'never mark a backup as shrunk for these databases, such as 1,2 or all',
-      parseExemption,
+    .addOption(
+      new RepeatableOption(
+        '--may-shrink <databases>',
+        'never mark a backup as shrunk for these databases, such as 1,2 or all',
+        parseExemption,
+      ),
     )
     .addOption(
       new Option(
@@ -137,7 +144,13 @@ export function backupCommand(): Command {
     .action((location: string, { changesOnly, full, rate, accept, mayShrink }: BackupFlags) => {
       const seeds = seedOptionsOf(command.opts<ParsedOptions>());
       if (changesOnly) return run(({ runArchive }) => runArchive(requestOf(command, location), seeds));
-      const options = { seeds, isFull: full === true, bytesPerSecond: rate, acceptedId: accept, mayShrink };
+      const options = {
+        seeds,
+        isFull: full === true,
+        bytesPerSecond: rate,
+        acceptedId: accept,
+        mayShrink: mayShrink && unionOf(mayShrink),
+      };
       return run(({ runBackup }) => runBackup(requestOf(command, location), options));
     });
 }

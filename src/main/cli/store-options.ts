@@ -4,8 +4,19 @@ import { type Command, Option } from 'commander';
 import { S3_ADDRESSINGS, type StoreOptions } from '../../transfer/backup/store.ts';
 import type { ParsedOptions } from './options.ts';
 
+/** A location that lacks its `s3://` would be a local directory. */
+function refuseS3OptionsOfDirectory(owner: Command, running: Command): void {
+  const { s3Endpoint, s3Addressing } = owner.opts<ParsedOptions>();
+  if ((s3Endpoint || s3Addressing) && !/^s3:/i.test(running.args[0] ?? ''))
+    running.error(
+      `error: ${s3Endpoint ? '--s3-endpoint' : '--s3-addressing'} needs a location such as s3://bucket/prefix; nothing was done`,
+    );
+}
+
+/** The command's first argument must be the location. */
 export function addStoreOptions(command: Command): Command {
   return command
+    .hook('preAction', refuseS3OptionsOfDirectory)
     .option('--s3-endpoint <url>', 'URL of an S3-compatible server (default: AWS_ENDPOINT_URL, or else AWS)')
     .addOption(
       new Option(
