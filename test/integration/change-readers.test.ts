@@ -236,7 +236,7 @@ describe('readers of the change feed', () => {
     db.exec("INSERT INTO fields VALUES ('product:0', 'own', 'row')");
     await redis.multi().set('product:3', 'text').hset('product:4', 'd', 1).exec();
     await mirrorUntil([nothing, 'product:0 own row,product:4 d 1']);
-    assert.match((await dure('changes disable')).stdout, /is off.*\nNot covered: cache:/);
+    assert.match((await dure('changes disable --yes')).stdout, /is off.*\nNot covered: cache:/);
     await redis.hset('product:5', 'e', 1);
     const settings = {
       method: 'PUT',

@@ -7,6 +7,7 @@ import { parsePosition, positionText } from '../../rows/feed-position.ts';
 import { COMMAND_NAMES } from '../../rows/feed-rows.ts';
 import { bytes, duration } from '../config/values.ts';
 import type { FollowOptions } from './changes-follow.ts';
+import { RepeatableOption } from './option-rules.ts';
 import { addSeedOptions, type ParsedOptions, parser, runTransfer, seedOptionsOf } from './options.ts';
 
 /** A bare number would be milliseconds, and is far more likely meant as hours or as a Unix time. */
@@ -38,17 +39,15 @@ function parseCursor(text: string): string {
   throw new InvalidArgumentError('Expected the id of a record, "oldest" or "latest".');
 }
 
-function addPrefix(text: string, earlier: readonly ByteString[] = []): ByteString[] {
-  return [...earlier, utf8ByteString(text)];
-}
-
-function addName(text: string, earlier: readonly string[] = []): string[] {
+function parseName(text: string): string {
   const name = COMMAND_NAMES.find((each) => each === text.toUpperCase());
-  if (name !== undefined) return [...earlier, name];
+  if (name !== undefined) return name;
   throw new InvalidArgumentError(
     `Records hold the effects of commands, as one of ${COMMAND_NAMES.join(', ')}.`,
   );
 }
+
+const yesHelp = 'do not ask before deleting records that no backup has archived';
 
 function enableCommand(): Command {
   const command = new Command('enable')
@@ -59,8 +58,11 @@ function enableCommand(): Command {
       'drop records sooner if a node holds more (at first: 1GiB)',
       parser(bytes(FEED_BYTES_MIN), 'a size of at least 64KiB, such as 4GiB'),
     )
-    .option('--prefix <prefix>', 'record only the keys that begin with this; may be repeated', addPrefix)
+    .addOption(
+      new RepeatableOption('--prefix <prefix>', 'record only the keys that begin with this', utf8ByteString),
+    )
     .addOption(new Option('--all', 'record all keys again').conflicts('prefix'))
+    .option('--yes', yesHelp)
     .option('--json', 'print JSON');
   return addSeedOptions(command).action(async (options: ParsedOptions) => {
     const flags = command.opts<{ retention?: number; maxSize?: number; prefix?: ByteString[] }>();
@@ -69,6 +71,7 @@ function enableCommand(): Command {
       runChangesEnable({
         seeds: seedOptionsOf(options),
         json: options.json === true,
+        isConfirmedAlready: options.yes === true,
         retentionMs: flags.retention,
         bytesMax: flags.maxSize,
         prefixes: options.all === true ? [] : flags.prefix,
@@ -78,10 +81,12 @@ function enableCommand(): Command {
 }
 
 function disableCommand(): Command {
-  const command = new Command('disable').description('turn the feed off, and delete its records');
+  const command = new Command('disable')
+    .description('turn the feed off, and delete its records')
+    .option('--yes', yesHelp);
   return addSeedOptions(command).action(async (options: ParsedOptions) => {
     const { runChangesDisable } = await import('./changes.ts');
-    await runTransfer(() => runChangesDisable(seedOptionsOf(options)));
+    await runTransfer(() => runChangesDisable(seedOptionsOf(options), options.yes === true));
   });
 }
 
@@ -111,12 +116,16 @@ function followCommand(): Command {
     .option('--until <time>', 'exit at this time, or at "now"', (text) =>
       text === 'now' ? text : parseTime(text),
     )
-    .option(
-      '--prefix <prefix>',
-      'only flushes, and the keys that begin with this; may be repeated',
-      addPrefix,
+    .addOption(
+      new RepeatableOption(
+        '--prefix <prefix>',
+        'only flushes, and the keys that begin with this',
+        utf8ByteString,
+      ),
     )
-    .option('--command <name>', 'only this command, such as FLUSHALL or DEL; may be repeated', addName);
+    .addOption(
+      new RepeatableOption('--command <name>', 'only this command, such as FLUSHALL or DEL', parseName),
+    );
   return addSeedOptions(command).action(async (options: ParsedOptions) => {
     const {
       after,

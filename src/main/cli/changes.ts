@@ -8,13 +8,16 @@ import type { Cluster } from '../../transfer/cluster.ts';
 import { TransferError } from '../../transfer/errors.ts';
 import { fieldOf, listOf, textOf } from '../../transfer/replies.ts';
 import type { Argument } from '../../transfer/resp-connection.ts';
+import { EXIT } from '../exit-codes.ts';
 import { feedLines, uncoveredLines } from './changes-view.ts';
 import type { SeedOptions } from './cluster-seeds.ts';
 import { openSelectedCluster } from './open-cluster.ts';
+import { isLossAccepted, LOSS_BY_DISABLING, lossByOptions } from './unarchived-changes.ts';
 
 export interface EnableOptions {
   readonly seeds: SeedOptions;
   readonly json: boolean;
+  readonly isConfirmedAlready: boolean;
   readonly retentionMs: number | undefined;
   readonly bytesMax: number | undefined;
   /** Empty for all keys. */
@@ -49,15 +52,17 @@ export async function describeFeed(cluster: Cluster): Promise<FeedDescription | 
   };
 }
 
-/** Runs a subcommand that returns its output, and resolves to the exit code. */
+/** Runs a subcommand that returns its output, or undefined if the user has declined, and resolves to the exit code. */
 async function run(
   seeds: SeedOptions,
   name: string,
-  action: (cluster: Cluster) => Promise<readonly string[]>,
+  action: (cluster: Cluster) => Promise<readonly string[] | undefined>,
 ): Promise<number> {
   const cluster = await openSelectedCluster(seeds, `changes ${name}`);
   try {
-    process.stdout.write(`${(await action(cluster)).join('\n')}\n`);
+    const lines = await action(cluster);
+    if (lines === undefined) return EXIT.failed;
+    process.stdout.write(`${lines.join('\n')}\n`);
     return 0;
   } finally {
     cluster.close();
@@ -67,12 +72,15 @@ async function run(
 export function runChangesEnable({
   seeds,
   json,
+  isConfirmedAlready,
   retentionMs,
   bytesMax,
   prefixes,
 }: EnableOptions): Promise<number> {
   return run(seeds, 'enable', async (cluster) => {
     const before = await describeFeed(cluster);
+    const loss = before && lossByOptions(before, { retentionMs, bytesMax, prefixes }, Date.now());
+    if (loss !== undefined && !isConfirmedAlready && !(await isLossAccepted(cluster, loss))) return undefined;
     await ask(
       cluster,
       'ENABLE',
@@ -90,9 +98,11 @@ export function runChangesEnable({
   });
 }
 
-export function runChangesDisable(seeds: SeedOptions): Promise<number> {
+export function runChangesDisable(seeds: SeedOptions, isConfirmedAlready: boolean): Promise<number> {
   return run(seeds, 'disable', async (cluster) => {
     const before = await describeFeed(cluster);
+    if (before !== undefined && !isConfirmedAlready && !(await isLossAccepted(cluster, LOSS_BY_DISABLING)))
+      return undefined;
     await ask(cluster, 'DISABLE');
     if (before === undefined) return ['The change feed was already off.'];
     return ['The change feed is off, and its records are deleted.', ...uncoveredLines(before)];

@@ -1,6 +1,8 @@
 /** `dure site`: adds, removes and lists the sites of a cluster. See docs/operating/sites.md. */
 
 import { Command } from 'commander';
+import { EXIT } from '../exit-codes.ts';
+import { isConfirmed } from './confirmation.ts';
 import { baseCommand, change, changeCommand } from './node-commands.ts';
 import { exitOnBrokenPipe, type ParsedOptions, seedOptionsOf } from './options.ts';
 
@@ -32,6 +34,21 @@ function addCommand(): Command {
     );
 }
 
+/** A removal by force begins a new change feed. Without a majority the feed cannot be read, so any record may be unarchived. */
+async function isFeedLossAccepted(options: ParsedOptions): Promise<boolean> {
+  const { discoverNodes } = await import('./cluster-seeds.ts');
+  const found = await discoverNodes(seedOptionsOf(options), 'site remove', process.stderr);
+  if (found === undefined) {
+    process.exitCode = EXIT.failed;
+    return false;
+  }
+  if (found.nodes.every(({ answer }) => answer?.changes === undefined)) return true;
+  return await isConfirmed(
+    '--force may begin a new change feed, which deletes its records. "dure restore --at" cannot restore those that no backup has archived.\n',
+    'Continue',
+  );
+}
+
 function removeCommand(): Command {
   return changeCommand('remove', "take a site's replicas away; its nodes can then leave")
     .argument('<name>', 'its name')
@@ -40,9 +57,12 @@ function removeCommand(): Command {
       '--force',
       'with --lost: also if the other sites have no majority, or may lack some of its writes',
     )
-    .action((name: string, options: ParsedOptions) => {
+    .option('--yes', 'with --force: do not ask before deleting the records of the change feed')
+    .action(async (name: string, options: ParsedOptions) => {
       const isForced = options.force === true;
-      return change(
+      if (isForced && options.yes !== true && options.plan !== true && !(await isFeedLossAccepted(options)))
+        return;
+      await change(
         options.lost === true || isForced
           ? { kind: 'lost-site', name, force: isForced }
           : { kind: 'site', name, role: 'new' },
