@@ -2,6 +2,7 @@
 
 import { type ByteString, type ByteWriter, transientWriter } from '../../../base/bytes.ts';
 import { databaseOf, keyInDatabase } from '../../../ring/databases.ts';
+import { type DivisibleName, dividedArguments } from '../../../rows/feed-commands.ts';
 import {
   type CommandName,
   LARGE_VALUE_BYTES_MIN,
@@ -26,9 +27,6 @@ export interface Records {
   readonly largeValues: readonly LargeValue[];
 }
 
-/** A longer list of elements is divided among several commands, so that a consumer never gets a huge one. */
-const argumentsMax = 1024;
-
 export class EffectWriter {
   readonly #writer: ByteWriter = transientWriter(256);
   /** Where the open record begins; negative if there is none. */
@@ -46,13 +44,14 @@ export class EffectWriter {
 
   /** Writes as many commands as the elements need, and none if there are none. An element may be a pair of arguments. */
   commands(
-    name: CommandName,
+    name: DivisibleName,
     key: ByteString,
     elements: readonly Argument[],
     ...first: readonly Argument[]
   ): void {
-    for (let at = 0; at < elements.length; at += argumentsMax)
-      this.command(name, key, ...first, ...elements.slice(at, at + argumentsMax));
+    if (elements.length === 0) return;
+    for (const args of dividedArguments(name, [keyInDatabase(key), ...first, ...elements]))
+      this.write(databaseOf(key), name, args);
   }
 
   write(database: number, name: CommandName, args: readonly Argument[]): void {
