@@ -31,6 +31,8 @@ export function objectStoreTests(open: () => Promise<ObjectStore>): void {
       sizes.map((size) => [`data/${size}`, size]),
     );
     assert.ok(listed.every(({ modifiedAt }) => Math.abs(Date.now() - modifiedAt) < 15 * 60_000));
+    const later = (await store.list('data', 'data/1')).map(({ name }) => name);
+    assert.ok(later.includes(`data/${sizes[2]}`) && later.includes(`data/${sizes[3]}`));
     await store.remove([...listed.map(({ name }) => name), 'data/missing']);
     assert.deepEqual(await store.list('data'), []);
     await assert.rejects(concatenated(store.read('data/1'), 1), MissingObject);

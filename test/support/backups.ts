@@ -29,12 +29,14 @@ export class MemoryStore implements ObjectStore {
     return [...this.objects.keys()].filter((name) => name.startsWith(folder)).sort();
   }
 
-  async list(folder: string): Promise<StoredObject[]> {
+  async list(folder: string, after = ''): Promise<StoredObject[]> {
     await this.before('list', folder);
-    return this.names(`${folder}/`).map((name) => {
-      const { content, modifiedAt } = this.objects.get(name)!;
-      return { name, bytes: content.length, modifiedAt };
-    });
+    return this.names(`${folder}/`)
+      .filter((name) => name > after)
+      .map((name) => {
+        const { content, modifiedAt } = this.objects.get(name)!;
+        return { name, bytes: content.length, modifiedAt };
+      });
   }
 
   async *read(name: string): AsyncGenerator<Uint8Array> {

@@ -4,9 +4,9 @@ import { formatBytes, plural } from '../../base/format.ts';
 import { ErrorReply } from '../../resp/value.ts';
 import { type ArchiveResult, archiveChanges } from '../../transfer/archive/archiver.ts';
 import { BackupFeed } from '../../transfer/archive/backup-feed.ts';
+import { listArchive } from '../../transfer/archive/ends.ts';
 import { FeedGap, LiveFeed } from '../../transfer/archive/live-feed.ts';
 import { archiveProblems, mergedRanges, restorableRanges } from '../../transfer/archive/ranges.ts';
-import { listSegments } from '../../transfer/archive/segment.ts';
 import { listBackups, summaryOf } from '../../transfer/backup/catalog.ts';
 import { type BackupProgress, type CreateOptions, createBackup } from '../../transfer/backup/create.ts';
 import { listBackupIds, type Manifest } from '../../transfer/backup/manifest.ts';
@@ -185,9 +185,9 @@ export function runList(request: RepositoryRequest): Promise<number> {
     const listing = await listBackups(store, await listBackupIds(store));
     const backups = [...listing.backups, ...listing.unreadable].sort((a, b) => (a.id < b.id ? 1 : -1));
     const { location } = store;
-    const segments = await listSegments(store);
-    const restorable = mergedRanges(restorableRanges(listing.backups, segments));
-    const problems = archiveProblems(listing.backups, segments);
+    const archive = await listArchive(store);
+    const restorable = mergedRanges(restorableRanges(listing.backups, archive.segments));
+    const problems = archiveProblems(listing.backups, archive);
     print(request, { location, backups, restorable, archiveProblems: problems }, [
       ...formatList(location, backups, Date.now()),
       ...formatRestorable(restorable, problems),

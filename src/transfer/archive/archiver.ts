@@ -5,8 +5,9 @@ import { encodeReply } from '../../resp/encoder.ts';
 import { type FeedPosition, positionText } from '../../rows/feed-position.ts';
 import { readManifests } from '../backup/catalog.ts';
 import type { ObjectStore } from '../backup/store.ts';
+import { recordEnd } from './ends.ts';
 import { FeedGap, type LiveFeed } from './live-feed.ts';
-import { reachOf, timeText } from './ranges.ts';
+import { type Reach, reachOf, timeText } from './ranges.ts';
 import { type ChangePage, replyOfRecord } from './records.ts';
 import { listSegments, writeSegment } from './segment.ts';
 
@@ -30,6 +31,9 @@ export class NoBaseBackup extends FeedGap {}
 
 /** A segment is complete once its records have this size. */
 const segmentBytes = 8 * 1024 * 1024;
+
+/** The segment that has a position nearly always begins within this time before it. */
+const listedBeforeMs = 3_600_000;
 
 export class Archiver {
   /** The totals so far. */
@@ -76,7 +80,7 @@ export class Archiver {
   /** Archives at least the writes that have been acknowledged. Calls must not overlap. @throws FeedGap, TransferError */
   async catchUp(): Promise<void> {
     const { signal, warn } = this.#options;
-    const reach = reachOf(await listSegments(this.#store), this.#live.state, this.#cursor);
+    const reach = await this.#reach();
     this.#cursor = reach.cursor;
     const pending = new ByteWriter();
     let records = 0;
@@ -105,6 +109,15 @@ export class Archiver {
       );
   }
 
+  /** An archive gains 1,440 files a day, so all are listed only if the recent ones do not continue the cursor without a gap. */
+  async #reach(): Promise<Reach> {
+    const feed = this.#live.state;
+    const recent = await listSegments(this.#store, { ...feed, time: this.#cursor.time - listedBeforeMs });
+    const reach = reachOf(recent, feed, this.#cursor);
+    if (reach.until > 0 && reach.next === undefined) return reach;
+    return reachOf(await listSegments(this.#store), feed, this.#cursor);
+  }
+
   async #write(
     { cursor: end, until, coverage }: ChangePage,
     encoded: Uint8Array,
@@ -112,7 +125,8 @@ export class Archiver {
   ): Promise<void> {
     const { clusterId, generation } = this.#live.state;
     const range = { clusterId, generation, after: this.#cursor, end, until, isFirst: this.#isFirst };
-    const bytes = await writeSegment(this.#store, range, coverage, encoded);
+    const { name, bytes } = await writeSegment(this.#store, range, coverage, encoded);
+    await recordEnd(this.#store, name);
     this.#cursor = end;
     this.#isFirst = false;
     const before = this.result;

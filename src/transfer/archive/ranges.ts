@@ -7,6 +7,7 @@ import {
   positionText,
 } from '../../rows/feed-position.ts';
 import type { BackupSummary, Listing } from '../backup/catalog.ts';
+import type { Archive } from './ends.ts';
 import { type FeedIdentity, type FeedState, isSameFeed } from './live-feed.ts';
 import type { Segment } from './segment.ts';
 
@@ -126,7 +127,7 @@ export function describeRanges(ranges: readonly TimeRange[]): string[] {
  */
 export function archiveProblems(
   backups: readonly Pick<BackupSummary, 'id' | 'clusterId' | 'changes'>[],
-  segments: readonly Segment[],
+  { segments, lostEnds }: Archive,
 ): string[] {
   const problems = new Set(segments.flatMap(({ problem }) => problem ?? []));
   for (const backup of backups) {
@@ -142,5 +143,10 @@ export function archiveProblems(
         `the archive of changes lacks a file: the records that follow backup ${backup.id} are missing`,
       );
   }
+  for (const end of lostEnds)
+    if (isNeededBy(backups, end))
+      problems.add(
+        `the archive of changes lacks its last files: it was complete until ${timeText(end.until)}`,
+      );
   return [...problems];
 }

@@ -48,6 +48,8 @@ const namePattern = new RegExp(
 );
 /** More than the RESP of a full segment and the largest record. */
 const contentBytesMax = 1024 ** 3;
+/** Names sort by time only from here on, because later times have the same number of digits. */
+const sortedTimeMin = 1e12;
 const zstdOptions = { params: { [constants.ZSTD_c_compressionLevel]: 1 } };
 
 function rangeText({ clusterId, generation, after, end, until, isFirst }: SegmentRange): string {
@@ -72,9 +74,18 @@ export function segmentOf(name: string): Segment | undefined {
   };
 }
 
-/** Returns the segments of all feeds, in the order of their positions. */
-export async function listSegments(store: ObjectStore): Promise<Segment[]> {
-  const sizes = await listSizes(store, CHANGES);
+/**
+ * Returns the segments of all feeds, in the order of their positions.
+ * @param since the result may lack other feeds, and the segments of this one that begin before the time
+ */
+export async function listSegments(
+  store: ObjectStore,
+  since?: FeedIdentity & { readonly time: number },
+): Promise<Segment[]> {
+  const after =
+    since &&
+    `${CHANGES}/${since.clusterId}.${since.generation}.${since.time < sortedTimeMin ? '' : since.time}`;
+  const sizes = await listSizes(store, CHANGES, after);
   return [...sizes.keys()]
     .flatMap((name) => segmentOf(name) ?? [])
     .map((segment) => ({ ...segment, problem: knownProblems(store, sizes, [segment])[0] }))
@@ -84,18 +95,19 @@ export async function listSegments(store: ObjectStore): Promise<Segment[]> {
     );
 }
 
-/** Returns the size of the file. @param records in RESP */
+/** Returns the name and size of the file. @param records in RESP */
 export async function writeSegment(
   store: ObjectStore,
   range: SegmentRange,
   coverage: Coverage,
   records: Uint8Array,
-): Promise<number> {
+): Promise<{ readonly name: string; readonly bytes: number }> {
   const header = new ByteWriter();
   encodeReply(header, utf8ByteString(JSON.stringify({ format, range: rangeText(range), coverage })), 2);
   const file = await promisify(zstdCompress)(Buffer.concat([header.view(), records]), zstdOptions);
-  await store.write(`${CHANGES}/${rangeText(range)}.${file.length}.${hash('sha256', file)}.zst`, [file]);
-  return file.length;
+  const name = `${CHANGES}/${rangeText(range)}.${file.length}.${hash('sha256', file)}.zst`;
+  await store.write(name, [file]);
+  return { name, bytes: file.length };
 }
 
 /** @throws MissingObject, DamagedObject, or TransferError if it cannot be read or has a newer format */

@@ -35,8 +35,8 @@ export class DirectoryStore implements ObjectStore {
     this.location = resolve(directory);
   }
 
-  async list(folder: string): Promise<StoredObject[]> {
-    return (await this.#files(folder)).filter(({ name }) => !name.endsWith(temporarySuffix));
+  async list(folder: string, after?: string): Promise<StoredObject[]> {
+    return (await this.#files(folder, after)).filter(({ name }) => !name.endsWith(temporarySuffix));
   }
 
   async listUnfinished(folder: string): Promise<UnfinishedWrite[]> {
@@ -98,11 +98,12 @@ export class DirectoryStore implements ObjectStore {
     this.#durableFolders.add(folder);
   }
 
-  async #files(folder: string): Promise<StoredObject[]> {
+  async #files(folder: string, after = ''): Promise<StoredObject[]> {
     const directory = join(this.location, folder);
     const files: StoredObject[] = [];
     try {
       for (const entry of (await readdir(directory).catch(unlessMissing)) ?? []) {
+        if (`${folder}/${entry}` <= after) continue;
         const stats = await stat(join(directory, entry)).catch(unlessMissing);
         if (stats?.isFile())
           files.push({ name: `${folder}/${entry}`, bytes: stats.size, modifiedAt: stats.mtimeMs });

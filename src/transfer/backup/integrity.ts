@@ -12,8 +12,8 @@ export type Sizes = ReadonlyMap<string, number>;
 /** More than any data file that holds several records. */
 const withheldBytesMax = 24 * 1024 * 1024;
 
-export async function listSizes(store: ObjectStore, folder: string = DATA): Promise<Sizes> {
-  return new Map((await store.list(folder)).map(({ name, bytes }) => [name, bytes]));
+export async function listSizes(store: ObjectStore, folder: string = DATA, after?: string): Promise<Sizes> {
+  return new Map((await store.list(folder, after)).map(({ name, bytes }) => [name, bytes]));
 }
 
 /** Describes each object that is missing, has the wrong size, or is marked as damaged. */
@@ -73,21 +73,24 @@ export async function* readVerified(store: ObjectStore, object: ExpectedObject):
 /**
  * Reads every object. Returns a description of each that is missing or damaged, by name.
  * @param onProgress receives the share of the bytes that has been read
+ * @param read may check more than `readVerified`, and yields the sizes of what it has read
  */
 export async function checksumProblems(
   store: ObjectStore,
   objects: readonly ExpectedObject[],
   onProgress: (share: number) => void,
+  read: (object: ExpectedObject) => AsyncIterable<{ readonly length: number }> = (object) =>
+    readVerified(store, object),
 ): Promise<Map<string, string>> {
   const problems = new Map<string, string>();
   const total = objects.reduce((sum, { bytes }) => sum + bytes, 0);
   let done = 0;
   for (const object of objects) {
-    let read = 0;
+    let bytes = 0;
     try {
-      for await (const chunk of readVerified(store, object)) {
-        read += chunk.length;
-        onProgress((done + read) / total);
+      for await (const chunk of read(object)) {
+        bytes += chunk.length;
+        onProgress((done + bytes) / total);
       }
     } catch (error) {
       if (!(error instanceof MissingObject || error instanceof DamagedObject)) throw error;

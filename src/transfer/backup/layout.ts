@@ -6,6 +6,7 @@
  *     data/ID-N.fingerprints     one fingerprint per record of that file
  *     data/….damaged             marks a file whose checksum did not match at the last verify
  *     changes/….zst              a segment of the change feed's archive (`src/transfer/archive/segment.ts`); it may have a mark too
+ *     ends/….zst                 an empty file with the name of a feed's last segment (`src/transfer/archive/ends.ts`)
  *     leases/ID.lease            exists while backup ID runs
  *
  * An ID is a UTC time and a random suffix, such as `20260301T020000Z-3f9a1c`. IDs sort by age.
@@ -16,6 +17,7 @@ import { randomBytes } from 'node:crypto';
 export const MANIFESTS = 'backups';
 export const DATA = 'data';
 export const CHANGES = 'changes';
+export const ENDS = 'ends';
 export const LEASES = 'leases';
 
 const id = String.raw`\d{8}T\d{6}Z-[0-9a-f]{6}`;

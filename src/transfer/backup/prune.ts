@@ -7,6 +7,7 @@
  * writer had then finished, and a backup that starts later reuses only files of the manifests that were read.
  */
 
+import { endName, listEnds } from '../archive/ends.ts';
 import { isNeededBy } from '../archive/ranges.ts';
 import { segmentOf } from '../archive/segment.ts';
 import { TransferError } from '../errors.ts';
@@ -94,6 +95,7 @@ async function deleteUnusedFiles(
   const own = (await store.list(DATA)).filter(({ name }) => writerOf(name) !== undefined);
   const unused = new Map(own.map(({ name, bytes }) => [name, bytes]));
   const archived = await store.list(CHANGES);
+  const ends = await listEnds(store);
   const remaining: BackupSummary[] = [];
   const unfinished = await listUnfinished(store, warn);
   const before = await listLeases(store);
@@ -116,7 +118,8 @@ async function deleteUnusedFiles(
   const running = [...new Set([...before.live, ...live])];
   if (running.length > 0) return { files: 0, bytes: 0, running };
   if (!isDryRun) {
-    await store.remove([...unused.keys(), ...expired.map(leaseName)]);
+    const unusedEnds = ends.filter((end) => !isNeededBy(remaining, end)).map(endName);
+    await store.remove([...unusedEnds, ...unused.keys(), ...expired.map(leaseName)]);
     for (const { name, discard } of unfinished) {
       if (isUnusedSegment(name)) await discard();
       // A backup that is just starting may be writing its first lease.

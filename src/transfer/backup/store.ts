@@ -37,8 +37,11 @@ export type Chunks = Iterable<Uint8Array> | AsyncIterable<Uint8Array>;
 export interface ObjectStore {
   /** An absolute path or an `s3://` URL, without credentials or a trailing slash. */
   readonly location: string;
-  /** Lists a folder, without its subfolders. A missing folder is empty. */
-  list(folder: string): Promise<StoredObject[]>;
+  /**
+   * Lists a folder, without its subfolders. A missing folder is empty.
+   * @param after the store may omit the objects whose names do not sort after this one
+   */
+  list(folder: string, after?: string): Promise<StoredObject[]>;
   /** @throws MissingObject */
   read(name: string): AsyncIterable<Uint8Array>;
   /** Creates or replaces an object, atomically and durably. An error of `chunks` is rethrown unchanged. */

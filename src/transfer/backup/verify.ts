@@ -1,10 +1,11 @@
 /** Verifies the checksums of backups, and of the archived changes that follow them. A file that several backups share is read once. */
 
+import { listArchive } from '../archive/ends.ts';
 import { archiveProblems, isNeededBy } from '../archive/ranges.ts';
-import { listSegments } from '../archive/segment.ts';
+import { readSegment, segmentOf } from '../archive/segment.ts';
 import { TransferError } from '../errors.ts';
 import { type BackupSummary, readCatalog, summaryOf } from './catalog.ts';
-import { checksumProblems, listSizes } from './integrity.ts';
+import { checksumProblems, listSizes, readVerified } from './integrity.ts';
 import { CHANGES, damageMarkerName } from './layout.ts';
 import { type ExpectedObject, objectsOf } from './manifest.ts';
 import { selectBackupIds } from './repository.ts';
@@ -40,9 +41,11 @@ export async function verifyBackups(
     summaries.push(summaryOf(manifest));
     for (const object of manifest.files.flatMap(objectsOf)) objects.set(object.name, object);
   }
-  const segments = await listSegments(store);
+  const { segments, lostEnds } = await listArchive(store);
   for (const segment of segments) if (isNeededBy(summaries, segment)) objects.set(segment.name, segment);
-  const bad = await checksumProblems(store, [...objects.values()], onProgress);
+  const bad = await checksumProblems(store, [...objects.values()], onProgress, (object) =>
+    readAsRestore(store, object),
+  );
   await updateMarkers(store, objects.values(), bad).catch((error: unknown) => {
     if (!(error instanceof TransferError)) throw error;
     warn(`${error.message}; later backups and prune will not know the result of this verification`);
@@ -59,7 +62,23 @@ export async function verifyBackups(
     .filter((segment) => isNeededBy(summaries, segment))
     .map((segment) => ({ ...segment, problem: bad.get(segment.name) }));
   const bytes = [...objects.values()].reduce((sum, object) => sum + object.bytes, 0);
-  return { backups, archiveProblems: archiveProblems(summaries, needed), files: objects.size, bytes };
+  return {
+    backups,
+    archiveProblems: archiveProblems(summaries, { segments: needed, lostEnds }),
+    files: objects.size,
+    bytes,
+  };
+}
+
+/** A restore also refuses a segment whose name does not match its content. */
+async function* readAsRestore(
+  store: ObjectStore,
+  object: ExpectedObject,
+): AsyncGenerator<{ readonly length: number }> {
+  const segment = segmentOf(object.name);
+  if (segment === undefined) return yield* readVerified(store, object);
+  await readSegment(store, segment);
+  yield { length: segment.bytes };
 }
 
 /** Marks the damage that a listing does not show, so that no backup reuses the file and `prune` keeps a good backup. */

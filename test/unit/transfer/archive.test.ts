@@ -107,6 +107,26 @@ class Fixture {
       .id;
   }
 
+  async latestState(id?: string): Promise<string> {
+    const { id: chosen } = await chooseBackup(this.store, {
+      point: 'latest',
+      id,
+      targetId: undefined,
+      live: undefined,
+    });
+    return chosen;
+  }
+
+  /** Archives one record in each of three runs, and returns the names of their files. */
+  async archiveThrice(): Promise<string[]> {
+    const before = this.store.names('changes/');
+    for (let run = 0; run < 3; run++) {
+      this.write();
+      await this.archive();
+    }
+    return this.store.names('changes/').filter((name) => !before.includes(name));
+  }
+
   async problems(): Promise<readonly string[]> {
     return (await verifyBackups(this.store, undefined, () => {}, assert.fail)).archiveProblems;
   }
@@ -256,6 +276,74 @@ describe('the archive of the change feed', () => {
     objects.set(name.replace('.1030-7.1030.', '.1090-7.1090.'), objects.get(name)!);
     await assert.rejects(fixture.applied(backup, { time: 1090 }), /neither the archive nor the cluster/);
     assert.match(fixture.warnings.at(-1)!, /its name does not match its content/);
+    assert.match((await fixture.problems()).join(), /its name does not match its content/);
+  });
+
+  it('reports that its last file is lost, until that is archived again', async () => {
+    const fixture = new Fixture();
+    await fixture.backUp();
+    const names = await fixture.archiveThrice();
+    assert.equal(fixture.store.names('ends/').length, 1);
+    fixture.store.objects.delete(names[2]!);
+    assert.deepEqual(await fixture.problems(), [
+      'the archive of changes lacks its last files: it was complete until 1970-01-01T00:00:01.030Z',
+    ]);
+    fixture.now += 10;
+    assert.equal(await fixture.archive(), 1);
+    assert.deepEqual(await fixture.problems(), []);
+  });
+
+  it('needs no record of its end, which release 0.6.0 did not write', async () => {
+    const fixture = new Fixture();
+    const backup = await fixture.backUp();
+    await fixture.archiveThrice();
+    await fixture.store.remove(fixture.store.names('ends/'));
+    assert.deepEqual([await fixture.problems(), await fixture.latestState()], [[], backup.id]);
+  });
+
+  it('lists only the files since shortly before the latest backup, and still fills a hole among them', async (context) => {
+    const fixture = new Fixture();
+    fixture.now = Date.UTC(2027, 0, 9);
+    await fixture.backUp();
+    await fixture.archiveThrice();
+    const old = fixture.store.names('changes/');
+    fixture.now += 86_400_000;
+    await fixture.archiveThrice();
+    await fixture.backUp();
+    const [, middle] = await fixture.archiveThrice();
+    const list = context.mock.method(fixture.store, 'list');
+    fixture.write();
+    assert.equal(await fixture.archive(), 1);
+    const listed = (await Promise.all(list.mock.calls.map(({ result }) => result!))).flat();
+    assert.deepEqual(
+      listed.filter(({ name }) => old.includes(name)),
+      [],
+    );
+    fixture.store.objects.delete(middle!);
+    assert.equal(await fixture.archive(), 3);
+  });
+
+  it('continues from a file that began long before the latest backup', async () => {
+    const fixture = new Fixture();
+    fixture.now = Date.UTC(2027, 0, 9);
+    fixture.write();
+    await fixture.backUp();
+    fixture.now += 86_400_000;
+    const live = await fixture.live();
+    const feed = new BackupFeed(fixture.store, live, fixture.options);
+    await feed.cursor();
+    // This write and the backup's position are within a file that begins a day earlier.
+    const after = fixture.write();
+    fixture.write();
+    await backUp(fixture.store, keys(1), {
+      clusterId: identity.clusterId,
+      confirm: feed.confirm,
+      withSnapshot: (use) =>
+        use({ ...snapshotOf(keys(1)), time: fixture.now, changes: { after, included: [] } }),
+    }).finally(() => feed.close());
+    fixture.floor = fixture.latest;
+    fixture.write();
+    assert.equal(await fixture.archive(), 1);
   });
 
   it('prune deletes the changes before the oldest backup that stays, and no others', async () => {
@@ -282,6 +370,61 @@ describe('the archive of the change feed', () => {
     );
     assert.deepEqual(await fixture.problems(), []);
   });
+});
+
+describe('--at latest', () => {
+  const withoutFeed = (fixture: Fixture, clusterId: string): Promise<Manifest> =>
+    backUp(fixture.store, keys(1), {
+      ...fixture.options,
+      clusterId,
+      withSnapshot: (use) => use({ ...snapshotOf(keys(1)), time: fixture.now + 1 }),
+    });
+
+  it('refuses to pass over a backup from while the feed was off, and names both choices', async () => {
+    const fixture = new Fixture();
+    const { id } = await fixture.backUp();
+    assert.equal(await fixture.latestState(), id);
+    const newer = await withoutFeed(fixture, identity.clusterId);
+    const choices = new RegExp(
+      `--backup ${newer.id} +without --at.*\\n +--at 1970-01-01T00:00:01.000Z --backup ${id}`,
+    );
+    await assert.rejects(fixture.latestState(), choices);
+    await assert.rejects(fixture.latestState(id), choices);
+  });
+
+  it("passes over another cluster's backup only if one is named", async () => {
+    const fixture = new Fixture();
+    const { id } = await fixture.backUp();
+    await withoutFeed(fixture, 'def');
+    await assert.rejects(fixture.latestState(), /is newer/);
+    assert.equal(await fixture.latestState(id), id);
+  });
+
+  it('passes over a damaged backup only if one is named that the archive continues beyond it', async () => {
+    const fixture = new Fixture();
+    const { id } = await fixture.backUp();
+    const before = fixture.store.names('data/');
+    const newer = await backUp(fixture.store, keys(1, 'other'), {
+      clusterId: identity.clusterId,
+      withSnapshot: (use) => use({ ...snapshotOf(keys(1, 'other')), time: fixture.now }),
+    });
+    await fixture.store.remove(fixture.store.names('data/').filter((name) => !before.includes(name)));
+    await assert.rejects(fixture.latestState(), /is newer, and is damaged/);
+    assert.equal(await fixture.latestState(id), id);
+    await fixture.store.write(`backups/${newer.id}.json`, [bytesOf('{')]);
+    await assert.rejects(fixture.latestState(id), /is newer, and is damaged/);
+  });
+
+  for (const [lost, at] of [
+    ['a file in the middle', 1],
+    ['the last file', 2],
+  ] as const)
+    it(`refuses an archive that lacks ${lost}`, async () => {
+      const fixture = new Fixture();
+      await fixture.backUp();
+      fixture.store.objects.delete((await fixture.archiveThrice())[at]!);
+      await assert.rejects(fixture.latestState(), /changes were archived until 1970-01-01T00:00:01.030Z/);
+    });
 });
 
 describe('the argument of --at', () => {

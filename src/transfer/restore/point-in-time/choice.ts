@@ -1,6 +1,7 @@
 /** Chooses the backup from which a restore reaches a time or a record. */
 
 import { compareFeedPositions, type FeedPosition, positionText } from '../../../rows/feed-position.ts';
+import { type Archive, listArchive } from '../../archive/ends.ts';
 import type { FeedState } from '../../archive/live-feed.ts';
 import {
   archiveProblems,
@@ -9,8 +10,8 @@ import {
   restorableRanges,
   timeText,
 } from '../../archive/ranges.ts';
-import { listSegments } from '../../archive/segment.ts';
 import { listBackups } from '../../backup/catalog.ts';
+import { listBackupIds } from '../../backup/manifest.ts';
 import { selectBackupIds } from '../../backup/repository.ts';
 import type { ObjectStore } from '../../backup/store.ts';
 import { TransferError } from '../../errors.ts';
@@ -19,7 +20,7 @@ import { TransferError } from '../../errors.ts';
 export type RestorePoint = { readonly time: number } | { readonly before: FeedPosition };
 
 export interface ChoiceRequest {
-  /** `latest` is the end of the archive. */
+  /** `latest` is the end of the archive, and is refused if the location has or had newer data. */
   readonly point: RestorePoint | 'latest';
   /** The backup to start from, if the user has named one. */
   readonly id: string | undefined;
@@ -51,15 +52,18 @@ export async function chooseBackup(
   { point, id, targetId, live }: ChoiceRequest,
 ): Promise<{ readonly id: string; readonly point: RestorePoint }> {
   const { backups, unreadable } = await listBackups(store, await selectBackupIds(store, id));
-  const segments = await listSegments(store);
-  const ranges = restorableRanges(backups, segments, point === 'latest' ? undefined : live);
+  const archive = await listArchive(store);
+  const ranges = restorableRanges(backups, archive.segments, point === 'latest' ? undefined : live);
   const suitable = point === 'latest' ? ranges : ranges.filter((range) => contains(range, point));
   // The latest state of a cluster that replaces a lost one may be its empty one, so `latest` does not prefer the target's own.
   const own = point === 'latest' ? [] : suitable.filter(({ clusterId }) => clusterId === targetId);
   const byCluster = [...Map.groupBy(own.length > 0 ? own : suitable, ({ clusterId }) => clusterId).values()];
   const [chosen, ...others] = byCluster.map(([newest]) => newest!);
-  if (chosen !== undefined && others.length === 0)
-    return { id: chosen.backup, point: point === 'latest' ? { time: chosen.until } : point };
+  if (chosen !== undefined && others.length === 0) {
+    if (point !== 'latest') return { id: chosen.backup, point };
+    await refuseIfNewerExists(store, archive, chosen, id !== undefined);
+    return { id: chosen.backup, point: { time: chosen.until } };
+  }
   if (chosen !== undefined) {
     const lines = [chosen, ...others].map(
       ({ backup, clusterId, until }) =>
@@ -75,12 +79,57 @@ export async function chooseBackup(
     [
       `cannot restore ${source} to ${point === 'latest' ? 'any time' : describePoint(point)}. Nothing was written.`,
       ...problems,
-      ...archiveProblems(backups, segments),
+      ...archiveProblems(backups, archive),
       ...(ranges.length > 0
         ? ['These times can be restored:', ...describeRanges(ranges)]
         : [
             '--at needs an intact backup from while the change feed was on ("dure changes enable"). Without --at, a backup is restored as it is.',
           ]),
+    ].join('\n'),
+  );
+}
+
+/**
+ * A range ends before the location's newest data if the feed was off during a later backup, if that backup is damaged, or if the
+ * archive lacks a file.
+ *
+ * @param isNamed the user has chosen the backup, so a later one counts only if it is of the same cluster and beyond the range
+ * @throws TransferError that names the choices
+ */
+async function refuseIfNewerExists(
+  store: ObjectStore,
+  { segments, lostEnds }: Archive,
+  { backup, clusterId, generation, until, last }: RestorableRange,
+  isNamed: boolean,
+): Promise<void> {
+  const later = await listBackups(
+    store,
+    (await listBackupIds(store)).filter((id) => id > backup),
+  );
+  const newer = [
+    ...later.backups.filter((each) => !isNamed || (each.clusterId === clusterId && each.time > until)),
+    ...later.unreadable,
+  ].sort((a, b) => (a.id < b.id ? 1 : -1));
+  const beyond = [...segments, ...lostEnds].filter(
+    (each) =>
+      each.clusterId === clusterId &&
+      (each.generation === generation
+        ? compareFeedPositions(each.end, last) > 0
+        : each.generation > generation),
+  );
+  const [newest] = newer;
+  if (newest === undefined && beyond.length === 0) return;
+  const archivedUntil = beyond.reduce((time, each) => Math.max(time, each.until), until);
+  const intact = newer.find(({ problems }) => problems.length === 0);
+  const reason =
+    newest === undefined
+      ? `changes were archived until ${timeText(archivedUntil)}, and some in between are missing or damaged`
+      : `backup ${newest.id} is newer, and ${newest.problems.length > 0 ? 'is damaged' : 'the archive does not continue it'}`;
+  throw new TransferError(
+    [
+      `--at latest would not restore the newest data in ${store.location}: the changes after backup ${backup} end at ${timeText(until)}, but ${reason}. Nothing was written. Use instead:`,
+      ...(intact === undefined ? [] : [`  --backup ${intact.id}  without --at, for that backup as it is`]),
+      `  --at ${timeText(until)} --backup ${backup}  for the state at that time`,
     ].join('\n'),
   );
 }
