@@ -5,7 +5,12 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'n
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, beforeEach, describe, it } from 'node:test';
+import { ByteWriter, bytesOf } from '../../src/base/bytes.ts';
 import { Prng } from '../../src/base/prng.ts';
+import { encodeReply } from '../../src/resp/encoder.ts';
+import { replyOfRecord } from '../../src/transfer/archive/records.ts';
+import { listSegments, writeSegment } from '../../src/transfer/archive/segment.ts';
+import { DirectoryStore } from '../../src/transfer/backup/directory-store.ts';
 import type { RespConnection } from '../../src/transfer/resp-connection.ts';
 import { TestCluster } from '../support/cluster.ts';
 import { contentsOf, randomOperation, WORKLOAD_DATABASES } from '../support/follow-workload.ts';
@@ -172,6 +177,92 @@ describe('a restore to a point in time', () => {
     assert.deepEqual(await state(), ['a:1=old a:2=old b:1=new', 'a:1=old b:1=new b:2=new', '']);
     await restore(time, '--database', '1');
     assert.deepEqual(await state(), ['a:1=old a:2=old b:1=new', 'a:1=old b:1=old', '']);
+  });
+
+  it('restores every --prefix, with and without --at, and fails if one matches no key', async () => {
+    const names = ['a:1', '장바구니:1', 'c:1'];
+    const setAll = (value: string) =>
+      ask(client, 'MSET', ...names.flatMap((name) => [Buffer.from(name), value]));
+    const values = () => ask(client, 'MGET', ...names.map((name) => Buffer.from(name)));
+    await setAll('old');
+    await backUp();
+    const time = await instant();
+    const prefixes = ['--prefix', 'a:', '--prefix', '장바구니:'];
+    await setAll('new');
+    assert.match((await restore(time, ...prefixes)).stderr, /change +2 keys .*"장바구니:1"/);
+    assert.deepEqual(await values(), ['old', 'old', 'new']);
+    for (const flags of [['--replace'], ['--at', time, '--yes']]) {
+      await setAll('new');
+      const { code, stdout } = await runDure(cluster, [
+        'restore',
+        location,
+        ...flags,
+        ...prefixes,
+        '--prefix',
+        '오타:',
+      ]);
+      assert.equal(code, 1);
+      assert.match(stdout, /only in part.*\n.*\n +no key matches --prefix "오타:"\n(?! +no key)/);
+      assert.deepEqual(await values(), ['old', 'old', 'new']);
+    }
+  });
+
+  it('replays a command of release 0.6.0 that exceeds the size of a request, and its plan names the keys that a cluster would refuse', async (context) => {
+    await backUp();
+    const [last] = (await listSegments(new DirectoryStore(location))).slice(-1);
+    const values = Array.from({ length: 26 }, (_, at) => Buffer.alloc(1_000_000, at));
+    const commands = [
+      {
+        database: 0,
+        name: 'HSET',
+        args: [bytesOf('hash'), ...values.flatMap((value, at) => [bytesOf(`f${at}`), value])],
+      },
+      { database: 0, name: 'SET', args: [bytesOf('large'), Buffer.alloc(2000)] },
+    ] as const;
+    const until = last!.until + 1;
+    const end = { time: Math.max(until, last!.end.time + 1), sequence: 0 };
+    const records = new ByteWriter();
+    encodeReply(records, replyOfRecord({ position: end, time: until, commands }), 2);
+    const coverage = { prefixes: [], policies: [{ prefix: '', isCovered: true }] };
+    const range = { ...last!, after: last!.end, end, until, isFirst: false };
+    await writeSegment(new DirectoryStore(location), range, coverage, records.view());
+
+    const flags = ['--limits-pair-bytes-max', '1KiB'];
+    const other = await TestCluster.start({ nodes: 1, hasLongTimeouts: true, flags });
+    context.after(() => other.close());
+    const { code, stderr } = await runDure(other, ['restore', location, '--at', 'latest', '--yes']);
+    assert.equal(code, 1);
+    assert.match(stderr, /It will be incomplete: it cannot restore 1 key \("large"\).*left out "large"/s);
+    const connection = await connectTo(other.port);
+    context.after(() => connection.close());
+    assert.deepEqual(
+      await askAll(connection, [
+        ['HLEN', 'hash'],
+        ['HSTRLEN', 'hash', 'f25'],
+      ]),
+      [26, 1_000_000],
+    );
+  });
+
+  it('asks before the options of the feed delete changes that are not archived', async () => {
+    const changes = (words: string) => runDure(cluster, ['changes', ...words.split(' ')]);
+    await backUp();
+    await ask(client, 'SET', 'order:1', 'paid');
+    const before = await ask(client, 'DURE.CHANGES', 'READ', 'OLDEST');
+    const dropping = ['disable', 'enable --prefix order:', 'enable --retention 1m', 'enable --max-size 1MiB'];
+    for (const { code, stderr } of await Promise.all(dropping.map(changes))) {
+      assert.equal(code, 1);
+      assert.match(stderr, /No backup has archived the changes since .*confirm with --yes/s);
+    }
+    assert.deepEqual(
+      ((await ask(client, 'DURE.CHANGES', 'READ', 'OLDEST')) as PlainReply[])[1],
+      (before as PlainReply[])[1],
+    );
+    assert.equal((await changes('enable --all --retention 1h --max-size 2GiB')).code, 0);
+    await backUp('--changes-only');
+    assert.equal((await changes('enable --prefix order:')).code, 0);
+    await ask(client, 'SET', 'order:2', 'paid');
+    assert.equal((await changes('disable --yes')).code, 0);
   });
 
   it('lets nothing expire during the replay, and leaves out what has expired since', async () => {

@@ -15,12 +15,13 @@ import { formatKey, keyJson } from './restore-view.ts';
 /** Names the selected keys that the feed does not cover. */
 export function uncoveredNames({ prefixes, policies }: Coverage, selection: KeySelection): string[] {
   const names: string[] = [];
-  if (prefixes.length > 0 && !prefixes.some((prefix) => selection.prefix.startsWith(prefix)))
+  const selected = selection.prefixes.length === 0 ? [''] : selection.prefixes;
+  if (prefixes.length > 0 && !selected.every((each) => prefixes.some((prefix) => each.startsWith(prefix))))
     names.push(`keys without one of the feed's prefixes (${prefixes.map(quotedKey).join(', ')})`);
   for (const { prefix: stored, isCovered } of policies) {
     const [database, prefix] = [databaseOf(stored), keyInDatabase(stored)];
     const isInDatabase = stored === '' || (selection.database ?? database) === database;
-    const overlaps = prefix.startsWith(selection.prefix) || selection.prefix.startsWith(prefix);
+    const overlaps = selected.some((each) => prefix.startsWith(each) || each.startsWith(prefix));
     if (isCovered || !isInDatabase || !overlaps) continue;
     names.push(
       stored === '' ? 'keys under the default policy' : `the prefix ${formatKey({ database, key: prefix })}`,
@@ -34,7 +35,7 @@ function examplesOf({ count, examples }: KeyTally): string {
 }
 
 export function formatPlan(
-  { time, tallies, coverage, uncoveredKeys, sections }: PointPlan,
+  { time, tallies, refused, coverage, uncoveredKeys, sections }: PointPlan,
   selection: KeySelection,
 ): string {
   const row = (title: string, tally: KeyTally): string[] => [
@@ -53,6 +54,10 @@ export function formatPlan(
     ...alignedLines(rows, (column) => column === 1),
     `Equal already: ${plural(tallies.none.count, 'key')}. Expired since, and not restored: ${plural(tallies.expired.count, 'key')}.`,
   ];
+  if (refused.count > 0)
+    lines.push(
+      `It will be incomplete: it cannot restore ${plural(refused.count, 'key')} (${examplesOf(refused)}), because of the cluster's size limits or an error above.`,
+    );
   const uncovered = uncoveredNames(coverage, selection);
   if (uncovered.length > 0) {
     lines.push(

@@ -4,6 +4,7 @@ import { Command, InvalidArgumentError, Option } from 'commander';
 import { utf8ByteString } from '../../base/bytes.ts';
 import { type RestoreOptions, SECTIONS } from '../../transfer/restore/options.ts';
 import type { RestorePoint } from '../../transfer/restore/point-in-time/choice.ts';
+import { RepeatableOption } from './option-rules.ts';
 import { addSeedOptions, type ParsedOptions, parseDatabase, runTransfer, seedOptionsOf } from './options.ts';
 import { parseRestorePoint } from './restore-point.ts';
 import { addStoreOptions, storeOptionsOf } from './store-options.ts';
@@ -13,7 +14,7 @@ interface Flags {
   readonly yes?: true;
   readonly backup?: string;
   readonly database?: number;
-  readonly prefix?: string;
+  readonly prefix?: readonly string[];
   readonly keys: boolean;
   readonly policies?: boolean;
   readonly functions?: boolean;
@@ -33,10 +34,10 @@ function parsePrefix(text: string): string {
 }
 
 function restoreOptionsOf(flags: Flags): RestoreOptions {
-  const { database, prefix = '', keys, replace, skipExisting, resume } = flags;
+  const { database, prefix: prefixes = [], keys, replace, skipExisting, resume } = flags;
   const unlessReplaced = skipExisting ? 'skip' : resume ? 'report' : 'refuse';
   return {
-    selection: keys ? { database, prefix } : undefined,
+    selection: keys ? { database, prefixes } : undefined,
     sections: { policies: flags.policies, functions: flags.functions, users: flags.users },
     isResumed: resume === true,
     allowsOtherCluster: flags.allowOtherCluster === true,
@@ -60,7 +61,9 @@ export function restoreCommand(): Command {
     .option('--yes', 'with --at: do not ask for confirmation')
     .option('--backup <id>', 'the backup to restore (default: the latest)')
     .option('--database <number>', 'restore only the keys of this database', parseDatabase)
-    .option('--prefix <prefix>', 'restore only the keys with this prefix', parsePrefix)
+    .addOption(
+      new RepeatableOption('--prefix <prefix>', 'restore only the keys with this prefix', parsePrefix),
+    )
     .option('--policies', 'restore the policies (default: only into a new cluster)')
     .option('--no-policies', "load the keys under the cluster's own policies, even if those are weaker")
     .option('--functions', 'restore the function libraries (default: only into a new cluster)')

@@ -1,6 +1,6 @@
 /** The output of `dure restore`. */
 
-import { bytesOf } from '../../base/bytes.ts';
+import { bytesOf, displayText, utf8ByteString } from '../../base/bytes.ts';
 import { formatBytes, formatCount, formatDuration, plural } from '../../base/format.ts';
 import { strictUtf8Text } from '../../base/json.ts';
 import { quotedKey } from '../../base/quoted-key.ts';
@@ -15,7 +15,7 @@ import type { KeyCounts, RestoreProgress, RestoreResult } from '../../transfer/r
 import { bar } from './progress-line.ts';
 
 /** The output of `--json`. */
-export interface RestoreSummary extends RestoreResult {
+export interface RestoreSummary extends Omit<RestoreResult, 'unmatched'> {
   readonly backup: string;
   /** That of the cluster that was backed up. */
   readonly clusterId: string | undefined;
@@ -24,6 +24,8 @@ export interface RestoreSummary extends RestoreResult {
   readonly durationMs: number;
   /** The first keys that were left out. A key that is not UTF-8 has `keyBase64` instead of `key`. */
   readonly leftOut: readonly object[];
+  /** Each `--prefix` that selects no key, if there is one. */
+  readonly unmatchedPrefixes?: readonly string[];
   /** How many policies, libraries and users the backup has in the sections that were not restored. */
   readonly notRequested: Partial<Record<Section, number>>;
 }
@@ -47,7 +49,7 @@ const namedKeysMax = 5;
 export function summaryOf(
   { id, clusterId, metadata }: Backup,
   options: RestoreOptions,
-  { keys, evictions, sections }: RestoreResult,
+  { keys, evictions, unmatched, sections }: RestoreResult,
   leftOut: readonly SkippedKey[],
   durationMs: number,
 ): RestoreSummary {
@@ -69,11 +71,13 @@ export function summaryOf(
       !hasFailed &&
       !hasEvicted &&
       (!hasSkipped || options.existing === 'skip') &&
+      unmatched.length === 0 &&
       !matchesNothing(options, keys),
     durationMs: Math.round(durationMs),
     keys,
     evictions,
     leftOut: leftOut.map((key) => ({ ...keyJson(key), reason: key.reason, detail: key.detail })),
+    ...(unmatched.length > 0 && { unmatchedPrefixes: unmatched.map(displayText) }),
     sections,
     notRequested,
   };
@@ -84,7 +88,8 @@ function matchesNothing(
   { selection }: RestoreOptions,
   { loaded, expired, skipped, failed, deleted = 0, uncovered = 0 }: KeyCounts,
 ): boolean {
-  const isPartial = selection !== undefined && (selection.database !== undefined || selection.prefix !== '');
+  const isPartial =
+    selection !== undefined && (selection.database !== undefined || selection.prefixes.length > 0);
   return isPartial && loaded + expired + skipped + failed + deleted + uncovered === 0;
 }
 
@@ -137,6 +142,9 @@ export function formatSummary(
   const lines = [`Restored ${subject}${complete ? '' : ' only in part'} in ${formatDuration(durationMs)}`];
   if (options.selection !== undefined) lines.push(`  keys: ${formatKeyCounts(keys)}`);
   if (matchesNothing(options, keys)) lines.push('    no key of the backup matches --database and --prefix');
+  else
+    for (const prefix of summary.unmatchedPrefixes ?? [])
+      lines.push(`    no key matches --prefix ${quotedKey(utf8ByteString(prefix))}`);
   let hasSkipped = keys.skipped > 0;
   for (const section of SECTIONS) {
     const result = sections[section];

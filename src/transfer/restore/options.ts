@@ -10,11 +10,27 @@ export type Section = (typeof SECTIONS)[number];
 export interface KeySelection {
   /** Undefined for all databases. */
   readonly database: number | undefined;
-  readonly prefix: ByteString;
+  /** A key must begin with one of these, unless there are none. */
+  readonly prefixes: readonly ByteString[];
 }
 
-export function isSelected({ database, prefix }: KeySelection, key: DatabaseKey): boolean {
-  return (database === undefined || key.database === database) && key.key.startsWith(prefix);
+export function isSelected({ database, prefixes }: KeySelection, key: DatabaseKey): boolean {
+  if (database !== undefined && key.database !== database) return false;
+  return prefixes.length === 0 || prefixes.some((prefix) => key.key.startsWith(prefix));
+}
+
+/** The prefixes of a selection that no key has matched so far. One that remains suggests a typing error. */
+export class UnmatchedPrefixes {
+  remaining: readonly ByteString[];
+
+  constructor({ prefixes }: KeySelection) {
+    this.remaining = prefixes;
+  }
+
+  match({ key }: DatabaseKey): void {
+    if (this.remaining.length > 0)
+      this.remaining = this.remaining.filter((prefix) => !key.startsWith(prefix));
+  }
 }
 
 export interface RestoreOptions {

@@ -9,6 +9,7 @@
  * each key with the cluster: it leaves an equal key as it is, and completes a collection that an earlier run left unfinished.
  */
 
+import type { ByteString } from '../../base/bytes.ts';
 import type { Backup } from '../backup/repository.ts';
 import { allowedExcess, type Evictions, readCapacities, watchEvictions } from '../capacity.ts';
 import type { Cluster } from '../cluster.ts';
@@ -18,7 +19,7 @@ import { type KeyPage, selectedKeys } from './backup-keys.ts';
 import { findExistingKeys, type KeyName } from './existing-keys.ts';
 import { planMetadata } from './metadata-plan.ts';
 import { type MetadataListener, MetadataWriter, type SectionResult } from './metadata-writer.ts';
-import type { KeySelection, RestoreOptions, Section } from './options.ts';
+import { type KeySelection, type RestoreOptions, type Section, UnmatchedPrefixes } from './options.ts';
 import { keysLosingSiblings } from './siblings.ts';
 import { checkTarget } from './target.ts';
 
@@ -56,6 +57,8 @@ export interface RestoreListener extends MetadataListener {
 export interface RestoreResult {
   readonly keys: KeyCounts;
   readonly evictions: Evictions | undefined;
+  /** The selected prefixes that no key has. */
+  readonly unmatched: readonly ByteString[];
   /** For the sections that were restored. */
   readonly sections: Partial<Record<Section, SectionResult>>;
 }
@@ -94,18 +97,25 @@ export async function restoreBackup(
   const writer = new MetadataWriter(cluster, options, listener);
   try {
     const sections = await writer.write(plan);
-    if (selection === undefined) return { keys: noKeys, evictions: undefined, sections };
+    if (selection === undefined) return { keys: noKeys, evictions: undefined, unmatched: [], sections };
     const evictionsSince = await watchEvictions(cluster);
-    const keys = await loadKeys(
-      cluster,
-      backup,
-      selectedKeys(backup, selection),
-      existing === 'replace',
-      listener,
-    );
-    return { keys, evictions: await evictionsSince(), sections };
+    const unmatched = new UnmatchedPrefixes(selection);
+    const pages = matching(selectedKeys(backup, selection), unmatched);
+    const keys = await loadKeys(cluster, backup, pages, existing === 'replace', listener);
+    return { keys, evictions: await evictionsSince(), unmatched: unmatched.remaining, sections };
   } finally {
     await writer.finish();
+  }
+}
+
+/** Passes the pages on, and matches their keys. */
+export async function* matching(
+  pages: AsyncIterable<KeyPage>,
+  unmatched: UnmatchedPrefixes,
+): AsyncGenerator<KeyPage> {
+  for await (const page of pages) {
+    for (const piece of page.pieces) unmatched.match(piece);
+    yield page;
   }
 }
 

@@ -76,7 +76,7 @@ async function backupOf(world: PumpedLoad) {
 async function restore(world: PumpedLoad, backup: Awaited<ReturnType<typeof backupOf>>, replace = false) {
   const excessBytesMax = allowedExcess(backup.fill, await world.run(readCapacities(world.target)));
   const pieces = [];
-  for await (const page of selectedKeys(backup, { database: undefined, prefix: '' }))
+  for await (const page of selectedKeys(backup, { database: undefined, prefixes: [] }))
     pieces.push(...page.pieces.map((piece) => ({ ...piece, payload: new Uint8Array(piece.payload) })));
   const { keys } = await world.load(pieces, world.loader(replace, { excessBytesMax }));
   world.cluster.advance(300, 100);

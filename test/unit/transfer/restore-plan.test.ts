@@ -118,7 +118,7 @@ describe('the users of a restore', () => {
 describe('a restore of keys', () => {
   const saved = [user('default', `on #old ${all}`), user('a', 'on #a +get'), user('b', 'on #b +get')];
   const defaults: RestoreOptions = {
-    selection: { database: undefined, prefix: '' },
+    selection: { database: undefined, prefixes: [] },
     sections: {},
     isResumed: false,
     allowsOtherCluster: false,

@@ -15,7 +15,7 @@ describe('selectedKeys', () => {
       for (const key of ['a', 'b']) yield [{ key, database: 0, isLast: true } as KeyPiece];
     }
     await assert.rejects(async () => {
-      const all = { database: undefined, prefix: '' };
+      const all = { database: undefined, prefixes: [] };
       for await (const { pieces, share } of selectedKeys({ keys: 4, fileCount: 3, readFile }, all)) {
         events.push(`${pieces[0]!.key} ${share}`);
         await nextIteration();

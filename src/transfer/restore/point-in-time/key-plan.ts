@@ -8,6 +8,7 @@ import type { DatabaseKey } from '../../import/database-key.ts';
 import { EXPIRED_VALUE } from '../../import/target.ts';
 import { listOf, textOf } from '../../replies.ts';
 import type { KeyPage } from '../backup-keys.ts';
+import type { UnmatchedPrefixes } from '../options.ts';
 import type { Difference } from './differences.ts';
 import type { PastState } from './past-state.ts';
 import { readValues, writeValues } from './value-file.ts';
@@ -37,6 +38,7 @@ export async function planKeys(
   past: PastState,
   differences: AsyncIterable<Difference>,
   keepsExisting: boolean,
+  unmatched: UnmatchedPrefixes,
   directory: string,
 ): Promise<KeyPlan> {
   const tallies = {
@@ -55,6 +57,7 @@ export async function planKeys(
       const isKept = keepsExisting && (difference.action === 'change' || difference.action === 'delete');
       const action = isKept ? 'kept' : difference.action;
       tallies[action].add(difference);
+      unmatched.match(difference);
       if (action === 'delete') await append([database, bytesOf(key)]);
       else if (action === 'restore' || action === 'change') written.add(index!);
     }

@@ -10,6 +10,7 @@
  * As in any restore, no progress is recorded: another run finds the keys that still differ.
  */
 
+import type { LoadLimits } from '../../../commands/load/step-encoder.ts';
 import { archiveChanges } from '../../archive/archiver.ts';
 import type { ChangeSources } from '../../archive/change-reader.ts';
 import { coverageTest } from '../../archive/coverage.ts';
@@ -17,13 +18,14 @@ import type { Backup } from '../../backup/repository.ts';
 import { watchEvictions } from '../../capacity.ts';
 import type { Cluster } from '../../cluster.ts';
 import { TransferError } from '../../errors.ts';
-import { readLoadLimits } from '../../load-limits.ts';
+import { type DatabaseKey, idOf } from '../../import/database-key.ts';
+import { problemOfPiece, readLoadLimits } from '../../load-limits.ts';
 import { withSnapshot } from '../../snapshot.ts';
 import { type KeyPage, selectedKeys } from '../backup-keys.ts';
 import { planMetadata } from '../metadata-plan.ts';
 import { MetadataWriter } from '../metadata-writer.ts';
-import type { KeySelection, RestoreOptions, Section } from '../options.ts';
-import { type KeyCounts, loadKeys, type RestoreListener, type RestoreResult } from '../restore.ts';
+import { type KeySelection, type RestoreOptions, type Section, UnmatchedPrefixes } from '../options.ts';
+import { type KeyCounts, loadKeys, matching, type RestoreListener, type RestoreResult } from '../restore.ts';
 import { checkTarget } from '../target.ts';
 import type { RestorePoint } from './choice.ts';
 import type { Cut } from './cut.ts';
@@ -39,6 +41,8 @@ export interface PointRequest {
 }
 
 export interface PointPlan extends Cut, Pick<KeyPlan, 'tallies'>, Pick<PastState, 'uncoveredKeys'> {
+  /** The keys that cannot be restored, because their replay has failed or the cluster would refuse them. */
+  readonly refused: KeyTally;
   /** The metadata that is restored, as of the backup. */
   readonly sections: readonly Section[];
 }
@@ -62,7 +66,7 @@ export async function restoreToPoint(
 ): Promise<PointResult | undefined> {
   const kind = await checkTarget(cluster, backup, options);
   const metadata = await planMetadata(cluster, backup.metadata, kind, options, listener.warn);
-  await readLoadLimits(cluster);
+  const limits = await readLoadLimits(cluster);
   const past = await buildPastState(backup, sources, point, options.selection, host, listener);
   for (const key of past.lost) listener.onSkipped(key);
   const compare = <T>(
@@ -73,9 +77,19 @@ export async function restoreToPoint(
       use(differencesOf(past, snapshot, (share) => listener.onProgress({ phase, share }))),
     );
   const keepsExisting = options.existing === 'skip';
+  const unmatched = new UnmatchedPrefixes(options.selection);
   const keyPlan = await compare('comparing', (differences) =>
-    planKeys(past, differences, keepsExisting, host.directory),
+    planKeys(past, differences, keepsExisting, unmatched, host.directory),
   );
+  const uncovered = (): AsyncIterable<KeyPage> =>
+    matching(uncoveredPages(backup, past, options.selection), unmatched);
+  const refused = new KeyTally();
+  for (const key of past.lost) {
+    unmatched.match(key);
+    refused.add(key);
+  }
+  for (const pages of [keyPlan.writes(), uncovered()])
+    for await (const key of refusedKeys(pages, limits)) refused.add(key);
   const { position, time, coverage, uncoveredKeys } = past;
   const plan = {
     position,
@@ -83,6 +97,7 @@ export async function restoreToPoint(
     coverage,
     uncoveredKeys,
     tallies: keyPlan.tallies,
+    refused,
     sections: [...metadata.sections.keys()],
   };
   if (!(await confirm(plan))) return undefined;
@@ -93,16 +108,39 @@ export async function restoreToPoint(
   try {
     const sections = await writer.write(metadata);
     const evictionsSince = await watchEvictions(cluster);
-    const keys = await writeKeys(cluster, backup, past, keyPlan, options, listener);
+    const keys = await writeKeys(cluster, backup, past, keyPlan, uncovered(), options, listener);
     const evictions = await evictionsSince();
     const isExplained = keys.failed > 0 || evictions !== undefined;
     const differing = isExplained
       ? new KeyTally()
       : await compare('confirming', (differences) => tallyDiffering(differences, keepsExisting));
-    return { keys, evictions, sections, plan, differing };
+    return { keys, evictions, unmatched: unmatched.remaining, sections, plan, differing };
   } finally {
     await writer.finish();
   }
+}
+
+/** Yields the selected keys of the backup that the feed does not cover. */
+async function* uncoveredPages(
+  backup: Backup,
+  past: PastState,
+  selection: KeySelection,
+): AsyncGenerator<KeyPage> {
+  if (past.uncoveredKeys === 0) return;
+  const isCovered = coverageTest(past.coverage);
+  for await (const { pieces, share } of selectedKeys(backup, selection))
+    yield { pieces: pieces.filter((piece) => !isCovered(piece)), share };
+}
+
+/** Yields each key that exceeds the cluster's limits, once. */
+async function* refusedKeys(pages: AsyncIterable<KeyPage>, limits: LoadLimits): AsyncGenerator<DatabaseKey> {
+  let lastId: string | undefined;
+  for await (const { pieces } of pages)
+    for (const piece of pieces) {
+      if (idOf(piece) === lastId || problemOfPiece(piece, limits) === undefined) continue;
+      lastId = idOf(piece);
+      yield piece;
+    }
 }
 
 /** The restore's own writes may push records out of the feed, which another attempt would need. */
@@ -122,7 +160,8 @@ async function writeKeys(
   backup: Backup,
   past: PastState,
   { tallies, deletions, writes }: KeyPlan,
-  { selection, existing }: PointRequest['options'],
+  uncovered: AsyncIterable<KeyPage>,
+  { existing }: PointRequest['options'],
   restoreListener: RestoreListener,
 ): Promise<KeyCounts> {
   const listener: Pick<RestoreListener, 'onProgress' | 'onSkipped'> = {
@@ -133,16 +172,10 @@ async function writeKeys(
   };
   const load = (pages: AsyncIterable<KeyPage>, replace: boolean): Promise<KeyCounts> =>
     loadKeys(cluster, backup, pages, replace, listener);
-  const isCovered = coverageTest(past.coverage);
-  async function* uncovered(): AsyncGenerator<KeyPage> {
-    if (past.uncoveredKeys === 0) return;
-    for await (const { pieces, share } of selectedKeys(backup, selection))
-      yield { pieces: pieces.filter((piece) => !isCovered(piece)), share };
-  }
   // Deletions come first, because they make room.
   const deleted = await load(deletions(), true);
   const written = await load(writes(), existing !== 'skip');
-  const others = await load(uncovered(), false);
+  const others = await load(uncovered, false);
   return {
     loaded: written.loaded + tallies.none.count + others.loaded,
     bytes: written.bytes + others.bytes,
