@@ -207,7 +207,7 @@ describe('a restore to a point in time', () => {
     }
   });
 
-  it('replays a command of release 0.6.0 that exceeds the size of a request, and its plan names the keys that a cluster would refuse', async (context) => {
+  it('replays commands that exceed the size of a request or a reply, and its plan names the keys that a cluster would refuse', async (context) => {
     await backUp();
     const [last] = (await listSegments(new DirectoryStore(location))).slice(-1);
     const values = Array.from({ length: 26 }, (_, at) => Buffer.alloc(1_000_000, at));
@@ -217,6 +217,9 @@ describe('a restore to a point in time', () => {
         name: 'HSET',
         args: [bytesOf('hash'), ...values.flatMap((value, at) => [bytesOf(`f${at}`), value])],
       },
+      { database: 0, name: 'RPUSH', args: [bytesOf('list'), ...values, ...values] },
+      { database: 0, name: 'LPOP', args: [bytesOf('list'), bytesOf('40')] },
+      { database: 0, name: 'RPOP', args: [bytesOf('list'), bytesOf('2')] },
       { database: 0, name: 'SET', args: [bytesOf('large'), Buffer.alloc(2000)] },
     ] as const;
     const until = last!.until + 1;
@@ -239,8 +242,10 @@ describe('a restore to a point in time', () => {
       await askAll(connection, [
         ['HLEN', 'hash'],
         ['HSTRLEN', 'hash', 'f25'],
+        ['LLEN', 'list'],
+        ['LPOS', 'list', values[14]!],
       ]),
-      [26, 1_000_000],
+      [26, 1_000_000, 10, 0],
     );
   });
 

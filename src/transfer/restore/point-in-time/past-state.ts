@@ -6,10 +6,8 @@
 
 import { join } from 'node:path';
 import { assert } from '../../../base/assert.ts';
-import { bytesOf } from '../../../base/bytes.ts';
 import { type FeedCommand, keyOfCommand } from '../../../node/api/changes.ts';
 import type { RdbItem, UnsupportedKey } from '../../../rdb/items.ts';
-import { dividedArguments, isDivisible } from '../../../rows/feed-commands.ts';
 import { type ChangeSources, readChanges } from '../../archive/change-reader.ts';
 import { coverageTest } from '../../archive/coverage.ts';
 import { recordOf, replyOfRecord } from '../../archive/records.ts';
@@ -25,6 +23,7 @@ import { isSelected, type KeySelection } from '../options.ts';
 import type { RestoreListener } from '../restore.ts';
 import type { RestorePoint } from './choice.ts';
 import { type Cut, findCut } from './cut.ts';
+import { replayedCommands } from './replayed-commands.ts';
 import { readValues, writeValues } from './value-file.ts';
 
 export interface ReplayHost extends Pick<ImportHost, 'output' | 'withScratchNode'> {
@@ -100,12 +99,7 @@ export async function buildPastState(
       const commands = values
         .flatMap((value) => recordOf(value).commands)
         .filter((command) => concerns(command, isCovered))
-        .flatMap(divided)
-        .map(({ database, name, args }) => ({
-          database,
-          name: name.toLowerCase(),
-          args: [bytesOf(name), ...args],
-        }));
+        .flatMap(replayedCommands);
       yield { commands };
     }
   }
@@ -125,14 +119,6 @@ export async function buildPastState(
     uncoveredKeys,
     hasUnarchivedRecords,
   };
-}
-
-/** Release 0.6.0 limited the elements of a command only by their number, so its records may have commands that no node accepts. */
-function divided(command: FeedCommand): FeedCommand[] {
-  const { name, args } = command;
-  return isDivisible(name)
-    ? dividedArguments(name, args).map((part) => ({ ...command, args: part }))
-    : [command];
 }
 
 /** A flush concerns all keys of the temporary node, which has only those that pass the test. */
