@@ -120,7 +120,10 @@ async function refuseIfNewerExists(
   const [newest] = newer;
   if (newest === undefined && beyond.length === 0) return;
   const archivedUntil = beyond.reduce((time, each) => Math.max(time, each.until), until);
-  const intact = newer.find(({ problems }) => problems.length === 0);
+  // A shrunk backup may be the first, empty one of the cluster that waits for this restore.
+  const good = later.backups.find(
+    (each) => newer.includes(each) && each.problems.length + each.losses.length === 0,
+  );
   const reason =
     newest === undefined
       ? `changes were archived until ${timeText(archivedUntil)}, and some in between are missing or damaged`
@@ -128,7 +131,7 @@ async function refuseIfNewerExists(
   throw new TransferError(
     [
       `--at latest would not restore the newest data in ${store.location}: the changes after backup ${backup} end at ${timeText(until)}, but ${reason}. Nothing was written. Use instead:`,
-      ...(intact === undefined ? [] : [`  --backup ${intact.id}  without --at, for that backup as it is`]),
+      ...(good === undefined ? [] : [`  --backup ${good.id}  without --at, for that backup as it is`]),
       `  --at ${timeText(until)} --backup ${backup}  for the state at that time`,
     ].join('\n'),
   );
