@@ -31,6 +31,7 @@ export class LocalMessages {
         const pattern = kind === TOPIC_PATTERN ? displayText(name) : undefined;
         subscription.take(displayText(channel), pattern, new Uint8Array(payload));
       },
+      onMissed: () => subscription.missed(),
     };
     this.#subscriptions.add(subscription);
     subscription.ended = () => {

@@ -53,6 +53,8 @@ export class Message {
 export interface Subscriber {
   /** Receives a message. It may unsubscribe during the call. */
   take(message: Message): void;
+  /** Called if it may have missed a message. It must tell its client, as by closing the connection, and may unsubscribe during the call. */
+  onMissed?(): void;
 }
 
 /** Gauges, and counters since startup. */
@@ -103,6 +105,8 @@ export interface PubSubApi {
   names(kind: InterestKind): ReadonlySet<ByteString>;
   /** The other nodes that are known to subscribe to a name under `TOPIC_NODES`. */
   subscribedNodes(name: ByteString): readonly string[];
+  /** Returns true if this node or another is known to subscribe to a name under `TOPIC_NODES`. */
+  hasSubscribedNode(name: ByteString): boolean;
   /** Counts changes of liveness and topology. Notifications of `topicOfKey` may have been lost before each. */
   readonly viewChanges: number;
   readonly stats: PubSubStats;

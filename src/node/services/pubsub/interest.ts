@@ -16,6 +16,7 @@ import {
   type TopicKind,
 } from '../../api/pubsub.ts';
 import type { Link } from '../../cluster/peers/links.ts';
+import { MissedMessages } from './missed-messages.ts';
 
 /** A peer and the names that its clients subscribe to. */
 export class PeerInterest {
@@ -26,6 +27,7 @@ export class PeerInterest {
   confirmed = -1;
   /** Monotonic time at which local interest was last sent to it. */
   announcedAt = 0;
+  readonly missed: MissedMessages = new MissedMessages();
 
   constructor(link: Link) {
     this.link = link;

@@ -4,8 +4,8 @@
  * Once per iteration, each node announces the changes to the set of names that its clients subscribe to. A
  * SUBSCRIBE is answered after every live peer has acknowledged that, so a message published afterwards on any
  * node reaches the subscriber. A message goes directly from the publishing node to those with receivers, and
- * each replies with its count. Nothing is stored or retried: messages in flight on a broken connection are
- * lost. A slow peer is awaited only for a while (`slow-waits.ts`).
+ * each replies with its count. Nothing is stored or retried: if a message is lost between two nodes, its
+ * subscribers are disconnected (`missed-messages.ts`). A slow peer is awaited only for a while (`slow-waits.ts`).
  *
  * docs/internals/publish-subscribe.md explains why interest is announced instead of broadcasting messages.
  */
@@ -52,6 +52,7 @@ import { hasWaitedForSlow, SLOW_WAIT_MS } from '../../cluster/peers/slow-waits.t
 import type { Groups } from '../../logged/groups.ts';
 import { DeliveryQueue } from './delivery-queue.ts';
 import { Interest, type PeerInterest } from './interest.ts';
+import { channelOfNotice, MISSED_TOPIC } from './missed-messages.ts';
 import { bytesOfSubscriptions, SubscriptionTable } from './subscription-table.ts';
 
 /**
@@ -85,6 +86,9 @@ interface CountRequest {
   isInDoubt: boolean;
   readonly done: (receivers: number, isInDoubt: boolean) => void;
 }
+
+/** Writes a request to a peer. The writer is undefined if nothing can be sent to that peer now. */
+type WriteRequest = (writer: ByteWriter | undefined, id: number, peer: PeerInterest) => void;
 
 /** A SUBSCRIBE that waits for the peers' acknowledgements. */
 interface PendingSubscribe {
@@ -191,7 +195,7 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
         done(overloaded(), 0);
         return;
       }
-      this.#published++;
+      this.#notePublished(kind, channel, peers);
       return;
     }
     if (
@@ -201,8 +205,13 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
       done(overloaded(), 0);
       return;
     }
-    const ask = (writer: ByteWriter, id: number): void => {
+    const ask: WriteRequest = (writer, id, { missed }) => {
+      if (writer === undefined) {
+        missed.notSent(kind, channel);
+        return;
+      }
       this.#forwarded++;
+      missed.sent(id, kind, channel);
       writePublish(writer, id, kind, channel, payload);
     };
     let here = -1;
@@ -219,7 +228,7 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
       done(overloaded(), 0);
       return;
     }
-    this.#published++;
+    this.#notePublished(kind, channel, peers);
     const onCounted = (receivers: number, mayBeLost: boolean): void => {
       elsewhere = receivers;
       isInDoubt = mayBeLost;
@@ -228,9 +237,16 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
     this.#ask(peers, bytes, ask, onCounted, (link) => this.#context.links.isNear(link));
   }
 
+  /** A peer that is down may have subscribers that it could not announce. */
+  #notePublished(kind: TopicKind, channel: ByteString, recipients: ReadonlySet<PeerInterest>): void {
+    this.#published++;
+    for (const peer of this.#interest.peers)
+      if (!peer.link.live && !recipients.has(peer)) peer.missed.notSent(kind, channel);
+  }
+
   count(kind: TopicKind, name: ByteString, done: (subscribers: number) => void): void {
     const own = this.#own.count(kind, name);
-    const ask = (writer: ByteWriter, id: number): void => writeCountSubscribers(writer, id, kind, name);
+    const ask: WriteRequest = (writer, id) => writer && writeCountSubscribers(writer, id, kind, name);
     this.#ask(this.#interest.ofName(kind, name), 0, ask, (others) => done(own + others));
   }
 
@@ -253,6 +269,10 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
     return peers.map(({ link }) => link.member.id);
   }
 
+  hasSubscribedNode(name: ByteString): boolean {
+    return this.#own.has(TOPIC_NODES, name) || this.#interest.isWanted(TOPIC_NODES, name);
+  }
+
   /** Returns the peers that subscribe, or may subscribe, to a node topic. */
   peersInterestedIn(name: ByteString): readonly Link[] {
     return [...this.#interest.ofName(TOPIC_NODES, name)].map(({ link }) => link);
@@ -271,7 +291,7 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
   rowChanged(rowKey: RowKey): void {
     const { groups, self } = this.#context;
     const name = topicOfKey(rowKeyUserKey(rowKey));
-    if (!this.#own.has(TOPIC_NODES, name) && !this.#interest.isWanted(TOPIC_NODES, name)) return;
+    if (!this.hasSubscribedNode(name)) return;
     if (groups.directory.leadersOf('site', rowKeySlot(rowKey))[0] !== self) return;
     this.#changedKeys.add(name);
     this.#wake();
@@ -296,17 +316,17 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
   #ask(
     peers: ReadonlySet<PeerInterest>,
     bytes: number,
-    write: (writer: ByteWriter, id: number) => void,
+    write: WriteRequest,
     done: CountRequest['done'],
     isAwaited: (link: Link) => boolean = () => true,
   ): void {
-    this.#requestId = (this.#requestId + 1) >>> 0;
-    const id = this.#requestId;
+    const id = this.#nextRequestId();
     const waiting = new Set<Link>();
-    for (const { link } of peers) {
+    for (const peer of peers) {
+      const { link } = peer;
       const writer = this.#context.links.writer(link);
+      write(writer, id, peer);
       if (writer === undefined) continue;
-      write(writer, id);
       // A silent peer may still receive it, but is not waited for.
       if (link.live && isAwaited(link)) waiting.add(link);
     }
@@ -323,6 +343,16 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
       isInDoubt: false,
       done,
     });
+  }
+
+  #nextRequestId(): number {
+    this.#requestId = (this.#requestId + 1) >>> 0;
+    return this.#requestId;
+  }
+
+  #sendNotices({ link, missed }: PeerInterest): void {
+    const writer = missed.hasNotices && link.live ? this.#context.links.writer(link) : undefined;
+    if (writer !== undefined) missed.writeNotices(writer, () => this.#nextRequestId());
   }
 
   #answered(id: number, request: CountRequest, link: Link, receivers: number): void {
@@ -415,7 +445,8 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
       const channel = reader.text();
       const payload = reader.blob();
       if (kind === TOPIC_NODES) {
-        this.#own.deliver(kind, channel, BYTES_EMPTY);
+        if (channel === MISSED_TOPIC) this.#own.reportMissed(channelOfNotice(payload));
+        else this.#own.deliver(kind, channel, BYTES_EMPTY);
         return;
       }
       const { generation } = link;
@@ -423,9 +454,12 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
         const writer = link.generation === generation ? this.#context.links.writer(link) : undefined;
         if (writer !== undefined) writeReceived(writer, id, receivers);
       };
-      if (!this.#queue.submit(kind, channel, payload, answer)) answer(0);
+      if (this.#queue.submit(kind, channel, payload, answer)) return;
+      this.#own.reportMissed({ kind, name: channel });
+      answer(0);
     } else if (type === PUBSUB_RECEIVED) {
       const receivers = reader.u32();
+      peer?.missed.confirmed(id);
       const request = this.#requests.get(id);
       if (request !== undefined) this.#answered(id, request, link, receivers);
     } else if (type === PUBSUB_KNOWN) {
@@ -449,6 +483,8 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
       },
     );
     this.onInterest?.();
+    // The notices precede the acknowledgement, so that they do not disconnect a subscriber that is only now being added.
+    if (peer !== undefined) this.#sendNotices(peer);
     const writer = this.#context.links.writer(link);
     if (writer !== undefined) writeKnown(writer, id);
   }
@@ -457,6 +493,7 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
     const peer = this.#interest.of(link);
     if (peer !== undefined) this.#interest.markUnknown(peer);
     // A message is delivered at most once, so it is not sent again.
+    peer?.missed.framesLost();
     this.#giveUp(link);
   }
 
@@ -480,11 +517,13 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
   }
 
   tick(now: number): void {
+    const { links, limits } = this.#context;
     for (const peer of this.#interest.peers) {
+      peer.missed.tick(now, peer.link.live, limits.requestTimeoutMs);
+      this.#sendNotices(peer);
       if (peer.confirmed < this.#change && now - peer.announcedAt >= retryMs) this.#announceAll(peer);
     }
     this.#completeSubscribes();
-    const { links, limits } = this.#context;
     for (const [id, request] of this.#requests) {
       const waitedMs = now - request.sentAt;
       // The map is ordered by age.

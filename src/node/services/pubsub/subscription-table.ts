@@ -8,6 +8,7 @@ import {
   Message,
   type Subscriber,
   TOPIC_CHANNEL,
+  TOPIC_NODES,
   TOPIC_PATTERN,
   type TopicKind,
 } from '../../api/pubsub.ts';
@@ -94,6 +95,21 @@ export class SubscriptionTable {
       count += deliverTo(matching, new Message(TOPIC_PATTERN, pattern, channel, payload));
     }
     return count;
+  }
+
+  /** Calls `onMissed` of the subscribers that a message on a channel would reach, or without a channel of all clients. */
+  reportMissed(channel: { readonly kind: TopicKind; readonly name: ByteString } | undefined): void {
+    const affected: Set<Subscriber> = new Set();
+    const add = (topic: Topic | undefined): void => {
+      for (const subscriber of topic?.subscribers ?? []) affected.add(subscriber);
+    };
+    if (channel === undefined)
+      for (const topics of this.#topics.slice(0, TOPIC_NODES)) topics.values().forEach(add);
+    else add(this.#topics[channel.kind]!.get(channel.name));
+    if (channel?.kind === TOPIC_CHANNEL)
+      for (const [pattern, topic] of this.#topics[TOPIC_PATTERN]!)
+        if (matchesGlob(pattern, channel.name)) add(topic);
+    for (const subscriber of affected) subscriber.onMissed?.();
   }
 }
 

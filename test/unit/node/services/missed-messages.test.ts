@@ -1,0 +1,128 @@
+/** A subscriber gets every message of its channels, or learns that it may have missed one. */
+
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { ByteWriter, bytesOf } from '../../../../src/base/bytes.ts';
+import {
+  TOPIC_CHANNEL,
+  TOPIC_PATTERN,
+  TOPIC_SHARD,
+  type TopicKind,
+} from '../../../../src/node/api/pubsub.ts';
+import {
+  MISSED_BYTES_MAX,
+  MissedMessages,
+  UNCONFIRMED_MAX,
+} from '../../../../src/node/services/pubsub/missed-messages.ts';
+import { PumpedCluster } from '../../../support/pumped-cluster.ts';
+
+/** The subscribers are at `n1`, and the publisher at `n2`. `heal` returns the names of the subscriptions that were told. */
+function start() {
+  const cluster = new PumpedCluster();
+  cluster.advance(1000);
+  const missed: Set<string> = new Set();
+  const subscribe = (name: string, kind: TopicKind = TOPIC_CHANNEL): void => {
+    const subscriber = { take: () => {}, onMissed: () => missed.add(name) };
+    cluster.node('n1').pubsub.subscribe(kind, [name], subscriber, assert.ifError);
+    cluster.pump();
+  };
+  const publish = (channel: string, kind: TopicKind = TOPIC_CHANNEL): void =>
+    cluster.node('n2').pubsub.publish(kind, channel, bytesOf('x'), () => {});
+  subscribe('news');
+  subscribe('n*', TOPIC_PATTERN);
+  subscribe('shard', TOPIC_SHARD);
+  subscribe('quiet');
+  const cut = (): void => {
+    cluster.isolate('n1');
+    cluster.advance(100);
+  };
+  const heal = (): string[] => {
+    cluster.healAll();
+    cluster.advance(5000, 50);
+    return [...missed].sort();
+  };
+  return { cluster, subscribe, publish, cut, heal };
+}
+
+describe('a subscriber', () => {
+  it('is told after a network partition if a message on its channel was published meanwhile', () => {
+    const { subscribe, publish, cut, heal } = start();
+    cut();
+    subscribe('new');
+    publish('new');
+    publish('news');
+    publish('shard', TOPIC_SHARD);
+    assert.deepEqual(heal(), ['n*', 'new', 'news', 'shard']);
+  });
+
+  it('is told of a message that was in flight, and not of one that has arrived', () => {
+    const { cluster, publish, cut, heal } = start();
+    publish('quiet');
+    cluster.pump();
+    cluster.hold('n2', 'n1');
+    publish('news');
+    cluster.pump();
+    cluster.drop('n2', 'n1');
+    cut();
+    cluster.releaseAll();
+    assert.deepEqual(heal(), ['n*', 'news']);
+  });
+
+  it('is not told if the messages were only late, or their node has died', () => {
+    const { cluster, publish, heal } = start();
+    cluster.hold('n2', 'n1');
+    publish('news');
+    cluster.advance(2500, 50);
+    cluster.releaseAll();
+    cluster.advance(100);
+    cluster.kill('n2');
+    cluster.advance(6000, 50);
+    cluster.restart('n2');
+    assert.deepEqual(heal(), []);
+  });
+
+  it('is not told of messages from before its subscription at a restarted node', () => {
+    const { cluster, subscribe, publish, heal } = start();
+    cluster.kill('n1');
+    cluster.advance(6000, 50);
+    publish('news');
+    cluster.restart('n1');
+    cluster.pump();
+    subscribe('news');
+    assert.deepEqual(heal(), []);
+  });
+
+  for (const [excess, expected] of [
+    [0, []],
+    [1, ['n*', 'news', 'quiet', 'shard']],
+  ] as const) {
+    it(`of another channel is told only beyond the limit on names (${excess} bytes more)`, () => {
+      const { publish, cut, heal } = start();
+      cut();
+      publish('a'.repeat(MISSED_BYTES_MAX / 2 - 1));
+      publish('b'.repeat(MISSED_BYTES_MAX / 2 - 1 + excess));
+      assert.deepEqual(heal(), expected);
+    });
+  }
+});
+
+describe('a notice of missed messages', () => {
+  it('is sent again until it is confirmed', () => {
+    const missed = new MissedMessages();
+    missed.notSent(TOPIC_CHANNEL, 'news');
+    for (const isConfirmed of [false, true]) {
+      missed.writeNotices(new ByteWriter(64), () => 7);
+      if (isConfirmed) missed.confirmed(7);
+      missed.framesLost();
+      assert.equal(missed.hasNotices, !isConfirmed);
+    }
+  });
+
+  it('is due once too many messages are unconfirmed', () => {
+    const missed = new MissedMessages();
+    for (let id = 0; id < UNCONFIRMED_MAX; id++) missed.sent(id, TOPIC_CHANNEL, 'news');
+    assert.equal(missed.hasNotices, false);
+    missed.sent(UNCONFIRMED_MAX, TOPIC_CHANNEL, 'news');
+    assert.equal(missed.hasNotices, true);
+  });
+});
