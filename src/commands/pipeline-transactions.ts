@@ -11,6 +11,7 @@ import { isForeignCollectionError } from '../node/api/foreign-collection.ts';
 import { ERROR_SCRIPT_KILLED } from '../ports/scripts.ts';
 import { slotOf } from '../ring/slots.ts';
 import { isPermitted } from './acl/authorization.ts';
+import { isAwaited } from './blocking/awaited-keys.ts';
 import { mayNeedSteps } from './dump/restore-steps.ts';
 import { hasLargeKey, noteLargeKey } from './execution/large-keys.ts';
 import { replyCounted } from './execution/lookups.ts';
@@ -36,9 +37,6 @@ const groupChangesMin = 8;
 
 /** Each command of a transaction would meet these errors too, after another wait. */
 const sharedErrors: ReadonlySet<ErrorCode> = new Set(['deadline-exceeded', 'unavailable']);
-
-/** These commands may take an element for which a blocked client waits. */
-const takesElements = /pop|lmove/;
 
 /** Counts and logs a call that has joined the transaction of `first`. */
 export type AdmitCall = (call: Call, first: Call) => void;
@@ -78,6 +76,8 @@ function mayLeadWide(call: Call): boolean {
 function mayRunWide(call: Call): boolean {
   if (!(call.group >= 0 || call.group === GROUP_WIDE) || !call.keepsOrder) return false;
   if (hasLargeKey(call)) return false;
+  // A blocked client is served only after the whole transaction, whose later commands could see or remove its element.
+  if (call.keys.some((key) => isAwaited(call.node, key))) return false;
   return call.requestId === undefined && (isScript(call) || isValueCommand(call)) && !mayNeedSteps(call);
 }
 
@@ -86,13 +86,9 @@ function takeWide(first: Call): readonly Call[] {
   const { session, node } = first;
   const fits = sizeLimitOf(first, bytesMax);
   let keyCount = first.keys.length;
-  const filled = new Set(first.rank > 0 ? first.keys : []);
   const joins = (next: Footprint): boolean => {
     if (!(next instanceof Call) || !mayRunWide(next) || !isPermitted(next)) return false;
     if (node.topology.hasSites && !maySpanSlots(first, [first.key, ...next.keys])) return false;
-    // Blocked clients are served after the transaction. As in Redis, they must come before the next command that takes an element.
-    if (next.keys.some((key) => filled.has(key)) && takesElements.test(next.command.fullName)) return false;
-    if (next.rank > 0) for (const key of next.keys) filled.add(key);
     keyCount += next.keys.length;
     return keyCount <= keysMax && fits(next);
   };

@@ -28,6 +28,7 @@ import { isPermittedInScript, permissionErrorInScript } from './acl/authorizatio
 import { DenialLog } from './acl/denial-log.ts';
 import type { UserRegistry } from './acl/user-registry.ts';
 import { isWord } from './arguments.ts';
+import { isAwaited } from './blocking/awaited-keys.ts';
 import { prepareWait, WAIT_TRANSACTION } from './blocking/leader-wait.ts';
 import type { SentinelMasters } from './cluster/sentinel-masters.ts';
 import { errorReply, replyOfThrown } from './error-replies.ts';
@@ -582,8 +583,24 @@ function transactionOf(prepare: NonNullable<TransactionFunction['prepare']>): Tr
   };
 }
 
-/** Returns the transaction function that runs a script. */
-function scriptTransaction(scripts: ScriptsContext): TransactionFunction {
+/**
+ * Refuses the transaction of a pipeline, whose origin then runs the commands one by one. The origin keeps awaited keys out of
+ * such a transaction, but it knows only the keys that a script declares.
+ */
+function refuseAwaited({ server }: ScriptsContext, keys: readonly ByteString[]): void {
+  if (server !== undefined && keys.some((key) => isAwaited(server.node, key)))
+    throw new CodedError(
+      'invalid',
+      'fail',
+      'a client is blocked on a key of the script; nothing was written',
+    );
+}
+
+/** Returns the transaction function that runs a script. @param checkKeys see `TransactionKeys.checkScriptKeys` */
+function scriptTransaction(
+  scripts: ScriptsContext,
+  checkKeys?: TransactionKeys['checkScriptKeys'],
+): TransactionFunction {
   return transactionOf((args) => {
     const run = decodeScript(args);
     const { database, keys, discoveredKey } = run;
@@ -594,6 +611,7 @@ function scriptTransaction(scripts: ScriptsContext): TransactionFunction {
       run(view): Stepwise<UpdateReply> {
         const events: OutboxMessage[] = [];
         const data = new TransactionKeys(view, commandTransactions, run.eventClasses, events, inputs);
+        data.checkScriptKeys = checkKeys;
         const encode = ({ reply, published }: ScriptResult): Uint8Array =>
           encodeScriptResult({ reply, published: [...events, ...published] });
         const result = scripts.run(data, run, view.isLong);
@@ -610,8 +628,12 @@ function scriptTransaction(scripts: ScriptsContext): TransactionFunction {
 export function transactionFunctionsOf(scripts: ScriptsContext): ReadonlyMap<string, TransactionFunction> {
   const script = scriptTransaction(scripts);
   const exec = execTransaction(scripts, script);
+  const combined = execTransaction(
+    scripts,
+    scriptTransaction(scripts, (keys) => refuseAwaited(scripts, keys)),
+  );
   const pipeline = transactionOf((args, key) =>
-    Object.assign(exec.prepare!(args, key), { avoidsForeignCollections: true }),
+    Object.assign(combined.prepare!(args, key), { avoidsForeignCollections: true }),
   );
   const runner = commandRunner(scripts);
   const conditional = conditionalTransaction(runner);

@@ -19,6 +19,7 @@ import type { KeyWait } from '../../node/api/key-wait.ts';
 import { type Message, type Subscriber, TOPIC_NODES, topicOfKey } from '../../node/api/pubsub.ts';
 import type { ServerContext } from '../server/server-context.ts';
 import type { Session } from '../session/session.ts';
+import { AwaitedKeys } from './awaited-keys.ts';
 
 /** The interval at which a key is retried without a notification, in milliseconds. */
 const retryMs = 1000;
@@ -36,6 +37,8 @@ export interface Waiter {
    * `queueKey`.
    */
   readonly queueKey: string;
+  /** It takes nothing from its keys, as XREAD. */
+  readonly isRead: boolean;
   /** Monotonic milliseconds; Infinity for never. */
   readonly deadline: number;
   /**
@@ -44,6 +47,8 @@ export interface Waiter {
    */
   attempt(done: (answer: (() => void) | undefined) => void): void;
   mayWaitAtLeader(): boolean;
+  /** Returns true if the policy of a key has changed since the latest `waitAtLeader`, whose request carries the former one. */
+  hasOutdatedPolicy(): boolean;
   /**
    * Like `attempt`, but `done` is called only once the leader has served the command, or the wait has ended.
    * @returns the wait, to withdraw it
@@ -65,6 +70,8 @@ interface WaitEntry {
   wait: KeyWait | undefined;
   /** It does not move from the queues to a leader before this monotonic time. */
   leaderAt: number;
+  /** An attempt has found nothing. */
+  hasWaited: boolean;
   /** A notification arrived during the attempt, which may have missed that change. */
   isNotified: boolean;
   /** The attempt was triggered by the departure of the waiter ahead. */
@@ -81,13 +88,14 @@ interface KeyWaiters {
   subscribed: 'no' | 'soon' | 'yes';
 }
 
-type BlockingNode = Pick<NodeApi, 'pubsub' | 'monotonic' | 'mayCrossSlots'>;
+type BlockingNode = Pick<NodeApi, 'pubsub' | 'monotonic' | 'mayCrossSlots' | 'onMetadata'>;
 
 export class BlockedClients implements Subscriber {
   readonly #node: BlockingNode;
   readonly #server: Pick<ServerContext, 'poll'>;
   readonly #byTopic: Map<ByteString, KeyWaiters> = new Map();
   readonly #entries: Set<WaitEntry> = new Set();
+  readonly #awaited: AwaitedKeys;
   #isPolling = false;
   /** The monotonic time of the next deadline or periodic retry. */
   #pollAt = 0;
@@ -98,6 +106,11 @@ export class BlockedClients implements Subscriber {
   constructor(node: BlockingNode, server: Pick<ServerContext, 'poll'>) {
     this.#node = node;
     this.#server = server;
+    this.#awaited = new AwaitedKeys(node);
+    node.onMetadata(() => {
+      for (const { waiter, wait } of this.#entries)
+        if (wait !== undefined && waiter.hasOutdatedPolicy()) wait.withdraw();
+    });
   }
 
   enter(waiter: Waiter): void {
@@ -109,6 +122,7 @@ export class BlockedClients implements Subscriber {
       topics,
       wait: undefined,
       leaderAt: 0,
+      hasWaited: false,
       isNotified: false,
       isSuccessor: false,
       end: undefined,
@@ -168,6 +182,7 @@ export class BlockedClients implements Subscriber {
       if (answer !== undefined) {
         this.#remove(entry);
         answer();
+        this.#invalidateReply(entry);
       } else if (entry.end !== undefined) this.#end(entry, entry.end);
       else if (wasWithdrawn && waiter.mayWaitAtLeader()) this.#waitAtLeader(entry);
       else {
@@ -175,7 +190,12 @@ export class BlockedClients implements Subscriber {
         this.#enqueue(entry);
       }
     });
-    if (!isOver) entry.wait = wait;
+    if (isOver) return;
+    entry.wait = wait;
+    wait.onParked = () => {
+      entry.hasWaited = true;
+      this.#awaited.add(waiter.keys);
+    };
   }
 
   /** Handles the notification that a key has changed. */
@@ -236,10 +256,14 @@ export class BlockedClients implements Subscriber {
       if (answer !== undefined) {
         this.#remove(entry);
         answer();
+        this.#invalidateReply(entry);
         this.#wakeNext(entry, entry.isSuccessor ? 2 : 1);
       } else if (entry.end !== undefined) this.#end(entry, entry.end);
-      else if (entry.isNotified) this.#try(entry);
-      else this.#subscribe(entry);
+      else {
+        entry.hasWaited = true;
+        if (entry.isNotified) this.#try(entry);
+        else this.#subscribe(entry);
+      }
     });
   }
 
@@ -277,6 +301,15 @@ export class BlockedClients implements Subscriber {
       session.wait = wait;
     }
     entry.waiter.giveUp(end === 'error');
+    this.#invalidateReply(entry);
+  }
+
+  /**
+   * Keeps a tracking client from caching the reply of a read that has waited. The keys are tracked from the start of the read,
+   * and a write during the wait ends that. Its invalidation precedes the reply, and no later write would be reported.
+   */
+  #invalidateReply({ waiter, session, hasWaited }: WaitEntry): void {
+    if (hasWaited && waiter.isRead) for (const key of waiter.keys) session.tracking?.invalidate(key);
   }
 
   #remove(entry: WaitEntry): void {
@@ -302,7 +335,7 @@ export class BlockedClients implements Subscriber {
     for (const { waiter, end } of this.#entries) {
       if (end === undefined) this.#pollAt = Math.min(this.#pollAt, waiter.deadline);
     }
-    this.#isPolling = this.#byTopic.size + this.#entries.size > 0;
+    this.#isPolling = this.#byTopic.size + this.#entries.size + this.#awaited.size > 0;
     return !this.#isPolling;
   }
 
@@ -319,6 +352,7 @@ export class BlockedClients implements Subscriber {
       this.#dequeue(entry);
       this.#waitAtLeader(entry);
     }
+    this.#awaited.retain(new Set(this.#entries.values().flatMap(({ waiter }) => waiter.keys)));
     const topics: ByteString[] = [];
     let tries = 0;
     for (const [name, waiters] of this.#byTopic) {

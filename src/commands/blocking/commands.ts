@@ -13,6 +13,7 @@ import { runToEnd } from '../../base/steps.ts';
 import type { CollectionDone } from '../../node/api/api.ts';
 import { KeyWait } from '../../node/api/key-wait.ts';
 import { MajorityDownError } from '../../node/api/majority-down.ts';
+import { isSamePolicy, type Policy } from '../../policy/policy.ts';
 import { decoded } from '../../resp/long-reply.ts';
 import { formatDouble, parseDouble } from '../../resp/number.ts';
 import {
@@ -202,6 +203,8 @@ export function block(call: Call, request: BlockingRequest): void {
   // The connection may have ended while its earlier commands ran. An element for it would be lost.
   if (session.closed || session.link.hasInputEnded === true) refuse(errorInputEnded);
   let isFirst = true;
+  /** The policies of the call's keys when it was last sent to a leader. */
+  let policies: readonly Policy[] = [];
   const answerOf = (reply: RespValue): (() => void) | undefined => {
     if (isNullReply(reply)) return undefined;
     return () => {
@@ -224,6 +227,7 @@ export function block(call: Call, request: BlockingRequest): void {
     session,
     keys,
     queueKey,
+    isRead: command.flags.has('readonly'),
     deadline: timeoutMs === 0 ? Infinity : call.node.monotonic() + timeoutMs,
     attempt(done) {
       const rejection = rejectionOf();
@@ -236,7 +240,10 @@ export function block(call: Call, request: BlockingRequest): void {
       tryEach(call, attempts, (reply) => done(answerOf(reply)), awaited);
     },
     mayWaitAtLeader: () => attempts.length === 1 && mayWaitAtLeader(call),
+    hasOutdatedPolicy: () =>
+      policies.some((policy, at) => !isSamePolicy(policy, call.node.policyOf(call.keys[at]!))),
     waitAtLeader(done) {
+      policies = call.keys.map((key) => call.node.policyOf(key));
       const wait = new KeyWait(keys, queueKey, sinceOf(call, queueKey), !isFirst);
       session.wait = wait;
       const attempt: LeaderAttempt = {

@@ -15,6 +15,7 @@ import {
 import type { CodedError } from '../../base/errors.ts';
 import { isSteps, type Steps, type Stepwise, stepsOf, thenInSteps } from '../../base/steps.ts';
 import type { KeysView, PreparedTransaction, TransactionFunction, UpdateReply } from '../../node/api/api.ts';
+import { EVENTS_OF_WRITES } from '../../node/api/events.ts';
 import type { KeyWait } from '../../node/api/key-wait.ts';
 import { isLoggedPolicy } from '../../policy/policy.ts';
 import { isNullReply, type RespValue } from '../../resp/value.ts';
@@ -39,12 +40,16 @@ import { routingKeyOf } from '../transactions/send.ts';
 /** The transaction's name in the peer protocol. */
 export const WAIT_TRANSACTION = 'wait';
 
-/** A longer result of `exec` is not parsed to see whether its reply is null. */
-const nullResultBytesMax = 4096;
+/** The start of an encoded result of `exec` whose first reply is null. The rest is not parsed, because it may be long. */
+const nullResultStart = /^\*\d+\r\n(_|[$*]-1)\r\n/;
+const nullResultStartBytesMax = 24;
 
 function nullIfNothingFound(result: UpdateReply): UpdateReply {
-  if (result instanceof Uint8Array && result.length > nullResultBytesMax) return result;
-  return isNullReply(decodeReplies(result)[0]) ? null : result;
+  const isNull =
+    result instanceof Uint8Array
+      ? nullResultStart.test(byteString(result.subarray(0, nullResultStartBytesMax)))
+      : isNullReply(decodeReplies(result)[0]);
+  return isNull ? null : result;
 }
 
 interface Header {
@@ -149,7 +154,8 @@ export function waitAtLeader(
   const command = context.table.find(args[0]!)!;
   const keys = storedKeysOf(command, args, database);
   const header = encodeHeader({ kind, isFirstOnly: wait.keys.length < keys.length, claim });
-  const { eventClasses } = data;
+  // The enabled classes may change during the wait. The leader therefore returns all events, and this node filters them.
+  const eventClasses = data.eventClasses | EVENTS_OF_WRITES;
   // A blocking command runs alone in its pipeline, so it needs no place in the order of its connection.
   const { order: _, ...unordered } = call.requestOptions;
   const options = withSpan({ ...unordered, wait, isReadOnly: command.flags.has('readonly') }, [call]);

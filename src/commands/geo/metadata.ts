@@ -16,6 +16,7 @@ function storesAfter(from: number): KeySpec {
 export const GEO_COMMANDS: readonly CommandSpec[] = commandFamily('geo', [
   {
     name: 'geoadd',
+    rank: 1,
     flags: 'write denyoom',
     keys: { first: 1, last: 1, step: 1, flags: 'RW update' },
     since: '3.2.0',

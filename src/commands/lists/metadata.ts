@@ -15,6 +15,7 @@ const push = {
   complexity:
     'O(1) for each element added, so O(N) to add N elements when the command is called with multiple arguments',
   syntax: 'key element...',
+  rank: 2,
 } as const;
 
 export const LISTS_COMMANDS: readonly CommandSpec[] = commandFamily('list', [
@@ -113,6 +114,7 @@ export const LISTS_COMMANDS: readonly CommandSpec[] = commandFamily('list', [
   },
   {
     name: 'linsert',
+    rank: 2,
     flags: 'write denyoom',
     keys: { first: 1, last: 1, step: 1, flags: 'RW insert' },
     since: '2.2.0',
@@ -141,6 +143,7 @@ export const LISTS_COMMANDS: readonly CommandSpec[] = commandFamily('list', [
   },
   {
     name: 'lmove',
+    rank: 2,
     flags: 'write denyoom',
     keys: { first: 1, last: 2, step: 1, flags: 'RW access delete; RW insert' },
     since: '6.2.0',
@@ -151,6 +154,7 @@ export const LISTS_COMMANDS: readonly CommandSpec[] = commandFamily('list', [
   },
   {
     name: 'rpoplpush',
+    rank: 2,
     flags: 'write denyoom',
     keys: { first: 1, last: 2, step: 1, flags: 'RW access delete; RW insert' },
     since: '1.2.0',

@@ -15,6 +15,7 @@ const combine = {
 export const SETS_COMMANDS: readonly CommandSpec[] = commandFamily('set', [
   {
     name: 'sadd',
+    rank: 1,
     flags: 'write denyoom fast',
     keys: { first: 1, last: 1, step: 1, flags: 'RW insert' },
     since: '1.0.0',
@@ -94,6 +95,7 @@ export const SETS_COMMANDS: readonly CommandSpec[] = commandFamily('set', [
   },
   {
     name: 'smove',
+    rank: 1,
     flags: 'write fast',
     keys: { first: 1, last: 2, step: 1, flags: 'RW access delete; RW insert' },
     since: '1.0.0',

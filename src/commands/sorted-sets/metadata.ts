@@ -33,6 +33,7 @@ const removeRange = {
 export const SORTED_SETS_COMMANDS: readonly CommandSpec[] = commandFamily('sorted-set', [
   {
     name: 'zadd',
+    rank: 1,
     flags: 'write denyoom fast',
     keys: { first: 1, last: 1, step: 1, flags: 'RW update' },
     since: '1.2.0',
@@ -45,6 +46,7 @@ export const SORTED_SETS_COMMANDS: readonly CommandSpec[] = commandFamily('sorte
   },
   {
     name: 'zincrby',
+    rank: 1,
     flags: 'write denyoom fast',
     keys: { first: 1, last: 1, step: 1, flags: 'RW access update' },
     since: '1.2.0',

@@ -207,6 +207,7 @@ export const STREAMS_COMMANDS: readonly CommandSpec[] = commandFamily('stream', 
   },
   {
     name: 'xadd',
+    rank: 2,
     flags: 'write denyoom fast',
     tips: 'nondeterministic_output',
     keys: { first: 1, last: 1, step: 1, flags: 'RW update' },

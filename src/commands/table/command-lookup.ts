@@ -72,12 +72,9 @@ function rejectionHandler({ refusal }: CommandSpec): Handler | undefined {
   return () => refuse(reply);
 }
 
-const indexWrites = new Set(['sadd', 'smove', 'zadd', 'zincrby', 'geoadd']);
-const queueWrites = new Set(['lpush', 'rpush', 'lpushx', 'rpushx', 'linsert', 'lmove', 'rpoplpush', 'xadd']);
-
 /** A script may write data as well as a queue. */
-function rankOf({ name, family }: CommandSpec): WriteRank {
-  return queueWrites.has(name) ? 2 : indexWrites.has(name) || family === 'scripting' ? 1 : 0;
+function rankOf({ rank, family }: CommandSpec): WriteRank {
+  return rank ?? (family === 'scripting' ? 1 : 0);
 }
 
 function prepare(

@@ -17,6 +17,7 @@ import { decoded, inProtocol } from '../../resp/long-reply.ts';
 import { EncodedReply, type RespValue } from '../../resp/value.ts';
 import { slotOf } from '../../ring/slots.ts';
 import type { UserRegistry } from '../acl/user-registry.ts';
+import { isAwaited } from '../blocking/awaited-keys.ts';
 import type { BlockedClients } from '../blocking/blocked-clients.ts';
 import { runsInOwnSite } from '../cluster/own-site.ts';
 import type { SentinelMasters } from '../cluster/sentinel-masters.ts';
@@ -28,6 +29,7 @@ import type { ServerContext } from '../server/server-context.ts';
 import {
   type Footprint,
   GROUP_NONE,
+  GROUP_WIDE,
   type KeyMode,
   type SentStage,
   type Stage,
@@ -99,6 +101,8 @@ export interface CommandSpec {
    * Omitted for a container.
    */
   readonly order?: KeyMode | 'plain-write' | 'after-writes' | 'free' | 'barrier';
+  /** Set for a command that adds to an index or a queue; see `WriteRank`. Scripts have the rank 1, and other commands 0. */
+  readonly rank?: WriteRank;
   /**
    * The keyspace event for each collection that the command changes: a name, a function that returns one, or null for no event.
    * Defaults to the command's name. The function is called only after a change, so its arguments are valid.
@@ -371,6 +375,8 @@ export class Call implements Footprint {
 
   /** Reports that the call has made its last request of the node. Until then, or its reply, later writes of its group wait. */
   sent(stage: SentStage = 'sent'): void {
+    // The blocked clients of a borrowed key reach the wide leader after the loan. A later command that already waits there would pass them.
+    if (this.group === GROUP_WIDE && this.keys.some((key) => isAwaited(this.node, key))) return;
     this.session.pipeline.sent(this, stage);
   }
 

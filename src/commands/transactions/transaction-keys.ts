@@ -53,6 +53,8 @@ export class TransactionKeys implements KeysApi, ValuesView {
   failure: unknown = undefined;
   /** The latest error thrown by the view that failed only one command. */
   commandError: CodedError | undefined = undefined;
+  /** Called with the keys of each command of a script. An exception aborts the whole transaction. */
+  checkScriptKeys: ((keys: readonly ByteString[]) => void) | undefined = undefined;
   #steps: Steps<void>[] | undefined = undefined;
 
   /**
@@ -85,6 +87,7 @@ export class TransactionKeys implements KeysApi, ValuesView {
     const view = this.#view;
     try {
       view.endCommand?.();
+      if (isScript) this.checkScriptKeys?.(keys);
     } catch (error) {
       this.failure = error;
       throw error;

@@ -27,6 +27,8 @@ export const EVENTS_BY_KEY: number = bitOf('K');
 /** Publishes events on the event's channel, `__keyevent@0__:del`. */
 export const EVENTS_BY_NAME: number = bitOf('E');
 export const EVENTS_EXPIRED: number = EXPIRED;
+/** The classes of all events that a write can cause. */
+export const EVENTS_OF_WRITES: number = allClasses | EVENTS_NEW;
 
 /** The cluster metadata entry (`NodeApi.metadata`) that holds the enabled classes. */
 export const EVENTS_METADATA_KEY: ByteString = 'notify-keyspace-events';

@@ -28,6 +28,8 @@ export class KeyWait implements WaitTerms {
   isWithdrawn = false;
   /** The monotonic time at which its command timed out. */
   timedOutAt: number = Number.POSITIVE_INFINITY;
+  /** Called by the origin whenever a leader reports that it has parked the request. */
+  onParked: (() => void) | undefined = undefined;
   /** Set by the origin while the request is parked. */
   onWithdraw: (() => void) | undefined = undefined;
 

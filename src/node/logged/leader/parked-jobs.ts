@@ -7,7 +7,7 @@
 import { assert } from '../../../base/assert.ts';
 import type { ByteString } from '../../../base/bytes.ts';
 import { slotOf } from '../../../ring/slots.ts';
-import type { RunningBatch } from '../../execution/batches/job.ts';
+import type { Condition, RunningBatch } from '../../execution/batches/job.ts';
 import type { GroupsContext } from '../context.ts';
 import { type LoanKey, loanKeyOf } from '../loan-key.ts';
 import type { Job } from './job.ts';
@@ -204,6 +204,19 @@ export class ParkedJobs {
     }
   }
 
+  /**
+   * Returns a condition if a key's next blocked client has been woken and has yet to run, as when it needs a loan for the
+   * destination of its BLMOVE. Other jobs on the key must wait until the condition holds, or they could take its element. They
+   * wait for only half of its timeout, so that they do not fail with it if that loan is unavailable.
+   */
+  turnAfterWoken(key: ByteString): Condition | undefined {
+    const { now, limits } = this.#context;
+    const hasHadTurn = ({ phase, batch, deadline }: Job): boolean =>
+      phase !== 'pending' || batch !== undefined || now() >= deadline - limits.requestTimeoutMs / 2;
+    const woken = this.#headsOf(key).find((job) => !hasHadTurn(job));
+    return woken && (() => hasHadTurn(woken));
+  }
+
   #wake(job: Job): void {
     if (job.phase === 'parked') {
       this.#unpark(job);
@@ -213,6 +226,11 @@ export class ParkedJobs {
 
   /** Wakes the first unserved job in each queue of a key. If that job is served, its batch goes on with the jobs behind it. */
   wakeFirst(key: ByteString): void {
+    for (const job of this.#headsOf(key)) this.#wake(job);
+  }
+
+  /** Returns the first unserved job of each queue of a key, in the order in which they began to wait. */
+  #headsOf(key: ByteString): readonly Job[] {
     const heads: Job[] = [];
     for (const jobs of this.#queuesOf(key)) {
       for (const job of jobs) {
@@ -222,7 +240,7 @@ export class ParkedJobs {
         break;
       }
     }
-    for (const job of heads.sort((a, b) => sinceOf(a) - sinceOf(b))) this.#wake(job);
+    return heads.sort((a, b) => sinceOf(a) - sinceOf(b));
   }
 
   /**

@@ -100,6 +100,7 @@ export class Stream<Request extends StreamRequest = StreamRequest> implements Sc
     this.parked.add(request);
     wait.since = since;
     wait.hasWaited = true;
+    wait.onParked?.();
     // Only the leader can end a wait, because it may already have popped an element for this client.
     wait.onWithdraw = () => {
       this.parked.withdraw(number);
