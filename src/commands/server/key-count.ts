@@ -6,7 +6,8 @@
  * INFO every few seconds, and some clients on every connect.
  *
  * A small key space is therefore counted exactly on every request. A large one is counted in chunks with long
- * pauses while INFO reports the previous result, and DBSIZE caches its result for a while.
+ * pauses while INFO reports the previous result, and `INFO keyspace` caches its result for a while.
+ * DBSIZE always counts, because its client may just have written.
  */
 
 import type { CodedError } from '../../base/errors.ts';
@@ -23,7 +24,7 @@ const keysPerChunk = 2000;
 const pauseFactor = 19;
 /** How long INFO waits for a count from an unresponsive node. */
 const countTimeoutMs = 250;
-/** Above this many keys, DBSIZE caches its result for `cacheFactor` times the duration of the count. */
+/** Above this many keys, `INFO keyspace` caches its result for `cacheFactor` times the duration of the count. */
 const cacheKeysMin = 100_000;
 const cacheFactor = 10;
 /**
@@ -50,15 +51,19 @@ export class KeyCount {
   #waiting: StatsCallback[] = [];
   #queued: StatsCallback[] = [];
   #counts = 0;
-  /** The cached DBSIZE result and its expiry, in monotonic milliseconds. */
+  /** The cached count and its expiry, in monotonic milliseconds. */
   #cached: { readonly keys: number; readonly until: number } | undefined;
   #isRefreshing = false;
   /** The last sample, and when it or its refresh started. */
   #sample: { readonly stats: KeyStats; readonly isSlow: boolean; at: number } | undefined;
   #flushes = 0;
 
-  /** Counts the keys. For a large key space the result may be a recently cached one. */
   count({ node }: KeySources, options: RequestOptions, done: CountDone): void {
+    node.count(0, SLOT_COUNT, options, done);
+  }
+
+  /** Like `count`, but for a large key space the result may be a recently cached one. */
+  #recentCount({ node }: KeySources, options: RequestOptions, done: CountDone): void {
     const from = node.monotonic();
     if (this.#cached !== undefined && (this.#isRefreshing || from < this.#cached.until)) {
       done(undefined, this.#cached.keys);
@@ -75,9 +80,9 @@ export class KeyCount {
     });
   }
 
-  /** Counts the keys as `count` does, and samples their expiry times. */
+  /** Counts the keys as `#recentCount` does, and samples their expiry times. */
   stats(sources: KeySources, options: RequestOptions, done: (stats: KeyStats | CodedError) => void): void {
-    this.count(sources, options, (error, keys) => {
+    this.#recentCount(sources, options, (error, keys) => {
       if (error !== undefined) done(error);
       else if (keys <= cacheKeysMin) sampleKeys(sources, keys, done);
       else this.#reuseSample(sources, keys, done);

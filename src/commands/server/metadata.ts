@@ -173,7 +173,7 @@ export const SERVER_COMMANDS: readonly CommandSpec[] = commandFamily('server', [
     complexity: 'O(N) where N is the number of keys in the cluster',
     order: 'barrier',
     differs:
-      'Counts the live keys of the whole cluster by querying the nodes, so it is not O(1). Expired keys are excluded, except that with more than 10,000 keys the disk engine counts recently expired keys until they are purged. With more than 100,000 keys, the result is cached for ten times the duration of the count, or until a `FLUSHALL` on this node. A cluster client that sums the replies of all nodes counts each key more than once.',
+      'Counts the live keys of the whole cluster by querying the nodes, so it is not O(1). Expired keys are excluded, except that with more than 10,000 keys the disk engine counts recently expired keys until they are purged. See [cluster clients](../coding/connecting.md#counting-and-listing-keys).',
   },
   {
     name: 'flushdb',

@@ -199,22 +199,33 @@ describe('the key count', () => {
     assert.equal(expires(), 0, 'a sample from before a flush is not used');
   });
 
-  it('of a large store is cached briefly for DBSIZE, but not across a flush', () => {
+  it('of a large store is current in every DBSIZE', () => {
     const node = new FullNode();
     const { client } = fakeServer(node);
+    for (const keysPerSlot of [25, 26, 0]) {
+      client.ask('info keyspace');
+      node.keysPerSlot = keysPerSlot;
+      assert.equal(client.ask('dbsize'), `:${SLOT_COUNT * keysPerSlot}|`);
+    }
+  });
+
+  it('of a large store is cached briefly for INFO keyspace, but not across a flush', () => {
+    const node = new FullNode();
+    const { client } = fakeServer(node);
+    const count = () => keysIn(client.ask('info keyspace'));
     const size = SLOT_COUNT * 25;
     node.keysPerSlot = 25;
-    for (let i = 0; i < 10; i++) assert.equal(client.ask('dbsize'), `:${size}|`);
+    for (let i = 0; i < 10; i++) assert.equal(count(), size);
     assert.deepEqual(node.counted, [SLOT_COUNT], 'one count serves all calls');
     node.now += 10_000;
     node.keysPerSlot = 1;
-    assert.equal(client.ask('dbsize'), `:${SLOT_COUNT}|`);
+    assert.equal(count(), SLOT_COUNT);
     node.keysPerSlot = 2;
-    assert.equal(client.ask('dbsize'), `:${SLOT_COUNT * 2}|`, 'a small store is always counted exactly');
+    assert.equal(count(), SLOT_COUNT * 2, 'a small store is always counted exactly');
     node.keysPerSlot = 25;
-    assert.equal(client.ask('dbsize'), `:${size}|`);
+    assert.equal(count(), size);
     client.ask('flushall');
     node.keysPerSlot = 0;
-    assert.equal(client.ask('dbsize'), ':0|');
+    assert.equal(count(), undefined);
   });
 });
