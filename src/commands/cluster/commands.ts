@@ -13,6 +13,12 @@ import { errorReply } from '../error-replies.ts';
 import type { Call, HandlerTable } from '../table/command.ts';
 import { recordClusterApplication } from './cluster-applications.ts';
 import { asksAnotherForKeys, isGlide, recordSlotMap } from './glide.ts';
+import {
+  isIoredisRefresher,
+  usesReplicasAsSeeds,
+  withAllNodesFirst,
+  withHostlessMasters,
+} from './one-primary.ts';
 import { siteMembersOf } from './own-site.ts';
 import { type SlotMap, type SlotRange, slotMapOf } from './slot-map.ts';
 
@@ -20,7 +26,13 @@ import { type SlotMap, type SlotRange, slotMapOf } from './slot-map.ts';
 const noMetadata = new MapReply([]);
 
 /** The encoded replies to CLUSTER SLOTS. */
-const withReplicas = memoized(({ ranges }: SlotMap) => cacheEncoding(withOnePrimary(ranges).map(slotsReply)));
+const withReplicas = memoized(({ ranges }: SlotMap) =>
+  cacheEncoding(withAllNodesFirst(ranges).map(slotsReply)),
+);
+const withOnlyLeaders = memoized(({ leaderRanges }: SlotMap) => cacheEncoding(leaderRanges.map(slotsReply)));
+const forIoredis = memoized(({ ranges }: SlotMap) =>
+  cacheEncoding(withHostlessMasters(withAllNodesFirst(ranges)).map(slotsReply)),
+);
 const withoutReplicas = memoized(({ ranges }: SlotMap) =>
   cacheEncoding(ranges.map((range) => slotsReply({ ...range, nodes: range.nodes.slice(0, 1) }))),
 );
@@ -32,28 +44,15 @@ export function isKeylessFor(call: Call): boolean {
   );
 }
 
-/**
- * Lists every node for slot 0.
- *
- * In Redis a node is either a primary or a replica, so redis-py takes its role from the first range that names it, although it
- * routes each key by its own range. It sends SCAN, FUNCTION LOAD and subscriptions to keyspace notifications to every node in
- * the role of a primary, and each node answers for the whole cluster. With this map it sees exactly one such node. The
- * additional replicas serve the slot as any node does, by forwarding.
- */
-function withOnePrimary(ranges: readonly SlotRange[]): readonly SlotRange[] {
-  const first = ranges[0]!;
-  const nodes = [...new Set(ranges.flatMap((range) => range.nodes))];
-  if (nodes.length === first.nodes.length) return ranges;
-  const rest = first.to === 0 ? [] : [{ ...first, from: 1 }];
-  return [{ from: 0, to: 0, nodes }, ...rest, ...ranges.slice(1)];
-}
-
 function slots(call: Call): void {
   recordClusterApplication(call);
+  const { session } = call;
   const map = slotMapOf(call.context);
-  const hidesReplicas = isGlide(call.session);
-  if (hidesReplicas) recordSlotMap(call.session, map.stableMaster === call.node.id);
-  call.reply(hidesReplicas ? withoutReplicas(map) : withReplicas(map));
+  if (isGlide(session)) {
+    recordSlotMap(session, map.stableMaster === call.node.id);
+    call.reply(withoutReplicas(map));
+  } else if (isIoredisRefresher(session)) call.reply(forIoredis(map));
+  else call.reply(usesReplicasAsSeeds(session) ? withOnlyLeaders(map) : withReplicas(map));
 }
 
 function slotsReply({ from, to, nodes }: SlotRange): RespValue {
@@ -99,7 +98,10 @@ function nodes(call: Call): void {
   recordClusterApplication(call);
   const { node } = call;
   const slotsOf = new Map<string, string[]>();
-  for (const range of slotMapOf(call.context).ranges) {
+  const map = slotMapOf(call.context);
+  const hasReplicas = usesReplicasAsSeeds(call.session);
+  const ranges = hasReplicas ? map.leaderRanges : map.ranges;
+  for (const range of ranges) {
     const id = range.nodes[0]!.id;
     const list = slotsOf.getOrInsert(id, []);
     list.push(range.from === range.to ? String(range.from) : `${range.from}-${range.to}`);
@@ -108,7 +110,8 @@ function nodes(call: Call): void {
   const lines = siteMembersOf(node).map((member) => {
     const isSelf = member.id === node.id;
     const portless = member.respPort === 0 ? ',noaddr' : '';
-    const flags = `${isSelf ? 'myself,' : ''}master${member.live ? '' : ',fail'}${portless}`;
+    const isReplica = hasReplicas && !slotsOf.has(member.id);
+    const flags = `${isSelf ? 'myself,' : ''}${isReplica ? 'slave' : 'master'}${member.live ? '' : ',fail'}${portless}`;
     const pongReceivedAt = isSelf ? 0 : Math.max(0, Math.round(wall - member.silenceMs));
     const address = `${member.host}:${member.respPort}@${member.peerPort}`;
     const link = member.live ? 'connected' : 'disconnected';
@@ -117,7 +120,7 @@ function nodes(call: Call): void {
       nodeIdHex(member.id),
       address,
       flags,
-      '-',
+      isReplica ? nodeIdHex(ranges[0]!.nodes[0]!.id) : '-',
       0,
       pongReceivedAt,
       node.topology.epoch,

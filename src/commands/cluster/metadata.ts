@@ -26,7 +26,7 @@ export const CLUSTER_COMMANDS: readonly CommandSpec[] = commandFamily('cluster',
         complexity: 'O(N) where N is the number of partitions',
         order: 'free',
         differs:
-          'The master is the leader of the slot, and the replicas are its live, complete followers (Valkey GLIDE is shown none). A node that leads nothing is the master of one of the last slots. Slot 0 lists all other nodes as replicas, so that redis-py sees one primary. Any node serves any key: only a decommissioned node sends `MOVED`, and only a draining node sends `ASK`, both only to cluster clients.',
+          'The master is the leader of the slot, and the replicas are its live, complete followers (Valkey GLIDE is shown none). A node that leads nothing is the master of one of the last slots, except for go-redis, Jedis and Lettuce. redis-py and ioredis [see one primary](../coding/connecting.md#counting-and-listing-keys). Any node serves any key: only a decommissioned node sends `MOVED`, and only a draining node sends `ASK`, both only to cluster clients.',
       },
       {
         name: 'shards',
@@ -47,7 +47,8 @@ export const CLUSTER_COMMANDS: readonly CommandSpec[] = commandFamily('cluster',
         summary: 'Get Cluster config for the node',
         complexity: 'O(N) where N is the number of partitions',
         order: 'free',
-        differs: 'Every node is a master, as in `CLUSTER SLOTS`.',
+        differs:
+          'Every node is a master, as in `CLUSTER SLOTS`. go-redis, Jedis and Lettuce see a node that leads nothing as a replica.',
       },
       {
         name: 'info',

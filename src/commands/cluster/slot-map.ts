@@ -22,6 +22,8 @@ export interface SlotRange {
 
 export interface SlotMap {
   readonly ranges: readonly SlotRange[];
+  /** The same without `withEveryMaster`, so that only leaders are masters. */
+  readonly leaderRanges: readonly SlotRange[];
   /** A master that does not depend on leaders, so that it is the same in an outdated map. */
   readonly stableMaster: NodeId;
   /** The share of the slots whose master is this node. */
@@ -56,11 +58,12 @@ export function slotMapOf({ node, server }: CommandContext): SlotMap {
   const byLeader = (partition: number) => servingNodesOf(routes[partition]!, members);
   const holders = table.members.flatMap(({ id }) => members.get(id) ?? []);
   const nodesOf = (partition: number) => withoutSlow(hasLeaders ? byLeader(partition) : byTable(partition));
-  const ranges = withEveryMaster(rangesOf(table, nodesOf), holders);
+  const leaderRanges = rangesOf(table, nodesOf);
+  const ranges = withEveryMaster(leaderRanges, holders);
   const own = ranges.filter(({ nodes }) => nodes[0]!.id === node.id);
   const ownShare = own.reduce((sum, { from, to }) => sum + to + 1 - from, 0) / SLOT_COUNT;
   const expiresAt = node.monotonic() + untilLeftOutMs([...members.values()]);
-  const map = { ranges, stableMaster: byTable(0)[0]!.id, ownShare, routes, inputs, expiresAt };
+  const map = { ranges, leaderRanges, stableMaster: byTable(0)[0]!.id, ownShare, routes, inputs, expiresAt };
   cache.set(node, map);
   return map;
 }
