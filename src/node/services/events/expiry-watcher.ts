@@ -51,6 +51,7 @@ export class ExpiryWatcher {
   /** The scan tracks only keys that expire at or after this time; an earlier scan found the others. */
   #scanSince = 0;
   #mustScanAll = false;
+  #hasScanned = false;
   /** A key that expired before this time, and is not waiting here, has had its event. */
   #publishedUntil = 0;
   #isReading = false;
@@ -75,6 +76,11 @@ export class ExpiryWatcher {
     this.#storage = storage;
     this.backlog = new ExpiryBacklog(context, reads, notify, backlogShare * keysMax);
     this.#since = context.wall();
+  }
+
+  /** True once the first scan has ended, and so has found the keys that expired while this node was down. */
+  get hasScanned(): boolean {
+    return this.#hasScanned;
   }
 
   /** Called for every row that changes in storage. */
@@ -174,6 +180,7 @@ export class ExpiryWatcher {
         this.#notice(key, row, this.#scanSince);
       }
       this.#scanFrom = entries.length < pageRows ? undefined : keyScanFrom(entries.at(-1)!.key);
+      this.#hasScanned ||= this.#scanFrom === undefined;
     });
   }
 

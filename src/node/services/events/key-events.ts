@@ -103,6 +103,11 @@ export class KeyEvents implements FamilyHandler {
     );
   }
 
+  /** True while the change feed may lack the expiry of a stored key that this node has yet to find. Such a row must stay. */
+  get needsExpiredRows(): boolean {
+    return this.#deps.policies.feed.isOn && this.#expiry?.hasScanned !== true;
+  }
+
   /** Called for every row that changes in storage. */
   rowChanged(rowKey: RowKey): void {
     this.#expiry?.rowChanged(rowKey);
