@@ -20,7 +20,7 @@ import { Fifo } from '../../../base/fifo.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { encodeContext } from '../../../rows/causal-context.ts';
 import { type RowKey, rowKeySlot, rowKeyUserKey } from '../../../rows/key.ts';
-import { rowExpireAt } from '../../../rows/row.ts';
+import { isTombstone, rowExpireAt } from '../../../rows/row.ts';
 import { versionsOfRow } from '../../../rows/siblings.ts';
 import type { Expiry, ExpiryMessage } from '../../../wire/expiry-messages.ts';
 import { readableRowOf } from '../../repair/tombstones/expiry-schedule.ts';
@@ -56,6 +56,8 @@ interface DueKey extends Expiry {
   /** Since when no peer has been busy with keys as old, in monotonic milliseconds. */
   waitingSince: number;
   hasFailed: boolean;
+  /** See `#onReported`. */
+  isReportedByPeer: boolean;
   /** The pause after its next failure, and when the current one ends, in monotonic milliseconds. */
   pauseMs: number;
   pausedUntil: number;
@@ -123,6 +125,7 @@ export class ExpiryBacklog {
       needsEvent,
       waitingSince: this.#context.now(),
       hasFailed: false,
+      isReportedByPeer: false,
       pauseMs: 0,
       pausedUntil: 0,
       mismatches: 0,
@@ -144,8 +147,18 @@ export class ExpiryBacklog {
 
   receive(peer: NodeId, message: ExpiryMessage): void {
     if (message.kind === 'working') this.#peers.working(peer, message.expireAt);
-    else if (message.kind === 'reported') for (const expiry of message.expiries) this.#settle(expiry);
+    else if (message.kind === 'reported') for (const expiry of message.expiries) this.#onReported(expiry);
     else for (const expiry of message.expiries) if (!this.isFull) this.add(expiry, true);
+  }
+
+  /**
+   * A peer may have published the event just before the change feed began, and then has made no record. A key that lacks only
+   * its record therefore stays until its turn, and is dropped then if it has the tombstone that a record leaves.
+   */
+  #onReported(expiry: Expiry): void {
+    const key = this.#keys.get(expiry.rowKey);
+    if (key?.needsEvent === false) key.isReportedByPeer = true;
+    else this.#settle(expiry);
   }
 
   /** Sends a peer the keys that it may not know of. */
@@ -242,10 +255,14 @@ export class ExpiryBacklog {
 
   #report(key: DueKey): void {
     const { rowKey } = key;
-    key.state = 'reporting';
-    this.#reporting++;
     // The row may have been collected meanwhile, or have moved to other nodes.
     const row = readableRowOf(this.#context.replica, rowKey);
+    if (key.isReportedByPeer && (row === undefined || isTombstone(row))) {
+      this.#settle(key);
+      return;
+    }
+    key.state = 'reporting';
+    this.#reporting++;
     const isExpired = (context: Uint8Array): boolean =>
       row === undefined ||
       (rowExpireAt(row) !== 0 && equalBytes(context, encodeContext(rowKey, versionsOfRow(row))));
