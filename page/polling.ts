@@ -20,7 +20,8 @@ export function credentials(): string | null {
 }
 
 export function logIn(user: string, password: string): void {
-  const bytes = new TextEncoder().encode(`${user}:${password}`);
+  // The name ends at the first colon (RFC 7617), so a colon in it is percent-encoded.
+  const bytes = new TextEncoder().encode(`${user.replaceAll(':', '%3A')}:${password}`);
   sessionStorage.setItem(credentialsKey, `Basic ${btoa(String.fromCharCode(...bytes))}`);
 }
 

@@ -41,10 +41,17 @@ export function hasCredentials(login: Login | undefined): boolean {
 
 export function headersOf(login: Login | undefined): Readonly<Record<string, string>> {
   if (login === undefined) return {};
-  if (typeof login === 'string') return { authorization: `Bearer ${login}` };
-  const { user, password } = login;
-  if (user === undefined) return headersOf(password);
-  return { authorization: `Basic ${Buffer.from(`${user}:${password ?? ''}`).toString('base64')}` };
+  const { user, password } = typeof login === 'string' ? { user: undefined, password: login } : login;
+  if (user !== undefined) return { authorization: basicAuthorization(user, password ?? '') };
+  if (password === undefined) return {};
+  // A header holds only ASCII, and loses the spaces at its ends.
+  const isToken = /^[!-~]+$/.test(password);
+  return { authorization: isToken ? `Bearer ${password}` : basicAuthorization('default', password) };
+}
+
+/** The name ends at the first colon (RFC 7617), so a colon in it is percent-encoded. */
+function basicAuthorization(user: string, password: string): string {
+  return `Basic ${Buffer.from(`${user.replaceAll(':', '%3A')}:${password}`).toString('base64')}`;
 }
 
 export interface HttpResult {

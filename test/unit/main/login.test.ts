@@ -46,6 +46,8 @@ test('an address may contain user and password, and an error about it shows neit
 test('a login is sent as a bearer token, or by basic authentication if it has a user', () => {
   assert.deepEqual(headersOf(undefined), {});
   assert.deepEqual(headersOf('sesame'), { authorization: 'Bearer sesame' });
+  for (const password of ['열쇠', 'é', ' a', 'a ', 'a\tb'])
+    assert.deepEqual(headersOf(password), headersOf({ user: 'default', password }), password);
   const { authorization } = headersOf({ user: 'root', password: 'sesame' });
   assert.equal(Buffer.from(authorization!.split(' ')[1]!, 'base64').toString(), 'root:sesame');
 });
