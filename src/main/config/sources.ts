@@ -105,6 +105,12 @@ function readFile(path: string): FileRead {
     const reason = code === 'ENOENT' ? 'there is no such file' : `the file cannot be read: ${message}`;
     return unreadable({ where: path, message: reason });
   }
+  // The defaults would start another node: without a password, and in another data directory.
+  if (text.trim() === '') {
+    const message =
+      'the file is empty, as after a failed copy or a full disk; restore it, or write {} in it to use the defaults';
+    return unreadable({ where: path, message });
+  }
   const redisConf = redisConfMessage(text);
   if (redisConf !== undefined) return unreadable({ where: path, message: redisConf });
   const { document, problems, warnings, lineAt } = readYaml(text, bytes);
@@ -123,11 +129,6 @@ function readFile(path: string): FileRead {
     return undefined;
   };
   const messages = warnings.map(({ line, message }) => `${path}:${line}: ${message}`);
-  if (bytes.length === 0) {
-    messages.push(
-      `${path}: the file is empty, as after a full disk or a power loss: all settings have their defaults`,
-    );
-  }
   return {
     tree,
     problems: [],

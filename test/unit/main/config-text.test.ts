@@ -47,6 +47,12 @@ policies:
 `;
 const swapped = (text: string): Uint8Array => Buffer.from(text, 'utf16le').swap16();
 
+it('an empty file is refused, unless it says {}', () => {
+  for (const content of ['', ' \n', '\ufeff'])
+    assert.match(problemsOf(load(content)), /the file is empty/, JSON.stringify(content));
+  validConfig(load('{}'));
+});
+
 describe('the encoding of a file', () => {
   const same: Readonly<Record<string, string | Uint8Array>> = {
     'a byte-order mark': `\ufeff${plain}`,
