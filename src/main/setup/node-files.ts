@@ -27,8 +27,11 @@ import { AUTHORITY_FILE, AUTHORITY_KEY_FILE, addSharedSecrets, PASSWORD_FILE } f
 
 const certificateFile = 'node.crt';
 const keyFile = 'node.key';
-/** Long, because an operator must renew the certificate. */
-const certificateDays = 5 * 365;
+/**
+ * Long, because an operator must renew the certificate. Apple's systems reject one that lasts more than 825 days, also from a private CA
+ * (https://support.apple.com/103769), and `signNode` backdates it by an hour.
+ */
+const certificateDays = 824;
 
 /** Creates the files that the directory lacks, and returns their paths. @throws PlanError before it writes; Error */
 export async function createClusterFiles(directory: string, plan: ClusterPlan): Promise<string[]> {

@@ -72,6 +72,16 @@ describe('dure config init', () => {
     assert.match(refused.stderr, /^dure: "10\.0\.0": expected one host name .* Nothing was created\.\n$/);
   });
 
+  test("a certificate meets Apple's requirements: at most 825 days, serverAuth, and the host as an alternative name", async () => {
+    await init(['db1.example.com']);
+    const { validFromDate, validToDate, keyUsage, subjectAltName, signatureAlgorithm } = certificateOf('n1');
+    const days = (validToDate.getTime() - validFromDate.getTime()) / 86_400_000;
+    assert.ok(days > 800 && days < 825, `${days} days`);
+    assert.ok(keyUsage.includes('1.3.6.1.5.5.7.3.1'));
+    assert.match(subjectAltName!, /DNS:db1\.example\.com/);
+    assert.match(signatureAlgorithm!, /SHA256/);
+  });
+
   test('everything is private, and each key is in one place', async () => {
     await init(three);
     for (const name of ['.', ...globSync('**', { cwd: directory })])
