@@ -8,7 +8,7 @@ import type { ObjectStore, StoreOptions } from './store.ts';
 /** Errors do not quote the location or the endpoint, which may contain a password. */
 export async function openStore(
   location: string,
-  { s3Endpoint, s3Addressing, hasS3AttemptsVariable = false }: StoreOptions,
+  { s3Endpoint, s3Addressing, s3AllowsHttp = false, hasS3AttemptsVariable = false }: StoreOptions,
 ): Promise<ObjectStore> {
   if (location === '')
     throw new InvalidAddress('the location is empty: give a directory or s3://bucket/prefix');
@@ -29,5 +29,8 @@ export async function openStore(
     );
   const prefix = path.split('/').filter(Boolean).join('/');
   const addressing = s3Addressing ?? (s3Endpoint === undefined ? 'virtual' : 'path');
-  return openS3Store({ bucket, prefix, endpoint: s3Endpoint, addressing }, hasS3AttemptsVariable);
+  return openS3Store(
+    { bucket, prefix, endpoint: s3Endpoint, addressing, allowsHttp: s3AllowsHttp },
+    hasS3AttemptsVariable,
+  );
 }

@@ -5,7 +5,8 @@
 
 import { getFips, hash } from 'node:crypto';
 import type * as S3 from '@aws-sdk/client-s3';
-import { TransferError } from '../errors.ts';
+import { isLoopbackHost } from '../../base/loopback.ts';
+import { InvalidAddress, TransferError } from '../errors.ts';
 import {
   type Chunks,
   concatenated,
@@ -37,6 +38,8 @@ export interface S3Address {
   /** The URL of a server other than AWS. */
   readonly endpoint: string | undefined;
   readonly addressing: S3Addressing;
+  /** True if an `http://` endpoint may be on another machine. */
+  readonly allowsHttp: boolean;
 }
 
 export async function openS3Store(address: S3Address, hasAttemptsVariable: boolean): Promise<ObjectStore> {
@@ -52,8 +55,21 @@ export async function openS3Store(address: S3Address, hasAttemptsVariable: boole
     requestHandler: { connectionTimeout: connectTimeoutMs, socketTimeout: idleTimeoutMs },
   };
   const client = new sdk.S3(config);
+  // The SDK also finds an endpoint in its own configuration files.
+  if (!address.allowsHttp)
+    checkEncrypted(address.endpoint ?? (await client.config.serviceConfiguredEndpoint?.()));
   const region = await client.config.region().catch(() => undefined);
   return new S3Store(region === undefined ? new sdk.S3({ ...config, region: 'us-east-1' }) : client, address);
+}
+
+/** @throws InvalidAddress if requests would leave this machine in plain text */
+function checkEncrypted(endpoint: string | undefined): void {
+  const url = URL.parse(endpoint ?? '');
+  if (url?.protocol !== 'http:' || isLoopbackHost(url.hostname.replace(/^\[(.*)\]$/, '$1'))) return;
+  throw new InvalidAddress(
+    `the S3 endpoint at ${url.host} uses http://, so the data, the password hashes and any session token would cross the network in ` +
+      'plain text; nothing was sent. Use https://, or pass --s3-allow-http on a network that you trust',
+  );
 }
 
 /** Loads the SDK. It is large and only needed here, so users install it separately. */
