@@ -6,10 +6,11 @@
 
 import { join, resolve } from 'node:path';
 import { httpAddresses } from '../../base/address.ts';
-import { type CallTls, callTlsOf } from '../../http/client/call-tls.ts';
+import type { CallTls } from '../../http/client/call-tls.ts';
 import type { Login } from '../../http/client/http-call.ts';
 import { type ClusterReport, fetchClusterStatus, type NodeReport } from '../../http/client/status-fetch.ts';
 import { fetchTopology, type TopologySnapshot } from '../../http/client/topology-fetch.ts';
+import { callTlsOf } from '../config/call-tls.ts';
 import { formatProblems, loadConfig, type NodeConfig } from '../config/config.ts';
 import { withoutLogin } from '../config/secrets.ts';
 import { withoutLineEnd } from '../config/text.ts';
@@ -26,8 +27,11 @@ export interface SeedOptions {
   readonly dataDir: string;
   /** The user to authenticate as; empty for the default user. */
   readonly user?: string;
-  /** TLS files named by flags or variables. They override those of the configuration. */
-  readonly tls?: Pick<CallTls, 'authorityFile' | 'certificateFile' | 'keyFile'>;
+  /** TLS settings from flags or variables. They override those of the configuration. */
+  readonly tls?: Pick<
+    CallTls,
+    'authorityFile' | 'certificateFile' | 'keyFile' | 'peersAuthorityFile' | 'isInsecure'
+  >;
   readonly environment: NodeJS.ProcessEnv;
 }
 
@@ -107,10 +111,17 @@ function passwordOf({ environment }: SeedOptions, config: NodeConfig | undefined
   return given !== undefined && given !== '' ? withoutLineEnd(given) : config?.password;
 }
 
-function tlsOf({ node, tls }: SeedOptions, config: NodeConfig | undefined): CallTls {
+function tlsOf({ node, tls, environment }: SeedOptions, config: NodeConfig | undefined): CallTls {
   const isTlsRequested =
     node.startsWith('https://') || tls?.authorityFile !== undefined || config?.isJoinHttps === true;
-  return { ...callTlsOf(config?.tls), ...tls, ...(isTlsRequested ? { requiredFor: 'all' } : {}) };
+  const { DURE_PEERS_AUTHORITY_FILE: peersAuthorityFile, DURE_INSECURE: insecure = '' } = environment;
+  return {
+    ...(config && callTlsOf(config)),
+    ...(peersAuthorityFile && { peersAuthorityFile }),
+    ...(withoutLineEnd(insecure) === 'true' && { isInsecure: true }),
+    ...tls,
+    ...(isTlsRequested && { requiredFor: 'all' }),
+  };
 }
 
 /** Returns the variables that apply to a configuration. A named user's password is not the setting, and would conflict with `passwordFile`. */
@@ -125,7 +136,10 @@ function configOf(options: SeedOptions): NodeConfig | undefined {
   const environment = settingsIn(options);
   try {
     const file = config === '' ? readClusterFile(resolve(dataDir))?.nodes[0]?.config : config;
-    return file === undefined ? undefined : loadConfig({ file, flags: new Map(), environment }).config;
+    const loaded =
+      file === undefined ? undefined : loadConfig({ file, flags: new Map(), environment }).config;
+    // `dure dev --insecure true` is about that cluster, and does not allow plain text to the one that `--node` names.
+    return config === '' && loaded !== undefined ? { ...loaded, insecure: undefined } : loaded;
   } catch {
     // If a password is required, the node's response says so.
     return undefined;

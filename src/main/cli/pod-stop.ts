@@ -4,6 +4,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { kubernetesProvisioner } from '../../autoscaler/kubernetes.ts';
 import { requestLeave } from '../../autoscaler/metrics-poller.ts';
 import { type Pod, prepareToStop } from '../../autoscaler/pod-stop.ts';
+import { tlsOfLogin } from '../../http/client/http-call.ts';
 import { fetchClusterStatus } from '../../http/client/status-fetch.ts';
 import { EXIT } from '../exit-codes.ts';
 import { findSeeds, loginOf, type SeedOptions } from './cluster-seeds.ts';
@@ -27,7 +28,7 @@ export async function runPodStop(options: PodStopOptions): Promise<number> {
     const provisioner = await kubernetesProvisioner({ statefulSet, namespace: namespace || undefined });
     const hasLeft = await prepareToStop(options, {
       size: async () => (await provisioner.list()).length,
-      nodes: async () => (await fetchClusterStatus(seeds, pollTimeoutMs, login)).nodes,
+      nodes: async () => (await fetchClusterStatus(seeds, pollTimeoutMs, { tls: tlsOfLogin(login) })).nodes,
       leave: (members) => requestLeave(id, members, login),
       report: (line) => process.stdout.write(`${line}\n`),
       now: () => performance.now(),

@@ -10,11 +10,11 @@ import { createServer } from 'node:net';
 import { resolve } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { LockedError, lockDirectory, lockOwner } from '../../adapters/storage/directory-lock.ts';
-import { callTlsOf } from '../../http/client/call-tls.ts';
 import type { Login } from '../../http/client/http-call.ts';
 import { alignedLines, fail } from '../cli/output.ts';
 import { defaultPolicyForSites } from '../cli/site-default.ts';
 import { AUTOSCALE_SETTINGS } from '../config/autoscale.ts';
+import { callTlsOf } from '../config/call-tls.ts';
 import { formatProblems, loadConfig, type NodeConfig } from '../config/config.ts';
 import { type MemberConfig, SETTINGS } from '../config/schema.ts';
 import { costWithSites } from '../config/site-policy.ts';
@@ -67,6 +67,7 @@ export const DEV_OWN_SETTINGS: ReadonlySet<string> = new Set([
   'ports.peer',
   'ports.http',
   'members',
+  'standalone',
   'zone',
   'site',
   'weight',
@@ -295,7 +296,7 @@ async function runCluster(cluster: Cluster): Promise<number> {
     // The reader closed the pipe (`dure dev | head`).
     process.stdout.on('error', () => done());
   });
-  const tls = callTlsOf(config.tls);
+  const tls = callTlsOf(config);
   const supervisor = new Supervisor({
     dataDir,
     port: plan.port,

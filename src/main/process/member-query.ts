@@ -6,13 +6,14 @@
 import { formatAddress } from '../../base/address.ts';
 import type { ProblemBody } from '../../http/api/problem.ts';
 import type { TopologyResponse } from '../../http/api/topology-json.ts';
-import { type CallTls, callTlsOf } from '../../http/client/call-tls.ts';
+import type { CallTls } from '../../http/client/call-tls.ts';
 import { httpCall, type Login, readBodyText } from '../../http/client/http-call.ts';
 import type { ClusterId, Introduction } from '../../ports/cluster-check.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { type MemberAddress, withAddresses } from '../../topology/addresses.ts';
 import { decodeTopology } from '../../topology/codec.ts';
 import type { Topology } from '../../topology/topology.ts';
+import { callTlsOf } from '../config/call-tls.ts';
 import type { NodeConfig } from '../config/config.ts';
 
 export const QUERY_TIMEOUT_MS = 1500;
@@ -40,8 +41,8 @@ export function loginOf(config: QueryConfig): Login {
 }
 
 /** `https://` in `join` also covers the members that those addresses list, or one of them could get the password in plain text. */
-function memberTlsOf({ tls, isJoinHttps }: NodeConfig): CallTls {
-  return { ...callTlsOf(tls), ...(isJoinHttps ? { requiredFor: 'all' } : {}) };
+function memberTlsOf(config: NodeConfig): CallTls {
+  return { ...callTlsOf(config), ...(config.isJoinHttps ? { requiredFor: 'all' } : {}) };
 }
 
 /** What a node with this node's cluster name has reported. */

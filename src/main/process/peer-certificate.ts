@@ -34,7 +34,7 @@ import { formatAddress } from '../../base/address.ts';
 import type { PeerCertificateView } from '../../http/certificate.ts';
 import type { CallTls } from '../../http/client/call-tls.ts';
 import type { NodeApi } from '../../node/api/api.ts';
-import type { Log } from '../../ports/log.ts';
+import { LOG_SILENT, type Log } from '../../ports/log.ts';
 import type { PeerAddress } from '../../ports/transport.ts';
 import { machineOf } from '../../ring/machines.ts';
 import { decodeTopology } from '../../topology/codec.ts';
@@ -88,6 +88,12 @@ export class PeerCertificate {
   /** Undefined while plain text is allowed: other members may have no certificate that this node can verify. */
   get dialPeer(): CallTls['dialPeer'] {
     return this.tls.isRequired ? (host, port) => this.tls.dial(host, port, HTTP_PROTOCOL) : undefined;
+  }
+
+  /** Opens the same certificate for listeners that ask for none in return. `certificates` already logs its problems. */
+  openForClients(): Promise<Certificates> {
+    const { certificateFile, keyFile } = this.#deps.files;
+    return Certificates.open({ certificateFile, keyFile }, LOG_SILENT);
   }
 
   /** @throws StartError if members would reject this node's certificate because it names another node */

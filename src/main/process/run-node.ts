@@ -8,7 +8,7 @@
 import type { DeduplicatingLog } from '../../adapters/deduplicating-log.ts';
 import { useForAllConnections } from '../../adapters/net/host-lookups.ts';
 import { PREFETCHES } from '../../adapters/storage/prefetch-queue.ts';
-import { callTlsOf } from '../../http/client/call-tls.ts';
+import { callTlsOf } from '../config/call-tls.ts';
 import type { NodeConfig } from '../config/config.ts';
 import { onLinkFault, parentFaultInjector } from '../dev/fault-injection.ts';
 import { EXIT } from '../exit-codes.ts';
@@ -39,7 +39,7 @@ export async function runNode(
   exitOnUncaughtError(log);
   const started = exitOnSignalDuringStart();
   const faults = supervisor === undefined && {
-    faultInjector: parentFaultInjector(callTlsOf(config.tls)),
+    faultInjector: parentFaultInjector(callTlsOf(config)),
     onLinks: onLinkFault,
   };
   const more = Promise.withResolvers<MoreProcesses>();

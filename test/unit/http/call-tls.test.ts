@@ -2,14 +2,21 @@
 
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { after, before, describe, it } from 'node:test';
+import { after, before, describe, it, type TestContext } from 'node:test';
 import { TLSSocket } from 'node:tls';
 import { Certificates } from '../../../src/adapters/net/certificates.ts';
 import { TlsListener } from '../../../src/adapters/net/tls-listener.ts';
 import { type CallTls, secureConnection } from '../../../src/http/client/call-tls.ts';
-import { describeCallError, httpCall, readBodyText, wasNotSent } from '../../../src/http/client/http-call.ts';
+import {
+  describeCallError,
+  httpCall,
+  readBodyText,
+  tlsOfLogin,
+  wasNotSent,
+} from '../../../src/http/client/http-call.ts';
 import { HttpServer } from '../../../src/http/http-server.ts';
 import { loginOf } from '../../../src/main/cli/cluster-seeds.ts';
 import { LOG_SILENT } from '../../../src/ports/log.ts';
@@ -44,12 +51,16 @@ describe('a call that carries a secret', () => {
   }
 
   /** Asks for a token through a relay. @returns the status or the error, and the secrets that the relay could read */
-  async function askForToken(options: HttpApiOptions, tls: CallTls = {}): Promise<[string, string[]]> {
+  async function askForToken(
+    options: HttpApiOptions,
+    tls: CallTls = {},
+    addressOf = (relay: string) => relay,
+  ): Promise<[string, string[]]> {
     let result: [string, string[]] = ['', []];
     await withHttpApi(async ({ port }) => {
       const relay = await startRelay(port);
       const call = { method: 'POST', login: { password: options.password, tls }, isSecret: true } as const;
-      const outcome = await httpCall(relay.address, '/v1/nodes/token', call).then(
+      const outcome = await httpCall(addressOf(relay.address), '/v1/nodes/token', call).then(
         (response) => readBodyText(response).then(() => String(response.status)),
         (error: unknown) => `${wasNotSent(error) ? 'not sent' : 'unknown'}: ${describeCallError(error)}`,
       );
@@ -64,7 +75,7 @@ describe('a call that carries a secret', () => {
     assert.deepEqual(await askForToken(await withTls(true)), ['200', []]);
   });
 
-  it('uses plain text if neither side requires TLS', async () => {
+  it('uses plain text on loopback if neither side requires TLS', async () => {
     const readable = ['200', [password, 'dure-join-']];
     assert.deepEqual(await askForToken({ password }), readable);
     assert.deepEqual(await askForToken({ ...(await withTls(false, authorityFile)), password }), readable);
@@ -111,6 +122,58 @@ describe('a call that carries a secret', () => {
       },
       await withTls(true),
     );
+  });
+
+  describe('to a node on another machine that claims to need no TLS', () => {
+    /** Makes all peers seem remote. Returns an address of the relay that does not look like loopback. */
+    function remotely(test: TestContext): (address: string) => string {
+      // `remoteAddress` cannot be redefined, but it calls this method.
+      const prototype = Socket.prototype as unknown as { _getpeername(): object };
+      test.mock.method(prototype, '_getpeername', () => ({ address: '10.1.2.3' }));
+      return (address) => address.replace('127.0.0.1', '127.1');
+    }
+
+    it('is not sent, unless the user allows plain text', async (test) => {
+      const remote = remotely(test);
+      for (const options of [{ password }, { protectedMode: false }]) {
+        const [outcome, seen] = await askForToken(options, {}, remote);
+        assert.match(outcome, /^not sent: the TLS handshake failed.*--insecure/);
+        assert.deepEqual(seen, []);
+      }
+      const readable = ['200', [password, 'dure-join-']];
+      assert.deepEqual(await askForToken({ password }, { isInsecure: true }, remote), readable);
+    });
+
+    it('uses TLS if the node offers it, and accepts any name only from the CA of the cluster', async (test) => {
+      const remote = remotely(test);
+      const options = { ...(await withTls(false)), password };
+      assert.deepEqual(await askForToken(options, { peersAuthorityFile: authorityFile }, remote), [
+        '200',
+        [],
+      ]);
+      for (const tls of [{}, { authorityFile }, { peersAuthorityFile: otherAuthorityFile }]) {
+        const [outcome, seen] = await askForToken(options, tls, remote);
+        assert.match(outcome, /^not sent: its certificate fails verification/);
+        assert.deepEqual(seen, []);
+      }
+    });
+  });
+
+  it('uses plain text to a name that resolves to loopback', async () => {
+    const [outcome] = await askForToken({ password }, {}, (address) => address.replace('127.0.0.1', '127.1'));
+    assert.equal(outcome, '200');
+  });
+
+  it('allows plain text only because of insecure: true, in the configuration or the environment', () => {
+    const isInsecure = (more: object): unknown =>
+      tlsOfLogin(loginOf({ node: 'http://kv:8371', config: '', dataDir: folder, environment: {}, ...more }))
+        ?.isInsecure;
+    const config = join(folder, 'insecure.json');
+    writeFileSync(config, JSON.stringify({ insecure: true }));
+    assert.equal(isInsecure({}), undefined);
+    assert.equal(isInsecure({ environment: { DURE_INSECURE: 'false' } }), undefined);
+    assert.equal(isInsecure({ environment: { DURE_INSECURE: 'true' } }), true);
+    assert.equal(isInsecure({ config }), true);
   });
 
   it('requires TLS because of https://, a CA file or the configuration', () => {
