@@ -32,6 +32,7 @@ import {
   terminate,
 } from '../process/node-child.ts';
 import { PortReservation } from '../process/port-reservation.ts';
+import { oldStoresOf } from '../process/rejoining.ts';
 import { portError } from '../process/start-error.ts';
 import { type Call, replyTo, type ToProcess, type ToSupervisor } from './messages.ts';
 import { isSurplus, processConfigOf, processOfDirectory } from './process-config.ts';
@@ -255,7 +256,11 @@ export class MachineSupervisor {
     if (this.#first.report.departed !== undefined) return;
     const { config, report } = member;
     const { nodeId: id, dataDir } = config;
-    if (report.departed === 'left' || readIdentity(config) === undefined)
+    // A process that never joined has no identity. Nor has one that is rejoining, but it has its old database.
+    if (
+      report.departed === 'left' ||
+      (readIdentity(config) === undefined && oldStoresOf(config).length === 0)
+    )
       rmSync(dataDir, { recursive: true, force: true });
     else if (existsSync(dataDir)) {
       const keptIn = `${dataDir}-removed-${Date.now()}`;
